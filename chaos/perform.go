@@ -167,7 +167,6 @@ func (r *run) tell(format string, args ...any) {
 	}
 }
 
-// step sets the current step.
 func (r *run) step(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -36,7 +37,6 @@ type run struct {
 	store       runRedis
 	rdb, clock  *redis.Client // not through the proxies
 	space       *queue.Client
-	names       *proxy.Names
 	proxies     []*proxy.Proxy // by node; none: the nodes reach Redis directly
 	clientProxy *proxy.Proxy   // of the producers and the operator
 	cluster     *cluster.Cluster
@@ -46,6 +46,7 @@ type run struct {
 
 	fail    context.CancelCauseFunc // ends a run that cannot go on
 	serving sync.WaitGroup          // the proxies
+	closers []func() error          // run in reverse order, after all processes have ended
 }
 
 // open sets up everything. Nodes and producers do not run yet.
@@ -59,6 +60,7 @@ func (r *run) open(ctx context.Context) (err error) {
 	if r.faults, err = history.Append(filepath.Join(r.Dir, history.FaultsFile)); err != nil {
 		return err
 	}
+	r.closers = append(r.closers, r.faults.Close)
 	r.openProducers()
 	r.openWorld()
 	return r.save()
@@ -75,7 +77,7 @@ func (r *run) openCluster(ctx context.Context) (err error) {
 	}
 	r.cluster, err = cluster.New(cluster.Spec{
 		Group: r.group, Kelpie: r.Kelpie, Dir: r.Dir, Prefix: r.prefix, RedisURL: r.nodeURL,
-		Settings: r.plan.Settings, Seed: r.plan.Seed, Netns: r.Netns, StateDirs: r.Scenario.StateDirs,
+		Settings: r.plan.Settings, Seed: r.plan.Seed, Netns: r.Netns,
 		Skew: r.Scenario.Skew, Skewed: skewed, Lost: r.nodeLost,
 	})
 	if err != nil {
@@ -113,12 +115,15 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	if r.rdb, err = queue.Connect(r.store.url); err != nil {
 		return err
 	}
+	r.closers = append(r.closers, r.rdb.Close)
 	if r.clock, err = queue.Connect(r.store.url); err != nil {
 		return err
 	}
+	r.closers = append(r.closers, r.clock.Close)
 	if r.space, err = queue.New(r.rdb, queue.Options{Prefix: r.prefix}); err != nil {
 		return err
 	}
+	r.closers = append(r.closers, r.space.Close)
 	server, err := r.space.Store().Server(ctx)
 	if err != nil {
 		return fmt.Errorf("redis: %w", err)
@@ -138,11 +143,11 @@ func (r *run) openProxies(ctx context.Context) error {
 	if r.store.upstream == "" {
 		return nil
 	}
-	r.names = proxy.NewNames(store.Scripts())
+	names := proxy.NewNames(store.Scripts())
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx)) // nodes use them until they have left
-	r.store.closers = append(r.store.closers, func() error { stop(); return nil })
+	r.closers = append(r.closers, func() error { stop(); return nil })
 	for range r.plan.Settings.Nodes + 1 {
-		p, err := proxy.Listen(net.JoinHostPort(r.cluster.Host(), "0"), func() string { return r.store.upstream }, r.names)
+		p, err := proxy.Listen(net.JoinHostPort(r.cluster.Host(), "0"), func() string { return r.store.upstream }, names)
 		if err != nil {
 			return err
 		}
@@ -252,20 +257,9 @@ func (r *run) close() error {
 		all = errors.Join(all, r.cluster.Close())
 	}
 	all = errors.Join(all, r.group.Close())
-	for i := len(r.store.closers) - 1; i >= 0; i-- {
-		all = errors.Join(all, r.store.closers[i]())
+	for _, closer := range slices.Backward(slices.Concat(r.store.closers, r.closers)) {
+		all = errors.Join(all, closer())
 	}
 	r.serving.Wait()
-	if r.space != nil {
-		all = errors.Join(all, r.space.Close())
-	}
-	for _, rdb := range []*redis.Client{r.rdb, r.clock} {
-		if rdb != nil {
-			all = errors.Join(all, rdb.Close())
-		}
-	}
-	if r.faults != nil {
-		all = errors.Join(all, r.faults.Close())
-	}
 	return all
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -139,15 +140,10 @@ func removeKeys(ctx context.Context, address, prefix string) error {
 
 // waitUntilIdle waits until no queue has waiting, delayed or active jobs.
 func waitUntilIdle(ctx context.Context, space *queue.Client) {
+	busy := func(q queue.QueueInfo) bool { return q.Waiting+q.Delayed+q.Active > 0 }
 	for ctx.Err() == nil {
-		if queues, err := space.Queues(ctx); err == nil {
-			left := int64(0)
-			for _, q := range queues {
-				left += q.Waiting + q.Delayed + q.Active
-			}
-			if left == 0 {
-				return
-			}
+		if queues, err := space.Queues(ctx); err == nil && !slices.ContainsFunc(queues, busy) {
+			return
 		}
 		_ = history.Sleep(ctx, 50*time.Millisecond)
 	}

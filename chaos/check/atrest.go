@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/life"
@@ -23,14 +24,13 @@ func (j *judge) atRest() {
 	for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
 		q := f.Queues[name]
 		where := j.places(name, q)
-		j.bodies(name, q, where)
 		if model := j.log.space.Queue(name); model != nil && !model.Blind() {
 			j.asLogged(name, q, where, model)
 		}
 	}
 }
 
-// places returns the place of each id, and finds ids in two places.
+// places returns the place of each id, and checks that it has one place and a body.
 func (j *judge) places(name string, q history.QueueFinal) map[string]string {
 	where := map[string]string{}
 	for _, place := range slices.Sorted(maps.Keys(q.Places)) {
@@ -42,10 +42,6 @@ func (j *judge) places(name string, q history.QueueFinal) map[string]string {
 			where[id] = place
 		}
 	}
-	return where
-}
-
-func (j *judge) bodies(name string, q history.QueueFinal, where map[string]string) {
 	for _, id := range slices.Sorted(maps.Keys(where)) {
 		if _, has := q.Bodies[id]; !has {
 			j.violated(Place, "%s/%s is in %s without a body", name, id, where[id])
@@ -56,6 +52,7 @@ func (j *judge) bodies(name string, q history.QueueFinal, where map[string]strin
 			j.violated(Place, "%s/%s has a body and is in no place", name, id)
 		}
 	}
+	return where
 }
 
 // asLogged compares what a queue has with what its log has left there.
@@ -131,7 +128,13 @@ func (j *judge) settled() {
 	if f.Settled && (bound <= 0 || f.Waited <= bound.Microseconds()) {
 		return
 	}
-	if health := j.lastHealth(); health != nil && !health.OK {
+	var health history.FaultEvent // the last health check
+	for _, e := range j.h.FaultEvents {
+		if e.Phase == history.Health {
+			health = e
+		}
+	}
+	if health.Phase != "" && !health.OK {
 		j.cannotTell(Settled, "the set-up was broken in the end: "+health.Note)
 		return
 	}
@@ -148,15 +151,6 @@ func (j *judge) settled() {
 		}
 	}
 	j.violated(Settled, "%v after the last fault there were still %s", bound, strings.Join(left, "; "))
-}
-
-func (j *judge) lastHealth() *history.FaultEvent {
-	for _, s := range slices.Backward(j.h.FaultEvents) {
-		if s.Phase == history.Health {
-			return &s
-		}
-	}
-	return nil
 }
 
 // recovery follows the jobs of each killed node until they ran again.
@@ -178,10 +172,9 @@ func (j *judge) recovery() {
 		}
 	}
 	slices.SortStableFunc(j.v.Kills, func(a, b Recovery) int { return cmp.Compare(a.T, b.T) })
-	if j.quantiles(took, RecoveryP50, 0.5); len(took) > 0 {
-		j.quantiles(took, RecoveryP95, 0.95)
-		j.quantiles(took, RecoveryMax, 1)
-	}
+	j.quantiles(took, RecoveryP50, 0.5)
+	j.quantiles(took, RecoveryP95, 0.95)
+	j.quantiles(took, RecoveryMax, 1)
 	j.v.Recovery = buckets(took, 250)
 }
 
@@ -243,7 +236,7 @@ func (j *judge) nextRun(a *attempt, t int64) *run {
 }
 
 // noticed returns how long after a kill another node first saw fewer members; 0 if
-// no sample shows it.
+// no sample of the next minute shows it.
 func (j *judge) noticed(h history.FaultEvent) int64 {
 	i, _ := slices.BinarySearchFunc(j.h.Samples, h.T, func(s history.Sample, t int64) int { return cmp.Compare(s.T, t) })
 	if i == 0 {
@@ -251,7 +244,7 @@ func (j *judge) noticed(h history.FaultEvent) int64 {
 	}
 	before := j.h.Samples[i-1].Members
 	for _, s := range j.h.Samples[i:] {
-		if s.T > h.T+time60 {
+		if s.T > h.T+time.Minute.Microseconds() {
 			break
 		}
 		for node, n := range s.Members {
@@ -262,9 +255,6 @@ func (j *judge) noticed(h history.FaultEvent) int64 {
 	}
 	return 0
 }
-
-// time60 is how long after a kill noticed looks: 60 s, in µs.
-const time60 = 60_000_000
 
 // lateness measures how long after their due time delayed jobs were claimed. It
 // leaves out jobs without a free slot, in a paused or limited queue, and during an

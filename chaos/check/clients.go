@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -32,7 +33,6 @@ type calls struct {
 	all  []*call
 	byOp map[string]*call
 	made map[key][]*call // enqueues that may have made a job of that id
-	tied map[key][]*call // all others about it
 	acts []*call         // on all jobs of a queue, that may have changed something
 }
 
@@ -45,7 +45,7 @@ func (c *calls) bulk(what, queue string, t int64) bool {
 }
 
 func readCalls(h *history.History) *calls {
-	c := &calls{byOp: map[string]*call{}, made: map[key][]*call{}, tied: map[key][]*call{}}
+	c := &calls{byOp: map[string]*call{}, made: map[key][]*call{}}
 	for _, op := range h.Ops {
 		name := fmt.Sprintf("%s/%d", op.Client, op.N)
 		if op.Phase == history.Invoke {
@@ -59,22 +59,15 @@ func readCalls(h *history.History) *calls {
 			continue // its first line was torn
 		}
 		one.phase, one.ended, one.err, one.State = op.Phase, op.T, op.Error, op.State
-		if op.ID != "" {
-			one.ID = op.ID
-		}
-		if op.Due != 0 {
-			one.Due = op.Due
-		}
+		one.ID = cmp.Or(op.ID, one.ID)
 	}
 	for _, one := range c.all {
 		switch {
-		case one.ID == "" && one.Verb != "enqueue" && one.could():
+		case !one.could():
+		case one.ID == "" && one.Verb != "enqueue":
 			c.acts = append(c.acts, one)
-		case one.ID == "":
-		case one.Verb == "enqueue" && one.could():
+		case one.ID != "" && one.Verb == "enqueue":
 			c.made[one.key()] = append(c.made[one.key()], one)
-		default:
-			c.tied[one.key()] = append(c.tied[one.key()], one)
 		}
 	}
 	return c
@@ -95,7 +88,7 @@ func (j *judge) producers() {
 func (j *judge) kept(c *call) {
 	k := c.key()
 	st := j.log.stored[k]
-	if st == nil || st.times <= 0 {
+	if j.log.changes[history.Store][k] <= 0 {
 		j.missing(c, k, st)
 		return
 	}
@@ -160,8 +153,7 @@ func (j *judge) phantoms() {
 		}
 	}
 	for _, k := range sorted(j.log.stored) {
-		st := j.log.stored[k]
-		if !st.seen {
+		if !j.log.stored[k].seen {
 			continue
 		}
 		j.checked(Phantom, 1)
@@ -189,17 +181,13 @@ type bounds struct{ least, most int }
 // counted compares how often calls succeeded for a job with how often the log has
 // the move.
 func (j *judge) counted() {
-	all := map[string]map[key]bounds{}
 	for _, what := range changing {
-		all[what] = map[key]bounds{}
-	}
-	for _, c := range j.calls.all {
-		if what := moved[c.Verb]; what != "" && c.ID != "" && c.could() {
-			all[what][c.key()] = j.bounds(c, all[what][c.key()])
+		byJob, moves := map[key]bounds{}, j.log.changes[what]
+		for _, c := range j.calls.all {
+			if moved[c.Verb] == what && c.ID != "" && c.could() {
+				byJob[c.key()] = j.bounds(c, byJob[c.key()])
+			}
 		}
-	}
-	for _, what := range changing {
-		byJob, moves := all[what], j.log.changes[what]
 		for _, k := range sorted(moves) {
 			b, told := byJob[k]
 			for _, t := range j.log.when[what][k] {
@@ -248,10 +236,9 @@ func (j *judge) holds() {
 			continue
 		}
 		j.checked(Linearizing, 1)
-		found := false
-		for _, h := range j.log.holds[c.Queue] {
-			found = found || h.what == c.Verb && h.max == c.Max && h.t >= c.T-clockSlop && h.t <= c.ended+clockSlop
-		}
+		found := slices.ContainsFunc(j.log.holds[c.Queue], func(h hold) bool {
+			return h.what == c.Verb && h.max == c.Max && h.t >= c.T-clockSlop && h.t <= c.ended+clockSlop
+		})
 		if !found {
 			j.violated(Linearizing, "%s was told that %s of queue %s is done, and the log has nothing of it", c, c.Verb, c.Queue)
 		}

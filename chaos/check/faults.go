@@ -207,7 +207,7 @@ func (j *judge) cover() {
 			have[Jobs]++
 		}
 	}
-	for _, name := range coverages {
+	for _, name := range Coverages {
 		j.v.Coverage = append(j.v.Coverage, Coverage{Name: name, Have: have[name], Need: j.h.Run.Needs[name]})
 	}
 	j.v.Measures[StaleRefused] = float64(r.n[refused])

@@ -59,11 +59,10 @@ import (
 func Judge(h *history.History) *Verdict {
 	begun := time.Now()
 	j := &judge{h: h, v: &Verdict{Measures: map[string]float64{}}, rules: map[string]*Invariant{}}
-	for _, r := range rules {
-		j.v.Invariants = append(j.v.Invariants, Invariant{Name: r.name, Sentence: r.sentence, Verdict: Pass})
-	}
-	for i := range j.v.Invariants {
-		j.rules[j.v.Invariants[i].Name] = &j.v.Invariants[i]
+	j.v.Invariants = make([]Invariant, len(Rules))
+	for i, r := range Rules {
+		j.v.Invariants[i] = Invariant{Name: r.Name, Sentence: r.Sentence, Verdict: Pass}
+		j.rules[r.Name] = &j.v.Invariants[i]
 	}
 	j.faults = readFaults(h)
 	j.log = j.replay()
@@ -72,11 +71,11 @@ func Judge(h *history.History) *Verdict {
 	j.makers()
 	j.slots = j.occupancy()
 	j.v.Measures[MeasureLost] = 0
-	for _, look := range []func(){
+	for _, check := range []func(){
 		j.producers, j.handlers, j.atRest, j.counters, j.settled, j.linearizable, j.holds, j.condemned, j.graceful, j.full,
 		j.duplicates, j.recovery, j.lateness,
 	} {
-		look()
+		check()
 	}
 	j.cover()
 	j.conclude()

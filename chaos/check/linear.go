@@ -2,7 +2,6 @@ package check
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -181,11 +180,14 @@ func (j *judge) clientHistories() map[key][]porcupine.Operation {
 		e := event{verb: c.Verb, phase: c.phase, err: c.err, state: c.State, traits: j.traits(c)}
 		all[c.key()] = append(all[c.key()], porcupine.Operation{Input: e, Call: c.T, Return: end})
 	}
-	for k, list := range j.runs.byJob {
+	observed := func(k key, verb string, t int64) {
 		if ops := all[k]; ops != nil && len(j.calls.made[k]) > 0 {
-			e := event{verb: "start", traits: ops[0].Input.(event).traits}
-			all[k] = append(ops, porcupine.Operation{Input: e, Call: list[0].T, Return: list[0].T})
+			e := event{verb: verb, traits: ops[0].Input.(event).traits}
+			all[k] = append(ops, porcupine.Operation{Input: e, Call: t, Return: t})
 		}
+	}
+	for k, list := range j.runs.byJob {
+		observed(k, "start", list[0].T)
 	}
 	f := j.h.Final
 	if f == nil || !f.Settled {
@@ -194,10 +196,7 @@ func (j *judge) clientHistories() map[key][]porcupine.Operation {
 	for name, q := range f.Queues {
 		for _, place := range []string{life.Dead, life.Completed, life.Cancelled} {
 			for _, id := range q.Places[place] {
-				if ops := all[key{name, id}]; ops != nil && len(j.calls.made[key{name, id}]) > 0 {
-					e := event{verb: place, traits: ops[0].Input.(event).traits}
-					all[key{name, id}] = append(ops, porcupine.Operation{Input: e, Call: math.MaxInt64 - 1, Return: math.MaxInt64 - 1})
-				}
+				observed(key{name, id}, place, never-1)
 			}
 		}
 	}

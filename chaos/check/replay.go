@@ -33,10 +33,9 @@ type ending struct {
 
 // stored is what the log has of the enqueues of a job.
 type stored struct {
-	us    int64 // of the last one
-	times int   // in the surviving log
-	seen  bool  // also if Redis lost it
-	bare  bool  // a script found it without a body
+	us   int64 // of the last one
+	seen bool  // also if Redis lost it
+	bare bool  // a script found it without a body
 }
 
 // token identifies a claim: job, fence and session. If Redis was set back, it may
@@ -188,10 +187,7 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		r.ended(s, m, k)
 	case history.Promote:
 		r.promoted[k] = m.Due
-	case history.Revive, history.Reschedule:
-		delete(r.promoted, k)
-		r.change(s, m.What, k, t)
-	case history.Cancel:
+	case history.Revive, history.Reschedule, history.Cancel:
 		delete(r.promoted, k)
 		r.change(s, m.What, k, t)
 	case history.ToCancel:
@@ -231,12 +227,10 @@ func (r *replay) stale(m history.Move, k key) {
 }
 
 func (r *replay) of(k key) *stored {
-	st := r.stored[k]
-	if st == nil {
-		st = &stored{}
-		r.stored[k] = st
+	if r.stored[k] == nil {
+		r.stored[k] = &stored{}
 	}
-	return st
+	return r.stored[k]
 }
 
 func (r *replay) note(s history.Step, rec record) {
@@ -247,7 +241,6 @@ func (r *replay) note(s history.Step, rec record) {
 func (r *replay) store(s history.Step, k key) {
 	st := r.of(k)
 	st.us, st.seen, st.bare = s.US, true, false
-	st.times++
 	if r.first == 0 || s.US < r.first {
 		r.first = s.US
 	}
@@ -342,9 +335,6 @@ func (r *replay) takeBack(s history.Step, clock *history.Clock) {
 		switch rec := records[n-1]; {
 		case rec.verb != "":
 			r.changes[rec.verb][rec.key]--
-			if rec.verb == history.Store {
-				r.of(rec.key).times--
-			}
 		case rec.end != nil:
 			rec.attempt.undone = rec.end
 			if rec.attempt.end == rec.end {

@@ -37,14 +37,12 @@ type process struct {
 	pid  int
 }
 
-// open finds a run that has not ended yet.
-type open struct {
-	claimKey
-	pid int
-}
-
 func (j *judge) readRuns() *runs {
 	r := &runs{byJob: map[key][]*run{}, maker: map[key]*call{}}
+	type open struct {
+		claimKey
+		pid int
+	}
 	going := map[open][]*run{} // by start: after a rollback one token can run twice
 	for _, m := range j.h.Marks {
 		at := open{claimKey{key{m.Queue, m.ID}, m.Fence, m.Node}, m.PID}
@@ -215,9 +213,6 @@ func (j *judge) duplicates() {
 	for _, k := range sorted(j.runs.byJob) {
 		list := j.runs.byJob[k]
 		j.checked(Duplicated, len(list))
-		if len(list) < 2 {
-			continue
-		}
 		if d := j.duplicate(k, list); d != nil {
 			all = append(all, *d)
 		}

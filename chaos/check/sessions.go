@@ -185,10 +185,7 @@ func (j *judge) count() {
 	for _, n := range r.n {
 		j.checked(Place, n)
 	}
-	settled := 0
-	for _, verb := range []string{"C", "R", "D", "S", "L", "U", "X"} {
-		settled += r.n["settle "+verb]
-	}
+	settled := r.n[history.Settle]
 	j.checked(Settlement, len(r.attempts)+settled+r.n[history.Stale])
 	j.checked(Attempts, len(r.attempts)+settled+len(r.reclaims))
 	j.checked(FinalState, r.ends)
@@ -205,21 +202,20 @@ func (j *judge) count() {
 	}
 }
 
-// What can change the free slots of a session.
-const (
-	claims = iota
-	frees
-	comes
-	goes
-	away // it is stopped or cut off
-	back
-)
+// These functions apply one event to the slots of a session. A session is away while
+// it is stopped or cut off.
+func claims(s *slotCount) { s.held++ }
+func frees(s *slotCount)  { s.held-- }
+func comes(s *slotCount)  { s.live = true }
+func goes(s *slotCount)   { s.live = false }
+func away(s *slotCount)   { s.away++ }
+func back(s *slotCount)   { s.away-- }
 
 // slotChange is a change of a session's slots, by Redis's clock.
 type slotChange struct {
 	us      int64
 	session string
-	what    int
+	apply   func(*slotCount)
 }
 
 // fullPeriod is a time in which no slot was free, in µs of Redis's clock.
@@ -259,16 +255,13 @@ func (j *judge) occupancy() *slotUse {
 		return r
 	}
 	slices.SortStableFunc(ticks, func(a, b slotChange) int { return cmp.Compare(a.us, b.us) })
-	seats, free, since := map[string]*slotCount{}, 0, ticks[0].us
+	seats, free, since := map[string]slotCount{}, 0, ticks[0].us
 	for _, t := range ticks {
 		s := seats[t.session]
-		if s == nil {
-			s = &slotCount{}
-			seats[t.session] = s
-		}
 		before := free
 		free -= s.free(j.h.Run.Settings.Workers)
-		s.change(t.what)
+		t.apply(&s)
+		seats[t.session] = s
 		free += s.free(j.h.Run.Settings.Workers)
 		switch {
 		case before > 0 && free == 0:
@@ -283,26 +276,9 @@ func (j *judge) occupancy() *slotUse {
 	return r
 }
 
-func (s *slotCount) change(what int) {
-	switch what {
-	case claims:
-		s.held++
-	case frees:
-		s.held--
-	case comes:
-		s.live = true
-	case goes:
-		s.live = false
-	case away:
-		s.away++
-	case back:
-		s.away--
-	}
-}
-
 // lives are the beginnings and ends of all sessions.
 func (j *judge) lives() (ticks []slotChange) {
-	at := func(t int64, session string, what int) {
+	at := func(t int64, session string, what func(*slotCount)) {
 		if us, _, known := j.h.Clock.Redis(t); known {
 			ticks = append(ticks, slotChange{us, session, what})
 		}
@@ -317,25 +293,20 @@ func (j *judge) lives() (ticks []slotChange) {
 	}
 	for _, b := range j.faults.all {
 		for _, h := range b.hits {
-			j.hitLives(b, h, ofNode[h.Target], at)
-		}
-	}
-	return ticks
-}
-
-// hitLives adds what a hit means for the sessions of its node.
-func (j *judge) hitLives(b *fault, h history.FaultEvent, sessions []string, at func(int64, string, int)) {
-	switch {
-	case h.Signal == "KILL" || h.Signal == "TERM":
-		if h.Session != "" {
-			at(h.T, h.Session, goes)
-		}
-	case h.Signal == "STOP" || b.is(onWays...):
-		for _, s := range sessions {
-			at(h.T, s, away)
-			if b.end != never {
-				at(b.end+aftermath.Microseconds()/5, s, back)
+			switch {
+			case h.Signal == "KILL" || h.Signal == "TERM":
+				if h.Session != "" {
+					at(h.T, h.Session, goes)
+				}
+			case h.Signal == "STOP" || b.is(onWays...):
+				for _, s := range ofNode[h.Target] {
+					at(h.T, s, away)
+					if b.end != never {
+						at(b.end+aftermath.Microseconds()/5, s, back)
+					}
+				}
 			}
 		}
 	}
+	return ticks
 }

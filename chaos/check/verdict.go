@@ -12,7 +12,7 @@ const (
 type Verdict struct {
 	Verdict    string             `json:"verdict"`
 	Why        []string           `json:"why,omitempty"` // a sentence for each reason against PASS, the most important first
-	Invariants []Invariant        `json:"invariants"`    // always all of them, in the order of Names
+	Invariants []Invariant        `json:"invariants"`    // always all of them, in the order of Rules
 	Coverage   []Coverage         `json:"coverage"`      // always all of them, in the order of Coverages
 	Measures   map[string]float64 `json:"measures"`      // by name, if it could be measured
 	Bars       []Bar              `json:"bars"`          // in the order of Run.Bars
@@ -127,8 +127,8 @@ const (
 	Linearizing = "unknown"
 )
 
-// rules are the invariants with their sentences, in the order of a report.
-var rules = []struct{ name, sentence string }{
+// Rules are the invariants with their sentences, in the order of a report.
+var Rules = []struct{ Name, Sentence string }{
 	{Lost, "every accepted job ended in exactly one final state, or was lost by Redis within its documented window"},
 	{Phantom, "every job was enqueued by somebody, and every run of a handler was claimed"},
 	{Place, "every id was in exactly one place, none without a body and no body without a place"},
@@ -150,15 +150,6 @@ var rules = []struct{ name, sentence string }{
 	{Cancelling, "every job that was cancelled while it ran ended as cancelled, and no other did"},
 	{Full, "settlements went on while Redis was full"},
 	{Linearizing, "what clients were told fits one order of events for each job"},
-}
-
-// Names returns the names of all invariants in the order of a report.
-func Names() []string {
-	names := make([]string, len(rules))
-	for i, r := range rules {
-		names[i] = r.name
-	}
-	return names
 }
 
 // Names of what a run may have to contain, see Coverage.
@@ -192,16 +183,12 @@ const (
 	Limits        = "limits"
 )
 
-// coverages is the order of a report.
-var coverages = []string{
+// Coverages lists these names in the order of a report.
+var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits,
 }
-
-// Coverages returns the names of all that may have to happen, in the order of a
-// report.
-func Coverages() []string { return append([]string(nil), coverages...) }
 
 // Names of the measures.
 const (

@@ -268,8 +268,18 @@ func (i *injection) record(e history.FaultEvent) {
 	i.w.Record(e)
 }
 
-// wait waits until the fault is over, or until ctx ends.
+// wait returns when the fault is over, or when ctx ends.
 func (i *injection) wait(ctx context.Context) { _ = history.Sleep(ctx, i.fault.For) }
+
+// poll calls done until it returns true. It returns false after the time-out, or when ctx ends.
+func poll(ctx context.Context, timeout time.Duration, done func() bool) bool {
+	for deadline := time.Now().Add(timeout); !done(); {
+		if time.Now().After(deadline) || history.Sleep(ctx, pollInterval) != nil {
+			return false
+		}
+	}
+	return true
+}
 
 // draw returns a time of at least from and less than to.
 func (i *injection) draw(from, to time.Duration) time.Duration {

@@ -56,12 +56,12 @@ func Kinds() []Kind {
 
 // Find returns the kind of that name.
 func Find(name string) (Kind, bool) {
-	all := Kinds()
-	i := slices.IndexFunc(all, func(k Kind) bool { return k.Name == name })
-	if i < 0 {
-		return Kind{}, false
+	for _, k := range Kinds() {
+		if k.Name == name {
+			return k, true
+		}
 	}
-	return all[i], true
+	return Kind{}, false
 }
 
 // Check says what is wrong with a planned fault.

@@ -41,11 +41,7 @@ var linkKinds = []Kind{
 		Aims: nodeAims, Needs: []string{OwnLinks, OwnGossip}, holds: []resource{link, gossip},
 		inject: func(ctx context.Context, i *injection) error {
 			i.cutLinks(ctx)
-			if err := i.setGossip(cutGossip(i)); err != nil {
-				return err
-			}
-			i.wait(ctx)
-			return nil
+			return i.breakGossip(ctx, cutGossip)
 		},
 	},
 	{
@@ -172,11 +168,10 @@ func lastWords(ctx context.Context, i *injection) error {
 		}
 	}
 	i.signal(ctx, sigkill)
-	limit, cancel = context.WithTimeout(ctx, shot.Delay+targetTimeout)
-	defer cancel()
 	select {
 	case <-s.Done():
-	case <-limit.Done():
+	case <-ctx.Done():
+	case <-time.After(shot.Delay + targetTimeout):
 	}
 	i.wait(ctx)
 	return nil
@@ -221,13 +216,7 @@ var gossipKinds = []Kind{
 func gossipKind(name, says string, draw func(i *injection) (there, back cluster.Link)) Kind {
 	return Kind{
 		Name: name, Says: says, Aims: []string{Random, Holder, Sweeper, Others, All}, Needs: []string{OwnGossip}, holds: []resource{gossip},
-		inject: func(ctx context.Context, i *injection) error {
-			if err := i.setGossip(draw(i)); err != nil {
-				return err
-			}
-			i.wait(ctx)
-			return nil
-		},
+		inject: func(ctx context.Context, i *injection) error { return i.breakGossip(ctx, draw) },
 	}
 }
 
@@ -235,8 +224,9 @@ func both(l cluster.Link) (there, back cluster.Link) { return l, l }
 
 func cutGossip(*injection) (there, back cluster.Link) { return both(cluster.Link{Drop: 1}) }
 
-// setGossip sets all links of the targets.
-func (i *injection) setGossip(there, back cluster.Link) error {
+// breakGossip sets all links of the targets, and waits until the fault is over.
+func (i *injection) breakGossip(ctx context.Context, draw func(*injection) (there, back cluster.Link)) error {
+	there, back := draw(i)
 	for _, pair := range i.gossipPairs() {
 		from, to := pair[0], pair[1]
 		set := func(there, back cluster.Link) error {
@@ -258,6 +248,7 @@ func (i *injection) setGossip(there, back cluster.Link) error {
 		}
 		i.record(e)
 	}
+	i.wait(ctx)
 	return nil
 }
 

@@ -103,7 +103,8 @@ func rolling(ctx context.Context, i *injection) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if !i.claimNode(ctx, p) {
+		i.targets = []target{{name: p.Name(), process: p}}
+		if !poll(ctx, targetTimeout, func() bool { return i.w.claims.take(i, i.resources(i.targets)) }) {
 			i.note("%s was left out: another fault had it in its hands", p.Name())
 			continue
 		}
@@ -121,18 +122,6 @@ func rolling(ctx context.Context, i *injection) error {
 		i.w.claims.release(i)
 	}
 	return nil
-}
-
-// claimNode makes a node the only target, as soon as no other fault has claimed it.
-func (i *injection) claimNode(ctx context.Context, p Process) bool {
-	t := []target{{name: p.Name(), process: p}}
-	for deadline := time.Now().Add(targetTimeout); !i.w.claims.take(i, i.resources(t)); {
-		if time.Now().After(deadline) || history.Sleep(ctx, pollInterval) != nil {
-			return false
-		}
-	}
-	i.targets = t
-	return true
 }
 
 // signal sends a signal to all targets at once. The repair is SIGCONT, or a new process once
@@ -167,13 +156,11 @@ func (i *injection) signal(ctx context.Context, sig string) {
 // restart starts a new process once the signalled one has ended. It kills a process that
 // does not end.
 func (i *injection) restart(ctx context.Context, t target, ended <-chan struct{}) error {
-	timer := time.NewTimer(i.w.drain() + extraDrain)
-	defer timer.Stop()
 	select {
 	case <-ended:
 	case <-ctx.Done():
 		return fmt.Errorf("%s was not started again: %w", t.name, ctx.Err())
-	case <-timer.C:
+	case <-time.After(i.w.drain() + extraDrain):
 		i.problem(fmt.Sprintf("%s had not ended %v after SIGTERM, and was killed", t.name, i.w.drain()+extraDrain))
 		t.process.Kill()
 	}

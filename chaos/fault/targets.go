@@ -30,19 +30,14 @@ func (i *injection) chooseTargets(ctx context.Context) (why string) {
 	if i.kind.oneByOne {
 		return ""
 	}
-	for deadline := time.Now().Add(targetTimeout); ; {
-		found, why := i.candidates(ctx)
-		if why == "" {
-			if i.w.claims.take(i, i.resources(found)) {
-				i.targets = found
-				return ""
-			}
+	poll(ctx, targetTimeout, func() bool {
+		i.targets, why = i.candidates(ctx)
+		if why == "" && !i.w.claims.take(i, i.resources(i.targets)) {
 			why = "another fault was faster"
 		}
-		if time.Now().After(deadline) || history.Sleep(ctx, pollInterval) != nil {
-			return why
-		}
-	}
+		return why == ""
+	})
+	return why
 }
 
 // candidates returns the targets that the fault would hit now.
@@ -158,19 +153,15 @@ type claims struct {
 
 // take claims all the resources or none.
 func (c *claims) take(i *injection, names []string) bool {
-	if !c.free(i, names) {
-		return false
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.by == nil {
 		c.by = map[string]*injection{}
 	}
+	if slices.ContainsFunc(names, func(name string) bool { return c.by[name] != nil && c.by[name] != i }) {
+		return false
+	}
 	for _, name := range names {
-		if other := c.by[name]; other != nil && other != i { // since just now
-			maps.DeleteFunc(c.by, func(_ string, by *injection) bool { return by == i })
-			return false
-		}
 		c.by[name] = i
 	}
 	return true
@@ -255,12 +246,11 @@ func (w *World) held(ctx context.Context, session string) (held []string, err er
 // waitHealthy waits until the set-up is healthy, at most so long, and records the result. It
 // records nothing when ctx ends.
 func (i *injection) waitHealthy(ctx context.Context, timeout time.Duration) bool {
-	problems := i.w.problems(ctx)
-	for deadline := time.Now().Add(timeout); len(problems) > 0; problems = i.w.problems(ctx) {
-		if time.Now().After(deadline) || history.Sleep(ctx, pollInterval) != nil {
-			break
-		}
-	}
+	var problems []string
+	poll(ctx, timeout, func() bool {
+		problems = i.w.problems(ctx)
+		return len(problems) == 0
+	})
 	if ctx.Err() != nil {
 		return false
 	}
@@ -303,16 +293,11 @@ func (w *World) problems(ctx context.Context) (all []string) {
 // waitReady waits until a node is ready under another session than the old one: it sends
 // heartbeats, takes jobs, and has found another node by gossip if that is possible.
 func (w *World) waitReady(ctx context.Context, node, old string) bool {
-	for deadline := time.Now().Add(healthyAfter); ; {
+	return poll(ctx, healthyAfter, func() bool {
 		seen, err := w.sessions(ctx)
 		n, ok := seen[node]
 		alone := n.Gossip == "" || len(w.Nodes) == 1 || !w.claims.free(nil, []string{string(gossip)})
-		if err == nil && ok && n.Session != old && n.HeartbeatAge <= missedBeats*w.heartbeat() &&
-			len(n.Queues) > 0 && !n.Draining && (alone || len(n.Members) > 1) {
-			return true
-		}
-		if time.Now().After(deadline) || history.Sleep(ctx, pollInterval) != nil {
-			return false
-		}
-	}
+		return err == nil && ok && n.Session != old && n.HeartbeatAge <= missedBeats*w.heartbeat() &&
+			len(n.Queues) > 0 && !n.Draining && (alone || len(n.Members) > 1)
+	})
 }

@@ -88,11 +88,11 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 		Bodies: map[string]string{}, Sums: map[string]string{}, Tries: map[string]string{},
 	}
 	for _, s := range queue.States {
+		ids, by := map[string]string{}, r.rdb.ZScan
 		if s == queue.Active {
-			continue
+			ids, by = held.Tokens, r.rdb.HScan
 		}
-		ids := map[string]string{}
-		if err := r.pairs(ctx, string(s), idPage, r.rdb.ZScan, into(ids)); err != nil {
+		if err := r.pairs(ctx, string(s), idPage, by, into(ids)); err != nil {
 			return held, err
 		}
 		if s == queue.Waiting {
@@ -102,10 +102,6 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 		}
 		held.Places[string(s)] = slices.Sorted(maps.Keys(ids))
 	}
-	if err := r.pairs(ctx, string(queue.Active), idPage, r.rdb.HScan, into(held.Tokens)); err != nil {
-		return held, err
-	}
-	held.Places[string(queue.Active)] = slices.Sorted(maps.Keys(held.Tokens))
 	if err := r.pairs(ctx, "tries", triesPage, r.rdb.HScan, into(held.Tries)); err != nil {
 		return held, err
 	}

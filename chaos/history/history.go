@@ -52,7 +52,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 )
 
 // Names of the files.
@@ -70,10 +69,7 @@ const (
 // Writer appends lines to one file. Each line is one write, so several processes
 // may share the file, and one that is killed tears nothing but its own last
 // line. It is safe for concurrent use.
-type Writer struct {
-	mu sync.Mutex
-	f  *os.File
-}
+type Writer struct{ f *os.File }
 
 // Append opens a file for lines; it and its folder are made if they are missing.
 func Append(path string) (*Writer, error) {
@@ -88,16 +84,7 @@ func Append(path string) (*Writer, error) {
 }
 
 // Write appends v as one line.
-func (w *Writer) Write(v any) error {
-	line, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	_, err = w.f.Write(append(line, '\n'))
-	return err
-}
+func (w *Writer) Write(v any) error { return json.NewEncoder(w.f).Encode(v) }
 
 // Close closes the file.
 func (w *Writer) Close() error { return w.f.Close() }
@@ -162,11 +149,7 @@ func Read(dir string) (*History, error) {
 		updateKind(&h.FaultEvents[i].Kind)
 	}
 	h.Clock = NewClock(ticks)
-	var final Final
-	switch err := Load(filepath.Join(dir, FinalFile), &final); {
-	case err == nil:
-		h.Final = &final
-	case !errors.Is(err, fs.ErrNotExist):
+	if err := Load(filepath.Join(dir, FinalFile), &h.Final); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	return h, nil

@@ -122,15 +122,12 @@ func (t *logReader) lastCommon(ctx context.Context) (int, error) {
 			return true
 		}
 		entries, err := t.logs.ReadLog(ctx, t.queue, int64(i), 1)
-		if broken = err; err != nil {
-			return true
-		}
-		return len(entries) == 0 || t.sum(entries[0]) != t.sums[i]
+		broken = err
+		return err != nil || len(entries) == 0 || t.sum(entries[0]) != t.sums[i]
 	})
 	return n, broken
 }
 
-// step converts an entry.
 func step(q string, now int64, e store.LogEntry) Step {
 	s := Step{
 		T: now, Queue: q, Index: e.Index, US: e.At.UnixMicro(), Script: e.Script, Who: e.Who, Turn: e.Turn, Epoch: e.Epoch,

@@ -45,41 +45,28 @@ type Recorder struct {
 func (c *Recorder) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	parts := []struct {
-		file string
-		run  func(context.Context, *Writer) error
-	}{
-		{LogFile, c.recordLogs}, {SamplesFile, c.recordSamples}, {ClockFile, c.recordClock},
+	record := func(file string, run func(context.Context, *Writer) error) error {
+		defer cancel()
+		w, err := Append(filepath.Join(c.Dir, file))
+		if err != nil {
+			return err
+		}
+		return errors.Join(run(ctx, w), w.Close())
 	}
-	errs := make([]error, len(parts))
+	var logs, samples, clock error
 	var wg sync.WaitGroup
-	for i, part := range parts {
-		wg.Go(func() {
-			defer cancel()
-			w, err := Append(filepath.Join(c.Dir, part.file))
-			if err != nil {
-				errs[i] = err
-				return
-			}
-			errs[i] = errors.Join(part.run(ctx, w), w.Close())
-		})
-	}
+	wg.Go(func() { logs = record(LogFile, c.recordLogs) })
+	wg.Go(func() { samples = record(SamplesFile, c.recordSamples) })
+	wg.Go(func() { clock = record(ClockFile, c.recordClock) })
 	wg.Wait()
-	return errors.Join(errs...)
+	return errors.Join(logs, samples, clock)
 }
 
 // repeat calls look until ctx ends, at most once in this interval. late is how late
 // the timer was.
 func repeat(ctx context.Context, every time.Duration, look func(ctx context.Context, late time.Duration) error) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	next := time.Now()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		}
+	for Sleep(ctx, time.Until(next)) == nil {
 		start := time.Now()
 		bounded, stop := context.WithTimeout(ctx, oneLook)
 		err := look(bounded, max(start.Sub(next), 0))
@@ -87,12 +74,9 @@ func repeat(ctx context.Context, every time.Duration, look func(ctx context.Cont
 		if err != nil {
 			return err
 		}
-		next = start.Add(every)
-		if now := time.Now(); next.Before(now) {
-			next = now
-		}
-		timer.Reset(time.Until(next))
+		next = start.Add(max(every, time.Since(start)))
 	}
+	return nil
 }
 
 // recordClock writes pairs of the two clocks. It leaves out a reading that failed.
@@ -245,10 +229,8 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return context.Cause(ctx)
 	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -58,14 +58,15 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 		BaseContext:       func(net.Listener) context.Context { return ctx },
 	}
 	failed := make(chan error, len(listeners))
+	var serving sync.WaitGroup
+	defer serving.Wait()
 	for _, l := range listeners {
-		go func() { failed <- server.Serve(l) }() // ends with Shutdown or Close
+		serving.Go(func() { failed <- server.Serve(l) }) // ends with Shutdown or Close
 	}
-	running := len(listeners)
 	var err error
 	select {
 	case err = <-failed:
-		running--
+		err = fmt.Errorf("webhook endpoint: %w", err)
 	case <-ctx.Done():
 	}
 	bounded, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -73,13 +74,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	if server.Shutdown(bounded) != nil {
 		_ = server.Close()
 	}
-	for range running {
-		<-failed
-	}
-	if err != nil {
-		return fmt.Errorf("receiver of webhooks: %w", err)
-	}
-	return nil
+	return err
 }
 
 // ServeHTTP reads a webhook, records it, and answers as planned.
@@ -109,10 +104,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // respond waits and writes the answer. It reports whether the caller was there.
 func respond(w http.ResponseWriter, r *http.Request, a Answer) bool {
-	t := time.NewTimer(a.Wait)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(a.Wait):
 	case <-r.Context().Done():
 		return false
 	}

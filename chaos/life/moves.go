@@ -1,6 +1,7 @@
 package life
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
@@ -17,12 +18,7 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }
 
-// move does one move.
 func (q *Queue) move(m history.Move) {
-	if do := moves[m.What]; do != nil {
-		do(q, m)
-		return
-	}
 	switch m.What {
 	case history.Cancel:
 		q.counts.totals.Cancelled++
@@ -37,6 +33,10 @@ func (q *Queue) move(m history.Move) {
 		q.counts.limit = m.Max
 	case history.Retire:
 		q.retire()
+	default:
+		if do := moves[m.What]; do != nil {
+			do(q, m)
+		}
 	}
 }
 
@@ -63,10 +63,7 @@ func (q *Queue) from(m history.Move, places ...string) Job {
 
 // misplaced reports which rule a move from the wrong place breaks.
 func (q *Queue) misplaced(m history.Move, j Job) {
-	where := j.Place
-	if where == Nowhere {
-		where = "nowhere"
-	}
+	where := cmp.Or(j.Place, "nowhere")
 	switch {
 	case j.Over():
 		q.violated(Final, m.ID, "%s of a job that is %s", m.What, where)
@@ -122,9 +119,7 @@ func (q *Queue) exists(m history.Move) {
 func (q *Queue) promote(m history.Move) {
 	q.counts.totals.Promoted++
 	j := q.from(m, Delayed)
-	if j.Due == 0 {
-		j.Due = m.Due
-	}
+	j.Due = cmp.Or(j.Due, m.Due)
 	if j.Due != m.Due {
 		q.violated(Early, m.ID, "it was promoted as due at %d ms, but its due time is %d ms", m.Due, j.Due)
 	}

@@ -26,11 +26,7 @@ var permanentErrors = []error{queue.ErrExists, queue.ErrBadInput, queue.ErrTooLa
 // could not be written.
 func (p *producer) call(ctx context.Context, items []Item) ([]ending, error) {
 	if items[0].Verb != Enqueue {
-		do := p.change
-		if items[0].whole() {
-			do = p.act
-		}
-		e, err := do(ctx, items[0])
+		e, err := p.change(ctx, items[0])
 		return []ending{e}, err
 	}
 	ops, requests, err := p.writeInvoked(items)
@@ -62,10 +58,7 @@ func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queu
 	for _, it := range items {
 		op := p.invoked(it)
 		it.Task.Op = fmt.Sprintf("%s/%d", p.name, op.N)
-		payload, err := it.Task.Seal()
-		if err != nil {
-			return nil, nil, err
-		}
+		payload := it.Task.Seal()
 		if it.Due > 0 {
 			it.Delay = max(it.Due-p.elapsed(), 0)
 		}
@@ -84,7 +77,7 @@ func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queu
 	return ops, requests, nil
 }
 
-// invoked is what the first lines of all calls have in common.
+// invoked returns the fields that the first lines of all calls share.
 func (p *producer) invoked(it Item) history.Op {
 	return history.Op{
 		T: history.Now(), Phase: history.Invoke, Client: p.name, N: p.nextNumber(it), Verb: it.Verb, By: it.By, Queue: it.Queue,
@@ -111,51 +104,48 @@ func (p *producer) byLibrary(ctx context.Context, first Item, ops []history.Op, 
 	return ends, finals
 }
 
-// change does something to the job of an earlier item.
+// change makes a call that changes the job of an earlier item, or a whole queue.
 func (p *producer) change(ctx context.Context, it Item) (ending, error) {
 	id := p.jobOf(it.Of)
-	if id == "" {
+	if id == "" && !it.whole() {
 		return ending{}, nil
 	}
 	op := p.invoked(it)
 	op.ID, op.Delay = id, it.Delay.Milliseconds()
+	do := p.changeJob
+	if it.whole() {
+		op.Max, do = it.Max, p.actByLibrary
+		if it.By == ByCLI {
+			do = p.actByCLI
+		}
+	}
 	if err := p.calls.Write(op); err != nil {
 		return ending{}, err
 	}
+	end := do(ctx, op)
+	return ending{called: true, phase: end.Phase}, p.calls.Write(end)
+}
+
+func (p *producer) changeJob(ctx context.Context, op history.Op) history.Op {
 	var err error
 	var due time.Time
 	var state queue.State
-	switch it.Verb {
+	switch op.Verb {
 	case Revive:
-		err = p.jobs.Retry(ctx, it.Queue, []string{id})[0].Err
+		err = p.jobs.Retry(ctx, op.Queue, []string{op.ID})[0].Err
 	case Cancel:
-		state, err = p.jobs.Cancel(ctx, it.Queue, id)
+		state, err = p.jobs.Cancel(ctx, op.Queue, op.ID)
 	case Remove:
-		state, err = p.jobs.Remove(ctx, it.Queue, id, true)
+		state, err = p.jobs.Remove(ctx, op.Queue, op.ID, true)
 	default:
-		due, err = p.jobs.Reschedule(ctx, it.Queue, id, time.Duration(op.Delay)*time.Millisecond, time.Time{})
+		due, err = p.jobs.Reschedule(ctx, op.Queue, op.ID, time.Duration(op.Delay)*time.Millisecond, time.Time{})
 	}
-	end := Ended(op, id, err)
+	end := Ended(op, op.ID, err)
 	end.State = string(state)
 	if !due.IsZero() {
 		end.Due = due.UnixMilli()
 	}
-	return ending{called: true, phase: end.Phase}, p.calls.Write(end)
-}
-
-// act does something to a whole queue.
-func (p *producer) act(ctx context.Context, it Item) (ending, error) {
-	op := p.invoked(it)
-	op.Max = it.Max
-	if err := p.calls.Write(op); err != nil {
-		return ending{}, err
-	}
-	do := p.actByLibrary
-	if it.By == ByCLI {
-		do = p.actByCLI
-	}
-	end := do(ctx, op)
-	return ending{called: true, phase: end.Phase}, p.calls.Write(end)
+	return end
 }
 
 // actByLibrary: after an error it is not known what a bulk action has done.

@@ -68,23 +68,24 @@ func (p *producer) byCLI(ctx context.Context, ops []history.Op, requests []queue
 	return []history.Op{result.ofOne(ops[0])}
 }
 
-// times are the options of a job that have a duration.
-func times(r queue.Request) map[string]time.Duration {
-	return map[string]time.Duration{"delay": r.Delay, "timeout": r.Timeout, "retention": r.Retention}
-}
-
-// jobArgs are the arguments for one job.
-func jobArgs(r queue.Request) []string {
-	args := []string{
-		"--kind", r.Kind, "--queue", r.Queue, "--priority", strconv.Itoa(*r.Priority), "--max-attempts", strconv.Itoa(r.MaxAttempts),
-	}
-	for name, d := range times(r) {
+// jobOptions returns the options of a job, by their names in an input file.
+func jobOptions(r queue.Request) map[string]any {
+	options := map[string]any{"kind": r.Kind, "queue": r.Queue, "priority": *r.Priority, "max_attempts": r.MaxAttempts}
+	for name, d := range map[string]time.Duration{"delay": r.Delay, "timeout": r.Timeout, "retention": r.Retention} {
 		if d > 0 {
-			args = append(args, "--"+name, d.String())
+			options[name] = d.String()
 		}
 	}
 	if r.ID != "" {
-		args = append(args, "--id", r.ID)
+		options["id"] = r.ID
+	}
+	return options
+}
+
+// jobArgs returns the arguments for one job.
+func jobArgs(r queue.Request) (args []string) {
+	for name, value := range jobOptions(r) {
+		args = append(args, "--"+strings.ReplaceAll(name, "_", "-"), fmt.Sprint(value))
 	}
 	return append(args, string(r.Payload))
 }
@@ -93,16 +94,7 @@ func jobArgs(r queue.Request) []string {
 func jobLines(requests []queue.Request) string {
 	var b strings.Builder
 	for _, r := range requests {
-		line := map[string]any{"kind": r.Kind, "queue": r.Queue, "priority": *r.Priority, "max_attempts": r.MaxAttempts}
-		for name, d := range times(r) {
-			if d > 0 {
-				line[name] = d.String()
-			}
-		}
-		if r.ID != "" {
-			line["id"] = r.ID
-		}
-		head, _ := json.Marshal(line) // names and numbers cannot fail
+		head, _ := json.Marshal(jobOptions(r)) // names and numbers cannot fail
 		// The payload keeps its bytes; Marshal may write them in another way.
 		fmt.Fprintf(&b, "%s,\"payload\":%s}\n", head[:len(head)-1], r.Payload)
 	}

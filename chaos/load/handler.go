@@ -184,15 +184,12 @@ func (w *Worker) enqueue(ctx context.Context, t Task, job *queue.Job[[]byte], id
 		T: history.Now(), Phase: history.Invoke, Client: w.name, N: int(w.n.Add(1)), Verb: "enqueue", By: "handler",
 		Queue: job.Queue, ID: id, Chosen: true, Priority: job.Priority, Max: job.MaxAttempts,
 	}
-	payload, err := Task{Op: fmt.Sprintf("%s/%d", op.Client, op.N), Run: t.Run}.Seal()
-	if err != nil {
-		return err
-	}
+	payload := Task{Op: fmt.Sprintf("%s/%d", op.Client, op.N), Run: t.Run}.Seal()
 	op.Sum = history.Sum(payload)
 	if err := w.calls.Write(op); err != nil {
 		return fmt.Errorf("the history cannot be written: %w", err) // nothing was sent
 	}
-	_, err = w.jobs.Enqueue(ctx, queue.Request{Kind: Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{
+	_, err := w.jobs.Enqueue(ctx, queue.Request{Kind: Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{
 		Queue: job.Queue, ID: id, Priority: queue.Priority(job.Priority), MaxAttempts: job.MaxAttempts,
 	}})
 	end := Ended(op, id, err)

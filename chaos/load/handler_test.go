@@ -36,10 +36,7 @@ func open(t *testing.T, jobs *queue.Client) (w *Worker, dir string) {
 func job(t *testing.T, task Task, attempt int, fence int64) *queue.Job[[]byte] {
 	t.Helper()
 	task.Op = "p1/7"
-	payload, err := task.Seal()
-	if err != nil {
-		t.Fatal(err)
-	}
+	payload := task.Seal()
 	return &queue.Job[[]byte]{
 		Info: queue.Info{ID: "j1", Queue: "mail", Attempt: attempt, Fence: fence, MaxAttempts: 3, Priority: 4}, In: payload,
 	}
@@ -365,10 +362,7 @@ func TestAPayloadIsSealedAndVerified(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			payload, err := task.Seal()
-			if err != nil {
-				t.Fatal(err)
-			}
+			payload := task.Seal()
 			got, err := Verify(payload)
 			if err != nil || got.Op != task.Op || got.Run != task.Run || len(got.Acts) != len(task.Acts) || got.Pad != task.Pad {
 				t.Errorf("Verify(%s) = %+v, %v", payload, got, err)
@@ -379,10 +373,7 @@ func TestAPayloadIsSealedAndVerified(t *testing.T) {
 
 func TestAChangedPayloadIsFound(t *testing.T) {
 	t.Parallel()
-	payload, err := Task{Op: "p1/1", Run: time.Second, Acts: []Act{Panic}}.Seal()
-	if err != nil {
-		t.Fatal(err)
-	}
+	payload := Task{Op: "p1/1", Run: time.Second, Acts: []Act{Panic}}.Seal()
 	for i := range payload {
 		changed := append([]byte(nil), payload...)
 		changed[i] ^= 1
@@ -421,10 +412,7 @@ func TestAnAttemptHasItsAct(t *testing.T) {
 }
 
 func FuzzVerify(f *testing.F) {
-	payload, err := Task{Op: "p1/1"}.Seal()
-	if err != nil {
-		f.Fatal(err)
-	}
+	payload := Task{Op: "p1/1"}.Seal()
 	f.Add(payload)
 	f.Add([]byte(sealHead))
 	f.Fuzz(func(t *testing.T, payload []byte) {

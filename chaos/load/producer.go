@@ -101,8 +101,8 @@ func Produce(ctx context.Context, o Options) error {
 	return p.run(ctx, p.share(plan))
 }
 
-// resume reads from client.jsonl what an earlier process of this number has done. A call
-// without an end is unknown.
+// resume reads from client.jsonl the calls of earlier processes with this number. A call
+// without an end has an unknown outcome.
 func (p *producer) resume(plan []Item) error {
 	var ops []history.Op
 	if err := history.Lines(filepath.Join(p.Dir, history.ClientFile), &ops); err != nil {

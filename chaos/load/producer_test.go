@@ -362,7 +362,7 @@ func TestAnOperatorLetsEverythingGoInTheEnd(t *testing.T) {
 	defer calls.Close()
 	p.calls = calls
 	for _, it := range planned {
-		if e, err := p.act(t.Context(), it); err != nil || e.phase != history.OK {
+		if e, err := p.change(t.Context(), it); err != nil || e.phase != history.OK {
 			t.Fatalf("%+v: %+v, %v", it, e, err)
 		}
 		paused := it.Verb == Pause || it.Verb == Purge || it.Verb == Cancel

@@ -102,13 +102,10 @@ const (
 )
 
 // Seal makes the payload of a task: one line of JSON.
-func (t Task) Seal() ([]byte, error) {
-	text, err := json.Marshal(t)
-	if err != nil {
-		return nil, err
-	}
-	rest := text[1:] // after the brace: a task always has a field
-	return append([]byte(sealHead+history.Sum(rest)+sealTail), rest...), nil
+func (t Task) Seal() []byte {
+	text, _ := json.Marshal(t) // strings and numbers cannot fail
+	rest := text[1:]           // after the brace: a task always has a field
+	return append([]byte(sealHead+history.Sum(rest)+sealTail), rest...)
 }
 
 // Verify returns the task of a payload. The error says why Seal has not made this

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -56,9 +57,7 @@ func (g *Group) Start(c Command) (*Child, error) {
 	defer release.Close()
 	child.cmd = exec.Command("/bin/sh", append([]string{"-c", startScript, c.Name, c.Program}, c.Args...)...)
 	child.cmd.Stdout, child.cmd.Stderr = out, out
-	if child.cmd.Dir = c.Dir; c.Dir == "" {
-		child.cmd.Dir = g.dir
-	}
+	child.cmd.Dir = cmp.Or(c.Dir, g.dir)
 	child.cmd.Env = append(cleanEnv(os.Environ()), c.Env...)
 	child.cmd.ExtraFiles = []*os.File{r}
 	child.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -128,7 +127,7 @@ func (c *Child) Kill() {
 }
 
 // Term asks the process to end. If it is paused, it ends after Resume.
-func (c *Child) Term() { c.signal(syscall.SIGTERM) }
+func (c *Child) Term() { _ = c.cmd.Process.Signal(syscall.SIGTERM) } // it may be gone already
 
 // Pause freezes the process and its group.
 func (c *Child) Pause() { c.signal(syscall.SIGSTOP) }
@@ -136,16 +135,11 @@ func (c *Child) Pause() { c.signal(syscall.SIGSTOP) }
 // Resume continues them.
 func (c *Child) Resume() { c.signal(syscall.SIGCONT) }
 
-// signal sends s to the group, or SIGTERM to the process alone.
+// signal sends s to the whole process group.
 func (c *Child) signal(s syscall.Signal) {
-	if c.HasEnded() {
-		return
+	if !c.HasEnded() {
+		_ = syscall.Kill(-c.PID(), s) // it may be gone already
 	}
-	if s == syscall.SIGTERM {
-		_ = c.cmd.Process.Signal(s) // it may be gone already
-		return
-	}
-	_ = syscall.Kill(-c.PID(), s) // it may be gone already
 }
 
 // LogTail returns the end of its output, at most so many lines.

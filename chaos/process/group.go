@@ -107,11 +107,7 @@ func Open(o Options) (_ *Group, err error) {
 		return nil, err
 	}
 	if err := g.watch(o.Name+"-watchdog", remove); err != nil {
-		err = fmt.Errorf("watchdog: %w", err)
-		if remove != "" {
-			err = errors.Join(err, os.RemoveAll(remove))
-		}
-		return nil, err
+		return nil, errors.Join(fmt.Errorf("watchdog: %w", err), os.RemoveAll(remove)) // "" removes nothing
 	}
 	return g, nil
 }

@@ -6,19 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// limitFiles keeps a process from writing beyond so many bytes of any file.
-func limitFiles(pid int, size int64) error {
-	return fileLimit(pid, func(l *unix.Rlimit) { l.Cur = uint64(size) })
-}
-
-// unlimitFiles ends that.
-func unlimitFiles(pid int) error { return fileLimit(pid, func(l *unix.Rlimit) { l.Cur = l.Max }) }
-
-func fileLimit(pid int, change func(*unix.Rlimit)) error {
+// limitFiles keeps a process from writing beyond size bytes of any file. math.MaxUint64
+// lifts the limit.
+func limitFiles(pid int, size uint64) error {
 	var limit unix.Rlimit
 	err := unix.Prlimit(pid, unix.RLIMIT_FSIZE, nil, &limit)
 	if err == nil {
-		change(&limit)
+		limit.Cur = min(size, limit.Max)
 		err = unix.Prlimit(pid, unix.RLIMIT_FSIZE, &limit, nil)
 	}
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -57,9 +58,9 @@ func (s *Server) Disk(ctx context.Context, full bool) error {
 		if err != nil {
 			return err
 		}
-		return limitFiles(child.PID(), size)
+		return limitFiles(child.PID(), uint64(size))
 	}
-	if err := unlimitFiles(child.PID()); err != nil {
+	if err := limitFiles(child.PID(), math.MaxUint64); err != nil {
 		return err
 	}
 	err := waitFor(ctx, child, func(ctx context.Context) error {
@@ -117,16 +118,12 @@ func (s *Server) runEndlessScript(ctx context.Context, d time.Duration) error {
 	go func() { // ends when the script is killed, at the latest after its time-out
 		ended <- patient.Eval(context.WithoutCancel(ctx), "while true do end", nil).Err()
 	}()
-	end := time.NewTimer(d)
-	defer end.Stop()
 	select {
-	case <-end.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	case err := <-ended:
 		return err
 	}
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
 	for {
 		_ = s.rdb.ScriptKill(context.WithoutCancel(ctx)).Err() // fails only while the script is not old enough
 		select {
@@ -135,7 +132,7 @@ func (s *Server) runEndlessScript(ctx context.Context, d time.Duration) error {
 				return nil
 			}
 			return err
-		case <-again.C:
+		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

@@ -70,7 +70,6 @@ func StartSentinel(ctx context.Context, g *process.Group, o Options) (_ *Sentine
 // hostPort is its address as the configuration of Redis writes it.
 func (s *Server) hostPort() string { return s.o.Host + " " + strconv.Itoa(s.port) }
 
-// startOne starts a Sentinel.
 func (s *Sentinel) startOne(ctx context.Context, g *process.Group, o Options, name string) (*sentinel, error) {
 	port, err := FreePort(o.Host)
 	if err != nil {

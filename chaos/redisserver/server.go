@@ -283,8 +283,6 @@ func dial(ctx context.Context, addr string) error {
 func waitFor(ctx context.Context, child *process.Child, check func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	var last error
 	for {
 		once, done := context.WithTimeout(ctx, 2*time.Second) // a server that does not answer may have ended
@@ -301,7 +299,7 @@ func waitFor(ctx context.Context, child *process.Child, check func(ctx context.C
 			return fmt.Errorf("it ended by itself: %s", child.LogTail(10))
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w; it said: %s", context.Cause(ctx), last, child.LogTail(10))
-		case <-tick.C:
+		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }

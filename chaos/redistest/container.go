@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"net"
 	"net/netip"
 	"os"
@@ -16,7 +17,6 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 	"github.com/testcontainers/testcontainers-go"
-	"github.com/testcontainers/testcontainers-go/log"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
@@ -41,7 +41,8 @@ func dockerProvider() (p *testcontainers.DockerProvider, err error) {
 	if err := os.Setenv("TESTCONTAINERS_RYUK_DISABLED", "true"); err != nil {
 		return nil, err
 	}
-	generic, err := testcontainers.ProviderDefault.GetProvider(testcontainers.WithLogger(silent{}))
+	silent := log.New(io.Discard, "", 0) // drops only progress: errors are returned
+	generic, err := testcontainers.ProviderDefault.GetProvider(testcontainers.WithLogger(silent))
 	if err != nil {
 		return nil, err
 	}
@@ -51,13 +52,6 @@ func dockerProvider() (p *testcontainers.DockerProvider, err error) {
 	}
 	return p, nil
 }
-
-// silent drops testcontainers' progress. Errors come back as errors.
-type silent struct{}
-
-func (silent) Printf(string, ...any) {}
-
-var _ log.Logger = silent{}
 
 // containerized is a Redis in a container.
 type containerized struct {

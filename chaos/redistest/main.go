@@ -115,12 +115,7 @@ func Both(t *testing.T, f func(t *testing.T, rdb *redis.Client, kind string)) {
 	t.Helper()
 	t.Run("redis-server", func(t *testing.T) { f(t, Client(t), "redis-server") })
 	t.Run("miniredis", func(t *testing.T) {
-		m, err := miniredis.Run()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(m.Close)
-		rdb := redisserver.NewClient(m.Addr(), "")
+		rdb := redisserver.NewClient(miniredis.RunT(t).Addr(), "")
 		t.Cleanup(func() { _ = rdb.Close() })
 		f(t, rdb, "miniredis")
 	})

@@ -1,6 +1,7 @@
 package redistest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,10 +155,7 @@ func (l *local) remove() error { return errors.Join(l.Close(), l.group.Close()) 
 // choose follows KELPIE_TEST_BACKEND, or takes the first that exists: a program,
 // then a Docker engine. It returns one of both: the program, or the image.
 func choose() (program, image string, err error) {
-	image = os.Getenv("KELPIE_TEST_IMAGE")
-	if image == "" {
-		image = "redis:7-alpine"
-	}
+	image = cmp.Or(os.Getenv("KELPIE_TEST_IMAGE"), "redis:7-alpine")
 	switch kind := os.Getenv("KELPIE_TEST_BACKEND"); kind {
 	case "container":
 		return "", image, nil

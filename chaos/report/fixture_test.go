@@ -39,10 +39,11 @@ func aRun(seconds, jobs int) (*history.History, *check.Verdict) {
 		check.MeasureLost: 0, check.RecoveryP50: 2210, check.RecoveryP95: 2860, check.RecoveryMax: 3120.5, check.LateP50: 1.4, check.LateP99: 11, check.LateMax: 210,
 		check.MeasureDuplicates: 9, check.Throughput: 318.25, "of_a_later_judge": 7,
 	}, Took: 184_000}
-	for i, name := range check.Names() {
+	for i, rule := range check.Rules {
+		name := rule.Name
 		v.Invariants = append(v.Invariants, check.Invariant{Name: name, Sentence: "what " + name + " says holds", Verdict: check.Pass, Checked: jobs + i})
 	}
-	for _, name := range check.Coverages() {
+	for _, name := range check.Coverages {
 		v.Coverage = append(v.Coverage, check.Coverage{Name: name, Have: draw.IntN(300), Need: draw.IntN(2) * 3})
 	}
 	v.Bars = []check.Bar{{Measure: check.RecoveryP95, Most: 3000, Have: 2860, Verdict: check.Pass, Why: "promise 6"}, {Measure: check.RecoveryMax, Most: 5000, Have: 3120.5, Verdict: check.Pass}}

@@ -37,6 +37,7 @@
 package report
 
 import (
+	"cmp"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -160,4 +161,88 @@ func quantile(values []int64, percent int) int64 {
 	sorted := slices.Sorted(slices.Values(values))
 	rank := (len(sorted)*percent + 99) / 100 // rounded up
 	return sorted[max(rank, 1)-1]
+}
+
+// Fault is what became of one fault of the plan. Times are µs after the run
+// began.
+type Fault struct {
+	N       int      `json:"n"`
+	Kind    string   `json:"kind"`
+	Aim     string   `json:"aim"`
+	Targets []string `json:"targets"` // nodes, "redis", pairs "a|b"
+	Begin   int64    `json:"begin"`
+	End     int64    `json:"end"`     // of its repair; Begin if that was never written
+	Held    int      `json:"held"`    // jobs that the targets held when they were hit
+	Sweeper bool     `json:"sweeper"` // a target held the sweeper lock
+	Skipped bool     `json:"skipped"` // it struck nothing, Note says why
+	Sick    string   `json:"sick"`    // "", "before" or "after": when the health around it was bad; before wins
+	Note    string   `json:"note"`
+
+	begun bool
+}
+
+// faults joins the lines of each fault, in the order in which they began; times
+// count from from. Health that was asked for outside of any fault (N 0) is the
+// judge's matter.
+func faults(strikes []history.FaultEvent, from int64) []Fault {
+	all := []Fault{}
+	for _, s := range strikes {
+		if s.N == 0 {
+			continue
+		}
+		at := max(0, s.T-from)
+		i := slices.IndexFunc(all, func(f Fault) bool { return f.N == s.N })
+		if i < 0 {
+			i = len(all)
+			all = append(all, Fault{N: s.N, Targets: []string{}, Begin: at, End: at})
+		}
+		all[i].add(s, at)
+	}
+	slices.SortStableFunc(all, func(a, b Fault) int { return cmp.Compare(a.Begin, b.Begin) })
+	return all
+}
+
+func (f *Fault) add(s history.FaultEvent, at int64) {
+	f.Kind = cmp.Or(f.Kind, s.Kind)
+	f.Aim = cmp.Or(f.Aim, s.Aim)
+	if s.Note != "" && s.Phase != history.Health {
+		f.Note = s.Note
+	}
+	switch s.Phase {
+	case history.Begin:
+		f.Begin, f.End, f.begun = at, at, true
+	case history.Hit:
+		f.Held += len(s.Held)
+		f.Sweeper = f.Sweeper || s.Sweeper
+		if s.Target != "" && !slices.Contains(f.Targets, s.Target) {
+			f.Targets = append(f.Targets, s.Target)
+		}
+	case history.End:
+		f.End = at
+	case history.Skip:
+		f.Skipped = true
+	case history.Health:
+		if !s.OK && (!f.begun || f.Sick == "") {
+			f.Note = cmp.Or(f.Note, s.Note)
+			f.Sick = "before"
+			if f.begun {
+				f.Sick = "after"
+			}
+		}
+	}
+}
+
+// processKinds are the kinds of faults that break processes.
+var processKinds = []string{"kill", "term", "term-kill", "stop", "storm", "rolling", "last-words"}
+
+// target says what a kind of fault breaks: redis, process or network. The style
+// sheet has a colour for each.
+func target(kind string) string {
+	switch {
+	case slices.Contains(history.RedisKinds, kind):
+		return "redis"
+	case slices.Contains(processKinds, kind):
+		return "process"
+	}
+	return "network"
 }

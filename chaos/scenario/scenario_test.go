@@ -74,7 +74,7 @@ func TestEveryPlanIsSound(t *testing.T) {
 				}
 			}
 			for name := range run.Needs {
-				if !slices.Contains(check.Coverages(), name) {
+				if !slices.Contains(check.Coverages, name) {
 					t.Errorf("%s needs %q, which the judge does not count", s.Name, name)
 				}
 			}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
 const (
@@ -126,19 +127,14 @@ func Overlay(dir string, files map[string][]byte) (string, error) {
 			return "", err
 		}
 	}
-	list, err := json.Marshal(map[string]any{"Replace": replace})
-	if err != nil {
-		return "", err
-	}
 	path := filepath.Join(dir, "overlay.json")
-	return path, os.WriteFile(path, list, 0o644)
+	return path, history.Save(path, map[string]any{"Replace": replace})
 }
 
 // ask runs the Go tool.
 func ask(ctx context.Context, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", args...).Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w: %s", err, bytes.TrimSpace(exit.Stderr))
 	}
 	if err != nil {

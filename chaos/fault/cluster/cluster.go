@@ -36,6 +36,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
@@ -56,12 +57,9 @@ type Spec struct {
 	// Settings must have Nodes and Workers. For zero values kelpie node uses its
 	// defaults.
 	Settings history.Settings
-	Names    []string // default n1, n2, ...
-	Seed     uint64   // of what the links draw
+	Seed     uint64 // of what the links draw
 
-	Netns     bool   // a network namespace for each node
-	StateDirs bool   // a state directory for each node, in Dir/state
-	Log       string // log level of the nodes; default info
+	Netns bool // a network namespace for each node
 
 	Skew   map[int]time.Duration // how far a node's wall clock is off, by its number from 0
 	Skewed string                // the program for those, made by Skewed
@@ -86,17 +84,8 @@ func (s *Spec) check() error {
 	require(s.Group != nil, "needs a process group")
 	require(s.Kelpie != "" && s.Dir != "" && s.RedisURL != nil, "needs a program, a folder and the address of Redis")
 	require(n >= 1 && n <= mostNodes, "%d nodes: must be 1 to %d", n, mostNodes)
-	require(len(s.Names) == 0 || len(s.Names) == n, "%d names for %d nodes", len(s.Names), n)
 	require(len(s.Skew) == 0 || s.Skewed != "", "clocks that are off need the build for them")
 	return errors.Join(problems...)
-}
-
-// name of the node with that number.
-func (s *Spec) name(n int) string {
-	if len(s.Names) > 0 {
-		return s.Names[n]
-	}
-	return "n" + strconv.Itoa(n+1)
 }
 
 // Cluster is the nodes of a run. Its methods are safe for concurrent use once Open has
@@ -201,9 +190,7 @@ func (c *Cluster) Healthy(nodes []queue.NodeInfo) error {
 }
 
 // WaitHealthy waits until the cluster is healthy. The error says what was wrong last.
-func (c *Cluster) WaitHealthy(ctx context.Context, space interface {
-	Nodes(ctx context.Context) ([]queue.NodeInfo, error)
-}) error {
+func (c *Cluster) WaitHealthy(ctx context.Context, space *queue.Client) error {
 	for {
 		nodes, err := space.Nodes(ctx)
 		if err == nil {
@@ -254,3 +241,60 @@ func (c *Cluster) Close() error {
 	}
 	return c.network.close()
 }
+
+// Node is one node of the cluster: a name, and the process that has it now.
+type Node struct {
+	*process.Service
+	cluster *Cluster
+	number  int
+}
+
+func newNode(c *Cluster, number int) *Node {
+	n := &Node{cluster: c, number: number}
+	n.Service = process.NewService("n"+strconv.Itoa(number+1), c.spec.Group, n.command, func(err error) {
+		if err == nil {
+			err = errors.New(n.Name() + " ended by itself: exit status 0")
+		}
+		if c.spec.Lost != nil {
+			c.spec.Lost(n.Name(), err)
+		}
+	})
+	return n
+}
+
+func (n *Node) command() process.Command {
+	s := &n.cluster.spec
+	c := process.Command{Program: s.Kelpie}
+	if skew, ok := s.Skew[n.number]; ok {
+		c.Program, c.Env = s.Skewed, []string{skewVariable + "=" + skew.String()}
+	}
+	c.Args = []string{
+		"node", "--redis", s.RedisURL(n.number), "--name", n.Name(), "--gossip", n.cluster.network.gossip(n.number),
+		"--chaos", n.cluster.dir, "--workers", strconv.Itoa(max(1, s.Settings.Workers)),
+	}
+	option := func(flag, value string) {
+		if value != "" {
+			c.Args = append(c.Args, flag, value)
+		}
+	}
+	length := func(flag string, d time.Duration) {
+		if d > 0 {
+			option(flag, d.String())
+		}
+	}
+	option("--prefix", s.Prefix)
+	option("--queues", strings.Join(s.Settings.Queues, ","))
+	length("--heartbeat", s.Settings.Heartbeat)
+	length("--silence", s.Settings.Silence)
+	length("--lease", s.Settings.Lease)
+	length("--drain-timeout", s.Settings.Drain)
+	c.Program, c.Args = n.cluster.network.enter(n.number, c.Program, c.Args)
+	return c
+}
+
+// Unplug cuts the node from everything, like a network cable that is pulled. It needs
+// Spec.Netns.
+func (n *Node) Unplug() error { return n.cluster.network.plug(n.number, false) }
+
+// Plug puts the cable back.
+func (n *Node) Plug() error { return n.cluster.network.plug(n.number, true) }

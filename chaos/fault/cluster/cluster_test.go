@@ -168,40 +168,40 @@ func (f *testCluster) eventually(what string, ok func(of map[string]queue.NodeIn
 
 func TestANodeKeepsItsNameOverItsProcesses(t *testing.T) {
 	t.Parallel()
-	f := newTestCluster(t, 2, func(s *Spec) { s.Names = []string{"bess", "fly"}; s.StateDirs = true })
-	bess := node(f, "bess")
-	if bess.Running() || bess.PID() != 0 || node(f, "moss") != nil {
+	f := newTestCluster(t, 2, func(*Spec) {})
+	n1 := node(f, "n1")
+	if n1.Running() || n1.PID() != 0 || node(f, "moss") != nil {
 		t.Error("a node runs before its start, or there is one too many")
 	}
-	<-bess.Ended() // closed before the first start
-	bess.Kill()    // and nothing happens
+	<-n1.Ended() // closed before the first start
+	n1.Kill()    // and nothing happens
 	f.start()
-	if err := bess.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "bess runs already") {
+	if err := n1.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "n1 runs already") {
 		t.Errorf("a second Start: %v", err)
 	}
-	pid := bess.PID()
-	bess.Pause()
-	bess.Kill()
-	if bess.Running() {
+	pid := n1.PID()
+	n1.Pause()
+	n1.Kill()
+	if n1.Running() {
 		t.Error("a killed node runs")
 	}
 	f.healthy() // who does not run is not missed
 	if err := f.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if bess.PID() == pid {
+	if n1.PID() == pid {
 		t.Error("the new process is the old one")
 	}
 	f.healthy()
-	bess.Pause()
-	f.eventually("bess is silent", func(map[string]queue.NodeInfo) bool {
+	n1.Pause()
+	f.eventually("n1 is silent", func(map[string]queue.NodeInfo) bool {
 		nodes, err := f.space.Nodes(t.Context())
 		wrong := f.Healthy(nodes)
-		return err == nil && wrong != nil && strings.Contains(wrong.Error(), "bess has not beaten for")
+		return err == nil && wrong != nil && strings.Contains(wrong.Error(), "n1 has not beaten for")
 	})
-	bess.Resume()
+	n1.Resume()
 	f.healthy()
-	bess.Pause() // End lets it go on, else it could not end
+	n1.Pause() // End lets it go on, else it could not end
 	if err := f.End(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -247,10 +247,7 @@ func TestNodesDoTheWorkOfTheRunAndKeepItsLedger(t *testing.T) {
 	t.Parallel()
 	f := newTestCluster(t, 1)
 	f.start()
-	payload, err := load.Task{Op: "test/1"}.Seal()
-	if err != nil {
-		t.Fatal(err)
-	}
+	payload := load.Task{Op: "test/1"}.Seal()
 	id, err := f.space.Enqueue(t.Context(), queue.Request{Kind: load.Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{Queue: "b"}})
 	if err != nil {
 		t.Fatal(err)
@@ -381,8 +378,8 @@ func read(t *testing.T, path string, v any) {
 
 func TestASpecTellsAllItsFaults(t *testing.T) {
 	t.Parallel()
-	_, err := New(Spec{Names: []string{"a"}, Skew: map[int]time.Duration{0: time.Second}})
-	for _, want := range []string{"needs a process group", "needs a program, a folder", "0 nodes: must be 1 to 250", "1 names for 0 nodes", "need the build for them"} {
+	_, err := New(Spec{Skew: map[int]time.Duration{0: time.Second}})
+	for _, want := range []string{"needs a process group", "needs a program, a folder", "0 nodes: must be 1 to 250", "need the build for them"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("New = %v, want %q", err, want)
 		}
@@ -393,7 +390,7 @@ func TestANodeGetsWhatTheSpecSays(t *testing.T) {
 	t.Parallel()
 	s := Spec{
 		Group: &process.Group{}, Kelpie: "/bin/kelpie", Dir: "/run", Prefix: "p", RedisURL: func(n int) string { return []string{"r0", "r1"}[n] },
-		Log: "debug", StateDirs: true, Skew: map[int]time.Duration{1: -2 * time.Minute}, Skewed: "/bin/skewed",
+		Skew: map[int]time.Duration{1: -2 * time.Minute}, Skewed: "/bin/skewed",
 	}
 	s.Settings.Nodes, s.Settings.Workers, s.Settings.Queues = 2, 7, []string{"a", "b=3"}
 	s.Settings.Heartbeat, s.Settings.Silence, s.Settings.Lease, s.Settings.Drain = time.Second, 2*time.Second, 9*time.Second, 3*time.Second
@@ -402,10 +399,10 @@ func TestANodeGetsWhatTheSpecSays(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.dir, h.network = "/run", &loopback{port: "0"}
-	const rest = " --chaos /run --workers 7 --prefix p --queues a,b=3 --log-level debug --heartbeat 1s --silence 2s --lease 9s --drain-timeout 3s --state-dir /run/state/"
+	const rest = " --chaos /run --workers 7 --prefix p --queues a,b=3 --heartbeat 1s --silence 2s --lease 9s --drain-timeout 3s"
 	for i, want := range []string{
-		"/bin/kelpie node --redis r0 --name n1 --gossip 127.0.66.1:0" + rest + "n1",
-		"KELPIE_CHAOS_SKEW=-2m0s /bin/skewed node --redis r1 --name n2 --gossip 127.0.66.2:0" + rest + "n2",
+		"/bin/kelpie node --redis r0 --name n1 --gossip 127.0.66.1:0" + rest,
+		"KELPIE_CHAOS_SKEW=-2m0s /bin/skewed node --redis r1 --name n2 --gossip 127.0.66.2:0" + rest,
 	} {
 		c := h.nodes[i].command()
 		if got := strings.Join(append(append(c.Env, c.Program), c.Args...), " "); got != want {

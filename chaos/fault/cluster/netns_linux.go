@@ -3,15 +3,14 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
@@ -34,9 +33,7 @@ type namespaces struct {
 }
 
 func newNamespaces(s Spec) network {
-	var id [3]byte
-	rand.Read(id[:]) // never fails (crypto/rand)
-	return &namespaces{group: s.Group, nodes: s.Settings.Nodes, id: hex.EncodeToString(id[:])}
+	return &namespaces{group: s.Group, nodes: s.Settings.Nodes, id: fmt.Sprintf("%06x", rand.IntN(1<<24))}
 }
 
 // door is this machine's end of its cable to the bridge.
@@ -72,9 +69,6 @@ func (n *namespaces) open(ctx context.Context) (err error) {
 	if n.ip, err = exec.LookPath("ip"); err != nil {
 		return errors.New("network namespaces need the program ip (package iproute2)")
 	}
-	if n.ip, err = filepath.Abs(n.ip); err != nil {
-		return err
-	}
 	if n.net, err = freeNetwork(); err != nil {
 		return err
 	}
@@ -85,7 +79,7 @@ func (n *namespaces) open(ctx context.Context) (err error) {
 	if err := n.cleanup("link", door); err != nil {
 		return err
 	}
-	for _, args := range [][]string{
+	err = n.runAll(ctx, [][]string{
 		{"netns", "add", hub},
 		{"-n", hub, "link", "add", "br0", "type", "bridge"},
 		{"-n", hub, "link", "set", "br0", "up"},
@@ -93,10 +87,9 @@ func (n *namespaces) open(ctx context.Context) (err error) {
 		{"addr", "add", n.host() + "/24", "dev", door},
 		{"link", "set", door, "up"},
 		{"-n", hub, "link", "set", "host", "master", "br0", "up"},
-	} {
-		if err := n.run(ctx, args...); err != nil {
-			return err
-		}
+	})
+	if err != nil {
+		return err
 	}
 	for node := range n.nodes {
 		if err := n.add(ctx, node); err != nil {
@@ -112,19 +105,14 @@ func (n *namespaces) add(ctx context.Context, node int) error {
 	if err := n.cleanup("netns", space); err != nil {
 		return err
 	}
-	for _, args := range [][]string{
+	return n.runAll(ctx, [][]string{
 		{"netns", "add", space},
 		{"-n", hub, "link", "add", cable, "type", "veth", "peer", "name", "eth0", "netns", space},
 		{"-n", hub, "link", "set", cable, "master", "br0", "up"},
 		{"-n", space, "addr", "add", n.peer(node) + "/24", "dev", "eth0"},
 		{"-n", space, "link", "set", "eth0", "up"},
 		{"-n", space, "link", "set", "lo", "up"},
-	} {
-		if err := n.run(ctx, args...); err != nil {
-			return err
-		}
-	}
-	return nil
+	})
 }
 
 // removeScript removes, with the program $1, the object of kind $2 and name $3. It
@@ -147,22 +135,25 @@ func (n *namespaces) plug(node int, in bool) error {
 	if in {
 		state = "up"
 	}
-	return n.run(context.Background(), "-n", n.hub(), "link", "set", n.cable(node), state)
+	return n.runAll(context.Background(), [][]string{{"-n", n.hub(), "link", "set", n.cable(node), state}})
 }
 
 // close removes all of them, the latest first.
 func (n *namespaces) close() error {
 	var faults []error
-	for i := len(n.cleanups) - 1; i >= 0; i-- {
-		faults = append(faults, n.cleanups[i]())
+	for _, cleanup := range slices.Backward(n.cleanups) {
+		faults = append(faults, cleanup())
 	}
 	n.cleanups = nil
 	return errors.Join(faults...)
 }
 
-func (n *namespaces) run(ctx context.Context, args ...string) error {
-	if out, err := exec.CommandContext(ctx, n.ip, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("network namespaces cannot be made here: ip %s: %w: %s", args, err, bytes.TrimSpace(out))
+// runAll runs ip with each list of arguments, and stops at the first error.
+func (n *namespaces) runAll(ctx context.Context, commands [][]string) error {
+	for _, args := range commands {
+		if out, err := exec.CommandContext(ctx, n.ip, args...).CombinedOutput(); err != nil {
+			return fmt.Errorf("network namespaces cannot be made here: ip %s: %w: %s", args, err, bytes.TrimSpace(out))
+		}
 	}
 	return nil
 }
@@ -174,9 +165,7 @@ func freeNetwork() (netip.Prefix, error) {
 		return netip.Prefix{}, err
 	}
 	for range 100 {
-		var b [2]byte
-		rand.Read(b[:]) // never fails (crypto/rand)
-		p := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, b[0], b[1], 0}), 24)
+		p := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(rand.IntN(256)), byte(rand.IntN(256)), 0}), 24)
 		if !taken(p, addrs) {
 			return p, nil
 		}
@@ -185,11 +174,8 @@ func freeNetwork() (netip.Prefix, error) {
 }
 
 func taken(p netip.Prefix, addrs []net.Addr) bool {
-	for _, a := range addrs {
+	return slices.ContainsFunc(addrs, func(a net.Addr) bool {
 		other, err := netip.ParsePrefix(a.String())
-		if err == nil && p.Overlaps(other.Masked()) {
-			return true
-		}
-	}
-	return false
+		return err == nil && p.Overlaps(other.Masked())
+	})
 }

@@ -44,20 +44,30 @@ var errNoPlug = errors.New("only a node with its own network namespace can be un
 // machine. All have one port, which a node keeps over restarts.
 type loopback struct{ port string }
 
-// open chooses a port that is free now on the first node's address, for TCP and
-// UDP both.
+// freePorts returns n different ports of a host that are free now for both TCP and UDP.
+func freePorts(host string, n int) (ports []string, err error) {
+	for range n {
+		tcp, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+		if err != nil {
+			return nil, err
+		}
+		defer tcp.Close() // stays open until all are chosen
+		udp, err := net.ListenPacket("udp", tcp.Addr().String())
+		if err != nil {
+			return nil, fmt.Errorf("a port for gossip: %w", err)
+		}
+		defer udp.Close()
+		ports = append(ports, strconv.Itoa(tcp.Addr().(*net.TCPAddr).Port))
+	}
+	return ports, nil
+}
+
 func (l *loopback) open(context.Context) error {
-	tcp, err := net.Listen("tcp", net.JoinHostPort(l.peer(0), "0"))
-	if err != nil {
-		return err
+	free, err := freePorts(l.peer(0), 1)
+	if err == nil {
+		l.port = free[0]
 	}
-	defer tcp.Close()
-	_, l.port, _ = net.SplitHostPort(tcp.Addr().String())
-	udp, err := net.ListenPacket("udp", tcp.Addr().String())
-	if err != nil {
-		return fmt.Errorf("a port for gossip: %w", err)
-	}
-	return udp.Close()
+	return err
 }
 
 func (loopback) close() error             { return nil }
@@ -73,32 +83,15 @@ func (loopback) enter(_ int, program string, args []string) (string, []string) {
 type ports struct {
 	loopback
 	nodes int
-	port  []int
+	port  []string
 }
 
-// open chooses ports that are free now for TCP and UDP. It holds them until it has
-// all, so no two are the same.
-func (p *ports) open(context.Context) error {
-	for range p.nodes {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return err
-		}
-		defer l.Close()
-		port := l.Addr().(*net.TCPAddr).Port
-		u, err := net.ListenPacket("udp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-		if err != nil {
-			return fmt.Errorf("a port for gossip: %w", err)
-		}
-		defer u.Close()
-		p.port = append(p.port, port)
-	}
-	return nil
+func (p *ports) open(context.Context) (err error) {
+	p.port, err = freePorts(p.host(), p.nodes)
+	return err
 }
 
-func (p *ports) peer(node int) string {
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.port[node]))
-}
+func (p *ports) peer(node int) string   { return net.JoinHostPort(p.host(), p.port[node]) }
 func (p *ports) gossip(node int) string { return p.peer(node) }
 
 // linksFile is read by nodes with --chaos.

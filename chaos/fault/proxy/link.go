@@ -102,7 +102,6 @@ func (l *link) put(lane chan message, c message) bool {
 	}
 }
 
-// readCommands reads commands of the client.
 func (l *link) readCommands() {
 	defer close(l.up)
 	r := bufio.NewReaderSize(l.client, 64<<10)
@@ -117,15 +116,12 @@ func (l *link) readCommands() {
 	}
 }
 
-// writeCommands sends them to Redis, also if the client has gone meanwhile.
+// writeCommands sends the client's commands to Redis, even if the client has gone meanwhile.
 func (l *link) writeCommands() {
 	w := bufio.NewWriterSize(l.server, 64<<10)
 	flush := func() { _ = w.Flush() } // its error comes again with the next write
 	for c := range l.up {
-		switch l.p.up.wait(c.due, l.open.Done(), flush) {
-		case closedFirst:
-			return
-		case lost:
+		if !l.p.up.wait(c.due, l.open.Done(), flush) {
 			l.end(true)
 			return
 		}
@@ -137,7 +133,7 @@ func (l *link) writeCommands() {
 		}
 	}
 	flush()
-	if l.p.up.wait(time.Time{}, l.open.Done(), flush) != passes { // the end of the connection waits as well
+	if !l.p.up.wait(time.Time{}, l.open.Done(), flush) { // the end of the connection waits as well
 		l.end(true)
 		return
 	}
@@ -149,15 +145,13 @@ func (l *link) writeCommands() {
 // send writes one command, unless a shot changes that. It returns false when the
 // connection is over.
 func (l *link) send(w *bufio.Writer, raw []byte) bool {
-	if l.opaque {
-		_, err := w.Write(raw)
-		return err == nil
+	if !l.opaque {
+		c := l.p.names.parse(raw)
+		if l.p.aim(c) && !l.applyBefore(c, w) {
+			return false
+		}
+		l.expectReply(c)
 	}
-	c := l.p.names.parse(raw)
-	if l.p.aim(c) && !l.applyBefore(c, w) {
-		return false
-	}
-	l.expectReply(c)
 	_, err := w.Write(raw)
 	return err == nil
 }
@@ -180,8 +174,7 @@ func (l *link) applyBefore(c *command, w *bufio.Writer) bool {
 		c.aimed = nil
 		return true
 	case Late:
-		a.counted(true)
-		l.p.sendLater(c, l.prologue())
+		l.sendLater(c)
 	default:
 		a.counted(false)
 	}
@@ -206,10 +199,14 @@ func (l *link) expectReply(c *command) {
 	l.unanswered = append(l.unanswered, c)
 }
 
-func (l *link) prologue() [][]byte {
+// sendLater counts a hit, and sends the command on a new connection after the delay of
+// its shot. Run waits for the goroutine.
+func (l *link) sendLater(c *command) {
+	c.aimed.counted(true)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.logins)
+	logins := slices.Clone(l.logins)
+	l.p.work.Go(func() { c.aimed.answered(l.p.late(c, logins)) })
 }
 
 // readReplies reads replies of Redis and finds their commands.
@@ -263,8 +260,7 @@ func (l *link) applyAfter(c *command, reply []byte) bool {
 		return false
 	}
 	if c.aimed.shot.Do == LateCopy {
-		c.aimed.counted(true)
-		l.p.sendLater(c, l.prologue())
+		l.sendLater(c)
 		return false
 	}
 	c.aimed.counted(false)
@@ -288,12 +284,8 @@ func (l *link) writeReplies() {
 	defer l.end(false)
 	w := bufio.NewWriterSize(l.client, 64<<10)
 	flush := func() { _ = w.Flush() } // its error comes again with the next write
-	clientGone := false
 	for c := range l.down {
-		switch l.p.down.wait(c.due, l.open.Done(), flush) {
-		case closedFirst:
-			return
-		case lost:
+		if !l.p.down.wait(c.due, l.open.Done(), flush) {
 			l.end(true)
 			return
 		}
@@ -301,16 +293,11 @@ func (l *link) writeReplies() {
 			flush()
 			return
 		}
-		if clientGone {
-			continue
-		}
-		if _, err := w.Write(c.raw); err != nil {
-			clientGone = true
-		}
+		_, _ = w.Write(c.raw) // if the client has gone, its replies are discarded
 		if len(l.down) == 0 {
-			clientGone = w.Flush() != nil
+			flush()
 		}
 	}
 	flush()
-	l.end(l.p.down.wait(time.Time{}, l.open.Done(), flush) == lost)
+	l.end(!l.p.down.wait(time.Time{}, l.open.Done(), flush))
 }

@@ -50,13 +50,14 @@ type Proxy struct {
 	up, down *gate
 	work     sync.WaitGroup // links and late commands; Run waits for them
 
-	mu        sync.Mutex
-	ctx       context.Context // of Run
-	listener  net.Listener    // nil: cut or ended
-	listening chan struct{}   // closed when there is a listener again
-	ended     bool
-	links     map[*link]bool
-	shots     []*Aimed // the oldest first
+	ctx context.Context // set by Run before it accepts a connection
+
+	mu       sync.Mutex
+	listener net.Listener // nil: cut or ended
+	changed  sync.Cond    // wakes Run after Mend and at the end
+	ended    bool
+	links    map[*link]bool
+	shots    []*Aimed // the oldest first
 }
 
 // Listen opens the address; port 0 takes a free one. upstream returns host:port of
@@ -67,10 +68,12 @@ func Listen(addr string, upstream func() string, names *Names) (*Proxy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("proxy: %w", err)
 	}
-	return &Proxy{
+	p := &Proxy{
 		addr: l.Addr().String(), upstream: upstream, names: names, up: newGate(), down: newGate(),
-		ctx: context.Background(), listener: l, links: map[*link]bool{},
-	}, nil
+		listener: l, links: map[*link]bool{},
+	}
+	p.changed.L = &p.mu
+	return p, nil
 }
 
 func listen(addr string) (net.Listener, error) {
@@ -92,44 +95,32 @@ func (p *Proxy) Addr() string { return p.addr }
 
 // Run serves until ctx ends, then closes all connections and the address.
 func (p *Proxy) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer p.work.Wait()
-	defer p.end()
-	defer cancel()
-	p.mu.Lock()
 	p.ctx = ctx
-	p.mu.Unlock()
-	defer context.AfterFunc(ctx, p.end)()
-	for {
-		l, mended := p.current()
-		if l == nil {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-mended:
-			}
-			continue
-		}
+	p.work.Go(func() {
+		<-ctx.Done()
+		p.end()
+	})
+	for l := p.current(); l != nil; l = p.current() {
 		client, err := l.Accept()
 		switch {
 		case err == nil:
 			p.admit(ctx, client)
-		case ctx.Err() != nil:
-			return nil
 		case !errors.Is(err, net.ErrClosed) && !errors.Is(err, syscall.EINVAL): // such as too many open files
 			time.Sleep(50 * time.Millisecond)
 		}
 	}
+	p.work.Wait()
+	return nil
 }
 
-// current returns the listener, or a channel that is closed when there is one again.
-func (p *Proxy) current() (net.Listener, <-chan struct{}) {
+// current returns the listener, and blocks while the proxy is cut. It returns nil at the end.
+func (p *Proxy) current() net.Listener {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.listener == nil && p.listening == nil {
-		p.listening = make(chan struct{})
+	for p.listener == nil && !p.ended {
+		p.changed.Wait()
 	}
-	return p.listener, p.listening
+	return p.listener
 }
 
 // admit starts a link for a connection, unless the address was cut meanwhile.
@@ -153,6 +144,7 @@ func (p *Proxy) admit(ctx context.Context, client net.Conn) {
 func (p *Proxy) end() {
 	p.mu.Lock()
 	p.ended = true
+	p.changed.Signal()
 	p.mu.Unlock()
 	p.Cut()
 }
@@ -202,10 +194,7 @@ func (p *Proxy) Mend() error {
 		return fmt.Errorf("proxy: %w", err)
 	}
 	p.listener = l
-	if p.listening != nil {
-		close(p.listening)
-		p.listening = nil
-	}
+	p.changed.Signal()
 	return nil
 }
 
@@ -222,9 +211,6 @@ func (p *Proxy) Aim(s Shot) *Aimed {
 func (p *Proxy) aim(c *command) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.shots) == 0 {
-		return false
-	}
 	p.shots = slices.DeleteFunc(p.shots, (*Aimed).over)
 	for _, a := range p.shots {
 		if a.hit(c) {
@@ -238,30 +224,18 @@ func (p *Proxy) aim(c *command) bool {
 // lateTimeout is for a late command: dialling, sending, and its reply.
 const lateTimeout = 10 * time.Second
 
-// sendLater sends a command on a connection of its own, after the delay of its
-// shot. The proxy owns the goroutine.
-func (p *Proxy) sendLater(c *command, opening [][]byte) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.ctx.Err() != nil {
-		c.aimed.answered("error: the proxy has ended")
-		return
-	}
-	p.work.Go(func() { c.aimed.answered(p.late(p.ctx, c, opening)) })
-}
-
 // late sends the command and returns a summary of the reply.
-func (p *Proxy) late(ctx context.Context, c *command, opening [][]byte) string {
-	if history.Sleep(ctx, c.aimed.shot.Delay) != nil {
+func (p *Proxy) late(c *command, logins [][]byte) string {
+	if history.Sleep(p.ctx, c.aimed.shot.Delay) != nil {
 		return "error: the proxy has ended"
 	}
-	conn, err := dial(ctx, p.upstream())
+	conn, err := dial(p.ctx, p.upstream())
 	if err != nil {
 		return "error: " + err.Error()
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	reply, err := ask(conn, append(opening, c.raw))
+	defer context.AfterFunc(p.ctx, func() { conn.Close() })()
+	reply, err := ask(conn, append(logins, c.raw))
 	if err != nil {
 		return "error: " + err.Error()
 	}

@@ -122,10 +122,7 @@ func words(raw []byte, most int) []string {
 		return nil
 	}
 	if raw[0] != '*' {
-		var plain []string
-		for _, w := range bytes.Fields(raw) {
-			plain = append(plain, string(w))
-		}
+		plain := strings.Fields(string(raw))
 		return plain[:min(len(plain), most)]
 	}
 	line, rest, _ := bytes.Cut(raw, []byte("\n"))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -74,7 +75,7 @@ func (a *Aimed) Hits() int {
 func (a *Aimed) Replies() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return append([]string(nil), a.replies...)
+	return slices.Clone(a.replies)
 }
 
 // Done is closed when all Times are hit, or after Cancel, once late commands have
@@ -179,45 +180,28 @@ func (g *gate) due() time.Time {
 	return time.Time{}
 }
 
-// waitResult is why a wait ended.
-type waitResult int
-
-const (
-	passes      waitResult = iota
-	lost                   // the direction drops what it held
-	closedFirst            // the connection ended first
-)
-
-// wait returns when the direction is open and the time due has come. It calls idle
-// before it has to wait.
-func (g *gate) wait(due time.Time, end <-chan struct{}, idle func()) waitResult {
+// wait blocks until the direction is open and the due time has come, and calls idle before
+// it blocks. It returns false if the message was dropped or the connection ended first.
+func (g *gate) wait(due time.Time, end <-chan struct{}, idle func()) bool {
 	for {
 		s := g.now.Load()
-		wait := time.Until(due)
-		if !s.Blocked && (due.IsZero() || wait <= 0) {
-			return passes
+		if !s.Blocked && time.Until(due) <= 0 {
+			return true
 		}
 		idle()
-		if s.Blocked {
-			select {
-			case <-s.over:
-				if s.Lost {
-					return lost
-				}
-			case <-end:
-				return closedFirst
-			}
-			continue
+		var timer <-chan time.Time
+		if !s.Blocked {
+			timer = time.After(time.Until(due))
 		}
-		t := time.NewTimer(wait)
 		select {
-		case <-t.C:
+		case <-timer:
 		case <-s.over:
+			if s.Blocked && s.Lost {
+				return false
+			}
 		case <-end:
-			t.Stop()
-			return closedFirst
+			return false
 		}
-		t.Stop()
 	}
 }
 

@@ -102,12 +102,11 @@ func (t Table) Text(w io.Writer) {
 	for _, row := range rows {
 		var line strings.Builder
 		for i, cell := range row {
-			cell = Clean(cell, mostCell)
-			pad := strings.Repeat(" ", width[i]-utf8.RuneCountInString(cell))
+			format := "%-*s  "
 			if t.IsNumber(i) {
-				cell, pad = pad+cell, ""
+				format = "%*s  "
 			}
-			line.WriteString(cell + pad + "  ")
+			fmt.Fprintf(&line, format, width[i], Clean(cell, mostCell))
 		}
 		fmt.Fprintln(w, strings.TrimRight(line.String(), " "))
 	}
