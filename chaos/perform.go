@@ -159,7 +159,7 @@ type progress struct {
 	begin time.Time // of the faults; zero before
 }
 
-func (r *run) tell(format string, args ...any) {
+func (r *run) logf(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.Tell != nil {
@@ -188,11 +188,11 @@ func (r *run) show() {
 	r.Show(p)
 }
 
-// countFault updates the state by a line of faults.jsonl, and tells it if people want to
-// know it.
+// countFault updates the progress with a fault event, and logs the event if it matters to
+// the user.
 func (r *run) countFault(e history.FaultEvent) {
 	if text := faultText(e); text != "" {
-		r.tell("%s", text)
+		r.logf("%s", text)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -222,7 +222,7 @@ func faultText(e history.FaultEvent) string {
 	case e.Phase == history.Skip:
 		return fmt.Sprintf("fault %d: %s skipped: %s", e.N, e.Kind, e.Note)
 	case e.Phase == history.Health && !e.OK:
-		return fmt.Sprintf("fault %d: %s: not well: %s", e.N, e.Kind, e.Note)
+		return fmt.Sprintf("fault %d: %s: unhealthy: %s", e.N, e.Kind, e.Note)
 	}
 	return ""
 }

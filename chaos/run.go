@@ -1,8 +1,8 @@
 // Package chaos runs real nodes on a real Redis, breaks them by a plan, and lets a
 // judge check what they left behind.
 //
-//	scenario   what is to happen, drawn from a seed
-//	load       the jobs, who enqueues them, and the handler
+//	scenario   the plan of faults, drawn from a seed
+//	load       the jobs, their producers, and the handler
 //	fault      breaks things and repairs them
 //	history    the files that record what happened
 //	check      the judge, which sees only the history
@@ -63,7 +63,7 @@ type Options struct {
 	Version  string           // of the binary that judges
 	Commit   string
 
-	// Tell receives sentences on what happens, one at a time. It may be nil.
+	// Tell receives log messages, one at a time. It may be nil.
 	Tell func(string)
 	// Show receives the state of the run a few times a second, one at a time. It may
 	// be nil.
@@ -154,9 +154,9 @@ func newRun(ctx context.Context, o Options) (*run, error) {
 		return nil, err
 	}
 	r := &run{Options: o, plan: plan}
-	r.tell("scenario %s, seed %d: %s", plan.Scenario, plan.Seed, o.Scenario.Says)
+	r.logf("scenario %s, seed %d: %s", plan.Scenario, plan.Seed, o.Scenario.Says)
 	if len(left) > 0 {
-		r.tell("left out, since the Redis is yours: %s", strings.Join(left, ", "))
+		r.logf("left out, since the Redis is yours: %s", strings.Join(left, ", "))
 	}
 	return r, os.MkdirAll(o.Dir, 0o755)
 }
@@ -169,7 +169,7 @@ func (r *run) save() error { return history.Save(filepath.Join(r.Dir, history.Ru
 func (r *run) removeData(ctx context.Context, verdict string) error {
 	switch {
 	case verdict == check.Fail && r.Redis != "":
-		r.tell("the keys of the run are kept in your Redis, prefix %s", r.prefix)
+		r.logf("the keys of the run are kept in your Redis, prefix %s", r.prefix)
 		return nil
 	case verdict == check.Fail:
 		return nil
@@ -189,14 +189,14 @@ func askVersion(ctx context.Context, plan *history.Run) error {
 	defer cancel()
 	out, err := exec.CommandContext(ctx, plan.Kelpie, "version", "--json").Output()
 	if err != nil {
-		return fmt.Errorf("%s is no kelpie that runs here: %w", plan.Kelpie, err)
+		return fmt.Errorf("%s is not a kelpie binary that runs here: %w", plan.Kelpie, err)
 	}
 	var v struct {
 		Version, Commit, Go string
 		Modified            bool
 	}
 	if err := json.Unmarshal(out, &v); err != nil {
-		return fmt.Errorf("%s is no kelpie: it answers %q to version --json", plan.Kelpie, bytes.TrimSpace(out[:min(len(out), 100)]))
+		return fmt.Errorf("%s is not a kelpie binary: it answers %q to version --json", plan.Kelpie, bytes.TrimSpace(out[:min(len(out), 100)]))
 	}
 	if v.Modified {
 		v.Commit += ", modified"

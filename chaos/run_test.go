@@ -72,7 +72,7 @@ func TestARunThatCannotBeginMakesNothing(t *testing.T) {
 		change func(*Options)
 		want   string
 	}{
-		"the binary is none": {func(o *Options) { o.Kelpie = "/nowhere/kelpie" }, "/nowhere/kelpie is no kelpie that runs here"},
+		"the binary is none": {func(o *Options) { o.Kelpie = "/nowhere/kelpie" }, "/nowhere/kelpie is not a kelpie binary that runs here"},
 		"the binary is another program": {
 			func(o *Options) { o.Kelpie = script(t, "echo hello") }, `it answers "hello" to version --json`},
 		"the folder holds a run": {func(o *Options) {

@@ -70,7 +70,7 @@ func (r *run) open(ctx context.Context) (err error) {
 func (r *run) openCluster(ctx context.Context) (err error) {
 	skewed := r.Skewed
 	if len(r.Scenario.Skew) > 0 && skewed == "" {
-		r.tell("building a kelpie whose wall clock is off, which may take some minutes")
+		r.logf("building a kelpie whose wall clock is off, which may take some minutes")
 		if skewed, err = cluster.Skewed(ctx, r.Dir); err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	if r.Netns {
 		r.plan.Settings.Topology += "; a network namespace for each node"
 	}
-	r.tell("redis: %s, %s, %s; prefix %s", r.plan.Redis, r.plan.Durable, r.plan.Settings.Topology, r.prefix)
+	r.logf("redis: %s, %s, %s; prefix %s", r.plan.Redis, r.plan.Durable, r.plan.Settings.Topology, r.prefix)
 	return nil
 }
 
@@ -163,8 +163,8 @@ func (r *run) openProxies(ctx context.Context) error {
 	return nil
 }
 
-// prepareQueues turns the logs on. With FencesAhead it leaves every queue as a clock
-// would that was an hour ahead.
+// prepareQueues turns the logs on. With FencesAhead it sets each queue's fence as if
+// Redis's clock had been an hour ahead.
 func (r *run) prepareQueues(ctx context.Context) error {
 	for _, q := range r.logs() {
 		if err := r.space.Store().KeepLog(ctx, q, true); err != nil {

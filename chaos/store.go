@@ -59,10 +59,10 @@ func openStore(ctx context.Context, r *run) (runRedis, error) {
 	}, nil
 }
 
-// foreignStore takes an address. The proxies cannot read TLS, and know only one place,
-// which Sentinels change.
+// foreignStore describes the user's own Redis. It gets no proxies with TLS, which they
+// cannot read, or with Sentinel, where the master's address changes.
 func foreignStore(address string) (runRedis, error) {
-	st := runRedis{url: address, topology: "somebody's own Redis, no proxies"}
+	st := runRedis{url: address, topology: "external Redis, no proxies"}
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "redis" {
 		return st, queue.CheckURL(address)
@@ -71,7 +71,7 @@ func foreignStore(address string) (runRedis, error) {
 	if err != nil {
 		return st, err
 	}
-	st.upstream, st.topology = addrs[0], "somebody's own Redis, a proxy for each node"
+	st.upstream, st.topology = addrs[0], "external Redis, a proxy for each node"
 	return st, nil
 }
 
@@ -85,7 +85,7 @@ func (st *runRedis) through(addr string) string {
 	return u.String()
 }
 
-// durable says what the Redis keeps, for run.json.
+// durable describes the persistence settings of Redis, for run.json.
 func (st *runRedis) durable(s queue.Server) string {
 	switch {
 	case st.failover != nil:

@@ -67,7 +67,7 @@ func TestStrikesAreToldInASentence(t *testing.T) {
 			"fault 3: kill n2, the sweeper, which held 2 jobs"},
 		{history.FaultEvent{Phase: history.Skip, N: 3, Kind: "kill", Note: "nobody holds jobs"}, "fault 3: kill skipped: nobody holds jobs"},
 		{history.FaultEvent{Phase: history.Health, N: 3, Kind: "kill", OK: true}, ""},
-		{history.FaultEvent{Phase: history.Health, N: 3, Kind: "kill", Note: "n1 does not beat"}, "fault 3: kill: not well: n1 does not beat"},
+		{history.FaultEvent{Phase: history.Health, N: 3, Kind: "kill", Note: "n1 does not beat"}, "fault 3: kill: unhealthy: n1 does not beat"},
 	} {
 		if got := faultText(tt.strike); got != tt.want {
 			t.Errorf("%+v is told as %q, want %q", tt.strike, got, tt.want)

@@ -13,19 +13,19 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// atRest compares what the queues had in the end with itself and with the log. It
-// needs a run that has settled.
-func (j *judge) atRest() {
+// checkFinalState checks the final contents of the queues for consistency, and compares them with
+// the log. It needs a run in which all jobs ended.
+func (j *judge) checkFinalState() {
 	f := j.h.Final
 	if f == nil || !f.Settled {
-		j.cannotTell(Place, "the queues were never read at rest")
+		j.undecided(Place, "the queues were never read after all jobs had ended")
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
 		q := f.Queues[name]
 		where := j.places(name, q)
 		if model := j.log.space.Queue(name); model != nil && !model.Blind() {
-			j.asLogged(name, q, where, model)
+			j.compareWithModel(name, q, where, model)
 		}
 	}
 }
@@ -55,8 +55,8 @@ func (j *judge) places(name string, q history.QueueFinal) map[string]string {
 	return where
 }
 
-// asLogged compares what a queue has with what its log has left there.
-func (j *judge) asLogged(name string, q history.QueueFinal, where map[string]string, model *life.Queue) {
+// compareWithModel compares the final contents of a queue with the state of its model.
+func (j *judge) compareWithModel(name string, q history.QueueFinal, where map[string]string, model *life.Queue) {
 	us, _, known := j.h.Clock.Redis(j.h.Final.T)
 	for _, id := range slices.Sorted(maps.Keys(where)) {
 		job := model.Job(id)
@@ -88,11 +88,11 @@ func spentOf(tries string) int {
 	return n
 }
 
-// counters compares the counters of each queue with its log.
-func (j *judge) counters() {
+// checkCounters compares the counters of each queue with its log.
+func (j *judge) checkCounters() {
 	f := j.h.Final
 	if f == nil || !f.Settled {
-		j.cannotTell(Counters, "the counters were never read at rest")
+		j.undecided(Counters, "the counters were never read after all jobs had ended")
 		return
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
@@ -114,12 +114,12 @@ func (j *judge) counters() {
 	}
 }
 
-// settled: all jobs ended in time. If the set-up was broken in the end, they could
-// not.
-func (j *judge) settled() {
+// checkAllEnded checks that all jobs ended in time. The result is unknown if the set-up was
+// broken at the end.
+func (j *judge) checkAllEnded() {
 	f := j.h.Final
 	if f == nil {
-		j.cannotTell(Settled, "the run never came to its end")
+		j.undecided(Settled, "the run did not finish")
 		return
 	}
 	j.checked(Settled, 1)
@@ -135,11 +135,11 @@ func (j *judge) settled() {
 		}
 	}
 	if health.Phase != "" && !health.OK {
-		j.cannotTell(Settled, "the set-up was broken in the end: "+health.Note)
+		j.undecided(Settled, "the set-up was broken in the end: "+health.Note)
 		return
 	}
 	if f.Settled {
-		j.violated(Settled, "all came to rest %d ms after the last fault, and %v are allowed", f.Waited/1000, bound)
+		j.violated(Settled, "all jobs had ended %d ms after the last fault, and %v are allowed", f.Waited/1000, bound)
 		return
 	}
 	var left []string
@@ -153,8 +153,8 @@ func (j *judge) settled() {
 	j.violated(Settled, "%v after the last fault there were still %s", bound, strings.Join(left, "; "))
 }
 
-// recovery follows the jobs of each killed node until they ran again.
-func (j *judge) recovery() {
+// measureRecovery follows the jobs of each killed node until they ran again.
+func (j *judge) measureRecovery() {
 	over := map[string]int64{}
 	for _, c := range j.log.condemned {
 		over[c.session] = c.t
@@ -172,13 +172,13 @@ func (j *judge) recovery() {
 		}
 	}
 	slices.SortStableFunc(j.v.Kills, func(a, b Recovery) int { return cmp.Compare(a.T, b.T) })
-	j.quantiles(took, RecoveryP50, 0.5)
-	j.quantiles(took, RecoveryP95, 0.95)
-	j.quantiles(took, RecoveryMax, 1)
+	j.recordQuantile(took, RecoveryP50, 0.5)
+	j.recordQuantile(took, RecoveryP95, 0.95)
+	j.recordQuantile(took, RecoveryMax, 1)
 	j.v.Recovery = buckets(took, 250)
 }
 
-// recovered follows one kill.
+// recovered measures the recovery after one kill.
 func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recovery {
 	k := Recovery{
 		N: b.n, Kind: b.kind, Node: h.Target, Session: h.Session, T: h.T, Jobs: len(h.Held), Sweeper: h.Sweeper,
@@ -256,10 +256,10 @@ func (j *judge) noticed(h history.FaultEvent) int64 {
 	return 0
 }
 
-// lateness measures how long after their due time delayed jobs were claimed. It
+// measureLateness measures how long after their due time delayed jobs were claimed. It
 // leaves out jobs without a free slot, in a paused or limited queue, and during an
 // outage.
-func (j *judge) lateness() {
+func (j *judge) measureLateness() {
 	var late []float64
 	for _, a := range j.log.attempts {
 		if a.due == 0 || !j.slots.free(a.due*1000, a.us) || j.log.held(a.queue, a.due*1000, a.us) {
@@ -271,17 +271,17 @@ func (j *judge) lateness() {
 			late = append(late, ms)
 		}
 	}
-	j.quantiles(late, LateP50, 0.5)
-	j.quantiles(late, LateP99, 0.99)
-	j.quantiles(late, LateMax, 1)
+	j.recordQuantile(late, LateP50, 0.5)
+	j.recordQuantile(late, LateP99, 0.99)
+	j.recordQuantile(late, LateMax, 1)
 	j.v.Lateness = buckets(late, 5)
 	if j.log.n[history.Promote] > 0 {
 		j.v.Measures[PausePromotion] = j.log.longest
 	}
 }
 
-// quantiles records the value that this share of all values does not exceed.
-func (j *judge) quantiles(values []float64, measure string, share float64) {
+// recordQuantile records a quantile of the values as a measure, unless there are none.
+func (j *judge) recordQuantile(values []float64, measure string, share float64) {
 	if len(values) == 0 {
 		return
 	}

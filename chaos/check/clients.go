@@ -36,8 +36,8 @@ type calls struct {
 	acts []*call         // on all jobs of a queue, that may have changed something
 }
 
-// bulk reports whether an action on a whole queue can have made a move of this kind
-// at t.
+// bulk reports whether a bulk operation on the queue may have made a move of this kind at
+// t.
 func (c *calls) bulk(what, queue string, t int64) bool {
 	return slices.ContainsFunc(c.acts, func(a *call) bool {
 		return moved[a.Verb] == what && a.Queue == queue && t >= a.T-clockSlop && (a.phase == history.Unknown || t <= a.ended+clockSlop)
@@ -73,23 +73,23 @@ func readCalls(h *history.History) *calls {
 	return c
 }
 
-// producers compares what callers were told with the log.
-func (j *judge) producers() {
+// checkProducers compares the replies that producers got with the log.
+func (j *judge) checkProducers() {
 	for _, c := range j.calls.all {
 		if c.Verb == "enqueue" && c.phase == history.OK {
 			j.checked(Lost, 1)
-			j.kept(c)
+			j.checkAccepted(c)
 		}
 	}
-	j.phantoms()
+	j.checkPhantoms()
 }
 
-// kept checks that the log has an accepted job, and that it ended.
-func (j *judge) kept(c *call) {
+// checkAccepted checks that the log has an accepted job, and that it ended.
+func (j *judge) checkAccepted(c *call) {
 	k := c.key()
 	st := j.log.stored[k]
 	if j.log.changes[history.Store][k] <= 0 {
-		j.missing(c, k, st)
+		j.checkMissing(c, k, st)
 		return
 	}
 	if st.bare {
@@ -103,14 +103,14 @@ func (j *judge) kept(c *call) {
 	}
 	if j.h.Final != nil && j.h.Final.Settled {
 		j.lost(k)
-		j.violated(Lost, "%s was accepted for %s and never ended: in the log it is %s, and at rest nothing waits", k, c, now.Place)
+		j.violated(Lost, "%s was accepted for %s and never ended: in the log it is %s, but at the end no job was left", k, c, now.Place)
 	}
 }
 
-// missing: the log does not have an accepted job.
-func (j *judge) missing(c *call, k key, st *stored) {
+// checkMissing judges an accepted job that is not in the log.
+func (j *judge) checkMissing(c *call, k key, st *stored) {
 	if j.h.Final == nil {
-		j.cannotTell(Lost, "the run never came to its end, so the log may not have been read to its own")
+		j.undecided(Lost, "the run did not finish, so the log may be incomplete")
 		return
 	}
 	b, at := j.faults.lossAfter(c.ended)
@@ -125,7 +125,7 @@ func (j *judge) missing(c *call, k key, st *stored) {
 	age := max(at-c.ended, 0)
 	j.v.Measures[LossWindow] = max(j.v.Measures[LossWindow], float64(age)/1000)
 	if window := j.h.Run.Loss.Window; age > window.Microseconds() {
-		j.violated(Lost, "%s was accepted for %s %d ms before fault %d (%s) and is nowhere; this Redis may lose what is at most %v old",
+		j.violated(Lost, "%s was accepted for %s %d ms before fault %d (%s) and is missing; this Redis may lose only writes at most %v old",
 			k, c, age/1000, b.n, b.kind, window)
 	}
 }
@@ -137,10 +137,10 @@ func (j *judge) lost(k key) {
 	}
 }
 
-// phantoms looks for stored jobs that nobody enqueued. A job belongs to a call by
-// its id, or by the call that its payload names. Of jobs that never ran and have an
-// unknown id there must not be more than calls without an outcome.
-func (j *judge) phantoms() {
+// checkPhantoms looks for stored jobs that nobody enqueued. A job is matched to its call by its
+// id, or by the call that its payload names. Each unmatched job needs one call with an
+// unknown outcome.
+func (j *judge) checkPhantoms() {
 	open := map[string]int{} // by queue: calls whose outcome and id are unknown
 	for _, c := range j.calls.all {
 		if c.Verb == "enqueue" && c.phase == history.Unknown && c.ID == "" {
@@ -166,21 +166,21 @@ func (j *judge) phantoms() {
 	}
 }
 
-// moved is what a call does to a job in the log. A mark counts as a cancel.
+// moved maps the verb of a call to its move in the log. A mark counts as a cancel.
 var moved = map[string]string{
 	"enqueue": history.Store, "reschedule": history.Reschedule, "revive": history.Revive, "cancel": history.Cancel,
 	"remove": history.Remove, "purge": history.Remove,
 }
 
-// changing are the kinds of moves that somebody must have asked for.
+// changing lists the moves that happen only on a client's request.
 var changing = []string{history.Store, history.Reschedule, history.Revive, history.Cancel, history.Remove}
 
 // bounds is how often something was done to a job, by what callers were told.
 type bounds struct{ least, most int }
 
-// counted compares how often calls succeeded for a job with how often the log has
+// checkCallCounts compares how often calls succeeded for a job with how often the log has
 // the move.
-func (j *judge) counted() {
+func (j *judge) checkCallCounts() {
 	for _, what := range changing {
 		byJob, moves := map[key]bounds{}, j.log.changes[what]
 		for _, c := range j.calls.all {
@@ -202,7 +202,7 @@ func (j *judge) counted() {
 		for _, k := range sorted(byJob) {
 			b := byJob[k]
 			if n := moves[k]; n < b.least && what != history.Store { // which is checked by rule lost
-				j.violated(Linearizing, "%s: %d times %s in the log, but %d calls were told that it was done", k, n, what, b.least)
+				j.violated(Linearizing, "%s: %d times %s in the log, but %d calls succeeded", k, n, what, b.least)
 			}
 		}
 	}
@@ -225,9 +225,9 @@ func (j *judge) bounds(c *call, b bounds) bounds {
 	return b
 }
 
-// holds: if a caller was told that a queue is paused, resumed or limited, the log
-// must show it. The model compares claims with pauses and limits.
-func (j *judge) holds() {
+// checkPauses checks that the log has every pause, resume and limit that was acknowledged. The
+// model compares claims with pauses and limits.
+func (j *judge) checkPauses() {
 	for _, c := range j.calls.all {
 		if c.Verb != history.Pause && c.Verb != history.Resume && c.Verb != history.Limit || c.phase != history.OK {
 			continue
@@ -240,7 +240,7 @@ func (j *judge) holds() {
 			return h.what == c.Verb && h.max == c.Max && h.t >= c.T-clockSlop && h.t <= c.ended+clockSlop
 		})
 		if !found {
-			j.violated(Linearizing, "%s was told that %s of queue %s is done, and the log has nothing of it", c, c.Verb, c.Queue)
+			j.violated(Linearizing, "%s was told that %s of queue %s is done, but it is not in the log", c, c.Verb, c.Queue)
 		}
 	}
 }

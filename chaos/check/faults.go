@@ -11,10 +11,10 @@ import (
 
 // Kinds of faults, by what they can do. Package fault has them all.
 var (
-	// onWays keep a node from Redis. onCommands do it only if they hit heartbeats.
-	onWays     = []string{"cut-redis", "half-open", "no-replies", "no-commands", "frozen", "cut", "unplug"}
-	onCommands = []string{"hold", "late", "lose"}
-	onGossip   = []string{"cut-gossip", "gossip-one-way", "gossip-loss", "gossip-duplicate", "gossip-delay"}
+	// onConnections keep a node from Redis. onCommands do it only if they hit heartbeats.
+	onConnections = []string{"cut-redis", "half-open", "no-replies", "no-commands", "frozen", "cut", "unplug"}
+	onCommands    = []string{"hold", "late", "lose"}
+	onGossip      = []string{"cut-gossip", "gossip-one-way", "gossip-loss", "gossip-duplicate", "gossip-delay"}
 	// onRedis keep all nodes from Redis, or Redis from writing.
 	onRedis = []string{"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy", "flush-all", "rollback", "failover"}
 	// losing can cost Redis acknowledged writes.
@@ -36,22 +36,22 @@ type fault struct {
 	heal       int64
 	hits       []history.FaultEvent
 	count      int
-	ill        bool // the set-up was broken right before or after it
+	unhealthy  bool // the set-up was broken right before or after it
 }
 
 // faults are all faults in the order of their numbers.
 type faults struct {
-	all           []*fault
-	silence       time.Duration
-	grace         int64 // µs: how long after its end a fault still explains a dead session
-	keepsAllItAck bool  // a killed Redis loses nothing
+	all            []*fault
+	silence        time.Duration
+	grace          int64 // µs: how long after its end a fault still explains a dead session
+	syncsEachWrite bool  // a killed Redis loses nothing
 }
 
 func readFaults(h *history.History) *faults {
 	s := h.Run.Settings
 	f := &faults{
 		silence: s.Silence, grace: (s.Silence + aftermath).Microseconds(),
-		keepsAllItAck: strings.Contains(h.Run.Durable, "always"),
+		syncsEachWrite: strings.Contains(h.Run.Durable, "always"),
 	}
 	byN := map[int]*fault{}
 	for _, s := range h.FaultEvents {
@@ -84,7 +84,7 @@ func (b *fault) add(s history.FaultEvent) {
 	case history.End:
 		b.end, b.count = s.T, b.count+s.Count
 	case history.Health:
-		b.ill = b.ill || !s.OK
+		b.unhealthy = b.unhealthy || !s.OK
 	}
 }
 
@@ -93,13 +93,13 @@ func (b *fault) is(kinds ...string) bool { return slices.Contains(kinds, b.kind)
 
 // loses reports whether the fault may have cost Redis writes.
 func (f *faults) loses(b *fault) bool {
-	return b.is(losing...) && !(b.is("redis-kill", "redis-loading") && f.keepsAllItAck)
+	return b.is(losing...) && !(b.is("redis-kill", "redis-loading") && f.syncsEachWrite)
 }
 
 // silences reports whether a hit can keep a session from sending heartbeats.
 func (f *faults) silences(b *fault, h history.FaultEvent) bool {
 	switch {
-	case h.Signal != "", b.is(onWays...):
+	case h.Signal != "", b.is(onConnections...):
 		return true
 	case b.kind == "slow":
 		return 2*b.plan.Delay >= f.silence
@@ -117,9 +117,9 @@ func nodeOf(session string) string {
 	return session
 }
 
-// struck returns the fault that explains why a session was declared dead at t, or
+// causeOfDeath returns the fault that explains why a session was declared dead at t, or
 // nil. born is when the session was first seen.
-func (f *faults) struck(session string, born, t int64) *fault {
+func (f *faults) causeOfDeath(session string, born, t int64) *fault {
 	for _, b := range slices.Backward(f.all) {
 		for _, h := range b.hits {
 			if h.T > t+clockSlop || !f.silences(b, h) {
@@ -184,11 +184,11 @@ func (f *faults) during(from, to int64, pick func(*fault) bool) *fault {
 func harmsRedis(b *fault) bool { return b.is(onRedis...) }
 
 func harmsLinks(b *fault) bool {
-	return harmsRedis(b) || b.is(onWays...) || b.is(onCommands...) || b.is(onGossip...) || b.kind == "slow"
+	return harmsRedis(b) || b.is(onConnections...) || b.is(onCommands...) || b.is(onGossip...) || b.kind == "slow"
 }
 
-// cover counts what the run contained, and records the measures that are counts.
-func (j *judge) cover() {
+// countCoverage counts the events for Coverage, and records the measures that are counts.
+func (j *judge) countCoverage() {
 	have := j.ofFaults()
 	r := j.log
 	have[Refused], have[Reclaimed] = r.n[refused], len(r.reclaims)
@@ -218,7 +218,7 @@ func (j *judge) cover() {
 	}
 }
 
-// ofFaults counts what the faults did.
+// ofFaults counts the coverage events that faults caused.
 func (j *judge) ofFaults() map[string]int {
 	have, stopped := map[string]int{Struck: len(j.faults.all)}, map[string]bool{}
 	for _, b := range j.faults.all {
@@ -231,7 +231,7 @@ func (j *judge) ofFaults() map[string]int {
 				have[StopsMidJob]++
 			case h.Signal == "STOP":
 				stopped[h.Session] = true
-			case b.is("cut-gossip", "gossip-one-way") || b.is(onWays...):
+			case b.is("cut-gossip", "gossip-one-way") || b.is(onConnections...):
 				have[Partitions]++
 			}
 			if h.Signal == "KILL" && h.Sweeper {

@@ -68,22 +68,23 @@ func Judge(h *history.History) *Verdict {
 	j.log = j.replay()
 	j.calls = readCalls(h)
 	j.runs = j.readRuns()
-	j.makers()
+	j.matchCalls()
 	j.slots = j.occupancy()
 	j.v.Measures[MeasureLost] = 0
 	for _, check := range []func(){
-		j.producers, j.handlers, j.atRest, j.counters, j.settled, j.linearizable, j.holds, j.condemned, j.graceful, j.full,
-		j.duplicates, j.recovery, j.lateness,
+		j.checkProducers, j.checkHandlers, j.checkFinalState, j.checkCounters, j.checkAllEnded,
+		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
+		j.checkDuplicates, j.measureRecovery, j.measureLateness,
 	} {
 		check()
 	}
-	j.cover()
+	j.countCoverage()
 	j.conclude()
 	j.v.Took = time.Since(begun).Microseconds()
 	return j.v
 }
 
-// judge has what one verdict needs.
+// judge holds the state of one call of Judge.
 type judge struct {
 	h      *history.History
 	v      *Verdict
@@ -108,8 +109,8 @@ func (j *judge) violated(rule, text string, args ...any) {
 	}
 }
 
-// cannotTell records that the history does not show whether a rule holds.
-func (j *judge) cannotTell(rule, why string) {
+// undecided records that the history does not show whether a rule holds.
+func (j *judge) undecided(rule, why string) {
 	r := j.rules[rule]
 	if r.Verdict == Pass {
 		r.Verdict = Unknown
@@ -127,7 +128,7 @@ func (j *judge) conclude() {
 		case Fail:
 			failed = append(failed, fmt.Sprintf("%s is violated %d times: %s", r.Name, r.Count, r.Details[0]))
 		case Unknown:
-			unknown = append(unknown, fmt.Sprintf("%s cannot be told: %s", r.Name, r.Details[0]))
+			unknown = append(unknown, fmt.Sprintf("%s cannot be decided: %s", r.Name, r.Details[0]))
 		}
 	}
 	for _, b := range j.h.Run.Bars {
@@ -160,13 +161,13 @@ func (j *judge) conclude() {
 	}
 }
 
-// broken returns what was wrong with the run itself.
+// broken lists the problems of the run itself.
 func (j *judge) broken() (why []string) {
 	if j.h.Final == nil {
-		why = append(why, "the run never came to its end")
+		why = append(why, "the run did not finish")
 	}
 	if n := len(j.log.holes); n > 0 {
-		why = append(why, fmt.Sprintf("the log is not whole, %d holes, the first one: %s", n, j.log.holes[0]))
+		why = append(why, fmt.Sprintf("the log is incomplete, %d gaps, the first one: %s", n, j.log.holes[0]))
 	}
 	for _, s := range j.h.FaultEvents {
 		if s.Phase == history.Health && !s.OK {

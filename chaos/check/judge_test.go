@@ -328,9 +328,9 @@ func TestAHistoryThatBreaksARuleFailsByThatRule(t *testing.T) {
 	for _, c := range broken {
 		seen[c.rule] = true
 	}
-	for _, rule := range Names() {
-		if !seen[rule] {
-			t.Errorf("no history here breaks rule %q", rule)
+	for _, rule := range Rules {
+		if !seen[rule.Name] {
+			t.Errorf("no history here breaks rule %q", rule.Name)
 		}
 	}
 	for name, c := range broken {

@@ -12,8 +12,8 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// What a client can know of a job, one bit each. A state of the search is the set of
-// what may be true.
+// States of a job as a client sees them, one bit each. A state of the search is a set
+// of these.
 const (
 	absent  = 1 << iota // never stored
 	living              // waiting, delayed or active
@@ -39,7 +39,7 @@ type traits struct {
 	revived bool // by an operator, with all others of its queue
 }
 
-// silent adds what may have happened without any client.
+// silent adds the states that a job can reach without a call by a client.
 func silent(may int, t traits) int {
 	if may&living != 0 {
 		may |= dead | ended
@@ -56,7 +56,7 @@ func silent(may int, t traits) int {
 	return may
 }
 
-// step returns what may be true after an event; 0 if the event is impossible.
+// step returns the possible states after an event; 0 if the event is impossible.
 func step(may int, e event) int {
 	may = silent(may, e.traits)
 	after := may
@@ -89,8 +89,8 @@ func step(may int, e event) int {
 	return after
 }
 
-// stopped returns what may be true after a call to cancel or remove a job. Of a
-// removed job only a chosen id stays known.
+// stopped returns the possible states after a call to cancel or remove a job. After a
+// removal, Redis remembers the id only if the caller chose it.
 func stopped(may int, e event) int {
 	was := living // waiting or delayed
 	switch e.state {
@@ -136,10 +136,10 @@ var jobModel = porcupine.Model{
 	},
 }
 
-// linearizable searches, for each job, an order of events that fits what its callers
-// were told, its first run and its last place. It leaves out jobs that existed when
-// Redis lost writes.
-func (j *judge) linearizable() {
+// checkLinearizable searches, for each job, for an order of events that fits the replies to its
+// callers, its first run and its final state. It skips jobs that existed when Redis lost
+// writes.
+func (j *judge) checkLinearizable() {
 	all := j.clientHistories()
 	for _, k := range sorted(all) {
 		ops := all[k]
@@ -149,12 +149,12 @@ func (j *judge) linearizable() {
 		j.checked(Linearizing, 1)
 		switch porcupine.CheckOperationsTimeout(jobModel, ops, time.Second) {
 		case porcupine.Illegal:
-			j.violated(Linearizing, "no order of events fits what was told about %s: %s", k, told(ops))
+			j.violated(Linearizing, "no order of events fits the replies about %s: %s", k, told(ops))
 		case porcupine.Unknown:
-			j.cannotTell(Linearizing, fmt.Sprintf("the search for an order of events of %s took too long", k))
+			j.undecided(Linearizing, fmt.Sprintf("the search for an order of events of %s took too long", k))
 		}
 	}
-	j.counted()
+	j.checkCallCounts()
 }
 
 func told(ops []porcupine.Operation) (text string) {
@@ -165,8 +165,7 @@ func told(ops []porcupine.Operation) (text string) {
 	return text
 }
 
-// clientHistories collects what was seen of each job from outside, the earliest
-// operation first.
+// clientHistories collects the calls and observations of each job, the earliest first.
 func (j *judge) clientHistories() map[key][]porcupine.Operation {
 	all := map[key][]porcupine.Operation{}
 	for _, c := range j.calls.all {

@@ -5,7 +5,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
-// key is a job of the whole space.
+// key identifies a job across all queues.
 type key struct{ queue, id string }
 
 func (k key) String() string { return k.queue + "/" + k.id }
@@ -31,7 +31,7 @@ type ending struct {
 	spends   bool
 }
 
-// stored is what the log has of the enqueues of a job.
+// stored summarizes the enqueues of a job in the log.
 type stored struct {
 	us   int64 // of the last one
 	seen bool  // also if Redis lost it
@@ -53,13 +53,13 @@ type claimKey struct {
 	node  string
 }
 
-// replay is what the log shows.
+// replay holds the facts that the judge extracts from the log.
 type replay struct {
 	space       *life.Space
 	holes       []string
 	attempts    []*attempt
 	byToken     map[token]*attempt      // the last one with it
-	byTicket    map[claimKey][]*attempt // in the order of the log
+	byClaim     map[claimKey][]*attempt // in the order of the log
 	byJob       map[key][]*attempt
 	stored      map[key]*stored
 	changes     map[string]map[key]int     // kind of move -> job -> moves in the surviving log
@@ -102,7 +102,7 @@ type condemnation struct {
 	queue   string
 }
 
-// record is what undoes a step.
+// record holds the data needed to undo a step.
 type record struct {
 	index   int64
 	attempt *attempt
@@ -122,7 +122,7 @@ func (j *judge) at(s history.Step) int64 {
 
 func (j *judge) replay() *replay {
 	r := &replay{
-		space: life.New(j.h.Run.Settings.Workers), byToken: map[token]*attempt{}, byTicket: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
+		space: life.New(j.h.Run.Settings.Workers), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
 		stored: map[key]*stored{}, born: map[string]int64{}, over: map[string]int64{},
 		last: map[string][]record{}, backs: map[string]int{}, whole: map[string]int64{}, promoted: map[key]int64{}, removed: map[key]bool{},
 		n: map[string]int{}, raised: map[string]bool{}, epochs: map[int64]int64{}, obeyed: map[int64]history.Step{},
@@ -152,12 +152,12 @@ func (j *judge) replay() *replay {
 		}
 		j.sweeps(s, t)
 	}
-	j.raisedEpochs()
-	j.count()
+	j.checkEpochs()
+	j.countChecks()
 	return r
 }
 
-// violation records what the model says about a step.
+// violation records a violation that the model found in a step.
 func (j *judge) violation(w life.Violation, s history.Step) {
 	switch {
 	case w.Rule == life.Hole:
@@ -170,7 +170,7 @@ func (j *judge) violation(w life.Violation, s history.Step) {
 	}
 }
 
-// apply keeps what the judge needs of a move.
+// apply records a move.
 func (r *replay) apply(s history.Step, m history.Move, t int64) {
 	k := key{s.Queue, m.ID}
 	r.n[m.What]++
@@ -206,7 +206,7 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 	}
 }
 
-// change records a move that somebody must have asked for.
+// change records a move that happens only on a client's request.
 func (r *replay) change(s history.Step, what string, k key, t int64) {
 	r.changes[what][k]++
 	r.when[what][k] = append(r.when[what][k], t)
@@ -254,7 +254,7 @@ func (r *replay) claim(s history.Step, m history.Move, k key) {
 	r.attempts = append(r.attempts, a)
 	r.byToken[token{k, m.Fence, m.Session}] = a
 	ticket := claimKey{k, m.Fence, nodeOf(m.Session)}
-	r.byTicket[ticket] = append(r.byTicket[ticket], a)
+	r.byClaim[ticket] = append(r.byClaim[ticket], a)
 	r.byJob[k] = append(r.byJob[k], a)
 	r.slotChanges = append(r.slotChanges, slotChange{s.US, a.session, claims})
 	r.note(s, record{attempt: a, key: k})

@@ -62,11 +62,11 @@ func (j *judge) readRuns() *runs {
 	return r
 }
 
-// claimOf returns the claim that a run at t belongs to: the last claim of its node
-// before it. If the node has none, it is another node's. That is wrong, unless Redis
-// lost the log of the right one.
+// claimOf returns the claim of a run that started at t: its node's last claim before t. If
+// the node has none, it returns another node's claim with that fence, which is a
+// violation. It returns nil instead if Redis may have lost the right claim.
 func (j *judge) claimOf(by claimKey, t int64) *attempt {
-	own := j.log.byTicket[by]
+	own := j.log.byClaim[by]
 	for _, a := range slices.Backward(own) {
 		if j.at(history.Step{US: a.us, T: t}) <= t+clockSlop {
 			return a
@@ -86,28 +86,29 @@ func (j *judge) claimOf(by claimKey, t int64) *attempt {
 	return nil
 }
 
-// handlers compares each run with its claim, its call and its payload.
-func (j *judge) handlers() {
-	j.width()
+// checkHandlers compares each run with its claim, its call and its payload.
+func (j *judge) checkHandlers() {
+	j.checkConcurrency()
 	for _, r := range j.runs.all {
-		j.claimed(r)
-		j.payload(r)
+		j.checkClaim(r)
+		j.checkPayload(r)
 	}
-	j.sums()
+	j.checkStoredPayloads()
 }
 
-// claimed: a handler runs what its node claimed, under the number of the attempt.
-func (j *judge) claimed(r *run) {
+// checkClaim checks that the handler's node had claimed the job, and that the attempt number
+// is right.
+func (j *judge) checkClaim(r *run) {
 	j.checked(Phantom, 1)
 	a := r.claim
 	switch {
 	case a == nil && j.h.Final == nil:
-		j.cannotTell(Phantom, "the run never came to its end, so the log may not have been read to its own")
+		j.undecided(Phantom, "the run did not finish, so the log may be incomplete")
 		return
 	case a == nil:
 		_, emptied := j.log.whole[r.Queue]
 		if lost, _ := j.faults.lossAfter(r.T); lost == nil && !emptied {
-			j.violated(Phantom, "%s ran on %s with fence %d, but nobody had claimed it so", r.key(), r.Node, r.Fence)
+			j.violated(Phantom, "%s ran on %s with fence %d, but the log has no such claim", r.key(), r.Node, r.Fence)
 		}
 		return
 	}
@@ -123,8 +124,8 @@ func (j *judge) claimed(r *run) {
 	}
 }
 
-// payload compares what arrived with what was sent, and finds the sender.
-func (j *judge) payload(r *run) {
+// checkPayload checks the checksum of a run's payload, and the call that the payload names.
+func (j *judge) checkPayload(r *run) {
 	j.checked(Payload, 1)
 	if strings.HasPrefix(r.Sum, "bad: ") {
 		j.violated(Payload, "%s arrived on %s as %s", r.key(), r.Node, r.Sum)
@@ -148,8 +149,8 @@ func (j *judge) payload(r *run) {
 	}
 }
 
-// makers finds the call that made each job, and calls that made two.
-func (j *judge) makers() {
+// matchCalls finds the call that made each job, and calls that made two.
+func (j *judge) matchCalls() {
 	made := map[*call]key{}
 	for _, r := range j.runs.all {
 		c, k := j.calls.byOp[r.Op], r.key()
@@ -166,8 +167,8 @@ func (j *judge) makers() {
 	}
 }
 
-// sums compares the payloads that are still stored with what was sent.
-func (j *judge) sums() {
+// checkStoredPayloads compares the payloads that are still stored with what was sent.
+func (j *judge) checkStoredPayloads() {
 	if j.h.Final == nil {
 		return
 	}
@@ -185,8 +186,8 @@ func (j *judge) sums() {
 	}
 }
 
-// width compares how many handlers ran at once in one process with its workers.
-func (j *judge) width() {
+// checkConcurrency checks that no process ran more handlers at once than it has workers.
+func (j *judge) checkConcurrency() {
 	most := j.h.Run.Settings.Workers
 	if most <= 0 {
 		return
@@ -206,9 +207,9 @@ func (j *judge) width() {
 	}
 }
 
-// duplicates finds every start of a handler for a job whose earlier attempt had not
+// checkDuplicates finds every start of a handler for a job whose earlier attempt had not
 // ended, and looks for the cause.
-func (j *judge) duplicates() {
+func (j *judge) checkDuplicates() {
 	var all []Duplicate
 	for _, k := range sorted(j.runs.byJob) {
 		list := j.runs.byJob[k]
@@ -246,14 +247,14 @@ func (j *judge) duplicate(k key, list []*run) *Duplicate {
 			}
 			belongs[a], belongs[b] = true, true
 			d.Overlap = d.Overlap || a.ended > b.T
-			cause, blow := j.cause(older, newer)
+			cause, culprit := j.cause(older, newer)
 			switch {
 			case cause == "":
 				unexplained = fmt.Sprintf("%s started on %s with fence %d beside its run on %s with fence %d, and no fault explains both",
 					k, b.Node, b.Fence, a.Node, a.Fence)
 			case d.Cause == "":
-				if d.Cause = cause; blow != nil {
-					d.Fault = blow.n
+				if d.Cause = cause; culprit != nil {
+					d.Fault = culprit.n
 				}
 			}
 		}
@@ -322,26 +323,27 @@ func (j *judge) cause(a, b *run) (string, *fault) {
 	lost := j.faults.lossWithin(from, until)
 	switch c := a.claim; {
 	case lost != nil && (c == nil || c.lost || c.undone != nil || c.end == nil):
-		return fmt.Sprintf("Redis lost what it knew of the first one (%s)", lost.kind), lost
+		return fmt.Sprintf("Redis lost its record of the first run (%s)", lost.kind), lost
 	case j.h.Final == nil && (c == nil || c.end == nil || b.claim == nil):
-		return "not known: the run never came to its end, so the log may not have been read to its own", nil
+		return "not known: the run did not finish, so the log may be incomplete", nil
 	case c == nil || c.end == nil || sameClaim(a, b):
 		return "", nil
 	case c.end.verb == "":
 		return j.causeOfReclaim(c, lost)
 	case a.cause == "timeout" && (c.end.verb == "R" || c.end.verb == "D"):
-		return "the handler ran on after its time was over", nil
+		return "the handler kept running after its timeout", nil
 	case c.end.verb == "L":
 		return j.causeOfHandBack(a, until)
 	}
 	return "", nil
 }
 
-// causeOfReclaim: the node had died, or Redis had forgotten it.
+// causeOfReclaim explains a second run after a reclaim: the node had died, or Redis had
+// forgotten it.
 func (j *judge) causeOfReclaim(a *attempt, lost *fault) (string, *fault) {
 	t := j.at(history.Step{US: a.end.us, T: never})
-	if blow := j.faults.struck(a.session, j.bornAt(a.session), t); blow != nil {
-		return fmt.Sprintf("the job was taken from %s, which was hit by %s", a.session, blow.kind), blow
+	if culprit := j.faults.causeOfDeath(a.session, j.bornAt(a.session), t); culprit != nil {
+		return fmt.Sprintf("the job was taken from %s, which was hit by %s", a.session, culprit.kind), culprit
 	}
 	if lost != nil {
 		return fmt.Sprintf("Redis forgot that %s was alive (%s)", a.session, lost.kind), lost
@@ -349,17 +351,17 @@ func (j *judge) causeOfReclaim(a *attempt, lost *fault) (string, *fault) {
 	return "", nil
 }
 
-// causeOfHandBack: the node handed back a job whose handler ignores its context,
-// because it was stopping or cut off from Redis.
+// causeOfHandBack explains a second run after a release: the node was stopping or cut off
+// from Redis, and the handler ignored its context.
 func (j *judge) causeOfHandBack(a *run, until int64) (string, *fault) {
 	session := a.claim.session
-	blow := j.faults.during(a.T, until, func(b *fault) bool {
+	culprit := j.faults.during(a.T, until, func(b *fault) bool {
 		return harmsRedis(b) || slices.ContainsFunc(b.hits, func(h history.FaultEvent) bool {
 			return (h.Session == session || h.Target == a.Node) && (j.faults.silences(b, h) || harmsLinks(b))
 		})
 	})
-	if blow == nil {
+	if culprit == nil {
 		return "", nil
 	}
-	return fmt.Sprintf("%s handed the job back while its handler ran on (%s)", session, blow.kind), blow
+	return fmt.Sprintf("%s handed the job back while its handler ran on (%s)", session, culprit.kind), culprit
 }

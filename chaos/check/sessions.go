@@ -19,40 +19,39 @@ func (j *judge) bornAt(session string) int64 {
 	return math.MinInt64
 }
 
-// afterwards reports whether something happened after the end of the run, when its
+// afterRun reports whether something happened after the end of the run, when its
 // nodes are stopped.
-func (j *judge) afterwards(t int64) bool { return j.h.Final != nil && t > j.h.Final.T }
+func (j *judge) afterRun(t int64) bool { return j.h.Final != nil && t > j.h.Final.T }
 
-// condemned: each session that was declared dead had a reason to be silent, and jobs
-// were taken only from sessions that had ended.
-func (j *judge) condemned() {
+// checkDeadSessions checks that a fault explains each session that was declared dead, and that
+// jobs were taken only from sessions that had ended.
+func (j *judge) checkDeadSessions() {
 	j.v.Measures[Unexplained] = 0
 	for _, c := range j.log.condemned {
-		if j.afterwards(c.t) {
+		if j.afterRun(c.t) {
 			continue
 		}
 		j.checked(Condemned, 1)
-		if j.faults.struck(c.session, j.bornAt(c.session), c.t) == nil {
+		if j.faults.causeOfDeath(c.session, j.bornAt(c.session), c.t) == nil {
 			j.v.Measures[Unexplained]++
-			j.violated(Condemned, "%s was condemned, but no fault had killed, stopped or cut it off", c.session)
+			j.violated(Condemned, "%s was declared dead, but no fault had killed, stopped or cut it off", c.session)
 		}
 	}
 	for _, c := range j.log.gone {
-		if j.afterwards(c.t) {
+		if j.afterRun(c.t) {
 			continue
 		}
 		j.checked(Condemned, 1)
 		if us, over := j.log.over[c.session]; !over || us > c.us {
 			if j.h.Final != nil && !j.faults.lossBefore(c.t) { // otherwise the log of sessions may have lost it
-				j.violated(Condemned, "%s was marked gone in %s, but it was neither condemned nor had it said farewell", c.session, c.queue)
+				j.violated(Condemned, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
 			}
 		}
 	}
 }
 
-// graceful: a node that was asked to stop, without another fault, handed back all
-// its jobs.
-func (j *judge) graceful() {
+// checkGracefulStops checks that a node that got SIGTERM, and no other fault, released all its jobs.
+func (j *judge) checkGracefulStops() {
 	taken := map[string][]*attempt{}
 	for _, a := range j.log.reclaims {
 		if a.end != nil && a.end.spends {
@@ -66,7 +65,7 @@ func (j *judge) graceful() {
 				continue
 			}
 			j.checked(Graceful, 1)
-			if b.ill || j.disturbed(b, h) {
+			if b.unhealthy || j.disturbed(b, h) {
 				continue
 			}
 			for _, a := range taken[h.Session] {
@@ -77,7 +76,7 @@ func (j *judge) graceful() {
 	}
 }
 
-// disturbed reports whether another fault hit a node while it drained, or Redis.
+// disturbed reports whether another fault hit the node or Redis while the node drained.
 func (j *judge) disturbed(b *fault, term history.FaultEvent) bool {
 	to := term.T + j.h.Run.Settings.Drain.Microseconds() + aftermath.Microseconds()
 	if j.faults.during(term.T, to, harmsRedis) != nil {
@@ -99,8 +98,8 @@ func (j *judge) disturbed(b *fault, term history.FaultEvent) bool {
 	return false
 }
 
-// full: while Redis was full, it accepted results.
-func (j *judge) full() {
+// checkFullRedis checks that Redis accepted results while it was out of memory.
+func (j *judge) checkFullRedis() {
 	for _, b := range j.faults.all {
 		if b.kind != "redis-full" {
 			continue
@@ -117,13 +116,13 @@ func (j *judge) full() {
 	}
 }
 
-// unsettled counts the handlers that ended between two times, early enough for their
-// results, and those without a result. A few may be late on a busy machine.
+// unsettled counts the handlers that ended well within a period, and those among them
+// whose result was not stored by its end. A few may be late on a busy machine.
 func (j *judge) unsettled(from, to int64) (ended, stuck int) {
 	for _, r := range j.runs.all {
-		// As long before the end as a settlement needs at most.
+		// Leave time before the end for the result to be stored.
 		if r.ended < from+clockSlop || r.ended > to-2*aftermath.Microseconds()/5 || r.outcome == "cut" || r.claim == nil ||
-			j.faults.struck(r.claim.session, j.bornAt(r.claim.session), to) != nil {
+			j.faults.causeOfDeath(r.claim.session, j.bornAt(r.claim.session), to) != nil {
 			continue
 		}
 		ended++
@@ -144,7 +143,7 @@ func (j *judge) settledWithin(from, to int64) (n int) {
 	return n
 }
 
-// sweeps records what a step shows of the sweeper.
+// sweeps records the epoch of a sweeper's step, and how late it promoted jobs.
 func (j *judge) sweeps(s history.Step, t int64) {
 	if s.Epoch != 0 && s.Queue != life.Cluster {
 		if first, known := j.log.obeyed[s.Epoch]; !known || s.US < first.US {
@@ -163,24 +162,24 @@ func (j *judge) sweeps(s history.Step, t int64) {
 	}
 }
 
-// raisedEpochs compares every epoch that a queue accepted with those that holders of
-// the lock got.
-func (j *judge) raisedEpochs() {
+// checkEpochs checks that every epoch that a queue accepted had been issued to a holder
+// of the lock.
+func (j *judge) checkEpochs() {
 	for _, epoch := range slices.Sorted(maps.Keys(j.log.obeyed)) {
 		s := j.log.obeyed[epoch]
 		us, raised := j.log.epochs[epoch]
 		switch {
 		case raised && us <= s.US, j.faults.lossBefore(j.at(s)), j.h.Final == nil && !raised:
 		case raised:
-			j.violated(Epoch, "queue %s obeyed epoch %d before it was raised", s.Queue, epoch)
+			j.violated(Epoch, "queue %s accepted epoch %d before it was raised", s.Queue, epoch)
 		default:
-			j.violated(Epoch, "queue %s obeyed epoch %d, which nobody had raised", s.Queue, epoch)
+			j.violated(Epoch, "queue %s accepted epoch %d, which nobody had raised", s.Queue, epoch)
 		}
 	}
 }
 
-// count records how often each rule of the model was checked.
-func (j *judge) count() {
+// countChecks records how often each rule of the model was checked.
+func (j *judge) countChecks() {
 	r := j.log
 	for _, n := range r.n {
 		j.checked(Place, n)
@@ -247,7 +246,7 @@ func (s slotCount) free(workers int) int {
 	return max(0, workers-s.held)
 }
 
-// occupancy follows all sessions through the run.
+// occupancy finds the periods in which no slot was free.
 func (j *judge) occupancy() *slotUse {
 	r := &slotUse{}
 	ticks := slices.Concat(j.log.slotChanges, j.lives())
@@ -255,13 +254,13 @@ func (j *judge) occupancy() *slotUse {
 		return r
 	}
 	slices.SortStableFunc(ticks, func(a, b slotChange) int { return cmp.Compare(a.us, b.us) })
-	seats, free, since := map[string]slotCount{}, 0, ticks[0].us
+	sessions, free, since := map[string]slotCount{}, 0, ticks[0].us
 	for _, t := range ticks {
-		s := seats[t.session]
+		s := sessions[t.session]
 		before := free
 		free -= s.free(j.h.Run.Settings.Workers)
 		t.apply(&s)
-		seats[t.session] = s
+		sessions[t.session] = s
 		free += s.free(j.h.Run.Settings.Workers)
 		switch {
 		case before > 0 && free == 0:
@@ -276,7 +275,7 @@ func (j *judge) occupancy() *slotUse {
 	return r
 }
 
-// lives are the beginnings and ends of all sessions.
+// lives returns when each session began, ended, or was unavailable.
 func (j *judge) lives() (ticks []slotChange) {
 	at := func(t int64, session string, what func(*slotCount)) {
 		if us, _, known := j.h.Clock.Redis(t); known {
@@ -298,7 +297,7 @@ func (j *judge) lives() (ticks []slotChange) {
 				if h.Session != "" {
 					at(h.T, h.Session, goes)
 				}
-			case h.Signal == "STOP" || b.is(onWays...):
+			case h.Signal == "STOP" || b.is(onConnections...):
 				for _, s := range ofNode[h.Target] {
 					at(h.T, s, away)
 					if b.end != never {

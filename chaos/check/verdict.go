@@ -8,7 +8,7 @@ const (
 	Unknown = "UNKNOWN"
 )
 
-// Verdict is what the judge says about a history. Its JSON is report.json.
+// Verdict is the result of judging a history. Its JSON is part of report.json.
 type Verdict struct {
 	Verdict    string             `json:"verdict"`
 	Why        []string           `json:"why,omitempty"` // a sentence for each reason against PASS, the most important first
@@ -20,7 +20,7 @@ type Verdict struct {
 	Duplicates []Duplicate        `json:"duplicates"`    // the unexplained first; at most MostDuplicates
 	Recovery   []Bucket           `json:"recovery"`      // ms, of Kills with a Running and Redis up
 	Lateness   []Bucket           `json:"lateness"`      // ms, of the delayed jobs that found a free slot
-	Lost       []string           `json:"lost"`          // "<queue>/<id>" of accepted jobs that are nowhere, also of those within Run.Loss; at most MostDetails
+	Lost       []string           `json:"lost"`          // "<queue>/<id>" of accepted jobs that were lost, also of those within Run.Loss; at most MostDetails
 	Took       int64              `json:"took"`          // µs that the judge needed
 }
 
@@ -40,15 +40,15 @@ type Invariant struct {
 	Details  []string `json:"details,omitempty"`
 }
 
-// Coverage is how often something happened that a run must contain to prove
-// anything. Fewer than Need make the verdict UNKNOWN.
+// Coverage counts one kind of event. If Have is less than Need, the run proves too little
+// and the verdict is UNKNOWN.
 type Coverage struct {
 	Name string `json:"name"`
 	Have int    `json:"have"`
 	Need int    `json:"need"` // 0: not needed
 }
 
-// Bar is a figure of Run.Bars and what was measured.
+// Bar is an upper limit from Run.Bars, with the measured value.
 type Bar struct {
 	Measure string  `json:"measure"`
 	Most    float64 `json:"most"`
@@ -57,8 +57,8 @@ type Bar struct {
 	Why     string  `json:"why,omitempty"`
 }
 
-// Recovery is what followed one kill of a node that held jobs. Durations are µs from
-// the kill by this machine's clock; 0 if it never happened.
+// Recovery describes the recovery after one kill of a node that held jobs. Durations are
+// µs from the kill by this machine's clock; 0 if the step never happened.
 type Recovery struct {
 	N         int    `json:"n"` // of the fault in the plan
 	Kind      string `json:"kind"`
@@ -133,26 +133,26 @@ var Rules = []struct{ Name, Sentence string }{
 	{Phantom, "every job was enqueued by somebody, and every run of a handler was claimed"},
 	{Place, "every id was in exactly one place, none without a body and no body without a place"},
 	{Settlement, "attempts of a job never overlapped in Redis, and only the current token settled it"},
-	{Attempts, "no job was tried when its attempts were spent, each ended attempt was counted rightly, and the death of a node cost only the job that caused it one"},
-	{FinalState, "a job that had ended never moved again, unless an operator revived or removed it"},
+	{Attempts, "no job was tried when its attempts were spent, each ended attempt was counted correctly, and a node's death cost an attempt only for the job that caused it"},
+	{FinalState, "a job that had ended never moved again, unless an operator retried or removed it"},
 	{Early, "no job started before its due time by Redis's clock"},
 	{Slots, "no session ever held or ran more jobs than it has workers"},
-	{Epoch, "epochs only rose, and no queue obeyed an older one than it had seen"},
-	{Turns, "the turns of each sender only rose"},
+	{Epoch, "epochs only rose, and no queue accepted an older one than it had seen"},
+	{Turns, "the sequence numbers of each sender only rose"},
 	{Gone, "no session claimed anything after it was marked gone"},
-	{Condemned, "every condemned session had been killed, stopped, cut off or replaced, so no outage of Redis condemned anybody or spent an attempt"},
+	{Condemned, "every session that was declared dead had been killed, stopped, cut off or replaced, so no Redis outage marked a node dead or spent an attempt"},
 	{Graceful, "graceful stops spent no attempt"},
 	{Payload, "every payload arrived at its handler as it was enqueued"},
 	{Counters, "the counters of each queue are equal to what its log shows"},
-	{Settled, "after the last fault everything came to rest within the bound"},
+	{Settled, "after the last fault all jobs ended within the time limit"},
 	{Duplicated, "every second run of an attempt, and every two runs at the same time, have a fault as their cause"},
 	{Held, "no paused queue handed out a job, and none more than its limit"},
 	{Cancelling, "every job that was cancelled while it ran ended as cancelled, and no other did"},
-	{Full, "settlements went on while Redis was full"},
-	{Linearizing, "what clients were told fits one order of events for each job"},
+	{Full, "Redis stored results while it was out of memory"},
+	{Linearizing, "the replies to clients fit one order of events for each job"},
 }
 
-// Names of what a run may have to contain, see Coverage.
+// Names of the events that a scenario can require, see Coverage.
 const (
 	Struck        = "faults"                 // of the plan, that hit something
 	KillsMidJob   = "kills mid-job"          // kill -9 of a node that held jobs
@@ -192,7 +192,7 @@ var Coverages = []string{
 
 // Names of the measures.
 const (
-	MeasureLost       = "lost"            // accepted jobs that are nowhere, also those within Run.Loss
+	MeasureLost       = "lost"            // accepted jobs that were lost, also those within Run.Loss
 	RecoveryP50       = "recovery_p50_ms" // kill to the start of the last job that the node held; kills with Redis up and slots free
 	RecoveryP95       = "recovery_p95_ms" //
 	RecoveryMax       = "recovery_max_ms" //

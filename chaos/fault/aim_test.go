@@ -53,7 +53,7 @@ func TestAims(t *testing.T) {
 		},
 		"most runs have no operator": {
 			fault: history.Fault{Kind: "kill", Aim: "operator"},
-			skip:  "operator was in the hands of another fault, or not there",
+			skip:  "operator was in use by another fault, or not running",
 		},
 		"without an aim it is the default": {fault: history.Fault{Kind: "redis-pause"}, hit: []string{"redis"}},
 		"an only node is not all but one": {
@@ -68,14 +68,14 @@ func TestAims(t *testing.T) {
 					p.Kill()
 				}
 			},
-			skip: "producer was in the hands of another fault, or not there",
+			skip: "producer was in use by another fault, or not running",
 		},
-		"no way of producers is no target":   {history.Fault{Kind: "slow", Aim: "producer"}, func(_ *farm, w *fault.World) { w.ClientLink = nil }, nil, "not there"},
-		"somebody's own Redis is left alone": {history.Fault{Kind: "redis-kill"}, func(_ *farm, w *fault.World) { w.Redis = nil }, nil, "it needs a Redis of the run's own"},
-		"one server cannot fail over":        {history.Fault{Kind: "failover"}, func(_ *farm, w *fault.World) { w.Failover = nil }, nil, "it needs a Redis with replicas"},
-		"without proxies nothing is cut":     {history.Fault{Kind: "cut-redis"}, func(_ *farm, w *fault.World) { w.Links, w.ClientLink = nil, nil }, nil, "it needs a way to Redis"},
-		"without links gossip is whole":      {history.Fault{Kind: "cut"}, func(_ *farm, w *fault.World) { w.Gossip = nil }, nil, "it needs gossip"},
-		"one network has no cables":          {history.Fault{Kind: "unplug"}, func(_ *farm, w *fault.World) { w.Cables = nil }, nil, "it needs a network namespace"},
+		"no way of producers is no target": {history.Fault{Kind: "slow", Aim: "producer"}, func(_ *farm, w *fault.World) { w.ClientLink = nil }, nil, "not there"},
+		"external Redis is left alone":     {history.Fault{Kind: "redis-kill"}, func(_ *farm, w *fault.World) { w.Redis = nil }, nil, "it needs a Redis of the run's own"},
+		"one server cannot fail over":      {history.Fault{Kind: "failover"}, func(_ *farm, w *fault.World) { w.Failover = nil }, nil, "it needs a Redis with replicas"},
+		"without proxies nothing is cut":   {history.Fault{Kind: "cut-redis"}, func(_ *farm, w *fault.World) { w.Links, w.ClientLink = nil, nil }, nil, "it needs a way to Redis"},
+		"without links gossip is whole":    {history.Fault{Kind: "cut"}, func(_ *farm, w *fault.World) { w.Gossip = nil }, nil, "it needs gossip"},
+		"one network has no cables":        {history.Fault{Kind: "unplug"}, func(_ *farm, w *fault.World) { w.Cables = nil }, nil, "it needs a network namespace"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

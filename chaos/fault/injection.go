@@ -12,7 +12,7 @@
 // # Targets
 //
 // A fault names a role: a node that holds jobs, the sweeper, a random node, all but one,
-// all, a producer. Who has this role is read from Redis at the last moment. If nobody has
+// all, a producer. Inject looks up the role in Redis at the last moment. If nobody has
 // it, Inject tries again for some seconds before it skips the fault. So the same plan need
 // not hit the same node.
 //
@@ -53,8 +53,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// World is what can be broken, and how to look at it. A fault that needs a field that is
-// nil or empty is skipped. Fields must not change after the first fault.
+// World holds the parts that faults can break, and the means to observe them. A fault that
+// needs a nil or empty field is skipped. Fields must not change after the first fault.
 type World struct {
 	Nodes      []Process
 	Producers  []Process                       // a new process continues with the rest of the work
@@ -75,7 +75,7 @@ type World struct {
 	seen   sessionCache
 }
 
-// Space reads the job space; *queue.Client is one.
+// Space reads nodes and their jobs from Redis; *queue.Client implements it.
 type Space interface {
 	Nodes(ctx context.Context) ([]queue.NodeInfo, error)
 	HeldBy(ctx context.Context, queue, session string) iter.Seq2[string, error]
@@ -168,10 +168,10 @@ type injection struct {
 	problems []string // why the set-up is not healthy afterwards
 }
 
-// Inject does one fault, from the first look at the health to the last one, and returns
-// when everything is repaired. It may be called several times at once. When ctx ends, the
-// fault is cut short and repaired. A fault that could not be done is recorded as skipped,
-// without an error. An error says what was wrong with the plan, or could not be repaired.
+// Inject runs one fault, with a health check before and after, and returns when everything
+// is repaired. It is safe for concurrent use. When ctx ends, the fault is cut short and
+// repaired. A fault that cannot be injected is recorded as skipped, without an error. An
+// error means that the plan is invalid or that a repair failed.
 func Inject(ctx context.Context, w *World, f history.Fault) error {
 	if err := Check(f); err != nil {
 		return err
@@ -208,7 +208,7 @@ func (i *injection) prepare(ctx context.Context) string {
 	case err != nil:
 		return over // so the health means nothing
 	case !healthy:
-		return "the set-up was not well before it"
+		return "the set-up was unhealthy before the fault"
 	}
 	why := i.chooseTargets(ctx)
 	if ctx.Err() != nil {
@@ -247,14 +247,14 @@ func (i *injection) repairLast(ctx context.Context) error {
 	return repair(ctx)
 }
 
-// note adds to the note of the end.
+// note adds text to the fault's End event.
 func (i *injection) note(format string, args ...any) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.notes = append(i.notes, fmt.Sprintf(format, args...))
 }
 
-// problem says why the set-up is not healthy after the fault.
+// problem records why the set-up is unhealthy after the fault.
 func (i *injection) problem(why string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -292,9 +292,9 @@ func (i *injection) draw(from, to time.Duration) time.Duration {
 // delay is the Delay of the fault, or this default.
 func (i *injection) delay(usual time.Duration) time.Duration { return cmp.Or(i.fault.Delay, usual) }
 
-// hit does something to a target and records it, with the time right before it and what
-// its session held right after it. It returns the session that Redis shows now, because a
-// process may have got one in the last moment.
+// hit calls do and records a Hit event, with the time right before the call and the jobs
+// that the target held right after it. It returns the target's current session, which may
+// have begun at the last moment.
 func (i *injection) hit(ctx context.Context, t target, e history.FaultEvent, do func()) (session string) {
 	e.Phase, e.Target, e.Session, e.Sweeper = history.Hit, t.name, t.session, t.sweeper
 	if t.process != nil {
@@ -311,7 +311,7 @@ func (i *injection) hit(ctx context.Context, t target, e history.FaultEvent, do 
 		e.Held, err = i.w.held(ctx, e.Session)
 	}
 	if err != nil {
-		e.Note = strings.TrimPrefix(e.Note+"; what it held could not be read: "+err.Error(), "; ")
+		e.Note = strings.TrimPrefix(e.Note+"; its jobs could not be read: "+err.Error(), "; ")
 	}
 	i.record(e)
 	return e.Session

@@ -28,8 +28,8 @@ const (
 const (
 	OwnRedis  = "a Redis of the run's own"
 	Replicas  = "a Redis with replicas and Sentinels"
-	OwnLinks  = "a way to Redis that can be harmed"
-	OwnGossip = "gossip that can be harmed"
+	OwnLinks  = "a proxy in front of Redis"
+	OwnGossip = "gossip links that can be broken"
 	Netns     = "a network namespace for each node"
 )
 
@@ -64,7 +64,7 @@ func Find(name string) (Kind, bool) {
 	return Kind{}, false
 }
 
-// Check says what is wrong with a planned fault.
+// Check returns an error if a planned fault has an unknown kind or an invalid aim.
 func Check(f history.Fault) error {
 	k, ok := Find(f.Kind)
 	if !ok {
@@ -76,7 +76,7 @@ func Check(f history.Fault) error {
 	return nil
 }
 
-// lacks returns which need of a kind the world does not have, or "".
+// lacks returns the first requirement of a kind that the world does not meet, or "".
 func (w *World) lacks(k Kind) string {
 	has := map[string]bool{
 		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil,

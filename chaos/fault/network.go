@@ -27,8 +27,8 @@ var (
 
 // linkKinds break the connection between Redis and a node, or the producers.
 var linkKinds = []Kind{
-	linkKind("cut-redis", "the way to Redis resets and refuses connections", func(ctx context.Context, i *injection) { i.cutLinks(ctx) }),
-	linkKind("half-open", "the way to Redis loses everything, but connections stay until For is over", setLinks(lost, lost)),
+	linkKind("cut-redis", "the proxy to Redis resets and refuses connections", func(ctx context.Context, i *injection) { i.cutLinks(ctx) }),
+	linkKind("half-open", "the proxy to Redis drops everything, but connections stay until For is over", setLinks(lost, lost)),
 	linkKind("no-replies", "commands reach Redis, and its replies are lost", setLinks(proxy.Way{}, lost)),
 	linkKind("no-commands", "commands are lost, and what Redis sends arrives", setLinks(lost, proxy.Way{})),
 	linkKind("frozen", "nothing arrives until For is over, then all of it does", setLinks(held, held)),
@@ -107,9 +107,9 @@ var commandKinds = []Kind{
 	commandKind("lose", "the connection breaks, and the command never arrives", proxy.Lose),
 }
 
-// commandKind is a kind that does something to Times commands (default 1) of Script, from the
-// Nth after the hit on. It waits for them until For is over, but at least some seconds, and
-// ends as soon as it has met them.
+// commandKind returns a kind that applies an action to Times commands (default 1) of
+// Script, starting with the Nth. The fault ends when it has hit them all, or else after
+// For, but not before targetTimeout.
 func commandKind(name, says string, do proxy.Action) Kind {
 	inject := func(ctx context.Context, i *injection) error {
 		shot := proxy.Shot{Script: i.fault.Script, Nth: i.fault.Nth, Times: i.fault.Times, Do: do}
@@ -136,7 +136,7 @@ func commandKind(name, says string, do proxy.Action) Kind {
 // aimAt waits for commands on the connection of a target. The repair cancels it and counts the
 // commands that it met.
 func (i *injection) aimAt(ctx context.Context, t target, shot proxy.Shot, what string) (s *proxy.Aimed) {
-	i.hit(ctx, t, history.FaultEvent{Note: "in wait for " + what}, func() { s = t.link.Aim(shot) })
+	i.hit(ctx, t, history.FaultEvent{Note: "waiting for " + what}, func() { s = t.link.Aim(shot) })
 	i.onHeal(func(context.Context) error {
 		s.Cancel()
 		i.count += s.Hits()
@@ -148,8 +148,8 @@ func (i *injection) aimAt(ctx context.Context, t target, shot proxy.Shot, what s
 	return s
 }
 
-// lastWordsKind is what a network can do to a node that dies: its last command is on its way,
-// and arrives when other nodes have its jobs.
+// lastWordsKind kills a node while its last command is in flight. The command arrives
+// after other nodes have taken over its jobs.
 var lastWordsKind = Kind{
 	Name: "last-words", Says: "kill -9 in the moment when a command of Script has been sent, which arrives Delay later (default 5 s); a new process after For",
 	Aims: []string{Holder, Sweeper, Random}, Needs: []string{OwnLinks}, holds: []resource{process, link}, inject: lastWords,
@@ -163,7 +163,7 @@ func lastWords(ctx context.Context, i *injection) error {
 	defer cancel()
 	for s.Hits() == 0 {
 		if history.Sleep(limit, time.Millisecond) != nil {
-			i.note("%s sent no such command, and lives", t.name)
+			i.note("%s sent no such command, and was not killed", t.name)
 			return nil
 		}
 	}

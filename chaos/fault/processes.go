@@ -105,7 +105,7 @@ func rolling(ctx context.Context, i *injection) error {
 		}
 		i.targets = []target{{name: p.Name(), process: p}}
 		if !poll(ctx, targetTimeout, func() bool { return i.w.claims.take(i, i.resources(i.targets)) }) {
-			i.note("%s was left out: another fault had it in its hands", p.Name())
+			i.note("%s was left out: another fault was using it", p.Name())
 			continue
 		}
 		i.updateSessions(ctx)

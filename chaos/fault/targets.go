@@ -12,7 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// target is what a fault hits.
+// target is the process, connection or server that a fault hits.
 type target struct {
 	name    string
 	process Process   // nil: it is no process
@@ -55,7 +55,7 @@ func (i *injection) candidates(ctx context.Context) (found []target, why string)
 		return i.nodes(ctx)
 	}
 	if len(found) == 0 {
-		return nil, i.aim + " was in the hands of another fault, or not there"
+		return nil, i.aim + " was in use by another fault, or not running"
 	}
 	return found, ""
 }
@@ -69,7 +69,7 @@ func (i *injection) nodes(ctx context.Context) (found []target, why string) {
 		nodes[n].session, nodes[n].sweeper = s.Session, s.Sweeper
 	}
 	if err != nil && (i.aim == Holder || i.aim == Sweeper) {
-		return nil, "Redis did not say who it is: " + err.Error()
+		return nil, "the target could not be read from Redis: " + err.Error()
 	}
 	switch i.aim {
 	case Holder:
@@ -88,12 +88,12 @@ func (i *injection) nodes(ctx context.Context) (found []target, why string) {
 		found = nodes
 	}
 	if len(found) == 0 {
-		return nil, "there was no node for aim " + i.aim + " that no other fault had in its hands"
+		return nil, "there was no node for aim " + i.aim + " that was free of other faults"
 	}
 	return found, ""
 }
 
-// one draws one of them.
+// one picks a random target.
 func (i *injection) one(from []target) []target {
 	if len(from) == 0 {
 		return nil
@@ -110,7 +110,7 @@ func (i *injection) running(all []Process) (found []target) {
 	return found
 }
 
-// available keeps those whose resources exist and are not claimed.
+// available keeps the targets whose resources exist and are not claimed.
 func (i *injection) available(from []target) []target {
 	return slices.DeleteFunc(from, func(t target) bool {
 		return !i.w.claims.free(i, i.resources([]target{t})) || t.link == nil && slices.Contains(i.kind.holds, link)
@@ -186,7 +186,7 @@ const (
 	missedBeats  = 4               // an older heartbeat does not count
 )
 
-// sessionCache keeps what is known of sessions while Redis is away.
+// sessionCache keeps the last known sessions for use during a Redis outage.
 type sessionCache struct {
 	mu    sync.Mutex
 	last  map[string]queue.NodeInfo // by node
@@ -257,7 +257,7 @@ func (i *injection) waitHealthy(ctx context.Context, timeout time.Duration) bool
 	problems = append(problems, i.problems...)
 	e := history.FaultEvent{Phase: history.Health, OK: len(problems) == 0, Note: strings.Join(problems, "; ")}
 	if e.OK && i.w.redisClaimed() {
-		e.Note = "not looked at: Redis is in the hands of another fault"
+		e.Note = "not checked: another fault is using Redis"
 	}
 	i.record(e)
 	return e.OK
@@ -265,7 +265,7 @@ func (i *injection) waitHealthy(ctx context.Context, timeout time.Duration) bool
 
 func (w *World) redisClaimed() bool { return !w.claims.free(nil, []string{string(redis)}) }
 
-// problems lists what is not healthy, without claimed resources.
+// problems lists the health problems. It ignores resources that a fault has claimed.
 func (w *World) problems(ctx context.Context) (all []string) {
 	if w.redisClaimed() {
 		return nil
@@ -284,7 +284,7 @@ func (w *World) problems(ctx context.Context) (all []string) {
 		case !p.Running():
 			all = append(all, p.Name()+" does not run")
 		case !ok || n.HeartbeatAge > missedBeats*w.heartbeat():
-			all = append(all, p.Name()+" does not beat")
+			all = append(all, p.Name()+" sends no heartbeats")
 		}
 	}
 	return all

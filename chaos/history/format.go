@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Run says what was to happen. It is written before anything starts, and again at
+// Run is the plan of a run. It is written before anything starts, and again at
 // the end with Ended set.
 type Run struct {
 	Seed     uint64   `json:"seed"`
@@ -48,8 +48,8 @@ type Settings struct {
 	Work      Work          `json:"work"`
 }
 
-// Work says what the jobs are like. Shares are of a thousand jobs; the others
-// are due at once, and their handler runs and succeeds.
+// Work describes the jobs of a run. Shares are per thousand jobs; the remaining jobs are
+// due at once and succeed.
 type Work struct {
 	Producers       int           `json:"producers"` // processes; they spread the jobs evenly over Duration
 	Shortest        time.Duration `json:"shortest"`  // a handler runs for a drawn time, from here
@@ -99,15 +99,15 @@ var RedisKinds = []string{
 	"script-flush", "flush-all", "rollback", "failover",
 }
 
-// Bar is a figure that must be reached.
+// Bar is an upper limit for a measure.
 type Bar struct {
-	Measure string  `json:"measure"` // see check.Measures
+	Measure string  `json:"measure"` // a key of check.Verdict.Measures
 	Most    float64 `json:"most"`
 	Why     string  `json:"why,omitempty"`
 }
 
-// Loss is what this Redis may lose by its configuration: jobs acknowledged less than
-// Window before it lost its last writes. The zero value allows none.
+// Loss is the data loss that the configuration of Redis allows: jobs acknowledged less
+// than Window before it lost its last writes. The zero value allows none.
 type Loss struct {
 	Window time.Duration `json:"window"`
 	Why    string        `json:"why,omitempty"`
@@ -172,8 +172,8 @@ type Step struct {
 	Moves  []Move `json:"moves,omitempty"` // none: only the epoch has changed
 }
 
-// Move is what a step did to one job or session. Places are states of a job; "" is
-// nowhere.
+// Move is the change that a step made to one job or session. From and To are job states;
+// "" means that the job does not exist.
 type Move struct {
 	What    string `json:"m"`
 	ID      string `json:"id"` // of the job; of the session in join, bye, gone, condemn, raise
@@ -190,7 +190,7 @@ type Move struct {
 	Max     int    `json:"max,omitempty"`   // store: attempts allowed; limit: active jobs
 }
 
-// What a Move can be. Each script writes these:
+// Values of Move.What. Each script writes these:
 //
 //	enqueue     store, exists
 //	exchange    join, settle, stale, promote, claim, spentout, later, orphan, bye

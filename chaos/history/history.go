@@ -1,4 +1,4 @@
-// Package history is what a chaos run leaves behind, and all that its judge sees: a
+// Package history records a chaos run. The record is all that the judge sees: a
 // folder of append-only files, one JSON object a line.
 //
 //	run.json       what was to happen: seed, settings, plan, needs and bars
@@ -89,7 +89,7 @@ func (w *Writer) Write(v any) error { return json.NewEncoder(w.f).Encode(v) }
 // Close closes the file.
 func (w *Writer) Close() error { return w.f.Close() }
 
-// Save writes v as JSON in the place of an older file, see Replace.
+// Save writes v to a file as JSON, atomically.
 func Save(path string, v any) error {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -98,8 +98,7 @@ func Save(path string, v any) error {
 	return Replace(path, append(text, '\n'))
 }
 
-// Replace puts a whole file in the place of an older one. A reader never sees half of
-// it.
+// Replace writes a file atomically: a reader never sees half of it.
 func Replace(path string, text []byte) error {
 	part := path + ".part"
 	if err := os.WriteFile(part, text, 0o644); err != nil {
@@ -120,7 +119,7 @@ type History struct {
 	FaultEvents []FaultEvent
 	Samples     []Sample
 	Clock       *Clock
-	Final       *Final // nil: the run never came to its end
+	Final       *Final // nil: the run did not finish
 }
 
 // Read reads a folder. A torn last line is dropped, anything else that cannot be
@@ -188,13 +187,13 @@ func ledgers(dir string, to *[]Mark) error {
 	return nil
 }
 
-// lineStart is how each line begins. It is in no text within a line, since there
-// a quotation mark is escaped.
+// lineStart begins each line. It cannot occur inside a JSON string, where quotation marks
+// are escaped.
 var lineStart = []byte(`{"t":`)
 
-// Lines appends what a file has; one that is missing has nothing. In a file that
-// several processes share, what a killed one left of its last line is followed
-// by the line of another one, and is dropped.
+// Lines decodes the lines of a file and appends them to a slice. A missing file counts as
+// empty. A partial line from a killed process is dropped, even if another process appended
+// a line to it.
 func Lines[T any](path string, to *[]T) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -23,8 +23,8 @@ const (
 	sampleEvery = 250 * time.Millisecond
 	clockEvery  = 250 * time.Millisecond
 
-	oneLook = 2 * time.Second  // of one read
-	ending  = 10 * time.Second // of the last read of the logs
+	readTimeout = 2 * time.Second  // of one read
+	ending      = 10 * time.Second // of the last read of the logs
 )
 
 // ClusterLog is the name of the log that has sessions, lock and epoch.
@@ -68,7 +68,7 @@ func repeat(ctx context.Context, every time.Duration, look func(ctx context.Cont
 	next := time.Now()
 	for Sleep(ctx, time.Until(next)) == nil {
 		start := time.Now()
-		bounded, stop := context.WithTimeout(ctx, oneLook)
+		bounded, stop := context.WithTimeout(ctx, readTimeout)
 		err := look(bounded, max(start.Sub(next), 0))
 		stop()
 		if err != nil {
@@ -214,7 +214,7 @@ func (c *Clock) best(i int) (Tick, bool) {
 	return slices.MinFunc(near, func(a, b Tick) int { return int((a.After - a.T) - (b.After - b.T)) }), true
 }
 
-// Local returns when this machine's clock was at us of Redis's.
+// Local translates a time of Redis's clock to this machine's. It is the inverse of Redis.
 func (c *Clock) Local(us int64) (t, wrong int64, ok bool) {
 	i := sort.Search(len(c.ticks), func(i int) bool { return c.ticks[i].US > us })
 	best, ok := c.best(i)

@@ -7,7 +7,7 @@ var placeOf = map[string]string{
 	"C": Completed, "R": Delayed, "D": Dead, "S": Delayed, "L": Waiting, "U": Delayed, "X": Cancelled,
 }
 
-// settle is the result of an attempt.
+// settle applies the result of an attempt.
 func (q *Queue) settle(m history.Move) {
 	j := q.from(m, Active)
 	t := &q.counts.totals
@@ -82,7 +82,7 @@ func (q *Queue) checkSpent(m history.Move, j Job) {
 	}
 }
 
-// stale: a result may be refused only if it does not have the current token.
+// stale checks a refused result: Redis may refuse it only if it lacks the current token.
 func (q *Queue) stale(m history.Move) {
 	if !m.Again {
 		q.counts.totals.Stale++
@@ -164,9 +164,9 @@ func (q *Queue) stalled(m history.Move, j Job) {
 	}
 }
 
-// checkCulprit: a death costs an attempt only of the job that caused it. That job must have
-// seen at least two deaths more than each other job of the session. If it was alone, it must
-// have seen one before.
+// checkCulprit checks that a node's death costs an attempt only for the job that caused
+// it. That job must have stalled at least twice more than each other job of the session.
+// If it ran alone, it must have stalled before.
 func (q *Queue) checkCulprit(m history.Move, j Job) {
 	if j.Stalls == 0 {
 		q.violated(Attempts, m.ID, "its first stall cost an attempt")
@@ -186,7 +186,8 @@ func (q *Queue) checkCulprit(m history.Move, j Job) {
 	}
 }
 
-// forget: the retention of a job that ended is over, or dead had no room for it.
+// forget removes a finished job whose retention has expired, or a dead job that exceeded
+// the limit of dead jobs.
 func (q *Queue) forget(m history.Move) {
 	if m.What == history.Drop {
 		q.counts.totals.Dropped++
@@ -208,7 +209,7 @@ func (q *Queue) forget(m history.Move) {
 	q.put(m.ID, j)
 }
 
-// repair: a queue that has lost no writes needs none.
+// repair reports a repair as a violation: only a queue that lost writes needs one.
 func (q *Queue) repair(m history.Move) {
 	j := q.jobs[m.ID]
 	if m.What == history.Stray {

@@ -78,13 +78,14 @@ func (v Violation) String() string {
 	return fmt.Sprintf("%s, log of %s at %d: %s", v.ID, v.Queue, v.Index, v.Text)
 }
 
-// Space is all queues and sessions of a job space. It is not safe for concurrent use.
+// Space models all queues and sessions of a namespace. It is not safe for concurrent use.
 type Space struct {
 	workers int
 	queues  map[string]*Queue
 }
 
-// New returns an empty space of nodes with so many workers each; 0: any number.
+// New returns an empty model. workers is the number of workers per node; 0 means any
+// number.
 func New(workers int) *Space { return &Space{workers: workers, queues: map[string]*Queue{}} }
 
 // Queue returns a queue, or nil if no step has named it.
@@ -169,7 +170,7 @@ type Queue struct {
 	violations []Violation  // of it
 }
 
-// sender is what a queue knows of a session or a client.
+// sender is the state of a session or client in one queue.
 type sender struct {
 	turn int64
 	gone bool
@@ -256,7 +257,7 @@ func (q *Queue) checkSender() {
 	switch {
 	case who == "" || turn == 0 || q.name == Cluster || s.gone:
 	case turn <= s.turn:
-		q.violated(Turns, who, "%s obeyed turn %d after turn %d", q.step.Script, turn, s.turn)
+		q.violated(Turns, who, "%s accepted sequence number %d after %d", q.step.Script, turn, s.turn)
 	default:
 		q.undo = append(q.undo, set(q.senders, who, sender{turn: turn}))
 	}
@@ -268,7 +269,7 @@ func (q *Queue) checkEpoch() {
 	switch {
 	case epoch == 0:
 	case epoch < last || epoch == last && q.name == Cluster:
-		q.violated(Epoch, "", "%s of epoch %d was obeyed after epoch %d", q.step.Script, epoch, last)
+		q.violated(Epoch, "", "%s of epoch %d was accepted after epoch %d", q.step.Script, epoch, last)
 	default:
 		q.counts.epoch = epoch
 	}

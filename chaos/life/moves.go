@@ -109,7 +109,7 @@ func (q *Queue) store(m history.Move) {
 	q.wait(m, Job{Max: m.Max}, m.To, m.Due)
 }
 
-// exists: an enqueue is refused only if Redis knows the id.
+// exists checks that an enqueue was refused only if Redis knows the id.
 func (q *Queue) exists(m history.Move) {
 	if q.jobs[m.ID].Kept() == Nowhere && !q.blind {
 		q.violated(Place, m.ID, "an enqueue was refused as if its id were known")
@@ -159,12 +159,12 @@ func (q *Queue) claim(m history.Move) {
 	}
 }
 
-// skipped is a job that a claim found and did not take.
+// skipped moves a job that a claim found but did not take.
 func (q *Queue) skipped(m history.Move) {
 	j := q.from(m, Waiting)
 	if m.What == history.Later {
 		if j.Stalls < 2 && !q.blind {
-			q.violated(Place, m.ID, "it was put aside with %d stalls", j.Stalls)
+			q.violated(Place, m.ID, "it was postponed with %d stalls", j.Stalls)
 		}
 		q.wait(m, j, Delayed, m.Due)
 		return
@@ -176,7 +176,7 @@ func (q *Queue) skipped(m history.Move) {
 	q.end(history.Move{ID: m.ID, To: Dead}, j)
 }
 
-// revive is a dead job that an operator retries.
+// revive applies an operator's retry of a dead job.
 func (q *Queue) revive(m history.Move) {
 	q.counts.totals.Revived++
 	j := q.from(m, Dead)
@@ -208,7 +208,7 @@ func (q *Queue) remove(m history.Move) {
 	q.put(m.ID, j)
 }
 
-// retire: only a queue without jobs may be removed.
+// retire checks that a removed queue had no jobs.
 func (q *Queue) retire() {
 	for id, j := range q.jobs {
 		if !q.blind && j.Kept() != Nowhere {

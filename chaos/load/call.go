@@ -19,7 +19,7 @@ type ending struct {
 	final  bool // a new call would fail in the same way
 }
 
-// permanentErrors do not pass.
+// permanentErrors are the errors that a retry cannot fix.
 var permanentErrors = []error{queue.ErrExists, queue.ErrBadInput, queue.ErrTooLarge, queue.ErrClosed}
 
 // call does one call and writes both of its lines for each item. An error means that they
@@ -148,7 +148,7 @@ func (p *producer) changeJob(ctx context.Context, op history.Op) history.Op {
 	return end
 }
 
-// actByLibrary: after an error it is not known what a bulk action has done.
+// actByLibrary acts on a whole queue. A bulk operation that fails has an unknown outcome.
 func (p *producer) actByLibrary(ctx context.Context, op history.Op) history.Op {
 	var bulk iter.Seq2[queue.Progress, error]
 	switch op.Verb {

@@ -18,7 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Sentences of "kelpie enqueue".
+// Messages of "kelpie enqueue".
 var (
 	notKnown = regexp.MustCompile(`it is not known whether (?:job (\S+)|the job) was stored`)
 	notSent  = "the rest was not sent"
@@ -112,8 +112,8 @@ type cliResult struct {
 // arguments, which do not occur here.
 const exitPanic = 2
 
-// finished reports whether the program came to its own end. Then it has done only what it
-// says.
+// finished reports whether the program exited normally. Only then is its output a complete
+// account.
 func (r cliResult) finished() bool {
 	var exit *exec.ExitError
 	return r.err == nil || errors.As(r.err, &exit) && exit.Exited() && exit.ExitCode() != exitPanic
@@ -125,14 +125,14 @@ func (r cliResult) neverRan() bool {
 	return r.err != nil && !errors.As(r.err, &exit) && !errors.Is(r.err, exec.ErrWaitDelay) && !errors.Is(r.err, context.Canceled)
 }
 
-// cliJob is what the program printed of one job.
+// cliJob is the program's output for one job.
 type cliJob struct {
 	Line  int    `json:"line"`
 	ID    string `json:"id"`
 	Error string `json:"error"`
 }
 
-const silent = "kelpie enqueue ended without a word"
+const silent = "kelpie enqueue ended without output"
 
 // ofOne reads the result of one job.
 func (r cliResult) ofOne(op history.Op) history.Op {

@@ -127,7 +127,8 @@ func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (s
 	return string(OK), nil
 }
 
-// cause is why a context ended: a word if the node ended it.
+// cause returns why a context ended: a fixed word if the node ended it, or else the error
+// text.
 func cause(ctx context.Context) string {
 	err := context.Cause(ctx)
 	for word, known := range map[string]error{

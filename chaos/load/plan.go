@@ -56,7 +56,7 @@ type Item struct {
 // shortBackoff lets failing jobs end within the run.
 var shortBackoff = queue.Backoff{Base: 100 * time.Millisecond, Max: time.Second}
 
-// What the settings do not have.
+// Fixed parameters of the plan.
 const (
 	overrunTimeout = 200 * time.Millisecond // of an attempt that runs too long
 	longestGiveUp  = 2 * time.Millisecond   // about as long as a call takes
@@ -287,9 +287,9 @@ func (p *planner) numbered() []Item {
 	return out
 }
 
-// byHand is the share of the operator's actions that use the command line, of a
+// cliShare is the share of the operator's actions that use the command line, of a
 // thousand.
-const byHand = 300 // through the command line
+const cliShare = 300
 
 // planOperator plans the actions of the operator, one after the other. Each pause is
 // followed by a resume, and each limit is removed, so that all jobs can end. Only
@@ -298,7 +298,7 @@ func (p *planner) planOperator() {
 	at := p.between(500*time.Millisecond, time.Second)
 	act := func(verb, queue string, most int) {
 		by := ByLibrary
-		if p.share(byHand) {
+		if p.share(cliShare) {
 			by = ByCLI
 		}
 		p.items = append(p.items, &draft{Item: Item{Producer: p.w.Producers + 1, At: at, Verb: verb, By: by, Queue: queue, Max: most}})

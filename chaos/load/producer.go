@@ -18,7 +18,7 @@ type Options struct {
 	Dir    string // of the run: run.json has seed, settings and Begin; client.jsonl gets the calls
 	Number int    // of the producer, from 1 to Work.Producers; one more is the operator
 	Redis  string // address for queue.Connect
-	Prefix string // of the job space; default "kelpie"
+	Prefix string // of the namespace; default "kelpie"
 	Kelpie string // program for the calls of the command line; default this one
 
 	InFlight int // calls at a time; default 32

@@ -412,10 +412,10 @@ func TestWhatTheCommandLineSaysOfOneJob(t *testing.T) {
 		"the id is used":            {"", "kelpie: enqueue in queue q, job j: a job with this id exists", 1, history.Fail, "", Exists},
 		"Redis is away":             {"", "kelpie: Redis at x does not answer", 69, history.Fail, "", "kelpie: Redis at x does not answer"},
 		"no answer":                 {"", "kelpie: it is not known whether job j2 was stored: timeout", 1, history.Unknown, "j2", "kelpie: it is not known whether job j2 was stored: timeout"},
-		"killed":                    {"", "", -1, history.Unknown, "", "kelpie enqueue ended without a word"},
+		"killed":                    {"", "", -1, history.Unknown, "", "kelpie enqueue ended without output"},
 		"killed, but it had spoken": {`{"id":"j1"}`, "", -1, history.OK, "j1", ""},
-		"it panicked":               {"", "panic: oh", 2, history.Unknown, "", "kelpie enqueue ended without a word"},
-		"no word and no error":      {"", "", 0, history.Unknown, "", "kelpie enqueue ended without a word"},
+		"it panicked":               {"", "panic: oh", 2, history.Unknown, "", "kelpie enqueue ended without output"},
+		"no word and no error":      {"", "", 0, history.Unknown, "", "kelpie enqueue ended without output"},
 	} {
 		got := cliResult{[]byte(tt.stdout), tt.stderr, ended(t, tt.code)}.ofOne(history.Op{Client: "p1", N: 2, Phase: history.Invoke})
 		if got.Phase != tt.phase || got.ID != tt.id || got.Error != tt.err || got.N != 2 || got.T == 0 {

@@ -1,4 +1,4 @@
-// Package load is the work of a chaos run: the jobs, who enqueues them, and the
+// Package load is the work of a chaos run: the jobs, their producers, and the
 // handler that runs them.
 //
 //	Plan     draws all jobs from the seed and the settings of the run
@@ -108,8 +108,7 @@ func (t Task) Seal() []byte {
 	return append([]byte(sealHead+history.Sum(rest)+sealTail), rest...)
 }
 
-// Verify returns the task of a payload. The error says why Seal has not made this
-// payload.
+// Verify returns the task of a payload, or an error if the payload is not as Seal made it.
 func Verify(payload []byte) (t Task, err error) {
 	seal, ok := bytes.CutPrefix(payload, []byte(sealHead))
 	if !ok || len(seal) < history.SumSize || !bytes.HasPrefix(seal[history.SumSize:], []byte(sealTail)) {

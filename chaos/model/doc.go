@@ -3,13 +3,13 @@
 // with the code.
 //
 //	claims.pml  the nodes' side: sessions, turns, long polls, claims, settlements, condemn,
-//	            reclaim, audit, epochs, roll call, a rollback of Redis
+//	            reclaim, audit, epochs, reconciliation, a rollback of Redis
 //	calls.pml   the clients' side: senders and turns, kept outcomes, ages, chosen
 //	            ids, unique keys, cancel, revive, purge, promotion
 //
 // Each script is one step, since Redis runs one at a time. Commands and replies
 // get lost, late or copied, nodes and clients crash and pause at any step, the
-// lock ends at any time. There is no time in them: what may last is any length.
+// lock ends at any time. The models have no clock: any delay is possible.
 //
 // "make model" makes all searches of the file searches: with all protections on
 // a search must end without a violation, with one of them off spin must find a
@@ -21,8 +21,8 @@
 //
 // # Not promised
 //
-// Two nodes, two jobs, two clients and a few faults: what needs more of them to
-// go wrong is not found here. What is modelled ahead of the code (unique keys)
-// is listed in the test. Bytes, batches, limits and Redis's memory
+// Two nodes, two jobs, two clients and a few faults: a bug that needs more
+// is not found here. The test lists features that are modelled ahead of the code
+// (unique keys). Bytes, batches, limits and Redis's memory
 // are not modelled; the tests of package queue and the chaos runs have them.
 package model

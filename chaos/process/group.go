@@ -152,7 +152,7 @@ func (g *Group) AddCleanup(program string, args ...string) (run func() error, er
 	words := make([]string, 0, 1+len(args))
 	for _, w := range append([]string{program}, args...) {
 		if strings.ContainsAny(w, "\n\x00") {
-			return nil, fmt.Errorf("cleanup %q: a line break has no place in it", w)
+			return nil, fmt.Errorf("cleanup %q: must not contain a line break", w)
 		}
 		words = append(words, "'"+strings.ReplaceAll(w, "'", `'\''`)+"'")
 	}

@@ -51,7 +51,7 @@ func FindIn(ctx context.Context, oldest Version, folders []string) (program, pro
 }
 
 var (
-	errNoVersion    = errors.New("it does not tell its version")
+	errNoVersion    = errors.New("it does not report its version")
 	versionInBanner = regexp.MustCompile(`\bv=(\d+)\.(\d+)\.(\d+)`)
 )
 
@@ -132,7 +132,8 @@ func Retry[T any](ctx context.Context, open func() (T, error)) (opened T, err er
 	return opened, err
 }
 
-// portTaken recognizes what a server or a Docker engine says of such a port.
+// portTaken reports whether an error of a server or of Docker means that the port is in
+// use.
 func portTaken(err error) bool {
 	text := strings.ToLower(err.Error())
 	return strings.Contains(text, "address already in use") || strings.Contains(text, "port is already allocated")

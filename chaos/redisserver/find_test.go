@@ -28,7 +28,7 @@ func TestTheServerIsFoundOnThePath(t *testing.T) {
 		"6.2 is new enough":                     {map[string]string{"redis-server": "Redis server v=6.2.0 sha=0"}, "redis-server", ""},
 		"one that is too old is passed over":    {map[string]string{"redis-server": "Redis server v=6.0.16 sha=0", "valkey-server": "Valkey server v=7.2.5 sha=0"}, "valkey-server", ""},
 		"only one that is too old is none":      {map[string]string{"redis-server": "Redis server v=6.0.16 sha=0"}, "", "is 6.0.16, 6.2.7 is needed"},
-		"one without a version is none":         {map[string]string{"redis-server": "hello"}, "", "does not tell its version"},
+		"one without a version is none":         {map[string]string{"redis-server": "hello"}, "", "does not report its version"},
 		"nothing is nothing, and no word of it": {nil, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -115,8 +115,8 @@ func open(ctx context.Context, g *process.Group, o Options, master string) (_ *S
 	return s, nil
 }
 
-// NewClient returns a client that hides no failure: it does not retry, and the
-// deadline of a context counts.
+// NewClient returns a client that hides no failure: it does not retry, and it respects
+// context deadlines.
 func NewClient(addr, password string) *redis.Client {
 	return redis.NewClient(clientOptions(addr, password))
 }

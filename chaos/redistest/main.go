@@ -60,9 +60,9 @@ func leaks(opts []goleak.Option) (err error) {
 	}
 }
 
-// SideBySide lets n tests of this test binary run at a time on any number of cores,
-// unless the command line says how many. It is for packages whose tests wait more
-// than they compute. TestMain calls it before the tests run.
+// SideBySide runs n tests in parallel regardless of the number of cores, unless -parallel
+// is set. It is for packages whose tests wait more than they compute. TestMain calls it
+// before the tests run.
 func SideBySide(n int) {
 	flag.Parse()
 	asked := false

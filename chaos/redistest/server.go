@@ -213,8 +213,8 @@ func (s *Server) Addr() string { return s.backend.Addr() }
 // URL returns the address as redis://, with the password if there is one.
 func (s *Server) URL() string { return redisserver.URL(s.Addr(), s.config.password) + "/0" }
 
-// Version returns the version as the server tells it, such as "7.0.15". For
-// Valkey it is Valkey's own, not the Redis version that it claims to match.
+// Version returns the version that the server reports, such as "7.0.15". For Valkey it is
+// Valkey's own, not the Redis version that it claims to match.
 func (s *Server) Version() string { return s.version }
 
 // Client returns a client without retries and with context deadlines, closed

@@ -32,7 +32,7 @@ func render(h *history.History, d *Document) ([]byte, error) {
 			{Title: "Machine", Text: fmt.Sprintf("How late a plain timer of the runner fired: p50 %s, p99 %s, at most %s. Where it is late, heartbeats, recoveries and starts of jobs are late too. Redis did not answer %d of %d samples.",
 				micros(d.Machine.TimerP50), micros(d.Machine.TimerP99), micros(d.Machine.TimerMax), d.Machine.Silent, d.Machine.Samples)},
 		},
-		Footer: "The same in full for programs: report.json, beside this page.",
+		Footer: "The full data is in report.json, next to this page.",
 	}
 	for _, why := range d.Why {
 		p.Problems = append(p.Problems, page.Clean(why, maxText))
@@ -78,7 +78,7 @@ func about(r history.Run) []page.Fact {
 	return slices.DeleteFunc(facts, func(f page.Fact) bool { return f.Value == "" })
 }
 
-// details are those of all rules, and the jobs that are lost.
+// details lists the details of all rules, and the lost jobs.
 func details(v *check.Verdict) (lines []string) {
 	for _, r := range v.Invariants {
 		for _, detail := range r.Details[:min(len(r.Details), maxRows/10)] {
@@ -132,7 +132,7 @@ func recoveries(d *Document) page.Section {
 	return s
 }
 
-// first says that a table does not show everything.
+// first returns a note if a table is truncated.
 func first(all int) string {
 	if all <= maxRows {
 		return ""

@@ -60,7 +60,7 @@ func TestThePageShowsTheNumbersOfTheVerdict(t *testing.T) {
 	for _, want := range []string{
 		"FAIL: Chaos run kills, seed 42", "20 hold, 1 are broken", "12 faults, 1 kills", "settlement: 3 violations",
 		"settlement FAIL 56,789 3", "lost PASS 1,234 0", "settlement: mail/7 was settled twice",
-		"kills mid-job 12 15 too few", "retries 1,500 -", "recovery after a kill, p95 3.46 s 3 s FAIL", "from the last fault until all was at rest - 20 s UNKNOWN",
+		"kills mid-job 12 15 too few", "retries 1,500 -", "recovery after a kill, p95 3.46 s 3 s FAIL", "from the last fault until all jobs had ended - 20 s UNKNOWN",
 		"settled jobs a second 318.25", "of_a_later_judge 7", "4 12 s kill n7 9 1 s 2 s 2.5 s yes", "≤ 2 ms 810",
 		"mail/j n7 was killed 4 n7, attempt 2, from 1 s; n8, attempt 0, from 0 s", "4 18 s redis-pause n5 3 s 3",
 		"p50 119 µs, p99 237 µs, at most 239 µs", "Redis did not answer 1 of 240 samples", h.Run.Command, "v0.3.0 abc1234",

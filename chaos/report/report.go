@@ -18,7 +18,7 @@
 //	duplicates  second runs of an attempt: job, runs, cause, fault
 //	recovery    histogram of kills, ms
 //	lateness    histogram of delayed jobs, ms
-//	lost        accepted jobs that are nowhere
+//	lost        accepted jobs that were lost
 //	took        µs that the judge needed
 //	schema      number of this schema, see Schema
 //	run         what was to happen, as in run.json: seed, command, settings, plan
@@ -52,9 +52,9 @@ const (
 	HTMLFile = "report.html"
 )
 
-// Write writes report.json and report.html into dir, which must be there, in the
-// place of older ones. A reader sees each file whole or not at all. It changes
-// neither h nor v. The page cannot keep report.json from being written.
+// Write writes report.json and report.html into dir, which must exist. It replaces each
+// file atomically, and changes neither h nor v. It writes report.json even if the page
+// fails.
 func Write(dir string, h *history.History, v *check.Verdict) error {
 	d := NewDocument(h, v)
 	page, err := render(h, d)
@@ -64,7 +64,7 @@ func Write(dir string, h *history.History, v *check.Verdict) error {
 	return errors.Join(history.Save(filepath.Join(dir, JSONFile), d), err)
 }
 
-// Schema is the number of the schema of report.json that doc.go describes.
+// Schema is the version of the format of report.json, see the package comment.
 const Schema = 1
 
 // Document is report.json.
@@ -78,7 +78,7 @@ type Document struct {
 	begin int64 // T from which the times of the report count
 }
 
-// NewDocument puts together what report.json holds. It changes neither h nor v.
+// NewDocument returns the contents of report.json. It changes neither h nor v.
 func NewDocument(h *history.History, v *check.Verdict) *Document {
 	from := begin(h)
 	d := &Document{Verdict: whole(v), Schema: Schema, Run: h.Run, Faults: faults(h.FaultEvents, from), Machine: machine(h.Samples), begin: from}
@@ -90,8 +90,8 @@ func NewDocument(h *history.History, v *check.Verdict) *Document {
 	return d
 }
 
-// begin returns when a run began; of one that never came to its first job it is
-// the first thing that is known.
+// begin returns when a run began. If no job was enqueued, it returns the time of the first
+// recorded event.
 func begin(h *history.History) int64 {
 	switch {
 	case h.Run.Begin > 0:
@@ -152,8 +152,7 @@ func machine(samples []history.Sample) Machine {
 	return m
 }
 
-// quantile returns the smallest of values that percent of a hundred of them do
-// not exceed; 0 of none.
+// quantile returns a percentile by the nearest-rank method, or 0 if there are no values.
 func quantile(values []int64, percent int) int64 {
 	if len(values) == 0 {
 		return 0
@@ -163,8 +162,7 @@ func quantile(values []int64, percent int) int64 {
 	return sorted[max(rank, 1)-1]
 }
 
-// Fault is what became of one fault of the plan. Times are µs after the run
-// began.
+// Fault is the outcome of one planned fault. Times are µs after the run began.
 type Fault struct {
 	N       int      `json:"n"`
 	Kind    string   `json:"kind"`
@@ -174,19 +172,18 @@ type Fault struct {
 	End     int64    `json:"end"`     // of its repair; Begin if that was never written
 	Held    int      `json:"held"`    // jobs that the targets held when they were hit
 	Sweeper bool     `json:"sweeper"` // a target held the sweeper lock
-	Skipped bool     `json:"skipped"` // it struck nothing, Note says why
+	Skipped bool     `json:"skipped"` // it hit nothing; Note says why
 	Sick    string   `json:"sick"`    // "", "before" or "after": when the health around it was bad; before wins
 	Note    string   `json:"note"`
 
 	begun bool
 }
 
-// faults joins the lines of each fault, in the order in which they began; times
-// count from from. Health that was asked for outside of any fault (N 0) is the
-// judge's matter.
-func faults(strikes []history.FaultEvent, from int64) []Fault {
+// faults merges the events of each fault, and sorts the faults by their start. Times are
+// relative to from. Health events that belong to no fault (N 0) are left to the judge.
+func faults(events []history.FaultEvent, from int64) []Fault {
 	all := []Fault{}
-	for _, s := range strikes {
+	for _, s := range events {
 		if s.N == 0 {
 			continue
 		}

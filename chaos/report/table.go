@@ -60,7 +60,7 @@ func rules(v *check.Verdict) page.Table {
 	return t
 }
 
-// coverage leaves out what neither happened nor was asked for.
+// coverage omits events that neither happened nor were required.
 func coverage(v *check.Verdict) page.Table {
 	t := page.Table{
 		Caption: "What happened. If it is less than needed, the verdict is UNKNOWN",
@@ -83,7 +83,7 @@ func coverage(v *check.Verdict) page.Table {
 }
 
 func figures(v *check.Verdict) page.Table {
-	t := page.Table{Caption: "Figures, and what they had to be at most", Numbers: []int{1, 2}, Head: []string{"FIGURE", "MEASURED", "AT MOST", ""}}
+	t := page.Table{Caption: "Measurements and their limits", Numbers: []int{1, 2}, Head: []string{"FIGURE", "MEASURED", "AT MOST", ""}}
 	for _, name := range measureNames(v) {
 		value, most, verdict := "-", "-", ""
 		if have, ok := v.Measures[name]; ok {
@@ -99,7 +99,7 @@ func figures(v *check.Verdict) page.Table {
 
 // meanings says what each measure is, in the order in which they are shown.
 var meanings = []page.Fact{
-	{Name: check.MeasureLost, Value: "accepted jobs that are nowhere"},
+	{Name: check.MeasureLost, Value: "accepted jobs that were lost"},
 	{Name: check.MeasureDuplicates, Value: "duplicate runs"},
 	{Name: check.Throughput, Value: "settled jobs a second"},
 	{Name: check.RecoveryP50, Value: "recovery after a kill, p50"},
@@ -108,13 +108,13 @@ var meanings = []page.Fact{
 	{Name: check.LateP50, Value: "lateness of delayed jobs, p50"},
 	{Name: check.LateP99, Value: "lateness of delayed jobs, p99"},
 	{Name: check.LateMax, Value: "lateness of delayed jobs, max"},
-	{Name: check.PausePromotion, Value: "longest time that a due job lay unpromoted"},
+	{Name: check.PausePromotion, Value: "longest delay in moving a due job to waiting"},
 	{Name: check.SpentGraceful, Value: "attempts spent by graceful stops"},
-	{Name: check.Unexplained, Value: "sessions condemned without a cause"},
+	{Name: check.Unexplained, Value: "sessions declared dead without a cause"},
 	{Name: check.MeasureReclaimed, Value: "jobs taken from dead sessions"},
-	{Name: check.StaleRefused, Value: "late settlements refused"},
-	{Name: check.SettledAgain, Value: "settlements sent again that had counted"},
-	{Name: check.SettleTime, Value: "from the last fault until all was at rest"},
+	{Name: check.StaleRefused, Value: "late results refused"},
+	{Name: check.SettledAgain, Value: "stored results that were sent again"},
+	{Name: check.SettleTime, Value: "from the last fault until all jobs had ended"},
 	{Name: check.LossWindow, Value: "age of the oldest job that Redis lost"},
 }
 

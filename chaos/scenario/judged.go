@@ -6,19 +6,18 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// judgeScenarios are short plans that show whether one protection is missing:
-// package plant removes it. Each plan creates the moment that its protections are
-// made for, instead of waiting for it. They can be run like all others, and a build
-// without bugs passes them.
+// judgeScenarios are short plans that fail when chaos/selftest removes one protection.
+// Each plan provokes the situation that the protection exists for. They run like all other
+// scenarios, and a correct build passes them.
 var judgeScenarios = []Scenario{
 	{
 		Name: "last-words", Says: "a node and the sweeper die while a command of theirs is on its way, and it arrives when other nodes have taken over: it changes nothing",
 		Settings: cluster(4, 0, 9*sec, brief, overloaded, delayed(300, 3*sec)), Bars: bars(),
 		plan: func(p *planner) {
 			p.next(1200*ms, 1700*ms)
-			p.strike(history.Fault{Kind: "last-words", Aim: "sweeper", Script: "promote", Delay: 6 * sec, For: 7 * sec})
+			p.add(history.Fault{Kind: "last-words", Aim: "sweeper", Script: "promote", Delay: 6 * sec, For: 7 * sec})
 			p.cursor += 300 * ms
-			p.strike(history.Fault{Kind: "last-words", Aim: "holder", Script: "exchange", Delay: 6 * sec, For: 7 * sec})
+			p.add(history.Fault{Kind: "last-words", Aim: "holder", Script: "exchange", Delay: 6 * sec, For: 7 * sec})
 		},
 		needs: needs{"late copies": 2, "reclaimed jobs": 1, "sweepers": 2},
 	},
@@ -40,7 +39,7 @@ var judgeScenarios = []Scenario{
 				case 2:
 					f.Kind, f.Delay = "late-copy", p.between(50*ms, 500*ms)
 				}
-				p.strike(f)
+				p.add(f)
 			}
 		},
 		needs: needs{"lost replies": 3, "late copies": 2},
@@ -59,12 +58,12 @@ var judgeScenarios = []Scenario{
 	{
 		Name: "outage", Says: "Redis is killed and comes back after more than a lease, for one node a second later than for the others: no node is declared dead",
 		Settings: cluster(4, 600, 11*sec, brief), Server: Server{Fsync: "always"},
-		Bars: bars(none("condemned_unexplained", "only Redis was away"), none("reclaimed", "only Redis was away")),
+		Bars: bars(none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down")),
 		plan: func(p *planner) {
 			p.next(2*sec, 3*sec)
-			p.strike(history.Fault{Kind: "slow", Aim: "random", For: 12 * sec, Delay: 400 * ms}) // a greeting and a heartbeat: three ways
+			p.add(history.Fault{Kind: "slow", Aim: "random", For: 12 * sec, Delay: 400 * ms}) // a handshake and a heartbeat take three one-way trips
 			p.cursor += 500 * ms
-			p.whole(history.Fault{Kind: "redis-kill", Aim: "redis", For: 6 * sec})
+			p.addAndWait(history.Fault{Kind: "redis-kill", Aim: "redis", For: 6 * sec})
 		},
 		needs: needs{"redis outages": 1},
 	},
@@ -78,13 +77,13 @@ var judgeScenarios = []Scenario{
 		Settings: cluster(4, 1_200, 12*sec, brief), Bars: bars(),
 		plan: func(p *planner) {
 			p.cursor = 500 * ms
-			p.strike(history.Fault{Kind: "hold", Aim: "all", Script: "hscan", Nth: 1, Times: 10_000, Delay: 400 * ms, For: p.end - sec})
+			p.add(history.Fault{Kind: "hold", Aim: "all", Script: "hscan", Nth: 1, Times: 10_000, Delay: 400 * ms, For: p.end - sec})
 			for i := 0; p.next(400*ms, 800*ms); i++ {
 				aim := "holder"
 				if i%4 == 0 {
 					aim = "sweeper"
 				}
-				p.strike(history.Fault{Kind: "term", Aim: aim})
+				p.add(history.Fault{Kind: "term", Aim: aim})
 			}
 		},
 		needs: needs{"sweepers": 2},
@@ -98,7 +97,7 @@ var judgeScenarios = []Scenario{
 			// rollback to it, and again after it: in the same order and with the same
 			// fences, but maybe by other nodes.
 			p.cursor = 2600 * ms
-			p.whole(history.Fault{Kind: "rollback", Aim: "redis", For: sec})
+			p.addAndWait(history.Fault{Kind: "rollback", Aim: "redis", For: sec})
 			repeat(2*sec, 3*sec, lasts("rollback", "redis", 1500*ms, 1500*ms))(p)
 		},
 		needs: needs{"rollbacks": 1},

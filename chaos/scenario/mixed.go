@@ -27,7 +27,7 @@ var smoke = Scenario{
 			lasting("term", "holder", 500*ms, sec), stopLong, lasting("redis-kill", "redis", 500*ms, sec),
 		} {
 			p.next(500*ms, 1500*ms)
-			p.whole(next(p, 0))
+			p.addAndWait(next(p, 0))
 		}
 	},
 	needs: needs{"kills mid-job": 1, "stops beyond the lease": 1},
@@ -43,7 +43,7 @@ func planMixed(p *planner) {
 		if len(sure) > 0 {
 			next, sure = sure[0], sure[1:]
 		}
-		p.whole(next(p, 0))
+		p.addAndWait(next(p, 0))
 	}
 	p.needs["kills mid-job"] = 1
 	p.needs["refused settlements"] = min(1, p.count("stop", ""))
@@ -59,7 +59,7 @@ var (
 
 func dropReply(p *planner, _ int) history.Fault { return onCommand("drop-reply", p.rand.IntN(7), 0) }
 
-// anything is what the rest of a mixed run is drawn from.
+// anything lists the faults that fill the rest of a mixed run.
 var anything = []draw{
 	killHolder, killHolder, killSweeper, killProducer, stopLong, dropReply, dropReply,
 	lasting("kill", "random", 0, 3*sec),
@@ -139,10 +139,10 @@ var loadScenarios = []Scenario{
 		plan: func(p *planner) {
 			kinds, scripts := []string{"drop-reply", "late-copy", "lose"}, []string{"cancel", "remove", "pause", "revive", "purge"}
 			for i := 0; p.next(500*ms, 1500*ms); i++ {
-				p.strike(history.Fault{
+				p.add(history.Fault{
 					Kind: kinds[i%len(kinds)], Aim: "producer", Script: scripts[i%len(scripts)], Nth: 1, Times: 1, Delay: p.between(100*ms, sec),
 				})
-				p.whole(inTurn(lasts("kill", "operator", 0, sec), lasts("kill", "holder", 0, sec))(p, i))
+				p.addAndWait(inTurn(lasts("kill", "operator", 0, sec), lasts("kill", "holder", 0, sec))(p, i))
 			}
 		},
 		needs: needs{

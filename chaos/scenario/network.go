@@ -23,7 +23,7 @@ var networkScenarios = []Scenario{
 		Name: "cut-gossip", Cases: []string{"C137", "C138"},
 		Says:     "a node loses only gossip, while all nodes reach Redis: there is one sweeper, no job moves, and the cluster becomes whole again",
 		Settings: cluster(4, 4_000, 45*sec),
-		Bars:     bars(none("condemned_unexplained", "it beats in Redis"), none("reclaimed", "it beats in Redis")),
+		Bars:     bars(none("condemned_unexplained", "its heartbeats reach Redis"), none("reclaimed", "its heartbeats reach Redis")),
 		plan:     repeat(2*sec, 4*sec, inTurn(lasts("cut-gossip", "random", 6*sec, 10*sec), lasts("gossip-one-way", "random", 6*sec, 10*sec))),
 		needs:    needs{"partitions": half},
 	},
@@ -31,7 +31,7 @@ var networkScenarios = []Scenario{
 		Name: "gossip-lossy", Cases: []string{"C143"},
 		Says:     "gossip packets are lost, delayed and duplicated: no node is declared dead for it",
 		Settings: cluster(4, 4_000, 45*sec),
-		Bars:     bars(none("condemned_unexplained", "it beats in Redis"), none("reclaimed", "it beats in Redis")),
+		Bars:     bars(none("condemned_unexplained", "its heartbeats reach Redis"), none("reclaimed", "its heartbeats reach Redis")),
 		plan: repeat(2*sec, 4*sec, func(p *planner, i int) history.Fault {
 			kinds := []string{"gossip-loss", "gossip-delay", "gossip-duplicate"}
 			return history.Fault{Kind: kinds[i%3], Aim: "all", For: p.between(6*sec, 9*sec), Delay: 200 * ms}
@@ -50,7 +50,7 @@ var networkScenarios = []Scenario{
 		plan: func(p *planner) {
 			kinds := []string{"drop-reply", "drop-reply", "lose"}
 			for i := 0; p.next(300*ms, 1200*ms); i++ {
-				p.strike(onCommand(kinds[i%3], i, 0))
+				p.add(onCommand(kinds[i%3], i, 0))
 			}
 			p.needs["lost replies"] = (p.count("drop-reply", "") + 1) / 2
 		},
@@ -62,7 +62,7 @@ var networkScenarios = []Scenario{
 		plan: func(p *planner) {
 			kinds := []string{"late-copy", "late", "hold"}
 			for i := 0; p.next(300*ms, 1200*ms); i++ {
-				p.strike(onCommand(kinds[i%3], i, p.between(50*ms, 3*sec)))
+				p.add(onCommand(kinds[i%3], i, p.between(50*ms, 3*sec)))
 			}
 			p.needs["late copies"] = (p.count("late-copy", "") + p.count("late", "") + 1) / 2
 		},

@@ -14,7 +14,7 @@ var nodeScenarios = []Scenario{
 		Settings: cluster(5, 20_000, 0), Bars: soonElsewhere,
 		plan: func(p *planner) {
 			for p.next(2*sec, 5*sec) && len(p.faults) < 16 {
-				p.strike(history.Fault{Kind: "kill", Aim: "holder", For: p.between(0, 4*sec)})
+				p.add(history.Fault{Kind: "kill", Aim: "holder", For: p.between(0, 4*sec)})
 			}
 			p.needs["kills mid-job"] = max(1, len(p.faults)-1)
 		},
@@ -52,7 +52,7 @@ var nodeScenarios = []Scenario{
 		Bars:     bars(none("attempts_spent_graceful", ""), history.Bar{Measure: "pause_promotion_ms", Most: 200, Why: "the sweeper hands over"}),
 		plan: func(p *planner) {
 			for p.next(3*sec, 5*sec) {
-				p.strike(history.Fault{Kind: "rolling", Aim: "all"})
+				p.add(history.Fault{Kind: "rolling", Aim: "all"})
 				p.cursor += 20 * sec
 			}
 		},

@@ -18,8 +18,8 @@ const (
 // latest, so that work goes on around it.
 const lastStart = 3 * sec
 
-// needs is what the judge must have seen, by check.Coverage. Two numbers stand for
-// what the plan decides.
+// needs holds the minimum count of each event, see check.Coverage. The values every and
+// half depend on the number of planned faults.
 type needs map[string]int
 
 const (
@@ -55,8 +55,8 @@ func (p *planner) next(from, to time.Duration) bool {
 	return p.end == 0 || p.cursor <= p.end-lastStart
 }
 
-// strike plans a fault at the cursor.
-func (p *planner) strike(f history.Fault) {
+// add plans a fault at the cursor.
+func (p *planner) add(f history.Fault) {
 	f.At, f.Draw = p.cursor, p.rand.Uint64()
 	if p.foreign && slices.Contains(history.RedisKinds, f.Kind) {
 		if !slices.Contains(p.left, f.Kind) {
@@ -67,9 +67,9 @@ func (p *planner) strike(f history.Fault) {
 	p.faults = append(p.faults, f)
 }
 
-// whole plans a fault and moves the cursor to its end.
-func (p *planner) whole(f history.Fault) {
-	p.strike(f)
+// addAndWait plans a fault and moves the cursor to its end.
+func (p *planner) addAndWait(f history.Fault) {
+	p.add(f)
 	p.cursor += f.For
 }
 
@@ -113,7 +113,7 @@ type draw func(p *planner, i int) history.Fault
 func repeat(from, to time.Duration, next draw) func(*planner) {
 	return func(p *planner) {
 		for i := 0; p.next(from, to); i++ {
-			p.whole(next(p, i))
+			p.addAndWait(next(p, i))
 		}
 	}
 }
@@ -122,7 +122,7 @@ func repeat(from, to time.Duration, next draw) func(*planner) {
 func once(from, to time.Duration, next draw) func(*planner) {
 	return func(p *planner) {
 		p.next(from, to)
-		p.whole(next(p, 0))
+		p.addAndWait(next(p, 0))
 	}
 }
 

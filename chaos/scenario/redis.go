@@ -10,12 +10,12 @@ import (
 var redisScenarios = []Scenario{
 	{
 		Name: "redis-kill", Says: "kill -9 and restart of a Redis that syncs each write (appendfsync always): no job is lost",
-		Settings: cluster(4, 5_000, 35*sec), Server: Server{Fsync: "always"}, Bars: bars(none("condemned_unexplained", "only Redis was away")),
+		Settings: cluster(4, 5_000, 35*sec), Server: Server{Fsync: "always"}, Bars: bars(none("condemned_unexplained", "only Redis was down")),
 		plan: repeat(5*sec, 8*sec, lasts("redis-kill", "redis", 500*ms, 3*sec)), needs: needs{"redis restarts": every},
 	},
 	{
 		Name: "redis-kill-everysec", Says: "kill -9 of a Redis that syncs once a second: lost jobs are counted, and only the newest are lost",
-		Settings: cluster(4, 5_000, 35*sec), Server: Server{Fsync: "everysec"}, Bars: []history.Bar{none("condemned_unexplained", "only Redis was away")},
+		Settings: cluster(4, 5_000, 35*sec), Server: Server{Fsync: "everysec"}, Bars: []history.Bar{none("condemned_unexplained", "only Redis was down")},
 		Loss: history.Loss{Window: 2 * sec, Why: "appendfsync everysec"},
 		plan: repeat(5*sec, 8*sec, lasts("redis-kill", "redis", 500*ms, 3*sec)), needs: needs{"redis restarts": every},
 	},
@@ -39,7 +39,7 @@ var redisScenarios = []Scenario{
 	{
 		Name: "redis-disk", Cases: []string{"C125"},
 		Says:     "the disk of Redis is full, so that it refuses all writes: the nodes wait and recover by themselves",
-		Settings: cluster(4, 3_000, 35*sec), Bars: bars(none("condemned_unexplained", "only Redis was away")),
+		Settings: cluster(4, 3_000, 35*sec), Bars: bars(none("condemned_unexplained", "only Redis was down")),
 		plan: repeat(3*sec, 5*sec, lasts("redis-disk", "redis", 3*sec, 7*sec)), needs: needs{"redis outages": half},
 	},
 	{
@@ -73,7 +73,7 @@ var redisScenarios = []Scenario{
 		Loss: history.Loss{Window: 2 * sec, Why: "replication is asynchronous"},
 		plan: func(p *planner) {
 			for p.next(6*sec, 10*sec) {
-				p.strike(history.Fault{Kind: "failover", Aim: "redis"})
+				p.add(history.Fault{Kind: "failover", Aim: "redis"})
 				p.cursor += 15 * sec
 			}
 		},
@@ -83,13 +83,13 @@ var redisScenarios = []Scenario{
 		Name: "redis-loading", Cases: []string{"C120"},
 		Says:     "Redis is killed and answers LOADING for some seconds while it reads its data and nodes start: all wait and recover by themselves",
 		Settings: cluster(4, 3_000, 40*sec), Server: Server{Fsync: "always"},
-		Bars: bars(none("condemned_unexplained", "only Redis was away"), none("attempts_spent_graceful", "")),
+		Bars: bars(none("condemned_unexplained", "only Redis was down"), none("attempts_spent_graceful", "")),
 		plan: func(p *planner) {
 			for p.next(3*sec, 5*sec) {
 				if !p.foreign {
-					p.strike(history.Fault{Kind: "term", Aim: "random", For: 500 * ms})
+					p.add(history.Fault{Kind: "term", Aim: "random", For: 500 * ms})
 				}
-				p.whole(history.Fault{Kind: "redis-loading", Aim: "redis", For: p.between(4*sec, 8*sec)})
+				p.addAndWait(history.Fault{Kind: "redis-loading", Aim: "redis", For: p.between(4*sec, 8*sec)})
 			}
 			p.needs["redis restarts"] = (p.count("redis-loading", "") + 1) / 2
 		},
@@ -98,7 +98,7 @@ var redisScenarios = []Scenario{
 		Name: "many-nodes", Cases: []string{"C126", "C128"},
 		Says:     "twelve nodes lose Redis together and come back together: none is declared dead, and all jobs have ended within 15 s",
 		Settings: cluster(12, 4_000, 40*sec), Server: Server{Fsync: "always"},
-		Bars: bars(none("condemned_unexplained", "only Redis was away"), none("reclaimed", "only Redis was away"),
+		Bars: bars(none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down"),
 			history.Bar{Measure: "settle_ms", Most: 15_000, Why: "no pool stays broken"}),
 		plan: once(4*sec, 6*sec, lasts("redis-kill", "redis", 20*sec, 20*sec)), needs: needs{"redis outages": 1},
 	},

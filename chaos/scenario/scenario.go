@@ -93,7 +93,7 @@ func (s Scenario) Plan(o Options) (run history.Run, left []string, err error) {
 	maps.Copy(p.needs, s.needs)
 	s.plan(p)
 	if len(p.faults) == 0 && len(p.left) > 0 {
-		return run, p.left, fmt.Errorf("scenario %s strikes Redis itself (%s): it needs a server of its own", s.Name, strings.Join(p.left, ", "))
+		return run, p.left, fmt.Errorf("scenario %s breaks Redis itself (%s): it needs a server of its own", s.Name, strings.Join(p.left, ", "))
 	}
 	p.finish()
 	return history.Run{
@@ -115,8 +115,8 @@ func (s Scenario) with(o Options) history.Settings {
 // option changes the usual settings.
 type option func(*history.Settings)
 
-// cluster is what all scenarios start from: the settings that a user has, but for
-// a shorter drain.
+// cluster returns the base settings of all scenarios: Kelpie's defaults, with a shorter
+// drain.
 func cluster(nodes, jobs int, d time.Duration, options ...option) history.Settings {
 	s := history.Settings{
 		Nodes: nodes, Workers: 10, Queues: []string{"orders", "mail"}, Jobs: jobs, Duration: d,
@@ -197,7 +197,7 @@ func operated(s *history.Settings) {
 	s.Work.Operator, s.Work.Cancelled, s.Work.Removed, s.Work.Failing, s.Work.Doomed = true, 200, 100, 150, 50
 }
 
-// none is the bar of what must not happen.
+// none requires a measure to be zero.
 func none(measure, why string) history.Bar { return history.Bar{Measure: measure, Why: why} }
 
 var nothingLost = none("lost", "Redis kept all that it had acknowledged")
@@ -205,13 +205,13 @@ var nothingLost = none("lost", "Redis kept all that it had acknowledged")
 // bars returns nothingLost and these.
 func bars(more ...history.Bar) []history.Bar { return append([]history.Bar{nothingLost}, more...) }
 
-// soonElsewhere is how soon the jobs of a killed node run on another one.
+// soonElsewhere limits the time until the jobs of a killed node run on another one.
 var soonElsewhere = bars(
 	history.Bar{Measure: "recovery_p95_ms", Most: 3000, Why: "kill -9 to the start of the last job of the node, slots free"},
 	history.Bar{Measure: "recovery_max_ms", Most: 5000},
 )
 
-// harmless is an outage of Redis that costs no node and no attempt.
+// harmless requires that a Redis outage costs no node and no attempt.
 var harmless = bars(
-	none("condemned_unexplained", "only Redis was away"), none("reclaimed", "only Redis was away"), none("stale_refused", "only Redis was away"),
+	none("condemned_unexplained", "only Redis was down"), none("reclaimed", "only Redis was down"), none("stale_refused", "only Redis was down"),
 )

@@ -138,7 +138,7 @@ func TestAForeignRedisIsNeverStruck(t *testing.T) {
 		for _, f := range run.Plan {
 			k, ok := fault.Find(f.Kind)
 			if !ok || slices.Contains(k.Needs, fault.OwnRedis) || slices.Contains(k.Needs, fault.Replicas) {
-				t.Errorf("%s: plans %s on somebody's own Redis", s.Name, f.Kind)
+				t.Errorf("%s: plans %s on external Redis", s.Name, f.Kind)
 			}
 		}
 		if err == nil && run.Plan == nil && plan(t, s, Options{Seed: 3}).Plan != nil {

@@ -69,7 +69,7 @@ func Skewed(ctx context.Context, dir string) (string, error) {
 
 // Sources returns the folder of kelpie's sources, if the working folder is in it.
 func Sources(ctx context.Context) (string, error) {
-	source, err := ask(ctx, "list", "-m", "-f", "{{.Dir}}", module)
+	source, err := goTool(ctx, "list", "-m", "-f", "{{.Dir}}", module)
 	if err != nil || source == "" {
 		return "", errors.Join(errors.New("kelpie's sources and the Go tool are needed: run in their folder"), err)
 	}
@@ -79,7 +79,7 @@ func Sources(ctx context.Context) (string, error) {
 // SkewedTime returns the path of the standard library's time.go, and its text with a
 // clock that can be off.
 func SkewedTime(ctx context.Context) (file string, text []byte, err error) {
-	root, err := ask(ctx, "env", "GOROOT")
+	root, err := goTool(ctx, "env", "GOROOT")
 	if err != nil {
 		return "", nil, err
 	}
@@ -99,8 +99,8 @@ func skewTime(text string) (string, error) {
 	return strings.Replace(strings.Replace(text, nowHead, nowSkewed, 1), importHead, importSkewed, 1), nil
 }
 
-// Build builds kelpie with other texts for some files, given by their paths. The files
-// that it needs for that are in dir.
+// Build builds kelpie with some source files replaced: files maps their paths to the new
+// contents. It writes the overlay into dir.
 func Build(ctx context.Context, source, dir, program string, files map[string][]byte) error {
 	overlay, err := Overlay(dir, files)
 	if err != nil {
@@ -131,8 +131,8 @@ func Overlay(dir string, files map[string][]byte) (string, error) {
 	return path, history.Save(path, map[string]any{"Replace": replace})
 }
 
-// ask runs the Go tool.
-func ask(ctx context.Context, args ...string) (string, error) {
+// goTool runs the Go tool.
+func goTool(ctx context.Context, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", args...).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%w: %s", err, bytes.TrimSpace(exit.Stderr))

@@ -49,7 +49,7 @@ type Spec struct {
 	Group  *process.Group // owns the processes; the caller closes it
 	Kelpie string         // path of the program under test
 	Dir    string         // of the run: --chaos of each node, and the folder of links.json
-	Prefix string         // of the job space
+	Prefix string         // of the namespace
 	// RedisURL returns the address for a node, by its number from 0. It is called at
 	// each start of a process.
 	RedisURL func(node int) string
@@ -69,8 +69,8 @@ type Spec struct {
 	Lost func(name string, err error)
 }
 
-// mostNodes is the number of addresses in one network.
-const mostNodes = 250
+// maxNodes is the number of addresses in one network.
+const maxNodes = 250
 
 // check returns all problems at once.
 func (s *Spec) check() error {
@@ -83,7 +83,7 @@ func (s *Spec) check() error {
 	n := s.Settings.Nodes
 	require(s.Group != nil, "needs a process group")
 	require(s.Kelpie != "" && s.Dir != "" && s.RedisURL != nil, "needs a program, a folder and the address of Redis")
-	require(n >= 1 && n <= mostNodes, "%d nodes: must be 1 to %d", n, mostNodes)
+	require(n >= 1 && n <= maxNodes, "%d nodes: must be 1 to %d", n, maxNodes)
 	require(len(s.Skew) == 0 || s.Skewed != "", "clocks that are off need the build for them")
 	return errors.Join(problems...)
 }
@@ -174,7 +174,7 @@ func (c *Cluster) Healthy(nodes []queue.NodeInfo) error {
 		case !ok:
 			return fmt.Errorf("%s is not registered", name)
 		case n.HeartbeatAge > 4*cmp.Or(c.spec.Settings.Heartbeat, 500*time.Millisecond):
-			return fmt.Errorf("%s has not beaten for %v", name, n.HeartbeatAge.Round(time.Millisecond))
+			return fmt.Errorf("%s has sent no heartbeat for %v", name, n.HeartbeatAge.Round(time.Millisecond))
 		}
 		for _, other := range running {
 			if !slices.Contains(n.Members, other) {
@@ -184,7 +184,7 @@ func (c *Cluster) Healthy(nodes []queue.NodeInfo) error {
 		sweeps = sweeps || n.Sweeper
 	}
 	if !sweeps {
-		return errors.New("no node sweeps")
+		return errors.New("no node is the sweeper")
 	}
 	return nil
 }

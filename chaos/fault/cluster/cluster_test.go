@@ -197,7 +197,7 @@ func TestANodeKeepsItsNameOverItsProcesses(t *testing.T) {
 	f.eventually("n1 is silent", func(map[string]queue.NodeInfo) bool {
 		nodes, err := f.space.Nodes(t.Context())
 		wrong := f.Healthy(nodes)
-		return err == nil && wrong != nil && strings.Contains(wrong.Error(), "n1 has not beaten for")
+		return err == nil && wrong != nil && strings.Contains(wrong.Error(), "n1 has sent no heartbeat for")
 	})
 	n1.Resume()
 	f.healthy()

@@ -36,8 +36,8 @@ func newNamespaces(s Spec) network {
 	return &namespaces{group: s.Group, nodes: s.Settings.Nodes, id: fmt.Sprintf("%06x", rand.IntN(1<<24))}
 }
 
-// door is this machine's end of its cable to the bridge.
-func (n *namespaces) door() string { return "kb" + n.id }
+// hostLink is this machine's end of its cable to the bridge.
+func (n *namespaces) hostLink() string { return "kb" + n.id }
 
 // hub is the namespace of the bridge.
 func (n *namespaces) hub() string { return n.space(-1) }
@@ -72,20 +72,20 @@ func (n *namespaces) open(ctx context.Context) (err error) {
 	if n.net, err = freeNetwork(); err != nil {
 		return err
 	}
-	hub, door := n.hub(), n.door()
+	hub, hostLink := n.hub(), n.hostLink()
 	if err := n.cleanup("netns", hub); err != nil {
 		return err
 	}
-	if err := n.cleanup("link", door); err != nil {
+	if err := n.cleanup("link", hostLink); err != nil {
 		return err
 	}
 	err = n.runAll(ctx, [][]string{
 		{"netns", "add", hub},
 		{"-n", hub, "link", "add", "br0", "type", "bridge"},
 		{"-n", hub, "link", "set", "br0", "up"},
-		{"link", "add", door, "type", "veth", "peer", "name", "host", "netns", hub},
-		{"addr", "add", n.host() + "/24", "dev", door},
-		{"link", "set", door, "up"},
+		{"link", "add", hostLink, "type", "veth", "peer", "name", "host", "netns", hub},
+		{"addr", "add", n.host() + "/24", "dev", hostLink},
+		{"link", "set", hostLink, "up"},
 		{"-n", hub, "link", "set", "host", "master", "br0", "up"},
 	})
 	if err != nil {
@@ -129,7 +129,7 @@ func (n *namespaces) cleanup(kind, name string) error {
 	return err
 }
 
-// plug moves the bridge's end of the cable.
+// plug sets the bridge's end of a node's cable up or down.
 func (n *namespaces) plug(node int, in bool) error {
 	state := "down"
 	if in {

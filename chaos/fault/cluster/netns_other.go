@@ -13,5 +13,5 @@ type namespaces struct{ loopback }
 func newNamespaces(Spec) network { return namespaces{} }
 
 func (namespaces) open(context.Context) error {
-	return errors.New("network namespaces are a thing of Linux: run without them here")
+	return errors.New("network namespaces need Linux: run without them here")
 }

@@ -97,9 +97,9 @@ func (p *ports) gossip(node int) string { return p.peer(node) }
 // linksFile is read by nodes with --chaos.
 const linksFile = "links.json"
 
-// Link is what happens to the gossip from one node to another. The zero value lets
-// everything pass. A stream loses nothing: lost packets are sent again, and if all
-// are lost it hangs.
+// Link describes the faults of gossip from one node to another. The zero value lets
+// everything pass. A TCP stream loses nothing: lost packets are sent again, and if all are
+// lost it hangs.
 type Link struct {
 	Drop      float64       `json:"drop,omitempty"`      // part of the packets that is lost; 1: all
 	Duplicate float64       `json:"duplicate,omitempty"` // part of the packets that arrives twice

@@ -156,8 +156,8 @@ func (l *link) send(w *bufio.Writer, raw []byte) bool {
 	return err == nil
 }
 
-// applyBefore does what a shot does before Redis gets the command. It returns false
-// if this connection is over.
+// applyBefore applies the part of a shot that comes before Redis gets the command. It
+// returns false if the connection has ended.
 func (l *link) applyBefore(c *command, w *bufio.Writer) bool {
 	a := c.aimed
 	if a.shot.Do == DropReply || a.shot.Do == LateCopy {
@@ -252,8 +252,8 @@ func (l *link) nextAnswered() *command {
 	return c
 }
 
-// applyAfter does what a shot does after Redis's reply. It returns true if the
-// connection must end in place of the reply.
+// applyAfter applies the part of a shot that comes after Redis's reply. It returns true if
+// the connection must end in place of the reply.
 func (l *link) applyAfter(c *command, reply []byte) bool {
 	if reply[0] == '-' {
 		c.aimed.release()

@@ -198,7 +198,7 @@ func (p *Proxy) Mend() error {
 	return nil
 }
 
-// Aim waits for commands. If several shots match a command, the oldest one hits.
+// Aim installs a shot. If several shots match a command, the oldest one hits.
 func (p *Proxy) Aim(s Shot) *Aimed {
 	a := newAimed(s)
 	p.mu.Lock()

@@ -18,8 +18,8 @@ import (
 
 // Redis's own limits.
 const (
-	mostBulk  = 512 << 20
-	mostParts = 1 << 20
+	maxBulk  = 512 << 20
+	maxParts = 1 << 20
 )
 
 var errNotRESP = errors.New("not RESP")
@@ -37,7 +37,7 @@ func readValue(r *bufio.Reader) ([]byte, error) {
 		switch line[0] {
 		case '+', '-', ':', '_', '#', ',', '(':
 		case '$', '=', '!':
-			n, err := count(line, mostBulk)
+			n, err := count(line, maxBulk)
 			if err != nil {
 				return nil, err
 			}
@@ -48,7 +48,7 @@ func readValue(r *bufio.Reader) ([]byte, error) {
 				return nil, err
 			}
 		case '*', '~', '>', '%', '|':
-			n, err := count(line, mostParts)
+			n, err := count(line, maxParts)
 			if err != nil {
 				return nil, err
 			}
@@ -87,7 +87,7 @@ func readLine(r *bufio.Reader, raw []byte) ([]byte, error) {
 		if !errors.Is(err, bufio.ErrBufferFull) {
 			return raw, err
 		}
-		if len(raw) > mostBulk {
+		if len(raw) > maxBulk {
 			return nil, fmt.Errorf("%w: a line without an end", errNotRESP)
 		}
 	}
@@ -126,7 +126,7 @@ func words(raw []byte, most int) []string {
 		return plain[:min(len(plain), most)]
 	}
 	line, rest, _ := bytes.Cut(raw, []byte("\n"))
-	n, err := count(line, mostParts)
+	n, err := count(line, maxParts)
 	if err != nil || n <= 0 {
 		return nil
 	}
@@ -136,7 +136,7 @@ func words(raw []byte, most int) []string {
 		if len(line) == 0 || line[0] != '$' {
 			return list
 		}
-		size, err := count(line, mostBulk)
+		size, err := count(line, maxBulk)
 		if err != nil || size < 0 || size+2 > len(rest) {
 			return list
 		}
@@ -217,8 +217,8 @@ func (c *command) called(script string) {
 	}
 }
 
-// Names knows scripts by the SHA-1 of their text, and learns those whose text
-// passes. Proxies share one. It is safe for concurrent use.
+// Names maps the SHA-1 of a script to its name, and learns new scripts as their text
+// passes through. Proxies share one. It is safe for concurrent use.
 type Names struct {
 	mu sync.RWMutex
 	of map[string]string // by SHA-1 in lower case
@@ -231,7 +231,7 @@ func NewNames(known map[string]string) *Names {
 	return n
 }
 
-// nameLine is how a script of Kelpie tells its name. Common code before it may have
+// nameLine matches the comment that names a Kelpie script. Shared code before it may have
 // comments of the same form, but only the script's own is followed by its keys.
 var nameLine = regexp.MustCompile(`(?m)^-- ([a-z]+): .*(\n-- KEYS )?`)
 

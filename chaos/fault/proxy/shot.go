@@ -51,8 +51,8 @@ type Aimed struct {
 	cancelled bool
 }
 
-// mostReplies is how many replies are kept.
-const mostReplies = 1000
+// maxReplies is how many replies are kept.
+const maxReplies = 1000
 
 func newAimed(s Shot) *Aimed {
 	s.Nth, s.Times = cmp.Or(s.Nth, 1), cmp.Or(s.Times, 1)
@@ -116,7 +116,7 @@ func (a *Aimed) release() {
 	a.closeIfDone()
 }
 
-// counted counts a hit. later says that a part of it will be sent later.
+// counted counts a hit. later means that the command or a copy will be sent later.
 func (a *Aimed) counted(later bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -127,12 +127,12 @@ func (a *Aimed) counted(later bool) {
 	a.closeIfDone()
 }
 
-// answered notes the reply to what was sent later.
+// answered records the reply to a late command or copy.
 func (a *Aimed) answered(reply string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.later--
-	if len(a.replies) < mostReplies {
+	if len(a.replies) < maxReplies {
 		a.replies = append(a.replies, reply)
 	}
 	a.closeIfDone()

@@ -81,7 +81,7 @@ func (p plot) Start(r Row) float64 {
 	return p.X(p.from)
 }
 
-// Says names a mark for the reader who points at it.
+// Says returns the tooltip of a mark.
 func (p plot) Says(i int, v float64) string {
 	if i < len(p.Marks) {
 		return p.Marks[i] + " " + Decimal(v, 3)
