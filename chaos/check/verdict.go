@@ -20,7 +20,7 @@ type Verdict struct {
 	Duplicates []Duplicate        `json:"duplicates"`    // the unexplained first; at most MostDuplicates
 	Recovery   []Bucket           `json:"recovery"`      // ms, of Kills with a Running and Redis up
 	Lateness   []Bucket           `json:"lateness"`      // ms, of the delayed jobs that found a free slot
-	Lost       []string           `json:"lost"`          // "<queue>/<id>" of accepted jobs that were lost, also of those within Run.Loss; at most MostDetails
+	Lost       []string           `json:"lost"`          // "<queue>/<id>" of accepted jobs that are missing, also of those within Run.Loss; at most MostDetails
 	Took       int64              `json:"took"`          // µs that the judge needed
 }
 
@@ -192,7 +192,7 @@ var Coverages = []string{
 
 // Names of the measures.
 const (
-	MeasureLost       = "lost"            // accepted jobs that were lost, also those within Run.Loss
+	MeasureLost       = "lost"            // accepted jobs that are missing, also those within Run.Loss
 	RecoveryP50       = "recovery_p50_ms" // kill to the start of the last job that the node held; kills with Redis up and slots free
 	RecoveryP95       = "recovery_p95_ms" //
 	RecoveryMax       = "recovery_max_ms" //

@@ -76,8 +76,8 @@ func TestASetUpThatIsNotWellIsNotStruck(t *testing.T) {
 	}{
 		"Redis does not answer":        {func(f *farm) { f.down = errors.New("refused") }, "Redis does not answer: refused"},
 		"a node has ended by itself":   {func(f *farm) { f.nodes["n2"].end("") }, "n2 does not run"},
-		"a node runs without a beat":   {func(f *farm) { f.nodes["n2"].mute = true }, "n2 does not beat"},
-		"a node is frozen by somebody": {func(f *farm) { f.nodes["n2"].stopped = true }, "n2 does not beat"},
+		"a node runs without a beat":   {func(f *farm) { f.nodes["n2"].mute = true }, "n2 sends no heartbeats"},
+		"a node is frozen by somebody": {func(f *farm) { f.nodes["n2"].stopped = true }, "n2 sends no heartbeats"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -140,7 +140,7 @@ func TestWhatDoesNotComeBackIsNoHealth(t *testing.T) {
 					}
 				}
 			},
-			"", "n1 does not beat",
+			"", "n1 sends no heartbeats",
 		},
 		"a node that does not end on SIGTERM": {
 			history.Fault{Kind: "term", Aim: "sweeper"}, func(f *farm) { f.nodes["n1"].stays = true },

@@ -18,7 +18,7 @@
 //	duplicates  second runs of an attempt: job, runs, cause, fault
 //	recovery    histogram of kills, ms
 //	lateness    histogram of delayed jobs, ms
-//	lost        accepted jobs that were lost
+//	lost        accepted jobs that are missing
 //	took        µs that the judge needed
 //	schema      number of this schema, see Schema
 //	run         what was to happen, as in run.json: seed, command, settings, plan

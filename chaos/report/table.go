@@ -99,7 +99,7 @@ func figures(v *check.Verdict) page.Table {
 
 // meanings says what each measure is, in the order in which they are shown.
 var meanings = []page.Fact{
-	{Name: check.MeasureLost, Value: "accepted jobs that were lost"},
+	{Name: check.MeasureLost, Value: "accepted jobs that are missing"},
 	{Name: check.MeasureDuplicates, Value: "duplicate runs"},
 	{Name: check.Throughput, Value: "settled jobs a second"},
 	{Name: check.RecoveryP50, Value: "recovery after a kill, p50"},

@@ -49,7 +49,7 @@ kills mid-job        14      15  too few
 retries               3       -
 
 FIGURE                          MEASURED  AT MOST
-accepted jobs that were lost         7        -
+accepted jobs that are missing         7        -
 recovery after a kill, p95        2.35 s      3 s  PASS
 lateness of delayed jobs, max          -     5 ms  UNKNOWN
 `
