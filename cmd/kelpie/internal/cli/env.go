@@ -22,9 +22,7 @@ const ExclusiveKey = "kelpie-either"
 // Exclusive says that only one of these flags can be given.
 func Exclusive(cmd *cobra.Command, names ...string) {
 	cmd.MarkFlagsMutuallyExclusive(names...)
-	for _, name := range names {
-		_ = cmd.Flags().SetAnnotation(name, ExclusiveKey, []string{names[0]}) // exists: MarkFlags panics else
-	}
+	Annotate(cmd, ExclusiveKey, names[0], names...)
 }
 
 // CommandLineOnlyKey annotates flags that have no variable.
@@ -33,9 +31,14 @@ const CommandLineOnlyKey = "kelpie-here"
 // CommandLineOnly says that flags have no variable. They confirm or select something that
 // cannot be undone, and a forgotten variable must not do that.
 func CommandLineOnly(cmd *cobra.Command, names ...string) {
+	Annotate(cmd, CommandLineOnlyKey, "", names...)
+}
+
+// Annotate sets an annotation on the named flags, which must exist.
+func Annotate(cmd *cobra.Command, key, value string, names ...string) {
 	for _, name := range names {
-		if err := cmd.Flags().SetAnnotation(name, CommandLineOnlyKey, []string{""}); err != nil {
-			panic(err) // there is no such flag
+		if err := cmd.Flags().SetAnnotation(name, key, []string{value}); err != nil {
+			panic(err)
 		}
 	}
 }
@@ -162,8 +165,7 @@ func SourceError(f *pflag.Flag, err error) error {
 
 // FlagError is the error of a flag with a wrong value, or of an unknown flag.
 func FlagError(_ *cobra.Command, err error) error {
-	var value *pflag.InvalidValueError
-	if errors.As(err, &value) {
+	if value, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		err = ValueError("--"+value.GetFlag().Name, value.GetFlag(), value.GetValue(), value.Unwrap())
 	}
 	return Usagef("%w", err)

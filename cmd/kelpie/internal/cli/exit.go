@@ -78,8 +78,7 @@ func WithHint(hint string, err error) error {
 }
 
 func HintOf(err error) string {
-	var f *fault
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*fault](err); ok {
 		return f.hint
 	}
 	return ""
@@ -101,8 +100,7 @@ var codes = []struct {
 }
 
 func CodeOf(err error) int {
-	var f *fault
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*fault](err); ok {
 		return f.code
 	}
 	var own interface{ ExitCode() int }

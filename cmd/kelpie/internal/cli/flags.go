@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -70,7 +71,7 @@ func ValueFlag[T any](v *T, word, text string, parse func(string) (T, error)) *V
 }
 
 func DurationFlag(v *time.Duration, def string) *Value[time.Duration] {
-	p := &Value[time.Duration]{v: v, Text: def, word: "DURATION", parse: ParseDuration}
+	p := ValueFlag(v, "DURATION", def, ParseDuration)
 	if def != "" {
 		*v, _ = ParseDuration(def)
 	}
@@ -83,36 +84,28 @@ func PositiveFlag(v *time.Duration, def string) *Value[time.Duration] {
 	return p
 }
 
-func TimeFlag(v *time.Time) *Value[time.Time] {
-	return &Value[time.Time]{v: v, word: "TIME", parse: ParseTime}
-}
+func TimeFlag(v *time.Time) *Value[time.Time] { return ValueFlag(v, "TIME", "", ParseTime) }
 
 func NameFlag(v *string, what, def string) *Value[string] {
 	*v = def
-	return &Value[string]{v: v, Text: def, word: "NAME", parse: func(s string) (string, error) {
-		return s, Rule(queue.CheckName(what, s))
-	}}
+	return ValueFlag(v, "NAME", def, ParseName(what))
 }
 
-func IDFlag(v *string) *Value[string] {
-	return &Value[string]{v: v, word: "ID", parse: func(s string) (string, error) { return s, Rule(queue.CheckID(s)) }}
+// ParseName returns a parser for the name of a queue, a kind or a node.
+func ParseName(what string) func(string) (string, error) {
+	return func(s string) (string, error) { return s, Rule(queue.CheckName(what, s)) }
 }
+
+func ParseID(s string) (string, error) { return s, Rule(queue.CheckID(s)) }
 
 // IntFlag leaves nil if the flag is not given.
 func IntFlag(v **int, check func(int64) error) *Value[*int] {
 	return &Value[*int]{v: v, word: "N", parse: func(s string) (*int, error) {
 		n, err := strconv.ParseInt(s, 10, 64)
 		if err != nil {
-			if e := check(-1); e != nil {
-				return nil, e
-			}
-			return nil, errors.New("must be a whole number")
+			return nil, cmp.Or(check(-1), errors.New("must be a whole number")) // check names the range
 		}
-		if err := check(n); err != nil {
-			return nil, err
-		}
-		i := int(n)
-		return &i, nil
+		return new(int(n)), check(n)
 	}}
 }
 
@@ -148,10 +141,9 @@ func (*valueList[T]) SplitsAtCommas() {}
 
 func (l *valueList[T]) Set(s string) error {
 	var values []T
-	texts := strings.Split(s, ",")
-	for i, part := range texts {
-		texts[i] = strings.TrimSpace(part)
-		v, err := l.parse(texts[i])
+	texts := Map(strings.Split(s, ","), strings.TrimSpace)
+	for _, text := range texts {
+		v, err := l.parse(text)
 		if err != nil {
 			return err
 		}
@@ -228,10 +220,7 @@ var (
 
 // ParseTime reads a date, a time of day and a zone, from 1970 on. The T can be a blank.
 func ParseTime(s string) (time.Time, error) {
-	text := s
-	if day, clock, ok := strings.Cut(s, " "); ok {
-		text = day + "T" + clock
-	}
+	text := strings.Replace(s, " ", "T", 1)
 	for _, layout := range timeLayouts {
 		t, err := time.Parse(layout, text)
 		switch {

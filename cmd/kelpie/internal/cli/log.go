@@ -76,9 +76,6 @@ func forJournal(w io.Writer, priority byte) io.Writer {
 // leadsToJournal compares a file with JOURNAL_STREAM, which has the device and inode of the
 // stream that systemd opened. A process with another output can inherit the variable.
 func leadsToJournal(f *os.File, stream string) bool {
-	if stream == "" {
-		return false
-	}
 	info, err := f.Stat()
 	if err != nil {
 		return false

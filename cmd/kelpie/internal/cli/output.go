@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,34 +38,33 @@ func NewOutput(cmd *cobra.Command, asJSON bool) *Output {
 }
 
 func (o *Output) Print(parts ...string) error {
-	for _, p := range parts {
-		if o.err == nil {
-			_, err := o.W.WriteString(p)
-			o.keep(err)
-		}
-	}
-	return o.err
+	_, err := o.W.WriteString(strings.Join(parts, ""))
+	return o.keep(err)
 }
 
-func (o *Output) Flush() error {
-	if o.err == nil {
-		o.keep(o.W.Flush())
-	}
-	return o.err
-}
+func (o *Output) Flush() error { return o.keep(o.W.Flush()) }
 
-func (o *Output) keep(err error) {
+// keep records the first write error and returns it.
+func (o *Output) keep(err error) error {
 	switch {
-	case err == nil:
+	case err == nil, o.err != nil:
 	case errors.Is(err, syscall.EPIPE) && !o.Strict:
 		o.err = errReaderLeft
 	default:
-		var path *os.PathError
-		if errors.As(err, &path) {
-			err = path.Err
-		}
-		o.err = Failedf("stdout: %w", err)
+		o.err = Failedf("stdout: %w", FileError(err))
 	}
+	return o.err
+}
+
+// PrintAll prints text and flushes it.
+func (o *Output) PrintAll(text string) error { return cmp.Or(o.Print(text), o.Flush()) }
+
+// Result prints the result of a command: v with --json, else a line of text.
+func (o *Output) Result(v any, line string) error {
+	if o.JSON {
+		return o.PrintJSON(v)
+	}
+	return o.PrintAll(line + "\n")
 }
 
 // PrintJSON prints one JSON value.
@@ -78,8 +76,7 @@ func (o *Output) PrintJSON(v any) error {
 	if o.Screen {
 		b = escaped(b)
 	}
-	_ = o.Print(string(b), "\n")
-	return o.Flush()
+	return o.PrintAll(string(b) + "\n")
 }
 
 // EncodeJSON encodes without escapes for HTML, and escapes control characters that a
@@ -151,16 +148,10 @@ func (l *Listing) page() error {
 		l.rows = append([][]string{l.Header}, l.rows...)
 	}
 	for _, row := range l.rows {
-		for i := range row {
-			row[i] = OneLine(row[i])
-		}
-		fmt.Fprintln(w, strings.Join(row, "\t"))
+		fmt.Fprintln(w, strings.Join(Map(row, OneLine), "\t"))
 	}
 	l.rows = nil
-	if l.Out.err == nil {
-		l.Out.keep(w.Flush())
-	}
-	return l.Out.Flush()
+	return cmp.Or(l.Out.keep(w.Flush()), l.Out.Flush())
 }
 
 // End ends the list. If it is empty the text is written to w.
@@ -240,6 +231,14 @@ func FormatCount(n int64) string {
 	return s
 }
 
+// Plural formats a count with the right form of its noun: "1 crash", "2 crashes".
+func Plural(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
+}
+
 // CountJobs is a count with its noun.
 func CountJobs(n int64, adjective string) string {
 	noun := "jobs"
@@ -253,19 +252,21 @@ func CountJobs(n int64, adjective string) string {
 }
 
 // JoinWords joins words for a sentence: a, b or c.
-func JoinWords(words []string, last string) string {
-	text := ""
-	for i, w := range words {
-		switch {
-		case i == 0:
-		case i == len(words)-1:
-			text += " " + last + " "
-		default:
-			text += ", "
-		}
-		text += w
+func JoinWords(words []string, conjunction string) string {
+	last := len(words) - 1
+	if last < 1 {
+		return strings.Join(words, "")
 	}
-	return text
+	return strings.Join(words[:last], ", ") + " " + conjunction + " " + words[last]
+}
+
+// Map returns f(item) for each item. The result is never nil, so its JSON is an array.
+func Map[T, R any](items []T, f func(T) R) []R {
+	results := make([]R, len(items))
+	for i, item := range items {
+		results[i] = f(item)
+	}
+	return results
 }
 
 func Capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }

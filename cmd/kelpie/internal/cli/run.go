@@ -16,6 +16,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -71,8 +72,8 @@ func CommandLine(cmd *cobra.Command) []string {
 	return own
 }
 
-// runFunc is the body of a command.
-type runFunc func(cmd *cobra.Command, args []string) error
+// RunFunc is the body of a command.
+type RunFunc func(cmd *cobra.Command, args []string) error
 
 // runError is an error of the body of a command. Any other error comes from cobra, which
 // refused the command line.
@@ -82,32 +83,41 @@ func (r runError) Unwrap() error { return r.error }
 
 // Run makes the body of a command. The first SIGINT or SIGTERM cancels its context, the
 // second ends the process.
-func Run(do runFunc) runFunc {
+func Run(do RunFunc) RunFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := context.WithCancelCause(cmd.Context())
 		defer cancel(nil)
-		signals, done := make(chan os.Signal, 1), make(chan struct{})
+		signals := make(chan os.Signal, 1)
 		signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 		defer signal.Stop(signals)
-		var watcher sync.WaitGroup
-		watcher.Go(func() {
+		stop := Background(func(running context.Context) {
 			select {
 			case s := <-signals:
 				signal.Stop(signals)
 				cancel(Interrupted{s})
-			case <-done:
+			case <-running.Done():
 			}
 		})
 		cmd.SetContext(ctx)
 		err := do(cmd, args)
-		close(done)
-		watcher.Wait()
+		stop()
 		return MarkInterrupted(ctx, err)
 	}
 }
 
+// Background runs f in a goroutine. stop cancels the context of f and waits until f returns.
+func Background(f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { f(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
 // RunOwnSignals makes the body of a command that handles signals itself.
-func RunOwnSignals(do runFunc) runFunc {
+func RunOwnSignals(do RunFunc) RunFunc {
 	return func(cmd *cobra.Command, args []string) error {
 		return MarkInterrupted(context.Background(), do(cmd, args))
 	}
@@ -142,7 +152,6 @@ func SignalCode(s os.Signal) int {
 func AddHelpCommands(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
-	root.CompletionOptions.HiddenDefaultCmd = false
 	for _, cmd := range root.Commands() {
 		switch cmd.Name() {
 		case "help":
@@ -169,9 +178,7 @@ func checkHelp(root *cobra.Command) (unwritten *error) {
 		cmd.SetOut(&text)
 		help(cmd, args)
 		cmd.SetOut(stdout)
-		out := NewOutput(cmd, false)
-		_ = out.Print(text.String()) // Flush has the error
-		*unwritten = out.Flush()
+		*unwritten = NewOutput(cmd, false).PrintAll(text.String())
 	})
 	return unwritten
 }
@@ -179,13 +186,10 @@ func checkHelp(root *cobra.Command) (unwritten *error) {
 // writeError returns an error of cobra's own writes to stdout as Output has it, and nil
 // for any other error.
 func writeError(err error) error {
-	var path *os.PathError
-	if !errors.As(err, &path) || path.Op != "write" {
-		return nil
+	if path, ok := errors.AsType[*os.PathError](err); ok && path.Op == "write" {
+		return new(Output).keep(err)
 	}
-	var out Output
-	out.keep(err)
-	return out.err
+	return nil
 }
 
 // Group returns a command that only groups others. Without one of them it is an error:
@@ -279,17 +283,12 @@ func Build() BuildInfo {
 			v.Version = info.Main.Version
 		}
 	}
-	if v.Version == "" {
-		v.Version = "devel"
-	}
+	v.Version = cmp.Or(v.Version, "devel")
 	return v
 }
 
 func (v BuildInfo) String() string {
-	commit := "commit unknown"
-	if v.Commit != "" {
-		commit = "commit " + v.Commit
-	}
+	commit := "commit " + cmp.Or(v.Commit, "unknown")
 	if v.Modified {
 		commit += ", modified"
 	}

@@ -35,12 +35,12 @@ func (a *Confirmation) Flags(cmd *cobra.Command) {
 
 // Check refuses a command that needs a confirmation and has no terminal, before anything
 // is read.
-func (a *Confirmation) Check(cmd *cobra.Command, what string) error {
+func (a *Confirmation) Check(cmd *cobra.Command, _ []string) error {
 	if a.Yes || a.DryRun || IsTerminal(cmd.InOrStdin()) {
 		return nil
 	}
 	return WithHint("--dry-run shows how much it would be",
-		Usagef("%s: --yes is missing, and nobody can be asked: stdin is no terminal", what))
+		Usagef("%s: --yes is missing, and nobody can be asked: stdin is no terminal", cmd.CommandPath()))
 }
 
 // Ask asks on the terminal, and returns nil if the answer is yes.
@@ -184,8 +184,7 @@ func Interruptible[T any](ctx context.Context, consequence string, read func() (
 // FileError is an error of a file without its operation and path, for a sentence that has
 // them.
 func FileError(err error) error {
-	var path *os.PathError
-	if errors.As(err, &path) {
+	if path, ok := errors.AsType[*os.PathError](err); ok {
 		return path.Err
 	}
 	return err

@@ -43,12 +43,7 @@ The JSON is an array like that of "kelpie nodes".`,
   kelpie nodes drain vm1 vm2
   kelpie nodes resume vm1 vm2`,
 		Args: cli.NamesNeeded("node"),
-		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
-			if !f.wait && cmd.Flags().Changed("timeout") {
-				return cli.Usagef("--timeout: it belongs to --wait")
-			}
-			return f.drain(cmd, args)
-		}),
+		RunE: f.Run(connect.Write, f.check, f.drain),
 	}
 	f.AddFlags(cmd)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "return when the last of their jobs has ended")
@@ -70,52 +65,46 @@ The JSON is an array like that of "kelpie nodes".`,
 		Example: `  kelpie nodes resume vm1
   kelpie nodes vm1 --wait-for 1                    # until it does`,
 		Args: cli.NamesNeeded("node"),
-		RunE: cli.Run(f.resume),
+		RunE: f.Run(connect.Write, f.check, f.resume),
 	}
 	f.AddFlags(cmd)
 	cli.JSONFlag(cmd, &f.json, "a JSON array")
 	return cmd
 }
 
-// change connects, finds all sessions of the nodes and does something to them.
-func (f *nodeFlags) change(cmd *cobra.Command, names []string, do func(*queue.Client, context.Context, ...string) error) (c *queue.Client, done func(), infos []queue.NodeInfo, err error) {
-	if err = cli.CheckNames("node", names); err != nil {
-		return nil, nil, nil, err
+func (f *nodeFlags) check(cmd *cobra.Command, names []string) error {
+	if !f.wait && cmd.Flags().Changed("timeout") {
+		return cli.Usagef("--timeout: it belongs to --wait")
 	}
-	if c, done, err = f.Open(cmd.Context(), connect.Write); err != nil {
-		return nil, nil, nil, err
-	}
-	if infos, err = findNodes(cmd, &f.Connection, c, names); err == nil {
-		sessions := make([]string, len(infos))
-		for i, n := range infos {
-			sessions[i] = n.Session
-		}
-		err = f.Explain(do(c, cmd.Context(), sessions...))
-	}
-	if err != nil {
-		done()
-	}
-	return c, done, infos, err
+	return cli.CheckNames("node", names)
 }
 
-func (f *nodeFlags) resume(cmd *cobra.Command, names []string) error {
-	c, done, infos, err := f.change(cmd, names, (*queue.Client).ResumeNodes)
+// change applies do to all sessions of the named nodes, and returns these sessions.
+func (f *nodeFlags) change(cmd *cobra.Command, c *queue.Client, names []string, do func(context.Context, ...string) error) ([]queue.NodeInfo, error) {
+	infos, err := findNodes(cmd, &f.Connection, c, names)
+	if err != nil {
+		return nil, err
+	}
+	sessions := cli.Map(infos, func(n queue.NodeInfo) string { return n.Session })
+	return infos, f.Explain(do(cmd.Context(), sessions...))
+}
+
+func (f *nodeFlags) resume(cmd *cobra.Command, c *queue.Client, names []string) error {
+	infos, err := f.change(cmd, c, names, c.ResumeNodes)
 	if err != nil {
 		return err
 	}
-	defer done()
 	for _, n := range infos {
 		f.say(cmd, "node %s is told to take jobs again", n.Name)
 	}
 	return f.printJSON(cmd, c, names)
 }
 
-func (f *nodeFlags) drain(cmd *cobra.Command, names []string) error {
-	c, done, infos, err := f.change(cmd, names, (*queue.Client).DrainNodes)
+func (f *nodeFlags) drain(cmd *cobra.Command, c *queue.Client, names []string) error {
+	infos, err := f.change(cmd, c, names, c.DrainNodes)
 	if err != nil {
 		return err
 	}
-	defer done()
 	if err := f.warnOfUnserved(cmd, c, names); err != nil {
 		return err
 	}

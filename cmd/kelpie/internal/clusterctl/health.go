@@ -92,37 +92,32 @@ func nearby(address string) string {
 }
 
 func checkHealth(cmd *cobra.Command, url string, out *cli.Output) error {
-	well, said, err := askHealth(cmd.Context(), url)
+	healthy, state, err := askHealth(cmd.Context(), url)
 	if err != nil {
 		return err
 	}
-	if out.JSON {
-		err = out.PrintJSON(said)
-	} else {
-		_ = out.Print(cli.OneLine(strings.TrimSuffix(said.Status+": "+said.Reason, ": ")), "\n")
-		err = out.Flush()
-	}
-	if err == nil && !well {
-		return cli.Printed(cli.Failedf("%s", said.Status))
+	err = out.Result(state, cli.OneLine(strings.TrimSuffix(state.Status+": "+state.Reason, ": ")))
+	if err == nil && !healthy {
+		return cli.Printed(cli.Failedf("%s", state.Status))
 	}
 	return err
 }
 
 // askHealth asks without a proxy, since the node is on this machine.
-func askHealth(ctx context.Context, url string) (well bool, said health, err error) {
+func askHealth(ctx context.Context, url string) (healthy bool, state health, err error) {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return false, said, err
+		return false, state, err
 	}
 	answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
-		return false, said, cli.Errorf(cli.ExitUnreachable, "does a node run there, with --http?", "no node answers at %s: %s", request.URL.Host, connect.WhyNoAnswer(err))
+		return false, state, cli.Errorf(cli.ExitUnreachable, "does a node run there, with --http?", "no node answers at %s: %s", request.URL.Host, connect.WhyNoAnswer(err))
 	}
 	defer func() { _ = answer.Body.Close() }()
-	if json.NewDecoder(io.LimitReader(answer.Body, maxHealth)).Decode(&said) != nil || said.Status == "" {
-		return false, said, cli.WithHint("--http names another address", cli.Failedf("the program at %s is not a node of Kelpie (%s)", request.URL.Host, answer.Status))
+	if json.NewDecoder(io.LimitReader(answer.Body, maxHealth)).Decode(&state) != nil || state.Status == "" {
+		return false, state, cli.WithHint("--http names another address", cli.Failedf("the program at %s is not a node of Kelpie (%s)", request.URL.Host, answer.Status))
 	}
-	return answer.StatusCode == http.StatusOK, said, nil
+	return answer.StatusCode == http.StatusOK, state, nil
 }

@@ -38,7 +38,7 @@ type nodeView struct {
 func viewNode(n queue.NodeInfo) nodeView {
 	return nodeView{
 		Name: n.Name, Session: n.Session, Version: n.Version,
-		Queues: slices.AppendSeq([]string{}, slices.Values(slices.Sorted(maps.Keys(n.Queues)))),
+		Queues: append([]string{}, slices.Sorted(maps.Keys(n.Queues))...),
 		Kinds:  append([]string{}, n.Kinds...),
 		Active: n.Active, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
 		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...),
@@ -61,10 +61,7 @@ func nodeRow(n queue.NodeInfo) []string {
 		}
 		queues = append(queues, name)
 	}
-	members := strconv.Itoa(n.KnownMembers()) + " members"
-	if n.KnownMembers() == 1 {
-		members = "1 member"
-	}
+	members := cli.Plural(n.KnownMembers(), "member", "members")
 	return []string{
 		n.Name, n.Session, shortVersion(n.Version), strings.Join(queues, ","), strconv.Itoa(n.Active) + "/" + strconv.Itoa(n.Workers),
 		strings.Join(role, ", "), cli.FormatDuration(n.HeartbeatAge) + " ago", members,
@@ -112,14 +109,8 @@ To list a node that has the name of a command write "kelpie nodes -- drain".`,
   kelpie nodes --json | jq -r '.[] | select(.sweeper).name'
   kelpie nodes --json | jq -r '.[] | select(.kinds | index("webhook")).name'`,
 		Args: cobra.ArbitraryArgs,
-		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
-			if w.want == nil && cmd.Flags().Changed("timeout") {
-				return cli.Usagef("--timeout: it belongs to --wait-for")
-			}
-			if err := cli.CheckNames("node", args); err != nil {
-				return err
-			}
-			return listNodes(cmd, &s, &w, args, lost, cli.NewOutput(cmd, asJSON))
+		RunE: s.Run(connect.Read, w.check, func(cmd *cobra.Command, c *queue.Client, args []string) error {
+			return listNodes(cmd, &s, c, &w, args, lost, cli.NewOutput(cmd, asJSON))
 		}),
 	}
 	s.AddFlags(cmd)
@@ -132,12 +123,7 @@ To list a node that has the name of a command write "kelpie nodes -- drain".`,
 	return cmd
 }
 
-func listNodes(cmd *cobra.Command, s *connect.Connection, w *nodeWait, names []string, withLost bool, out *cli.Output) error {
-	c, done, err := s.Open(cmd.Context(), connect.Read)
-	if err != nil {
-		return err
-	}
-	defer done()
+func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *nodeWait, names []string, withLost bool, out *cli.Output) error {
 	if w.want != nil {
 		if err := waitForNodes(cmd.Context(), s, c, w.timeout, w.missing(names)); err != nil {
 			return err
@@ -162,9 +148,9 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, w *nodeWait, names []s
 	for _, n := range infos {
 		_ = l.Add(viewNode(n), nodeRow(n)...) // End has the error
 	}
-	var told []string
+	var lostTexts []string
 	for _, n := range lost {
-		told = append(told, fmt.Sprintf("%s (last heartbeat %s, %s ago)", n.Name, n.Heartbeat.Format(time.RFC3339), cli.FormatDuration(n.HeartbeatAge)))
+		lostTexts = append(lostTexts, fmt.Sprintf("%s (last heartbeat %s, %s ago)", n.Name, n.Heartbeat.Format(time.RFC3339), cli.FormatDuration(n.HeartbeatAge)))
 		if withLost {
 			gone := queue.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge}
 			view, row := viewNode(gone), nodeRow(gone)
@@ -174,7 +160,7 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, w *nodeWait, names []s
 	}
 	err = l.End(cmd.ErrOrStderr(), `no nodes: "kelpie node" starts one`)
 	if len(lost) > 0 && !withLost && !out.JSON {
-		fmt.Fprintln(cmd.ErrOrStderr(), "lost within the last day: "+cli.FirstOf(told))
+		fmt.Fprintln(cmd.ErrOrStderr(), "lost within the last day: "+cli.FirstOf(lostTexts))
 	}
 	return err
 }
@@ -207,6 +193,13 @@ func findNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, names
 type nodeWait struct {
 	want    *int // nil: it does not wait
 	timeout time.Duration
+}
+
+func (w *nodeWait) check(cmd *cobra.Command, names []string) error {
+	if w.want == nil && cmd.Flags().Changed("timeout") {
+		return cli.Usagef("--timeout: it belongs to --wait-for")
+	}
+	return cli.CheckNames("node", names)
 }
 
 // missing returns a check that says which nodes do not take jobs yet.
@@ -255,10 +248,8 @@ type nodeCheck func([]queue.NodeInfo) (missing string, err error)
 
 // waitForNodes repeats a check until nothing is missing. It goes on while Redis fails.
 func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, timeout time.Duration, check nodeCheck) error {
-	deadline := time.NewTimer(timeout)
-	defer deadline.Stop()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
+	deadline := time.After(timeout)
+	tick := time.Tick(100 * time.Millisecond)
 	for {
 		infos, err := c.Nodes(ctx)
 		missing := ""
@@ -269,10 +260,10 @@ func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, t
 			}
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-deadline.C:
+		case <-deadline:
 			if err != nil {
 				return s.Explain(err)
 			}

@@ -17,9 +17,9 @@ import (
 // queueAction is something that is done to a queue as a whole.
 type queueAction struct {
 	connect.Connection
-	json bool
-	do   func(c *queue.Client, ctx context.Context, name string) error
-	tell func(q queue.QueueInfo) string // the result, for people
+	json     bool
+	do       func(c *queue.Client, ctx context.Context, name string) error
+	describe func(q queue.QueueInfo) string // the result, for people
 }
 
 // queueActionView is the JSON of a queue after an action.
@@ -34,22 +34,14 @@ type queueActionView struct {
 func (a *queueAction) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}."
 	if cmd.RunE == nil {
-		cmd.Args, cmd.RunE = cli.NamesNeeded("queue"), cli.Run(a.run)
+		cmd.Args, cmd.RunE = cli.NamesNeeded("queue"), a.Run(connect.Write, checkQueueNames, a.run)
 	}
 	a.AddFlags(cmd)
 	cli.JSONFlag(cmd, &a.json, "a JSON array")
 	return cmd
 }
 
-func (a *queueAction) run(cmd *cobra.Command, names []string) error {
-	if err := cli.CheckNames("queue", names); err != nil {
-		return err
-	}
-	c, done, err := a.Open(cmd.Context(), connect.Write)
-	if err != nil {
-		return err
-	}
-	defer done()
+func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) error {
 	out, errOut := cli.NewOutput(cmd, a.json), cmd.ErrOrStderr()
 	out.Strict = true
 	l := out.Listing()
@@ -64,20 +56,16 @@ func (a *queueAction) run(cmd *cobra.Command, names []string) error {
 			failures++
 			fmt.Fprintf(errOut, "kelpie: queue %s: %s\n", name, connect.RedisMessage(err))
 		case err != nil:
-			if a.json {
-				_ = l.End(errOut, "") // with the queues that were changed
-			}
+			_ = l.End(errOut, "") // closes the JSON array of the queues changed so far
 			return a.Explain(err)
 		case a.json:
 			_ = l.Add(queueActionView{q.Name, q.Paused, q.Limit, q.Active}) // End has the error
 		default:
-			fmt.Fprintln(errOut, a.tell(q))
+			fmt.Fprintln(errOut, a.describe(q))
 		}
 	}
-	if a.json {
-		if err := l.End(errOut, ""); err != nil {
-			return err
-		}
+	if err := l.End(errOut, ""); err != nil {
+		return err
 	}
 	switch {
 	case missing == len(names):
@@ -102,7 +90,7 @@ func (a *queueAction) one(ctx context.Context, c *queue.Client, name string) (qu
 }
 
 func newQueuesPause() *cobra.Command {
-	a := &queueAction{do: (*queue.Client).Pause, tell: func(q queue.QueueInfo) string {
+	a := &queueAction{do: (*queue.Client).Pause, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " is paused: no job starts any more, " + cli.FormatCount(q.Active) + " still run"
 	}}
 	return a.command(&cobra.Command{
@@ -117,7 +105,7 @@ jobs that come due. Pausing a paused queue is not an error.`,
 }
 
 func newQueuesResume() *cobra.Command {
-	a := &queueAction{do: (*queue.Client).Resume, tell: func(q queue.QueueInfo) string {
+	a := &queueAction{do: (*queue.Client).Resume, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " goes on: " + cli.CountJobs(q.Waiting, "waiting")
 	}}
 	return a.command(&cobra.Command{
@@ -130,9 +118,15 @@ func newQueuesResume() *cobra.Command {
 
 func newQueuesLimit() *cobra.Command {
 	var limit int
+	parse := func(_ *cobra.Command, args []string) (err error) {
+		if limit, err = strconv.Atoi(args[1]); err != nil || limit < 0 || limit > queue.MaxLimit {
+			return cli.Usagef("limit %q: must be 0 to %d; 0 is none", cli.Clip(args[1]), queue.MaxLimit)
+		}
+		return cli.CheckNames("queue", args[:1])
+	}
 	a := &queueAction{
 		do: func(c *queue.Client, ctx context.Context, name string) error { return c.Limit(ctx, name, limit) },
-		tell: func(q queue.QueueInfo) string {
+		describe: func(q queue.QueueInfo) string {
 			if q.Limit == 0 {
 				return "queue " + q.Name + " has no limit: " + cli.CountJobs(q.Active, "") + " active now"
 			}
@@ -147,19 +141,14 @@ limit. Jobs that run already continue. For the limit of one node see its --queue
 		Example: `  kelpie queues limit mail 5
   kelpie queues limit mail 0`,
 		Args: cli.ExactArgs(2, "a queue or its limit"),
-		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
-			n, err := strconv.ParseInt(args[1], 10, 64)
-			if err != nil || n < 0 || n > queue.MaxLimit {
-				return cli.Usagef("limit %q: must be 0 to %d; 0 is none", cli.Clip(args[1]), queue.MaxLimit)
-			}
-			limit = int(n)
-			return a.run(cmd, args[:1])
+		RunE: a.Run(connect.Write, parse, func(cmd *cobra.Command, c *queue.Client, args []string) error {
+			return a.run(cmd, c, args[:1])
 		}),
 	})
 }
 
 func newQueuesRemove() *cobra.Command {
-	a := &queueAction{do: (*queue.Client).RemoveQueue, tell: func(q queue.QueueInfo) string { return "queue " + q.Name + " is removed" }}
+	a := &queueAction{do: (*queue.Client).RemoveQueue, describe: func(q queue.QueueInfo) string { return "queue " + q.Name + " is removed" }}
 	return a.command(&cobra.Command{
 		Use:   "remove QUEUE...",
 		Short: "Delete an empty queue that no node serves",

@@ -48,8 +48,8 @@ To list a queue that has the name of a command write "kelpie queues -- pause".`,
   kelpie queues limit mail 5
   kelpie queues purge mail --state delayed`,
 		Args: cobra.ArbitraryArgs,
-		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
-			return listQueues(cmd, &s, args, kinds, wide, cli.NewOutput(cmd, asJSON))
+		RunE: s.Run(connect.Read, checkQueueNames, func(cmd *cobra.Command, c *queue.Client, args []string) error {
+			return listQueues(cmd, &s, c, args, kinds, wide, cli.NewOutput(cmd, asJSON))
 		}),
 	}
 	s.AddFlags(cmd)
@@ -61,15 +61,9 @@ To list a queue that has the name of a command write "kelpie queues -- pause".`,
 	return cmd
 }
 
-func listQueues(cmd *cobra.Command, s *connect.Connection, names []string, kinds, wide bool, out *cli.Output) error {
-	if err := cli.CheckNames("queue", names); err != nil {
-		return err
-	}
-	c, done, err := s.Open(cmd.Context(), connect.Read)
-	if err != nil {
-		return err
-	}
-	defer done()
+func checkQueueNames(_ *cobra.Command, names []string) error { return cli.CheckNames("queue", names) }
+
+func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, names []string, kinds, wide bool, out *cli.Output) error {
 	infos, broken := readQueues(cmd, c, names)
 	if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
 		return s.Explain(broken)
@@ -146,10 +140,7 @@ func completeQueues(ctx context.Context, c *queue.Client, infos []queue.QueueInf
 		return nil, queue.Served{}, err
 	}
 	served := queue.ServedBy(nodes)
-	names := make([]string, len(infos))
-	for i, q := range infos {
-		names[i] = q.Name
-	}
+	names := cli.Map(infos, func(q queue.QueueInfo) string { return q.Name })
 	bytes, err := c.Bytes(ctx, names...)
 	if err != nil && !errors.Is(err, queue.ErrRefused) {
 		return nil, served, err
@@ -215,8 +206,7 @@ func viewQueue(q shownQueue) queueView {
 		Bytes: q.bytes, Kinds: q.kinds,
 	}
 	if d, ok := q.EmptyIn(); ok {
-		ms := d.Milliseconds()
-		v.EmptyInMS = &ms
+		v.EmptyInMS = new(d.Milliseconds())
 	}
 	return v
 }
@@ -276,8 +266,7 @@ func kindsOf(ctx context.Context, c *queue.Client, q shownQueue, served queue.Se
 	for i, k := range infos {
 		views[i] = kindView{Kind: k.Kind, Jobs: k.Jobs, Served: served.Kind(q.Name, k.Kind)}
 		if q.bytes != nil {
-			share := int64(k.Share * float64(*q.bytes))
-			views[i].Bytes = &share
+			views[i].Bytes = new(int64(k.Share * float64(*q.bytes)))
 		}
 	}
 	return views, err

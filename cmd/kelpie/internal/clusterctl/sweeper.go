@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"time"
 
@@ -65,8 +66,8 @@ there is none), ttl_ms (-1: never expires), value}, trouble ("" if all is well).
   kelpie sweeper --json | jq -r .node
   kelpie sweeper unlock`,
 		Args: cli.KnownCommand,
-		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
-			return showSweeper(cmd, &s, cli.NewOutput(cmd, asJSON))
+		RunE: s.Run(connect.Read, nil, func(cmd *cobra.Command, c *queue.Client, _ []string) error {
+			return showSweeper(cmd, &s, c, cli.NewOutput(cmd, asJSON))
 		}),
 	}
 	s.AddFlags(cmd)
@@ -107,8 +108,8 @@ func (r leaderView) since() time.Time {
 	return time.UnixMicro(r.epoch).UTC()
 }
 
-// left is the expiry of the lock in ms; -1: never.
-func (r leaderView) left() int64 { return max(r.found.TTL.Milliseconds(), -1) }
+// ttlMS is the expiry of the lock in ms; -1: never.
+func (r leaderView) ttlMS() int64 { return max(r.found.TTL.Milliseconds(), -1) }
 
 // trouble says in one sentence why no node is the sweeper, "" if one is.
 func (r leaderView) trouble() string {
@@ -125,12 +126,7 @@ func (r leaderView) trouble() string {
 	return ""
 }
 
-func showSweeper(cmd *cobra.Command, s *connect.Connection, out *cli.Output) error {
-	c, done, err := s.Open(cmd.Context(), connect.Read)
-	if err != nil {
-		return err
-	}
-	defer done()
+func showSweeper(cmd *cobra.Command, s *connect.Connection, c *queue.Client, out *cli.Output) error {
 	r, err := readLeader(cmd.Context(), s, c)
 	if err != nil {
 		return s.Explain(err)
@@ -139,17 +135,14 @@ func showSweeper(cmd *cobra.Command, s *connect.Connection, out *cli.Output) err
 		return out.PrintJSON(sweeperView{
 			Node: r.holder.Name, Session: r.holder.Session, Alive: r.alive, Epoch: r.epoch, Since: cli.JSONTime(r.since()),
 			HeartbeatAgeMS: r.holder.HeartbeatAge.Milliseconds(),
-			Lock:           lockView{r.found.Kind, r.left(), r.found.Value}, Trouble: r.trouble(),
+			Lock:           lockView{r.found.Kind, r.ttlMS(), r.found.Value}, Trouble: r.trouble(),
 		})
 	}
-	for _, l := range r.text() {
-		_ = out.Print(fmt.Sprintf("%-11s%s\n", l[0], cli.OneLine(l[1]))) // Flush has the error
-	}
+	r.print(out.W)
 	return out.Flush()
 }
 
-// text is the same as lines for people.
-func (r leaderView) text() [][2]string {
+func (r leaderView) print(w io.Writer) {
 	node, beat := r.holder.Name, ""
 	if r.alive {
 		beat = cli.FormatDuration(r.holder.HeartbeatAge) + " ago"
@@ -160,14 +153,16 @@ func (r leaderView) text() [][2]string {
 	if r.epoch > 0 {
 		epoch = strconv.FormatInt(r.epoch, 10)
 	}
-	lines := [][2]string{
-		{"sweeper", node}, {"session", r.holder.Session}, {"epoch", epoch}, {"since", cli.JSONTime(r.since()).String()},
-		{"heartbeat", beat}, {"lock", r.lockText()},
-	}
+	line := func(name, value string) { fmt.Fprintf(w, "%-11s%s\n", name, cli.OneLine(value)) }
+	line("sweeper", node)
+	line("session", r.holder.Session)
+	line("epoch", epoch)
+	line("since", cli.JSONTime(r.since()).String())
+	line("heartbeat", beat)
+	line("lock", r.lockText())
 	if t := r.trouble(); t != "" {
-		lines = append(lines, [2]string{"trouble", t})
+		line("trouble", t)
 	}
-	return lines
 }
 
 func (r leaderView) lockText() string {
@@ -199,11 +194,8 @@ nothing to do, exit 0.`,
 		Example: `  kelpie sweeper unlock --dry-run
   kelpie sweeper unlock --yes`,
 		Args: cli.ExactArgs(0, ""),
-		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
-			if err := confirm.Check(cmd, cmd.CommandPath()); err != nil {
-				return err
-			}
-			return unlock(cmd, &s, &confirm, force)
+		RunE: s.Run(connect.Write, confirm.Check, func(cmd *cobra.Command, c *queue.Client, _ []string) error {
+			return unlock(cmd, &s, c, &confirm, force)
 		}),
 	}
 	s.AddFlags(cmd)
@@ -213,18 +205,13 @@ nothing to do, exit 0.`,
 	return cmd
 }
 
-func unlock(cmd *cobra.Command, s *connect.Connection, confirm *cli.Confirmation, force bool) error {
+func unlock(cmd *cobra.Command, s *connect.Connection, c *queue.Client, confirm *cli.Confirmation, force bool) error {
 	ctx := cmd.Context()
-	c, done, err := s.Open(ctx, connect.Write)
-	if err != nil {
-		return err
-	}
-	defer done()
 	r, err := readLeader(ctx, s, c)
 	if err != nil {
 		return s.Explain(err)
 	}
-	what := r.what()
+	what := r.describeLock()
 	switch {
 	case r.found.Kind == "":
 		fmt.Fprintln(cmd.ErrOrStderr(), "there is no lock: nothing to remove")
@@ -249,8 +236,7 @@ func unlock(cmd *cobra.Command, s *connect.Connection, confirm *cli.Confirmation
 	return nil
 }
 
-// what describes the key of the lock.
-func (r leaderView) what() string {
+func (r leaderView) describeLock() string {
 	switch {
 	case r.found.Kind != "string":
 		return "a " + r.found.Kind + " in place of the lock"

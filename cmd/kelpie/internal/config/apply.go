@@ -43,12 +43,13 @@ func SettingOf(flags *pflag.FlagSet, key string) *pflag.Flag {
 // one. Values that do not count are checked as well, on trial, which are unused flags of the
 // same names. If only is given other keys are ignored; else each key must be a setting.
 func (c *File) Apply(flags, trial *pflag.FlagSet, only ...string) {
-	chosen := map[string]string{} // origin of the flag that was chosen from an exclusive group
+	overridden := map[string]bool{} // exclusive groups that a flag or a variable has set
 	flags.VisitAll(func(f *pflag.Flag) {
-		if group, origin := f.Annotations[cli.ExclusiveKey], cli.OriginOf(f); group != nil && origin != cli.FromDefault {
-			chosen[group[0]] = origin
+		if group := f.Annotations[cli.ExclusiveKey]; group != nil && cli.OriginOf(f) != cli.FromDefault {
+			overridden[group[0]] = true
 		}
 	})
+	chosen := map[string]string{} // for each other group, the key that the file has set
 	seen := map[string]position{}
 	for _, e := range c.entries {
 		f := SettingOf(trial, e.key)
@@ -64,17 +65,13 @@ func (c *File) Apply(flags, trial *pflag.FlagSet, only ...string) {
 		}
 		seen[e.key] = e.at
 		group := f.Annotations[cli.ExclusiveKey]
-		if group != nil && chosen[group[0]] == cli.FromFile {
-			other := slices.IndexFunc(c.entries, func(o entry) bool {
-				of := SettingOf(trial, o.key)
-				return of != nil && of.Name != f.Name && slices.Equal(of.Annotations[cli.ExclusiveKey], group)
-			})
-			c.fault(e.at, e.key, fmt.Sprintf("%s: cannot be set together with %s", e.key, c.entries[other].key))
+		if group != nil && chosen[group[0]] != "" {
+			c.fault(e.at, e.key, fmt.Sprintf("%s: cannot be set together with %s", e.key, chosen[group[0]]))
 			continue
 		}
-		counts := cli.OriginOf(flags.Lookup(f.Name)) == cli.FromDefault && (group == nil || chosen[group[0]] == "")
+		counts := cli.OriginOf(flags.Lookup(f.Name)) == cli.FromDefault && (group == nil || !overridden[group[0]])
 		if group != nil && counts {
-			chosen[group[0]] = cli.FromFile
+			chosen[group[0]] = e.key
 		}
 		c.set(e, f, flags, counts)
 	}
@@ -139,10 +136,7 @@ func (e entry) commaWarning(f *pflag.Flag, value string) []string {
 	if _, splits := f.Value.(cli.CommaValue); !splits || secret || e.value.Kind == yaml.ScalarNode || !strings.Contains(value, ",") {
 		return nil
 	}
-	parts := strings.Split(value, ",")
-	for i, part := range parts {
-		parts[i] = strings.TrimSpace(part)
-	}
+	parts := cli.Map(strings.Split(value, ","), strings.TrimSpace)
 	return []string{fmt.Sprintf("%s %q: the comma makes %d entries of it; write [%s]", e.key, cli.Clip(value), len(parts), cli.Clip(strings.Join(parts, ", ")))}
 }
 
@@ -178,8 +172,12 @@ type Conflict struct {
 // NewConflict returns a conflict between flags.
 func NewConflict(err error, flags ...string) Conflict { return Conflict{flags, err} }
 
-// FlagInText finds flags in a sentence.
-var FlagInText = regexp.MustCompile(`--[a-z][a-z-]*`)
+var flagInText = regexp.MustCompile(`--[a-z][a-z-]*`)
+
+// FlagsAsSettings replaces each flag in a text by its name in a configuration file.
+func FlagsAsSettings(text string) string {
+	return flagInText.ReplaceAllStringFunc(text, func(flag string) string { return SettingName(flag[2:]) })
+}
 
 // Errors returns all faults and conflicts as one error. If the file takes part in them it
 // has their places in the file; else it names the flags or variables. c may be nil.
@@ -220,9 +218,7 @@ func (c *File) locate(flags *pflag.FlagSet, all []Conflict) (others []Conflict) 
 		default:
 			i := slices.IndexFunc(c.entries, func(e entry) bool { return e.key == key })
 			sentence := strings.TrimPrefix(m.Err.Error(), node.ErrConfig.Error()+": ")
-			c.fault(positionOf(c.entries[i].value), key, FlagInText.ReplaceAllStringFunc(sentence, func(flag string) string {
-				return SettingName(flag[2:])
-			}))
+			c.fault(positionOf(c.entries[i].value), key, FlagsAsSettings(sentence))
 		}
 	}
 	return others
@@ -237,7 +233,7 @@ func (m Conflict) withSources(flags *pflag.FlagSet) error {
 			code = cli.CodeOf(m.Err)
 		}
 	}
-	return cli.Errorf(code, cli.HintOf(m.Err), "%s", FlagInText.ReplaceAllStringFunc(m.Err.Error(), func(flag string) string {
+	return cli.Errorf(code, cli.HintOf(m.Err), "%s", flagInText.ReplaceAllStringFunc(m.Err.Error(), func(flag string) string {
 		if f := flags.Lookup(flag[2:]); f != nil && cli.OriginOf(f) == cli.FromEnvironment {
 			return cli.EnvName(f.Name)
 		}
@@ -273,9 +269,7 @@ func EnvWarnings(root *cobra.Command, flags *pflag.FlagSet, environ []string) (a
 			continue
 		}
 		if near := similarSettings(word, flags, min(2, len(word)/3)); len(near) > 0 {
-			for i, setting := range near {
-				near[i] = cli.EnvName(setting)
-			}
+			near = cli.Map(near, cli.EnvName)
 			all = append(all, fmt.Sprintf("%s is no setting; did you mean %s?", strings.TrimSpace(name), strings.Join(near, " or ")))
 		}
 	}

@@ -71,13 +71,7 @@ func (f Fault) String() string { return fmt.Sprintf("%s:%d:%d: %s", f.File, f.Li
 // Faults are an error with one line for each fault.
 type Faults []Fault
 
-func (f Faults) Error() string {
-	lines := make([]string, len(f))
-	for i, one := range f {
-		lines[i] = one.String()
-	}
-	return strings.Join(lines, "\n")
-}
+func (f Faults) Error() string { return strings.Join(cli.Map(f, Fault.String), "\n") }
 
 func (c *File) fault(at position, setting, sentence string) {
 	c.faults = append(c.faults, Fault{c.Path, at.line, at.column, setting, sentence})
@@ -167,11 +161,11 @@ func Parse(path string, text []byte) *File {
 		c.fault(positionOf(top), "", "must be settings, such as workers: 20")
 		return c
 	}
-	for i := 0; i+1 < len(top.Content); i += 2 {
-		if key := top.Content[i]; key.Kind != yaml.ScalarNode {
+	for pair := range slices.Chunk(top.Content, 2) {
+		if key := pair[0]; key.Kind != yaml.ScalarNode {
 			c.fault(positionOf(key), "", "is not the name of a setting")
 		} else {
-			c.entries = append(c.entries, entry{key.Value, positionOf(key), top.Content[i+1]})
+			c.entries = append(c.entries, entry{key.Value, positionOf(key), pair[1]})
 		}
 	}
 	return c
@@ -182,8 +176,7 @@ func Parse(path string, text []byte) *File {
 // space is named instead.
 func (c *File) syntaxFault(err error, lines []string) {
 	at, why := position{1, 1}, "is not YAML"
-	var load *yaml.LoadError
-	if errors.As(err, &load) {
+	if load, ok := errors.AsType[*yaml.LoadError](err); ok {
 		mark := load.Mark
 		if strings.Contains(load.ContextMsg, "quoted") || strings.Contains(load.ContextMsg, "flow") {
 			mark = load.ContextMark // of what is not closed, not of the end of the file
@@ -262,8 +255,8 @@ func pairs(n *yaml.Node, flag cli.ListValue) (all []text, err error) {
 	if !flag.TakesPairs() {
 		return nil, errPairs
 	}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		name, value := n.Content[i], n.Content[i+1]
+	for pair := range slices.Chunk(n.Content, 2) {
+		name, value := pair[0], pair[1]
 		if name.Kind != yaml.ScalarNode {
 			return nil, errNested
 		}

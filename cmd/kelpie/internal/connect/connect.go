@@ -33,7 +33,7 @@ type Connection struct {
 	Cmd              *cobra.Command // that has the flags; nil: the file is not read
 	UnreadableConfig string         // that file, if this user may not read it
 
-	RDB *redis.Client // set by Open
+	RDB *redis.Client // set by Dial and Open
 }
 
 // AddFlags adds --redis, --prefix and --config.
@@ -102,7 +102,7 @@ func (r *URL) Set(s string) error {
 // could be a password.
 func parseRedisURL(s string) (string, error) {
 	network, addrs, err := queue.Endpoints(s)
-	if bad := (*queue.URLError)(nil); errors.As(err, &bad) {
+	if bad, ok := errors.AsType[*queue.URLError](err); ok {
 		return "", errors.New(bad.Reason)
 	}
 	for _, addr := range addrs {
@@ -120,12 +120,24 @@ func parseRedisURL(s string) (string, error) {
 	return s, err
 }
 
-// AddressError says where a wrong address of Redis comes from.
-func (s *Connection) AddressError(err error) error {
-	if s.Cmd == nil {
-		return cli.Usagef("--redis: %w", err)
+// Dial returns a client without sending anything to Redis. The caller must call closeAll.
+func (s *Connection) Dial(tune ...func(*redis.Options)) (c *queue.Client, closeAll func(), err error) {
+	rdb, err := queue.Connect(string(s.Redis), tune...) // reads the files that the address names
+	switch {
+	case err != nil && s.Cmd == nil:
+		return nil, nil, cli.Usagef("--redis: %w", err)
+	case err != nil:
+		return nil, nil, cli.SourceError(s.Cmd.Flags().Lookup("redis"), err)
 	}
-	return cli.SourceError(s.Cmd.Flags().Lookup("redis"), err)
+	if c, err = queue.New(rdb, queue.Options{Prefix: s.Prefix}); err != nil {
+		_ = rdb.Close()
+		return nil, nil, err
+	}
+	s.RDB = rdb
+	return c, func() {
+		_ = c.Close()
+		_ = rdb.Close()
+	}, nil
 }
 
 // Access says whether a command changes the job space.
@@ -136,6 +148,24 @@ const (
 	Write
 )
 
+// Run returns the body of a command that uses Redis. It validates the command line with
+// check, which may be nil, then connects and calls do.
+func (s *Connection) Run(a Access, check cli.RunFunc, do func(*cobra.Command, *queue.Client, []string) error) cli.RunFunc {
+	return cli.Run(func(cmd *cobra.Command, args []string) error {
+		if check != nil {
+			if err := check(cmd, args); err != nil {
+				return err
+			}
+		}
+		c, closeAll, err := s.Open(cmd.Context(), a)
+		if err != nil {
+			return err
+		}
+		defer closeAll()
+		return do(cmd, c, args)
+	})
+}
+
 // Open connects and checks the server and the format of the data once, so that a general
 // fault is explained in one sentence. The caller calls closeAll.
 func (s *Connection) Open(ctx context.Context, a Access) (c *queue.Client, closeAll func(), err error) {
@@ -145,19 +175,8 @@ func (s *Connection) Open(ctx context.Context, a Access) (c *queue.Client, close
 	if err := s.checkKnown(a); err != nil {
 		return nil, nil, err
 	}
-	rdb, err := queue.Connect(string(s.Redis))
-	if err != nil {
-		return nil, nil, s.AddressError(err) // of a file in the address, which was checked itself
-	}
-	c, err = queue.New(rdb, queue.Options{Prefix: s.Prefix})
-	if err != nil {
-		_ = rdb.Close()
+	if c, closeAll, err = s.Dial(); err != nil {
 		return nil, nil, err
-	}
-	s.RDB = rdb
-	closeAll = func() {
-		_ = c.Close()
-		_ = rdb.Close()
 	}
 	err = s.checkServer(ctx, c, a)
 	if err == nil {
@@ -261,16 +280,11 @@ func NamesFromRedis(cmd *cobra.Command, from NameLookup) []string {
 	s.Redis, s.Prefix = *url, prefix.Value.String()
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	rdb, err := queue.Connect(string(s.Redis), func(o *redis.Options) { o.DialTimeout = completionTimeout })
+	c, closeAll, err := s.Dial(func(o *redis.Options) { o.DialTimeout = completionTimeout })
 	if err != nil {
 		return nil
 	}
-	defer rdb.Close()
-	c, err := queue.New(rdb, queue.Options{Prefix: s.Prefix})
-	if err != nil {
-		return nil
-	}
-	defer c.Close()
+	defer closeAll()
 	list, _ := from(ctx, c)
 	return list
 }

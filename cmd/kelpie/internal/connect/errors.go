@@ -135,13 +135,11 @@ func WhyNoAnswer(err error) string {
 // RedisMessage returns the message of Redis itself, or else the text of the error without its
 // context.
 func RedisMessage(err error) string {
-	var answer redis.Error
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[redis.Error](err); ok {
 		return strings.TrimSuffix(answer.Error(), ".")
 	}
-	var op *queue.OpError
 	text := err.Error()
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*queue.OpError](err); ok {
 		text = op.Err.Error()
 	}
 	for _, kind := range []error{queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly} {

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,12 +20,11 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-func (d *doctor) clusterChecks() []doctorCheck {
-	return []doctorCheck{
-		{"nodes", func(context.Context) []finding { return judgeNodes(d.nodes, d.Config.Version) }},
-		{"queues", d.checkQueues},
-		{"gossip", d.checkPeers},
+func (d *doctor) checkNodes(context.Context) []finding {
+	if d.nodesErr != nil {
+		return []finding{blame(d.Explain(d.nodesErr))}
 	}
+	return judgeNodes(d.nodes, d.Config.Version)
 }
 
 // settled is the age at which a node must know all others by gossip.
@@ -89,9 +89,7 @@ func (d *doctor) checkGossipAddress(ctx context.Context) []finding {
 	if free {
 		host, port = bind, fmt.Sprint(cluster.DefaultPort)
 	}
-	if told == "" {
-		told = host
-	}
+	told = cmp.Or(told, host)
 	if ip := net.ParseIP(told); ip != nil && ip.IsUnspecified() {
 		told = "the address that leads to them"
 	}
@@ -170,7 +168,7 @@ func (d *doctor) checkPeers(ctx context.Context) []finding {
 			peers = append(peers, n)
 		}
 	}
-	if d.Config.Gossip == "off" || len(peers) == 0 {
+	if d.nodesErr != nil || d.Config.Gossip == "off" || len(peers) == 0 {
 		return nil
 	}
 	keys, err := d.Config.LookAtGossipKeys(ctx, d.client)

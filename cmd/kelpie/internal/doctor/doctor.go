@@ -75,22 +75,39 @@ type doctor struct {
 // doctorCheck is a part of the examination. It finds nothing if it does not apply.
 type doctorCheck struct {
 	name string
-	look func(ctx context.Context) []finding
+	look checkFunc
 }
+
+type checkFunc func(context.Context) []finding
 
 // checks returns the checks in the order of the output.
 func (d *doctor) checks() []doctorCheck {
-	var all []doctorCheck
-	if d.client != nil {
-		all = append(all, d.redisChecks()...)
-		all = append(all, d.clusterChecks()...)
-		if d.nodesErr != nil {
-			all = slices.DeleteFunc(all, func(c doctorCheck) bool { return c.name == "gossip" })
-			i := slices.IndexFunc(all, func(c doctorCheck) bool { return c.name == "nodes" })
-			all[i].look = func(context.Context) []finding { return []finding{blame(d.Explain(d.nodesErr))} }
-		}
+	local := []doctorCheck{
+		{"gossip address", d.checkGossipAddress},
+		{"state directory", d.checkStateDir},
+		{"unit", func(context.Context) []finding { return judgeUnit(d.unit, d.systemd) }},
+		{"open files", d.checkFiles},
+		{"http", d.checkHTTP},
+		{"time", checkNTP},
+		{"webhooks", func(context.Context) []finding { return judgeProxies(d.environ()) }},
 	}
-	return append(all, d.hostChecks()...)
+	if d.client == nil {
+		return local
+	}
+	return append([]doctorCheck{
+		{"rights", d.checkRights},
+		{"data format", d.checkData},
+		{"keys", d.checkKeys},
+		{"persistence", d.needsInfo(func(context.Context) []finding { return judgePersistence(d.server, d.info) })},
+		{"memory", d.needsInfo(d.checkMemory)},
+		{"replication", d.needsInfo(d.checkReplication)},
+		{"connections", func(context.Context) []finding { return judgeConnections(d.info) }},
+		{"latency", d.checkTimes},
+		{"redis host", d.needsInfo(d.checkRedisHost)},
+		{"nodes", d.checkNodes},
+		{"queues", d.checkQueues},
+		{"gossip", d.checkPeers},
+	}, local...)
 }
 
 const doctorHelp = `Look for problems of a deployment, from this machine: the settings of its node, Redis (version,
@@ -135,7 +152,7 @@ func NewDoctor() *cobra.Command {
 }
 
 func (d *doctor) examine(ctx context.Context, flags *pflag.FlagSet) []finding {
-	all := of("settings", d.settle(flags)...)
+	all := of("settings", d.checkSettings(flags)...)
 	reached, done := d.connectRedis(ctx)
 	defer done()
 	all = append(all, of("redis", reached)...)
@@ -148,10 +165,7 @@ func (d *doctor) examine(ctx context.Context, flags *pflag.FlagSet) []finding {
 		running.Go(func() { found[i] = c.run(ctx) })
 	}
 	running.Wait()
-	for _, f := range found {
-		all = append(all, f...)
-	}
-	return all
+	return append(all, slices.Concat(found...)...)
 }
 
 // checkTime is the limit of each check, and checkGrace its time to notice that. A check that
@@ -166,12 +180,10 @@ func (c doctorCheck) run(ctx context.Context) []finding {
 	defer cancel()
 	done := make(chan []finding, 1)
 	go func() { done <- c.look(ctx) }()
-	late := time.NewTimer(checkTime + checkGrace)
-	defer late.Stop()
 	select {
 	case found := <-done:
 		return of(c.name, found...)
-	case <-late.C:
+	case <-time.After(checkTime + checkGrace):
 		return of(c.name, warn("the check hangs; try it by hand", "no result after %v", checkTime))
 	}
 }
@@ -186,27 +198,23 @@ func of(check string, found ...finding) []finding {
 
 // showFindings prints the findings, and returns an error with the code of the first one.
 func showFindings(out *cli.Output, found []finding, colour bool) error {
-	counts := map[status]int{}
-	code := cli.ExitOK
+	failed, code := 0, cli.ExitOK
 	list := out.Listing()
 	for _, f := range found {
-		if f.Status == statusError && code == cli.ExitOK {
-			code = f.code
+		if f.Status == statusError {
+			failed++
+			code = cmp.Or(code, f.code)
 		}
-		counts[f.Status]++
 		if out.JSON {
 			_ = list.Add(f) // End has the error
 			continue
 		}
 		_ = out.Print(f.text(colour))
 	}
-	if out.JSON {
-		_ = list.End(nil, "")
-	}
-	if err := out.Flush(); err != nil || code == cli.ExitOK {
+	if err := list.End(nil, ""); err != nil || code == cli.ExitOK {
 		return err
 	}
-	return cli.WithCode(code, fmt.Errorf("%d of %d checks found an error", counts[statusError], len(found)))
+	return cli.WithCode(code, fmt.Errorf("%d of %d checks found an error", failed, len(found)))
 }
 
 var statusColours = map[status]string{statusOK: "\x1b[32m", statusWarning: "\x1b[33m", statusError: "\x1b[31m"}
@@ -224,9 +232,9 @@ func (f finding) text(colour bool) string {
 	return line
 }
 
-// settle builds a node from the settings, as a start does, and reports their faults. The other
+// checkSettings builds a node from the settings, as a start does, and reports their faults. The other
 // checks use the settings all the same.
-func (d *doctor) settle(flags *pflag.FlagSet) (all []finding) {
+func (d *doctor) checkSettings(flags *pflag.FlagSet) (all []finding) {
 	p, err := d.Build(flags, zerolog.Nop())
 	p.Close()
 	for _, warning := range p.Warnings {

@@ -25,18 +25,6 @@ import (
 	"github.com/kelpiehq/kelpie/node/webhook"
 )
 
-func (d *doctor) hostChecks() []doctorCheck {
-	return []doctorCheck{
-		{"gossip address", d.checkGossipAddress},
-		{"state directory", d.checkStateDir},
-		{"unit", func(context.Context) []finding { return judgeUnit(d.unit, d.systemd) }},
-		{"open files", d.checkFiles},
-		{"http", d.checkHTTP},
-		{"time", checkNTP},
-		{"webhooks", func(context.Context) []finding { return judgeProxies(d.environ()) }},
-	}
-}
-
 // properties runs a program of systemd that prints lines of NAME=VALUE; nil: there is no
 // systemd.
 func properties(ctx context.Context, program string, args ...string) map[string]string {

@@ -21,21 +21,10 @@ import (
 func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) {
 	ctx, cancel := context.WithTimeout(ctx, checkTime)
 	defer cancel()
-	done = func() {}
-	rdb, err := queue.Connect(string(d.Redis))
+	c, done, err := d.Dial()
 	if err != nil {
-		return blame(d.AddressError(err)), done
+		return blame(err), func() {}
 	}
-	c, err := queue.New(rdb, queue.Options{Prefix: d.Prefix})
-	if err != nil {
-		_ = rdb.Close()
-		return blame(err), done
-	}
-	done = func() {
-		_ = c.Close()
-		_ = rdb.Close()
-	}
-	d.RDB = rdb
 	d.server, err = c.Store().Server(ctx)
 	if err != nil && !(errors.Is(err, queue.ErrRefused) && strings.Contains(err.Error(), "NOPERM")) {
 		return blame(d.Explain(err)), done
@@ -56,26 +45,12 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	return fine("%s at %s", d.server.Name(), d.Address()), done
 }
 
-func (d *doctor) redisChecks() []doctorCheck {
-	say := func(judge func() []finding) func(context.Context) []finding {
-		return func(context.Context) []finding {
-			if d.info == nil {
-				return nil
-			}
-			return judge()
-		}
+// needsInfo skips a check if Redis has refused the INFO command.
+func (d *doctor) needsInfo(check checkFunc) checkFunc {
+	if d.info == nil {
+		return func(context.Context) []finding { return nil }
 	}
-	return []doctorCheck{
-		{"rights", d.checkRights},
-		{"data format", d.checkData},
-		{"keys", d.checkKeys},
-		{"persistence", say(func() []finding { return judgePersistence(d.server, d.info) })},
-		{"memory", d.checkMemory},
-		{"replication", d.checkReplication},
-		{"connections", say(func() []finding { return judgeConnections(d.info) })},
-		{"latency", d.checkTimes},
-		{"redis host", d.checkRedisHost},
-	}
+	return check
 }
 
 func (d *doctor) checkRights(ctx context.Context) []finding {
@@ -127,12 +102,12 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	case s.Fsync == "no":
 		all = append(all, warn("redis-cli CONFIG SET appendfsync everysec, then CONFIG REWRITE",
 			"AOF with appendfsync no: a crash of the machine may lose many seconds of jobs"))
+	case s.Fsync == "always":
+		all = append(all, fine("AOF, a crash of the machine loses nothing"))
+	case s.Fsync == "everysec":
+		all = append(all, fine("AOF, a crash of the machine may lose 2 s of jobs"))
 	default:
-		loss := map[string]string{"always": "a crash of the machine loses nothing", "everysec": "a crash of the machine may lose 2 s of jobs"}[s.Fsync]
-		if loss == "" {
-			loss = "appendfsync cannot be seen without the right config|get"
-		}
-		all = append(all, fine("AOF, %s", loss))
+		all = append(all, fine("AOF, appendfsync cannot be seen without the right config|get"))
 	}
 	switch {
 	case s.Forgets():
@@ -153,9 +128,6 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 }
 
 func (d *doctor) checkMemory(ctx context.Context) []finding {
-	if d.info == nil {
-		return nil
-	}
 	full := errors.Is(d.client.Store().CheckWrites(ctx), queue.ErrFull)
 	return judgeMemory(d.server, d.info, full, d.Config.AllowEviction)
 }
@@ -198,7 +170,7 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 
 // checkReplication checks the replicas, and whether Redis waits for them.
 func (d *doctor) checkReplication(ctx context.Context) []finding {
-	if d.info == nil || d.server.Embedded() {
+	if d.server.Embedded() {
 		return nil
 	}
 	least := 0
@@ -294,7 +266,7 @@ func judgeClock(apart time.Duration) finding {
 // checkRedisHost checks how long Redis stops for a fork and, if it runs on this machine, the
 // settings of the kernel.
 func (d *doctor) checkRedisHost(context.Context) (all []finding) {
-	if d.info == nil || d.server.Embedded() {
+	if d.server.Embedded() {
 		return nil
 	}
 	if fork := time.Duration(number64(d.info["latest_fork_usec"])) * time.Microsecond; fork >= 500*time.Millisecond {

@@ -75,7 +75,7 @@ func (a *actionFlags) flags(cmd *cobra.Command) {
 // stateFlag adds --state to an action that takes jobs from several states.
 func (a *actionFlags) stateFlag(cmd *cobra.Command) {
 	cmd.Flags().Var(cli.ListFlag(&a.states, "STATES", "", parseState), "state",
-		"only jobs in these states, repeatable (default: "+stateNames(a.action.states)+")")
+		"only jobs in these states, repeatable (default: "+joinStates(a.action.states)+")")
 }
 
 func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
@@ -94,7 +94,7 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 	defer done()
 	var queues []string
 	if a.queue != "" || !byID {
-		if queues, err = (selection{queue: a.queue}).queues(cmd.Context(), c); err != nil {
+		if queues, err = selectQueues(cmd.Context(), c, a.queue); err != nil {
 			return a.Explain(err)
 		}
 	}
@@ -117,14 +117,12 @@ func (a *actionFlags) check(cmd *cobra.Command, args []string, byID bool) error 
 	case !byID && !byFilter:
 		return cli.Usagef("which jobs? give their ids, --file, a filter such as --kind, or --all")
 	}
-	for _, id := range args {
-		if err := queue.CheckID(id); err != nil {
-			return cli.Usagef("%w", err)
-		}
+	if err := checkIDs(cmd, args); err != nil {
+		return err
 	}
 	for _, s := range a.states {
 		if !slices.Contains(a.allowed, s) {
-			return cli.Usagef("--state %s: %s takes jobs that are %s", s, cmd.CommandPath(), stateNames(a.allowed))
+			return cli.Usagef("--state %s: %s takes jobs that are %s", s, cmd.CommandPath(), joinStates(a.allowed))
 		}
 	}
 	if a.checkMore != nil {
@@ -132,10 +130,19 @@ func (a *actionFlags) check(cmd *cobra.Command, args []string, byID bool) error 
 			return err
 		}
 	}
-	if err := a.filter.check(); err != nil || len(args) > 0 {
+	if err := a.filter.check(cmd, args); err != nil || len(args) > 0 {
 		return err
 	}
-	return a.confirm.Check(cmd, cmd.CommandPath())
+	return a.confirm.Check(cmd, args)
+}
+
+func checkIDs(_ *cobra.Command, ids []string) error {
+	for _, id := range ids {
+		if err := queue.CheckID(id); err != nil {
+			return cli.Usagef("%w", err)
+		}
+	}
+	return nil
 }
 
 // actionRun is an action at work, with what it has done so far.
@@ -202,13 +209,12 @@ func (r *actionRun) finish(complete bool, states tally) error {
 	return r.out.Flush()
 }
 
-func stateNames(states []queue.State) string {
-	names := make([]string, len(states))
-	for i, s := range states {
-		names[i] = string(s)
-	}
-	return cli.JoinWords(names, "or")
+// StateNames converts states to strings.
+func StateNames(states []queue.State) []string {
+	return cli.Map(states, func(s queue.State) string { return string(s) })
 }
+
+func joinStates(states []queue.State) string { return cli.JoinWords(StateNames(states), "or") }
 
 // concernsOneJob reports whether an error is about one job, so that the others can still
 // be changed.

@@ -32,17 +32,16 @@ func (t tally) sum() (n int64) {
 // String is such as "300 waiting and 45 delayed jobs".
 func (t tally) String() string {
 	var parts []string
-	var last queue.State
 	for _, s := range queue.States {
 		if t[s] > 0 {
-			parts, last = append(parts, cli.FormatCount(t[s])+" "+string(s)), s
+			parts = append(parts, cli.FormatCount(t[s])+" "+string(s))
 		}
 	}
-	switch len(parts) {
+	switch t.sum() {
 	case 0:
 		return "no jobs"
 	case 1:
-		return cli.CountJobs(t[last], string(last))
+		return parts[0] + " job"
 	}
 	return cli.JoinWords(parts, "and") + " jobs"
 }
@@ -117,9 +116,7 @@ func (m *bulkAction) count(ctx context.Context) (counts []stateCount, err error)
 func (m *bulkAction) show(counts []stateCount) error {
 	l := m.out.Listing("QUEUE", "STATE", "JOBS")
 	for _, n := range counts {
-		if err := l.Add(n, n.Queue, string(n.State), strconv.FormatInt(n.Jobs, 10)); err != nil {
-			return err
-		}
+		_ = l.Add(n, n.Queue, string(n.State), strconv.FormatInt(n.Jobs, 10)) // End has the error
 	}
 	return l.End(m.cmd.ErrOrStderr(), "no such jobs")
 }
@@ -176,9 +173,6 @@ func (m *bulkAction) report(q string, p queue.Progress) error {
 	for _, r := range p.Failed {
 		m.bar.Clear()
 		_ = m.refuse(q, r.ID, r.Err) // Flush has the error, here and below
-	}
-	if !m.printIDs {
-		return nil
 	}
 	for _, id := range p.IDs {
 		_ = m.print(jobResult{ID: id, Queue: q})

@@ -41,7 +41,7 @@ func (n *actionByID) run(ctx context.Context, ids []string) (err error) {
 
 // batch changes a few jobs. Without a queue it looks all of them up at once.
 func (n *actionByID) batch(ctx context.Context, ids []string) error {
-	var found [][]string
+	found := slices.Repeat([][]string{{n.queue}}, len(ids)) // the queues of each job
 	if n.queue == "" && len(ids) > 0 {
 		var err error
 		if found, err = n.client.Store().FindQueues(context.WithoutCancel(ctx), ids...); err != nil {
@@ -52,11 +52,7 @@ func (n *actionByID) batch(ctx context.Context, ids []string) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		queues := []string{n.queue}
-		if n.queue == "" {
-			queues = found[i]
-		}
-		if err := n.change(ctx, queues, id); err != nil {
+		if err := n.change(ctx, found[i], id); err != nil {
 			return err
 		}
 	}
@@ -188,7 +184,7 @@ func (n *actionByID) checkState(r queue.Record) error {
 	case n.verb == removeVerb && r.State == queue.Active:
 		return wrongState{fmt.Sprintf("job %s is active: --force takes it from its handler", r.ID)}
 	}
-	return wrongState{fmt.Sprintf("job %s is %s, not %s", r.ID, r.State, stateNames(n.action.states))}
+	return wrongState{fmt.Sprintf("job %s is %s, not %s", r.ID, r.State, joinStates(n.action.states))}
 }
 
 // wrongState is a queue.ErrWrongState with its own sentence.

@@ -3,7 +3,6 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"reflect"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -42,7 +42,7 @@ func NewDead() *cobra.Command {
 }
 
 func newList() *cobra.Command {
-	var l listFlags
+	l := listFlags{empty: "no such jobs"}
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List jobs by queue and state, without their payloads",
@@ -58,7 +58,7 @@ with payload_size in place of the payload. A list of any length is written as it
   kelpie jobs list --kind email.send --since 1h
   kelpie jobs list --state dead --json | jq -r '.[].id'`,
 		Args: cli.ExactArgs(0, ""),
-		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error { return l.list(cmd, "no such jobs") }),
+		RunE: l.Run(connect.Read, l.filter.check, l.list),
 	}
 	l.flags(cmd)
 	cmd.Flags().Var(cli.ListFlag(&l.states, "STATES", "", parseState), "state",
@@ -67,7 +67,7 @@ with payload_size in place of the payload. A list of any length is written as it
 }
 
 func newDeadList() *cobra.Command {
-	l := listFlags{selection: selection{states: []queue.State{queue.Dead}}}
+	l := listFlags{states: []queue.State{queue.Dead}, empty: "no dead jobs"}
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List dead jobs and their last errors, oldest first",
@@ -80,7 +80,7 @@ The JSON is an array like that of "kelpie jobs list".`,
   kelpie dead list --queue mail --reason timeout,stalled
   kelpie dead list --queue mail --json | jq -r '.[] | [.id, .errors[0].error] | @tsv'`,
 		Args: cli.ExactArgs(0, ""),
-		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error { return l.list(cmd, "no dead jobs") }),
+		RunE: l.Run(connect.Read, l.filter.check, l.list),
 	}
 	l.flags(cmd)
 	return cmd
@@ -104,7 +104,7 @@ The JSON is an array of {cause, queue, kind, error, jobs, first_at, last_at, ret
   kelpie dead summary --queue mail --since 1h
   kelpie dead summary --json | jq -r '.[0].cause'`,
 		Args: cli.ExactArgs(0, ""),
-		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error { return l.summarize(cmd) }),
+		RunE: l.Run(connect.Read, l.filter.check, l.summarize),
 	}
 	l.flags(cmd)
 	cmd.Flags().Lookup("limit").Usage = "at most so many groups (default 200)"
@@ -131,7 +131,7 @@ time), worker (all are busy), or "" for a job that runs or has ended.`,
 		Example: `  kelpie jobs show 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs show order-17 --queue mail --json | jq .payload`,
 		Args: cli.ExactArgs(1, "the id of a job"),
-		RunE: cli.Run(j.show),
+		RunE: j.Run(connect.Read, checkIDs, j.show),
 	}
 	j.flags(cmd)
 	return cmd
@@ -140,6 +140,12 @@ time), worker (all are busy), or "" for a job that runs or has ended.`,
 func newReschedule() *cobra.Command {
 	var j jobFlags
 	delay, at := cli.DurationFlag(&j.delay, ""), cli.TimeFlag(&j.at)
+	check := func(cmd *cobra.Command, ids []string) error {
+		if !delay.Given && !at.Given {
+			return cli.Usagef("the new due time is missing: give --delay or --at")
+		}
+		return checkIDs(cmd, ids)
+	}
 	cmd := &cobra.Command{
 		Use:   "reschedule ID (--delay DURATION | --at TIME)",
 		Short: "Change when a waiting or delayed job is due",
@@ -151,12 +157,7 @@ The JSON is one object: id, queue, due_at.`,
 		Example: `  kelpie jobs reschedule order-17 --delay 10m
   kelpie jobs reschedule order-17 --at 2027-01-31T08:30:00.250Z`,
 		Args: cli.ExactArgs(1, "the id of a job"),
-		RunE: cli.Run(func(cmd *cobra.Command, args []string) error {
-			if !delay.Given && !at.Given {
-				return cli.Usagef("the new due time is missing: give --delay or --at")
-			}
-			return j.reschedule(cmd, args)
-		}),
+		RunE: j.Run(connect.Write, check, j.reschedule),
 	}
 	j.flags(cmd)
 	cmd.Flags().Var(delay, "delay", "due that long from now, such as 90s or 1h30m; 0 is at once")
@@ -243,11 +244,7 @@ func newRetry(path, short string) *cobra.Command {
 	a := &actionFlags{action: action{
 		verb: "retry", done: "moved to waiting", states: []queue.State{queue.Dead},
 		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			err := c.Retry(ctx, q, []string{id})[0].Err
-			if errors.Is(err, queue.ErrNoJob) {
-				return "", err // findJob says where it is
-			}
-			return queue.Dead, err
+			return queue.Dead, c.Retry(ctx, q, []string{id})[0].Err
 		},
 		all: func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.RetryAll(ctx, q, f)

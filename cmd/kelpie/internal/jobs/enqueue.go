@@ -51,13 +51,12 @@ const enqueueExample = `  kelpie enqueue --kind email.send --queue mail '{"to":"
   kelpie enqueue -k report --at 2027-01-31T08:30:00Z --id report-2027-01 --exists-ok
   kelpie enqueue -k resize --payload-file cat.jpg --delay 90s --max-attempts 5
   echo '{"kind":"email.send","payload":{"to":"b@example.com"},"delay":"5m"}' | kelpie enqueue --file -
-  kelpie enqueue --file jobs.jsonl --queue fileEnqueue > ids.txt`
+  kelpie enqueue --file jobs.jsonl --queue bulk > ids.txt`
 
 // enqueueFlags are the flags of one job, and the defaults of many.
 type enqueueFlags struct {
 	connect.Connection
 	request     queue.Request
-	id          *cli.Value[string]
 	attempts    *int
 	payloadFile string
 	file        string
@@ -90,12 +89,11 @@ func NewEnqueue() *cobra.Command {
 
 func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	r, fs := &f.request, cmd.Flags()
-	f.id = cli.IDFlag(&r.ID)
 	fs.VarP(cli.NameFlag(&r.Kind, "kind", ""), "kind", "k", "kind of the job: says which handler runs it")
 	fs.VarP(cli.NameFlag(&r.Queue, "queue", queue.DefaultQueue), "queue", "q", "queue")
 	fs.Var(cli.DurationFlag(&r.Delay, ""), "delay", "due that long from now, by Redis's clock, such as 90s, 1h30m or 2d")
 	fs.Var(cli.TimeFlag(&r.At), "at", "due at that time, such as 2027-01-31T08:30:00.250Z; at once if it has passed")
-	fs.Var(f.id, "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. Do not use it for recurring work (default: a new id)")
+	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. Do not use it for recurring work (default: a new id)")
 	fs.Var(cli.IntFlag(&r.Priority, checkPriority), "priority", "0 to 9, higher runs first (default 5)")
 	fs.Var(cli.IntFlag(&f.attempts, checkAttempts), "max-attempts", "attempts at most (default 3, of kind webhook 10); with 1 the job is dead when its node dies")
 	fs.Var(cli.PositiveFlag(&r.Timeout, ""), "timeout", "time for one attempt (default 30m)")
@@ -132,11 +130,11 @@ func (f *enqueueFlags) check(cmd *cobra.Command, args []string) error {
 		f.file, f.payloadFile = "", ""
 	}
 	switch {
-	case f.file != "" && f.id.Given:
+	case f.file != "" && f.request.ID != "":
 		return cli.Usagef("--id and --file: each line has its own id")
 	case f.file == "" && f.request.Kind == "":
 		return cli.Usagef("--kind is missing: it says which handler runs the job")
-	case f.file == "" && !f.id.Given && cmd.Flags().Changed("exists-ok"):
+	case f.file == "" && f.request.ID == "" && cmd.Flags().Changed("exists-ok"):
 		return cli.Usagef("--exists-ok needs --id: a new id never exists")
 	}
 	return nil
@@ -204,13 +202,7 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 	}
 	out := cli.NewOutput(cmd, f.json)
 	out.Strict = true
-	if f.json {
-		err = out.PrintJSON(idView{id, existed})
-	} else {
-		_ = out.Print(id, "\n")
-		err = out.Flush()
-	}
-	if err != nil {
+	if err := out.Result(idView{id, existed}, id); err != nil {
 		return cli.Failedf("%w; the job is stored as %s", err, id)
 	}
 	if existed || oneStream(cmd) {
@@ -228,7 +220,7 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 func (f *enqueueFlags) notStored(id string, err error) error {
 	if errors.Is(err, queue.ErrUnknown) {
 		hint := fmt.Sprintf("%q tells whether it is there", "kelpie jobs show "+id)
-		if f.id.Given {
+		if f.request.ID != "" {
 			hint = "run it again: with the same --id it is not stored twice"
 		}
 		return cli.Errorf(cli.ExitFailed, hint, "it is not known whether job %s was stored: %s", id, connect.RedisMessage(err))

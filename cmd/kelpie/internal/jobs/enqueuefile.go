@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,29 +141,26 @@ func (b *fileEnqueue) store(ctx context.Context, c chunk) error {
 		if it.err == nil {
 			res, results = results[0], results[1:]
 		}
-		b.tell(it, res, &groups)
+		b.report(it, res, &groups)
 	}
 	groups.flush()
-	err := b.out.Flush()
+	err := cmp.Or(b.out.Flush(), b.fault)
 	b.bar.Set(c.bytes)
-	switch {
-	case err != nil:
+	if err != nil {
 		return b.cut(err)
-	case b.fault != nil:
-		return b.cut(nil)
 	}
 	return nil
 }
 
-// tell writes the id of a stored job to stdout, and the error of another one to stderr.
-func (b *fileEnqueue) tell(it item, res queue.Result, groups *faults) {
+// report writes the id of a stored job to stdout, and the error of another one to stderr.
+func (b *fileEnqueue) report(it item, res queue.Result, groups *faults) {
 	b.last = it.place
 	view := fileResult{Line: it.place.line, Element: it.place.element, ID: res.ID}
 	err := it.err
 	if err == nil {
 		view.Existed = b.existsOK && errors.Is(res.Err, queue.ErrExists)
 		if !view.Existed {
-			err = b.own(res.Err)
+			err = b.jobError(res.Err)
 		}
 	}
 	if err != nil {
@@ -186,9 +184,9 @@ func (b *fileEnqueue) tell(it item, res queue.Result, groups *faults) {
 	}
 }
 
-// own returns the error of one job without its queue and id, and records an error that is not
+// jobError returns the error of one job without its queue and id, and records an error that is not
 // about the job.
-func (b *fileEnqueue) own(err error) error {
+func (b *fileEnqueue) jobError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -212,7 +210,7 @@ func (b *fileEnqueue) end(err error) error {
 	if !errors.Is(err, io.EOF) {
 		return b.cut(cli.BadDataf("the input cannot be read: %w", cli.FileError(err)))
 	}
-	if err := b.close(); err != nil {
+	if err := b.list.End(nil, ""); err != nil {
 		return b.cut(err)
 	}
 	switch {
@@ -225,14 +223,6 @@ func (b *fileEnqueue) end(err error) error {
 		return cli.BadDataf("no job was stored: %s", b.failures())
 	}
 	return cli.Failedf("%d jobs are stored; %s", b.stored, b.failures())
-}
-
-// close ends the JSON, also of a run that was cut short.
-func (b *fileEnqueue) close() error {
-	if !b.out.JSON {
-		return nil
-	}
-	return b.list.End(b.errOut, "")
 }
 
 func (b *fileEnqueue) failures() string {
@@ -249,10 +239,7 @@ func (b *fileEnqueue) failures() string {
 // cut ends a run that Redis, stdout or the input has stopped.
 func (b *fileEnqueue) cut(err error) error {
 	b.bar.Clear()
-	_ = b.close() // err counts
-	if err == nil {
-		err = b.fault
-	}
+	_ = b.list.End(nil, "") // closes the JSON array; err matters more
 	code := cli.CodeOf(err)
 	if b.stored > 0 {
 		code = cli.ExitFailed

@@ -24,14 +24,9 @@ type filter struct {
 	limit          *int
 }
 
-// filterFlags are their names.
-var filterFlags = []string{"kind", "reason", "error", "cause", "since", "until"}
-
 func (f *filter) flags(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	fs.VarP(cli.ListFlag(&f.kinds, "KINDS", "", func(s string) (string, error) {
-		return s, cli.Rule(queue.CheckName("kind", s))
-	}), "kind", "k", "only these kinds; repeatable")
+	fs.VarP(cli.ListFlag(&f.kinds, "KINDS", "", cli.ParseName("kind")), "kind", "k", "only these kinds; repeatable")
 	fs.Var(cli.ListFlag(&f.reasons, "REASONS", "", parseReason), "reason",
 		"only jobs whose last error has one of these reasons: "+strings.Join(queue.Reasons, ", "))
 	fs.Var(cli.ValueFlag(&f.text, "TEXT", "", cli.ParseText("a part of the error")), "error",
@@ -40,12 +35,11 @@ func (f *filter) flags(cmd *cobra.Command) {
 		s = strings.ToLower(s)
 		return s, cli.Rule(queue.CheckCause(s))
 	}), "cause", "only jobs with this cause: a code that \"kelpie dead summary\" lists")
-	fs.Var(timeFilterFlag(&f.since), "since", "only jobs that ended, are due or were enqueued then or later: "+timeFilterHelp)
-	fs.Var(timeFilterFlag(&f.until), "until", "only jobs that ended, are due or were enqueued before: a TIME as for --since")
+	fs.Var(timeFilterFlag(&f.since), "since", "only jobs from this TIME on, such as 2027-01-31T08:30:00Z or 90m (ago). "+
+		"The time of a job is its end if it has ended, its due time if it is delayed, else its enqueue time")
+	fs.Var(timeFilterFlag(&f.until), "until", "only jobs before this TIME; see --since")
 	fs.Var(cli.IntFlag(&f.limit, checkLimit), "limit", "at most so many jobs (default all)")
 }
-
-const timeFilterHelp = "a TIME such as 2027-01-31T08:30:00Z, or how long ago, such as 90m"
 
 func checkLimit(n int64) error {
 	if n < 1 {
@@ -92,11 +86,11 @@ func (i timeFlagValue) by(now time.Time) time.Time {
 
 // given reports whether the command line has a filter.
 func (*filter) given(cmd *cobra.Command) bool {
-	return slices.ContainsFunc(filterFlags, cmd.Flags().Changed)
+	return slices.ContainsFunc([]string{"kind", "reason", "error", "cause", "since", "until"}, cmd.Flags().Changed)
 }
 
 // check refuses times in the wrong order, if they can be compared without a clock.
-func (f *filter) check() error {
+func (f *filter) check(*cobra.Command, []string) error {
 	if f.since.relative() != f.until.relative() {
 		return nil
 	}

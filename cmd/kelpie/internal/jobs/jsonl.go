@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/plaintext"
@@ -112,7 +113,7 @@ func fill(r queue.Request, fields map[string]json.RawMessage) (queue.Request, er
 		}
 	}
 	if fields["delay"] != nil || fields["at"] != nil {
-		r.Delay, r.At = 0, queue.Request{}.At
+		r.Delay, r.At = 0, time.Time{}
 	}
 	for _, name := range fieldNames {
 		raw := fields[name]
@@ -160,7 +161,7 @@ func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
 	case "queue":
 		r.Queue, err = s, cli.Rule(queue.CheckName(name, s))
 	case "id":
-		r.ID, err = s, cli.Rule(queue.CheckID(s))
+		r.ID, err = cli.ParseID(s)
 	case "payload_base64":
 		if r.Payload, err = base64.StdEncoding.Strict().DecodeString(s); err != nil {
 			err = errors.New("must be base64 with padding")

@@ -18,18 +18,14 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// selection says which jobs a list shows.
-type selection struct {
-	queue  string
-	states []queue.State
-	filter filter
-}
-
 // listFlags are the flags of a list of jobs.
 type listFlags struct {
 	connect.Connection
-	selection
-	json bool
+	queue  string
+	states []queue.State
+	filter filter
+	json   bool
+	empty  string // message for an empty list
 }
 
 func (l *listFlags) flags(cmd *cobra.Command) {
@@ -41,42 +37,26 @@ func (l *listFlags) flags(cmd *cobra.Command) {
 
 func parseState(s string) (queue.State, error) {
 	if !slices.Contains(queue.States, queue.State(s)) {
-		all := make([]string, len(queue.States))
-		for i, state := range queue.States {
-			all[i] = string(state)
-		}
-		return "", fmt.Errorf("must be one of %s", strings.Join(all, ", "))
+		return "", fmt.Errorf("must be one of %s", strings.Join(StateNames(queue.States), ", "))
 	}
 	return queue.State(s), nil
 }
 
-// open connects, and finds the queues and the filter of the list.
-func (l *listFlags) open(ctx context.Context) (c *queue.Client, done func(), queues []string, f queue.Filter, err error) {
-	if err = l.filter.check(); err != nil {
-		return nil, nil, nil, f, err
+// resolve returns the queues and the filter that the flags select.
+func (l *listFlags) resolve(ctx context.Context, c *queue.Client) (queues []string, f queue.Filter, err error) {
+	if queues, err = selectQueues(ctx, c, l.queue); err != nil {
+		return nil, f, l.Explain(err)
 	}
-	if c, done, err = l.Open(ctx, connect.Read); err != nil {
-		return nil, nil, nil, f, err
-	}
-	if queues, err = l.queues(ctx, c); err != nil {
-		err = l.Explain(err)
-	} else {
-		f, err = l.filter.resolve(ctx, &l.Connection)
-	}
-	if err != nil {
-		done()
-	}
-	return c, done, queues, f, err
+	f, err = l.filter.resolve(ctx, &l.Connection)
+	return queues, f, err
 }
 
-// list prints the jobs; empty is for people if there are none.
-func (l *listFlags) list(cmd *cobra.Command, empty string) error {
+func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	ctx := cmd.Context()
-	c, done, queues, f, err := l.open(ctx)
+	queues, f, err := l.resolve(ctx, c)
 	if err != nil {
 		return err
 	}
-	defer done()
 	if len(l.states) == 0 {
 		l.states = queue.States
 	}
@@ -107,17 +87,17 @@ func (l *listFlags) list(cmd *cobra.Command, empty string) error {
 			return err
 		}
 	}
-	return list.EndPartial(errors.Join(broken...), cmd.ErrOrStderr(), empty)
+	return list.EndPartial(errors.Join(broken...), cmd.ErrOrStderr(), l.empty)
 }
 
 // jobs reads the jobs that match a filter, by queue and state. A list of active jobs
 // alone is sorted over all queues: the job that has run longest comes first.
-func (sel *selection) jobs(ctx context.Context, c *queue.Client, queues []string, f queue.Filter) iter.Seq2[queue.Record, error] {
+func (l *listFlags) jobs(ctx context.Context, c *queue.Client, queues []string, f queue.Filter) iter.Seq2[queue.Record, error] {
 	return func(yield func(queue.Record, error) bool) {
 		var active []queue.Record
-		onlyActive := slices.Equal(sel.states, []queue.State{queue.Active})
+		onlyActive := slices.Equal(l.states, []queue.State{queue.Active})
 		for _, q := range queues {
-			for _, state := range sel.states {
+			for _, state := range l.states {
 				for r, err := range c.Jobs(ctx, q, state) {
 					switch {
 					case err == nil && !f.Fits(&r):
@@ -138,16 +118,16 @@ func (sel *selection) jobs(ctx context.Context, c *queue.Client, queues []string
 	}
 }
 
-// queues returns the selected queue, if it exists, or all queues.
-func (sel selection) queues(ctx context.Context, c *queue.Client) ([]string, error) {
+// selectQueues returns the named queue, which must exist, or all queues if name is empty.
+func selectQueues(ctx context.Context, c *queue.Client, name string) ([]string, error) {
 	names, err := c.QueueNames(ctx)
-	if err != nil || sel.queue == "" {
+	if err != nil || name == "" {
 		return names, err
 	}
-	if !slices.Contains(names, sel.queue) {
-		return nil, UnknownQueue(sel.queue)
+	if !slices.Contains(names, name) {
+		return nil, UnknownQueue(name)
 	}
-	return []string{sel.queue}, nil
+	return []string{name}, nil
 }
 
 // UnknownQueue says that there is no queue of that name.
@@ -168,12 +148,11 @@ type groupView struct {
 }
 
 // summarize prints the dead jobs in groups of the same cause.
-func (l *listFlags) summarize(cmd *cobra.Command) error {
-	c, done, queues, f, err := l.open(cmd.Context())
+func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) error {
+	queues, f, err := l.resolve(cmd.Context(), c)
 	if err != nil {
 		return err
 	}
-	defer done()
 	found, broken := c.DeadGroups(cmd.Context(), f, queues...)
 	if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
 		return l.Explain(broken)
@@ -232,27 +211,11 @@ func (j *jobFlags) flags(cmd *cobra.Command) {
 	cli.JSONFlag(cmd, &j.json, "a JSON object")
 }
 
-// open connects and finds the job.
-func (j *jobFlags) open(ctx context.Context, a connect.Access, id string) (c *queue.Client, done func(), r queue.Record, err error) {
-	if err := queue.CheckID(id); err != nil {
-		return nil, nil, r, cli.Usagef("%w", err)
-	}
-	if c, done, err = j.Open(ctx, a); err != nil {
-		return nil, nil, r, err
-	}
-	if r, err = findJob(ctx, c, j.queue, id); err != nil {
-		done()
-		return nil, nil, r, j.Explain(err)
-	}
-	return c, done, r, nil
-}
-
-func (j *jobFlags) show(cmd *cobra.Command, args []string) error {
-	c, done, r, err := j.open(cmd.Context(), connect.Read, args[0])
+func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) error {
+	r, err := findJob(cmd.Context(), c, j.queue, args[0])
 	if err != nil {
-		return err
+		return j.Explain(err)
 	}
-	defer done()
 	waits, err := c.WaitsFor(cmd.Context(), &r)
 	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
 		return j.Explain(err)
@@ -298,13 +261,12 @@ type dueView struct {
 	DueAt cli.JSONTime `json:"due_at"`
 }
 
-func (j *jobFlags) reschedule(cmd *cobra.Command, args []string) error {
+func (j *jobFlags) reschedule(cmd *cobra.Command, c *queue.Client, args []string) error {
 	id := args[0]
-	c, done, r, err := j.open(cmd.Context(), connect.Write, id)
+	r, err := findJob(cmd.Context(), c, j.queue, id)
 	if err != nil {
-		return err
+		return j.Explain(err)
 	}
-	defer done()
 	due, err := c.Reschedule(cmd.Context(), r.Queue, id, j.delay, j.at)
 	if errors.Is(err, queue.ErrNoJob) {
 		return unknownJob(r.Queue, id)
@@ -315,10 +277,6 @@ func (j *jobFlags) reschedule(cmd *cobra.Command, args []string) error {
 	if ago := time.Since(j.at); !j.at.IsZero() && ago > maxClockSkew && !oneStream(cmd) {
 		warnOfPast(cmd.ErrOrStderr(), ago)
 	}
-	out := cli.NewOutput(cmd, j.json)
-	if j.json {
-		return out.PrintJSON(dueView{id, r.Queue, cli.JSONTime(due)})
-	}
-	_ = out.Print(cli.JSONTime(due).String(), "\n")
-	return out.Flush()
+	view := dueView{id, r.Queue, cli.JSONTime(due)}
+	return cli.NewOutput(cmd, j.json).Result(view, view.DueAt.String())
 }

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -69,12 +68,12 @@ func failuresOf(r queue.Record) []failureView {
 
 // jobJSON is a complete job. Its payload is unchanged if it is JSON, which an encoder would
 // compact; else it is payload_base64.
-func jobJSON(r queue.Record, waits ...queue.Wait) (json.RawMessage, error) {
+func jobJSON(r queue.Record, waits queue.Wait) (json.RawMessage, error) {
 	head, err := cli.EncodeJSON(struct {
 		jobHead
 		WaitsFor   string `json:"waits_for"`
 		ErrorCount int    `json:"error_count"`
-	}{headOf(r), string(cmp.Or(waits...)), r.ErrorCount})
+	}{headOf(r), string(waits), r.ErrorCount})
 	if err != nil {
 		return nil, err
 	}
@@ -89,17 +88,7 @@ func jobJSON(r queue.Record, waits ...queue.Wait) (json.RawMessage, error) {
 			return nil, err
 		}
 	}
-	return joinJSON(head, name, payload, failures), nil
-}
-
-func joinJSON(head []byte, name string, payload, failures []byte) json.RawMessage {
-	out := make([]byte, 0, len(head)+len(payload)+len(failures)+32)
-	out = append(out, head[:len(head)-1]...)
-	out = append(out, `,"`+name+`":`...)
-	out = append(out, payload...)
-	out = append(out, `,"errors":`...)
-	out = append(out, failures...)
-	return append(out, '}')
+	return fmt.Appendf(head[:len(head)-1], `,"%s":%s,"errors":%s}`, name, payload, failures), nil
 }
 
 // jobItem is a job in a list, without its payload: that would make the list as large as the
@@ -141,12 +130,12 @@ func attemptsCell(r queue.Record) string {
 	if r.Stalls == 0 {
 		return cell
 	}
-	return cell + ", " + counted(r.Stalls, "crash", "crashes")
+	return cell + ", " + cli.Plural(r.Stalls, "crash", "crashes")
 }
 
 func attemptsText(r queue.Record) string {
 	caused := max(r.Attempts-r.Failures, 0)
-	text := fmt.Sprintf("%d of %d spent (%s, %s)", r.Attempts, r.MaxAttempts, counted(r.Failures, "failure", "failures"), counted(caused, "crash", "crashes"))
+	text := fmt.Sprintf("%d of %d spent (%s, %s)", r.Attempts, r.MaxAttempts, cli.Plural(r.Failures, "failure", "failures"), cli.Plural(caused, "crash", "crashes"))
 	if free := r.Stalls - caused; free > 0 {
 		text += fmt.Sprintf("; crashes of its node that spent none: %d", free)
 	}
@@ -181,7 +170,7 @@ var waitWords = map[queue.Wait]string{
 
 // jobText prints one job for people. Its lines have the names of the JSON fields. Lines that
 // concern only a waiting or an active job are left out for others.
-func jobText(w io.Writer, r queue.Record, waits ...queue.Wait) {
+func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 	line := func(name, value string) { fmt.Fprintf(w, "%-13s%s\n", name, cli.OneLine(value)) }
 	some := func(name, value string) {
 		if value != "" {
@@ -192,7 +181,7 @@ func jobText(w io.Writer, r queue.Record, waits ...queue.Wait) {
 	line("kind", r.Kind)
 	line("queue", r.Queue)
 	line("state", stateText(r))
-	some("waits for", waitWords[cmp.Or(waits...)])
+	some("waits for", waitWords[waits])
 	line("attempts", attemptsText(r))
 	line("priority", strconv.Itoa(r.Priority))
 	line("timeout", r.Timeout.String())
@@ -243,18 +232,8 @@ func isBinary(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRun
 
 // shorten cuts a text to a number of characters.
 func shorten(s string, runes int) string {
-	n := 0
-	for i := range s {
-		if n++; n > runes {
-			return s[:i] + "…"
-		}
+	if utf8.RuneCountInString(s) > runes {
+		return fmt.Sprintf("%.*s…", runes, s)
 	}
 	return s
-}
-
-func counted(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }

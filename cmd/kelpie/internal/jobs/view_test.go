@@ -57,7 +57,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 func TestAPayloadDoesNotControlATerminal(t *testing.T) {
 	const hostile, escapes = "a\u202eb\u2028c\u009bd\x7fe\u2066ü", `"a\u202eb\u2028c\u009bd\u007fe\u2066ü"`
 	r := queue.Record{Payload: []byte(`"` + hostile + `"`)}
-	b, err := jobJSON(r)
+	b, err := jobJSON(r, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,12 +99,12 @@ func TestJobViews(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	job, err := jobJSON(someRecord)
+	job, err := jobJSON(someRecord, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var text bytes.Buffer
-	jobText(&text, someRecord)
+	jobText(&text, someRecord, "")
 	golden(t, "jobs.txt", list(false))
 	golden(t, "jobs.json", list(true))
 	golden(t, "job.txt", text.Bytes())

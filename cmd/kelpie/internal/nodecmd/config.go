@@ -1,6 +1,7 @@
 package nodecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,8 +94,7 @@ func checkConfig(cmd *cobra.Command, out *cli.Output, file string, connect bool)
 		if err != nil {
 			return err
 		}
-		_ = out.Print(okText(flags, p.File), "\n")
-		return out.Flush()
+		return out.PrintAll(okText(flags, p.File) + "\n")
 	}
 	var found config.Faults
 	if err != nil && !errors.As(err, &found) {
@@ -102,9 +102,7 @@ func checkConfig(cmd *cobra.Command, out *cli.Output, file string, connect bool)
 	}
 	l := out.Listing()
 	for _, f := range found {
-		if err := l.Add(f); err != nil {
-			return err
-		}
+		_ = l.Add(f) // End has the error
 	}
 	if e := l.End(nil, ""); e != nil || err == nil {
 		return e
@@ -123,24 +121,16 @@ func okText(flags *pflag.FlagSet, file *config.File) string {
 			n++
 		}
 	}
-	if n == 1 {
-		return "ok (no file, 1 setting from the environment)"
-	}
-	return fmt.Sprintf("ok (no file, %d settings from the environment)", n)
+	return "ok (no file, " + cli.Plural(n, "setting", "settings") + " from the environment)"
 }
 
 // probe tries Redis and the ports. The exit code is that of the first fault.
 func (f *Flags) probe(ctx context.Context, p Parts) error {
-	faults := p.node.Probe(ctx)
+	faults := cli.Map(p.node.Probe(ctx), f.Explain)
 	if len(faults) == 0 {
 		return nil
 	}
-	texts := make([]string, len(faults))
-	for i, err := range faults {
-		faults[i] = f.Explain(err)
-		texts[i] = faults[i].Error()
-	}
-	return cli.Errorf(cli.CodeOf(faults[0]), cli.HintOf(faults[0]), "%s", strings.Join(texts, "\n"))
+	return cli.Errorf(cli.CodeOf(faults[0]), cli.HintOf(faults[0]), "%s", errors.Join(faults...))
 }
 
 // buildAgain builds a node from arguments, the environment and a file, as its start does.
@@ -197,13 +187,8 @@ for a secret), from}.`,
 			l := cli.NewOutput(cmd, asJSON).Listing("SETTING", "VALUE", "FROM")
 			for _, f := range config.Settings(flags) {
 				v := settingView{config.SettingName(f.Name), shown(f), cli.OriginOf(f)}
-				value := v.Value
-				if value == "" {
-					_, value = explained(f)
-				}
-				if err := l.Add(v, v.Setting, value, v.From); err != nil {
-					return err
-				}
+				_, def := explained(f)
+				_ = l.Add(v, v.Setting, cmp.Or(v.Value, def), v.From) // End has the error
 			}
 			return l.End(cmd.ErrOrStderr(), "")
 		}),
@@ -233,9 +218,7 @@ needs which runs as a service.`,
   kelpie config example --instance mail > /etc/kelpie/mail.yaml    # kelpie@mail.service`,
 		Args: cli.ExactArgs(0, ""),
 		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
-			out := cli.NewOutput(cmd, false)
-			_ = out.Print(exampleConfig(instance))
-			return out.Flush()
+			return cli.NewOutput(cmd, false).PrintAll(exampleConfig(instance))
 		}),
 	}
 	cmd.Flags().Var(cli.NameFlag(&instance, "instance", ""), "instance", "write that of one of several nodes on a machine")
@@ -284,9 +267,9 @@ const exampleHead = `# The configuration of a Kelpie node. A setting that is a c
 // exampleConfig is a configuration file that explains every setting. instance is the name of
 // one of several nodes on a machine.
 func exampleConfig(instance string) string {
-	counts := map[string]string{"http": "127.0.0.1:9746", "state-dir": "/var/lib/kelpie"}
+	enabled := map[string]string{"http": "127.0.0.1:9746", "state-dir": "/var/lib/kelpie"}
 	if instance != "" {
-		counts = map[string]string{"name": instanceName(instance), "http": "127.0.0.1:9747", "state-dir": "/var/lib/kelpie/" + instance}
+		enabled = map[string]string{"name": instanceName(instance), "http": "127.0.0.1:9747", "state-dir": "/var/lib/kelpie/" + instance}
 	}
 	cmd := New()
 	var b strings.Builder
@@ -300,15 +283,10 @@ func exampleConfig(instance string) string {
 			f := cmd.Flags().Lookup(s.flag)
 			says, def := explained(f)
 			fmt.Fprintf(&b, "\n%s%s", comment(cli.Capitalize(says)), comment(fmt.Sprintf("%sDefault: %s. %s.", form(f), def, reloaded(f))))
-			value, isSet := counts[s.flag]
-			if !isSet {
-				value = s.value
+			if enabled[s.flag] == "" {
 				b.WriteString("#")
 			}
-			if value == "" {
-				value = f.DefValue
-			}
-			fmt.Fprintf(&b, "%s: %s\n", config.SettingName(s.flag), value)
+			fmt.Fprintf(&b, "%s: %s\n", config.SettingName(s.flag), cmp.Or(enabled[s.flag], s.value, f.DefValue))
 		}
 	}
 	return b.String()
@@ -334,15 +312,12 @@ func explained(f *pflag.Flag) (says, def string) {
 		says = strings.Replace(says, what, strings.ToLower(what), 1)
 	}
 	says = forCommandLine.ReplaceAllString(says, "")
-	says = config.FlagInText.ReplaceAllStringFunc(says, func(flag string) string { return config.SettingName(flag[2:]) })
+	says = config.FlagsAsSettings(says)
 	def = f.DefValue
 	if i := strings.LastIndex(says, " (default"); i >= 0 {
 		says, def = says[:i], strings.TrimLeft(strings.TrimSuffix(says[i+len(" (default"):], ")"), ": ")
 	}
-	if def == "" {
-		def = "none"
-	}
-	return says + ".", def
+	return says + ".", cmp.Or(def, "none")
 }
 
 // form says how a value is written.

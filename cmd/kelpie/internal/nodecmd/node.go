@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/node"
+	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -107,7 +108,9 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 	reload := supervisor.reloading(newReload(cmd, f, p, log))
 	ctx, release := DrainOnSignal(cmd.Context(), log, cli.IsTerminal(cmd.ErrOrStderr()), abort, reload)
 	defer release()
-	defer reapOrphans(ctx)()
+	if os.Getpid() == 1 { // the first process of a container must reap orphaned processes
+		defer cli.Background(command.Reap)()
+	}
 	if f.chaos != "" {
 		end, err := f.serveChaos(p.node)
 		if err != nil {
@@ -133,20 +136,21 @@ func (f *Flags) serveChaos(n *node.Node) (end func(), err error) {
 	if f.Config.Name == "" {
 		return nil, cli.Usagef("--chaos needs --name: the records of the run use it")
 	}
-	rdb, err := queue.Connect(string(f.Redis))
+	own := f.Connection // a copy, since Dial sets RDB
+	jobs, closeAll, err := own.Dial()
 	if err != nil {
-		return nil, f.AddressError(err)
-	}
-	jobs, err := queue.New(rdb, queue.Options{Prefix: f.Prefix})
-	if err != nil {
-		return nil, errors.Join(err, rdb.Close())
+		return nil, err
 	}
 	worker, err := load.Open(f.chaos, f.Config.Name, jobs)
 	if err != nil {
-		return nil, errors.Join(err, jobs.Close(), rdb.Close())
+		closeAll()
+		return nil, err
 	}
 	node.Handle(n, load.Kind, worker.Handle)
-	return func() { _, _, _ = worker.Close(), jobs.Close(), rdb.Close() }, nil
+	return func() {
+		_ = worker.Close()
+		closeAll()
+	}, nil
 }
 
 // Parts are a node that was built and has not started.
@@ -176,9 +180,7 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 	conflicts := f.build(&p, log)
 	p.Warnings = config.EnvWarnings(cmp.Or(f.root, f.Cmd.Root()), flags, os.Environ())
 	if p.File != nil {
-		for _, w := range p.File.Warnings {
-			p.Warnings = append(p.Warnings, w.String())
-		}
+		p.Warnings = append(p.Warnings, cli.Map(p.File.Warnings, config.Fault.String)...)
 	}
 	for _, warning := range p.Warnings {
 		log.Warn().Msg(warning)
@@ -255,10 +257,7 @@ func conflictsOf(err error) (all []config.Conflict) {
 		return nil
 	}
 	for _, fault := range c.Faults {
-		m := config.NewConflict(&node.ConfigError{Faults: []node.Fault{fault}})
-		for _, field := range fault.Fields {
-			m.Flags = append(m.Flags, flagOf(field))
-		}
+		m := config.NewConflict(&node.ConfigError{Faults: []node.Fault{fault}}, cli.Map(fault.Fields, flagOf)...)
 		if len(fault.Fields) == 0 || fault.Fields[0] == "KindMax" {
 			m.Flags = append(m.Flags, "command") // it adds all handlers but one
 		}

@@ -1,13 +1,10 @@
 package nodecmd
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
-	"sync"
 	"unicode"
 	"unicode/utf8"
 
@@ -38,8 +35,7 @@ type programs struct {
 
 // parseOutputs reads which programs have their output logged.
 func parseOutputs(s string) (all bool, err error) {
-	switch s {
-	case "failed", "all":
+	if s == "failed" || s == "all" {
 		return s == "all", nil
 	}
 	return false, errors.New("must be failed or all")
@@ -130,18 +126,6 @@ func (p *programs) kinds() []string {
 		kinds = append(kinds, one.kind)
 	}
 	return kinds
-}
-
-// reapOrphans collects the ended child processes of programs until end is called, if this is
-// process 1 of a container.
-func reapOrphans(ctx context.Context) (end func()) {
-	if os.Getpid() != 1 {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	var reaping sync.WaitGroup
-	reaping.Go(func() { command.Reap(ctx) })
-	return func() { cancel(); reaping.Wait() }
 }
 
 var errQuote = errors.New("a quote or a backslash at the end is not closed")

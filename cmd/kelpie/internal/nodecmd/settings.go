@@ -37,14 +37,6 @@ type Flags struct {
 // says which changes need a restart all the same.
 const reloadKey = "kelpie-reload"
 
-func reloads(cmd *cobra.Command, except string, names ...string) {
-	for _, name := range names {
-		if err := cmd.Flags().SetAnnotation(name, reloadKey, []string{except}); err != nil {
-			panic(err) // there is no such flag
-		}
-	}
-}
-
 // AddWorkFlags adds the flags that say which jobs the node runs, and how.
 func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	c, fs := &f.Config, cmd.Flags()
@@ -68,9 +60,9 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.StringVar(&c.HTTP, "http", "", "`HOST:PORT` for /livez, /readyz and /metrics (default off)")
 	f.level = zerolog.InfoLevel
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", ParseLevel), "log-level", "debug, info, warn or error")
-	reloads(cmd, "", "workers", "queue-max", "log-level", "command-log")
-	reloads(cmd, ", but for kinds of new commands", "kind-max")
-	reloads(cmd, ", but for queues that come or go", "queues")
+	cli.Annotate(cmd, reloadKey, "", "workers", "queue-max", "log-level", "command-log")
+	cli.Annotate(cmd, reloadKey, ", but for kinds of new commands", "kind-max")
+	cli.Annotate(cmd, reloadKey, ", but for queues that come or go", "queues")
 }
 
 // AddClusterFlags adds the flags about the other nodes, and about the end of this one.
@@ -96,7 +88,7 @@ func (f *Flags) AddGossipFlags(cmd *cobra.Command) {
 		"keys of the gossip: the first encrypts, all decrypt. Each is 32 bytes in base64 or a passphrase; redis: the key that the nodes share in Redis; off: no encryption. Better in KELPIE_GOSSIP_KEY or --gossip-key-file (default redis)")
 	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", "", "`FILE` with such keys, one a line; it is read again when it changes, so that a key is changed without a restart")
 	cli.Exclusive(cmd, "gossip-key", "gossip-key-file")
-	reloads(cmd, ", but for the word off", "gossip-key")
+	cli.Annotate(cmd, reloadKey, ", but for the word off", "gossip-key")
 	fs.Var(cli.ListFlag(&c.Join, "HOSTS", "", cli.ParseText("HOST:PORT")), "join",
 		"HOST:PORT of other nodes, besides those that Redis knows; names are resolved again and again; repeatable")
 	fs.StringVar(&c.Preset, "gossip-preset", "fast", "how soon gossip suspects a node, a `PRESET`: fast (2 s), lan (6 s; busy machines) or wan (40 s; sites far apart)")

@@ -51,7 +51,6 @@ type drainSignal struct {
 	reload   func() error // logs its errors itself; nil: there is no file
 	abort    *AbortSignal
 	signals  chan os.Signal
-	release  chan struct{} // closed when the node has ended
 }
 
 // DrainOnSignal returns a context that the first SIGINT or SIGTERM cancels. The second one
@@ -60,29 +59,27 @@ func DrainOnSignal(parent context.Context, log zerolog.Logger, terminal bool, a 
 	ctx, cancel := context.WithCancel(parent)
 	s := &drainSignal{
 		log: log, terminal: terminal, drain: cancel, reload: reload, abort: a,
-		signals: make(chan os.Signal, 8), release: make(chan struct{}),
+		signals: make(chan os.Signal, 8),
 	}
 	signal.Notify(s.signals, os.Interrupt, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2)
 	if !signal.Ignored(syscall.SIGHUP) { // nohup
 		signal.Notify(s.signals, syscall.SIGHUP)
 	}
-	done := make(chan struct{})
-	go func() { defer close(done); s.follow() }()
+	stop := cli.Background(s.follow)
 	return ctx, func() {
 		signal.Stop(s.signals)
-		close(s.release)
-		<-done
+		stop()
 		cancel()
 	}
 }
 
 // follow handles signals until the node has ended.
-func (s *drainSignal) follow() {
+func (s *drainSignal) follow(ctx context.Context) {
 	for stops := 0; ; {
 		var got os.Signal
 		select {
 		case got = <-s.signals:
-		case <-s.release:
+		case <-ctx.Done():
 			return
 		}
 		switch {
@@ -96,13 +93,13 @@ func (s *drainSignal) follow() {
 			stops++
 			s.log.Info().Stringer("signal", got).Msg("draining; a second signal returns running jobs at once")
 			s.drain()
-			s.dropSame()
+			s.dropSame(ctx)
 		case got != syscall.SIGHUP && stops == 1: // a terminal can send more than one SIGHUP when it closes
 			stops++
 			s.log.Warn().Stringer("signal", got).Msg("returning running jobs to their queues")
 			s.abort.Signal = got
 			close(s.abort.Closed)
-			s.dropSame()
+			s.dropSame(ctx)
 			signal.Reset(os.Interrupt, syscall.SIGTERM)
 		}
 	}
@@ -114,14 +111,14 @@ func (s *drainSignal) ends(got os.Signal) bool {
 }
 
 // dropSame drops signals that count as the last one.
-func (s *drainSignal) dropSame() {
+func (s *drainSignal) dropSame(ctx context.Context) {
 	over := time.After(sameSignal)
 	for {
 		select {
 		case <-s.signals:
 		case <-over:
 			return
-		case <-s.release:
+		case <-ctx.Done():
 			return
 		}
 	}
@@ -222,10 +219,8 @@ func (r *reloader) applicable(c node.Config) (next node.Settings, late []string)
 }
 
 // queueNames lists the names of queues, in their order only if that matters.
-func queueNames(queues []node.Queue, strict bool) (names []string) {
-	for _, q := range queues {
-		names = append(names, q.Name)
-	}
+func queueNames(queues []node.Queue, strict bool) []string {
+	names := cli.Map(queues, func(q node.Queue) string { return q.Name })
 	if !strict {
 		slices.Sort(names)
 	}

@@ -48,8 +48,8 @@ func newNotifier(log zerolog.Logger) *notifier {
 	return n
 }
 
-// tell sends one message. The first failure is logged; the node does not depend on it.
-func (n *notifier) tell(lines ...string) {
+// notify sends one message. The first failure is logged; the node does not depend on it.
+func (n *notifier) notify(lines ...string) {
 	if len(lines) == 0 {
 		return
 	}
@@ -79,8 +79,8 @@ func (n *notifier) reloading(reload func() error) func() error {
 	}
 	return func() error {
 		if n.ready.Load() {
-			n.tell("RELOADING=1", "MONOTONIC_USEC="+microseconds(monotonic()))
-			defer n.tell("READY=1")
+			n.notify("RELOADING=1", "MONOTONIC_USEC="+microseconds(monotonic()))
+			defer n.notify("READY=1")
 		}
 		return reload()
 	}
@@ -128,25 +128,19 @@ func (f *Flags) supervise(ctx context.Context, to *notifier, n *node.Node) (end 
 		return func() {}
 	}
 	s := &supervision{notifier: to, status: n.Status, explain: f.Explain, stop: f.Config.StopTimeout(), began: time.Now()}
-	over, done := make(chan struct{}), make(chan struct{})
-	go func() { defer close(done); s.follow(ctx, over) }()
-	return func() { close(over); <-done }
+	return cli.Background(func(running context.Context) { s.follow(ctx.Done(), running.Done()) })
 }
 
-func (s *supervision) follow(ctx context.Context, over <-chan struct{}) {
-	stop := ctx.Done()
+func (s *supervision) follow(stop, over <-chan struct{}) {
 	for {
-		s.tell(s.news(s.status(), stop == nil, time.Now())...)
-		timer := time.NewTimer(s.interval())
+		s.notify(s.updates(s.status(), stop == nil, time.Now())...)
 		select {
-		case <-timer.C:
+		case <-time.After(s.interval()):
 		case <-stop:
 			stop = nil
 		case <-over:
-			timer.Stop()
 			return
 		}
-		timer.Stop()
 	}
 }
 
@@ -161,8 +155,8 @@ func (s *supervision) interval() time.Duration {
 	return checkRunning
 }
 
-// news returns the lines that the supervisor has to get now.
-func (s *supervision) news(now node.Status, stops bool, at time.Time) (lines []string) {
+// updates returns the lines that the supervisor has to get now.
+func (s *supervision) updates(now node.Status, stops bool, at time.Time) (lines []string) {
 	switch {
 	case stops && !s.stopping:
 		s.stopping = true

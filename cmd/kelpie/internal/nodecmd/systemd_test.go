@@ -58,7 +58,7 @@ func TestTheNotifierReachesItsSupervisor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			message := supervisorSocket(t, socket)
 			t.Setenv("NOTIFY_SOCKET", socket)
-			newNotifier(zerolog.Nop()).tell("READY=1", "STATUS=well")
+			newNotifier(zerolog.Nop()).notify("READY=1", "STATUS=well")
 			if got := message(); got != "READY=1\nSTATUS=well" {
 				t.Errorf("heard %q", got)
 			}
@@ -102,8 +102,8 @@ func TestASupervisorThatDoesNotHear(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", filepath.Join(t.TempDir(), "gone"))
 	var log strings.Builder
 	n := newNotifier(zerolog.New(&log))
-	n.tell("READY=1")
-	n.tell("STATUS=well")
+	n.notify("READY=1")
+	n.notify("STATUS=well")
 	if strings.Count(log.String(), "cannot send") != 1 {
 		t.Errorf("the log has %q, want one line", &log)
 	}
@@ -114,7 +114,7 @@ func TestAReloadIsToldFromBeginToEnd(t *testing.T) {
 	message := supervisorSocket(t, socket)
 	t.Setenv("NOTIFY_SOCKET", socket)
 	n := newNotifier(zerolog.Nop())
-	reload := n.reloading(func() error { n.tell("now"); return os.ErrInvalid })
+	reload := n.reloading(func() error { n.notify("now"); return os.ErrInvalid })
 	if err := reload(); err != os.ErrInvalid {
 		t.Errorf("%v", err)
 	}
@@ -190,7 +190,7 @@ func TestMessagesToTheSupervisor(t *testing.T) {
 				explain: func(err error) error { return err }, stop: 40 * time.Second,
 			}
 			for _, m := range moments {
-				if got := strings.Join(s.news(m.now, m.stops, began.Add(m.at)), "|"); got != m.want {
+				if got := strings.Join(s.updates(m.now, m.stops, began.Add(m.at)), "|"); got != m.want {
 					t.Errorf("after %v: %q, want %q", m.at, got, m.want)
 				}
 			}

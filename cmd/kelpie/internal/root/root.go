@@ -87,12 +87,7 @@ version. The JSON is {version, commit, modified, go, platform}.`,
 		Example: "  kelpie version --json",
 		Args:    cli.ExactArgs(0, ""),
 		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
-			out := cli.NewOutput(cmd, asJSON)
-			if asJSON {
-				return out.PrintJSON(cli.Build())
-			}
-			_ = out.Print(cli.Build().String(), "\n")
-			return out.Flush()
+			return cli.NewOutput(cmd, asJSON).Result(cli.Build(), cli.Build().String())
 		}),
 	}
 	cli.JSONFlag(cmd, &asJSON, "a JSON object")
@@ -113,11 +108,7 @@ func kindNames(ctx context.Context, c *queue.Client) ([]string, error) {
 
 func nodeNames(ctx context.Context, c *queue.Client) ([]string, error) {
 	infos, err := c.Nodes(ctx)
-	var list []string
-	for _, n := range infos {
-		list = append(list, n.Name)
-	}
-	return list, err
+	return cli.Map(infos, func(n queue.NodeInfo) string { return n.Name }), err
 }
 
 // causes are the causes of dead jobs, each with its description.
@@ -145,7 +136,7 @@ var (
 // fixed words, files where a path is expected, and nothing elsewhere.
 func completeAll(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if offer := completionOf(cmd, f); offer != nil {
+		if offer := completionOf(f); offer != nil {
 			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer) // it exists, and is visited once
 		}
 	})
@@ -155,7 +146,7 @@ func completeAll(cmd *cobra.Command) {
 			if single && len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return offered(connect.NamesFromRedis(cmd, from), args, typed)
+			return matching(connect.NamesFromRedis(cmd, from), args, typed)
 		}
 	} else if cmd.ValidArgsFunction == nil && len(cmd.ValidArgs) == 0 && cmd.Name() != "help" {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
@@ -165,65 +156,46 @@ func completeAll(cmd *cobra.Command) {
 	}
 }
 
-func completionOf(cmd *cobra.Command, f *pflag.Flag) cobra.CompletionFunc {
+func completionOf(f *pflag.Flag) cobra.CompletionFunc {
 	what, _ := pflag.UnquoteUsage(f)
-	from, isKnown := knownFlags[f.Name]
-	fixed := fixedWords(f.Name)
+	from, fixed := knownFlags[f.Name], fixedWords[f.Name]
 	switch {
 	case f.Value.Type() == "bool", what == "PATH", what == "FILE", what == "FOLDER":
 		return nil
-	case isKnown:
+	case from != nil:
 		return func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return listed(f, typed, func() []string { return connect.NamesFromRedis(cmd, from) })
+			return completeValue(f, typed, connect.NamesFromRedis(cmd, from))
 		}
 	case fixed != nil:
 		return func(_ *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return listed(f, typed, func() []string { return fixed })
+			return completeValue(f, typed, fixed)
 		}
 	}
 	return cobra.NoFileCompletions
 }
 
-func fixedWords(flag string) []string {
-	switch flag {
-	case "state":
-		words := make([]string, len(queue.States))
-		for i, s := range queue.States {
-			words[i] = string(s)
-		}
-		return words
-	case "reason":
-		return queue.Reasons
-	case "log-level":
-		return []string{"debug", "info", "warn", "error"}
-	case "command-log":
-		return []string{"failed", "all"}
-	case "gossip-preset":
-		return []string{"fast", "lan", "wan"}
-	}
-	return nil
+// fixedWords are the possible values of flags.
+var fixedWords = map[string][]string{
+	"state":         jobs.StateNames(queue.States),
+	"reason":        queue.Reasons,
+	"log-level":     {"debug", "info", "warn", "error"},
+	"command-log":   {"failed", "all"},
+	"gossip-preset": {"fast", "lan", "wan"},
 }
 
-// listed completes the value of a flag, or its last item if it takes several.
-func listed(f *pflag.Flag, typed string, words func() []string) ([]string, cobra.ShellCompDirective) {
+// completeValue completes the value of a flag, or its last item if it takes several.
+func completeValue(f *pflag.Flag, typed string, words []string) ([]string, cobra.ShellCompDirective) {
 	i := 0
 	if strings.HasSuffix(f.Value.Type(), "S") { // NAMES, STATES
 		i = strings.LastIndexByte(typed, ',') + 1
 	}
 	head := typed[:i]
-	var taken []string
-	if head != "" {
-		taken = strings.Split(strings.TrimSuffix(head, ","), ",")
-	}
-	out, d := offered(words(), taken, typed[i:])
-	for j := range out {
-		out[j] = head + out[j]
-	}
-	return out, d
+	matches, directive := matching(words, strings.Split(head, ","), typed[i:])
+	return cli.Map(matches, func(word string) string { return head + word }), directive
 }
 
-// offered are the words that match and are not given yet.
-func offered(words, taken []string, typed string) ([]string, cobra.ShellCompDirective) {
+// matching returns the words that match and are not given yet.
+func matching(words, taken []string, typed string) ([]string, cobra.ShellCompDirective) {
 	words = slices.DeleteFunc(slices.Clone(words), func(w string) bool {
 		return !strings.HasPrefix(w, typed) || slices.Contains(taken, w)
 	})
