@@ -219,7 +219,7 @@ func TestASignalEndsABulkActBehindABatch(t *testing.T) {
 	if code := cmd.ProcessState.ExitCode(); code != 130 || int64(ids)+left != int64(g.n) || left == 0 {
 		t.Errorf("exit code %d, %d ids, %d left of %d: %s", code, ids, left, g.n, &errOut)
 	}
-	want := fmt.Sprintf("kelpie: cut short by a signal (interrupt); %s removed\nhint: the same command goes on with the rest\n", cli.CountJobs(int64(ids), "dead"))
+	want := fmt.Sprintf("kelpie: cut short by a signal (interrupt); %s removed\nhint: run the same command again to continue\n", cli.CountJobs(int64(ids), "dead"))
 	if errOut.String() != want {
 		t.Errorf("stderr %q, want %q", &errOut, want)
 	}

@@ -28,7 +28,7 @@ func TestDurations(t *testing.T) {
 func TestTimes(t *testing.T) {
 	t.Parallel()
 	const (
-		zone      = "has no time zone: write Z behind it for UTC, or an offset such as +01:00"
+		zone      = "has no time zone: append Z for UTC, or an offset such as +01:00"
 		ambiguous = "is ambiguous: write year, month and day, such as 2027-01-31T08:30:00Z"
 		other     = "must be a time such as 2027-01-31T08:30:00.250Z (RFC 3339)"
 	)

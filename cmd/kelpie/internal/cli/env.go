@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// EnvName returns the variable of a flag: KELPIE_DRAIN_TIMEOUT.
+// EnvName returns the environment variable of a flag, such as KELPIE_DRAIN_TIMEOUT.
 func EnvName(flag string) string {
 	return "KELPIE_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
@@ -19,7 +19,7 @@ func EnvName(flag string) string {
 // line the variables of the others are ignored.
 const ExclusiveKey = "kelpie-either"
 
-// Exclusive says that only one of these flags can be given.
+// Exclusive marks flags as mutually exclusive.
 func Exclusive(cmd *cobra.Command, names ...string) {
 	cmd.MarkFlagsMutuallyExclusive(names...)
 	Annotate(cmd, ExclusiveKey, names[0], names...)
@@ -28,8 +28,8 @@ func Exclusive(cmd *cobra.Command, names ...string) {
 // CommandLineOnlyKey annotates flags that have no variable.
 const CommandLineOnlyKey = "kelpie-here"
 
-// CommandLineOnly says that flags have no variable. They confirm or select something that
-// cannot be undone, and a forgotten variable must not do that.
+// CommandLineOnly marks flags that have no environment variable. They confirm or select
+// something that cannot be undone, and a forgotten variable must not do that.
 func CommandLineOnly(cmd *cobra.Command, names ...string) {
 	Annotate(cmd, CommandLineOnlyKey, "", names...)
 }
@@ -89,7 +89,7 @@ func envFault(f *pflag.Flag, value string, err error) error {
 	return WithCode(ExitConfig, ValueError(EnvName(f.Name), f, value, err))
 }
 
-// ApplyEnv runs before every command.
+// ApplyEnv calls ReadEnv for a command. It runs before every command.
 func ApplyEnv(cmd *cobra.Command, _ []string) error {
 	if err := ReadEnv(cmd.Flags(), os.Getenv); err != nil {
 		return runError{err}
@@ -153,8 +153,8 @@ func PlaceOf(f *pflag.Flag) string {
 	return "--" + f.Name
 }
 
-// SourceError is an error of a value that was accepted at first, such as the name of a file
-// that cannot be read.
+// SourceError prefixes err with the origin of the flag's value. It is for values that fail
+// after parsing, such as the name of an unreadable file.
 func SourceError(f *pflag.Flag, err error) error {
 	code := ExitConfig
 	if OriginOf(f) == FromFlag {
@@ -179,7 +179,7 @@ func ValueError(name string, f *pflag.Flag, value string, err error) error {
 	return fmt.Errorf("%s %q: %w", name, Clip(value), plainCause(err))
 }
 
-// plainCause replaces the words of strconv by the rule.
+// plainCause replaces an error of strconv with a message for users.
 func plainCause(err error) error {
 	switch text := err.Error(); {
 	case strings.HasPrefix(text, "strconv.ParseBool"):

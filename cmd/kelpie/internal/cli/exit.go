@@ -115,12 +115,12 @@ func CodeOf(err error) int {
 	return ExitFailed
 }
 
-// errReaderLeft ends a command silently: the reader of stdout has closed the pipe.
-var errReaderLeft = errors.New("the reader of stdout has left")
+// errPipeClosed ends a command silently: the reader of stdout has closed the pipe.
+var errPipeClosed = errors.New("the reader of stdout has left")
 
 // report writes why a command failed, and returns the exit code.
 func report(w io.Writer, cmd *cobra.Command, err error) int {
-	if err == nil || errors.Is(err, errReaderLeft) {
+	if err == nil || errors.Is(err, errPipeClosed) {
 		return ExitOK
 	}
 	if !errors.As(err, new(runError)) {
@@ -129,7 +129,7 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 			f = &fault{err: err, code: ExitUsage}
 		}
 		if f.hint == "" {
-			f.hint = fmt.Sprintf("%q tells more", cmd.CommandPath()+" --help")
+			f.hint = fmt.Sprintf("see %q", cmd.CommandPath()+" --help")
 		}
 		err = f
 	}
@@ -145,10 +145,9 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 	return CodeOf(err)
 }
 
-// printedError is an error that stderr has already.
 type printedError struct{ error }
 
-// Printed marks an error that stderr has already: only its exit code counts.
+// Printed marks an error that was already written to stderr. Only its exit code is used.
 func Printed(err error) error { return printedError{err} }
 
 func (s printedError) Unwrap() error { return s.error }

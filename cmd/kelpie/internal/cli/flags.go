@@ -12,15 +12,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// SecretValue is a flag whose value must not be in a message. Secret returns it to compare
-// it with another value.
+// SecretValue is a flag whose value must never be printed. Secret returns the value, for
+// comparisons only.
 type SecretValue interface{ Secret() string }
 
 // ListValue is a flag with several values. In a file it can be a list, or a map if each
 // value is NAME=VALUE.
 type ListValue interface{ TakesPairs() (pairs bool) }
 
-// Between is the rule of a number.
+// Between returns a check that a number is in the inclusive range.
 func Between(least, most int64) func(int64) error {
 	return func(n int64) error {
 		if n < least || n > most {
@@ -30,7 +30,8 @@ func Between(least, most int64) func(int64) error {
 	}
 }
 
-// Rule returns the rule at the end of an error of package queue, without name and value.
+// Rule strips the name and the value from a validation error of package queue, which leaves
+// "must be ...".
 func Rule(err error) error {
 	if err == nil {
 		return nil
@@ -42,8 +43,8 @@ func Rule(err error) error {
 // CommaValue is a flag whose text is split at commas.
 type CommaValue interface{ SplitsAtCommas() }
 
-// Value is a flag of one value. Set checks its rule, so that a flag, a variable and a file
-// are refused alike.
+// Value is a flag with a single value. Set validates it, so the same rule applies to the
+// command line, the environment and the file.
 type Value[T any] struct {
 	v     *T
 	Text  string
@@ -98,7 +99,7 @@ func ParseName(what string) func(string) (string, error) {
 
 func ParseID(s string) (string, error) { return s, Rule(queue.CheckID(s)) }
 
-// IntFlag leaves nil if the flag is not given.
+// IntFlag is an optional integer flag: *v stays nil unless the flag is set.
 func IntFlag(v **int, check func(int64) error) *Value[*int] {
 	return &Value[*int]{v: v, word: "N", parse: func(s string) (*int, error) {
 		n, err := strconv.ParseInt(s, 10, 64)
@@ -124,7 +125,7 @@ func ListFlag[T any](v *[]T, word, text string, parse func(string) (T, error)) *
 	return &valueList[T]{v: v, word: word, texts: strings.Fields(text), parse: parse}
 }
 
-// PairsFlag is one whose values are NAME=VALUE.
+// PairsFlag is a ListFlag whose values have the form NAME=VALUE.
 func PairsFlag[T any](v *[]T, word, text string, parse func(string) (T, error)) *valueList[T] {
 	l := ListFlag(v, word, text, parse)
 	l.pairs = true
@@ -149,7 +150,7 @@ func (l *valueList[T]) Set(s string) error {
 		}
 		values = append(values, v)
 	}
-	if !l.changed { // the default goes
+	if !l.changed { // the first value replaces the default
 		*l.v, l.texts, l.changed = nil, nil, true
 	}
 	*l.v, l.texts = append(*l.v, values...), append(l.texts, texts...)
@@ -233,7 +234,7 @@ func ParseTime(s string) (time.Time, error) {
 	}
 	switch {
 	case withoutZone.MatchString(s):
-		return time.Time{}, errors.New("has no time zone: write Z behind it for UTC, or an offset such as +01:00")
+		return time.Time{}, errors.New("has no time zone: append Z for UTC, or an offset such as +01:00")
 	case dayMonthYear.MatchString(s):
 		return time.Time{}, errors.New("is ambiguous: write year, month and day, such as 2027-01-31T08:30:00Z")
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // Output is stdout. Every call after a failed write returns its error. A closed pipe is
-// errReaderLeft.
+// errPipeClosed.
 type Output struct {
 	W      *bufio.Writer
 	JSON   bool
@@ -49,7 +49,7 @@ func (o *Output) keep(err error) error {
 	switch {
 	case err == nil, o.err != nil:
 	case errors.Is(err, syscall.EPIPE) && !o.Strict:
-		o.err = errReaderLeft
+		o.err = errPipeClosed
 	default:
 		o.err = Failedf("stdout: %w", FileError(err))
 	}
@@ -154,7 +154,7 @@ func (l *Listing) page() error {
 	return cmp.Or(l.Out.keep(w.Flush()), l.Out.Flush())
 }
 
-// End ends the list. If it is empty the text is written to w.
+// End finishes the list. For a table without rows it writes the message empty to w.
 func (l *Listing) End(w io.Writer, empty string) error {
 	switch {
 	case l.Out.JSON && l.N == 0:
@@ -169,7 +169,8 @@ func (l *Listing) End(w io.Writer, empty string) error {
 	return l.Out.Flush()
 }
 
-// EndPartial ends a list that lacks the items of an error, if that is not nil.
+// EndPartial is End for a list that may be incomplete. missing says why items are missing,
+// or is nil. It is returned unless the write fails.
 func (l *Listing) EndPartial(missing error, w io.Writer, empty string) error {
 	if missing != nil {
 		empty = "" // there may be items
@@ -239,7 +240,7 @@ func Plural(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// CountJobs is a count with its noun.
+// CountJobs formats a number of jobs, such as "1 job" or "1,200 dead jobs".
 func CountJobs(n int64, adjective string) string {
 	noun := "jobs"
 	if n == 1 {

@@ -168,7 +168,7 @@ func AddHelpCommands(root *cobra.Command) {
 	}
 }
 
-// checkHelp makes an error of help that cannot be written, which cobra ignores.
+// checkHelp records a failure to write the help text, which cobra would ignore.
 func checkHelp(root *cobra.Command) (unwritten *error) {
 	help := root.HelpFunc()
 	unwritten = new(error)
@@ -183,8 +183,8 @@ func checkHelp(root *cobra.Command) (unwritten *error) {
 	return unwritten
 }
 
-// writeError returns an error of cobra's own writes to stdout as Output has it, and nil
-// for any other error.
+// writeError converts a failed write of cobra to the error that Output would return. It
+// returns nil for any other error.
 func writeError(err error) error {
 	if path, ok := errors.AsType[*os.PathError](err); ok && path.Op == "write" {
 		return new(Output).keep(err)
@@ -209,7 +209,7 @@ func Group(cmd *cobra.Command, below ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// KnownCommand refuses an argument where only the name of a command can be.
+// KnownCommand rejects any argument as an unknown subcommand, and suggests similar names.
 func KnownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -222,13 +222,13 @@ func KnownCommand(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// ExactArgs is cobra's rule of that name; what says which argument is missing.
+// ExactArgs requires n arguments. The error for too few names what as missing.
 func ExactArgs(n int, what string) cobra.PositionalArgs { return argsBetween(n, n, what) }
 
 // MaxArgs allows up to n arguments.
 func MaxArgs(n int) cobra.PositionalArgs { return argsBetween(0, n, "") }
 
-// NamesNeeded wants at least one name of a queue or a node.
+// NamesNeeded requires at least one queue or node name.
 func NamesNeeded(what string) cobra.PositionalArgs {
 	return argsBetween(1, math.MaxInt, "the name of a "+what)
 }
@@ -267,7 +267,7 @@ type BuildInfo struct {
 	Platform string `json:"platform"`
 }
 
-// Build returns what the binary knows of its build.
+// Build returns the version and build details of this binary.
 func Build() BuildInfo {
 	v := BuildInfo{Version: Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	if info, ok := debug.ReadBuildInfo(); ok {

@@ -21,7 +21,7 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// Confirmation are the flags by which a user confirms an action.
+// Confirmation holds the flags --yes and --dry-run.
 type Confirmation struct {
 	Yes    bool
 	DryRun bool
@@ -39,8 +39,8 @@ func (a *Confirmation) Check(cmd *cobra.Command, _ []string) error {
 	if a.Yes || a.DryRun || IsTerminal(cmd.InOrStdin()) {
 		return nil
 	}
-	return WithHint("--dry-run shows how much it would be",
-		Usagef("%s: --yes is missing, and nobody can be asked: stdin is no terminal", cmd.CommandPath()))
+	return WithHint("--dry-run shows what would be done",
+		Usagef("%s: --yes is missing, and stdin is not a terminal", cmd.CommandPath()))
 }
 
 // Ask asks on the terminal, and returns nil if the answer is yes.
@@ -50,7 +50,7 @@ func (a *Confirmation) Ask(cmd *cobra.Command, question string) error {
 	}
 	screen, done, err := screenOf(cmd)
 	if err != nil {
-		return Usagef("--yes is missing, and nobody can be asked: %w", err)
+		return Usagef("--yes is missing, and the prompt cannot be shown: %w", err)
 	}
 	defer done()
 	fmt.Fprint(screen, OneLine(question), " [y/N] ")
@@ -159,21 +159,21 @@ func OpenInput(cmd *cobra.Command, path string) (Input, error) {
 	return Input{file, func() { _ = file.Close() }}, nil
 }
 
-// Interruptible returns the result of read, or the cause of the end of ctx and its
-// consequence. A read of a silent pipe cannot be ended: its goroutine is left behind, and
-// the process ends soon.
+// Interruptible returns the result of read. If ctx ends first, it returns the cause with the
+// text consequence appended. A blocked read cannot be cancelled, so its goroutine leaks
+// until the process exits.
 func Interruptible[T any](ctx context.Context, consequence string, read func() (T, error)) (T, error) {
 	type outcome struct {
 		v   T
 		err error
 	}
-	came := make(chan outcome, 1)
+	result := make(chan outcome, 1)
 	go func() {
 		v, err := read()
-		came <- outcome{v, err}
+		result <- outcome{v, err}
 	}()
 	select {
-	case o := <-came:
+	case o := <-result:
 		return o.v, o.err
 	case <-ctx.Done():
 		var none T
@@ -181,8 +181,8 @@ func Interruptible[T any](ctx context.Context, consequence string, read func() (
 	}
 }
 
-// FileError is an error of a file without its operation and path, for a sentence that has
-// them.
+// FileError strips the operation and the path from a file error, for messages that already
+// name the file.
 func FileError(err error) error {
 	if path, ok := errors.AsType[*os.PathError](err); ok {
 		return path.Err

@@ -47,7 +47,7 @@ The JSON is an array like that of "kelpie nodes".`,
 	}
 	f.AddFlags(cmd)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "return when the last of their jobs has ended")
-	cmd.Flags().Var(cli.PositiveFlag(&f.timeout, "2m"), "timeout", "of --wait")
+	cmd.Flags().Var(cli.PositiveFlag(&f.timeout, "2m"), "timeout", "time limit for --wait")
 	cli.CommandLineOnly(cmd, "wait", "timeout")
 	cli.JSONFlag(cmd, &f.json, "a JSON array")
 	return cmd
@@ -74,7 +74,7 @@ The JSON is an array like that of "kelpie nodes".`,
 
 func (f *nodeFlags) check(cmd *cobra.Command, names []string) error {
 	if !f.wait && cmd.Flags().Changed("timeout") {
-		return cli.Usagef("--timeout: it belongs to --wait")
+		return cli.Usagef("--timeout: requires --wait")
 	}
 	return cli.CheckNames("node", names)
 }
@@ -130,7 +130,7 @@ func (f *nodeFlags) drain(cmd *cobra.Command, c *queue.Client, names []string) e
 	return f.printJSON(cmd, c, names)
 }
 
-// say tells people a result; with --json there is the JSON instead.
+// say prints a line to stderr, unless --json is given.
 func (f *nodeFlags) say(cmd *cobra.Command, format string, args ...any) {
 	if !f.json {
 		fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
@@ -151,7 +151,7 @@ func (f *nodeFlags) printJSON(cmd *cobra.Command, c *queue.Client, names []strin
 	l := out.Listing()
 	for _, n := range infos {
 		if slices.Contains(names, n.Name) {
-			_ = l.Add(viewNode(n)) // End has the error
+			_ = l.Add(viewNode(n)) // End returns the error
 		}
 	}
 	return l.End(cmd.ErrOrStderr(), "")
@@ -245,7 +245,7 @@ func (a *drainAck) count(n queue.NodeInfo) int {
 	return a.beats
 }
 
-// stopped adds to the error that ended the wait the jobs that still run.
+// stopped adds the jobs that are still running to the error that ended the wait.
 func (w *drainWait) stopped(ctx context.Context, c *queue.Client, err error) error {
 	if cli.HintOf(err) != "" {
 		return err

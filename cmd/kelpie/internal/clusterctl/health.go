@@ -63,7 +63,7 @@ The JSON is {status, reason (why not)}.`,
 		}),
 	}
 	cmd.Flags().Var(cli.ValueFlag(&address, "HOST:PORT", defaultHTTP, parseHostPort), "http",
-		"where the node serves HTTP, as its own setting says")
+		"HTTP address of the node (its --http setting)")
 	config.AddFlag(cmd, &file)
 	cmd.Flags().BoolVar(&live, "live", false, "ask only whether the process answers")
 	cli.JSONFlag(cmd, &asJSON, "a JSON object")

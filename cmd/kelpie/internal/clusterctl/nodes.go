@@ -87,12 +87,12 @@ func NewNodes() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "nodes [NODE...]",
 		Short: "List live nodes, wait for nodes, drain nodes",
-		Long: `List all nodes of the job space, or only some. A node that was killed stays in the list
+		Long: `List all nodes of the namespace, or only some. A node that was killed stays in the list
 until the others have declared it dead, after about 2 seconds; its heartbeat is old then. A
 last line on stderr names the nodes that were declared dead within the last day and have
 not come back. --lost puts them into the list.
 
---wait-for waits until so many nodes take jobs, among them the nodes that you name, and one
+--wait-for N waits until N nodes take jobs, including the nodes that you name, and one
 of them is the sweeper. A node counts only after a new heartbeat, and not while it drains.
 On time-out the exit code is 1, and stderr says what is missing.
 
@@ -114,9 +114,9 @@ To list a node that has the name of a command write "kelpie nodes -- drain".`,
 		}),
 	}
 	s.AddFlags(cmd)
-	cmd.Flags().Var(cli.IntFlag(&w.want, cli.Between(1, 10_000)), "wait-for", "first wait until so many nodes take jobs, among them those that are named, and one is the sweeper")
-	cmd.Flags().Var(cli.PositiveFlag(&w.timeout, "60s"), "timeout", "of --wait-for")
-	cmd.Flags().BoolVar(&lost, "lost", false, "list also the nodes that were lost within the last day")
+	cmd.Flags().Var(cli.IntFlag(&w.want, cli.Between(1, 10_000)), "wait-for", "first wait until N nodes take jobs, including the named ones, and one is the sweeper")
+	cmd.Flags().Var(cli.PositiveFlag(&w.timeout, "60s"), "timeout", "time limit for --wait-for")
+	cmd.Flags().BoolVar(&lost, "lost", false, "also list the nodes that were lost within the last day")
 	cli.CommandLineOnly(cmd, "wait-for", "timeout", "lost")
 	cli.JSONFlag(cmd, &asJSON, "a JSON array")
 	cmd.AddCommand(newNodesDrain(), newNodesResume())
@@ -146,7 +146,7 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *no
 	}
 	l := out.Listing(nodeColumns...)
 	for _, n := range infos {
-		_ = l.Add(viewNode(n), nodeRow(n)...) // End has the error
+		_ = l.Add(viewNode(n), nodeRow(n)...) // End returns the error
 	}
 	var lostTexts []string
 	for _, n := range lost {
@@ -197,7 +197,7 @@ type nodeWait struct {
 
 func (w *nodeWait) check(cmd *cobra.Command, names []string) error {
 	if w.want == nil && cmd.Flags().Changed("timeout") {
-		return cli.Usagef("--timeout: it belongs to --wait-for")
+		return cli.Usagef("--timeout: requires --wait-for")
 	}
 	return cli.CheckNames("node", names)
 }
@@ -242,8 +242,8 @@ func (l liveness) alive(n queue.NodeInfo) bool {
 	return known && !n.Heartbeat.Equal(first)
 }
 
-// nodeCheck says in one sentence what a command still waits for, "" if it is nothing. An
-// error means that it is useless to wait.
+// nodeCheck describes the condition that is still unmet, or returns "" when the wait is
+// over. An error means that the condition can no longer be met.
 type nodeCheck func([]queue.NodeInfo) (missing string, err error)
 
 // waitForNodes repeats a check until nothing is missing. It goes on while Redis fails.

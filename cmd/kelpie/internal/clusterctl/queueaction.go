@@ -30,7 +30,7 @@ type queueActionView struct {
 	Active int64  `json:"active"`
 }
 
-// command completes the command of the action.
+// command adds the help text, the flags and the default body that all queue actions share.
 func (a *queueAction) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}."
 	if cmd.RunE == nil {
@@ -59,7 +59,7 @@ func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) e
 			_ = l.End(errOut, "") // closes the JSON array of the queues changed so far
 			return a.Explain(err)
 		case a.json:
-			_ = l.Add(queueActionView{q.Name, q.Paused, q.Limit, q.Active}) // End has the error
+			_ = l.Add(queueActionView{q.Name, q.Paused, q.Limit, q.Active}) // End returns the error
 		default:
 			fmt.Fprintln(errOut, a.describe(q))
 		}
@@ -76,8 +76,8 @@ func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) e
 	return nil
 }
 
-// one changes a queue and returns its new state. Of a queue that is gone now only the name
-// is known.
+// one applies the action to a queue and returns its new state. For a removed queue only Name
+// is set.
 func (a *queueAction) one(ctx context.Context, c *queue.Client, name string) (queue.QueueInfo, error) {
 	if err := a.do(c, ctx, name); err != nil {
 		return queue.QueueInfo{}, err

@@ -54,7 +54,7 @@ To list a queue that has the name of a command write "kelpie queues -- pause".`,
 	}
 	s.AddFlags(cmd)
 	cmd.Flags().BoolVar(&kinds, "kinds", false, "list the kinds of jobs in each queue")
-	cmd.Flags().BoolVar(&wide, "wide", false, "show also the totals of each queue since it exists")
+	cmd.Flags().BoolVar(&wide, "wide", false, "also show the lifetime totals of each queue")
 	cli.CommandLineOnly(cmd, "kinds", "wide")
 	cli.JSONFlag(cmd, &asJSON, "a JSON array")
 	cmd.AddCommand(newQueuesPause(), newQueuesResume(), newQueuesLimit(), jobs.NewQueuesPurge(), newQueuesRemove())

@@ -57,7 +57,7 @@ func NewSweeper() *cobra.Command {
 		Short: "Show which node is the sweeper, and remove a leftover lock",
 		Long: `Show which node is the sweeper. The sweeper holds a lock in Redis. It makes delayed jobs
 available when they are due, and recovers the jobs of dead nodes. If it dies another node
-takes over within 3 seconds. "trouble" says what keeps all nodes from it.
+takes over within 3 seconds. If there is no sweeper, "trouble" says why.
 
 The JSON is one object: node and session (empty if no node has the lock), alive, epoch (of
 the last term), since (its start, by the clock of Redis), heartbeat_age_ms, lock{type ("" if
@@ -200,7 +200,7 @@ nothing to do, exit 0.`,
 	}
 	s.AddFlags(cmd)
 	confirm.Flags(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "also the lock of a live node")
+	cmd.Flags().BoolVar(&force, "force", false, "remove the lock even if a live node holds it")
 	cli.CommandLineOnly(cmd, "force")
 	return cmd
 }

@@ -39,9 +39,9 @@ func SettingOf(flags *pflag.FlagSet, key string) *pflag.Flag {
 	return nil
 }
 
-// Apply gives flags their values from the file, unless the command line or a variable has
-// one. Values that do not count are checked as well, on trial, which are unused flags of the
-// same names. If only is given other keys are ignored; else each key must be a setting.
+// Apply sets flags from the file, unless the command line or a variable has set them. It
+// validates every value, overridden or not, on trial, a scratch copy of the flags. If only
+// lists flags, other keys are ignored; otherwise an unknown key is an error.
 func (c *File) Apply(flags, trial *pflag.FlagSet, only ...string) {
 	overridden := map[string]bool{} // exclusive groups that a flag or a variable has set
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -60,7 +60,7 @@ func (c *File) Apply(flags, trial *pflag.FlagSet, only ...string) {
 		case f == nil, len(only) > 0 && !slices.Contains(only, f.Name):
 			continue
 		case twice:
-			c.fault(e.at, e.key, fmt.Sprintf("%s: is there twice, first in line %d", e.key, first.line))
+			c.fault(e.at, e.key, fmt.Sprintf("%s: is set twice, first in line %d", e.key, first.line))
 			continue
 		}
 		seen[e.key] = e.at
@@ -90,13 +90,12 @@ func ReadSettings(flags, trial *pflag.FlagSet, file string, names ...string) (un
 	}
 	c.Apply(flags, trial, names...)
 	if err := c.Err(); err != nil {
-		return "", cli.WithHint("--"+strings.Join(names, " and --")+", or --config off, do without this file", err)
+		return "", cli.WithHint("--"+strings.Join(names, " and --")+", or --config off, skip this file", err)
 	}
 	return "", nil
 }
 
-// set checks the values of a setting on the trial flag, and if they count gives them to
-// the real one.
+// set validates a setting on the trial flag. If counts is true, it also sets the real flag.
 func (c *File) set(e entry, trial *pflag.Flag, flags *pflag.FlagSet, counts bool) {
 	values, err := e.texts(trial.Value)
 	if err == nil && len(values) == 0 && trial.DefValue != "" {
@@ -144,17 +143,17 @@ func (e entry) commaWarning(f *pflag.Flag, value string) []string {
 // looks like a name: it may be an address with a password whose own key is missing.
 func (c *File) unknownSetting(e entry, flags *pflag.FlagSet) {
 	if queue.CheckName("", e.key) != nil {
-		c.fault(e.at, "", "this is no setting")
+		c.fault(e.at, "", "this is not a setting")
 		return
 	}
-	sentence := e.key + ": is no setting"
+	sentence := e.key + ": is not a setting"
 	if near := similarSettings(e.key, flags, 2); len(near) > 0 {
 		sentence += "; did you mean " + strings.Join(near, " or ") + "?"
 	}
 	c.fault(e.at, e.key, sentence)
 }
 
-// similarSettings are the settings that differ from a name by so many letters at most.
+// similarSettings returns the settings within the given edit distance of name.
 func similarSettings(name string, flags *pflag.FlagSet, letters int) []string {
 	names := cobra.Command{SuggestionsMinimumDistance: letters} // cobra computes the distance
 	for _, f := range Settings(flags) {
@@ -163,9 +162,9 @@ func similarSettings(name string, flags *pflag.FlagSet, letters int) []string {
 	return names.SuggestionsFor(SettingName(name))
 }
 
-// Conflict is a fault of settings together, each of which is valid by itself.
+// Conflict is an error in a combination of settings that are each valid alone.
 type Conflict struct {
-	Flags []string // that take part
+	Flags []string // the flags involved
 	Err   error
 }
 
@@ -179,8 +178,8 @@ func FlagsAsSettings(text string) string {
 	return flagInText.ReplaceAllStringFunc(text, func(flag string) string { return SettingName(flag[2:]) })
 }
 
-// Errors returns all faults and conflicts as one error. If the file takes part in them it
-// has their places in the file; else it names the flags or variables. c may be nil.
+// Errors combines all faults and conflicts into one error. It gives the position of settings
+// from the file, and the flag or variable of the others. c may be nil.
 func (c *File) Errors(flags *pflag.FlagSet, conflicts []Conflict) error {
 	if c != nil {
 		conflicts = c.locate(flags, conflicts)
@@ -199,8 +198,9 @@ func (c *File) Errors(flags *pflag.FlagSet, conflicts []Conflict) error {
 	return all
 }
 
-// locate records conflicts at the first setting of the file that takes part. It drops those
-// that may follow from a fault of the file, and returns those without a part in the file.
+// locate records each conflict as a fault at its first setting from the file. It drops
+// conflicts that may result from an earlier fault, and returns those that do not involve the
+// file.
 func (c *File) locate(flags *pflag.FlagSet, all []Conflict) (others []Conflict) {
 	before := File{faults: c.faults}
 	for _, m := range all {
@@ -224,8 +224,8 @@ func (c *File) locate(flags *pflag.FlagSet, all []Conflict) (others []Conflict) 
 	return others
 }
 
-// withSources names variables in place of flags if the values come from there. The exit
-// code says that the command line is wrong only if it takes part.
+// withSources replaces a flag in the message with its variable if that supplied the value.
+// The result is a usage error only if the command line is involved.
 func (m Conflict) withSources(flags *pflag.FlagSet) error {
 	code := cli.ExitConfig
 	for _, name := range m.Flags {
@@ -270,7 +270,7 @@ func EnvWarnings(root *cobra.Command, flags *pflag.FlagSet, environ []string) (a
 		}
 		if near := similarSettings(word, flags, min(2, len(word)/3)); len(near) > 0 {
 			near = cli.Map(near, cli.EnvName)
-			all = append(all, fmt.Sprintf("%s is no setting; did you mean %s?", strings.TrimSpace(name), strings.Join(near, " or ")))
+			all = append(all, fmt.Sprintf("%s is not a setting; did you mean %s?", strings.TrimSpace(name), strings.Join(near, " or ")))
 		}
 	}
 	return all

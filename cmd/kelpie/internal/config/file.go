@@ -37,7 +37,6 @@ func AddFlag(cmd *cobra.Command, v *string) {
 	cmd.Flags().StringVar(v, "config", "", "`FILE` with the settings of this machine's node, or off (default "+DefaultPath+", if it exists)")
 }
 
-// position is a place in a file.
 type position struct{ line, column int }
 
 func positionOf(n *yaml.Node) position { return position{n.Line, n.Column} }
@@ -209,10 +208,10 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag(
 var (
 	errNothing = errors.New("has no value; remove the line to get the default")
 	errSingle  = errors.New("must be one value, not several")
-	errAlias   = errors.New("must be a value, not the name of one (*)")
+	errAlias   = errors.New("must be a value, not a YAML alias (*)")
 	errTag     = errors.New("must be a value without a tag (!)")
-	errPairs   = errors.New("must be values, not names with values")
-	errNested  = errors.New("must be values, not lists of them")
+	errPairs   = errors.New("must be a list, not a map")
+	errNested  = errors.New("must not be a nested list")
 )
 
 // text is one value of a setting.

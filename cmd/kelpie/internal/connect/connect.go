@@ -1,4 +1,4 @@
-// Package connect opens the job space in Redis for a command, and explains the errors of
+// Package connect opens the namespace in Redis for a command, and explains the errors of
 // Redis.
 package connect
 
@@ -25,12 +25,12 @@ import (
 // DefaultURL is the address of Redis if none is given.
 const DefaultURL = "redis://127.0.0.1:6379"
 
-// Connection are the flags of every command that uses Redis, and its connection.
+// Connection holds the flags and the connection of a command that uses Redis.
 type Connection struct {
 	Redis            URL
 	Prefix           string
-	ConfigFile       string         // of this machine's node; it can have both
-	Cmd              *cobra.Command // that has the flags; nil: the file is not read
+	ConfigFile       string         // --config; the file can set Redis and Prefix
+	Cmd              *cobra.Command // owns the flags; if nil, the file is not read
 	UnreadableConfig string         // that file, if this user may not read it
 
 	RDB *redis.Client // set by Dial and Open
@@ -39,8 +39,8 @@ type Connection struct {
 // AddFlags adds --redis, --prefix and --config.
 func (s *Connection) AddFlags(cmd *cobra.Command) {
 	s.Redis = DefaultURL
-	cmd.Flags().Var(&s.Redis, "redis", "address of Redis: redis://[user:password@]host:port[/db], rediss://... (TLS), unix:///path, or redis+sentinel://host:port,host:port/MASTER; files by ?ca=, cert=, key= and password_file=")
-	cmd.Flags().Var(cli.NameFlag(&s.Prefix, "prefix", "kelpie"), "prefix", "name of the job space: first part of every key, and label of the gossip")
+	cmd.Flags().Var(&s.Redis, "redis", "address of Redis: redis://[user:password@]host:port[/db], rediss://... (TLS), unix:///path, or redis+sentinel://host:port,host:port/MASTER; the parameters ca, cert, key and password_file name files")
+	cmd.Flags().Var(cli.NameFlag(&s.Prefix, "prefix", "kelpie"), "prefix", "name of the namespace: the prefix of every Redis key, and the gossip label")
 	config.AddFlag(cmd, &s.ConfigFile)
 	s.Cmd = cmd
 }
@@ -53,25 +53,26 @@ func (s *Connection) fromFile() (err error) {
 		s.UnreadableConfig, err = config.ReadSettings(s.Cmd.Flags(), trial.Flags(), s.ConfigFile, "redis", "prefix")
 	}
 	if err != nil && strings.Contains(err.Error(), fs.ErrPermission.Error()) {
-		return cli.WithHint(ownAddress, err) // of a file or credential that the configuration names
+		return cli.WithHint(ownAddressHint, err) // of a file or credential that the configuration names
 	}
 	return err
 }
 
-// ownAddress is the hint for a user, often an application, who may not read the
+// ownAddressHint is the hint for a user, often an application, who may not read the
 // configuration of the node or a credential in it.
-const ownAddress = `give an application an address of its own in KELPIE_REDIS, with the user "enqueue" of users.acl; an administrator uses sudo`
+const ownAddressHint = `give an application an address of its own in KELPIE_REDIS, with the user "enqueue" of users.acl; an administrator uses sudo`
 
-// checkKnown refuses to write to the default address if a file that this user may not read
-// can have another one: no node would see the job. A command that only reads prints a note.
+// checkKnown refuses to write to the default address if the configuration file is
+// unreadable: the file may name another Redis, and no node would see the job. A read-only
+// command just prints a note.
 func (s *Connection) checkKnown(a Access) error {
 	if s.UnreadableConfig == "" || s.Cmd == nil || cli.OriginOf(s.Cmd.Flags().Lookup("redis")) != cli.FromDefault {
 		return nil
 	}
 	if a == Write {
-		return cli.Errorf(cli.ExitConfig, ownAddress, "%s: permission denied; it says where the jobs of this machine are", s.UnreadableConfig)
+		return cli.Errorf(cli.ExitConfig, ownAddressHint, "%s: permission denied; this file names the Redis of this machine", s.UnreadableConfig)
 	}
-	fmt.Fprintf(s.Cmd.ErrOrStderr(), "kelpie: this user may not read %s: this is job space %s of the Redis at %s\n", s.UnreadableConfig, s.Prefix, s.Address())
+	fmt.Fprintf(s.Cmd.ErrOrStderr(), "kelpie: this user may not read %s: this is namespace %s of the Redis at %s\n", s.UnreadableConfig, s.Prefix, s.Address())
 	return nil
 }
 
@@ -140,7 +141,7 @@ func (s *Connection) Dial(tune ...func(*redis.Options)) (c *queue.Client, closeA
 	}, nil
 }
 
-// Access says whether a command changes the job space.
+// Access says whether a command changes the namespace.
 type Access int
 
 const (
@@ -194,8 +195,8 @@ const (
 	maxHangups = 8                // of a server that never replies, such as one that expects TLS
 )
 
-// server asks Redis for its version and role. Before a command that writes it repeats the
-// question if the reply is lost, since that command is repeated, too.
+// server asks Redis for its version and role. For a writing command it retries after a lost
+// reply, as the write itself would.
 func (s *Connection) server(ctx context.Context, c *queue.Client, a Access) (queue.Server, error) {
 	began, hangs := time.Now(), 0
 	for {
@@ -240,7 +241,7 @@ func (s *Connection) checkServer(ctx context.Context, c *queue.Client, a Access)
 // CheckFormat refuses data of another major version before anything is read.
 func (s *Connection) CheckFormat(ctx context.Context, c *queue.Client) error {
 	if err := c.Store().CheckFormat(ctx); errors.Is(err, queue.ErrFormat) {
-		return cli.Errorf(cli.ExitConfig, "", "job space %s: %s", s.Prefix, RedisMessage(err))
+		return cli.Errorf(cli.ExitConfig, "", "namespace %s: %s", s.Prefix, RedisMessage(err))
 	}
 	return nil // the command itself reports other faults
 }

@@ -92,8 +92,8 @@ func TestWhoMayNotReadTheFileLearnsOfIt(t *testing.T) {
 		code int
 		told string
 	}{
-		"a write might go to another job space": {nil, Write, cli.ExitConfig, ""},
-		"a read is told which one this is":      {nil, Read, cli.ExitOK, "job space kelpie of the Redis at 127.0.0.1:6379"},
+		"a write might go to another namespace": {nil, Write, cli.ExitConfig, ""},
+		"a read is told which one this is":      {nil, Read, cli.ExitOK, "namespace kelpie of the Redis at 127.0.0.1:6379"},
 		"who names one means it":                {[]string{"--redis", "redis://10.0.0.1"}, Write, cli.ExitOK, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Explain makes one sentence with the address and a hint from an error that concerns Redis
-// as a whole. Other errors are returned as they are.
+// Explain turns a server-wide Redis error into one sentence with the address and a hint. It
+// returns other errors unchanged.
 func (s *Connection) Explain(err error) error {
 	at := s.Address()
 	switch {
@@ -32,7 +32,7 @@ func (s *Connection) Explain(err error) error {
 	case errors.Is(err, queue.ErrRefused):
 		return refused(at, s.user(), err)
 	case errors.Is(err, queue.ErrReadOnly):
-		return cli.Errorf(cli.ExitFailed, "nothing was written; "+writesAgain(RedisMessage(err)), "Redis at %s takes no writes: %s", at, RedisMessage(err))
+		return cli.Errorf(cli.ExitFailed, "nothing was written; "+readOnlyHint(RedisMessage(err)), "Redis at %s takes no writes: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrFull):
 		return cli.Errorf(cli.ExitFailed, "nothing was written; raise maxmemory, wait until the nodes have run more jobs, or remove jobs",
 			"Redis at %s is out of memory: %s", at, RedisMessage(err))
@@ -59,12 +59,12 @@ func (s *Connection) user() string {
 	return s.RDB.Options().Username
 }
 
-// writesAgain says how Redis can accept writes again.
-func writesAgain(said string) string {
+// readOnlyHint says how Redis can accept writes again.
+func readOnlyHint(message string) string {
 	switch {
-	case strings.HasPrefix(said, "MISCONF"):
+	case strings.HasPrefix(message, "MISCONF"):
 		return "look at the free disk space and the log of Redis"
-	case strings.HasPrefix(said, "NOREPLICAS"):
+	case strings.HasPrefix(message, "NOREPLICAS"):
 		return "bring the replicas back, or lower min-replicas-to-write"
 	}
 	return "--redis must name the master"
@@ -77,21 +77,23 @@ var (
 
 // refused explains a missing right, a missing command or a refused login.
 func refused(at, user string, err error) error {
-	said := RedisMessage(err)
-	fault := func(hint string) error { return cli.Errorf(cli.ExitRefused, hint, "Redis at %s refused: %s", at, said) }
-	command, unknown := forbiddenCommand.FindStringSubmatch(said), unknownCommand.FindStringSubmatch(said)
+	message := RedisMessage(err)
+	fault := func(hint string) error {
+		return cli.Errorf(cli.ExitRefused, hint, "Redis at %s refused: %s", at, message)
+	}
+	command, unknown := forbiddenCommand.FindStringSubmatch(message), unknownCommand.FindStringSubmatch(message)
 	switch {
 	case unknown != nil:
 		name := strings.ToUpper(unknown[1])
 		return cli.Errorf(cli.ExitRefused, "take rename-command "+name+" out of the configuration of Redis, or use another Redis",
 			"Redis at %s has renamed %s, which Kelpie needs", at, name)
-	case strings.Contains(said, "ACL SETUSER"):
+	case strings.Contains(message, "ACL SETUSER"):
 		return fault("an administrator of Redis must send it that line")
 	case command != nil:
 		return fault("an administrator of Redis types: ACL SETUSER " + user + " +" + strings.ToLower(command[1]))
-	case strings.Contains(said, "NOPERM"), strings.Contains(said, "executing the script"), strings.Contains(said, "ACL failure"):
+	case strings.Contains(message, "NOPERM"), strings.Contains(message, "executing the script"), strings.Contains(message, "ACL failure"):
 		return fault(`"kelpie doctor" names all rights that the user ` + user + " lacks")
-	case strings.Contains(said, "DENIED"):
+	case strings.Contains(message, "DENIED"):
 		return fault("give Redis a password, and name it in the address: redis://user:password@host:port")
 	}
 	return fault("write user and password into the address, redis://user:password@host:port, or into KELPIE_REDIS")
@@ -99,12 +101,12 @@ func refused(at, user string, err error) error {
 
 // unreachable says in one sentence why Redis cannot be used now.
 func unreachable(address string, err error) error {
-	said := RedisMessage(err)
+	message := RedisMessage(err)
 	switch {
-	case errors.Is(err, queue.ErrBusy) && strings.Contains(said, "max number of clients"):
+	case errors.Is(err, queue.ErrBusy) && strings.Contains(message, "max number of clients"):
 		return cli.Errorf(cli.ExitUnreachable, "raise maxclients in Redis, or end clients that are not needed", "Redis at %s has no free connection (maxclients)", address)
 	case errors.Is(err, queue.ErrBusy):
-		return cli.Errorf(cli.ExitUnreachable, "try again in a moment", "Redis at %s is busy or still loading: %s", address, said)
+		return cli.Errorf(cli.ExitUnreachable, "try again in a moment", "Redis at %s is busy or still loading: %s", address, message)
 	case errors.Is(err, queue.ErrNoTLS):
 		return cli.Errorf(cli.ExitUnreachable, "rediss:// is for a Redis with TLS; without TLS the address begins with redis://", "Redis at %s does not answer in TLS", address)
 	case errors.Is(err, queue.ErrWantsTLS):

@@ -22,7 +22,7 @@ import (
 
 func (d *doctor) checkNodes(context.Context) []finding {
 	if d.nodesErr != nil {
-		return []finding{blame(d.Explain(d.nodesErr))}
+		return []finding{errorFinding(d.Explain(d.nodesErr))}
 	}
 	return judgeNodes(d.nodes, d.Config.Version)
 }
@@ -68,8 +68,8 @@ func judgeNodes(nodes []queue.NodeInfo, own string) (all []finding) {
 	return all
 }
 
-// checkGossipAddress finds the gossip address of a node on this machine, and the one that it
-// would tell other nodes.
+// checkGossipAddress checks the addresses that a node on this machine would bind and
+// advertise.
 func (d *doctor) checkGossipAddress(ctx context.Context) []finding {
 	if d.Config.Gossip == "off" {
 		return []finding{fine("off: the jobs of a dead node wait for %v instead of 2 s", d.Config.Lease)}
@@ -80,32 +80,32 @@ func (d *doctor) checkGossipAddress(ctx context.Context) []finding {
 			others = append(others, n.Gossip)
 		}
 	}
-	bind, told, err := d.Config.GossipAddresses(ctx, others...)
+	bind, advertised, err := d.Config.GossipAddresses(ctx, others...)
 	if err != nil {
-		return []finding{blame(err)}
+		return []finding{errorFinding(err)}
 	}
 	host, port, err := net.SplitHostPort(bind)
 	free := err != nil // no port is given: any other one is possible
 	if free {
 		host, port = bind, fmt.Sprint(cluster.DefaultPort)
 	}
-	told = cmp.Or(told, host)
-	if ip := net.ParseIP(told); ip != nil && ip.IsUnspecified() {
-		told = "the address that leads to them"
+	advertised = cmp.Or(advertised, host)
+	if ip := net.ParseIP(advertised); ip != nil && ip.IsUnspecified() {
+		advertised = "the local address that routes to the other nodes"
 	}
 	at := net.JoinHostPort(host, port)
 	err = tryAddress(ctx, host, port, d.Prefix)
 	if d.client == nil && errors.Is(err, syscall.EADDRINUSE) {
-		return []finding{fine("%s is in use; without Redis it is not known whether by a node", at)}
+		return []finding{fine("%s is in use; Redis is needed to check whether a node uses it", at)}
 	}
 	f := judgeBind(err, at, free, d.nodes)
 	if f.Status != statusOK {
 		return []finding{f}
 	}
-	if net.ParseIP(told).IsLoopback() && !d.allOnLoopback() {
-		return []finding{warn("name the interface that the nodes have in common: --gossip eth0:7946", "others are told %s, which leads only to this machine itself", told)}
+	if net.ParseIP(advertised).IsLoopback() && !d.allOnLoopback() {
+		return []finding{warn("name the interface that the nodes have in common: --gossip eth0:7946", "the node would advertise %s, which other machines cannot reach", advertised)}
 	}
-	return []finding{fine("%s; others are told %s", f.Found, told)}
+	return []finding{fine("%s; advertised as %s", f.Found, advertised)}
 }
 
 func (d *doctor) allOnLoopback() bool {
@@ -155,16 +155,16 @@ func judgeBind(err error, addr string, free bool, nodes []queue.NodeInfo) findin
 }
 
 const (
-	mostPeers = 100             // to ask
-	peerTime  = 2 * time.Second // for each node and protocol
-	fresh     = 5 * time.Second // age of the heartbeat of a live node
+	maxPeers    = 100             // to ask
+	pingTimeout = 2 * time.Second // for each node and protocol
+	fresh       = 5 * time.Second // age of the heartbeat of a live node
 )
 
 // checkPeers pings each node by TCP and by UDP.
 func (d *doctor) checkPeers(ctx context.Context) []finding {
 	var peers []queue.NodeInfo
 	for _, n := range d.nodes {
-		if n.Gossip != "" && n.HeartbeatAge < fresh && len(peers) < mostPeers {
+		if n.Gossip != "" && n.HeartbeatAge < fresh && len(peers) < maxPeers {
 			peers = append(peers, n)
 		}
 	}
@@ -173,13 +173,13 @@ func (d *doctor) checkPeers(ctx context.Context) []finding {
 	}
 	keys, err := d.Config.LookAtGossipKeys(ctx, d.client)
 	if err != nil {
-		return []finding{blame(d.Explain(err))}
+		return []finding{errorFinding(d.Explain(err))}
 	}
 	tcp, udp := make([]error, len(peers)), make([]error, len(peers))
 	var asking sync.WaitGroup
 	ask := func(into *error, ping func(ctx context.Context) error) {
 		asking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, peerTime)
+			ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 			defer cancel()
 			*into = ping(ctx)
 		})
@@ -205,7 +205,7 @@ func judgePeers(peers []queue.NodeInfo, tcp, udp []error) (all []finding) {
 		case udp[i] == nil:
 			all = append(all, warn("open TCP port "+port+" between this machine and "+host+", in both directions", "%s at %s answers by UDP and not by TCP", n.Name, n.Gossip))
 		case net.ParseIP(host).IsLoopback():
-			all = append(all, warn("give it an address that all reach: --gossip eth0:7946 there", "%s tells others %s, which leads only to its own machine", n.Name, n.Gossip))
+			all = append(all, warn("give it an address that all reach: --gossip eth0:7946 there", "%s advertises %s, which other machines cannot reach", n.Name, n.Gossip))
 		default:
 			all = append(all, warn("open TCP and UDP port "+port+" between this machine and "+host+", in both directions", "%s at %s does not answer, neither by TCP nor by UDP", n.Name, n.Gossip))
 		}
@@ -223,7 +223,7 @@ func (d *doctor) checkQueues(ctx context.Context) (all []finding) {
 	}
 	infos, err := d.client.Queues(ctx)
 	if err != nil {
-		return []finding{blame(d.Explain(err))}
+		return []finding{errorFinding(d.Explain(err))}
 	}
 	for _, warning := range clusterctl.UnservedWarnings(infos, queue.ServedBy(d.nodes)) {
 		all = append(all, warn("correct the name where these jobs are enqueued, or let a node serve it", "%s", warning))

@@ -22,7 +22,6 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// status is the result of a check.
 type status string
 
 const (
@@ -53,8 +52,8 @@ func bad(code int, advice, format string, args ...any) finding {
 	return finding{Status: statusError, Found: fmt.Sprintf(format, args...), Advice: advice, code: code}
 }
 
-// blame makes a finding of an error, with its exit code and hint.
-func blame(err error) finding {
+// errorFinding converts an error to a finding, keeping its exit code and hint.
+func errorFinding(err error) finding {
 	return bad(cli.CodeOf(err), cli.HintOf(err), "%s", cli.OneLine(err.Error()))
 }
 
@@ -72,7 +71,7 @@ type doctor struct {
 	systemd map[string]string // properties of the unit; nil: there is none
 }
 
-// doctorCheck is a part of the examination. It finds nothing if it does not apply.
+// doctorCheck is a named check. It returns no findings if it does not apply.
 type doctorCheck struct {
 	name string
 	look checkFunc
@@ -168,23 +167,23 @@ func (d *doctor) examine(ctx context.Context, flags *pflag.FlagSet) []finding {
 	return append(all, slices.Concat(found...)...)
 }
 
-// checkTime is the limit of each check, and checkGrace its time to notice that. A check that
+// checkTimeout is the limit of each check, and checkGrace its time to notice that. A check that
 // hangs in the kernel, such as on a dead network drive, is left behind.
 const (
-	checkTime  = 5 * time.Second
-	checkGrace = time.Second
+	checkTimeout = 5 * time.Second
+	checkGrace   = time.Second
 )
 
 func (c doctorCheck) run(ctx context.Context) []finding {
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	done := make(chan []finding, 1)
 	go func() { done <- c.look(ctx) }()
 	select {
 	case found := <-done:
 		return of(c.name, found...)
-	case <-time.After(checkTime + checkGrace):
-		return of(c.name, warn("the check hangs; try it by hand", "no result after %v", checkTime))
+	case <-time.After(checkTimeout + checkGrace):
+		return of(c.name, warn("the check hangs; try it by hand", "no result after %v", checkTimeout))
 	}
 }
 
@@ -206,7 +205,7 @@ func showFindings(out *cli.Output, found []finding, colour bool) error {
 			code = cmp.Or(code, f.code)
 		}
 		if out.JSON {
-			_ = list.Add(f) // End has the error
+			_ = list.Add(f) // End returns the error
 			continue
 		}
 		_ = out.Print(f.text(colour))
@@ -247,7 +246,7 @@ func (d *doctor) checkSettings(flags *pflag.FlagSet) (all []finding) {
 			all = append(all, bad(cli.ExitConfig, cli.HintOf(err), "%s", f))
 		}
 	case err != nil:
-		all = append(all, blame(err))
+		all = append(all, errorFinding(err))
 	case d.UnreadableConfig != "":
 		all = append(all, warn("sudo kelpie doctor", "this user may not read %s, so the settings of the node are not known", d.UnreadableConfig))
 	case p.File != nil:

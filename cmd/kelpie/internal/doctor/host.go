@@ -43,7 +43,7 @@ func properties(ctx context.Context, program string, args ...string) map[string]
 
 // askSystemd returns the properties of the node's unit; nil: there is none.
 func (d *doctor) askSystemd(ctx context.Context) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	u := properties(ctx, "systemctl", "show", "--property=LoadState,ActiveState,UnitFileState,NeedDaemonReload,User,LimitNOFILE,StateDirectory,Environment", "--", d.unit)
 	if u["LoadState"] != "loaded" {
@@ -57,7 +57,7 @@ func judgeUnit(name string, u map[string]string) (all []finding) {
 		return nil
 	}
 	if u["ActiveState"] == "failed" {
-		all = append(all, bad(cli.ExitFailed, "journalctl -u "+name+" -n 20 tells why", "%s has failed", name))
+		all = append(all, bad(cli.ExitFailed, "journalctl -u "+name+" -n 20 shows why", "%s has failed", name))
 	}
 	if u["UnitFileState"] == "disabled" {
 		all = append(all, warn("systemctl enable "+name, "%s does not start when the machine does", name))
@@ -83,7 +83,7 @@ func (d *doctor) nodeUser() (*user.User, error) {
 func (d *doctor) checkStateDir(context.Context) []finding {
 	dir := d.Config.StateDir
 	if dir == "" {
-		return []finding{fine("none: after a crash other nodes recover the jobs when they notice it, and not the restarted node")}
+		return []finding{fine("none: a restarted node cannot recover its own jobs; they wait until other nodes detect the crash")}
 	}
 	who, err := d.nodeUser()
 	if err != nil {
@@ -202,7 +202,7 @@ func (d *doctor) checkHTTP(ctx context.Context) []finding {
 	at := net.JoinHostPort(host, port)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+at+"/readyz", nil)
 	if err != nil {
-		return []finding{blame(err)}
+		return []finding{errorFinding(err)}
 	}
 	answer, err := http.DefaultClient.Do(request)
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -232,7 +232,7 @@ func judgeProxies(environ []string) []finding {
 	if len(names) == 0 {
 		return nil
 	}
-	return []finding{warn("let this machine reach the receivers itself: docs/webhooks.md", "no proxy is used for them, although %s is set", strings.Join(names, " and "))}
+	return []finding{warn("let this machine reach the endpoints directly: docs/webhooks.md", "no proxy is used for them, although %s is set", strings.Join(names, " and "))}
 }
 
 func checkNTP(ctx context.Context) []finding {

@@ -19,25 +19,25 @@ import (
 // connectRedis connects, and reads what the other checks of Redis need. Without a client they do
 // not apply.
 func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) {
-	ctx, cancel := context.WithTimeout(ctx, checkTime)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	c, done, err := d.Dial()
 	if err != nil {
-		return blame(err), func() {}
+		return errorFinding(err), func() {}
 	}
 	d.server, err = c.Store().Server(ctx)
 	if err != nil && !(errors.Is(err, queue.ErrRefused) && strings.Contains(err.Error(), "NOPERM")) {
-		return blame(d.Explain(err)), done
+		return errorFinding(d.Explain(err)), done
 	}
 	d.client = c
 	if err != nil {
-		return warn("the missing rights are below", "%s answers, but refuses to tell its version", d.Address()), done
+		return warn("the missing rights are below", "%s answers, but refuses to report its version", d.Address()), done
 	}
 	d.info, _ = c.Store().Info(ctx) // the same question has just succeeded
 	d.nodes, d.nodesErr = c.Nodes(ctx)
 	if errors.Is(d.nodesErr, queue.ErrBusy) {
 		d.client = nil // it would not answer other questions either
-		return blame(d.Explain(d.nodesErr)), done
+		return errorFinding(d.Explain(d.nodesErr)), done
 	}
 	if d.server.TooOld() {
 		return bad(cli.ExitConfig, "install "+queue.MinVersion+" or newer, or Valkey", "%s at %s is too old", d.server.Name(), d.Address()), done
@@ -58,23 +58,23 @@ func (d *doctor) checkRights(ctx context.Context) []finding {
 		return nil
 	}
 	if err := d.client.Store().CheckRights(ctx); err != nil {
-		return []finding{blame(d.Explain(err))}
+		return []finding{errorFinding(d.Explain(err))}
 	}
 	return []finding{fine("the user may do all that nodes and this command line need")}
 }
 
 func (d *doctor) checkData(ctx context.Context) []finding {
 	if err := d.CheckFormat(ctx, d.client); err != nil {
-		return []finding{blame(err)}
+		return []finding{errorFinding(err)}
 	}
-	return []finding{fine("job space %s can be read by this version", d.Prefix)}
+	return []finding{fine("namespace %s can be read by this version", d.Prefix)}
 }
 
 // checkKeys looks for keys of the wrong type, which another program has written.
 func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
 	wrong, err := d.client.Store().CheckKeys(ctx)
 	if err != nil && !errors.Is(err, queue.ErrRefused) { // rights are another check
-		all = append(all, blame(d.Explain(err)))
+		all = append(all, errorFinding(d.Explain(err)))
 	}
 	for _, k := range wrong {
 		all = append(all, bad(cli.ExitFailed, fmt.Sprintf("find the program that writes there, then move the key away: redis-cli RENAME '%s' '%s.moved'", k.Key, k.Key),
@@ -138,9 +138,9 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 		return nil
 	}
 	const noeviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE; on a managed service in its parameter group or console"
-	used, most, of := number64(info["used_memory"]), s.MaxBytes, "maxmemory"
+	used, most, of := infoNumber(info["used_memory"]), s.MaxBytes, "maxmemory"
 	if most == 0 {
-		most, of = number64(info["total_system_memory"]), "the memory of its machine"
+		most, of = infoNumber(info["total_system_memory"]), "the memory of its machine"
 	}
 	switch {
 	case s.Evicts() && allowed:
@@ -150,7 +150,7 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	case s.EvictsLock():
 		all = append(all, warn(noeviction, "maxmemory-policy is %s: a full Redis may evict the sweeper's lock", s.Eviction))
 	}
-	if gone := number64(info["evicted_keys"]); gone > 0 {
+	if gone := infoNumber(info["evicted_keys"]); gone > 0 {
 		all = append(all, bad(cli.ExitFailed, noeviction+"; give Redis more memory, or other data a Redis of their own", "Redis has deleted %s keys since its start", cli.FormatCount(gone)))
 	}
 	if most == 0 {
@@ -176,7 +176,7 @@ func (d *doctor) checkReplication(ctx context.Context) []finding {
 	least := 0
 	for _, name := range []string{"min-replicas-to-write", "min-slaves-to-write"} {
 		if v, err := d.RDB.ConfigGet(ctx, name).Result(); err == nil {
-			least = max(least, int(number64(v[name])))
+			least = max(least, int(infoNumber(v[name])))
 		}
 	}
 	if least > 0 && d.server.IgnoresReplicas() {
@@ -208,7 +208,7 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 }
 
 func judgeConnections(info map[string]string) []finding {
-	used, most := number64(info["connected_clients"]), number64(info["maxclients"])
+	used, most := infoNumber(info["connected_clients"]), infoNumber(info["maxclients"])
 	switch {
 	case most == 0:
 		return nil
@@ -229,10 +229,10 @@ func (d *doctor) checkTimes(ctx context.Context) []finding {
 		sent := time.Now()
 		theirs, err := d.client.Store().Now(ctx)
 		if errors.Is(err, queue.ErrRefused) {
-			return nil // among the rights
+			return nil // checkRights reports it
 		}
 		if err != nil {
-			return []finding{blame(d.Explain(err))}
+			return []finding{errorFinding(d.Explain(err))}
 		}
 		trip := time.Since(sent)
 		if len(took) == 0 || trip < slices.Min(took) {
@@ -269,7 +269,7 @@ func (d *doctor) checkRedisHost(context.Context) (all []finding) {
 	if d.server.Embedded() {
 		return nil
 	}
-	if fork := time.Duration(number64(d.info["latest_fork_usec"])) * time.Microsecond; fork >= 500*time.Millisecond {
+	if fork := time.Duration(infoNumber(d.info["latest_fork_usec"])) * time.Microsecond; fork >= 500*time.Millisecond {
 		all = append(all, warn("turn transparent huge pages off on its host, or divide the data", "the last fork of Redis took %s, and it did not answer meanwhile", brief(fork)))
 	}
 	if !d.redisIsHere() {
@@ -307,8 +307,8 @@ func isOwn(host string) bool {
 	})
 }
 
-// number64 reads a number of INFO, 0 if it is none.
-func number64(s string) int64 {
+// infoNumber reads a number of INFO, 0 if it is none.
+func infoNumber(s string) int64 {
 	n, _ := strconv.ParseInt(s, 10, 64)
 	return n
 }

@@ -145,7 +145,7 @@ func checkIDs(_ *cobra.Command, ids []string) error {
 	return nil
 }
 
-// actionRun is an action at work, with what it has done so far.
+// actionRun holds the state and the progress of a running action.
 type actionRun struct {
 	*actionFlags
 	cmd      *cobra.Command

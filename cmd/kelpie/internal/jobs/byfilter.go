@@ -82,12 +82,12 @@ func (m *bulkAction) run(ctx context.Context) (err error) {
 	}
 	m.bar = cli.NewCountBar(m.cmd, m.verb, m.total)
 	if err := m.change(ctx); err != nil {
-		return m.cut(ctx, err)
+		return m.abort(ctx, err)
 	}
 	return m.end()
 }
 
-// count looks how many jobs match, without a change.
+// count returns the number of matching jobs for each queue and state.
 func (m *bulkAction) count(ctx context.Context) (counts []stateCount, err error) {
 	f, left := m.match, int64(m.match.Limit)
 	for _, q := range m.queues {
@@ -116,7 +116,7 @@ func (m *bulkAction) count(ctx context.Context) (counts []stateCount, err error)
 func (m *bulkAction) show(counts []stateCount) error {
 	l := m.out.Listing("QUEUE", "STATE", "JOBS")
 	for _, n := range counts {
-		_ = l.Add(n, n.Queue, string(n.State), strconv.FormatInt(n.Jobs, 10)) // End has the error
+		_ = l.Add(n, n.Queue, string(n.State), strconv.FormatInt(n.Jobs, 10)) // End returns the error
 	}
 	return l.End(m.cmd.ErrOrStderr(), "no such jobs")
 }
@@ -172,7 +172,7 @@ func (m *bulkAction) report(q string, p queue.Progress) error {
 	m.bar.Set(m.done.sum())
 	for _, r := range p.Failed {
 		m.bar.Clear()
-		_ = m.refuse(q, r.ID, r.Err) // Flush has the error, here and below
+		_ = m.refuse(q, r.ID, r.Err) // Flush returns the error, here and below
 	}
 	for _, id := range p.IDs {
 		_ = m.print(jobResult{ID: id, Queue: q})
@@ -183,7 +183,7 @@ func (m *bulkAction) report(q string, p queue.Progress) error {
 func (m *bulkAction) end() error {
 	m.bar.Clear()
 	if err := m.finish(true, m.done); err != nil {
-		return m.unprinted(err)
+		return m.stdoutError(err)
 	}
 	if m.done.sum() == 0 && m.failed == 0 {
 		m.say("no such jobs: nothing to " + m.verb)
@@ -201,18 +201,18 @@ func (m *bulkAction) end() error {
 	return cli.Printed(cli.Failedf("%d jobs could not be %s", m.failed, m.action.done))
 }
 
-// cut ends a run that a signal, Redis or stdout has stopped.
-func (m *bulkAction) cut(ctx context.Context, err error) error {
+// abort ends a run that a signal, Redis or stdout has stopped.
+func (m *bulkAction) abort(ctx context.Context, err error) error {
 	m.bar.Clear()
 	code, hint := cli.CodeOf(err), cli.HintOf(err)
 	if m.done.sum() > 0 {
 		code = cli.ExitFailed
 	}
 	if context.Cause(ctx) != nil {
-		hint = "the same command goes on with the rest"
+		hint = "run the same command again to continue"
 	}
 	if e := m.finish(false, m.done); e != nil && !errors.Is(err, e) {
-		err = m.unprinted(e)
+		err = m.stdoutError(e)
 	}
 	counted := ""
 	if m.total >= 0 {
@@ -221,8 +221,8 @@ func (m *bulkAction) cut(ctx context.Context, err error) error {
 	return cli.Errorf(code, hint, "%w; %s %s%s", err, m.done, m.action.done, counted)
 }
 
-// unprinted adds to an error of stdout what was done.
-func (m *bulkAction) unprinted(err error) error {
+// stdoutError adds the number of changed jobs to a write error.
+func (m *bulkAction) stdoutError(err error) error {
 	if m.done.sum() == 0 {
 		return err
 	}

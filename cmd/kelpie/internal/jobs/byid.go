@@ -34,7 +34,7 @@ func (n *actionByID) run(ctx context.Context, ids []string) (err error) {
 		}
 	}
 	if err != nil {
-		return n.cut(err)
+		return n.abort(err)
 	}
 	return n.end(n.file != "")
 }
@@ -193,8 +193,8 @@ type wrongState struct{ text string }
 func (w wrongState) Error() string { return w.text }
 func (wrongState) Unwrap() error   { return queue.ErrWrongState }
 
-// cut ends a run that a signal, Redis, the input or stdout has stopped.
-func (n *actionByID) cut(err error) error {
+// abort ends a run that a signal, Redis, the input or stdout has stopped.
+func (n *actionByID) abort(err error) error {
 	_ = n.finish(false, nil)
 	if n.confirm.DryRun || n.done.sum() == 0 {
 		return err
@@ -204,7 +204,7 @@ func (n *actionByID) cut(err error) error {
 
 func (n *actionByID) end(fromFile bool) error {
 	if err := n.finish(true, nil); err != nil {
-		return n.cut(err)
+		return n.abort(err)
 	}
 	done := n.done.sum()
 	switch {

@@ -107,7 +107,7 @@ The JSON is an array of {cause, queue, kind, error, jobs, first_at, last_at, ret
 		RunE: l.Run(connect.Read, l.filter.check, l.summarize),
 	}
 	l.flags(cmd)
-	cmd.Flags().Lookup("limit").Usage = "at most so many groups (default 200)"
+	cmd.Flags().Lookup("limit").Usage = "at most N groups (default 200)"
 	return cmd
 }
 

@@ -30,9 +30,9 @@ Many jobs: --file reads one JSON object a line (- is stdin), with the fields kin
 payload (any JSON value, stored byte for byte) or payload_base64, delay ("90s") or at (RFC
 3339), id, priority, max_attempts, timeout and retention. A JSON array of such objects, and
 objects over several lines, are accepted, too. The other flags are defaults for fields that are
-missing or null. An unknown, doubled or misspelt field is an error.
+missing or null. An unknown, duplicate or misspelt field is an error.
 
-Jobs are stored while the file is read, and each stands for itself. A bad job is named on
+Jobs are stored while the file is read, each one independently. A bad job is named on
 stderr with its line, and all good ones are stored. An error of Redis or of stdout stops the
 run, and stderr says after which line. stdout has the ids of the stored jobs in the order of
 the input; with --json it has {line, id} or {line, error} of each job, in an array also its
@@ -95,7 +95,7 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	fs.Var(cli.TimeFlag(&r.At), "at", "due at that time, such as 2027-01-31T08:30:00.250Z; at once if it has passed")
 	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. Do not use it for recurring work (default: a new id)")
 	fs.Var(cli.IntFlag(&r.Priority, checkPriority), "priority", "0 to 9, higher runs first (default 5)")
-	fs.Var(cli.IntFlag(&f.attempts, checkAttempts), "max-attempts", "attempts at most (default 3, of kind webhook 10); with 1 the job is dead when its node dies")
+	fs.Var(cli.IntFlag(&f.attempts, checkAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies")
 	fs.Var(cli.PositiveFlag(&r.Timeout, ""), "timeout", "time for one attempt (default 30m)")
 	fs.Var(cli.DurationFlag(&r.Retention, ""), "retention", "how long the completed job is kept (default: not at all)")
 }
@@ -219,14 +219,14 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 
 func (f *enqueueFlags) notStored(id string, err error) error {
 	if errors.Is(err, queue.ErrUnknown) {
-		hint := fmt.Sprintf("%q tells whether it is there", "kelpie jobs show "+id)
+		hint := fmt.Sprintf("%q shows whether it was stored", "kelpie jobs show "+id)
 		if f.request.ID != "" {
 			hint = "run it again: with the same --id it is not stored twice"
 		}
 		return cli.Errorf(cli.ExitFailed, hint, "it is not known whether job %s was stored: %s", id, connect.RedisMessage(err))
 	}
 	if errors.Is(err, queue.ErrExists) {
-		return cli.WithHint("with --exists-ok this is no fault", f.Explain(err))
+		return cli.WithHint("with --exists-ok this is not an error", f.Explain(err))
 	}
 	return f.Explain(err)
 }
@@ -270,14 +270,14 @@ var (
 type notes struct {
 	past  int // jobs whose time had passed
 	first inputPlace
-	age   time.Duration      // of its time
+	age   time.Duration      // how far in the past the first one was
 	kinds map[[2]string]bool // queue and kind of the jobs, maxKinds at most
 }
 
 const (
 	maxKinds     = 1000
 	maxClockSkew = time.Minute            // a time that has just passed means "now"
-	noteTimeout  = 500 * time.Millisecond // of the question for a warning
+	noteTimeout  = 500 * time.Millisecond // for listing the live nodes
 )
 
 func (n *notes) add(r *queue.Request, at inputPlace) {
@@ -339,7 +339,6 @@ func (n *notes) unserved(by queue.Served) []string {
 	return sorted
 }
 
-// warnOfPast warns of a due time in the past.
 func warnOfPast(w io.Writer, ago time.Duration) {
 	fmt.Fprintf(w, "warning: the time was %s ago: the job is due now\n", age(ago))
 }
@@ -367,7 +366,7 @@ func prepareWebhook(r *queue.Request) error {
 }
 
 // oneStream reports whether stdout and stderr are the same stream. A program that reads it
-// takes the first line for the answer, so there must be no warning.
+// treats the first line as the answer, so warnings must be suppressed.
 func oneStream(cmd *cobra.Command) bool {
 	out, isFile := cmd.OutOrStdout().(*os.File)
 	errOut, both := cmd.ErrOrStderr().(*os.File)

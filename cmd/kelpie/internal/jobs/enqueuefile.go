@@ -78,7 +78,7 @@ func (b *fileEnqueue) run(ctx context.Context, in io.Reader) error {
 				return b.end(c.err)
 			}
 		case <-ctx.Done():
-			return b.cut(context.Cause(ctx))
+			return b.abort(context.Cause(ctx))
 		}
 	}
 }
@@ -147,7 +147,7 @@ func (b *fileEnqueue) store(ctx context.Context, c chunk) error {
 	err := cmp.Or(b.out.Flush(), b.fault)
 	b.bar.Set(c.bytes)
 	if err != nil {
-		return b.cut(err)
+		return b.abort(err)
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func (b *fileEnqueue) report(it item, res queue.Result, groups *faults) {
 	}
 	switch {
 	case b.out.JSON:
-		_ = b.list.Add(view) // flush has the error
+		_ = b.list.Add(view) // flush returns the error
 	case err == nil:
 		_ = b.out.Print(res.ID, "\n")
 	}
@@ -208,10 +208,10 @@ func (b *fileEnqueue) jobError(err error) error {
 func (b *fileEnqueue) end(err error) error {
 	b.bar.Clear()
 	if !errors.Is(err, io.EOF) {
-		return b.cut(cli.BadDataf("the input cannot be read: %w", cli.FileError(err)))
+		return b.abort(cli.BadDataf("the input cannot be read: %w", cli.FileError(err)))
 	}
 	if err := b.list.End(nil, ""); err != nil {
-		return b.cut(err)
+		return b.abort(err)
 	}
 	switch {
 	case b.bad == 0 && b.stored == 0:
@@ -236,8 +236,8 @@ func (b *fileEnqueue) failures() string {
 	return fmt.Sprintf("the %d %ss named above are not", b.bad, what)
 }
 
-// cut ends a run that Redis, stdout or the input has stopped.
-func (b *fileEnqueue) cut(err error) error {
+// abort ends a run that Redis, stdout or the input has stopped.
+func (b *fileEnqueue) abort(err error) error {
 	b.bar.Clear()
 	_ = b.list.End(nil, "") // closes the JSON array; err matters more
 	code := cli.CodeOf(err)

@@ -16,7 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// filter are the flags that select jobs.
+// filter holds the flags that select jobs.
 type filter struct {
 	kinds, reasons []string
 	text, cause    string
@@ -30,7 +30,7 @@ func (f *filter) flags(cmd *cobra.Command) {
 	fs.Var(cli.ListFlag(&f.reasons, "REASONS", "", parseReason), "reason",
 		"only jobs whose last error has one of these reasons: "+strings.Join(queue.Reasons, ", "))
 	fs.Var(cli.ValueFlag(&f.text, "TEXT", "", cli.ParseText("a part of the error")), "error",
-		"only jobs whose last error has TEXT in it, upper and lower case alike")
+		"only jobs whose last error contains TEXT, ignoring case")
 	fs.Var(cli.ValueFlag(&f.cause, "CODE", "", func(s string) (string, error) {
 		s = strings.ToLower(s)
 		return s, cli.Rule(queue.CheckCause(s))
@@ -38,7 +38,7 @@ func (f *filter) flags(cmd *cobra.Command) {
 	fs.Var(timeFilterFlag(&f.since), "since", "only jobs from this TIME on, such as 2027-01-31T08:30:00Z or 90m (ago). "+
 		"The time of a job is its end if it has ended, its due time if it is delayed, else its enqueue time")
 	fs.Var(timeFilterFlag(&f.until), "until", "only jobs before this TIME; see --since")
-	fs.Var(cli.IntFlag(&f.limit, checkLimit), "limit", "at most so many jobs (default all)")
+	fs.Var(cli.IntFlag(&f.limit, checkLimit), "limit", "at most N jobs (default all)")
 }
 
 func checkLimit(n int64) error {

@@ -86,7 +86,7 @@ func (l *lines) ready() bool {
 // the last form has only the bracket, so that an incomplete line does not spoil the next ones.
 type texts struct {
 	*lines
-	array  bool // inside of one
+	array  bool // inside a JSON array
 	place  inputPlace
 	start  int64 // of the current line, as bytes counts
 	column int64 // of the text in its first line, from 0

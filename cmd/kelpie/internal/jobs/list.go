@@ -18,7 +18,6 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// listFlags are the flags of a list of jobs.
 type listFlags struct {
 	connect.Connection
 	queue  string
@@ -172,7 +171,7 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 	}
 	err = list.EndPartial(broken, cmd.ErrOrStderr(), "no dead jobs")
 	if found.MoreGroups > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%s more groups with %s are not listed; --queue, --kind and --since leave fewer\n",
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s more groups with %s are not listed; --queue, --kind and --since narrow the list\n",
 			cli.FormatCount(found.MoreGroups), cli.CountJobs(found.MoreJobs, ""))
 	}
 	return err

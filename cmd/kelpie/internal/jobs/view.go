@@ -123,8 +123,8 @@ func jobRow(r queue.Record) []string {
 	}
 }
 
-// attemptsCell has the crashes, too. A crash that a job has caused counts as an attempt, also
-// if that is known only later, so there can be more attempts than allowed.
+// attemptsCell formats attempts and crashes. A crash caused by the job counts as an attempt
+// even if that is discovered later, so attempts can exceed the maximum.
 func attemptsCell(r queue.Record) string {
 	cell := fmt.Sprintf("%d/%d", r.Attempts, r.MaxAttempts)
 	if r.Stalls == 0 {
@@ -142,8 +142,7 @@ func attemptsText(r queue.Record) string {
 	return text
 }
 
-// whenOf is the most useful time in a state: the end, the next attempt or the start of the
-// waiting.
+// whenOf returns the time that a list shows: when the job ended, is due, or was enqueued.
 func whenOf(r queue.Record) time.Time {
 	switch {
 	case !r.FinishedAt.IsZero():
@@ -219,7 +218,7 @@ func payloadText(r queue.Record) string {
 	case len(r.Payload) == 0:
 		return "(empty)"
 	case !utf8.Valid(r.Payload) || bytes.ContainsFunc(r.Payload, isBinary):
-		return fmt.Sprintf("(%d bytes that are no text; --json prints them)", len(r.Payload))
+		return fmt.Sprintf("(%d bytes of binary data; --json prints them)", len(r.Payload))
 	}
 	text := strings.ToValidUTF8(string(r.Payload[:min(len(r.Payload), previewBytes)]), "")
 	if len(text) < len(r.Payload) {

@@ -41,9 +41,9 @@ func newConfigCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [FILE]",
 		Short: "Check whether a node would start with a configuration",
-		Long: `Read a configuration as a node does that starts here and now, with the environment
+		Long: `Read a configuration as a node on this machine would, including the environment
 variables, and print all faults, one a line: FILE:LINE:COLUMN: SETTING VALUE: RULE. The exit
-code is 78 if there is any. A mistake with which a node starts all the same is a warning.
+code is 78 if there is any. A mistake that does not prevent the start is a warning.
 
 With --connect it also tries Redis, with user, password and rights, and the ports of gossip
 and HTTP. The exit codes are those of "kelpie node": 77 if Redis refuses the login or a
@@ -102,7 +102,7 @@ func checkConfig(cmd *cobra.Command, out *cli.Output, file string, connect bool)
 	}
 	l := out.Listing()
 	for _, f := range found {
-		_ = l.Add(f) // End has the error
+		_ = l.Add(f) // End returns the error
 	}
 	if e := l.End(nil, ""); e != nil || err == nil {
 		return e
@@ -168,7 +168,7 @@ func newConfigPrint() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "print",
 		Short: "Show every setting that a node would have, and where it comes from",
-		Long: `Show every setting of a node that starts here and now, and where it comes from: default,
+		Long: `Show every setting that a node on this machine would have, and its source: default,
 file or environment. Secrets are hidden.
 
 The JSON is an array of {setting, value (as the flag takes it, "" if it has none, "..."
@@ -188,7 +188,7 @@ for a secret), from}.`,
 			for _, f := range config.Settings(flags) {
 				v := settingView{config.SettingName(f.Name), shown(f), cli.OriginOf(f)}
 				_, def := explained(f)
-				_ = l.Add(v, v.Setting, cmp.Or(v.Value, def), v.From) // End has the error
+				_ = l.Add(v, v.Setting, cmp.Or(v.Value, def), v.From) // End returns the error
 			}
 			return l.End(cmd.ErrOrStderr(), "")
 		}),
@@ -212,8 +212,8 @@ func newConfigExample() *cobra.Command {
 		Use:   "example",
 		Short: "Write a configuration with every setting explained",
 		Long: `Write a configuration file with every setting: what it does, its default, and whether it
-can change while the node runs (SIGHUP). All settings are comments, except those that a node
-needs which runs as a service.`,
+can change while the node runs (SIGHUP). All settings are comments, except those that a
+systemd service needs.`,
 		Example: `  kelpie config example > /etc/kelpie/kelpie.yaml
   kelpie config example --instance mail > /etc/kelpie/mail.yaml    # kelpie@mail.service`,
 		Args: cli.ExactArgs(0, ""),
@@ -221,7 +221,7 @@ needs which runs as a service.`,
 			return cli.NewOutput(cmd, false).PrintAll(exampleConfig(instance))
 		}),
 	}
-	cmd.Flags().Var(cli.NameFlag(&instance, "instance", ""), "instance", "write that of one of several nodes on a machine")
+	cmd.Flags().Var(cli.NameFlag(&instance, "instance", ""), "instance", "write the file for this instance, on a machine with several nodes")
 	cli.CommandLineOnly(cmd, "instance")
 	return cmd
 }
@@ -281,8 +281,8 @@ func exampleConfig(instance string) string {
 		fmt.Fprintf(&b, "\n\n## %s\n", t.title)
 		for _, s := range t.samples {
 			f := cmd.Flags().Lookup(s.flag)
-			says, def := explained(f)
-			fmt.Fprintf(&b, "\n%s%s", comment(cli.Capitalize(says)), comment(fmt.Sprintf("%sDefault: %s. %s.", form(f), def, reloaded(f))))
+			help, def := explained(f)
+			fmt.Fprintf(&b, "\n%s%s", comment(cli.Capitalize(help)), comment(fmt.Sprintf("%sDefault: %s. %s.", form(f), def, reloaded(f))))
 			if enabled[s.flag] == "" {
 				b.WriteString("#")
 			}
@@ -306,18 +306,18 @@ func instanceName(instance string) string {
 var forCommandLine = regexp.MustCompile(`; repeatable|[.;] [Bb]etter in [^(]*[a-zA-Z_]`)
 
 // explained returns the help of a flag as a sentence for the file, and its default.
-func explained(f *pflag.Flag) (says, def string) {
-	what, says := pflag.UnquoteUsage(f)
+func explained(f *pflag.Flag) (help, def string) {
+	what, help := pflag.UnquoteUsage(f)
 	if strings.Trim(what, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == "" { // FOLDER, but not HOST:PORT
-		says = strings.Replace(says, what, strings.ToLower(what), 1)
+		help = strings.Replace(help, what, strings.ToLower(what), 1)
 	}
-	says = forCommandLine.ReplaceAllString(says, "")
-	says = config.FlagsAsSettings(says)
+	help = forCommandLine.ReplaceAllString(help, "")
+	help = config.FlagsAsSettings(help)
 	def = f.DefValue
-	if i := strings.LastIndex(says, " (default"); i >= 0 {
-		says, def = says[:i], strings.TrimLeft(strings.TrimSuffix(says[i+len(" (default"):], ")"), ": ")
+	if i := strings.LastIndex(help, " (default"); i >= 0 {
+		help, def = help[:i], strings.TrimLeft(strings.TrimSuffix(help[i+len(" (default"):], ")"), ": ")
 	}
-	return says + ".", cmp.Or(def, "none")
+	return help + ".", cmp.Or(def, "none")
 }
 
 // form says how a value is written.

@@ -71,7 +71,7 @@ func TestTheExampleHasEverySetting(t *testing.T) {
 		delete(seen, f.Name)
 	}
 	for name := range seen {
-		t.Errorf("configSections has %s, which is no setting", name)
+		t.Errorf("configSections has %s, which is not a setting", name)
 	}
 }
 
@@ -150,19 +150,19 @@ func TestAFaultOfAFileHasItsPlace(t *testing.T) {
 		"the element of a list":         {"join: [a, b]\nqueues: [a, b=0]", `f:2:13: queues "b=0": the weight of queue b must be 1 to 1000`},
 		"the value in a map":            {"queues:\n  a: 1\n  b: many", `f:3:6: queues "b=many": the weight`},
 		"a word that YAML 1.1 knows":    {"strict: on", `f:1:9: strict "on": must be true or false`},
-		"a setting in capitals":         {"Workers: 3", `f:1:1: Workers: is no setting; did you mean workers?`},
-		"something else":                {"database: x", `f:1:1: database: is no setting`},
-		"a flag that is no setting":     {"config: x", `f:1:1: config: is no setting`},
-		"a hidden flag":                 {"chaos: x", `f:1:1: chaos: is no setting`},
-		"help":                          {"help: true", `f:1:1: help: is no setting`},
-		"a merge":                       {"<<: {workers: 3}", `f:1:1: this is no setting`},
-		"an address without its key":    {"redis://:geheim@h: 6379", `f:1:1: this is no setting`},
+		"a setting in capitals":         {"Workers: 3", `f:1:1: Workers: is not a setting; did you mean workers?`},
+		"something else":                {"database: x", `f:1:1: database: is not a setting`},
+		"a flag that is not a setting":     {"config: x", `f:1:1: config: is not a setting`},
+		"a hidden flag":                 {"chaos: x", `f:1:1: chaos: is not a setting`},
+		"help":                          {"help: true", `f:1:1: help: is not a setting`},
+		"a merge":                       {"<<: {workers: 3}", `f:1:1: this is not a setting`},
+		"an address without its key":    {"redis://:geheim@h: 6379", `f:1:1: this is not a setting`},
 		"a key that is a list":          {"[a]: 3", `f:1:1: is not the name of a setting`},
-		"a map for a plain list":        {"join: {a: b}", `f:1:7: join: must be values, not names with values`},
+		"a map for a plain list":        {"join: {a: b}", `f:1:7: join: must be a list, not a map`},
 		"no value for one in a list":    {"queues: [a, ~]", `f:1:9: queues: has no value`},
 		"an empty list with a default":  {"queues: []", `f:1:9: queues: has no value; remove the line to get the default`},
-		"an alias":                      {"name: &a x\nprefix: *a", `f:2:9: prefix: must be a value, not the name of one (*)`},
-		"a list that holds itself":      {"join: &a [*a]", `f:1:7: join: must be values, not lists of them`},
+		"an alias":                      {"name: &a x\nprefix: *a", `f:2:9: prefix: must be a value, not a YAML alias (*)`},
+		"a list that holds itself":      {"join: &a [*a]", `f:1:7: join: must not be a nested list`},
 		"a text where settings belong":  {"workers", `f:1:1: must be settings`},
 		"a file that is no text":        {"\x00\x01", `f:1:1: is not YAML`},
 		"a colon too many":              {"name: a: b", `f:1:8: is not YAML`},

@@ -30,7 +30,7 @@ the same --prefix find each other through it, and one of them becomes the sweepe
 The kind "webhook" is built in: HTTP delivery with retries. Its payload is {"url", "method",
 "headers", "body" or "body_text" or "body_base64", "timeout_ms"}. Addresses that are not
 public are refused unless --webhook-allow names their network. docs/webhooks.md says what
-each answer means, and how a receiver checks signatures.
+each answer means, and how an endpoint checks signatures.
 
 --command makes a program the handler of a kind. Each job starts one process, with the
 payload on its standard input. Its environment has KELPIE_JOB_ID, KELPIE_JOB_KIND,
@@ -153,7 +153,7 @@ func (f *Flags) serveChaos(n *node.Node) (end func(), err error) {
 	}, nil
 }
 
-// Parts are a node that was built and has not started.
+// Parts holds a node that is built but not started, with its handlers.
 type Parts struct {
 	File     *config.File // nil: there is none
 	Warnings []string     // about settings with which the node starts all the same

@@ -45,52 +45,52 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.BoolVar(&c.Strict, "strict", false, "serve the queues in their order instead of by weight: a later one can starve")
 	workers := cli.IntFlag(&f.workers, cli.Between(1, 100_000))
 	workers.Text = "10"
-	fs.Var(workers, "workers", "jobs at a time, over all queues")
+	fs.Var(workers, "workers", "maximum number of concurrent jobs, over all queues")
 	fs.Var(cli.PairsFlag(&f.queueMax, "BOUNDS", "", parseLimit("queue")), "queue-max",
-		"jobs of a queue at a time: bulk=8 keeps the other workers free for the other queues; repeatable (default: all workers)")
+		"maximum concurrent jobs of a queue: bulk=8 keeps the other workers free for the other queues; repeatable (default: all workers)")
 	fs.Var(cli.PairsFlag(&f.kindMax, "BOUNDS", "", parseLimit("kind")), "kind-max",
-		"jobs of a kind at a time, over all queues: email.send=5; repeatable (default: all workers)")
+		"maximum concurrent jobs of a kind, over all queues: email.send=5; repeatable (default: all workers)")
 	fs.Var(cli.ListFlag(&f.webhook.Allow, "NETWORKS", "", parseNetwork), "webhook-allow",
 		"networks that webhooks may reach although they are not public, such as 10.0.0.0/8; repeatable")
 	fs.Var(cli.SecretsFlag(&f.webhook.Secrets, "SECRETS", parseHookSecret), "webhook-secret",
-		"secrets that sign webhooks, whsec_<base64>, the newest first; HOST=whsec_<base64> is for one receiver alone; repeatable; better in KELPIE_WEBHOOK_SECRET")
+		"secrets that sign webhooks, whsec_<base64>, the newest first; HOST=whsec_<base64> applies to one host only; repeatable; better in KELPIE_WEBHOOK_SECRET")
 	fs.Var(&f.command, "command", `program that runs the jobs of a kind: KIND=PROGRAM ARGUMENTS, or KIND=["PROGRAM","ARGUMENT"]; repeatable`)
 	fs.Var(cli.ValueFlag(&f.command.logOutput, "WHICH", "failed", parseOutputs), "command-log",
-		"which output of programs is logged: failed, one line of each failure; all, also the output of the others, as at level debug")
+		"program output to log: failed logs one line per failure; all also logs the output of successful programs, as level debug does")
 	fs.StringVar(&c.HTTP, "http", "", "`HOST:PORT` for /livez, /readyz and /metrics (default off)")
 	f.level = zerolog.InfoLevel
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", ParseLevel), "log-level", "debug, info, warn or error")
 	cli.Annotate(cmd, reloadKey, "", "workers", "queue-max", "log-level", "command-log")
-	cli.Annotate(cmd, reloadKey, ", but for kinds of new commands", "kind-max")
-	cli.Annotate(cmd, reloadKey, ", but for queues that come or go", "queues")
+	cli.Annotate(cmd, reloadKey, ", but a limit for a new command needs a restart", "kind-max")
+	cli.Annotate(cmd, reloadKey, ", but adding or removing a queue needs a restart", "queues")
 }
 
-// AddClusterFlags adds the flags about the other nodes, and about the end of this one.
+// AddClusterFlags adds the flags for identity, failure detection and shutdown.
 func (f *Flags) AddClusterFlags(cmd *cobra.Command) {
 	c, fs := &f.Config, cmd.Flags()
-	fs.Var(cli.NameFlag(&c.Name, "name", ""), "name", "name of the node (default: the host's)")
-	fs.Var(cli.NameFlag(&c.Instance, "instance", ""), "instance", "name of this node among several on one host: --name is HOST-INSTANCE then, if it is not given")
+	fs.Var(cli.NameFlag(&c.Name, "name", ""), "name", "name of the node (default: the host name)")
+	fs.Var(cli.NameFlag(&c.Instance, "instance", ""), "instance", "instance name, for several nodes on one host; --name then defaults to HOST-INSTANCE")
 	cli.CommandLineOnly(cmd, "instance") // it belongs to the file that the unit names
 	fs.StringVar(&c.StateDir, "state-dir", "", "`FOLDER` that remembers the last process, so that its jobs are recovered at a restart (default $STATE_DIRECTORY, which systemd sets, or none)")
 	fs.Var(cli.PositiveFlag(&c.Heartbeat, "500ms"), "heartbeat", "interval of the heartbeats")
-	fs.Var(cli.PositiveFlag(&c.Silence, "2s"), "silence", "a node without a heartbeat for so long is declared dead if it does not answer by TCP either")
-	fs.Var(cli.PositiveFlag(&c.Lease, "15s"), "lease", "a node without a heartbeat for so long is declared dead in any case")
-	fs.Var(cli.PositiveFlag(&c.DrainTimeout, "25s"), "drain-timeout", "how long jobs may finish when the node stops")
+	fs.Var(cli.PositiveFlag(&c.Silence, "2s"), "silence", "a node without a heartbeat for this long is declared dead if it does not answer by TCP either")
+	fs.Var(cli.PositiveFlag(&c.Lease, "15s"), "lease", "a node without a heartbeat for this long is declared dead in any case")
+	fs.Var(cli.PositiveFlag(&c.DrainTimeout, "25s"), "drain-timeout", "how long running jobs get to finish when the node stops")
 	fs.BoolVar(&c.AllowEviction, "allow-eviction", false, "start on a Redis whose maxmemory-policy deletes jobs")
 }
 
 // AddGossipFlags adds the flags of the gossip with other nodes.
 func (f *Flags) AddGossipFlags(cmd *cobra.Command) {
 	c, fs := &f.Config, cmd.Flags()
-	fs.StringVar(&c.Gossip, "gossip", "", "`HOST:PORT` of the gossip, HOST an address, an interface such as eth1 or a name; or off (default: the local address towards Redis, port 7946 or a free one)")
+	fs.StringVar(&c.Gossip, "gossip", "", "`HOST:PORT` to listen on for gossip, or off. HOST is an address, a host name or an interface such as eth1 (default: the local address towards Redis, port 7946 or a free one)")
 	fs.StringVar(&c.Advertise, "gossip-advertise", "", "`HOST[:PORT]` at which other nodes reach the gossip (default: the address it listens on)")
 	fs.Var(cli.SecretsFlag(&c.GossipKeys, "KEYS", config.ParseSecret(parseGossipKey)), "gossip-key",
 		"keys of the gossip: the first encrypts, all decrypt. Each is 32 bytes in base64 or a passphrase; redis: the key that the nodes share in Redis; off: no encryption. Better in KELPIE_GOSSIP_KEY or --gossip-key-file (default redis)")
-	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", "", "`FILE` with such keys, one a line; it is read again when it changes, so that a key is changed without a restart")
+	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", "", "`FILE` with gossip keys, one per line; the node rereads it when it changes, so keys can be rotated without a restart")
 	cli.Exclusive(cmd, "gossip-key", "gossip-key-file")
-	cli.Annotate(cmd, reloadKey, ", but for the word off", "gossip-key")
+	cli.Annotate(cmd, reloadKey, ", but turning encryption on or off needs a restart", "gossip-key")
 	fs.Var(cli.ListFlag(&c.Join, "HOSTS", "", cli.ParseText("HOST:PORT")), "join",
-		"HOST:PORT of other nodes, besides those that Redis knows; names are resolved again and again; repeatable")
+		"HOST:PORT of other nodes, besides those that Redis knows; names are resolved periodically; repeatable")
 	fs.StringVar(&c.Preset, "gossip-preset", "fast", "how soon gossip suspects a node, a `PRESET`: fast (2 s), lan (6 s; busy machines) or wan (40 s; sites far apart)")
 }
 
@@ -164,7 +164,7 @@ func parseLimit(what string) func(string) (limit, error) {
 		}
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {
-			return limit{}, fmt.Errorf("the bound of %s %s must be 1 or more, such as %s=5", what, name, name)
+			return limit{}, fmt.Errorf("the limit of %s %s must be 1 or more, such as %s=5", what, name, name)
 		}
 		return limit{name, n}, nil
 	}

@@ -36,17 +36,17 @@ type AbortSignal struct {
 	Signal os.Signal // set before Closed is closed
 }
 
-// NewAbortSignal returns one that is open.
+// NewAbortSignal returns an AbortSignal that has not fired.
 func NewAbortSignal() *AbortSignal { return &AbortSignal{Closed: make(chan struct{})} }
 
-// sameSignal is how long another signal counts as the same one: timeout(1) and some shells
-// signal a process and then its group.
+// sameSignal is the window in which repeated signals count as one: timeout(1) and some
+// shells signal a process and then its group.
 const sameSignal = 100 * time.Millisecond
 
 // drainSignal handles the signals of a node.
 type drainSignal struct {
 	log      zerolog.Logger
-	terminal bool // stderr is one
+	terminal bool // stderr is a terminal
 	drain    func()
 	reload   func() error // logs its errors itself; nil: there is no file
 	abort    *AbortSignal
@@ -139,7 +139,7 @@ type reloader struct {
 	values   map[string]string // of all settings in force
 }
 
-// newReload returns what SIGHUP does, nil for a node without a file.
+// newReload returns the SIGHUP handler, or nil for a node without a configuration file.
 func newReload(cmd *cobra.Command, f *Flags, p Parts, log zerolog.Logger) func() error {
 	if p.File == nil {
 		return nil
@@ -154,7 +154,7 @@ func newReload(cmd *cobra.Command, f *Flags, p Parts, log zerolog.Logger) func()
 	return r.reload
 }
 
-// valueOf is the value of a flag to compare it, also if it is secret.
+// valueOf returns the value of a flag for comparison, even if it is secret.
 func valueOf(f *pflag.Flag) string {
 	if s, ok := f.Value.(cli.SecretValue); ok {
 		return s.Secret()
@@ -170,9 +170,9 @@ func (r *reloader) reload() error {
 		r.log.Warn().Msg(warning)
 	}
 	var next node.Settings
-	var late []string
+	var needRestart []string
 	if err == nil {
-		next, late = r.applicable(f.Config)
+		next, needRestart = r.applicable(f.Config)
 		err = r.node.Reload(next)
 	}
 	if err != nil {
@@ -188,13 +188,13 @@ func (r *reloader) reload() error {
 			h.LogOutput(f.command.logOutput)
 		}
 	}
-	r.logChanges(flags, late)
+	r.logChanges(flags, needRestart)
 	return nil
 }
 
 // applicable returns the settings that this process can apply, and the flags of which some
 // part needs a restart.
-func (r *reloader) applicable(c node.Config) (next node.Settings, late []string) {
+func (r *reloader) applicable(c node.Config) (next node.Settings, needRestart []string) {
 	next = c.Settings()
 	wanted := next.Queues
 	next.Queues = slices.Clone(r.now.Queues)
@@ -204,18 +204,18 @@ func (r *reloader) applicable(c node.Config) (next node.Settings, late []string)
 		}
 	}
 	if !slices.Equal(queueNames(next.Queues, c.Strict), queueNames(wanted, c.Strict)) {
-		late = append(late, "queues")
+		needRestart = append(needRestart, "queues")
 	}
 	next.KindMax = maps.Clone(next.KindMax)
 	maps.DeleteFunc(next.KindMax, func(kind string, _ int) bool { return !slices.Contains(r.kinds, kind) })
 	if len(next.KindMax) < len(c.KindMax) {
-		late = append(late, "kind-max")
+		needRestart = append(needRestart, "kind-max")
 	}
 	if c.GossipKeyFile != "" || r.keyFile != "" || slices.Contains(next.GossipKeys, "off") != slices.Contains(r.now.GossipKeys, "off") {
 		next.GossipKeys = r.now.GossipKeys
-		late = append(late, "gossip-key")
+		needRestart = append(needRestart, "gossip-key")
 	}
-	return next, late
+	return next, needRestart
 }
 
 // queueNames lists the names of queues, in their order only if that matters.
@@ -228,13 +228,13 @@ func queueNames(queues []node.Queue, strict bool) []string {
 }
 
 // logChanges logs which settings differ from those that were in force.
-func (r *reloader) logChanges(flags *pflag.FlagSet, late []string) {
+func (r *reloader) logChanges(flags *pflag.FlagSet, needRestart []string) {
 	changed, waiting := []string{}, []string{}
 	for _, f := range config.Settings(flags) {
 		value := valueOf(f)
 		switch {
 		case value == r.values[f.Name]:
-		case f.Annotations[reloadKey] == nil, slices.Contains(late, f.Name):
+		case f.Annotations[reloadKey] == nil, slices.Contains(needRestart, f.Name):
 			waiting = append(waiting, config.SettingName(f.Name))
 		default:
 			changed = append(changed, config.SettingName(f.Name))

@@ -114,7 +114,7 @@ type supervision struct {
 	*notifier
 	status  func() node.Status
 	explain func(error) error // makes one sentence
-	stop    time.Duration     // that a stop may take
+	stop    time.Duration     // time limit of a shutdown
 
 	began    time.Time
 	stopping bool   // was sent

@@ -25,7 +25,7 @@ in the middle of a job, another node runs the job again. No job is lost.
 
 Data goes to stdout, everything else to stderr. Each flag has an environment variable, such
 as KELPIE_REDIS for --redis or KELPIE_DRAIN_TIMEOUT for --drain-timeout. The flag wins.
---yes, --all, --force, --file of ids and the sizes of a bench have no environment variable.
+--yes, --all, --force, --file (for job ids) and the size flags of bench have no variable.
 A node also has a configuration file. All commands read the address of Redis from it ("kelpie
 config --help").
 
