@@ -14,8 +14,6 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-const inBrackets = "; an IPv6 address stands in brackets: [::1]:7946"
-
 // checkAddresses applies the rules of a start. It does not look names up: they may appear
 // later.
 func (c Config) checkAddresses(e *ConfigError) {
@@ -56,8 +54,8 @@ func (c Config) checkGossip(e *ConfigError) {
 			try.Advertise = net.JoinHostPort(try.Advertise, port)
 		}
 	}
-	var wrong *cluster.ConfigError
-	if !errors.As(try.Check(), &wrong) {
+	wrong, ok := errors.AsType[*cluster.ConfigError](try.Check())
+	if !ok {
 		return
 	}
 	for _, f := range wrong.Faults {
@@ -130,7 +128,7 @@ func addressOr(host, other string) string {
 // brackets explains the usual mistake with an IPv6 address.
 func brackets(s string) string {
 	if strings.Count(s, ":") > 1 {
-		return inBrackets
+		return "; an IPv6 address stands in brackets: [::1]:7946"
 	}
 	return ""
 }

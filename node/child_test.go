@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -57,7 +58,7 @@ func runChild(text string) int {
 	}()
 	n, err := New(Config{
 		Redis: o.Redis, Prefix: o.Prefix, Name: o.Name, Queues: o.Queues, Workers: o.Workers, StateDir: o.StateDir,
-		Gossip: or(o.Gossip, "127.0.0.1:0"), HTTP: o.HTTP, Silence: o.Silence, Lease: o.Lease, DrainTimeout: o.Drain,
+		Gossip: cmp.Or(o.Gossip, "127.0.0.1:0"), HTTP: o.HTTP, Silence: o.Silence, Lease: o.Lease, DrainTimeout: o.Drain,
 		Log: zerolog.New(os.Stderr).With().Timestamp().Logger(), Abort: secondTerm(ctx), cluster: wall.around,
 	})
 	if err != nil {
@@ -100,8 +101,8 @@ type child struct {
 // spawn starts a node as a process. What o leaves out is as in config.
 func (h *testCluster) spawn(o order) *child {
 	h.t.Helper()
-	o.Redis, o.Prefix, o.Ledger = or(o.Redis, h.url), h.prefix, h.ledger.path
-	o.Workers, o.Drain = or(o.Workers, 10), or(o.Drain, 2*time.Second)
+	o.Redis, o.Prefix, o.Ledger = cmp.Or(o.Redis, h.url), h.prefix, h.ledger.path
+	o.Workers, o.Drain = cmp.Or(o.Workers, 10), cmp.Or(o.Drain, 2*time.Second)
 	text, err := json.Marshal(o)
 	if err != nil {
 		h.t.Fatal(err)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base32"
 	"errors"
@@ -119,23 +120,39 @@ func (e *ConfigError) check(fields string, err error) {
 	}
 }
 
+// orNil returns nil if there is no fault.
+func (e *ConfigError) orNil() error {
+	if len(e.Faults) == 0 {
+		return nil
+	}
+	return e
+}
+
+func (c Config) queueNames() []string {
+	names := make([]string, len(c.Queues))
+	for i, q := range c.Queues {
+		names[i] = q.Name
+	}
+	return names
+}
+
 func (c Config) filled() Config {
-	c.Prefix = or(c.Prefix, "kelpie")
-	c.Name = or(c.Name, defaultName(c.Instance))
-	c.Workers = or(c.Workers, 10)
-	c.Heartbeat = or(c.Heartbeat, 500*time.Millisecond)
-	c.Silence = or(c.Silence, 2*time.Second)
-	c.Lease = or(c.Lease, 15*time.Second)
-	c.DrainTimeout = or(c.DrainTimeout, 25*time.Second)
-	c.Preset = or(c.Preset, string(cluster.Fast))
-	c.Version = or(c.Version, buildVersion())
-	c.Stuck = or(oldLoopNames[c.Stuck], c.Stuck)
+	c.Prefix = cmp.Or(c.Prefix, "kelpie")
+	c.Name = cmp.Or(c.Name, defaultName(c.Instance))
+	c.Workers = cmp.Or(c.Workers, 10)
+	c.Heartbeat = cmp.Or(c.Heartbeat, 500*time.Millisecond)
+	c.Silence = cmp.Or(c.Silence, 2*time.Second)
+	c.Lease = cmp.Or(c.Lease, 15*time.Second)
+	c.DrainTimeout = cmp.Or(c.DrainTimeout, 25*time.Second)
+	c.Preset = cmp.Or(c.Preset, string(cluster.Fast))
+	c.Version = cmp.Or(c.Version, buildVersion())
+	c.Stuck = cmp.Or(oldLoopNames[c.Stuck], c.Stuck)
 	if len(c.Queues) == 0 {
 		c.Queues = []Queue{{Name: queue.DefaultQueue}}
 	}
 	queues := make([]Queue, len(c.Queues))
 	for i, q := range c.Queues {
-		queues[i] = Queue{q.Name, or(q.Weight, 1), q.Max}
+		queues[i] = Queue{q.Name, cmp.Or(q.Weight, 1), q.Max}
 	}
 	c.Queues = queues
 	c.KindMax, c.GossipKeys = maps.Clone(c.KindMax), slices.Clone(c.GossipKeys) // the caller may change its own
@@ -160,10 +177,7 @@ func (c Config) Check() error {
 	c.checkAddresses(e)
 	c.checkKeys(e)
 	c.checkTimes(e)
-	if len(e.Faults) == 0 {
-		return nil
-	}
-	return e
+	return e.orNil()
 }
 
 // maxName leaves room for the boot suffix in a session id.
@@ -228,19 +242,17 @@ const maxTime = 365 * 24 * time.Hour
 // gossipOff is the address that turns gossip off.
 const gossipOff = "off"
 
-func defaultName(instance string) string {
-	if instance == "" {
-		return hostName()
-	}
-	return hostName() + "-" + instance
-}
-
 var notInName = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
 
-func hostName() string {
-	h, _ := os.Hostname()
-	h = strings.Trim(notInName.ReplaceAllString(h, "-"), "-.")
-	return or(h[:min(len(h), maxName)], "node")
+// defaultName returns HOST or HOST-INSTANCE.
+func defaultName(instance string) string {
+	host, _ := os.Hostname()
+	host = strings.Trim(notInName.ReplaceAllString(host, "-"), "-.")
+	host = cmp.Or(host[:min(len(host), maxName)], "node")
+	if instance == "" {
+		return host
+	}
+	return host + "-" + instance
 }
 
 func buildVersion() string {
@@ -255,14 +267,6 @@ func newSessionID(name string) string {
 	var random [6]byte
 	rand.Read(random[:]) // never fails (crypto/rand)
 	return name + "-" + strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(random[:]))
-}
-
-func or[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
 }
 
 // unservedLimits finds limits of kinds that have no handler here: the name may be misspelt.
@@ -350,10 +354,4 @@ func (n *Node) reloadKeys(words []string) error {
 	}
 	n.keyWords = words
 	return nil
-}
-
-// workers returns how many handlers run at most.
-func (n *Node) workers() int {
-	workers, _ := n.pool.shape()
-	return workers
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -66,20 +67,16 @@ func (s *session) drain(fetching *sync.WaitGroup, stopSweeper, stopHard func()) 
 // awaitHandlers waits until no handler runs, the session is lost or the time is over. It
 // returns true if abort cut it short.
 func (s *session) awaitHandlers(limit time.Duration, abort, lost <-chan struct{}) bool {
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	news := time.NewTicker(drainNews)
-	defer news.Stop()
+	deadline := time.After(limit)
+	poll, report := time.Tick(10*time.Millisecond), time.Tick(drainNews)
 	for s.active() > 0 {
 		select {
-		case <-tick.C:
-		case <-news.C:
+		case <-poll:
+		case <-report:
 			s.log.Info().Int("jobs", s.active()).Msg("waiting for handlers to finish")
 		case <-lost:
 			return false
-		case <-deadline.C:
+		case <-deadline:
 			return false
 		case <-abort:
 			return true
@@ -144,10 +141,8 @@ func (e *HandBackError) ids(ended bool) (ids []string) {
 // tellUnreturned logs the IDs of all these jobs.
 func (n *Node) tellUnreturned(e *HandBackError) {
 	for what, ids := range map[string][]string{"jobs not handed back": e.ids(false), "results not delivered": e.ids(true)} {
-		for len(ids) > 0 {
-			k := min(len(ids), idsInLine)
-			n.log.Error().Strs("jobs", ids[:k]).Msg(what)
-			ids = ids[k:]
+		for batch := range slices.Chunk(ids, idsInLine) {
+			n.log.Error().Strs("jobs", batch).Msg(what)
 		}
 	}
 }
@@ -178,13 +173,12 @@ func (s *session) handBack(fetching *sync.WaitGroup, stopHard func()) *HandBackE
 func (s *session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Duration) {
 	began := time.Now()
 	heard, asked := began, began.Add(handBackLeast/2) // mostly all is over before the first question
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
+	poll := time.Tick(20 * time.Millisecond)
 	for {
 		select {
 		case <-done:
 			return true, 0
-		case <-tick.C:
+		case <-poll:
 		}
 		if time.Since(asked) >= askEvery {
 			asked = time.Now()
@@ -215,23 +209,12 @@ func (s *session) redisAnswers() bool {
 
 // allResultsSent reports that no result waits to be sent.
 func (s *session) allResultsSent() bool {
-	for _, f := range s.fetchers {
-		if f.jobs.pending() > 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s.fetchers, func(f *fetcher) bool { return f.jobs.pending() > 0 })
 }
 
 // hopeless reports that there is no use in waiting longer for Redis to take jobs back.
 func hopeless(waited, silent time.Duration, aborted bool) bool {
-	switch {
-	case waited < handBackLeast:
-		return false
-	case aborted, silent >= handBackLeast:
-		return true
-	}
-	return waited >= handBackBound
+	return waited >= handBackLeast && (aborted || silent >= handBackLeast || waited >= handBackBound)
 }
 
 // unreturnedJobs collects what the fetchers, which have ended, could not send.

@@ -73,7 +73,7 @@ func (s sample) counter(d *prometheus.Desc, v int64, labels ...string) {
 func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s, now, n := sample(ch), time.Now(), g.n
 	s.gauge(buildInfo, 1, n.cfg.Version)
-	s.gauge(slots, float64(n.workers()))
+	s.gauge(slots, float64(n.pool.workers()))
 	in, all := n.metrics.terms()
 	s.terms(all)
 	if in == nil { // gossip may not be there yet, either
@@ -250,11 +250,7 @@ func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	var memory sync.WaitGroup
 	memory.Go(func() { sample(ch).memory(ctx, g.n.redis.data) })
 	defer memory.Wait()
-	names := make([]string, len(g.n.cfg.Queues))
-	for i, q := range g.n.cfg.Queues {
-		names[i] = q.Name
-	}
-	infos, _ := g.n.redis.data.Store().Describe(ctx, names...) // an error is counted by its cause
+	infos, _ := g.n.redis.data.Store().Describe(ctx, g.n.cfg.queueNames()...) // the hook counts errors
 	for _, q := range infos {
 		sample(ch).queue(q)
 	}

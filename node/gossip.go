@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -142,7 +143,7 @@ func nameMembers(all []cluster.Member) (names []string, more int) {
 		case len(names) == mostMembers:
 			more++
 		default:
-			names = append(names, or(m.Node, m.Name))
+			names = append(names, cmp.Or(m.Node, m.Name))
 		}
 	}
 	return names, more

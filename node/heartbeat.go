@@ -54,11 +54,7 @@ func (t *leaseTracker) age(now time.Time) time.Duration {
 }
 
 func (t *leaseTracker) ageLocked(now time.Time) time.Duration {
-	since := t.answered
-	if t.vouchedByPeers.After(since) {
-		since = t.vouchedByPeers
-	}
-	return now.Sub(since)
+	return min(now.Sub(t.answered), now.Sub(t.vouchedByPeers))
 }
 
 // silentFor is the time since the last answered heartbeat.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -240,9 +241,5 @@ func (u *unknownKinds) list(now time.Time) map[string][]string {
 }
 
 func (u *unknownKinds) forget(now time.Time) {
-	for k, at := range u.seen {
-		if now.Sub(at) > unknownFor {
-			delete(u.seen, k)
-		}
-	}
+	maps.DeleteFunc(u.seen, func(_ kindOf, at time.Time) bool { return now.Sub(at) > unknownFor })
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -81,13 +80,10 @@ func (p *stallDetector) unclaimed(now time.Time) time.Duration {
 
 // idle is unclaimed for a caller that holds mu.
 func (p *stallDetector) idle(now time.Time) time.Duration {
-	switch {
-	case len(p.waiting) == 0:
+	if len(p.waiting) == 0 {
 		return 0
-	case p.claimed.After(p.since):
-		return now.Sub(p.claimed)
 	}
-	return now.Sub(p.since)
+	return min(now.Sub(p.claimed), now.Sub(p.since))
 }
 
 // stuck reports that this has lasted for too long. It does so once a minute.
@@ -104,7 +100,7 @@ func (p *stallDetector) stuck(now time.Time) (idle time.Duration, tell bool) {
 // checkStalled warns when all slots are taken for long while jobs wait. The jobs may just be
 // long, or the handlers hang.
 func (s *session) checkStalled(now time.Time) {
-	if s.node.pool.running() < s.node.workers() || s.draining() {
+	if s.node.pool.running() < s.node.pool.workers() || s.draining() {
 		return
 	}
 	oldest := s.oldestAttempt()
@@ -116,7 +112,7 @@ func (s *session) checkStalled(now time.Time) {
 		return
 	}
 	c := oldest.claim
-	s.log.Warn().Dur("for_ms", idle).Int("workers", s.node.workers()).Str("job", c.ID).Str("kind", c.Kind).
+	s.log.Warn().Dur("for_ms", idle).Int("workers", s.node.pool.workers()).Str("job", c.ID).Str("kind", c.Kind).
 		Dur("running_ms", now.Sub(oldest.began)).Dur("timeout_ms", c.Timeout).
 		Msg("all slots are taken, jobs wait and none was claimed; the job named here runs longest. If handlers hang, give their kind a shorter timeout; if not, more workers")
 }
@@ -251,15 +247,6 @@ func (n *Node) Status() Status {
 	case phaseGone: // a new session follows
 	}
 	return s
-}
-
-// blocked returns an error if every worker is held by a handler that ignores the end of its
-// context. Only the return of a handler or a restart of the node helps.
-func (s *session) blocked() error {
-	if s.overrunning() >= s.node.workers() {
-		return errors.New("every worker is held by a handler that ignores its time-out")
-	}
-	return nil
 }
 
 // stopMargin is how long a stop may take in addition to Config.DrainTimeout.

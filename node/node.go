@@ -75,10 +75,7 @@ func (n *Node) Check() error {
 	e := &ConfigError{}
 	n.unservedLimits(e, n.cfg)
 	e.Faults = append(e.Faults, n.faults...)
-	if len(e.Faults) == 0 {
-		return nil
-	}
-	return e
+	return e.orNil()
 }
 
 // Run joins the cluster and works until ctx ends. Then it drains and returns nil, a
@@ -141,11 +138,8 @@ func (n *Node) live(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := in.run(ctx, life); err != nil || in.phase() != phaseGone {
+		if err := in.run(ctx, life); err != nil || in.phase() != phaseGone || ctx.Err() != nil {
 			return err
-		}
-		if ctx.Err() != nil {
-			return nil
 		}
 	}
 }
@@ -156,11 +150,9 @@ func (n *Node) awaitLeftovers(end func()) {
 	defer end()
 	done := make(chan struct{})
 	go func() { n.leftovers.Wait(); close(done) }()
-	timer := time.NewTimer(cancelGrace)
-	defer timer.Stop()
 	select {
 	case <-done:
-	case <-timer.C:
+	case <-time.After(cancelGrace):
 		n.log.Warn().Msg("handlers of a lost session ignore the end of their context; the node stops without them")
 		end()
 		<-done // bounded by the time-out of one call
@@ -332,7 +324,10 @@ func (n *Node) ready() error {
 	if silent := in.lease.silentFor(time.Now()); silent > max(redisSilent, 2*n.cfg.Heartbeat) {
 		return fmt.Errorf("Redis is not reachable: no heartbeat was answered for %v", silent.Round(100*time.Millisecond))
 	}
-	return in.blocked()
+	if in.overrunning() >= n.pool.workers() { // only a returning handler or a restart helps
+		return errors.New("every worker is held by a handler that ignores its time-out")
+	}
+	return nil
 }
 
 // unbound describes an address that could not be bound. It is ErrConfig only if this process
@@ -342,11 +337,6 @@ func unbound(what string, err error) error {
 		return fmt.Errorf("%w: %s: %w", ErrConfig, what, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
-}
-
-func (n *Node) setCurrent(in *session) {
-	n.metrics.next(in)
-	n.tellSession(in.id)
 }
 
 // step runs one named step of a stop and logs how long it took.

@@ -16,11 +16,7 @@ import (
 func (n *Node) restore(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	names := make([]string, len(n.cfg.Queues))
-	for i, q := range n.cfg.Queues {
-		names[i] = q.Name
-	}
-	err := n.redis.data.Store().Register(ctx, names...)
+	err := n.redis.data.Store().Register(ctx, n.cfg.queueNames()...)
 	if err == nil {
 		err = n.restoreKey(ctx)
 	}
@@ -47,7 +43,7 @@ func (n *Node) restoreKey(ctx context.Context) error {
 // condemnPredecessor marks the session dead whose process has ended, as the lock file of
 // the state directory proves.
 func (n *Node) condemnPredecessor(ctx context.Context) {
-	prev := n.state.predecessor()
+	prev := n.state.prev
 	for try := 0; prev != "" && try < 10; try++ {
 		call, cancel := context.WithTimeout(ctx, callTimeout)
 		beat, there, err := n.redis.control.Store().LastBeat(call, prev)
@@ -76,10 +72,9 @@ func (n *Node) condemnPredecessor(ctx context.Context) {
 // grew, which costs one comparison.
 func (s *session) checkReconnected() {
 	now := s.node.redis.dials.Load()
-	if before := s.connections.Swap(now); before == 0 || before == now {
-		return
+	if before := s.connections.Swap(now); before != 0 && before != now {
+		s.requestReconcile()
 	}
-	s.requestReconcile()
 }
 
 // requestReconcile has the claims compared in every queue that gave this session jobs.
@@ -119,12 +114,11 @@ func (s *session) reconcileLoop(ctx context.Context, w *loopWatchdog) {
 // meanwhile, it restores what every node keeps there: without the registry nobody would
 // sweep the queues for a minute.
 func (s *session) waitAndRestore(ctx context.Context, w *loopWatchdog, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
+	timeout := time.After(d)
 	for {
 		w.end()
 		select {
-		case <-timer.C:
+		case <-timeout:
 			w.begin()
 			return true
 		case <-s.redisLostData:

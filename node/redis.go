@@ -154,8 +154,7 @@ func cause(err error) string {
 			return kind.Error()
 		}
 	}
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Op
 	}
 	return err.Error()

@@ -189,7 +189,7 @@ func (s *session) run(ctx, life context.Context) error {
 	case err != nil:
 		return err
 	}
-	s.log.Info().Int("workers", s.node.workers()).Msg("node joined the cluster")
+	s.log.Info().Int("workers", s.node.pool.workers()).Msg("node joined the cluster")
 	hard, stopHard := context.WithCancel(life)
 	if s.hasOneQueue() { // it sends one request, and polls from then on
 		s.node.pool.setBacklog(s.fetchers[0].slots, true)
@@ -235,7 +235,8 @@ func (s *session) register(ctx context.Context) error {
 	if err := s.node.state.record(s.id); err != nil {
 		s.log.Warn().Err(err).Msg("the next process here will not know of a crash of this one")
 	}
-	s.node.setCurrent(s)
+	s.node.metrics.next(s)
+	s.node.tellSession(s.id)
 	counted := false // a heartbeat may have
 	for try := 0; ; try++ {
 		err := s.sendHeartbeat()
@@ -277,10 +278,8 @@ func (s *session) info() []byte {
 
 // sleep waits; it returns false when ctx ended first.
 func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false
@@ -367,9 +366,6 @@ func (s *stateDir) record(session string) error {
 	}
 	return s.file.Sync()
 }
-
-// predecessor returns the session whose process has surely ended, or "".
-func (s *stateDir) predecessor() string { return s.prev }
 
 func (s *stateDir) close() {
 	if s.file != nil {

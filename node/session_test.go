@@ -160,7 +160,7 @@ func TestStateDirectoryProvesOnlyItsOwnPast(t *testing.T) {
 				return err == nil
 			})
 			defer next.close()
-			if got := next.predecessor(); got != tt.want {
+			if got := next.prev; got != tt.want {
 				t.Errorf("predecessor %q, want %q", got, tt.want)
 			}
 		})

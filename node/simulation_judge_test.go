@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -82,7 +83,7 @@ func (r *run) honest(e store.LogEntry) {
 		case m.To == queue.Dead:
 			r.met["dead"]++
 		}
-		if m.What == history.Settle && said[m.Verb] != "" && !strings.Contains(said[m.Verb], or(r.ended[m.Fence], "-")) {
+		if m.What == history.Settle && said[m.Verb] != "" && !strings.Contains(said[m.Verb], cmp.Or(r.ended[m.Fence], "-")) {
 			r.violated("%s was settled as %s with fence %d, whose handler ended as %q", m.ID, m.Verb, m.Fence, r.ended[m.Fence])
 		}
 	}
@@ -136,7 +137,7 @@ func (r *run) atRest(q *life.Queue) {
 		}
 	}
 	for name, n := range history.Counters(q.Totals()) {
-		if got := or(r.redis.HGet(key("meta"), name), "0"); got != fmt.Sprint(n) {
+		if got := cmp.Or(r.redis.HGet(key("meta"), name), "0"); got != fmt.Sprint(n) {
 			r.violated("counters: %s is %s in Redis, %d by the log", name, got, n)
 		}
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
@@ -298,9 +299,9 @@ func (a *actor) call(args []string) *wireCall {
 	c := &wireCall{a: a, name: strings.ToLower(args[0]), args: args}
 	switch c.name {
 	case "evalsha":
-		c.name = or(scriptNames[args[1]], "lock")
+		c.name = cmp.Or(scriptNames[args[1]], "lock")
 	case "eval":
-		c.name = or(scriptNames[hash(args[1])], "lock")
+		c.name = cmp.Or(scriptNames[hash(args[1])], "lock")
 	case "hello", "client":
 		return c
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"math"
 	"strings"
 	"sync"
@@ -78,7 +79,7 @@ func (p *pool) resize(c Config) {
 	for _, s := range p.queues {
 		q := served[s.queue]
 		s.weight = q.Weight
-		s.max.Store(int64(or(q.Max, c.Workers)))
+		s.max.Store(int64(cmp.Or(q.Max, c.Workers)))
 		if s.hasBacklog {
 			p.backlogWeight += s.weight
 		}

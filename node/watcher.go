@@ -77,11 +77,7 @@ func (s *session) lookForBacklog(ctx context.Context) {
 	if !s.mayClaim() {
 		return
 	}
-	names := make([]string, len(s.fetchers))
-	for i, f := range s.fetchers {
-		names[i] = f.queue
-	}
-	sizes, err := s.node.redis.data.Store().Backlogs(ctx, names)
+	sizes, err := s.node.redis.data.Store().Backlogs(ctx, s.node.cfg.queueNames()) // in the order of s.fetchers
 	if err != nil {
 		s.node.redis.failed("look for a backlog", err)
 		return

@@ -267,7 +267,7 @@ func parseSentinel(address string) (*failover, error) {
 	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return nil, badURL(address, "what follows the ? is not understood")
+		return nil, badURL(address, errQuery.Error())
 	}
 	f.user, f.password = values.Get("sentinel_username"), values.Get("sentinel_password")
 	values.Del("sentinel_username")

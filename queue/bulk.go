@@ -60,13 +60,21 @@ func (c *Client) size(ctx context.Context, queue string, s State) (int64, error)
 	return c.store.Redis.ZCard(ctx, c.store.Keys.Of(queue, string(s))).Result()
 }
 
-// bulkable says what is wrong with the arguments of a bulk act.
-func (c *Client) bulkable(ctx context.Context, queue string, s State, f Filter, allowed []State) error {
+// checkState validates a queue name and a state.
+func checkState(queue string, s State) error {
 	if err := CheckName("queue", queue); err != nil {
 		return err
 	}
 	if !slices.Contains(States, s) {
 		return fmt.Errorf("state %q: must be one of %v%w", store.Shorten(string(s), 20), States, store.BadInput)
+	}
+	return nil
+}
+
+// bulkable validates the arguments of a bulk operation.
+func (c *Client) bulkable(ctx context.Context, queue string, s State, f Filter, allowed []State) error {
+	if err := checkState(queue, s); err != nil {
+		return err
 	}
 	if !slices.Contains(allowed, s) {
 		return fmt.Errorf("%w: it is for jobs that are one of %v, not %s", ErrWrongState, allowed, s)

@@ -60,7 +60,6 @@ func Connect(address string, tune ...func(*redis.Options)) (*redis.Client, error
 		t(o)
 	}
 	rdb := redis.NewClient(o)
-	rdb.AddHook(dialHook(failAsDial))
 	tellFaults(rdb)
 	return rdb, nil
 }
@@ -68,11 +67,7 @@ func Connect(address string, tune ...func(*redis.Options)) (*redis.Client, error
 // CheckURL says in one sentence what is wrong with an address for Connect. The sentence
 // has no password. Files that the address names are not read.
 func CheckURL(address string) error {
-	if isSentinel(address) {
-		_, err := parseSentinel(address)
-		return err
-	}
-	_, _, err := parseServerURL(address)
+	_, _, err := Endpoints(address)
 	return err
 }
 
@@ -153,18 +148,6 @@ func (dialHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proces
 	return next
 }
 
-// failAsDial makes every failure on the way to a server one to dial: nothing was sent
-// then, whatever the library calls it.
-func failAsDial(next redis.DialHook) redis.DialHook {
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := next(ctx, network, addr)
-		if op := (*net.OpError)(nil); err == nil || errors.As(err, &op) && op.Op == "dial" {
-			return conn, err
-		}
-		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
-	}
-}
-
 // redact hides a password: all before the last "@" but the scheme, also where
 // somebody forgot the scheme. What is no URL hides whole.
 func redact(address string) string {
@@ -200,9 +183,12 @@ func greeting(secure bool) dialHook {
 	return func(next redis.DialHook) redis.DialHook {
 		return func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := next(ctx, network, addr)
+			s, isSocket := conn.(socket)
 			switch op := (*net.OpError)(nil); {
+			case err == nil && isSocket && !secure:
+				return &plainConn{socket: s}, nil
 			case err == nil:
-				return listen(conn, secure), nil
+				return conn, nil
 			case errors.As(err, &op) && op.Op == "dial":
 				return nil, err
 			case secure && (store.ConnectionLost(err) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, new(tls.RecordHeaderError))):
@@ -217,14 +203,6 @@ func greeting(secure bool) dialHook {
 type socket interface {
 	net.Conn
 	syscall.Conn
-}
-
-// listen makes a connection without TLS tell what the server said before it closed it.
-func listen(conn net.Conn, tls bool) net.Conn {
-	if s, ok := conn.(socket); ok && !tls {
-		return &plainConn{socket: s}
-	}
-	return conn
 }
 
 // plainConn is a connection without TLS.
@@ -271,8 +249,7 @@ func (c *plainConn) Write(p []byte) (int, error) {
 func (c *plainConn) heard(text string) {
 	line, _, _ := strings.Cut(text, "\r\n")
 	if said, isError := strings.CutPrefix(line, "-"); isError && (strings.Contains(said, "max number of clients") || strings.HasPrefix(said, "DENIED")) {
-		words := lastWords(said)
-		c.farewell.Store(&words)
+		c.farewell.Store(new(lastWords(said)))
 	}
 }
 

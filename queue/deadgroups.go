@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -13,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 const (

@@ -18,10 +18,8 @@ const (
 	DefaultTimeout     = store.DefaultTimeout
 )
 
-// Limits of a job's options. Later due times than MaxDue are refused.
-const (
-	MaxMaxAttempts = 1_000_000
-)
+// MaxMaxAttempts is the upper limit of JobOptions.MaxAttempts.
+const MaxMaxAttempts = 1_000_000
 
 // MaxDue is the latest due time of a job.
 var MaxDue = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
@@ -229,12 +227,7 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 }
 
 // Node returns the name of the node that runs an active job, else "".
-func (r *Record) Node() string {
-	if r.Holder == "" {
-		return ""
-	}
-	return store.NodeName(r.Holder)
-}
+func (r *Record) Node() string { return store.NodeName(r.Holder) }
 
 // StartedAt returns when the current attempt of an active job started, by Redis's clock,
 // or the zero time. After that clock was set back, the result is too late until the clock

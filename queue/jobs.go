@@ -27,27 +27,19 @@ const page = 100
 // the state may be missing, and one that returns to it may be listed twice.
 func (c *Client) Jobs(ctx context.Context, queue string, s State) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		if err := CheckName("queue", queue); err != nil {
+		if err := checkState(queue, s); err != nil {
 			yield(Record{}, err)
 			return
 		}
-		if !slices.Contains(States, s) {
-			yield(Record{}, fmt.Errorf("state %q: must be one of %v%w", store.Shorten(string(s), 20), States, store.BadInput))
-			return
-		}
-		ids := c.byToken(ctx, queue)
-		if s != Active {
-			ids = c.parts(ctx, queue, wholeState(s))
-		}
-		for batch, err := range ids {
+		for p, err := range c.pages(ctx, queue, s, wholeState(s)) {
 			if err == nil {
-				batch, err = c.peek(ctx, queue, s, batch)
+				p.ids, err = c.peek(ctx, queue, s, p.ids)
 			}
 			if err != nil {
 				yield(Record{}, store.Wrap("list", queue, "", err))
 				return
 			}
-			for _, f := range batch {
+			for _, f := range p.ids {
 				if !yield(f.record, nil) {
 					return
 				}
@@ -63,12 +55,34 @@ type match struct {
 	record    Record
 }
 
-// parts pages through one part of a place after the other.
-func (c *Client) parts(ctx context.Context, queue string, parts []span) iter.Seq2[[]match, error] {
-	return func(yield func([]match, error) bool) {
-		for _, part := range parts {
-			for batch, err := range c.byScore(ctx, queue, part) {
-				if !yield(batch, err) || err != nil {
+// idPage is one page of job ids.
+type idPage struct {
+	ids    []match
+	failed []Result // requested ids that were not found
+}
+
+// pages lists the ids of the jobs in a state, span by span. Each page starts after the
+// last id of the previous one, so jobs that leave meanwhile do not shift the rest.
+func (c *Client) pages(ctx context.Context, queue string, s State, spans []span) iter.Seq2[idPage, error] {
+	if s == Active {
+		return c.byToken(ctx, queue)
+	}
+	return func(yield func(idPage, error) bool) {
+		for _, part := range spans {
+			for score, id, more := "", "", true; more; {
+				r, err := c.store.Run(ctx, store.PageScript, queue, part.place, part.from, part.to, score, id, page)
+				if err != nil {
+					yield(idPage{}, err)
+					return
+				}
+				list := r.List(2)
+				batch := make([]match, 0, page)
+				for i := 0; i+1 < len(list); i += 2 {
+					id = list.Str(i)
+					n, _ := strconv.ParseFloat(list.Str(i+1), 64) // Redis formats scores, so they parse
+					batch = append(batch, match{id: id, score: n})
+				}
+				if more, score = r.Str(3) == "1", r.Str(4); len(batch) > 0 && !yield(idPage{ids: batch}, nil) {
 					return
 				}
 			}
@@ -76,37 +90,13 @@ func (c *Client) parts(ctx context.Context, queue string, parts []span) iter.Seq
 	}
 }
 
-// byScore pages through a part of a place. It goes on behind the last id that it
-// has shown, so what leaves meanwhile does not shift the rest.
-func (c *Client) byScore(ctx context.Context, queue string, part span) iter.Seq2[[]match, error] {
-	return func(yield func([]match, error) bool) {
-		for score, id, more := "", "", true; more; {
-			r, err := store.PageScript.Run(ctx, c.store.Redis, c.store.Keys.List(queue, store.PageScript.Keys), []any{part.place, part.from, part.to, score, id, page})
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			list := r.List(2)
-			batch := make([]match, 0, page)
-			for i := 0; i+1 < len(list); i += 2 {
-				id = list.Str(i)
-				n, _ := strconv.ParseFloat(list.Str(i+1), 64) // of Redis's own making
-				batch = append(batch, match{id: id, score: n})
-			}
-			if more, score = r.Str(3) == "1", r.Str(4); len(batch) > 0 && !yield(batch, nil) {
-				return
-			}
-		}
-	}
-}
-
 // byToken pages through the active jobs, by the start of their attempts.
-func (c *Client) byToken(ctx context.Context, queue string) iter.Seq2[[]match, error] {
-	return func(yield func([]match, error) bool) {
+func (c *Client) byToken(ctx context.Context, queue string) iter.Seq2[idPage, error] {
+	return func(yield func(idPage, error) bool) {
 		var all []match
 		for e, err := range c.store.ActiveJobs(ctx, queue) {
 			if err != nil {
-				yield(nil, err)
+				yield(idPage{}, err)
 				return
 			}
 			fence, _, _ := store.SplitToken(e.Token)
@@ -115,7 +105,7 @@ func (c *Client) byToken(ctx context.Context, queue string) iter.Seq2[[]match, e
 		slices.SortFunc(all, func(a, b match) int { return cmp.Or(cmp.Compare(a.score, b.score), strings.Compare(a.id, b.id)) })
 		all = slices.CompactFunc(all, func(a, b match) bool { return a.id == b.id }) // a scan may find one twice
 		for batch := range slices.Chunk(all, page) {
-			if !yield(batch, nil) {
+			if !yield(idPage{ids: batch}, nil) {
 				return
 			}
 		}
@@ -131,7 +121,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 		for i, f := range rest {
 			args[i] = f.id
 		}
-		r, err := store.PeekScript.Run(ctx, c.store.Redis, c.store.Keys.List(queue, store.PeekScript.Keys), args)
+		r, err := c.store.Run(ctx, store.PeekScript, queue, args...)
 		if err != nil {
 			return nil, err
 		}
@@ -257,7 +247,7 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 			yield(filtered{}, err)
 			return
 		}
-		pages := c.pages(ctx, queue, s, start)
+		pages := c.pages(ctx, queue, s, start.spans(s))
 		if len(f.IDs) > 0 {
 			pages = c.named(ctx, queue, s, f.IDs)
 		}
@@ -267,26 +257,6 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 				part, err = c.filterPage(ctx, queue, s, f, start, p)
 			}
 			if !yield(part, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
-// idPage is a page of ids, some of which are not there.
-type idPage struct {
-	ids    []match
-	failed []Result
-}
-
-func (c *Client) pages(ctx context.Context, queue string, s State, b snapshot) iter.Seq2[idPage, error] {
-	return func(yield func(idPage, error) bool) {
-		lists := c.parts(ctx, queue, b.spans(s))
-		if s == Active {
-			lists = c.byToken(ctx, queue)
-		}
-		for list, err := range lists {
-			if !yield(idPage{ids: list}, err) || err != nil {
 				return
 			}
 		}
@@ -336,19 +306,15 @@ func (c *Client) locate(ctx context.Context, queue string, s State, ids []string
 		return p, err
 	}
 	for i, id := range ids {
-		if where := all[i]; where.State == s {
+		switch where := all[i]; where.State {
+		case s:
 			p.ids = append(p.ids, match{id: id, token: where.Token, score: where.Score})
-		} else {
-			p.failed = append(p.failed, Result{id, store.Wrap("look", queue, id, elsewhere(where.State))})
+		case "":
+			p.failed = append(p.failed, Result{id, store.Wrap("look", queue, id, ErrNoJob)})
+		default:
+			err := fmt.Errorf("%w: the job is %s", ErrWrongState, where.State)
+			p.failed = append(p.failed, Result{id, store.Wrap("look", queue, id, err)})
 		}
 	}
 	return p, nil
-}
-
-// elsewhere says why a job is not in the state where a call looks.
-func elsewhere(where State) error {
-	if where == "" {
-		return ErrNoJob
-	}
-	return fmt.Errorf("%w: the job is %s", ErrWrongState, where)
 }

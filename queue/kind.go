@@ -1,12 +1,12 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // Kind is a type of job with input In. It has no state and can be shared.

@@ -53,45 +53,39 @@ const RetryBatch = 100
 // Retry moves dead jobs back to waiting and gives them all their attempts again. It
 // returns a result for each job. ErrNoJob: the queue has no dead job with this id.
 func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result {
-	results := make([]Result, len(ids))
-	for i, id := range ids {
-		results[i].ID = id
-	}
+	results := make([]Result, 0, len(ids))
 	err := CheckName("queue", queue)
 	if err == nil {
 		err = c.requireJobs(ctx, queue)
 	}
 	if err != nil {
-		for i := range results {
-			results[i].Err = store.Wrap("revive", queue, ids[i], err)
+		for _, id := range ids {
+			results = append(results, Result{id, store.Wrap("revive", queue, id, err)})
 		}
 		return results
 	}
-	for rest := results; len(rest) > 0; {
-		rest = rest[c.retryBatch(ctx, queue, rest[:min(len(rest), RetryBatch)]):]
+	for rest := ids; len(rest) > 0; rest = ids[len(results):] {
+		results = append(results, c.retryBatch(ctx, queue, rest[:min(len(rest), RetryBatch)])...)
 	}
 	return results
 }
 
-// retryBatch returns how many of the batch have their result: large bodies take more
-// than one step.
-func (c *Client) retryBatch(ctx context.Context, queue string, batch []Result) int {
-	ids := make([]string, len(batch))
-	for i, r := range batch {
-		ids[i] = r.ID
-	}
+// retryBatch may return results for the first ids only: large bodies take several steps.
+func (c *Client) retryBatch(ctx context.Context, queue string, ids []string) (results []Result) {
 	outcomes, err := c.sendRetry(ctx, queue, ids)
-	for i := range batch {
+	for i, id := range ids {
+		r := Result{ID: id}
 		switch {
 		case err != nil:
-			batch[i].Err = store.Wrap("revive", queue, batch[i].ID, err)
+			r.Err = store.Wrap("revive", queue, id, err)
 		case outcomes[i] == 'L':
-			return i
+			return results
 		case outcomes[i] != 'O':
-			batch[i].Err = store.Wrap("revive", queue, batch[i].ID, ErrNoJob)
+			r.Err = store.Wrap("revive", queue, id, ErrNoJob)
 		}
+		results = append(results, r)
 	}
-	return len(batch)
+	return results
 }
 
 func (c *Client) sendRetry(ctx context.Context, queue string, ids []string) (string, error) {
@@ -239,7 +233,7 @@ func (c *Client) purge(ctx context.Context, queue string, part span, start snaps
 			yield(*p, store.Wrap("purge", queue, "", err))
 			return false
 		}
-		if more := from != ""; !more {
+		if from == "" {
 			return p.Looked == 0 || yield(*p, nil)
 		}
 		if !yield(*p, nil) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -61,7 +60,7 @@ func (c *Client) Nodes(ctx context.Context) ([]NodeInfo, error) {
 	for _, z := range beats.Val() {
 		out = append(out, nodeInfo(z, infos.Val(), lock.Val(), epoch.Val(), now.Val()))
 	}
-	sort.Slice(out, func(i, j int) bool { return out[i].Name+out[i].Session < out[j].Name+out[j].Session })
+	slices.SortFunc(out, func(a, b NodeInfo) int { return cmp.Compare(a.Name+a.Session, b.Name+b.Session) })
 	return out, nil
 }
 
@@ -126,13 +125,8 @@ func (s Served) Kind(queue, kind string) bool { return s.unknown || s.kinds[queu
 // UnservedKinds returns, in alphabetical order, the kinds for which the queue had jobs
 // within the last minutes, but no node with a handler.
 func (s Served) UnservedKinds(queue string) []string {
-	var kinds []string
-	for _, kind := range slices.Compact(slices.Sorted(slices.Values(s.refused[queue]))) {
-		if !s.Kind(queue, kind) {
-			kinds = append(kinds, kind)
-		}
-	}
-	return kinds
+	kinds := slices.DeleteFunc(slices.Clone(s.refused[queue]), func(kind string) bool { return s.Kind(queue, kind) })
+	return slices.Compact(slices.Sorted(slices.Values(kinds)))
 }
 
 // LostNode is a node that was declared dead and has not come back.
@@ -162,20 +156,16 @@ func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	for _, session := range live.Val() {
 		last[store.NodeName(session)] = session
 	}
-	return stillLost(lost.Val(), last, now.Val()), nil
-}
-
-func stillLost(lost []redis.Z, last map[string]string, now time.Time) []LostNode {
 	var out []LostNode
-	for _, z := range lost {
+	for _, z := range lost.Val() {
 		n := LostNode{Session: z.Member.(string), Heartbeat: time.UnixMilli(int64(z.Score)).UTC()}
-		n.Name, n.HeartbeatAge = store.NodeName(n.Session), max(now.Sub(n.Heartbeat), 0)
+		n.Name, n.HeartbeatAge = store.NodeName(n.Session), max(now.Val().Sub(n.Heartbeat), 0)
 		if last[n.Name] == n.Session && n.HeartbeatAge <= 24*time.Hour {
 			out = append(out, n)
 		}
 	}
-	sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })
-	return out
+	slices.SortFunc(out, func(a, b LostNode) int { return cmp.Compare(a.Name, b.Name) })
+	return out, nil
 }
 
 // DrainNodes tells the nodes with these sessions to take no more jobs. Each node learns

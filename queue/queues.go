@@ -19,12 +19,22 @@ func (c *Client) QueueNames(ctx context.Context) ([]string, error) {
 
 // Queues describes every queue.
 func (c *Client) Queues(ctx context.Context) ([]QueueInfo, error) {
-	return c.store.Queues(ctx)
+	names, err := c.QueueNames(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.store.Describe(ctx, names...)
 }
 
 // Queue describes one queue. ErrNoQueue: it was never used, or was removed.
 func (c *Client) Queue(ctx context.Context, name string) (QueueInfo, error) {
-	return c.store.Queue(ctx, name)
+	if err := CheckName("queue", name); err != nil {
+		return QueueInfo{}, err
+	}
+	if err := c.requireQueue(ctx, name); err != nil {
+		return QueueInfo{}, store.Wrap("describe", name, "", err)
+	}
+	return c.store.DescribeOne(ctx, name)
 }
 
 // Pause stops nodes from claiming jobs of a queue. Jobs that a node is claiming when
@@ -149,7 +159,7 @@ func (c *Client) restore(ctx context.Context, queue string) error {
 	if err := c.store.Register(ctx, queue); err != nil {
 		return err
 	}
-	_, err := store.RestoreScript.Run(ctx, c.store.Redis, c.store.Keys.List(queue, store.RestoreScript.Keys), []any{c.id})
+	_, err := c.store.Run(ctx, store.RestoreScript, queue, c.id)
 	return err
 }
 
@@ -180,7 +190,7 @@ func (c *Client) Bytes(ctx context.Context, queues ...string) ([]int64, error) {
 			sizes, err = c.measure(ctx, some)
 		}
 		if err != nil {
-			return nil, store.Wrap("measure", "", "", c.store.ExplainRefusal(err, "memory|usage"))
+			return nil, store.Wrap("measure", "", "", c.store.ExplainRefusal(err, store.OptionalCommand))
 		}
 		out = append(out, sizes...)
 	}
@@ -219,7 +229,7 @@ const kindSample = 1000
 // Kinds returns the kinds of the jobs in a queue, the one with the most bytes first.
 // For a queue of more than 1000 jobs it is an estimate, and rare kinds may be missing.
 func (c *Client) Kinds(ctx context.Context, queue string) ([]KindInfo, error) {
-	r, err := store.KindsScript.Run(ctx, c.store.Redis, c.store.Keys.List(queue, store.KindsScript.Keys), []any{kindSample})
+	r, err := c.store.Run(ctx, store.KindsScript, queue, kindSample)
 	if err != nil {
 		return nil, store.Wrap("list kinds", queue, "", err)
 	}

@@ -185,9 +185,6 @@ func (c *Store) Culprit(ctx context.Context, held map[string][]string) (culprit 
 			records[q] = pipe.HMGet(ctx, c.Keys.Of(q, "tries"), ids...)
 		}
 	}
-	if len(records) == 0 {
-		return JobRef{}
-	}
 	SendPipeline(ctx, pipe)
 	most, next := -1, -1 // deaths before this one
 	for q, cmd := range records {

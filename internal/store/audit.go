@@ -3,7 +3,8 @@ package store
 import (
 	"cmp"
 	"context"
-	"sort"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -47,9 +48,7 @@ func (c *Store) Holders(ctx context.Context, queues []string) []Holders {
 		open = left
 	}
 	for i := range out {
-		for s := range seen[i] {
-			out[i].Sessions = append(out[i].Sessions, s)
-		}
+		out[i].Sessions = slices.Collect(maps.Keys(seen[i]))
 	}
 	return out
 }
@@ -112,7 +111,7 @@ func (c *Store) Registry(ctx context.Context) (queues []string, condemned map[st
 		return nil, nil, Wrap("read", "", "", err)
 	}
 	queues = names.Val()
-	sort.Strings(queues)
+	slices.Sort(queues)
 	return queues, scores(dead.Val()), nil
 }
 
@@ -146,13 +145,12 @@ func (c *Store) Audit(ctx context.Context, queue string, epoch int64) (Repaired,
 		return Repaired{}, Wrap("audit", queue, "", err)
 	}
 	var out Repaired
-	for len(suspects) > 0 {
-		n := min(len(suspects), ReclaimBatch)
-		r, err := c.RunAsSweeper(ctx, RepairScript, queue, append([]any{epoch}, suspects[:n]...))
+	for batch := range slices.Chunk(suspects, ReclaimBatch) {
+		r, err := c.RunAsSweeper(ctx, RepairScript, queue, append([]any{epoch}, batch...))
 		if err != nil {
 			return out, err
 		}
-		out.Orphans, out.Strays, suspects = out.Orphans+int(r.Int(2)), out.Strays+int(r.Int(3)), suspects[n:]
+		out.Orphans, out.Strays = out.Orphans+int(r.Int(2)), out.Strays+int(r.Int(3))
 	}
 	return out, nil
 }
@@ -214,10 +212,7 @@ func (c *Store) suspects(ctx context.Context, queue string) ([]any, error) {
 	for _, s := range some {
 		ids = append(ids, s.Val()...)
 	}
-	line := map[string]bool{} // the head of fifo: without a body nothing else tells of them
-	for _, id := range some[1].Val() {
-		line[id] = true
-	}
+	fifoHead := some[1].Val() // nothing else reveals an id in fifo that has no body
 	pipe = c.Redis.Pipeline()
 	bodies, held, placed := make([]*redis.BoolCmd, len(ids)), make([]*redis.BoolCmd, len(ids)), make([][]*redis.FloatCmd, len(ids))
 	for i, id := range ids {
@@ -231,7 +226,7 @@ func (c *Store) suspects(ctx context.Context, queue string) ([]any, error) {
 	}
 	var out []any
 	for i, id := range ids {
-		found := held[i].Val() || line[id]
+		found := held[i].Val() || slices.Contains(fifoHead, id)
 		for _, z := range placed[i] {
 			found = found || z.Err() == nil
 		}

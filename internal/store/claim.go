@@ -119,7 +119,8 @@ func (c *Claim) Settle(node string, err error) *Result {
 	if err == nil {
 		return &Result{Verb: OutcomeComplete, claim: c}
 	}
-	o, reason := asHandlerResult(err), ReasonFailed
+	o, _ := errors.AsType[*handlerResult](err)
+	reason := ReasonFailed
 	switch {
 	case o != nil && o.verb == OutcomeSnooze:
 		return &Result{Verb: OutcomeSnooze, Delay: min(o.delay, MaxDelay), claim: c}
@@ -350,12 +351,3 @@ func (o *handlerResult) Error() string {
 }
 
 func (o *handlerResult) Unwrap() error { return o.err }
-
-// asHandlerResult finds an outcome anywhere in the chain of err.
-func asHandlerResult(err error) *handlerResult {
-	var o *handlerResult
-	if errors.As(err, &o) {
-		return o
-	}
-	return nil
-}

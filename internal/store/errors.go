@@ -139,8 +139,7 @@ func Explain(err error) (kind error, definite bool) {
 }
 
 func network(err error) bool {
-	var op net.Error
-	return errors.As(err, &op) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	return errors.As(err, new(net.Error)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // ConnectionLost reports that the other side ended the connection before its reply.
@@ -168,7 +167,7 @@ func (*notSentError) Unwrap() error   { return ErrUnreachable }
 
 // NotSent drops what the question was: what fails is the command.
 func NotSent(err error) error {
-	if op := (*OpError)(nil); errors.As(err, &op) {
+	if op, ok := errors.AsType[*OpError](err); ok {
 		err = op.Err
 	}
 	if _, definite := Explain(err); definite {
@@ -214,11 +213,8 @@ func IsUnknown(err error) bool {
 	if err == nil {
 		return false
 	}
-	if errors.Is(err, ErrUnknown) {
-		return true
-	}
 	_, definite := Explain(err)
-	return !definite
+	return !definite || errors.Is(err, ErrUnknown)
 }
 
 // PipelineError returns what went wrong in a pipeline. Exec itself returns the first
@@ -253,11 +249,7 @@ func WrapError(op string, err error) error { return Wrap(op, "", "", err) }
 
 // Wrap says what failed; errors.Is finds the kind of fault and the cause.
 func Wrap(op, queue, job string, err error) error {
-	if err == nil {
-		return nil
-	}
-	var done *OpError
-	if errors.As(err, &done) {
+	if err == nil || errors.As(err, new(*OpError)) {
 		return err
 	}
 	if kind, _ := Explain(err); kind != nil && !errors.Is(err, kind) {

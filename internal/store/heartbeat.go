@@ -29,8 +29,7 @@ type HeartbeatReply struct {
 // Heartbeat says "now" for a session. ErrGone: the session was declared dead and never
 // comes back. ErrFormat: the data belong to another major version; nothing was done.
 func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, error) {
-	args := []any{b.Session, Flag(b.All), b.Info, Flag(b.Bye), FormatVersion, Flag(b.Drained)}
-	r, err := BeatScript.Run(ctx, c.Redis, c.Keys.List(SharedName, BeatScript.Keys), args)
+	r, err := c.Run(ctx, BeatScript, SharedName, b.Session, Flag(b.All), b.Info, Flag(b.Bye), FormatVersion, Flag(b.Drained))
 	if err != nil {
 		return HeartbeatReply{}, Wrap("beat", "", "", err)
 	}
@@ -78,7 +77,7 @@ const (
 
 // MarkDead declares a session dead, if its heartbeat is still the one given.
 func (c *Store) MarkDead(ctx context.Context, session string, beat int64) (MarkDeadResult, error) {
-	r, err := CondemnScript.Run(ctx, c.Redis, c.Keys.List(SharedName, CondemnScript.Keys), []any{session, beat})
+	r, err := c.Run(ctx, CondemnScript, SharedName, session, beat)
 	if err != nil {
 		return "", Wrap("condemn", "", "", err)
 	}

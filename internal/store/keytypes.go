@@ -111,18 +111,17 @@ func (n KeyNamer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proc
 
 // name gives each command that failed for a wrong type an error that names the key.
 func (n KeyNamer) name(ctx context.Context, cmds []redis.Cmder) {
+	var failed []redis.Cmder
 	var keys []string
 	for _, c := range cmds {
 		if IsWrongType(c.Err()) {
+			failed = append(failed, c)
 			keys = append(keys, keysIn(c)...)
 		}
 	}
 	slices.Sort(keys)
-	wrong, _ := mistyped(ctx, n.Redis, slices.Compact(keys)) // without an answer the words of Redis stay
-	for _, c := range cmds {
-		if !IsWrongType(c.Err()) {
-			continue
-		}
+	wrong, _ := mistyped(ctx, n.Redis, slices.Compact(keys)) // if this fails, the original errors stay
+	for _, c := range failed {
 		own := keysIn(c)
 		for _, e := range wrong {
 			if slices.Contains(own, e.Key) {

@@ -106,8 +106,8 @@ func (b WaitingCount) Err() error { return cmp.Or(b.ranked.Err(), b.line.Err(), 
 
 const FIFO = "fifo"
 
-// asked is how many questions Homes sends at a time.
-const asked = 10_000
+// lookupBatch is how many lookups FindQueues sends in one pipeline.
+const lookupBatch = 10_000
 
 // FindQueues returns for each id the queues that know it, in alphabetical order: none
 // for an id of nowhere. It costs two round trips, and one more for each further
@@ -123,9 +123,9 @@ func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, erro
 		return nil, err
 	}
 	homes := make([][]string, len(ids))
-	for from, all := 0, len(ids)*len(queues); from < all; from += asked {
+	for from, all := 0, len(ids)*len(queues); from < all; from += lookupBatch {
 		pipe := c.Redis.Pipeline()
-		known := make([]*redis.BoolCmd, min(asked, all-from))
+		known := make([]*redis.BoolCmd, min(lookupBatch, all-from))
 		for i := range known {
 			pair := from + i
 			known[i] = pipe.HExists(ctx, c.Keys.Of(queues[pair%len(queues)], "jobs"), ids[pair/len(queues)])

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -48,17 +47,8 @@ func (q QueueInfo) EmptyIn() (time.Duration, bool) {
 // QueueNames returns the registered queues in alphabetical order.
 func (c *Store) QueueNames(ctx context.Context) ([]string, error) {
 	names, err := c.Redis.SMembers(ctx, c.Keys.Shared("queues")).Result()
-	sort.Strings(names)
+	slices.Sort(names)
 	return names, Wrap("list queues", "", "", err)
-}
-
-// Queues describes every registered queue, as Describe.
-func (c *Store) Queues(ctx context.Context) ([]QueueInfo, error) {
-	names, err := c.QueueNames(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return c.Describe(ctx, names...)
 }
 
 // Describe describes the queues of these names in their order, in one round trip
@@ -82,18 +72,8 @@ func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, err
 	return out, errors.Join(broken...)
 }
 
-// Queue describes one queue. ErrNoQueue: nobody ever used it.
-func (c *Store) Queue(ctx context.Context, name string) (QueueInfo, error) {
-	if err := CheckName("queue", name); err != nil {
-		return QueueInfo{}, err
-	}
-	known, err := c.Redis.SIsMember(ctx, c.Keys.Shared("queues"), name).Result()
-	if err != nil {
-		return QueueInfo{}, Wrap("describe", name, "", err)
-	}
-	if !known {
-		return QueueInfo{}, Wrap("describe", name, "", ErrNoQueue)
-	}
+// DescribeOne is Describe for one queue.
+func (c *Store) DescribeOne(ctx context.Context, name string) (QueueInfo, error) {
 	n := c.describe(ctx, []string{name})[0]
 	if err := n.err(); err != nil {
 		return QueueInfo{}, Wrap("describe", name, "", err)
@@ -119,7 +99,7 @@ func (c *Store) describe(ctx context.Context, names []string) []queueCounts {
 	noScript := func(n queueCounts) bool { return IsNoScript(n.oldest.Err()) }
 	var err error
 	for try := 0; try < 5 && slices.ContainsFunc(all, noScript); try++ { // it may be flushed again meanwhile
-		_, err = OldestScript.Run(ctx, c.Redis, c.Keys.List(names[0], OldestScript.Keys), nil)
+		_, err = c.Run(ctx, OldestScript, names[0])
 		all = c.count(ctx, names)
 	}
 	for _, n := range all {
@@ -196,10 +176,7 @@ func (c *Store) Register(ctx context.Context, queues ...string) error {
 	return c.AddQueues(ctx, queues...)
 }
 
+// AddQueues is Register without the format check.
 func (c *Store) AddQueues(ctx context.Context, queues ...string) error {
-	members := make([]any, len(queues))
-	for i, q := range queues {
-		members[i] = q
-	}
-	return Wrap("register", "", "", c.Redis.SAdd(ctx, c.Keys.Shared("queues"), members...).Err())
+	return Wrap("register", "", "", c.Redis.SAdd(ctx, c.Keys.Shared("queues"), queues).Err())
 }

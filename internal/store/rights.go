@@ -85,35 +85,22 @@ var rights = []right{
 	{"exec", nil},
 }
 
-// optional are the commands that only one feature needs: a node works without them.
-var optional = []struct {
-	right
-	name    string // as ACL SETUSER takes it
-	feature string
-}{
-	{right{"memory", []any{"usage", nobody}}, "memory|usage", `"kelpie queues" shows how much memory each queue takes`},
-}
+// OptionalCommand is the one command that a node can work without, in ACL SETUSER syntax.
+const OptionalCommand = "memory|usage"
 
-// CheckOptional asks for the rights that only single features need. ErrRefused: the
-// sentence names these features, and the command that grants the rights.
+// CheckOptional checks that the Redis user may run OptionalCommand. If not, it returns
+// ErrRefused with the affected feature and the command that grants the permission.
 func (c *Store) CheckOptional(ctx context.Context) error {
-	ctx = checking(ctx)
-	text, absent := c.Keys.Shared("format"), c.Keys.Of(DefaultQueue, "absent")
-	var lacks, features []string
-	for _, o := range optional {
-		switch err := c.Redis.Do(ctx, o.words(text, absent)...).Err(); {
-		case err == nil || IsNil(err):
-		case !isAnswer(err):
-			return Wrap("check rights", "", "", err)
-		case lacksCommand(err):
-			lacks, features = append(lacks, "+"+o.name), append(features, o.feature)
-		}
+	switch err := c.Redis.Do(checking(ctx), "memory", "usage", c.Keys.Of(DefaultQueue, "absent")).Err(); {
+	case err == nil || IsNil(err):
+	case !isAnswer(err):
+		return Wrap("check rights", "", "", err)
+	case lacksCommand(err):
+		const feature = `"kelpie queues" needs to show the memory usage of each queue`
+		return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks optional rights, which %s: ACL SETUSER %s +%s",
+			ErrRefused, feature, c.user(), OptionalCommand))
 	}
-	if len(lacks) == 0 {
-		return nil
-	}
-	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks optional rights, with which %s: ACL SETUSER %s %s",
-		ErrRefused, strings.Join(features, ", "), c.user(), strings.Join(lacks, " ")))
+	return nil
 }
 
 // CheckRights asks, in one round trip that changes nothing, whether the user of
@@ -137,15 +124,16 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	var lacks []string
 	keys := false
 	for i, cmd := range commands {
-		switch err := cmd.Err(); {
+		err := cmd.Err()
+		switch kind, _ := Explain(err); {
 		case err == nil || IsNil(err):
 		case !isAnswer(err):
 			return Wrap("check rights", "", "", err)
 		case lacksCommand(err):
 			lacks = append(lacks, "+"+rights[i].command)
-		case lacksKey(err):
+		case strings.Contains(err.Error(), "NOPERM"): // the command is allowed, but the key is not
 			keys = true
-		case isLogin(err), isBusy(err):
+		case kind == ErrRefused, kind == ErrBusy:
 			return Wrap("check rights", "", "", err)
 		}
 	}
@@ -185,30 +173,6 @@ func isAnswer(err error) bool { return errors.As(err, new(redis.Error)) }
 // lacksCommand and lacksKey read the words of Redis 6.2 to 8 and of Valkey.
 func lacksCommand(err error) bool {
 	return strings.Contains(err.Error(), "NOPERM") && strings.Contains(err.Error(), "run the '")
-}
-
-func lacksKey(err error) bool {
-	return strings.Contains(err.Error(), "NOPERM") && !lacksCommand(err)
-}
-
-func isLogin(err error) bool {
-	kind, _ := Explain(err)
-	return kind == ErrRefused
-}
-
-func isBusy(err error) bool {
-	kind, _ := Explain(err)
-	return kind == ErrBusy
-}
-
-// OptionalCommands lists what only single features need, as ACL SETUSER takes it.
-func OptionalCommands() []string {
-	var names []string
-	for _, o := range optional {
-		names = append(names, o.name)
-	}
-	slices.Sort(names)
-	return names
 }
 
 // Commands lists what the user of a node must be allowed, sorted.

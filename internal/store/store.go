@@ -21,6 +21,11 @@ func New(rdb redis.UniversalClient, prefix string) *Store {
 	return &Store{Redis: rdb, Keys: Keys{prefix}}
 }
 
+// Run runs a script on the keys of a queue, or on the shared keys for SharedName.
+func (c *Store) Run(ctx context.Context, s *Script, queue string, args ...any) (Reply, error) {
+	return s.Run(ctx, c.Redis, c.Keys.List(queue, s.Keys), args)
+}
+
 // State is where a job is.
 type State string
 
@@ -179,18 +184,10 @@ func (c *Store) CheckFormat(ctx context.Context) error {
 	if IsNil(err) {
 		return nil // no node was here yet
 	}
-	if err == nil {
-		err = checkFormat(found)
+	if major, _, _ := strings.Cut(found, "."); err == nil && major != FormatVersion { // as in lua/beat.lua
+		err = foreign(found)
 	}
 	return Wrap("check format", "", "", err)
-}
-
-// checkFormat compares majors; lua/beat.lua does the same.
-func checkFormat(found string) error {
-	if major, _, _ := strings.Cut(found, "."); major == FormatVersion {
-		return nil
-	}
-	return foreign(found)
 }
 
 // foreign says what was found, and what to do.

@@ -15,7 +15,7 @@ import (
 // NewEpoch gives the holder of the sweeper lock a new epoch: higher than the last
 // one and than seen. ErrLockLost: lockValue is not what the lock holds.
 func (c *Store) NewEpoch(ctx context.Context, lockValue string, seen int64) (int64, error) {
-	r, err := RaiseScript.Run(ctx, c.Redis, c.Keys.List(SharedName, RaiseScript.Keys), []any{lockValue, seen})
+	r, err := c.Run(ctx, RaiseScript, SharedName, lockValue, seen)
 	if err != nil {
 		return 0, Wrap("raise", "", "", err)
 	}
@@ -27,7 +27,7 @@ func (c *Store) NewEpoch(ctx context.Context, lockValue string, seen int64) (int
 
 // RunAsSweeper calls a script whose reply may be FENCED.
 func (c *Store) RunAsSweeper(ctx context.Context, s *Script, queue string, args []any) (Reply, error) {
-	r, err := s.Run(ctx, c.Redis, c.Keys.List(queue, s.Keys), args)
+	r, err := c.Run(ctx, s, queue, args...)
 	return c.checkFence(s, queue, r, err)
 }
 
@@ -84,11 +84,8 @@ func (c *Store) NextDue(ctx context.Context, queues []string) []Due {
 	out := make([]Due, len(queues))
 	for i, q := range queues {
 		out[i] = Due{Queue: q, In: -1}
-		z, err := first[i].Result()
-		if err == nil {
-			err = now.Err()
-		}
-		switch {
+		z := first[i].Val()
+		switch err := cmp.Or(first[i].Err(), now.Err()); {
 		case err != nil:
 			out[i].Err = Wrap("look at", q, "", err)
 		case len(z) > 0:
@@ -146,7 +143,7 @@ const ReclaimBatch = 100
 // the record. Ids that it does not hold are left alone. Large bodies take more
 // than one step; with an error the Reclaimed are those of the steps before it.
 func (c *Store) Reclaim(ctx context.Context, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
-	return c.reclaim(ctx, queue, epoch, []any{session, node, ""}, ids)
+	return c.ReclaimBlaming(ctx, JobRef{}, queue, epoch, session, node, ids)
 }
 
 // ReclaimBlaming is Reclaim where it is known which job killed the session: this crash
@@ -155,12 +152,9 @@ func (c *Store) ReclaimBlaming(ctx context.Context, culprit JobRef, queue string
 	if culprit.Queue != queue {
 		culprit.ID = ""
 	}
-	return c.reclaim(ctx, queue, epoch, []any{session, node, culprit.ID}, ids)
-}
-
-func (c *Store) reclaim(ctx context.Context, queue string, epoch int64, of []any, ids []string) (out Reclaimed, err error) {
+	var out Reclaimed
 	for first := true; ; first = false {
-		args := append([]any{epoch}, of...)
+		args := []any{epoch, session, node, culprit.ID}
 		for _, id := range ids {
 			args = append(args, id)
 		}

@@ -37,23 +37,12 @@ func (s *Space) free(a *attempt) {
 	a.cancel(nil)
 }
 
-// cause says why the attempt's context ended, or nil.
-func (a *attempt) cause() error {
-	if a.ctx.Err() == nil {
-		return nil
-	}
-	return context.Cause(a.ctx)
-}
-
 // ring lets all attempts look whether they were cancelled.
 func (s *Space) ring() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for a := range s.attempts {
-		select {
-		case a.bell <- struct{}{}:
-		default:
-		}
+		notify(a.bell)
 	}
 }
 
@@ -65,15 +54,13 @@ func (s *Space) await(ctx context.Context, a *attempt, ended <-chan error) (_ *s
 	for {
 		select {
 		case returned := <-ended:
-			return a.claim.Judge(nodeName, a.cause(), returned), returned, nil
+			return a.claim.Judge(nodeName, context.Cause(a.ctx), returned), returned, nil
 		case <-over:
 			over = nil
-			timer := time.NewTimer(store.Overrun)
-			defer timer.Stop()
-			late = timer.C
+			late = time.After(store.Overrun)
 		case <-late:
 			late = nil
-			if left := a.claim.JudgeOverrun(nodeName, a.cause()); left != nil {
+			if left := a.claim.JudgeOverrun(nodeName, context.Cause(a.ctx)); left != nil {
 				return left, left.Err, nil
 			}
 		case <-a.bell:

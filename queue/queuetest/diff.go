@@ -81,14 +81,9 @@ func compare(where string, want, have any, out *[]string) {
 }
 
 func compareFields(where string, want, have map[string]any, out *[]string) {
-	names := map[string]bool{}
-	for name := range want {
-		names[name] = true
-	}
-	for name := range have {
-		names[name] = true
-	}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
+	both := maps.Clone(want)
+	maps.Copy(both, have)
+	for _, name := range slices.Sorted(maps.Keys(both)) {
 		path := where + "." + name
 		w, inWant := want[name]
 		h, inHave := have[name]

@@ -121,13 +121,16 @@ func misses(j job, all []Match) (differences []string) {
 	return differences
 }
 
-// wanted are the matches in words.
-func wanted(all []Match) string {
+// describe lists the matches for a failure message, in parentheses.
+func describe(all []Match) string {
 	var words []string
 	for _, m := range all {
 		if m.want != "" {
 			words = append(words, m.want)
 		}
 	}
-	return strings.Join(words, ", ")
+	if len(words) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(words, ", ") + ")"
 }

@@ -57,7 +57,7 @@ func (s *stream) write(p []byte) (int, error) {
 		return 0, io.ErrClosedPipe
 	}
 	s.data = append(s.data, p...)
-	s.ring()
+	notify(s.news)
 	return len(p), nil
 }
 
@@ -67,7 +67,14 @@ func (s *stream) read(p []byte) (int, error) {
 		if n > 0 || err != nil || len(p) == 0 {
 			return n, err
 		}
-		s.wait(deadline)
+		var timeout <-chan time.Time
+		if !deadline.IsZero() {
+			timeout = time.After(time.Until(deadline))
+		}
+		select {
+		case <-s.news:
+		case <-timeout:
+		}
 	}
 }
 
@@ -88,25 +95,11 @@ func (s *stream) have(p []byte) (n int, deadline time.Time, err error) {
 	return 0, s.deadline, s.ended
 }
 
-// wait returns when there may be something new, or at the deadline.
-func (s *stream) wait(deadline time.Time) {
-	if deadline.IsZero() {
-		<-s.news
-		return
-	}
-	timer := time.NewTimer(time.Until(deadline))
-	defer timer.Stop()
-	select {
-	case <-s.news:
-	case <-timer.C:
-	}
-}
-
 func (s *stream) until(deadline time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deadline = deadline
-	s.ring()
+	notify(s.news)
 }
 
 func (s *stream) close(why error) {
@@ -115,13 +108,13 @@ func (s *stream) close(why error) {
 	if s.ended == nil || why == io.ErrClosedPipe {
 		s.ended = why
 	}
-	s.ring()
+	notify(s.news)
 }
 
-// ring wakes the reader; the caller holds mu.
-func (s *stream) ring() {
+// notify signals on a channel with capacity 1 without blocking.
+func notify(c chan struct{}) {
 	select {
-	case s.news <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

@@ -28,10 +28,10 @@ func RequireEnqueued[In any](t testing.TB, s *Space, kind queue.Kind[In], match 
 	}
 	fit := fitting(all, match)
 	if want := times(match); want > 0 && len(fit) != want {
-		t.Fatalf("%d jobs of kind %s fit, want %d%s; %s", len(fit), kind.Name(), want, with(match), s.differences(t, kind.Name(), all, match))
+		t.Fatalf("%d jobs of kind %s fit, want %d%s; %s", len(fit), kind.Name(), want, describe(match), s.differences(t, kind.Name(), all, match))
 	}
 	if len(fit) == 0 {
-		t.Fatalf("no job of kind %s fits%s; %s", kind.Name(), with(match), s.differences(t, kind.Name(), all, match))
+		t.Fatalf("no job of kind %s fits%s; %s", kind.Name(), describe(match), s.differences(t, kind.Name(), all, match))
 	}
 	in, err := kind.Decode(fit[0].Payload)
 	if err != nil {
@@ -48,19 +48,9 @@ func RequireNotEnqueued[In any](t testing.TB, s *Space, kind queue.Kind[In], mat
 	if err != nil {
 		t.Fatalf("queuetest: %v", err)
 	}
-	fit := fitting(all, match)
-	if len(fit) == 0 {
-		return
+	if fit := fitting(all, match); len(fit) > 0 {
+		t.Fatalf("%d jobs of kind %s fit, want none%s:%s", len(fit), kind.Name(), describe(match), lines(fit, nil))
 	}
-	t.Fatalf("%d jobs of kind %s fit, want none%s:%s", len(fit), kind.Name(), with(match), lines(fit, nil))
-}
-
-// with repeats in a message what was looked for.
-func with(match []Match) string {
-	if w := wanted(match); w != "" {
-		return " (" + w + ")"
-	}
-	return ""
 }
 
 func times(match []Match) (n int) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -187,7 +188,7 @@ func (s *Space) Advance(d time.Duration) {
 	s.t.Helper()
 	s.mu.Lock()
 	s.ahead += max(d, 0)
-	now, clients := s.time(), append([]*queue.Client(nil), s.clients...)
+	now, clients := s.time(), slices.Clone(s.clients)
 	for a := range s.attempts {
 		if !now.Before(a.deadline) {
 			a.cancel(queue.ErrTimeout)
@@ -197,8 +198,8 @@ func (s *Space) Advance(d time.Duration) {
 	ctx := context.WithoutCancel(s.t.Context())
 	err := s.sweep(ctx)
 	for _, c := range clients { // else their next command would be one of long ago
-		_, told := c.Store().Now(ctx)
-		err = errors.Join(err, told)
+		_, clockErr := c.Store().Now(ctx)
+		err = errors.Join(err, clockErr)
 	}
 	if err != nil {
 		s.t.Errorf("queuetest: the clock could not be moved: %v", err)

@@ -201,8 +201,7 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 	if o.State == queue.Delayed {
 		o.Delay = (settlement.Delay + time.Millisecond - 1).Truncate(time.Millisecond)
 	}
-	var p *queue.PanicError
-	if errors.As(returned, &p) && p.Stack == nil && (t.Failed() || t.Skipped()) { // it ended by t.Fatal or t.Skip
+	if p, ok := errors.AsType[*queue.PanicError](returned); ok && p.Stack == nil && (t.Failed() || t.Skipped()) { // the handler called t.Fatal or t.Skip
 		t.FailNow()
 	}
 	return o, nil
