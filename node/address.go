@@ -14,7 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// checkAddresses applies the rules of a start. It does not look names up: they may appear
+// checkAddresses validates the addresses. It does not resolve names, which may appear in DNS
 // later.
 func (c Config) checkAddresses(e *ConfigError) {
 	if c.HTTP != "" {
@@ -35,7 +35,8 @@ func (c Config) checkAddresses(e *ConfigError) {
 	}
 }
 
-// checkGossip has package cluster check the addresses. It puts addresses in place of names.
+// checkGossip validates the addresses with package cluster, using placeholder IPs for host
+// names.
 func (c Config) checkGossip(e *ConfigError) {
 	try := cluster.Config{Name: "node", Bind: "0.0.0.0", Seeds: c.Join}
 	if c.Gossip != "" {
@@ -137,9 +138,9 @@ func brackets(s string) string {
 // long.
 const addressTimeout = 5 * time.Second
 
-// GossipAddresses returns the address that gossip binds on this machine, and the one that
-// other nodes use if it is another one. others are addresses of nodes besides Join. An error
-// is ErrConfig only if no later start could succeed.
+// GossipAddresses returns the address that gossip binds, and the advertised address if one is
+// configured. others are node addresses in addition to Join. An error is ErrConfig only if no
+// later start could succeed.
 func (c Config) GossipAddresses(ctx context.Context, others ...string) (bind, advertise string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, addressTimeout)
 	defer cancel()
@@ -151,7 +152,7 @@ func (c Config) GossipAddresses(ctx context.Context, others ...string) (bind, ad
 	}
 	host, port, err := net.SplitHostPort(c.Advertise)
 	if err != nil {
-		host, port = c.Advertise, "" // Check has seen to the rest
+		host, port = c.Advertise, "" // Check has validated it
 	}
 	if host, err = hostAddress(ctx, host); err != nil {
 		return "", "", fmt.Errorf("gossip advertise %q: %w", c.Advertise, err)
@@ -181,8 +182,8 @@ func (c Config) bindAddress(ctx context.Context, others []string) (string, error
 	return net.JoinHostPort(host, port), nil
 }
 
-// ownAddress returns the local address towards Redis. If Redis is on this machine and other
-// nodes are not, it is the one towards those.
+// ownAddress returns the local address of the route to Redis. If Redis is on this machine and
+// other nodes are not, it uses the route to those nodes.
 func (c Config) ownAddress(ctx context.Context, others []string) (string, error) {
 	network, addr := c.redisAddress()
 	ip, err := cluster.LocalAddr(ctx, network, addr)
@@ -200,7 +201,7 @@ func (c Config) ownAddress(ctx context.Context, others []string) (string, error)
 	return ip, nil
 }
 
-// wildcard returns all addresses of the family that leads to Redis.
+// wildcard returns the wildcard address of the IP family that reaches Redis.
 func (c Config) wildcard(ctx context.Context) string {
 	network, addr := c.redisAddress()
 	if ip, err := cluster.LocalAddr(ctx, network, addr); err == nil && netip.MustParseAddr(ip).Is6() {
@@ -265,7 +266,7 @@ func (n *Node) probeRedis(ctx context.Context) error {
 	if _, err := n.redis.data.Store().Server(ctx); err != nil && !permanent(err) {
 		return err
 	}
-	if err := n.meetRedis(ctx); err != nil {
+	if err := n.awaitRedis(ctx); err != nil {
 		return err
 	}
 	return n.redis.data.Store().CheckFormat(ctx)
@@ -295,7 +296,7 @@ func (n *Node) probeGossip(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	if _, _, err := net.SplitHostPort(bind); err != nil {
-		bind = net.JoinHostPort(bind, "0") // another port will do where the usual one is taken
+		bind = net.JoinHostPort(bind, "0") // any port will do if the default one is taken
 	}
 	l, err := net.Listen("tcp", bind)
 	if err != nil {

@@ -25,59 +25,59 @@ import (
 // Queue is a queue that a node serves.
 type Queue struct {
 	Name   string
-	Weight int // its share of the slots while others have work too; default 1
-	Max    int // handlers at a time on this node; 0: as many as Config.Workers
+	Weight int // share of the workers when several queues have jobs; default 1
+	Max    int // maximum of concurrent handlers on this node; 0: Config.Workers
 }
 
-// Config says what a node serves and how. Only Redis is required.
+// Config configures a node. Only Redis is required.
 type Config struct {
 	Redis  string // redis://, rediss://, unix:// or redis+sentinel://: see queue.Connect
-	Prefix string // of the job space, and the label of gossip; default "kelpie"
-	Name   string // of the node, [A-Za-z0-9._-]{1,80}; default the host's
-	// Instance tells nodes of one host apart: the default name is then HOST-INSTANCE.
+	Prefix string // key prefix (the namespace) and gossip label; default "kelpie"
+	Name   string // node name, [A-Za-z0-9._-]{1,80}; default: the host name
+	// Instance distinguishes nodes on one host: the default name becomes HOST-INSTANCE.
 	Instance string
 
-	Queues  []Queue // default one, "default"
-	Strict  bool    // serve queues in their order instead of by weight: a later one starves while an earlier one has work
-	Workers int     // handlers at a time, over all queues; default 10
+	Queues  []Queue // queues to serve; default: the queue "default"
+	Strict  bool    // serve queues in order instead of by weight; later queues can starve
+	Workers int     // maximum of concurrent handlers over all queues; default 10
 	// KindMax limits the handlers of a kind on this node, over all queues. See "Slots and
 	// limits" in the package comment.
 	KindMax map[string]int
 
-	// Gossip is "HOST:PORT", HOST an address, an interface or a host name, PORT 0
-	// for any free one; default the local address of the connection to Redis, with
-	// port 7946 or a free one. "off": no gossip.
+	// Gossip is the "HOST:PORT" that gossip binds, or "off". HOST is an IP address, an interface
+	// or a host name, and port 0 picks a free port. The default is the local address of the
+	// connection to Redis, with port 7946 or a free one.
 	Gossip    string
-	Advertise string // "HOST" or "HOST:PORT" by which the others reach this gossip; default what it binds
-	// GossipKeys encrypt gossip: the first one, and all decrypt. Each is 32 bytes in
-	// base64, a passphrase (see cluster.ParseKey), "redis" for the random key that
-	// the nodes share in Redis, or, alone, "off". Default "redis".
+	Advertise string // "HOST" or "HOST:PORT" that other nodes connect to; default: the bound address
+	// GossipKeys are the encryption keys for gossip. The first one encrypts, and all decrypt. A
+	// key is 32 bytes in base64, a passphrase (see cluster.ParseKey), or "redis" (the default) for
+	// a random key shared through Redis. The single entry "off" disables encryption.
 	GossipKeys []string
-	// GossipKeyFile holds such keys instead, one a line. It is read every 2 s,
-	// so that the keys of a cluster can change without a restart.
+	// GossipKeyFile is an alternative to GossipKeys: a file with one key per line. It is read
+	// every 2 s, so that keys can be rotated without a restart.
 	GossipKeyFile string
-	Join          []string // "HOST:PORT" of other nodes, besides those that Redis knows
-	Preset        string   // of gossip's failure detection: fast (default), lan or wan
-	// Links is a file of rules by which gossip drops, delays and repeats messages, for tests:
-	// see package cluster/faulty.
+	Join          []string // "HOST:PORT" of nodes to join, in addition to those registered in Redis
+	Preset        string   // timing of gossip's failure detection: fast (default), lan or wan
+	// Links is a file of rules that drop, delay and duplicate gossip messages, for tests. See
+	// package cluster/faulty.
 	Links string
 	// Stuck names a loop that blocks once the node has joined, for tests of supervisors.
 	Stuck string
 
 	HTTP     string // "HOST:PORT" of /livez, /readyz and /metrics; default off
-	StateDir string // remembers the last session, so that a restart recovers its jobs at once; default none
+	StateDir string // directory that records the last session, so that a restart recovers its jobs at once; default none
 
-	Heartbeat    time.Duration // default 0.5 s
-	Silence      time.Duration // after so long without a heartbeat, and with a witness, a node is marked dead; default 2 s
-	Lease        time.Duration // the same without a witness; default 15 s
-	DrainTimeout time.Duration // how long handlers may finish when the node stops; default 25 s
+	Heartbeat    time.Duration // interval between heartbeats; default 0.5 s
+	Silence      time.Duration // heartbeat time-out after which a node is declared dead if gossip confirms it; default 2 s
+	Lease        time.Duration // heartbeat time-out without that confirmation; default 15 s
+	DrainTimeout time.Duration // time for handlers to finish when the node stops; default 25 s
 
 	AllowEviction bool // start on a Redis whose maxmemory-policy deletes jobs when memory is full
 
-	Version string          // shown to others; default that of the main module
+	Version string          // reported to other nodes and operators; default: the version of the main module
 	Logger  *slog.Logger    // default: warnings and errors go to stderr; slog.DiscardHandler makes a node silent
-	Log     zerolog.Logger  // the same for programs that use zerolog; Logger goes first
-	Abort   <-chan struct{} // closed while the node drains: it hands back at once, and Run returns ErrAborted
+	Log     zerolog.Logger  // alternative for programs that use zerolog; Logger takes precedence
+	Abort   <-chan struct{} // close it to cut a drain short: jobs return to their queues, and Run returns ErrAborted
 
 	cluster func(*cluster.Config) // tests put faults between nodes
 	redis   func(*redis.Options)  // tests put faults between a node and Redis
@@ -92,7 +92,7 @@ var (
 
 // Fault is one thing that is wrong with a Config.
 type Fault struct {
-	Fields []string // those of Config that take part
+	Fields []string // the Config fields involved
 	Text   string   // field, value and rule
 }
 
@@ -278,15 +278,15 @@ func (n *Node) unservedLimits(e *ConfigError, c Config) {
 	}
 }
 
-// Settings are the fields of a Config that a running node can change.
+// Settings are the fields of a Config that can change while the node runs.
 type Settings struct {
 	Workers    int
-	Queues     []Queue // all that the node serves, and no others
+	Queues     []Queue // must name exactly the queues that the node serves
 	KindMax    map[string]int
 	GossipKeys []string
 }
 
-// Settings returns them with their defaults.
+// Settings returns the reloadable fields of c, with defaults filled in.
 func (c Config) Settings() Settings {
 	c = c.filled()
 	return Settings{c.Workers, c.Queues, c.KindMax, c.GossipKeys}

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	cancelGrace = time.Second            // for handlers to return after they were cancelled, as after a time-out
-	abortGrace  = 100 * time.Millisecond // after a second signal
-	drainNews   = 5 * time.Second        // between log lines while handlers run
+	cancelGrace   = time.Second            // for handlers to return after they were cancelled, as after a time-out
+	abortGrace    = 100 * time.Millisecond // after a second signal
+	drainLogEvery = 5 * time.Second        // between log lines while handlers run
 )
 
 // drain ends a session in named steps, each of which is bounded. The error is a *HandBackError
@@ -27,7 +27,7 @@ func (s *session) drain(fetching *sync.WaitGroup, stopSweeper, stopHard func()) 
 		n.pool.close()
 		s.enter(phaseDraining)
 		s.endPoll()
-		n.tellDraining()
+		n.announceDraining()
 		n.stalls.reset()
 	})
 	s.log.Info().Int("jobs", s.active()).Dur("drain_timeout_ms", n.cfg.DrainTimeout).Msg("draining")
@@ -51,12 +51,12 @@ func (s *session) drain(fetching *sync.WaitGroup, stopSweeper, stopHard func()) 
 		held := s.lock.Stats().Holding
 		stopSweeper()
 		if held {
-			n.tellLockFree()
+			n.announceLockFree()
 		}
 	})
 	switch {
 	case left != nil:
-		n.tellUnreturned(left)
+		n.logUnreturned(left)
 		return left
 	case aborted:
 		return ErrAborted
@@ -68,7 +68,7 @@ func (s *session) drain(fetching *sync.WaitGroup, stopSweeper, stopHard func()) 
 // returns true if abort cut it short.
 func (s *session) awaitHandlers(limit time.Duration, abort, lost <-chan struct{}) bool {
 	deadline := time.After(limit)
-	poll, report := time.Tick(10*time.Millisecond), time.Tick(drainNews)
+	poll, report := time.Tick(10*time.Millisecond), time.Tick(drainLogEvery)
 	for s.active() > 0 {
 		select {
 		case <-poll:
@@ -86,11 +86,11 @@ func (s *session) awaitHandlers(limit time.Duration, abort, lost <-chan struct{}
 }
 
 const (
-	handBackBound = 10 * time.Second       // for Redis to take everything back while it answers
-	handBackLeast = 2 * time.Second        // the same while it does not, and after a second signal
+	handBackBound = 10 * time.Second       // for returning all jobs while Redis responds
+	handBackLeast = 2 * time.Second        // the limit while Redis does not respond, and after a second signal
 	handBackCall  = time.Second            // for one call: if its reply is lost, there is time for another one
-	askEvery      = 250 * time.Millisecond // between questions whether Redis still answers
-	askFor        = 400 * time.Millisecond // for the reply to that
+	askEvery      = 250 * time.Millisecond // between probes of Redis
+	askFor        = 400 * time.Millisecond // time-out of a probe
 	idsInLine     = 100                    // ids in one error or line of the log
 )
 
@@ -138,8 +138,8 @@ func (e *HandBackError) ids(ended bool) (ids []string) {
 	return ids
 }
 
-// tellUnreturned logs the IDs of all these jobs.
-func (n *Node) tellUnreturned(e *HandBackError) {
+// logUnreturned logs the IDs of all these jobs.
+func (n *Node) logUnreturned(e *HandBackError) {
 	for what, ids := range map[string][]string{"jobs not handed back": e.ids(false), "results not delivered": e.ids(true)} {
 		for batch := range slices.Chunk(ids, idsInLine) {
 			n.log.Error().Strs("jobs", batch).Msg(what)
@@ -168,11 +168,11 @@ func (s *session) handBack(fetching *sync.WaitGroup, stopHard func()) *HandBackE
 	return s.unreturnedJobs()
 }
 
-// awaitHandBack waits for the fetchers as long as that may help. It returns whether all have
-// ended, and for how long Redis has not answered.
+// awaitHandBack waits until the fetchers end or waiting is pointless. It returns whether all
+// have ended, and how long Redis has been silent.
 func (s *session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Duration) {
 	began := time.Now()
-	heard, asked := began, began.Add(handBackLeast/2) // mostly all is over before the first question
+	heard, asked := began, began.Add(handBackLeast/2) // usually the fetchers end before the first probe
 	poll := time.Tick(20 * time.Millisecond)
 	for {
 		select {
@@ -198,8 +198,8 @@ func (s *session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Dur
 	}
 }
 
-// redisAnswers makes a small call. Heartbeats do not help here: the time-out of one is as long
-// as this node waits for a silent Redis.
+// redisAnswers probes Redis with a small call. Heartbeats are too slow for this: their
+// time-out equals handBackLeast.
 func (s *session) redisAnswers() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), askFor)
 	defer cancel()
@@ -212,7 +212,7 @@ func (s *session) allResultsSent() bool {
 	return !slices.ContainsFunc(s.fetchers, func(f *fetcher) bool { return f.jobs.pending() > 0 })
 }
 
-// hopeless reports that there is no use in waiting longer for Redis to take jobs back.
+// hopeless reports whether to stop waiting for Redis to take the jobs back.
 func hopeless(waited, silent time.Duration, aborted bool) bool {
 	return waited >= handBackLeast && (aborted || silent >= handBackLeast || waited >= handBackBound)
 }
@@ -260,7 +260,7 @@ func (s *session) applyDrain(drain bool) (news bool) {
 	if s.phase() != phaseLive || n.pool.pause(drain) == drain {
 		return false
 	}
-	n.tellDraining()
+	n.announceDraining()
 	n.stalls.reset()
 	if drain {
 		s.endPoll()

@@ -2,14 +2,14 @@ package node
 
 import "slices"
 
-// demand is a snapshot of the pool: who wants slots, and what there is. The fair share of a
-// queue follows from it alone.
+// demand is a snapshot of the pool's capacity and of the queues that want slots. It determines
+// the fair share of each queue.
 type demand struct {
 	size, used int
 	strict     bool
 	weight     int           // of the queues that want slots
 	first      int           // index of the first of them
-	without    []*queueSlots // those of them that have no slot, in their turn
+	without    []*queueSlots // those of them that have no slot, sorted byTurn
 }
 
 // demand takes the snapshot. The caller holds mu, as for all functions of this file.
@@ -30,7 +30,7 @@ func (p *pool) demand() demand {
 	return d
 }
 
-// byTurn puts the queue first that had the fewest slots by its weight.
+// byTurn orders queues by the slots that they have had, relative to their weight.
 func byTurn(a, b *queueSlots) int {
 	switch {
 	case a.turn < b.turn:
@@ -71,7 +71,7 @@ func (p *pool) wants(s *queueSlots) bool {
 	return s.hasBacklog && s.used < s.limit() && p.mayHaveJobs(s)
 }
 
-// join lets a queue that has jobs again begin at the present turn: it has saved up nothing.
+// join advances a queue that was idle to the current turn, so that idling earns no credit.
 func (p *pool) join(s *queueSlots) {
 	if !s.hasBacklog {
 		s.turn = max(s.turn, p.clock)

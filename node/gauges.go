@@ -15,7 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/sweeper"
 )
 
-// gauges are read at each scrape. They make no call.
+// gauges are read from memory at each scrape.
 type gauges struct{ n *Node }
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -105,7 +105,7 @@ func (s sample) gossip(h cluster.Health) {
 	s.gauge(gossipSick, float64(h.Score))
 	s.gauge(alone, boolean(h.Isolated))
 	s.counter(suspicions, h.Suspicions)
-	for _, trouble := range cluster.Troubles() { // from 0 on: one that comes with its first event shows no increase
+	for _, trouble := range cluster.Troubles() { // export zeros too, or increase() would miss the first event
 		s.counter(warnings, h.Warnings[trouble], string(trouble))
 	}
 }
@@ -154,7 +154,7 @@ func (t terms) plus(in *session) terms {
 	return t
 }
 
-// next makes s the present session, and keeps the counts of the last one.
+// next sets the current session and keeps the counts of the previous one.
 func (m *metrics) next(in *session) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

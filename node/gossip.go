@@ -34,7 +34,7 @@ func (n *Node) newGossip(ctx context.Context) (*cluster.Cluster, error) {
 		return nil, err
 	}
 	n.logKeys(keys, "gossip keys")
-	n.tellSession(n.first) // before the start: a later change may take seconds, and others need it to judge this session
+	n.announceSession(n.first) // before the start: a later change may take seconds, and others need it to judge this session
 	cfg := cluster.Config{
 		Name: n.cfg.Name, Label: n.cfg.Prefix, Bind: bind, Advertise: advertise, Preset: cluster.Preset(n.cfg.Preset),
 		Seeds: n.cfg.Join, Peers: n.peers, Beats: n.beats, Keys: keys, Log: n.log,
@@ -65,7 +65,7 @@ func (n *Node) beats(session string) bool {
 	return in != nil && in.watch.Fresh(session, time.Now())
 }
 
-// ever is longer than the age of any heartbeat. While Redis is away, all of them get old.
+// ever accepts heartbeats of any age. During a Redis outage all of them get old.
 const ever = math.MaxInt64
 
 // peers returns the gossip addresses of the other live nodes, from Redis.
@@ -97,8 +97,8 @@ func (n *Node) onMessage(_ string, msg []byte) {
 	}
 }
 
-// tellLockFree tells two members that the sweeper lock is free.
-func (n *Node) tellLockFree() {
+// announceLockFree tells two members that the sweeper lock is free.
+func (n *Node) announceLockFree() {
 	told := 0
 	for _, m := range n.alive() {
 		if m.Meta.Draining || told == 2 {
@@ -171,8 +171,8 @@ func (n *Node) peersLostRedis(heard time.Time) bool {
 	return n.gossip != nil && allLostRedis(n.gossip.Members(), heard)
 }
 
-// allLostRedis does not trust the silence of members that gossip lost after that time and that
-// still had Redis: this node may be the one that is cut off.
+// allLostRedis returns false if a member that still reached Redis disappeared after heard:
+// this node may be the one that is cut off.
 func allLostRedis(members []cluster.Member, heard time.Time) bool {
 	peers := false
 	for _, m := range members {
@@ -187,8 +187,8 @@ func allLostRedis(members []cluster.Member, heard time.Time) bool {
 	return peers
 }
 
-// tell changes what gossip says about this node.
-func (n *Node) tell(change func(*cluster.Meta)) {
+// announce updates the metadata that this node gossips.
+func (n *Node) announce(change func(*cluster.Meta)) {
 	n.metaMu.Lock()
 	defer n.metaMu.Unlock()
 	old := n.meta
@@ -198,18 +198,18 @@ func (n *Node) tell(change func(*cluster.Meta)) {
 	}
 }
 
-func (n *Node) tellRedis(ok bool) { n.tell(func(m *cluster.Meta) { m.RedisOK = ok }) }
+func (n *Node) announceRedis(ok bool) { n.announce(func(m *cluster.Meta) { m.RedisOK = ok }) }
 
-func (n *Node) tellDraining() {
-	n.tell(func(m *cluster.Meta) { m.Draining = n.session.Load().draining() })
+func (n *Node) announceDraining() {
+	n.announce(func(m *cluster.Meta) { m.Draining = n.session.Load().draining() })
 }
 
-func (n *Node) tellSession(session string) {
-	n.tell(func(m *cluster.Meta) { m.Session, m.HTTP = session, n.httpAddr() })
+func (n *Node) announceSession(session string) {
+	n.announce(func(m *cluster.Meta) { m.Session, m.HTTP = session, n.httpAddr() })
 }
 
-// meet connects once to every member with a new session. A later refusal is evidence only
-// after that.
+// meet connects once to every member with a new session. A refused connection counts as
+// evidence of death only after one has succeeded.
 func (n *Node) meet() {
 	for _, m := range n.alive() {
 		if m.Meta.Session != "" {

@@ -16,16 +16,16 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The words among gossip keys.
+// Special values of a gossip key.
 const (
 	keyRedis = "redis" // the random key that the nodes of a prefix share in Redis
 	keyOff   = "off"   // no encryption
 )
 
 const (
-	maxKeys     = 10
-	maxKeyFile  = 64 << 10
-	keyFileLook = 2 * time.Second
+	maxKeys      = 10
+	maxKeyFile   = 64 << 10
+	keyFileEvery = 2 * time.Second
 )
 
 // CheckGossipKey says what is wrong with one of Config.GossipKeys. Its errors never contain
@@ -40,7 +40,7 @@ func CheckGossipKey(key string) error {
 	return nil
 }
 
-// checkKeys checks each word and their combination.
+// checkKeys validates each key and their combination.
 func checkKeys(words []string) error {
 	seen := map[string]bool{}
 	for i, word := range words {
@@ -180,7 +180,7 @@ func keyWords(text []byte) (words []string, err error) {
 	if text, err = plaintext.Decode(text); err != nil {
 		return nil, fmt.Errorf("gossip key file: %w", err)
 	}
-	isEnd := func(r rune) bool { return r == '\n' || r == '\r' } // some editors write the second alone
+	isEnd := func(r rune) bool { return r == '\n' || r == '\r' } // some editors end lines with \r only
 	for line := range strings.FieldsFuncSeq(string(text), isEnd) {
 		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
 			words = append(words, line)
@@ -196,8 +196,8 @@ func keyWords(text []byte) (words []string, err error) {
 // changes nothing and is logged once.
 func (n *Node) watchKeys(ctx context.Context) {
 	var told string
-	for sleep(ctx, keyFileLook) {
-		err := n.lookAtKeys(ctx)
+	for sleep(ctx, keyFileEvery) {
+		err := n.reloadKeyFile(ctx)
 		switch {
 		case err == nil:
 			told = ""
@@ -208,7 +208,7 @@ func (n *Node) watchKeys(ctx context.Context) {
 	}
 }
 
-func (n *Node) lookAtKeys(ctx context.Context) error {
+func (n *Node) reloadKeyFile(ctx context.Context) error {
 	text, err := readKeyFile(n.cfg.GossipKeyFile)
 	if err != nil || bytes.Equal(text, n.keyText) {
 		return err

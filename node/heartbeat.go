@@ -180,8 +180,8 @@ func (s *session) heartbeatsAnswered(now time.Time) bool {
 	return s.lease.confirmed() && s.lease.silentFor(now) <= max(redisSilent, 2*s.node.cfg.Heartbeat)
 }
 
-// redisUp also holds for a node that sends no heartbeats because one of its own loops is
-// stalled.
+// redisUp is like heartbeatsAnswered, but stays true if a stalled loop has stopped the
+// heartbeats.
 func (s *session) redisUp(now time.Time) bool {
 	return s.heartbeatsAnswered(now) || s.lease.confirmed() && !s.node.redis.failures.isFailing("heartbeat")
 }
@@ -192,7 +192,7 @@ func (s *session) redisUp(now time.Time) bool {
 // answered heartbeat helps.
 func (s *session) checkLease(now time.Time) {
 	limit := s.node.cfg.Lease * 2 / 3
-	s.node.tellRedis(s.heartbeatsAnswered(now))
+	s.node.announceRedis(s.heartbeatsAnswered(now))
 	if s.node.peersLostRedis(now.Add(-s.lease.silentFor(now))) {
 		s.lease.extendByPeers(now, limit)
 	}
@@ -211,7 +211,7 @@ func (s *session) checkLease(now time.Time) {
 	}
 }
 
-// remoteFrom is the round-trip time from which two requests in flight pay.
+// remoteFrom is the round-trip time from which a second request in flight raises throughput.
 const remoteFrom = 900 * time.Microsecond
 
 // rttTracker finds the round-trip time to Redis: the duration of the fastest call of this

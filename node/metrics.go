@@ -25,16 +25,16 @@ type metrics struct {
 	own      []prometheus.Collector // without those of the Go runtime and the process
 
 	attempts *prometheus.CounterVec   // by queue, kind, outcome
-	stale    *prometheus.CounterVec   // refused settlements
+	stale    *prometheus.CounterVec   // refused results
 	wait     *prometheus.HistogramVec // due to start
-	late     *prometheus.HistogramVec // the same of jobs that were delayed
+	late     *prometheus.HistogramVec // the same for delayed jobs
 	run      *prometheus.HistogramVec
 	noKind   *prometheus.CounterVec
 	ignored  *prometheus.CounterVec
-	settles  prometheus.Histogram // of one exchange
+	settles  prometheus.Histogram // results per fetch
 	claims   prometheus.Histogram
 	calls    *prometheus.HistogramVec // round trips to Redis
-	failures *prometheus.CounterVec   // of them
+	failures *prometheus.CounterVec   // failed round trips
 	sessions prometheus.Counter
 
 	unknown unknownKinds
@@ -78,14 +78,14 @@ func newMetrics(n *Node) *metrics {
 		m.calls, m.failures, m.sessions, &gauges{n}, &redisGauges{n}}
 	m.registry.MustRegister(m.own...)
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	for _, q := range n.cfg.Queues { // a counter that comes with its first event shows no increase
+	for _, q := range n.cfg.Queues { // export zeros, or increase() would miss the first event
 		m.stale.WithLabelValues(q.Name)
 		m.noKind.WithLabelValues(q.Name)
 	}
 	return m
 }
 
-// kind bounds the label: a kind without a handler may be anything.
+// kind returns the label for a job. Unknown kinds share one, to bound the cardinality.
 func (m *metrics) kind(c *queue.Claim) string {
 	if m.n.handlers[c.Kind] == nil {
 		return "other"
@@ -93,24 +93,24 @@ func (m *metrics) kind(c *queue.Claim) string {
 	return c.Kind
 }
 
-// exchanged notes one answered exchange.
+// exchanged records one successful fetch.
 func (m *metrics) exchanged(settled, claimed int) {
 	m.settles.Observe(float64(settled))
 	m.claims.Observe(float64(claimed))
 }
 
-// meters are the metrics of one queue and kind. A node asks for them once, since
-// looking for labels costs more than counting.
+// meters caches the metrics of one queue and kind, since a label lookup costs more than
+// counting.
 type meters struct {
 	m         *metrics
 	queue     string
-	kind      string // as metrics call it
+	kind      string // the label value
 	wait, run prometheus.Observer
 	completed prometheus.Counter // the most frequent outcome
 }
 
 func (m *metrics) meters(queue, kind string) *meters {
-	m.ignored.WithLabelValues(queue, kind) // from 0 on
+	m.ignored.WithLabelValues(queue, kind) // export a zero
 	return &meters{
 		m: m, queue: queue, kind: kind, wait: m.wait.WithLabelValues(queue, kind), run: m.run.WithLabelValues(queue, kind),
 		completed: m.attempts.WithLabelValues(queue, kind, completed),
@@ -119,7 +119,7 @@ func (m *metrics) meters(queue, kind string) *meters {
 
 var completed = store.OutcomeComplete.String()
 
-// started notes the claim of a job that Redis gave out at its own time at.
+// started records how long a job waited. at is the time of the claim, by Redis's clock.
 func (k *meters) started(c *queue.Claim, at time.Time) {
 	if c.Attempt > 1 {
 		return // later attempts are due when their backoff is over, which is not kept

@@ -11,13 +11,13 @@ import (
 
 const (
 	monitorEvery   = 250 * time.Millisecond
-	redisSilent    = time.Second // without an answered heartbeat, or two heartbeats if that is more, Redis counts as lost
+	redisSilent    = time.Second // without a heartbeat reply for this long (at least two intervals), Redis counts as down
 	checkEvery     = 10 * time.Second
 	reconcileEvery = time.Minute
 )
 
-// monitor checks what no event tells: an uncertain lease, timeouts that come near, and
-// handlers that ignore the end of their context.
+// monitor polls for conditions that raise no event: an uncertain lease, approaching timeouts,
+// and handlers that ignore the end of their context.
 func (s *session) monitor(ctx context.Context, r *loopWatchdog) {
 	for r.sleep(ctx, monitorEvery) {
 		now := time.Now()
@@ -35,13 +35,13 @@ const (
 	stuckAgain = time.Minute      // between two warnings
 )
 
-// stallDetector finds out that jobs wait for long while this node claims none. A process may
-// send heartbeats and answer health checks although all its handlers hang. Its methods are
+// stallDetector detects that jobs have waited for a long time while this node claims none. A
+// process can send heartbeats and pass health checks although all its handlers hang. It is
 // safe for concurrent use.
 type stallDetector struct {
 	mu      sync.Mutex
 	waiting map[string]bool // queues that have jobs and are not paused, as their last replies said
-	since   time.Time       // when the first of them came
+	since   time.Time       // when waiting became non-empty
 	claimed time.Time
 	warned  time.Time
 }
@@ -86,8 +86,8 @@ func (p *stallDetector) idle(now time.Time) time.Duration {
 	return min(now.Sub(p.claimed), now.Sub(p.since))
 }
 
-// stuck reports that this has lasted for too long. It does so once a minute.
-func (p *stallDetector) stuck(now time.Time) (idle time.Duration, tell bool) {
+// stuck reports, at most once a minute, that jobs have been unclaimed for stuckAfter.
+func (p *stallDetector) stuck(now time.Time) (idle time.Duration, warn bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if idle = p.idle(now); idle < stuckAfter || now.Sub(p.warned) < stuckAgain {
@@ -107,8 +107,8 @@ func (s *session) checkStalled(now time.Time) {
 	if oldest == nil {
 		return
 	}
-	idle, tell := s.node.stalls.stuck(now)
-	if !tell {
+	idle, warn := s.node.stalls.stuck(now)
+	if !warn {
 		return
 	}
 	c := oldest.claim
@@ -117,8 +117,8 @@ func (s *session) checkStalled(now time.Time) {
 		Msg("all slots are taken, jobs wait and none was claimed; the job named here runs longest. If handlers hang, give their kind a shorter timeout; if not, more workers")
 }
 
-// stalledAfter is how long a loop may work without a pause. Calls to Redis have time-outs of
-// seconds, so no loop works that long without Redis either.
+// stalledAfter is how long a loop may work without a pause. Redis calls time out within
+// seconds, so an outage does not reach this limit.
 const stalledAfter = 30 * time.Second
 
 // loopWatchdog notices that a loop does not return to its next wait.
@@ -137,7 +137,7 @@ func (r *loopWatchdog) stalled(now time.Time) bool {
 	return since != 0 && now.Sub(r.born)-time.Duration(since) > stalledAfter
 }
 
-// sleep waits as a pause of the loop. It returns false when ctx ended first.
+// sleep waits with the watchdog paused. It returns false if ctx ends first.
 func (r *loopWatchdog) sleep(ctx context.Context, d time.Duration) bool {
 	r.end()
 	defer r.begin()
@@ -220,7 +220,7 @@ type Status struct {
 	Stuck string
 }
 
-// Status makes no call. It may be called at any time, also before and after Run.
+// Status returns the node's status without I/O. It may be called before, during and after Run.
 func (n *Node) Status() Status {
 	s, in := Status{Stage: Starting, Workers: n.pool.workers()}, n.session.Load()
 	if in == nil && !n.redisReady.Load() {
@@ -238,7 +238,7 @@ func (n *Node) Status() Status {
 		term := in.sweeper.Stats()
 		s.Stage, s.Sweeper, s.Epoch, s.Trouble = Working, term.Sweeping, term.Epoch, n.ready()
 		if in.draining() {
-			s.Stage, s.Trouble = Draining, nil // it was told to, and stays
+			s.Stage, s.Trouble = Draining, nil // drained by an operator; the node keeps running
 		}
 	case phaseDraining:
 		s.Stage = Draining

@@ -31,7 +31,7 @@ type Node struct {
 	client   ownClient
 	since    time.Time
 	first    string // ID of the first session; gossip has it from the start
-	starting bool   // no session has registered yet: an error that waiting does not solve ends the node
+	starting bool   // no session has registered yet, so a permanent error ends the node
 
 	pool       *pool
 	redis      *redisConns
@@ -78,11 +78,11 @@ func (n *Node) Check() error {
 	return e.orNil()
 }
 
-// Run joins the cluster and works until ctx ends. Then it drains and returns nil, a
-// HandBackError, or ErrAborted if Config.Abort cut the drain short. It waits for a Redis that
-// is not there yet. An error before the end of ctx is ErrConfig, queue.ErrRefused or
-// queue.ErrWrongType if something must be changed first. Any other one names what this machine
-// lacks at the moment, such as an address. Call Run once.
+// Run joins the cluster and runs jobs until ctx ends. Then it drains and returns nil, a
+// HandBackError, or ErrAborted if Config.Abort cut the drain short. It waits for Redis to
+// become reachable. If it fails before ctx ends, ErrConfig, queue.ErrRefused and
+// queue.ErrWrongType need a fix by an operator. Other errors may be temporary, such as an
+// address in use. Call Run once.
 func (n *Node) Run(ctx context.Context) (err error) {
 	defer n.client.close()
 	if err := n.Check(); err != nil {
@@ -108,7 +108,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer n.step("stop http", stopHTTP)
-	if err := n.meetRedis(ctx); err != nil {
+	if err := n.awaitRedis(ctx); err != nil {
 		return stopped(err)
 	}
 	leave, err := n.joinGossip(ctx)
@@ -116,7 +116,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return stopped(err)
 	}
 	defer n.step("leave gossip", leave)
-	n.condemnPredecessor(ctx)
+	n.markPredecessorDead(ctx)
 	n.restore(ctx)
 	return stopped(n.live(ctx))
 }
@@ -159,8 +159,8 @@ func (n *Node) awaitLeftovers(end func()) {
 	}
 }
 
-// meetRedis waits for Redis and checks that it is fit.
-func (n *Node) meetRedis(ctx context.Context) error {
+// awaitRedis waits for Redis and checks its version and settings.
+func (n *Node) awaitRedis(ctx context.Context) error {
 	s, err := n.redis.await(ctx)
 	if err != nil {
 		if errors.Is(err, queue.ErrCluster) || errors.Is(err, queue.ErrBadInput) || errors.Is(err, queue.ErrFormat) {
@@ -240,16 +240,15 @@ func (c *ownClient) close() {
 	}
 }
 
-// Handle makes h the handler of a kind on n. It is called before Run; a kind
-// with a bad name, with two handlers or with nil is reported by Run.
+// Handle registers h as the handler of a kind. Call it before Run, which reports an invalid
+// kind name, a duplicate handler or a nil handler.
 //
-// h runs on a goroutine of its own, as many at a time as Config.Workers. Its
-// context ends when the attempt's timeout is over, when the job is cancelled,
-// when the node stops or when it may have been replaced; context.Cause says
-// which (queue.ErrTimeout, ErrCancelled, ErrShutdown, ErrSessionLost). Without
-// error the job is completed. queue.Snooze, RetryIn, RetryAfter and Discard
-// decide otherwise, and any other error fails the attempt. The same job may run
-// elsewhere at the same time: use Job.Fence to guard effects of your own.
+// Each call of h runs in its own goroutine, up to Config.Workers at a time. Its context ends
+// when the attempt times out, the job is cancelled, the node stops, or the node may have been
+// declared dead; context.Cause returns queue.ErrTimeout, ErrCancelled, ErrShutdown or
+// ErrSessionLost. Returning nil completes the job. queue.Snooze, RetryIn, RetryAfter and
+// Discard choose another outcome, and any other error fails the attempt. The same job may run
+// elsewhere at the same time: use Job.Fence to guard your side effects.
 func Handle[In any](n *Node, kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) {
 	if h == nil {
 		n.faults = append(n.faults, Fault{Text: fmt.Sprintf("kind %q: its handler is nil", kind.Name())})

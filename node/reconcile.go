@@ -11,8 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// restore writes again what every node keeps in Redis: the registry of its queues and the
-// gossip key.
+// restore registers the node's queues and stores the gossip key, in case Redis lost them.
 func (n *Node) restore(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -21,7 +20,7 @@ func (n *Node) restore(ctx context.Context) {
 		err = n.restoreKey(ctx)
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
-		n.redis.tell("register the queues", err)
+		n.redis.warn("register the queues", err)
 	}
 }
 
@@ -40,9 +39,9 @@ func (n *Node) restoreKey(ctx context.Context) error {
 	return n.gossip.ReplaceKey(*old, key)
 }
 
-// condemnPredecessor marks the session dead whose process has ended, as the lock file of
+// markPredecessorDead marks the session dead whose process has ended, as the lock file of
 // the state directory proves.
-func (n *Node) condemnPredecessor(ctx context.Context) {
+func (n *Node) markPredecessorDead(ctx context.Context) {
 	prev := n.state.prev
 	for try := 0; prev != "" && try < 10; try++ {
 		call, cancel := context.WithTimeout(ctx, callTimeout)
@@ -56,7 +55,7 @@ func (n *Node) condemnPredecessor(ctx context.Context) {
 		case err == nil && !there, verdict == store.Absent:
 			return
 		case err != nil:
-			n.redis.tell("condemn the predecessor", err)
+			n.redis.warn("condemn the predecessor", err)
 		case verdict == store.Done:
 			n.log.Info().Str("predecessor", prev).Msg("the last process of this state directory is gone: its jobs are free at once")
 			return
@@ -77,7 +76,8 @@ func (s *session) checkReconnected() {
 	}
 }
 
-// requestReconcile has the claims compared in every queue that gave this session jobs.
+// requestReconcile schedules a comparison of claims in every queue that gave this session
+// jobs.
 func (s *session) requestReconcile() {
 	for _, f := range s.fetchers {
 		if f.served.Load() {
@@ -87,9 +87,9 @@ func (s *session) requestReconcile() {
 	}
 }
 
-// reconcileLoop compares claims with Redis, in case that one of them lost something. Every
-// 10 s it has the running jobs looked up, and all claims of one idle queue compared. Once a
-// minute it does the latter in all busy queues, and restores what every node keeps in Redis.
+// reconcileLoop schedules comparisons of claims, in case the node or Redis lost data. Every 10
+// s it checks the running jobs, and all claims of one idle queue. Once a minute it checks all
+// claims of the busy queues, and calls restore.
 func (s *session) reconcileLoop(ctx context.Context, w *loopWatchdog) {
 	for turn := 1; s.waitAndRestore(ctx, w, checkEvery); turn++ {
 		minute := turn%int(reconcileEvery/checkEvery) == 0
@@ -222,7 +222,7 @@ func (f *fetcher) abandon(a *attempt) {
 	}
 }
 
-// reconcileFailed has the next request claim nothing, and the comparison made again after it.
+// reconcileFailed makes the next request claim nothing, and repeats the comparison after it.
 func (f *fetcher) reconcileFailed(err error) {
 	f.mustReconcile = true
 	f.failing.Store(true)

@@ -82,7 +82,7 @@ func (r *redisConns) close() {
 func (r *redisConns) failed(part string, err error) {
 	if !isOwn(err) {
 		r.failures.failed(part, err, time.Now())
-		r.tell(part, err)
+		r.warn(part, err)
 	}
 }
 
@@ -91,8 +91,8 @@ func isOwn(err error) bool {
 	return errors.Is(err, queue.ErrClosed) || errors.Is(err, context.Canceled) || errors.Is(err, queue.ErrGone)
 }
 
-// tell logs a failure, without an effect on readiness.
-func (r *redisConns) tell(part string, err error) {
+// warn logs a failure without affecting readiness.
+func (r *redisConns) warn(part string, err error) {
 	r.limiter.Do(cause(err), func() { r.log.Warn().Err(err).Str("part", part).Msg("Redis: trouble") })
 }
 
@@ -103,11 +103,10 @@ func (r *redisConns) answered(part string) {
 	}
 }
 
-// ready says what fails at Redis, or nil.
+// ready returns the longest-lasting Redis failure, or nil.
 func (r *redisConns) ready() error { return r.failures.longest(time.Now()) }
 
-// await waits until Redis answers and can be written to. It returns an error that waiting
-// does not solve.
+// await waits until Redis responds and accepts writes, or an error is permanent.
 func (r *redisConns) await(ctx context.Context) (queue.Server, error) {
 	for try := 0; ; try++ {
 		call, cancel := context.WithTimeout(ctx, callTimeout)
@@ -274,8 +273,8 @@ func (t *failureTracker) longest(now time.Time) error {
 	return fmt.Errorf("%s fails for %v: %w", oldest, now.Sub(f.since).Round(time.Second), f.err)
 }
 
-// guard protects data of another major version of the format. When the reply to a heartbeat
-// tells of such data, the node sends only heartbeats until one succeeds, as if Redis was away.
+// guard protects data of another major format version. After a heartbeat reports such data,
+// the node sends only heartbeats until one succeeds, as during an outage.
 type guard struct{ foreign atomic.Bool }
 
 // observe learns from the result of a heartbeat.
@@ -319,7 +318,7 @@ type limitedLine struct {
 const (
 	maxCauses        = 1000
 	longestLogPause  = 15 * time.Second
-	newAfter         = 5 * time.Second // without a failure the next one is news
+	newAfter         = 5 * time.Second // after this long without a failure, the next one is logged at once
 	shortestLogPause = time.Second
 )
 

@@ -56,7 +56,7 @@ type session struct {
 	watch       *sweeper.Watch
 	lease       leaseTracker
 	rtt         rttTracker
-	connections atomic.Int64           // made by the pool for heartbeats until the last one
+	connections atomic.Int64           // redisConns.dials at the last heartbeat
 	holder      atomic.Pointer[string] // session that holds the sweeper lock
 	lock        *lock.Lock
 	sweeper     *sweeper.Sweeper
@@ -236,8 +236,8 @@ func (s *session) register(ctx context.Context) error {
 		s.log.Warn().Err(err).Msg("the next process here will not know of a crash of this one")
 	}
 	s.node.metrics.next(s)
-	s.node.tellSession(s.id)
-	counted := false // a heartbeat may have
+	s.node.announceSession(s.id)
+	counted := false // a heartbeat without a reply may have registered the session
 	for try := 0; ; try++ {
 		err := s.sendHeartbeat()
 		if err == nil || errors.Is(err, queue.ErrGone) || permanent(err) && s.node.starting {
@@ -320,7 +320,7 @@ func openStateDir(dir string) (*stateDir, error) {
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("%w: state directory %s: cannot be locked: %w", ErrConfig, dir, err)
 		}
-		return nil, fmt.Errorf("state directory %s: another process uses it", dir) // and may end
+		return nil, fmt.Errorf("state directory %s: another process uses it", dir) // not ErrConfig: that process may exit
 	}
 	s := &stateDir{file: f}
 	var last lastRun
@@ -358,7 +358,7 @@ func (s *stateDir) record(session string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.file.WriteAt(b, 0); err != nil { // over the old one, which needs no space on a full disk
+	if _, err := s.file.WriteAt(b, 0); err != nil { // overwriting works even on a full disk
 		return fmt.Errorf("state directory: %w", err)
 	}
 	if err := s.file.Truncate(int64(len(b))); err != nil {

@@ -28,7 +28,7 @@ type pool struct {
 	suspects      suspects
 	freed         chan struct{} // one slot: there are free slots, or a request was answered
 	closed        bool          // no more claims
-	paused        atomic.Bool   // the same until further notice; written under mu
+	paused        atomic.Bool   // no claims until resumed; written under mu
 	anyUnwatched  bool          // a queue is unwatched
 }
 
@@ -39,7 +39,7 @@ type queueSlots struct {
 	weight       int
 	max          atomic.Int64 // written under mu
 	used         int
-	turn         float64       // slots had so far by weight; the lowest one is next
+	turn         float64       // slots received, divided by weight; the lowest goes next
 	hasBacklog   bool          // jobs are known to wait there
 	waitingKinds []string      // the known jobs are only of these kinds, which were at their limits
 	inFlight     int           // requests that reserved slots
@@ -130,7 +130,7 @@ func (p *pool) slotsOf(queue string) *queueSlots {
 	return nil
 }
 
-// reserve takes free slots for a request, at most so many and no more than the fair share.
+// reserve takes up to most free slots for a request, within the queue's fair share.
 func (p *pool) reserve(s *queueSlots, most int) reservation {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,7 +212,7 @@ func (p *pool) offer() {
 	notify(p.freed)
 }
 
-// notify leaves an event in a channel of one slot.
+// notify signals on a channel with capacity 1 without blocking.
 func notify(event chan struct{}) {
 	select {
 	case event <- struct{}{}:
@@ -251,7 +251,7 @@ type kindCount struct {
 	n    int
 }
 
-// manyKinds is how many kinds a pool remembers of which nothing runs.
+// manyKinds is the size of runningKinds above which idle kinds are evicted.
 const manyKinds = 1000
 
 // count counts the running jobs of each kind, so that a kind can get a limit while its jobs
@@ -284,8 +284,8 @@ func (p *pool) running() (n int) {
 // maxSuspects is how many suspects run on a node at most.
 const maxSuspects = 16
 
-// suspects are jobs that ran when two nodes died. Only a few run at a time beside other
-// jobs, so that the next death of a node tells more about which one causes it.
+// suspects are jobs that were running during two node crashes. A node runs only a few at a
+// time, so that the next crash narrows down the cause.
 type suspects struct {
 	running  map[*queue.Claim]int // the places that each takes
 	reserved int

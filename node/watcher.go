@@ -16,7 +16,8 @@ import (
 const (
 	// longestWait bounds a wait for wake tokens, and so the delay by a lost token.
 	longestWait = time.Second
-	// replyWait bounds the wait for replies before that: it cannot be cut short.
+	// replyWait bounds the wait for pending replies before the wait for tokens, which cannot be
+	// interrupted.
 	replyWait = 250 * time.Millisecond
 )
 

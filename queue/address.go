@@ -23,7 +23,7 @@ import (
 // ErrBadInput.
 type URLError struct {
 	URL    string // without user and password
-	Reason string // names the part that is wrong; repeats nothing that may be a password
+	Reason string // names the invalid part; never contains a possible password
 }
 
 func (e *URLError) Error() string {
@@ -71,14 +71,14 @@ func wrongPart(address string, err error) string {
 	return strings.TrimPrefix(text, "redis: ")
 }
 
-// passwordBreaksOff reports a /, ? or # in a password: the host seems to end
-// there, and an @ follows that belongs to no parameter.
+// passwordBreaksOff reports whether the password has an unescaped /, ? or #. The host then
+// seems to end there, and an @ follows that belongs to no parameter.
 func passwordBreaksOff(rest string) bool {
 	end, at := strings.IndexAny(rest, "/?#"), strings.LastIndexByte(rest, '@')
 	return end > 0 && at > end && !strings.Contains(rest[end:at], "=")
 }
 
-// wrongHost finds what is wrong before the path.
+// wrongHost explains a parse error in the user, password, host or port.
 func wrongHost(rest string, err error) string {
 	switch text := err.Error(); {
 	case errors.As(err, new(url.EscapeError)):
@@ -93,13 +93,8 @@ func wrongHost(rest string, err error) string {
 	return "the host is not understood"
 }
 
-// identity is by what files a client and a server know each other. The addresses
-// name them, so that no secret stands in a command line or in an environment:
-//
-//	ca             PEM, whom to trust in place of the authorities of the system
-//	cert, key      PEM, what the client shows
-//	server_name    the name in the server's certificate, if it is not the host's
-//	password_file  the password is what the file holds, without its line's end
+// identity holds the URL parameters with which client and server authenticate each other; see
+// Connect. Secrets stay in files, out of command lines and the environment.
 //
 // cert, key and password_file are read anew for each connection, so that they
 // can be changed while the program runs; ca is read once.
@@ -107,7 +102,7 @@ type identity struct {
 	ca, cert, key, serverName, passwordFile string
 }
 
-// takeIdentity takes what belongs to an identity out of an address.
+// takeIdentity removes the identity parameters from an address and returns them.
 func takeIdentity(address string) (rest string, id identity, err error) {
 	rest, query, has := strings.Cut(address, "?")
 	if !has {
@@ -160,10 +155,10 @@ func (id identity) apply(o *redis.Options) error {
 		}
 	}
 	if id.cert != "" {
-		if _, err := id.show(nil); err != nil {
+		if _, err := id.certificate(nil); err != nil {
 			return err
 		}
-		o.TLSConfig.GetClientCertificate = id.show
+		o.TLSConfig.GetClientCertificate = id.certificate
 	}
 	if id.passwordFile != "" {
 		if o.Password != "" {
@@ -178,8 +173,8 @@ func (id identity) apply(o *redis.Options) error {
 	return nil
 }
 
-// show reads what the client shows, for each connection anew.
-func (id identity) show(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+// certificate loads the client certificate. It runs for each connection.
+func (id identity) certificate(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	cert, err := readText(id.cert)
 	if err != nil {
 		return nil, fileFault("cert", err)
@@ -195,7 +190,7 @@ func (id identity) show(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	return &pair, nil
 }
 
-// login reads the password, for each connection anew.
+// login reads the password file. It runs for each connection.
 func (id identity) login(user string) (string, string, error) {
 	b, err := readText(id.passwordFile)
 	password := strings.TrimRight(string(b), "\r\n")
@@ -208,7 +203,7 @@ func (id identity) login(user string) (string, string, error) {
 	return user, password, nil
 }
 
-// readText reads a file as people save it: with a byte-order mark, or in UTF-16.
+// readText reads a text file that may have a byte-order mark or be in UTF-16.
 func readText(path string) ([]byte, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -221,19 +216,19 @@ func fileFault(what string, err error) error {
 	return fmt.Errorf("%s of the Redis address: %w%w", what, err, store.BadInput)
 }
 
-// isSentinel reports an address of Sentinels, whatever else is wrong with it.
+// isSentinel reports whether address has a Sentinel scheme. It does not validate the rest.
 func isSentinel(address string) bool {
 	return strings.HasPrefix(address, "redis+sentinel://") || strings.HasPrefix(address, "rediss+sentinel://")
 }
 
-// failover is a master by its name, and the Sentinels that know where it is.
+// failover is a parsed Sentinel address.
 type failover struct {
 	master    string
 	sentinels []string
 	user      string // of the Sentinels
 	password  string
 	server    *redis.Options // of the servers
-	id        identity       // towards both
+	id        identity       // for both servers and Sentinels
 }
 
 const sentinelPort = "26379"
@@ -280,7 +275,7 @@ func parseSentinel(address string) (*failover, error) {
 		return nil, badURL(address, wrongPart(server, err))
 	}
 	if f.server.TLSConfig != nil {
-		f.server.TLSConfig.ServerName = "" // that of whom is dialled
+		f.server.TLSConfig.ServerName = "" // verify the name of each dialled host
 	}
 	return f, nil
 }
@@ -298,8 +293,8 @@ func printable(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) < 0
 }
 
-// connect follows the master: go-redis hears of a switch from the Sentinels,
-// drops its connections and asks them again before it dials.
+// connect returns a client that follows the master. When the Sentinels announce a failover,
+// go-redis drops its connections and asks them for the new address.
 func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	if err := f.id.apply(f.server); err != nil {
 		return nil, err
@@ -311,7 +306,7 @@ func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	o.MasterName, o.SentinelAddrs, o.SentinelUsername, o.SentinelPassword = f.master, f.sentinels, f.user, f.password
 	rdb := redis.NewFailoverClient(o)
 	rdb.AddHook(masterSearch(f.master))
-	tellFaults(rdb)
+	addErrorHooks(rdb)
 	return rdb, nil
 }
 
@@ -327,9 +322,8 @@ func failoverOptions(server *redis.Options) *redis.FailoverOptions {
 	return o
 }
 
-// masterSearch names what went wrong on the way to the master. That no Sentinel knows
-// the name is an empty answer to a question of the library's own: passed on as
-// it is, it would be taken for an empty answer of Redis, such as "no such job".
+// masterSearch explains failures to find the master. If no Sentinel knows its name, go-redis
+// returns redis.Nil, which callers would mistake for "no such job".
 func masterSearch(master string) dialHook {
 	return func(next redis.DialHook) redis.DialHook {
 		return func(ctx context.Context, network, addr string) (net.Conn, error) {

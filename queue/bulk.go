@@ -25,7 +25,7 @@ type Progress struct {
 // filter it needs one round trip, otherwise it reads the jobs. ErrNoQueue: there is no
 // such queue.
 func (c *Client) Count(ctx context.Context, queue string, s State, f Filter) (int64, error) {
-	if err := c.bulkable(ctx, queue, s, f, States); err != nil {
+	if err := c.checkBulk(ctx, queue, s, f, States); err != nil {
 		return 0, store.Wrap("count", queue, "", err)
 	}
 	if !f.reads() && len(f.IDs) == 0 {
@@ -71,8 +71,8 @@ func checkState(queue string, s State) error {
 	return nil
 }
 
-// bulkable validates the arguments of a bulk operation.
-func (c *Client) bulkable(ctx context.Context, queue string, s State, f Filter, allowed []State) error {
+// checkBulk validates the arguments of a bulk operation.
+func (c *Client) checkBulk(ctx context.Context, queue string, s State, f Filter, allowed []State) error {
 	if err := checkState(queue, s); err != nil {
 		return err
 	}
@@ -120,19 +120,19 @@ func (c *Client) RetryAll(ctx context.Context, queue string, f Filter) iter.Seq2
 	return c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", act})
 }
 
-// bulk is one act on many jobs.
+// bulk describes an operation on many jobs.
 type bulk struct {
 	op, queue string
 	state     State
 	filter    Filter
 	allowed   []State
-	done      string // letters of the outcome that mean it
+	done      string // outcome letters that mean success
 	act       func(ctx context.Context, ids []string) (string, error)
 }
 
 func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 	return func(yield func(Progress, error) bool) {
-		if err := c.bulkable(ctx, b.queue, b.state, b.filter, b.allowed); err != nil {
+		if err := c.checkBulk(ctx, b.queue, b.state, b.filter, b.allowed); err != nil {
 			yield(Progress{}, store.Wrap(b.op, b.queue, "", err))
 			return
 		}
@@ -193,12 +193,12 @@ type Filter struct {
 	Limit        int       // maximum number of jobs; 0: no limit
 }
 
-// reads reports that a job must be looked at to know whether it fits.
+// reads reports whether the filter needs the record of each job.
 func (f *Filter) reads() bool {
 	return len(f.Kinds) > 0 || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || !f.Since.IsZero() || !f.Until.IsZero()
 }
 
-// check names the first field outside its rule.
+// check returns an error for the first invalid field.
 func (f *Filter) check() error {
 	for _, kind := range f.Kinds {
 		if err := CheckName("kind", kind); err != nil {
@@ -239,7 +239,7 @@ func (f *Filter) Fits(r *Record) bool {
 		(f.Since.IsZero() || !at.Before(f.Since)) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until))
 }
 
-// whenOf is the time of a job that Since and Until mean.
+// whenOf returns the time that Since and Until are compared with.
 func whenOf(r *Record) time.Time {
 	switch r.State {
 	case Delayed:

@@ -60,19 +60,19 @@ func Connect(address string, tune ...func(*redis.Options)) (*redis.Client, error
 		t(o)
 	}
 	rdb := redis.NewClient(o)
-	tellFaults(rdb)
+	addErrorHooks(rdb)
 	return rdb, nil
 }
 
-// CheckURL says in one sentence what is wrong with an address for Connect. The sentence
-// has no password. Files that the address names are not read.
+// CheckURL validates an address for Connect. The error never contains the password. Files that
+// the address names are not read.
 func CheckURL(address string) error {
 	_, _, err := Endpoints(address)
 	return err
 }
 
-// Endpoints returns where an address leads first, without its secrets: the
-// server, or the Sentinels. network is tcp or unix.
+// Endpoints returns the network addresses of the server or the Sentinels, without credentials.
+// network is tcp or unix.
 func Endpoints(address string) (network string, addrs []string, err error) {
 	if isSentinel(address) {
 		f, err := parseSentinel(address)
@@ -127,16 +127,15 @@ func serverOptions(address string) (*redis.Options, identity, error) {
 	o.ContextTimeoutEnabled = true
 	o.PoolSize = cmp.Or(o.PoolSize, 5*runtime.GOMAXPROCS(0))
 	o.PipelinePoolSize = -1
-	o.Protocol = 2 // answers are lists and strings; miniredis speaks it whole
+	o.Protocol = 2 // replies are lists and strings, and miniredis supports RESP2 fully
 	o.DisableIdentity = true
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	o.ConnMaxIdleTime = cmp.Or(o.ConnMaxIdleTime, idleFor)
 	return o, id, nil
 }
 
-// idleFor is how long a connection may lie unused. Firewalls and load balancers
-// forget one after a minute or more, without a word to either end; the next
-// command on it would wait for its whole time-out.
+// idleFor is how long a connection may stay idle. Firewalls and load balancers silently drop
+// connections after a minute or more, and the next command would then time out.
 const idleFor = 30 * time.Second
 
 // dialHook is a hook of go-redis that only changes how connections are made.
@@ -148,14 +147,14 @@ func (dialHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proces
 	return next
 }
 
-// redact hides a password: all before the last "@" but the scheme, also where
-// somebody forgot the scheme. What is no URL hides whole.
+// redact hides everything between the scheme and the last "@", even if the scheme is missing.
+// It hides the whole address if that is not a URL.
 func redact(address string) string {
 	scheme, rest, hasScheme := strings.Cut(address, "://")
 	if !hasScheme {
 		scheme = ""
 	}
-	if isSentinel(address) { // a list of hosts is no host to a URL
+	if isSentinel(address) { // url.Parse does not accept a list of hosts
 		rest, _, _ = strings.Cut(rest, "?")
 		return scheme + "://..." + store.Shorten(rest[strings.LastIndexByte(rest, '@')+1:], 100)
 	}
@@ -171,15 +170,16 @@ func redact(address string) string {
 	return store.Shorten(address, 120)
 }
 
-// tellFaults makes the errors of a pool name their cause: what Redis said
-// before it closed a connection, TLS on one side only, the key of a wrong type.
-func tellFaults(rdb *redis.Client) {
-	rdb.AddHook(greeting(rdb.Options().TLSConfig != nil))
+// addErrorHooks adds hooks that make errors name their cause: the reason why Redis closed a
+// connection, a TLS mismatch, or the key that has the wrong type.
+func addErrorHooks(rdb *redis.Client) {
+	rdb.AddHook(explainDial(rdb.Options().TLSConfig != nil))
 	rdb.AddHook(store.KeyNamer{Redis: rdb})
 }
 
-// greeting looks at how a connection begins, and how it fails to.
-func greeting(secure bool) dialHook {
+// explainDial detects a TLS mismatch. It reports every failure to connect as a dial error, so
+// that callers know that nothing was sent.
+func explainDial(secure bool) dialHook {
 	return func(next redis.DialHook) redis.DialHook {
 		return func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := next(ctx, network, addr)
@@ -205,20 +205,20 @@ type socket interface {
 	syscall.Conn
 }
 
-// plainConn is a connection without TLS.
+// plainConn is a connection without TLS that reports why the server closed it.
 type plainConn struct {
 	socket
-	answered atomic.Bool
-	farewell atomic.Pointer[lastWords] // why Redis closes it
+	answered  atomic.Bool
+	rejection atomic.Pointer[rejectionError] // why Redis closes it
 }
 
-// alert begins what a server says in TLS to a client that does not speak it.
+// alert is the start of the TLS alert that a server sends to a client without TLS.
 const alert = "\x15\x03"
 
 func (c *plainConn) Read(p []byte) (int, error) {
 	n, err := c.socket.Read(p)
 	if c.answered.Load() {
-		return n, c.why(err)
+		return n, c.explain(err)
 	}
 	text := string(p[:min(n, 200)])
 	switch {
@@ -226,7 +226,7 @@ func (c *plainConn) Read(p []byte) (int, error) {
 		return 0, ErrWantsTLS
 	case n > 0:
 		c.answered.Store(true)
-		c.heard(text)
+		c.saveRejection(text)
 	case store.ConnectionLost(err):
 		err = fmt.Errorf("%w: %w", ErrWantsTLS, err)
 	}
@@ -235,41 +235,41 @@ func (c *plainConn) Read(p []byte) (int, error) {
 
 func (c *plainConn) Write(p []byte) (int, error) {
 	n, err := c.socket.Write(p)
-	if err != nil && store.ConnectionLost(err) && c.farewell.Load() == nil { // what Redis said may still be unread
+	if err != nil && store.ConnectionLost(err) && c.rejection.Load() == nil { // what Redis said may still be unread
 		text := make([]byte, 200)
 		_ = c.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
 		unread, _ := c.socket.Read(text)
-		c.heard(string(text[:unread]))
+		c.saveRejection(string(text[:unread]))
 	}
-	return n, c.why(err)
+	return n, c.explain(err)
 }
 
-// heard keeps the first answer if Redis closes the connection behind it. The library
-// may have read it as the answer to a command of its own.
-func (c *plainConn) heard(text string) {
+// saveRejection saves the first reply if it rejects the connection. go-redis may consume it as the
+// reply to one of its own commands.
+func (c *plainConn) saveRejection(text string) {
 	line, _, _ := strings.Cut(text, "\r\n")
 	if said, isError := strings.CutPrefix(line, "-"); isError && (strings.Contains(said, "max number of clients") || strings.HasPrefix(said, "DENIED")) {
-		c.farewell.Store(new(lastWords(said)))
+		c.rejection.Store(new(rejectionError(said)))
 	}
 }
 
-// why returns what Redis said before it closed the connection, if it did.
-func (c *plainConn) why(err error) error {
-	if said := c.farewell.Load(); said != nil && store.ConnectionLost(err) {
+// explain replaces a lost-connection error with the rejection from Redis, if there was one.
+func (c *plainConn) explain(err error) error {
+	if said := c.rejection.Load(); said != nil && store.ConnectionLost(err) {
 		return *said
 	}
 	return err
 }
 
-// lastWords is an error that Redis sent before any command.
-type lastWords string
+// rejectionError is an error that Redis sent before any command.
+type rejectionError string
 
-func (r lastWords) Error() string { return string(r) }
-func (lastWords) RedisError()     {}
+func (r rejectionError) Error() string { return string(r) }
+func (rejectionError) RedisError()     {}
 
 // Server describes a Redis server as far as it matters to jobs, such as its Version and
 // whether it keeps them (AOF, RDB, Eviction). Warnings says what endangers jobs.
 type Server = store.Server
 
-// MinVersion is the oldest Redis that keeps what Kelpie promises.
+// MinVersion is the oldest Redis version on which all of Kelpie's guarantees hold.
 const MinVersion = store.MinVersion

@@ -17,7 +17,7 @@ import (
 
 const (
 	listedGroups = 200     // that DeadGroups returns
-	maxCauses    = 100_000 // that it counts in a queue, which keeps as many dead jobs
+	maxCauses    = 100_000 // counted per queue; equals the number of dead jobs that a queue keeps
 	maxCauseText = 200     // bytes
 )
 
@@ -107,8 +107,7 @@ func lastError(r *Record) string {
 	return r.Errors[0].Error
 }
 
-// causeOf returns the code of what a job failed of last; "" for one that has not
-// failed.
+// causeOf returns the cause code of a job's last failure, or "" if it has not failed.
 func causeOf(r *Record) string {
 	if len(r.Errors) == 0 && r.State != Dead {
 		return ""
@@ -118,8 +117,7 @@ func causeOf(r *Record) string {
 
 var causeEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// causeCode must not change: people keep the codes, and programs of two releases
-// share a job space.
+// causeCode must stay stable: users save the codes, and two releases can share a namespace.
 func causeCode(kind, text string) string {
 	sum := sha256.Sum256([]byte(kind + "\n" + text))
 	return strings.ToLower(causeEncoding.EncodeToString(sum[:5]))

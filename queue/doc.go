@@ -1,6 +1,6 @@
 // Package queue enqueues jobs in Redis, finds them and manages them. Nodes run them; see
-// package node. All clients and nodes with the same Redis and Options.Prefix share one job
-// space: the same queues and jobs.
+// package node. All clients and nodes with the same Redis and Options.Prefix share one
+// namespace: the same queues and jobs.
 //
 // # Enqueue
 //

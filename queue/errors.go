@@ -26,7 +26,7 @@ var (
 	ErrCluster     = store.ErrCluster     // Redis runs in cluster mode, which is not supported
 )
 
-// Errors that only nodes meet.
+// Errors that only nodes receive.
 var (
 	ErrGone      = store.ErrGone      // the session was declared dead
 	ErrStale     = store.ErrStale     // a newer command came before; this one may have been applied earlier
@@ -34,7 +34,7 @@ var (
 	ErrLockLost  = store.ErrLockLost  // the caller does not hold the sweeper lock
 )
 
-// Causes of the end of a handler's context. context.Cause returns them.
+// Reasons why a handler's context ends. context.Cause returns them.
 var (
 	ErrShutdown    = store.ErrShutdown    // the node stops; the job goes back to its queue
 	ErrSessionLost = store.ErrSessionLost // another node may run this job now

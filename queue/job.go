@@ -48,7 +48,7 @@ type JobOptions struct {
 //	queue.JobOptions{Priority: queue.Priority(3)}
 func Priority(p int) *int { return &p }
 
-// merge lays later options over earlier ones, field by field.
+// merge combines options field by field. Later ones override earlier ones.
 func merge(all []JobOptions) (m JobOptions) {
 	for i := range all {
 		m.apply(&all[i])
@@ -82,11 +82,11 @@ func override[T comparable](to *T, from T) {
 	}
 }
 
-// priorities are what checked options point to, so that nobody can change them: only
-// read.
+// priorities is read-only. Validated options point into it, so that a caller cannot change a
+// priority after the check.
 var priorities = [...]int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}
 
-// check names the first field outside its rule, and fills in the defaults.
+// check fills in the defaults and returns an error for the first invalid field.
 func (o *JobOptions) check() error {
 	o.Queue = cmp.Or(o.Queue, DefaultQueue)
 	o.MaxAttempts = cmp.Or(o.MaxAttempts, DefaultMaxAttempts)
@@ -185,7 +185,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 	return r, h
 }
 
-// place says where the record was found.
+// place sets the state and the fields that depend on it.
 func (r *Record) place(s State, score float64, token string, h store.Header) {
 	r.State = s
 	switch s {
@@ -202,7 +202,7 @@ func (r *Record) place(s State, score float64, token string, h store.Header) {
 	}
 }
 
-// read returns a job that is known by a valid id.
+// read is Job without validation of the arguments.
 func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 	for look := 1; ; look++ {
 		pipe := c.store.Redis.Pipeline()
@@ -215,7 +215,7 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 		}
 		where := after.Place()
 		if before.Place() != where && look < store.MaxLookups {
-			continue // it moved: what was read may be of two moments
+			continue // the job moved, so the replies may be inconsistent
 		}
 		if body.Err() != nil {
 			return Record{}, store.Wrap("read", queue, id, errNowhere)
@@ -239,8 +239,8 @@ func (r *Record) StartedAt() time.Time {
 	return time.UnixMicro(r.Fence).UTC().Truncate(time.Millisecond)
 }
 
-// CheckName returns an error if name cannot be the name of a queue, kind or node; the
-// error calls it what.
+// CheckName returns an error if name is not valid for a queue, kind or node. what labels the
+// name in the error, for example "queue".
 func CheckName(what, name string) error { return store.CheckName(what, name) }
 
 // CheckID returns an error if a job cannot have this id.

@@ -14,7 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// page is how many jobs a list reads in one step, and a bulk act acts on.
+// page is how many jobs a listing or a bulk operation handles in one step.
 const page = 100
 
 // Jobs lists the jobs of a queue in one state, without their payloads. Waiting jobs come
@@ -48,7 +48,7 @@ func (c *Client) Jobs(ctx context.Context, queue string, s State) iter.Seq2[Reco
 	}
 }
 
-// match is an id in its place, and its record once peek has read it.
+// match is a job id with its score or token. peek fills in the record.
 type match struct {
 	id, token string
 	score     float64
@@ -65,7 +65,7 @@ type idPage struct {
 // last id of the previous one, so jobs that leave meanwhile do not shift the rest.
 func (c *Client) pages(ctx context.Context, queue string, s State, spans []span) iter.Seq2[idPage, error] {
 	if s == Active {
-		return c.byToken(ctx, queue)
+		return c.activePages(ctx, queue)
 	}
 	return func(yield func(idPage, error) bool) {
 		for _, part := range spans {
@@ -90,8 +90,8 @@ func (c *Client) pages(ctx context.Context, queue string, s State, spans []span)
 	}
 }
 
-// byToken pages through the active jobs, by the start of their attempts.
-func (c *Client) byToken(ctx context.Context, queue string) iter.Seq2[idPage, error] {
+// activePages pages through the active jobs, by the start of their attempts.
+func (c *Client) activePages(ctx context.Context, queue string) iter.Seq2[idPage, error] {
 	return func(yield func(idPage, error) bool) {
 		var all []match
 		for e, err := range c.store.ActiveJobs(ctx, queue) {
@@ -112,8 +112,8 @@ func (c *Client) byToken(ctx context.Context, queue string) iter.Seq2[idPage, er
 	}
 }
 
-// peek reads the headers, in as many steps as the bodies need; an id without a
-// body is left out.
+// peek reads the headers of jobs, in several steps if the bodies are large. It drops ids that
+// have no body.
 func (c *Client) peek(ctx context.Context, queue string, s State, batch []match) ([]match, error) {
 	var list store.Reply
 	for rest := batch; len(rest) > 0; rest = batch[len(list)/3:] {
@@ -146,7 +146,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 	return out, nil
 }
 
-// errNowhere is ErrNoJob for one id, with what may have become of the job.
+// errNowhere is ErrNoJob with the possible reasons.
 var errNowhere = fmt.Errorf("%w: it has completed, was removed or was never there", ErrNoJob)
 
 // Find looks for a job in every queue. ErrNoJob: it has completed, was removed or never
@@ -164,9 +164,8 @@ func (c *Client) Find(ctx context.Context, id string) (Record, error) {
 	return Record{}, store.Wrap("find", "", id, errNowhere)
 }
 
-// snapshot is where a queue stood when a bulk act began. What came later, or came
-// back, is not meant: else a job that is revived and dies again would be revived
-// for ever.
+// snapshot marks the position of a queue at the start of a bulk operation. Jobs that arrive or
+// return later are skipped. Otherwise a job that keeps dying would be retried forever.
 type snapshot struct{ ms, sequence, head, lined int64 }
 
 func (c *Client) snapshotNow(ctx context.Context, queue string) (b snapshot, err error) {
@@ -180,15 +179,14 @@ func (c *Client) snapshotNow(ctx context.Context, queue string) (b snapshot, err
 	return snapshot{now.Val().UnixMilli(), store.ParseInt(text(0)), store.ParseInt(text(1)), store.ParseInt(text(2))}, nil
 }
 
-// span is a part of a place: of a sorted set, by score; or of the list fifo, by the
-// number that a job got when it came to stand there.
+// span is a range of scores in a sorted set, or of sequence numbers in the list fifo.
 type span struct{ place, from, to string }
 
-// defaultClass is the class of the jobs that stand in fifo, see lua/prelude.lua: they run
-// before what waits by rank with this class's last score or a higher one.
+// defaultClass is the priority class of the jobs in fifo; see lua/prelude.lua. They run after
+// the jobs of this class in the sorted set waiting, and before those of later classes.
 const defaultClass = 9 - DefaultPriority
 
-// wholeState are the parts of a place in the order in which a list shows them.
+// wholeState returns the spans that cover a state, in listing order.
 func wholeState(s State) []span {
 	if s != Waiting {
 		return []span{{string(s), "-inf", "+inf"}}
@@ -197,8 +195,8 @@ func wholeState(s State) []span {
 	return []span{{"waiting", "-inf", fmt.Sprint(behind - 1)}, {store.FIFO, "0", "+inf"}, {"waiting", fmt.Sprint(behind), "+inf"}}
 }
 
-// spans are the parts of a place with what was there at the beginning, as far as
-// scores tell: in waiting each class has its own, see rank in lua/prelude.lua.
+// spans returns the ranges that held jobs at the time of the snapshot, as far as scores show
+// that. Each priority class of waiting has its own range; see rank in lua/prelude.lua.
 func (b snapshot) spans(s State) []span {
 	switch s {
 	case Waiting:
@@ -217,8 +215,7 @@ func (b snapshot) spans(s State) []span {
 	return wholeState(s)
 }
 
-// includes reports whether a job was there at the beginning, where its score does
-// not tell.
+// includes reports whether a job predates the snapshot, in states whose scores do not show it.
 func (b snapshot) includes(r *Record) bool {
 	end := time.UnixMilli(b.ms)
 	switch r.State {
@@ -230,16 +227,15 @@ func (b snapshot) includes(r *Record) bool {
 	return true
 }
 
-// filtered is a part of a walk: how many jobs were looked at, which of them are
-// meant, and which ids of the filter are not there.
+// filtered is the result of filtering one page: the number of jobs read, the ids that match,
+// and the requested ids that were not found.
 type filtered struct {
 	looked int64
 	fit    []string
 	failed []Result
 }
 
-// walk looks at the jobs of a state and finds those that a filter means, a page at
-// a time.
+// walk yields the jobs of a state that match a filter, a page at a time.
 func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter.Seq2[filtered, error] {
 	return func(yield func(filtered, error) bool) {
 		start, err := c.snapshotNow(ctx, queue)
@@ -263,7 +259,7 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 	}
 }
 
-// filterPage keeps of a page what is meant.
+// filterPage keeps the jobs that match the filter and predate the snapshot.
 func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter, b snapshot, p idPage) (filtered, error) {
 	out := filtered{looked: int64(len(p.ids) + len(p.failed)), failed: p.failed}
 	list := p.ids
@@ -280,7 +276,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 	return out, nil
 }
 
-// named finds the ids of a filter that are in a state, each once.
+// named is pages for a given list of ids. It skips duplicates.
 func (c *Client) named(ctx context.Context, queue string, s State, ids []string) iter.Seq2[idPage, error] {
 	return func(yield func(idPage, error) bool) {
 		seen := make(map[string]bool, len(ids))
@@ -299,7 +295,7 @@ func (c *Client) named(ctx context.Context, queue string, s State, ids []string)
 	}
 }
 
-// locate says of each id whether it is in a state, and of the others why not.
+// locate splits ids into those in state s and the others, each with the reason.
 func (c *Client) locate(ctx context.Context, queue string, s State, ids []string) (p idPage, err error) {
 	all, err := c.store.Places(ctx, queue, ids)
 	if err != nil {

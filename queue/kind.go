@@ -78,7 +78,7 @@ func (k Kind[In]) Decode(payload []byte) (in In, err error) {
 	return in, err
 }
 
-// byteOrderMark begins the text of some editors. JSON must not have it.
+// byteOrderMark is written by some editors, but is not valid in JSON.
 var byteOrderMark = []byte("\ufeff")
 
 func decode[In any](payload []byte, in *In) error {

@@ -141,8 +141,8 @@ func (c *Client) Remove(ctx context.Context, queue, id string, force bool) (Stat
 	return "", store.Wrap("remove", queue, id, err)
 }
 
-// single acts on one job. A queue without any body has no such job, and is not
-// touched: a misspelt name leaves no trace.
+// single runs an operation on one job. It writes nothing to an empty queue, so a misspelt
+// queue name leaves no keys behind.
 func (c *Client) single(ctx context.Context, queue, id string, act func(ids []string) (string, error)) (string, error) {
 	if err := CheckName("queue", queue); err != nil {
 		return "", err
@@ -165,7 +165,7 @@ func (c *Client) requireJobs(ctx context.Context, queue string) error {
 	return err
 }
 
-// cancel sends one command; from is the state where the jobs must be, "" any.
+// cancel sends one command. from is the required state of the jobs, or "" for any.
 func (c *Client) cancel(ctx context.Context, queue string, from State, ids []string) (string, error) {
 	return c.sender(queue).do(ctx, &command{script: store.CancelScript, args: append([]any{string(from)}, anys(ids)...)})
 }
@@ -199,7 +199,7 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 		var err error
 		for _, s := range states {
 			if err == nil {
-				err = c.bulkable(ctx, queue, s, Filter{}, []State{Waiting, Delayed, Dead, Completed, Cancelled})
+				err = c.checkBulk(ctx, queue, s, Filter{}, []State{Waiting, Delayed, Dead, Completed, Cancelled})
 			}
 		}
 		if err == nil {
@@ -220,7 +220,7 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 	}
 }
 
-// purge takes the jobs of one part out; false where the loop is to end.
+// purge deletes the jobs of one span. It returns false if the iteration must stop.
 func (c *Client) purge(ctx context.Context, queue string, part span, start snapshot, p *Progress, yield func(Progress, error) bool) bool {
 	from, skip := part.from, "0"
 	for {
@@ -242,8 +242,8 @@ func (c *Client) purge(ctx context.Context, queue string, part span, start snaps
 	}
 }
 
-// purged reads the outcome of a step, and returns where the next one is to go on;
-// from is empty at the end.
+// purged adds the outcome of a step to p and returns the cursor for the next step. from is
+// empty after the last step.
 func (p *Progress) purged(outcome string) (from, skip string, err error) {
 	var removed, looked int64
 	var more string

@@ -28,14 +28,14 @@ type NodeInfo struct {
 	Members  []string       `json:"members"` // that its gossip sees, itself included; 50 at most
 	More     int            `json:"more"`    // members that are not named
 
-	// Unserved are the kinds of jobs, by queue, that it was given within the last minutes
-	// and has no handler for; 20 at most. Nodes of the first release do not say it.
+	// Unserved lists, by queue, up to 20 kinds that the node received in the last minutes and has
+	// no handler for. Nodes of the first release do not report it.
 	Unserved map[string][]string `json:"unserved,omitempty"`
 
 	Sweeper      bool          `json:"-"` // it holds the lock
-	Epoch        int64         `json:"-"` // of the last term, with Sweeper
+	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock
-	HeartbeatAge time.Duration `json:"-"` // by the same
+	HeartbeatAge time.Duration `json:"-"` // by Redis's clock
 }
 
 // KnownMembers returns how many members its gossip sees, itself included.
@@ -50,7 +50,7 @@ func (c *Client) Nodes(ctx context.Context) ([]NodeInfo, error) {
 	epoch, now := pipe.Get(ctx, c.store.Keys.Shared("epoch")), pipe.Time(ctx)
 	lock := pipe.Get(ctx, c.store.Keys.Shared("sweeper"))
 	cmds, err := pipe.Exec(ctx)
-	if store.IsWrongType(lock.Err()) { // "kelpie sweeper" shows what stands there
+	if store.IsWrongType(lock.Err()) { // "kelpie sweeper" reports this
 		cmds, err = cmds[:len(cmds)-1], nil
 	}
 	if err := store.PipelineError(cmds, err); err != nil {
@@ -67,7 +67,7 @@ func (c *Client) Nodes(ctx context.Context) ([]NodeInfo, error) {
 func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.Time) NodeInfo {
 	session := z.Member.(string)
 	n := NodeInfo{}
-	_ = json.Unmarshal([]byte(infos[session]), &n) // what cannot be read stays empty
+	_ = json.Unmarshal([]byte(infos[session]), &n) // unreadable fields stay empty
 	n.Session, n.Name = session, cmp.Or(n.Name, store.NodeName(session))
 	n.Heartbeat = time.UnixMilli(int64(z.Score)).UTC()
 	n.HeartbeatAge = max(now.Sub(n.Heartbeat), 0)
@@ -77,8 +77,7 @@ func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.T
 	return n
 }
 
-// Served says which queues and kinds the live nodes serve. The zero value is for a job
-// space without nodes.
+// Served says which queues and kinds the live nodes serve. The zero value means no nodes.
 type Served struct {
 	nodes   int
 	unknown bool                // a node has not described itself yet: it may serve anything
@@ -133,7 +132,7 @@ func (s Served) UnservedKinds(queue string) []string {
 type LostNode struct {
 	Name, Session string
 	Heartbeat     time.Time     // the last one, by Redis's clock
-	HeartbeatAge  time.Duration // by the same
+	HeartbeatAge  time.Duration // by Redis's clock
 }
 
 // LostNodes returns the nodes that were declared dead within the last day, by name. It
@@ -149,7 +148,7 @@ func (c *Client) LostNodes(ctx context.Context) ([]LostNode, error) {
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return nil, store.Wrap("list lost nodes", "", "", err)
 	}
-	last := map[string]string{}     // session that each name had last
+	last := map[string]string{}     // the latest session of each node name
 	for _, z := range ended.Val() { // in the order of their end
 		last[store.NodeName(z.Member.(string))] = z.Member.(string)
 	}
@@ -200,9 +199,9 @@ func (c *Client) ResumeNodes(ctx context.Context, sessions ...string) error {
 	return store.Wrap("resume", "", "", c.store.Redis.HDel(ctx, c.store.Keys.Shared("meta"), fields...).Err())
 }
 
-// drainMark and a session are a field of meta: a heartbeat reads meta anyway, so the
-// mark costs it no command. What is left of a session that ended at that very
-// moment is removed when the next sweeper begins.
+// drainMark followed by a session id is a field of meta. A heartbeat reads meta anyway, so the
+// mark costs no extra command. If the session ends just as it is marked, the next sweeper
+// removes the field.
 const drainMark = "drain "
 
 // Wait is what has to happen before a job runs.
@@ -216,11 +215,11 @@ const (
 	WaitsForNode    Wait = "node"    // a live node that serves its queue
 	WaitsForResume  Wait = "resume"  // its queue is paused
 	WaitsForLimit   Wait = "limit"   // its queue runs as many jobs as its limit allows
-	WaitsForSuspect Wait = "suspect" // a place among the few jobs that ran when two nodes died
+	WaitsForSuspect Wait = "suspect" // one of the few slots for jobs that were running during two node crashes
 	WaitsForWorker  Wait = "worker"  // a free worker
 )
 
-// soon is how long the exchange script puts a suspect off, at most, when it has no place.
+// soon is the longest time for which Redis postpones a suspect that gets no slot.
 const soon = 5 * time.Second
 
 // WaitsFor says what a job waits for. The record should be fresh. It takes three round
@@ -248,7 +247,7 @@ func (r *Record) waitsFor(now time.Time, served Served, q QueueInfo) Wait {
 	noHandler := served.Queue(r.Queue) && !served.Kind(r.Queue, r.Kind)
 	if r.State == Delayed {
 		switch {
-		case noHandler: // nodes that have none put it off again and again
+		case noHandler: // nodes without a handler keep postponing it
 			return WaitsForHandler
 		case r.Stalls >= 2 && r.DueAt.Sub(now) <= soon:
 			return WaitsForSuspect

@@ -88,7 +88,7 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 	}
 	err := c.requireQueue(ctx, queue)
 	if err == nil {
-		err = c.unserved(ctx, queue)
+		err = c.requireUnserved(ctx, queue)
 	}
 	if err == nil {
 		err = c.retire(ctx, queue)
@@ -96,8 +96,9 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 	return store.Wrap("remove queue", queue, "", err)
 }
 
-// unserved: a node would register what it serves again with its next reconciliation.
-func (c *Client) unserved(ctx context.Context, queue string) error {
+// requireUnserved returns an error if a live node serves the queue: the node would register it again
+// at its next reconciliation.
+func (c *Client) requireUnserved(ctx context.Context, queue string) error {
 	nodes, err := c.Nodes(ctx)
 	var names []string
 	for _, n := range nodes {
@@ -111,16 +112,16 @@ func (c *Client) unserved(ctx context.Context, queue string) error {
 	return err
 }
 
-// retire marks the queue, takes it out of the registry, and then looks whether the
-// mark is still there: who enqueues takes it away after it has registered the
-// queue, and may have done that before it was taken out here.
+// retire marks the queue as retired, unregisters it, and checks that the mark is still there.
+// A concurrent enqueue registers the queue and then clears the mark, possibly before the queue
+// is unregistered here.
 func (c *Client) retire(ctx context.Context, queue string) error {
 	outcome, err := c.sender(queue).do(ctx, &command{script: store.RetireScript})
 	if err != nil {
 		return err
 	}
 	if outcome != "O" {
-		return c.occupied(ctx, queue)
+		return c.notEmptyError(ctx, queue)
 	}
 	if err := c.store.Redis.SRem(ctx, c.store.Keys.Shared("queues"), queue).Err(); err != nil {
 		return err
@@ -135,8 +136,8 @@ func (c *Client) retire(ctx context.Context, queue string) error {
 	return fmt.Errorf("%w: a job arrived meanwhile", ErrWrongState)
 }
 
-// occupied says what a queue holds.
-func (c *Client) occupied(ctx context.Context, queue string) error {
+// notEmptyError returns an error that lists the jobs that are left in a queue.
+func (c *Client) notEmptyError(ctx context.Context, queue string) error {
 	q, err := c.Queue(ctx, queue)
 	if err != nil {
 		return err
@@ -153,8 +154,8 @@ func (c *Client) occupied(ctx context.Context, queue string) error {
 	return fmt.Errorf("%w: it holds %s", ErrWrongState, strings.Join(what, ", "))
 }
 
-// restore brings a queue back that was removed: the registry first, so that no job
-// is where nobody looks.
+// restore recreates a removed queue. It registers the queue first, so that no job ends up in
+// an unregistered queue.
 func (c *Client) restore(ctx context.Context, queue string) error {
 	if err := c.store.Register(ctx, queue); err != nil {
 		return err
@@ -163,8 +164,7 @@ func (c *Client) restore(ctx context.Context, queue string) error {
 	return err
 }
 
-// requireQueue returns ErrNoQueue for a queue that nobody ever used, or that was
-// removed.
+// requireQueue returns ErrNoQueue if the queue was never used or was removed.
 func (c *Client) requireQueue(ctx context.Context, queue string) error {
 	known, err := c.store.Redis.SIsMember(ctx, c.store.Keys.Shared("queues"), queue).Result()
 	if err == nil && !known {
@@ -216,7 +216,7 @@ func (c *Client) measure(ctx context.Context, queues []string, samples ...int) (
 	return out, nil
 }
 
-// KindInfo says how much of a queue the jobs of one kind are.
+// KindInfo is the share of one kind of job in a queue.
 type KindInfo struct {
 	Kind  string
 	Jobs  int64   // that Redis keeps, ended ones included

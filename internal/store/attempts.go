@@ -37,7 +37,7 @@ const (
 	ReasonFailed      = "failed"
 	ReasonTimeout     = "timeout"
 	ReasonPanic       = "panic"
-	ReasonRefused     = "refused" // by the handler, for good
+	ReasonRefused     = "refused" // the handler returned Discard
 	ReasonUndecodable = "undecodable"
 	ReasonStalled     = "stalled"
 )
@@ -45,14 +45,14 @@ const (
 // Reasons lists all of them.
 var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled}
 
-// AttemptHistory is what a job has behind it.
+// AttemptHistory is the parsed record of a job's earlier attempts.
 type AttemptHistory struct {
 	Spent, Stalls, NoHandler, Errors int
 	lines                            []string
 }
 
-// ParseHistory never fails: what cannot be read counts as nothing, since the body
-// is what must not be lost.
+// ParseHistory never fails. Unreadable counts are 0, so that a damaged history cannot cause
+// the loss of a job.
 func ParseHistory(s string) (t AttemptHistory) {
 	first, rest, _ := strings.Cut(s, "\n")
 	fmt.Sscanf(first, "%d %d %d %d", &t.Spent, &t.Stalls, &t.NoHandler, &t.Errors)
@@ -65,7 +65,7 @@ func ParseHistory(s string) (t AttemptHistory) {
 
 // failed returns the value after one more failure; "@" stands for the time.
 func (t AttemptHistory) failed(node, reason, text string) string {
-	quoted, _ := json.Marshal(clean(text)) // a string always can be
+	quoted, _ := json.Marshal(clean(text)) // cannot fail for a string
 	attempt := t.Spent + 1
 	line := fmt.Sprintf("@ %d %s %s %s", attempt, node, reason, quoted)
 	t.lines = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...)
@@ -107,8 +107,7 @@ func parseFailure(line string) Failure {
 	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: f[2], Reason: f[3], Error: text}
 }
 
-// clean makes a text valid UTF-8 of at most maxErrorText bytes and says what it
-// cut.
+// clean returns s as valid UTF-8 of at most MaxErrorText bytes, and marks a truncation.
 func clean(s string) string {
 	const mark = " [cut]"
 	if len(s) > MaxErrorText {
@@ -125,14 +124,14 @@ func clean(s string) string {
 	return s[:end] + mark
 }
 
-// Room says how many suspects may run at a time on a node. A suspect is a job that ran
-// when two nodes died: it may be what killed them.
+// Room says how many suspects may run at a time on a node. A suspect is a job that was running
+// during two node crashes, and may have caused them.
 type Room struct {
-	Free int // places that no suspect takes
+	Free int // unused slots for suspects
 	All  int
 }
 
-// room is what the exchange script takes.
+// room formats Suspects as an argument of the exchange script.
 func (x Fetch) room() string {
 	if x.Risky && x.Suspects.All == 0 {
 		return "1 1"
@@ -140,9 +139,9 @@ func (x Fetch) room() string {
 	return strconv.Itoa(max(x.Suspects.Free, 0)) + " " + strconv.Itoa(max(x.Suspects.All, 0))
 }
 
-// Places returns how many of all places for suspects a claim takes: none if it is no
-// suspect, else one, and twice as many after each further death, so that the job that
-// kills its nodes is soon the only one there. lua/exchange counts the same.
+// Places returns how many of the slots for suspects a claim takes. A normal job takes none. A
+// suspect takes one, doubled after each further crash, so that the job that kills nodes is
+// soon the only suspect on its node. lua/exchange has the same rule.
 func (c *Claim) Places(all int) int {
 	if c.tries.Stalls < 2 {
 		return 0
@@ -153,7 +152,7 @@ func (c *Claim) Places(all int) int {
 // noAttempt ends the line of a crash that cost no attempt; lua/reclaim.lua writes it.
 const noAttempt = `, no attempt spent"`
 
-// FreeStalls counts the stalls that cost no attempt, as far as the lines tell.
+// FreeStalls counts the stalls among the stored errors that cost no attempt.
 func (t AttemptHistory) FreeStalls() (n int) {
 	left := t.Stalls
 	for _, line := range t.lines {
@@ -173,10 +172,10 @@ func (t AttemptHistory) FreeStalls() (n int) {
 // JobRef names a job.
 type JobRef struct{ Queue, ID string }
 
-// Culprit returns the job that killed a session, of all that it held, by queue. Nothing
-// may have been reclaimed yet. A job is the culprit if it was there at two more deaths
-// than each of the others; for one that was alone two are enough, with this one. The
-// zero value: none stands out, or the records cannot be read.
+// Culprit returns the job that killed a session. held lists the session's jobs by queue; call
+// it before reclaiming any of them. The culprit has seen at least two more crashes than every
+// other job. For a job that ran alone, two crashes including this one are enough. The result
+// is zero if no job stands out or the records cannot be read.
 func (c *Store) Culprit(ctx context.Context, held map[string][]string) (culprit JobRef) {
 	pipe := c.Redis.Pipeline()
 	records := map[string]*redis.SliceCmd{}

@@ -10,12 +10,12 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Holders are the sessions that take part in a queue: those that may claim, and
-// those that still hold a job whatever their mark says.
+// Holders are the sessions that may claim jobs from a queue or still hold one, even if they
+// are marked gone.
 type Holders struct {
 	Queue    string
 	Sessions []string
-	Err      error // this queue could not be read; the others are not touched by it
+	Err      error // affects this queue only
 }
 
 // Holders reads the holders of some queues, in one round trip unless they are
@@ -59,7 +59,7 @@ type holderScan struct {
 	key     string
 	cursor  uint64
 	page    *redis.ScanCmd
-	session func(field, value string) string // "" for an entry that counts for nothing
+	session func(field, value string) string // returns "" to skip an entry
 }
 
 func (s *holderScan) add(seen map[string]bool) (more bool, err error) {
@@ -88,9 +88,9 @@ func holding(_, token string) string {
 	return session
 }
 
-// Sessions returns the live sessions and their heartbeats, and the dead ones and
-// when that was (Redis ms). The live ones are read first: one that is declared dead
-// meanwhile may be in both, and never in neither.
+// Sessions returns the live sessions with their last heartbeat, and the dead ones with the
+// time of their death (Redis ms). It reads the live ones first, so a session that dies
+// meanwhile appears in at least one of the maps.
 func (c *Store) Sessions(ctx context.Context) (live, condemned map[string]int64, err error) {
 	pipe := c.Redis.Pipeline()
 	one := pipe.ZRangeWithScores(ctx, c.Keys.Shared("sessions"), 0, -1)
@@ -101,8 +101,8 @@ func (c *Store) Sessions(ctx context.Context) (live, condemned map[string]int64,
 	return scores(one.Val()), scores(two.Val()), nil
 }
 
-// Registry returns the registered queues in alphabetical order, and the dead
-// sessions and when that was (Redis ms), in one round trip.
+// Registry returns, in one round trip, the registered queues in alphabetical order and the
+// dead sessions with the time of their death (Redis ms).
 func (c *Store) Registry(ctx context.Context) (queues []string, condemned map[string]int64, err error) {
 	pipe := c.Redis.Pipeline()
 	names := pipe.SMembers(ctx, c.Keys.Shared("queues"))
@@ -123,7 +123,7 @@ func scores(list []redis.Z) map[string]int64 {
 	return out
 }
 
-// Repaired counts what an audit mended.
+// Repaired counts the repairs of an audit.
 type Repaired struct {
 	Orphans int // ids without a body, removed
 	Strays  int // bodies without a place, put into waiting
@@ -132,10 +132,9 @@ type Repaired struct {
 // auditSample is how many ids of each place an audit looks at.
 const auditSample = 100
 
-// Audit looks, where the number of bodies is not that of the ids in the six
-// places, at some ids of each and mends what does not fit. It reads no body.
-// Jobs that move while it looks are not mistaken for broken ones, since the
-// repair looks again in one step.
+// Audit repairs a queue whose number of bodies differs from the number of ids in the six
+// states. It samples ids from each state and reads no body. The repair script checks each id
+// again atomically, so a job that moves meanwhile is not mistaken for a broken one.
 func (c *Store) Audit(ctx context.Context, queue string, epoch int64) (Repaired, error) {
 	if s := c.CheckCounts(ctx, []string{queue})[0]; s.Err != nil || s.Sound {
 		return Repaired{}, s.Err
@@ -159,12 +158,12 @@ func (c *Store) Audit(ctx context.Context, queue string, epoch int64) (Repaired,
 type CountCheck struct {
 	Queue string
 	Sound bool
-	Err   error // this queue could not be read; the others are not touched by it
+	Err   error // affects this queue only
 }
 
-// CheckCounts counts the bodies and ids of some queues in one round trip: the cheap
-// question before an Audit. Jobs that move meanwhile may make a queue look unsound;
-// the Audit then finds nothing.
+// CheckCounts is the cheap check before an Audit: it counts the bodies and ids of some queues
+// in one round trip. Jobs that move meanwhile can cause a false alarm; the Audit then finds
+// nothing.
 func (c *Store) CheckCounts(ctx context.Context, queues []string) []CountCheck {
 	pipe := c.Redis.Pipeline()
 	bodies, ids := make([]tally, len(queues)), make([]tally, len(queues))
@@ -185,7 +184,7 @@ func (c *Store) CheckCounts(ctx context.Context, queues []string) []CountCheck {
 	return out
 }
 
-// tally is the answers to some counts.
+// tally is a list of counting commands.
 type tally []*redis.IntCmd
 
 func (t tally) sum() (n int64, err error) {
@@ -195,9 +194,8 @@ func (t tally) sum() (n int64, err error) {
 	return n, err
 }
 
-// suspects returns ids of a random sample of bodies and of each place that do not
-// have both, as far as that can be seen from here: most of what stands in fifo is
-// among them, since only the repair can look there.
+// suspects samples ids and returns those that seem to lack a body or a state. That includes
+// most sampled jobs in fifo, since only the repair script can search that list.
 func (c *Store) suspects(ctx context.Context, queue string) ([]any, error) {
 	jobs := c.Keys.Of(queue, "jobs")
 	pipe := c.Redis.Pipeline()

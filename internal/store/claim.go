@@ -39,8 +39,7 @@ var outcomes = map[Outcome]struct {
 
 func (v Outcome) String() string { return cmp.Or(outcomes[v].name, "unknown") }
 
-// State returns where the job is after an attempt that ended so, unless it was to be
-// cancelled meanwhile.
+// State returns the job's state after this outcome, unless the job was cancelled meanwhile.
 func (v Outcome) State() State { return outcomes[v].state }
 
 // Claim is one attempt of a job that this session has claimed. It ends with one Result.
@@ -58,7 +57,7 @@ func (c *Claim) Stalls() int { return c.tries.Stalls }
 // Broken says why the stored body cannot be read, or nil.
 func (c *Claim) Broken() error { return c.broken }
 
-// newClaim reads what the exchange script handed out.
+// newClaim parses a job from a reply of the exchange script.
 func newClaim(queue, session, id string, fence int64, body []byte, record string) *Claim {
 	c := &Claim{token: token(fence, session)}
 	h, payload, err := ParseBody(body)
@@ -75,28 +74,27 @@ func newClaim(queue, session, id string, fence int64, body []byte, record string
 	return c
 }
 
-// token is what an active job is held by.
+// token returns the value that proves ownership of an active job.
 func token(fence int64, session string) string {
 	b := make([]byte, 0, 64) // on the stack
 	return string(append(append(strconv.AppendInt(b, fence, 10), ' '), session...))
 }
 
-// Result is the decided end of an attempt. It can safely be sent more than once.
+// Result is the outcome of an attempt. It can safely be sent more than once.
 type Result struct {
 	Verb  Outcome
 	Delay time.Duration // until the job runs again
-	Err   error         // why, where it failed
+	Err   error         // the cause of a failure
 
 	claim *Claim
-	tries string // '' leaves what is there
+	tries string // the new attempt history; "" keeps the old one
 	again bool   // sent before, with an unknown result
 }
 
 // Claim returns the attempt that ends.
 func (s *Result) Claim() *Claim { return s.claim }
 
-// TriesAfter returns what a result leaves in the hash called tries, "" where it
-// changes nothing: for tests of the protocol.
+// TriesAfter returns the value that a result writes to the hash tries, or "". It is for tests.
 func TriesAfter(s *Result) string { return s.tries }
 
 // Again marks the result as one that may have been applied already, so that
@@ -106,8 +104,8 @@ func (s *Result) Again() { s.again = true }
 // Released hands the job back without spending the attempt.
 func (c *Claim) Released() *Result { return &Result{Verb: OutcomeRelease, claim: c} }
 
-// Unserved puts the job aside, since this node has no handler for its kind: for
-// 1, 2, 4 .. 60 s, spending nothing.
+// Unserved postpones a job that this node has no handler for, by 1, 2, 4 .. 60 s. It costs no
+// attempt.
 func (c *Claim) Unserved() *Result {
 	d := min(time.Second<<min(c.tries.NoHandler, 6), time.Minute)
 	return &Result{Verb: OutcomeNoHandler, Delay: d, claim: c, tries: c.tries.unservedOnce()}
@@ -169,7 +167,7 @@ var errUndecodable = errors.New("payload cannot be decoded")
 // since a retry would fail in the same way.
 func Undecodable(err error) error { return fmt.Errorf("%w: %w", errUndecodable, err) }
 
-// text calls a handler's error, which may itself be broken.
+// text returns err.Error(), and survives a panic in that method.
 func text(err error) (s string) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -179,8 +177,8 @@ func text(err error) (s string) {
 	return err.Error()
 }
 
-// Fit says how many of these results one exchange takes: at most MaxSettle,
-// and at most 1 MiB of what they write down, but always one.
+// Fit returns how many of these results fit in one request: at most MaxSettle and 1 MiB of
+// attempt history, but at least one.
 func Fit(all []*Result) int {
 	n, bytes := 0, 0
 	for _, s := range all {
@@ -193,14 +191,14 @@ func Fit(all []*Result) int {
 	return n
 }
 
-// args is the result as the exchange script takes it. Pointers to strings travel as
-// these, and cost no copy.
+// args appends the result as arguments of the exchange script. Pointers avoid a copy of the
+// strings.
 func (s *Result) args(to []any) []any { return append(to, &s.claim.ID, &s.claim.token, s.act()) }
 
-// leavesNothing is the act of most results: complete, and forgotten.
+// leavesNothing encodes the most common result: complete the job and delete it.
 var leavesNothing any = "C"
 
-// act says how the attempt ends.
+// act encodes the outcome for the exchange script.
 func (s *Result) act() any {
 	delay, class := Millis(s.Delay), strconv.Itoa(9-s.claim.Priority)
 	if s.Verb == OutcomeComplete {
@@ -222,8 +220,8 @@ func (s *Result) act() any {
 // Ack is the answer of Redis to one result.
 type Ack byte
 
-// Settled: it counts. Ceased: it counts, and since the job was to be cancelled it
-// ended as that, whatever its outcome. Stale: another attempt has the job, or it
+// AckSettled: the result was applied. AckCancelled: it was accepted, but the job ended as
+// cancelled, whatever the outcome. AckStale: another attempt has the job, or the job has
 // ended.
 const (
 	AckSettled   Ack = 'O'
@@ -234,9 +232,8 @@ const (
 // Handler runs one attempt of a job of any kind. See Kind.Handler.
 type Handler func(ctx context.Context, c *Claim) error
 
-// Run runs a handler, unless the stored body cannot be read, and turns a panic,
-// and an end by runtime.Goexit, into an error. It calls done with what became of
-// it in any case, on the same goroutine, which may end there.
+// Run calls h, unless the stored body is unreadable, and turns a panic or runtime.Goexit into
+// an error. It always calls done on the same goroutine, which may exit afterwards.
 func (c *Claim) Run(ctx context.Context, h Handler, done func(error)) {
 	returned := false
 	defer func() {
@@ -261,13 +258,12 @@ func (c *Claim) handle(ctx context.Context, h Handler) error {
 	return h(ctx, c)
 }
 
-// Judge decides how the attempt ends: by what its handler returned, and by cause,
-// which says why the handler's context ended, or is nil. What a node stopped by
-// itself is handed back and spends nothing. node goes into the record of a
-// failure. An error whose methods panic fails the attempt as a panic of the
-// handler does.
+// Judge decides the result from the handler's error and from cause, the reason why its context
+// ended, or nil. If the node itself stopped the handler, the job returns to its queue and no
+// attempt is spent. node is the name in the failure record. A panic in a method of err counts
+// as a panic of the handler.
 func (c *Claim) Judge(node string, cause, err error) *Result {
-	if err == nil { // with little of the stack: most goroutines of handlers can keep their first one
+	if err == nil { // uses little stack, so most handler goroutines never grow theirs
 		return &Result{Verb: OutcomeComplete, claim: c}
 	}
 	return c.judgeFailure(node, cause, err)
@@ -336,7 +332,7 @@ func Discard(err error) error { return &handlerResult{verb: OutcomeDead, err: er
 type handlerResult struct {
 	verb  Outcome
 	delay time.Duration
-	exact bool // delay stands as it is
+	exact bool // ignore the job's backoff
 	err   error
 }
 

@@ -17,28 +17,28 @@ import (
 // The errors of a call. errors.Is finds each of them; the text around
 // it names the job, the queue or the field.
 var (
-	ErrBadInput    = errors.New("bad input")                                          // a field is outside its rule; nothing was sent
+	ErrBadInput    = errors.New("bad input")                                          // a field is invalid; nothing was sent
 	ErrTooLarge    = errors.New("payload is over the limit")                          // nothing was sent
 	ErrExists      = errors.New("a job with this id exists")                          // nothing was stored
 	ErrUnknown     = errors.New("result unknown")                                     // the command may have been applied
-	ErrUnconfirmed = errors.New("stored, not confirmed")                              // by as many replicas as wanted; the job is there
-	ErrNoJob       = errors.New("no such job")                                        // it has completed, was removed, or was never there; with a Retention a job is found that long after its end
-	ErrNoQueue     = errors.New("no such queue")                                      // nobody ever used one of this name
+	ErrUnconfirmed = errors.New("stored, not confirmed")                              // by enough replicas; the job is stored
+	ErrNoJob       = errors.New("no such job")                                        // it has completed (and its Retention is over), was removed, or never existed
+	ErrNoQueue     = errors.New("no such queue")                                      // the name was never used
 	ErrWrongState  = errors.New("not possible in this state")                         // such as another due time for an active job; nothing was changed
-	ErrLockLost    = errors.New("the sweeper lock is not held")                       // by the one who asks
+	ErrLockLost    = errors.New("the sweeper lock is not held")                       // by the caller
 	ErrFormat      = errors.New("the data has another format")                        // written by another major version
 	ErrClosed      = errors.New("the client is closed")                               // nothing was sent
 	ErrGone        = errors.New("the session was declared dead")                      // by the script that was called
-	ErrStale       = errors.New("the command came after a newer")                     // of the same sender: nothing was done now; a copy of it may have been applied before
-	ErrOvertaken   = errors.New("a newer command arrived first")                      // of the same sender: nothing was done, nor will it be
+	ErrStale       = errors.New("the command came after a newer")                     // of the same sender; ignored now, but a copy may have been applied earlier
+	ErrOvertaken   = errors.New("a newer command arrived first")                      // of the same sender; this command is never applied
 	ErrUnreachable = errors.New("Redis is not reachable")                             // nothing was sent, unless IsUnknown
 	ErrRefused     = errors.New("Redis refused the login or the right")               // nothing was done
 	ErrFull        = errors.New("Redis is out of memory")                             // nothing was written
 	ErrReadOnly    = errors.New("Redis does not accept writes")                       // replica, MISCONF or too few replicas
 	ErrBusy        = errors.New("Redis is busy or still loading")                     // nothing was done
 	ErrWrongType   = errors.New("a key of the job space holds something else")        // nothing was written
-	ErrNoTLS       = errors.New("the server does not answer in TLS")                  // beside ErrUnreachable; nothing was sent
-	ErrWantsTLS    = errors.New("the server hung up before its first answer")         // beside ErrUnreachable; one that expects TLS does so
+	ErrNoTLS       = errors.New("the server does not answer in TLS")                  // with ErrUnreachable; nothing was sent
+	ErrWantsTLS    = errors.New("the server hung up before its first answer")         // with ErrUnreachable; typical of a server that expects TLS
 	ErrCluster     = errors.New("Redis runs in cluster mode, which is not supported") // nothing was done
 )
 
@@ -50,7 +50,7 @@ var (
 	ErrCancelled   = errors.New("the job was cancelled")
 )
 
-// BadInput marks a sentence as ErrBadInput without adding words to it.
+// BadInput, wrapped with %w, marks an error as ErrBadInput without changing its text.
 var BadInput error = silent{ErrBadInput}
 
 type silent struct{ error }
@@ -60,7 +60,7 @@ func (s silent) Unwrap() error { return s.error }
 
 // OpError says which operation failed, and on which queue and job.
 type OpError struct {
-	Op, Queue, Job string // script; queue and job are empty where the move concerns none
+	Op, Queue, Job string // Queue and Job may be empty
 	Err            error
 }
 
@@ -83,10 +83,9 @@ type FencedError struct{ Seen int64 }
 
 func (e *FencedError) Error() string { return fmt.Sprintf("fenced: epoch %d was seen here", e.Seen) }
 
-// faults maps words of an answer of Redis to what it means; the first that fits
-// counts. Such an answer is definite: every script checks before it writes, so
-// nothing was done. Only a right that is missing may show in the middle of one.
-// miniredis puts the word in the middle of its text.
+// faults maps parts of Redis error replies to errors; the first match wins. After such a reply
+// nothing was written, since every script checks first. Only a missing permission can stop a
+// script halfway. The match is not by prefix, since miniredis puts the word mid-text.
 var faults = []struct {
 	word string
 	kind error
@@ -102,12 +101,10 @@ var faults = []struct {
 	{"MOVED ", ErrCluster}, {"CROSSSLOT", ErrCluster}, {"CLUSTERDOWN", ErrCluster},
 }
 
-// What Redis up to 7.0, and later ones, say of a command that the user may not
-// run, or a key that it may not touch, within a script.
+// The texts for an ACL violation inside a script: up to Redis 7.0, and in later versions.
 const inScript, inScriptNow = "The user executing the script", "ACL failure in script"
 
-// Explain returns the kind of a fault, and whether it is sure that Redis did
-// nothing.
+// Explain classifies an error. definite reports that Redis certainly did nothing.
 func Explain(err error) (kind error, definite bool) {
 	var ended *EndedError
 	var op *net.OpError
@@ -147,8 +144,8 @@ func ConnectionLost(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// decided reports an error of this package: the answer came and was understood,
-// or nothing was sent.
+// decided reports whether err is one of this package's errors with a known outcome: the reply
+// was understood, or nothing was sent.
 func decided(err error) bool {
 	for _, own := range []error{ErrBadInput, ErrExists, ErrUnconfirmed, ErrNoJob, ErrNoQueue, ErrWrongState, ErrLockLost,
 		ErrFormat, ErrClosed, ErrGone, ErrStale, ErrOvertaken, ErrReadOnly, ErrCluster, ErrRefused} {
@@ -165,7 +162,8 @@ type notSentError struct{ text string }
 func (e *notSentError) Error() string { return ErrUnreachable.Error() + ": " + e.text }
 func (*notSentError) Unwrap() error   { return ErrUnreachable }
 
-// NotSent drops what the question was: what fails is the command.
+// NotSent turns the error of a preliminary check into an error of the command, which was
+// therefore never sent.
 func NotSent(err error) error {
 	if op, ok := errors.AsType[*OpError](err); ok {
 		err = op.Err
@@ -176,8 +174,8 @@ func NotSent(err error) error {
 	return &notSentError{strings.TrimPrefix(err.Error(), ErrUnreachable.Error()+": ")}
 }
 
-// EndedError is that a caller's context ended before its command was done. errors.Is finds
-// why; what that says of a network or of Redis is of somebody else's call.
+// EndedError means that the caller's context ended before its command was done. Why may wrap a
+// network or Redis error, but that belongs to another call.
 type EndedError struct {
 	Why  error
 	Sent bool
@@ -186,9 +184,9 @@ type EndedError struct {
 func (e *EndedError) Error() string { return e.Why.Error() }
 func (e *EndedError) Unwrap() error { return e.Why }
 
-// EndOf is why ctx is over: errors.Is finds both what it says and its cause. The cause
-// may be another command's failure, as in an errgroup; that is only told, for it would
-// be taken for this one's.
+// EndOf returns an error that wraps both ctx.Err() and its cause. If the cause is the failure
+// of another command, as in an errgroup, only its text is included, so that it is not mistaken
+// for a failure of this command.
 func EndOf(ctx context.Context) error {
 	err, cause := ctx.Err(), context.Cause(ctx)
 	switch {
@@ -217,8 +215,8 @@ func IsUnknown(err error) bool {
 	return !definite || errors.Is(err, ErrUnknown)
 }
 
-// PipelineError returns what went wrong in a pipeline. Exec itself returns the first
-// error only, which may be that a key is not there and hide a real one.
+// PipelineError returns the first real error of a pipeline. The error of Exec may be
+// redis.Nil, which would hide later ones.
 func PipelineError(cmds []redis.Cmder, err error) error {
 	for _, c := range cmds {
 		if e := c.Err(); e != nil && !IsNil(e) {
@@ -231,8 +229,8 @@ func PipelineError(cmds []redis.Cmder, err error) error {
 	return err
 }
 
-// SendPipeline makes the round trip of a pipeline whose commands each have an error of their
-// own. go-redis tells it to none of them where the connection was refused.
+// SendPipeline executes a pipeline and leaves the errors in its commands. go-redis alone does
+// not set them when the connection is refused.
 func SendPipeline(ctx context.Context, pipe redis.Pipeliner) {
 	cmds, err := pipe.Exec(ctx)
 	if err == nil || slices.ContainsFunc(cmds, func(c redis.Cmder) bool { return c.Err() != nil }) {
@@ -243,11 +241,10 @@ func SendPipeline(ctx context.Context, pipe redis.Pipeliner) {
 	}
 }
 
-// WrapError adds to an error of go-redis what it means, as the calls of this package
-// do: errors.Is finds ErrRefused, ErrBusy and the like. op says what failed.
+// WrapError is Wrap without a queue and a job.
 func WrapError(op string, err error) error { return Wrap(op, "", "", err) }
 
-// Wrap says what failed; errors.Is finds the kind of fault and the cause.
+// Wrap returns err as an OpError. errors.Is finds both err and its class, such as ErrBusy.
 func Wrap(op, queue, job string, err error) error {
 	if err == nil || errors.As(err, new(*OpError)) {
 		return err
@@ -258,7 +255,7 @@ func Wrap(op, queue, job string, err error) error {
 	return &OpError{Op: op, Queue: queue, Job: job, Err: err}
 }
 
-// causes are the words of Cause, in the order in which they are looked for.
+// causes are the results of Cause, in order of precedence.
 var causes = []struct {
 	kind error
 	word string
@@ -296,11 +293,11 @@ func Cause(err error) string {
 
 type checkKey struct{}
 
-// checking marks calls that only ask what Redis allows: some must fail to tell it.
+// checking marks calls that probe what Redis allows. Some of them are expected to fail.
 func checking(ctx context.Context) context.Context { return context.WithValue(ctx, checkKey{}, true) }
 
-// CauseIn is Cause for a hook of go-redis, which has the context of the call. What Redis
-// answers to a check of its rights or settings is no fault: the cause is "".
+// CauseIn is Cause for a go-redis hook. It returns "" for an error reply to a probe of
+// permissions or settings.
 func CauseIn(ctx context.Context, err error) string {
 	if ctx.Value(checkKey{}) != nil && isAnswer(err) {
 		return ""

@@ -6,28 +6,28 @@ import (
 	"time"
 )
 
-// Heartbeat is a node's sign of life.
+// Heartbeat is the request with which a node shows that it is alive.
 type Heartbeat struct {
 	Session string
-	All     bool   // return everybody's heartbeats
+	All     bool   // return the heartbeats of all sessions
 	Info    []byte // JSON for the nodes hash; nil if unchanged
 	Bye     bool   // the last one: the session ends
-	Drained bool   // it drains, since it was told to
+	Drained bool   // the node drains at an operator's request
 }
 
-// HeartbeatReply is the answer to a Beat.
+// HeartbeatReply is the reply to a Heartbeat.
 type HeartbeatReply struct {
 	Known  bool             // the nodes hash had this session, before this heartbeat
 	Lock   string           // value of the sweeper lock, "" if nobody holds it
 	Holder string           // session that holds it
 	Pulse  int64            // heartbeat of the holder (Redis ms), 0 if it has none
-	All    map[string]int64 // session -> heartbeat, where wanted
-	Drain  bool             // the session shall drain, see Client.Drain
+	All    map[string]int64 // session -> heartbeat, if requested
+	Drain  bool             // the node must drain; see queue.Client.DrainNodes
 	At     time.Time        // by Redis's clock
 }
 
-// Heartbeat says "now" for a session. ErrGone: the session was declared dead and never
-// comes back. ErrFormat: the data belong to another major version; nothing was done.
+// Heartbeat records a heartbeat for a session. ErrGone: the session was declared dead, which
+// is final. ErrFormat: the data belongs to another major version; nothing was done.
 func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, error) {
 	r, err := c.Run(ctx, BeatScript, SharedName, b.Session, Flag(b.All), b.Info, Flag(b.Bye), FormatVersion, Flag(b.Drained))
 	if err != nil {
@@ -64,11 +64,10 @@ func LockHolder(value string) string {
 	return value[LockTokenLength:]
 }
 
-// MarkDeadResult is the answer to Condemn.
+// MarkDeadResult is the result of MarkDead.
 type MarkDeadResult string
 
-// Done: the session is dead for ever. Alive: it has beaten since. Absent: there
-// is no such session.
+// Done: the session is now dead. Alive: it has a newer heartbeat. Absent: it does not exist.
 const (
 	Done   MarkDeadResult = "DONE"
 	Alive  MarkDeadResult = "ALIVE"
@@ -103,9 +102,8 @@ func NodeName(session string) string {
 
 func IsWrongType(err error) bool { return err != nil && strings.Contains(err.Error(), "WRONGTYPE") }
 
-// GossipKey returns the key that encrypts gossip, and stores the one offered if
-// there is none yet: all nodes of a job space get the same. Who offers nil only asks,
-// and gets nil if there is none.
+// GossipKey returns the gossip encryption key that all nodes of a namespace share. If there is
+// none yet, it stores offered. With a nil offer it only reads, and may return nil.
 func (c *Store) GossipKey(ctx context.Context, offered []byte) ([]byte, error) {
 	key := c.Keys.Shared("gossip")
 	if offered != nil {

@@ -16,20 +16,20 @@ type Info struct {
 	ID, Kind, Queue string
 	Attempt         int   // 1 + the attempts spent so far
 	MaxAttempts     int   // that may be spent
-	Fence           int64 // rises with every claim of the queue: for side effects of the handler's own
+	Fence           int64 // fencing token for the handler's side effects; rises with every claim in the queue
 	Priority        int   // 0 to 9, 9 runs first
 	EnqueuedAt      time.Time
 	DueAt           time.Time     // first due time; EnqueuedAt where none was given
 	Timeout         time.Duration // of this attempt
-	Payload         []byte        // as it was enqueued, to the bit
+	Payload         []byte        // exactly as enqueued
 
 	backoff Backoff  // zero: the default
-	clock   *reading // what Redis's clock said last; nil in tests of handlers
+	clock   *reading // the last reading of Redis's clock; nil in tests of handlers
 }
 
-// Now returns the time by Redis's clock, also where the clock of this machine is wrong. It
-// does no I/O: it adds the time since Redis's last answer to what Redis said then. In a
-// test of a handler it is the time of this machine.
+// Now returns the time by Redis's clock, even if the local clock is wrong. It does no I/O: it
+// adds the elapsed time to the time in Redis's last reply. In a test of a handler it returns
+// the local time.
 func (i *Info) Now() time.Time {
 	if i.clock == nil {
 		return time.Now().UTC()
@@ -37,20 +37,20 @@ func (i *Info) Now() time.Time {
 	return i.clock.now()
 }
 
-// SetClock lets the job tell the time by the last answer of Redis to a client: see Now.
+// SetClock gives the claim the store's last reading of Redis's clock, for Now.
 func (c *Claim) SetClock(of *Store) { c.clock = of.Clock.last.Load() }
 
 // Backoff returns the wait between attempts that the job was enqueued with. It is the
 // zero value where none was given.
 func (i *Info) Backoff() Backoff { return i.backoff }
 
-// A body is a header, a newline and the payload to the bit:
+// A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
 //
-// c marks an id that the caller chose. What equals a default is left out.
+// c marks an id that the caller chose. Default values are omitted.
 
-// Header is what the first line of a body says.
+// Header is the parsed first line of a body.
 type Header struct {
 	Kind        string
 	MaxAttempts int
@@ -119,7 +119,7 @@ func (h *Header) option(o string) (err error) {
 		h.Retention, err = parseMillis(value)
 	case 'b':
 		h.Backoff, err = parseBackoff(value)
-	default: // of a later minor version: not ours to refuse
+	default: // ignore options of later minor versions
 	}
 	return err
 }
@@ -141,8 +141,8 @@ func ParseInt(s string) int64 {
 // DueAt is the first due time.
 func (h Header) DueAt() int64 { return cmp.Or(h.Due, h.Enqueued) }
 
-// KeepFor says how long (ms) a completed job stays known, and whether only its
-// header does; lua/prelude.lua has the same rule for the other ends.
+// KeepFor returns how long (ms) a completed job is kept, and whether only its header is.
+// lua/prelude.lua has the same rule for the other final states.
 func (h Header) KeepFor() (ms int64, headerOnly bool) {
 	if h.ChosenID {
 		ms = KeepIDFor.Milliseconds()
@@ -150,10 +150,10 @@ func (h Header) KeepFor() (ms int64, headerOnly bool) {
 	return max(ms, h.Retention.Milliseconds()), h.ChosenID && h.Retention == 0
 }
 
-// KeepIDFor is how long an id that a caller chose stays known after the end.
+// KeepIDFor is how long an id that a caller chose stays reserved after the job ends.
 const KeepIDFor = 10 * time.Minute
 
-// Millis and atMillis round up: a job is never early.
+// Millis and UnixMillis round up, so that a job never runs early.
 func Millis(d time.Duration) int64 {
 	return (d + time.Millisecond - 1).Milliseconds()
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// KeyError is a key of a namespace that holds another type than it should. Calls wrap
-// it as ErrWrongType.
+// KeyError reports a key that has the wrong type. Calls wrap it as ErrWrongType.
 type KeyError struct {
 	Key         string
 	Found, Want string // as the command TYPE has them
@@ -37,8 +36,8 @@ var keyTypes = sync.OnceValue(func() map[string]string {
 	return types
 })
 
-// CheckKeys returns the keys that hold something else than they should: those of the
-// whole namespace, and those of each registered queue.
+// CheckKeys returns the keys that have the wrong type, among the shared keys and those of all
+// registered queues.
 func (c *Store) CheckKeys(ctx context.Context) ([]*KeyError, error) {
 	names := slices.Sorted(maps.Keys(keyTypes()))
 	wrong, err := mistyped(ctx, c.Redis, c.Keys.List(SharedName, names))
@@ -79,7 +78,7 @@ func mistyped(ctx context.Context, rdb redis.UniversalClient, keys []string) (wr
 	return wrong, nil
 }
 
-// KeyNamer names the key where Redis only says that one has the wrong type.
+// KeyNamer is a go-redis hook that adds the name of the key to WRONGTYPE errors.
 type KeyNamer struct{ Redis redis.UniversalClient }
 
 func (KeyNamer) DialHook(next redis.DialHook) redis.DialHook { return next }

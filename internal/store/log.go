@@ -9,81 +9,78 @@ import (
 	"time"
 )
 
-// LogEntry is what one call of a script changed in a queue, or in the sessions
-// and the epoch of the whole space. The script wrote it in the same atomic step,
-// so the order of the entries is the order of what happened.
+// LogEntry records the changes of one script call to a queue, or to the sessions and the
+// epoch. The script writes it atomically with the changes, so the log is in execution order.
 type LogEntry struct {
-	Index  int64     // place in the log, from 0
+	Index  int64     // position in the log, from 0
 	At     time.Time // by Redis's clock, exact to the µs
 	Script string    // its name: enqueue, exchange, ...
 	Who    string    // session or client; "" for the sweeper's scripts and for condemn
-	Turn   int64     // of Who; 0 in a log of the whole space
+	Turn   int64     // sequence number of Who; 0 in the cluster log
 	Epoch  int64     // of the sweeper, in promote, reclaim, trim and repair; the new one in raise
-	Moves  []LogMove // none: the queue has seen a new epoch, and nothing else changed
+	Moves  []LogMove // empty if the queue only saw a new epoch
 	Raw    string    // the text as Redis holds it
 }
 
-// LogMove is what happened to one job or session. Each kind of move uses the
-// fields that logForms lists; the others are zero.
+// LogMove is one change to a job or session. logForms lists the fields that each kind of move
+// sets; the others are zero.
 type LogMove struct {
 	What    string // store, exists, join, settle, ...: a key of logForms
 	ID      string // of the job; of the session in join, bye, gone, condemn and raise
-	From    State  // "" is nowhere
-	To      State  // "" is nowhere; a job that ended has its state here even if it was forgotten at once
-	Fence   int64  // claim; settle, reclaim: of the token that the job had; stale: of the token that was shown
-	Session string // of the same token
-	Shown   int64  // settle: fence of the token that was shown, if that was another one than the job had
+	From    State  // "" if there is none
+	To      State  // "" if there is none; set for a finished job even if it was deleted at once
+	Fence   int64  // claim: the new fence; settle, reclaim: the job's fence; stale: the fence that was sent
+	Session string // from the same token as Fence
+	Shown   int64  // settle: the fence that was sent, if it differs from the job's
 	Verb    string // settle, stale: a letter as in lua/exchange, or X: it ended as cancelled
 	Again   bool   // settle, stale: it was sent again after an unknown result, or came twice in one call; not counted as stale
-	Due     int64  // ms by Redis's clock; where To is delayed, and of store, promote and reschedule
-	Until   int64  // ms by Redis's clock: how long a job that ended stays known; 0: forgotten at once
-	Spent   int    // attempts, as tries has them after the move: claim, settle, spentout, reclaim, revive
+	Due     int64  // Redis ms; set if To is delayed, and by store, promote and reschedule
+	Until   int64  // Redis ms until which a finished job is kept; 0: deleted at once
+	Spent   int    // attempts spent after the move: claim, settle, spentout, reclaim, revive
 	Max     int    // store: attempts allowed; limit: active jobs allowed
 }
 
-// logForm is how a kind of move is written: its name, then these fields, "-" for
-// one that is empty. From and to hold where no field says otherwise.
+// logForm is the line format of a kind of move: its name, then these fields, with "-" for an
+// empty one. from and to are defaults that a field can override.
 type logForm struct {
 	fields   string
 	from, to State
 }
 
 var logForms = map[string]logForm{
-	"store":      {fields: "id to due max"}, // a new job; due where a time was given
-	"exists":     {fields: "id"},            // an enqueue was refused: the id is known
-	"join":       {fields: "id"},            // the first exchange of a session with this queue
+	"store":      {fields: "id to due max"}, // a new job; due is set if a time was given
+	"exists":     {fields: "id"},            // an enqueue was refused as a duplicate
+	"join":       {fields: "id"},            // a session's first fetch from this queue
 	"settle":     {"id to fence session verb spent due until shown", Active, ""},
 	"stale":      {fields: "id fence session verb"}, // a result was refused
 	"promote":    {"id due", Delayed, Waiting},
 	"claim":      {"id fence session spent", Waiting, Active},
 	"spentout":   {"id spent", Waiting, Dead},  // found at a claim: no attempt is left
-	"later":      {"id due", Waiting, Delayed}, // a job that ran when two nodes died, postponed until there is a place for it
-	"orphan":     {fields: "id from"},          // an id without a body was taken out of this place
-	"stray":      {fields: "id", to: Waiting},  // a body without a place
-	"bye":        {fields: "id"},               // the session said farewell
-	"gone":       {fields: "id"},               // the session may claim here no more
+	"later":      {"id due", Waiting, Delayed}, // a suspect was postponed until a slot is free
+	"orphan":     {fields: "id from"},          // an id without a body was removed
+	"stray":      {fields: "id", to: Waiting},  // a body without a state was requeued
+	"bye":        {fields: "id"},               // the session left cleanly
+	"gone":       {fields: "id"},               // the session may no longer claim from this queue
 	"reclaim":    {"id to fence session spent due until", Active, ""},
-	"forget":     {fields: "id from"},       // its time is over
+	"forget":     {fields: "id from"},       // the retention expired
 	"drop":       {"id to until", Dead, ""}, // dead was full; a chosen id stays known as completed
 	"revive":     {"id spent", Dead, Waiting},
 	"reschedule": {fields: "id from to due"},
 	"cancel":     {"id from until", "", Cancelled},
-	"mark":       {fields: "id"},               // an active job shall end as cancelled
+	"mark":       {fields: "id"},               // an active job will end as cancelled
 	"remove":     {fields: "id from to until"}, // by an operator; a chosen id stays known as completed
-	"pause":      {},                           // the queue hands out no jobs
-	"resume":     {},                           // it does again
-	"limit":      {fields: "max"},              // at most so many are active at a time, 0: no limit
+	"pause":      {},                           // the queue was paused
+	"resume":     {},                           // the queue was resumed
+	"limit":      {fields: "max"},              // the maximum of active jobs; 0: no limit
 	"retire":     {},                           // the queue was removed, with its pause and its limit
-	"restore":    {},                           // a job brought it back
-	"condemn":    {fields: "id"},               // the session is dead for ever
+	"restore":    {},                           // an enqueue recreated the queue
+	"condemn":    {fields: "id"},               // the session was declared dead
 	"raise":      {fields: "id"},               // the holder of the lock got a new epoch
 }
 
-// KeepLog switches the log of a queue on or off, or that of the whole space
-// (sessions and epochs), which is called "cluster". It takes effect with the
-// next call of a script, and an entry never depends on an earlier one. A log is
-// for tests and chaos runs: it grows with every move and nothing trims it.
-// Switched off it stays readable.
+// KeepLog turns the log of a queue on or off, starting with the next script call. The name
+// "cluster" selects the log of sessions and epochs. Each entry is self-contained, and a log
+// stays readable when it is off. Use it only in tests and chaos runs: nothing trims it.
 func (c *Store) KeepLog(ctx context.Context, queue string, on bool) error {
 	if err := checkLog(queue); err != nil {
 		return err
@@ -102,9 +99,8 @@ func checkLog(queue string) error {
 	return CheckName("queue", queue)
 }
 
-// ReadLog returns the entries of a log from index on, at most so many, and none
-// behind its end; queue as in KeepLog. An entry that cannot be read ends the
-// list with an error that names its index.
+// ReadLog returns up to most entries, starting at index from. queue is as for KeepLog. At an
+// unreadable entry it returns the entries so far and an error with the index.
 func (c *Store) ReadLog(ctx context.Context, queue string, from int64, most int) ([]LogEntry, error) {
 	if err := checkLog(queue); err != nil {
 		return nil, err
@@ -128,10 +124,10 @@ func (c *Store) ReadLog(ctx context.Context, queue string, from int64, most int)
 	return entries, nil
 }
 
-// sweeping are the scripts whose entries have an epoch in the place of a sequence number.
+// sweeping lists the scripts whose entries have an epoch instead of a sequence number.
 var sweeping = map[string]bool{"promote": true, "reclaim": true, "trim": true, "repair": true, "raise": true}
 
-// parseEntry reads what tell of lua/prelude.lua wrote.
+// parseEntry parses an entry as lua/prelude.lua writes it.
 func parseEntry(raw string) (LogEntry, error) {
 	lines := strings.Split(raw, "\n")
 	head := strings.Split(lines[0], " ")
@@ -178,9 +174,9 @@ func parseMove(line string) (LogMove, error) {
 	return m, nil
 }
 
-// set takes one field of a form.
+// set parses one field.
 func (m *LogMove) set(field, value string) (err error) {
-	if value == "-" && field != "id" { // which a job may be called
+	if value == "-" && field != "id" { // "-" is a valid job id
 		return nil
 	}
 	switch field {

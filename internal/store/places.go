@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// SortedSets are the sorted sets among the places of an id. active is a hash; and most
-// of what waits stands in fifo, a list, where no single id can be looked up.
+// SortedSets are the states that are stored as sorted sets. active is a hash. Most waiting
+// jobs are in the list fifo, which has no lookup by id.
 var SortedSets = []string{"waiting", "delayed", "dead", "completed", "cancelled"}
 
 // Place says where a job is: its state, and its score or token there. The state is empty
@@ -22,7 +22,7 @@ type Place struct {
 	Token string
 }
 
-// JobLookup is the question where a job is.
+// JobLookup holds the pipelined commands that locate a job.
 type JobLookup struct {
 	token     *redis.StringCmd
 	scores    []*redis.FloatCmd
@@ -30,8 +30,8 @@ type JobLookup struct {
 	body, gap *redis.BoolCmd
 }
 
-// Lookup puts it into a pipeline, and not into MULTI: a full Redis refuses even reads
-// in that. The body comes last, so a job that is forgotten meanwhile is not taken for
+// Lookup adds these commands to a pipeline. It avoids MULTI, in which a full Redis refuses
+// even reads. The body is checked last, so that a job deleted meanwhile is not mistaken for
 // one in fifo.
 func (c *Store) Lookup(ctx context.Context, pipe redis.Pipeliner, queue, id string) (a JobLookup) {
 	a.token = pipe.HGet(ctx, c.Keys.Of(queue, "active"), id)
@@ -44,7 +44,7 @@ func (c *Store) Lookup(ctx context.Context, pipe redis.Pipeliner, queue, id stri
 	return a
 }
 
-// Place returns the place. A job with a body that is in no other place stands in fifo.
+// Place evaluates the replies. A job that has a body and is nowhere else is in fifo.
 func (a JobLookup) Place() Place {
 	if a.token.Err() == nil {
 		return Place{Active, 0, a.token.Val()}
@@ -60,11 +60,11 @@ func (a JobLookup) Place() Place {
 	return Place{}
 }
 
-// MaxLookups bounds how often a job is looked for that moves at each look.
+// MaxLookups limits the lookups of a job that keeps moving.
 const MaxLookups = 5
 
-// Places says where some jobs are. Redis may serve others between the commands of a
-// pipeline, so a job that moves may be found nowhere: it is looked for again.
+// Places locates jobs. A pipeline is not atomic and can miss a job that moves, so Places
+// repeats such a lookup.
 func (c *Store) Places(ctx context.Context, queue string, ids []string) ([]Place, error) {
 	out, left := make([]Place, len(ids)), make([]int, len(ids))
 	for i := range left {
@@ -89,7 +89,7 @@ func (c *Store) Places(ctx context.Context, queue string, ids []string) ([]Place
 	return out, nil
 }
 
-// WaitingCount is the question how many jobs of a queue wait.
+// WaitingCount holds the pipelined commands that count the waiting jobs of a queue.
 type WaitingCount struct{ ranked, line, gaps *redis.IntCmd }
 
 func (c *Store) CountWaiting(ctx context.Context, pipe redis.Pipeliner, queue string) WaitingCount {
@@ -109,9 +109,8 @@ const FIFO = "fifo"
 // lookupBatch is how many lookups FindQueues sends in one pipeline.
 const lookupBatch = 10_000
 
-// FindQueues returns for each id the queues that know it, in alphabetical order: none
-// for an id of nowhere. It costs two round trips, and one more for each further
-// 10,000 pairs of an id and a registered queue; it reads no body.
+// FindQueues returns, for each id, the queues that contain it in alphabetical order. It reads
+// no body. It takes two round trips, plus one for each further 10,000 pairs of id and queue.
 func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, error) {
 	for _, id := range ids {
 		if err := CheckID(id); err != nil {

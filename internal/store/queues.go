@@ -34,8 +34,8 @@ type Flow struct {
 	Out int64 // completed, dead or cancelled
 }
 
-// EmptyIn returns how long it takes until nothing waits, if jobs go on to come and to
-// leave as in the last minute. False: as many come as leave, or more.
+// EmptyIn estimates when no job will be waiting, at the rates of the last minute. It returns
+// false if the backlog is not shrinking.
 func (q QueueInfo) EmptyIn() (time.Duration, bool) {
 	less := q.LastMinute.Out - q.LastMinute.In
 	if q.Waiting > 0 && less <= 0 {
@@ -51,9 +51,9 @@ func (c *Store) QueueNames(ctx context.Context) ([]string, error) {
 	return names, Wrap("list queues", "", "", err)
 }
 
-// Describe describes the queues of these names in their order, in one round trip
-// for each 100 of them. A queue that nobody ever used is empty. One with a key that
-// holds something else is left out: the error names each, and the others are there.
+// Describe describes the named queues in order, with one round trip per 100. An unknown queue
+// is empty. A queue with a key of the wrong type is left out and named in the error; the
+// others are still returned.
 func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, error) {
 	out, broken := make([]QueueInfo, 0, len(names)), []error(nil)
 	for some := range slices.Chunk(names, queuesAtOnce) {
@@ -64,7 +64,7 @@ func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, err
 				out = append(out, n.info(some[i]))
 			case errors.Is(err, ErrWrongType):
 				broken = append(broken, err)
-			default: // it is the same for all
+			default: // it affects all queues
 				return nil, err
 			}
 		}
@@ -90,10 +90,9 @@ type queueCounts struct {
 	next   *redis.ZSliceCmd
 }
 
-// describe asks for all in one round trip. If Redis has forgotten the script it is
-// run once alone, with its text, and all is asked again: SCRIPT LOAD is no right of
-// its own that way, and no long text stands in a pipeline, where a connection that
-// holds little would block both sides.
+// describe reads all queues in one round trip. If the script is not cached, it runs the script
+// once outside the pipeline and tries again. This needs no permission for SCRIPT LOAD, and
+// keeps the long source out of the pipeline, where small buffers could block both sides.
 func (c *Store) describe(ctx context.Context, names []string) []queueCounts {
 	all := c.count(ctx, names)
 	noScript := func(n queueCounts) bool { return IsNoScript(n.oldest.Err()) }
@@ -164,7 +163,7 @@ func (n queueCounts) info(name string) QueueInfo {
 	return q
 }
 
-// queuesAtOnce is how many queues are in one question about all.
+// queuesAtOnce is the number of queues per pipeline.
 const queuesAtOnce = 100
 
 // Register adds queues to the registry, which outlives them. ErrFormat as for

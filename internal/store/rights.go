@@ -11,77 +11,76 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// right is a command that nodes and administrators use, as it is asked for
-// without doing anything. A key of text, where a command wants another type,
-// makes it fail; a key that is not there leaves it nothing to do. Redis looks at
-// the rights before either.
+// right is a harmless probe for a command that nodes and administrators need. It uses a key of
+// the wrong type, so that the command fails, or a missing key, so that it does nothing. Redis
+// checks permissions before either.
 type right struct {
 	command string
-	args    []any // aText and nobody stand for keys
+	args    []any // stringKey and missingKey are placeholders
 }
 
 type probeKey int
 
 const (
-	aText  probeKey = iota // holds a string: the data format
-	nobody                 // is never there
+	stringKey  probeKey = iota // the key format, which holds a string
+	missingKey                 // never exists
 )
 
 var rights = []right{
-	{"blpop", []any{aText, 1}},
-	{"del", []any{nobody}},
+	{"blpop", []any{stringKey, 1}},
+	{"del", []any{missingKey}},
 	{"eval", []any{"return 1", 0}},
 	{"evalsha", []any{strings.Repeat("0", 40), 0}},
-	{"exists", []any{nobody}},
-	{"expire", []any{nobody, 1}},
-	{"get", []any{nobody}},
-	{"getrange", []any{nobody, 0, 0}},
-	{"hdel", []any{aText, "f"}},
-	{"hexists", []any{aText, "f"}},
-	{"hget", []any{aText, "f"}},
-	{"hgetall", []any{aText}},
-	{"hincrby", []any{aText, "f", 0}},
-	{"hkeys", []any{aText}},
-	{"hlen", []any{aText}},
-	{"hmget", []any{aText, "f"}},
-	{"hrandfield", []any{aText}},
-	{"hscan", []any{aText, 0}},
-	{"hset", []any{aText, "f", "v"}},
+	{"exists", []any{missingKey}},
+	{"expire", []any{missingKey, 1}},
+	{"get", []any{missingKey}},
+	{"getrange", []any{missingKey, 0, 0}},
+	{"hdel", []any{stringKey, "f"}},
+	{"hexists", []any{stringKey, "f"}},
+	{"hget", []any{stringKey, "f"}},
+	{"hgetall", []any{stringKey}},
+	{"hincrby", []any{stringKey, "f", 0}},
+	{"hkeys", []any{stringKey}},
+	{"hlen", []any{stringKey}},
+	{"hmget", []any{stringKey, "f"}},
+	{"hrandfield", []any{stringKey}},
+	{"hscan", []any{stringKey, 0}},
+	{"hset", []any{stringKey, "f", "v"}},
 	{"info", []any{"server"}},
-	{"llen", []any{aText}},
-	{"lpos", []any{aText, "v"}},
-	{"lpush", []any{aText, "v"}},
-	{"lrange", []any{aText, 0, 0}},
-	{"lset", []any{aText, 0, "v"}},
-	{"ltrim", []any{aText, 0, 0}},
-	{"mget", []any{nobody}},
-	{"msetnx", []any{aText, "v"}},
-	{"persist", []any{nobody}},
-	{"pexpire", []any{nobody, 1}},
-	{"pttl", []any{nobody}},
-	{"rpush", []any{aText, "v"}},
-	{"sadd", []any{aText, "m"}},
-	{"scard", []any{aText}},
-	{"set", []any{nobody, "v", "xx"}},
-	{"setnx", []any{aText, FormatVersion}},
-	{"sismember", []any{aText, "m"}},
-	{"smembers", []any{aText}},
-	{"smismember", []any{aText, "m"}},
-	{"srandmember", []any{aText}},
-	{"srem", []any{aText, "m"}},
+	{"llen", []any{stringKey}},
+	{"lpos", []any{stringKey, "v"}},
+	{"lpush", []any{stringKey, "v"}},
+	{"lrange", []any{stringKey, 0, 0}},
+	{"lset", []any{stringKey, 0, "v"}},
+	{"ltrim", []any{stringKey, 0, 0}},
+	{"mget", []any{missingKey}},
+	{"msetnx", []any{stringKey, "v"}},
+	{"persist", []any{missingKey}},
+	{"pexpire", []any{missingKey, 1}},
+	{"pttl", []any{missingKey}},
+	{"rpush", []any{stringKey, "v"}},
+	{"sadd", []any{stringKey, "m"}},
+	{"scard", []any{stringKey}},
+	{"set", []any{missingKey, "v", "xx"}},
+	{"setnx", []any{stringKey, FormatVersion}},
+	{"sismember", []any{stringKey, "m"}},
+	{"smembers", []any{stringKey}},
+	{"smismember", []any{stringKey, "m"}},
+	{"srandmember", []any{stringKey}},
+	{"srem", []any{stringKey, "m"}},
 	{"time", nil},
-	{"type", []any{nobody}},
-	{"unlink", []any{nobody}},
-	{"zadd", []any{aText, 1, "m"}},
-	{"zcard", []any{aText}},
-	{"zcount", []any{aText, 0, 0}},
-	{"zrandmember", []any{aText}},
-	{"zrange", []any{aText, 0, 0}},
-	{"zrangebyscore", []any{aText, 0, 0}},
-	{"zrank", []any{aText, "m"}},
-	{"zrem", []any{aText, "m"}},
-	{"zscore", []any{aText, "m"}},
-	{"multi", nil}, // with nothing in it, executed by the next one
+	{"type", []any{missingKey}},
+	{"unlink", []any{missingKey}},
+	{"zadd", []any{stringKey, 1, "m"}},
+	{"zcard", []any{stringKey}},
+	{"zcount", []any{stringKey, 0, 0}},
+	{"zrandmember", []any{stringKey}},
+	{"zrange", []any{stringKey, 0, 0}},
+	{"zrangebyscore", []any{stringKey, 0, 0}},
+	{"zrank", []any{stringKey, "m"}},
+	{"zrem", []any{stringKey, "m"}},
+	{"zscore", []any{stringKey, "m"}},
+	{"multi", nil}, // an empty transaction
 	{"exec", nil},
 }
 
@@ -103,12 +102,10 @@ func (c *Store) CheckOptional(ctx context.Context) error {
 	return nil
 }
 
-// CheckRights asks, in one round trip that changes nothing, whether the user of
-// this connection may run every command that a node and its administration use,
-// and may write the keys of the job space. ErrRefused: the sentence names what
-// is missing, as ACL SETUSER takes it. ErrBusy: Redis cannot tell now. Without it a right that is missing would
-// show only where a script needs it first, perhaps in its middle. The key with
-// the data format is written if there is none.
+// CheckRights checks in one round trip that the Redis user may run every command that nodes
+// and administrators need, and may write the keys of the namespace. A missing permission could
+// otherwise stop a script halfway. Its only write creates the key format if that is missing.
+// ErrRefused lists the missing permissions in ACL SETUSER syntax. ErrBusy: try again later.
 func (c *Store) CheckRights(ctx context.Context) error {
 	ctx = checking(ctx)
 	text, absent := c.Keys.Shared("format"), c.Keys.Of(DefaultQueue, "absent")
@@ -146,21 +143,21 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks what nodes need: ACL SETUSER %s %s", ErrRefused, c.user(), strings.Join(lacks, " ")))
 }
 
-// words is the command as it is sent.
+// words returns the command with real keys in place of the placeholders.
 func (r right) words(text, absent string) []any {
 	words := append([]any{r.command}, r.args...)
 	for i, w := range words {
 		switch w {
-		case aText:
+		case stringKey:
 			words[i] = text
-		case nobody:
+		case missingKey:
 			words[i] = absent
 		}
 	}
 	return words
 }
 
-// user is who this client logs in as.
+// user returns the name of the Redis user.
 func (c *Store) user() string {
 	if has, ok := c.Redis.(interface{ Options() *redis.Options }); ok {
 		return cmp.Or(has.Options().Username, "default")
@@ -170,12 +167,12 @@ func (c *Store) user() string {
 
 func isAnswer(err error) bool { return errors.As(err, new(redis.Error)) }
 
-// lacksCommand and lacksKey read the words of Redis 6.2 to 8 and of Valkey.
+// lacksCommand recognizes a forbidden command in errors of Redis 6.2 to 8 and Valkey.
 func lacksCommand(err error) bool {
 	return strings.Contains(err.Error(), "NOPERM") && strings.Contains(err.Error(), "run the '")
 }
 
-// Commands lists what the user of a node must be allowed, sorted.
+// Commands returns the commands that a node's Redis user needs, sorted.
 func Commands() []string {
 	var names []string
 	for _, r := range rights {
@@ -185,7 +182,8 @@ func Commands() []string {
 	return names
 }
 
-// ExplainRefusal adds to the error of an optional command how it is allowed.
+// ExplainRefusal turns the refusal of an optional command into an error that says how to allow
+// it.
 func (c *Store) ExplainRefusal(err error, command string) error {
 	if isAnswer(err) && lacksCommand(err) {
 		return fmt.Errorf("%w: its user lacks an optional right: ACL SETUSER %s +%s", ErrRefused, c.user(), command)

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Server is what kind of Redis this is, as far as it matters to jobs.
+// Server describes the properties of a Redis server that affect jobs.
 type Server struct {
 	Engine   string // redis, valkey or miniredis
 	Version  string
@@ -22,8 +22,8 @@ type Server struct {
 	MaxBytes int64  // maxmemory, 0: none
 	Bytes    int64  // used_memory
 	Replicas int
-	// Replay is what Redis says to a write of its default user, by whose rights it reads
-	// back what scripts wrote into the AOF: OK, or why not; "" where it does not say.
+	// Replay is the reply to a dry-run write by the default user: "OK", the reason for a refusal,
+	// or "" if unknown. Redis replays the AOF with the permissions of that user.
 	Replay string
 }
 
@@ -43,7 +43,7 @@ func (s Server) EvictsLock() bool { return strings.HasPrefix(s.Eviction, "volati
 // NearlyFull reports that 95 % of maxmemory are used. CheckWrites tells whether it is full.
 func (s Server) NearlyFull() bool { return s.MaxBytes > 0 && s.Bytes >= s.MaxBytes/100*95 }
 
-// setNoEviction is what to do against a policy that evicts.
+// setNoEviction is the advice for an evicting policy.
 const setNoEviction = "set maxmemory-policy noeviction, on a managed service in its parameter group or console"
 
 // Name is the program and its version, such as "redis-server 7.0.15".
@@ -54,7 +54,7 @@ func (s Server) Name() string {
 	return s.Engine + "-server " + s.Version
 }
 
-// String says in one line what was found.
+// String summarizes the server in one line.
 func (s Server) String() string {
 	if s.Embedded() {
 		return "miniredis: embedded, not durable"
@@ -74,7 +74,7 @@ func (s Server) String() string {
 	return fmt.Sprintf("%s, %s, %s, maxmemory-policy %s, %d replicas", s.Name(), s.Role, keeps, cmp.Or(s.Eviction, "unknown"), s.Replicas)
 }
 
-// Warnings says, a sentence each, what endangers jobs here.
+// Warnings returns one sentence for each setting that puts jobs at risk.
 func (s Server) Warnings() []string {
 	if s.Embedded() {
 		return []string{"the store is embedded and not durable: all jobs are gone when this process ends"}
@@ -107,8 +107,8 @@ func (s Server) Warnings() []string {
 	return w
 }
 
-// Server asks what Redis this is. ErrReadOnly: a replica; ErrCluster: cluster
-// mode; in both cases the Server is returned as well.
+// Server inspects the Redis server. It returns the result even with ErrReadOnly (a replica) or
+// ErrCluster (cluster mode).
 func (c *Store) Server(ctx context.Context) (Server, error) {
 	info, err := c.Info(ctx)
 	if err != nil {
@@ -140,7 +140,7 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 	return s, nil
 }
 
-// Info returns what Redis says of itself, by the names that INFO gives it.
+// Info returns the fields of INFO.
 func (c *Store) Info(ctx context.Context) (map[string]string, error) {
 	text, err := c.Redis.Info(ctx).Result()
 	return parseInfo(text), Wrap("ask Redis", "", "", err)
@@ -173,8 +173,7 @@ func parseServer(f map[string]string) Server {
 	return s
 }
 
-// CheckWrites asks whether Redis takes writes now, and writes nothing. ErrFull,
-// ErrReadOnly.
+// CheckWrites returns ErrFull or ErrReadOnly if Redis refuses writes. It writes nothing.
 func (c *Store) CheckWrites(ctx context.Context) error {
 	err := c.Redis.Do(checking(ctx), "set", c.Keys.Of(DefaultQueue, "absent"), "", "xx").Err()
 	if IsNil(err) {
@@ -183,8 +182,8 @@ func (c *Store) CheckWrites(ctx context.Context) error {
 	return Wrap("ask Redis", "", "", err)
 }
 
-// MinVersion is the oldest Redis that keeps what Kelpie promises. See TooOld and
-// IgnoresReplicas for older ones.
+// MinVersion is the oldest Redis version on which all of Kelpie's guarantees hold. See TooOld
+// and IgnoresReplicas for older ones.
 const MinVersion = "6.2.7"
 
 // TooOld reports a Redis below 6.2, which lacks commands that the scripts use.

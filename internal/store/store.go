@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Store is one job space in Redis. It is safe for concurrent use.
+// Store is one namespace in Redis. It is safe for concurrent use.
 type Store struct {
 	Redis redis.UniversalClient
 	Keys  Keys
@@ -42,18 +42,17 @@ const (
 // States lists all of them in the order of a job's life.
 var States = []State{Waiting, Delayed, Active, Completed, Dead, Cancelled}
 
-// Keys spells every key of a job space; nothing else does. All keys of a
-// queue share a hash tag, and so do those of the whole space, so that a script
-// can see either and Redis can place it.
+// Keys builds all keys of a namespace. The keys of a queue share one hash tag and the shared
+// keys another, so the keys of any script are in one hash slot.
 type Keys struct{ Prefix string }
 
-// Of returns the key called what of a queue: jobs, tries, waiting, fifo,
-// gaps, delayed, active, holders, senders, dead, completed, cancelled, cancels, meta, minutes,
-// wake, poke, log; unique and fired are kept for what is to come.
+// Of returns a key of a queue. what is jobs, tries, waiting, fifo, gaps, delayed, active,
+// holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke or log.
+// unique and fired are reserved.
 func (k Keys) Of(queue, what string) string { return k.Prefix + ":{" + queue + "}:" + what }
 
-// Shared returns a key of the whole space: sessions, condemned, lost, nodes, sweeper,
-// epoch, queues, format, gossip, meta, log; schedules is kept for what is to come.
+// Shared returns a key of the whole namespace. what is sessions, condemned, lost, nodes,
+// sweeper, epoch, queues, format, gossip, meta or log. schedules is reserved.
 func (k Keys) Shared(what string) string { return k.Of(SharedName, what) }
 
 // List returns keys in the order that a script names them in its header.
@@ -71,18 +70,16 @@ func (c *Store) SweeperKey() string { return c.Keys.Shared("sweeper") }
 // Prefix returns the prefix of every key.
 func (c *Store) Prefix() string { return c.Keys.Prefix }
 
-// Key returns the key called what of a queue, for who looks at Redis itself,
-// such as a judge that must not see it through this package's eyes.
+// Key is Keys.Of, for code that reads Redis directly, such as an independent checker.
 func (c *Store) Key(queue, what string) string { return c.Keys.Of(queue, what) }
 
-// DefaultQueue is where a job goes that names no queue.
+// DefaultQueue is the queue of jobs that name none.
 const DefaultQueue = "default"
 
-// reserved would share its keys with those of the whole space.
+// SharedName is the hash tag of the shared keys. No queue may have this name.
 const SharedName = "cluster"
 
-// CheckName says in one sentence what is wrong with the name of a queue, a
-// kind, a node or the prefix; what is the word for it in that sentence.
+// CheckName validates the name of a queue, kind, node or prefix. what labels it in the error.
 func CheckName(what, name string) error {
 	switch {
 	case !consists(name, ofName), name == ".", name == "..":
@@ -93,8 +90,8 @@ func CheckName(what, name string) error {
 	return nil
 }
 
-// consists reports 1 to 100 bytes that are all of a sort. Every claim asks it of
-// its kind, so it is no regular expression.
+// consists reports whether s has 1 to 100 bytes that all satisfy of. It runs for every claim,
+// so it avoids a regular expression.
 func consists(s string, of func(byte) bool) bool {
 	for i := range len(s) {
 		if !of(s[i]) {
@@ -110,7 +107,7 @@ func ofName(b byte) bool {
 
 func ofID(b byte) bool { return '!' <= b && b <= '~' }
 
-// CheckID says in one sentence what is wrong with a job id that a caller chose.
+// CheckID validates a job id that a caller chose.
 func CheckID(id string) error {
 	if !consists(id, ofID) {
 		return fmt.Errorf("id %q: must be 1 to 100 printable ASCII characters without space%w", Shorten(id, 120), BadInput)
@@ -125,8 +122,8 @@ func Shorten(s string, n int) string {
 	return s
 }
 
-// ServerClock remembers what Redis's clock said last. It is only ever given
-// back to Redis, as the age of a command.
+// ServerClock holds the last reading of Redis's clock. Commands carry it, so that Redis can
+// compute their age.
 type ServerClock struct{ last atomic.Pointer[reading] }
 
 type reading struct {
@@ -134,7 +131,7 @@ type reading struct {
 	at time.Time // monotonic
 }
 
-// now counts on from the reading by the steady clock of this machine.
+// now extrapolates the reading with the local monotonic clock.
 func (r *reading) now() time.Time { return time.UnixMilli(r.ms).Add(time.Since(r.at)).UTC() }
 
 func (s *ServerClock) Saw(ms int64) {
@@ -143,11 +140,11 @@ func (s *ServerClock) Saw(ms int64) {
 	}
 }
 
-// freshFor is how long the last answer's time serves as the age of a command.
+// freshFor is how long a reading may serve as the timestamp of commands.
 const freshFor = time.Minute
 
-// ServerTime returns the Redis time (ms) of the last answer, and asks for it at first
-// and after a minute without one.
+// ServerTime returns the Redis time (ms) of the last reply. It asks Redis if there was no
+// reply within the last minute.
 func (c *Store) ServerTime(ctx context.Context) (int64, error) {
 	if r := c.Clock.last.Load(); r != nil && time.Since(r.at) < freshFor {
 		return r.ms, nil
@@ -175,10 +172,9 @@ func (c *Store) Now(ctx context.Context) (time.Time, error) {
 // Versions in doc.go for what each of them allows.
 const FormatVersion = "1"
 
-// CheckFormat refuses data that a node of another major version has written:
-// what is not understood must not be changed. ErrFormat says so. A client calls
-// it by itself before its first command to a queue, after each broken connection
-// and once a minute.
+// CheckFormat returns ErrFormat if another major version wrote the data, which this program
+// must then leave unchanged. A client calls it before its first command to a queue, after each
+// broken connection and once a minute.
 func (c *Store) CheckFormat(ctx context.Context) error {
 	found, err := c.Redis.Get(ctx, c.Keys.Shared("format")).Result()
 	if IsNil(err) {
@@ -190,7 +186,7 @@ func (c *Store) CheckFormat(ctx context.Context) error {
 	return Wrap("check format", "", "", err)
 }
 
-// foreign says what was found, and what to do.
+// foreign returns ErrFormat with both versions and a hint.
 func foreign(found string) error {
 	return fmt.Errorf("%w: Redis has version %q, this program knows version %s; use the kelpie that the nodes there run",
 		ErrFormat, Shorten(found, 20), FormatVersion)

@@ -68,11 +68,11 @@ func (c *Store) Promote(ctx context.Context, queue string, epoch int64) (Promote
 type Due struct {
 	Queue string
 	In    time.Duration // until then, 0 if one is due now; negative if there is none
-	Err   error         // this queue could not be read; the others are not touched by it
+	Err   error         // affects this queue only
 }
 
-// NextDue looks when the next job of each queue is due, in one round trip. It
-// moves nothing and runs no script, so it is the cheap question about many queues.
+// NextDue returns when the next job of each queue is due, in one round trip. It runs no script
+// and moves nothing, so it is cheap even for many queues.
 func (c *Store) NextDue(ctx context.Context, queues []string) []Due {
 	pipe := c.Redis.Pipeline()
 	now := pipe.Time(ctx)
@@ -89,14 +89,14 @@ func (c *Store) NextDue(ctx context.Context, queues []string) []Due {
 		case err != nil:
 			out[i].Err = Wrap("look at", q, "", err)
 		case len(z) > 0:
-			out[i].In = max(time.UnixMilli(int64(z[0].Score)).Sub(now.Val()), 0) // the score's fraction is no time
+			out[i].In = max(time.UnixMilli(int64(z[0].Score)).Sub(now.Val()), 0) // the fraction of the score is not part of the time
 		}
 	}
 	return out
 }
 
-// QueuesJoined returns those of some queues that a session has joined, in one round trip: it
-// holds nothing in the others. What cannot be read counts.
+// QueuesJoined returns the queues that a session has joined, in one round trip. It holds no
+// job in the others. Unreadable queues count as joined.
 func (c *Store) QueuesJoined(ctx context.Context, session string, queues []string) (known []string) {
 	pipe := c.Redis.Pipeline()
 	joined := make([]*redis.BoolCmd, len(queues))
@@ -138,16 +138,16 @@ func (r Reclaimed) Jobs() int { return r.Waiting + r.Delayed + r.Dead + r.Cancel
 // ReclaimBatch is the most ids that one Reclaim takes.
 const ReclaimBatch = 100
 
-// Reclaim moves jobs that a dead session holds, and marks it gone in the queue
-// first: call it without ids before listing what it holds. node is the name for
-// the record. Ids that it does not hold are left alone. Large bodies take more
-// than one step; with an error the Reclaimed are those of the steps before it.
+// Reclaim marks a dead session as gone in a queue and then recovers the given jobs, if the
+// session holds them. Call it without ids before listing those jobs. node is the name for the
+// failure record. Large bodies take several steps; after an error the result covers the
+// completed steps.
 func (c *Store) Reclaim(ctx context.Context, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
 	return c.ReclaimBlaming(ctx, JobRef{}, queue, epoch, session, node, ids)
 }
 
-// ReclaimBlaming is Reclaim where it is known which job killed the session: this crash
-// and those before it count as attempts of that job. Of the others they do not.
+// ReclaimBlaming is Reclaim with the job that killed the session. This crash and earlier ones
+// count as attempts of that job only.
 func (c *Store) ReclaimBlaming(ctx context.Context, culprit JobRef, queue string, epoch int64, session, node string, ids []string) (Reclaimed, error) {
 	if culprit.Queue != queue {
 		culprit.ID = ""
@@ -168,7 +168,7 @@ func (c *Store) ReclaimBlaming(ctx context.Context, culprit JobRef, queue string
 		if looked >= len(ids) {
 			return out, nil
 		}
-		ids = ids[max(looked, 1):] // one at least, whatever the answer says
+		ids = ids[max(looked, 1):] // always make progress
 	}
 }
 
@@ -198,20 +198,20 @@ type TrimCursor [3]string
 
 // Trimmed is the result of Trim.
 type Trimmed struct {
-	Forgotten int      // ended jobs whose time is over, and those in Dropped
-	Dropped   []string // ids that went because dead was full
-	Excess    int      // dead jobs that are too many still
-	Swept     int      // marks, senders and minutes of long ago
+	Forgotten int      // expired jobs, and those in Dropped
+	Dropped   []string // ids removed because dead was full
+	Excess    int      // dead jobs that are still over the limit
+	Swept     int      // expired marks, senders and per-minute counters
 	Next      TrimCursor
 }
 
-// Trim removes a bounded part of what nobody needs any more.
+// Trim deletes a bounded amount of expired data.
 func (c *Store) Trim(ctx context.Context, queue string, epoch int64, from TrimCursor) (Trimmed, error) {
 	return trimmed(c.RunAsSweeper(ctx, TrimScript, queue, trimArgs(epoch, from)))
 }
 
-// TrimMany is Trim for some queues in one round trip. Each has its own cursor,
-// answer and error. Redis serves nobody else in between: give it few.
+// TrimMany is Trim for several queues in one round trip, with a cursor, result and error for
+// each. It blocks other Redis clients meanwhile, so pass few queues.
 func (c *Store) TrimMany(ctx context.Context, queues []string, epoch int64, from []TrimCursor) ([]Trimmed, []error) {
 	pipe := c.Redis.Pipeline()
 	calls := make([]*redis.Cmd, len(queues))
@@ -222,7 +222,7 @@ func (c *Store) TrimMany(ctx context.Context, queues []string, epoch int64, from
 	out, errs := make([]Trimmed, len(queues)), make([]error, len(queues))
 	for i, q := range queues {
 		v, err := calls[i].Result()
-		if IsNoScript(err) { // nothing ran; the text is sent
+		if IsNoScript(err) { // nothing ran; Trim sends the script's source
 			out[i], errs[i] = c.Trim(ctx, q, epoch, from[i])
 			continue
 		}

@@ -9,18 +9,18 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// attempt is a claim that runs.
+// attempt is a claimed job whose handler is running.
 type attempt struct {
 	claim    *queue.Claim
 	deadline time.Time // by the Space's clock
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	stop     context.CancelFunc // of the timeout
-	bell     chan struct{}      // one slot: somebody did something
+	wake     chan struct{}      // signals that a client ran a command, which may have cancelled the job
 }
 
 func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
-	a := &attempt{claim: c, deadline: s.Now().Add(c.Timeout), bell: make(chan struct{}, 1)}
+	a := &attempt{claim: c, deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
 	ctx, a.cancel = context.WithCancelCause(ctx)
 	a.ctx, a.stop = context.WithTimeoutCause(ctx, c.Timeout, queue.ErrTimeout)
 	s.mu.Lock()
@@ -37,17 +37,17 @@ func (s *Space) free(a *attempt) {
 	a.cancel(nil)
 }
 
-// ring lets all attempts look whether they were cancelled.
-func (s *Space) ring() {
+// wakeAttempts makes all running attempts check for cancellation.
+func (s *Space) wakeAttempts() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for a := range s.attempts {
-		notify(a.bell)
+		notify(a.wake)
 	}
 }
 
-// await waits for the handler, tells it of a cancellation, and decides without
-// it if it ignores the end of its context.
+// await waits for the handler and passes a cancellation on to it. If the handler ignores the
+// end of its context, await decides the result without it.
 func (s *Space) await(ctx context.Context, a *attempt, ended <-chan error) (_ *store.Result, returned, err error) {
 	over := a.ctx.Done()
 	var late <-chan time.Time
@@ -63,8 +63,8 @@ func (s *Space) await(ctx context.Context, a *attempt, ended <-chan error) (_ *s
 			if left := a.claim.JudgeOverrun(nodeName, context.Cause(a.ctx)); left != nil {
 				return left, left.Err, nil
 			}
-		case <-a.bell:
-			x, err := s.exchange(ctx, a.claim.Queue, store.Fetch{})
+		case <-a.wake:
+			x, err := s.fetch(ctx, a.claim.Queue, store.Fetch{})
 			if err != nil {
 				return nil, nil, err
 			}

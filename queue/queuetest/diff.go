@@ -10,14 +10,14 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds of what a message shows.
+// Limits on the size of a failure message.
 const (
 	showBytes       = 200
 	showDifferences = 5
 	showJobs        = 10
 )
 
-// show is a payload for people.
+// show formats a payload for a failure message.
 func show(payload []byte) string {
 	text := string(payload)
 	if len(text) > showBytes {
@@ -29,8 +29,7 @@ func show(payload []byte) string {
 	return text
 }
 
-// diff says where a payload differs from the one that is wanted, field by field
-// where both are JSON.
+// diff lists the differences between two payloads, field by field if both are JSON.
 func diff(want, have []byte) []string {
 	if bytes.Equal(want, have) {
 		return nil

@@ -1,5 +1,5 @@
-// Package queuetest is a job space in memory for tests of code that enqueues or
-// handles jobs. No Redis is needed, and no port is opened.
+// Package queuetest provides in-memory queues for testing code that enqueues or handles jobs.
+// It needs no Redis and opens no port.
 //
 //	s := queuetest.New(t)
 //	signUp(ctx, s.Client(), "ann")                            // the code under test
@@ -8,36 +8,34 @@
 //	s.Advance(o.Delay)                                        // and is tried again
 //	o = queuetest.Work(t, s, Welcome, sendMail)
 //
-// The scripts of package queue run here as they do on Redis, so states, attempts,
-// waits, priorities, chosen ids, pauses and limits are the real ones. What a
-// handler returns is judged by the same code as on a node.
+// It runs the same Lua scripts as production, so states, attempts, delays, priorities, custom
+// ids, pauses and limits behave the same. The return value of a handler is interpreted by the
+// same code as on a node.
 //
-// # Nothing happens by itself
+// # Nothing runs in the background
 //
-// There is no node and no sweeper. Work and Drain run jobs, and Advance does what
-// time brings about: it moves what is due to waiting, and forgets what was kept
-// long enough.
+// There is no node and no sweeper. Work and Drain run jobs. Advance moves the clock, moves due
+// jobs to waiting, and deletes finished jobs whose retention has expired.
 //
 // # The clock
 //
-// It stands still from New on and moves by Advance only. With Options.Now it
-// follows another one; inside testing/synctest say
+// The clock is frozen at New, and only Advance moves it. Set Options.Now to follow another
+// clock. Inside testing/synctest, write
 //
 //	s := queuetest.New(t, queuetest.Options{Now: time.Now})
 //
-// and time.Sleep makes jobs due. The time of an attempt is over when either this
-// clock or that of the process says so.
+// and time.Sleep makes jobs due. An attempt times out by this clock or by that of the process,
+// whichever comes first.
 //
-// # What differs from Redis
+// # Differences from Redis
 //
-//   - It keeps nothing, and is never full, slow or away.
-//   - Nobody replicates it: with JobOptions.WaitReplicas an enqueue ends with
+//   - The store persists nothing, and is never full, slow or unreachable.
+//   - It has no replicas: an enqueue with JobOptions.WaitReplicas returns
 //     queue.ErrUnconfirmed.
-//   - Work and Drain look past jobs of kinds for which they have no handler, as far
-//     as an exchange does (queue.Exchange.Kinds), and leave them where they are. A
-//     node puts them aside for some seconds.
+//   - Work and Drain skip jobs that they have no handler for, up to the number that one
+//     fetch can skip, and leave them waiting. A node postpones them for some seconds.
 //   - Queues are served in alphabetical order, not by weight.
-//   - A client that was not made by this package has its own idea of the time: an
-//     Advance of more than 5 minutes makes its next command one that came too late
-//     (queue.ErrUnknown). Those of Client and NewClient are told.
+//   - Advance updates only clients from Client and NewClient. After an Advance of more than
+//     5 minutes, the next command of any other client is rejected as too old
+//     (queue.ErrUnknown).
 package queuetest

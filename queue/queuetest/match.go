@@ -8,22 +8,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Match narrows what RequireEnqueued looks for. A job must fit all that are
-// given.
+// Match is a condition for RequireEnqueued. A job must satisfy all given conditions.
 type Match struct {
-	want  string             // as a message shows it: "queue mail"
-	miss  func(job) []string // how a job differs; empty: it fits
-	state queue.State        // to be looked at besides; "" for none
-	times int                // how many jobs must fit; 0: one at least
+	want  string             // description for messages, such as "queue mail"
+	miss  func(job) []string // returns the differences; none if the job matches
+	state queue.State        // the state to search; "" for the default states
+	times int                // the required number of jobs; 0: at least one
 }
 
-// job is one as the Space has it.
+// job is a record with the time at which it was read.
 type job struct {
 	queue.Record
 	now time.Time
 }
 
-// dueIn is how long it is until the job runs, 0 where it may run now.
+// dueIn returns the time until the job is due, or 0 if it is due now.
 func (j job) dueIn() time.Duration {
 	if j.State != queue.Delayed {
 		return 0
@@ -31,8 +30,8 @@ func (j job) dueIn() time.Duration {
 	return max(j.DueAt.Sub(j.now.Truncate(time.Millisecond)), 0)
 }
 
-// Input wants this input, compared as it travels: as JSON, or byte for byte
-// where it is a []byte.
+// Input matches jobs with this input. Inputs are compared as JSON, or byte for byte if v is a
+// []byte.
 func Input(v any) Match {
 	wanted, err := queue.Define[any]("input").Request(v)
 	if raw, ok := v.([]byte); ok {
@@ -44,8 +43,8 @@ func Input(v any) Match {
 	return Match{want: "input " + show(wanted.Payload), miss: func(j job) []string { return diff(wanted.Payload, j.Payload) }}
 }
 
-// InputThat wants an input for which holds is true; what says so in words, such
-// as "has a subject". A payload that is no In does not fit.
+// InputThat matches jobs whose input satisfies holds. what describes the condition for failure
+// messages, such as "has a subject". A payload that does not decode as In does not match.
 func InputThat[In any](what string, holds func(In) bool) Match {
 	return Match{want: "an input that " + what, miss: func(j job) []string {
 		in, err := queue.Define[In]("input").Decode(j.Payload)
@@ -59,37 +58,36 @@ func InputThat[In any](what string, holds func(In) bool) Match {
 	}}
 }
 
-// Queue wants the job to be in this queue.
+// Queue matches jobs in the named queue.
 func Queue(name string) Match {
 	return field("queue", name, func(j job) string { return j.Queue })
 }
 
-// ID wants the job to have this id.
+// ID matches the job with this id.
 func ID(id string) Match {
 	return field("id", id, func(j job) string { return j.ID })
 }
 
-// Priority wants the job to have this priority.
+// Priority matches jobs with this priority.
 func Priority(p int) Match {
 	return field("priority", p, func(j job) int { return j.Priority })
 }
 
-// State wants the job to be in this state. It also finds jobs that have ended,
-// as far as they are kept: dead ones, and those with a retention.
+// State matches jobs in this state. It also finds finished jobs that are still stored: dead
+// jobs, and jobs with a retention.
 func State(s queue.State) Match {
 	m := field("state", s, func(j job) queue.State { return j.State })
 	m.state = s
 	return m
 }
 
-// DueIn wants the job to be due in d from now, to the millisecond. A job that
-// may run now is due in 0.
+// DueIn matches jobs that are due in d, to the millisecond. A waiting job is due in 0.
 func DueIn(d time.Duration) Match {
 	return field("due in", max(d, 0).Round(time.Millisecond), job.dueIn)
 }
 
-// DueBetween wants the job to be due in least to most from now, as retries are:
-// their wait is up to 10 % longer than said.
+// DueBetween matches jobs that are due between least and most from now. Use it for retries,
+// whose delay has up to 10 % of jitter added.
 func DueBetween(least, most time.Duration) Match {
 	return Match{want: fmt.Sprintf("due in %v to %v", least, most), miss: func(j job) []string {
 		if d := j.dueIn(); d < least || d > most {
@@ -99,7 +97,7 @@ func DueBetween(least, most time.Duration) Match {
 	}}
 }
 
-// Times wants exactly n jobs that fit the rest.
+// Times requires exactly n jobs to satisfy the other conditions.
 func Times(n int) Match { return Match{times: n} }
 
 func field[T comparable](what string, want T, of func(job) T) Match {
@@ -111,7 +109,7 @@ func field[T comparable](what string, want T, of func(job) T) Match {
 	}}
 }
 
-// misses says how a job differs from what is wanted.
+// misses lists the ways in which a job fails the matches.
 func misses(j job, all []Match) (differences []string) {
 	for _, m := range all {
 		if m.miss != nil {

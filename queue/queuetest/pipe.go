@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// end is one end of a connection in memory. Unlike one of net.Pipe its writes
-// wait for nobody: a client that writes a pipeline of many commands and a store
-// that answers the first of them would wait for each other for ever.
+// end is one end of an in-memory connection. Unlike with net.Pipe, writes never block.
+// Otherwise a client that writes a long pipeline would deadlock with the server that replies
+// to its first command.
 type end struct{ in, out *stream }
 
 func newPipe() (a, b net.Conn) {
@@ -21,7 +21,7 @@ func newPipe() (a, b net.Conn) {
 func (e end) Read(p []byte) (int, error)  { return e.in.read(p) }
 func (e end) Write(p []byte) (int, error) { return e.out.write(p) }
 
-// Close ends both directions, as a socket does; what was written can be read.
+// Close closes both directions, like a socket. The peer can still read buffered data.
 func (e end) Close() error {
 	e.in.close(io.ErrClosedPipe)
 	e.out.close(io.EOF)
@@ -29,7 +29,7 @@ func (e end) Close() error {
 }
 
 func (e end) SetDeadline(t time.Time) error     { return e.SetReadDeadline(t) }
-func (e end) SetReadDeadline(t time.Time) error { e.in.until(t); return nil }
+func (e end) SetReadDeadline(t time.Time) error { e.in.setDeadline(t); return nil }
 func (end) SetWriteDeadline(time.Time) error    { return nil } // no write waits
 func (end) LocalAddr() net.Addr                 { return inMemory{} }
 func (end) RemoteAddr() net.Addr                { return inMemory{} }
@@ -43,12 +43,12 @@ func (inMemory) String() string  { return "queuetest" }
 type stream struct {
 	mu       sync.Mutex
 	data     []byte
-	ended    error // what a reader gets once all is read
+	ended    error // returned after the last byte
 	deadline time.Time
-	news     chan struct{} // one slot
+	changed  chan struct{} // wakes the reader
 }
 
-func newStream() *stream { return &stream{news: make(chan struct{}, 1)} }
+func newStream() *stream { return &stream{changed: make(chan struct{}, 1)} }
 
 func (s *stream) write(p []byte) (int, error) {
 	s.mu.Lock()
@@ -57,13 +57,13 @@ func (s *stream) write(p []byte) (int, error) {
 		return 0, io.ErrClosedPipe
 	}
 	s.data = append(s.data, p...)
-	notify(s.news)
+	notify(s.changed)
 	return len(p), nil
 }
 
 func (s *stream) read(p []byte) (int, error) {
 	for {
-		n, deadline, err := s.have(p)
+		n, deadline, err := s.tryRead(p)
 		if n > 0 || err != nil || len(p) == 0 {
 			return n, err
 		}
@@ -72,14 +72,14 @@ func (s *stream) read(p []byte) (int, error) {
 			timeout = time.After(time.Until(deadline))
 		}
 		select {
-		case <-s.news:
+		case <-s.changed:
 		case <-timeout:
 		}
 	}
 }
 
-// have is read without waiting.
-func (s *stream) have(p []byte) (n int, deadline time.Time, err error) {
+// tryRead reads without blocking.
+func (s *stream) tryRead(p []byte) (n int, deadline time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -95,11 +95,11 @@ func (s *stream) have(p []byte) (n int, deadline time.Time, err error) {
 	return 0, s.deadline, s.ended
 }
 
-func (s *stream) until(deadline time.Time) {
+func (s *stream) setDeadline(deadline time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.deadline = deadline
-	notify(s.news)
+	notify(s.changed)
 }
 
 func (s *stream) close(why error) {
@@ -108,7 +108,7 @@ func (s *stream) close(why error) {
 	if s.ended == nil || why == io.ErrClosedPipe {
 		s.ended = why
 	}
-	notify(s.news)
+	notify(s.changed)
 }
 
 // notify signals on a channel with capacity 1 without blocking.

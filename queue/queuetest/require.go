@@ -17,9 +17,9 @@ type Enqueued[In any] struct {
 	In In // the decoded payload
 }
 
-// RequireEnqueued fails the test unless there is a job of this kind that fits all
-// matches, and returns the first such job. It looks at what waits, is delayed or
-// runs, in all queues. The message says how those that are there differ.
+// RequireEnqueued returns the first job of this kind that satisfies all matches. It searches
+// the waiting, delayed and active jobs of all queues. If there is no such job, it fails the
+// test and shows how the existing jobs differ.
 func RequireEnqueued[In any](t testing.TB, s *Space, kind queue.Kind[In], match ...Match) Enqueued[In] {
 	t.Helper()
 	all, err := s.list(t.Context(), kind.Name(), match)
@@ -40,8 +40,8 @@ func RequireEnqueued[In any](t testing.TB, s *Space, kind queue.Kind[In], match 
 	return Enqueued[In]{fit[0].Record, in}
 }
 
-// RequireNotEnqueued fails the test if a job of this kind fits all matches. It
-// looks where RequireEnqueued does.
+// RequireNotEnqueued fails the test if a job of this kind satisfies all matches. It searches
+// the same jobs as RequireEnqueued.
 func RequireNotEnqueued[In any](t testing.TB, s *Space, kind queue.Kind[In], match ...Match) {
 	t.Helper()
 	all, err := s.list(t.Context(), kind.Name(), match)
@@ -64,7 +64,7 @@ func fitting(all []job, match []Match) []job {
 	return slices.DeleteFunc(slices.Clone(all), func(j job) bool { return len(misses(j, match)) > 0 })
 }
 
-// places are the states in which jobs are looked for.
+// places returns the states to search.
 func places(match []Match) []queue.State {
 	states := []queue.State{queue.Waiting, queue.Delayed, queue.Active}
 	for _, m := range match {
@@ -105,7 +105,7 @@ func (s *Space) list(ctx context.Context, kind string, match []Match) (all []job
 	return all, nil
 }
 
-// line is a job in a message.
+// line formats a job for a failure message.
 func (j job) line() string {
 	s := fmt.Sprintf("%s %s in queue %s", j.ID, j.State, j.Queue)
 	if j.State == queue.Delayed {
@@ -117,15 +117,15 @@ func (j job) line() string {
 	return s + ": " + show(j.Payload)
 }
 
-// differences says what is there instead of what is wanted.
+// differences explains why the existing jobs do not match.
 func (s *Space) differences(t testing.TB, kind string, all []job, match []Match) string {
 	if len(all) == 0 {
-		return s.there(t, kind)
+		return s.contents(t, kind)
 	}
 	return fmt.Sprintf("of this kind there are %d:%s", len(all), lines(all, match))
 }
 
-// lines are jobs in a message, each with how it differs from what is wanted.
+// lines formats jobs, each with its differences from the matches.
 func lines(all []job, match []Match) string {
 	var b strings.Builder
 	for i, j := range all {
@@ -141,8 +141,8 @@ func lines(all []job, match []Match) string {
 	return b.String()
 }
 
-// there says what the Space has: the jobs of a kind, and how many others.
-func (s *Space) there(t testing.TB, kind string) string {
+// contents lists the jobs of a kind in all states, and counts the other jobs.
+func (s *Space) contents(t testing.TB, kind string) string {
 	ctx := context.WithoutCancel(t.Context())
 	queues, err := s.jobs.Queues(ctx)
 	if err != nil {

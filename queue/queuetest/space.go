@@ -18,37 +18,37 @@ import (
 
 // Options of a Space. The zero value suits most tests.
 type Options struct {
-	// Now is the clock. Default: one that stands still at the time of New.
+	// Now is the clock. By default, time is frozen at the call of New.
 	Now func() time.Time
 }
 
-// nodeName is what the records of failures say of who ran a job.
+// nodeName is the node name in failure records.
 const nodeName = "queuetest"
 
-// epoch of the promotions and trims here; nobody else sweeps.
+// epoch is the sweeper epoch. It is constant, since only the Space sweeps.
 const epoch = 1
 
-// Space is a job space in memory. It is safe for concurrent use.
+// Space is an in-memory namespace of queues. It is safe for concurrent use.
 type Space struct {
 	t       testing.TB
 	store   *miniredis.Miniredis
-	rdb     *redis.Client // of those who use the Space
-	own     *redis.Client // of the Space itself
-	jobs    *queue.Client // over own
+	rdb     *redis.Client // for the code under test
+	own     *redis.Client // for the Space itself
+	jobs    *queue.Client // uses own
 	client  *queue.Client
 	session *store.Session
-	picking sync.Mutex // held while one looks for a job
-	sending sync.Mutex // held during an exchange: of a queue a session has at most two in flight
+	picking sync.Mutex // held while searching for a job to claim
+	sending sync.Mutex // held during a fetch: a session may have at most two in flight per queue
 
 	mu       sync.Mutex
 	now      func() time.Time
-	ahead    time.Duration // of now, by Advance
+	ahead    time.Duration // the sum of all calls of Advance
 	last     time.Time     // the clock never goes back
 	clients  []*queue.Client
 	attempts map[*attempt]bool
 }
 
-// New returns an empty job space, which ends with the test.
+// New returns an empty Space, which is closed when the test ends.
 func New(t testing.TB, o ...Options) *Space {
 	t.Helper()
 	s := &Space{t: t, store: miniredis.NewMiniRedis(), attempts: map[*attempt]bool{}}
@@ -67,7 +67,7 @@ func New(t testing.TB, o ...Options) *Space {
 	return s
 }
 
-// open starts the store, which listens nowhere, and connects to it.
+// open starts the store without a listener and connects to it.
 func (s *Space) open() error {
 	first, err := s.store.Dial() // starts it
 	if err != nil {
@@ -91,23 +91,22 @@ func (s *Space) open() error {
 	return err
 }
 
-func (s *Space) connect(loud bool) (*redis.Client, error) {
+func (s *Space) connect(external bool) (*redis.Client, error) {
 	return queue.Connect("redis://queuetest", func(o *redis.Options) {
 		o.Dialer = func(context.Context, string, string) (net.Conn, error) {
 			ours, its := newPipe()
 			s.store.Server().ServeConn(its)
-			return wire{ours, s, loud}, nil
+			return wire{ours, s, external}, nil
 		}
 	})
 }
 
-// wire is a connection to the store. It tells the store the time with all that is
-// sent. A loud one rings the attempts that run with each answer, since what was
-// done may have cancelled their jobs.
+// wire is a connection to the store that sets the store's clock before each write. If external is
+// set, each reply wakes the running attempts, since the command may have cancelled their jobs.
 type wire struct {
 	net.Conn
-	s    *Space
-	loud bool
+	s        *Space
+	external bool
 }
 
 func (w wire) Write(p []byte) (int, error) {
@@ -117,8 +116,8 @@ func (w wire) Write(p []byte) (int, error) {
 
 func (w wire) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
-	if w.loud {
-		w.s.ring()
+	if w.external {
+		w.s.wakeAttempts()
 	}
 	return n, err
 }
@@ -138,14 +137,14 @@ func (s *Space) close() {
 	s.store.Close()
 }
 
-// tick shows the store the time.
+// tick sets the store's clock.
 func (s *Space) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.store.SetTime(s.time())
 }
 
-// time is Now for who holds mu.
+// time is Now for a caller that holds mu.
 func (s *Space) time() time.Time {
 	if now := s.now().Add(s.ahead); now.After(s.last) {
 		s.last = now
@@ -153,18 +152,17 @@ func (s *Space) time() time.Time {
 	return s.last
 }
 
-// Now is the time in the job space.
+// Now returns the current time of the Space.
 func (s *Space) Now() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.time().UTC()
 }
 
-// Client returns the client that the Space itself uses: its prefix is "kelpie",
-// its queue.Options are the zero value.
+// Client returns the default client, which has zero queue.Options and the prefix "kelpie".
 func (s *Space) Client() *queue.Client { return s.client }
 
-// NewClient returns another client of the job space. It is closed with it.
+// NewClient returns an additional client, which is closed with the Space.
 func (s *Space) NewClient(o queue.Options) *queue.Client {
 	s.t.Helper()
 	c, err := queue.New(s.rdb, o)
@@ -177,13 +175,12 @@ func (s *Space) NewClient(o queue.Options) *queue.Client {
 	return c
 }
 
-// Redis returns the connection, for code that makes a client by itself. It is
-// closed with the Space.
+// Redis returns the connection, for code that creates its own client. It is closed with the
+// Space.
 func (s *Space) Redis() *redis.Client { return s.rdb }
 
-// Advance moves the clock on. Attempts whose time is over are told so, delayed
-// jobs that are due go to waiting, and ended ones that were kept long enough are
-// forgotten. A negative d moves nothing.
+// Advance moves the clock forward by d. Attempts past their deadline time out, due jobs move
+// to waiting, and finished jobs past their retention are deleted. A negative d counts as 0.
 func (s *Space) Advance(d time.Duration) {
 	s.t.Helper()
 	s.mu.Lock()
@@ -197,7 +194,7 @@ func (s *Space) Advance(d time.Duration) {
 	s.mu.Unlock()
 	ctx := context.WithoutCancel(s.t.Context())
 	err := s.sweep(ctx)
-	for _, c := range clients { // else their next command would be one of long ago
+	for _, c := range clients { // otherwise their next command would be rejected as too old
 		_, clockErr := c.Store().Now(ctx)
 		err = errors.Join(err, clockErr)
 	}
@@ -206,7 +203,7 @@ func (s *Space) Advance(d time.Duration) {
 	}
 }
 
-// sweep does in every queue what a sweeper does when time has passed.
+// sweep promotes due jobs and deletes expired ones in every queue.
 func (s *Space) sweep(ctx context.Context) error {
 	queues, err := s.jobs.QueueNames(ctx)
 	if err != nil {
@@ -232,7 +229,7 @@ func (s *Space) promote(ctx context.Context, name string) error {
 	}
 }
 
-// trim goes on until a round finds nothing more: each is bounded.
+// trim repeats the bounded Trim until nothing is left to delete.
 func (s *Space) trim(ctx context.Context, name string) error {
 	var from store.TrimCursor
 	for {

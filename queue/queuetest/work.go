@@ -12,21 +12,21 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Outcome is what became of a job that ran.
+// Outcome is the result of running a job once.
 type Outcome struct {
 	queue.Info // of the job and this attempt of it
-	// Ended is how the attempt ended: completed, retried, dead, snoozed or released.
-	// As a state it compares with others: o.Ended.State() == queue.Dead.
+	// Ended is how the attempt ended: completed, retried, dead, snoozed or released. To compare
+	// it, convert it to a state: o.Ended.State() == queue.Dead.
 	Ended store.Outcome
-	// State is where the job is now. A job that completed or was cancelled is
-	// forgotten at once unless it has a retention. Empty: the result was refused,
-	// since the job was removed meanwhile.
+	// State is the job's new state. A completed or cancelled job is deleted at once unless it has
+	// a retention. State is empty if the job was removed while it ran, so that the result was
+	// refused.
 	State queue.State
-	Delay time.Duration // until it runs again, where State is Delayed; whole milliseconds
+	Delay time.Duration // until the next run if State is Delayed; whole milliseconds
 	Err   error         // what the handler returned; a *queue.PanicError if it panicked
 }
 
-// String is a sentence for messages of tests.
+// String describes the outcome for test messages.
 func (o Outcome) String() string {
 	s := fmt.Sprintf("attempt %d of %s %s: %s", o.Attempt, o.Kind, o.ID, cmp.Or(string(o.State), "refused"))
 	if o.State == queue.Delayed {
@@ -38,13 +38,13 @@ func (o Outcome) String() string {
 	return s
 }
 
-// Work runs the next due job of a kind, in whatever queue it is, through a
-// handler, and settles it as a node would. It fails the test if none is due.
+// Work runs h on the next due job of a kind, from any queue, and records the result as a node
+// would. It fails the test if no job is due.
 //
-// The handler runs on a goroutine of its own. Its context ends when the
-// attempt's timeout is over, by this clock or by that of the process, and when
-// the job is cancelled; one that does not return within a second more is left
-// behind. A t.Fatal or t.Skip in it ends the test, after the settlement.
+// The handler runs in its own goroutine. Its context ends when the job is cancelled or the
+// attempt times out, by the Space's clock or that of the process. Work abandons a handler that
+// does not return within one more second. A t.Fatal or t.Skip in the handler ends the test
+// after the result is recorded.
 func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Outcome {
 	t.Helper()
 	o, err := s.work(t, map[string]queue.Handler{kind.Name(): kind.Handler(h)})
@@ -52,7 +52,7 @@ func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Co
 	case err != nil:
 		t.Fatalf("queuetest: %v", err)
 	case o == nil:
-		t.Fatalf("no job of kind %s is due; %s", kind.Name(), s.there(t, kind.Name()))
+		t.Fatalf("no job of kind %s is due; %s", kind.Name(), s.contents(t, kind.Name()))
 	}
 	return *o
 }
@@ -63,18 +63,17 @@ type Handled struct {
 	handler queue.Handler
 }
 
-// On says which handler runs the jobs of a kind.
+// On pairs a kind with its handler.
 func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Handled {
 	return Handled{kind.Name(), kind.Handler(h)}
 }
 
-// drainMost bounds a Drain.
-const drainMost = 10_000
+// maxDrain is the maximum number of jobs that one Drain runs.
+const maxDrain = 10_000
 
-// Drain runs jobs of these kinds one after the other, as Work does, until none
-// of them is due, those included that the handlers add meanwhile, and returns
-// what became of them. Jobs of other kinds stay where they are. It fails the
-// test after 10,000 jobs.
+// Drain runs jobs of these kinds one at a time, as Work does, until none is due, and returns
+// their outcomes. This includes jobs that the handlers enqueue. Jobs of other kinds are left
+// alone. Drain fails the test after 10,000 jobs.
 func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 	t.Helper()
 	handlers := map[string]queue.Handler{}
@@ -82,7 +81,7 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 		handlers[k.kind] = k.handler
 	}
 	var all []Outcome
-	for range drainMost {
+	for range maxDrain {
 		o, err := s.work(t, handlers)
 		if err != nil {
 			t.Fatalf("queuetest: %v", err)
@@ -92,11 +91,11 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 		}
 		all = append(all, *o)
 	}
-	t.Fatalf("%d jobs have run, and more are due: does a handler enqueue jobs without end?", drainMost)
+	t.Fatalf("%d jobs have run, and more are due: does a handler enqueue jobs without end?", maxDrain)
 	return nil
 }
 
-// work runs the next due job of these kinds; nil: there is none.
+// work runs the next due job of these kinds. It returns nil if there is none.
 func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome, error) {
 	ctx := context.WithoutCancel(t.Context())
 	queues, err := s.jobs.QueueNames(ctx)
@@ -115,8 +114,8 @@ func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome,
 	return nil, nil
 }
 
-// claim takes the first waiting job of these kinds; nil: there is none, or the
-// queue gives nothing out now. What is before it keeps its place.
+// claim claims the first waiting job of these kinds; jobs ahead of it keep their position. It
+// returns nil if there is none, or if the queue is paused or at its limit.
 func (s *Space) claim(ctx context.Context, name string, handlers map[string]queue.Handler) (*queue.Claim, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
@@ -124,11 +123,11 @@ func (s *Space) claim(ctx context.Context, name string, handlers map[string]queu
 		if err := s.promote(ctx, name); err != nil {
 			return nil, err
 		}
-		others, found, err := s.before(ctx, name, handlers)
+		others, found, err := s.kindsAhead(ctx, name, handlers)
 		if err != nil || !found {
 			return nil, err
 		}
-		x, err := s.exchange(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}, Kinds: others})
+		x, err := s.fetch(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}, Kinds: others})
 		switch {
 		case err != nil:
 			return nil, err
@@ -137,24 +136,24 @@ func (s *Space) claim(ctx context.Context, name string, handlers map[string]queu
 		case handlers[x.Claims[0].Kind] != nil:
 			return x.Claims[0], nil
 		}
-		back := []*store.Result{x.Claims[0].Released()} // it came in between
-		if _, err := s.exchange(ctx, name, store.Fetch{Settle: back}); err != nil {
+		back := []*store.Result{x.Claims[0].Released()} // a job of another kind arrived meanwhile
+		if _, err := s.fetch(ctx, name, store.Fetch{Settle: back}); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// exchange sends one exchange at a time: many goroutines may work on a space, and
-// turns that overtake each other are refused.
-func (s *Space) exchange(ctx context.Context, name string, x store.Fetch) (*store.FetchReply, error) {
+// fetch sends one request at a time: many goroutines may use a Space, and Redis refuses
+// requests that arrive out of order.
+func (s *Space) fetch(ctx context.Context, name string, x store.Fetch) (*store.FetchReply, error) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
 	return s.session.Fetch(ctx, name, x)
 }
 
-// before returns the kinds of the jobs that wait before the first one of these,
-// each with no claim at all, and whether there is such a first one.
-func (s *Space) before(ctx context.Context, name string, handlers map[string]queue.Handler) (others map[string]int, found bool, err error) {
+// kindsAhead reports whether a job with a handler is waiting. It returns the kinds of the jobs
+// ahead of it, each with a limit of 0, so that a fetch skips them.
+func (s *Space) kindsAhead(ctx context.Context, name string, handlers map[string]queue.Handler) (others map[string]int, found bool, err error) {
 	others = map[string]int{}
 	for r, err := range s.jobs.Jobs(ctx, name, queue.Waiting) {
 		if err != nil {
@@ -168,7 +167,7 @@ func (s *Space) before(ctx context.Context, name string, handlers map[string]que
 	return nil, false, nil
 }
 
-// whyNone is an error where a job waits, may run and was not given out.
+// whyNone explains an empty fetch. It returns nil if the queue is paused or at its limit.
 func (s *Space) whyNone(ctx context.Context, name string) error {
 	q, err := s.jobs.Queue(ctx, name)
 	if err != nil || q.Paused || q.Limit > 0 && q.Active >= q.Limit {
@@ -177,29 +176,29 @@ func (s *Space) whyNone(ctx context.Context, name string) error {
 	return fmt.Errorf("queue %s: more jobs of other kinds are before the first one with a handler than an exchange looks through", name)
 }
 
-// run is one attempt, to its settlement.
+// run runs one attempt and records its result.
 func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.Handler) (*Outcome, error) {
 	a := s.begin(t.Context(), c)
 	defer s.free(a)
-	ended := make(chan error, 1) // one that is left behind finds room
+	ended := make(chan error, 1) // buffered, so that an abandoned handler can finish
 	go c.Run(a.ctx, h, func(err error) { ended <- err })
-	settlement, returned, err := s.await(ctx, a, ended)
+	result, returned, err := s.await(ctx, a, ended)
 	if err != nil {
 		return nil, err
 	}
-	x, err := s.exchange(ctx, c.Queue, store.Fetch{Settle: []*store.Result{settlement}})
+	x, err := s.fetch(ctx, c.Queue, store.Fetch{Settle: []*store.Result{result}})
 	if err != nil {
 		return nil, err
 	}
-	o := &Outcome{Info: c.Info, Ended: settlement.Verb, Err: returned}
+	o := &Outcome{Info: c.Info, Ended: result.Verb, Err: returned}
 	switch x.Verdicts[0] {
 	case store.AckSettled:
-		o.State = settlement.Verb.State()
+		o.State = result.Verb.State()
 	case store.AckCancelled:
 		o.State = queue.Cancelled
 	}
 	if o.State == queue.Delayed {
-		o.Delay = (settlement.Delay + time.Millisecond - 1).Truncate(time.Millisecond)
+		o.Delay = (result.Delay + time.Millisecond - 1).Truncate(time.Millisecond)
 	}
 	if p, ok := errors.AsType[*queue.PanicError](returned); ok && p.Stack == nil && (t.Failed() || t.Skipped()) { // the handler called t.Fatal or t.Skip
 		t.FailNow()
