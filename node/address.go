@@ -129,7 +129,7 @@ func addressOr(host, other string) string {
 // brackets explains the usual mistake with an IPv6 address.
 func brackets(s string) string {
 	if strings.Count(s, ":") > 1 {
-		return "; an IPv6 address stands in brackets: [::1]:7946"
+		return "; an IPv6 address needs brackets: [::1]:7946"
 	}
 	return ""
 }

@@ -273,7 +273,7 @@ func newSessionID(name string) string {
 func (n *Node) unservedLimits(e *ConfigError, c Config) {
 	for _, kind := range slices.Sorted(maps.Keys(c.KindMax)) {
 		if n.handlers[kind] == nil {
-			e.add("KindMax", "kind %s: has a bound and no handler here", kind)
+			e.add("KindMax", "kind %s: has a limit but no handler here", kind)
 		}
 	}
 }
@@ -314,7 +314,7 @@ func (n *Node) Reload(s Settings) error {
 		return err
 	}
 	n.pool.resize(c)
-	n.log.Info().Int("workers", c.Workers).Msg("settings taken over")
+	n.log.Info().Int("workers", c.Workers).Msg("settings reloaded")
 	return nil
 }
 
@@ -326,12 +326,12 @@ func (n *Node) changedQueues(e *ConfigError, c Config) {
 	}
 	for _, s := range n.pool.queues {
 		if !wanted[s.queue] {
-			e.add("Queues", "queue %s: is served until a restart", s.queue)
+			e.add("Queues", "queue %s: removing it needs a restart", s.queue)
 		}
 		delete(wanted, s.queue)
 	}
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
-		e.add("Queues", "queue %s: is served after a restart only", name)
+		e.add("Queues", "queue %s: adding it needs a restart", name)
 	}
 }
 
@@ -347,7 +347,7 @@ func (n *Node) reloadKeys(words []string) error {
 	}
 	if n.gossip != nil {
 		if err := n.changeKeys(words, n.sharedKeyNow); errors.Is(err, errStopped) {
-			return errors.New("gossip keys: Redis has one of them and does not answer")
+			return errors.New("gossip keys: one of them is stored in Redis, which does not answer")
 		} else if err != nil {
 			return err
 		}

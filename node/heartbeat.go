@@ -201,7 +201,7 @@ func (s *session) checkLease(now time.Time) {
 		return
 	}
 	if !uncertain {
-		s.log.Info().Msg("a heartbeat was answered again, claiming goes on")
+		s.log.Info().Msg("a heartbeat was answered again: accepting jobs")
 		s.enter(s.phase()) // wakes the fetchers
 		return
 	}

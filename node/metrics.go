@@ -68,9 +68,9 @@ func newMetrics(n *Node) *metrics {
 		run:      histogram("run_seconds", "Time that handlers took.", seconds, "queue", "kind"),
 		noKind:   counter("unserved_total", "Claims of kinds without a handler here.", "queue"),
 		ignored:  counter("overruns_total", "Handlers that ignored the end of their context.", "queue", "kind"),
-		settles:  batch("exchange_settled", "Results in one answered exchange with Redis."),
-		claims:   batch("exchange_claimed", "Jobs claimed in one answered exchange with Redis."),
-		calls:    histogram("redis_call_seconds", "Round trips to Redis, by script; everything that is no script of the job space is plain. Calls that block are left out.", trips, "call"),
+		settles:  batch("exchange_settled", "Results sent in one successful request to Redis."),
+		claims:   batch("exchange_claimed", "Jobs claimed in one successful request to Redis."),
+		calls:    histogram("redis_call_seconds", "Round trips to Redis, by script; other calls have the label plain. Blocking calls are excluded.", trips, "call"),
 		failures: counter("redis_errors_total", "Calls to Redis that failed, by cause.", "cause"),
 		sessions: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "sessions_total", Help: "Sessions that this node began: one at the start, and one each time that its session was lost."}),
 	}

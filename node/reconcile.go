@@ -35,7 +35,7 @@ func (n *Node) restoreKey(ctx context.Context) error {
 	if err != nil || bytes.Equal(key, *old) || !n.key.CompareAndSwap(old, &key) {
 		return err
 	}
-	n.log.Warn().Str("key", cluster.Fingerprint(key)).Msg("Redis had lost the gossip key and has another one: taken over")
+	n.log.Warn().Str("key", cluster.Fingerprint(key)).Msg("Redis had lost the gossip key and has another one: switching to it")
 	return n.gossip.ReplaceKey(*old, key)
 }
 
@@ -55,7 +55,7 @@ func (n *Node) markPredecessorDead(ctx context.Context) {
 		case err == nil && !there, verdict == store.Absent:
 			return
 		case err != nil:
-			n.redis.warn("condemn the predecessor", err)
+			n.redis.warn("mark the previous session dead", err)
 		case verdict == store.Done:
 			n.log.Info().Str("predecessor", prev).Msg("the last process of this state directory is gone: its jobs are free at once")
 			return

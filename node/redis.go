@@ -121,13 +121,13 @@ func (r *redisConns) await(ctx context.Context) (queue.Server, error) {
 		}
 		cancel()
 		if err == nil || permanent(err) {
-			r.answered("ask what Redis this is")
+			r.answered("check the Redis server")
 			return s, err
 		}
 		if ctx.Err() != nil {
 			return s, errStopped
 		}
-		r.failed("ask what Redis this is", err)
+		r.failed("check the Redis server", err)
 		if !sleep(ctx, backoff(try)) {
 			return s, errStopped
 		}

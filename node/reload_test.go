@@ -84,9 +84,9 @@ func TestReloadChangesNothingWhenAnythingIsWrong(t *testing.T) {
 		want string
 	}{
 		"too many workers":          {Settings{Workers: 200_000, Queues: served}, "workers 200000: must be"},
-		"a queue that is not there": {Settings{Workers: 9, Queues: append(served, Queue{Name: "c"})}, "queue c: is served after a restart only"},
-		"a queue that is left out":  {Settings{Workers: 9, Queues: served[:1]}, "queue b: is served until a restart"},
-		"a kind without handler":    {Settings{Workers: 9, Queues: served, KindMax: map[string]int{"wrok": 1}}, "kind wrok: has a bound and no handler"},
+		"a queue that is not there": {Settings{Workers: 9, Queues: append(served, Queue{Name: "c"})}, "queue c: adding it needs a restart"},
+		"a queue that is left out":  {Settings{Workers: 9, Queues: served[:1]}, "queue b: removing it needs a restart"},
+		"a kind without handler":    {Settings{Workers: 9, Queues: served, KindMax: map[string]int{"wrok": 1}}, "kind wrok: has a limit but no handler"},
 		"gossip without encryption": {Settings{Workers: 9, Queues: served, GossipKeys: []string{"off"}}, "by a restart only"},
 		"no key":                    {Settings{Workers: 9, Queues: served, GossipKeys: []string{"secret"}}, "gossip key number 1"},
 	} {

@@ -233,7 +233,7 @@ func (s *session) run(ctx, life context.Context) error {
 // before that, so that the next process knows of a crash at any moment.
 func (s *session) register(ctx context.Context) error {
 	if err := s.node.state.record(s.id); err != nil {
-		s.log.Warn().Err(err).Msg("the next process here will not know of a crash of this one")
+		s.log.Warn().Err(err).Msg("cannot record the session: recovery after a crash will be slower")
 	}
 	s.node.metrics.next(s)
 	s.node.announceSession(s.id)

@@ -254,7 +254,7 @@ func TestABoundOfAKindWithoutHandlerIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = n.Run(context.Background())
-	if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "kind mial: has a bound and no handler here") {
+	if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "kind mial: has a limit but no handler here") {
 		t.Errorf("Run returned %v", err)
 	}
 }

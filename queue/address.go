@@ -60,7 +60,7 @@ func wrongPart(address string, err error) string {
 	case errors.As(err, new(*url.Error)):
 		return wrongHost(rest, err)
 	case strings.HasPrefix(text, "redis: invalid database"), strings.HasPrefix(text, "redis: invalid URL path"):
-		return "the database must be a number, such as /0 behind the port"
+		return "the database must be a number, such as /0 after the port"
 	case value != nil:
 		return "the parameter " + value[1] + " must be a " + value[2]
 	case options != nil:

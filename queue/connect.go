@@ -103,7 +103,7 @@ func ParseURL(address string) (*redis.Options, error) {
 
 func parseServerURL(address string) (*redis.Options, identity, error) {
 	if isSentinel(address) {
-		return nil, identity{}, badURL(address, "Sentinels are no server; Connect follows them")
+		return nil, identity{}, badURL(address, "this is a Sentinel address; use Connect for it")
 	}
 	o, id, err := serverOptions(address)
 	if err != nil {

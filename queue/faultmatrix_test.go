@@ -155,7 +155,7 @@ var ailments = map[string]ailment{
 			p.command("set", p.key("fifo"), "text")
 		},
 		heal: func(p *patient) { p.command("rename", p.key("aside"), p.key("fifo")) },
-		kind: ErrWrongType, acts: ErrWrongType, says: "a key of the job space holds something else: ",
+		kind: ErrWrongType, acts: ErrWrongType, says: "a key of the namespace has the wrong type: ",
 	},
 	"it has as many clients as it takes": {
 		fall: func(p *patient) { p.crowd() },
@@ -166,12 +166,12 @@ var ailments = map[string]ailment{
 		to:   func(p *patient) string { return "redis://:wrong@" + p.server.Addr() },
 		fall: func(p *patient) { p.config("requirepass", "secret") },
 		heal: func(p *patient) { p.config("requirepass", "wrong") },
-		kind: ErrRefused, acts: ErrRefused, says: "Redis refused the login or the right: WRONGPASS ", onlyNew: true,
+		kind: ErrRefused, acts: ErrRefused, says: "Redis refused the login or the command: WRONGPASS ", onlyNew: true,
 	},
 	"a password is missing": {
 		fall: func(p *patient) { p.config("requirepass", "secret") },
 		heal: func(p *patient) { p.config("requirepass", "") },
-		kind: ErrRefused, acts: ErrRefused, says: "Redis refused the login or the right: NOAUTH ", onlyNew: true,
+		kind: ErrRefused, acts: ErrRefused, says: "Redis refused the login or the command: NOAUTH ", onlyNew: true,
 	},
 	"a command is not allowed": {
 		fall: func(p *patient) { p.command("acl", "setuser", "default", "-evalsha") },

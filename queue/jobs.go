@@ -147,7 +147,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 }
 
 // errNowhere is ErrNoJob with the possible reasons.
-var errNowhere = fmt.Errorf("%w: it has completed, was removed or was never there", ErrNoJob)
+var errNowhere = fmt.Errorf("%w: it has completed, was removed or never existed", ErrNoJob)
 
 // Find looks for a job in every queue. ErrNoJob: it has completed, was removed or never
 // existed. A completed job is found as long as its Retention keeps it.

@@ -29,14 +29,14 @@ var (
 	ErrFormat      = errors.New("the data has another format")                        // written by another major version
 	ErrClosed      = errors.New("the client is closed")                               // nothing was sent
 	ErrGone        = errors.New("the session was declared dead")                      // by the script that was called
-	ErrStale       = errors.New("the command came after a newer")                     // of the same sender; ignored now, but a copy may have been applied earlier
+	ErrStale       = errors.New("the command arrived after a newer one")              // of the same sender; ignored now, but a copy may have been applied earlier
 	ErrOvertaken   = errors.New("a newer command arrived first")                      // of the same sender; this command is never applied
 	ErrUnreachable = errors.New("Redis is not reachable")                             // nothing was sent, unless IsUnknown
-	ErrRefused     = errors.New("Redis refused the login or the right")               // nothing was done
+	ErrRefused     = errors.New("Redis refused the login or the command")             // nothing was done
 	ErrFull        = errors.New("Redis is out of memory")                             // nothing was written
 	ErrReadOnly    = errors.New("Redis does not accept writes")                       // replica, MISCONF or too few replicas
 	ErrBusy        = errors.New("Redis is busy or still loading")                     // nothing was done
-	ErrWrongType   = errors.New("a key of the job space holds something else")        // nothing was written
+	ErrWrongType   = errors.New("a key of the namespace has the wrong type")          // nothing was written
 	ErrNoTLS       = errors.New("the server does not answer in TLS")                  // with ErrUnreachable; nothing was sent
 	ErrWantsTLS    = errors.New("the server hung up before its first answer")         // with ErrUnreachable; typical of a server that expects TLS
 	ErrCluster     = errors.New("Redis runs in cluster mode, which is not supported") // nothing was done

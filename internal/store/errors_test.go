@@ -98,12 +98,12 @@ func TestFaultsHaveAKindAndACertainty(t *testing.T) {
 func TestAnErrorReadsAsASentence(t *testing.T) {
 	t.Parallel()
 	for want, err := range map[string]error{
-		"revive in queue mail, job j1: no such job":                                              Wrap("revive", q, "j1", ErrNoJob),
-		"enqueue in queue mail, job j1: a job with this id exists":                               Wrap("enqueue", q, "j1", ErrExists),
-		"promote in queue mail: fenced: epoch 9 was seen here":                                   Wrap("promote", q, "", &FencedError{9}),
-		"beat: the session was declared dead":                                                    Wrap("beat", "", "", ErrGone),
-		"beat: Redis does not accept writes: READONLY You can't write":                           Wrap("beat", "", "", answerError("READONLY You can't write")),
-		"describe in queue mail: a key of the job space holds something else: WRONGTYPE for key": Wrap("describe", q, "", answerError("WRONGTYPE for key")),
+		"revive in queue mail, job j1: no such job":                                            Wrap("revive", q, "j1", ErrNoJob),
+		"enqueue in queue mail, job j1: a job with this id exists":                             Wrap("enqueue", q, "j1", ErrExists),
+		"promote in queue mail: fenced: epoch 9 was seen here":                                 Wrap("promote", q, "", &FencedError{9}),
+		"beat: the session was declared dead":                                                  Wrap("beat", "", "", ErrGone),
+		"beat: Redis does not accept writes: READONLY You can't write":                         Wrap("beat", "", "", answerError("READONLY You can't write")),
+		"describe in queue mail: a key of the namespace has the wrong type: WRONGTYPE for key": Wrap("describe", q, "", answerError("WRONGTYPE for key")),
 	} {
 		if err.Error() != want {
 			t.Errorf("got  %s\nwant %s", err, want)

@@ -140,7 +140,7 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	if len(lacks) == 0 {
 		return nil
 	}
-	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks what nodes need: ACL SETUSER %s %s", ErrRefused, c.user(), strings.Join(lacks, " ")))
+	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks permissions that nodes need: ACL SETUSER %s %s", ErrRefused, c.user(), strings.Join(lacks, " ")))
 }
 
 // words returns the command with real keys in place of the placeholders.

@@ -173,7 +173,7 @@ func (s *Space) whyNone(ctx context.Context, name string) error {
 	if err != nil || q.Paused || q.Limit > 0 && q.Active >= q.Limit {
 		return err
 	}
-	return fmt.Errorf("queue %s: more jobs of other kinds are before the first one with a handler than an exchange looks through", name)
+	return fmt.Errorf("queue %s: too many jobs of other kinds are ahead of the first one with a handler", name)
 }
 
 // run runs one attempt and records its result.
