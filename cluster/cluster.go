@@ -47,7 +47,6 @@ import (
 	mathrand "math/rand/v2"
 	"net"
 	"net/netip"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -74,14 +73,14 @@ type Cluster struct {
 	listen func(at endpoint, logger *log.Logger) (sockets, error)
 	dial   dialer
 
-	members  *memberTable
-	probed   *probeTargets
-	inbox    chan message
-	ring     *ring
-	warnings *warnings
-	probes   *udpProbes
-	isolated atomic.Bool
-	doubted  int // rounds in a row with a high score; only rejoin uses it
+	members   *memberTable
+	probed    *probeTargets
+	inbox     chan message
+	ring      *ring
+	warnings  *warnings
+	probes    *udpProbes
+	isolated  atomic.Bool
+	badScores int // rounds in a row with a bad health score; only rejoin uses it
 
 	meta   atomic.Pointer[Meta]
 	update chan struct{} // one slot: meta changed
@@ -170,7 +169,7 @@ func (c *Cluster) open(ctx context.Context) (*memberlist.Memberlist, error) {
 	conf.Delegate, conf.Events, conf.Ping = delegate{c}, delegate{c}, delegate{c}
 	conf.Keyring = c.ring.keys
 	conf.Transport = &contextTransport{NodeAwareTransport: sockets, ctx: ctx, dial: c.dial}
-	c.addr = net.JoinHostPort(public.ip.String(), strconv.Itoa(int(public.port))) // before Create, which already makes callbacks
+	c.addr = public.String() // before Create, which already makes callbacks
 	c.warnings.self = c.addr
 	if c.cfg.Wrap != nil {
 		conf.Transport = c.cfg.Wrap(conf.Transport.(memberlist.NodeAwareTransport))
@@ -180,7 +179,7 @@ func (c *Cluster) open(ctx context.Context) (*memberlist.Memberlist, error) {
 		closeTransport(sockets) // after some errors it leaves the listeners open
 		return nil, fmt.Errorf("gossip cannot start: %w", err)
 	}
-	c.log.Info().Str("name", c.name).Str("bound", net.JoinHostPort(bound.ip.String(), strconv.Itoa(int(bound.port)))).
+	c.log.Info().Str("name", c.name).Stringer("bound", bound).
 		Str("advertised", c.addr).Str("why", why).Bool("encrypted", c.ring.encrypts()).Msg("gossip started")
 	return list, nil
 }

@@ -160,6 +160,8 @@ type endpoint struct {
 	given bool // the port was given, maybe as 0
 }
 
+func (e endpoint) String() string { return netip.AddrPortFrom(e.ip, e.port).String() }
+
 func parseEndpoint(s string) (endpoint, bool) {
 	if ip, err := netip.ParseAddr(s); err == nil {
 		return endpoint{ip: ip.Unmap()}, ip.Zone() == ""
@@ -188,12 +190,7 @@ func splitSeed(s string) (host string, port uint16, ok bool) {
 
 // printable reports whether s has only printable ASCII characters and no space.
 func printable(s string) bool {
-	for i := range len(s) {
-		if s[i] <= ' ' || s[i] > '~' {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
 // Check returns the error of New. It makes no calls.

@@ -18,12 +18,6 @@ import (
 // memberlist would deadlock. It also reuses the memory that it passes.
 type delegate struct{ c *Cluster }
 
-var (
-	_ memberlist.EventDelegate = delegate{}
-	_ memberlist.Delegate      = delegate{}
-	_ memberlist.PingDelegate  = delegate{}
-)
-
 func (d delegate) NotifyJoin(n *memberlist.Node)   { d.record(n, Alive) }
 func (d delegate) NotifyUpdate(n *memberlist.Node) { d.record(n, Alive) }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -27,7 +26,7 @@ const (
 
 // rejoin runs joinRound again and again until ctx ends.
 func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
-	together, alone := false, 0
+	joined, alone := false, 0 // alone counts rounds in a row without other members
 	s := newJoiner()
 	for {
 		unreached := c.joinRound(ctx, list, s)
@@ -36,12 +35,12 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 		}
 		others, _, _ := c.members.counts()
 		if others > 0 {
-			if !together {
+			if !joined {
 				c.log.Info().Int("members", others+1).Msg("joined")
 			}
-			together, alone = true, 0
+			joined, alone = true, 0
 		} else {
-			together = false
+			joined = false
 			alone++
 		}
 		c.reportReach(alone, unreached)
@@ -160,11 +159,11 @@ func (c *Cluster) join(list *memberlist.Memberlist, addr string) error {
 func (c *Cluster) targets(ctx context.Context, s *joiner) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	peers, blind := []string(nil), c.cfg.Peers == nil
+	peers, peersUnknown := []string(nil), c.cfg.Peers == nil
 	if c.cfg.Peers != nil {
 		var err error
 		if peers, err = c.cfg.Peers(ctx); err != nil {
-			blind = true
+			peersUnknown = true
 			c.log.Debug().Err(err).Msg("peers unknown in this round")
 		}
 	}
@@ -172,7 +171,7 @@ func (c *Cluster) targets(ctx context.Context, s *joiner) map[string]bool {
 	out := map[string]bool{}
 	for _, m := range c.members.list() {
 		if m.State == Dead && !c.members.hasAddr(m.Addr) {
-			out[m.Addr] = blind
+			out[m.Addr] = peersUnknown
 		}
 	}
 	places := append(slices.Clone(c.cfg.Seeds), peers...)
@@ -207,7 +206,7 @@ func (c *Cluster) resolve(ctx context.Context, place string) []string {
 	var out []string
 	for _, ip := range ips {
 		if ip.IsValid() && !ip.IsUnspecified() && !c.isSelf(host, ip) {
-			out = append(out, net.JoinHostPort(ip.Unmap().String(), strconv.Itoa(int(port))))
+			out = append(out, netip.AddrPortFrom(ip.Unmap(), port).String())
 		}
 	}
 	return out
@@ -234,10 +233,9 @@ func each(items []string, limit int, f func(string)) {
 	all.Wait()
 }
 
-// joiner remembers failed joins from round to round. The joins of a round share
-// it.
+// joiner remembers failed joins from round to round. It belongs to the goroutine of rejoin.
 type joiner struct {
-	mu        sync.Mutex
+	mu        sync.Mutex // for result, which the joins of a round call concurrently while rejoin waits
 	failed    map[string]joinFailures
 	selfSince time.Time // since when Peers lists this node's address for another node
 }
@@ -260,14 +258,10 @@ func newJoiner() *joiner { return &joiner{failed: map[string]joinFailures{}} }
 
 // keep forgets addresses that are not targets any more.
 func (s *joiner) keep(targets map[string]bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	maps.DeleteFunc(s.failed, func(addr string, _ joinFailures) bool { _, ok := targets[addr]; return !ok })
 }
 
 func (s *joiner) updateSelf(there bool, now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if !there {
 		s.selfSince = time.Time{}
 	} else if s.selfSince.IsZero() {
@@ -306,8 +300,6 @@ func failureKind(text string) joinFailure {
 // unreached returns the targets that do not answer although somebody should be
 // there.
 func (s *joiner) unreached(targets map[string]bool) map[string]int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	out := map[string]int{}
 	for addr, f := range s.failed {
 		if f.kind == unreachable && targets[addr] {
@@ -321,8 +313,6 @@ func (s *joiner) unreached(targets map[string]bool) map[string]int {
 // cluster. A member that is stopping also refuses, so one failure is not
 // enough.
 func (c *Cluster) reportForeignNodes(s *joiner) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if !s.selfSince.IsZero() && time.Since(s.selfSince) >= clashAfter {
 		c.warnings.report(AddressClash, c.addr)
 	}
@@ -367,10 +357,10 @@ func (c *Cluster) checkMembers(members []Member, now time.Time) {
 func (c *Cluster) checkScore() {
 	score, most := c.score(), c.cfg.tune.maxAwareness-1
 	if score < max(2, most/2) {
-		c.doubted = 0
+		c.badScores = 0
 		return
 	}
-	if c.doubted++; c.doubted >= persistentRounds {
+	if c.badScores++; c.badScores >= persistentRounds {
 		c.warnings.report(Starved, strconv.Itoa(score)+" of "+strconv.Itoa(most))
 	}
 }

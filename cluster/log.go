@@ -25,8 +25,8 @@ const (
 type logBridge struct {
 	log    zerolog.Logger
 	now    func() time.Time
-	parse  func(text string) (told bool) // reads each line; a line that it has reported is logged at debug level
-	silent atomic.Bool                   // shutting down: all lines are written at debug level
+	parse  func(text string) (reported bool) // reads each line; a line that it has reported is logged at debug level
+	silent atomic.Bool                       // shutting down: all lines are written at debug level
 
 	mu      sync.Mutex
 	seen    map[string]*line
@@ -55,10 +55,10 @@ func (b *logBridge) logLine(level, text string) {
 // Write takes one line from log.Logger. It never fails.
 func (b *logBridge) Write(p []byte) (int, error) {
 	level, text := parseLine(string(p))
-	told := b.parse(text)
+	reported := b.parse(text)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.silent.Load() || told {
+	if b.silent.Load() || reported {
 		level = zerolog.DebugLevel
 	}
 	if level < b.log.GetLevel() || level < zerolog.GlobalLevel() {
@@ -111,24 +111,21 @@ func (b *logBridge) admit(level zerolog.Level, text string) (repeated int, ok bo
 // time.
 var sourcePort = regexp.MustCompile(`((?:from=|->)\S*):\d+`)
 
+var lineLevels = map[string]zerolog.Level{
+	"[TRACE": zerolog.DebugLevel, "[DEBUG": zerolog.DebugLevel,
+	"[INFO": zerolog.InfoLevel,
+	"[WARN": zerolog.WarnLevel, "[WARNING": zerolog.WarnLevel,
+	"[ERR": zerolog.ErrorLevel, "[ERROR": zerolog.ErrorLevel,
+}
+
 // parseLine splits "[LEVEL] memberlist: text". A line without a level is info,
 // or an error if it begins with "Err:".
 func parseLine(s string) (zerolog.Level, string) {
 	s = strings.TrimSpace(s)
 	level := zerolog.InfoLevel
-	if rest, ok := strings.CutPrefix(s, "["); ok {
-		if word, text, ok := strings.Cut(rest, "]"); ok {
-			switch word {
-			case "TRACE", "DEBUG":
-				level, s = zerolog.DebugLevel, text
-			case "INFO":
-				level, s = zerolog.InfoLevel, text
-			case "WARN", "WARNING":
-				level, s = zerolog.WarnLevel, text
-			case "ERR", "ERROR":
-				level, s = zerolog.ErrorLevel, text
-			}
-		}
+	tag, text, tagged := strings.Cut(s, "]")
+	if l, known := lineLevels[tag]; tagged && known {
+		level, s = l, text
 	} else if strings.HasPrefix(s, "Err:") {
 		level = zerolog.ErrorLevel
 	}
@@ -171,10 +168,6 @@ func (c *Cluster) parseLogLine(text string) bool {
 		c.warnings.report(WrongKey, m[1])
 		return true
 	}
-	return c.parseProbeLine(text)
-}
-
-func (c *Cluster) parseProbeLine(text string) bool {
 	if m := lineMissed.FindStringSubmatch(text); m != nil {
 		c.missed(m[1])
 		return true
@@ -216,12 +209,11 @@ const maxMissedProbes = 8
 // not counted: the member did not answer in other ways either.
 type udpProbes struct {
 	mu      sync.Mutex
-	open    map[string]bool // the last probe was missed, without a suspicion so far
-	misses  map[string]int  // missed probes in a row
-	overall int             // missed probes in a row, of all members
+	misses  map[string]int // missed probes in a row, without the last one, which may still lead to a suspicion
+	overall int            // missed probes in a row, of all members
 }
 
-func newUDPProbes() *udpProbes { return &udpProbes{open: map[string]bool{}, misses: map[string]int{}} }
+func newUDPProbes() *udpProbes { return &udpProbes{misses: map[string]int{}} }
 
 // missed reports whether UDP to that member, or to all members, seems blocked.
 func (p *udpProbes) missed(name string) bool {
@@ -230,18 +222,18 @@ func (p *udpProbes) missed(name string) bool {
 	if name == "" {
 		return false
 	}
-	if p.open[name] {
-		p.misses[name]++
+	n, missedBefore := p.misses[name]
+	if missedBefore {
+		n++
 		p.overall++
 	}
-	p.open[name] = true
-	return p.misses[name] >= maxMissedProbes || p.misses[name] > 0 && p.overall >= maxMissedProbes
+	p.misses[name] = n
+	return n >= maxMissedProbes || n > 0 && p.overall >= maxMissedProbes
 }
 
 func (p *udpProbes) suspected(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.open, name)
 	delete(p.misses, name)
 }
 

@@ -119,13 +119,9 @@ func (r *memberTable) find(name string) (int, bool) {
 
 // drop removes m from the list of a key.
 func drop(index map[string][]*Member, key string, m *Member) {
-	all := index[key]
-	i := slices.Index(all, m)
-	switch {
-	case i >= 0 && len(all) == 1:
+	index[key] = slices.DeleteFunc(index[key], func(other *Member) bool { return other == m })
+	if len(index[key]) == 0 {
 		delete(index, key)
-	case i >= 0:
-		index[key] = slices.Delete(all, i, i+1)
 	}
 }
 
@@ -221,11 +217,11 @@ const (
 
 // Member describes one node as this node knows it.
 type Member struct {
-	Name  string    // gossip name: the node name with a random suffix, new at each start
-	Node  string    // node name
-	Addr  string    // gossip address "IP:port", for TCP and UDP
-	Meta  Meta      // zero if it could not be read
-	State State     //
+	Name  string // gossip name: the node name with a random suffix, new at each start
+	Node  string // node name
+	Addr  string // gossip address "IP:port", for TCP and UDP
+	Meta  Meta   // zero if it could not be read
+	State State
 	Since time.Time // start of that state, by the clock of this node
 	Self  bool
 }

@@ -176,7 +176,7 @@ func TestTheAddressOfAMachineIsFound(t *testing.T) {
 		"only loopback":         {nil, "127.0.0.1:6379", "address 127.0.0.1:7946"},
 		"several private ones and a bridge of containers": {map[string]string{"docker0": "172.17.0.1/16", "eth0": "10.1.0.5/24", "eth1": "10.2.0.5/24"},
 			"10.2.0.9:6379", "address 10.2.0.5:7946"},
-		"none that leads to Redis": {map[string]string{"eth0": "10.1.0.5/24"}, "10.2.0.9:6379", "error: which address leads to 10.2.0.9:6379"},
+		"none that leads to Redis": {map[string]string{"eth0": "10.1.0.5/24"}, "10.2.0.9:6379", "error: find the local address for 10.2.0.9:6379"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -197,7 +197,7 @@ func TestTheAddressOfAMachineIsFound(t *testing.T) {
 	t.Run("no address at all", func(t *testing.T) {
 		t.Parallel()
 		line := newNamespace(t).child("a 127.0.0.1:6379").says("error:")
-		if !strings.Contains(line, "gossip") && !strings.Contains(line, "which address") {
+		if !strings.Contains(line, "gossip") && !strings.Contains(line, "find the local address") {
 			t.Errorf("said %q", line)
 		}
 	})

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log"
@@ -22,7 +23,7 @@ func LocalAddr(ctx context.Context, network, addr string) (string, error) {
 	}
 	ip, err := route(ctx, addr)
 	if err != nil {
-		return "", fmt.Errorf("which address leads to %s: %w", addr, err)
+		return "", fmt.Errorf("find the local address for %s: %w", addr, err)
 	}
 	return ip.String(), nil
 }
@@ -37,10 +38,7 @@ func route(ctx context.Context, addr string) (netip.Addr, error) {
 		return netip.Addr{}, err
 	}
 	defer conn.Close()
-	ap, err := netip.ParseAddrPort(conn.LocalAddr().String())
-	if err != nil {
-		return netip.Addr{}, err
-	}
+	ap := conn.LocalAddr().(*net.UDPAddr).AddrPort()
 	if ap.Addr().Zone() != "" {
 		return netip.Addr{}, fmt.Errorf("%s is a link-local address, which gossip cannot carry", ap.Addr())
 	}
@@ -58,11 +56,8 @@ var documentationAddrs = []string{"192.0.2.1:9", "[2001:db8::1]:9"}
 func advertised(ctx context.Context, cfg checked, bound endpoint) (at endpoint, why string) {
 	at, why = bound, "bound to it"
 	if cfg.advertise.ip.IsValid() {
-		at.ip, why = cfg.advertise.ip, "configured"
-		if cfg.advertise.port != 0 {
-			at.port = cfg.advertise.port
-		}
-		return at, why
+		at.ip, at.port = cfg.advertise.ip, cmp.Or(cfg.advertise.port, bound.port)
+		return at, "configured"
 	}
 	if !at.ip.IsUnspecified() {
 		return at, why
@@ -140,10 +135,7 @@ func Interfaces() string {
 			out = append(out, i.Name+" "+ip.String())
 		}
 	}
-	if len(out) == 0 {
-		return "none with an address"
-	}
-	return strings.Join(out, ", ")
+	return cmp.Or(strings.Join(out, ", "), "none with an address")
 }
 
 const portTries = 10 // attempts to find a port that is free for both TCP and UDP
@@ -174,9 +166,7 @@ func bind(at endpoint, logger *log.Logger) (sockets, error) {
 		if err == nil {
 			return t, nil
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	return nil, fmt.Errorf("gossip cannot listen on %s (set another address or port with the gossip option, or off to run without gossip): %w", at.ip, first)
 }

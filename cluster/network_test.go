@@ -257,7 +257,7 @@ func TestAnAddressThatTwoNodesTellIsReported(t *testing.T) {
 		peers := func(context.Context) ([]string, error) { return []string{"172.17.0.1:7946"}, nil } // as every docker0 has it
 		a := e.start("172.17.0.1", Config{Name: "a", Peers: peers, Log: j.logger()})
 		time.Sleep(2 * time.Minute)
-		if n := j.lines("two live nodes tell the others one address (172.17.0.1:7946)"); n < 1 || n > 2 || a.Health().Isolated {
+		if n := j.lines("two live nodes advertise the same address (172.17.0.1:7946)"); n < 1 || n > 2 || a.Health().Isolated {
 			t.Errorf("%d warnings, %+v: %s", n, a.Health(), j.warnings())
 		}
 	})

@@ -35,16 +35,16 @@ const (
 // are the other nodes that it is about.
 var advice = map[Trouble]string{
 	Isolated: "isolated: none of the known members answers (%[2]s); this node, at %[1]s, continues without gossip. " +
-		"Check its network, that TCP and UDP are open for the gossip port, and the address that it tells the others (--gossip, --gossip-advertise)",
+		"Check its network, that TCP and UDP are open for the gossip port, and the address that it advertises (--gossip, --gossip-advertise)",
 	Unreached:  "known members are not reached from %[1]s: %[2]s. Open TCP and UDP for the gossip port between the machines, or remove outdated addresses from --join",
 	UDPBlocked: "UDP is blocked, or very lossy, between %[1]s and %[2]s; only TCP or other members get through. Open UDP for the gossip port in both directions",
-	TCPBlocked: "TCP is blocked from %[1]s to %[2]s, which gossip sees alive: this node could not be a witness of its death. Open TCP for the gossip port in both directions",
+	TCPBlocked: "TCP is blocked from %[1]s to %[2]s, which is alive according to gossip: if it dies, this node cannot confirm that. Open TCP for the gossip port in both directions",
 	Suspected: "others suspect again and again that this node is dead (%[2]s): their messages do not arrive at %[1]s, or it answers late. " +
 		"Open TCP and UDP for the gossip port towards it, or give the machine more CPU",
 	ForeignCluster: "%[2]s is not of this cluster and cannot join. Give all nodes of one cluster the same --prefix, and remove addresses of other clusters and programs from --join",
 	WrongKey:       "the gossip of %[2]s cannot be read: its key is different. Give all nodes of one cluster the same --gossip-key (or none, and the same Redis), and clusters that share machines different --prefix",
 	NameClash:      "two live nodes have one name (%[2]s); no job gets lost, since each process has its own session, but people cannot tell them apart. Give each node its own --name",
-	AddressClash:   "two live nodes tell the others one address (%[2]s): only one of them can be reached. Set the address of each machine with --gossip or --gossip-advertise",
+	AddressClash:   "two live nodes advertise the same address (%[2]s): only one of them can be reached. Set the address of each machine with --gossip or --gossip-advertise",
 	Starved:        "gossip of this node is late or lost (its health score is %[2]s, 0 is best): it has too little CPU, or its network loses packets",
 }
 
@@ -62,7 +62,6 @@ const (
 // ... 60 minutes, with all nodes that it was about since the last line.
 type warnings struct {
 	log zerolog.Logger
-	now func() time.Time
 
 	self       string       // address of this node, set before the first report
 	silent     atomic.Bool  // shutting down
@@ -83,7 +82,11 @@ type cause struct {
 }
 
 func newWarnings(log zerolog.Logger) *warnings {
-	return &warnings{log: log, now: time.Now, causes: map[Trouble]*cause{}}
+	t := &warnings{log: log, causes: map[Trouble]*cause{}}
+	for kind := range advice {
+		t.causes[kind] = &cause{who: map[string]bool{}}
+	}
+	return t
 }
 
 // report counts a problem, and logs it if it is time to.
@@ -93,7 +96,7 @@ func (t *warnings) report(kind Trouble, who ...string) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now, c := t.now(), t.cause(kind)
+	now, c := time.Now(), t.causes[kind]
 	c.seen++
 	if now.Sub(c.last) > forgetGap {
 		c.gap, c.next = firstGap, time.Time{}
@@ -119,18 +122,9 @@ func (t *warnings) report(kind Trouble, who ...string) {
 	c.more = 0
 }
 
-// cause returns the state of one kind. The caller holds the lock.
-func (t *warnings) cause(kind Trouble) *cause {
-	c := t.causes[kind]
-	if c == nil {
-		c = &cause{gap: firstGap, who: map[string]bool{}}
-		t.causes[kind] = c
-	}
-	return c
-}
-
+// This node warns if it must refute refutedTimes suspicions within refutedWithin.
 const (
-	refutedTimes  = 3 // within
+	refutedTimes  = 3
 	refutedWithin = time.Minute
 )
 
@@ -138,7 +132,7 @@ const (
 // be chance.
 func (t *warnings) refuted(from string) {
 	t.mu.Lock()
-	c, now := t.cause(Suspected), t.now()
+	c, now := t.causes[Suspected], time.Now()
 	c.refuted = append(c.refuted, now)
 	often := false
 	if n := len(c.refuted); n >= refutedTimes {
@@ -162,6 +156,7 @@ type Health struct {
 	Warnings   map[Trouble]int64 // how often each problem was seen, logged or not; the caller owns the map
 }
 
+// Health returns the current state. It does no I/O.
 func (c *Cluster) Health() Health {
 	h := Health{Score: c.score(), Suspicions: c.warnings.suspicions.Load(), Isolated: c.isolated.Load(), Warnings: map[Trouble]int64{}}
 	_, h.Members, h.Lost = c.members.counts()

@@ -21,10 +21,6 @@ type elector struct {
 	selfEnded   int       // terms in a row that the duty ended
 }
 
-func newElector(l *Lock) *elector {
-	return &elector{Lock: l, nextInspect: time.Now().Add(l.opts.TTL)}
-}
-
 // acquire tries until it obtains the lock. It returns nil when ctx ends.
 func (c *elector) acquire(ctx context.Context) *Tenure {
 	for ctx.Err() == nil {
@@ -73,10 +69,10 @@ func (c *elector) countFailure(err error) {
 	}
 }
 
-// cooldown waits between the end of a term and the next attempt. It reports
-// false if ctx has ended. If the duty itself ended the term, the wait doubles
-// each time, and Nudge does not end it. A term of ten TTLs resets that.
-func (c *elector) cooldown(ctx context.Context, t *Tenure) bool {
+// cooldown waits between the end of a term and the next attempt. If the duty
+// itself ended the term, the wait doubles each time, and Nudge does not end it.
+// A term of ten TTLs resets that.
+func (c *elector) cooldown(ctx context.Context, t *Tenure) {
 	if time.Since(t.began) >= 10*c.opts.TTL {
 		c.selfEnded = 0
 	}
@@ -89,38 +85,23 @@ func (c *elector) cooldown(ctx context.Context, t *Tenure) bool {
 		c.selfEnded = 0
 		c.pause(ctx, c.tryNow, jitter(c.opts.Retry))
 	}
-	return ctx.Err() == nil
 }
 
 // pause waits for d, for a call of Nudge, or for the end of ctx. It also keeps
 // minTryGap between two attempts.
 func (c *elector) pause(ctx context.Context, nudge <-chan struct{}, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-		return
-	case <-timer.C:
-		return
+	case <-time.After(d):
 	case <-nudge:
 		c.nudged = true
-	}
-	timer.Reset(time.Until(c.lastTry.Add(c.opts.minTryGap())))
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
+		c.pause(ctx, nil, time.Until(c.lastTry.Add(c.opts.minTryGap())))
 	}
 }
 
-// pauseAfter doubles the pause for each bad outcome, up to most times retry.
-func pauseAfter(retry time.Duration, bad, most int) time.Duration {
-	times := 1
-	for range bad {
-		if times *= 2; times >= most {
-			return retry * time.Duration(most)
-		}
-	}
-	return retry * time.Duration(times)
+// pauseAfter doubles retry for each failure, up to maxFactor times retry.
+func pauseAfter(retry time.Duration, failures, maxFactor int) time.Duration {
+	return retry * time.Duration(min(1<<min(failures, 16), maxFactor))
 }
 
 // jitter adds up to a quarter, so that candidates do not all try at the same

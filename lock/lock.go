@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -120,7 +121,11 @@ func New(rdb redis.Scripter, o Options) (*Lock, error) {
 		return nil, err
 	}
 	o.Log = o.Log.With().Str("lock", o.Key).Logger()
-	return &Lock{rdb: rdb, locks: redislock.New(rdb), opts: o, tryNow: make(chan struct{}, 1)}, nil
+	ended := map[Reason]int64{}
+	for _, r := range Reasons {
+		ended[r] = 0
+	}
+	return &Lock{rdb: rdb, locks: redislock.New(rdb), opts: o, tryNow: make(chan struct{}, 1), count: counters{ended: ended}}, nil
 }
 
 // Run competes for the lock and calls duty for each term, on the goroutine of
@@ -132,17 +137,12 @@ func (l *Lock) Run(ctx context.Context, duty Duty) error {
 		return errors.New("lock: Run is already running")
 	}
 	defer l.running.Unlock()
-	c := newElector(l)
-	for {
-		t := c.acquire(ctx)
-		if t == nil {
-			return nil
-		}
+	c := &elector{Lock: l, nextInspect: time.Now().Add(l.opts.TTL)}
+	for t := c.acquire(ctx); t != nil; t = c.acquire(ctx) {
 		l.runTerm(ctx, t, duty)
-		if !c.cooldown(ctx, t) {
-			return nil
-		}
+		c.cooldown(ctx, t)
 	}
+	return nil
 }
 
 // Nudge makes a candidate try at once, even if Options.Held returns true. Call
@@ -161,14 +161,11 @@ func (l *Lock) runTerm(ctx context.Context, t *Tenure, duty Duty) {
 	own, cancel := context.WithCancelCause(ctx)
 	l.recordStart(t)
 	t.begin(cancel, func() { l.recordEnd(t) })
-	kept := make(chan struct{})
-	go func() {
-		defer close(kept)
-		l.renew(context.WithoutCancel(ctx), t)
-	}()
+	var renewal sync.WaitGroup
+	renewal.Go(func() { l.renew(context.WithoutCancel(ctx), t) })
 	defer func() { // also after a panic of duty
 		t.end(Fault, errNoReturn)
-		<-kept
+		renewal.Wait()
 		l.warnIfLate(t)
 		l.release(ctx, t)
 	}()
@@ -176,13 +173,7 @@ func (l *Lock) runTerm(ctx context.Context, t *Tenure, duty Duty) {
 	if ctx.Err() == nil { // it may have ended while the lock was being obtained
 		err = duty(own, t)
 	}
-	l.endAfterDuty(ctx, t, err)
-}
-
-// endAfterDuty ends the term of a duty that has returned, unless it has ended
-// already.
-func (l *Lock) endAfterDuty(ctx context.Context, t *Tenure, err error) {
-	switch {
+	switch { // no effect if the term has ended already
 	case ctx.Err() != nil:
 		t.end(Stopped, context.Cause(ctx))
 	case err != nil:
@@ -250,11 +241,8 @@ func (l *Lock) Stats() Stats {
 	defer l.count.mu.Unlock()
 	s := Stats{
 		Obtained:      l.count.obtained,
-		Ended:         make(map[Reason]int64, len(Reasons)),
+		Ended:         maps.Clone(l.count.ended),
 		RefreshFailed: l.count.refreshFailed.Load(),
-	}
-	for _, r := range Reasons {
-		s.Ended[r] = l.count.ended[r]
 	}
 	if t := l.count.tenure; t != nil && t.Valid() {
 		s.Holding, s.Epoch, s.Age = true, t.Epoch(), t.sinceRefresh()
@@ -285,9 +273,6 @@ func (l *Lock) recordEnd(t *Tenure) {
 	l.count.mu.Lock()
 	defer l.count.mu.Unlock()
 	l.count.tenure = nil
-	if l.count.ended == nil {
-		l.count.ended = make(map[Reason]int64, len(Reasons))
-	}
 	l.count.ended[reason]++
 	l.opts.Log.WithLevel(reason.level()).Str("reason", string(reason)).AnErr("cause", cause).
 		Int64("epoch", t.Epoch()).Dur("held_ms", time.Since(t.began)).Msg("lock given up")
@@ -295,7 +280,7 @@ func (l *Lock) recordEnd(t *Tenure) {
 
 // warnIfLate logs a duty that returned only after the key had expired.
 func (l *Lock) warnIfLate(t *Tenure) {
-	if late := t.overrun(); late > l.opts.TTL {
+	if late := t.sinceEnd(); late > l.opts.TTL {
 		l.opts.Log.Warn().Dur("late_ms", late).Msg("the work went on after its lock had expired; it has returned now")
 	}
 }

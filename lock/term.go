@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,10 +91,7 @@ func (t *Tenure) Valid() bool {
 // ErrResigned), and the lock is released when duty has returned. Resign does
 // not wait for that. It does nothing if the term has ended.
 func (t *Tenure) Resign(cause error) {
-	if cause == nil {
-		cause = ErrResigned
-	}
-	t.end(Resigned, cause)
+	t.end(Resigned, cmp.Or(cause, ErrResigned))
 }
 
 // Ended returns why the term ended, and the cause that its context got; "" and
@@ -178,8 +176,7 @@ func (t *Tenure) finish(reason Reason, cause error) (first bool) {
 	return true
 }
 
-// overrun returns how long ago the term ended.
-func (t *Tenure) overrun() time.Duration {
+func (t *Tenure) sinceEnd() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return time.Since(t.ended)

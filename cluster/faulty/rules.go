@@ -75,30 +75,27 @@ type file struct {
 // file. If the file cannot be read later, that is logged and the last rules
 // stay in effect.
 func Open(path, self string, log zerolog.Logger) (*Rules, error) {
-	r := &Rules{path: path, self: self, log: log}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.lastReload = time.Now()
+	r := &Rules{path: path, self: self, log: log, lastReload: time.Now()}
 	if err := r.read(); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// read reads the file. The caller holds the lock.
+// read reads the file. Once Open has returned, the caller must hold the lock.
 func (r *Rules) read() error {
 	text, err := os.ReadFile(r.path)
 	if err != nil {
-		return fmt.Errorf("rules of gossip: %w", err)
+		return fmt.Errorf("gossip fault rules: %w", err)
 	}
 	var f file
 	if err := json.Unmarshal(text, &f); err != nil {
-		return fmt.Errorf("rules of gossip: %s: %w", r.path, err)
+		return fmt.Errorf("gossip fault rules: %s: %w", r.path, err)
 	}
 	links, back := map[string]link{}, map[string]link{}
 	for _, l := range f.Links {
 		if err := l.check(); err != nil {
-			return fmt.Errorf("rules of gossip: %s: from %s to %s: %w", r.path, l.From, l.To, err)
+			return fmt.Errorf("gossip fault rules: %s: from %s to %s: %w", r.path, l.From, l.To, err)
 		}
 		switch r.self {
 		case l.From:

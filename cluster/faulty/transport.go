@@ -34,8 +34,7 @@ type transport struct {
 
 	delayed atomic.Int64 // packets that wait
 
-	mu     sync.Mutex
-	closed bool
+	mu sync.Mutex // keeps Shutdown from closing the sockets while a delayed packet is sent
 }
 
 func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
@@ -67,7 +66,7 @@ func (t *transport) delay(d time.Duration, to memberlist.Address, packet []byte)
 		defer t.delayed.Add(-1)
 		t.mu.Lock() // Shutdown waits for it; a datagram does not block
 		defer t.mu.Unlock()
-		if !t.closed {
+		if t.ctx.Err() == nil {
 			_, _ = t.NodeAwareTransport.WriteToAddress(packet, to) // like a network, report no error
 		}
 	})
@@ -75,9 +74,8 @@ func (t *transport) delay(d time.Duration, to memberlist.Address, packet []byte)
 
 // Shutdown drops delayed packets, ends the streams and closes the sockets.
 func (t *transport) Shutdown() error {
-	t.end()
 	t.mu.Lock()
-	t.closed = true
+	t.end()
 	t.mu.Unlock()
 	return t.NodeAwareTransport.Shutdown()
 }
@@ -106,11 +104,9 @@ func (r *Rules) waitFor(ctx context.Context, addr string, t streamStep) bool {
 		if !passes {
 			wait = sendRetry
 		}
-		timer := time.NewTimer(wait)
 		select {
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-ctx.Done():
-			timer.Stop()
 			return false
 		}
 		if passes {
