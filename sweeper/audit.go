@@ -119,7 +119,7 @@ func (a *auditor) checkCounts(ctx context.Context, queues []string) {
 		switch {
 		case s.Err != nil:
 			failed = true
-			a.report(ctx, "audit", s.Err)
+			a.s.record(ctx, "audit", s.Err)
 			a.scheduleAudit(s.Queue)
 		case !s.Sound:
 			unsound = append(unsound, s.Queue)
@@ -144,7 +144,7 @@ func (a *auditor) repair(ctx context.Context, q string) {
 			a.s.count.orphans.Add(int64(r.Orphans))
 			a.s.count.strays.Add(int64(r.Strays))
 			a.s.o.Log.Warn().Str("queue", q).Int("orphans", r.Orphans).Int("strays", r.Strays).
-				Msgf("repaired queue %s: %d ids without a body removed, %d bodies without a place put back", q, r.Orphans, r.Strays)
+				Msgf("repaired queue %s: removed %d IDs that had no job, requeued %d jobs that were in no list", q, r.Orphans, r.Strays)
 		}
 		return err
 	})
@@ -172,10 +172,7 @@ func (a *auditor) trimAll(ctx context.Context) (more bool) {
 	for queues := range slices.Chunk(few, trimsAtOnce) {
 		a.trimMany(ctx, queues)
 	}
-	for _, q := range a.queues {
-		more = more || a.tasks[q].trim
-	}
-	return more
+	return slices.ContainsFunc(a.queues, func(q string) bool { return a.tasks[q].trim })
 }
 
 func (a *auditor) trimMany(ctx context.Context, queues []string) {
@@ -188,12 +185,11 @@ func (a *auditor) trimMany(ctx context.Context, queues []string) {
 	}
 	got, errs := a.s.o.Space.Store().TrimMany(ctx, queues, a.epoch.Load(), from)
 	for i, q := range queues {
-		var fenced *store.FencedError
-		switch {
-		case errors.As(errs[i], &fenced):
+		switch _, fenced := errors.AsType[*store.FencedError](errs[i]); {
+		case fenced:
 			a.trimBatch(ctx, q) // makes a higher epoch
 		case errs[i] != nil:
-			a.report(ctx, "trim", errs[i])
+			a.s.record(ctx, "trim", errs[i])
 			a.trimFailed(q)
 		default:
 			a.trimmed(q, got[i])
@@ -251,7 +247,7 @@ func (a *auditor) countUnserved(ctx context.Context, now time.Time) {
 	a.served = now.Add(unservedEvery)
 	nodes, err := a.s.o.Space.Nodes(ctx)
 	if err != nil {
-		a.report(ctx, "look for unserved queues", err)
+		a.s.record(ctx, "look for unserved queues", err)
 		return
 	}
 	served := queue.ServedBy(nodes)
@@ -259,13 +255,8 @@ func (a *auditor) countUnserved(ctx context.Context, now time.Time) {
 	var infos []queue.QueueInfo
 	if len(names) > 0 {
 		infos, err = a.s.o.Space.Store().Describe(ctx, names...)
-		if err != nil {
-			a.report(ctx, "look for unserved queues", err)
-		}
 	}
-	if err == nil {
-		a.s.failures.clear("look for unserved queues")
-	}
+	a.s.record(ctx, "look for unserved queues", err)
 	var jobs int64
 	var waiting []string
 	for _, q := range infos {

@@ -2,7 +2,9 @@ package sweeper
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -18,56 +20,29 @@ const (
 	surveyBatch = 20          // queues read in one round trip
 )
 
-// deathCheck is the state of the check of one silent session. Only the
-// goroutine of checkDeaths uses it.
-type deathCheck struct {
-	next time.Time // earliest time of the next check
-	busy bool      // a check is running
-}
-
 // checkDeaths checks the silent sessions after each heartbeat, until ctx ends.
 // Each check has its own goroutine, since a witness can be slow and several
 // nodes may die together. checkDeaths waits for them before it returns.
 func (s *Sweeper) checkDeaths(ctx context.Context) {
-	checks := map[string]*deathCheck{}
-	finished := make(chan string) // sessions whose check is over
-	running := 0
-	defer func() {
-		for ; running > 0; running-- {
-			<-finished
-		}
-	}()
+	var running sync.WaitGroup
+	defer running.Wait()
+	var busy sync.Map // sessions that are being checked, or were within witnessPause
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case session := <-finished:
-			running--
-			checks[session] = &deathCheck{next: time.Now().Add(witnessPause)}
 		case <-s.o.Watch.Changed():
-			now := time.Now()
-			for _, session := range s.silent(now) {
-				h := checks[session]
-				if h != nil && (h.busy || now.Before(h.next)) {
-					continue
-				}
-				checks[session] = &deathCheck{busy: true}
-				running++
-				go func() {
-					defer func() { finished <- session }()
-					s.checkSilence(ctx, session, now)
-				}()
-			}
-			pruneChecks(checks, now)
 		}
-	}
-}
-
-// pruneChecks forgets checks that are over and may be repeated.
-func pruneChecks(checks map[string]*deathCheck, now time.Time) {
-	for session, h := range checks {
-		if !h.busy && now.After(h.next) {
-			delete(checks, session)
+		now := time.Now()
+		for _, session := range s.silent(now) {
+			if _, taken := busy.LoadOrStore(session, true); taken {
+				continue
+			}
+			running.Go(func() {
+				defer busy.Delete(session)
+				s.checkSilence(ctx, session, now)
+				pause(ctx, witnessPause, nil)
+			})
 		}
 	}
 }
@@ -80,13 +55,9 @@ func (s *Sweeper) silent(now time.Time) []string {
 	if s.isSweeper() {
 		candidates = s.o.Watch.Sessions()
 	}
-	var silent []string
-	for _, session := range candidates {
-		if session != "" && session != s.o.Session && s.o.Watch.Silent(session, now) >= s.o.Silence {
-			silent = append(silent, session)
-		}
-	}
-	return silent
+	return slices.DeleteFunc(candidates, func(session string) bool {
+		return session == "" || session == s.o.Session || s.o.Watch.Silent(session, now) < s.o.Silence
+	})
 }
 
 func (s *Sweeper) isSweeper() bool {
@@ -111,21 +82,15 @@ func (s *Sweeper) checkSilence(ctx context.Context, session string, now time.Tim
 func (s *Sweeper) askWitness(ctx context.Context, session string) bool {
 	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
 	defer cancel()
-	return s.o.Witness.Testify(ctx, session)
+	return s.o.Witness != nil && s.o.Witness.Testify(ctx, session)
 }
 
 // markDead marks a session dead in Redis. If the reply is lost, the result shows
 // up in the registry within a second.
 func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, silent time.Duration, why string) {
 	result, err := s.o.Space.Store().MarkDead(ctx, session, beat)
-	if err != nil {
-		if ctx.Err() == nil {
-			s.failures.report("mark a session dead", err)
-		}
-		return
-	}
-	s.failures.clear("mark a session dead")
-	if result == store.Alive {
+	s.record(ctx, "mark a session dead", err)
+	if err != nil || result == store.Alive {
 		return
 	}
 	if result == store.Done {
@@ -155,11 +120,10 @@ func (a *auditor) survey(ctx context.Context, queues []string) {
 		return
 	}
 	sessions, condemned, err := a.s.o.Space.Store().Sessions(ctx)
+	a.s.record(ctx, "survey", err)
 	if err != nil {
-		a.report(ctx, "survey", err)
 		return
 	}
-	a.s.failures.clear("survey")
 	now := time.Now()
 	for q, names := range holders {
 		c := a.tasks[q]
@@ -172,11 +136,7 @@ func (a *auditor) survey(ctx context.Context, queues []string) {
 			}
 		}
 	}
-	for name, since := range a.absent {
-		if now.Sub(since) > absentFor {
-			delete(a.absent, name)
-		}
-	}
+	maps.DeleteFunc(a.absent, func(_ string, since time.Time) bool { return now.Sub(since) > absentFor })
 }
 
 // holders returns the sessions that hold jobs, by queue. It leaves out queues
@@ -189,7 +149,7 @@ func (a *auditor) holders(ctx context.Context, queues []string) map[string][]str
 		}
 		for _, h := range a.s.o.Space.Store().Holders(ctx, batch) {
 			if h.Err != nil {
-				a.report(ctx, "survey", h.Err)
+				a.s.record(ctx, "survey", h.Err)
 				a.tasks[h.Queue].surveyed = false
 				continue // the other queues do not wait for this one
 			}

@@ -73,7 +73,7 @@ func (t *term) findDue(ctx context.Context, queues []string) (due []string) {
 		switch {
 		case d.Err != nil:
 			failed = true
-			t.report(ctx, step, d.Err)
+			t.s.record(ctx, step, d.Err)
 			t.schedule.failed(d.Queue, time.Now(), false)
 		case d.In == 0:
 			due = append(due, d.Queue)
@@ -108,8 +108,7 @@ func (t *term) promoteBatch(ctx context.Context, q string) {
 // wrong type counts as a success: another sweeper could not repair it either.
 func (t *term) markSwept(err error) {
 	if err == nil || errors.Is(err, queue.ErrWrongType) {
-		now := time.Now()
-		t.s.count.swept.Store(&now)
+		t.s.count.swept.Store(new(time.Now()))
 	}
 }
 

@@ -146,11 +146,10 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 // still hold.
 func (t *term) readRegistry(ctx context.Context, taken map[string]bool) map[string]bool {
 	queues, condemned, err := t.s.o.Space.Store().Registry(ctx)
+	t.s.record(ctx, "read the registry", err)
 	if err != nil {
-		t.report(ctx, "read the registry", err)
 		return taken
 	}
-	t.s.failures.clear("read the registry")
 	t.schedule.set(queues, time.Now())
 	known := make(map[string]bool, len(condemned)) // a new map, since Redis forgets old sessions too
 	for session := range condemned {
@@ -171,8 +170,7 @@ func (t *term) markAndList(ctx context.Context, session string, queues []string)
 	var mu sync.Mutex
 	held, untouched = map[string][]string{}, true
 	failed = forEachQueue(queues, func(q string) error {
-		var marked store.Reclaimed
-		err := t.reclaim(ctx, q, session, nil, store.JobRef{}, &marked)
+		marked, err := t.reclaim(ctx, q, session, nil, store.JobRef{})
 		var ids []string
 		if err == nil {
 			ids, err = t.heldBy(ctx, q, session)
@@ -188,7 +186,7 @@ func (t *term) markAndList(ctx context.Context, session string, queues []string)
 func (t *term) heldBy(ctx context.Context, q, session string) (ids []string, err error) {
 	for id, err := range t.s.o.Space.Store().HeldBy(ctx, q, session) {
 		if err != nil {
-			t.report(ctx, "list held jobs", err)
+			t.s.record(ctx, "list held jobs", err)
 			return nil, err
 		}
 		ids = append(ids, id)
@@ -203,14 +201,16 @@ func (t *term) moveJobs(ctx context.Context, session string, held map[string][]s
 	var mu sync.Mutex
 	failed = forEachQueue(slices.Sorted(maps.Keys(held)), func(q string) error {
 		for ids := range slices.Chunk(held[q], store.ReclaimBatch) {
-			var got store.Reclaimed
-			err := t.reclaim(ctx, q, session, ids, culprit, &got)
-			mu.Lock()
-			addCounts(&sum, got)
-			mu.Unlock()
+			got, err := t.reclaim(ctx, q, session, ids, culprit)
 			if err != nil {
 				return err
 			}
+			mu.Lock()
+			sum.Waiting += got.Waiting
+			sum.Delayed += got.Delayed
+			sum.Dead += got.Dead
+			sum.Cancelled += got.Cancelled
+			mu.Unlock()
 		}
 		return nil
 	})
@@ -220,11 +220,9 @@ func (t *term) moveJobs(ctx context.Context, session string, held map[string][]s
 // forEachQueue runs do for each queue, a few at a time, and returns the queues
 // where it failed.
 func forEachQueue(queues []string, do func(q string) error) (failed []string) {
-	var (
-		wg   sync.WaitGroup
-		mu   sync.Mutex
-		slot = make(chan struct{}, queuesAtOnce)
-	)
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	slot := make(chan struct{}, queuesAtOnce)
 	for _, q := range queues {
 		slot <- struct{}{}
 		wg.Go(func() {
@@ -240,43 +238,35 @@ func forEachQueue(queues []string, do func(q string) error) (failed []string) {
 	return failed
 }
 
-// reclaim moves one batch, and adds the counts to sum.
-func (t *term) reclaim(ctx context.Context, q, session string, ids []string, culprit store.JobRef, sum *store.Reclaimed) error {
+// reclaim moves one batch of jobs.
+func (t *term) reclaim(ctx context.Context, q, session string, ids []string, culprit store.JobRef) (got store.Reclaimed, err error) {
 	if !t.isCurrent(ctx, recovering) {
-		return context.Cause(ctx)
+		return got, context.Cause(ctx)
 	}
-	return t.callWithEpoch(ctx, "reclaim", func(epoch int64) error {
-		got, err := t.s.o.Space.Store().ReclaimBlaming(ctx, culprit, q, epoch, session, store.NodeName(session), ids)
-		if err != nil {
-			return err
-		}
-		addCounts(sum, got)
-		t.s.count.reclaimed.Add(int64(got.Jobs()))
-		for _, id := range got.DeadIDs {
-			t.s.o.Log.Warn().Str("job", id).Str("queue", q).Str("of", store.NodeName(session)).
-				Str("reason", "stalled").Msg("job dead: its node died in its last attempt")
-		}
-		return nil
+	err = t.callWithEpoch(ctx, "reclaim", func(epoch int64) (err error) {
+		got, err = t.s.o.Space.Store().ReclaimBlaming(ctx, culprit, q, epoch, session, store.NodeName(session), ids)
+		return err
 	})
+	if err != nil {
+		return got, err
+	}
+	t.s.count.reclaimed.Add(int64(got.Jobs()))
+	for _, id := range got.DeadIDs {
+		t.s.o.Log.Warn().Str("job", id).Str("queue", q).Str("of", store.NodeName(session)).
+			Str("reason", "stalled").Msg("job dead: its node died in its last attempt")
+	}
+	return got, nil
 }
 
 func (t *term) logRecovered(session string, sum store.Reclaimed) {
 	node, n := store.NodeName(session), sum.Jobs()
 	if n == 0 {
-		t.s.o.Log.Debug().Str("of", node).Str("session", session).Msgf("nothing to recover of node %s", node)
+		t.s.o.Log.Debug().Str("of", node).Str("session", session).Msgf("node %s had no jobs to recover", node)
 		return
 	}
 	t.s.o.Log.Info().Str("of", node).Str("session", session).Int("jobs", n).
 		Int("waiting", sum.Waiting).Int("delayed", sum.Delayed).Int("dead", sum.Dead).Int("cancelled", sum.Cancelled).
 		Msgf("recovered %d jobs of node %s", n, node)
-}
-
-func addCounts(sum *store.Reclaimed, more store.Reclaimed) {
-	sum.Waiting += more.Waiting
-	sum.Delayed += more.Delayed
-	sum.Dead += more.Dead
-	sum.Cancelled += more.Cancelled
-	sum.Known = sum.Known || more.Known
 }
 
 // deadSessions lists the dead sessions whose jobs must be recovered, in order

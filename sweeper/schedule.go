@@ -80,12 +80,11 @@ func (s *dueSchedule) pokeAll(now time.Time) {
 
 // take returns the queues whose time has come, the earliest first: due have a
 // due job, checks need a check. If any needs a check, others that would soon
-// need one are added. next is the time until the next queue is ready, at most
-// most.
-func (s *dueSchedule) take(now time.Time, most time.Duration) (due, checks []string, next nextWake) {
+// need one are added. next is the time until the next queue is ready, up to limit.
+func (s *dueSchedule) take(now time.Time, limit time.Duration) (due, checks []string, next nextWake) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next.wait = most
+	next.wait = limit
 	var soon []string
 	for _, q := range s.queue {
 		switch p := s.plans[q]; {
@@ -188,20 +187,9 @@ func (t *term) awaitPoke(ctx context.Context, queues []string) error {
 	call, cancel := context.WithTimeout(ctx, pokeWait+pokePatience)
 	defer cancel()
 	q, err := t.s.o.Poke.Store().WaitForDue(call, queues, pokeWait)
-	if err != nil {
-		t.report(ctx, "wait for a poke", err)
-		return err
+	t.s.record(ctx, "wait for a poke", err)
+	if current := t.s.term.Load(); err == nil && q != "" && current != nil {
+		current.schedule.poke(q, time.Now())
 	}
-	t.s.failures.clear("wait for a poke")
-	if now := t.s.term.Load(); q != "" && now != nil {
-		now.schedule.poke(q, time.Now())
-	}
-	return nil
-}
-
-// report reports an error, unless the term is over.
-func (t *term) report(ctx context.Context, step string, err error) {
-	if ctx.Err() == nil {
-		t.s.failures.report(step, err)
-	}
+	return err
 }

@@ -30,7 +30,7 @@ type Options struct {
 	Session string        // of this node; this Sweeper never marks it dead
 	Watch   *Watch        // gets the result of each heartbeat of this node
 
-	Witness Witness       // default: knows nothing
+	Witness Witness       // optional; without one, only Lease applies
 	Silence time.Duration // a session is dead after this time if a witness confirms it; default 2 s
 	Lease   time.Duration // a session is dead after this time without a witness; default 15 s
 	Held    func() string // last known holder of the lock, or ""; called from any goroutine, must not block
@@ -41,9 +41,6 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	o.Silence = cmp.Or(o.Silence, 2*time.Second)
 	o.Lease = cmp.Or(o.Lease, 15*time.Second)
-	if o.Witness == nil {
-		o.Witness = noWitness{}
-	}
 	if o.Held == nil {
 		o.Held = func() string { return "" }
 	}
@@ -68,11 +65,7 @@ func (o Options) check() error {
 	return errors.Join(faults...)
 }
 
-type noWitness struct{}
-
-func (noWitness) Testify(context.Context, string) bool { return false }
-
-// Sweeper is the part of one node in the background work. All methods are safe
+// Sweeper is one node's share of the background work. All methods are safe
 // for concurrent use.
 type Sweeper struct {
 	o        Options

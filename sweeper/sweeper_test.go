@@ -36,7 +36,7 @@ func TestNewNamesAllFaultsAtOnce(t *testing.T) {
 func TestDefaults(t *testing.T) {
 	t.Parallel()
 	o := Options{}.withDefaults()
-	if o.Silence != 2*time.Second || o.Lease != 15*time.Second || o.Held() != "" || o.Witness.Testify(t.Context(), "x") {
+	if o.Silence != 2*time.Second || o.Lease != 15*time.Second || o.Held() != "" || (&Sweeper{o: o}).askWitness(t.Context(), "x") {
 		t.Errorf("%+v", o)
 	}
 }

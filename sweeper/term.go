@@ -68,8 +68,8 @@ func (t *term) begin(ctx context.Context) bool {
 		case errors.Is(err, queue.ErrLockLost):
 			t.Resign(err)
 			return false
-		case ctx.Err() == nil:
-			t.s.failures.report("make an epoch", err)
+		default:
+			t.s.record(ctx, "make an epoch", err)
 		}
 		pause(ctx, retryPause(failures), nil)
 	}
@@ -106,23 +106,17 @@ func (t *term) newEpoch(ctx context.Context, seen int64) error {
 func (t *term) callWithEpoch(ctx context.Context, step string, call func(epoch int64) error) error {
 	for {
 		err := call(t.epoch.Load())
-		var fenced *store.FencedError
-		switch {
-		case err == nil:
-			t.s.failures.clear(step)
-			return nil
-		case ctx.Err() != nil:
-			return err
-		case !errors.As(err, &fenced):
-			t.s.failures.report(step, err)
+		fenced, ok := errors.AsType[*store.FencedError](err)
+		if !ok || ctx.Err() != nil {
+			t.s.record(ctx, step, err)
 			return err
 		}
 		t.s.count.fenced.Add(1)
 		if err := t.newEpoch(ctx, fenced.Seen); err != nil {
 			if errors.Is(err, queue.ErrLockLost) {
 				t.Resign(fmt.Errorf("another sweeper has taken over: %w", fenced))
-			} else if ctx.Err() == nil {
-				t.s.failures.report("make an epoch", err)
+			} else {
+				t.s.record(ctx, "make an epoch", err)
 			}
 			return err
 		}
@@ -151,12 +145,10 @@ func (t *term) alive(now time.Time) bool {
 // pause waits for d, for an item of wake (which may be nil) or for the end of
 // ctx. It returns true if d has passed.
 func pause(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-wake:
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	}
 	return false
@@ -173,6 +165,15 @@ func notify(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
+	}
+}
+
+// record passes the result of a step to the failureTracker. It ignores errors after ctx has ended.
+func (s *Sweeper) record(ctx context.Context, step string, err error) {
+	if err == nil {
+		s.failures.clear(step)
+	} else if ctx.Err() == nil {
+		s.failures.report(step, err)
 	}
 }
 

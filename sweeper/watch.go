@@ -1,6 +1,7 @@
 package sweeper
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -61,7 +62,7 @@ func (w *Watch) See(sent, got time.Time, beats map[string]int64) {
 	if sent.Before(w.last) {
 		return
 	}
-	anew := w.began.IsZero() || sent.Sub(w.last) > w.gap
+	anew := w.isStale(sent)
 	if anew {
 		w.began = got
 		clear(w.missing)
@@ -78,16 +79,9 @@ func (w *Watch) See(sent, got time.Time, beats map[string]int64) {
 		}
 		delete(w.missing, session)
 	}
-	for session, since := range w.missing {
-		if sent.Sub(since) > missingKept {
-			delete(w.missing, session)
-		}
-	}
+	maps.DeleteFunc(w.missing, func(_ string, since time.Time) bool { return sent.Sub(since) > missingKept })
 	w.last = sent
-	select {
-	case w.changed <- struct{}{}:
-	default:
-	}
+	notify(w.changed)
 }
 
 // Changed gets an item after each See. It has one slot, for one reader.
@@ -97,12 +91,7 @@ func (w *Watch) Changed() <-chan struct{} { return w.changed }
 func (w *Watch) Sessions() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	names := make([]string, 0, len(w.seen))
-	for session := range w.seen {
-		names = append(names, session)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(w.seen))
 }
 
 // Beat returns the heartbeat of a session in the last answer.
