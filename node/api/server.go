@@ -1,8 +1,8 @@
 // Package api serves a node's HTTP: /livez (the process runs), /readyz (it takes
 // jobs: Redis answers, it is registered and not draining) and /metrics for
 // Prometheus. It has no password: bind it to loopback or to a private network.
-// Neither health check depends on gossip, nor /livez on Redis, so an outage of
-// Redis restarts no fleet.
+// Neither health check depends on gossip. /livez does not depend on Redis, so a
+// Redis outage does not make an orchestrator restart the nodes.
 package api
 
 import (
@@ -11,25 +11,26 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Source is what a Server shows.
+// Source provides the data of a Server.
 type Source struct {
 	Ready   func() error // nil, or why the node takes no jobs now
 	Metrics prometheus.Gatherer
 }
 
-// Server answers on one address.
+// Server serves HTTP on one address.
 type Server struct {
 	listener net.Listener
 	server   *http.Server
 }
 
-// stopTimeout bounds how long answers in flight may take when the node stops.
+// stopTimeout limits the wait for requests in flight when the node stops.
 const stopTimeout = time.Second
 
 // Listen binds the address; a port of 0 means any free one.
@@ -47,23 +48,22 @@ func Listen(address string, s Source) (*Server, error) {
 // Addr is the bound address.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
-// Serve answers until stop is called, which waits for the answers in flight.
-// failed is told if it ends by itself.
+// Serve serves in the background until stop is called. stop waits for requests in
+// flight. If the server ends for another reason, failed gets the error.
 func (s *Server) Serve(failed func(error)) (stop func()) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	var serving sync.WaitGroup
+	serving.Go(func() {
 		if err := s.server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
 			failed(err)
 		}
-	}()
+	})
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
 		if s.server.Shutdown(ctx) != nil {
 			_ = s.server.Close()
 		}
-		<-done
+		serving.Wait()
 	}
 }
 

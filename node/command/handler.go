@@ -44,6 +44,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -81,23 +83,20 @@ func New(o Options) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Grace == 0 {
-		o.Grace = defaultGrace
-	}
 	h := &Handler{
-		path: path, args: append([]string{path}, o.Args...), dir: o.Dir, grace: o.Grace, log: logbridge.Choose(o.Log, o.Logger),
+		path: path, args: append([]string{path}, o.Args...), dir: o.Dir, grace: cmp.Or(o.Grace, defaultGrace), log: logbridge.Choose(o.Log, o.Logger),
 		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger,
 	}
 	h.LogOutput(o.LogOutput)
 	return h, nil
 }
 
-// Kind is a kind of jobs for a Handler: their payload is what the program reads.
+// Kind defines a job kind for a Handler. The payload is the program's standard input.
 func Kind(name string) queue.Kind[[]byte] { return queue.Define[[]byte](name) }
 
-// Run makes one attempt of job. Its result is nil, queue.Discard or a plain
-// error: see the package. When ctx ends first the error wraps its cause. It
-// returns when the program has ended, and leaves none of its goroutines behind.
+// Run makes one attempt of job. It returns nil, queue.Discard or a plain error: see
+// Results in the package documentation. If ctx ends first, the error wraps its cause.
+// Run returns after the program has exited, and leaves no goroutine behind.
 func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
@@ -106,13 +105,13 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if err != nil {
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), err)
 	}
-	end := p.await(ctx, h.grace)
-	if end.held {
-		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a process that left the program's group holds its output; read no further")
+	cause := p.await(ctx, h.grace)
+	if errors.Is(p.readErr, os.ErrDeadlineExceeded) {
+		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a detached child process still holds the output pipe; output truncated")
 	}
-	err = end.outcome()
+	err = p.outcome(cause)
 	if err == nil {
-		h.tell(&job.Info, end.text)
+		h.logSuccess(&job.Info, &p.output)
 	}
 	return err
 }
@@ -120,8 +119,8 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 // LogOutput changes Options.LogOutput while programs run.
 func (h *Handler) LogOutput(on bool) { h.logOutput.Store(on) }
 
-// tell logs what a program wrote that ended with 0; a failure has it in its record.
-func (h *Handler) tell(job *queue.Info, written *excerpt) {
+// logSuccess logs the output of a program that exited with 0. After a failure the job's record has it.
+func (h *Handler) logSuccess(job *queue.Info, written *excerpt) {
 	level, asSlog := zerolog.DebugLevel, slog.LevelDebug
 	if h.logOutput.Load() {
 		level, asSlog = zerolog.InfoLevel, slog.LevelInfo
@@ -131,36 +130,27 @@ func (h *Handler) tell(job *queue.Info, written *excerpt) {
 		return
 	}
 	if text := written.String(); text != "" {
-		line.Str("job", job.ID).Str("kind", job.Kind).Str("output", text).Msg("the program ended with 0")
+		line.Str("job", job.ID).Str("kind", job.Kind).Str("output", text).Msg("the program exited with code 0")
 	}
 }
 
-// Close kills what still runs, with all that it has started. It is for a process
-// that ends without waiting for Run.
+// Close kills the running programs and their process groups. Call it if this process
+// exits without waiting for Run.
 func (h *Handler) Close() error {
 	known.kill(h)
 	return nil
 }
 
-// ownVariables begin the names that children do not inherit.
-const ownVariables = "KELPIE_"
-
-// inherited is the node's environment without its own settings, and without the variable
-// that says that its stderr leads to the journal: that of a program does not.
+// inherited removes the node's own settings from env. It also removes JOURNAL_STREAM,
+// because the stderr of a program does not go to the journal.
 func inherited(env []string) []string {
-	kept := make([]string, 0, len(env))
-	for _, e := range env {
-		if !strings.HasPrefix(e, ownVariables) && !strings.HasPrefix(e, "JOURNAL_STREAM=") {
-			kept = append(kept, e)
-		}
-	}
-	return kept
+	return slices.DeleteFunc(env, func(e string) bool {
+		return strings.HasPrefix(e, "KELPIE_") || strings.HasPrefix(e, "JOURNAL_STREAM=")
+	})
 }
 
-// environment is what the program of one job sees.
 func (h *Handler) environment(j queue.Info) []string {
-	env := append(make([]string, 0, len(h.env)+8), h.env...)
-	return append(env,
+	return append(slices.Clip(h.env), // Clip makes append copy, since jobs share h.env
 		"KELPIE_JOB_ID="+j.ID, "KELPIE_JOB_KIND="+j.Kind, "KELPIE_JOB_QUEUE="+j.Queue,
 		"KELPIE_JOB_ATTEMPT="+strconv.Itoa(j.Attempt), "KELPIE_JOB_MAX_ATTEMPTS="+strconv.Itoa(j.MaxAttempts),
 		"KELPIE_JOB_FENCE="+strconv.FormatInt(j.Fence, 10), "KELPIE_JOB_ENQUEUED_AT="+j.EnqueuedAt.UTC().Format(time.RFC3339Nano),
@@ -171,13 +161,13 @@ func (h *Handler) environment(j queue.Info) []string {
 type Options struct {
 	Program string         // a path, or a name that is looked up in PATH once
 	Args    []string       // the same for every job
-	Dir     string         // where it runs; default the node's
-	Env     []string       // NAME=VALUE, besides what package command gives; a later one wins
-	Grace   time.Duration  // from SIGTERM to SIGKILL; default 0.5 s, at most 5 s; a node decides without its handler after 1 s
+	Dir     string         // working directory; default: that of the node
+	Env     []string       // additional variables as NAME=VALUE; a later one wins
+	Grace   time.Duration  // from SIGTERM to SIGKILL; default 0.5 s, at most 5 s; a node stops waiting for the result after 1 s
 	Logger  *slog.Logger   // default: warnings and errors go to stderr; slog.DiscardHandler makes it silent
-	Log     zerolog.Logger // the same for programs that use zerolog; Logger goes first
+	Log     zerolog.Logger // the same for programs that use zerolog; Logger takes precedence
 
-	LogOutput bool // logs what a program that ends with 0 wrote at level info, not debug; see Handler.LogOutput
+	LogOutput bool // log the output of successful programs at level info, not debug; see Handler.LogOutput
 }
 
 const (
@@ -194,7 +184,7 @@ func (o *Options) check() (path string, err error) {
 	}
 	if o.Dir != "" {
 		if s, err := os.Stat(o.Dir); err != nil || !s.IsDir() {
-			faults = append(faults, fmt.Errorf("command folder %q: is not there", o.Dir))
+			faults = append(faults, fmt.Errorf("command folder %q: is not an existing folder", o.Dir))
 		}
 	}
 	for _, a := range o.Args {
@@ -220,8 +210,7 @@ func find(program string) (string, error) {
 		path, err = filepath.Abs(path)
 	}
 	if err != nil {
-		var why *exec.Error
-		if errors.As(err, &why) {
+		if why, ok := errors.AsType[*exec.Error](err); ok {
 			err = why.Err
 		}
 		return "", fmt.Errorf("command %q: %w", program, err)

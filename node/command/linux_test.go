@@ -13,6 +13,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/kelpiehq/kelpie/queue"
 	"golang.org/x/sys/unix"
@@ -196,7 +197,7 @@ func ancestor(script string) int {
 	other := exec.Command("sh", "-c", "exit 9") // somebody else's child
 	code := other.Run()
 	for len(zombies()) > 0 {
-		pause(ctx, reapEvery/100)
+		<-time.After(reapEvery / 100)
 	}
 	cancel()
 	reaping.Wait()

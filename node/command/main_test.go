@@ -187,9 +187,9 @@ func TestTheOutputAfterExit0GoesToTheLog(t *testing.T) {
 		all   bool
 		want  string
 	}{
-		"at level debug":                      {slog.LevelDebug, false, "level=DEBUG msg=\"the program ended with 0\" job=j1 kind=k output=\"one\\ntwo\""},
+		"at level debug":                      {slog.LevelDebug, false, "level=DEBUG msg=\"the program exited with code 0\" job=j1 kind=k output=\"one\\ntwo\""},
 		"which level info leaves out":         {slog.LevelInfo, false, ""},
-		"with LogOutput at level info":        {slog.LevelInfo, true, "level=INFO msg=\"the program ended with 0\" job=j1 kind=k output=\"one\\ntwo\""},
+		"with LogOutput at level info":        {slog.LevelInfo, true, "level=INFO msg=\"the program exited with code 0\" job=j1 kind=k output=\"one\\ntwo\""},
 		"which a log of warnings has no more": {slog.LevelWarn, true, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -20,25 +21,24 @@ import (
 // gone: only a process that left the group can hold it open.
 const outputWait = 250 * time.Millisecond
 
-// process is one program that runs. Two goroutines move its input and output and
-// a third waits for it; await joins them.
+// process is a running program. Two goroutines copy its input and output, and
+// a third waits for its exit. await joins them.
 type process struct {
-	of     *Handler
-	cmd    *exec.Cmd
-	in     *os.File // our end of its standard input
-	out    *os.File // and of its output
-	text   excerpt
-	moving sync.WaitGroup
-	told   chan struct{} // closed before it is asked to end
-	silent chan struct{} // closed at the end of its output
-	late   chan struct{} // closed when its grace is over
-	ended  chan struct{} // closed when it was reaped
+	handler    *Handler
+	cmd        *exec.Cmd
+	in, out    *os.File // our ends of its standard input and output
+	output     excerpt
+	readErr    error // from reading out; nil after EOF
+	copying    sync.WaitGroup
+	stopping   atomic.Bool   // set before SIGTERM is sent
+	outputDone chan struct{} // closed at the end of its output
+	graceOver  chan struct{} // closed when the grace period is over
+	ended      chan struct{} // closed when it was reaped
 
 	mu     sync.Mutex
-	buried bool // its number may be somebody else's by now
+	killed bool // killGroup has run, so the PID may belong to another process by now
 }
 
-// start runs the program.
 func (h *Handler) start(job *queue.Job[[]byte]) (*process, error) {
 	closeInherited()
 	stdin, in, err := os.Pipe()
@@ -51,34 +51,34 @@ func (h *Handler) start(job *queue.Job[[]byte]) (*process, error) {
 		return nil, err
 	}
 	p := &process{
-		cmd: &exec.Cmd{Path: h.path, Args: h.args, Dir: h.dir, Env: h.environment(job.Info), Stdin: stdin, Stdout: stdout, Stderr: stdout, SysProcAttr: attributes()},
-		of:  h, in: in, out: out,
-		told: make(chan struct{}), silent: make(chan struct{}), late: make(chan struct{}), ended: make(chan struct{}),
+		cmd:     &exec.Cmd{Path: h.path, Args: h.args, Dir: h.dir, Env: h.environment(job.Info), Stdin: stdin, Stdout: stdout, Stderr: stdout, SysProcAttr: attributes()},
+		handler: h, in: in, out: out,
+		outputDone: make(chan struct{}), graceOver: make(chan struct{}), ended: make(chan struct{}),
 	}
 	started := make(chan error, 1)
-	go p.live(started)
+	go p.run(started)
 	err = <-started
 	_, _ = stdin.Close(), stdout.Close() // the program has its own
 	if err != nil {
 		_, _ = in.Close(), out.Close()
 		return nil, err
 	}
-	p.moving.Go(func() {
+	p.copying.Go(func() {
 		_, _ = in.Write(job.In) // a program need not read it
 		_ = in.Close()
 	})
-	p.moving.Go(func() {
-		defer close(p.silent)
-		p.text.fill(out)
+	p.copying.Go(func() {
+		defer close(p.outputDone)
+		_, p.readErr = io.Copy(&p.output, out)
 	})
 	return p, nil
 }
 
-// live starts the program, waits for its end, kills what is left of its group
-// and reaps it, in this order where the system allows it: until it is reaped its
-// number is nobody else's. All on one thread, since the death of the thread that
-// started it would kill it.
-func (p *process) live(started chan<- error) {
+// run starts the program, waits for its exit, kills the rest of its group and reaps
+// it. It reaps last where the system allows it, so that the PID cannot be reused before
+// the kill. It stays on one thread, because the kernel kills the program when the
+// thread that started it exits.
+func (p *process) run(started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	err := known.start(p)
@@ -90,80 +90,66 @@ func (p *process) live(started chan<- error) {
 	defer known.forget(p.cmd.Process.Pid)
 	if !awaitExit(p.cmd.Process.Pid) {
 		_ = p.cmd.Wait()
-		p.bury()
+		p.killGroup()
 		return
 	}
-	p.linger()
-	p.bury()
-	_ = p.cmd.Wait() // its state tells
+	// The rest of the group gets the grace period too. A shell exits at once on SIGTERM,
+	// while its child may still clean up. That child keeps the output open.
+	if p.stopping.Load() {
+		select {
+		case <-p.outputDone:
+		case <-p.graceOver:
+		}
+	}
+	p.killGroup()
+	_ = p.cmd.Wait() // ProcessState has the result
 }
 
-// linger gives the rest of the group the grace too: a shell that is asked to end
-// does so at once, and leaves the program that it runs in the middle of its tidying
-// up. Who still tidies up holds the output open.
-func (p *process) linger() {
-	select {
-	case <-p.told:
-	default:
-		return // it ended by itself, and answers for its group
-	}
-	select {
-	case <-p.silent:
-	case <-p.late:
-	}
-}
-
-// bury kills what is left of the group; nothing is sent to it after that.
-func (p *process) bury() {
+// killGroup kills the rest of the group. No signal is sent after that.
+func (p *process) killGroup() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.buried = true
-	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // mostly nobody is left
+	p.killed = true
+	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // usually the group is empty
 }
 
-// signal reaches the whole group.
+// signal sends s to the whole group.
 func (p *process) signal(s syscall.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.buried {
+	if !p.killed {
 		_ = syscall.Kill(-p.cmd.Process.Pid, s) // all may be gone already
 	}
 }
 
-// await waits for the end of the program, which comes soon after the end of ctx,
-// and says how it was.
-func (p *process) await(ctx context.Context, grace time.Duration) ending {
-	var end ending
+// await waits for the program to exit. If ctx ends first, it stops the program and
+// returns the cause.
+func (p *process) await(ctx context.Context, grace time.Duration) (cause error) {
 	select {
 	case <-p.ended:
 	case <-ctx.Done():
-		end.cut = context.Cause(ctx)
+		cause = context.Cause(ctx)
 		p.stop(grace)
 	}
 	now := time.Now()
 	_ = p.in.SetWriteDeadline(now)
 	_ = p.out.SetReadDeadline(now.Add(outputWait))
-	p.moving.Wait()
+	p.copying.Wait()
 	_ = p.out.Close()
-	end.state, end.text = p.cmd.ProcessState, &p.text
-	end.held = errors.Is(p.text.err, os.ErrDeadlineExceeded)
-	return end
+	return cause
 }
 
 // stop asks the group to end, and kills it after grace.
 func (p *process) stop(grace time.Duration) {
-	close(p.told)
+	p.stopping.Store(true)
 	p.signal(syscall.SIGTERM)
-	timer := time.NewTimer(grace)
-	defer timer.Stop()
 	select {
 	case <-p.ended:
-		return
-	case <-timer.C:
+	case <-time.After(grace):
+		close(p.graceOver)
+		p.signal(syscall.SIGKILL)
+		<-p.ended
 	}
-	close(p.late)
-	p.signal(syscall.SIGKILL)
-	<-p.ended
 }
 
 // children are the processes that this package started and has not reaped.
@@ -172,11 +158,10 @@ type children struct {
 	pids map[int]*process
 }
 
-// known tells them from orphans; see Reap. It is the process's, as they are.
+// known lets Reap distinguish our children from orphans. It is global, as child processes are.
 var known = &children{pids: map[int]*process{}}
 
-// start holds the lock meanwhile, so that a child is known before anybody can
-// see it end.
+// start holds the lock, so that a child is registered before Reap can see it exit.
 func (c *children) start(p *process) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -204,43 +189,39 @@ func (c *children) kill(h *Handler) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.pids {
-		if p.of == h {
+		if p.handler == h {
 			p.signal(syscall.SIGKILL)
 		}
 	}
 }
 
-// exitHopeless is EX_DATAERR of sysexits.h.
-const exitHopeless = 65
+const exitDataErr = 65 // EX_DATAERR of sysexits.h
 
-// ending is how a program ended.
-type ending struct {
-	state *os.ProcessState
-	cut   error    // why it was told to, nil if it was not
-	text  *excerpt // what it wrote
-	held  bool     // its output is held open by somebody else
-}
-
-// outcome puts it in the words of queue.
-func (e ending) outcome() error {
-	if e.cut != nil {
-		return fmt.Errorf("cut short, %s: %w%s", e.how(), e.cut, e.quote())
-	}
-	if e.state.Success() {
+// outcome returns the result of the attempt. cause is the result of await.
+func (p *process) outcome(cause error) error {
+	state := p.cmd.ProcessState
+	if cause == nil && state.Success() {
 		return nil
 	}
-	err := errors.New(e.how() + e.quote())
-	if e.state.ExitCode() == exitHopeless {
+	output := p.output.String()
+	if output != "" {
+		output = ": " + output
+	}
+	if cause != nil {
+		return fmt.Errorf("cut short, %s: %w%s", describeExit(state), cause, output)
+	}
+	err := errors.New(describeExit(state) + output)
+	if state.ExitCode() == exitDataErr {
 		return queue.Discard(err)
 	}
 	return err
 }
 
-// how is "exit 3" or "signal 9 (killed)".
-func (e ending) how() string {
-	status, ok := e.state.Sys().(syscall.WaitStatus)
+// describeExit returns "exit 3" or "signal 9 (killed)".
+func describeExit(state *os.ProcessState) string {
+	status, ok := state.Sys().(syscall.WaitStatus)
 	if !ok || !status.Signaled() {
-		return fmt.Sprintf("exit %d", e.state.ExitCode())
+		return fmt.Sprintf("exit %d", state.ExitCode())
 	}
 	s := fmt.Sprintf("signal %d (%v)", int(status.Signal()), status.Signal())
 	if status.CoreDump() {
@@ -249,16 +230,7 @@ func (e ending) how() string {
 	return s
 }
 
-func (e ending) quote() string {
-	text := e.text.String()
-	if text == "" {
-		return ""
-	}
-	return ": " + text
-}
-
-// What is kept of the output: with the words around it, it fits into the text of
-// a failure.
+// How much output is kept. It must fit into the error text of a job, with the exit status.
 const (
 	headBytes = 1 << 10
 	tailBytes = 2 << 10
@@ -268,27 +240,12 @@ const (
 type excerpt struct {
 	head []byte
 	tail []byte // the last bytes after the head, at most twice tailBytes
-	size int64  // of all
-	err  error  // what ended it, nil for its own end
+	size int64  // of the whole stream
 }
 
-// fill reads the stream to its end.
-func (e *excerpt) fill(r io.Reader) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := r.Read(buf)
-		e.add(buf[:n])
-		if err != nil {
-			if !errors.Is(err, io.EOF) && !errors.Is(err, os.ErrClosed) {
-				e.err = err
-			}
-			return
-		}
-	}
-}
-
-func (e *excerpt) add(b []byte) {
-	e.size += int64(len(b))
+func (e *excerpt) Write(b []byte) (int, error) {
+	written := len(b)
+	e.size += int64(written)
 	n := min(len(b), headBytes-len(e.head))
 	e.head, b = append(e.head, b[:n]...), b[n:]
 	if len(b) >= tailBytes {
@@ -297,9 +254,10 @@ func (e *excerpt) add(b []byte) {
 	if e.tail = append(e.tail, b...); len(e.tail) > 2*tailBytes {
 		e.tail = append(e.tail[:0], e.tail[len(e.tail)-tailBytes:]...)
 	}
+	return written, nil
 }
 
-// String is what was kept, with a mark for what was not.
+// String returns head and tail, with a note of how much is missing between them.
 func (e *excerpt) String() string {
 	tail := e.tail[max(0, len(e.tail)-tailBytes):]
 	left := e.size - int64(len(e.head)) - int64(len(tail))

@@ -30,22 +30,20 @@ func awaitExit(pid int) bool {
 	}
 }
 
-// closeInherited keeps from children what this process itself was given beyond
-// 0, 1 and 2; all that Go opens is kept from them anyway. A kernel before 5.11
-// cannot.
+// closeInherited sets close-on-exec on the descriptors above 2 that this process
+// inherited. Go sets it on its own ones. It has no effect before Linux 5.11.
 var closeInherited = sync.OnceFunc(func() {
 	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
 })
 
-// reapEvery is how often Reap looks, and how long an orphan stays a zombie at
-// least: whoever else waits for a child of this process is quicker.
+// reapEvery is the interval of Reap. An orphan stays a zombie at least this long, so
+// other code that waits for its own child gets there first.
 const reapEvery = time.Second
 
-// Reap buries the orphans that process 1 of a container inherits, until ctx
-// ends: those that left their group, or lost their parent. It leaves the children
-// of this package alone, and those that somebody else waits for within a second.
-// Where this is not process 1, and did not ask to inherit orphans, it has nothing
-// to do.
+// Reap reaps the orphaned processes that process 1 of a container inherits, until ctx
+// ends. It skips the programs that this package started, and children that other code
+// waits for within a second. It has nothing to do unless this process is process 1 or
+// a subreaper.
 func Reap(ctx context.Context) {
 	ended := make(chan os.Signal, 1)
 	signal.Notify(ended, syscall.SIGCHLD)
@@ -60,49 +58,30 @@ func Reap(ctx context.Context) {
 			}
 		}
 		seen = now
-		var again <-chan time.Time
-		if len(seen) > 0 {
-			again = time.After(reapEvery)
+		if len(seen) == 0 {
+			select {
+			case <-ctx.Done():
+			case <-ended:
+			}
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-again:
-		case <-ended:
-			if !pause(ctx, reapEvery) {
-				return
-			}
+		case <-time.After(reapEvery):
 		}
-	}
-}
-
-// pause waits; false when ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
 // zombies lists the children of this process that wait to be reaped.
 func zombies() map[int]bool {
 	found, self := map[int]bool{}, strconv.Itoa(os.Getpid())
-	folder, err := os.Open("/proc")
-	if err != nil {
-		return found
-	}
-	defer func() { _ = folder.Close() }()
-	names, _ := folder.Readdirnames(-1)
-	for _, name := range names {
-		pid, err := strconv.Atoi(name)
+	entries, _ := os.ReadDir("/proc")
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
 		if err != nil {
 			continue
 		}
-		stat, err := os.ReadFile("/proc/" + name + "/stat")
+		stat, err := os.ReadFile("/proc/" + entry.Name() + "/stat")
 		if err != nil {
 			continue // gone
 		}

@@ -13,8 +13,8 @@ func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: tru
 // awaitExit has no portable form.
 func awaitExit(int) bool { return false }
 
-// closeInherited has no portable form: the program that starts a node sees to it.
+// closeInherited has no portable form: the parent of the node must not pass on descriptors.
 func closeInherited() {}
 
-// Reap waits for the end of ctx: containers run Linux.
+// Reap only waits until ctx ends. It is needed in containers, which run Linux.
 func Reap(ctx context.Context) { <-ctx.Done() }

@@ -297,7 +297,7 @@ func TestOptionsAreCheckedAtOnce(t *testing.T) {
 		"a file that cannot be run": {Options{Program: plain}, []string{"permission denied"}},
 		"a folder":                  {Options{Program: dir}, []string{`command "` + dir}},
 		"all at once": {Options{Program: "sh", Grace: -1, Dir: "/nowhere", Args: []string{"a\x00"}, Env: []string{"A", "=b", "C=\x00"}},
-			[]string{"command grace -1ns: must be 0 to 5s", `command folder "/nowhere": is not there`, "must not contain a zero byte", `"A": must be NAME=VALUE`, `"=b": must`, `"C=\x00": must`}},
+			[]string{"command grace -1ns: must be 0 to 5s", `command folder "/nowhere": is not an existing folder`, "must not contain a zero byte", `"A": must be NAME=VALUE`, `"=b": must`, `"C=\x00": must`}},
 		"a grace that is too long": {Options{Program: "sh", Grace: 6e9}, []string{"command grace 6s: must be 0 to 5s"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -334,7 +334,7 @@ func TestExcerptKeepsBothEnds(t *testing.T) {
 			t.Parallel()
 			var e excerpt
 			for _, p := range tt.pieces {
-				e.add([]byte(p))
+				_, _ = e.Write([]byte(p))
 			}
 			if got := e.String(); got != tt.want {
 				t.Errorf("%d bytes %.80q, want %d bytes %.80q", len(got), got, len(tt.want), tt.want)

@@ -117,8 +117,8 @@ func TestStatusDecides(t *testing.T) {
 	t.Parallel()
 	for code, want := range map[int]fate{
 		200: delivered, 201: delivered, 202: delivered, 204: delivered, 299: delivered,
-		300: hopeless, 301: hopeless, 304: hopeless, 308: hopeless,
-		410: hopeless, 413: hopeless, 422: hopeless,
+		300: discarded, 301: discarded, 304: discarded, 308: discarded,
+		410: discarded, 413: discarded, 422: discarded,
 		400: again, 401: again, 403: again, 404: again, 408: again, 409: again, 418: again, 421: again, 423: again, 425: again, 429: again, 451: again,
 		500: again, 501: again, 502: again, 503: again, 504: again, 599: again, 600: again, 999: again,
 	} {
@@ -214,7 +214,7 @@ func TestVerdictInTheWordsOfQueue(t *testing.T) {
 	if err := (verdict{fate: delivered}).outcome(job); err != nil {
 		t.Error(err)
 	}
-	for _, v := range []verdict{{again, 0, cause}, {again, 5, cause}, {hopeless, 0, cause}, {cutShort, 0, cause}} {
+	for _, v := range []verdict{{again, 0, cause}, {again, 5, cause}, {discarded, 0, cause}, {interrupted, 0, cause}} {
 		if err := v.outcome(job); !errors.Is(err, cause) || err.Error() != "why" {
 			t.Errorf("%+v: %v", v, err)
 		}
@@ -222,7 +222,7 @@ func TestVerdictInTheWordsOfQueue(t *testing.T) {
 	if err := (verdict{again, 0, cause}).outcome(job); err != cause {
 		t.Error("a plain failure must stay plain")
 	}
-	if err := (verdict{putOff, 5e9, nil}).outcome(job); err == nil || !strings.Contains(err.Error(), "5s") {
+	if err := (verdict{postponed, 5e9, nil}).outcome(job); err == nil || !strings.Contains(err.Error(), "5s") {
 		t.Error(err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -13,9 +14,9 @@ import (
 	"time"
 )
 
-// special are the networks in which no receiver is expected, by the registries
-// of IANA and the habits of clouds. Among IPv6 addresses only 2000::/3 is public
-// at all; what is special within it is listed too.
+// special lists the networks that are not public, from the IANA registries and the
+// conventions of cloud providers. In IPv6 only 2000::/3 is public, except for the
+// parts of it that are listed here.
 var special = []struct {
 	net netip.Prefix
 	is  string
@@ -74,9 +75,8 @@ func (e *forbiddenError) Error() string {
 	return fmt.Sprintf("host %q has the address %s, which is %s, and its network is not allowed", clip(e.host, 100), e.addr, e.is)
 }
 
-// judge returns what is wrong with addr, "" if nothing is. Hosts that have only IPv6
-// reach an IPv4 address through NAT64, which carries it in the last four bytes: that
-// address is judged.
+// judge returns why addr is forbidden, or "" if it is allowed. For a NAT64 address it
+// checks the IPv4 address in the last four bytes, which IPv6-only hosts reach that way.
 func (g *guard) judge(addr netip.Addr) string {
 	whole := addr.Unmap().WithZone("")
 	addr = whole
@@ -100,15 +100,14 @@ func (g *guard) judge(addr netip.Addr) string {
 	return ""
 }
 
-// dial is http.Transport's DialContext. The judgement falls in Control, which
-// sees the address that the socket is about to connect to: nothing lies between
-// it and the connection, least of all a second look-up of the name.
+// dial is http.Transport's DialContext. It checks in ControlContext, which sees the
+// address that the socket connects to, so no second DNS lookup can change it.
 func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
 		return nil, err
 	}
-	if strings.EqualFold(host, "localhost.") { // the same for everybody but some resolvers
+	if strings.EqualFold(host, "localhost.") { // some resolvers do not know this spelling
 		hostport = strings.Replace(hostport, host, "localhost", 1)
 	}
 	if addr, err := netip.ParseAddr(host); err == nil { // also where this machine could not even open a socket for it
@@ -154,43 +153,42 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	return nil, err
 }
 
-// How a host that is full, or was slow, is treated.
+// Limits for hosts that are busy or slow.
 const (
 	shortestWait = time.Second
 	longestWait  = 30 * time.Second
 	forgetAfter  = 10 * time.Minute // without a delivery a slow host starts anew
 )
 
-// result is what a delivery tells about the speed of its host.
+// result classifies a delivery for the concurrency limit of its host.
 type result int
 
 const (
-	noNews   result = iota // refused, reset, or cut short by ourselves
-	answered               // with whatever status
+	inconclusive result = iota // refused, reset, or cut short by ourselves
+	answered                   // with whatever status
 	timedOut
 )
 
-// hosts bounds what runs at the same time per host, more tightly where requests
-// time out. It keeps nothing about hosts that are idle and well.
+// hosts limits concurrent deliveries per host, and lowers the limit after time-outs.
+// It keeps no state for hosts that are idle and healthy.
 type hosts struct {
-	max int // bound of a host that is well
+	max int // limit of a healthy host
 
 	mu      sync.Mutex // guards what follows
 	known   map[string]*host
-	sweepAt int // number of known ones at which forgotten ones are dropped
+	sweepAt int // size of known at which unused hosts are dropped
 }
 
 type host struct {
-	limit   int // 1 to max
-	running int
-	turned  int // away since the last delivery ended
-	used    time.Time
+	limit     int // 1 to max
+	running   int
+	postponed int // deliveries postponed since the last one ended
+	used      time.Time
 }
 
 func newHosts(max int) *hosts { return &hosts{max: max, known: map[string]*host{}, sweepAt: 1000} }
 
-// enter claims a place at the host, or says how long to stay away. A claimed
-// place is given back by leave.
+// enter takes a slot at the host, or returns how long to wait. leave releases the slot.
 func (hs *hosts) enter(name string, now time.Time) (wait time.Duration, ok bool) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -201,15 +199,15 @@ func (hs *hosts) enter(name string, now time.Time) (wait time.Duration, ok bool)
 		hs.known[name] = h
 	}
 	if h.running >= h.limit {
-		h.turned++
-		return turnAway(h.turned, h.limit), false
+		h.postponed++
+		return postponeDelay(h.postponed, h.limit), false
 	}
 	h.running++
 	h.used = now
 	return 0, true
 }
 
-// leave gives the place back.
+// leave releases a slot and adjusts the limit.
 func (hs *hosts) leave(name string, r result, now time.Time) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -221,7 +219,7 @@ func (hs *hosts) leave(name string, r result, now time.Time) {
 		h.limit = min(h.limit+1, hs.max)
 	}
 	h.running--
-	h.turned = 0
+	h.postponed = 0
 	h.used = now
 	if h.running == 0 && h.limit == hs.max {
 		delete(hs.known, name)
@@ -233,23 +231,19 @@ func (hs *hosts) sweep(now time.Time) {
 	if len(hs.known) < hs.sweepAt {
 		return
 	}
-	for name, h := range hs.known {
-		if h.running == 0 && now.Sub(h.used) > forgetAfter {
-			delete(hs.known, name)
-		}
-	}
+	maps.DeleteFunc(hs.known, func(_ string, h *host) bool { return h.running == 0 && now.Sub(h.used) > forgetAfter })
 	hs.sweepAt = 2*len(hs.known) + 1000
 }
 
-// turnAway spreads the turned-away over more time the more they are, so that a
-// long line at one host costs the node few claims; half of it is chance.
-func turnAway(turned, limit int) time.Duration {
-	wait := min(shortestWait*time.Duration(1+turned/limit), longestWait)
+// postponeDelay grows with the number of postponed deliveries, so that a backlog for
+// one host costs the node few claims. Half of the delay is jitter.
+func postponeDelay(backlog, limit int) time.Duration {
+	wait := min(shortestWait*time.Duration(1+backlog/limit), longestWait)
 	return wait/2 + rand.N(wait/2+1)
 }
 
-// IgnoredProxies returns the variables of an environment that name a proxy. Webhooks do
-// not use it, since it would connect where no rule for addresses holds.
+// IgnoredProxies returns the names of the environment variables that set a proxy.
+// Webhooks ignore them, because a proxy would bypass the address checks.
 func IgnoredProxies(environ []string) (names []string) {
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")

@@ -76,7 +76,7 @@ func TestRedirectsAreNeverFollowed(t *testing.T) {
 			r.Server = httptest.NewTLSServer(answer) // http from https too
 			h := handler(t, Options{Secrets: []string{secret}, RootCAs: roots(r.Certificate())})
 			v := try(t, h, Request{URL: r.URL, Body: []byte(`{"a":1}`)})
-			if v.fate != hopeless || !strings.Contains(v.err.Error(), "redirects are not followed") || len(v.err.Error()) > 400 || strings.Contains(v.err.Error(), "\u009b") {
+			if v.fate != discarded || !strings.Contains(v.err.Error(), "redirects are not followed") || len(v.err.Error()) > 400 || strings.Contains(v.err.Error(), "\u009b") {
 				t.Errorf("%d to %.50s: fate %v, %.500q", code, target, v.fate, v.err)
 			}
 			r.only(t)
@@ -159,12 +159,12 @@ func TestNameThatResolvesToAForbiddenAddress(t *testing.T) {
 		if v.fate == again && name == "loop6.test" && !hasIPv6() { // not even a socket to ask about
 			continue
 		}
-		if v.fate != hopeless || !strings.Contains(v.err.Error(), "its network is not allowed") {
+		if v.fate != discarded || !strings.Contains(v.err.Error(), "its network is not allowed") {
 			t.Errorf("%s: fate %v, %v", name, v.fate, v.err)
 		}
 	}
 	hosts := strict(t, Options{}) // the hosts file
-	if v := try(t, hosts, Request{URL: "http://localhost:" + inside.port() + "/"}); v.fate != hopeless {
+	if v := try(t, hosts, Request{URL: "http://localhost:" + inside.port() + "/"}); v.fate != discarded {
 		t.Errorf("localhost: fate %v, %v", v.fate, v.err)
 	}
 	if v := try(t, h, Request{URL: "http://nowhere.test/"}); v.fate != again || !strings.Contains(v.err.Error(), "no such host") {
@@ -198,7 +198,7 @@ func TestNameWithPublicAndForbiddenAddresses(t *testing.T) {
 			t.Errorf("%s: fate %v, %v", name, v.fate, v.err)
 		}
 	}
-	if v := send("rebind.test"); v.fate != hopeless {
+	if v := send("rebind.test"); v.fate != discarded {
 		t.Errorf("bound anew: fate %v, %v", v.fate, v.err)
 	}
 	r.Close()
@@ -225,7 +225,7 @@ func TestOddSpellingsOfForbiddenAddresses(t *testing.T) {
 	} {
 		for _, scheme := range []string{"http", "https"} {
 			v := try(t, h, Request{URL: scheme + "://" + host + ":" + inside.port() + "/"})
-			if v.fate != hopeless {
+			if v.fate != discarded {
 				t.Errorf("%s: fate %v, %v", host, v.fate, v.err)
 			}
 		}
@@ -268,7 +268,7 @@ func TestHostsBoundIsHalvedByTimeOutsAndGrowsAgain(t *testing.T) {
 	for i, step := range []struct {
 		how  result
 		want int // places after all have left so
-	}{{noNews, 4}, {timedOut, 4}, {answered, 1}, {answered, 2}, {answered, 4}, {noNews, 4}} {
+	}{{inconclusive, 4}, {timedOut, 4}, {answered, 1}, {answered, 2}, {answered, 4}, {inconclusive, 4}} {
 		n := fill()
 		if n != step.want {
 			t.Errorf("step %d: %d places, want %d", i, n, step.want)
@@ -301,7 +301,7 @@ func TestWaitGrowsWithTheLine(t *testing.T) {
 		most          time.Duration
 	}{{1, 64, time.Second}, {10, 1, 11 * time.Second}, {1 << 30, 1, longestWait}} {
 		for range 100 {
-			if got := turnAway(tt.turned, tt.limit); got < tt.most/2 || got > tt.most {
+			if got := postponeDelay(tt.turned, tt.limit); got < tt.most/2 || got > tt.most {
 				t.Errorf("%d away from %d: %v, want %v to %v", tt.turned, tt.limit, got, tt.most/2, tt.most)
 			}
 		}

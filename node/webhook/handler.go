@@ -68,6 +68,7 @@ package webhook
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -83,11 +84,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/logbridge"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
+	"golang.org/x/net/http/httpguts"
 )
 
 const (
-	// idleTimeout is below the 5 s after which common receivers hang up: a request
-	// that meets such an end of a connection must be sent again.
+	// idleTimeout is below the 5 s after which common servers close idle connections.
+	// A request on a connection that is being closed must be sent again.
 	idleTimeout = 4 * time.Second
 	// bodyTimeout bounds the wait for an answer's body once its status is known.
 	bodyTimeout = 2 * time.Second
@@ -152,16 +154,18 @@ func New(o Options) (*Handler, error) {
 	}, nil
 }
 
-// Close ends the connections that wait for another delivery.
+// Close closes idle connections.
 func (h *Handler) Close() error {
 	h.transport.CloseIdleConnections()
 	return nil
 }
 
-// Deliver makes one attempt to deliver job. Its result is one of: nil; a plain
-// error, to be tried again after the backoff; queue.RetryAfter or queue.RetryIn, to be
-// tried again after a longer wait; queue.Discard, where another attempt would not help; queue.Snooze, where the host has its
-// fill and nothing was sent. When ctx ends first the error wraps its cause.
+// Deliver makes one attempt to deliver job. If ctx ends first, the error wraps its cause.
+// A failed attempt returns:
+//   - a plain error, to retry after the backoff
+//   - queue.RetryAfter or queue.RetryIn, to retry after a longer wait
+//   - queue.Discard, if a retry would not help
+//   - queue.Snooze, if the host is at its limit and nothing was sent
 func (h *Handler) Deliver(ctx context.Context, job *queue.Job[Request]) error {
 	return h.attempt(ctx, &job.Info, job.In).outcome(&job.Info)
 }
@@ -172,13 +176,13 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 		err = h.signer.check(p.url.Hostname(), job.ID)
 	}
 	if err != nil {
-		return verdict{fate: hopeless, err: err}
+		return verdict{fate: discarded, err: err}
 	}
 	wait, ok := h.hosts.enter(p.host, time.Now())
 	if !ok {
-		return verdict{fate: putOff, wait: wait}
+		return verdict{fate: postponed, wait: wait}
 	}
-	speed, begun := noNews, time.Now()
+	speed, begun := inconclusive, time.Now()
 	defer func() { h.hosts.leave(p.host, speed, time.Now()) }() // deferred: a panic must not keep the place
 	got, err := h.send(ctx, job, p)
 	if err == nil {
@@ -193,15 +197,15 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 	return v
 }
 
-// unanswered tells what becomes of a job whose request got no answer.
+// unanswered returns the verdict for a request that got no response.
 func (h *Handler) unanswered(ctx context.Context, id string, p plan, err error) verdict {
 	var forbidden *forbiddenError
 	switch {
 	case ctx.Err() != nil:
-		return verdict{fate: cutShort, err: fmt.Errorf("delivery cut short: %w", context.Cause(ctx))}
+		return verdict{fate: interrupted, err: fmt.Errorf("delivery cut short: %w", context.Cause(ctx))}
 	case errors.As(err, &forbidden):
 		h.log.Warn().Str("job", id).Str("host", p.host).Stringer("address", forbidden.addr).Msg("webhook refused: the address is not allowed")
-		return verdict{fate: hopeless, err: forbidden} // without how far the request had come: nothing was to be sent
+		return verdict{fate: discarded, err: forbidden} // without the phase, since nothing was sent
 	}
 	return verdict{fate: again, err: err}
 }
@@ -242,8 +246,8 @@ func (h *Handler) sign(req *http.Request, job *queue.Info, p plan) {
 		req.Header.Set("User-Agent", h.userAgent)
 	}
 	if _, chosen := req.Header["Idempotency-Key"]; !chosen {
-		// Without a value it is not sent. It tells the transport to send the request again
-		// where a receiver closed a connection that waited for another delivery.
+		// A nil value is not sent. It allows the transport to repeat the request if the
+		// receiver has just closed an idle connection.
 		req.Header["Idempotency-Key"] = nil
 	}
 	now := h.now(job)
@@ -254,7 +258,7 @@ func (h *Handler) sign(req *http.Request, job *queue.Info, p plan) {
 	}
 }
 
-// isTimeout tells if err is a receiver that took too long, at whatever stage.
+// isTimeout reports whether the request timed out, in any phase.
 func isTimeout(err error) bool {
 	var slow interface{ Timeout() bool }
 	return errors.As(err, &slow) && slow.Timeout()
@@ -264,9 +268,9 @@ func isTimeout(err error) bool {
 type Options struct {
 	Allow []netip.Prefix // networks that may be delivered to although they are not public
 
-	// Secrets are of the form whsec_<base64>, one signature each, the newest first. With
-	// HOST= before it a secret is for the receiver at that host alone, which then gets no
-	// signature of the others.
+	// Secrets have the form whsec_<base64>. Each adds one signature; put the newest first.
+	// A secret with the prefix HOST= applies only to that host. Such a host gets no
+	// signature from the secrets without a prefix.
 	Secrets []string
 
 	Version string         // in User-Agent: kelpie/<version>; default "devel"
@@ -279,59 +283,35 @@ type Options struct {
 	MaxRetryAfter  time.Duration // longest Retry-After that is honoured; default 24 h
 	PerHost        int           // deliveries to one host:port at the same time; default 64
 
-	RootCAs  *x509.CertPool // who may vouch for a receiver; default the system's
+	RootCAs  *x509.CertPool // trusted certificate authorities; default the system's
 	Resolver *net.Resolver  // default the system's
 }
 
-// setDefaults fills in what was not given.
 func (o *Options) setDefaults() {
-	if o.Version == "" {
-		o.Version = "devel"
-	}
-	for _, d := range []struct {
-		field *time.Duration
-		value time.Duration
-	}{
-		{&o.ConnectTimeout, 10 * time.Second},
-		{&o.TLSTimeout, 10 * time.Second},
-		{&o.MaxRetryAfter, 24 * time.Hour},
-	} {
-		if *d.field == 0 {
-			*d.field = d.value
-		}
-	}
-	if o.PerHost == 0 {
-		o.PerHost = 64
-	}
+	o.Version = cmp.Or(o.Version, "devel")
+	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, 10*time.Second)
+	o.TLSTimeout = cmp.Or(o.TLSTimeout, 10*time.Second)
+	o.MaxRetryAfter = cmp.Or(o.MaxRetryAfter, 24*time.Hour)
+	o.PerHost = cmp.Or(o.PerHost, 64)
 }
 
 // check returns every rule that o breaks.
 func (o *Options) check() error {
 	var faults []error
-	for _, d := range []struct {
-		name  string
-		value time.Duration
-	}{
-		{"connect timeout", o.ConnectTimeout},
-		{"TLS timeout", o.TLSTimeout},
-		{"header timeout", o.HeaderTimeout},
-		{"longest retry-after", o.MaxRetryAfter},
-	} {
-		if d.value < 0 {
-			faults = append(faults, fmt.Errorf("webhook %s %v: must not be negative", d.name, d.value))
+	rule := func(holds bool, format string, value any) {
+		if !holds {
+			faults = append(faults, fmt.Errorf("webhook "+format, value))
 		}
 	}
-	if o.PerHost < 0 {
-		faults = append(faults, fmt.Errorf("webhook deliveries per host %d: must be at least 1", o.PerHost))
-	}
+	rule(o.ConnectTimeout >= 0, "connect timeout %v: must not be negative", o.ConnectTimeout)
+	rule(o.TLSTimeout >= 0, "TLS timeout %v: must not be negative", o.TLSTimeout)
+	rule(o.HeaderTimeout >= 0, "header timeout %v: must not be negative", o.HeaderTimeout)
+	rule(o.MaxRetryAfter >= 0, "longest retry-after %v: must not be negative", o.MaxRetryAfter)
+	rule(o.PerHost >= 0, "deliveries per host %d: must be at least 1", o.PerHost)
 	for i, network := range o.Allow {
-		if !network.IsValid() {
-			faults = append(faults, fmt.Errorf("webhook allowed network %d: is not a network", i+1))
-		}
+		rule(network.IsValid(), "allowed network %d: is not a network", i+1)
 	}
-	if !isToken("v" + o.Version) {
-		faults = append(faults, fmt.Errorf("webhook version %q: must fit into a User-Agent header", o.Version))
-	}
+	rule(httpguts.ValidHeaderFieldName("v"+o.Version), "version %q: must fit into a User-Agent header", o.Version)
 	return errors.Join(faults...)
 }
 

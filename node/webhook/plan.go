@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
@@ -18,6 +19,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"golang.org/x/net/http/httpguts"
 	"golang.org/x/net/idna"
 )
 
@@ -29,8 +31,8 @@ const (
 
 var methods = []string{"DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT"}
 
-// ownHeaders cannot be chosen: the connection's own (a request could be smuggled
-// or misrouted with them), and the ones a receiver trusts.
+// ownHeaders are headers that a payload must not set: connection headers, which could
+// smuggle or misroute a request, and the headers that a receiver trusts.
 var ownHeaders = map[string]string{
 	"Connection": "", "Content-Length": "", "Expect": "", "Http2-Settings": "", "Keep-Alive": "",
 	"Proxy-Authenticate": "", "Proxy-Authorization": "", "Proxy-Connection": "", "Te": "", "Trailer": "",
@@ -41,21 +43,18 @@ var ownHeaders = map[string]string{
 	headerSig:  "Kelpie sets it",
 }
 
-// plan is a checked Request: nothing in it can be wrong any more but the world.
+// plan is a validated Request, ready to be sent.
 type plan struct {
 	method  string
 	url     *url.URL
-	host    string // host:port in lower case, whose load is bounded
+	host    string // host:port in lower case, the key for Options.PerHost
 	header  http.Header
 	body    []byte
 	timeout time.Duration
 }
 
 func (r Request) plan() (p plan, err error) {
-	p.method = r.Method
-	if p.method == "" {
-		p.method = http.MethodPost
-	}
+	p.method = cmp.Or(r.Method, http.MethodPost)
 	if !slices.Contains(methods, p.method) {
 		return p, fmt.Errorf("method %q: must be one of %s", clip(r.Method, 100), strings.Join(methods, ", "))
 	}
@@ -66,17 +65,14 @@ func (r Request) plan() (p plan, err error) {
 	if p.header, err = parseHeaders(r.Headers); err != nil {
 		return p, fmt.Errorf("headers: %w", err)
 	}
-	contentType, err := "", error(nil)
+	var contentType string
 	if p.body, contentType, err = r.content(); err != nil {
 		return p, err
 	}
 	if _, chosen := p.header["Content-Type"]; !chosen && contentType != "" {
 		p.header.Set("Content-Type", contentType)
 	}
-	ms := r.TimeoutMS
-	if ms == 0 {
-		ms = defaultTimeoutMS
-	}
+	ms := cmp.Or(r.TimeoutMS, defaultTimeoutMS)
 	if err := checkTimeout(ms); err != nil {
 		return p, fmt.Errorf("timeout_ms: %w", err)
 	}
@@ -91,7 +87,7 @@ func (r Request) content() (body []byte, contentType string, err error) {
 		set++
 		body, contentType = r.Body, "application/json"
 		if !json.Valid(body) {
-			return nil, "", errors.New("body: must be JSON; anything else travels as body_text or body_base64")
+			return nil, "", errors.New("body: must be JSON; use body_text or body_base64 for other content")
 		}
 	}
 	if r.BodyText != "" {
@@ -111,8 +107,7 @@ func (r Request) content() (body []byte, contentType string, err error) {
 	return body, contentType, nil
 }
 
-// parseTarget returns where to send. Its errors never repeat the URL, which may
-// hold a password.
+// parseTarget parses and checks a URL. Its errors omit the URL, which may hold a password.
 func parseTarget(raw string) (*url.URL, error) {
 	raw = strings.TrimSpace(raw)
 	if raw == "" {
@@ -123,8 +118,7 @@ func parseTarget(raw string) (*url.URL, error) {
 	}
 	u, err := url.Parse(raw)
 	if err != nil {
-		var where *url.Error
-		if errors.As(err, &where) {
+		if where, ok := errors.AsType[*url.Error](err); ok {
 			err = where.Err
 		}
 		return nil, fmt.Errorf("cannot be read: %s", clip(err.Error(), 200))
@@ -133,7 +127,7 @@ func parseTarget(raw string) (*url.URL, error) {
 	case u.Scheme != "http" && u.Scheme != "https":
 		return nil, fmt.Errorf("scheme %q: must be http or https", clip(u.Scheme, 20))
 	case u.User != nil:
-		return nil, errors.New("must not contain a user or password; an Authorization header can")
+		return nil, errors.New("must not contain a user or password; use an Authorization header")
 	case u.Hostname() == "":
 		return nil, errors.New("has no host")
 	case isNumber(u.Hostname()):
@@ -147,8 +141,7 @@ func parseTarget(raw string) (*url.URL, error) {
 	return u, nil
 }
 
-// escapeQuery does for a query what the URL itself does for a path: a space would end
-// the request line, and other bytes may not stand in it.
+// escapeQuery escapes bytes that are invalid in a request line. net/url does that only for the path.
 func escapeQuery(raw string) string {
 	var b strings.Builder
 	for _, c := range []byte(raw) {
@@ -161,7 +154,7 @@ func escapeQuery(raw string) string {
 	return b.String()
 }
 
-// isNumber tells if some resolver may take host for an IPv4 address although it
+// isNumber reports whether a resolver may take host for an IPv4 address although it
 // is not spelt like one: its last label is a decimal, octal or hex number.
 func isNumber(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
@@ -176,10 +169,7 @@ func isNumber(host string) bool {
 }
 
 func hostPort(u *url.URL) string {
-	port := u.Port()
-	if port == "" {
-		port = map[string]string{"http": "80", "https": "443"}[u.Scheme]
-	}
+	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	return net.JoinHostPort(strings.ToLower(strings.TrimSuffix(u.Hostname(), ".")), port)
 }
 
@@ -188,11 +178,11 @@ func parseHeaders(headers map[string]string) (http.Header, error) {
 		return nil, fmt.Errorf("%d of them: must be at most %d", len(headers), maxHeaders)
 	}
 	parsed, size := http.Header{}, 0
-	for _, name := range slices.Sorted(maps.Keys(headers)) { // sorted: the same fault gives the same sentence
+	for _, name := range slices.Sorted(maps.Keys(headers)) { // sorted, so that the error is deterministic
 		value, key := headers[name], http.CanonicalHeaderKey(name)
 		why, own := ownHeaders[key]
 		switch size += len(name) + len(value); {
-		case !isToken(name):
+		case !httpguts.ValidHeaderFieldName(name):
 			return nil, fmt.Errorf("name %q: must consist of letters, digits and !#$%%&'*+-.^_`|~", clip(name, 100))
 		case own && why == "":
 			return nil, fmt.Errorf("%s: it belongs to the connection, not to the request", key)
@@ -212,13 +202,6 @@ func parseHeaders(headers map[string]string) (http.Header, error) {
 	return parsed, nil
 }
 
-func isToken(name string) bool {
-	other := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("!#$%&'*+-.^_`|~", r)
-	}
-	return name != "" && !strings.ContainsFunc(name, other)
-}
-
 func isControl(r rune) bool { return r < ' ' && r != '\t' || r == 0x7F }
 
 // The headers that each delivery carries; the last one only with secrets.
@@ -233,7 +216,7 @@ const (
 type signer map[string][][]byte
 
 // newSigner reads secrets of the form [HOST=]whsec_<base64 of 24 to 64 bytes>. Its
-// errors name a secret by its place, never by its text.
+// errors give the position of a secret, never its text.
 func newSigner(secrets []string) (signer, error) {
 	s := signer{}
 	var faults []error
@@ -252,7 +235,7 @@ func parseSecret(secret string) (host string, key []byte, err error) {
 	if !strings.HasPrefix(secret, "whsec_") { // base64 may end in "=", too
 		name, rest, found := strings.Cut(secret, "=")
 		if host = plainHost(name); found && (host == "" || strings.ContainsAny(name, "/@")) {
-			return "", nil, errors.New(`before "=" must stand the host of a receiver, such as shop.example`)
+			return "", nil, errors.New(`the text before "=" must be the host of a receiver, such as shop.example`)
 		}
 		secret = rest
 	}
@@ -280,7 +263,6 @@ func plainHost(host string) string {
 	return strings.ToLower(host)
 }
 
-// keys returns the keys for a host.
 func (s signer) keys(host string) [][]byte {
 	if own := s[plainHost(host)]; own != nil {
 		return own

@@ -35,15 +35,14 @@ const (
 type Request struct {
 	URL        string            `json:"url"`                   // http or https
 	Method     string            `json:"method,omitempty"`      // default POST
-	Headers    map[string]string `json:"headers,omitempty"`     //
+	Headers    map[string]string `json:"headers,omitempty"`     // at most 100, and 32 KB in total
 	Body       json.RawMessage   `json:"body,omitempty"`        // any JSON value
-	BodyText   string            `json:"body_text,omitempty"`   //
+	BodyText   string            `json:"body_text,omitempty"`   // UTF-8
 	BodyBase64 []byte            `json:"body_base64,omitempty"` // the bytes themselves; base64 only in JSON
 	TimeoutMS  int64             `json:"timeout_ms,omitempty"`  // of the whole exchange; default 30,000, at most 600,000
 }
 
-// Payload returns the JSON of r with Body byte for byte as it stands. The error
-// says what Check would.
+// Payload returns the JSON of r, with the bytes of Body unchanged. It fails if Check does.
 func (r Request) Payload() ([]byte, error) {
 	if err := r.Check(); err != nil {
 		return nil, err
@@ -59,12 +58,12 @@ func (r Request) Payload() ([]byte, error) {
 	return append(append(payload, body...), '}'), nil
 }
 
-// MarshalJSON is Payload, so that Kind.Enqueue refuses what could not be sent.
+// MarshalJSON calls Payload, so that Kind.Enqueue rejects an invalid request.
 func (r Request) MarshalJSON() ([]byte, error) { return r.Payload() }
 
-// Check returns the first rule that r breaks: the sentence with which a Handler
-// would refuse it. It does no I/O. A Body that is not UTF-8 breaks a rule here only: a
-// Handler delivers one that is stored already.
+// Check validates r and returns the error with which a Handler would reject it. It does
+// no I/O. It also rejects a Body that is not UTF-8, although a Handler delivers such a
+// body if the job is already stored.
 func (r Request) Check() error {
 	if _, err := r.plan(); err != nil {
 		return err
@@ -75,9 +74,8 @@ func (r Request) Check() error {
 	return nil
 }
 
-// UnmarshalJSON reads a payload strictly: unlike encoding/json by itself it
-// refuses unknown and doubled fields, other spellings of a name, null, and text
-// that would not come out as it went in.
+// UnmarshalJSON is stricter than encoding/json. It rejects unknown and duplicate fields,
+// names in another letter case, null, and strings that decoding would alter.
 func (r *Request) UnmarshalJSON(payload []byte) error {
 	var got Request
 	var bodies []string
@@ -156,9 +154,8 @@ func checkTimeout(ms int64) error {
 	return nil
 }
 
-// eachField calls visit for every field of the JSON object in data, with a copy
-// of its value as it stands, and refuses what is not exactly one object whose
-// names are spelt once each.
+// eachField calls visit with the name and a copy of the raw value of each field.
+// data must be exactly one JSON object without duplicate names.
 func eachField(data []byte, visit func(name string, value json.RawMessage) error) error {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	if open, err := dec.Token(); err != nil {
@@ -201,7 +198,7 @@ func notJSON(err error) error {
 	return fmt.Errorf("is not JSON: %w", err)
 }
 
-var errNotUTF8 = errors.New("must be UTF-8; other bytes travel as body_base64")
+var errNotUTF8 = errors.New("must be UTF-8; use body_base64 for other bytes")
 
 // decodeText decodes a JSON string and refuses one that encoding/json would
 // alter: bytes that are no UTF-8, and halves of surrogate pairs.
@@ -229,11 +226,7 @@ func hasLoneSurrogate(s []byte) bool {
 		case r >= 0xDC00 && r <= 0xDFFF:
 			return true
 		case r >= 0xD800 && r <= 0xDBFF:
-			rest := s[i+5:]
-			if rest[0] != '\\' {
-				return true
-			}
-			if low := escaped(rest[1:]); low < 0xDC00 || low > 0xDFFF {
+			if low := escaped(s[i+6:]); s[i+5] != '\\' || low < 0xDC00 || low > 0xDFFF {
 				return true
 			}
 			i += 10 // at the last digit of the second half

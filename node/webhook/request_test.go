@@ -122,8 +122,8 @@ func TestRequestIsCheckedBeforeAnythingIsSent(t *testing.T) {
 		"headers beyond the limit":     {with("X", strings.Repeat("a", maxHeaderBytes)), "headers: must be at most 32768 bytes"},
 		"two bodies from Go":           {Request{URL: "http://a/", Body: json.RawMessage("1"), BodyText: "1"}, "give one of them"},
 		"a body that is no JSON":       {Request{URL: "http://a/", Body: json.RawMessage("{")}, "body: must be JSON"},
-		"JSON that is no UTF-8":        {Request{URL: "http://a/", Body: json.RawMessage("{\"name\":\"M\xfcller\"}")}, "body: must be UTF-8; other bytes travel as body_base64"},
-		"text that is no UTF-8":        {Request{URL: "http://a/", BodyText: "gr\xfc\xdf"}, "body_text: must be UTF-8; other bytes travel as body_base64"},
+		"JSON that is no UTF-8":        {Request{URL: "http://a/", Body: json.RawMessage("{\"name\":\"M\xfcller\"}")}, "body: must be UTF-8; use body_base64 for other bytes"},
+		"text that is no UTF-8":        {Request{URL: "http://a/", BodyText: "gr\xfc\xdf"}, "body_text: must be UTF-8; use body_base64 for other bytes"},
 		"header that is no UTF-8":      {with("X", "\xfc"), "headers: X: must be UTF-8"},
 		"a negative time-out":          {Request{URL: "http://a/", TimeoutMS: -1}, "timeout_ms: -1 must be"},
 	} {
@@ -133,8 +133,8 @@ func TestRequestIsCheckedBeforeAnythingIsSent(t *testing.T) {
 			if tt.want == "" || strings.HasPrefix(tt.want, "body: must be UTF-8") { // stored ones are delivered
 				return
 			}
-			if v := try(t, handler(t, Options{}), tt.request); v.fate != hopeless {
-				t.Errorf("fate %v, want hopeless: %v", v.fate, v.err)
+			if v := try(t, handler(t, Options{}), tt.request); v.fate != discarded {
+				t.Errorf("fate %v, want discarded: %v", v.fate, v.err)
 			}
 		})
 	}

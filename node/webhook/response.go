@@ -19,9 +19,10 @@ import (
 
 	"github.com/kelpiehq/kelpie/queue"
 	"golang.org/x/text/encoding/htmlindex"
+	"golang.org/x/text/encoding/unicode"
 )
 
-// answer is what a receiver said.
+// answer is an HTTP response.
 type answer struct {
 	status  int
 	header  http.Header
@@ -29,19 +30,19 @@ type answer struct {
 	excerpt string    // the beginning of the body, printable
 }
 
-// verdict turns the answer into the result of the attempt. Only those answers are
-// final that neither time nor a new version of the receiver can change. Codes that
-// HTTP does not define count as 500, as its specification asks.
+// verdict turns the answer into the result of the attempt. A status is final only if
+// neither time nor a new version of the receiver can change it. Undefined codes count
+// as 500, as the HTTP specification asks.
 func (a answer) verdict(maxRetryAfter time.Duration) verdict {
 	switch {
 	case a.status >= 200 && a.status <= 299:
 		return verdict{fate: delivered}
 	case a.status <= 399:
-		return verdict{fate: hopeless, err: a.failure(a.redirect())}
+		return verdict{fate: discarded, err: a.failure(a.redirect())}
 	case a.status == http.StatusGone:
-		return verdict{fate: hopeless, err: a.failure("the receiver wants no more of it")}
+		return verdict{fate: discarded, err: a.failure("the receiver wants no more webhooks")}
 	case a.status == http.StatusRequestEntityTooLarge, a.status == http.StatusUnprocessableEntity: // of a body that never changes
-		return verdict{fate: hopeless, err: a.failure("")}
+		return verdict{fate: discarded, err: a.failure("")}
 	}
 	if wait, asked := retryAfter(a.header, a.at, maxRetryAfter); asked && wait > 0 {
 		return verdict{fate: again, wait: wait, err: a.failure("asks to wait " + wait.String())}
@@ -73,18 +74,18 @@ func (a answer) failure(remark string) error {
 	return errors.New(text)
 }
 
-// fate is what becomes of a job after an attempt.
+// fate is the next step for a job after an attempt.
 type fate int
 
 const (
-	delivered fate = iota
-	again          // after the backoff, and not before verdict.wait
-	hopeless       // dead at once
-	putOff         // by verdict.wait: nothing was sent, no attempt is spent
-	cutShort       // by the node, whose own cause decides
+	delivered   fate = iota
+	again            // after the backoff, and not before verdict.wait
+	discarded        // dead at once
+	postponed        // by verdict.wait: nothing was sent, no attempt is spent
+	interrupted      // by the node, whose own cause decides
 )
 
-// verdict is the result of an attempt before it is put in the words of queue.
+// verdict is the result of an attempt. outcome converts it to an error of package queue.
 type verdict struct {
 	fate fate
 	wait time.Duration
@@ -95,9 +96,9 @@ func (v verdict) outcome(job *queue.Info) error {
 	switch v.fate {
 	case delivered:
 		return nil
-	case hopeless:
+	case discarded:
 		return queue.Discard(v.err)
-	case putOff:
+	case postponed:
 		return queue.Snooze(v.wait)
 	}
 	if pause := pauseAfter(job); pause > 0 {
@@ -126,10 +127,9 @@ func pauseAfter(job *queue.Info) time.Duration {
 	return pause + rand.N(pause/10)
 }
 
-// retryAfter reads how long an answer asks to wait, at most limit. received is
-// the time of the answer by our clock, used only where it has no Date of its
-// own. It is false where the answer asks for nothing that can be read; a date
-// that has passed asks for no wait at all.
+// retryAfter returns the wait that Retry-After asks for, at most limit. received is
+// used only if the response has no Date. ok is false if there is no valid Retry-After.
+// A date in the past gives a wait of 0.
 func retryAfter(h http.Header, received time.Time, limit time.Duration) (wait time.Duration, ok bool) {
 	for _, value := range h.Values("Retry-After") {
 		asked, readable := seconds(value, limit)
@@ -143,8 +143,7 @@ func retryAfter(h http.Header, received time.Time, limit time.Duration) (wait ti
 	return wait, ok
 }
 
-// seconds reads the form that is a whole number. More digits than fit ask for a
-// long wait, not for none.
+// seconds parses a whole number of seconds. A number that overflows gives limit.
 func seconds(value string, limit time.Duration) (time.Duration, bool) {
 	if value == "" || strings.Trim(value, "0123456789") != "" {
 		return 0, false
@@ -206,10 +205,7 @@ func size(declared, read int64) string {
 func decodeCharset(text []byte, contentType string) string {
 	_, params, _ := mime.ParseMediaType(contentType)
 	charset, err := htmlindex.Get(params["charset"])
-	if err != nil {
-		return string(text)
-	}
-	if name, _ := htmlindex.Name(charset); name == "utf-8" {
+	if err != nil || charset == unicode.UTF8 {
 		return string(text)
 	}
 	decoded, err := charset.NewDecoder().Bytes(text)
@@ -241,8 +237,7 @@ func clip(text string, n int) string {
 	return text[:n]
 }
 
-// phase says how far a request has come, so that a time-out can name what it
-// waited for.
+// phase is the stage that a request has reached. Errors name it.
 type phase int32
 
 const (
@@ -256,7 +251,7 @@ const (
 
 func (p phase) String() string {
 	return [...]string{
-		"looking up the host", "connecting", "shaking hands over TLS",
+		"looking up the host", "connecting", "negotiating TLS",
 		"sending the request", "waiting for the answer", "reading the answer",
 	}[p]
 }
@@ -296,7 +291,7 @@ func watchPhase(ctx context.Context, host string) (context.Context, *progress) {
 	}), p
 }
 
-// timeoutError is the end of timeout_ms.
+// timeoutError means that timeout_ms has passed.
 type timeoutError struct {
 	after time.Duration
 	phase phase
@@ -307,8 +302,8 @@ func (e *timeoutError) Error() string {
 }
 func (e *timeoutError) Timeout() bool { return true }
 
-// noAnswerError is a request that failed on its way. The text may quote what the
-// other side said, so it is bounded like an answer.
+// noAnswerError is a transport error. Its text may quote the peer, so it is
+// truncated like a response body.
 type noAnswerError struct {
 	phase phase
 	err   error

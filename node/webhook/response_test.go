@@ -133,7 +133,7 @@ func TestRetryAfterIsHonouredOnEveryAnswerThatIsTriedAgain(t *testing.T) {
 		"99999999":           {[]string{"99999999"}, 24 * time.Hour},
 		"two headers":        {[]string{"5", "9"}, 9 * time.Second},
 	} {
-		for code, want := range map[int]fate{408: again, 425: again, 429: again, 500: again, 503: again, 404: again, 200: delivered, 410: hopeless} {
+		for code, want := range map[int]fate{408: again, 425: again, 429: again, 500: again, 503: again, 404: again, 200: delivered, 410: discarded} {
 			t.Run(name+" on "+strconv.Itoa(code), func(t *testing.T) {
 				t.Parallel()
 				r := receive(t, func(w http.ResponseWriter, _ *http.Request) {

@@ -131,8 +131,8 @@ func TestReceiverGetsNoSignatureOfAnother(t *testing.T) {
 func TestSecretOfAHostThatIsNone(t *testing.T) {
 	t.Parallel()
 	for secret, want := range map[string]string{
-		"=" + secretOf("a"):                          `webhook secret 1: before "=" must stand the host of a receiver`,
-		"https://shop.example/hook=" + secretOf("a"): "must stand the host",
+		"=" + secretOf("a"):                          `webhook secret 1: the text before "=" must be the host of a receiver`,
+		"https://shop.example/hook=" + secretOf("a"): "must be the host",
 		"shop.example=geheim":                        "must be whsec_ and the base64 of 24 to 64 bytes",
 		"shop.example":                               "must be whsec_",
 		"geheim==":                                   "must be whsec_",
@@ -148,7 +148,7 @@ func TestSignedIDMustNotContainAFullStop(t *testing.T) {
 	t.Parallel()
 	r := receive(t, ok)
 	h := handler(t, Options{Secrets: []string{secretOf("a")}})
-	if v := h.attempt(t.Context(), &queue.Info{ID: "order.17"}, Request{URL: r.URL}); v.fate != hopeless || !strings.Contains(v.err.Error(), "full stop") {
+	if v := h.attempt(t.Context(), &queue.Info{ID: "order.17"}, Request{URL: r.URL}); v.fate != discarded || !strings.Contains(v.err.Error(), "full stop") {
 		t.Errorf("fate %v, %v", v.fate, v.err)
 	}
 	if v := handler(t, Options{}).attempt(t.Context(), &queue.Info{ID: "order.17"}, Request{URL: r.URL}); v.fate != delivered {

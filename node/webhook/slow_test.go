@@ -91,7 +91,7 @@ func TestSlowReceiverIsGivenUpInTime(t *testing.T) {
 		"a header that does not end":   {Options{}, Request{URL: "http://" + stall(t, "HTTP/1.1 200 OK\r\nX").Addr().String(), TimeoutMS: 150}, "while reading the answer"},
 		"header time-out of the node":  {Options{HeaderTimeout: 150 * time.Millisecond}, Request{URL: silent}, "timeout awaiting response headers"},
 		"never shakes hands":           {short, Request{URL: strings.Replace(silent, "http", "https", 1)}, "TLS handshake timeout"},
-		"never shakes hands, all time": {Options{}, Request{URL: strings.Replace(silent, "http", "https", 1), TimeoutMS: 150}, "while shaking hands over TLS"},
+		"never shakes hands, all time": {Options{}, Request{URL: strings.Replace(silent, "http", "https", 1), TimeoutMS: 150}, "while negotiating TLS"},
 		"does not read the body":       {Options{}, Request{URL: silent, BodyText: strings.Repeat("x", 10<<20), TimeoutMS: 150}, "while sending the request"},
 		"a black hole":                 {short, Request{URL: "http://" + blackhole(t)}, "i/o timeout"},
 		"a black hole, all time":       {Options{}, Request{URL: "http://" + blackhole(t), TimeoutMS: 150}, "while connecting"},
@@ -177,7 +177,7 @@ func TestReceiverThatSwitchesProtocolsIsLeft(t *testing.T) {
 		left <- err
 	})
 	v := try(t, handler(t, Options{}), Request{URL: r.URL})
-	if v.fate != hopeless || !strings.Contains(v.err.Error(), "answer 101") {
+	if v.fate != discarded || !strings.Contains(v.err.Error(), "answer 101") {
 		t.Errorf("fate %v, %v", v.fate, v.err)
 	}
 	if err := <-left; err != io.EOF {
