@@ -19,38 +19,30 @@ const workers = 10
 // cluster is the nodes of the demo, each a process of its own.
 type cluster struct {
 	processes *process.Group
-	program   string   // kelpie
-	args      []string // before "node"; for tests
+	program   string // kelpie
 	url       string
 	prefix    string
 	lost      func(error) // called if a node ends by itself
 
 	mu      sync.Mutex
-	nodes   map[string]*process.Child
-	mayEnd  map[string]bool
-	victims []string // were killed, in their order
+	nodes   map[string]*process.Child // the nodes that should be alive
+	victims []string                  // killed nodes, in order
 }
 
 // start runs one more node.
 func (h *cluster) start(name string) (*process.Child, error) {
-	args := append(append([]string(nil), h.args...), "node", "--redis", h.url, "--prefix", h.prefix, "--name", name,
-		"--workers", strconv.Itoa(workers), "--gossip", "127.0.0.1:0", "--webhook-allow", "127.0.0.0/8", "--log-level", "info")
+	args := []string{"node", "--redis", h.url, "--prefix", h.prefix, "--name", name,
+		"--workers", strconv.Itoa(workers), "--gossip", "127.0.0.1:0", "--webhook-allow", "127.0.0.0/8", "--log-level", "info"}
 	c, err := h.processes.Start(process.Command{Name: name, Program: h.program, Args: args})
 	if err != nil {
 		return nil, err
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.nodes == nil {
-		h.nodes, h.mayEnd = map[string]*process.Child{}, map[string]bool{}
-	}
 	h.nodes[name] = c
 	go func() { // ends with the process, at the latest when the process group closes
 		err := c.Err()
-		h.mu.Lock()
-		meant := h.mayEnd[name]
-		h.mu.Unlock()
-		if !meant {
+		if h.has(name) {
 			h.lost(fmt.Errorf("node %s ended by itself: %v", name, err))
 		}
 	}()
@@ -61,7 +53,6 @@ func (h *cluster) start(name string) (*process.Child, error) {
 func (h *cluster) kill(name string) time.Time {
 	h.mu.Lock()
 	c := h.nodes[name]
-	h.mayEnd[name] = true
 	h.victims = append(h.victims, name)
 	delete(h.nodes, name)
 	h.mu.Unlock()
@@ -74,16 +65,14 @@ func (h *cluster) kill(name string) time.Time {
 func (h *cluster) killed() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return append([]string(nil), h.victims...)
+	return slices.Clone(h.victims)
 }
 
-// letAllEnd is for the end of the demo, when the process group ends the nodes.
+// letAllEnd forgets the nodes, so that their exit at the end of the demo is no error.
 func (h *cluster) letAllEnd() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for name := range h.nodes {
-		h.mayEnd[name] = true
-	}
+	clear(h.nodes)
 }
 
 // size returns how many nodes should be alive.
@@ -119,7 +108,7 @@ func (h *cluster) together(nodes []queue.NodeInfo) bool {
 
 // waitForAll waits until the nodes are together.
 func (h *cluster) waitForAll(ctx context.Context, jobs *queue.Client) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, 15*time.Second, fmt.Errorf("the nodes were not together within 15 s"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 15*time.Second, fmt.Errorf("the nodes did not form a cluster within 15 s"))
 	defer cancel()
 	return await(ctx, func() (bool, error) {
 		nodes, err := jobs.Nodes(ctx)
@@ -127,11 +116,10 @@ func (h *cluster) waitForAll(ctx context.Context, jobs *queue.Client) error {
 	})
 }
 
-// await asks until the answer is true. It returns the error of the question or the cause
-// of ctx's end.
-func await(ctx context.Context, question func() (bool, error)) error {
+// await polls until done returns true or an error. If ctx ends first, it returns the cause.
+func await(ctx context.Context, done func() (bool, error)) error {
 	for {
-		yes, err := question()
+		yes, err := done()
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -192,7 +180,6 @@ func (w *observer) run(ctx context.Context) {
 	}
 }
 
-// add records one state.
 func (w *observer) add(l clusterState) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

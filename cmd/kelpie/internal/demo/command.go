@@ -8,7 +8,7 @@
 // The store is a redis-server (or valkey-server) with AOF if one is on the PATH, else
 // a miniredis in this process. The receiver answers by a plan that is made with each
 // webhook: most are accepted at once, some slowly, some after a 500 or a 429, and some
-// are refused for good. faults kills the node that holds the most jobs, and later the
+// are refused for good. The demo kills the node that holds the most jobs, and later the
 // sweeper while it holds some. After each recovery it starts another node. The producer
 // stops after that. The demo ends when everything is delivered, or after 55 seconds.
 //
@@ -72,12 +72,11 @@ the PATH is used if there is one, with AOF in a temporary folder; else a Redis
 inside this process. Everything listens on 127.0.0.1 and free ports, and nothing
 is left behind, also after Ctrl-C.
 
-The closing table rests on what enqueue returned and what the receiver of the
-webhooks saw, not on what the nodes say of themselves. On a real server each
-recovery must take less than 3 s, and the first deliveries be less than 20 ms late
-(p99); the latter is not judged where the machine's own timers come late. Exit
-code 0: nothing was lost and all promises held; 1: some promise did not hold; 65:
-bad input.`,
+The closing table is based on the results of enqueue and on the requests that
+arrived, not on the nodes' own counters. On a real server each recovery must take
+less than 3 s, and first deliveries must be less than 20 ms late (p99). Lateness
+is not judged if the machine's own timers are late. Exit code 0: nothing was lost
+and all promises held; 1: some promise did not hold; 65: bad input.`,
 		Example: `  kelpie demo
   kelpie demo --json 2>/dev/null
   kelpie demo --input webhooks.jsonl   # {"event": "order.created", "payload": {...}} a line`,
@@ -92,14 +91,12 @@ bad input.`,
 	return cmd
 }
 
-// options are what the command line says.
 type options struct {
 	input   string
 	json    bool
 	out     io.Writer
 	errors  io.Writer
-	program string   // default: this one
-	args    []string // before "node"
+	program string // default: this one
 }
 
 // run runs the demo with the signals and outputs of a command.
@@ -118,7 +115,7 @@ func (o *options) run(ctx context.Context) error {
 	endWatch := cancelOnSignal(cancel)
 
 	out, errs := output{o.out, cancel}, output{o.errors, cancel}
-	d := &demo{program: o.program, args: o.args, messages: messages, events: &eventLog{begun: time.Now(), errors: errs}}
+	d := &demo{program: o.program, messages: messages, events: &eventLog{begun: time.Now(), errors: errs}}
 	size := terminal(o.out)
 	switch {
 	case o.json:
@@ -131,7 +128,7 @@ func (o *options) run(ctx context.Context) error {
 	}
 	r, err := d.run(ctx)
 	endWatch()
-	if cut := (cli.Interrupted{}); errors.As(context.Cause(ctx), &cut) {
+	if cut, ok := errors.AsType[cli.Interrupted](context.Cause(ctx)); ok {
 		return cli.Errorf(cli.SignalCode(cut.Signal), "", "%w; nothing is left behind", cut)
 	}
 	if err != nil {
@@ -155,8 +152,8 @@ func (o *options) publish(r report, out io.Writer) error {
 	return cli.Failedf("the demo failed: %s", strings.Join(r.broken, "; "))
 }
 
-// terminal returns a function that tells the size of the terminal behind w. It is nil
-// if w is no terminal that can redraw.
+// terminal returns a function that gets the size of the terminal behind w, or nil
+// if w is not a terminal that can redraw.
 func terminal(w io.Writer) func() (rows, columns int) {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) || os.Getenv("TERM") == "dumb" || os.Getenv("TERM") == "" {
@@ -175,19 +172,17 @@ func terminal(w io.Writer) func() (rows, columns int) {
 // signals have no effect. It leaves out SIGPIPE: main ignores it, and the failed write ends the
 // demo.
 func cancelOnSignal(cancel func(error)) (end func()) {
-	signals, done := make(chan os.Signal, 1), make(chan struct{})
+	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		select {
-		case s := <-signals:
+		for s := range signals {
 			cancel(cli.Interrupted{Signal: s})
-		case <-done:
 		}
 	})
 	return func() {
 		signal.Stop(signals)
-		close(done)
+		close(signals)
 		watching.Wait()
 	}
 }

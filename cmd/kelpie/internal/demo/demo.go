@@ -19,7 +19,7 @@ import (
 // timeLimit leaves a few seconds of a minute for the verdict and for cleaning up.
 const timeLimit = 55 * time.Second
 
-var errTooLong = fmt.Errorf("not all was over after %v", timeLimit)
+var errTooLong = fmt.Errorf("the demo did not finish within %v", timeLimit)
 
 // Names of the nodes. Three start at first, the others replace killed ones.
 var (
@@ -30,7 +30,6 @@ var (
 // demo is one run. Its fields are set before anything starts.
 type demo struct {
 	program  string // kelpie
-	args     []string
 	messages []message
 	events   *eventLog
 	show     func(snapshot) // called several times a second; nil: there is no screen
@@ -44,7 +43,7 @@ type demo struct {
 	producer  *producer
 	cluster   *cluster
 	observer  *observer
-	faults    *faults
+	kills     []kill // written by injectFaults
 	lag       timerLag
 }
 
@@ -90,10 +89,9 @@ func (d *demo) open(ctx context.Context) (err error) {
 	}
 	d.producer = newProducer(d.jobs, d.receiver, d.messages)
 	d.observer = &observer{jobs: d.jobs, events: d.events}
-	d.cluster = &cluster{processes: d.processes, program: d.program, args: d.args, url: d.store.URL, prefix: d.prefix, lost: d.fail}
-	d.faults = &faults{
-		jobs: d.jobs, cluster: d.cluster, receiver: d.receiver, observer: d.observer, events: d.events, names: replacements,
-		early: window{3 * time.Second, 7 * time.Second}, late: window{2 * time.Second, 5 * time.Second},
+	d.cluster = &cluster{
+		processes: d.processes, program: d.program, url: d.store.URL, prefix: d.prefix, lost: d.fail,
+		nodes: map[string]*process.Child{},
 	}
 	return nil
 }
@@ -150,7 +148,7 @@ func (d *demo) runToEnd(ctx context.Context) error {
 	produced := make(chan error, 1)
 	producing, stop := context.WithCancel(ctx)
 	go func() { produced <- d.producer.run(producing, enough) }() // ends below
-	err := d.faults.run(ctx)
+	err := d.injectFaults(ctx)
 	close(enough)
 	if err != nil {
 		stop()
@@ -189,22 +187,20 @@ func (d *demo) judge(ctx context.Context) (report, error) {
 	_, changes := d.observer.latest()
 	return report{
 		verdict: judge(evidence{
-			posted: d.producer.all(), arrivals: d.receiver.seen(), kills: d.faults.kills, dead: dead,
+			posted: d.producer.all(), arrivals: d.receiver.seen(), kills: d.kills, dead: dead,
 			bars: barsOf(d.store.Real()), lag: d.lag.spread(),
 		}),
-		kills: d.faults.kills, changes: changes, store: d.store.Name, took: time.Since(d.events.begun),
+		kills: d.kills, changes: changes, store: d.store.Name, took: time.Since(d.events.begun),
 	}, nil
 }
 
 // redraw updates the screen until ctx ends, and once more then.
 func (d *demo) redraw(ctx context.Context) {
-	for {
+	for ctx.Err() == nil {
 		d.show(d.snapshot())
-		if history.Sleep(ctx, 200*time.Millisecond) != nil {
-			d.show(d.snapshot())
-			return
-		}
+		_ = history.Sleep(ctx, 200*time.Millisecond)
 	}
+	d.show(d.snapshot())
 }
 
 // printProgress prints a line every two seconds. If that fails, nobody reads the output,
@@ -252,5 +248,5 @@ func (s *timerLag) run(ctx context.Context) {
 func (s *timerLag) spread() spread {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return spreadOf(append([]time.Duration(nil), s.late...))
+	return spreadOf(s.late)
 }

@@ -67,27 +67,26 @@ type verdict struct {
 	delivered   int             // answered with 2xx
 	refused     int             // planned to be refused for good
 	dead        int             // refused for good
-	lost        int             //
+	lost        int             // neither delivered nor refused for good
 	duplicates  int             // taken on more than one arrival
 	unexplained int             // of these, held by no killed node
 	wrong       int             // arrivals with other bytes than were enqueued
 	unknown     int             // arrivals of an id that was never accepted
 	early       int             // arrivals before the due time
-	recovery    []time.Duration // of each kill; never
+	recovery    []time.Duration // one for each kill; may be never
 	late        spread          // first arrival minus due
 	lateAlone   spread          // of those due while no sweeper was there
 	lag         spread          // how late a plain timer was meanwhile
 	tooBusy     bool            // so late that the lateness of jobs is not judged
-	judged      bool            // the lateness: it had a bar, and the machine was quiet
+	judged      bool            // lateness was judged: it has a limit, and the machine was not busy
 	broken      []string        // promises that did not hold, a sentence each
 }
 
 // outcome is what became of one webhook.
 type outcome struct {
 	accepted
-	came    int // arrivals
-	first   time.Time
-	willing int // arrivals on which the receiver took it
+	first   time.Time // of the first arrival; zero if there was none
+	accepts int       // arrivals that the receiver accepted, even if the caller was gone
 	taken   bool
 	refused bool
 }
@@ -96,12 +95,6 @@ type outcome struct {
 func judge(e evidence) verdict {
 	v := verdict{accepted: len(e.posted), lag: e.lag}
 	outcomes := v.assign(e)
-	hurt := map[string]bool{}
-	for _, k := range e.kills {
-		for _, id := range k.held {
-			hurt[id] = true
-		}
-	}
 	var lost []string
 	for id, f := range outcomes {
 		switch {
@@ -116,9 +109,9 @@ func judge(e evidence) verdict {
 		if f.plan.refused() {
 			v.refused++
 		}
-		if f.willing > 1 {
+		if f.accepts > 1 {
 			v.duplicates++
-			if !hurt[id] {
+			if !slices.ContainsFunc(e.kills, func(k kill) bool { return slices.Contains(k.held, id) }) {
 				v.unexplained++
 			}
 		}
@@ -143,7 +136,7 @@ func (v *verdict) assign(e evidence) map[string]*outcome {
 			v.unknown++
 			continue
 		}
-		if f.came++; f.came == 1 {
+		if f.first.IsZero() {
 			f.first = a.Start
 		}
 		if numberOf(&a) != f.number || a.Sum != f.plan.message.sum {
@@ -154,7 +147,7 @@ func (v *verdict) assign(e evidence) map[string]*outcome {
 			v.early++
 		}
 		if accepts(a.Answer) {
-			f.willing++
+			f.accepts++
 		}
 		f.taken = f.taken || a.Answered && accepts(a.Answer)
 		f.refused = f.refused || a.Answered && isFinal(a.Answer)
@@ -167,7 +160,7 @@ func (v *verdict) assign(e evidence) map[string]*outcome {
 func lateness(outcomes map[string]*outcome, kills []kill) (served, alone spread) {
 	var late, lateAlone []time.Duration
 	for _, f := range outcomes {
-		if f.due.IsZero() || f.came == 0 {
+		if f.due.IsZero() || f.first.IsZero() {
 			continue
 		}
 		unswept := slices.ContainsFunc(kills, func(k kill) bool {
@@ -185,18 +178,12 @@ func lateness(outcomes map[string]*outcome, kills []kill) (served, alone spread)
 // recovery returns the time from the kill to the arrival of the last job that
 // the killed node held.
 func recovery(k kill, arrivals []hookserver.Call) (longest time.Duration) {
-	left := make(map[string]bool, len(k.held))
 	for _, id := range k.held {
-		left[id] = true
-	}
-	for _, a := range arrivals {
-		if d := a.Start.Sub(k.at); d > onTheWire && left[a.ID] {
-			delete(left, a.ID)
-			longest = max(longest, d)
+		i := slices.IndexFunc(arrivals, func(a hookserver.Call) bool { return a.ID == id && a.Start.Sub(k.at) > onTheWire })
+		if i < 0 {
+			return never
 		}
-	}
-	if len(left) > 0 {
-		return never
+		longest = max(longest, arrivals[i].Start.Sub(k.at))
 	}
 	return longest
 }
@@ -226,7 +213,7 @@ func (v *verdict) findBroken(e evidence, outcomes map[string]*outcome, lost []st
 	for i, k := range e.kills {
 		switch d := v.recovery[i]; {
 		case len(k.held) == 0:
-			broken("the kill of %s met no job: nothing was shown", k.node)
+			broken("the kill of %s hit no running job, so it proves nothing", k.node)
 		case d == never:
 			broken("not all jobs of %s came back after its kill", k.node)
 		case d >= e.bars.recovery:
@@ -248,20 +235,18 @@ func (v *verdict) findWrongDead(e evidence, outcomes map[string]*outcome, broken
 	if v.dead != v.refused {
 		broken("%d webhooks were refused for good: the plan was %d", v.dead, v.refused)
 	}
-	listed := map[string]bool{}
-	var innocent []string
+	var unplanned []string
 	for _, id := range e.dead {
-		listed[id] = true
 		if f := outcomes[id]; f == nil || !f.plan.refused() {
-			innocent = append(innocent, id)
+			unplanned = append(unplanned, id)
 		}
 	}
-	if len(innocent) > 0 {
-		broken("%d jobs are dead that nobody refused for good: %s", len(innocent), some(innocent))
+	if len(unplanned) > 0 {
+		broken("%d jobs are dead that nobody refused for good: %s", len(unplanned), some(unplanned))
 	}
 	var missing []string
 	for id, f := range outcomes {
-		if f.plan.refused() && !listed[id] {
+		if f.plan.refused() && !slices.Contains(e.dead, id) {
 			missing = append(missing, id)
 		}
 	}

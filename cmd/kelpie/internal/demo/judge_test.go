@@ -123,7 +123,7 @@ func TestTheJudgeFindsWhatIsWrong(t *testing.T) {
 		"an arrival that was on the wire at the kill is no recovery": {
 			func(e *evidence) { e.arrivals[4].Start = after(time.Second + onTheWire) }, "not all jobs of fly came back after its kill"},
 		"a kill that meets no job shows nothing": {
-			func(e *evidence) { e.kills[0].held = nil }, "the kill of fly met no job: nothing was shown"},
+			func(e *evidence) { e.kills[0].held = nil }, "the kill of fly hit no running job, so it proves nothing"},
 		"one kill is not enough": {
 			func(e *evidence) { e.kills = e.kills[:1] }, "1 nodes were killed, 2 were meant to be"},
 		"late jobs on a machine whose own timers are late say nothing": {

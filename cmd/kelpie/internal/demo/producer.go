@@ -142,7 +142,7 @@ func (f *producer) enqueue(ctx context.Context, p plan) error {
 func (f *producer) all() []accepted {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return append([]accepted(nil), f.accepted...)
+	return slices.Clone(f.accepted)
 }
 
 // count returns how many were accepted so far.

@@ -22,8 +22,8 @@ type tally struct {
 	doneOnce int // of these, the ones without delay
 }
 
-// receiver stands for all the endpoints of webhooks in the world. expect comes before
-// the enqueue of a webhook, so that each arrival finds its plan.
+// receiver is the endpoint of all webhooks. Call expect before enqueuing a webhook,
+// so that each arrival finds its plan.
 type receiver struct {
 	listener net.Listener
 	server   *hookserver.Server

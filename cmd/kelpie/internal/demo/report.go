@@ -109,8 +109,7 @@ func (s spread) json() spreadJSON {
 }
 
 func tenths(d time.Duration) *float64 {
-	ms := math.Round(float64(d)/float64(time.Millisecond)*10) / 10
-	return &ms
+	return new(math.Round(float64(d)/float64(time.Millisecond)*10) / 10)
 }
 
 // json writes the closing table as one object. A recovery that never ended is
@@ -119,8 +118,7 @@ func (r report) json(w io.Writer) error {
 	recovery := make([]*int64, len(r.recovery))
 	for i, d := range r.recovery {
 		if d != never {
-			ms := d.Milliseconds()
-			recovery[i] = &ms
+			recovery[i] = new(d.Milliseconds())
 		}
 	}
 	return json.NewEncoder(w).Encode(struct {

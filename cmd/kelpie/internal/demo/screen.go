@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -24,7 +23,7 @@ type snapshot struct {
 	events   []string
 }
 
-// Size of the screen if the terminal does not tell it. A larger one shows more events.
+// Size of the screen if the terminal does not report one. A larger one shows more events.
 const screenRows, screenColumns = 24, 80
 
 // draw returns the lines of a frame, at most rows-1 of at most columns-1
@@ -48,7 +47,7 @@ func (s snapshot) draw(rows, columns int) []string {
 	}
 	lines = lines[:min(len(lines), max(1, rows-1))]
 	for i, line := range lines {
-		lines[i] = strings.TrimRight(clip(line, columns-1), " ")
+		lines[i] = strings.TrimRight(fmt.Sprintf("%.*s", max(0, columns-1), line), " ")
 	}
 	return lines
 }
@@ -107,14 +106,6 @@ func count(n int, thing string) string {
 	return fmt.Sprintf("%d %ss", n, thing)
 }
 
-// clip cuts a line to so many characters.
-func clip(s string, n int) string {
-	if utf8.RuneCountInString(s) <= n {
-		return s
-	}
-	return string([]rune(s)[:max(0, n)])
-}
-
 // screen redraws frames in place. It uses only sequences that every terminal knows: up,
 // clear to the end of the line, clear below. It changes no mode of the terminal, so
 // there is nothing to restore.
@@ -165,7 +156,7 @@ func (j *eventLog) add(format string, args ...any) {
 func (j *eventLog) tail() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return append([]string(nil), j.last...)
+	return slices.Clone(j.last)
 }
 
 // output calls gone if a write fails, because nobody reads it any more.

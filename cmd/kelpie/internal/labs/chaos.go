@@ -1,6 +1,7 @@
 package labs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -54,7 +55,6 @@ The verdict is PASS, FAIL or UNKNOWN: too little happened to prove anything, or 
 not work. Exit code 0: PASS; 1: FAIL; 3: UNKNOWN, or the run could not start. Ctrl-C repairs
 the faults, ends all processes and checks the history until then; exit 130.`
 
-// chaosFlags are the flags of a run.
 type chaosFlags struct {
 	scenario scenario.Scenario
 	nodes    *int
@@ -80,7 +80,7 @@ func chaosRunCommand() (*cobra.Command, *chaosFlags) {
 	f := &chaosFlags{}
 	cmd := &cobra.Command{
 		Use: "run", Short: "Run a scenario and check the result", Long: chaosRunHelp,
-		Example: `  kelpie chaos run                                       # faults of all kinds, drawn
+		Example: `  kelpie chaos run                                       # random faults of all kinds
   kelpie chaos run --scenario kills
   kelpie chaos run --scenario rolling --nodes 7 --jobs 30000 --duration 1m
   kelpie chaos run --seed 42 --json | jq -r .verdict
@@ -93,7 +93,7 @@ func chaosRunCommand() (*cobra.Command, *chaosFlags) {
 	fs.Var(cli.ValueFlag(&f.scenario, "NAME", f.scenario.Name, parseScenario), "scenario",
 		`scenario; "kelpie chaos list" lists them`)
 	_ = cmd.RegisterFlagCompletionFunc("scenario", completeScenario) // the flag is there
-	fs.Var(cli.IntFlag(&f.nodes, cli.Between(1, 50)), "nodes", "processes of nodes (default the scenario's)")
+	fs.Var(cli.IntFlag(&f.nodes, cli.Between(1, 50)), "nodes", "number of nodes (default the scenario's)")
 	fs.Var(cli.IntFlag(&f.workers, cli.Between(1, 1000)), "workers", "jobs at a time of each node (default the scenario's)")
 	fs.Var(cli.IntFlag(&f.jobs, cli.Between(1, 10_000_000)), "jobs", "jobs to enqueue (default the scenario's)")
 	fs.Var(cli.PositiveFlag(&f.duration, ""), "duration", "duration of faults and work (default the scenario's)")
@@ -132,7 +132,6 @@ func completeScenario(*cobra.Command, []string, string) ([]string, cobra.ShellCo
 	return names, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveKeepOrder
 }
 
-// options are the flags as options.
 func (f *chaosFlags) options(cmd *cobra.Command) (chaos.Options, error) {
 	if !f.seeded.Given {
 		f.seed = rand.Uint64N(1 << 32) // short enough to type
@@ -140,16 +139,12 @@ func (f *chaosFlags) options(cmd *cobra.Command) (chaos.Options, error) {
 	o := chaos.Options{
 		Scenario: f.scenario, Redis: string(f.redis), Dir: f.dir, Kelpie: f.kelpie, Skewed: f.skewed, Netns: f.netns,
 		Version: cli.Build().Version, Commit: cli.Build().Commit,
-		Draw: scenario.Options{Seed: f.seed, Duration: f.duration, Foreign: f.redis != ""},
+		Draw: scenario.Options{
+			Seed: f.seed, Duration: f.duration, Foreign: f.redis != "",
+			Nodes: orZero(f.nodes), Workers: orZero(f.workers), Jobs: orZero(f.jobs),
+		},
 	}
-	for _, pair := range []struct{ from, to *int }{{f.nodes, &o.Draw.Nodes}, {f.workers, &o.Draw.Workers}, {f.jobs, &o.Draw.Jobs}} {
-		if pair.from != nil {
-			*pair.to = *pair.from
-		}
-	}
-	if o.Dir == "" {
-		o.Dir = fmt.Sprintf("chaos-%s-%d", f.scenario.Name, f.seed)
-	}
+	o.Dir = cmp.Or(o.Dir, fmt.Sprintf("chaos-%s-%d", f.scenario.Name, f.seed))
 	if o.Kelpie == "" {
 		var err error
 		if o.Kelpie, err = os.Executable(); err != nil {
@@ -159,6 +154,9 @@ func (f *chaosFlags) options(cmd *cobra.Command) (chaos.Options, error) {
 	o.Command = f.command(cmd.Flags())
 	return o, nil
 }
+
+// orZero returns the value of a flag, or 0 if it was not given.
+func orZero(flag *int) int { return *cmp.Or(flag, new(0)) }
 
 // command is the command line that repeats the run, without the secrets in an address.
 func (f *chaosFlags) command(flags *pflag.FlagSet) string {
@@ -192,7 +190,7 @@ func (f *chaosFlags) run(cmd *cobra.Command, _ []string) error {
 	return errors.Join(publish(cmd, r, f.asJSON), err)
 }
 
-// explainChaos gives a run that could not start its exit code.
+// explainChaos sets the exit code for a run that could not start.
 func explainChaos(err error) error {
 	if code := cli.CodeOf(err); code != cli.ExitFailed {
 		return err
@@ -292,7 +290,7 @@ func newChaosProduce() *cobra.Command {
 		Args: cli.ExactArgs(0, ""),
 		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
 			if o.Dir == "" || number == nil {
-				return cli.Usagef("--dir and --number are missing: they say which part of which run")
+				return cli.Usagef("--dir and --number are required")
 			}
 			o.Redis, o.Prefix, o.Number = string(s.Redis), s.Prefix, *number
 			return load.Produce(cmd.Context(), o)

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"path/filepath"
 	"strings"
-	"sync"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
@@ -47,7 +46,6 @@ const (
 	devHTTP       = "127.0.0.1:9746" // unless this port is in use
 )
 
-// devFlags are the flags of "kelpie dev".
 type devFlags struct {
 	config  node.Config
 	prefix  string
@@ -71,7 +69,7 @@ func NewDev() *cobra.Command {
 	fs := cmd.Flags()
 	fs.Var(cli.IntFlag(&f.port, cli.Between(1, 65535)), "port", "port of Redis on 127.0.0.1 (default a free one)")
 	fs.StringVar(&f.keep, "keep", "", "`FOLDER` that keeps the jobs, for one process at a time (default: they are deleted at the end)")
-	fs.Var(cli.NameFlag(&f.prefix, "prefix", defaultPrefix), "prefix", "name of the job space: first part of every key")
+	fs.Var(cli.NameFlag(&f.prefix, "prefix", defaultPrefix), "prefix", "namespace: first part of every key")
 	fs.Var(cli.ListFlag(&f.config.Queues, "NAMES", queue.DefaultQueue, nodecmd.ParseQueue), "queues", "queues that the node serves, as for kelpie node")
 	workers := cli.IntFlag(&f.workers, cli.Between(1, 100_000))
 	workers.Text = "10"
@@ -101,9 +99,9 @@ func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 	if err := f.complete(s, log); err != nil {
 		return err
 	}
-	ctx, aborted, end := watchStore(ctx, s, abort.Closed)
-	defer end()
-	f.config.Abort = aborted
+	done := make(chan struct{})
+	defer close(done)
+	ctx, f.config.Abort = watchStore(ctx, s, abort.Closed, done)
 	n, err := node.New(f.config)
 	if err != nil {
 		return err
@@ -132,10 +130,7 @@ func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 var thisMachine = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
 
 func (f *devFlags) open(ctx context.Context, group *process.Group) (*store.Store, error) {
-	o := store.Options{Keep: f.keep}
-	if f.port != nil {
-		o.Port = *f.port
-	}
+	o := store.Options{Keep: f.keep, Port: orZero(f.port)}
 	s, err := store.Open(ctx, group, o)
 	switch {
 	case errors.Is(err, store.ErrKeepsNothing), errors.Is(err, store.ErrFolder):
@@ -150,9 +145,7 @@ func (f *devFlags) open(ctx context.Context, group *process.Group) (*store.Store
 func (f *devFlags) complete(s *store.Store, log zerolog.Logger) error {
 	c := &f.config
 	c.Name, c.Redis, c.Prefix, c.Log, c.Version = "dev", s.URL, f.prefix, log, cli.Build().Version
-	if f.workers != nil {
-		c.Workers = *f.workers
-	}
+	c.Workers = orZero(f.workers)
 	if f.keep != "" {
 		c.StateDir = filepath.Join(f.keep, "node") // after a crash the next start recovers the jobs
 	}
@@ -174,28 +167,22 @@ func (f *devFlags) complete(s *store.Store, log zerolog.Logger) error {
 
 var errStoreEnded = errors.New("the store has ended")
 
-// watchStore returns a context that ends with ctx, or with the store and then by
-// errStoreEnded. aborted is closed by a second signal or the end of the store. end stops the
-// watching.
-func watchStore(parent context.Context, s *store.Store, signal <-chan struct{}) (ctx context.Context, aborted <-chan struct{}, end func()) {
+// watchStore returns a context that is cancelled with errStoreEnded if the store ends.
+// aborted is closed then, or by a second signal. It watches until done is closed.
+func watchStore(parent context.Context, s *store.Store, signal, done <-chan struct{}) (ctx context.Context, aborted <-chan struct{}) {
 	ctx, cancel := context.WithCancelCause(parent)
-	abort, stop := make(chan struct{}), make(chan struct{})
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
+	abort := make(chan struct{})
+	go func() {
+		defer close(abort)
 		select {
 		case <-s.Ended():
 			cancel(errStoreEnded)
-			close(abort)
 		case <-signal:
-			close(abort)
-		case <-stop:
+		case <-done:
+			cancel(nil)
 		}
-	})
-	return ctx, abort, func() {
-		close(stop)
-		watcher.Wait()
-		cancel(nil)
-	}
+	}()
+	return ctx, abort
 }
 
 // devGuide is what the command prints at the start.
@@ -204,7 +191,7 @@ type devGuide struct {
 	store  string // its name
 	detail string // its description
 	keep   string // folder of the jobs, "" if they are deleted at the end
-	prefix string // of the job space, "" for the default one
+	prefix string // "" for the default one
 	queue  string // for the examples, "" for the default one
 	http   string // host:port
 }

@@ -30,7 +30,6 @@ type benchProgress struct {
 	measure string // the last one that was printed
 }
 
-// barSteps is the number of steps of the bar.
 const barSteps = 1000
 
 func newBenchProgress(w io.Writer) *benchProgress {

@@ -2,6 +2,7 @@ package labs
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,8 +17,6 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The sample kinds of "kelpie dev". Their handlers decode the payload themselves, so that
-// it can be empty.
 var (
 	echoKind  = queue.Define[[]byte]("echo")
 	sleepKind = queue.Define[[]byte]("sleep")
@@ -31,7 +30,8 @@ const (
 	defaultError = "failed, as it was told to"
 )
 
-// serveSamples makes n run the sample kinds.
+// serveSamples registers the sample kinds of "kelpie dev". Their handlers decode the
+// payload themselves, so that it can be empty.
 func serveSamples(n *node.Node, log zerolog.Logger) {
 	s := samples{log}
 	node.Handle(n, echoKind, s.echo)
@@ -53,21 +53,15 @@ func (s samples) echo(_ context.Context, j *queue.Job[[]byte]) error {
 
 // sleep waits {"ms": N}, by default a second and at most an hour.
 func (s samples) sleep(ctx context.Context, j *queue.Job[[]byte]) error {
-	in := struct{ MS *int64 }{}
+	in := struct{ MS int64 }{defaultMS}
 	if err := readSample(j.In, &in); err != nil {
 		return err
 	}
-	ms := int64(defaultMS)
-	if in.MS != nil {
-		ms = *in.MS
+	if in.MS < 0 || in.MS > maxMS {
+		return queue.Discard(fmt.Errorf("ms %d: must be 0 to %d", in.MS, maxMS))
 	}
-	if ms < 0 || ms > maxMS {
-		return queue.Discard(fmt.Errorf("ms %d: must be 0 to %d", ms, maxMS))
-	}
-	timer := time.NewTimer(time.Duration(ms) * time.Millisecond)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(time.Duration(in.MS) * time.Millisecond):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -89,10 +83,8 @@ func (s samples) fail(_ context.Context, j *queue.Job[[]byte]) error {
 		return queue.Discard(fmt.Errorf("times %d: must be 0 or more", *in.Times))
 	case in.Times != nil && j.Attempt > *in.Times:
 		return nil
-	case in.Error == "":
-		in.Error = defaultError
 	}
-	return errors.New(in.Error)
+	return errors.New(cmp.Or(in.Error, defaultError))
 }
 
 // readSample decodes one JSON object. An unknown field fails the job for good, since it is

@@ -35,7 +35,7 @@ type Options struct {
 	Keep string // folder that keeps the data, for one process at a time
 }
 
-// Store is a Redis that runs.
+// Store is a running Redis.
 type Store struct {
 	URL    string        // its address as redis://
 	Name   string        // "redis-server 7.0.15", "valkey-server 8.1.1" or "miniredis"
@@ -95,7 +95,7 @@ func (s *Store) start(ctx context.Context, group *process.Group, program string,
 	so := redisserver.Options{Program: program, Port: o.Port}
 	if o.Keep != "" {
 		if s.lock, err = lockFolder(o.Keep); err != nil {
-			return err
+			return fmt.Errorf("%w: %w", ErrFolder, err)
 		}
 		so.Dir = filepath.Join(filepath.Dir(s.lock.Name()), "redis")
 		so.Args = []string{"--auto-aof-rewrite-percentage", "100"} // it lives long
@@ -161,20 +161,20 @@ var ErrFolder = errors.New("the folder cannot be used")
 func lockFolder(dir string) (*os.File, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrFolder, err)
+		return nil, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrFolder, err)
+		return nil, err
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrFolder, err)
+		return nil, err
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			err = fmt.Errorf("another process keeps its data in %s", dir)
 		}
-		return nil, errors.Join(fmt.Errorf("%w: %w", ErrFolder, err), f.Close())
+		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
 }
