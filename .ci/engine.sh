@@ -31,14 +31,14 @@ tools() {
 	DEBIAN_FRONTEND=noninteractive quietly apt apt-get install -yq --no-install-recommends "${missing[@]}" || exit 1
 }
 
-# engine starts Docker where none answers. Its data are its own, and it ends with
-# the script.
+# engine starts Docker where none answers. It ends with the script. Its images are in the
+# user's cache, so that other checkouts need not make them again.
 engine() {
 	tools docker:docker.io
 	! docker info >/dev/null 2>&1 || return 0
 	[ "$(id -u)" -eq 0 ] || fail "no Docker engine answers, and only root can start one"
 	tools dockerd:docker.io iptables:iptables
-	setsid dockerd --data-root "$own/engine" --pidfile "$own/dockerd.pid" >"$own/dockerd.log" 2>&1 &
+	setsid dockerd --data-root "${XDG_CACHE_HOME:-$HOME/.cache}/kelpie-docker" --pidfile "$own/dockerd.pid" >"$own/dockerd.log" 2>&1 &
 	at_end "kill $! 2>/dev/null; wait" # its own file tells the number only later
 	for _ in $(seq 100); do
 		! docker info >/dev/null 2>&1 || return 0

@@ -39,7 +39,7 @@ for dir in $engines; do
 	[ "${only:-$name}" = "$name" ] || continue
 	echo "On $name:"
 	RACE=0 KELPIE_TEST_BACKEND=process KELPIE_TEST_REDIS=$dir/redis-server \
-		sh .ci/test.sh -skip "$skip" ./queue ./internal/store ./sweeper ./lock || exit
+		sh .ci/test.sh -p 2 -skip "$skip" ./queue ./internal/store ./sweeper ./lock || exit
 	finish || exit
 	report=.cache/chaos/smoke-$name log=.cache/chaos/smoke-$name.log
 	rm -rf "$report" && mkdir -p .cache/chaos || exit

@@ -49,8 +49,10 @@ fi
 # the command line run hundreds.
 export GORACE="${GORACE:-} atexit_sleep_ms=0"
 
-[ $# -gt 0 ] || set -- ./...
-# One package at a time: their nodes have time-outs, and two packages on two cores
-# starve each other. What they share is compiled before, on all cores.
-go build $race ./... || exit 1
+# By default one package runs at a time, since their nodes have time-outs. That would also
+# compile on one core, so all packages are compiled before.
+if [ $# -eq 0 ]; then
+	set -- ./...
+	go build $race ./... || exit 1
+fi
 exec go test $race -vet=off -p 1 -timeout 15m "$@" # make lint vets

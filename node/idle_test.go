@@ -136,7 +136,7 @@ func TestIdleNodeTakesANewJobQuickly(t *testing.T) {
 	t.Parallel()
 	timed(t, func(t *testing.T, quick quickCheck) {
 		h := newTestCluster(t)
-		p50, p99 := pickups(t, h.url, h.prefix, h.client, 500)
+		p50, p99 := pickups(t, h.url, h.prefix, h.client, sized(500))
 		t.Logf("picked up after p50 %v, p99 %v", p50, p99)
 		quick(p50 <= 100*time.Millisecond && p99 <= time.Second, "picked up after p50 %v, p99 %v", p50, p99)
 	})

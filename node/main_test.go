@@ -16,3 +16,11 @@ func TestMain(m *testing.M) {
 	redistest.SideBySide(16)
 	redistest.Main(m)
 }
+
+// sized returns how often a test repeats something: n times, and a quarter of that with -short.
+func sized(n int) int {
+	if testing.Short() {
+		return n / 4
+	}
+	return n
+}

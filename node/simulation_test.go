@@ -87,7 +87,7 @@ func TestSimulationOfSeedsThatFailedOnce(t *testing.T) {
 		60:   "a lost heartbeat at the end of a drain was taken for a Redis that is gone",
 		1119: "a lost answer at the end of a drain used up the time in which all had to be handed back",
 	} {
-		for range 10 { // a seed does not repeat the order within an instant
+		for range sized(10) { // a seed does not repeat the order within an instant
 			if out := simulate(t, seed, plant{}); len(out.wrong) > 0 {
 				t.Fatalf("seed %d (%s): %q\n%s", seed, why, out.wrong, out.trace)
 			}

@@ -192,6 +192,9 @@ func TestABrokenQueueDelaysNoRecovery(t *testing.T) {
 // Nodes that were stopped by a deployment have no jobs in most queues. With a distant Redis
 // it takes a while to check that. A node that dies meanwhile does not wait for it.
 func TestNodesThatHaveLeftDelayNoRecovery(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it runs 10,000 scripts on miniredis")
+	}
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a")
 		n.wires[0].AddHook(distance(10 * ms))

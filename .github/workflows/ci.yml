@@ -23,6 +23,7 @@ jobs:
           go-version-file: go.mod
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
         env:
+          CI_RUN: ${{ github.run_number }}
           CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       - uses: actions/upload-artifact@v6
         if: failure()
