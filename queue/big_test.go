@@ -57,7 +57,8 @@ func (s *space) pile(place State, count int) {
 }
 
 // TestC072: sets around the bound of Lua's stack, and far above it, in each place.
-func TestC072SetsOfAnySizeAreWorkedOffInSteps(t *testing.T) {
+// Case C072.
+func TestSetsOfAnySizeAreWorkedOffInSteps(t *testing.T) {
 	t.Parallel()
 	sizes := []int{9000}
 	if long() {
@@ -128,7 +129,8 @@ func (s *space) slowest() (worst time.Duration, name string) {
 // TestC073: a million jobs are purged, revived and removed by a filter in short
 // steps, with a stop in the middle; the memory of the client stays flat, and
 // another queue goes on. With KELPIE_TEST_LONG=1; else as many thousands.
-func TestC073AMillionJobsBlockNobody(t *testing.T) {
+// Case C073.
+func TestAMillionJobsBlockNobody(t *testing.T) {
 	t.Parallel()
 	count, runs := 5_000, 1
 	if long() {

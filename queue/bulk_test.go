@@ -225,7 +225,8 @@ func TestPurgeTakesWhatWasThereAndRemembersChosenIDs(t *testing.T) {
 }
 
 // TestC006: a bulk revival is cut at every reply in turn, and made again.
-func TestC006ABulkActIsCutAnywhereAndMadeAgain(t *testing.T) {
+// Case C006.
+func TestABulkActIsCutAnywhereAndMadeAgain(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const count = 350
 		s.deadJobs(count)
@@ -249,7 +250,8 @@ func TestC006ABulkActIsCutAnywhereAndMadeAgain(t *testing.T) {
 }
 
 // TestC078: two revivals, a removal and a purge of the same dead jobs at once.
-func TestC078TwoOperatorsAtOnce(t *testing.T) {
+// Case C078.
+func TestTwoOperatorsAtOnce(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const count = 1000
 		for range 2 {
@@ -311,7 +313,8 @@ func TestAJobThatDiesAgainIsRevivedOnce(t *testing.T) {
 }
 
 // TestC181: a list goes on while what it has shown, and what it has not, moves.
-func TestC181AListIsStableWhileJobsMove(t *testing.T) {
+// Case C181.
+func TestAListIsStableWhileJobsMove(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const count = 450
 		s.deadJobs(count) // most of them with the same time of their end

@@ -10,7 +10,8 @@ import (
 )
 
 // TestC042: a job is cancelled wherever it is, and never comes back as a retry.
-func TestC042ACancelledJobIsNotTriedAgain(t *testing.T) {
+// Case C042.
+func TestACancelledJobIsNotTriedAgain(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		s.adds("waits")
@@ -58,7 +59,8 @@ func TestC042ACancelledJobIsNotTriedAgain(t *testing.T) {
 	})
 }
 
-func TestC042CancelSaysWhyNot(t *testing.T) {
+// Case C042.
+func TestCancelSaysWhyNot(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
 		s.adds("dead", "done", "waits")

@@ -9,7 +9,8 @@ import (
 )
 
 // TestC075: the dead are bounded to the number, and the newest ones stay.
-func TestC075ExactlyTheNewestDeadStay(t *testing.T) {
+// Case C075.
+func TestExactlyTheNewestDeadStay(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		for _, most := range []int{0, 1, 2, 10, 12, 13} {

@@ -14,7 +14,8 @@ import (
 
 // TestC008: the job is removed while it runs; what its handler says after brings
 // nothing back.
-func TestC008ALateEndBringsNothingBack(t *testing.T) {
+// Case C008.
+func TestALateEndBringsNothingBack(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")
 		for name, err := range map[string]error{"ok": nil, "fails": errBroke, "discards": Discard(errBroke), "snoozes": Snooze(time.Second)} {
@@ -47,7 +48,8 @@ func TestC008ALateEndBringsNothingBack(t *testing.T) {
 }
 
 // TestC010: bodies that nobody can read, in every living place.
-func TestC010WhatCannotBeReadDoesNotStopItsNeighbours(t *testing.T) {
+// Case C010.
+func TestWhatCannotBeReadDoesNotStopItsNeighbours(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		poison := map[string]string{"empty": "", "brace": "{", "deep": strings.Repeat("[", 100_000), "types": "1 k x y z\n{}",
@@ -111,7 +113,8 @@ func TestC010WhatCannotBeReadDoesNotStopItsNeighbours(t *testing.T) {
 
 // TestC013: a node is paused beyond its lease; each thing that it says after is
 // refused, and it goes on with other jobs.
-func TestC013AZombieChangesNothing(t *testing.T) {
+// Case C013.
+func TestAZombieChangesNothing(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		zombie, heir := s.session("n-1"), s.session("n-2")
@@ -150,7 +153,8 @@ func TestC013AZombieChangesNothing(t *testing.T) {
 }
 
 // TestC015: the list of what a dead session held is stale when it is used.
-func TestC015AStaleListReclaimsNothingThatEnded(t *testing.T) {
+// Case C015.
+func TestAStaleListReclaimsNothingThatEnded(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		n, other := s.session("n-1"), s.session("n-2")
@@ -179,7 +183,8 @@ func TestC015AStaleListReclaimsNothingThatEnded(t *testing.T) {
 
 // TestC016: a claim is whole in the moment when it is there; sweeps for other
 // sessions never see a job without its owner.
-func TestC016NothingIsReclaimedBetweenClaimAndLease(t *testing.T) {
+// Case C016.
+func TestNothingIsReclaimedBetweenClaimAndLease(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		n := s.session("n-1")
@@ -229,7 +234,8 @@ func TestC016NothingIsReclaimedBetweenClaimAndLease(t *testing.T) {
 }
 
 // TestC018: a delay longer than any lease is not unacknowledged work.
-func TestC018ALongDelayIsNotALease(t *testing.T) {
+// Case C018.
+func TestALongDelayIsNotALease(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		s.add(JobOptions{ID: "j", Delay: 6 * time.Hour})
@@ -251,7 +257,8 @@ func TestC018ALongDelayIsNotALease(t *testing.T) {
 	})
 }
 
-func TestC035ADeadNodeIsNoFailureOfTheHandler(t *testing.T) {
+// Case C035.
+func TestADeadNodeIsNoFailureOfTheHandler(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		s.add(JobOptions{ID: "once", MaxAttempts: 1})
@@ -281,7 +288,8 @@ func TestC035ADeadNodeIsNoFailureOfTheHandler(t *testing.T) {
 
 // TestC037: one job kills each process that runs it, together with all that runs
 // beside it; no innocent one is dead at the end.
-func TestC037APoisonJobTakesNobodyAlong(t *testing.T) {
+// Case C037.
+func TestAPoisonJobTakesNobodyAlong(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-z")
 		s.adds("poison")
@@ -319,7 +327,8 @@ func TestC037APoisonJobTakesNobodyAlong(t *testing.T) {
 	})
 }
 
-func TestC038ARevivedJobHasAllItsAttempts(t *testing.T) {
+// Case C038.
+func TestARevivedJobHasAllItsAttempts(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		s.add(JobOptions{ID: "j", Timeout: time.Minute})
@@ -345,7 +354,8 @@ func TestC038ARevivedJobHasAllItsAttempts(t *testing.T) {
 
 // TestC034: a producer at the edge repeats its call under the id that it chose,
 // from many processes at once, and once with another payload.
-func TestC034TheSameChosenIDFromManyProducersIsOneJob(t *testing.T) {
+// Case C034.
+func TestTheSameChosenIDFromManyProducersIsOneJob(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		var stored, known atomic.Int64
 		var wg sync.WaitGroup

@@ -10,7 +10,8 @@ import (
 
 // TestC114, TestC116: nodes and producers restart each day under new names, and jobs
 // end in every way. After 400 days no more is left than after the first ones.
-func TestC114C116AYearLeavesNoMoreThanADay(t *testing.T) {
+// Cases C114, C116.
+func TestAYearLeavesNoMoreThanADay(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		days := 400
 		if s.kind == "miniredis" { // slow, and it moves jobs by the same scripts

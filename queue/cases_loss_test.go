@@ -12,7 +12,8 @@ import (
 
 // TestC001: the promoter stops at any point of a large promotion, and another
 // goes on; a script that broke between its two writes is part of it.
-func TestC001ThePromoterDiesInTheMiddle(t *testing.T) {
+// Case C001.
+func TestThePromoterDiesInTheMiddle(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const count = 450
 		many := make([]Request, count)
@@ -50,7 +51,8 @@ func TestC001ThePromoterDiesInTheMiddle(t *testing.T) {
 }
 
 // TestC002: the claim is executed, its reply is held, the node dies.
-func TestC002TheNodeDiesBetweenClaimAndStart(t *testing.T) {
+// Case C002.
+func TestTheNodeDiesBetweenClaimAndStart(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const count = 50
 		for i := range count {
@@ -92,7 +94,8 @@ func TestC002TheNodeDiesBetweenClaimAndStart(t *testing.T) {
 
 // TestC004: house-keeping runs in a loop while jobs come and go in many queues
 // that are empty again and again.
-func TestC004HouseKeepingTakesNoLateArrival(t *testing.T) {
+// Case C004.
+func TestHouseKeepingTakesNoLateArrival(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		queues := []string{"q0", "q1", "q2", "q3"}
@@ -142,7 +145,8 @@ func TestC004HouseKeepingTakesNoLateArrival(t *testing.T) {
 }
 
 // TestC006: a bulk revival is cut off and made again.
-func TestC006ABulkRevivalIsInterruptedAndMadeAgain(t *testing.T) {
+// Case C006.
+func TestABulkRevivalIsInterruptedAndMadeAgain(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const count = 250
 		n := s.session("n-1")
@@ -184,7 +188,8 @@ func TestC006ABulkRevivalIsInterruptedAndMadeAgain(t *testing.T) {
 }
 
 // TestC007: bodies of ids in every place are gone.
-func TestC007AnIDWithoutABodyStopsNobody(t *testing.T) {
+// Case C007.
+func TestAnIDWithoutABodyStopsNobody(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		s.adds("active", "dead", "w1", "w2", "sound1", "sound2", "sound3")

@@ -306,7 +306,8 @@ func (a ailment) isOver(p *patient, url string) {
 
 // What comes while Redis loads its data is refused, and nobody need ask what
 // became of it.
-func TestC120AnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
+// Case C120.
+func TestAnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
 	t.Parallel() // on redis-server only: see lacks["restart"]
 	p := &patient{t: t, prefix: redistest.Prefix(t), ctx: t.Context(),
 		server: redistest.Dedicated(t, redistest.WithAOF("everysec"), redistest.WithArgs("key-load-delay", "100"))}
@@ -351,7 +352,8 @@ func TestC120AnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
 }
 
 // A server in cluster mode refuses what it does not own, in one sentence.
-func TestC134AClusterRefusesProducersAndOperators(t *testing.T) {
+// Case C134.
+func TestAClusterRefusesProducersAndOperators(t *testing.T) {
 	t.Parallel() // on redis-server only: see lacks["config"]
 	p := &patient{t: t, prefix: redistest.Prefix(t), ctx: t.Context(), server: redistest.Dedicated(t, redistest.WithArgs("cluster-enabled", "yes"))}
 	p.admin = p.server.Client(t)

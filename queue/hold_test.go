@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-func TestC100NothingLeavesAPausedQueueWhateverArrives(t *testing.T) {
+// Case C100.
+func TestNothingLeavesAPausedQueueWhateverArrives(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		s.add(JobOptions{ID: "dead"})
@@ -49,7 +50,8 @@ func TestC100NothingLeavesAPausedQueueWhateverArrives(t *testing.T) {
 
 // TestC098: 500 rounds of a pause against claims that are always in flight. What
 // was claimed is claimed before the pause returned, never after.
-func TestC098TheClaimInFlightIsTheLastOne(t *testing.T) {
+// Case C098.
+func TestTheClaimInFlightIsTheLastOne(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.setTime(time.Time{})
 		rounds := 500
@@ -94,7 +96,8 @@ func TestC098TheClaimInFlightIsTheLastOne(t *testing.T) {
 	})
 }
 
-func TestC107ALimitIsHeldAgainstTheActiveJobs(t *testing.T) {
+// Case C107.
+func TestALimitIsHeldAgainstTheActiveJobs(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-9")
 		s.adds("a", "b", "c", "d", "e", "f")

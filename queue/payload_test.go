@@ -14,7 +14,8 @@ import (
 
 // TestC079 and its kin: what goes in comes out to the bit, wherever the job goes
 // on its way.
-func TestC079C082C083PayloadsComeBackBitForBit(t *testing.T) {
+// Cases C079, C082, C083.
+func TestPayloadsComeBackBitForBit(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		all := make([]byte, 256)
@@ -111,7 +112,8 @@ func TestTypedKinds(t *testing.T) {
 	})
 }
 
-func TestC084C085C087NamesAndIDs(t *testing.T) {
+// Cases C084, C085, C087.
+func TestNamesAndIDs(t *testing.T) {
 	t.Parallel()
 	for name, good := range map[string]bool{
 		"a": true, "Mail.send-v2_x": true, "0": true, "-": true, "...": true, strings.Repeat("x", 100): true,
@@ -132,7 +134,8 @@ func TestC084C085C087NamesAndIDs(t *testing.T) {
 	}
 }
 
-func TestC087OddIDsLiveAsAnyOther(t *testing.T) {
+// Case C087.
+func TestOddIDsLiveAsAnyOther(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		odd := []string{"*", "[a-z]", "{x}", "a:b", "%d", "0", "-1", "nil", "'", `"`, `\`, "]]", strings.Repeat("~", 100)}
@@ -151,7 +154,8 @@ func TestC087OddIDsLiveAsAnyOther(t *testing.T) {
 	})
 }
 
-func TestC043C044C046DelaysAndDueTimes(t *testing.T) {
+// Cases C043, C044, C046.
+func TestDelaysAndDueTimes(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		day := 24 * time.Hour
 		for _, d := range []time.Duration{-1, -time.Millisecond, -time.Duration(noon.UnixNano()), math.MinInt64, store.MaxDelay + 1, math.MaxInt64} {
@@ -191,7 +195,8 @@ func TestC043C044C046DelaysAndDueTimes(t *testing.T) {
 	})
 }
 
-func TestC039MaxAttemptsIsTheNumberOfRuns(t *testing.T) {
+// Case C039.
+func TestMaxAttemptsIsTheNumberOfRuns(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		for _, bad := range []int{-1, math.MinInt, MaxMaxAttempts + 1, math.MaxInt} {

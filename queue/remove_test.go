@@ -37,7 +37,8 @@ func (s *space) everywhere(retention time.Duration, chosen bool) map[State]strin
 
 // TestC097: a job is removed in each state, with nothing of it left but a chosen
 // id.
-func TestC097AJobIsRemovedInEachState(t *testing.T) {
+// Case C097.
+func TestAJobIsRemovedInEachState(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		for state, id := range s.everywhere(time.Hour, false) {
 			if state == Active {
@@ -83,7 +84,8 @@ func TestC097AJobIsRemovedInEachState(t *testing.T) {
 
 // TestC008: a job is removed while it runs. What its handler says afterwards
 // changes nothing, and its id is free when its memory is over.
-func TestC008AForcedRemovalIsNotUndoneByALateEnd(t *testing.T) {
+// Case C008.
+func TestAForcedRemovalIsNotUndoneByALateEnd(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, epoch := s.session("n-1"), s.epoch("n-9")
 		for name, err := range map[string]error{"ok": nil, "fails": errBroke, "discards": Discard(errBroke), "snoozes": Snooze(time.Second)} {
@@ -120,7 +122,8 @@ func TestC008AForcedRemovalIsNotUndoneByALateEnd(t *testing.T) {
 }
 
 // TestC097: removals race with claims, of the living and of the dead.
-func TestC097RemovalsRaceWithClaims(t *testing.T) {
+// Case C097.
+func TestRemovalsRaceWithClaims(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const count = 200
 		s.setTime(time.Time{})

@@ -111,7 +111,8 @@ func TestAJobThatArrivesWhileItsQueueIsRemovedBringsItBack(t *testing.T) {
 
 // TestC004: bursts of jobs to many queues, while every queue is emptied and removed
 // all the time.
-func TestC004AQueueIsRemovedWithNoJobInIt(t *testing.T) {
+// Case C004.
+func TestAQueueIsRemovedWithNoJobInIt(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		queues, producers, lasts := 20, 4, time.Second
 		if os.Getenv("KELPIE_TEST_LONG") != "" && s.kind != "miniredis" {

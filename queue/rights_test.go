@@ -76,7 +76,8 @@ func (r *restricted) change(rules ...any) {
 	r.acl(append([]any{"acl", "setuser", "u" + r.prefix}, rules...)...)
 }
 
-func TestC129EachMissingRightIsNamed(t *testing.T) {
+// Case C129.
+func TestEachMissingRightIsNamed(t *testing.T) {
 	t.Parallel() // on redis-server only: see lacks["config"]
 	server := redistest.Dedicated(t)
 	r := restrict(t, server)

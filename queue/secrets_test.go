@@ -238,7 +238,8 @@ func TestAUnixSocket(t *testing.T) {
 
 // A password is changed at the server and in the file, in whatever order: what
 // is connected works on, and what connects anew takes the new one.
-func TestC129APasswordInAFileIsChangedAtRunTime(t *testing.T) {
+// Case C129.
+func TestAPasswordInAFileIsChangedAtRunTime(t *testing.T) {
 	t.Parallel() // on redis-server only: see lacks["config"]
 	server := redistest.Dedicated(t, redistest.WithArgs("requirepass", "old"))
 	file := filepath.Join(t.TempDir(), "password")

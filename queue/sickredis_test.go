@@ -176,7 +176,8 @@ func awaitLink(t *testing.T, s *space, replica *redis.Client) {
 
 // TestC119 forgets every script in the middle of the work, as a restart or an
 // operator's SCRIPT FLUSH does.
-func TestC119ScriptsAreForgottenInTheMiddle(t *testing.T) {
+// Case C119.
+func TestScriptsAreForgottenInTheMiddle(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		if s.kind == "redis-server" { // others rely on the scripts of the common one
 			s = newSpace(t, redistest.Dedicated(t).Client(t), s.kind, nil)

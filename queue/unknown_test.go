@@ -18,7 +18,8 @@ import (
 
 // TestC029: Redis stores the job, the reply never comes, the client sends the
 // same turn again.
-func TestC029AReplyIsLostAndTheJobIsThereOnce(t *testing.T) {
+// Case C029.
+func TestAReplyIsLostAndTheJobIsThereOnce(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		c, p := s.through(Options{}, nil, every("evalsha", 3, loseReply))
 		var wg sync.WaitGroup
@@ -57,7 +58,8 @@ func TestC029AReplyIsLostAndTheJobIsThereOnce(t *testing.T) {
 	})
 }
 
-func TestC029ATimedOutReplyIsAskedForAgain(t *testing.T) {
+// Case C029.
+func TestATimedOutReplyIsAskedForAgain(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		quick := func(o *redis.Options) { o.ReadTimeout = 100 * time.Millisecond }
 		c, p := s.through(Options{}, quick, on("evalsha", holdReply, 1, 2))
@@ -70,7 +72,8 @@ func TestC029ATimedOutReplyIsAskedForAgain(t *testing.T) {
 
 // TestC030: the settlement of a failed attempt is executed and its reply lost;
 // sent again it changes nothing.
-func TestC030AFailureWhoseReplyIsLostIsWrittenOnce(t *testing.T) {
+// Case C030.
+func TestAFailureWhoseReplyIsLostIsWrittenOnce(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		c, p := s.through(Options{}, nil, on("evalsha", loseReply, 2, 4, 7, 8, 11, 12)) // settlements and claims, also their repeats
 		n, err := c.store.Session("n-1")
@@ -136,7 +139,8 @@ func (s *space) deliver(n *store.Session, one *store.Result) {
 
 // TestC032: contexts end at any time while replies come late; no command may
 // read the reply of another.
-func TestC032NobodyReadsTheReplyOfAnother(t *testing.T) {
+// Case C032.
+func TestNobodyReadsTheReplyOfAnother(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		for i := range 50 {
 			id := fmt.Sprint("job-", i)

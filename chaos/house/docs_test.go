@@ -121,7 +121,7 @@ func TestCasesAreListed(t *testing.T) {
 		for _, d := range f.tree.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(fn.Name.Name, "Test") {
 				tests[fn.Name.Name] = true
-				for _, id := range caseTest.FindAllString(fn.Name.Name, -1) {
+				for _, id := range caseTest.FindAllString(fn.Doc.Text(), -1) {
 					ids[id] = f.path + " " + fn.Name.Name
 				}
 			}

@@ -63,7 +63,8 @@ func analyze(t *testing.T, env string, args ...string) {
 
 // The units are well-formed, also with all that relaxed.conf offers, and leave an
 // exposure of at most 1.5.
-func TestC196UnitsAreSound(t *testing.T) {
+// Case C196.
+func TestUnitsAreSound(t *testing.T) {
 	t.Parallel()
 	offers := "[Service]\n" // in prose a space follows the #
 	for line := range strings.Lines(document(t, "deploy/systemd/relaxed.conf")) {

@@ -10,7 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-func TestC039C040Backoff(t *testing.T) {
+// Cases C039, C040.
+func TestBackoff(t *testing.T) {
 	t.Parallel()
 	spent := []int{-1, 0, 1, 2, 3, 35, 37, 40, 62, 63, 64, 65, 100, 1000, 1 << 31, math.MaxInt}
 	for _, b := range []Backoff{{}, {Quadratic, time.Millisecond, time.Hour}, {Exponential, time.Second, time.Hour}, {Exponential, 24 * time.Hour, 0}, {Constant, 3 * time.Second, 0}} {
