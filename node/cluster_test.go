@@ -16,7 +16,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// testCluster is a job space of its own and the nodes of a test in it.
+// testCluster is a namespace of its own and the nodes of a test in it.
 type testCluster struct {
 	t      *testing.T
 	url    string

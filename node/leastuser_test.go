@@ -19,7 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The whole life of a job space as the user of deploy/users.acl:
+// The whole life of a namespace as the user of deploy/users.acl:
 // Redis refuses nothing, and every command that the file allows is used. Case C129.
 func TestALifeWithTheLeastUser(t *testing.T) {
 	t.Parallel()

@@ -26,7 +26,7 @@ type batch struct {
 	args     []any // of the whole call: EVALSHA, hash, number of keys, keys, client, sequence number, age, content
 }
 
-// batches are those that nobody uses: a sender at rest holds none.
+// batches has unused batches, so that an idle sender holds no memory.
 var batches = sync.Pool{New: func() any { return new(batch) }}
 
 // acquire waits until this client may make another round trip; release must follow.
@@ -35,7 +35,7 @@ var batches = sync.Pool{New: func() any { return new(batch) }}
 func (c *Client) acquire() { c.slots <- struct{}{} }
 func (c *Client) release() { <-c.slots }
 
-// encode puts together what is sent. Nothing of it changes in a repeat.
+// encode builds the command of a batch. A repeat sends the same command.
 func (l *sender) encode(ctx context.Context, f *batch) error {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
@@ -71,7 +71,8 @@ func (l *sender) ask(ctx context.Context, s *store.Script) (age int64, err error
 	return l.c.store.ServerTime(ctx)
 }
 
-// roundTrip is one round trip. A reply with an error is an unconfirmedError.
+// roundTrip sends a batch once. If it returns a reply and an error, too few replicas have
+// confirmed the write.
 func (l *sender) roundTrip(ctx context.Context, f *batch, replicas int, again bool) (store.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
@@ -127,9 +128,8 @@ func enqueueCommand(jobs []Request) *command {
 	return m
 }
 
-// enqueueOne is storing for one request. giveBack may follow. The client's own
-// commands are used again, no other's: a channel of a test's bubble is not for
-// those outside.
+// enqueueOne is enqueueCommand for one request. It reuses a command from giveBack. Each
+// client has its own pool, since a channel made in a synctest bubble cannot be used outside.
 func (c *Client) enqueueOne(r *Request) *command {
 	m, ok := c.singles.Get().(*command)
 	if !ok {
@@ -140,11 +140,11 @@ func (c *Client) enqueueOne(r *Request) *command {
 	return m
 }
 
-// maxSpareBytes is how many bytes a command that waits for its next use keeps.
+// maxSpareBytes is the largest buffer that a command in the pool keeps.
 const maxSpareBytes = 16 << 10
 
-// giveBack lets another caller have a command of storingOne, unless it is still
-// under way. Its jobs and outcomes must not be looked at any more.
+// giveBack puts a command of enqueueOne into the pool, unless it is still in flight. The
+// caller must not use it afterwards.
 func (c *Client) giveBack(m *command) {
 	if m.gone.Load() {
 		return
@@ -175,9 +175,8 @@ func (m *command) copyPayloads() {
 	}
 }
 
-// appendJobs adds what the script is told of the jobs that a batch stores. What
-// is long is passed by its address, which costs no allocation; what neighbours
-// have in common is said once.
+// appendJobs appends the jobs of a batch as arguments of enqueue.lua. It passes ids and
+// payloads as pointers, which needs no allocation. Jobs in a row share equal terms.
 func appendJobs(args []any, batch []*command) []any {
 	var before *Request
 	for _, m := range batch {
@@ -199,8 +198,8 @@ type opaque []byte
 // MarshalBinary returns the bytes themselves.
 func (o *opaque) MarshalBinary() ([]byte, error) { return *o, nil }
 
-// terms are what the enqueue script is told of a job besides its id and payload:
-// its class and due time, and the header before and behind Redis's time.
+// terms returns the options of a job for enqueue.lua: its class, its due time, and the two
+// parts of its header. The script puts the time of Redis between these.
 func (r *Request) terms() string {
 	b := make([]byte, 0, 96)
 	b = strconv.AppendInt(b, int64(9-*r.Priority), 10)

@@ -182,7 +182,8 @@ func (b bulk) step(ctx context.Context, p *Progress, part filtered) error {
 }
 
 // Filter selects jobs of one state. A job must match every field that is set. The zero
-// value matches all jobs. It alone matches jobs of which only the id is left.
+// value matches all jobs. A job of which only the id is left (Record.Forgotten) matches no
+// kind, error or time.
 type Filter struct {
 	Kinds        []string  // any of these
 	Reasons      []string  // of the last error, as Failure.Reason has it

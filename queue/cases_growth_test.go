@@ -63,7 +63,7 @@ func (s *space) liveADay(session string) {
 	s.ok(producer.Close())
 }
 
-// entries counts what all keys of the job space hold.
+// entries counts what all keys of the namespace hold.
 func (s *space) entries() (n int64) {
 	s.t.Helper()
 	count := func(key string) {

@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
-
 	"cmp"
 	"fmt"
 	"sync"
@@ -10,6 +8,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // Options tunes a Client, and JobOptions a job. The zero value suits production.
@@ -22,23 +22,23 @@ type Options struct {
 // DefaultMaxPayload is the largest payload in bytes unless Options say otherwise.
 const DefaultMaxPayload = 1 << 20
 
-// Client enqueues, finds and manages the jobs of one job space. It is safe for concurrent
+// Client enqueues, finds and manages the jobs of one namespace. It is safe for concurrent
 // use. Concurrent calls share round trips.
 type Client struct {
 	store   *store.Store
 	opts    Options
 	id      string        // as a sender
 	senders sync.Map      // queue -> *sender
-	slots   chan struct{} // full: so many round trips are under way
+	slots   chan struct{} // one value for each round trip in flight
 	running sync.WaitGroup
 	gate    sync.RWMutex // held while running grows, and while closed closes
 	closed  chan struct{}
 	once    sync.Once
 
-	singles sync.Pool // of commands of one job whose callers have their outcomes
+	singles sync.Pool // finished commands of one job, for reuse
 }
 
-// New returns a client of the job space in rdb. It does no I/O and starts no goroutine.
+// New returns a client of the namespace in rdb. It does no I/O and starts no goroutine.
 // Close does not close rdb. Connect returns an rdb with suitable settings. Others are as
 // safe, but notice a broken connection later.
 //
@@ -61,8 +61,8 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	return &Client{store: store.New(rdb, o.Prefix), opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{})}, nil
 }
 
-// senderID is short, since each queue keeps it: 128 random bits would be too
-// many, 62 of a UUID's are plenty among the senders of 20 minutes.
+// senderID returns a short id, since each queue stores it for 20 minutes. 62 random bits
+// are enough to tell the senders of that time apart.
 func senderID() string { return "c" + uuid.NewString()[19:] }
 
 // Close refuses new commands and waits for those in flight. It does not close

@@ -65,10 +65,10 @@ func (c *Client) EnqueueMany(ctx context.Context, requests []Request) []Result {
 	return results
 }
 
-// enqueueQueue sends those of one queue, chunk by chunk: the first is on its way
-// while the next ones are made, and those that are made meanwhile travel together.
+// enqueueQueue sends the requests of one queue in chunks. It prepares the next chunks while
+// the first is in flight, and these share a round trip.
 func (c *Client) enqueueQueue(ctx context.Context, requests []Request, at []int, results []Result) {
-	var out []chunk // under way, the oldest first
+	var out []chunk // in flight, the oldest first
 	items, bytes := 0, 0
 	for len(at) > 0 {
 		var next chunk
@@ -98,14 +98,14 @@ const chunkItems = 100
 type chunk struct {
 	jobs    []Request
 	bytes   int   // of payload
-	at      []int // their places among the results
+	at      []int // their indices in the results
 	sender  *sender
 	command *command
-	err     error // why it did not leave
+	err     error // why it was not sent
 }
 
-// chunk prepares as many of the next requests as go together and returns the
-// places of the rest. It has a result for each that cannot be sent.
+// chunk prepares as many requests as fit into a chunk, and returns the indices of the rest.
+// It sets the result of each invalid request.
 func (c *Client) chunk(requests []Request, at []int, results []Result) (chunk, []int) {
 	k := chunk{jobs: make([]Request, 0, min(len(at), chunkItems)), at: at[:0]}
 	for n, i := range at {
@@ -134,7 +134,7 @@ func (k *chunk) finish(ctx context.Context, results []Result) {
 	}
 }
 
-// prepare checks a request and fills in what it leaves open.
+// prepare checks a request and fills in its defaults and its id.
 func (r *Request) prepare(maxPayload int) error {
 	if err := CheckName("kind", r.Kind); err != nil {
 		return err
@@ -156,8 +156,7 @@ func (r *Request) prepare(maxPayload int) error {
 	return nil
 }
 
-// verdict says what the answer to its command means for one request; the first of
-// the outcomes is its own.
+// verdict returns the error of a request. Its outcome is the first letter of outcomes.
 func verdict(r *Request, outcomes string, err error) error {
 	var short *store.UnconfirmedError
 	switch {
@@ -172,8 +171,8 @@ func verdict(r *Request, outcomes string, err error) error {
 	return store.Wrap("enqueue", r.Queue, r.ID, err)
 }
 
-// Bounds of what EnqueueAll has read and not yet told about: two batches, so
-// that one is made while the other is on its way.
+// Limits of the jobs that EnqueueAll has read but not yet reported. They hold two batches,
+// so that one is prepared while the other is in flight.
 const (
 	streamItems = 2 * batchItems
 	streamBytes = 4 * store.MaxBatchBytes
@@ -213,7 +212,7 @@ func (k Kind[In]) EnqueueAll(ctx context.Context, c *Client, ins iter.Seq[In], o
 	})
 }
 
-// stream is EnqueueAll for requests some of which could not be made.
+// stream is EnqueueAll for a source that can yield an error in place of a request.
 func (c *Client) stream(ctx context.Context, requests iter.Seq2[Request, error]) iter.Seq2[int, Result] {
 	return func(yield func(int, Result) bool) {
 		s := &stream{c: c, ctx: ctx, yield: yield}
@@ -221,28 +220,28 @@ func (c *Client) stream(ctx context.Context, requests iter.Seq2[Request, error])
 		for r, err := range requests {
 			ended := ctx.Err() != nil
 			s.add(r, err)
-			if !s.tell(streamItems, streamBytes) {
+			if !s.report(streamItems, streamBytes) {
 				return
 			}
 			if ended {
 				break
 			}
 		}
-		s.tell(0, 0)
+		s.report(0, 0)
 	}
 }
 
-// stream is what one EnqueueAll has under way, in the order of its source.
+// stream has the jobs of one EnqueueAll that are in flight, in the order of its source.
 type stream struct {
-	c     *Client
-	ctx   context.Context
-	yield func(int, Result) bool
-	out   []streamed
-	bytes int // of payload in out
-	told  int
+	c        *Client
+	ctx      context.Context
+	yield    func(int, Result) bool
+	out      []streamed
+	bytes    int // of payload in out
+	reported int
 }
 
-// streamed is one job under way; sent is nil if err says why it is not.
+// streamed is one job of a stream. If it could not be sent, sent is nil and err says why.
 type streamed struct {
 	id     string
 	sender *sender
@@ -271,23 +270,23 @@ func (s *stream) add(r Request, err error) {
 	s.out = append(s.out, one)
 }
 
-// tell yields results, oldest first: those that are there, and more until no
-// more than so many jobs are under way. False: the caller wants no more.
-func (s *stream) tell(items, bytes int) bool {
+// report yields the results that have arrived, oldest first. It waits for more while the jobs
+// in flight exceed items or bytes. It returns false if the caller has left its loop.
+func (s *stream) report(items, bytes int) bool {
 	for len(s.out) > 0 && (len(s.out) >= items || s.bytes > bytes || s.out[0].known()) {
 		one := s.out[0]
 		s.out[0] = streamed{}
 		s.out = s.out[1:]
 		s.bytes -= one.size
-		s.told++
-		if !s.yield(s.told-1, s.result(one)) {
+		s.reported++
+		if !s.yield(s.reported-1, s.result(one)) {
 			return false
 		}
 	}
 	return true
 }
 
-// known reports whether the result can be told without waiting.
+// known reports whether the result has arrived.
 func (one streamed) known() bool { return one.sent == nil || len(one.sent.done) > 0 }
 
 func (s *stream) result(one streamed) Result {
@@ -300,7 +299,7 @@ func (s *stream) result(one streamed) Result {
 	return Result{one.id, err}
 }
 
-// drop takes back what the caller does not want to hear of any more.
+// drop abandons the jobs whose results the caller has not taken.
 func (s *stream) drop() {
 	for _, one := range s.out {
 		if one.sent != nil && !one.sender.takeBack(one.sent) {

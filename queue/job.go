@@ -197,7 +197,7 @@ func (r *Record) place(s State, score float64, token string, h store.Header) {
 		kept, headerOnly := h.KeepFor()
 		r.FinishedAt, r.Forgotten = time.UnixMilli(int64(score)-kept).UTC(), headerOnly
 	case Active:
-		fence, session, _ := store.SplitToken(token)
+		fence, session := store.SplitToken(token)
 		r.Fence, r.Holder = store.ParseInt(fence), session
 	}
 }

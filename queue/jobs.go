@@ -99,7 +99,7 @@ func (c *Client) activePages(ctx context.Context, queue string) iter.Seq2[idPage
 				yield(idPage{}, err)
 				return
 			}
-			fence, _, _ := store.SplitToken(e.Token)
+			fence, _ := store.SplitToken(e.Token)
 			all = append(all, match{id: e.ID, token: e.Token, score: float64(store.ParseInt(fence))})
 		}
 		slices.SortFunc(all, func(a, b match) int { return cmp.Or(cmp.Compare(a.score, b.score), strings.Compare(a.id, b.id)) })

@@ -62,8 +62,8 @@ func (c *Client) sender(queue string) *sender {
 	return l.(*sender)
 }
 
-// do sends a command and waits for its outcomes. When ctx ends first, a command
-// that has not left yet is taken back; one that has is unknown.
+// do sends a command and waits for its outcomes. When ctx ends first, an unsent
+// command is dropped, and the outcome of a sent one is unknown.
 func (l *sender) do(ctx context.Context, m *command) (string, error) {
 	if err := l.begin(ctx, m); err != nil {
 		return "", err
@@ -71,7 +71,7 @@ func (l *sender) do(ctx context.Context, m *command) (string, error) {
 	return l.await(ctx, m)
 }
 
-// begin puts a command on its way and does not wait; await must follow.
+// begin queues a command and returns at once; await must follow.
 func (l *sender) begin(ctx context.Context, m *command) error {
 	if ctx.Err() != nil {
 		return &store.EndedError{Why: store.EndOf(ctx)}
@@ -122,16 +122,14 @@ func (l *sender) put(m *command) error {
 func (l *sender) takeBack(m *command) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i, w := range l.waiting {
-		if w == m {
-			l.waiting = append(l.waiting[:i:i], l.waiting[i+1:]...)
-			return true
-		}
+	i := slices.Index(l.waiting, m)
+	if i >= 0 {
+		l.waiting = slices.Delete(l.waiting, i, i+1)
 	}
-	return false
+	return i >= 0
 }
 
-// run sends what waits until nothing does.
+// run sends batches until no command waits.
 func (l *sender) run() {
 	defer l.c.running.Done()
 	f := batches.Get().(*batch)
@@ -227,9 +225,8 @@ func (l *sender) decide(f *batch) (string, error) {
 	}
 }
 
-// ensureRegistered makes sure that the command is understood, and that a queue is registered
-// before its first job. Nothing else brings a queue into being: a misspelt name in
-// an operator's command leaves no trace.
+// ensureRegistered checks the format of the data, and registers a queue before its first job.
+// Other commands register nothing, so a misspelt name in them creates no queue.
 func (l *sender) ensureRegistered(ctx context.Context, s *store.Script) error {
 	if time.Since(l.checkedAt) >= registeredFor {
 		if err := l.c.store.CheckFormat(ctx); err != nil {
@@ -246,8 +243,8 @@ func (l *sender) ensureRegistered(ctx context.Context, s *store.Script) error {
 	return nil
 }
 
-// registerAgain is for a queue that may have been removed, or forgotten by a failover,
-// just before its jobs came. Their outcome is known and waits for this.
+// registerAgain registers a queue that may have been removed, or lost in a failover, just
+// before its jobs arrived. The jobs are stored, so an error does not change their outcome.
 func (l *sender) registerAgain(ctx context.Context) {
 	l.c.acquire()
 	defer l.c.release()
@@ -256,9 +253,8 @@ func (l *sender) registerAgain(ctx context.Context) {
 	_ = l.c.store.Register(ctx, l.queue)
 }
 
-// recreateQueue brings a queue back that was removed, and frames the batch anew. The
-// sequence number that was answered so stored nothing; a late copy of it comes behind the
-// next one.
+// recreateQueue restores a removed queue and encodes the batch with a new sequence number.
+// The refused command stored nothing, and the new number makes a late copy of it stale.
 func (l *sender) recreateQueue(ctx context.Context, f *batch) error {
 	l.seq++
 	limited, cancel := context.WithTimeout(ctx, tryTimeout)
@@ -286,12 +282,7 @@ func (l *sender) answer(r store.Reply, err error, unknown bool) (string, error) 
 }
 
 func abandoned(batch []*command) bool {
-	for _, m := range batch {
-		if !m.gone.Load() {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(batch, func(m *command) bool { return !m.gone.Load() })
 }
 
 // pause waits before a repeat, with jitter; false when the client closes.

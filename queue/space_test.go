@@ -19,7 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 )
 
-// space is one job space under test, whose clock stands still.
+// space is one namespace under test, whose clock stands still.
 type space struct {
 	t    testing.TB
 	ctx  context.Context

@@ -17,8 +17,8 @@ type arrow struct {
 
 var arrows = []arrow{
 	{"internal/store", nil, "the protocol in Redis must be readable without knowing of nodes, locks or gossip"},
-	{"queue", []string{"internal/store", "internal/plaintext"}, "the job space must be usable, and readable, without knowing of nodes, locks or gossip"},
-	{"queue/queuetest", []string{"queue", "internal/store"}, "a test kit for users shows them the job space only"},
+	{"queue", []string{"internal/store", "internal/plaintext"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
+	{"queue/queuetest", []string{"queue", "internal/store"}, "a test kit for users shows them the namespace only"},
 	{"internal/precisetimer", nil, "it knows the machine's clock, and nothing of jobs"},
 	{"internal/measure", []string{"internal/store", "queue", "node", "chaos/process", "internal/precisetimer"}, "it measures nodes and clients as users run them; kelpie bench and the comparison with other queues share it"},
 	{"internal/logbridge", nil, "every package that takes a logger of users may import it"},
@@ -67,7 +67,7 @@ var walls = []wall{
 	{"github.com/alicebob/miniredis/v2", []string{"cmd/kelpie", "chaos/redistest", "queue/queuetest"}, true, "it keeps nothing: only what says so, or is for tests, may run jobs on it"},
 	{"github.com/spf13/cobra", []string{"cmd"}, false, "flags are the binary's; packages take options"},
 	{"github.com/prometheus/client_golang", []string{"node"}, true, "who embeds queue chooses the metrics"},
-	{"net/http", []string{"node", "cmd", "chaos", "deploy/prove"}, true, "the job space and the sweeper speak to Redis only"},
+	{"net/http", []string{"node", "cmd", "chaos", "deploy/prove"}, true, "the namespace and the sweeper speak to Redis only"},
 }
 
 // broken says which rule e breaks, or nothing.
@@ -180,7 +180,7 @@ func TestTheArrowsCanBreak(t *testing.T) {
 		"tests may use the kit for users' tests":  {inTest(ours("cmd/kelpie", "queue/queuetest")), ""},
 		"the kit runs on miniredis":               {foreign("queue/queuetest", "github.com/alicebob/miniredis/v2"), ""},
 		"nodes do not run on the kit":             {ours("node", "queue/queuetest"), "only tests may import queue/queuetest"},
-		"nor does the job space":                  {ours("queue", "queue/queuetest"), "only tests may import queue/queuetest"},
+		"nor does the namespace":                  {ours("queue", "queue/queuetest"), "only tests may import queue/queuetest"},
 		"nor does the kit know nodes":             {ours("queue/queuetest", "node"), "queue/queuetest may import queue, internal/store, not node"},
 		"the binary may use every part":           {ours("cmd/kelpie", "node/webhook"), ""},
 		"nobody imports the binary":               {ours("node", "cmd/kelpie"), "not cmd/kelpie"},

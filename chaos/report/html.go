@@ -137,7 +137,7 @@ func first(all int) string {
 	if all <= maxRows {
 		return ""
 	}
-	return fmt.Sprintf(" The first %d of %s are here, all are in report.json.", maxRows, page.Count(all))
+	return fmt.Sprintf(" The first %d of %s are here, more are in report.json.", maxRows, page.Count(all))
 }
 
 func histogram(title string, buckets []check.Bucket) page.Chart {

@@ -19,7 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// graveyard is a job space with dead jobs in queue mail.
+// graveyard is a namespace with dead jobs in queue mail.
 type graveyard struct {
 	t      *testing.T
 	rdb    *redis.Client

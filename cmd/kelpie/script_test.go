@@ -20,7 +20,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 )
 
-// TestScripts runs testdata/*.txtar. Each script has its own job space in one Redis
+// TestScripts runs testdata/*.txtar. Each script has its own namespace in one Redis
 // (KELPIE_REDIS, KELPIE_PREFIX), and on Linux its own loopback address (OWN_HOST). It has these
 // commands besides those of testscript:
 //

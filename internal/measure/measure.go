@@ -10,7 +10,7 @@
 //	                       └ sweep    remove every key
 //
 // Each measure runs as often as Options.Runs says. Some first run a fifth of their
-// jobs to warm up. Each run starts with an empty job space and gives one number. The
+// jobs to warm up. Each run starts with an empty namespace and gives one number. The
 // figure of the measure is the median of them, with the lowest and the highest.
 // Times go into an HdrHistogram (three digits); their percentiles are those of all
 // runs together.
@@ -59,6 +59,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -92,7 +93,7 @@ var catalogue = []definition{
 	{About{"enqueue-single", "one caller that enqueues one by one"}, true, enqueueSingle},
 	{About{"enqueue", "50 callers at a time that enqueue one by one"}, true, enqueueConcurrent},
 	{About{"enqueue-bulk", "one caller that enqueues 1,000 at a time"}, true, enqueueBulk},
-	{About{"drain", "claiming, running and settling jobs that do nothing, from a full queue"}, true, drain},
+	{About{"drain", "claiming, running and acknowledging jobs that do nothing, from a full queue"}, true, drain},
 	{About{"pickup", "from the call of enqueue to the start of the handler, on an idle node"}, false, pickup},
 	{About{"lateness", "from a delayed job's due time to the start of its handler, by Redis's clock"}, false, lateness},
 	{About{"memory", "what a job takes of Redis's memory, by state"}, false, memory},
@@ -214,12 +215,7 @@ func (b *bench) startProxy(ctx context.Context) (stop func(), err error) {
 
 // measure runs one of the catalogue as often as asked for.
 func (b *bench) measure(ctx context.Context, name string) ([]Measure, error) {
-	var m definition
-	for _, m = range catalogue {
-		if m.Name == name {
-			break
-		}
-	}
+	m := catalogue[slices.IndexFunc(catalogue, func(d definition) bool { return d.Name == name })]
 	first := 1
 	if m.warmup {
 		first = 0
@@ -242,7 +238,7 @@ func (b *bench) measure(ctx context.Context, name string) ([]Measure, error) {
 	return fold(name, all), nil
 }
 
-// round is one run of a measure. It starts with an empty job space.
+// round is one run of a measure. It starts with an empty namespace.
 type round struct {
 	*bench
 	n    int           // 0: it warms up
@@ -308,23 +304,13 @@ func concurrently(ctx context.Context, n int, do func(context.Context) error) er
 		})
 	}
 	all.Wait()
-	return cause(ctx)
-}
-
-// cause is why ctx has ended, nil if it has not.
-func cause(ctx context.Context) error {
-	if ctx.Err() == nil {
-		return nil
-	}
 	return context.Cause(ctx)
 }
 
 // pause waits for d or returns the cause of ctx's end.
 func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -2,10 +2,9 @@ package measure
 
 import (
 	"cmp"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -105,22 +104,12 @@ func (o Options) withDefaults() Options {
 }
 
 // nonce is 16 random hex digits.
-func nonce() string {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return hex.EncodeToString(b[:])
-}
+func nonce() string { return fmt.Sprintf("%016x", rand.Uint64()) }
 
 // check names every fault at once. The options must have their defaults.
 func (o Options) check() error {
-	var faults []error
-	add := func(err error) {
-		if err != nil {
-			faults = append(faults, err)
-		}
-	}
-	add(queue.CheckURL(o.Redis))
-	add(queue.CheckName("prefix", o.Prefix))
+	faults := []error{queue.CheckURL(o.Redis), queue.CheckName("prefix", o.Prefix)}
+	add := func(err error) { faults = append(faults, err) }
 	for _, m := range o.Measures {
 		if !slices.ContainsFunc(catalogue, func(one definition) bool { return one.Name == m }) {
 			add(fmt.Errorf("measure %q: there is none of this name", m))
@@ -138,10 +127,10 @@ func (o Options) check() error {
 	if o.RTT > 0 && strings.Contains(o.Redis, "+sentinel://") {
 		add(errors.New("rtt: goes with the address of a server, not with Sentinels"))
 	}
-	if len(faults) == 0 {
-		return nil
+	if err := errors.Join(faults...); err != nil {
+		return fmt.Errorf("%w: %w", ErrOptions, err)
 	}
-	return fmt.Errorf("%w: %w", ErrOptions, errors.Join(faults...))
+	return nil
 }
 
 func (o Options) checkTimes() error {

@@ -151,18 +151,9 @@ func describe(ctx context.Context, rdb *redis.Client, jobs *queue.Client, addres
 	if s.Embedded() {
 		return out, nil
 	}
-	out.Save = setting(ctx, rdb, "save")
-	out.IOThreads, _ = strconv.Atoi(setting(ctx, rdb, "io-threads"))
+	out.Save = rdb.ConfigGet(ctx, "save").Val()["save"] // empty where CONFIG is not allowed
+	out.IOThreads, _ = strconv.Atoi(rdb.ConfigGet(ctx, "io-threads").Val()["io-threads"])
 	return out, nil
-}
-
-// setting reads a setting of Redis, "" where that is not allowed.
-func setting(ctx context.Context, rdb *redis.Client, name string) string {
-	found, err := rdb.ConfigGet(ctx, name).Result()
-	if err != nil {
-		return ""
-	}
-	return found[name]
 }
 
 // sameHost reports whether an address is on this machine.

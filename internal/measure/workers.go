@@ -340,7 +340,7 @@ func Work(ctx context.Context, socket string, system System) error {
 	close(stop)
 	reporting.Wait()
 	last := message{Over: true, Started: l.handled.Load() - sent, Tally: l.tally(), Unknown: l.unknown.Load()}
-	if err = errors.Join(err, cause(ctx)); err != nil {
+	if err = errors.Join(err, context.Cause(ctx)); err != nil {
 		last.Err = err.Error()
 	}
 	return errors.Join(err, out.Encode(last))

@@ -84,7 +84,7 @@ func marked(session, turn string) string {
 }
 
 func holding(_, token string) string {
-	_, session, _ := SplitToken(token)
+	_, session := SplitToken(token)
 	return session
 }
 

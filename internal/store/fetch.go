@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -23,14 +22,14 @@ type Session struct {
 
 // Sequence counts the commands to one queue.
 type Sequence struct {
-	head []any // how each exchange begins
+	head []any // the start of each command
 
 	mu    sync.Mutex
 	N     int64
-	spare [][]any // commands that are over, whose memory the next ones use
+	spare [][]any // finished commands, whose memory the next ones reuse
 }
 
-// next returns the number of the next command, and how it begins.
+// next returns the number and the start of the next command.
 func (t *Sequence) next() (n int64, command []any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -38,7 +37,7 @@ func (t *Sequence) next() (n int64, command []any) {
 	return t.N, t.begin()
 }
 
-// begin returns how an exchange begins. The caller holds mu.
+// begin returns the start of a command. The caller holds mu.
 func (t *Sequence) begin() (command []any) {
 	if last := len(t.spare) - 1; last >= 0 {
 		command, t.spare = t.spare[last], t.spare[:last]
@@ -48,13 +47,13 @@ func (t *Sequence) begin() (command []any) {
 
 // recycle takes the memory of a command back.
 func (t *Sequence) recycle(command []any) {
-	clear(command) // it names jobs that are over
+	clear(command) // it points to finished jobs
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.spare = append(t.spare, command[:0])
 }
 
-// Session returns the claim side for a session id, which must be new at every
+// Session returns the session with an id, which must be new at every
 // start of a node. It does no I/O.
 func (c *Store) Session(id string) (*Session, error) {
 	if err := CheckName("session", id); err != nil {
@@ -171,7 +170,7 @@ const (
 	replyTries
 )
 
-// parseReply reads the reply to so many results. op is the call that sent them.
+// parseReply reads the reply to a request with settled results. op is the call that sent them.
 func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchReply, error) {
 	s.c.Clock.Saw(r.Int(replyTime))
 	verdicts, claims, fence, records := r.Str(replyVerdicts), r.List(replyClaims), r.Int(replyFence), r.List(replyTries)
@@ -218,14 +217,14 @@ func (s *Session) Held(ctx context.Context, queue string) (map[string]string, er
 }
 
 // HandBack returns a result that releases a job which this session holds
-// and does not run; id and token are from Held. The job's class is unknown
-// here: it goes to the head of the default priority unless its body says more.
+// and does not run; id and token are from Held. The job goes to the head of its
+// priority, or of the default priority if its body cannot be read.
 func (s *Session) HandBack(ctx context.Context, queue, id, token string) (*Result, error) {
 	body, err := s.c.Redis.HGet(ctx, s.c.Keys.Of(queue, "jobs"), id).Bytes()
 	if err != nil && !IsNil(err) {
 		return nil, Wrap("roll call", queue, id, err)
 	}
-	fence, _, _ := SplitToken(token)
+	fence, _ := SplitToken(token)
 	claim := newClaim(queue, s.id, id, ParseInt(fence), body, "")
 	if claim.broken != nil {
 		claim.Priority = DefaultPriority
@@ -256,8 +255,6 @@ func (s *Session) Lookup(ctx context.Context, queue string, claims []*Claim) ([]
 // Token returns the token of a claim, as Held has it.
 func (c *Claim) Token() string { return c.token }
 
-var errToken = errors.New("token not understood")
-
 // PollAhead is how far the sequence number of a long poll is above the last one: more than a
 // session can take while the poll lasts.
 const PollAhead = 1 << 20
@@ -286,8 +283,8 @@ func (s *Session) Poll(ctx context.Context, on *Store, queue string, x Fetch, wa
 	return s.parseReply("poll", queue, r, 0)
 }
 
-// afterWake sends an exchange behind a wait for the queue's token. Redis leaves it
-// alone until the wait is over.
+// afterWake sends a wait for the queue's wake token and an exchange in one pipeline. Redis
+// runs the exchange when the wait ends.
 func (c *Store) afterWake(ctx context.Context, queue string, exchange []any, wait time.Duration) (Reply, error) {
 	pipe := c.Redis.Pipeline()
 	token := pipe.BLPop(ctx, max(wait, time.Second), c.Keys.Of(queue, "wake"))
@@ -305,16 +302,16 @@ func (c *Store) afterWake(ctx context.Context, queue string, exchange []any, wai
 	return ParseReply(ExchangeScript.Name, made.Val())
 }
 
-// ahead returns the sequence number of a long poll, and how it begins. Redis does not keep that
-// sequence number, so exchanges with lower ones go on beside the poll.
+// ahead returns the sequence number and the start of a long poll. Redis does not store
+// that number, so requests with lower ones still work during the poll.
 func (t *Sequence) ahead() (n int64, command []any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.N + 1 + PollAhead, t.begin()
 }
 
-// skip gives all that follows a higher sequence number: once Redis has seen one of those, a long
-// poll that was given up can claim nothing more.
+// skip gives later requests sequence numbers above n. Once Redis has seen one of them, the
+// abandoned long poll with number n can claim nothing.
 func (t *Sequence) skip(n int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -144,13 +144,12 @@ func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, erro
 // ActiveJob is one id in active.
 type ActiveJob struct{ ID, Token, Session string }
 
-// SplitToken splits "<fence> <session>".
-func SplitToken(token string) (fence, session string, err error) {
-	fence, session, ok := strings.Cut(token, " ")
-	if !ok {
-		return "", "", errToken
+// SplitToken splits "<fence> <session>". It returns empty texts for anything else.
+func SplitToken(token string) (fence, session string) {
+	if fence, session, ok := strings.Cut(token, " "); ok {
+		return fence, session
 	}
-	return fence, session, nil
+	return "", ""
 }
 
 // ActiveJobs walks the active jobs of a queue. An id that moves meanwhile may be
@@ -164,7 +163,7 @@ func (c *Store) ActiveJobs(ctx context.Context, queue string) iter.Seq2[ActiveJo
 				return
 			}
 			for i := 0; i+1 < len(page); i += 2 {
-				_, session, _ := SplitToken(page[i+1])
+				_, session := SplitToken(page[i+1])
 				if !yield(ActiveJob{page[i], page[i+1], session}, nil) {
 					return
 				}

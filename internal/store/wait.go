@@ -73,15 +73,15 @@ func (c *Store) Backlogs(ctx context.Context, queues []string) ([]int64, error) 
 	return sizes, nil
 }
 
-// askedFor is how many queues are in one question for jobs: one that has some brings
-// the others along.
-const askedFor = 16
+// queuesPerExists is how many queues share one EXISTS. If one of them has jobs, all of them
+// are counted.
+const queuesPerExists = 16
 
 // nonempty returns the indices of the queues where jobs may wait.
 func (c *Store) nonempty(ctx context.Context, queues []string) (at []int, err error) {
 	pipe := c.Redis.Pipeline()
 	var found []*redis.IntCmd
-	for some := range slices.Chunk(queues, askedFor) {
+	for some := range slices.Chunk(queues, queuesPerExists) {
 		var keys []string
 		for _, q := range some {
 			keys = append(keys, c.Keys.Of(q, "waiting"), c.Keys.Of(q, FIFO))
@@ -92,7 +92,7 @@ func (c *Store) nonempty(ctx context.Context, queues []string) (at []int, err er
 		return nil, err
 	}
 	for i := range queues {
-		if found[i/askedFor].Val() > 0 {
+		if found[i/queuesPerExists].Val() > 0 {
 			at = append(at, i)
 		}
 	}

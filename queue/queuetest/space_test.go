@@ -73,7 +73,7 @@ func TestClientsGoOnAfterALongTime(t *testing.T) {
 		}
 		s.Advance(30 * 24 * time.Hour)
 	}
-	RequireEnqueued(t, s, send, Times(2)) // the other prefix is another job space
+	RequireEnqueued(t, s, send, Times(2)) // the other prefix is another namespace
 }
 
 func TestNothingIsShared(t *testing.T) {

@@ -177,7 +177,8 @@ for a secret), from}.`,
   kelpie config print --json | jq -r '.[] | select(.from != "default") | .setting'`,
 		Args: cli.ExactArgs(0, ""),
 		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
-			flags, node, _, err := buildAgain(cmd.Root(), nil, file)
+			flags, node, parts, err := buildAgain(cmd.Root(), nil, file)
+			defer parts.Close()
 			if err == nil {
 				err = node.checkReadable()
 			}
