@@ -64,7 +64,7 @@ func (m *poolModel) ask(i, most int) {
 	}
 }
 
-// answer does what exchange.lua does within the grant.
+// answer does what the exchange script does within the grant.
 func (m *poolModel) answer(i int) {
 	if !m.asks[i] {
 		return

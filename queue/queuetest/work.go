@@ -201,6 +201,9 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 		o.Delay = (result.Delay + time.Millisecond - 1).Truncate(time.Millisecond)
 	}
 	if p, ok := errors.AsType[*queue.PanicError](returned); ok && p.Stack == nil && (t.Failed() || t.Skipped()) { // the handler called t.Fatal or t.Skip
+		if !t.Failed() {
+			t.SkipNow()
+		}
 		t.FailNow()
 	}
 	return o, nil

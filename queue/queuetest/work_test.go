@@ -183,6 +183,17 @@ func TestDrainRunsWhatHandlersAdd(t *testing.T) {
 	RequireEnqueued(t, s, report)
 }
 
+func TestASkipInAHandlerSkipsTheTest(t *testing.T) {
+	t.Parallel()
+	s := New(t)
+	enqueue(t, s, send, mail{})
+	Work(t, s, send, func(context.Context, *queue.Job[mail]) error {
+		t.Skip("this skip is the expected result")
+		return nil
+	})
+	t.Error("the test went on")
+}
+
 func TestAFatalInAHandlerEndsTheTest(t *testing.T) {
 	t.Parallel()
 	s := New(t)
