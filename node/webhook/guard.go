@@ -119,7 +119,7 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	var first *forbiddenError
 	passed := 0
 	dialer := g.dialer
-	dialer.ControlContext = func(_ context.Context, _, address string, _ syscall.RawConn) error {
+	dialer.ControlContext = func(_ context.Context, network, address string, raw syscall.RawConn) error {
 		at, err := netip.ParseAddrPort(address)
 		if err != nil {
 			return fmt.Errorf("address %q cannot be judged: %w", address, err)
@@ -129,6 +129,9 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 		defer mu.Unlock()
 		if is == "" {
 			passed++
+			if g.dialer.Control != nil { // net.Dialer ignores it beside ControlContext
+				return g.dialer.Control(network, address, raw)
+			}
 			return nil
 		}
 		refusal := &forbiddenError{host: host, addr: at.Addr(), is: is}

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -238,8 +237,9 @@ func TestRefusalIsLogged(t *testing.T) {
 	t.Parallel()
 	log := &strings.Builder{}
 	h := strict(t, Options{Log: logTo(log)})
-	try(t, h, Request{URL: "http://127.0.0.1:" + strconv.Itoa(6379) + "/"})
-	for _, want := range []string{`"job":"job-1"`, `"host":"127.0.0.1:6379"`, `"address":"127.0.0.1"`} {
+	port := listen(t, "127.0.0.1:0").port()
+	try(t, h, Request{URL: "http://127.0.0.1:" + port + "/"})
+	for _, want := range []string{`"job":"job-1"`, `"host":"127.0.0.1:` + port + `"`, `"address":"127.0.0.1"`} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("%s does not say %s", log, want)
 		}

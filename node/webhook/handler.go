@@ -101,6 +101,7 @@ const (
 // Handler delivers webhooks. It is safe for concurrent use and starts nothing
 // until the first delivery; the owner calls Close after the last one.
 type Handler struct {
+	guard         *guard
 	transport     *http.Transport
 	hosts         *hosts
 	signer        signer
@@ -130,6 +131,7 @@ func New(o Options) (*Handler, error) {
 	var http1 http.Protocols
 	http1.SetHTTP1(true)
 	return &Handler{
+		guard: g,
 		transport: &http.Transport{
 			Proxy:                  nil, // a proxy would connect where the guard cannot see it
 			DialContext:            g.dial,

@@ -16,6 +16,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,6 +51,13 @@ func handler(t testing.TB, o Options) *Handler {
 	h, err := New(o)
 	if err != nil {
 		t.Fatal(err)
+	}
+	h.guard.dialer.Control = func(_, address string, _ syscall.RawConn) error { // even a broken guard must not reach other hosts
+		if !netip.MustParseAddrPort(address).Addr().IsLoopback() {
+			t.Errorf("the guard allows %s", address)
+			return syscall.EPERM
+		}
+		return nil
 	}
 	t.Cleanup(func() { h.Close() })
 	return h
