@@ -36,6 +36,12 @@ func drain(ctx context.Context, r *round) ([]outcome, error) {
 	}}, nil
 }
 
+// drainJSON is drain with handlers that decode their payload.
+func drainJSON(ctx context.Context, r *round) ([]outcome, error) {
+	r.decode = true
+	return drain(ctx, r)
+}
+
 // forEach pauses or resumes all queues, a few at a time.
 func (r *round) forEach(ctx context.Context, queues []string, change func(context.Context, string) error) error {
 	if r.other != nil {
@@ -62,13 +68,14 @@ func (r *round) forEach(ctx context.Context, queues []string, change func(contex
 // drainWorkers starts the nodes that drain.
 func (r *round) drainWorkers(ctx context.Context, l *ledger, queues []string) (workers, error) {
 	s := spec{Redis: r.address, Prefix: r.o.Prefix, Name: "bench", Nodes: r.o.Nodes, Workers: r.o.Workers, Queues: queues, Gossip: "off"}
+	t := task{spec: s, Decode: r.decode}
 	if r.o.Processes == 0 {
-		return startWorkers(ctx, s, l.handle, r.other, r.fail)
+		return startWorkers(ctx, s, t.handler(l), r.other, r.fail)
 	}
 	all := make(children, 0, r.o.Processes)
 	for i := range r.o.Processes {
-		s.Name = fmt.Sprintf("bench-%d", i)
-		c, err := r.startChild(ctx, l, task{spec: s})
+		t.Name = fmt.Sprintf("bench-%d", i)
+		c, err := r.startChild(ctx, l, t)
 		if err != nil {
 			return nil, errors.Join(err, all.stop())
 		}
@@ -123,6 +130,9 @@ func (r *round) drainLabel() string {
 	label += fmt.Sprintf(", %d workers", r.o.Workers)
 	if r.o.Processes > 1 {
 		label += " each"
+	}
+	if r.decode {
+		label += ", handlers decode JSON"
 	}
 	if r.o.Queues > 1 {
 		label += fmt.Sprintf(", %d queues", r.o.Queues)

@@ -2,7 +2,7 @@ package measure
 
 import (
 	"context"
-	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"math"
 	"sync"
@@ -38,28 +38,14 @@ func newLedger(jobs int) *ledger {
 	return l
 }
 
-// number writes n into a payload.
-func number(payload []byte, n int) { binary.LittleEndian.PutUint64(payload, uint64(n)) }
-
 // accept records that Redis accepted job n.
 func (l *ledger) accept(n int) { l.accepted[n] = true }
 
-// numberIn reads the number of a payload. It is -1 if the payload is none of so many
-// jobs.
-func numberIn(payload []byte, jobs int) int {
-	if len(payload) < MinPayload {
-		return -1
-	}
-	if n := binary.LittleEndian.Uint64(payload); n < uint64(jobs) {
-		return int(n)
-	}
-	return -1
-}
-
 // start records that a handler got a payload.
-func (l *ledger) start(payload []byte) {
-	n := numberIn(payload, len(l.starts))
-	if n < 0 {
+func (l *ledger) start(payload []byte) { l.startNumber(numberIn(payload, len(l.starts))) }
+
+func (l *ledger) startNumber(n int) {
+	if n < 0 || n >= len(l.starts) {
 		l.unknown.Add(1)
 		return
 	}
@@ -155,6 +141,14 @@ func (l *ledger) add(tally []byte, unknown int64) {
 func (l *ledger) handle(_ context.Context, job *queue.Job[[]byte]) error {
 	l.start(job.In)
 	return nil
+}
+
+// decode is a handler that decodes its payload into a struct.
+func (l *ledger) decode(_ context.Context, job *queue.Job[[]byte]) error {
+	m := mail{N: -1}
+	err := json.Unmarshal(job.In, &m)
+	l.startNumber(m.N)
+	return err
 }
 
 // stopwatch is a ledger that also records when the handler of each job first started.

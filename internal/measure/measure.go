@@ -27,6 +27,8 @@
 //     child processes (see Work), which report every 5 ms how many handlers they
 //     started.
 //   - enqueue: from the first call to the return of the last.
+//   - trickle: each producer is a child process that sends one job at a random moment
+//     of every 50 ms. The cost includes the periodic work of the node.
 //   - pickup: from the call of Enqueue to the first line of the handler, both in
 //     this process. The next job comes 2 to 5 ms after the last one started.
 //   - lateness: both times are those of Redis's clock. It is compared with this
@@ -94,6 +96,8 @@ var catalogue = []definition{
 	{About{"enqueue", "50 callers at a time that enqueue one by one"}, true, enqueueConcurrent},
 	{About{"enqueue-bulk", "one caller that enqueues 1,000 at a time"}, true, enqueueBulk},
 	{About{"drain", "claiming, running and acknowledging jobs that do nothing, from a full queue"}, true, drain},
+	{About{"drain-json", "the same with handlers that decode their JSON payload into a struct"}, true, drainJSON},
+	{About{"trickle", "what a job costs Redis when 10 processes send 20 jobs a second each to one node"}, false, trickle},
 	{About{"pickup", "from the call of enqueue to the start of the handler, on an idle node"}, false, pickup},
 	{About{"lateness", "from a delayed job's due time to the start of its handler, by Redis's clock"}, false, lateness},
 	{About{"memory", "what a job takes of Redis's memory, by state"}, false, memory},
@@ -246,6 +250,8 @@ type round struct {
 	jobs *queue.Client // over wire
 	ops  *queue.Client // over rdb, for what is not measured
 	fail func(error)   // ends the round because of an error
+
+	decode bool // payloads are JSON, and handlers decode them
 }
 
 // round makes one run and removes its keys.

@@ -30,7 +30,8 @@ var variants = map[string][]string{
 // jobsOf is how many jobs are accepted in the runs of a small measure: two, one of
 // recovery.
 var jobsOf = map[string]int{
-	"enqueue-single": 40, "enqueue": 400, "enqueue-bulk": 400, "drain": 400, "pickup": 2 * (20 + skipped), "lateness": 40, "memory": 400, "recovery": 3,
+	"enqueue-single": 40, "enqueue": 400, "enqueue-bulk": 400, "drain": 400, "drain-json": 400, "trickle": 2 * producers * 5,
+	"pickup": 2 * (20 + skipped), "lateness": 40, "memory": 400, "recovery": 3,
 }
 
 // samplesOf is how many times are told.
@@ -89,7 +90,7 @@ func checkFigure(t *testing.T, f Measure, runs int) {
 	if (f.Times == nil) != (samples == 0) || f.Times != nil && (f.Times.Samples != samples || f.Times.P50 > f.Times.Max) {
 		t.Errorf("%s: times %+v, want %d samples", f.Label, f.Times, samples)
 	}
-	moves := f.Unit == "jobs/s"
+	moves := f.Unit == "jobs/s" || f.Name == "trickle"
 	if moves && (f.Cost == nil || f.Cost.Commands <= 0 || f.Cost.Reads <= 0 || f.Cost.CPU < 0) {
 		t.Errorf("%s: cost %+v", f.Label, f.Cost)
 	}

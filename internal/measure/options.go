@@ -38,7 +38,7 @@ type Options struct {
 	Far       int `json:"far"`       // jobs due in a year, besides, in lateness; default 500,000, negative: none
 
 	Spread    time.Duration `json:"spread_ns"`    // over which the due times of lateness lie; default 5 s
-	Watch     time.Duration `json:"watch_ns"`     // how long idle watches; default 10 s, in which a node does all its periodic work
+	Watch     time.Duration `json:"watch_ns"`     // how long idle and trickle measure; default 10 s, in which a node does all its periodic work
 	Retention time.Duration `json:"retention_ns"` // of completed jobs in drain; default 0: they are dropped at once
 	RTT       time.Duration `json:"rtt_ns"`       // added to every round trip by a proxy in this process; default 0: no proxy
 

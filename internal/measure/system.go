@@ -11,22 +11,22 @@ import (
 )
 
 // System is another job system. The measures enqueue-single, enqueue, enqueue-bulk,
-// drain, pickup, lateness and memory (of waiting and delayed jobs) run on it in the
-// same way as on Kelpie. It must be safe for concurrent use.
+// drain, drain-json, trickle, pickup, lateness and memory (of waiting and delayed jobs)
+// run on it in the same way as on Kelpie. It must be safe for concurrent use.
 type System interface {
 	// Enqueue stores the jobs with one call, if the system has a call for many.
 	Enqueue(ctx context.Context, jobs []Job) error
 	// Work runs handlers until ctx ends, and then finishes the jobs it has taken.
-	// Each handler calls handle with the number of its job and does nothing else.
-	Work(ctx context.Context, workers int, handle func(number int)) error
+	// Each handler calls handle with the payload of its job and does nothing else.
+	Work(ctx context.Context, workers int, handle func(payload []byte)) error
 	// Unfinished counts the jobs that are waiting, delayed or running.
 	Unfinished(ctx context.Context) (int, error)
 }
 
 // Job is a job of another system.
 type Job struct {
-	Number int       // the payload must contain it
-	Due    time.Time // zero: now
+	Payload []byte    // JSON
+	Due     time.Time // zero: now
 }
 
 // Storage is what a System has besides if it keeps its jobs outside of Redis.
@@ -53,12 +53,12 @@ type otherSystem struct {
 func (s *otherSystem) enqueue(ctx context.Context, requests []queue.Request) error {
 	jobs := make([]Job, len(requests))
 	for i, r := range requests {
-		jobs[i].Number = numberIn(r.Payload, math.MaxInt)
+		jobs[i].Payload = r.Payload
 		if r.Delay > 0 {
 			due := time.Now().Add(r.Delay).Truncate(time.Millisecond) // most systems keep milliseconds
 			jobs[i].Due = due
 			s.mu.Lock()
-			s.due[jobs[i].Number] = due
+			s.due[numberIn(r.Payload, math.MaxInt)] = due
 			s.mu.Unlock()
 		}
 	}
@@ -67,11 +67,10 @@ func (s *otherSystem) enqueue(ctx context.Context, requests []queue.Request) err
 
 // work runs handlers until ctx ends.
 func (s *otherSystem) work(ctx context.Context, workers int, h handler) error {
-	err := s.Work(ctx, workers, func(n int) {
-		job := &queue.Job[[]byte]{In: make([]byte, MinPayload)}
-		number(job.In, n)
+	err := s.Work(ctx, workers, func(payload []byte) {
+		job := &queue.Job[[]byte]{In: payload}
 		s.mu.Lock()
-		job.DueAt = s.due[n]
+		job.DueAt = s.due[numberIn(payload, math.MaxInt)]
 		s.mu.Unlock()
 		job.Fence = math.MaxInt64 // only Kelpie has one
 		_ = h(ctx, job)

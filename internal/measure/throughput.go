@@ -163,7 +163,11 @@ func (r *round) requests(n int, options func(n int) queue.JobOptions) []queue.Re
 // send numbers the jobs from from on, and enqueues them with one call.
 func (r *round) send(ctx context.Context, client *queue.Client, l *ledger, requests []queue.Request, from int) (err error) {
 	for i := range requests {
-		number(requests[i].Payload, from+i)
+		if r.decode || r.other != nil {
+			requests[i].Payload = jsonPayload(from+i, r.o.Payload)
+		} else {
+			number(requests[i].Payload, from+i)
+		}
 	}
 	switch {
 	case r.other != nil:

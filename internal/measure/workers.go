@@ -159,8 +159,11 @@ func together(all []queue.NodeInfo, nodes int, gossip bool) bool {
 // task is what a child process does.
 type task struct {
 	spec
-	Jobs int  // numbers of the ledger
-	Hold bool // handlers run until the process is killed
+	Jobs   int  // numbers of the ledger
+	Hold   bool // handlers run until the process is killed
+	Decode bool // handlers decode JSON
+
+	Produce *production // it enqueues jobs, and has no workers
 }
 
 // message is what a child process sends, as JSON.
@@ -325,7 +328,7 @@ func Work(ctx context.Context, socket string, system System) error {
 		other = &otherSystem{System: system}
 	}
 	l := newLedger(t.Jobs)
-	w, err := startWorkers(context.WithoutCancel(ctx), t.spec, t.handler(l), other, func(err error) { cancel(err) })
+	w, err := t.start(context.WithoutCancel(ctx), l, other, func(err error) { cancel(err) })
 	if err != nil {
 		return err
 	}
@@ -346,7 +349,17 @@ func Work(ctx context.Context, socket string, system System) error {
 	return errors.Join(err, out.Encode(last))
 }
 
+func (t *task) start(ctx context.Context, l *ledger, other *otherSystem, fail func(error)) (*local, error) {
+	if t.Produce != nil {
+		return t.startProducer(ctx, other, fail), nil
+	}
+	return startWorkers(ctx, t.spec, t.handler(l), other, fail)
+}
+
 func (t *task) handler(l *ledger) handler {
+	if t.Decode {
+		return l.decode
+	}
 	return func(ctx context.Context, job *queue.Job[[]byte]) error {
 		l.start(job.In)
 		if t.Hold {

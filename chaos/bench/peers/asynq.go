@@ -1,12 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -68,22 +64,19 @@ func (a *asynqSystem) enqueue(ctx context.Context, j measure.Job) error {
 	if !j.Due.IsZero() {
 		opts = append(opts, asynq.ProcessAt(j.Due))
 	}
-	_, err := a.client.EnqueueContext(ctx, asynq.NewTask("noop", payload(j.Number)), opts...)
+	_, err := a.client.EnqueueContext(ctx, asynq.NewTask("noop", j.Payload), opts...)
 	return err
 }
 
-func (a *asynqSystem) Work(ctx context.Context, workers int, handle func(int)) error {
+func (a *asynqSystem) Work(ctx context.Context, workers int, handle func([]byte)) error {
 	c := asynq.Config{Concurrency: workers, LogLevel: asynq.FatalLevel, JanitorInterval: time.Hour}
 	if a.Eager {
 		c.TaskCheckInterval, c.DelayedTaskCheckInterval = 10*time.Millisecond, 100*time.Millisecond
 	}
 	s := asynq.NewServerFromRedisClient(a.rdb, c)
 	err := s.Start(asynq.HandlerFunc(func(_ context.Context, t *asynq.Task) error {
-		n, err := numberOf(t.Payload())
-		if err == nil {
-			handle(n)
-		}
-		return err
+		handle(t.Payload())
+		return nil
 	}))
 	if err != nil {
 		return err
@@ -106,29 +99,4 @@ func (a *asynqSystem) Unfinished(ctx context.Context) (int, error) {
 		sum += int(c.Val())
 	}
 	return sum, err
-}
-
-// payload returns 200 bytes of JSON that contain n. The rest is random: Lua hashes
-// only some bytes of a string, and is slow if many strings are the same there.
-func payload(n int) []byte {
-	const size, letters = 200, "abcdefghijklmnopqrstuvwxyz012345"
-	b := fmt.Appendf(make([]byte, 0, size), `{"n":"%08d","data":"`, n)
-	random := rand.NewPCG(uint64(n), 0)
-	for len(b) < size-2 {
-		bits := random.Uint64()
-		for range min(12, size-2-len(b)) {
-			b = append(b, letters[bits&31])
-			bits >>= 5
-		}
-	}
-	return append(b, `"}`...)
-}
-
-// numberOf returns the number in a payload. PostgreSQL stores JSON with other spaces.
-func numberOf(payload []byte) (int, error) {
-	at := bytes.IndexAny(payload, "0123456789")
-	if at < 0 || at+8 > len(payload) {
-		return 0, fmt.Errorf("payload %.40q has no number", payload)
-	}
-	return strconv.Atoi(string(payload[at : at+8]))
 }

@@ -28,12 +28,15 @@ type comparison struct {
 
 var comparisons = []comparison{
 	{name: "drain", title: "drain, 1 process, 100 workers", measure: "drain", options: measure.Options{Processes: 1, Workers: 100}},
+	{name: "drain-json", title: "drain, 1 process, 100 workers, handlers decode JSON into a struct", measure: "drain-json", options: measure.Options{Processes: 1, Workers: 100}},
 	{name: "drain-3", title: "drain, 3 processes of 50 workers", measure: "drain", options: measure.Options{Processes: 3, Workers: 50}},
 	{name: "drain-2000", title: "drain, 1 process, 2,000 workers, as River measures itself", measure: "drain", options: measure.Options{Processes: 1, Workers: 2000}},
 	{
 		name: "drain-retention", title: "drain, 1 process, 100 workers, completed jobs kept an hour", measure: "drain",
 		options: measure.Options{Processes: 1, Workers: 100, Retention: time.Hour}, without: "river", why: "it always keeps them: see drain",
 	},
+	{name: "trickle", title: "10 processes send 20 jobs a second each to one process with 10 workers", measure: "trickle", variants: []string{"asynq, eager"}},
+	{name: "enqueue-single", title: "enqueue, one caller, one by one", measure: "enqueue-single"},
 	{name: "enqueue", title: "enqueue, 50 goroutines one by one", measure: "enqueue"},
 	{name: "bulk", title: "enqueue, 1,000 a call, one caller", measure: "enqueue-bulk", without: "asynq", why: "it has no call for many", variants: []string{"river, blind"}},
 	{name: "pickup", title: "pickup by an idle process, from the call of enqueue to the handler", measure: "pickup", variants: []string{"asynq, eager"}},
@@ -167,7 +170,7 @@ func (c comparison) run(ctx context.Context, o options, redis, label string, sto
 	}
 	m := c.options
 	m.Redis, m.System, m.Measures, m.Runs, m.Args = redis, system, []string{c.measure}, 1, []string{workerArgument, string(text)}
-	m.Jobs, m.Samples, m.Far = o.sizes.Jobs, o.sizes.Samples, o.sizes.Far
+	m.Jobs, m.Samples, m.Far, m.Watch = o.sizes.Jobs, o.sizes.Samples, o.sizes.Far, o.sizes.Watch
 	if m.Program, err = os.Executable(); err != nil {
 		return nil, errors.Join(err, closeSystem())
 	}
@@ -253,6 +256,11 @@ var bars = []bar{
 	{Measure: "drain-3", Figure: "jobs/s", Against: "asynq", Bound: 8},
 	{Measure: "drain-3", Figure: "store CPU s/100k", Against: "asynq", Bound: 6},
 	{Measure: "drain-retention", Figure: "jobs/s", Against: "asynq", Bound: 6},
+	{Measure: "drain-json", Figure: "jobs/s", Against: "asynq", Bound: 6.5},
+	{Measure: "trickle", Figure: "store CPU s/100k", Against: "asynq", Bound: 1},
+	{Measure: "trickle", Figure: "reads/job", Against: "asynq", Bound: 1},
+	{Measure: "enqueue-single", Figure: "jobs/s", Against: "asynq", Bound: 1},
+	{Measure: "enqueue-single", Figure: "store CPU s/100k", Against: "asynq", Bound: 1},
 	{Measure: "enqueue", Figure: "jobs/s", Against: "asynq", Bound: 2},
 	{Measure: "bulk", Figure: "jobs/s", Against: "river", Bound: 4},
 	{Measure: "pickup", Figure: "p99 ms", Bound: 2},
@@ -292,7 +300,7 @@ func (r *report) table(w io.Writer) error {
 	if r.Postgres != "" {
 		fmt.Fprintln(&b, r.Postgres)
 	}
-	fmt.Fprintf(&b, "%s jobs, handlers that do nothing, medians of %d runs; 2x: Kelpie was twice as good\n", page.Count(r.Sizes.Jobs), r.Runs)
+	fmt.Fprintf(&b, "%s jobs, handlers that do nothing except in drain-json, medians of %d runs; 2x: Kelpie was twice as good\n", page.Count(r.Sizes.Jobs), r.Runs)
 	for _, p := range r.Peers {
 		fmt.Fprintf(&b, "%s %s: %s\n", p.Name, p.Version, strings.Join(p.Settings, "; "))
 	}

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"encoding/json"
-	"strings"
 	"testing"
 )
 
@@ -58,26 +56,5 @@ func TestBarsAreJudged(t *testing.T) {
 				t.Errorf("judge = %+v, want %v", got, tt.want)
 			}
 		})
-	}
-}
-
-func TestAPayloadContainsItsNumber(t *testing.T) {
-	t.Parallel()
-	for _, n := range []int{0, 7, 99_999_999} {
-		p := payload(n)
-		if len(p) != 200 || !json.Valid(p) {
-			t.Errorf("payload %s has %d bytes, want 200 of JSON", p, len(p))
-		}
-		spaced := strings.ReplaceAll(string(p), ":", ": ") // as PostgreSQL writes it
-		for _, text := range []string{string(p), spaced} {
-			if got, err := numberOf([]byte(text)); got != n || err != nil {
-				t.Errorf("the number of %s is %d, %v, want %d", text, got, err, n)
-			}
-		}
-	}
-	for _, text := range []string{"", `{"to":"ada"}`, `{"n":"123`, `{"n":"12 of 3456"}`} {
-		if n, err := numberOf([]byte(text)); err == nil {
-			t.Errorf("the number of %q is %d, want an error", text, n)
-		}
 	}
 }

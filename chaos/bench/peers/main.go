@@ -27,6 +27,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
@@ -96,6 +97,7 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	f.IntVar(&o.sizes.Jobs, "jobs", 100_000, "jobs of a run of drain, enqueue, bulk and memory")
 	f.IntVar(&o.sizes.Samples, "samples", 1000, "jobs of a run of pickup and lateness")
 	f.IntVar(&o.sizes.Far, "far", 500_000, "jobs that are due in a year, beside those of lateness")
+	f.DurationVar(&o.sizes.Watch, "watch", 10*time.Second, "length of a run of trickle")
 	f.IntVar(&o.runs, "runs", 3, "runs of each measure with each system")
 	f.StringVar(&o.profile, "profile", "", "`folder` for CPU profiles of the processes that drain, for go tool pprof")
 	f.BoolVar(&o.json, "json", false, "write JSON instead of a table")
@@ -105,6 +107,7 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	}
 	if *quick {
 		o.sizes.Jobs, o.sizes.Samples, o.sizes.Far, o.runs = o.sizes.Jobs/10, o.sizes.Samples/10, o.sizes.Far/10, 1
+		o.sizes.Watch /= 10
 	}
 	if o.sizes.Jobs < 1 || o.sizes.Samples < 1 || o.sizes.Far < 0 || o.runs < 1 {
 		return o, errors.New("jobs, samples and runs must be at least 1, far at least 0")

@@ -90,6 +90,18 @@ func TestKelpieAndAsynqAreMeasured(t *testing.T) {
 	}
 }
 
+func TestSingleJobsAndDecodingAreMeasured(t *testing.T) {
+	t.Parallel()
+	r := runJSON(t, "-peers", "kelpie,asynq", "-watch", "500ms", "enqueue-single", "drain-json", "trickle")
+	for _, label := range []string{"kelpie", "asynq"} {
+		for measure, least := range map[string]float64{"enqueue-single": 1, "drain-json": 0.001, "trickle": 1} {
+			if got := r.only(measure, "reads/job", label); got < least {
+				t.Errorf("%s of %s has %v round trips a job, want at least %v", measure, label, got, least)
+			}
+		}
+	}
+}
+
 func TestLatencyIsMeasured(t *testing.T) {
 	t.Parallel()
 	r := runJSON(t, "-peers", "kelpie,asynq", "pickup", "lateness")

@@ -30,15 +30,12 @@ func (a *riverArgs) UnmarshalJSON(b []byte) error { *a = append((*a)[:0], b...);
 
 type riverWorker struct {
 	river.WorkerDefaults[riverArgs]
-	handle func(int)
+	handle func([]byte)
 }
 
 func (w *riverWorker) Work(_ context.Context, j *river.Job[riverArgs]) error {
-	n, err := numberOf(j.Args)
-	if err == nil {
-		w.handle(n)
-	}
-	return err
+	w.handle(j.Args)
+	return nil
 }
 
 type riverSystem struct {
@@ -74,7 +71,7 @@ func riverConfig() *river.Config {
 func (r *riverSystem) Enqueue(ctx context.Context, jobs []measure.Job) error {
 	params := make([]river.InsertManyParams, len(jobs))
 	for i, j := range jobs {
-		params[i].Args = riverArgs(payload(j.Number))
+		params[i].Args = riverArgs(j.Payload)
 		if !j.Due.IsZero() {
 			params[i].InsertOpts = &river.InsertOpts{ScheduledAt: j.Due}
 		}
@@ -96,7 +93,7 @@ func (r *riverSystem) Enqueue(ctx context.Context, jobs []measure.Job) error {
 	return err
 }
 
-func (r *riverSystem) Work(ctx context.Context, workers int, handle func(int)) error {
+func (r *riverSystem) Work(ctx context.Context, workers int, handle func([]byte)) error {
 	config := riverConfig()
 	config.Workers = river.NewWorkers()
 	river.AddWorker(config.Workers, &riverWorker{handle: handle})

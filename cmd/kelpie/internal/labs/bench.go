@@ -56,7 +56,7 @@ type benchSize struct {
 
 var benchSizes = []benchSize{
 	{"runs", 1, 100, func(o *measure.Options) *int { return &o.Runs }, "runs of each measure that count (default 3)"},
-	{"jobs", 1, 10_000_000, func(o *measure.Options) *int { return &o.Jobs }, "jobs of a run of enqueue, enqueue-bulk, drain and, per state, memory (default 100,000)"},
+	{"jobs", 1, 10_000_000, func(o *measure.Options) *int { return &o.Jobs }, "jobs of a run of enqueue, enqueue-bulk, drain, drain-json and, per state, memory (default 100,000)"},
 	{"payload", measure.MinPayload, 1 << 20, func(o *measure.Options) *int { return &o.Payload }, "bytes of each job (default 200)"},
 	{"workers", 1, 10_000, func(o *measure.Options) *int { return &o.Workers }, "jobs at a time of each process in drain, shared out to its nodes (default 100)"},
 	{"processes", 0, 64, func(o *measure.Options) *int { return &o.Processes }, "processes that drain; 0: this one does (default 0)"},
@@ -115,7 +115,7 @@ func benchCommand() (*cobra.Command, *benchFlags) {
 		cli.CommandLineOnly(cmd, s.name)
 	}
 	fs.Var(cli.PositiveFlag(&f.spread, ""), "spread", "time over which the due times of lateness lie (default 5s)")
-	fs.Var(cli.PositiveFlag(&f.watch, ""), "watch", "how long idle measures; within 10s a node does all its periodic work (default 10s)")
+	fs.Var(cli.PositiveFlag(&f.watch, ""), "watch", "how long idle and trickle measure; within 10s a node does all its periodic work (default 10s)")
 	fs.Var(cli.DurationFlag(&f.keep, "0s"), "retention", "how long drain keeps completed jobs; 0s drops them at once")
 	fs.Var(cli.DurationFlag(&f.rtt, "0s"), "rtt", "delay added to every round trip to Redis, by a proxy in this process")
 	fs.BoolVar(&f.quick, "quick", false, "small sizes and one run, with rough figures; other flags can raise the sizes")
