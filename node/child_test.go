@@ -66,7 +66,7 @@ func runChild(text string) int {
 		return 2
 	}
 	if !o.NoHandler {
-		Handle(n, workKind, worker(o.Ledger, o.Name))
+		Handle(n, workKind, workHandler(o.Ledger, o.Name))
 	}
 	if err := n.Run(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, err)

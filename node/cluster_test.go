@@ -126,7 +126,7 @@ func (h *testCluster) start(c Config, handle func(*Node)) *started {
 
 // works makes a node serve the kind "work".
 func (h *testCluster) works(name string) func(*Node) {
-	return func(n *Node) { Handle(n, workKind, worker(h.ledger.path, name)) }
+	return func(n *Node) { Handle(n, workKind, workHandler(h.ledger.path, name)) }
 }
 
 // startWorking starts a node in this process that serves the kind "work".

@@ -192,7 +192,7 @@ func TestANodeThatIsToldToDrainFinishesWhatItHasAndStays(t *testing.T) {
 	c.DrainTimeout = time.Millisecond // it does not count here
 	release := make(chan struct{})
 	n := h.start(c, func(n *Node) {
-		run := worker(h.ledger.path, "n1")
+		run := workHandler(h.ledger.path, "n1")
 		Handle(n, workKind, func(ctx context.Context, j *queue.Job[work]) error {
 			select {
 			case <-release:

@@ -61,10 +61,13 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 	m.started(c, at)
 	x.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Msg("started")
 	x.starts.expect()
-	go func() {
-		x.starts.started()
-		c.Run(a, h, func(err error) { x.finish(a, err) })
-	}()
+	x.session.workers.run(task{x, a, h})
+}
+
+// run calls a handler, on the goroutine of worker w.
+func (x *executor) run(a *attempt, h queue.Handler, w worker) {
+	x.starts.started()
+	a.claim.Run(a, h, func(err error) { x.finish(a, w, err) })
 }
 
 // metersOf returns the meters of a claim's kind.
@@ -81,7 +84,7 @@ func (x *executor) metersOf(c *queue.Claim) *meters {
 // finish hands back the result and the slot of an attempt. It is called on the handler's
 // goroutine. The methods of err may panic, block or end the goroutine: they are called
 // only here, before the result is decided, so that the monitor can still decide.
-func (x *executor) finish(a *attempt, err error) {
+func (x *executor) finish(a *attempt, w worker, err error) {
 	var result *store.Result
 	defer func() {
 		if result == nil {
@@ -92,13 +95,10 @@ func (x *executor) finish(a *attempt, err error) {
 			x.add(result)
 		}
 		x.attempts.remove(a)
+		x.session.workers.release(w)
 		x.releaseSlot(a.claim)
 		notify(x.changed)
 	}()
-	if err == nil {
-		result = a.claim.Judge("", nil, nil)
-		return
-	}
 	result = x.judge(a, err)
 }
 
@@ -221,41 +221,6 @@ func (x *executor) coalesce() {
 	for n := -1; x.pending() > n && x.attempts.len() > 0; {
 		n = x.pending()
 		runtime.Gosched()
-	}
-}
-
-// startBarrier tells when the goroutines of all started handlers run. One goroutine
-// starts them and waits.
-type startBarrier struct {
-	left   atomic.Int64  // goroutines that do not run yet
-	notify chan struct{} // one slot: left became 0
-}
-
-func newStartBarrier() startBarrier { return startBarrier{notify: make(chan struct{}, 1)} }
-
-// expect counts a goroutine that is about to be started.
-func (b *startBarrier) expect() { b.left.Add(1) }
-
-// started is the first call of that goroutine.
-func (b *startBarrier) started() {
-	if b.left.Add(-1) == 0 {
-		notify(b.notify)
-	}
-}
-
-// await returns when all of them run, or after limit.
-func (b *startBarrier) await(limit time.Duration) {
-	if b.left.Load() == 0 {
-		return
-	}
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	for b.left.Load() > 0 {
-		select {
-		case <-b.notify:
-		case <-timer.C:
-			return
-		}
 	}
 }
 

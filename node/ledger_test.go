@@ -113,8 +113,8 @@ func (l *ledger) String() string {
 	return string(b)
 }
 
-// worker is the handler of the kind "work".
-func worker(path, node string) func(context.Context, *queue.Job[work]) error {
+// workHandler is the handler of the kind "work".
+func workHandler(path, node string) func(context.Context, *queue.Job[work]) error {
 	return func(ctx context.Context, j *queue.Job[work]) error {
 		appendTo(path, "start", j.Info, node, "-")
 		result := "goexit"

@@ -19,7 +19,9 @@ const (
 // monitor polls for conditions that raise no event: an uncertain lease, approaching timeouts,
 // and handlers that ignore the end of their context.
 func (s *session) monitor(ctx context.Context, r *loopWatchdog) {
+	defer s.workers.stop()
 	for r.sleep(ctx, monitorEvery) {
+		s.workers.trim()
 		now := time.Now()
 		s.checkLease(now)
 		s.checkStalled(now)

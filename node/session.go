@@ -46,6 +46,7 @@ type session struct {
 
 	fetchers       []*fetcher
 	loops          []*loop
+	workers        workers
 	handlersCtx    context.Context // once it has ended, so have the contexts of all handlers
 	endHandlers    context.CancelCauseFunc
 	currentPhase   atomic.Int32 // phase

@@ -33,6 +33,7 @@ func (h *testCluster) lone(t *testing.T, c Config) *session {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(in.workers.stop)
 	t.Cleanup(func() { in.wake.close(); in.poke.close() })
 	return in
 }

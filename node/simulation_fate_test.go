@@ -87,8 +87,8 @@ type act struct {
 	end      string // ok, fail, panic, snooze, discard
 }
 
-// task is a planned job.
-type task struct {
+// plannedJob is a job that the run will enqueue.
+type plannedJob struct {
 	at     time.Duration // when it is enqueued
 	delay  time.Duration
 	max    int
@@ -109,7 +109,7 @@ type plan struct {
 	nodes   int
 	workers int
 	lies    float64 // how often a witness calls a silent session dead
-	tasks   []task
+	tasks   []plannedJob
 	events  []event
 	heal    time.Duration // no fault begins later
 	weather weather
@@ -124,7 +124,7 @@ func newPlan(seed uint64, rough bool) *plan {
 		heal: time.Duration(2000+r.IntN(4000)) * time.Millisecond, weather: newWeather(r), polite: r.IntN(4) == 0,
 	}
 	for range 4 + r.IntN(5) {
-		t := task{at: time.Duration(r.IntN(1500)) * time.Millisecond, max: 1 + r.IntN(4), chosen: r.IntN(2) == 0}
+		t := plannedJob{at: time.Duration(r.IntN(1500)) * time.Millisecond, max: 1 + r.IntN(4), chosen: r.IntN(2) == 0}
 		if r.IntN(3) == 0 {
 			t.delay = time.Duration(1+r.IntN(2500)) * time.Millisecond
 		}
