@@ -35,8 +35,8 @@ var comparisons = []comparison{
 		name: "drain-retention", title: "drain, 1 process, 100 workers, completed jobs kept an hour", measure: "drain",
 		options: measure.Options{Processes: 1, Workers: 100, Retention: time.Hour}, without: "river", why: "it always keeps them: see drain",
 	},
-	{name: "trickle", title: "10 processes send 20 jobs a second each to one process with 10 workers", measure: "trickle", variants: []string{"asynq, eager"}},
-	{name: "enqueue-single", title: "enqueue, one caller, one by one", measure: "enqueue-single"},
+	{name: "trickle", title: "10 processes send 20 jobs a second each to one process with 10 workers", measure: "trickle", variants: []string{"asynq, eager", "kelpie, bare"}},
+	{name: "enqueue-single", title: "enqueue, one caller, one by one", measure: "enqueue-single", variants: []string{"kelpie, bare"}},
 	{name: "enqueue", title: "enqueue, 50 goroutines one by one", measure: "enqueue"},
 	{name: "bulk", title: "enqueue, 1,000 a call, one caller", measure: "enqueue-bulk", without: "asynq", why: "it has no call for many", variants: []string{"river, blind"}},
 	{name: "pickup", title: "pickup by an idle process, from the call of enqueue to the handler", measure: "pickup", variants: []string{"asynq, eager"}},
@@ -46,7 +46,7 @@ var comparisons = []comparison{
 
 // contender is a system with its settings. Child processes get it as JSON.
 type contender struct {
-	Name      string // kelpie, asynq or river
+	Name      string // kelpie, asynq, river or bare
 	Address   string // of its store
 	Retention time.Duration
 	Eager     bool   // asynq asks its store as often as it can
@@ -60,6 +60,8 @@ func (c contender) open(ctx context.Context) (measure.System, func() error, erro
 	switch c.Name {
 	case "asynq":
 		return openAsynq(c)
+	case "bare":
+		return openBare(c)
 	case "river":
 		return openRiver(ctx, c)
 	}
@@ -88,7 +90,7 @@ type peer struct {
 
 func describePeers(names []string) (all []peer) {
 	modules := map[string]string{"asynq": "github.com/hibiken/asynq", "river": "github.com/riverqueue/river"}
-	settings := map[string][]string{"kelpie": {"as in kelpie bench"}, "asynq": asynqSettings, "river": riverSettings}
+	settings := map[string][]string{"kelpie": {"as in kelpie bench", "bare: only the commands that its promises need, as a lower bound"}, "asynq": asynqSettings, "river": riverSettings}
 	for _, name := range names {
 		p := peer{Name: name, Version: "this tree", Settings: settings[name]}
 		if info, ok := debug.ReadBuildInfo(); ok && name != "kelpie" {
@@ -160,6 +162,9 @@ func (c comparison) run(ctx context.Context, o options, redis, label string, sto
 	name, variant, _ := strings.Cut(label, ", ")
 	who := stores[name]
 	who.Name, who.Retention, who.Eager, who.Blind, who.Profile = name, c.options.Retention, variant == "eager", variant == "blind", o.profile
+	if variant == "bare" {
+		who.Name, c.options.Prefix = variant, variant
+	}
 	system, closeSystem, err := who.open(ctx)
 	if err != nil {
 		return nil, err
