@@ -16,14 +16,18 @@
 //  1. fetcher.run waits until the schedule says that a request is due.
 //  2. fetcher.buildRequest takes the results of finished jobs, and reserves free slots.
 //  3. One round trip to Redis reports those results and claims new jobs.
-//  4. fetcher.applyReply hands each claimed job to executor.start, which runs its handler.
+//  4. fetcher.applyReply hands each claimed job to executor.start, which gives it to a worker.
 //  5. executor.finish frees the slot and queues the result for the next request (step 2).
 //  6. fetcher.recordResults counts and logs whether Redis accepted the result.
 //
 // # Requests
 //
-// A queue has one request in flight. Nothing waits for a timer: an idle queue sends at once,
-// and a busy one sends large batches. Results that finish together are sent in one request.
+// A queue has one request in flight. An idle queue sends at once, and a busy one sends large
+// batches. Results that finish together are sent in one request.
+//
+// One kind of result can wait. A node with one queue, no backlog and free slots reports completed
+// jobs at most every 10 ms. If it dies meanwhile, they run again. This does not apply to a queue
+// with a limit, to a job that Redis keeps after its end, or to a job's last attempt.
 //
 // If the round trip takes 0.9 ms or more and the queue has 50 slots or more, two requests are
 // in flight. Each uses half the slots and waits until a quarter of them have results. With a

@@ -29,6 +29,7 @@ type executor struct {
 	changed chan struct{} // one slot: there is a result or a free slot, or the session has another phase
 	mu      sync.Mutex
 	results []*store.Result // to be sent
+	urgent  atomic.Bool     // one of them must not wait for others; written under mu
 }
 
 // start runs the handler of a claim. Redis gave out the job at its own time at.
@@ -179,6 +180,9 @@ func (x *executor) releaseSlot(c *queue.Claim) {
 func (x *executor) add(result *store.Result) {
 	x.mu.Lock()
 	x.results = append(x.results, result)
+	if !result.MayWait() {
+		x.urgent.Store(true)
+	}
 	x.mu.Unlock()
 	notify(x.changed)
 }
@@ -198,6 +202,7 @@ func (x *executor) take(most int) []*store.Result {
 	batch := x.results[:n:n]
 	if x.results = x.results[n:]; len(x.results) == 0 {
 		x.results = nil
+		x.urgent.Store(false)
 	}
 	return batch
 }

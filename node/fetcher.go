@@ -149,9 +149,10 @@ func (f *fetcher) finished() bool {
 
 // state collects what the schedule needs to know.
 func (f *fetcher) state() fetchState {
+	running := f.jobs.attempts.len() // before the results: a job that ends now counts twice, not never
 	return fetchState{
 		phase: f.session.phase(), mayClaim: f.session.mayClaim(), remote: f.session.rtt.isRemote(), oneQueue: f.session.hasOneQueue(),
-		inFlight: f.inFlight, polling: f.polling, results: f.jobs.pending(), running: f.jobs.attempts.len(), woken: f.woken.Load(),
+		inFlight: f.inFlight, polling: f.polling, results: f.jobs.pending(), urgent: f.jobs.urgent.Load(), running: running, woken: f.woken.Load(),
 		mustCheck: f.mustReconcile || f.reconcileDue.Load() || f.checkDue.Load(), limit: f.slots.limit(),
 		available: func() (int, bool, int) { return f.session.node.pool.available(f.slots) },
 	}
@@ -263,7 +264,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 		f.reconcileIfDue(ctx, r)
 	}
 	switch n := len(reply.Claims); {
-	case n > 1, n > 0 && f.jobs.pending() > 0: // the result of a single job does not wait
+	case n > 1, n > 0 && !r.isPoll && f.jobs.pending() > 0: // the result of a single job does not wait
 		f.jobs.coalesce()
 	case n == 1: // its handler starts before the next poll
 		runtime.Gosched()

@@ -243,7 +243,8 @@ func (c *ownClient) close() {
 // Handle registers h as the handler of a kind. Call it before Run, which reports an invalid
 // kind name, a duplicate handler or a nil handler.
 //
-// Each call of h runs in its own goroutine, up to Config.Workers at a time. Its context ends
+// Up to Config.Workers calls of h run at a time. Their goroutines run other jobs afterwards, so
+// h must undo a runtime.LockOSThread before it returns. The context of a call ends
 // when the attempt times out, the job is cancelled, the node stops, or the node may have been
 // declared dead; context.Cause returns queue.ErrTimeout, ErrCancelled, ErrShutdown or
 // ErrSessionLost. Returning nil completes the job. queue.Snooze, RetryIn, RetryAfter and

@@ -21,6 +21,10 @@ const (
 	emptyPause     = time.Second            // it is paused or at its limit
 	unwatchedPause = 20 * time.Millisecond  // it had no jobs, and nobody waits for its wake token now
 
+	// An idle node sends completions at most so often, and jobs that end in between share a
+	// request. If the node dies meanwhile, they run again.
+	resultGap = 10 * time.Millisecond
+
 	maxInFlight  = 2                      // requests of a queue, apart from a long poll
 	pipelineFrom = 50                     // slots of a queue for two requests in flight
 	pipelineGap  = 200 * time.Microsecond // between the two, so that they arrive in order
@@ -38,6 +42,8 @@ type schedule struct {
 	askAgainAt  time.Time // for a queue that had jobs and gave none
 	dueAt       time.Time // when the next delayed job can be promoted; zero if there is none
 
+	keepsUp bool // the last reply had no backlog, and the queue has no limit
+
 	failures, pollFailures, reconcileFailures int // in a row
 	backlog                                   int // as the last reply said
 }
@@ -53,6 +59,7 @@ type fetchState struct {
 	inFlight  int  // requests, apart from a long poll
 	polling   bool
 	results   int  // to be sent
+	urgent    bool // one of them must be sent at once
 	running   int  // handlers
 	woken     bool // a wake token of the queue was taken
 	mustCheck bool // claims are to be compared with Redis, which needs a quiet connection
@@ -78,7 +85,7 @@ func (s *schedule) nextAttempt(now time.Time, st fetchState) time.Duration {
 		return s.nextPipelined(now, st)
 	}
 	switch {
-	case st.results > 0:
+	case st.results > 0 && !s.resultsMayWait(st):
 		return 0
 	case st.phase == phaseGone, st.polling && (st.mustCheck || st.phase == phaseHandBack): // the reply to the poll comes first
 		return noRequest
@@ -86,6 +93,9 @@ func (s *schedule) nextAttempt(now time.Time, st fetchState) time.Duration {
 		return 0
 	}
 	wait := noRequest
+	if st.results > 0 {
+		wait = s.sent.Add(resultGap).Sub(now)
+	}
 	if st.running > 0 {
 		wait = min(wait, s.answered.Add(keepInTouch).Sub(now))
 	}
@@ -104,6 +114,12 @@ func (s *schedule) nextAttempt(now time.Time, st fetchState) time.Duration {
 		wait = min(wait, s.dueAt.Sub(now))
 	}
 	return wait
+}
+
+// resultsMayWait reports that no job waits for the results. Their jobs stay active in Redis
+// meanwhile, so there must be slots to spare for the jobs that long polls bring.
+func (s *schedule) resultsMayWait(st fetchState) bool {
+	return s.keepsUp && st.oneQueue && st.mayClaim && !st.urgent && !st.mustCheck && st.results+st.running <= st.limit/2
 }
 
 // nextPipelined returns how long to wait before a request that does not wait for the reply
@@ -168,6 +184,7 @@ func (s *schedule) replied(now time.Time, asked bool, r *store.FetchReply, resti
 	gaveNone := asked && len(r.Claims) == 0 && r.Backlog > 0
 	shrunk := r.Backlog < s.backlog && !r.Paused
 	s.backlog, s.dueAt, s.askAgainAt = r.Backlog, time.Time{}, time.Time{}
+	s.keepsUp = r.Backlog == 0 && !r.Limited
 	if r.Next >= 0 {
 		s.dueAt = now.Add(r.Next + dueMargin)
 	}

@@ -108,3 +108,32 @@ func TestAReplyPlansTheNextRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestResultsWaitOnlyWhereNoJobWaitsForThem(t *testing.T) {
+	t.Parallel()
+	const since = 3 * time.Millisecond // the last request
+	for name, tt := range map[string]struct {
+		reply  store.FetchReply
+		change func(*fetchState)
+		want   time.Duration
+	}{
+		"an idle node waits for the rest of the gap": {want: resultGap - since},
+		"the queue has a backlog":                    {reply: store.FetchReply{Backlog: 1}},
+		"the queue has a limit":                      {reply: store.FetchReply{Limited: true}},
+		"a result is urgent":                         {change: func(st *fetchState) { st.urgent = true }},
+		"more than half of the slots have jobs":      {change: func(st *fetchState) { st.running = 5 }},
+		"the node drains":                            {change: func(st *fetchState) { st.mayClaim = false }},
+		"other queues share the slots":               {change: func(st *fetchState) { st.oneQueue = false }},
+	} {
+		now, s := time.Now(), newSchedule()
+		s.sent, s.answered = now.Add(-since), now
+		s.replied(now, false, &tt.reply, nil)
+		st := fetchState{mayClaim: true, oneQueue: true, polling: true, results: 1, limit: 10, available: func() (int, bool, int) { return 9, false, 0 }}
+		if tt.change != nil {
+			tt.change(&st)
+		}
+		if got := s.nextAttempt(now, st); got != tt.want || s.nextAttempt(now.Add(resultGap), st) > 0 {
+			t.Errorf("%s: waits %v, want %v", name, got, tt.want)
+		}
+	}
+}

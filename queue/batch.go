@@ -37,20 +37,17 @@ func (c *Client) release() { <-c.slots }
 
 // encode builds the command of a batch. A repeat sends the same command.
 func (l *sender) encode(ctx context.Context, f *batch) error {
-	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
-	defer cancel()
 	s := f.commands[0].script
-	age, err := l.ask(ctx, s)
-	for try := 0; store.ConnectionLost(err) && try < maxQuestions && l.pause(try); try++ {
-		age, err = l.ask(ctx, s)
-	}
+	age, err := l.prepare(ctx, s)
 	if err != nil {
 		return store.NotSent(err)
 	}
 	if l.sent != s {
 		l.sent, l.head = s, s.Head(l.c.store.Keys, l.queue)
 	}
-	f.args = append(f.args[:0], l.head...)
+	keys := l.keysNeeded(f)
+	f.args = append(f.args[:0], l.head[:3+keys]...)
+	f.args[2] = keys
 	f.args = append(f.args, l.c.id, l.seq, age)
 	if s == store.EnqueueScript {
 		f.args = appendJobs(f.args, f.commands)
@@ -60,6 +57,39 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 		f.args = append(f.args, m.args...)
 	}
 	return nil
+}
+
+// keysNeeded returns how many keys of its script a batch sends. With fewer than all,
+// enqueue.lua takes its short path, which checks only the keys that it writes. Once a minute
+// and after an error a job takes the long one, so that producers notice a broken queue.
+func (l *sender) keysNeeded(f *batch) int {
+	m := f.commands[0]
+	if len(f.commands) > 1 || len(m.jobs) != 1 || m.jobs[0].chosen {
+		return len(m.script.Keys)
+	}
+	switch r := &m.jobs[0]; {
+	case !l.keysChecked:
+		l.keysChecked = true
+		return len(m.script.Keys)
+	case *r.Priority == DefaultPriority && r.Delay == 0 && r.At.IsZero():
+		return store.PlainJobKeys
+	}
+	return store.OneJobKeys
+}
+
+// prepare returns the age of the next command. Mostly that needs no call to Redis, and then
+// no timer either.
+func (l *sender) prepare(ctx context.Context, s *store.Script) (int64, error) {
+	if age, ok := l.c.store.Clock.Recent(); ok && time.Since(l.checkedAt) < registeredFor && time.Since(l.registeredAt) < registeredFor {
+		return age, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
+	defer cancel()
+	age, err := l.ask(ctx, s)
+	for try := 0; store.ConnectionLost(err) && try < maxQuestions && l.pause(try); try++ {
+		age, err = l.ask(ctx, s)
+	}
+	return age, err
 }
 
 // ask sends what must be known before the command: that the queue is ready, and the

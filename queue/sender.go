@@ -29,11 +29,13 @@ type sender struct {
 	waiting []*command
 	busy    bool // a goroutine sends
 
-	seq          int64         // of the sending goroutine, as are
+	// only the sending goroutine uses these
+	seq          int64
 	registeredAt time.Time     // when the queue was put into the registry; zero: not yet, or another Redis may answer
-	checkedAt    time.Time     // when the format was looked at, as known
-	sent         *store.Script // the last one, and how its commands begin
-	head         []any
+	checkedAt    time.Time     // when the format was checked; zero as above
+	keysChecked  bool          // a single job has had all keys checked since registeredAt
+	sent         *store.Script // the last one
+	head         []any         // the start of its commands
 }
 
 // command is the request of one caller. When done has a value, outcomes and err belong to
@@ -132,6 +134,7 @@ func (l *sender) takeBack(m *command) bool {
 // run sends batches until no command waits.
 func (l *sender) run() {
 	defer l.c.running.Done()
+	growStack(0)
 	f := batches.Get().(*batch)
 	for l.fill(f) {
 		l.send(f)
@@ -140,6 +143,15 @@ func (l *sender) run() {
 		f.commands, f.args = f.commands[:0], f.args[:0]
 	}
 	batches.Put(f)
+}
+
+// growStack enlarges the stack of a new goroutine in one step, while that is cheap. Otherwise
+// Go copies it several times deep inside go-redis, for each single enqueue.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [12 << 10]byte
+	return frame[i]
 }
 
 // fill fills a batch with commands of one script; false: nothing waits.
@@ -238,7 +250,7 @@ func (l *sender) ensureRegistered(ctx context.Context, s *store.Script) error {
 		if err := l.c.store.AddQueues(ctx, l.queue); err != nil {
 			return err
 		}
-		l.registeredAt = time.Now()
+		l.registeredAt, l.keysChecked = time.Now(), false
 	}
 	return nil
 }

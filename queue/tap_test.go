@@ -45,22 +45,23 @@ type copied struct {
 func newTap(clock string, edit map[string]func(string) string) *tap {
 	p := &tap{clock: clock, shas: map[string]string{}, texts: map[string]string{}}
 	for _, s := range store.AllScripts() {
-		prelude, body := store.Source("prelude"), store.Source(s.Name)
-		timed := strings.Replace(prelude, "local now = call('TIME')", fmt.Sprintf(
-			"local set = call('GET', '%s')\nlocal now = set and {string.sub(set, 1, -7), match(set, '0*(%%d+)', -6)} or call('TIME')", clock), 1)
-		if timed == prelude {
-			panic("the prelude reads TIME in another way than this test knows")
-		}
+		text := s.Text
 		if f := edit[s.Name]; f != nil {
+			body := store.Source(s.Name)
 			changed := f(body)
 			if changed == body {
 				panic("nothing of " + s.Name + ".lua was changed")
 			}
-			body = changed
+			text = store.WithPrelude(changed)
 		}
-		sum := sha1.Sum([]byte(timed + body))
+		timed := strings.Replace(text, "local now = call('TIME')", fmt.Sprintf(
+			"local set = call('GET', '%s')\nlocal now = set and {string.sub(set, 1, -7), match(set, '0*(%%d+)', -6)} or call('TIME')", clock), 1)
+		if timed == text {
+			panic("the prelude reads TIME in another way than this test knows")
+		}
+		sum := sha1.Sum([]byte(timed))
 		p.shas[s.Lua.Hash()] = hex.EncodeToString(sum[:])
-		p.texts[prelude+store.Source(s.Name)] = timed + body
+		p.texts[s.Text] = timed
 	}
 	return p
 }
@@ -121,10 +122,11 @@ func (p *tap) copy(cmd redis.Cmder, args []any) {
 	for _, s := range store.AllScripts() {
 		if s.Lua.Hash() == args[1] {
 			c := copied{script: s.Name, cmd: cmd}
-			for _, k := range args[3 : 3+len(s.Keys)] {
+			keys := args[2].(int)
+			for _, k := range args[3 : 3+keys] {
 				c.keys = append(c.keys, fmt.Sprint(k))
 			}
-			for _, a := range args[3+len(s.Keys):] {
+			for _, a := range args[3+keys:] {
 				c.args = append(c.args, frozen(a))
 			}
 			p.copies = append(p.copies, c)

@@ -15,8 +15,8 @@ import (
 // again, mend it if the protocol has changed, then name the new text.
 var places = map[string]map[string][][2]string{
 	"claims": {
-		"TURN":     {{"internal/store/lua/exchange/open.lua", "turn <= tonumber(last)"}, {"node/fetcher.go", "f.mustReconcile = true"}},
-		"TOMB":     {{"internal/store/lua/reclaim.lua", "call('HSET', holders, session, 'gone ' .. int(ms))"}, {"internal/store/lua/exchange/claim.lua", "if q.gone then return got end"}},
+		"TURN":     {{"internal/store/lua/exchange/start.lua", "turn <= tonumber(last)"}, {"node/fetcher.go", "f.mustReconcile = true"}},
+		"TOMB":     {{"internal/store/lua/reclaim.lua", "call('HSET', holders, session, 'gone ' .. int(ms))"}, {"internal/store/lua/exchange/claim.lua", "if gone then return got end"}},
 		"ONE":      {{"internal/store/lua/exchange/claim.lua", "many('HSET', active, tokens)"}},
 		"ORDER":    {{"sweeper/deaths.go", "holders := a.holders(ctx, queues)"}},
 		"REPOCH":   {{"sweeper/term.go", "t.newEpoch(ctx, fenced.Seen)"}, {"internal/store/lua/raise.lua", "math.max(us, last + 1, ARGV[2] + 1)"}},

@@ -8,7 +8,7 @@ func Bugs() []Bug {
 }
 
 const (
-	exchangeOpen   = "internal/store/lua/exchange/open.lua"
+	exchangeStart  = "internal/store/lua/exchange/start.lua"
 	exchangeSettle = "internal/store/lua/exchange/settle.lua"
 	exchangeClaim  = "internal/store/lua/exchange/claim.lua"
 	promote        = "internal/store/lua/promote.lua"
@@ -30,7 +30,7 @@ func settlementBugs() []Bug {
 	}, {
 		Name: "exchange-without-turn", Says: "Redis takes any turn of a session",
 		Scenario: "echoes", Invariants: []string{"turns"},
-		Edits: []Edit{{exchangeOpen, "if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[2] and '1' or ''} end\n", ""}},
+		Edits: []Edit{{exchangeStart, "if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[2] and '1' or ''} end\n", ""}},
 	}, {
 		Name: "no-roll-call", Says: "a node never compares what it holds with what it runs",
 		Scenario: "echoes", Invariants: []string{"settled"},
@@ -45,7 +45,7 @@ func settlementBugs() []Bug {
 		Scenario: "echoes", Invariants: []string{"phantom"},
 		Edits: []Edit{
 			{"queue/sender.go", "		r, err := l.roundTrip(ctx, f, replicas, unknown)\n",
-				"		if unknown && f.commands[0].script == store.EnqueueScript {\n			l.seq++\n			f.args[len(l.head)+1] = l.seq\n			for i := len(l.head) + 3; i < len(f.args); i += 2 {\n				if f.args[i] != \"\" {\n					f.args[i] = uuid.NewString()\n				}\n			}\n		}\n" +
+				"		if unknown && f.commands[0].script == store.EnqueueScript {\n			l.seq++\n			f.args[f.args[2].(int)+4] = l.seq\n			for i := f.args[2].(int) + 6; i < len(f.args); i += 2 {\n				if f.args[i] != \"\" {\n					f.args[i] = uuid.NewString()\n				}\n			}\n		}\n" +
 					"		r, err := l.roundTrip(ctx, f, replicas, unknown)\n"},
 			{"queue/sender.go", "	\"time\"\n\n", "	\"time\"\n\n	\"github.com/google/uuid\"\n"},
 		},
@@ -137,7 +137,7 @@ func claimBugs() []Bug {
 		inGoNow = "	command = append(command, &s.id, n, \"0 \"+strings.Join(ids, \" \"), Flag("
 	)
 	fromGo := func(read string) []Edit {
-		return []Edit{{exchangeOpen, asked, listed}, {exchangeClaim, wanted, given},
+		return []Edit{{exchangeStart, asked, listed}, {exchangeClaim, wanted, given},
 			{"internal/store/fetch.go", inGo, read + inGoNow}}
 	}
 	return []Bug{{

@@ -94,6 +94,13 @@ type Result struct {
 // Claim returns the attempt that ends.
 func (s *Result) Claim() *Claim { return s.claim }
 
+// MayWait reports whether the result can be sent a moment later: it completes a job that
+// leaves no record, and that would run again if its node died first.
+func (s *Result) MayWait() bool {
+	keep, _ := s.claim.header.KeepFor()
+	return s.Verb == OutcomeComplete && keep == 0 && s.claim.Attempt < s.claim.MaxAttempts && s.claim.Stalls() == 0
+}
+
 // TriesAfter returns the value that a result writes to the hash tries, or "". It is for tests.
 func TriesAfter(s *Result) string { return s.tries }
 

@@ -99,6 +99,7 @@ type FetchReply struct {
 	Claims   []*Claim
 	Gone     bool          // the session was declared dead: nothing was claimed
 	Paused   bool          // the queue is paused: nothing was claimed
+	Limited  bool          // the queue has a limit of active jobs
 	Cancel   []string      // ids of jobs that this session runs and must cancel
 	Backlog  int           // jobs that wait
 	Next     time.Duration // until the next delayed job is due; negative if none is
@@ -156,7 +157,7 @@ func Flag(b bool) string {
 }
 
 // The places in the reply of the exchange script, behind its status. See REPLY in
-// lua/exchange/open.lua.
+// lua/exchange/start.lua.
 const (
 	replyTime     = iota + 1 // Redis's clock, in ms
 	replyVerdicts            // STALE: "1" if the command was never carried out
@@ -168,6 +169,7 @@ const (
 	replyPassed
 	replyFence
 	replyTries
+	replyLimit
 )
 
 // parseReply reads the reply to a request with settled results. op is the call that sent them.
@@ -186,7 +188,7 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 	out := &FetchReply{
 		Verdicts: []Ack(verdicts), Gone: r.Status() == "GONE", Paused: r.Str(replyPaused) != "",
 		Claims: make([]*Claim, 0, len(claims)/2), Backlog: int(r.Int(replyBacklog)), Next: -1, At: time.UnixMilli(r.Int(replyTime)).UTC(),
-		Cancel: r.List(replyCancel).Strings(), Passed: r.List(replyPassed).Strings(),
+		Cancel: r.List(replyCancel).Strings(), Passed: r.List(replyPassed).Strings(), Limited: r.Str(replyLimit) != "",
 	}
 	for i := 0; i < len(claims); i += 2 {
 		record := ""

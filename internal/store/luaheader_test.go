@@ -80,7 +80,7 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 			checkKeys(t, f, s.Keys)
 			checkArguments(t, f)
 			checkReplies(t, f)
-			checkOrder(t, f, s.Keys)
+			checkPaths(t, f, s.Keys)
 			checkDialect(t, f.body)
 		})
 	}
@@ -219,6 +219,26 @@ func checkReplies(t *testing.T, f luaFile) {
 			t.Errorf("the header has the answer %s, the script does not give it", w)
 		}
 	}
+}
+
+// aShortPath is a block that answers simple calls before the rest of its script runs.
+var aShortPath = regexp.MustCompile(`(?ms)^-- Short path: .*?^end$`)
+
+// checkPaths checks the order of a script's short path, and that of the rest. A short path
+// needs to read only the keys that it writes after its first write.
+func checkPaths(t *testing.T, f luaFile, keys []string) {
+	if short := comment.ReplaceAllString(aShortPath.FindString(Source(f.name)), ""); short != "" {
+		before, after, _ := strings.Cut(f.body, strings.TrimSpace(short))
+		var written []string
+		for _, c := range aCall.FindAllStringSubmatch(short, -1) {
+			if slices.Contains(writers, c[1]) {
+				written = append(written, c[2])
+			}
+		}
+		checkOrder(t, luaFile{name: f.name, body: before + short}, append(written[1:], "log"))
+		f.body = before + after
+	}
+	checkOrder(t, f, keys)
 }
 
 // checkOrder: every key is read before the first write, which is the opener in

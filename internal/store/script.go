@@ -12,7 +12,7 @@ import (
 //go:embed lua/*.lua lua/exchange/*.lua
 var sources embed.FS
 
-// Script is one move: a file in lua/ behind the common prelude.
+// Script is a file in lua/, with the parts of the prelude that it uses.
 type Script struct {
 	Name  string
 	Keys  []string // names, in the order of the header
@@ -45,10 +45,16 @@ var (
 	KindsScript      = load("kinds")
 )
 
+// How many keys of EnqueueScript a single job with a generated id needs.
+const (
+	PlainJobKeys = 8  // with the default priority and no due time
+	OneJobKeys   = 11 // with any options
+)
+
 // loaded has every script that load has read.
 var loaded []*Script
 
-// AllScripts lists every move.
+// AllScripts lists every script.
 func AllScripts() []*Script { return loaded }
 
 // Scripts returns the name of each script by its SHA-1, as EVALSHA has it.
@@ -63,7 +69,7 @@ func Scripts() map[string]string {
 // load reads a script.
 func load(name string) *Script {
 	body := Source(name)
-	text := Source("prelude") + body
+	text := WithPrelude(body)
 	keys, types := keysOf(name, body)
 	s := &Script{Name: name, Lua: redis.NewScript(text), Text: text, Keys: keys, types: types}
 	loaded = append(loaded, s)
@@ -91,7 +97,7 @@ func keysOf(name, body string) (keys, types []string) {
 
 // exchangeParts are the files of the exchange script, in their order: a function for each
 // step, and main, which calls them.
-var exchangeParts = []string{"open", "settle", "promote", "claim", "reply", "main"}
+var exchangeParts = []string{"start", "short", "open", "settle", "promote", "claim", "reply", "main"}
 
 // Source returns the text of a script without the prelude.
 func Source(name string) string {
@@ -126,8 +132,8 @@ func (s *Script) Run(ctx context.Context, rdb redis.Scripter, keys []string, arg
 	return ParseReply(s.Name, v)
 }
 
-// Head returns how a call of the script for a queue begins, in the form that call
-// wants; arguments follow.
+// Head returns the start of a command for Call: EVALSHA with the keys of a queue. The
+// caller appends the arguments.
 func (s *Script) Head(keys Keys, queue string) []any {
 	head := []any{"evalsha", s.Lua.Hash(), len(s.Keys)}
 	for _, key := range keys.List(queue, s.Keys) {
@@ -136,8 +142,7 @@ func (s *Script) Head(keys Keys, queue string) []any {
 	return head
 }
 
-// Call is run for who calls often: the whole command comes from the caller, who
-// may use its memory again afterwards.
+// Call is like Run, but the caller builds the whole command and can reuse its memory.
 func (s *Script) Call(ctx context.Context, rdb redis.UniversalClient, command []any) (Reply, error) {
 	v, err := rdb.Do(ctx, command...).Result()
 	if IsNoScript(err) {

@@ -143,11 +143,19 @@ func (s *ServerClock) Saw(ms int64) {
 // freshFor is how long a reading may serve as the timestamp of commands.
 const freshFor = time.Minute
 
+// Recent returns the Redis time (ms) of the last reply, if that is fresh.
+func (s *ServerClock) Recent() (ms int64, ok bool) {
+	if r := s.last.Load(); r != nil && time.Since(r.at) < freshFor {
+		return r.ms, true
+	}
+	return 0, false
+}
+
 // ServerTime returns the Redis time (ms) of the last reply. It asks Redis if there was no
 // reply within the last minute.
 func (c *Store) ServerTime(ctx context.Context) (int64, error) {
-	if r := c.Clock.last.Load(); r != nil && time.Since(r.at) < freshFor {
-		return r.ms, nil
+	if ms, ok := c.Clock.Recent(); ok {
+		return ms, nil
 	}
 	t, err := c.ask(ctx)
 	return t.UnixMilli(), err

@@ -28,7 +28,7 @@ local function told(list)
 end
 if last == '' then return told(call('ZRANGEBYSCORE', set, ARGV[2], to, 'WITHSCORES', 'LIMIT', 0, count)) end
 
-local function behind(id)
+local function after(id)
   for i = 1, math.min(#id, #last) do
     local x, y = string.byte(id, i), string.byte(last, i)
     if x ~= y then return x > y end
@@ -43,7 +43,7 @@ if own and tonumber(own) == tonumber(score) then
 end
 while low < high do
   local middle = floor((low + high) / 2)
-  if behind(call('ZRANGE', set, middle, middle)[1]) then high = middle else low = middle + 1 end
+  if after(call('ZRANGE', set, middle, middle)[1]) then high = middle else low = middle + 1 end
 end
 local list, out = call('ZRANGE', set, low, low + count - 1, 'WITHSCORES'), {}
 for i = 1, #list, 2 do

@@ -1,17 +1,18 @@
--- Put before every script. Redis time is read once, here. Numbers above 14
--- digits need int(), since Lua prints no more; many() keeps below the limit of
--- unpack; wake is the one snippet that ends each script which can leave work.
+-- What the scripts share. Each script begins with this paragraph, which reads the time of
+-- Redis. It gets the other paragraphs where it first uses them: see prelude.go.
 local call, fmt, match, floor = redis.call, string.format, string.match, math.floor
 local now = call('TIME')
-local ms, us = now[1] * 1000 + floor(now[2] / 1000), now[1] * 1000000 + now[2]
+local us = now[1] * 1000000 + now[2]
+local ms = floor(us / 1000)
 
--- int returns a whole number as text. Redis prints a large float slowly, which would be
--- most of the cost of a small script. %d alone ends at 2^31 on some machines.
+-- int returns a whole number as text. Lua prints only 14 digits, and printing a float is
+-- slow. %d alone ends at 2^31 on some machines.
 local function int(n)
   if n >= 1000000000 then return fmt('%d%09d', floor(n / 1000000000), n % 1000000000) end
-  return fmt('%.0f', n)
+  return fmt(n >= 0 and n % 1 == 0 and '%d' or '%.0f', n)
 end
 
+-- many calls a command with any number of arguments: unpack has a limit.
 local function many(command, key, args)
   for i = 1, #args, 998 do call(command, key, unpack(args, i, math.min(i + 997, #args))) end
 end
@@ -31,7 +32,7 @@ local function class(body) return 9 - (match(body, '^%d+ %S+ %d+ (%d) ') or 5) e
 -- this id too. If the job waits again before a claim drops the old id, it goes to
 -- waiting. So an id is in fifo at most once. lined counts all ids that were ever added to
 -- fifo, which gives each a stable number.
-local usual, behind = 4, int(5 * 562949953421312)
+local usual, behind = 4, '2814749767106560' -- the lowest score of class 5
 
 -- gapped returns which of the ids have a gap.
 local function gapped(gaps, ids)
@@ -131,16 +132,16 @@ local function halves(token)
   return fence or '0', session or '-'
 end
 
--- The log of transitions, for tests and chaos runs; internal/store/log.go reads it. opened
--- returns an empty entry where the field log of meta says that one is kept; note
--- adds a line for a move, its numbers as text; tell writes the entry as the last
--- write of the call, if it has a move or is wanted without one.
+-- The log of transitions is for tests and chaos runs; internal/store/log.go reads it.
+-- opened returns an empty entry if the field log of meta asks for one.
 local function opened(log, on)
   if on == '1' and call('LLEN', log) then return {} end
 end
 
+-- note adds a move to an entry. Numbers must be text.
 local function note(entry, ...) entry[#entry + 1] = table.concat({...}, ' ') end
 
+-- tell writes an entry that has a move or is wanted anyway. It is the last write of a script.
 local function tell(log, entry, script, who, number, wanted)
   if not entry or #entry == 0 and not wanted then return end
   table.insert(entry, 1, script .. ' ' .. int(us) .. ' ' .. who .. ' ' .. number)
@@ -160,7 +161,7 @@ end
 local function refused(senders, client, turn, age_ms)
   if ms - age_ms > 300000 then return {'OLD', int(ms)} end
   local n, outcomes = match(call('HGET', senders, client) or '', '^(%d+) %d+ (.*)$')
-  if not n then return end
+  if not n or turn - n > 0 then return end
   if tonumber(turn) == tonumber(n) then return {'OK', int(ms), outcomes} end
   if tonumber(turn) < tonumber(n) then return {'STALE', int(ms)} end
 end

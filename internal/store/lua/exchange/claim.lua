@@ -40,7 +40,7 @@ end
 local function claim(q, k)
   local claims, claimed, later_, passed, tries_ = {}, 0, {}, {}, {}
   local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
-  if q.gone then return got end
+  if gone then return got end
   local paused, limit, running, entry = q.paused, q.limit, q.running, q.entry
   local tried, gappy, sound = q.tried, q.gappy, q.sound
   if paused or ARGV[4] == '1' then k = 0 elseif limit then k = math.min(k, limit - running) end

@@ -1,6 +1,5 @@
 -- The steps of an exchange, in their order.
-local rejected, q = open()
-if rejected then return rejected end
+local q = open()
 local verdicts = settle(q)
 promote(q)
 local got = claim(q, k)

@@ -1,6 +1,6 @@
 -- reply counts what was done, wakes others if work is left, and returns the answer.
 local function reply(q, verdicts, got)
-  local m, gone, entry = q.meta, q.gone, q.entry
+  local m, entry = q.meta, q.entry
   local set = {}
   local function put(field, value) set[#set + 1] = field; set[#set + 1] = int(value) end
   if got.count > 0 then put('fence', got.fence) put('claimed', (m[13] or 0) + got.count) end
@@ -14,7 +14,7 @@ local function reply(q, verdicts, got)
   end
   if #set > 0 then call('HSET', meta, unpack(set)) end
   ring(waiting, fifo, wake, q.paused, q.limit, q.running)
-  local earliest = call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
+  local earliest = (q.delayed or q.postponed > 0) and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   if earliest and q.postponed > 0 and not q.poked and (not q.first or tonumber(earliest) < tonumber(q.first)) then call('LPUSH', poke, '1') end
   if entry and ARGV[4] == '1' and not gone then note(entry, 'bye', session) end
   tell(log, entry, 'exchange', session, poll and '0' or ARGV[2])
@@ -27,6 +27,6 @@ local function reply(q, verdicts, got)
     end
   end
   return {gone and 'GONE' or 'OK', int(ms), table.concat(verdicts), got.jobs, q.paused or '', mine,
-    backlog(waiting, fifo, gaps), earliest or '', got.passed, got.since, got.tries}
+    backlog(waiting, fifo, gaps), earliest or '', got.passed, got.since, got.tries, q.limit or ''}
 end
 

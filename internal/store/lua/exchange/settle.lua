@@ -69,7 +69,7 @@ end
 
 -- settle ends the attempts that the session reports, and returns a verdict on each.
 local function settle(q)
-  local ids, held, marks, entry, verdicts, seen = q.ids, q.held, q.marks, q.entry, {}, {}
+  local marks, entry, verdicts, seen = q.marks, q.entry, {}, {}
   for j = 1, #ids do
     local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
     local verb, delay_ms, class_, value = act, '0', '', ''
@@ -93,9 +93,7 @@ local function settle(q)
   end
   q.running, q.postponed, q.tried = q.running - #off, #dues, q.tried or #newtries > 0
   write(q.tried)
-  if not q.gone and not poll then
-    call('HSET', holders, session, ARGV[4] == '1' and 'gone ' .. int(ms) or turn == q.last + 2 and ARGV[2] .. ' ' .. int(turn - 1) or ARGV[2])
-  end
+  if holder_after then call('HSET', holders, session, holder_after) end
   return verdicts
 end
 

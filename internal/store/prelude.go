@@ -1,0 +1,84 @@
+package store
+
+import (
+	"slices"
+	"strings"
+)
+
+// definition is a paragraph of lua/prelude.lua.
+type definition struct {
+	text string
+	uses []string // the words of its code
+}
+
+// preludeStart begins every script. definitions has the other paragraphs, by the names that
+// they declare.
+var preludeStart, definitions = readPrelude()
+
+func readPrelude() (string, map[string]*definition) {
+	all, byName := paragraphs(read("prelude")), map[string]*definition{}
+	for _, text := range all[1:] {
+		d := &definition{text, codeWords(text)}
+		for _, name := range declared(text) {
+			byName[name] = d
+		}
+	}
+	return all[0], byName
+}
+
+// WithPrelude returns the text that Redis runs for the source of a script. Lua creates each
+// function anew in every call, so a script gets only the definitions that it uses, each
+// right before the paragraph that first uses it. A script that returns early does not pay
+// for the rest.
+func WithPrelude(source string) string {
+	parts := []string{preludeStart}
+	var added []*definition
+	var add func(*definition)
+	add = func(d *definition) {
+		added = append(added, d)
+		for _, word := range d.uses {
+			if needed := definitions[word]; needed != nil && !slices.Contains(added, needed) {
+				add(needed)
+			}
+		}
+		parts = append(parts, d.text)
+	}
+	for _, text := range paragraphs(source) {
+		add(&definition{text, codeWords(text)})
+	}
+	return strings.Join(parts, "\n\n")
+}
+
+// paragraphs splits Lua at the empty lines that are outside of any block.
+func paragraphs(source string) (all []string) {
+	for text := range strings.SplitSeq(source, "\n\n") {
+		if strings.HasPrefix(text, " ") {
+			all[len(all)-1] += "\n\n" + text
+		} else {
+			all = append(all, text)
+		}
+	}
+	return all
+}
+
+// declared returns the names that Lua declares outside of any block.
+func declared(source string) (names []string) {
+	for line := range strings.Lines(source) {
+		if rest, ok := strings.CutPrefix(line, "local "); ok {
+			rest, _, _ = strings.Cut(strings.TrimPrefix(rest, "function "), "(")
+			rest, _, _ = strings.Cut(rest, "=")
+			names = append(names, codeWords(rest)...)
+		}
+	}
+	return names
+}
+
+// codeWords returns the lower-case words of Lua outside of comments. A quote is part of its
+// word, so that the field 'lined' is not taken for the function lined.
+func codeWords(source string) (words []string) {
+	for line := range strings.Lines(source) {
+		code, _, _ := strings.Cut(line, "-- ")
+		words = slices.AppendSeq(words, strings.FieldsFuncSeq(code, func(r rune) bool { return (r < 'a' || r > 'z') && r != '_' && r != '\'' }))
+	}
+	return words
+}

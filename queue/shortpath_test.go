@@ -1,0 +1,217 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// twin is one of two namespaces that get the same calls.
+type twin struct {
+	*space
+	short bool // its scripts may take their short paths
+	node  *store.Session
+	jobs  int
+	held  []*Claim
+}
+
+func newTwin(t *testing.T, short bool) *twin {
+	edit := map[string]func(string) string{"exchange": func(text string) string { return strings.Replace(text, "= short()", "= nil", 1) }}
+	if short {
+		edit = nil
+	}
+	s := newSpace(t, redistest.Client(t), "redis-server", edit)
+	s.c.id = "client"
+	return &twin{space: s, short: short, node: s.session("n-1")}
+}
+
+// enqueue stores a job whose id counts as generated, and is the same in both twins.
+func (w *twin) enqueue(kind string, o JobOptions) any {
+	r := Request{Kind: kind, JobOptions: o}
+	w.ok(r.prepare(DefaultMaxPayload))
+	w.jobs++
+	r.ID = fmt.Sprint("j", w.jobs)
+	w.c.sender(q).keysChecked = w.short
+	outcome, err := w.c.sender(q).do(w.ctx, w.c.enqueueOne(&r))
+	w.ok(err)
+	return outcome
+}
+
+// fetch ends the oldest attempts with these errors. With twice it will report the last again.
+func (w *twin) fetch(x store.Fetch, ends []error, twice, poll bool) any {
+	for i, c := range w.held[:min(len(ends), len(w.held))] {
+		x.Settle = append(x.Settle, c.Settle("n", ends[i]))
+	}
+	if !twice {
+		w.held = w.held[len(x.Settle):]
+	}
+	fetch := func() (*store.FetchReply, error) { return w.node.Fetch(w.ctx, q, x) }
+	if poll && len(x.Settle) == 0 {
+		w.wake()
+		fetch = func() (*store.FetchReply, error) { return w.node.Poll(w.ctx, w.c.store, q, x, time.Second) }
+	}
+	r, err := fetch()
+	if err != nil {
+		return err
+	}
+	var claims []Info
+	for _, c := range r.Claims {
+		w.held, claims = append(w.held, c), append(claims, c.Info)
+	}
+	r.Claims = nil
+	slices.Sort(r.Cancel)
+	return fmt.Sprintf("%+v %+v", *r, claims)
+}
+
+// drawCall draws a call. Most are simple, so that short paths are frequent.
+func drawCall(t *rapid.T) func(*twin) any {
+	rarely := func(what string) bool { return rapid.IntRange(0, 9).Draw(t, what) == 5 }
+	switch pick(t, "call", "enqueue", "fetch", "fetch", "enqueue", "fetch", "time", "other") {
+	case "enqueue":
+		kind, o := pick(t, "kind", "a", "b"), JobOptions{Queue: q}
+		if rarely("options") {
+			o.Priority, o.Delay, o.Retention = Priority(pick(t, "priority", 5, 9, 0)), pick(t, "delay", 0, time.Second, time.Hour), pick(t, "retention", 0, time.Hour)
+		}
+		return func(w *twin) any { return w.enqueue(kind, o) }
+	case "fetch":
+		x, ends := store.Fetch{Want: pick(t, "want", 1, 5, 0)}, make([]error, rapid.IntRange(0, 3).Draw(t, "results"))
+		if rarely("limits") {
+			x.Kinds = map[string]int{"a": pick(t, "of a", 0, 1)}
+		}
+		if rarely("fails") {
+			ends = append([]error{pick(t, "error", RetryIn(0, errBroke), Discard(errBroke))}, ends...)
+		}
+		twice, poll := rarely("twice"), rapid.Bool().Draw(t, "poll")
+		return func(w *twin) any { return w.fetch(x, ends, twice, poll) }
+	case "time":
+		d := pick(t, "time", time.Millisecond, time.Second)
+		return func(w *twin) any { w.pass(d); return nil }
+	}
+	return pick(t, "other",
+		func(w *twin) any { return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0)) },
+		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, fmt.Sprint("j", w.jobs))) },
+		func(w *twin) any { return w.c.Limit(w.ctx, q, 1) },
+		func(w *twin) any { return w.c.Pause(w.ctx, q) })
+}
+
+func TestShortPathsDoWhatTheLongOnesDo(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(rt *rapid.T) {
+		short, long, logs := newTwin(t, true), newTwin(t, false), rapid.Bool().Draw(rt, "log")
+		for _, w := range []*twin{short, long} {
+			defer w.rdb.Close()
+			w.ok(w.c.store.KeepLog(w.ctx, q, logs))
+			w.enqueue("a", JobOptions{Queue: q})
+		}
+		for range 40 {
+			call := drawCall(rt)
+			if got, want := fmt.Sprint(call(short)), fmt.Sprint(call(long)); got != want {
+				rt.Fatalf("the reply is\n%s, want\n%s", got, want)
+			}
+			if got, want := short.dump(short.key("wake")), long.dump(long.key("wake")); got != want {
+				rt.Fatalf("wake is %s, want %s", got, want)
+			}
+		}
+		want := long.snapshot()
+		for key, got := range short.snapshot() {
+			if got != want[key] {
+				rt.Fatalf("%s is\n%s, want\n%s", key, got, want[key])
+			}
+		}
+	})
+}
+
+// shortCalls prepare a call that takes a short path, and say how many commands it needs.
+var shortCalls = map[string]struct {
+	commands int
+	prepare  func(s *space, n *store.Session) func() error
+}{
+	"enqueue":            {13, enqueueWith(JobOptions{Queue: q})},
+	"enqueue, priority":  {14, enqueueWith(JobOptions{Queue: q, Priority: Priority(9)})},
+	"enqueue with delay": {13, enqueueWith(JobOptions{Queue: q, Delay: time.Hour})},
+	"claim": {13, func(s *space, n *store.Session) func() error {
+		s.add(JobOptions{})
+		return func() error { _, err := n.Fetch(s.ctx, q, store.Fetch{Want: 5}); return err }
+	}},
+	"complete": {15, func(s *space, n *store.Session) func() error {
+		s.add(JobOptions{})
+		x := store.Fetch{Want: 5, Settle: []*store.Result{s.one(n).Settle("n", nil)}}
+		return func() error { _, err := n.Fetch(s.ctx, q, x); return err }
+	}},
+}
+
+func enqueueWith(o JobOptions) func(*space, *store.Session) func() error {
+	return func(s *space, _ *store.Session) func() error {
+		return func() error { _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: o}); return err }
+	}
+}
+
+// afterOneJob returns a session that has claimed a job. The first calls check all keys.
+func (s *space) afterOneJob() *store.Session {
+	n := s.session("n-1")
+	s.add(JobOptions{})
+	s.one(n)
+	s.ok(s.rdb.Del(s.ctx, s.key("wake")).Err())
+	return n
+}
+
+func TestASingleJobNeedsFewCommands(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	for name, tt := range shortCalls {
+		s := newSpace(t, server.Client(t), "redis-server", nil)
+		call := tt.prepare(s, s.afterOneJob())
+		count := func() int {
+			return int(store.ParseInt(s.rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed")))
+		}
+		before := count()
+		s.ok(call())
+		if got := count() - before - 1; got != tt.commands {
+			t.Errorf("%s: %d commands, want %d", name, got, tt.commands)
+		}
+	}
+}
+
+func TestAShortPathFailsBeforeItsFirstWriteOrNotAtAll(t *testing.T) {
+	t.Parallel()
+	for name, tt := range shortCalls {
+		for _, key := range queueKeys {
+			s := newSpace(t, redistest.Client(t), "redis-server", nil)
+			s.ok(s.c.store.KeepLog(s.ctx, q, true))
+			call := tt.prepare(s, s.afterOneJob())
+			s.ok(s.rdb.Set(s.ctx, s.key(key), "foreign", 0).Err())
+			before := s.snapshot()
+			if err := call(); errors.Is(err, ErrWrongType) {
+				s.unchanged(before)
+			} else if err != nil || key == "jobs" || s.dump(s.key(key)) != before[key] {
+				t.Errorf("%s with a foreign %s: %v", name, key, err)
+			}
+		}
+	}
+}
+
+func TestAFullRedisRefusesOnlyTheShortPathsThatAddAJob(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	for name, tt := range shortCalls {
+		s := newSpace(t, server.Client(t), "redis-server", nil)
+		call := tt.prepare(s, s.afterOneJob())
+		before := s.snapshot()
+		server.Config("maxmemory", "1")
+		err := call()
+		server.Config("maxmemory", "0")
+		if adds := strings.HasPrefix(name, "enqueue"); adds && errors.Is(err, ErrFull) {
+			s.unchanged(before)
+		} else if adds || err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
