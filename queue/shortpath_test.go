@@ -110,6 +110,7 @@ func TestShortPathsDoWhatTheLongOnesDo(t *testing.T) {
 			defer w.rdb.Close()
 			w.ok(w.c.store.KeepLog(w.ctx, q, logs))
 			w.enqueue("a", JobOptions{Queue: q})
+			w.claim(w.node, 0) // only a known session may poll
 		}
 		for range 40 {
 			call := drawCall(rt)
