@@ -347,7 +347,7 @@ func (m *model) claim(session string, want int, room store.Room) (claims []strin
 		return nil
 	}
 	fence, postponed := max(m.fence, m.us-1), int64(0)
-	m.candidates(want, func(id string) bool {
+	take := func(id string) bool {
 		if len(claims) == want {
 			return false
 		}
@@ -377,6 +377,11 @@ func (m *model) claim(session string, want int, room store.Room) (claims []strin
 		j.place, j.token = Active, fmt.Sprint(fence, " ", session)
 		claims = append(claims, id+" "+j.token)
 		return true
-	})
+	}
+	m.candidates(want, take)
+	if len(claims) == 0 && postponed > 0 {
+		postponed = 0
+		m.candidates(want+500, take)
+	}
 	return claims
 }

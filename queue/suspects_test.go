@@ -225,3 +225,16 @@ func TestAPostponedSuspectComesBackBeforeOthers(t *testing.T) {
 		}
 	})
 }
+
+func TestSuspectsWithoutAPlaceDoNotHideTheJobBehindThem(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		for range 10 {
+			s.ok(s.rdb.HSet(s.ctx, s.key("tries"), s.add(JobOptions{}), "0 2 0 0").Err())
+		}
+		s.adds("healthy")
+		if got := ids(s.claim(s.session("n-1"), 1)); got != "healthy" {
+			t.Errorf("claimed %q", got)
+		}
+		s.conserved()
+	})
+}

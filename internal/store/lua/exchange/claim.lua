@@ -36,8 +36,9 @@ local function shorten(wanted, before, taken, stay, closed, gappy)
 end
 
 -- claim gives the session up to k jobs. It returns them as jobs (id body ...), their count
--- and fences, their tries, and the kinds that were passed over.
-local function claim(q, k)
+-- and fences, their tries, and the kinds that were passed over. With far it looks beyond
+-- the first k jobs.
+local function claim(q, k, far)
   local claims, claimed, later_, passed, tries_ = {}, 0, {}, {}, {}
   local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
   if gone then return got end
@@ -47,7 +48,7 @@ local function claim(q, k)
   if k <= 0 then return got end
   local fence = math.max(q.fence, us - 1)
   got.since = int(fence + 1)
-  local left, ahead, looked = {}, gappy and 500 or 0, 0
+  local left, ahead, looked = {}, (gappy or far) and 500 or 0, 0
   for kind, n in string.gmatch(ARGV[7], '(%S+) (%d+)') do left[kind], ahead = tonumber(n), 500 end
   local bounded = next(left) ~= nil
   local wanted, before, stop = candidates(k + ahead)
@@ -91,7 +92,7 @@ local function claim(q, k)
       local at = from + j - 1
       local id, body, record, inline = wanted[at], bodies[j], records[j], at > before and at <= stop
       local kind = bounded and body and match(body, '^%d+ (%S+)')
-      if claimed == k then full = true break end
+      if claimed == k or looked > most then full = true break end
       if inline and gap[id] then
         closed[#closed + 1] = id
       elseif other[j] or given[id] then -- a broken promotion left it twice: it runs once
@@ -116,6 +117,8 @@ local function claim(q, k)
           claims[2 * claimed - 1], claims[2 * claimed] = id, body
           if record then tries_[#tries_ + 1] = claimed; tries_[#tries_ + 1] = record end
           if entry then note(entry, 'claim', id, f, session, attempts(record)) end
+        elseif far then
+          looked = looked + #body
         end
         out[#out + 1] = id
         if not inline then unranked[#unranked + 1] = id end
@@ -132,7 +135,7 @@ local function claim(q, k)
   if q.delayed or q.postponed > 0 then many('ZREM', delayed, out) end
   many('ZADD', delayed, later_) many('HDEL', tries, nobody) many('ZREM', waiting, unranked)
   shorten(wanted, before, math.min(upto, stop) - before, stay, closed, gappy)
-  got.count, got.fence, got.passed = claimed, fence, passed
+  got.count, got.fence, got.passed, got.suspects = claimed, fence, passed, #later_ > 0
   q.running, q.postponed = running + claimed, q.postponed + #later_
   return got
 end

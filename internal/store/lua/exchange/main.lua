@@ -3,4 +3,6 @@ local q = open()
 local verdicts = settle(q)
 promote(q)
 local got = claim(q, k)
+-- Postponed suspects return to the head of the queue, so they could hide the other jobs for ever.
+if got.count == 0 and got.suspects then got = claim(q, k, true) end
 return reply(q, verdicts, got)
