@@ -181,9 +181,14 @@ func (l *leastLife) loses() {
 	_ = l.victim.cmd.Process.Kill()
 	eventually(l.t, patience, "its job ran elsewhere", func() bool { return l.queue("other").Totals.Completed == 1 })
 	l.ok(n.stop())
-	f, err := lock.Look(ctx, l.rdb, l.client.Store().SweeperKey())
-	l.ok(err)
-	l.ok(lock.Remove(ctx, l.rdb, l.client.Store().SweeperKey(), f))
+	eventually(l.t, patience, "the lock is removed", func() bool { // another node may take it in between
+		f, err := lock.Look(ctx, l.rdb, l.client.Store().SweeperKey())
+		l.ok(err)
+		if err = lock.Remove(ctx, l.rdb, l.client.Store().SweeperKey(), f); !errors.Is(err, lock.ErrChanged) {
+			l.ok(err)
+		}
+		return err == nil
+	})
 	eventually(l.t, patience, "somebody sweeps again", func() bool { return l.sweeper() != "" })
 }
 

@@ -66,6 +66,7 @@ func (c checked) Run() int {
 		}
 	}
 	os.Setenv("KELPIE_CONFIG", config.Off) // of this machine's node
+	redistest.SideBySide(4)                // most scripts wait for nodes
 	code := c.m.Run()
 	if code == 0 {
 		if err := goleak.Find(); err != nil {

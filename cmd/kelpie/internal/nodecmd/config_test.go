@@ -152,7 +152,7 @@ func TestAFaultOfAFileHasItsPlace(t *testing.T) {
 		"a word that YAML 1.1 knows":    {"strict: on", `f:1:9: strict "on": must be true or false`},
 		"a setting in capitals":         {"Workers: 3", `f:1:1: Workers: is not a setting; did you mean workers?`},
 		"something else":                {"database: x", `f:1:1: database: is not a setting`},
-		"a flag that is not a setting":     {"config: x", `f:1:1: config: is not a setting`},
+		"a flag that is not a setting":  {"config: x", `f:1:1: config: is not a setting`},
 		"a hidden flag":                 {"chaos: x", `f:1:1: chaos: is not a setting`},
 		"help":                          {"help: true", `f:1:1: help: is not a setting`},
 		"a merge":                       {"<<: {workers: 3}", `f:1:1: this is not a setting`},
