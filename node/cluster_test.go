@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -76,6 +77,14 @@ func twoQueues() []Queue {
 type started struct {
 	*Node
 	stop func() error // drains and returns what Run returned
+}
+
+// ready is Node.ready for tests, which may ask before Run has opened its connections.
+func (s *started) ready() error {
+	if !s.redisReady.Load() {
+		return errors.New("the node has not started yet")
+	}
+	return s.Node.ready()
 }
 
 // counted is the sum of a counter over its labels.
