@@ -272,7 +272,7 @@ func (s *session) info() []byte {
 	b, _ := json.Marshal(queue.NodeInfo{ // plain fields: cannot fail
 		Name: n.cfg.Name, Session: s.id, Version: n.cfg.Version, Gossip: n.gossipAddr(), HTTP: n.httpAddr(),
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
-		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()),
+		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
 	})
 	return b
 }

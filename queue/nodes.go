@@ -32,6 +32,10 @@ type NodeInfo struct {
 	// no handler for. Nodes of the first release do not report it.
 	Unserved map[string][]string `json:"unserved,omitempty"`
 
+	// MinorFormat is the newest minor version of the data that the node knows. With 0 it fires no
+	// schedules and ignores JobOptions.Expires.
+	MinorFormat int `json:"minor_format,omitempty"`
+
 	Sweeper      bool          `json:"-"` // it holds the lock
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock

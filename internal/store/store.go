@@ -180,6 +180,9 @@ func (c *Store) Now(ctx context.Context) (time.Time, error) {
 // Versions in doc.go for what each of them allows.
 const FormatVersion = "1"
 
+// MinorFormat is the newest minor version that this program writes. ARCHITECTURE.md lists them.
+const MinorFormat = 1
+
 // CheckFormat returns ErrFormat if another major version wrote the data, which this program
 // must then leave unchanged. A client calls it before its first command to a queue, after each
 // broken connection and once a minute.

@@ -81,6 +81,17 @@ local function lined(id, body, fifo, gaps)
   return body and class(body) == usual and call('LLEN', fifo) > 0 and call('SISMEMBER', gaps, id) == 0
 end
 
+-- whereabouts returns the key that has a job which has not ended: 'active', 'waiting',
+-- 'delayed' or 'fifo', and its score in delayed. It returns nothing for any other id.
+local function whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
+  if call('HEXISTS', jobs, id) == 0 then return end
+  if call('HEXISTS', active, id) == 1 then return 'active' end
+  local score = call('ZSCORE', delayed, id)
+  if score then return 'delayed', tonumber(score) end
+  if call('ZSCORE', waiting, id) then return 'waiting' end
+  if not (call('ZSCORE', completed, id) or call('ZSCORE', dead, id) or call('ZSCORE', cancelled, id)) then return 'fifo' end
+end
+
 -- ring pushes the wake token of the queue if there is none and a job can be claimed. A
 -- gap counts as a job, so that a claim drops it.
 local function ring(waiting, fifo, wake, paused, limit, active)

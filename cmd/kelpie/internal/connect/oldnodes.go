@@ -1,0 +1,26 @@
+package connect
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// WarnOfOldNodes names the live nodes of the first release, and says what they do with a newer
+// feature. It prints nothing if this user of Redis may not list nodes.
+func WarnOfOldNodes(ctx context.Context, w io.Writer, c *queue.Client, effect string) {
+	nodes, _ := c.Nodes(ctx)
+	var old []string
+	for _, n := range nodes {
+		if n.Workers > 0 && n.MinorFormat == 0 { // without workers it has not described itself yet
+			old = append(old, cli.OneLine(n.Name))
+		}
+	}
+	if len(old) > 0 {
+		fmt.Fprintf(w, "kelpie: warning: nodes of an older release %s: %s\n", effect, strings.Join(old, ", "))
+	}
+}
