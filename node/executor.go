@@ -40,6 +40,11 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 		return
 	}
 	node := x.session.node
+	if result := c.Expired(node.cfg.Name); result != nil {
+		x.add(result)
+		x.releaseSlot(c)
+		return
+	}
 	h := node.handlers[c.Kind]
 	if h == nil && c.Broken() == nil {
 		node.metrics.unserved(c)

@@ -330,6 +330,8 @@ func (f *fetcher) logOutcome(s *store.Result) {
 	case store.OutcomeDead:
 		f.log.Error().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).
 			Str("error", errorLine(s.Err)).Msg("failed, dead")
+	case store.OutcomeExpire:
+		f.log.Warn().Str("job", c.ID).Str("kind", c.Kind).Msg("expired, cancelled without a start")
 	case store.OutcomeRelease, store.OutcomeSnooze:
 		f.log.Info().Str("job", c.ID).Str("kind", c.Kind).Stringer("outcome", s.Verb).Msg("handed back, no attempt spent")
 	}

@@ -280,7 +280,7 @@ func (s sample) queue(q queue.QueueInfo) {
 	t := q.Totals
 	for move, n := range map[string]int64{
 		"enqueued": t.Enqueued, "completed": t.Completed, "failed": t.Failed, "retried": t.Retried, "stalled": t.Stalled,
-		"dead": t.Dead, "cancelled": t.Cancelled, "removed": t.Removed, "stale": t.Stale, "promoted": t.Promoted, "revived": t.Revived,
+		"dead": t.Dead, "cancelled": t.Cancelled, "expired": t.Expired, "removed": t.Removed, "stale": t.Stale, "promoted": t.Promoted, "revived": t.Revived,
 		"dropped": t.Dropped, "orphans": t.Orphans, "strays": t.Strays, "claimed": t.Claimed,
 	} {
 		s.counter(queueMoves, n, q.Name, move)

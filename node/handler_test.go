@@ -308,3 +308,27 @@ func TestRemovalsAgainstClaims(t *testing.T) {
 		t.Errorf("%d bodies for %d jobs that are kept", n, q.Completed)
 	}
 }
+
+func TestAnExpiredJobIsCancelledWithoutAStart(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	o := queue.JobOptions{At: time.Now().Add(-time.Hour), Expires: time.Minute, Retention: time.Hour, Unique: "key"}
+	late := []string{h.enqueue("note", "late", o), h.enqueue("no-handler", "late", o)}
+	h.start(h.config("n1"), func(n *Node) {
+		n.handle("note", func(_ context.Context, c *queue.Claim) error {
+			if string(c.Payload) == "late" {
+				t.Error("an expired job has started")
+			}
+			return nil
+		})
+	})
+	eventually(t, patience, "both have expired", func() bool { return h.queue("default").Totals.Expired == 2 })
+	for _, id := range late {
+		if r := h.job(id); r.State != queue.Cancelled || r.Attempts != 0 || len(r.Errors) != 1 || r.Errors[0].Reason != queue.ReasonExpired {
+			t.Errorf("%+v", r)
+		}
+	}
+	o.Expires = 2 * time.Hour
+	h.enqueue("note", "in time", o)
+	eventually(t, patience, "the next job with the key is completed", func() bool { return h.completed() == 1 })
+}

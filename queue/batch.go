@@ -48,6 +48,9 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 	keys := l.keysNeeded(f)
 	f.args = append(f.args[:0], l.head[:3+keys]...)
 	f.args[2] = keys
+	if f.hasUnique() {
+		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue)
+	}
 	f.args = append(f.args, l.c.id, l.seq, age)
 	if s == store.EnqueueScript {
 		f.args = appendJobs(f.args, f.commands)
@@ -64,7 +67,7 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 // and after an error a job takes the long one, so that producers notice a broken queue.
 func (l *sender) keysNeeded(f *batch) int {
 	m := f.commands[0]
-	if len(f.commands) > 1 || len(m.jobs) != 1 || m.jobs[0].chosen {
+	if len(f.commands) > 1 || len(m.jobs) != 1 || m.jobs[0].chosen || m.unique {
 		return len(m.script.Keys)
 	}
 	switch r := &m.jobs[0]; {
@@ -189,9 +192,12 @@ func (c *Client) giveBack(m *command) {
 
 // copyPayloads sums up the jobs and copies their payloads.
 func (m *command) copyPayloads() {
-	m.items, m.bytes, m.replicas = len(m.jobs), 0, 0
+	m.items, m.bytes, m.replicas, m.unique = len(m.jobs), 0, 0, false
 	for i := range m.jobs {
 		m.bytes += len(m.jobs[i].Payload)
+		if key := m.jobs[i].Unique; key != "" {
+			m.bytes, m.unique = m.bytes+32+2*len(key), true // enough for the encoded key
+		}
 		m.replicas = max(m.replicas, m.jobs[i].WaitReplicas)
 	}
 	if cap(m.payloads) < m.bytes {
@@ -200,6 +206,9 @@ func (m *command) copyPayloads() {
 	m.payloads = m.payloads[:0]
 	for i := range m.jobs {
 		from := len(m.payloads)
+		if r := &m.jobs[i]; r.Unique != "" { // the end of the header, so that jobs with different keys share their terms
+			m.payloads = append(store.AppendUniqueKey(append(m.payloads, " u"...), r.Kind, r.Unique), '\n')
+		}
 		m.payloads = append(m.payloads, m.jobs[i].Payload...)
 		m.jobs[i].Payload = m.payloads[from:]
 	}
@@ -254,6 +263,12 @@ func (r *Request) terms() string {
 	if s := r.Backoff.String(); s != "" {
 		b = append(append(b, " b"...), s...)
 	}
+	if r.Expires > 0 {
+		b = strconv.AppendInt(append(b, " x"...), store.Millis(r.Expires), 10)
+	}
+	if r.Unique != "" {
+		b = r.appendPolicy(b)
+	}
 	return string(b)
 }
 
@@ -261,5 +276,6 @@ func (r *Request) terms() string {
 func (r *Request) sameTerms(o *Request) bool {
 	return r.Kind == o.Kind && r.MaxAttempts == o.MaxAttempts && *r.Priority == *o.Priority && r.chosen == o.chosen &&
 		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff &&
-		r.Delay == o.Delay && r.At.Equal(o.At)
+		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires &&
+		(r.Unique == "") == (o.Unique == "") && r.UniqueFor == o.UniqueFor && r.UniqueWhile == o.UniqueWhile && r.OnDuplicate == o.OnDuplicate
 }

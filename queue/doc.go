@@ -16,6 +16,8 @@
 // The job is stored when Enqueue returns without an error. After ErrUnknown it may be
 // stored. If you chose its id (JobOptions.ID), you can safely call Enqueue again.
 // JobOptions.Delay runs a job later. EnqueueMany and EnqueueAll enqueue many jobs.
+// JobOptions.Unique refuses, debounces or throttles jobs with the same key. Client.SetSchedule
+// enqueues a job by a cron expression.
 //
 // # Run
 //

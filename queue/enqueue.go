@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strings"
 	"sync"
 
 	"github.com/google/uuid"
@@ -26,6 +27,8 @@ type Request struct {
 type Result struct {
 	ID  string // also with an error, if the job had an id already
 	Err error
+
+	Replaced bool // no new job was stored: job ID had the unique key, and got the new content
 }
 
 // Enqueue adds one job and returns its id once Redis has stored it. If Redis does not
@@ -33,6 +36,7 @@ type Result struct {
 // stored if there is no error. The errors mean:
 //
 //   - ErrExists: a job with the chosen id exists already. Nothing was stored.
+//   - ErrDuplicate: the job with the returned id has the unique key. Nothing was stored.
 //   - ErrUnknown: the job may be stored. If you chose its id, you can safely call Enqueue
 //     again until 10 minutes after the job's end.
 //   - ErrUnconfirmed: the job is stored, but on fewer replicas than wanted.
@@ -43,8 +47,9 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 	}
 	m := c.enqueueOne(&r)
 	outcomes, err := c.sender(r.Queue).do(ctx, m)
+	result := m.result(0, outcomes, err)
 	c.giveBack(m)
-	return r.ID, verdict(&r, outcomes, err)
+	return result.ID, result.Err
 }
 
 // EnqueueMany adds jobs and returns a result for each, in the same order. Jobs of one
@@ -114,7 +119,7 @@ func (c *Client) chunk(requests []Request, at []int, results []Result) (chunk, [
 			return k, at[n:]
 		}
 		err := r.prepare(c.opts.MaxPayload)
-		results[i] = Result{r.ID, err}
+		results[i] = Result{ID: r.ID, Err: err}
 		if err == nil {
 			k.bytes += len(r.Payload)
 			k.jobs, k.at = append(k.jobs, r), append(k.at, i)
@@ -130,7 +135,7 @@ func (k *chunk) finish(ctx context.Context, results []Result) {
 		outcomes, err = k.sender.await(ctx, k.command)
 	}
 	for j, i := range k.at {
-		results[i].Err = verdict(&k.jobs[j], outcomes[min(j, len(outcomes)):], err)
+		results[i] = k.command.result(j, outcomes, err)
 	}
 }
 
@@ -156,19 +161,31 @@ func (r *Request) prepare(maxPayload int) error {
 	return nil
 }
 
-// verdict returns the error of a request. Its outcome is the first letter of outcomes.
-func verdict(r *Request, outcomes string, err error) error {
-	var short *store.UnconfirmedError
-	switch {
-	case err != nil && !errors.As(err, &short):
-	case outcomes != "" && outcomes[0] == 'E':
+// result returns the result of job i, from what await has returned for its command.
+func (m *command) result(i int, outcomes string, err error) Result {
+	r, outcome := &m.jobs[i], byte(0)
+	if i < len(outcomes) {
+		outcome = outcomes[i]
+	}
+	result := Result{ID: r.ID, Replaced: outcome == 'R'}
+	if outcome == 'D' || outcome == 'R' {
+		result.ID = m.owners[i]
+	}
+	switch short, unconfirmed := errors.AsType[*store.UnconfirmedError](err); {
+	case m.unique && err != nil && strings.Contains(err.Error(), "NOPERM"):
+		err = fmt.Errorf("%w: %w", store.ErrUniqueNotAllowed, err)
+	case err != nil && !unconfirmed:
+	case outcome == 'E':
 		err = ErrExists
+	case outcome == 'D':
+		err = ErrDuplicate
 	case err != nil && r.WaitReplicas > short.Have: // others of the batch may have wanted more
 		err = fmt.Errorf("%w: %d of %d replicas have it", ErrUnconfirmed, short.Have, r.WaitReplicas)
 	default:
-		return nil
+		return result
 	}
-	return store.Wrap("enqueue", r.Queue, r.ID, err)
+	result.Err = store.Wrap("enqueue", r.Queue, result.ID, err)
+	return result
 }
 
 // Limits of the jobs that EnqueueAll has read but not yet reported. They hold two batches,
@@ -291,12 +308,11 @@ func (one streamed) known() bool { return one.sent == nil || len(one.sent.done) 
 
 func (s *stream) result(one streamed) Result {
 	if one.sent == nil {
-		return Result{one.id, one.err}
+		return Result{ID: one.id, Err: one.err}
 	}
 	outcomes, err := one.sender.await(s.ctx, one.sent)
-	err = verdict(&one.sent.jobs[0], outcomes, err)
-	s.c.giveBack(one.sent)
-	return Result{one.id, err}
+	defer s.c.giveBack(one.sent)
+	return one.sent.result(0, outcomes, err)
 }
 
 // drop abandons the jobs whose results the caller has not taken.

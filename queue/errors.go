@@ -8,6 +8,7 @@ var (
 	ErrBadInput    = store.ErrBadInput    // a value breaks a rule; nothing was sent
 	ErrTooLarge    = store.ErrTooLarge    // the payload is over Options.MaxPayload; nothing was sent
 	ErrExists      = store.ErrExists      // a job with this id exists; nothing was stored
+	ErrDuplicate   = store.ErrDuplicate   // another job has the key JobOptions.Unique; nothing was changed
 	ErrUnknown     = store.ErrUnknown     // no reply came: the command may have been applied
 	ErrUnconfirmed = store.ErrUnconfirmed // stored, but on fewer replicas than wanted
 	ErrNoJob       = store.ErrNoJob       // the job has completed, was removed or never existed

@@ -62,6 +62,7 @@ const (
 	ReasonRefused     = store.ReasonRefused     // the handler returned Discard
 	ReasonUndecodable = store.ReasonUndecodable // the payload cannot be decoded
 	ReasonStalled     = store.ReasonStalled     // the node died
+	ReasonExpired     = store.ReasonExpired     // JobOptions.Expires had passed; the job is cancelled
 )
 
 // Reasons lists all reasons of a Failure.

@@ -31,7 +31,7 @@ var MaxDue = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
 // any case.
 type JobOptions struct {
 	Queue        string        // default "default"
-	ID           string        // must be unique: a second job with it is refused until 10 minutes after the first one ended. Do not use it for recurring work. Default: a UUIDv7
+	ID           string        // must be unique: a second job with it is refused until 10 minutes after the first one ended. For recurring work use Unique. Default: a UUIDv7
 	Delay        time.Duration // how long after it is stored the job is due; default 0
 	At           time.Time     // when the job is due, by Redis's clock; not with Delay
 	Priority     *int          // 0 to 9, 9 runs first; write queue.Priority(3); default 5
@@ -40,6 +40,18 @@ type JobOptions struct {
 	Timeout      time.Duration // of one attempt; default 30 min
 	Retention    time.Duration // how long a completed or cancelled job is kept, at least 10 min with an ID; default 0
 	WaitReplicas int           // replicas that must have the job before Enqueue returns; default none
+
+	// Expires cancels the job if an attempt would start more than this long after its first
+	// due time. It does not stop a handler that runs. Default: never.
+	Expires time.Duration
+
+	// Unique is a key of up to 512 bytes. One job of a kind and queue holds it, until that job
+	// completes, is dead or is cancelled. OnDuplicate says what happens to the next job with
+	// this key. A unique job cannot have an ID.
+	Unique      string
+	UniqueFor   time.Duration // holds the key at least so long after the enqueue (throttle); at most a year
+	UniqueWhile State         // Waiting: the job holds the key only until its first attempt starts
+	OnDuplicate Duplicate     // default DuplicateRefuse
 }
 
 // Priority returns p for JobOptions.Priority, where nil is the default and 0 the
@@ -67,6 +79,11 @@ func (o *JobOptions) apply(over *JobOptions) {
 	override(&o.Timeout, over.Timeout)
 	override(&o.Retention, over.Retention)
 	override(&o.WaitReplicas, over.WaitReplicas)
+	override(&o.Expires, over.Expires)
+	override(&o.Unique, over.Unique)
+	override(&o.UniqueFor, over.UniqueFor)
+	override(&o.UniqueWhile, over.UniqueWhile)
+	override(&o.OnDuplicate, over.OnDuplicate)
 	if over.Delay != 0 && over.At.IsZero() {
 		o.At = time.Time{}
 	}
@@ -121,11 +138,13 @@ func (o *JobOptions) check() error {
 		return fmt.Errorf("timeout %v: must be 1ms to 100 years%w", o.Timeout, store.BadInput)
 	case o.Retention < 0 || o.Retention > store.MaxDelay:
 		return fmt.Errorf("retention %v: must be 0 to 100 years%w", o.Retention, store.BadInput)
+	case o.Expires < 0 || o.Expires > store.MaxDelay:
+		return fmt.Errorf("expires %v: must be 0 to 100 years%w", o.Expires, store.BadInput)
 	case o.WaitReplicas < 0 || o.WaitReplicas > math.MaxInt16:
 		return fmt.Errorf("wait replicas %d: must be 0 to %d%w", o.WaitReplicas, math.MaxInt16, store.BadInput)
 	}
 	o.Priority = &priorities[*o.Priority]
-	return store.CheckBackoff(o.Backoff)
+	return cmp.Or(o.checkUnique(), store.CheckBackoff(o.Backoff))
 }
 
 // Record is all that Redis knows about a job.
@@ -151,6 +170,8 @@ type Record struct {
 	Holder          string    // session that runs it, while active
 	Fence           int64     // of the current attempt
 	Broken          string    // why the stored body cannot be read
+	Unique          string    // the key that it was enqueued with
+	ExpiresAt       time.Time // no attempt starts after it; zero: never
 }
 
 // Job returns one job of a queue. ErrNoJob: it has completed, was removed or never
@@ -170,12 +191,15 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 	r := Record{
 		ID: id, Queue: queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		Timeout: h.Timeout, Retention: h.Retention, Backoff: h.Backoff,
-		Payload: payload, PayloadSize: len(payload),
+		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(),
 	}
 	if err != nil {
 		r.Broken, r.Payload, r.PayloadSize = err.Error(), body, len(body)
 	} else {
 		r.EnqueuedAt, r.DueAt = time.UnixMilli(h.Enqueued).UTC(), time.UnixMilli(h.DueAt()).UTC()
+	}
+	if err == nil && h.Expires > 0 {
+		r.ExpiresAt = r.DueAt.Add(h.Expires)
 	}
 	if tried != "" {
 		t := store.ParseHistory(tried)

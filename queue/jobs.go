@@ -306,10 +306,10 @@ func (c *Client) locate(ctx context.Context, queue string, s State, ids []string
 		case s:
 			p.ids = append(p.ids, match{id: id, token: where.Token, score: where.Score})
 		case "":
-			p.failed = append(p.failed, Result{id, store.Wrap("look", queue, id, ErrNoJob)})
+			p.failed = append(p.failed, Result{ID: id, Err: store.Wrap("look", queue, id, ErrNoJob)})
 		default:
 			err := fmt.Errorf("%w: the job is %s", ErrWrongState, where.State)
-			p.failed = append(p.failed, Result{id, store.Wrap("look", queue, id, err)})
+			p.failed = append(p.failed, Result{ID: id, Err: store.Wrap("look", queue, id, err)})
 		}
 	}
 	return p, nil

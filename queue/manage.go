@@ -52,6 +52,7 @@ const RetryBatch = 100
 
 // Retry moves dead jobs back to waiting and gives them all their attempts again. It
 // returns a result for each job. ErrNoJob: the queue has no dead job with this id.
+// ErrDuplicate: a job that has not ended has its unique key.
 func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result {
 	results := make([]Result, 0, len(ids))
 	err := CheckName("queue", queue)
@@ -60,7 +61,7 @@ func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result
 	}
 	if err != nil {
 		for _, id := range ids {
-			results = append(results, Result{id, store.Wrap("revive", queue, id, err)})
+			results = append(results, Result{ID: id, Err: store.Wrap("revive", queue, id, err)})
 		}
 		return results
 	}
@@ -80,6 +81,8 @@ func (c *Client) retryBatch(ctx context.Context, queue string, ids []string) (re
 			r.Err = store.Wrap("revive", queue, id, err)
 		case outcomes[i] == 'L':
 			return results
+		case outcomes[i] == 'D':
+			r.Err = store.Wrap("revive", queue, id, ErrDuplicate)
 		case outcomes[i] != 'O':
 			r.Err = store.Wrap("revive", queue, id, ErrNoJob)
 		}

@@ -93,6 +93,9 @@ func enqueuesInEveryWay(t *testing.T, c, all *Client) {
 		t.Fatal(err)
 	}
 	enqueue(JobOptions{}, "another")
+	for _, delay := range []time.Duration{0, time.Hour, 0} {
+		enqueue(JobOptions{Unique: "key", UniqueWhile: Waiting, OnDuplicate: DuplicateReplace, Delay: delay}, "")
+	}
 	for _, r := range c.EnqueueMany(ctx, []Request{{Kind: "k", JobOptions: JobOptions{Queue: q}}, {Kind: "k", JobOptions: JobOptions{Queue: "other"}}}) {
 		if r.Err != nil {
 			t.Error(r.Err)
@@ -126,7 +129,7 @@ func TestTheUserOfApplicationsHasTheKeysOfAnEnqueue(t *testing.T) {
 		}
 	}
 	keys := store.Keys{Prefix: "p"}
-	want := append(keys.List("*", store.EnqueueScript.Keys), keys.Shared("format"), keys.Shared("queues"))
+	want := append(keys.List("*", slices.Concat(store.EnqueueScript.Keys, store.EnqueueScript.Optional)), keys.Shared("format"), keys.Shared("queues"))
 	if !slices.Equal(have, want) {
 		t.Errorf("deploy/users.acl has the keys\n%v\nfor the user enqueue, who needs\n%v", have, want)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,12 +31,13 @@ type sender struct {
 	busy    bool // a goroutine sends
 
 	// only the sending goroutine uses these
-	seq          int64
-	registeredAt time.Time     // when the queue was put into the registry; zero: not yet, or another Redis may answer
-	checkedAt    time.Time     // when the format was checked; zero as above
-	keysChecked  bool          // a single job has had all keys checked since registeredAt
-	sent         *store.Script // the last one
-	head         []any         // the start of its commands
+	seq           int64
+	registeredAt  time.Time     // when the queue was put into the registry; zero: not yet, or another Redis may answer
+	checkedAt     time.Time     // when the format was checked; zero as above
+	keysChecked   bool          // a single job has had all keys checked since registeredAt
+	uniqueAllowed bool          // Redis has accepted unique jobs; until then they share no batch, since its user may lack the rights
+	sent          *store.Script // the last one
+	head          []any         // the start of its commands
 }
 
 // command is the request of one caller. When done has a value, outcomes and err belong to
@@ -49,10 +51,12 @@ type command struct {
 
 	jobs     []Request // that it stores, if it does
 	payloads []byte    // of jobs, one behind the other
+	unique   bool      // one of jobs has a unique key
 
 	gone     atomic.Bool // the caller has left
 	done     chan struct{}
 	outcomes string
+	owners   []string // by job: the id that holds its key, if it is a duplicate
 	err      error
 }
 
@@ -165,6 +169,9 @@ func (l *sender) fill(f *batch) bool {
 		if n > 0 && (m.script != first.script || m.items == 0 || first.items == 0 || items > batchItems || bytes > store.MaxBatchBytes) {
 			break
 		}
+		if m.unique != first.unique && !l.uniqueAllowed {
+			break
+		}
 		n++
 	}
 	f.commands = append(f.commands, l.waiting[:n]...)
@@ -177,6 +184,11 @@ func (l *sender) fill(f *batch) bool {
 // outcome is known, patience ends or every caller has left.
 func (l *sender) send(f *batch) {
 	outcomes, err := l.decide(f)
+	owners := ""
+	if f.hasUnique() {
+		outcomes, owners, _ = strings.Cut(outcomes, " ")
+		l.uniqueAllowed = outcomes != ""
+	}
 	for _, m := range f.commands {
 		m.err = err
 		if n := m.items; err == nil || outcomes != "" {
@@ -188,6 +200,9 @@ func (l *sender) send(f *batch) {
 				n = len(outcomes)
 			}
 			m.outcomes, outcomes = outcomes[:n], outcomes[n:]
+		}
+		if owners != "" {
+			owners = m.takeOwners(owners)
 		}
 		m.done <- struct{}{} // the caller's from here on
 	}

@@ -18,6 +18,7 @@ const (
 	auditPace     = auditTurn / 5    // time per queue: a larger round is followed by a longer pause
 	auditsAtOnce  = 10               // queues
 	trimsAtOnce   = 5                // queues trimmed in one call; Redis serves nobody else meanwhile
+	keysPerTrim   = 12_000           // an audit trims once for so many unique keys, which checks all of them in 10 minutes
 	trimBatch     = 100              // jobs that one Trim can delete from a list
 )
 
@@ -28,6 +29,7 @@ type auditTasks struct {
 	audit    time.Time // when to survey, repair and trim it next
 	trim     bool      // there may be something to trim
 	full     bool      // the last trim could not take everything
+	trims    int       // since the last audit
 	cursor   store.TrimCursor
 }
 
@@ -88,7 +90,7 @@ func (a *auditor) due(now time.Time) []string {
 	slices.SortStableFunc(due, func(p, q string) int { return a.tasks[p].audit.Compare(a.tasks[q].audit) })
 	due = due[:min(len(due), auditsAtOnce)]
 	for _, q := range due {
-		a.tasks[q].audit, a.tasks[q].trim = now.Add(auditEvery), true
+		a.tasks[q].audit, a.tasks[q].trim, a.tasks[q].trims = now.Add(auditEvery), true, 0
 	}
 	return due
 }
@@ -228,7 +230,8 @@ func (a *auditor) trimmed(q string, got store.Trimmed) {
 	c := a.tasks[q]
 	c.cursor = got.Next
 	c.full = max(got.Forgotten, got.Swept) >= trimBatch || got.Excess > 0 // if jobs are large, a trim drops few
-	c.trim = c.full
+	c.trims++
+	c.trim = c.full || c.trims*keysPerTrim < got.UniqueKeys
 	a.s.count.forgotten.Add(int64(max(got.Forgotten-len(got.Dropped), 0)))
 	a.s.count.dropped.Add(int64(len(got.Dropped)))
 	if len(got.Dropped) > 0 {

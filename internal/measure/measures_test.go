@@ -107,6 +107,7 @@ func TestDrainTakesEachShape(t *testing.T) {
 		"nodes that share the workers": {func(o *Options) { o.Nodes = 3 }, "drain, 1 process of 3 nodes, 8 workers"},
 		"many queues":                  {func(o *Options) { o.Queues = 7 }, "drain, 1 process, 8 workers, 7 queues"},
 		"jobs that are kept":           {func(o *Options) { o.Retention = time.Minute }, "drain, 1 process, 8 workers, kept for 1m0s"},
+		"unique keys":                  {func(o *Options) { o.Unique = true }, "drain, 1 process, 8 workers"},
 		"a backlog":                    {func(o *Options) { o.Backlog = 100 }, "drain, 1 process, 8 workers, 100 more waiting"},
 		"a longer way":                 {func(o *Options) { o.RTT = time.Millisecond; o.Processes = 1 }, "drain, 1 process, 8 workers, 1ms further away"},
 	} {

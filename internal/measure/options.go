@@ -37,6 +37,8 @@ type Options struct {
 	Backlog   int `json:"backlog"`   // jobs that wait besides in enqueue* and drain; default 0
 	Far       int `json:"far"`       // jobs due in a year, besides, in lateness; default 500,000, negative: none
 
+	Unique bool `json:"unique"` // each job without a delay has a unique key of its own
+
 	Spread    time.Duration `json:"spread_ns"`    // over which the due times of lateness lie; default 5 s
 	Watch     time.Duration `json:"watch_ns"`     // how long idle and trickle measure; default 10 s, in which a node does all its periodic work
 	Retention time.Duration `json:"retention_ns"` // of completed jobs in drain; default 0: they are dropped at once

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -163,6 +164,9 @@ func (r *round) requests(n int, options func(n int) queue.JobOptions) []queue.Re
 // send numbers the jobs from from on, and enqueues them with one call.
 func (r *round) send(ctx context.Context, client *queue.Client, l *ledger, requests []queue.Request, from int) (err error) {
 	for i := range requests {
+		if r.o.Unique && requests[i].Delay == 0 {
+			requests[i].Unique = "customer:" + strconv.Itoa(from+i)
+		}
 		if r.decode || r.other != nil {
 			requests[i].Payload = jsonPayload(from+i, r.o.Payload)
 		} else {

@@ -28,7 +28,7 @@ type Failure struct {
 	Attempt int
 	At      time.Time
 	Node    string
-	Reason  string // failed, timeout, panic, refused, undecodable or stalled
+	Reason  string // failed, timeout, panic, refused, undecodable, stalled or expired
 	Error   string
 }
 
@@ -40,10 +40,11 @@ const (
 	ReasonRefused     = "refused" // the handler returned Discard
 	ReasonUndecodable = "undecodable"
 	ReasonStalled     = "stalled"
+	ReasonExpired     = "expired"
 )
 
 // Reasons lists all of them.
-var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled}
+var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled, ReasonExpired}
 
 // AttemptHistory is the parsed record of a job's earlier attempts.
 type AttemptHistory struct {
@@ -63,14 +64,19 @@ func ParseHistory(s string) (t AttemptHistory) {
 	return t
 }
 
-// failed returns the value after one more failure; "@" stands for the time.
+// failed returns the value after one more failure.
 func (t AttemptHistory) failed(node, reason, text string) string {
-	quoted, _ := json.Marshal(clean(text)) // cannot fail for a string
-	attempt := t.Spent + 1
-	line := fmt.Sprintf("@ %d %s %s %s", attempt, node, reason, quoted)
-	t.lines = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...)
-	t.Spent, t.Errors, t.NoHandler = attempt, t.Errors+1, 0
+	t = t.with(node, reason, text)
+	t.Spent, t.NoHandler = t.Spent+1, 0
 	return t.String()
+}
+
+// with adds an error of the current attempt; "@" stands for the time.
+func (t AttemptHistory) with(node, reason, text string) AttemptHistory {
+	quoted, _ := json.Marshal(clean(text)) // cannot fail for a string
+	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, node, reason, quoted)
+	t.lines, t.Errors = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...), t.Errors+1
+	return t
 }
 
 // unservedOnce returns the value after a node without a handler had the job.

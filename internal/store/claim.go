@@ -22,6 +22,7 @@ const (
 	OutcomeSnooze    Outcome = 'S'
 	OutcomeRelease   Outcome = 'L'
 	OutcomeNoHandler Outcome = 'U'
+	OutcomeExpire    Outcome = 'E'
 )
 
 // outcomes has the name of each Outcome, and where the job is after it.
@@ -35,6 +36,7 @@ var outcomes = map[Outcome]struct {
 	OutcomeSnooze:    {"snoozed", Delayed},
 	OutcomeRelease:   {"released", Waiting},
 	OutcomeNoHandler: {"unserved", Delayed},
+	OutcomeExpire:    {"expired", Cancelled},
 }
 
 func (v Outcome) String() string { return cmp.Or(outcomes[v].name, "unknown") }
@@ -45,10 +47,11 @@ func (v Outcome) State() State { return outcomes[v].state }
 // Claim is one attempt of a job that this session has claimed. It ends with one Result.
 type Claim struct {
 	Info
-	token  string
-	header Header
-	tries  AttemptHistory
-	broken error // the body cannot be read
+	token   string
+	header  Header
+	tries   AttemptHistory
+	expired bool  // at the time of the claim
+	broken  error // the body cannot be read
 }
 
 // Stalls returns how many nodes died with this job so far.
@@ -98,7 +101,7 @@ func (s *Result) Claim() *Claim { return s.claim }
 // leaves no record, and that would run again if its node died first.
 func (s *Result) MayWait() bool {
 	keep, _ := s.claim.header.KeepFor()
-	return s.Verb == OutcomeComplete && keep == 0 && s.claim.Attempt < s.claim.MaxAttempts && s.claim.Stalls() == 0
+	return s.Verb == OutcomeComplete && keep == 0 && s.claim.header.Unique == "" && s.claim.Attempt < s.claim.MaxAttempts && s.claim.Stalls() == 0
 }
 
 // TriesAfter returns the value that a result writes to the hash tries, or "". It is for tests.
@@ -118,6 +121,16 @@ func (c *Claim) Unserved() *Result {
 	return &Result{Verb: OutcomeNoHandler, Delay: d, claim: c, tries: c.tries.unservedOnce()}
 }
 
+var errExpired = errors.New("the job expired before this attempt could start")
+
+// Expired returns the result of a job whose handler must not start any more, or nil.
+func (c *Claim) Expired(node string) *Result {
+	if !c.expired {
+		return nil
+	}
+	return &Result{Verb: OutcomeExpire, claim: c, tries: c.tries.with(node, ReasonExpired, errExpired.Error()).String()}
+}
+
 // Settle turns the return value of a handler into a result. It also computes the delay
 // before the next attempt. node is the name in the record of a failure.
 func (c *Claim) Settle(node string, err error) *Result {
@@ -127,6 +140,8 @@ func (c *Claim) Settle(node string, err error) *Result {
 	o, _ := errors.AsType[*handlerResult](err)
 	reason := ReasonFailed
 	switch {
+	case err == errExpired && c.expired:
+		return c.Expired(node)
 	case o != nil && o.verb == OutcomeSnooze:
 		return &Result{Verb: OutcomeSnooze, Delay: min(o.delay, MaxDelay), claim: c}
 	case o != nil && o.verb == OutcomeDead:
@@ -200,7 +215,13 @@ func Fit(all []*Result) int {
 
 // args appends the result as arguments of the exchange script. Pointers avoid a copy of the
 // strings.
-func (s *Result) args(to []any) []any { return append(to, &s.claim.ID, &s.claim.token, s.act()) }
+func (s *Result) args(to []any) []any {
+	act := s.act()
+	if key := s.claim.header.Unique; key != "" {
+		act = "#" + key.hash() + act.(string)
+	}
+	return append(to, &s.claim.ID, &s.claim.token, act)
+}
 
 // leavesNothing encodes the most common result: complete the job and delete it.
 var leavesNothing any = "C"
@@ -262,6 +283,9 @@ func (c *Claim) handle(ctx context.Context, h Handler) error {
 	if c.broken != nil {
 		return Undecodable(c.broken)
 	}
+	if c.expired {
+		return errExpired
+	}
 	return h(ctx, c)
 }
 
@@ -269,14 +293,10 @@ func (c *Claim) handle(ctx context.Context, h Handler) error {
 // ended, or nil. If the node itself stopped the handler, the job returns to its queue and no
 // attempt is spent. node is the name in the failure record. A panic in a method of err counts
 // as a panic of the handler.
-func (c *Claim) Judge(node string, cause, err error) *Result {
-	if err == nil { // uses little stack, so most handler goroutines never grow theirs
+func (c *Claim) Judge(node string, cause, err error) (s *Result) {
+	if err == nil {
 		return &Result{Verb: OutcomeComplete, claim: c}
 	}
-	return c.judgeFailure(node, cause, err)
-}
-
-func (c *Claim) judgeFailure(node string, cause, err error) (s *Result) {
 	defer func() {
 		if v := recover(); v != nil {
 			s = c.judge(node, cause, &PanicError{Value: v, Stack: debug.Stack()})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -128,6 +129,9 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 	}
 	t := s.Sequence(queue)
 	n, command := t.next()
+	if slices.ContainsFunc(x.Settle, func(r *Result) bool { return r.claim.header.Unique != "" }) {
+		command = ExchangeScript.AddOptional(command, s.c.Keys, queue)
+	}
 	command = append(command, &s.id, n, max(x.Want, 0), Flag(x.Bye), x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
 	for _, one := range x.Settle {
 		command = one.args(command)
@@ -195,7 +199,9 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 		if len(records) > 0 && records.Int(0) == int64(i/2+1) {
 			record, records = records.Str(1), records[2:]
 		}
-		out.Claims = append(out.Claims, newClaim(queue, s.id, claims.Str(i), fence+int64(i/2), []byte(claims.Str(i+1)), record))
+		c := newClaim(queue, s.id, claims.Str(i), fence+int64(i/2), []byte(claims.Str(i+1)), record)
+		c.expired = c.header.Expires > 0 && out.At.After(c.DueAt.Add(c.header.Expires))
+		out.Claims = append(out.Claims, c)
 	}
 	if next := r.Str(replyNextDue); next != "" {
 		out.Next = max(time.Duration(ParseInt(next)-r.Int(replyTime))*time.Millisecond, 0)

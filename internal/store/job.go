@@ -47,8 +47,10 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
+//	  [ x<expiry ms>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
 //
-// c marks an id that the caller chose. Default values are omitted.
+// c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
+// values are omitted.
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -61,6 +63,8 @@ type Header struct {
 	Timeout     time.Duration
 	Retention   time.Duration
 	Backoff     Backoff
+	Expires     time.Duration
+	Unique      UniqueKey
 }
 
 // ParseBody splits a body; the payload shares its memory.
@@ -119,6 +123,13 @@ func (h *Header) option(o string) (err error) {
 		h.Retention, err = parseMillis(value)
 	case 'b':
 		h.Backoff, err = parseBackoff(value)
+	case 'x':
+		h.Expires, err = parseMillis(value)
+	case 'u':
+		if len(value) <= uniqueHashLength {
+			return strconv.ErrSyntax
+		}
+		h.Unique = UniqueKey(value)
 	default: // ignore options of later minor versions
 	}
 	return err

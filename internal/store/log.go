@@ -37,6 +37,7 @@ type LogMove struct {
 	Due     int64  // Redis ms; set if To is delayed, and by store, promote and reschedule
 	Until   int64  // Redis ms until which a finished job is kept; 0: deleted at once
 	Spent   int    // attempts spent after the move: claim, settle, spentout, reclaim, revive
+	Key     string // key, duplicate, release: the hash of a unique key; tick: the name of the schedule
 	Max     int    // store: attempts allowed; limit: active jobs allowed
 }
 
@@ -48,9 +49,14 @@ type logForm struct {
 }
 
 var logForms = map[string]logForm{
-	"store":      {fields: "id to due max"}, // a new job; due is set if a time was given
-	"exists":     {fields: "id"},            // an enqueue was refused as a duplicate
-	"join":       {fields: "id"},            // a session's first fetch from this queue
+	"store":      {fields: "id to due max"},      // a new job; due is set if a time was given
+	"exists":     {fields: "id"},                 // an enqueue was refused as a duplicate
+	"key":        {fields: "id key until verb"},  // the job takes a unique key; verb W: until its first attempt
+	"duplicate":  {fields: "id key"},             // an enqueue was refused since this job has the key
+	"replace":    {fields: "id from to due max"}, // a unique job got new content
+	"release":    {fields: "id key"},             // the result of the job deleted its key
+	"tick":       {fields: "id key due"},         // a schedule fired; id is "-" if it stored no job
+	"join":       {fields: "id"},                 // a session's first fetch from this queue
 	"settle":     {"id to fence session verb spent due until shown", Active, ""},
 	"stale":      {fields: "id fence session verb"}, // a result was refused
 	"promote":    {"id due", Delayed, Waiting},
@@ -125,7 +131,7 @@ func (c *Store) ReadLog(ctx context.Context, queue string, from int64, most int)
 }
 
 // sweeping lists the scripts whose entries have an epoch instead of a sequence number.
-var sweeping = map[string]bool{"promote": true, "reclaim": true, "trim": true, "repair": true, "raise": true}
+var sweeping = map[string]bool{"promote": true, "reclaim": true, "trim": true, "repair": true, "raise": true, "fire": true}
 
 // parseEntry parses an entry as lua/prelude.lua writes it.
 func parseEntry(raw string) (LogEntry, error) {
@@ -186,6 +192,8 @@ func (m *LogMove) set(field, value string) (err error) {
 		m.From = State(value)
 	case "to":
 		m.To = State(value)
+	case "key":
+		m.Key = value
 	case "session":
 		m.Session = value
 	case "verb":

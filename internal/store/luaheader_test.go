@@ -77,10 +77,10 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 		t.Run(s.Name, func(t *testing.T) {
 			f := readLua(t, s.Name)
 			checkHeader(t, f)
-			checkKeys(t, f, s.Keys)
+			checkKeys(t, f, slices.Concat(s.Keys, s.Optional))
 			checkArguments(t, f)
 			checkReplies(t, f)
-			checkPaths(t, f, s.Keys)
+			checkPaths(t, f, slices.Concat(s.Keys, s.Optional))
 			checkDialect(t, f.body)
 		})
 	}

@@ -14,6 +14,7 @@ import (
 type Totals struct {
 	Enqueued, Completed, Failed, Retried, Stalled, Dead, Cancelled, Stale int64
 	Promoted, Revived, Dropped, Orphans, Strays, Claimed, Removed         int64
+	Expired                                                               int64 // they end as cancelled, but Cancelled does not count them
 }
 
 // QueueInfo is a queue at one moment.
@@ -31,7 +32,7 @@ type QueueInfo struct {
 // Flow is how many jobs came into a queue and left it within some time.
 type Flow struct {
 	In  int64 // enqueued, delayed ones included
-	Out int64 // completed, dead or cancelled
+	Out int64 // completed, dead, cancelled or expired
 }
 
 // EmptyIn estimates when no job will be waiting, at the rates of the last minute. It returns
@@ -148,7 +149,7 @@ func (n queueCounts) info(name string) QueueInfo {
 			Enqueued: get("enqueued"), Completed: get("completed"), Failed: get("failed"), Retried: get("retried"),
 			Stalled: get("stalled"), Dead: get("dead"), Cancelled: get("cancelled"), Stale: get("stale"),
 			Promoted: get("promoted"), Revived: get("revived"), Dropped: get("dropped"),
-			Orphans: get("orphans"), Strays: get("strays"), Claimed: get("claimed"), Removed: get("removed"),
+			Orphans: get("orphans"), Strays: get("strays"), Claimed: get("claimed"), Removed: get("removed"), Expired: get("expired"),
 		},
 	}
 	if r, err := ParseReply("oldest", n.oldest.Val()); err == nil {

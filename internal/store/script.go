@@ -1,9 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -14,11 +16,12 @@ var sources embed.FS
 
 // Script is a file in lua/, with the parts of the prelude that it uses.
 type Script struct {
-	Name  string
-	Keys  []string // names, in the order of the header
-	types []string // of the keys, as the header has them: HASH, ZSET, ...
-	Lua   *redis.Script
-	Text  string // with the prelude
+	Name     string
+	Keys     []string // names, in the order of the header
+	Optional []string // further keys, which only some calls send: see AddOptional
+	types    []string // of the keys, as the header has them: HASH, ZSET, ...
+	Lua      *redis.Script
+	Text     string // with the prelude
 }
 
 var (
@@ -70,8 +73,8 @@ func Scripts() map[string]string {
 func load(name string) *Script {
 	body := Source(name)
 	text := WithPrelude(body)
-	keys, types := keysOf(name, body)
-	s := &Script{Name: name, Lua: redis.NewScript(text), Text: text, Keys: keys, types: types}
+	keys, types, optional := keysOf(name, body)
+	s := &Script{Name: name, Lua: redis.NewScript(text), Text: text, Keys: slices.Clip(keys[:optional]), Optional: keys[optional:], types: types}
 	loaded = append(loaded, s)
 	return s
 }
@@ -79,7 +82,7 @@ func load(name string) *Script {
 // keysOf reads the header of a script, the one place that lists its keys and their types:
 // each is the word before its type. Every program does this for all scripts when it
 // starts, hence no regular expressions.
-func keysOf(name, body string) (keys, types []string) {
+func keysOf(name, body string) (keys, types []string, firstOptional int) {
 	_, rest, begins := strings.Cut(body, "\n-- KEYS ")
 	header, _, ends := strings.Cut(rest, "\n-- ARGV")
 	if !begins || !ends {
@@ -88,11 +91,13 @@ func keysOf(name, body string) (keys, types []string) {
 	words := strings.Fields(header)
 	for i, w := range words {
 		switch w {
+		case "optional,":
+			firstOptional = len(keys)
 		case "HASH", "ZSET", "SET", "LIST", "STRING":
 			keys, types = append(keys, words[i-1]), append(types, w)
 		}
 	}
-	return keys, types
+	return keys, types, cmp.Or(firstOptional, len(keys))
 }
 
 // exchangeParts are the files of the exchange script, in their order: a function for each
@@ -139,6 +144,16 @@ func (s *Script) Head(keys Keys, queue string) []any {
 	for _, key := range keys.List(queue, s.Keys) {
 		head = append(head, key)
 	}
+	return head
+}
+
+// AddOptional appends the optional keys to a copy of Head. Calls without them cost less, and
+// need no rights to these keys.
+func (s *Script) AddOptional(head []any, keys Keys, queue string) []any {
+	for _, key := range keys.List(queue, s.Optional) {
+		head = append(head, key)
+	}
+	head[2] = len(s.Keys) + len(s.Optional)
 	return head
 }
 

@@ -198,11 +198,12 @@ type TrimCursor [3]string
 
 // Trimmed is the result of Trim.
 type Trimmed struct {
-	Forgotten int      // expired jobs, and those in Dropped
-	Dropped   []string // ids removed because dead was full
-	Excess    int      // dead jobs that are still over the limit
-	Swept     int      // expired marks, senders and per-minute counters
-	Next      TrimCursor
+	Forgotten  int      // expired jobs, and those in Dropped
+	Dropped    []string // ids removed because dead was full
+	Excess     int      // dead jobs that are still over the limit
+	Swept      int      // expired marks, senders, per-minute counters and unique keys
+	UniqueKeys int      // that the queue had; a Trim checks about 200 of them
+	Next       TrimCursor
 }
 
 // Trim deletes a bounded amount of expired data.
@@ -243,7 +244,7 @@ func trimmed(r Reply, err error) (Trimmed, error) {
 	if err != nil {
 		return Trimmed{}, err
 	}
-	out := Trimmed{Forgotten: int(r.Int(2)), Swept: int(r.Int(4)), Excess: int(r.Int(6)), Dropped: r.List(3).Strings()}
+	out := Trimmed{Forgotten: int(r.Int(2)), Swept: int(r.Int(4)), Excess: int(r.Int(6)), UniqueKeys: int(r.Int(7)), Dropped: r.List(3).Strings()}
 	for i := range out.Next {
 		out.Next[i] = cmp.Or(r.List(5).Str(i), "0")
 	}

@@ -68,6 +68,11 @@ func ID(id string) Match {
 	return field("id", id, func(j job) string { return j.ID })
 }
 
+// Unique matches jobs that were enqueued with this unique key.
+func Unique(key string) Match {
+	return field("unique key", key, func(j job) string { return j.Unique })
+}
+
 // Priority matches jobs with this priority.
 func Priority(p int) Match {
 	return field("priority", p, func(j job) int { return j.Priority })

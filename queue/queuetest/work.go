@@ -15,8 +15,8 @@ import (
 // Outcome is the result of running a job once.
 type Outcome struct {
 	queue.Info // of the job and this attempt of it
-	// Ended is how the attempt ended: completed, retried, dead, snoozed or released. To compare
-	// it, convert it to a state: o.Ended.State() == queue.Dead.
+	// Ended is how the attempt ended: completed, retried, dead, snoozed, released or expired.
+	// To compare it, convert it to a state: o.Ended.State() == queue.Dead.
 	Ended store.Outcome
 	// State is the job's new state. A completed or cancelled job is deleted at once unless it has
 	// a retention. State is empty if the job was removed while it ran, so that the result was

@@ -2,15 +2,18 @@
 -- KEYS  1 jobs HASH  2 fifo LIST  3 active HASH  4 senders HASH  5 meta HASH  6 minutes HASH  7 wake LIST  8 log LIST
 --       9 waiting ZSET  10 delayed ZSET  11 poke LIST  12 gaps SET  13 dead ZSET  14 completed ZSET  15 cancelled ZSET
 --       One job with a generated id needs only the first 11, and without priority and due time only the first 8.
+--       optional, for unique jobs: 16 tries HASH  17 unique HASH
 -- ARGV  1 client  2 turn  3 age_ms (Redis time of the client's last answer before the turn was first sent)
 --       then 2 per item: id  payload; before the first one, and where it changes, '' and what holds for those that follow:
 --       '<class> <delay_ms> <at_ms or nothing> <version kind max priority>', a newline, options (' c' first if ids were chosen)
--- REPLY OK ms outcomes, one letter per item: O stored, E the id exists | STALE ms | OLD ms | RETIRED ms (the queue was
+--       A unique job has the option ' o', and its payload begins with its option ' u' and a newline.
+-- REPLY OK ms outcomes, one letter per item: O stored, E the id exists, D the key is held, R it replaced the content of the
+--       job that holds the key; then ' <id>' of that job for each D and R | STALE ms | OLD ms | RETIRED ms (the queue was
 --       removed: nothing is stored, the client brings it back with restore and sends the items with another turn)
 -- AGAIN the outcomes of the first time
 -- WHY   A client without a reply repeats the turn, and nothing is stored twice. HSET jobs is the first write: if Redis
 --       is full it refuses this one, and nothing is stored.
-local jobs, fifo, active, senders, meta, minutes, wake, log, waiting, delayed, poke, gaps, dead, completed, cancelled = unpack(KEYS)
+local jobs, fifo, active, senders, meta, minutes, wake, log, waiting, delayed, poke, gaps, dead, completed, cancelled, tries, unique = unpack(KEYS)
 local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m = call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired', 'lined')
@@ -19,15 +22,15 @@ call('HLEN', minutes)
 local entry, stamp = opened(log, m[4]), int(ms)
 
 -- terms returns class, due time, the due time as text if one was given, header, whether the
--- ids were chosen, and the attempts for the log.
-local function terms(text)
+-- ids were chosen, and the attempts for the log. times replaces the two times of the header.
+local function terms(text, times)
   local class_, delay_ms, at_ms, head, tail = match(text, '^(%d) (%S+) (%S*) ([^\n]*)\n(.*)$')
   local due, given = ms, false
   if at_ms ~= '' or delay_ms ~= '0' then
     due = tonumber(at_ms) or ms + delay_ms
     given = int(due)
   end
-  return tonumber(class_), due, given, head .. ' ' .. stamp .. (given and ' d' .. given or '') .. tail .. '\n',
+  return tonumber(class_), due, given, head .. ' ' .. (times or stamp .. (given and ' d' .. given or '')) .. tail .. '\n',
     tail ~= '' and string.sub(tail, 1, 2) == ' c', entry and match(head, '^%d+ %S+ (%d+)')
 end
 
@@ -68,14 +71,58 @@ call('HLEN', jobs) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps)
 call('ZCARD', cancelled) call('LLEN', wake)
 local poked = call('LLEN', poke)
 
+-- Unique jobs. hashes has the field in unique of each one, by its index in ARGV, and owners the
+-- values of these fields. taken is what this call writes there.
+local hashes, owners, taken, added, others, replaced, policy, suffix
+if unique then
+  hashes, owners, taken, added, others, replaced = {}, {}, {}, {}, {}, {}
+  local fields, keyed = {}, false
+  for i = 4, #ARGV, 2 do
+    if ARGV[i] == '' then
+      keyed = match(ARGV[i + 1], '\n.* o')
+    elseif keyed then
+      hashes[i] = string.sub(ARGV[i + 1], 3, 24)
+      fields[#fields + 1] = hashes[i]
+    end
+  end
+  local values = call('HMGET', unique, unpack(fields))
+  for i = 1, #values do
+    if values[i] then owners[fields[i]] = values[i] end
+  end
+  call('HLEN', tries)
+end
+
+-- duplicate returns the outcome of the job at ARGV[i] if another job keeps the key.
+local function duplicate(i, text)
+  local owner, place, timed = added[hashes[i]], 'waiting', false
+  if not owner then owner, place, timed = keyholder(owners[hashes[i]], jobs, tries, waiting, delayed, active, dead, completed, cancelled) end
+  if not owner or policy ~= 'n' and place == 'active' and not timed then return end
+  others[#others + 1] = owner
+  if policy ~= 'n' and place and place ~= 'active' then
+    replaced[#replaced + 1] = {id = owner, text = text, content = ARGV[i + 1], update = policy == 'u'}
+    return 'R'
+  end
+  if entry then note(entry, 'duplicate', owner, hashes[i]) end
+  return 'D'
+end
+
 local earliest = tonumber(first[2] or math.huge)
 local seen, outcomes, bodies, ready, classes, dues, again = {}, {}, {}, {}, {}, {}, {}
 local stored, earlier = 0, false
-local class_, due, given, header, given_ids, attempts_
+local text, class_, due, given, header, given_ids, attempts_
 for i = 4, #ARGV, 2 do
-  local id = ARGV[i]
+  local id, hash = ARGV[i], unique and hashes[i]
+  local outcome = hash and (added[hash] or owners[hash]) and duplicate(i, text)
   if id == '' then
-    class_, due, given, header, given_ids, attempts_ = terms(ARGV[i + 1])
+    text = ARGV[i + 1]
+    class_, due, given, header, given_ids, attempts_ = terms(text)
+    local mark, hold_ms
+    if unique then policy, mark, hold_ms = match(text, '\n.* o(%a)(w?)(%d*)') end
+    if policy then
+      header, suffix = string.sub(header, 1, -2), (hold_ms ~= '' and ' ' .. int(ms + hold_ms) or '') .. (mark ~= '' and ' w' or '')
+    end
+  elseif outcome then
+    outcomes[#outcomes + 1] = outcome
   elseif given_ids and (seen[id] or call('HEXISTS', jobs, id) == 1) then
     outcomes[#outcomes + 1] = 'E'
     if entry then note(entry, 'exists', id) end
@@ -93,6 +140,11 @@ for i = 4, #ARGV, 2 do
       if due < floor(earliest) then earliest, earlier = due, true end
     end
     if entry then note(entry, 'store', id, due <= ms and 'waiting' or 'delayed', given or '-', attempts_ or '-') end
+    if hash then
+      local n = #taken
+      added[hash], taken[n + 1], taken[n + 2] = id, hash, id .. suffix
+      if entry then note(entry, 'key', id, hash, match(suffix, '%d+') or '-', match(suffix, 'w') and 'W' or '-') end
+    end
   end
 end
 
@@ -102,6 +154,35 @@ many('ZADD', delayed, dues)
 -- what an earlier job of the same id may have left where its body is no more
 many('ZREM', dead, again) many('ZREM', completed, again) many('ZREM', cancelled, again)
 local all = table.concat(outcomes)
+
+-- replace gives a waiting or delayed job new content and all its attempts. A waiting job that
+-- is still due keeps its place unless its priority changes.
+local function replace(id, r)
+  local old, record = call('HGET', jobs, id), call('HGET', tries, id)
+  local place, score = whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
+  local times = r.update and (match(old, '^%d+ %S+ %d+ %d (%d+ d%d+)') or match(old, '^%d+ %S+ %d+ %d (%d+)'))
+  class_, due, given, header, given_ids, attempts_ = terms(r.text, times)
+  if r.update then due = score and floor(score) or ms end
+  call('HSET', jobs, id, string.sub(header, 1, -2) .. r.content)
+  if record then call('HSET', tries, id, (string.gsub(record, '^%d+ %d+ %d+', '0 0 0'))) end
+  if due > ms or place == 'delayed' or class_ ~= class(old) then
+    if place == 'fifo' then call('SADD', gaps, id) elseif place == 'waiting' then call('ZREM', waiting, id) end
+    if due > ms then
+      call('ZADD', delayed, due + class_ / 16, id)
+      earlier = earlier or due < floor(earliest)
+    else
+      admit(waiting, fifo, gaps, meta, {id}, {class_})
+      call('ZREM', delayed, id)
+    end
+  end
+  if entry then note(entry, 'replace', id, score and 'delayed' or 'waiting', due > ms and 'delayed' or 'waiting', int(due), attempts_) end
+end
+
+if unique then
+  many('HSET', unique, taken)
+  for i = 1, #replaced do replace(replaced[i].id, replaced[i]) end
+  if #others > 0 then all = all .. ' ' .. table.concat(others, ' ') end
+end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. stamp .. ' ' .. all)
 if stored > 0 then
   call('HSET', meta, 'enqueued', int((m[1] or 0) + stored))

@@ -24,8 +24,8 @@ end
 local minute = floor(ms / 60000)
 local this, last = int(minute) .. ' ', int(minute - 1) .. ' '
 local n = call('HMGET', minutes, this .. 'enqueued', this .. 'completed', this .. 'dead', this .. 'cancelled',
-  last .. 'enqueued', last .. 'completed', last .. 'dead', last .. 'cancelled')
-for i = 1, 8 do n[i] = tonumber(n[i] or 0) end
+  last .. 'enqueued', last .. 'completed', last .. 'dead', last .. 'cancelled', this .. 'expired', last .. 'expired')
+for i = 1, 10 do n[i] = tonumber(n[i] or 0) end
 local part = 1 - ms % 60000 / 60000
-local came, went = n[1] + part * n[5], n[2] + n[3] + n[4] + part * (n[6] + n[7] + n[8])
+local came, went = n[1] + part * n[5], n[2] + n[3] + n[4] + n[9] + part * (n[6] + n[7] + n[8] + n[10])
 return {'OK', int(ms), oldest and int(oldest) or '', int(floor(came + 0.5)), int(floor(went + 0.5))}

@@ -92,6 +92,18 @@ local function whereabouts(id, jobs, waiting, delayed, active, dead, completed, 
   if not (call('ZSCORE', completed, id) or call('ZSCORE', dead, id) or call('ZSCORE', cancelled, id)) then return 'fifo' end
 end
 
+-- keyholder reads a value of unique: '<id>[ <until ms>][ w]'. If the key is held it returns
+-- the id, the place of the job if it is the job that holds it, and ' <until ms>' if the time
+-- holds it. With w a job holds its key only until its first attempt. So a value that stays
+-- behind blocks nobody, and no script has to delete it in time.
+local function keyholder(value, jobs, tries, waiting, delayed, active, dead, completed, cancelled)
+  local id, until_, mark = match(value, '^(%S*) ?(%d*) ?(w?)')
+  local place = whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
+  if place and mark == 'w' and (place == 'active' or not match(call('HGET', tries, id) or '0 0 ', '^0 0 ')) then place = nil end
+  local timed = until_ ~= '' and tonumber(until_) > ms and ' ' .. until_
+  if place or timed then return id, place, timed end
+end
+
 -- ring pushes the wake token of the queue if there is none and a job can be claimed. A
 -- gap counts as a job, so that a claim drops it.
 local function ring(waiting, fifo, wake, paused, limit, active)
@@ -101,7 +113,7 @@ local function ring(waiting, fifo, wake, paused, limit, active)
   end
 end
 
--- options returns what follows the fixed fields of a header: ' d<due> c t<ms> r<ms> b<backoff>'.
+-- options returns what follows the fixed fields of a header: see job.go.
 local function options(body) return match(body, '^%d+ %S+ %d+ %d %d+([^\n]*)') or '' end
 
 -- most is how many bytes of bodies a step reads. The rest is left to the next step. The

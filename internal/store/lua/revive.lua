@@ -1,27 +1,42 @@
 -- revive: dead -> waiting, with all attempts again
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 active HASH  7 dead ZSET  8 senders HASH
---       9 meta HASH  10 minutes HASH  11 wake LIST  12 log LIST
+--       9 meta HASH  10 minutes HASH  11 wake LIST  12 log LIST  13 delayed ZSET  14 completed ZSET  15 cancelled ZSET
+--       16 unique HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  then per job: id
--- REPLY OK ms outcomes, one letter per id: O revived, N not dead, L later (too many bytes for one step) | STALE ms | OLD ms
+-- REPLY OK ms outcomes, one letter per id: O revived, N not dead, D another job has its unique key,
+--       L later (too many bytes for one step) | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
 -- WHY   The counts start again, and the errors stay readable. Adding the job to waiting is the first write: if Redis is
 --       full it refuses this one, and nothing has moved.
-local jobs, tries, waiting, fifo, gaps, active, dead, senders, meta, minutes, wake, log = unpack(KEYS)
+local jobs, tries, waiting, fifo, gaps, active, dead, senders, meta, minutes, wake, log, delayed, completed, cancelled, unique = unpack(KEYS)
 local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m = call('HMGET', meta, 'revived', 'paused', 'limit', 'log')
 local running = call('HLEN', active)
 call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps)
 call('ZCARD', dead) call('HLEN', minutes) call('LLEN', wake)
+call('ZCARD', delayed) call('ZCARD', completed) call('ZCARD', cancelled) call('HLEN', unique)
 local entry = opened(log, m[4])
+
+-- retake returns the field and value of a unique job in unique, or the field alone if a
+-- living job has the key. A time that holds the key goes on.
+local taken, added = {}, {}
+local function retake(id, body)
+  local mark, hash = match(options(body), ' o%a(w?)%d* u(' .. string.rep('%S', 22) .. ')')
+  if not hash then return end
+  local _, place, timed = keyholder(call('HGET', unique, hash) or '', jobs, tries, waiting, delayed, active, dead, completed, cancelled)
+  if place or added[hash] then return hash end
+  return hash, id .. (timed or '') .. (mark ~= '' and ' w' or '')
+end
 
 local seen, outcomes, ids, classes, records, bytes = {}, {}, {}, {}, {}, 0
 for i = 4, #ARGV do
   local id, later = ARGV[i], bytes >= most
   local body = not later and not seen[id] and call('ZSCORE', dead, id) and call('HGET', jobs, id)
-  outcomes[#outcomes + 1] = later and 'L' or body and 'O' or 'N'
-  if body then
-    bytes = bytes + #body
+  local hash, value = retake(id, body or '')
+  bytes = bytes + #(body or '')
+  outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or hash and not value and 'D' or 'O'
+  if outcomes[#outcomes] == 'O' then
     seen[id], ids[#ids + 1], classes[#classes + 1] = true, id, class(body)
     local record = call('HGET', tries, id)
     if record then
@@ -30,11 +45,16 @@ for i = 4, #ARGV do
       records[#records + 1] = record
     end
     if entry then note(entry, 'revive', id, attempts(record)) end
+    if hash then
+      added[hash], taken[#taken + 1] = true, hash
+      taken[#taken + 1] = value
+      if entry then note(entry, 'key', id, hash, match(value, ' (%d+)') or '-', match(value, ' w$') and 'W' or '-') end
+    end
   end
 end
 
 admit(waiting, fifo, gaps, meta, ids, classes)
-many('HSET', tries, records) many('ZREM', dead, ids)
+many('HSET', unique, taken) many('HSET', tries, records) many('ZREM', dead, ids)
 local all = table.concat(outcomes)
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 if #ids > 0 then

@@ -1,14 +1,16 @@
 -- trim: deletes expired jobs and old entries
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
+--       16 unique HASH
 -- ARGV  1 epoch  2 most_dead (jobs that dead may keep)  3..5 cursors of holders, senders, minutes
--- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs that dead has too many still) | FENCED ms epoch
+-- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs that dead has too many still)
+--       keys (fields in unique) | FENCED ms epoch
 -- AGAIN nothing more to do
 -- WHY   Limited to 100 jobs of each set and one step of each cursor a call. Never removes the body of a job that waits,
 --       is delayed or active: a job can be enqueued again under the same id. If a caller chose the id of a dropped dead
 --       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue.
-local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, meta, minutes, log = unpack(KEYS)
-local m = call('HMGET', meta, 'epoch', 'dropped', 'log')
+local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, meta, minutes, log, unique = unpack(KEYS)
+local m = call('HMGET', meta, 'epoch', 'dropped', 'log', 'unique_cursor')
 if tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
 call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('ZCARD', delayed) call('HLEN', active)
@@ -66,6 +68,11 @@ local before = function(stamp, age) return stamp and tonumber(stamp) < ms - age 
 local oldholders = step(holders, ARGV[3], function(_, v) return before(match(v, '^gone (%d+)'), 3600000) end)
 local oldsenders = step(senders, ARGV[4], function(_, v) return before(match(v, '^%d+ (%d+)'), 1200000) end)
 local oldminutes = step(minutes, ARGV[5], function(f) return (tonumber(match(f, '^%d+')) or 0) < floor(ms / 60000) - 1440 end)
+local keys = call('HLEN', unique)
+local oldkeys = keys > 0 and step(unique, m[4] or '0', function(_, v)
+  return tonumber(match(v, ' (%d+)') or 0) <= ms and not keyholder(v, jobs, tries, waiting, delayed, active, dead, completed, cancelled)
+end) or {}
+local key_cursor = keys > 0 and table.remove(cursors) -- meta keeps it, so a new sweeper goes on
 
 call('ZREM', waiting, '') -- opener
 many('ZADD', completed, until_) many('HSET', jobs, headers) many('HDEL', tries, records)
@@ -73,7 +80,9 @@ many('HDEL', tries, bodies) many('HDEL', jobs, bodies) -- first: an id without a
 for i = 1, #cut do many('ZREM', cut[i][1], cut[i][2]) end
 if length > 0 and length == missing then call('UNLINK', fifo) call('UNLINK', gaps) end
 many('HDEL', holders, oldholders) many('HDEL', senders, oldsenders) many('HDEL', minutes, oldminutes)
+many('HDEL', unique, oldkeys)
+if key_cursor and key_cursor ~= (m[4] or '0') then call('HSET', meta, 'unique_cursor', key_cursor) end
 if m[1] ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
 if #dropped > 0 then call('HSET', meta, 'dropped', int((m[2] or 0) + #dropped)) end
 tell(log, entry, 'trim', '-', ARGV[1], m[1] ~= ARGV[1])
-return {'OK', int(ms), #bodies + #records, dropped, swept, cursors, math.max(surplus - #dropped, 0)}
+return {'OK', int(ms), #bodies + #records, dropped, swept, cursors, math.max(surplus - #dropped, 0), keys}

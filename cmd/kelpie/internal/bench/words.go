@@ -155,6 +155,9 @@ func sizes(o measure.Options) string {
 	if o.Queues > 1 {
 		text += ", " + page.Count(o.Queues) + " queues"
 	}
+	if o.Unique {
+		text += ", unique keys"
+	}
 	if o.Retention > 0 {
 		text += ", retention " + o.Retention.String()
 	}

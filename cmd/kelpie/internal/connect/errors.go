@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -29,6 +30,8 @@ func (s *Connection) Explain(err error) error {
 			return cli.WithHint(s.UnreadableConfig+" may name another Redis, and this user may not read it: use sudo or --redis", unreachable(at, err))
 		}
 		return unreachable(at, err)
+	case errors.Is(err, store.ErrUniqueNotAllowed):
+		return cli.Errorf(cli.ExitRefused, "the user enqueue in users.acl of this release has these rights", "%w", store.ErrUniqueNotAllowed)
 	case errors.Is(err, queue.ErrRefused):
 		return refused(at, s.user(), err)
 	case errors.Is(err, queue.ErrReadOnly):

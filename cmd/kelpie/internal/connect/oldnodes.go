@@ -21,6 +21,6 @@ func WarnOfOldNodes(ctx context.Context, w io.Writer, c *queue.Client, effect st
 		}
 	}
 	if len(old) > 0 {
-		fmt.Fprintf(w, "kelpie: warning: nodes of an older release %s: %s\n", effect, strings.Join(old, ", "))
+		fmt.Fprintf(w, "warning: nodes of an older release %s: %s\n", effect, strings.Join(old, ", "))
 	}
 }

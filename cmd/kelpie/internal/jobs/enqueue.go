@@ -2,15 +2,10 @@ package jobs
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -26,11 +21,16 @@ const enqueueHelp = `Add one job, or many with --file, and print the ids, one a 
 One job: the payload is the argument, byte for byte, or the content of --payload-file, or
 empty. The exit code is 0 only if Redis has stored the job.
 
+Unique jobs: one job of a kind and queue holds the key of --unique, until it has ended. If the
+key is held, the command prints the id of that job, says so on stderr, and exits with 0; --json
+has "duplicate": true. So the same cron line can run on several hosts.
+
 Many jobs: --file reads one JSON object a line (- is stdin), with the fields kind, queue,
 payload (any JSON value, stored byte for byte) or payload_base64, delay ("90s") or at (RFC
-3339), id, priority, max_attempts, timeout and retention. A JSON array of such objects, and
-objects over several lines, are accepted, too. The other flags are defaults for fields that are
-missing or null. An unknown, duplicate or misspelt field is an error.
+3339), id, priority, max_attempts, timeout, retention, expires, unique, unique_for,
+unique_while and on_duplicate. A JSON array of such objects, and objects over several lines,
+are accepted, too. The other flags are defaults for fields that are missing or null. An
+unknown, duplicate or misspelt field is an error.
 
 Jobs are stored while the file is read, each one independently. A bad job is named on
 stderr with its line, and all good ones are stored. An error of Redis or of stdout stops the
@@ -49,6 +49,8 @@ is due at once, and stderr says so. Fractions of a millisecond are rounded up.`
 
 const enqueueExample = `  kelpie enqueue --kind email.send --queue mail '{"to":"a@example.com"}'
   kelpie enqueue -k report --at 2027-01-31T08:30:00Z --id report-2027-01 --exists-ok
+  kelpie enqueue -k recalculate --unique customer:17 --on-duplicate replace --delay 5s '{"id":17}'
+  kelpie enqueue -k digest --unique ada --unique-for 1d --expires 6h
   kelpie enqueue -k resize --payload-file cat.jpg --delay 90s --max-attempts 5
   echo '{"kind":"email.send","payload":{"to":"b@example.com"},"delay":"5m"}' | kelpie enqueue --file -
   kelpie enqueue --file jobs.jsonl --queue bulk > ids.txt`
@@ -93,11 +95,16 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	fs.VarP(cli.NameFlag(&r.Queue, "queue", queue.DefaultQueue), "queue", "q", "queue")
 	fs.Var(cli.DurationFlag(&r.Delay, ""), "delay", "due that long from now, by Redis's clock, such as 90s, 1h30m or 2d")
 	fs.Var(cli.TimeFlag(&r.At), "at", "due at that time, such as 2027-01-31T08:30:00.250Z; at once if it has passed")
-	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. Do not use it for recurring work (default: a new id)")
+	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. For recurring work use --unique (default: a new id)")
 	fs.Var(cli.IntFlag(&r.Priority, checkPriority), "priority", "0 to 9, higher runs first (default 5)")
 	fs.Var(cli.IntFlag(&f.attempts, checkAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies")
 	fs.Var(cli.PositiveFlag(&r.Timeout, ""), "timeout", "time for one attempt (default 30m)")
 	fs.Var(cli.DurationFlag(&r.Retention, ""), "retention", "how long the completed job is kept (default: not at all)")
+	fs.Var(cli.PositiveFlag(&r.Expires, ""), "expires", "cancel the job if an attempt would start that long after it was due (default: never)")
+	fs.Var(cli.ValueFlag(&r.Unique, "KEY", "", parseUnique), "unique", "key that only one job of this kind and queue has at a time")
+	fs.Var(cli.ValueFlag(&r.UniqueFor, "DURATION", "", parseUniqueFor), "unique-for", "hold the key at least that long, even after the job has ended")
+	fs.Var(cli.ValueFlag(&r.UniqueWhile, "STATE", "", parseUniqueWhile), "unique-while", "waiting: hold the key only until the job starts")
+	fs.Var(cli.ValueFlag(&r.OnDuplicate, "POLICY", "", parseDuplicate), "on-duplicate", "if the key is held: refuse the job (default), replace the waiting one, or update it and keep its due time")
 }
 
 func (f *enqueueFlags) run(cmd *cobra.Command, args []string) error {
@@ -132,6 +139,12 @@ func (f *enqueueFlags) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case f.file != "" && f.request.ID != "":
 		return cli.Usagef("--id and --file: each line has its own id")
+	case f.request.ID != "" && f.request.Unique != "":
+		return cli.Usagef("--id and --unique: give one of them")
+	case f.file != "" && f.request.Unique != "":
+		return cli.Usagef("--unique and --file: each line has its own key")
+	case f.file == "" && f.request.Unique == "" && (f.request.UniqueFor != 0 || f.request.UniqueWhile != "" || f.request.OnDuplicate != ""):
+		return cli.Usagef("--unique is missing: --unique-for, --unique-while and --on-duplicate need a key")
 	case f.file == "" && f.request.Kind == "":
 		return cli.Usagef("--kind is missing: it says which handler runs the job")
 	case f.file == "" && f.request.ID == "" && cmd.Flags().Changed("exists-ok"):
@@ -186,6 +199,7 @@ func readPayload(cmd *cobra.Command, path string) ([]byte, error) {
 type idView struct {
 	ID      string `json:"id"`
 	Existed bool   `json:"existed,omitempty"` // and was not stored again
+	duplicateView
 }
 
 func (f *enqueueFlags) one(cmd *cobra.Command) error {
@@ -195,26 +209,41 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 		return err
 	}
 	defer done()
-	id, err := c.Enqueue(cmd.Context(), f.request)
+	res := c.EnqueueMany(cmd.Context(), []queue.Request{f.request})[0]
+	id, err, dup := res.ID, res.Err, duplicateOf(res)
 	existed := f.existsOK && errors.Is(err, queue.ErrExists)
-	if err != nil && !existed {
+	if err != nil && !existed && !dup.Duplicate {
 		return f.notStored(id, err)
 	}
 	out := cli.NewOutput(cmd, f.json)
 	out.Strict = true
-	if err := out.Result(idView{id, existed}, id); err != nil {
+	if err := out.Result(idView{id, existed, dup}, id); err != nil {
 		return cli.Failedf("%w; the job is stored as %s", err, id)
 	}
 	if existed || oneStream(cmd) {
 		return nil
+	}
+	if dup.Duplicate {
+		fmt.Fprintf(cmd.ErrOrStderr(), "job %s has the key %q: %s\n", id, cli.Clip(f.request.Unique), dup.effect())
+		if !dup.Replaced {
+			return nil
+		}
 	}
 	if invalid != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the job is stored, but", invalid)
 	}
 	var n notes
 	n.add(&f.request, inputPlace{})
-	n.write(cmd.Context(), cmd.ErrOrStderr(), c.Nodes)
+	warn(cmd, c, &n)
 	return nil
+}
+
+// warn prints the warnings about stored jobs.
+func warn(cmd *cobra.Command, c *queue.Client, n *notes) {
+	n.write(cmd.Context(), cmd.ErrOrStderr(), c.Nodes)
+	if n.expires {
+		connect.WarnOfOldNodes(cmd.Context(), cmd.ErrOrStderr(), c, "run jobs that have expired")
+	}
 }
 
 func (f *enqueueFlags) notStored(id string, err error) error {
@@ -256,7 +285,7 @@ func (f *enqueueFlags) many(cmd *cobra.Command) error {
 	b.warns = !oneStream(cmd)
 	err = b.run(cmd.Context(), src.Reader)
 	if b.warns {
-		b.notes.write(cmd.Context(), cmd.ErrOrStderr(), c.Nodes)
+		warn(cmd, c, &b.notes)
 	}
 	return err
 }
@@ -265,91 +294,6 @@ var (
 	checkPriority = cli.Between(0, 9)
 	checkAttempts = cli.Between(1, queue.MaxMaxAttempts)
 )
-
-// notes collects warnings about stored jobs. The zero value is ready for use.
-type notes struct {
-	past  int // jobs whose time had passed
-	first inputPlace
-	age   time.Duration      // how far in the past the first one was
-	kinds map[[2]string]bool // queue and kind of the jobs, maxKinds at most
-}
-
-const (
-	maxKinds     = 1000
-	maxClockSkew = time.Minute            // a time that has just passed means "now"
-	noteTimeout  = 500 * time.Millisecond // for listing the live nodes
-)
-
-func (n *notes) add(r *queue.Request, at inputPlace) {
-	if !r.At.IsZero() && time.Since(r.At) > maxClockSkew {
-		if n.past++; n.past == 1 {
-			n.first, n.age = at, time.Since(r.At)
-		}
-	}
-	key := [2]string{cmp.Or(r.Queue, queue.DefaultQueue), r.Kind}
-	if n.kinds[key] || len(n.kinds) >= maxKinds {
-		return
-	}
-	if n.kinds == nil {
-		n.kinds = map[[2]string]bool{}
-	}
-	n.kinds[key] = true
-}
-
-// write prints the warnings. It asks Redis for the live nodes, and ignores an error.
-func (n *notes) write(ctx context.Context, w io.Writer, nodes func(context.Context) ([]queue.NodeInfo, error)) {
-	switch {
-	case n.past == 0:
-	case n.first.n == 0:
-		warnOfPast(w, n.age)
-	default:
-		fmt.Fprintf(w, "warning: %s had a time in the past: due now (first %s, %s ago)\n", cli.CountJobs(int64(n.past), ""), n.first.to(n.first), age(n.age))
-	}
-	if len(n.kinds) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
-	defer cancel()
-	if live, err := nodes(ctx); err == nil {
-		for _, text := range n.unserved(queue.ServedBy(live)) {
-			fmt.Fprintln(w, "warning:", text)
-		}
-	}
-}
-
-// unserved lists the queues and kinds without a live node.
-func (n *notes) unserved(by queue.Served) []string {
-	if by.Nodes() == 0 {
-		return []string{"no node is running: jobs wait for one"}
-	}
-	texts := map[string]bool{}
-	for key := range n.kinds {
-		switch queue, kind := key[0], key[1]; {
-		case !by.Queue(queue):
-			texts["no live node serves queue "+queue+": its jobs wait for one"] = true
-		case !by.Kind(queue, kind):
-			texts["no live node that serves queue "+queue+" has a handler for kind "+kind+": its jobs wait for one"] = true
-		}
-	}
-	const most = 10
-	sorted := slices.Sorted(maps.Keys(texts))
-	if more := len(sorted) - most; more > 0 {
-		sorted = append(sorted[:most], fmt.Sprintf("%d more queues or kinds have no live node", more))
-	}
-	return sorted
-}
-
-func warnOfPast(w io.Writer, ago time.Duration) {
-	fmt.Fprintf(w, "warning: the time was %s ago: the job is due now\n", age(ago))
-}
-
-// age is a duration in days, or in hours and minutes.
-func age(d time.Duration) string {
-	if days := int(d.Hours() / 24); days > 1 {
-		return fmt.Sprintf("%d days", days)
-	}
-	return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
-}
 
 // prepareWebhook sets the default attempts of a webhook, and returns the error of its payload.
 // The job is stored all the same: the kind can have another handler in a program.

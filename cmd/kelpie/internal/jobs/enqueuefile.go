@@ -59,7 +59,8 @@ type fileResult struct {
 	Element int    `json:"element,omitempty"` // of an array
 	ID      string `json:"id,omitempty"`
 	Existed bool   `json:"existed,omitempty"` // and was not stored again
-	Error   string `json:"error,omitempty"`
+	duplicateView
+	Error string `json:"error,omitempty"`
 }
 
 // run returns when the input ends, Redis or stdout fails, or ctx ends. Its goroutine can be
@@ -155,11 +156,11 @@ func (b *fileEnqueue) store(ctx context.Context, c chunk) error {
 // report writes the id of a stored job to stdout, and the error of another one to stderr.
 func (b *fileEnqueue) report(it item, res queue.Result, groups *faults) {
 	b.last = it.place
-	view := fileResult{Line: it.place.line, Element: it.place.element, ID: res.ID}
+	view := fileResult{Line: it.place.line, Element: it.place.element, ID: res.ID, duplicateView: duplicateOf(res)}
 	err := it.err
 	if err == nil {
 		view.Existed = b.existsOK && errors.Is(res.Err, queue.ErrExists)
-		if !view.Existed {
+		if !view.Existed && !view.Duplicate {
 			err = b.jobError(res.Err)
 		}
 	}
@@ -169,7 +170,9 @@ func (b *fileEnqueue) report(it item, res queue.Result, groups *faults) {
 		view.Error = err.Error()
 	} else {
 		b.stored++
-		if it.warning != nil && b.warns {
+		if view.Duplicate && b.warns {
+			groups.add(it.place, "another job has the key: "+view.effect())
+		} else if it.warning != nil && b.warns {
 			groups.add(it.place, "stored, but "+it.warning.Error())
 		}
 		if !view.Existed {

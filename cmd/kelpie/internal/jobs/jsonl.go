@@ -100,6 +100,7 @@ func broken(text []byte) error {
 
 var fieldNames = []string{
 	"kind", "queue", "payload", "payload_base64", "delay", "at", "id", "priority", "max_attempts", "timeout", "retention",
+	"expires", "unique", "unique_for", "unique_while", "on_duplicate",
 }
 
 // fill puts the fields of a job into a request. Their rules are those of the flags.
@@ -107,13 +108,16 @@ func fill(r queue.Request, fields map[string]json.RawMessage) (queue.Request, er
 	if fields["payload_base64"] != nil && string(fields["payload"]) == "null" {
 		fields["payload"] = nil
 	}
-	for _, pair := range [][2]string{{"payload", "payload_base64"}, {"delay", "at"}} {
+	for _, pair := range [][2]string{{"payload", "payload_base64"}, {"delay", "at"}, {"id", "unique"}} {
 		if fields[pair[0]] != nil && fields[pair[1]] != nil {
 			return r, fmt.Errorf("%s and %s: give one of them", pair[0], pair[1])
 		}
 	}
 	if fields["delay"] != nil || fields["at"] != nil {
 		r.Delay, r.At = 0, time.Time{}
+	}
+	if fields["unique"] == nil { // these flags are defaults for the jobs with a key
+		r.UniqueFor, r.UniqueWhile, r.OnDuplicate = 0, "", ""
 	}
 	for _, name := range fieldNames {
 		raw := fields[name]
@@ -133,6 +137,7 @@ func fill(r queue.Request, fields map[string]json.RawMessage) (queue.Request, er
 // examples are for fields that other programs often write as numbers.
 var examples = map[string]string{
 	"delay": ` such as "90s"`, "timeout": ` such as "90s"`, "retention": ` such as "90s"`, "at": ` such as "2027-01-31T08:30:00Z"`,
+	"expires": ` such as "90s"`, "unique_for": ` such as "90s"`, "unique": ` such as "17"`,
 }
 
 func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
@@ -172,6 +177,16 @@ func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
 		r.At, err = cli.ParseTime(s)
 	case "timeout":
 		r.Timeout, err = cli.ParsePositive(s)
+	case "expires":
+		r.Expires, err = cli.ParsePositive(s)
+	case "unique":
+		r.Unique, err = parseUnique(s)
+	case "unique_for":
+		r.UniqueFor, err = parseUniqueFor(s)
+	case "unique_while":
+		r.UniqueWhile, err = parseUniqueWhile(s)
+	case "on_duplicate":
+		r.OnDuplicate, err = parseDuplicate(s)
 	case "retention":
 		r.Retention, err = cli.ParseDuration(s)
 	}

@@ -36,6 +36,8 @@ type jobHead struct {
 	Fence       int64        `json:"fence"`
 	StartedAt   cli.JSONTime `json:"started_at"`
 	FinishedAt  cli.JSONTime `json:"finished_at"`
+	Unique      string       `json:"unique,omitempty"`
+	ExpiresAt   cli.JSONTime `json:"expires_at,omitzero"`
 }
 
 // failureView is one failed attempt.
@@ -55,6 +57,7 @@ func headOf(r queue.Record) jobHead {
 		Timeout: r.Timeout.String(), Retention: r.Retention.String(),
 		EnqueuedAt: cli.JSONTime(r.EnqueuedAt), DueAt: cli.JSONTime(r.DueAt), FinishedAt: cli.JSONTime(r.FinishedAt),
 		Node: r.Node(), Session: r.Holder, Fence: r.Fence, StartedAt: cli.JSONTime(r.StartedAt()),
+		Unique: r.Unique, ExpiresAt: cli.JSONTime(r.ExpiresAt),
 	}
 }
 
@@ -117,8 +120,12 @@ func jobRow(r queue.Record) []string {
 	if len(r.Errors) > 0 {
 		last = shorten(r.Errors[0].Reason+": "+queue.ErrorLine(r.Errors[0].Error), 80)
 	}
+	kind := r.Kind
+	if r.Unique != "" {
+		kind += "[" + shorten(r.Unique, 40) + "]"
+	}
 	return []string{
-		r.ID, r.Queue, r.Kind, string(r.State), strconv.Itoa(r.Priority),
+		r.ID, r.Queue, kind, string(r.State), strconv.Itoa(r.Priority),
 		attemptsCell(r), cli.JSONTime(whenOf(r)).String(), strconv.Itoa(r.PayloadSize), last,
 	}
 }
@@ -179,6 +186,7 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 	line("id", r.ID)
 	line("kind", r.Kind)
 	line("queue", r.Queue)
+	some("unique", r.Unique)
 	line("state", stateText(r))
 	some("waits for", waitWords[waits])
 	line("attempts", attemptsText(r))
@@ -187,6 +195,7 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 	line("retention", r.Retention.String())
 	line("enqueued at", cli.JSONTime(r.EnqueuedAt).String())
 	line("due at", cli.JSONTime(r.DueAt).String())
+	some("expires at", cli.JSONTime(r.ExpiresAt).String())
 	some("node", r.Node())
 	some("session", r.Holder)
 	if r.State == queue.Active {

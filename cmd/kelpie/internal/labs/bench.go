@@ -78,6 +78,7 @@ type benchFlags struct {
 	watch  time.Duration
 	keep   time.Duration
 	rtt    time.Duration
+	unique bool
 	quick  bool
 	beside bool
 	list   bool
@@ -118,12 +119,13 @@ func benchCommand() (*cobra.Command, *benchFlags) {
 	fs.Var(cli.PositiveFlag(&f.watch, ""), "watch", "how long idle and trickle measure; within 10s a node does all its periodic work (default 10s)")
 	fs.Var(cli.DurationFlag(&f.keep, "0s"), "retention", "how long drain keeps completed jobs; 0s drops them at once")
 	fs.Var(cli.DurationFlag(&f.rtt, "0s"), "rtt", "delay added to every round trip to Redis, by a proxy in this process")
+	fs.BoolVar(&f.unique, "unique", false, "give each job a unique key, except delayed jobs and those of trickle")
 	fs.BoolVar(&f.quick, "quick", false, "small sizes and one run, with rough figures; other flags can raise the sizes")
 	fs.BoolVar(&f.beside, "beside", false, "measure also if Redis has other keys, whose users will notice it")
 	fs.BoolVar(&f.list, "list", false, "only list the measures")
 	fs.StringVar(&f.html, "html", "", "also write a page with charts to `PATH`")
 	fs.Var(cli.ValueFlag(&f.leftover, "PREFIX", "", parseLeftover), "sweep", "only delete the keys of a bench that was killed")
-	cli.CommandLineOnly(cmd, "sweep", "spread", "watch", "retention", "rtt", "quick", "beside", "list", "html")
+	cli.CommandLineOnly(cmd, "sweep", "spread", "watch", "retention", "rtt", "unique", "quick", "beside", "list", "html")
 	cli.JSONFlag(cmd, &f.asJSON, "a JSON object, or an array with --list")
 	return cmd, f
 }
@@ -172,7 +174,7 @@ var quickSizes = measure.Options{Runs: 1, Jobs: 10_000, Samples: 200, Far: 10_00
 
 // options are the flags as options. The bench chooses what is not given.
 func (f *benchFlags) options(args []string) measure.Options {
-	o := measure.Options{Version: cli.Build().Version, Measures: args, Spread: f.spread, Watch: f.watch, Retention: f.keep, RTT: f.rtt}
+	o := measure.Options{Version: cli.Build().Version, Measures: args, Spread: f.spread, Watch: f.watch, Retention: f.keep, RTT: f.rtt, Unique: f.unique}
 	if f.quick {
 		o.Spread, o.Watch = cmp.Or(o.Spread, quickSizes.Spread), cmp.Or(o.Watch, quickSizes.Watch)
 	}

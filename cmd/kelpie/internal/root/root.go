@@ -178,6 +178,8 @@ func completionOf(f *pflag.Flag) cobra.CompletionFunc {
 var fixedWords = map[string][]string{
 	"state":         jobs.StateNames(queue.States),
 	"reason":        queue.Reasons,
+	"on-duplicate":  jobs.Duplicates,
+	"unique-while":  {"waiting"},
 	"log-level":     {"debug", "info", "warn", "error"},
 	"command-log":   {"failed", "all"},
 	"gossip-preset": {"fast", "lan", "wan"},

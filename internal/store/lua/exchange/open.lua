@@ -1,4 +1,4 @@
-local n = {completed = 0, failed = 0, retried = 0, dead = 0, cancelled = 0, stale = 0, promoted = 0, orphans = 0} -- of this call
+local n = {completed = 0, failed = 0, retried = 0, dead = 0, cancelled = 0, stale = 0, promoted = 0, orphans = 0, expired = 0} -- of this call
 
 -- open checks all keys and returns what the steps need to know of the queue. The steps keep
 -- its fields head, running, tried and postponed up to date.
@@ -10,6 +10,7 @@ local function open()
   local sound = call('HLEN', jobs) == running + later + backlog(waiting, fifo, gaps)
     + call('ZCARD', dead) + call('ZCARD', completed) + call('ZCARD', cancelled)
   call('HLEN', minutes) call('LLEN', wake)
+  if unique then call('HLEN', unique) end
   local poked = call('LLEN', poke) > 0
   local first = later > 0 and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   local late = first and tonumber(first) <= ms - 100

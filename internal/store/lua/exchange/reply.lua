@@ -12,6 +12,10 @@ local function reply(q, verdicts, got)
       call('HINCRBY', minutes, minute .. ' ' .. field, n[field])
     end
   end
+  if n.expired > 0 then
+    call('HINCRBY', meta, 'expired', n.expired)
+    call('HINCRBY', minutes, minute .. ' expired', n.expired)
+  end
   if #set > 0 then call('HSET', meta, unpack(set)) end
   ring(waiting, fifo, wake, q.paused, q.limit, q.running)
   local earliest = (q.delayed or q.postponed > 0) and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]

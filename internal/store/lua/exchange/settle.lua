@@ -33,9 +33,9 @@ local moves = {
 }
 moves.c, moves.r, moves.d, moves.s, moves.u, moves.l = moves.C, moves.R, moves.D, moves.S, moves.U, moves.L
 
--- cancel ends a job that was marked to be cancelled.
-local function cancel(id)
-  n.cancelled = n.cancelled + 1
+-- cancel ends a job that was marked to be cancelled, or has expired.
+local function cancel(id, counter)
+  n[counter] = n[counter] + 1
   unmark[#unmark + 1] = id
   local keep, header = kept(call('HGET', jobs, id) or '')
   if keep == 0 then forget(id) return 'cancelled' end
@@ -67,11 +67,26 @@ local function write(tried)
   many('HDEL', active, off)
 end
 
+-- release deletes the keys of ended jobs, unless another job or a time holds them.
+local function release(fields, owners, entry)
+  local values, free = call('HMGET', unique, unpack(fields)), {}
+  for i = 1, #fields do
+    if values[i] == owners[i] or values[i] == owners[i] .. ' w' then
+      free[#free + 1] = fields[i]
+      if entry then note(entry, 'release', owners[i], fields[i]) end
+    end
+  end
+  many('HDEL', unique, free)
+end
+
 -- settle ends the attempts that the session reports, and returns a verdict on each.
 local function settle(q)
   local marks, entry, verdicts, seen = q.marks, q.entry, {}, {}
+  local fields, owners = unique and {}, unique and {}
   for j = 1, #ids do
     local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
+    local hash = unique and string.byte(act) == 35 and string.sub(act, 2, 23) -- after '#'
+    if hash then act = string.sub(act, 24) end
     local verb, delay_ms, class_, value = act, '0', '', ''
     if #act > 1 then verb, delay_ms, class_, value = match(act, '^(%a) (%d+) (%S*) (.*)$') end
     if held[j] ~= shown or seen[id] then
@@ -84,15 +99,19 @@ local function settle(q)
       local place, time
       if marks > 0 and call('SISMEMBER', cancels, id) == 1 then
         verb = verb == string.upper(verb) and 'X' or 'x'
-        verdicts[j], place, time = 'X', cancel(id)
+        verdicts[j], place, time = 'X', cancel(id, 'cancelled')
+      elseif verb == 'E' or verb == 'e' then
+        place, time = cancel(id, 'expired')
       else
         place, time = moves[verb](q, id, delay_ms, class_)
       end
+      if hash and place ~= 'delayed' and place ~= 'waiting' then fields[#fields + 1], owners[#owners + 1] = hash, id end
       if entry then note_settled(entry, id, held[j], shown, verb, value, place, time) end
     end
   end
   q.running, q.postponed, q.tried = q.running - #off, #dues, q.tried or #newtries > 0
   write(q.tried)
+  if unique and #fields > 0 then release(fields, owners, entry) end
   if holder_after then call('HSET', holders, session, holder_after) end
   return verdicts
 end

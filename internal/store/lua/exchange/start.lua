@@ -1,14 +1,15 @@
 -- exchange: reports the results of active jobs and claims waiting ones, in one round trip of a node
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
---       15 wake LIST  16 poke LIST  17 log LIST
+--       15 wake LIST  16 poke LIST  17 log LIST  optional, for results of unique jobs: 18 unique HASH
 -- ARGV  1 session  2 turn  3 k (claims wanted, 1,000 at most are given)  4 sort (1: bye, the last turn; w: a long poll)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 bounds ('<kind> <n> ...': at most n claims of that kind; '' none)
 --       then 3 per settlement: id  token  act ('<verb> <delay_ms> <class> <tries>', or a verb alone where all is 0 and '')
 --       verbs: C complete (delay_ms: kept so long, class 'h': only the header of it)  R retry  D dead
---       S snooze  L release  U unserved; in lower case when sent again after an unknown result
+--       S snooze  L release  U unserved  E expired; in lower case when sent again after an unknown result
 --       tries: the whole new value, '@' after its first newline stands for now; '' leaves it
+--       The act of a unique job begins with '#' and its field in unique
 -- REPLY OK|GONE ms verdicts (O settled, X settled, and a mark made it end as cancelled, S stale) claims (id body ...) paused ids-to-cancel backlog next-due
 --       passed (kinds that had no claim left, where nothing else was found for one that was wanted) fence (of the first
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
@@ -21,7 +22,7 @@
 -- WHY   A result counts only if its whole token is that of the current attempt. So a late result of a worker that lost
 --       the job changes nothing. All checks come before the first write, so a script never stops half-way.
 --       Jobs of a kind at its limit are skipped and keep their place: at most so many as ahead says, and 1 MiB.
-local jobs, tries, waiting, fifo, gaps, delayed, active, holders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, log = unpack(KEYS)
+local jobs, tries, waiting, fifo, gaps, delayed, active, holders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, log, unique = unpack(KEYS)
 local session, turn, k = ARGV[1], tonumber(ARGV[2]), math.min(tonumber(ARGV[3]), 1000)
 local poll = ARGV[4] == 'w'
 local holder = call('HGET', holders, session)

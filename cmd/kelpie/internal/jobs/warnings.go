@@ -1,0 +1,103 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// notes collects warnings about stored jobs. The zero value is ready for use.
+type notes struct {
+	past  int // jobs whose time had passed
+	first inputPlace
+	age   time.Duration      // how far in the past the first one was
+	kinds map[[2]string]bool // queue and kind of the jobs, maxKinds at most
+
+	expires bool // a job can expire
+}
+
+const (
+	maxKinds     = 1000
+	maxClockSkew = time.Minute            // a time that has just passed means "now"
+	noteTimeout  = 500 * time.Millisecond // for listing the live nodes
+)
+
+func (n *notes) add(r *queue.Request, at inputPlace) {
+	if !r.At.IsZero() && time.Since(r.At) > maxClockSkew {
+		if n.past++; n.past == 1 {
+			n.first, n.age = at, time.Since(r.At)
+		}
+	}
+	n.expires = n.expires || r.Expires > 0
+	key := [2]string{cmp.Or(r.Queue, queue.DefaultQueue), r.Kind}
+	if n.kinds[key] || len(n.kinds) >= maxKinds {
+		return
+	}
+	if n.kinds == nil {
+		n.kinds = map[[2]string]bool{}
+	}
+	n.kinds[key] = true
+}
+
+// write prints the warnings. It asks Redis for the live nodes, and ignores an error.
+func (n *notes) write(ctx context.Context, w io.Writer, nodes func(context.Context) ([]queue.NodeInfo, error)) {
+	switch {
+	case n.past == 0:
+	case n.first.n == 0:
+		warnOfPast(w, n.age)
+	default:
+		fmt.Fprintf(w, "warning: %s had a time in the past: due now (first %s, %s ago)\n", cli.CountJobs(int64(n.past), ""), n.first.to(n.first), age(n.age))
+	}
+	if len(n.kinds) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+	defer cancel()
+	if live, err := nodes(ctx); err == nil {
+		for _, text := range n.unserved(queue.ServedBy(live)) {
+			fmt.Fprintln(w, "warning:", text)
+		}
+	}
+}
+
+// unserved lists the queues and kinds without a live node.
+func (n *notes) unserved(by queue.Served) []string {
+	if by.Nodes() == 0 {
+		return []string{"no node is running: jobs wait for one"}
+	}
+	texts := map[string]bool{}
+	for key := range n.kinds {
+		switch queue, kind := key[0], key[1]; {
+		case !by.Queue(queue):
+			texts["no live node serves queue "+queue+": its jobs wait for one"] = true
+		case !by.Kind(queue, kind):
+			texts["no live node that serves queue "+queue+" has a handler for kind "+kind+": its jobs wait for one"] = true
+		}
+	}
+	const most = 10
+	sorted := slices.Sorted(maps.Keys(texts))
+	if more := len(sorted) - most; more > 0 {
+		sorted = append(sorted[:most], fmt.Sprintf("%d more queues or kinds have no live node", more))
+	}
+	return sorted
+}
+
+func warnOfPast(w io.Writer, ago time.Duration) {
+	fmt.Fprintf(w, "warning: the time was %s ago: the job is due now\n", age(ago))
+}
+
+// age is a duration in days, or in hours and minutes.
+func age(d time.Duration) string {
+	if days := int(d.Hours() / 24); days > 1 {
+		return fmt.Sprintf("%d days", days)
+	}
+	return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
+}

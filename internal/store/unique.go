@@ -1,0 +1,34 @@
+package store
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+)
+
+// ErrUniqueNotAllowed explains a refusal. The user "enqueue" of the first release lacks these rights.
+var ErrUniqueNotAllowed = errors.New("unique jobs are not allowed for this user of Redis: it needs the keys unique and tries, and ZSCORE")
+
+// UniqueKey is the key of a unique job as its header has it: a hash of kind and key, which is
+// the job's field in the hash unique, and then the key itself. Both are in base64.
+//
+// The header option o has the policy for duplicates (n refuse, r replace, u update), w if the
+// job holds the key only until its first attempt, and for how long the key is held in any case.
+type UniqueKey string
+
+// uniqueHashLength is the length of 16 bytes in base64. The scripts have the same number.
+const uniqueHashLength = 22
+
+// AppendUniqueKey appends the UniqueKey of a job.
+func AppendUniqueKey(to []byte, kind, key string) []byte {
+	sum := sha256.Sum256([]byte(kind + "\x00" + key))
+	return base64.RawURLEncoding.AppendEncode(base64.RawURLEncoding.AppendEncode(to, sum[:16]), []byte(key))
+}
+
+// Text returns the key that the caller gave, or "".
+func (k UniqueKey) Text() string {
+	text, _ := base64.RawURLEncoding.DecodeString(string(k[min(len(k), uniqueHashLength):]))
+	return string(text)
+}
+
+func (k UniqueKey) hash() string { return string(k[:uniqueHashLength]) }

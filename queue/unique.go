@@ -1,0 +1,79 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Duplicate says what happens to a job whose key JobOptions.Unique is held.
+type Duplicate string
+
+// Replace and update give the job that waits or is delayed the new payload and options, and all
+// its attempts. It keeps its id. They never change a running job: the new job is stored, and
+// takes the key. If UniqueFor holds the key and no job waits, they refuse the new job.
+const (
+	DuplicateRefuse  Duplicate = "refuse"  // nothing is stored; the error is ErrDuplicate
+	DuplicateReplace Duplicate = "replace" // the job gets the new due time too (debounce)
+	DuplicateUpdate  Duplicate = "update"  // the job keeps its due time
+)
+
+// Limits of unique jobs.
+const (
+	MaxUniqueKey = 512 // bytes
+	MaxUniqueFor = 366 * 24 * time.Hour
+)
+
+// duplicateLetters are the policies as a job's header has them.
+var duplicateLetters = map[Duplicate]string{"": "n", DuplicateRefuse: "n", DuplicateReplace: "r", DuplicateUpdate: "u"}
+
+func (o *JobOptions) checkUnique() error {
+	switch {
+	case o.Unique == "" && o.UniqueFor == 0 && o.UniqueWhile == "" && o.OnDuplicate == "":
+	case o.Unique == "":
+		return fmt.Errorf("the job has options for unique jobs, but no unique key%w", store.BadInput)
+	case o.ID != "":
+		return fmt.Errorf("id and unique key: give one of them%w", store.BadInput)
+	case len(o.Unique) > MaxUniqueKey:
+		return fmt.Errorf("unique key of %d bytes: must be at most %d%w", len(o.Unique), MaxUniqueKey, store.BadInput)
+	case o.UniqueFor < 0 || o.UniqueFor > MaxUniqueFor:
+		return fmt.Errorf("unique for %v: must be 0 to 1 year%w", o.UniqueFor, store.BadInput)
+	case o.UniqueWhile != "" && o.UniqueWhile != Waiting:
+		return fmt.Errorf("unique while %q: must be waiting%w", store.Shorten(string(o.UniqueWhile), 20), store.BadInput)
+	case duplicateLetters[o.OnDuplicate] == "":
+		return fmt.Errorf("on duplicate %q: must be refuse, replace or update%w", store.Shorten(string(o.OnDuplicate), 20), store.BadInput)
+	}
+	return nil
+}
+
+// appendPolicy appends the header option o of a unique job; see store.UniqueKey.
+func (o *JobOptions) appendPolicy(b []byte) []byte {
+	b = append(append(b, " o"...), duplicateLetters[o.OnDuplicate]...)
+	if o.UniqueWhile == Waiting {
+		b = append(b, 'w')
+	}
+	if o.UniqueFor > 0 {
+		b = strconv.AppendInt(b, store.Millis(o.UniqueFor), 10)
+	}
+	return b
+}
+
+// hasUnique reports whether the batch enqueues a unique job.
+func (f *batch) hasUnique() bool {
+	return slices.ContainsFunc(f.commands, func(m *command) bool { return m.unique })
+}
+
+// takeOwners takes an id from the list for each duplicate of m, and returns the rest.
+func (m *command) takeOwners(ids string) string {
+	m.owners = make([]string, len(m.outcomes))
+	for i, outcome := range m.outcomes {
+		if outcome == 'D' || outcome == 'R' {
+			m.owners[i], ids, _ = strings.Cut(ids, " ")
+		}
+	}
+	return ids
+}

@@ -1,0 +1,200 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// keyModel says who holds each unique key, by the rules of docs/unique.md.
+type keyModel struct {
+	*space
+	plain bool // all jobs refuse duplicates until their end
+	node  *store.Session
+	epoch int64
+	jobs  []*keyedJob
+	owner map[string]*keyedJob
+	until map[string]time.Time
+}
+
+type keyedJob struct {
+	Request           // as it was last given
+	state   State     // Waiting stands for Delayed too; "": it is over
+	due     time.Time // zero after a failure
+	started bool
+	claim   *Claim
+}
+
+func (j *keyedJob) lives() bool { return j.state == Waiting || j.state == Active }
+
+// holder returns the living job that holds a key, or nil.
+func (m *keyModel) holder(key string) *keyedJob {
+	if j := m.owner[key]; j != nil && j.lives() && !(j.UniqueWhile == Waiting && j.started) {
+		return j
+	}
+	return nil
+}
+
+func (m *keyModel) some(t *rapid.T, states ...State) *keyedJob {
+	jobs := slices.DeleteFunc(slices.Clone(m.jobs), func(j *keyedJob) bool { return !slices.Contains(states, j.state) })
+	if len(jobs) == 0 {
+		t.Skip("there is no such job")
+	}
+	return jobs[rapid.IntRange(0, len(jobs)-1).Draw(t, "job")]
+}
+
+func (m *keyModel) enqueue(t *rapid.T) {
+	requests := make([]Request, rapid.IntRange(1, 3).Draw(t, "n"))
+	for i := range requests {
+		r := keyed(pick(t, "key", "a", "while", "b"))
+		r.Payload, r.MaxAttempts, r.Priority = fmt.Append(nil, rapid.Int().Draw(t, "payload")), 100, Priority(pick(t, "priority", 5, 9))
+		r.Delay, r.Retention = pick(t, "delay", 0, 0, time.Second), pick(t, "retention", 0, time.Hour)
+		if !m.plain {
+			r.OnDuplicate, r.UniqueFor = pick(t, "policy", DuplicateReplace, DuplicateUpdate, DuplicateRefuse), pick(t, "for", 0, 0, 2*time.Second)
+			r.UniqueWhile = map[string]State{"while": Waiting}[r.Unique]
+		}
+		requests[i] = r
+	}
+	for i, got := range m.c.EnqueueMany(m.ctx, requests) {
+		r, want := requests[i], Result{ID: got.ID}
+		j, refuses := m.holder(r.Unique), m.plain || r.OnDuplicate == DuplicateRefuse
+		switch r.ID = got.ID; {
+		case j != nil && j.state == Waiting && !refuses:
+			want, j.Request = Result{ID: j.ID, Replaced: true}, r
+			if r.OnDuplicate == DuplicateReplace {
+				j.due = m.now.Add(r.Delay)
+			}
+		case j != nil && refuses, m.until[r.Unique].After(m.now):
+			want = Result{ID: m.owner[r.Unique].ID, Err: ErrDuplicate}
+		default:
+			j = &keyedJob{Request: r, state: Waiting, due: m.now.Add(r.Delay)}
+			m.jobs, m.owner[r.Unique], m.until[r.Unique] = append(m.jobs, j), j, m.now.Add(r.UniqueFor)
+		}
+		if got.ID != want.ID || got.Replaced != want.Replaced || !errors.Is(got.Err, want.Err) {
+			t.Fatalf("job %d: %+v, want %+v", i, got, want)
+		}
+	}
+}
+
+func (m *keyModel) fetch(t *rapid.T) {
+	for _, c := range m.exchange(m.node, store.Fetch{Want: pick(t, "want", 3, 1), Suspects: store.Room{Free: 1 << 20, All: 1}}).Claims {
+		j := m.jobs[slices.IndexFunc(m.jobs, func(j *keyedJob) bool { return j.ID == c.ID })]
+		if j.state != Waiting || j.due.After(m.now) {
+			t.Fatalf("claimed %+v at %v", j, m.now)
+		}
+		j.state, j.started, j.claim, j.due = Active, true, c, time.Time{}
+	}
+}
+
+func (m *keyModel) end(t *rapid.T) {
+	j := m.some(t, Active)
+	j.state = pick(t, "end", Waiting, Dead, "")
+	m.settle(m.node, j.claim.Settle("n", map[State]error{Waiting: RetryIn(time.Second, errBroke), Dead: Discard(errBroke)}[j.state]))
+}
+
+func (m *keyModel) kill(t *rapid.T) {
+	m.some(t, Active)
+	m.reclaim(m.epoch, m.node.ID())
+	m.node = m.session(m.node.ID() + "x")
+	for _, j := range m.jobs {
+		if j.state == Active {
+			j.state = Waiting
+		}
+	}
+}
+
+func (m *keyModel) retry(t *rapid.T) {
+	j, want := m.some(t, Dead), ErrDuplicate
+	if m.holder(j.Unique) == nil {
+		j.state, j.started, m.owner[j.Unique], want = Waiting, false, j, nil
+	}
+	if err := m.c.Retry(m.ctx, q, []string{j.ID})[0].Err; !errors.Is(err, want) {
+		t.Fatalf("retry: %v, want %v", err, want)
+	}
+}
+
+func (m *keyModel) remove(t *rapid.T) {
+	var err error
+	j := m.some(t, Waiting, Active, Dead)
+	if j.state == Waiting && rapid.Bool().Draw(t, "cancel") {
+		_, err = m.c.Cancel(m.ctx, q, j.ID)
+	} else {
+		_, err = m.c.Remove(m.ctx, q, j.ID, true)
+	}
+	m.ok(err)
+	j.state = ""
+}
+
+func (m *keyModel) sweep(*rapid.T) {
+	m.pass(time.Second)
+	m.promote(m.epoch)
+	_, err := m.c.store.Trim(m.ctx, q, m.epoch, store.TrimCursor{})
+	m.ok(err)
+}
+
+// compare reads the living jobs. One that has run may have lost its key to a newer job.
+func (m *keyModel) compare(t *rapid.T) {
+	rivals := map[string]int{}
+	for _, j := range m.jobs {
+		if !j.lives() {
+			continue
+		}
+		r := m.record(j.ID)
+		if string(r.Payload) != string(j.Payload) || r.Priority != *j.Priority || !j.due.IsZero() && (!r.DueAt.Equal(j.due) || j.due.After(m.now) != (r.State == Delayed)) {
+			t.Fatalf("Redis has %+v, want %+v", r, j)
+		}
+		if m.plain || !j.started {
+			if rivals[r.Unique]++; rivals[r.Unique] > 1 {
+				t.Fatalf("two jobs have the key %s", r.Unique)
+			}
+		}
+	}
+}
+
+func runKeyModel(t *testing.T, rt *rapid.T, edit map[string]func(string) string) {
+	s := newSpace(t, redistest.Client(t), "redis-server", edit)
+	defer s.rdb.Close()
+	m := &keyModel{space: s, plain: rapid.Bool().Draw(rt, "plain"), node: s.session("n-1"), epoch: s.epoch("n-0"), owner: map[string]*keyedJob{}, until: map[string]time.Time{}}
+	rt.Repeat(map[string]func(*rapid.T){
+		"": m.compare, "enqueue": m.enqueue, "enqueue2": m.enqueue, "fetch": m.fetch, "end": m.end, "kill": m.kill, "retry": m.retry, "remove": m.remove, "sweep": m.sweep,
+	})
+	s.conserved()
+	for _, j := range m.jobs {
+		if j.lives() {
+			_, err := s.c.Remove(s.ctx, q, j.ID, true)
+			s.ok(err)
+		}
+	}
+	m.sweep(rt)
+	m.sweep(rt)
+	if n := s.uniqueKeys(); n != 0 {
+		rt.Fatalf("%d keys are left at the end", n)
+	}
+}
+
+func TestUniqueKeysFollowTheModel(t *testing.T) {
+	t.Parallel()
+	rapid.Check(t, func(rt *rapid.T) { runKeyModel(t, rt, nil) })
+}
+
+func TestAMissingCheckInTheReleaseOfAKeyIsFound(t *testing.T) {
+	t.Parallel()
+	for cut, instead := range map[string]string{"hash and place ~= 'delayed' and place ~= 'waiting'": "hash", "values[i] == owners[i] or": "true or"} {
+		edit := map[string]func(string) string{"exchange": func(text string) string { return strings.Replace(text, cut, instead, 1) }}
+		f := &silentTB{TB: t}
+		for try := 0; try < 20 && !f.failed; try++ {
+			check(f, func(rt *rapid.T) { runKeyModel(t, rt, edit) })
+		}
+		if !f.failed {
+			t.Errorf("the model finds nothing wrong without %q", cut)
+		}
+	}
+}
