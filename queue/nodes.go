@@ -36,6 +36,12 @@ type NodeInfo struct {
 	// schedules and ignores JobOptions.Expires.
 	MinorFormat int `json:"minor_format,omitempty"`
 
+	// App and Revision are those of a node that declares schedules. Nodes of an app with the same
+	// schedules have the same ScheduleSet.
+	App         string `json:"app,omitempty"`
+	Revision    string `json:"revision,omitempty"`
+	ScheduleSet string `json:"schedule_set,omitempty"`
+
 	Sweeper      bool          `json:"-"` // it holds the lock
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock

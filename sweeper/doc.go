@@ -33,6 +33,7 @@
 //     other. Between them it sleeps until the next due time, to within 0.1 ms.
 //   - awaitPokes waits for a message from Redis that a queue has an earlier due time.
 //     Such a message can get lost, so promote also checks each queue every 10 s.
+//   - fire starts the jobs of schedules, and sleeps until the next tick.
 //   - recover returns the jobs of dead sessions. It first marks a session as gone in
 //     each queue, so that it cannot claim more, and then moves its jobs in batches.
 //     Queues that the session has used come first.

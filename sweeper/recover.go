@@ -145,12 +145,13 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 // handled one by one: the first survey of each queue finds the jobs that they
 // still hold.
 func (t *term) readRegistry(ctx context.Context, taken map[string]bool) map[string]bool {
-	queues, condemned, err := t.s.o.Space.Store().Registry(ctx)
+	queues, condemned, version, err := t.s.o.Space.Store().RegistryAndVersion(ctx)
 	t.s.record(ctx, "read the registry", err)
 	if err != nil {
 		return taken
 	}
 	t.schedule.set(queues, time.Now())
+	t.setScheduleVersion(version)
 	known := make(map[string]bool, len(condemned)) // a new map, since Redis forgets old sessions too
 	for session := range condemned {
 		switch {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -129,6 +130,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 	loops.Go(func() { t.promote(ctx) })
 	loops.Go(func() { t.recover(ctx) })
 	loops.Go(func() { t.audit(ctx) })
+	loops.Go(func() { t.fire(ctx) })
 	loops.Wait()
 }
 
@@ -150,6 +152,8 @@ type Stats struct {
 
 	Unserved int64 // waiting jobs in queues that no live node serves; 0 for a candidate
 
+	Schedules ScheduleStats
+
 	Failing   string    // the steps that fail now, with their last errors; "" if none
 	LastSweep time.Time // last successful promotion (a broken queue does not count as a failure), or the start of the term; zero before both
 }
@@ -158,6 +162,8 @@ type counters struct {
 	tenures, fenced, promoted, condemned, reclaimed, forgotten, dropped, orphans, strays atomic.Int64
 
 	unserved atomic.Int64 // in the present term
+
+	schedules scheduler.Counters
 
 	swept atomic.Pointer[time.Time]
 }
@@ -175,6 +181,7 @@ func (s *Sweeper) Stats() Stats {
 		out.Sweeping, out.Epoch, out.LastSweep = true, t.epoch.Load(), t.began
 		out.Unserved = c.unserved.Load()
 	}
+	out.Schedules = scheduleStats(&c.schedules, out.Sweeping)
 	if at := c.swept.Load(); at != nil && at.After(out.LastSweep) {
 		out.LastSweep = *at
 	}

@@ -31,6 +31,7 @@ const (
 	promoting loop = iota
 	recovering
 	auditing
+	firing
 	loops
 )
 
@@ -48,10 +49,14 @@ type term struct {
 	lastRun      [loops]atomic.Int64 // when each loop last made progress, as time since s.born
 	schedule     *dueSchedule
 	dead         *deadSessions
+
+	scheduleVersion  atomic.Pointer[string] // nil until the registry was read
+	schedulesChanged chan struct{}          // one slot
 }
 
 func newTerm(s *Sweeper, held tenure) *term {
 	t := &term{tenure: held, s: s, began: time.Now(), schedule: newDueSchedule(), dead: newDeadSessions(), newEpochSlot: make(chan struct{}, 1)}
+	t.schedulesChanged = make(chan struct{}, 1)
 	for i := range t.lastRun {
 		t.lastRun[i].Store(int64(time.Since(s.born)))
 	}

@@ -17,8 +17,10 @@ type arrow struct {
 
 var arrows = []arrow{
 	{"internal/store", nil, "the protocol in Redis must be readable without knowing of nodes, locks or gossip"},
-	{"queue", []string{"internal/store", "internal/plaintext"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
-	{"queue/queuetest", []string{"queue", "internal/store"}, "a test kit for users shows them the namespace only"},
+	{"queue", []string{"internal/store", "internal/cron", "internal/plaintext"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
+	{"queue/queuetest", []string{"queue", "internal/store", "internal/scheduler"}, "a test kit for users shows them the namespace only"},
+	{"internal/cron", nil, "it computes times, and knows nothing of jobs"},
+	{"internal/scheduler", []string{"internal/store", "internal/cron", "queue"}, "the sweeper and queuetest share it, so it knows no locks and no gossip"},
 	{"internal/precisetimer", nil, "it knows the machine's clock, and nothing of jobs"},
 	{"internal/measure", []string{"internal/store", "queue", "node", "chaos/process", "internal/precisetimer"}, "it measures nodes and clients as users run them; kelpie bench and the comparison with other queues share it"},
 	{"internal/logbridge", nil, "every package that takes a logger of users may import it"},
@@ -26,7 +28,7 @@ var arrows = []arrow{
 	{"internal/plaintext", nil, "every package that reads a file of users may import it"},
 	{"lock", nil, "a tenure is a matter between a token and Redis; what is done with it is the sweeper's"},
 	{"cluster", nil, "gossip is evidence only: whoever moves jobs by it must do so in a script, so it has no hand on queue"},
-	{"sweeper", []string{"internal/store", "queue", "lock", "internal/precisetimer"}, "it acts by scripts and by its tenure; members' deaths are told to it, so that it can be tested without a network"},
+	{"sweeper", []string{"internal/store", "queue", "lock", "internal/precisetimer", "internal/scheduler"}, "it acts by scripts and by its tenure; members' deaths are told to it, so that it can be tested without a network"},
 	{"node", []string{"internal/store", "queue", "lock", "cluster", "sweeper", "internal/logbridge", "internal/plaintext"}, "the one place where the parts are tied together"},
 	{"node/webhook", []string{"queue", "internal/logbridge", "internal/plaintext"}, "a handler is what a user could have written: it knows jobs and outcomes"},
 	{"node/command", []string{"internal/store", "queue", "internal/logbridge"}, "a handler is what a user could have written: it knows jobs and outcomes"},
@@ -65,6 +67,7 @@ var walls = []wall{
 	{"github.com/testcontainers/testcontainers-go", []string{"chaos/redistest"}, false, "tests see one interface; and no binary links a Docker client"},
 	{"github.com/moby/moby", []string{"chaos/redistest"}, false, "tests see one interface; and no binary links a Docker client"},
 	{"github.com/alicebob/miniredis/v2", []string{"cmd/kelpie", "chaos/redistest", "queue/queuetest"}, true, "it keeps nothing: only what says so, or is for tests, may run jobs on it"},
+	{"github.com/netresearch/go-cron", []string{"internal/cron"}, false, "one package corrects its handling of repeated hours, and could replace it"},
 	{"github.com/spf13/cobra", []string{"cmd"}, false, "flags are the binary's; packages take options"},
 	{"github.com/prometheus/client_golang", []string{"node"}, true, "who embeds queue chooses the metrics"},
 	{"net/http", []string{"node", "cmd", "chaos", "deploy/prove"}, true, "the namespace and the sweeper speak to Redis only"},
@@ -153,7 +156,7 @@ func TestTheArrowsCanBreak(t *testing.T) {
 		edge edge
 		want string // in the message; empty: there is none
 	}{
-		"queue does not know nodes":               {ours("queue", "node"), "queue may import internal/store, internal/plaintext, not node"},
+		"queue does not know nodes":               {ours("queue", "node"), "queue may import internal/store, internal/cron, internal/plaintext, not node"},
 		"nor do its tests":                        {inTest(ours("queue", "node")), "not node"},
 		"nor what is below it":                    {ours("queue/internal/wire", "lock"), "not lock"},
 		"its own parts are its own":               {ours("queue", "queue/lua"), ""},
@@ -162,7 +165,7 @@ func TestTheArrowsCanBreak(t *testing.T) {
 		"cluster has no hand on jobs":             {ours("cluster", "queue"), "it has no hand on queue"},
 		"the sweeper uses queue":                  {ours("sweeper", "queue"), ""},
 		"the sweeper uses lock":                   {ours("sweeper", "lock"), ""},
-		"but not gossip":                          {ours("sweeper", "cluster"), "sweeper may import internal/store, queue, lock, internal/precisetimer, not cluster"},
+		"but not gossip":                          {ours("sweeper", "cluster"), "sweeper may import internal/store, queue, lock, internal/precisetimer, internal/scheduler, not cluster"},
 		"node ties all together":                  {ours("node", "sweeper"), ""},
 		"node has its handlers":                   {ours("node", "node/webhook"), ""},
 		"a handler does not know the node":        {ours("node/webhook", "node"), "node/webhook may import queue, internal/logbridge, internal/plaintext, not node"},
@@ -181,7 +184,7 @@ func TestTheArrowsCanBreak(t *testing.T) {
 		"the kit runs on miniredis":               {foreign("queue/queuetest", "github.com/alicebob/miniredis/v2"), ""},
 		"nodes do not run on the kit":             {ours("node", "queue/queuetest"), "only tests may import queue/queuetest"},
 		"nor does the namespace":                  {ours("queue", "queue/queuetest"), "only tests may import queue/queuetest"},
-		"nor does the kit know nodes":             {ours("queue/queuetest", "node"), "queue/queuetest may import queue, internal/store, not node"},
+		"nor does the kit know nodes":             {ours("queue/queuetest", "node"), "queue/queuetest may import queue, internal/store, internal/scheduler, not node"},
 		"the binary may use every part":           {ours("cmd/kelpie", "node/webhook"), ""},
 		"nobody imports the binary":               {ours("node", "cmd/kelpie"), "not cmd/kelpie"},
 		"a name that begins alike is not below":   {ours("sweeper", "queueing"), "not queueing"},

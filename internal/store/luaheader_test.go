@@ -14,7 +14,7 @@ import (
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
 	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true,
-	"enqueue": false, "revive": false, "reschedule": false, "restore": false,
+	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false,
 }
 
 var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true}
@@ -289,7 +289,9 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 			t.Errorf("key %s is not read before the first write: a wrong type would fail in the middle", k)
 		}
 	}
-	checkLast(t, f, first)
+	if f.name != "define" { // it changes no job and no session, so it has no log
+		checkLast(t, f, first)
+	}
 	if m := aRing.FindAllStringIndex(f.body, -1); m != nil && m[0][0] < first {
 		t.Error("the wake token is pushed before the first write")
 	}

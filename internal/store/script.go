@@ -46,6 +46,8 @@ var (
 	OldestScript     = load("oldest")
 	PeekScript       = load("peek")
 	KindsScript      = load("kinds")
+	FireScript       = load("fire")
+	DefineScript     = load("define")
 )
 
 // How many keys of EnqueueScript a single job with a generated id needs.

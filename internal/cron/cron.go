@@ -1,0 +1,169 @@
+// Package cron finds the ticks of a cron expression in a time zone.
+package cron
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+	_ "time/tzdata" // for hosts and containers without a zone database
+
+	gocron "github.com/netresearch/go-cron"
+)
+
+const (
+	maxLength = 500
+	maxEvery  = 10 * 365 * 24 * time.Hour
+	allHours  = 1<<24 - 1
+
+	// As in classic cron, a day matches if its day of the month or its weekday matches.
+	syntax = gocron.SecondOptional | gocron.Minute | gocron.Hour | gocron.Dom | gocron.Month | gocron.Dow |
+		gocron.Descriptor | gocron.DowOrDom | gocron.StepWildcard
+)
+
+// Expression is a parsed cron expression.
+type Expression struct {
+	zone   *time.Location
+	fields *gocron.SpecSchedule // nil for @every
+	every  int64                // seconds
+	start  int64                // Unix time from which @every counts
+}
+
+// Parse reads an expression. An empty zone is UTC. @every counts from the whole second of start.
+func Parse(text, zone string, start time.Time) (*Expression, error) {
+	location, err := loadZone(zone)
+	if err != nil {
+		return nil, err
+	}
+	e := &Expression{zone: location, start: start.Unix()}
+	if err := e.parse(text); err != nil {
+		return nil, fmt.Errorf("cron %.80q: %w", text, err)
+	}
+	return e, nil
+}
+
+func (e *Expression) parse(text string) error {
+	words := strings.Fields(strings.ToLower(text))
+	switch {
+	case len(text) > maxLength:
+		return fmt.Errorf("must be at most %d characters", maxLength)
+	case strings.Contains(strings.ToUpper(text), "TZ="):
+		return errors.New("must not contain TZ=; set the zone of the schedule instead")
+	case len(words) > 0 && words[0] == "@every":
+		d, err := time.ParseDuration(strings.Join(words[1:], " "))
+		if err != nil || d < time.Second || d > maxEvery || d%time.Second != 0 {
+			return errors.New("@every needs whole seconds from 1s to 10 years, such as 15s, 5m or 36h")
+		}
+		e.every = int64(d / time.Second)
+		return nil
+	case len(words) > 0 && words[0][0] == '@':
+		if e.parseFields(words) != nil {
+			return errors.New("the short forms are @hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually and @every DURATION")
+		}
+		return nil
+	case len(words) != 5 && len(words) != 6:
+		return fmt.Errorf("needs 5 fields (minute hour day month weekday), or 6 with seconds first, but has %d", len(words))
+	}
+	if err := e.parseFields(words); err != nil {
+		return nameField(words, err)
+	}
+	if e.Next(time.Unix(e.start, 0)).IsZero() {
+		return errors.New("never fires: no date in the next 5 years has this day and month")
+	}
+	return nil
+}
+
+func (e *Expression) parseFields(words []string) error {
+	parser, err := gocron.TryNewParser(syntax)
+	if err != nil {
+		return err
+	}
+	parsed, err := parser.Parse(strings.Join(words, " "))
+	if e.fields, _ = parsed.(*gocron.SpecSchedule); e.fields == nil && err == nil {
+		return errors.ErrUnsupported
+	}
+	return err
+}
+
+// nameField replaces an error of the parser with one that names the first invalid field.
+func nameField(words []string, err error) error {
+	fields := [][2]string{
+		{"second", "0 to 59"}, {"minute", "0 to 59"}, {"hour", "0 to 23"}, {"day", "1 to 31"},
+		{"month", "1 to 12 or JAN to DEC"}, {"weekday", "0 to 7 or SUN to SAT"},
+	}[6-len(words):]
+	for i, word := range words {
+		alone := strings.Fields(strings.Repeat("* ", len(words)))
+		alone[i] = word
+		if new(Expression).parseFields(alone) != nil {
+			return fmt.Errorf("%s %.40q: must be *, %s, or a list (1,3), range (1-3) or step (*/2) within these", fields[i][0], word, fields[i][1])
+		}
+	}
+	return err
+}
+
+var zones sync.Map // name -> *time.Location; time.LoadLocation reads a file each time
+
+func loadZone(name string) (*time.Location, error) {
+	if zone, ok := zones.Load(name); ok {
+		return zone.(*time.Location), nil
+	}
+	zone, err := time.LoadLocation(name)
+	if err != nil || name == "Local" || name == "localtime" { // these two differ between nodes
+		return nil, fmt.Errorf("zone %.80q: must be an IANA time zone, such as Europe/Berlin or UTC", name)
+	}
+	zones.Store(name, zone)
+	return zone, nil
+}
+
+// Next returns the first tick after t, in the zone of the expression. It returns the zero time
+// if there is none.
+func (e *Expression) Next(t time.Time) time.Time {
+	if e.fields == nil {
+		passed := max(t.Unix()-e.start, 0) / e.every
+		return time.Unix(e.start+(passed+1)*e.every, 0).In(e.zone)
+	}
+	for {
+		t = e.fields.Next(t.In(e.zone))
+		if t.IsZero() || e.fields.Hour&allHours == allHours || !repeated(t) {
+			return t
+		}
+	}
+}
+
+// repeated reports whether t is in the second pass of an hour that the clocks repeat.
+func repeated(t time.Time) bool {
+	start, _ := t.ZoneBounds()
+	if start.IsZero() {
+		return false
+	}
+	_, offset := t.Zone()
+	_, before := start.Add(-time.Nanosecond).Zone()
+	return t.Before(start.Add(time.Duration(before-offset) * time.Second))
+}
+
+// Ticks returns the first n ticks after t.
+func (e *Expression) Ticks(t time.Time, n int) (ticks []time.Time) {
+	for t = e.Next(t); !t.IsZero() && len(ticks) < n; t = e.Next(t) {
+		ticks = append(ticks, t)
+	}
+	return ticks
+}
+
+// MaxCount limits the count of Last, so that a gap of years takes little time.
+const MaxCount = 10_000
+
+// Last returns the last n ticks in (from, to], and the number of all ticks there, up to MaxCount.
+func (e *Expression) Last(from, to time.Time, n int) (ticks []time.Time, count int) {
+	for t := e.Next(from); !t.IsZero() && !t.After(to) && count < MaxCount; t = e.Next(t) {
+		count++
+	}
+	n = min(n, count)
+	for seconds := int64(1); len(ticks) < n; seconds *= 2 {
+		ticks = ticks[:0]
+		for t := e.Next(time.Unix(max(to.Unix()-seconds, from.Unix()), 0)); !t.IsZero() && !t.After(to); t = e.Next(t) {
+			ticks = append(ticks, t)
+		}
+	}
+	return ticks[len(ticks)-n:], count
+}

@@ -1,0 +1,97 @@
+-- fire: ticks of schedules -> waiting jobs
+-- KEYS  1 jobs HASH  2 waiting ZSET  3 fifo LIST  4 gaps SET  5 delayed ZSET  6 active HASH  7 dead ZSET  8 completed ZSET
+--       9 cancelled ZSET  10 fired HASH  11 meta HASH  12 minutes HASH  13 wake LIST  14 log LIST
+-- ARGV  1 epoch (0 for a manual run, which is no tick and is due now)
+--       then 8 per item: schedule, after_ms (its last tick), tick_ms, missed (ticks to count as given up), overlap (allow,
+--       skip or replace), id ('' for no job), header ('<version kind max priority>', a newline, options), payload
+-- REPLY OK ms results; each has a letter, the last tick and the id of the last job. O stored, G no job was wanted, S skipped
+--       since the last job lives, B that job must be cancelled first, E the last tick is another one, N not due yet
+--       | FENCED ms epoch | RETIRED ms (as in enqueue)
+-- AGAIN E for each tick that the first call has recorded
+-- WHY   A job and the record of its tick are written in one step, and only if the caller knows the last tick. So no tick
+--       fires twice, and a sweeper notices when Redis has lost ticks. A full Redis refuses the first write.
+local jobs, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, fired, meta, minutes, wake, log = unpack(KEYS)
+local m = call('HMGET', meta, 'epoch', 'enqueued', 'paused', 'limit', 'log', 'retired')
+local manual = ARGV[1] == '0'
+if not manual and tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
+if m[6] then return {'RETIRED', int(ms)} end
+local running = call('HLEN', active)
+call('HLEN', jobs) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', delayed) call('ZCARD', dead)
+call('ZCARD', completed) call('ZCARD', cancelled) call('HLEN', minutes) call('LLEN', wake)
+local entry = opened(log, m[5])
+
+-- fired has two fields for a schedule. '<name>' is '<last tick> <missed> <skipped>'.
+-- '<name> runs' has the last 20 jobs, the newest first, as lines '<tick> <id>[ <outcome>]'.
+local states, names = {}, {}
+local function state(name)
+  if not states[name] then
+    local found = call('HMGET', fired, name, name .. ' runs')
+    local last, missed, skipped = match(found[1] or '', '^(%d+) (%d+) (%d+)')
+    local runs = found[2] or ''
+    states[name] = {last = last or '0', missed = tonumber(missed or 0), skipped = tonumber(skipped or 0), runs = runs, id = match(runs, '^%d+ (%S+)')}
+    names[#names + 1] = name
+  end
+  return states[name]
+end
+
+-- addrun also records the outcome of the previous job, which Redis deletes after its retention.
+local function addrun(s, tick, id)
+  local lines = {tick .. ' ' .. id}
+  for line in string.gmatch(s.runs, '[^\n]+') do
+    if #lines < 20 then lines[#lines + 1] = line end
+  end
+  if s.id then
+    lines[2] = lines[2] .. (call('ZSCORE', completed, s.id) and ' completed' or call('ZSCORE', cancelled, s.id) and ' cancelled' or '')
+  end
+  s.runs, s.id, s.stored = table.concat(lines, '\n'), id, true
+end
+
+local function decide(s, after, tick, overlap, id)
+  if not manual and s.last ~= after then return 'E' end
+  if manual and call('HEXISTS', jobs, id) == 1 then return 'E' end
+  if tonumber(tick) > ms then return 'N' end
+  if id == '' then return 'G' end
+  if overlap ~= 'allow' and s.id and (s.stored or whereabouts(s.id, jobs, waiting, delayed, active, dead, completed, cancelled)) then
+    return overlap == 'skip' and 'S' or 'B'
+  end
+  return 'O'
+end
+
+local results, bodies, ids, classes, records = {}, {}, {}, {}, {}
+for i = 2, #ARGV, 8 do
+  local name, after, tick, missed, overlap, id, header, payload = unpack(ARGV, i, i + 7)
+  if manual then tick = int(ms) end
+  local s = state(name)
+  local outcome = decide(s, after, tick, overlap, id)
+  if outcome == 'O' then
+    local head, tail = match(header, '^([^\n]*)\n(.*)$')
+    local n, body = #ids + 1, head .. ' ' .. int(ms) .. ' d' .. tick .. tail .. '\n' .. payload
+    ids[n], classes[n] = id, class(body)
+    bodies[2 * n - 1], bodies[2 * n] = id, body
+    addrun(s, tick, id)
+    if entry then note(entry, 'store', id, 'waiting', tick, match(head, '^%d+ %S+ (%d+)')) end
+  end
+  if not manual and (outcome == 'O' or outcome == 'G' or outcome == 'S') then
+    s.last, s.missed, s.skipped, s.moved = tick, s.missed + missed, s.skipped + (outcome == 'S' and 1 or 0), true
+    if entry then note(entry, 'tick', outcome == 'O' and id or '-', name, tick) end
+  end
+  results[#results + 1] = {outcome, s.last, s.id or ''}
+end
+for _, name in ipairs(names) do
+  local s = states[name]
+  if s.moved then records[#records + 1] = name; records[#records + 1] = s.last .. ' ' .. int(s.missed) .. ' ' .. int(s.skipped) end
+  if s.stored then records[#records + 1] = name .. ' runs'; records[#records + 1] = s.runs end
+end
+
+many('HSET', jobs, bodies)
+many('HSET', fired, records)
+admit(waiting, fifo, gaps, meta, ids, classes)
+if #ids > 0 then
+  call('HSET', meta, 'enqueued', int((m[2] or 0) + #ids))
+  call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', #ids)
+end
+local newer = not manual and m[1] ~= ARGV[1]
+if newer then call('HSET', meta, 'epoch', ARGV[1]) end
+ring(waiting, fifo, wake, m[3], m[4], running)
+tell(log, entry, 'fire', '-', ARGV[1], newer)
+return {'OK', int(ms), results}
