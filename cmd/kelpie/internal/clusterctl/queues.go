@@ -35,7 +35,7 @@ missing.
 A queue exists from its first job or its first node on. The JSON is an array of
 {queue, waiting, delayed, active, dead, paused, limit (of active jobs over all
 nodes, 0 is none), oldest_waiting_ms (0 if nothing waits), totals{enqueued,
-completed, failed, retried, stalled, dead, cancelled, stale, removed}, last_minute{in,
+completed, failed, retried, stalled, dead, cancelled, stale, removed, expired}, last_minute{in,
 out}, empty_in_ms (null if as many jobs come as leave, or more), nodes, unserved_kinds,
 bytes (null if the user of Redis may not ask: +memory|usage), kinds (only with
 --kinds)[{kind, jobs, bytes, served (by a node)}]}.
@@ -194,6 +194,7 @@ type totalsView struct {
 	Cancelled int64 `json:"cancelled"`
 	Stale     int64 `json:"stale"`
 	Removed   int64 `json:"removed"`
+	Expired   int64 `json:"expired"`
 }
 
 func viewQueue(q shownQueue) queueView {
@@ -201,7 +202,7 @@ func viewQueue(q shownQueue) queueView {
 	v := queueView{
 		Queue: q.Name, Waiting: q.Waiting, Delayed: q.Delayed, Active: q.Active, Dead: q.Dead,
 		Paused: q.Paused, Limit: q.Limit, OldestWaitingMS: q.OldestWaiting.Milliseconds(),
-		Totals:     totalsView{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed},
+		Totals:     totalsView{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired},
 		LastMinute: flowView(q.LastMinute), Nodes: q.nodes, UnservedKinds: append([]string{}, q.unserved...),
 		Bytes: q.bytes, Kinds: q.kinds,
 	}

@@ -1,0 +1,20 @@
+package house
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestTheExamplesOfUniqueJobsAreTested(t *testing.T) {
+	t.Parallel()
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(document(t, "docs/unique.md"), -1)
+	if len(blocks) == 0 {
+		t.Fatal("docs/unique.md has no Go block")
+	}
+	for _, block := range blocks {
+		if !strings.Contains(document(t, "queue/queuetest/unique_test.go"), block[1]) {
+			t.Errorf("queue/queuetest/unique_test.go lacks this example:\n%s", block[1])
+		}
+	}
+}
