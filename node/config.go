@@ -44,6 +44,15 @@ type Config struct {
 	// limits" in the package comment.
 	KindMax map[string]int
 
+	// App names the application that owns Schedules, such as "billing". Of all live nodes of an
+	// app, the one with the highest Revision decides its schedules. Schedules of the app that this
+	// node does not have are removed, so an App without Schedules removes all of them.
+	App string
+	// Revision orders the versions of an app; numbers in it compare by value. The default is the
+	// time of the build's commit, or else of the program's file.
+	Revision  string
+	Schedules []queue.Schedule // need App
+
 	// Gossip is the "HOST:PORT" that gossip binds, or "off". HOST is an IP address, an interface
 	// or a host name, and port 0 picks a free port. The default is the local address of the
 	// connection to Redis, with port 7946 or a free one.
@@ -177,6 +186,7 @@ func (c Config) Check() error {
 	c.checkAddresses(e)
 	c.checkKeys(e)
 	c.checkTimes(e)
+	c.app(e)
 	return e.orNil()
 }
 
@@ -294,7 +304,8 @@ func (c Config) Settings() Settings {
 
 // Reload changes the settings of a running node. It checks all of them first, and changes none
 // after an error. It cancels no handler: if more run than the new limits allow, the node
-// claims nothing until enough have ended. Other fields of a Config need a new process.
+// claims nothing until enough have ended. See also ReloadSchedules. Other fields of a Config
+// need a new process.
 func (n *Node) Reload(s Settings) error {
 	n.reloading.Lock()
 	defer n.reloading.Unlock()

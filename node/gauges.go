@@ -39,6 +39,10 @@ var (
 	moves       = desc("sweeper_moves_total", "What this node did as sweeper: jobs, ids or sessions.", "move")
 	sweepFails  = desc("sweeper_errors_total", "Calls of the sweeper that failed.")
 	refusals    = desc("sweeper_fenced_total", "Calls of the sweeper that were refused, since a queue had seen a higher epoch.")
+	scheduleNum = desc("schedules", "Schedules that are not paused, while this node is the sweeper.")
+	ticks       = desc("schedule_ticks_total", "Ticks of schedules that this node handled as sweeper, by outcome.", "outcome")
+	tickOverdue = desc("schedule_overdue_seconds", "Age of the oldest due tick that has not fired, while this node is the sweeper.")
+	tickMissed  = desc("schedule_last_missed_timestamp_seconds", "When this node last gave up a missed tick, 0 if never.")
 	tenures     = desc("tenures_total", "Times that this node obtained the sweeper lock.")
 	tenuresEnd  = desc("tenures_ended_total", "Times that it gave the lock up or lost it, by reason.", "reason")
 	unrenewed   = desc("lock_refresh_failures_total", "Refreshes of the sweeper lock that failed.")
@@ -53,6 +57,7 @@ var (
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
+		scheduleNum, ticks, tickOverdue, tickMissed,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
 		ch <- d
 	}
@@ -93,6 +98,8 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	if st.Sweeping && !st.LastSweep.IsZero() {
 		s.gauge(sweptAge, now.Sub(st.LastSweep).Seconds())
 		s.gauge(unservedNum, float64(st.Unserved))
+		s.gauge(scheduleNum, float64(st.Schedules.Active))
+		s.gauge(tickOverdue, st.Schedules.Overdue.Seconds())
 	}
 	if n.gossip != nil {
 		s.gossip(n.gossip.Health())
@@ -117,6 +124,10 @@ func (s sample) terms(t terms) {
 	} {
 		s.counter(moves, n, move)
 	}
+	s.counter(ticks, t.sweeper.Schedules.Fired, "fired")
+	s.counter(ticks, t.sweeper.Schedules.Missed, "missed")
+	s.counter(ticks, t.sweeper.Schedules.Skipped, "skipped")
+	s.gauge(tickMissed, float64(t.sweeper.Schedules.LastMissed))
 	s.counter(sweepFails, t.sweeper.Errors)
 	s.counter(refusals, t.sweeper.Fenced)
 	s.counter(tenures, t.lock.Obtained)
@@ -145,6 +156,10 @@ func (t terms) plus(in *session) terms {
 	t.sweeper.Strays += s.Strays
 	t.sweeper.Errors += s.Errors
 	t.sweeper.Fenced += s.Fenced
+	t.sweeper.Schedules.Fired += s.Schedules.Fired
+	t.sweeper.Schedules.Missed += s.Schedules.Missed
+	t.sweeper.Schedules.Skipped += s.Schedules.Skipped
+	t.sweeper.Schedules.LastMissed = max(t.sweeper.Schedules.LastMissed, s.Schedules.LastMissed)
 	t.lock.Obtained += l.Obtained
 	t.lock.RefreshFailed += l.RefreshFailed
 	for reason, n := range t.lock.Ended {

@@ -49,6 +49,9 @@ type Node struct {
 	session   atomic.Pointer[session]
 	leftovers sync.WaitGroup // fetchers of lost sessions
 
+	app        atomic.Pointer[app]
+	appChanged chan struct{} // one slot
+
 	reloading sync.Mutex // one Reload at a time
 
 	metaMu sync.Mutex
@@ -66,6 +69,8 @@ func New(c Config) (*Node, error) {
 		log: logbridge.Choose(c.Log, c.Logger).With().Str("node", c.Name).Logger(), pool: newPool(c),
 		first: newSessionID(c.Name), meta: cluster.Meta{Version: c.Version, RedisOK: true},
 	}
+	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
+	n.appChanged = make(chan struct{}, 1)
 	n.metrics = newMetrics(n)
 	return n, nil
 }
@@ -118,6 +123,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer n.step("leave gossip", leave)
 	n.markPredecessorDead(ctx)
 	n.restore(ctx)
+	defer n.keepDeclared(ctx)()
 	return stopped(n.live(ctx))
 }
 

@@ -266,13 +266,14 @@ func (s *session) callLimit() time.Duration {
 
 // info describes this session to other nodes and to operators.
 func (s *session) info() []byte {
-	n := s.node
+	n, app := s.node, s.node.app.Load()
 	workers, weights := n.pool.shape()
 	members, more := n.members()
 	b, _ := json.Marshal(queue.NodeInfo{ // plain fields: cannot fail
 		Name: n.cfg.Name, Session: s.id, Version: n.cfg.Version, Gossip: n.gossipAddr(), HTTP: n.httpAddr(),
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
+		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID,
 	})
 	return b
 }

@@ -235,7 +235,12 @@ func scheduleInfo(r store.ScheduleRecord, f store.Fired, now time.Time) Schedule
 	e, err := cron.Parse(r.Cron, r.Zone, time.UnixMilli(r.Start))
 	if err != nil {
 		info.Broken = err.Error()
-	} else if !r.Paused {
+		return info
+	}
+	for i, run := range info.Runs {
+		info.Runs[i].Tick = run.Tick.In(e.Zone())
+	}
+	if !r.Paused {
 		handled := max(f.Last, r.From)
 		info.Upcoming = e.Ticks(time.UnixMilli(max(handled, now.UnixMilli())), 5)
 		if next := e.Next(time.UnixMilli(handled)); !next.IsZero() && now.Sub(next) > MissedAfter {

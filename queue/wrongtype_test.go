@@ -64,6 +64,14 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.sender(q).do(s.ctx, &command{script: store.RetireScript})
 			return store.Wrap("retire", q, "", err)
 		},
+		"fire": func() error {
+			d := store.ScheduleDefinition{Name: "s", Overlap: "skip", Header: "1 k 3 5\n"}
+			_, err := s.c.store.Fire(s.ctx, q, epoch, []store.Tick{{ScheduleDefinition: d, At: noon.UnixMilli(), JobID: "tick"}})
+			return err
+		},
+		"define": func() error {
+			return s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "k"}})
+		},
 		"restore": func() error { return store.Wrap("restore", q, "", s.c.restore(s.ctx, q)) },
 	}
 }
@@ -115,7 +123,7 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 			}
 			for _, name := range names {
 				key := s.key(name)
-				if script == store.BeatScript || script == store.CondemnScript || script == store.RaiseScript {
+				if script == store.BeatScript || script == store.CondemnScript || script == store.RaiseScript || script == store.DefineScript {
 					key = s.c.store.Keys.Shared(name)
 				}
 				s.broken(script.Name, name, key, call)

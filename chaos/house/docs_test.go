@@ -34,6 +34,18 @@ func TestReadmeShowsTheExample(t *testing.T) {
 	}
 }
 
+// The Go blocks of docs/schedules.md are parts of a test.
+func TestSchedulesPageShowsTestedCode(t *testing.T) {
+	t.Parallel()
+	compact := func(s string) string { return strings.Join(strings.Fields(s), " ") }
+	tested := compact(document(t, "node/nightly_test.go"))
+	for _, block := range strings.Split(document(t, "docs/schedules.md"), "```go\n")[1:] {
+		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(tested, compact(code)) {
+			t.Errorf("node/nightly_test.go does not have this block of docs/schedules.md:\n%s", code)
+		}
+	}
+}
+
 var (
 	caseRow  = regexp.MustCompile(`(?m)^\| (C\d{3}) \| [^|]+ \| ([^|]+) \|$`)
 	caseTest = regexp.MustCompile(`C\d{3}`)
@@ -165,7 +177,7 @@ func TestCasesAreListed(t *testing.T) {
 
 // wanted are the cases of the kinds that are to be impossible here: crashes
 // between two steps, orphans, duplicates, deploys, unknown results, attempts,
-// clocks, bulk acts, payloads, handlers, pause and limits, a sick Redis, gossip,
+// clocks, schedules, bulk acts, payloads, handlers, pause and limits, a sick Redis, gossip,
 // the leader's lock, webhooks, the command line and units.
 var wanted = strings.Fields(`
 	C001 C002 C004 C006
@@ -175,6 +187,7 @@ var wanted = strings.Fields(`
 	C029 C030 C032 C034
 	C035 C037 C038 C039 C040 C042
 	C043 C044 C046 C048 C049 C050 C052
+	C053 C054 C056 C058 C060 C061 C063 C064 C065 C066 C068 C070 C071
 	C072 C073 C075 C077 C078
 	C079 C081 C082 C083 C084 C085 C087
 	C089 C090 C092 C094 C096 C097

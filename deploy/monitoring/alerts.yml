@@ -190,6 +190,22 @@ groups:
           summary: '{{ $value }} jobs wait in queues that no node serves.'
           description: '"kelpie queues" names the queues. Correct the name where the jobs are enqueued, or add the queue to "queues" of a node.'
 
+      - alert: KelpieScheduleMissed
+        expr: time() - max by (job) (kelpie_schedule_last_missed_timestamp_seconds > 0) < 1800
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A schedule missed a run, and its policy did not catch up on it.
+          description: The log of the sweeper names the schedule. "kelpie schedules list" shows the last runs, and "kelpie schedules run NAME" starts a job now.
+
+      - alert: KelpieScheduleOverdue
+        expr: max by (job) (kelpie_schedule_overdue_seconds) > 10
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The sweeper cannot start the job of a schedule.
+          description: '"kelpie schedules list" marks the schedule as overdue. "kelpie doctor" finds the usual causes, such as a full Redis.'
+
       - alert: KelpieUnservedJobs
         expr: sum by (job, queue) (increase(kelpie_unserved_total[10m])) > 0
         for: 15m

@@ -512,6 +512,34 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieQueueWithoutNodes",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
 
+  - name: a node gives up a missed tick before its first scrape
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_schedule_last_missed_timestamp_seconds{job="kelpie",instance="a"}', values: '_x20 295x180'}
+      - {series: 'kelpie_schedule_last_missed_timestamp_seconds{job="kelpie",instance="b"}', values: '0x200'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieScheduleMissed",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m}
+
+  - name: a tick cannot fire for ten minutes
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_schedule_overdue_seconds{job="kelpie",instance="a"}', values: '0x19 0+15x40 0x140'}
+      - {series: 'kelpie_schedule_overdue_seconds{job="kelpie",instance="b"}', values: '0x200'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieScheduleOverdue",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m}
+
   - name: no node has a handler for a kind
     interval: 15s
     input_series:

@@ -116,6 +116,9 @@ func loadZone(name string) (*time.Location, error) {
 	return zone, nil
 }
 
+// Zone returns the time zone of the expression.
+func (e *Expression) Zone() *time.Location { return e.zone }
+
 // Next returns the first tick after t, in the zone of the expression. It returns the zero time
 // if there is none.
 func (e *Expression) Next(t time.Time) time.Time {

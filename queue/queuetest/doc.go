@@ -17,6 +17,12 @@
 // There is no node and no sweeper. Work and Drain run jobs. Advance moves the clock, moves due
 // jobs to waiting, and deletes finished jobs whose retention has expired.
 //
+// # Schedules
+//
+// Set a schedule with Client().SetSchedule. Advance then starts the job of each tick on its way.
+// Outage moves the clock as if no node ran, to test the policy for missed ticks. If Options.Now
+// moves the clock, ticks fire at the next Work, Drain or Advance, and may be missed by then.
+//
 // # The clock
 //
 // The clock is frozen at New, and only Advance moves it. Set Options.Now to follow another

@@ -179,9 +179,9 @@ func (s *Space) NewClient(o queue.Options) *queue.Client {
 // Space.
 func (s *Space) Redis() *redis.Client { return s.rdb }
 
-// Advance moves the clock forward by d. Attempts past their deadline time out, due jobs move
-// to waiting, and finished jobs past their retention are deleted. A negative d counts as 0.
-func (s *Space) Advance(d time.Duration) {
+// Outage is like Advance, but as if no node ran meanwhile: ticks on the way are missed, and
+// follow the Missed policy of their schedule.
+func (s *Space) Outage(d time.Duration) {
 	s.t.Helper()
 	s.mu.Lock()
 	s.ahead += max(d, 0)
@@ -203,8 +203,11 @@ func (s *Space) Advance(d time.Duration) {
 	}
 }
 
-// sweep promotes due jobs and deletes expired ones in every queue.
+// sweep fires due ticks, promotes due jobs and deletes expired ones in every queue.
 func (s *Space) sweep(ctx context.Context) error {
+	if _, err := s.fire(ctx); err != nil {
+		return err
+	}
 	queues, err := s.jobs.QueueNames(ctx)
 	if err != nil {
 		return err

@@ -98,6 +98,9 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 // work runs the next due job of these kinds. It returns nil if there is none.
 func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome, error) {
 	ctx := context.WithoutCancel(t.Context())
+	if _, err := s.fire(ctx); err != nil { // Options.Now may have moved the clock
+		return nil, err
+	}
 	queues, err := s.jobs.QueueNames(ctx)
 	if err != nil {
 		return nil, err

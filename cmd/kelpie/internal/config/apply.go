@@ -54,6 +54,8 @@ func (c *File) Apply(flags, trial *pflag.FlagSet, only ...string) {
 	for _, e := range c.entries {
 		f := SettingOf(trial, e.key)
 		switch first, twice := seen[e.key]; {
+		case e.key == appKey, e.key == schedulesKey: // see Schedules
+			continue
 		case f == nil && len(only) == 0:
 			c.unknownSetting(e, trial)
 			continue
@@ -149,6 +151,8 @@ func (c *File) unknownSetting(e entry, flags *pflag.FlagSet) {
 	sentence := e.key + ": is not a setting"
 	if near := similarSettings(e.key, flags, 2); len(near) > 0 {
 		sentence += "; did you mean " + strings.Join(near, " or ") + "?"
+	} else if key := strings.ToLower(e.key); strings.HasPrefix(key, "sched") || key == "cron" {
+		sentence += "; did you mean schedules?"
 	}
 	c.fault(e.at, e.key, sentence)
 }

@@ -1,8 +1,8 @@
 // Package config reads the configuration file of a node.
 //
-// The file has no settings of its own: a key is the name of a flag of "kelpie node" with _
-// for -, and its value is given to that flag. So a file, a variable and a command line obey
-// the same rules.
+// A key is the name of a flag of "kelpie node" with _ for -, and its value is given to that
+// flag. So a file, a variable and a command line obey the same rules. Only app and schedules
+// have no flag.
 package config
 
 import (
@@ -51,6 +51,7 @@ type entry struct {
 // File is a configuration file that was read, with its faults.
 type File struct {
 	Path     string
+	Revision string // of its schedules: the time of its last change
 	Warnings Faults
 	entries  []entry
 	faults   Faults
@@ -103,7 +104,11 @@ func Find(path string) (c *File, unreadable string, err error) {
 	text, err := readFile(path, maxFile)
 	switch {
 	case err == nil:
-		return Parse(path, text), "", nil
+		c = Parse(path, text)
+		if info, err := os.Stat(path); err == nil {
+			c.Revision = info.ModTime().UTC().Format("2006-01-02T15:04:05.000Z")
+		}
+		return c, "", nil
 	case !named && errors.Is(err, fs.ErrNotExist):
 		return nil, "", nil
 	case !named && errors.Is(err, fs.ErrPermission):
@@ -194,6 +199,9 @@ func (c *File) syntaxFault(err error, lines []string) {
 		switch line := lines[i-1]; {
 		case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
 			c.fault(position{i, 1}, "", "this line starts with a tab: indent with spaces")
+			return
+		case strings.Contains(line, "cron: *"), strings.Contains(line, "cron: @"):
+			c.fault(position{i, 1}, "", "a cron expression that begins with * or @ must be in quotes")
 			return
 		case strings.Contains(line, "\u00a0"):
 			c.fault(position{i, 1}, "", "this line has a no-break space: replace it by a space")

@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -137,11 +138,11 @@ func (f *Flags) serveChaos(n *node.Node) (end func(), err error) {
 		return nil, cli.Usagef("--chaos needs --name: the records of the run use it")
 	}
 	own := f.Connection // a copy, since Dial sets RDB
-	jobs, closeAll, err := own.Dial()
+	client, closeAll, err := own.Dial()
 	if err != nil {
 		return nil, err
 	}
-	worker, err := load.Open(f.chaos, f.Config.Name, jobs)
+	worker, err := load.Open(f.chaos, f.Config.Name, client)
 	if err != nil {
 		closeAll()
 		return nil, err
@@ -176,6 +177,8 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 	}
 	if p.File != nil {
 		p.File.Apply(flags, New().Flags())
+		f.Config.App, f.Config.Schedules = p.File.Schedules(jobs.ScheduleFlags)
+		f.Config.Revision = p.File.Revision
 	}
 	conflicts := f.build(&p, log)
 	p.Warnings = config.EnvWarnings(cmp.Or(f.root, f.Cmd.Root()), flags, os.Environ())

@@ -1,11 +1,13 @@
 package nodecmd
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"maps"
 	"os"
 	"os/signal"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -19,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // The signals of a node:
@@ -137,6 +140,9 @@ type reloader struct {
 	kinds    []string          // that have handlers here
 	now      node.Settings     // in force
 	values   map[string]string // of all settings in force
+
+	app       string
+	schedules []queue.Schedule
 }
 
 // newReload returns the SIGHUP handler, or nil for a node without a configuration file.
@@ -147,6 +153,7 @@ func newReload(cmd *cobra.Command, f *Flags, p Parts, log zerolog.Logger) func()
 	r := &reloader{
 		root: cmd.Root(), args: cli.CommandLine(cmd), path: p.File.Path, node: p.node, log: log, handlers: p.closers,
 		keyFile: f.Config.GossipKeyFile, kinds: f.command.kinds(), now: f.Config.Settings(), values: map[string]string{},
+		app: f.Config.App, schedules: f.Config.Schedules,
 	}
 	for _, flag := range config.Settings(cmd.Flags()) {
 		r.values[flag.Name] = valueOf(flag)
@@ -175,6 +182,10 @@ func (r *reloader) reload() error {
 		next, needRestart = r.applicable(f.Config)
 		err = r.node.Reload(next)
 	}
+	app := cmp.Or(f.Config.App, r.app) // a file that has lost both settings removes its schedules
+	if err == nil {
+		err = r.node.ReloadSchedules(app, f.Config.Revision, f.Config.Schedules)
+	}
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			r.log.Error().Str("fault", line).Msg("the configuration is wrong, all settings stay as they were")
@@ -188,7 +199,12 @@ func (r *reloader) reload() error {
 			h.LogOutput(f.command.logOutput)
 		}
 	}
-	r.logChanges(flags, needRestart)
+	changed := []string{}
+	if app != r.app || !reflect.DeepEqual(f.Config.Schedules, r.schedules) {
+		changed = append(changed, "schedules")
+	}
+	r.app, r.schedules = app, f.Config.Schedules
+	r.logChanges(flags, changed, needRestart)
 	return nil
 }
 
@@ -227,9 +243,10 @@ func queueNames(queues []node.Queue, strict bool) []string {
 	return names
 }
 
-// logChanges logs which settings differ from those that were in force.
-func (r *reloader) logChanges(flags *pflag.FlagSet, needRestart []string) {
-	changed, waiting := []string{}, []string{}
+// logChanges logs which settings differ from those that were in force. changed has the
+// settings without a flag.
+func (r *reloader) logChanges(flags *pflag.FlagSet, changed, needRestart []string) {
+	var waiting []string
 	for _, f := range config.Settings(flags) {
 		value := valueOf(f)
 		switch {

@@ -56,7 +56,7 @@ func New() *cobra.Command {
 		SilenceUsage:      true,
 		PersistentPreRunE: cli.ApplyEnv,
 	})
-	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues())
+	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), jobs.NewSchedules())
 	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), doctor.NewDoctor())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
 	root.AddCommand(newVersion(), newManual())
@@ -111,6 +111,11 @@ func nodeNames(ctx context.Context, c *queue.Client) ([]string, error) {
 	return cli.Map(infos, func(n queue.NodeInfo) string { return n.Name }), err
 }
 
+func scheduleNames(ctx context.Context, c *queue.Client) ([]string, error) {
+	infos, err := c.Schedules(ctx)
+	return cli.Map(infos, func(s queue.ScheduleInfo) string { return s.Name }), err
+}
+
 // causes are the causes of dead jobs, each with its description.
 func causes(ctx context.Context, c *queue.Client) ([]string, error) {
 	found, err := c.DeadGroups(ctx, queue.Filter{})
@@ -129,6 +134,8 @@ var (
 		"kelpie queues": queueNames, "kelpie queues pause": queueNames, "kelpie queues resume": queueNames,
 		"kelpie queues limit": queueNames, "kelpie queues purge": queueNames, "kelpie queues remove": queueNames,
 		"kelpie nodes": nodeNames, "kelpie nodes drain": nodeNames, "kelpie nodes resume": nodeNames,
+		"kelpie schedules show": scheduleNames, "kelpie schedules set": scheduleNames, "kelpie schedules remove": scheduleNames,
+		"kelpie schedules pause": scheduleNames, "kelpie schedules resume": scheduleNames, "kelpie schedules run": scheduleNames,
 	}
 )
 
@@ -141,7 +148,7 @@ func completeAll(cmd *cobra.Command) {
 		}
 	})
 	if from := knownArgs[cmd.CommandPath()]; from != nil {
-		single := strings.HasSuffix(cmd.Use, " N") || strings.HasSuffix(cmd.Use, " QUEUE")
+		single := strings.HasSuffix(cmd.Use, " N") || strings.HasSuffix(cmd.Use, " QUEUE") || cmd.Parent().Name() == "schedules"
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			if single && len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
@@ -180,6 +187,8 @@ var fixedWords = map[string][]string{
 	"reason":        queue.Reasons,
 	"on-duplicate":  jobs.Duplicates,
 	"unique-while":  {"waiting"},
+	"missed":        {"once", "skip", "all"},
+	"overlap":       {"allow", "skip", "replace"},
 	"log-level":     {"debug", "info", "warn", "error"},
 	"command-log":   {"failed", "all"},
 	"gossip-preset": {"fast", "lan", "wan"},

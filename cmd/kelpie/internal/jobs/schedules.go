@@ -1,0 +1,159 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// NewSchedules returns "kelpie schedules".
+func NewSchedules() *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "schedules",
+		Short: "Start jobs at the times of a cron expression",
+		Long: `A schedule starts a job at the times of a cron expression, its ticks. Each tick starts one job,
+however many nodes run. Schedules come from this command, from a Go program, or from
+"schedules:" in the configuration of a node. docs/schedules.md has the details.`,
+		Example: `  kelpie schedules set nightly --cron '30 2 * * *' --zone Europe/Berlin --kind report
+  kelpie schedules list
+  kelpie schedules show nightly`,
+	}, newScheduleList(), newScheduleShow(), newScheduleSet(),
+		scheduleAction("remove", "removed", (*queue.Client).RemoveSchedule, "Delete a schedule",
+			"Delete a schedule and its history. Its jobs stay. While an app has live nodes, remove its\nschedules in its configuration or program instead."),
+		scheduleAction("pause", "paused", (*queue.Client).PauseSchedule, "Stop the ticks of a schedule",
+			"Stop the ticks of a schedule until it is resumed, also across deployments. Jobs that it has\nstarted continue."),
+		scheduleAction("resume", "active", (*queue.Client).ResumeSchedule, "Continue a paused schedule",
+			"Continue a paused schedule with its next tick. The ticks of the pause do not run."),
+		newScheduleRun(), newScheduleNext())
+}
+
+// scheduleCommand adds the flags, the checks and the error messages that these commands share.
+func scheduleCommand(cmd *cobra.Command, access connect.Access, do func(*cobra.Command, *queue.Client, *cli.Output, []string) error) *cobra.Command {
+	var s connect.Connection
+	var asJSON bool
+	if cmd.Args == nil {
+		cmd.Args = cli.ExactArgs(1, "the name of the schedule")
+	}
+	check := func(_ *cobra.Command, names []string) error { return cli.CheckNames("schedule", names) }
+	cmd.RunE = s.Run(access, check, func(cmd *cobra.Command, c *queue.Client, args []string) error {
+		out := cli.NewOutput(cmd, asJSON)
+		out.Strict = access == connect.Write
+		err := do(cmd, c, out, args)
+		if errors.Is(err, queue.ErrNoSchedule) {
+			return cli.NotFoundf(`"kelpie schedules list" shows all schedules`, "there is no schedule %s", args[0])
+		}
+		return s.Explain(err)
+	})
+	s.AddFlags(cmd)
+	cli.JSONFlag(cmd, &asJSON, "JSON")
+	return cmd
+}
+
+func scheduleAction(verb, state string, do func(*queue.Client, context.Context, string) error, short, long string) *cobra.Command {
+	return scheduleCommand(&cobra.Command{
+		Use: verb + " NAME", Short: short, Long: long + "\n\nThe JSON is {name, state}.", Example: "  kelpie schedules " + verb + " nightly",
+	}, connect.Write, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
+		if err := do(c, cmd.Context(), args[0]); err != nil {
+			return err
+		}
+		if out.JSON {
+			return out.Result(map[string]string{"name": args[0], "state": state}, "")
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "schedule %s is %s\n", args[0], state)
+		return nil
+	})
+}
+
+func newScheduleRun() *cobra.Command {
+	return scheduleCommand(&cobra.Command{
+		Use:   "run NAME",
+		Short: "Start the job of a schedule now",
+		Long: `Start the job of a schedule now, also if it is paused, and print the id of the job. The ticks
+do not change. The overlap policy applies: with skip, the command fails until the previous job
+has ended. The JSON is {id}.`,
+		Example: "  kelpie schedules run nightly",
+	}, connect.Write, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
+		id, err := c.RunSchedule(cmd.Context(), args[0])
+		if id != "" && queue.IsUnknown(err) {
+			return cli.Errorf(cli.ExitFailed, `"kelpie schedules show `+args[0]+`" lists its jobs`,
+				"it is not known whether job %s was stored: %s", id, connect.RedisMessage(err))
+		} else if err != nil {
+			return err
+		}
+		return out.Result(idView{ID: id}, id)
+	})
+}
+
+func newScheduleList() *cobra.Command {
+	return scheduleCommand(&cobra.Command{
+		Use:   "list",
+		Short: "List schedules with their next tick and last run",
+		Long: `List all schedules with their next tick and last run. Times are in the zone of the schedule.
+
+The JSON is an array of {name, cron, zone, kind, queue, missed, overlap, app, revision, state
+(active, paused, overdue or broken), next[], missed_ticks, skipped_ticks, runs[{tick, id,
+state}]}. runs has only the last run.`,
+		Example: "  kelpie schedules list\n  kelpie schedules list --json | jq -r '.[] | select(.runs[0].state == \"dead\") | .name'",
+		Args:    cli.ExactArgs(0, ""),
+	}, connect.Read, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, _ []string) error {
+		all, err := c.Schedules(cmd.Context())
+		if err != nil {
+			return err
+		}
+		l := out.Listing("NAME", "CRON", "ZONE", "KIND", "APP", "NEXT", "LAST RUN", "OUTCOME")
+		for _, v := range cli.Map(all, newScheduleView) {
+			_ = l.Add(v, v.row()...) // End returns the error
+		}
+		defer warnAboutSchedules(cmd, c, all...)
+		return l.End(cmd.ErrOrStderr(), `no schedules; "kelpie schedules set" creates one`)
+	})
+}
+
+func newScheduleShow() *cobra.Command {
+	return scheduleCommand(&cobra.Command{
+		Use:   "show NAME",
+		Short: "Show a schedule with its next ticks and last 20 runs",
+		Long: `Show a schedule with its next five ticks and its last 20 runs. The outcome of a run is
+"deleted" if its job was removed, or if its retention ended before the next run.
+
+The JSON has the fields of "kelpie schedules list", and priority, max_attempts, timeout_ms,
+retention_ms, expires_ms (0 is never), and payload or payload_base64 unless it is empty.`,
+		Example: "  kelpie schedules show nightly",
+	}, connect.Read, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
+		s, err := c.Schedule(cmd.Context(), args[0])
+		if err != nil {
+			return err
+		}
+		defer warnAboutSchedules(cmd, c, s)
+		return out.Result(newScheduleDetail(s), scheduleText(s))
+	})
+}
+
+// warnAboutSchedules says why the jobs of these schedules may not run.
+func warnAboutSchedules(cmd *cobra.Command, c *queue.Client, all ...queue.ScheduleInfo) {
+	var n notes
+	for _, s := range all {
+		if len(s.Upcoming) > 0 {
+			n.add(&s.Job, inputPlace{})
+		}
+	}
+	if len(n.kinds) == 0 {
+		return
+	}
+	switch nodes, err := c.Nodes(cmd.Context()); {
+	case err != nil: // the command itself has succeeded
+	case len(nodes) == 0:
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: no node is running: schedules fire only while one runs")
+	default:
+		for _, text := range n.unserved(queue.ServedBy(nodes)) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(text))
+		}
+		connect.WarnOfOldNodes(cmd.Context(), cmd.ErrOrStderr(), c, "fire no schedules while one of them is the sweeper")
+	}
+}

@@ -1,0 +1,114 @@
+package node
+
+import (
+	"context"
+	"os"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// declareEvery is how often a node checks that Redis has its schedules.
+const declareEvery = 5 * time.Second
+
+// app is the schedules that a node declares. The zero value declares nothing.
+type app struct {
+	name, revision string
+	set            store.ScheduleSet
+}
+
+// app returns the schedules of a Config, and adds their faults to e.
+func (c Config) app(e *ConfigError) *app {
+	if c.App == "" {
+		if len(c.Schedules) > 0 {
+			e.add("App Schedules", "app: a node with schedules needs the name of its application, such as \"billing\"")
+		}
+		return &app{}
+	}
+	e.check("App", queue.CheckName("app", c.App))
+	if len(c.Revision) > 100 || strings.ContainsFunc(c.Revision, func(r rune) bool { return r < ' ' || r > '~' }) {
+		e.add("Revision", "revision %.120q: must be at most 100 printable ASCII characters", c.Revision)
+	}
+	if len(c.Schedules) > queue.MaxSchedules {
+		e.add("Schedules", "%d schedules: must be at most %d", len(c.Schedules), queue.MaxSchedules)
+	}
+	var all []store.ScheduleDefinition
+	seen := map[string]bool{}
+	for _, s := range c.Schedules {
+		d, err := s.Definition()
+		e.check("Schedules", err)
+		if seen[s.Name] {
+			e.add("Schedules", "schedule %s: is named twice", s.Name)
+		}
+		all, seen[s.Name] = append(all, d), true
+	}
+	if c.Revision == "" {
+		c.Revision = buildRevision()
+	}
+	return &app{c.App, c.Revision, store.NewScheduleSet(c.App, all)}
+}
+
+// buildRevision returns the time of the program's commit, or else of its file.
+func buildRevision() string {
+	if b, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range b.Settings {
+			if s.Key == "vcs.time" {
+				return s.Value
+			}
+		}
+	}
+	path, _ := os.Executable() // without a path Stat fails
+	if info, err := os.Stat(path); err == nil {
+		return info.ModTime().UTC().Format(time.RFC3339)
+	}
+	return "0"
+}
+
+// ReloadSchedules replaces Config.App, Config.Revision and Config.Schedules of a node. After an
+// error nothing has changed. It does no I/O: the node sends the schedules in the background.
+func (n *Node) ReloadSchedules(app, revision string, schedules []queue.Schedule) error {
+	e := &ConfigError{}
+	if a := (Config{App: app, Revision: revision, Schedules: schedules}).app(e); len(e.Faults) == 0 {
+		n.app.Store(a)
+		notify(n.appChanged)
+	}
+	return e.orNil()
+}
+
+// keepDeclared stores the node's schedules in Redis: now, after a reload, and if Redis has lost
+// them. The first call comes before the node can be the sweeper, so that it never fires the
+// missed ticks of a schedule that its version has dropped.
+func (n *Node) keepDeclared(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	again, done := n.declare(ctx), make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-again:
+			case <-n.appChanged:
+			}
+			again = n.declare(ctx)
+		}
+	}()
+	return func() { cancel(); <-done }
+}
+
+// declare returns the timer of its next call, or nil for a node without an app.
+func (n *Node) declare(ctx context.Context) <-chan time.Time {
+	a := n.app.Load()
+	if a.name == "" {
+		return nil
+	}
+	call, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := n.redis.data.Store().DeclareSet(call, a.set); err != nil && ctx.Err() == nil {
+		n.redis.warn("declare the schedules", err)
+	}
+	return time.After(declareEvery)
+}

@@ -1,0 +1,47 @@
+package queuetest
+
+import (
+	"context"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/scheduler"
+)
+
+// maxTicks is the maximum number of ticks that one Advance fires.
+const maxTicks = 10_000
+
+// fire starts the jobs of all due ticks, as the sweeper does. It returns the time of the next
+// tick, or the zero time.
+func (s *Space) fire(ctx context.Context) (time.Time, error) {
+	sweeper := scheduler.New(s.jobs, zerolog.Nop(), &scheduler.Counters{})
+	for {
+		if wait, err := sweeper.Step(ctx, epoch); err != nil || wait > 0 {
+			return sweeper.Next(), err
+		}
+	}
+}
+
+// Advance moves the clock forward by d. Each tick of a schedule on the way starts its job on
+// time. Attempts past their deadline time out, due jobs move to waiting, and finished jobs past
+// their retention are deleted. A negative d counts as 0.
+func (s *Space) Advance(d time.Duration) {
+	s.t.Helper()
+	for range maxTicks {
+		next, err := s.fire(context.WithoutCancel(s.t.Context()))
+		if err != nil {
+			s.t.Errorf("queuetest: the clock could not be moved: %v", err)
+			return
+		}
+		step := max(next.Sub(s.Now()), 0)
+		if next.IsZero() || step >= d {
+			s.Outage(d)
+			return
+		}
+		s.mu.Lock()
+		s.ahead, d = s.ahead+step, d-step
+		s.mu.Unlock()
+	}
+	s.t.Errorf("queuetest: Advance has passed %d ticks of schedules; advance by less, or use Outage", maxTicks)
+}
