@@ -105,7 +105,7 @@ func (s *Schedule) prepare() error {
 		return fmt.Errorf("missed %.40q: must be once, skip or all", s.Missed)
 	case s.Overlap != OverlapAllow && s.Overlap != OverlapSkip && s.Overlap != OverlapReplace:
 		return fmt.Errorf("overlap %.40q: must be allow, skip or replace", s.Overlap)
-	case s.Job.ID != "":
+	case s.Job.ID != "" || s.Job.Unique != "":
 		return errors.New("its job cannot have an ID or a unique key; use OverlapSkip to run one job at a time")
 	case s.Job.Delay != 0 || !s.Job.At.IsZero():
 		return errors.New("its job cannot have Delay or At: it is due at the tick")
@@ -122,6 +122,7 @@ func scheduleOf(d store.ScheduleDefinition) Schedule {
 		Name: d.Name, Cron: d.Cron, Zone: d.Zone, Missed: MissedPolicy(d.Missed), Overlap: OverlapPolicy(d.Overlap),
 		Job: Request{Kind: h.Kind, Payload: d.Payload, JobOptions: JobOptions{
 			Queue: d.Queue, Priority: &h.Priority, MaxAttempts: h.MaxAttempts, Backoff: h.Backoff, Timeout: h.Timeout, Retention: h.Retention,
+			Expires: h.Expires,
 		}},
 	}
 }

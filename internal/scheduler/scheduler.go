@@ -109,7 +109,9 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 		}
 		if failure != nil {
 			s.failed[q], err = time.Now(), failure
-			break // the next step serves the other queues
+		}
+		if time.Since(began) > maxWait { // calls are slow; the next step serves the other queues
+			break
 		}
 	}
 	if wait := s.wait(now); wait > 0 {

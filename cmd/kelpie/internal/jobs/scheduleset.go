@@ -43,6 +43,7 @@ func (f *scheduleFlags) flags() *pflag.FlagSet {
 	fs.StringVar((*string)(&s.Missed), "missed", "once", "`POLICY` for ticks that are more than 10s late: once runs the latest, skip none, all the last 100")
 	fs.StringVar((*string)(&s.Overlap), "overlap", "allow", "`POLICY` while the previous job has not ended: allow another job, skip the tick, or replace that job")
 	fs.Var(cli.PositiveFlag(&f.request.Retention, ""), "retention", "how long a completed job is kept (default 24h)")
+	fs.Var(cli.PositiveFlag(&f.request.Expires, ""), "expires", "cancel a job that has not started this long after its tick (default: never)")
 	f.jobFlags(job)
 	for _, name := range []string{"kind", "queue", "priority", "max-attempts", "timeout"} {
 		fs.AddFlag(job.Flags().Lookup(name))

@@ -83,7 +83,7 @@ func newScheduleDetail(s queue.ScheduleInfo) scheduleDetail {
 	j := s.Job
 	d := scheduleDetail{
 		scheduleView: newScheduleView(s), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
-		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(),
+		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(), ExpiresMS: j.Expires.Milliseconds(),
 	}
 	if utf8.Valid(j.Payload) && json.Valid(j.Payload) {
 		d.Payload = j.Payload
@@ -120,6 +120,9 @@ func scheduleText(s queue.ScheduleInfo) string {
 	add("max attempts", fmt.Sprint(s.Job.MaxAttempts))
 	add("timeout", s.Job.Timeout.String())
 	add("retention", s.Job.Retention.String())
+	if s.Job.Expires > 0 {
+		add("expires", s.Job.Expires.String())
+	}
 	add("payload", payloadText(queue.Record{Payload: s.Job.Payload}))
 	add("next", v.Next...)
 	add("runs", cli.Map(v.Runs, func(r runView) string { return r.Tick + "  " + r.ID + "  " + r.State })...)

@@ -1,0 +1,94 @@
+package scheduler
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// startNode registers a node that declares schedules of these names.
+func (w *world) startNode(name, app, revision string, schedules ...string) (stop func()) {
+	var all []store.ScheduleDefinition
+	for _, s := range schedules {
+		d, err := minutely(s).Definition()
+		w.must(err)
+		all = append(all, d)
+	}
+	set := store.NewScheduleSet(app, all)
+	w.must(w.store.DeclareSet(w.t.Context(), set))
+	info, err := json.Marshal(queue.NodeInfo{App: app, Revision: revision, ScheduleSet: set.ID})
+	w.must(err)
+	beat := func(bye bool) {
+		_, err := w.store.Heartbeat(w.t.Context(), store.Heartbeat{Session: name + "-1", Info: info, Bye: bye})
+		w.must(err)
+	}
+	beat(false)
+	return func() { beat(true) }
+}
+
+func (w *world) wantInForce(when, want string) {
+	w.t.Helper()
+	w.at(0)
+	all, err := w.client.Schedules(w.t.Context())
+	w.must(err)
+	var got []string
+	for _, s := range all {
+		got = append(got, s.App+"/"+s.Name)
+	}
+	w.want(when, strings.Join(got, " "), want)
+}
+
+// C068
+func TestSchedulesDuringARollout(t *testing.T) {
+	w := newWorld(t)
+	stopOld := w.startNode("old", "shop", "v1.9", "a", "b")
+	w.wantInForce("at first", "shop/a shop/b")
+	w.want("reads the nodes again", w.apps.unsettled, false)
+	w.must(w.client.PauseSchedule(t.Context(), "b"))
+	stopNew := w.startNode("new", "shop", "v1.10", "b", "c")
+	w.wantInForce("with a new node", "shop/b shop/c")
+	w.want("warnings", strings.Count(w.lines.String(), "those of new (revision v1.10) are in force, not those of old"), 1)
+	stopOld()
+	stopOld = w.startNode("restarted", "shop", "v1.9", "b", "a")
+	w.wantInForce("after a restart of the old one", "shop/b shop/c")
+	stopNew()
+	w.wantInForce("after a rollback", "shop/a shop/b")
+	w.want("paused", w.info("b").Paused, true)
+	w.want("removal is refused", errors.Is(w.client.RemoveSchedule(t.Context(), "a"), queue.ErrWrongState), true)
+	stopOld()
+	for id := range w.apps.used {
+		w.apps.used[id] = time.Now().Add(-2 * keepUnused)
+	}
+	w.wantInForce("without nodes", "shop/a shop/b")
+	w.want("unused sets are left", w.redis.Exists(w.store.Keys.Shared("apps")), false)
+	w.startNode("empty", "shop", "v2")
+	w.at(60)
+	w.want("ticks of dropped schedules", w.count.Fired.Load(), 0)
+	w.wantInForce("with an empty set", "")
+}
+
+func TestAnAppDoesNotTakeOverAName(t *testing.T) {
+	w := newWorld(t)
+	w.set(minutely("a"))
+	w.startNode("n", "shop", "1", "a", "b")
+	w.wantInForce("while the name is taken", "/a shop/b")
+	w.want("warnings", strings.Count(w.lines.String(), "schedule a of app shop is ignored"), 1)
+	w.must(w.client.RemoveSchedule(t.Context(), "a"))
+	w.wantInForce("when it is free", "shop/a shop/b")
+}
+
+func TestRevisionsAreOrdered(t *testing.T) {
+	rising := []string{"", "9", "10", "2026-03-01T09:00:00Z", "2026-03-01T10:00:00Z", "v1.9", "v1.9.1", "v1.10", "v2"}
+	for i, a := range rising {
+		for j, b := range rising {
+			if got := compareRevisions(a, b); got != min(max(i-j, -1), 1) {
+				t.Errorf("compareRevisions(%q, %q) = %d", a, b, got)
+			}
+		}
+	}
+}
