@@ -75,6 +75,9 @@ func (e *Expression) parse(text string) error {
 }
 
 func (e *Expression) parseFields(words []string) error {
+	if strings.Contains(","+strings.Join(words, ",")+",", ",,") { // the parser would ignore it
+		return errors.New("a list has an empty item")
+	}
 	parser, err := gocron.TryNewParser(syntax)
 	if err != nil {
 		return err

@@ -94,7 +94,8 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 	if err != nil {
 		return retryAfter, err
 	}
-	if time.Since(s.refreshed) >= refreshEvery {
+	refresh := time.Since(s.refreshed) >= refreshEvery
+	if refresh {
 		s.refresh(ctx)
 	}
 	// Apps come first: after an outage, a schedule that the new version has dropped must not fire.
@@ -103,6 +104,9 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 		return 0, nil
 	}
 	for q, due := range s.due(now) {
+		if refresh {
+			due = slices.DeleteFunc(due, func(e *entry) bool { return s.mayBeRemoved(ctx, e) })
+		}
 		failure := s.fire(ctx, q, epoch, due, now)
 		if _, fenced := errors.AsType[*store.FencedError](failure); fenced {
 			return retryAfter, failure
@@ -158,6 +162,16 @@ func (s *Scheduler) refresh(ctx context.Context) {
 		s.entries[i].setLast(f.Last)
 	}
 	s.refreshed, s.registered, s.failed = time.Now(), map[string]bool{}, map[string]time.Time{}
+}
+
+// mayBeRemoved is for a step that has read the last ticks after the version. A removal in between
+// deletes the last tick, and all ticks of the schedule would seem due again.
+func (s *Scheduler) mayBeRemoved(ctx context.Context, e *entry) bool {
+	if e.last != 0 {
+		return false
+	}
+	r, err := s.store.Schedule(ctx, e.Name)
+	return err != nil || r.From != e.From
 }
 
 // due returns the entries that have been due for the longest time, by queue.

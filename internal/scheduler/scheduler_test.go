@@ -1,9 +1,11 @@
 package scheduler
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -232,4 +234,29 @@ func TestABrokenScheduleStopsNoOther(t *testing.T) {
 	w.want("overdue", w.info("foreign").Overdue, "30s")
 	w.want("never fires", strings.Contains(w.info("never").Broken, "never fires"), true)
 	w.must(w.client.RemoveSchedule(t.Context(), "garbage"))
+}
+
+// beforeFiredIsRead is a hook of a Redis client.
+type beforeFiredIsRead func()
+
+func (beforeFiredIsRead) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (beforeFiredIsRead) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (f beforeFiredIsRead) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if cmds[0].Name() == "hmget" {
+			f()
+		}
+		return next(ctx, cmds)
+	}
+}
+
+func TestARemovalDuringAStepRepeatsNoTick(t *testing.T) {
+	w := newWorld(t)
+	w.set(minutely("s"))
+	w.at(1)
+	w.store.Redis.AddHook(beforeFiredIsRead(sync.OnceFunc(func() { w.must(w.client.RemoveSchedule(t.Context(), "s")) })))
+	w.refreshed = time.Time{}
+	w.at(1.5)
+	w.want("jobs", w.waiting(), "[1]")
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -13,7 +12,7 @@ const keyNames = "jobs tries waiting fifo gaps delayed active holders senders de
 func TestEveryKeyHasAType(t *testing.T) {
 	t.Parallel()
 	for _, name := range strings.Fields(keyNames) {
-		if keyTypes()[name] == "" && !slices.Contains([]string{"unique", "fired", "schedules"}, name) { // nothing uses these yet
+		if keyTypes()[name] == "" {
 			t.Errorf("the type of %s is not known", name)
 		}
 	}

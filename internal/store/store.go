@@ -47,12 +47,12 @@ var States = []State{Waiting, Delayed, Active, Completed, Dead, Cancelled}
 type Keys struct{ Prefix string }
 
 // Of returns a key of a queue. what is jobs, tries, waiting, fifo, gaps, delayed, active,
-// holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke or log.
-// unique and fired are reserved.
+// holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, unique, fired
+// or log.
 func (k Keys) Of(queue, what string) string { return k.Prefix + ":{" + queue + "}:" + what }
 
 // Shared returns a key of the whole namespace. what is sessions, condemned, lost, nodes,
-// sweeper, epoch, queues, format, gossip, meta or log. schedules is reserved.
+// sweeper, epoch, queues, format, gossip, meta, schedules, apps or log.
 func (k Keys) Shared(what string) string { return k.Of(SharedName, what) }
 
 // List returns keys in the order that a script names them in its header.
