@@ -13,7 +13,7 @@ import (
 
 var (
 	pageLink = regexp.MustCompile(`\]\(([^)#\s]+)[^)]*\)`)
-	codeSpan = regexp.MustCompile("`[^`\n]*`")
+	codeSpan = regexp.MustCompile("(?s)```.*?```|`[^`\n]*`")
 )
 
 // The packages have the guide for operators, and each link in their pages leads to

@@ -108,6 +108,9 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 	text := flags.String("payload", "", "")
 	missing := []string{"name", "cron", "kind"}
 	for _, e := range c.fields(item) {
+		if isNull(e.value) && slices.Contains(missing, e.key) {
+			continue
+		}
 		missing = slices.DeleteFunc(missing, func(key string) bool { return key == e.key })
 		f := SettingOf(flags, e.key)
 		switch _, err := e.texts(nil); {

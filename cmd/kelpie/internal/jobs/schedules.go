@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -143,11 +144,9 @@ func warnAboutSchedules(cmd *cobra.Command, c *queue.Client, all ...queue.Schedu
 			n.add(&s.Job, inputPlace{})
 		}
 	}
-	if len(n.kinds) == 0 {
-		return
-	}
 	switch nodes, err := c.Nodes(cmd.Context()); {
 	case err != nil: // the command itself has succeeded
+	case len(n.kinds) == 0 && !slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.App != "" }): // nothing should fire
 	case len(nodes) == 0:
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: no node is running: schedules fire only while one runs")
 	default:
