@@ -57,7 +57,7 @@
 //
 // # Layout
 //
-// Two hashes hold all bodies (jobs) and their failures (tries); every other key is an index of
+// Two hashes hold all bodies (jobs) and their failures (tries); the other places are indexes of
 // ids. A body is a line of text that a script can read with a pattern, a newline, and the
 // payload. Waiting jobs of the default priority are in a list (fifo), all others in a sorted
 // set (waiting). With Redis 7.0, a header of 31 bytes and a payload of 200:
