@@ -18,7 +18,7 @@ type Progress struct {
 	Done    int64    // jobs that were cancelled, removed or retried
 	Skipped int64    // jobs that did not match the filter, or had left the state
 	IDs     []string // done in this step; empty for Purge
-	Failed  []Result // in this step: ids of the filter that were not found, and duplicates of RetryAll
+	Failed  []Result // in this step: ids of the filter that were not found, and jobs that RetryAll leaves dead
 }
 
 // Count returns how many jobs in a state match a filter, at most Filter.Limit. Without a
@@ -172,8 +172,8 @@ func (b bulk) step(ctx context.Context, p *Progress, part filtered) error {
 			if slices.Contains([]byte(b.done), outcomes[n]) {
 				p.Done++
 				p.IDs = append(p.IDs, rest[n])
-			} else if outcomes[n] == 'D' { // only revive fails with this letter
-				p.Failed = append(p.Failed, Result{ID: rest[n], Err: store.Wrap(b.op, b.queue, rest[n], ErrDuplicate)})
+			} else if why := retryRefusals[outcomes[n]]; why != nil && b.op == "revive" {
+				p.Failed = append(p.Failed, Result{ID: rest[n], Err: store.Wrap(b.op, b.queue, rest[n], why)})
 			} else {
 				p.Skipped++
 			}

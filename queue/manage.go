@@ -52,7 +52,7 @@ const RetryBatch = 100
 
 // Retry moves dead jobs back to waiting and gives them all their attempts again. It
 // returns a result for each job. ErrNoJob: the queue has no dead job with this id.
-// ErrDuplicate: a job that has not ended has its unique key.
+// ErrDuplicate: a job that has not ended has its unique key. ErrWrongState: it has expired.
 func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result {
 	results := make([]Result, 0, len(ids))
 	err := CheckName("queue", queue)
@@ -71,6 +71,9 @@ func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result
 	return results
 }
 
+// retryRefusals are the outcomes of revive.lua that leave a job dead.
+var retryRefusals = map[byte]error{'D': ErrDuplicate, 'X': fmt.Errorf("%w: the job has expired", ErrWrongState)}
+
 // retryBatch may return results for the first ids only: large bodies take several steps.
 func (c *Client) retryBatch(ctx context.Context, queue string, ids []string) (results []Result) {
 	outcomes, err := c.sendRetry(ctx, queue, ids)
@@ -81,8 +84,8 @@ func (c *Client) retryBatch(ctx context.Context, queue string, ids []string) (re
 			r.Err = store.Wrap("revive", queue, id, err)
 		case outcomes[i] == 'L':
 			return results
-		case outcomes[i] == 'D':
-			r.Err = store.Wrap("revive", queue, id, ErrDuplicate)
+		case retryRefusals[outcomes[i]] != nil:
+			r.Err = store.Wrap("revive", queue, id, retryRefusals[outcomes[i]])
 		case outcomes[i] != 'O':
 			r.Err = store.Wrap("revive", queue, id, ErrNoJob)
 		}

@@ -117,7 +117,7 @@ func (s *Schedule) prepare() error {
 
 // scheduleOf is the inverse of Definition.
 func scheduleOf(d store.ScheduleDefinition) Schedule {
-	h, _, _ := store.ParseBody([]byte(strings.Replace(d.Header, "\n", " 0", 1) + "\n")) // unreadable fields stay empty
+	h := d.JobHeader()
 	return Schedule{
 		Name: d.Name, Cron: d.Cron, Zone: d.Zone, Missed: MissedPolicy(d.Missed), Overlap: OverlapPolicy(d.Overlap),
 		Job: Request{Kind: h.Kind, Payload: d.Payload, JobOptions: JobOptions{

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // TestAFullRedisTakesNothingNewAndGoesOn: what adds is refused with nothing
@@ -256,4 +257,21 @@ func TestARestartedRedisIsFoundAgain(t *testing.T) {
 	}
 	s.wantState("before", Waiting)
 	s.wantState("after", Waiting)
+}
+
+func TestAFullRedisKeepsTheJobThatAScheduleWouldReplace(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	s := newSpace(t, server.Client(t), "redis-server", nil)
+	s.ok(s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Overlap: OverlapReplace, Job: Request{Kind: "k", JobOptions: JobOptions{Queue: q}}}))
+	_, err := s.c.RunSchedule(s.ctx, "s")
+	s.ok(err)
+	record, err := s.c.store.Schedule(s.ctx, "s")
+	s.ok(err)
+	s.promote(1) // the queue knows the epoch
+	server.Config("maxmemory", "1")
+	tick := store.Tick{ScheduleDefinition: record.ScheduleDefinition, At: noon.UnixMilli(), JobID: "next"}
+	if got, err := s.c.store.Fire(s.ctx, q, 1, []store.Tick{tick}); !errors.Is(err, ErrFull) {
+		t.Errorf("%+v, %v; want no advice to cancel the last job", got, err)
+	}
 }

@@ -207,3 +207,33 @@ func TestOptionsOfUniqueJobsAreChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestAJobThatExpiresDoesNotTakeNewerOnesAlong(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		for policy, age := range map[Duplicate]time.Duration{DuplicateRefuse: 9 * time.Second, DuplicateUpdate: 7 * time.Second} {
+			r := Request{Kind: "x1", JobOptions: JobOptions{Queue: q, Unique: string(policy), OnDuplicate: policy, Expires: 8 * time.Second}}
+			first := s.c.EnqueueMany(s.ctx, []Request{r})[0]
+			s.pass(age)
+			if got := s.c.EnqueueMany(s.ctx, []Request{r})[0]; got != (Result{ID: first.ID, Replaced: true}) {
+				t.Errorf("%s: %+v", policy, got)
+			}
+			s.pass(r.Expires)
+			if c := s.one(n); c.Expired("n") != nil || c.Kind != r.Kind || !s.record(c.ID).ExpiresAt.Equal(s.now) {
+				t.Errorf("%s: %+v", policy, s.record(c.ID))
+			}
+		}
+	})
+}
+
+func TestADeadJobThatHasExpiredStaysDead(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n, id := s.session("n-1"), s.add(JobOptions{Expires: time.Second})
+		s.settle(n, s.one(n).Settle("n", Discard(errBroke)))
+		s.pass(2 * time.Second)
+		if err := s.c.Retry(s.ctx, q, []string{id})[0].Err; !errors.Is(err, ErrWrongState) {
+			t.Error(err)
+		}
+		s.wantState(id, Dead)
+	})
+}

@@ -38,16 +38,16 @@ func (a *apps) reset(ids []string) {
 }
 
 // deploy puts the set of the newest live node of each app in force, and deletes unused sets.
-// It reports whether it has changed a schedule.
-func (s *Scheduler) deploy(ctx context.Context) (changed bool, err error) {
+// It returns the apps whose schedules it has changed.
+func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	a := &s.apps
 	if !a.unsettled || time.Since(a.checked) < deployEvery {
-		return false, nil
+		return nil, nil
 	}
 	a.checked = time.Now()
 	nodes, err := s.client.Nodes(ctx)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	for _, n := range nodes {
 		if _, declared := a.used[n.ScheduleSet]; declared {
@@ -68,7 +68,9 @@ func (s *Scheduler) deploy(ctx context.Context) (changed bool, err error) {
 			wrote, failure := s.applySet(ctx, n)
 			a.applied[id] = !wrote && failure == nil
 			a.unsettled = a.unsettled || !a.applied[id]
-			changed, err = changed || wrote, errors.Join(err, failure)
+			if err = errors.Join(err, failure); wrote {
+				changed = append(changed, app)
+			}
 		}
 	}
 	return changed, err
@@ -93,7 +95,8 @@ func (s *Scheduler) newestNodes(nodes []queue.NodeInfo) map[string]queue.NodeInf
 	return newest
 }
 
-// compareRevisions compares texts, and numbers in them by value: v1.10 is higher than v1.9.
+// compareRevisions compares texts, and numbers in them by value: v1.10 is higher than v1.9,
+// and than v1.10-rc1.
 func compareRevisions(a, b string) int {
 	for a != "" && b != "" {
 		i, j := len(a)-len(strings.TrimLeft(a, "0123456789")), len(b)-len(strings.TrimLeft(b, "0123456789"))
@@ -104,6 +107,9 @@ func compareRevisions(a, b string) int {
 			return c
 		}
 		a, b = a[i:], b[j:]
+	}
+	if strings.HasPrefix(a+b, "-") {
+		return cmp.Compare(b, a)
 	}
 	return cmp.Compare(a, b)
 }
@@ -151,7 +157,7 @@ func (s *Scheduler) differences(app string, set []store.ScheduleDefinition) []st
 		}
 	}
 	for name, r := range s.records {
-		if r.App == app && !wanted[name] {
+		if r.App == app && !wanted[name] && !r.Paused { // its pause must survive a rollback and the next rollout
 			removed = append(removed, store.ScheduleDefinition{Name: name})
 		}
 	}

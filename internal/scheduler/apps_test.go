@@ -3,6 +3,7 @@ package scheduler
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -69,6 +70,8 @@ func TestSchedulesDuringARollout(t *testing.T) {
 	w.startNode("empty", "shop", "v2")
 	w.at(60)
 	w.want("ticks of dropped schedules", w.count.Fired.Load(), 0)
+	w.wantInForce("a paused schedule stays", "shop/b")
+	w.must(w.client.ResumeSchedule(t.Context(), "b"))
 	w.wantInForce("with an empty set", "")
 }
 
@@ -83,7 +86,7 @@ func TestAnAppDoesNotTakeOverAName(t *testing.T) {
 }
 
 func TestRevisionsAreOrdered(t *testing.T) {
-	rising := []string{"", "9", "10", "2026-03-01T09:00:00Z", "2026-03-01T10:00:00Z", "v1.9", "v1.9.1", "v1.10", "v2"}
+	rising := []string{"", "9", "10", "2026-03-01T09:00:00Z", "2026-03-01T10:00:00Z", "v1.9", "v1.9.1", "v1.10-rc1", "v1.10", "v2"}
 	for i, a := range rising {
 		for j, b := range rising {
 			if got := compareRevisions(a, b); got != min(max(i-j, -1), 1) {
@@ -91,4 +94,14 @@ func TestRevisionsAreOrdered(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestADeploymentDoesNotDelayOtherSchedules(t *testing.T) {
+	w := newWorld(t)
+	w.set(minutely("other"))
+	w.startNode("n", "shop", "1", "a")
+	w.redis.SetTime(noon.Add(time.Minute))
+	wait, err := w.Step(t.Context(), 5)
+	w.must(err)
+	w.want("jobs and wait after the step that deploys", fmt.Sprint(w.waiting(), wait), "[1] 0s")
 }

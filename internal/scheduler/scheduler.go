@@ -100,10 +100,7 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 	}
 	// Apps come first: after an outage, a schedule that the new version has dropped must not fire.
 	changed, err := s.deploy(ctx)
-	if changed && err == nil {
-		return 0, nil
-	}
-	for q, due := range s.due(now) {
+	for q, due := range s.due(now, changed) {
 		if refresh {
 			due = slices.DeleteFunc(due, func(e *entry) bool { return s.mayBeRemoved(ctx, e) })
 		}
@@ -118,7 +115,7 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 			break
 		}
 	}
-	if wait := s.wait(now); wait > 0 {
+	if wait := s.wait(now); wait > 0 && (changed == nil || err != nil) {
 		return max(wait-time.Since(began), time.Nanosecond), err
 	}
 	return 0, err
@@ -174,11 +171,12 @@ func (s *Scheduler) mayBeRemoved(ctx context.Context, e *entry) bool {
 	return err != nil || r.From != e.From
 }
 
-// due returns the entries that have been due for the longest time, by queue.
-func (s *Scheduler) due(now time.Time) map[string][]*entry {
+// due returns the entries that have been due for the longest time, by queue. It leaves out those
+// of the changed apps, which are out of date.
+func (s *Scheduler) due(now time.Time, changed []string) map[string][]*entry {
 	var due []*entry
 	for _, e := range s.entries {
-		if e.until(now) <= 0 && s.pauseLeft(e.Queue) == 0 {
+		if e.until(now) <= 0 && s.pauseLeft(e.Queue) == 0 && !slices.Contains(changed, e.App) {
 			due = append(due, e)
 		}
 	}

@@ -260,3 +260,12 @@ func TestARemovalDuringAStepRepeatsNoTick(t *testing.T) {
 	w.at(1.5)
 	w.want("jobs", w.waiting(), "[1]")
 }
+
+func TestAnExpiredTickDoesNotBlockThePunctualOne(t *testing.T) {
+	w, s := newWorld(t), minutely("s")
+	s.Overlap, s.Job.Expires = queue.OverlapSkip, 30*time.Second
+	w.set(s)
+	w.at(3)
+	w.want("jobs", w.waiting(), "[3]")
+	w.want("given up", w.info("s").MissedTicks, 2)
+}

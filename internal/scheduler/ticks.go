@@ -66,8 +66,11 @@ func (e *entry) plan(now time.Time) (ticks []store.Tick) {
 			add(at)
 		}
 		ticks[0].GivenUp = missed - len(kept)
-		if e.Missed == string(queue.MissedSkip) {
-			ticks[0].GivenUp, ticks[0].JobID = missed, ""
+		expires := e.JobHeader().Expires // an expired job would only block the next tick
+		for i, at := range kept {
+			if e.Missed == string(queue.MissedSkip) || expires > 0 && now.Sub(at) > expires {
+				ticks[i].GivenUp, ticks[i].JobID = ticks[i].GivenUp+1, ""
+			}
 		}
 	}
 	for !next.IsZero() && !next.After(now) {

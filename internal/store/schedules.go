@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -29,6 +30,12 @@ type ScheduleDefinition struct {
 	Queue   string `json:"queue"`
 	Header  string `json:"header"` // of its jobs, with a newline in place of the times
 	Payload []byte `json:"payload,omitempty"`
+}
+
+// JobHeader parses Header. Unreadable fields stay empty.
+func (d ScheduleDefinition) JobHeader() Header {
+	h, _ := parseHeader(strings.Replace(d.Header, "\n", " 0", 1))
+	return h
 }
 
 // ScheduleRecord is a schedule that is in force. The zero value means no schedule.

@@ -92,14 +92,21 @@ if unique then
   call('HLEN', tries)
 end
 
--- duplicate returns the outcome of the job at ARGV[i] if another job keeps the key.
+-- duplicate returns the outcome of the job at ARGV[i] if another job keeps the key. A job that
+-- waits and has expired will never run, so it is replaced whatever the policy is.
 local function duplicate(i, text)
   local owner, place, timed = added[hashes[i]], 'waiting', false
   if not owner then owner, place, timed = keyholder(owners[hashes[i]], jobs, tries, waiting, delayed, active, dead, completed, cancelled) end
   if not owner or policy ~= 'n' and place == 'active' and not timed then return end
   others[#others + 1] = owner
-  if policy ~= 'n' and place and place ~= 'active' then
-    replaced[#replaced + 1] = {id = owner, text = text, content = ARGV[i + 1], update = policy == 'u'}
+  local waits = place and place ~= 'active'
+  local stale = waits and not timed and not added[hashes[i]] and overdue(call('HGET', jobs, owner))
+  if stale then
+    local n = #taken
+    added[hashes[i]], taken[n + 1], taken[n + 2] = owner, hashes[i], owner .. suffix
+  end
+  if stale or waits and policy ~= 'n' then
+    replaced[#replaced + 1] = {id = owner, text = text, content = ARGV[i + 1], update = policy == 'u' and not stale}
     return 'R'
   end
   if entry then note(entry, 'duplicate', owner, hashes[i]) end
@@ -162,7 +169,12 @@ local function replace(id, r)
   local place, score = whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
   local times = r.update and (match(old, '^%d+ %S+ %d+ %d (%d+ d%d+)') or match(old, '^%d+ %S+ %d+ %d (%d+)'))
   class_, due, given, header, given_ids, attempts_ = terms(r.text, times)
-  if r.update then due = score and floor(score) or ms end
+  if r.update then -- it keeps its due time, but expires no sooner than the new job would
+    local later = math.max(due - match(times or stamp, '%d+$'), 0)
+    local fixed, rest = match(header, '^(%d+ %S+)(.*)$')
+    header = fixed .. string.gsub(rest, ' x(%d+)', function(after) return ' x' .. int(math.min(after + later, 4e12)) end)
+    due = score and floor(score) or ms
+  end
   call('HSET', jobs, id, string.sub(header, 1, -2) .. r.content)
   if record then call('HSET', tries, id, (string.gsub(record, '^%d+ %d+ %d+', '0 0 0'))) end
   if due > ms or place == 'delayed' or class_ ~= class(old) then

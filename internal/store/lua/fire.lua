@@ -57,7 +57,7 @@ local function decide(s, after, tick, overlap, id)
   return 'O'
 end
 
-local results, bodies, ids, classes, records = {}, {}, {}, {}, {}
+local results, bodies, ids, classes, records, blocked = {}, {}, {}, {}, {}, false
 for i = 2, #ARGV, 8 do
   local name, after, tick, missed, overlap, id, header, payload = unpack(ARGV, i, i + 7)
   if manual then tick = int(ms) end
@@ -75,6 +75,7 @@ for i = 2, #ARGV, 8 do
     s.last, s.missed, s.skipped, s.moved = tick, s.missed + missed, s.skipped + (outcome == 'S' and 1 or 0), true
     if entry then note(entry, 'tick', outcome == 'O' and id or '-', name, tick) end
   end
+  blocked = blocked or outcome == 'B'
   results[#results + 1] = {outcome, s.last, s.id or ''}
 end
 for _, name in ipairs(names) do
@@ -86,7 +87,7 @@ end
 many('HSET', jobs, bodies)
 many('HSET', fired, records)
 admit(waiting, fifo, gaps, meta, ids, classes)
-if #ids > 0 then
+if #ids > 0 or blocked then -- a full Redis must refuse B too: nothing could replace the cancelled job
   call('HSET', meta, 'enqueued', int((m[2] or 0) + #ids))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', #ids)
 end

@@ -116,6 +116,12 @@ end
 -- options returns what follows the fixed fields of a header: see job.go.
 local function options(body) return match(body, '^%d+ %S+ %d+ %d %d+([^\n]*)') or '' end
 
+-- overdue says whether it is too late to start a job.
+local function overdue(body)
+  local after = match(options(body), ' x(%d+)')
+  return after and (match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)')) + after < ms
+end
+
 -- most is how many bytes of bodies a step reads. The rest is left to the next step. The
 -- last body may exceed the limit, since its size is known only after it was read.
 local most = 1048576
