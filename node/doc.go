@@ -27,7 +27,8 @@
 //
 // One kind of result can wait. A node with one queue, no backlog and free slots reports completed
 // jobs at most every 10 ms. If it dies meanwhile, they run again. This does not apply to a queue
-// with a limit, to a job that Redis keeps after its end, or to a job's last attempt.
+// with a limit, a job's last attempt, or a job that is unique, is kept after its end or has seen
+// a crash.
 //
 // If the round trip takes 0.9 ms or more and the queue has 50 slots or more, two requests are
 // in flight. Each uses half the slots and waits until a quarter of them have results. With a

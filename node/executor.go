@@ -70,12 +70,6 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 	x.session.workers.run(task{x, a, h})
 }
 
-// run calls a handler, on the goroutine of worker w.
-func (x *executor) run(a *attempt, h queue.Handler, w worker) {
-	x.starts.started()
-	a.claim.Run(a, h, func(err error) { x.finish(a, w, err) })
-}
-
 // metersOf returns the meters of a claim's kind.
 func (x *executor) metersOf(c *queue.Claim) *meters {
 	kind := x.session.node.metrics.kind(c)

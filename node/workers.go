@@ -57,7 +57,8 @@ func (w worker) work() {
 	}()
 	for t := range w {
 		pprof.SetGoroutineLabels(t.attempt) // removes those of the last handler
-		t.executor.run(t.attempt, t.handler, w)
+		t.executor.starts.started()
+		t.attempt.claim.Run(t.attempt, t.handler, func(err error) { t.executor.finish(t.attempt, w, err) })
 	}
 	closed = true
 }

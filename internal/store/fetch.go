@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -142,6 +143,38 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 		return nil, Wrap("exchange", queue, "", err)
 	}
 	return s.parseReply("exchange", queue, r, len(x.Settle))
+}
+
+// args appends the result as arguments of the exchange script. Pointers avoid a copy of the
+// strings.
+func (s *Result) args(to []any) []any {
+	act := s.act()
+	if key := s.claim.header.Unique; key != "" {
+		act = "#" + key.hash() + act.(string)
+	}
+	return append(to, &s.claim.ID, &s.claim.token, act)
+}
+
+// leavesNothing encodes the most common result: complete the job and delete it.
+var leavesNothing any = "C"
+
+// act encodes the outcome for the exchange script.
+func (s *Result) act() any {
+	delay, class := Millis(s.Delay), strconv.Itoa(9-s.claim.Priority)
+	if s.Verb == OutcomeComplete {
+		keep, headerOnly := s.claim.header.KeepFor()
+		if keep == 0 && !s.again {
+			return leavesNothing
+		}
+		if delay = keep; headerOnly {
+			class = "h"
+		}
+	}
+	letter := string(rune(s.Verb))
+	if s.again {
+		letter = strings.ToLower(letter)
+	}
+	return letter + " " + strconv.FormatInt(delay, 10) + " " + class + " " + s.tries
 }
 
 // bounds is Kinds as the script takes it.
