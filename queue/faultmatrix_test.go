@@ -97,7 +97,7 @@ func (p *patient) crowd() {
 
 var ailments = map[string]ailment{
 	"it is full": {
-		fall: func(p *patient) { p.config("maxmemory", "1mb") },
+		fall: func(p *patient) { p.config("maxmemory", "1") },
 		heal: func(p *patient) { p.config("maxmemory", "0") },
 		kind: ErrFull, says: "Redis is out of memory: OOM ",
 	},

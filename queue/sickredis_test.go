@@ -21,7 +21,7 @@ func TestAFullRedisTakesNothingNewAndGoesOn(t *testing.T) {
 	s := newSpace(t, server.Client(t), "redis-server", nil)
 	epoch, lock, got := s.furnish()
 	s.calls(epoch, lock, got)["enqueue"]() // the script is known before the memory ends
-	server.Config("maxmemory", "1mb")
+	server.Config("maxmemory", "1")
 	calls := s.calls(epoch, lock, got)
 	for _, name := range []string{"enqueue", "revive", "reschedule"} {
 		before := s.snapshot()
@@ -54,7 +54,7 @@ func TestAFullRedisAnswersWhatOnlyReads(t *testing.T) {
 	s := newSpace(t, server.Client(t), "redis-server", nil)
 	s.adds("kept", "surplus")
 	s.ok(s.c.store.CheckWrites(s.ctx))
-	server.Config("maxmemory", "1mb")
+	server.Config("maxmemory", "1")
 	if err := s.c.store.CheckWrites(s.ctx); !errors.Is(err, ErrFull) {
 		t.Errorf("writes: %v, want ErrFull", err)
 	}
