@@ -2,7 +2,8 @@
 # make test-upgrade: replaces nodes of the last release by nodes of this tree, one
 # by one and under load, takes one step back, and kills nodes of both in the middle
 # of jobs. Redis has the users and the nodes have the configuration of that
-# release. Nothing may be lost, and no node may refuse to start.
+# release. Nothing may be lost, and no node may refuse to start. Then a chaos run
+# tests unique jobs and schedules beside nodes of that release.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -143,3 +144,12 @@ say "accepted $(wc -l <"$dir/want"), lost $lost, dead $dead, run twice $(($(wc -
 for name in a b c; do kill -0 "${pid[$name]}" || fail "node $name has ended"; done
 [ "$lost" -eq 0 ] || fail "lost: $(comm -23 "$dir/want" "$dir/got" | head -n 3)"
 "$dir/new" doctor --config off >"$dir/doctor" 2>&1 || { cat "$dir/doctor" >&2; fail "kelpie doctor finds faults"; }
+
+# The chaos run starts its own nodes and its own Redis.
+kill -TERM "${pid[@]}"
+wait "${pid[@]}" || :
+pid=()
+unset KELPIE_REDIS
+PATH=$(dirname "$redis"):$PATH "$dir/new" chaos run --scenario upgrade --old-kelpie "$old" --report "$dir/chaos" >"$dir/verdict" 2>&1 ||
+	{ cat "$dir/verdict" >&2; fail "the chaos run beside nodes of $release does not pass"; }
+say "unique jobs and schedules beside nodes of $release: nothing lost, nothing doubled"

@@ -71,11 +71,20 @@ func (r *run) perform(ctx context.Context) (err error) {
 
 // startNodes starts the nodes and waits until they see each other.
 func (r *run) startNodes(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for _, n := range r.cluster.Nodes()[:r.OldNodes] {
+		r.plan.OldNodes = append(r.plan.OldNodes, n.Name())
+		if err := n.Start(ctx); err != nil {
+			return err
+		}
+		if err := r.cluster.WaitHealthy(ctx, r.space); err != nil {
+			return err
+		}
+	}
 	if err := r.cluster.Start(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
 	if err := r.cluster.WaitHealthy(ctx, r.space); err != nil {
 		return err
 	}
@@ -90,6 +99,9 @@ func (r *run) startNodes(ctx context.Context) error {
 // runFaults starts the producers and does the planned faults. It returns when the
 // duration of the run is over and the last fault is repaired.
 func (r *run) runFaults(ctx context.Context) error {
+	if err := r.setSchedules(ctx); err != nil {
+		return err
+	}
 	r.plan.Begin = history.Now()
 	if err := r.save(); err != nil { // the producers read it
 		return err
@@ -126,6 +138,12 @@ func (r *run) waitForEnd(ctx context.Context) error {
 	begun := history.Now()
 	limit, cancel := context.WithTimeout(ctx, r.plan.Settings.Settle)
 	defer cancel()
+	for _, n := range r.cluster.Nodes()[:r.OldNodes] { // an old sweeper may fire no ticks and delete no keys
+		n.Term()
+	}
+	if err := r.stopSchedules(ctx, limit); err != nil {
+		return err
+	}
 	for _, p := range r.producers {
 		select {
 		case <-p.Ended():
@@ -137,6 +155,9 @@ func (r *run) waitForEnd(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	waited := history.Now() - begun
+	if limit.Err() == nil {
+		r.waitForKeys(ctx)
+	}
 	final, err := history.ReadFinal(ctx, r.rdb, r.space, r.plan.Settings.Queues)
 	if err != nil {
 		return err
@@ -248,7 +269,7 @@ func (r *run) refresh(ctx context.Context) {
 	}
 	for _, q := range queues {
 		r.state.Accepted += q.Totals.Enqueued
-		r.state.Ended += q.Totals.Completed + q.Totals.Dead + q.Totals.Cancelled - q.Totals.Revived
+		r.state.Ended += q.Totals.Completed + q.Totals.Dead + q.Totals.Cancelled + q.Totals.Expired - q.Totals.Revived
 		r.state.Active += q.Active
 	}
 	if errNodes == nil {

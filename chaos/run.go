@@ -16,9 +16,9 @@
 //     front of it for each node, and one for producers and operator. Turn on the log of
 //     transitions before anything can change.
 //  4. Start the nodes, and wait until they see each other and there is a sweeper.
-//  5. Start producers, operator and faults, each at its time.
-//  6. Repair everything, and wait until all jobs have ended, at most Settings.Settle.
-//     Write final.json.
+//  5. Set the schedules. Start producers, operator and faults, each at its time.
+//  6. Repair everything, and stop old nodes and schedules. Wait until all jobs have ended
+//     and their unique keys are gone, at most Settings.Settle each. Write final.json.
 //  7. Let the nodes drain and leave, and read the rest of the log.
 //  8. Judge the history and write the report.
 //
@@ -31,6 +31,7 @@ package chaos
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,6 +63,12 @@ type Options struct {
 	Command  string           // that repeats the run, for people
 	Version  string           // of the binary that judges
 	Commit   string
+
+	// OldKelpie is the path of another release's binary, or "". OldNodes nodes run it, by
+	// default half of them. They start first, so one of them is the first sweeper. They leave
+	// after the last fault, as at the end of an upgrade.
+	OldKelpie string
+	OldNodes  int
 
 	// Tell receives log messages, one at a time. It may be nil.
 	Tell func(string)
@@ -154,11 +161,35 @@ func newRun(ctx context.Context, o Options) (*run, error) {
 		return nil, err
 	}
 	r := &run{Options: o, plan: plan}
+	if err := r.planOldNodes(ctx); err != nil {
+		return nil, err
+	}
 	r.logf("scenario %s, seed %d: %s", plan.Scenario, plan.Seed, o.Scenario.Says)
 	if len(left) > 0 {
 		r.logf("left out, since the Redis is yours: %s", strings.Join(left, ", "))
 	}
 	return r, os.MkdirAll(o.Dir, 0o755)
+}
+
+// planOldNodes checks the options for nodes of another release.
+func (r *run) planOldNodes(ctx context.Context) error {
+	if r.OldKelpie == "" && r.OldNodes == 0 {
+		return nil
+	}
+	nodes := r.plan.Settings.Nodes
+	r.OldNodes = cmp.Or(r.OldNodes, nodes/2)
+	switch {
+	case r.OldKelpie == "":
+		return errors.New("old nodes need the path of their binary")
+	case r.OldNodes < 1 || r.OldNodes >= nodes:
+		return fmt.Errorf("%d of %d nodes are old: at least one must be old, and one new", r.OldNodes, nodes)
+	case len(r.Scenario.Skew) > 0:
+		return fmt.Errorf("scenario %s builds its nodes with wrong clocks, so it cannot have old nodes", r.Scenario.Name)
+	}
+	old := history.Run{Kelpie: r.OldKelpie}
+	err := askVersion(ctx, &old)
+	r.plan.OldCommit, r.plan.Needs[check.OldRuns] = old.Commit, 1
+	return err
 }
 
 // save writes run.json as it is now.

@@ -78,7 +78,7 @@ func (r *run) openCluster(ctx context.Context) (err error) {
 	r.cluster, err = cluster.New(cluster.Spec{
 		Group: r.group, Kelpie: r.Kelpie, Dir: r.Dir, Prefix: r.prefix, RedisURL: r.nodeURL,
 		Settings: r.plan.Settings, Seed: r.plan.Seed, Netns: r.Netns,
-		Skew: r.Scenario.Skew, Skewed: skewed, Lost: r.nodeLost,
+		Skew: r.Scenario.Skew, Skewed: skewed, Lost: r.nodeLost, OldNodes: r.OldNodes, OldKelpie: r.OldKelpie,
 	})
 	if err != nil {
 		return err

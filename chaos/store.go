@@ -148,3 +148,18 @@ func waitUntilIdle(ctx context.Context, space *queue.Client) {
 		_ = history.Sleep(ctx, 50*time.Millisecond)
 	}
 }
+
+// waitForKeys waits until the sweeper has deleted the unique keys that no result released, at
+// most Settings.Settle.
+func (r *run) waitForKeys(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, r.plan.Settings.Settle)
+	defer cancel()
+	for _, q := range r.plan.Settings.Queues {
+		for ctx.Err() == nil {
+			if n, err := r.rdb.HLen(ctx, r.space.Store().Key(q, "unique")).Result(); err == nil && n == 0 {
+				break
+			}
+			_ = history.Sleep(ctx, 50*time.Millisecond)
+		}
+	}
+}

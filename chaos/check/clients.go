@@ -44,7 +44,7 @@ func (c *calls) bulk(what, queue string, t int64) bool {
 	})
 }
 
-func readCalls(h *history.History) *calls {
+func readCalls(h *history.History, f *faults) *calls {
 	c := &calls{byOp: map[string]*call{}, made: map[key][]*call{}}
 	for _, op := range h.Ops {
 		name := fmt.Sprintf("%s/%d", op.Client, op.N)
@@ -62,8 +62,11 @@ func readCalls(h *history.History) *calls {
 		one.ID = cmp.Or(op.ID, one.ID)
 	}
 	for _, one := range c.all {
+		if one.Unique != "" {
+			one.classify(f)
+		}
 		switch {
-		case !one.could():
+		case !one.could() || one.Schedule != "":
 		case one.ID == "" && one.Verb != "enqueue":
 			c.acts = append(c.acts, one)
 		case one.ID != "" && one.Verb == "enqueue":
@@ -157,7 +160,7 @@ func (j *judge) checkPhantoms() {
 			continue
 		}
 		j.checked(Phantom, 1)
-		if len(j.calls.made[k]) > 0 || j.runs.maker[k] != nil {
+		if _, fired := j.log.ticks[k]; fired || len(j.calls.made[k]) > 0 || j.runs.maker[k] != nil {
 			continue
 		}
 		if open[k.queue]--; open[k.queue] < 0 {

@@ -196,6 +196,13 @@ func (j *judge) countCoverage() {
 	have[Sweepers], have[Twins] = len(r.raised), r.n[history.Exists]
 	have[Cancels], have[Removals], have[Revivals] = r.n[obeyed], r.n[history.Remove], r.n[history.Revive]
 	have[Pauses], have[Limits] = r.n[history.Pause], r.n[history.Limit]
+	have[KeyRefusals], have[Replacements] = r.n[history.Duplicate], r.n[history.Rewrite]
+	have[Expiries], have[FiredTicks] = r.n["settle E"], len(r.ticks)
+	for _, one := range j.runs.all {
+		if slices.Contains(j.h.Run.OldNodes, one.Node) {
+			have[OldRuns]++
+		}
+	}
 	for _, n := range r.backs {
 		have[Rollbacks] = max(have[Rollbacks], n)
 	}

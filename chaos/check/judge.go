@@ -66,7 +66,7 @@ func Judge(h *history.History) *Verdict {
 	}
 	j.faults = readFaults(h)
 	j.log = j.replay()
-	j.calls = readCalls(h)
+	j.calls = readCalls(h, j.faults)
 	j.runs = j.readRuns()
 	j.matchCalls()
 	j.slots = j.occupancy()
@@ -74,7 +74,7 @@ func Judge(h *history.History) *Verdict {
 	for _, check := range []func(){
 		j.checkProducers, j.checkHandlers, j.checkFinalState, j.checkCounters, j.checkAllEnded,
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
-		j.checkDuplicates, j.measureRecovery, j.measureLateness,
+		j.checkDuplicates, j.checkUnique, j.checkTicks, j.measureRecovery, j.measureLateness, j.measureTicks,
 	} {
 		check()
 	}

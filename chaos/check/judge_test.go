@@ -36,6 +36,32 @@ var broken = map[string]struct {
 	rule string
 	do   func(w *world)
 }{
+	"a job that must be refused is stored beside a running one": {Unique, func(w *world) { w.beside(history.Refuse) }},
+	"a job is stored without its key": {Unique, func(w *world) {
+		w.keyed("x", history.Refuse)
+		w.last().Moves = w.last().Moves[:1]
+	}},
+	"a refusal that is not in the log": {Unique, func(w *world) { w.refuse("x") }},
+	"a replaced job runs with its old payload": {Unique, func(w *world) {
+		w.keyed("x", "replace")
+		w.replace("x", false)
+		w.complete("x")
+	}},
+	"a key is left at the end": {Unique, func(w *world) {
+		w.history().Final.Queues["other"] = history.QueueFinal{Keys: map[string]string{"hash": "x"}}
+	}},
+	"the first tick is missed":       {Ticks, func(w *world) { w.schedule(1, 2) }},
+	"a tick in the middle is missed": {Ticks, func(w *world) { w.schedule(0, 2) }},
+	"the last tick is missed":        {Ticks, func(w *world) { w.schedule(0, 1) }},
+	"the job of a tick never runs": {Ticks, func(w *world) {
+		w.schedule(0, 1, 2)
+		w.h.Marks = nil
+	}},
+	"a schedule makes a job without a tick": {Ticks, func(w *world) {
+		w.schedule(0, 1, 2, 3)
+		fire := &w.h.Steps[len(w.h.Steps)-3]
+		fire.Moves = fire.Moves[:1]
+	}},
 	"an accepted job that was never stored": {Lost, func(w *world) { w.call("enqueue", "x", history.OK, nil) }},
 	"an accepted job that nobody runs, where nothing waits": {Lost, func(w *world) {
 		w.enqueue("x", 0)
@@ -348,5 +374,21 @@ func TestAHistoryThatBreaksARuleFailsByThatRule(t *testing.T) {
 				t.Errorf("rule %s is %s, the whole is %s: %q", c.rule, got.Verdict, v.Verdict, v.Why)
 			}
 		})
+	}
+}
+
+func TestOnlyAnOldSweeperMaySpendAnAttemptOnAFirstStall(t *testing.T) {
+	t.Parallel()
+	for old, want := range map[string]string{"n1": Pass, "n2": Fail} { // n1 is the sweeper
+		w := newWorld()
+		w.h.Run.OldNodes = []string{old}
+		w.enqueue("x", 0)
+		w.claim("x", "n2-b")
+		w.die("n2-b")
+		w.last().Moves[1].Spent, w.jobs["x"].Spent = 1, 1
+		w.complete("x")
+		if v := Judge(w.history()); v.Verdict != want {
+			t.Errorf("%s is old: the verdict is %s, want %s: %q", old, v.Verdict, want, v.Why)
+		}
 	}
 }

@@ -84,6 +84,8 @@ type replay struct {
 	first, to   int64                  // US of the first store and of the last final result
 	ends        int                    // final results
 	timeline    []int64                // US of every result
+	keys        map[key]keyUse
+	ticks       map[key]tick // by the job that it made, also if Redis lost it
 }
 
 // Refused results by their reason: the result was late, it had counted already and
@@ -127,11 +129,12 @@ func (j *judge) replay() *replay {
 		last: map[string][]record{}, backs: map[string]int{}, whole: map[string]int64{}, promoted: map[key]int64{}, removed: map[key]bool{},
 		n: map[string]int{}, raised: map[string]bool{}, epochs: map[int64]int64{}, obeyed: map[int64]history.Step{},
 		changes: map[string]map[key]int{}, when: map[string]map[key][]int64{}, holds: map[string][]hold{},
+		keys: map[key]keyUse{}, ticks: map[key]tick{},
 	}
 	for _, what := range changing {
 		r.changes[what], r.when[what] = map[key]int{}, map[key][]int64{}
 	}
-	j.log = r
+	j.log, r.space.OldEpochs = r, j.oldEpochs()
 	if len(j.h.Steps) == 0 && len(j.h.Ops) > 0 {
 		r.holes = append(r.holes, "there is none at all")
 	}
@@ -199,6 +202,14 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		r.remove(s, m, k)
 	case history.Pause, history.Resume, history.Limit:
 		r.holds[s.Queue] = append(r.holds[s.Queue], hold{t, s.US, m.What, m.Max})
+	case history.TakeKey, history.Duplicate:
+		r.useKey(m, k)
+	case history.Rewrite:
+		delete(r.promoted, k)
+	case history.Fire:
+		if m.ID != history.NoJob {
+			r.ticks[k] = tick{m.Key, m.Due}
+		}
 	case history.Orphan:
 		r.of(k).bare = true
 	case history.Bye, history.Condemn, history.Gone, history.Raise:
@@ -267,7 +278,7 @@ func (r *replay) ended(s history.Step, m history.Move, k key) {
 		r.n["settle "+m.Verb]++
 		r.timeline = append(r.timeline, s.US)
 	}
-	if m.To == life.Cancelled {
+	if m.To == life.Cancelled && m.Verb != "E" {
 		r.n[obeyed]++
 	}
 	if m.What == history.Reclaim && m.To == life.Nowhere {

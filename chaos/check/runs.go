@@ -144,7 +144,7 @@ func (j *judge) checkPayload(r *run) {
 		j.violated(Phantom, "%s ran for call %s, which made %s", r.key(), c, c.key())
 	case !c.could():
 		j.violated(Phantom, "%s ran for call %s, which had failed: %s", r.key(), c, c.err)
-	case other != nil && other != c && len(j.calls.made[r.key()]) == 0:
+	case other != nil && other != c && !c.mayReplace(other) && len(j.calls.made[r.key()]) == 0:
 		j.violated(Phantom, "%s ran for call %s and for call %s", r.key(), other, c)
 	}
 }
@@ -160,7 +160,7 @@ func (j *judge) matchCalls() {
 		if j.runs.maker[k] == nil {
 			j.runs.maker[k] = c
 		}
-		if first, twice := made[c]; twice && first != k {
+		if first, twice := made[c]; twice && first != k && c.Schedule == "" {
 			j.violated(Phantom, "call %s made two jobs: %s and %s", c, first, k)
 		}
 		made[c] = k
@@ -179,7 +179,8 @@ func (j *judge) checkStoredPayloads() {
 				continue
 			}
 			j.checked(Payload, 1)
-			if !slices.ContainsFunc(made, func(c *call) bool { return c.Sum == sum || c.Sum == "" }) {
+			replaced := func(c *call) bool { return c.Sum == sum && c.mayReplace(made[0]) }
+			if !slices.ContainsFunc(made, func(c *call) bool { return c.Sum == sum || c.Sum == "" }) && !slices.ContainsFunc(j.calls.all, replaced) {
 				j.violated(Payload, "%s/%s is kept with checksum %s, but call %s sent %s", name, id, sum, made[0], made[0].Sum)
 			}
 		}

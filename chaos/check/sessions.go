@@ -162,6 +162,19 @@ func (j *judge) sweeps(s history.Step, t int64) {
 	}
 }
 
+// oldEpochs returns the epochs in which a node of another release was the sweeper.
+func (j *judge) oldEpochs() map[int64]bool {
+	old := map[int64]bool{}
+	for _, s := range j.h.Steps {
+		for _, m := range s.Moves {
+			if m.What == history.Raise && slices.Contains(j.h.Run.OldNodes, nodeOf(m.ID)) {
+				old[s.Epoch] = true
+			}
+		}
+	}
+	return old
+}
+
 // checkEpochs checks that every epoch that a queue accepted had been issued to a holder
 // of the lock.
 func (j *judge) checkEpochs() {

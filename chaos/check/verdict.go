@@ -124,6 +124,8 @@ const (
 	Full        = "full"
 	Held        = "hold"
 	Cancelling  = "cancelled"
+	Unique      = "unique"
+	Ticks       = "ticks"
 	Linearizing = "unknown"
 )
 
@@ -150,6 +152,8 @@ var Rules = []struct{ Name, Sentence string }{
 	{Cancelling, "every job that was cancelled while it ran ended as cancelled, and no other did"},
 	{Full, "Redis stored results while it was out of memory"},
 	{Linearizing, "the replies to clients fit one order of events for each job"},
+	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
+	{Ticks, "every tick of a schedule made exactly one job, and none fired early"},
 }
 
 // Names of the events that a scenario can require, see Coverage.
@@ -181,13 +185,18 @@ const (
 	Revivals      = "revivals"
 	Pauses        = "pauses"
 	Limits        = "limits"
+	KeyRefusals   = "refused duplicates" // enqueues whose unique key was held
+	Replacements  = "replaced jobs"
+	Expiries      = "expired jobs"
+	FiredTicks    = "ticks"             // that made a job
+	OldRuns       = "runs on old nodes" // see Run.OldNodes
 )
 
 // Coverages lists these names in the order of a report.
 var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
-	Cancels, Removals, Revivals, Pauses, Limits,
+	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 }
 
 // Names of the measures.
@@ -209,4 +218,8 @@ const (
 	Throughput        = "throughput"         // settled jobs a second, from the first job to the last
 	SettleTime        = "settle_ms"          // from the end of the last fault until all jobs had ended
 	LossWindow        = "loss_window_ms"     // age of the oldest acknowledged job that Redis lost, when it lost it
+	TickStoredP99     = "tick_stored_p99_ms" // from a tick until its job was stored, by Redis's clock
+	TickLateP50       = "tick_late_p50_ms"   // from a tick until its job was claimed
+	TickLateP99       = "tick_late_p99_ms"   //
+	TickLateMax       = "tick_late_max_ms"   //
 )

@@ -67,7 +67,7 @@ func (w *world) step(queue, script, who string, moves ...history.Move) {
 	w.t += 10
 	s := history.Step{T: w.t + 20_000, Queue: queue, Index: w.index[queue], US: w.t + apart, Script: script, Who: who, Moves: moves}
 	switch {
-	case slices.Contains([]string{"promote", "reclaim", "trim", "repair", "raise"}, script):
+	case slices.Contains([]string{"promote", "reclaim", "trim", "repair", "raise", "fire"}, script):
 		s.Epoch = w.epoch
 	case queue == "q":
 		w.turn[who]++

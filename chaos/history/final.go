@@ -85,7 +85,7 @@ func (r *reader) totals(ctx context.Context) (map[string]int64, error) {
 func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 	held = QueueFinal{
 		Places: map[string][]string{}, Tokens: map[string]string{},
-		Bodies: map[string]string{}, Sums: map[string]string{}, Tries: map[string]string{},
+		Bodies: map[string]string{}, Sums: map[string]string{}, Tries: map[string]string{}, Keys: map[string]string{},
 	}
 	for _, s := range queue.States {
 		ids, by := map[string]string{}, r.rdb.ZScan
@@ -103,6 +103,9 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 		held.Places[string(s)] = slices.Sorted(maps.Keys(ids))
 	}
 	if err := r.pairs(ctx, "tries", triesPage, r.rdb.HScan, into(held.Tries)); err != nil {
+		return held, err
+	}
+	if err := r.pairs(ctx, "unique", idPage, r.rdb.HScan, into(held.Keys)); err != nil {
 		return held, err
 	}
 	if held.Cancels, err = r.set(ctx, "cancels"); err != nil {

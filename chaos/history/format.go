@@ -30,6 +30,13 @@ type Run struct {
 	Needs    map[string]int `json:"needs"` // coverage: see check.Coverage; fewer make the verdict UNKNOWN
 	Bars     []Bar          `json:"bars,omitempty"`
 	Loss     Loss           `json:"loss"`
+
+	// Each schedule must fire each second from FirstTick to LastTick, in ms by Redis's clock.
+	FirstTick int64 `json:"first_tick,omitempty"`
+	LastTick  int64 `json:"last_tick,omitempty"`
+
+	OldNodes  []string `json:"old_nodes,omitempty"`  // names of the nodes that run another binary
+	OldCommit string   `json:"old_commit,omitempty"` // of that binary
 }
 
 // Settings of the cluster and of the work.
@@ -76,6 +83,10 @@ type Work struct {
 	Cancelled       int           `json:"cancelled"` // share that its producer cancels at some time
 	Removed         int           `json:"removed"`   // share that its producer removes in any state
 	Operator        bool          `json:"operator"`  // one more process acts on whole queues, see package load
+
+	Unique    int `json:"unique,omitempty"`    // share with a unique key
+	Expiring  int `json:"expiring,omitempty"`  // share that expires unless it starts at once
+	Schedules int `json:"schedules,omitempty"` // number of schedules; each fires every second
 }
 
 // Fault is one planned fault. The plan depends only on the seed.
@@ -132,7 +143,18 @@ type Op struct {
 	State    string `json:"state,omitempty"` // as the call returned it: of cancel cancelled or active, of remove the state before
 	Sum      string `json:"sum,omitempty"`   // of the payload
 	Error    string `json:"error,omitempty"`
+
+	Unique      string `json:"unique,omitempty"`       // enqueue: the unique key
+	OnDuplicate string `json:"on_duplicate,omitempty"` // refuse, replace or update
+	Schedule    string `json:"schedule,omitempty"`     // verb schedule: the name of the schedule that is set
 }
+
+// Values in an Op with a unique key. If the key refused the job, Error is Duplicate and ID is
+// the key's owner.
+const (
+	Refuse   = "refuse"   // OnDuplicate
+	Replaced = "replaced" // State: job ID got the content of this call
+)
 
 // Phases of an Op.
 const (
@@ -182,23 +204,28 @@ type Move struct {
 	Fence   int64  `json:"f,omitempty"`     // claim; settle, reclaim: of the job's token; stale: of the token that was sent
 	Session string `json:"s,omitempty"`     // of the same token
 	Shown   int64  `json:"shown,omitempty"` // settle: fence of the token that was sent, if it was not the job's
-	Verb    string `json:"v,omitempty"`     // settle, stale: C complete R retry D dead S snooze L release U unserved; X: ended as cancelled
+	Verb    string `json:"v,omitempty"`     // settle, stale: C complete R retry D dead S snooze L release U unserved; E expired; X: ended as cancelled
 	Again   bool   `json:"again,omitempty"` // settle, stale: sent again after an unknown result, or twice in one call; not counted as stale
 	Due     int64  `json:"due,omitempty"`   // ms; if To is delayed, in store with a due time, in promote and reschedule
 	Until   int64  `json:"until,omitempty"` // ms; settle, reclaim, drop: a job that ended stays known until then; 0: it was forgotten at once
 	Spent   int    `json:"spent"`           // attempts spent after the move: claim, settle, reclaim, spentout, revive
 	Max     int    `json:"max,omitempty"`   // store: attempts allowed; limit: active jobs
+	Key     string `json:"key,omitempty"`   // key, duplicate, release: hash of the unique key; tick: name of the schedule
 }
+
+// NoJob is the ID of a tick that made no job.
+const NoJob = "-"
 
 // Values of Move.What. Each script writes these:
 //
-//	enqueue     store, exists
-//	exchange    join, settle, stale, promote, claim, spentout, later, orphan, bye
+//	enqueue     store, exists, key, duplicate, replace
+//	fire        store, tick
+//	exchange    join, settle, release, stale, promote, claim, spentout, later, orphan, bye
 //	promote     promote
 //	reclaim     gone, reclaim
 //	trim        forget, drop
 //	repair      orphan, stray
-//	revive      revive
+//	revive      revive, key
 //	reschedule  reschedule
 //	cancel      cancel, mark
 //	remove      remove
@@ -238,6 +265,11 @@ const (
 	Restore    = "restore"    // a job brought it back
 	Condemn    = "condemn"    // the session was declared dead
 	Raise      = "raise"      // the holder of the lock, ID, got Epoch
+	TakeKey    = "key"        // the job took a unique key, at least until Until; Verb W: only while it waits
+	Duplicate  = "duplicate"  // an enqueue was refused: job ID holds the key
+	Rewrite    = "replace"    // a waiting or delayed job got new content and all its attempts
+	Release    = "release"    // a result deleted the key of its job
+	Fire       = "tick"       // a schedule fired its tick Due
 )
 
 // FaultEvent is a line of faults.jsonl.
@@ -309,6 +341,7 @@ type QueueFinal struct {
 	Tries   map[string]string   `json:"tries"`  // id -> its value
 	Totals  map[string]int64    `json:"totals"` // counters of meta that only grow
 	Cancels []string            `json:"cancels,omitempty"`
+	Keys    map[string]string   `json:"keys,omitempty"` // hash of a unique key -> its value
 }
 
 // SumSize is the length of a checksum: 16 hexadecimal digits.

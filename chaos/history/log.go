@@ -135,7 +135,7 @@ func step(q string, now int64, e store.LogEntry) Step {
 	for _, m := range e.Moves {
 		s.Moves = append(s.Moves, Move{
 			What: m.What, ID: m.ID, From: string(m.From), To: string(m.To), Fence: m.Fence, Session: m.Session,
-			Shown: m.Shown, Verb: m.Verb, Again: m.Again, Due: m.Due, Until: m.Until, Spent: m.Spent, Max: m.Max,
+			Shown: m.Shown, Verb: m.Verb, Again: m.Again, Due: m.Due, Until: m.Until, Spent: m.Spent, Max: m.Max, Key: m.Key,
 		})
 	}
 	return s

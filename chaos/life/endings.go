@@ -4,7 +4,7 @@ import "github.com/kelpiehq/kelpie/chaos/history"
 
 // placeOf is where the result of an attempt puts a job.
 var placeOf = map[string]string{
-	"C": Completed, "R": Delayed, "D": Dead, "S": Delayed, "L": Waiting, "U": Delayed, "X": Cancelled,
+	"C": Completed, "R": Delayed, "D": Dead, "S": Delayed, "L": Waiting, "U": Delayed, "X": Cancelled, "E": Cancelled,
 }
 
 // settle applies the result of an attempt.
@@ -22,6 +22,8 @@ func (q *Queue) settle(m history.Move) {
 		t.Dead++
 	case "X":
 		t.Cancelled++
+	case "E":
+		t.Expired++
 	}
 	q.checkToken(m, j)
 	if want := placeOf[m.Verb]; m.To != want {
@@ -128,7 +130,9 @@ const freeStalls = 5
 // the first two deaths, later a delay.
 func (q *Queue) stalled(m history.Move, j Job) {
 	last := j.Max == 1 || j.Max > 0 && j.Stalls+1 >= j.Max+freeStalls // it may not run again
+	oldRule := q.oldSweeper && m.Spent == j.Spent+1                   // it also delays a job at its second stall
 	switch costs := m.Spent - j.Spent; {
+	case oldRule:
 	case costs == 0 && last:
 		q.violated(Attempts, m.ID, "stall %d cost nothing, with %d attempts allowed", j.Stalls+1, j.Max)
 	case costs == 0:
@@ -145,9 +149,9 @@ func (q *Queue) stalled(m history.Move, j Job) {
 
 	want := Delayed
 	switch {
-	case j.Max > 0 && (j.Spent >= j.Max || j.Stalls >= j.Max+freeStalls):
+	case j.Max > 0 && (j.Spent >= j.Max || !oldRule && j.Stalls >= j.Max+freeStalls):
 		want = Dead
-	case j.Stalls <= 2:
+	case j.Stalls == 1, j.Stalls == 2 && !(oldRule && m.To == Delayed):
 		want = Waiting
 	}
 	if m.To != want && j.Max > 0 {

@@ -62,6 +62,8 @@ const (
 	Repair     = "repair"     // an id without a body or a body without a place: only after lost writes
 	Hold       = "hold"       // a claim from a paused queue, or above its limit
 	Cancelling = "cancelled"  // a job marked as cancelled that ended otherwise, or one cancelled without a mark
+	Unique     = "unique"     // a key that was taken or released while it was held, or that refused a job while it was free
+	Ticks      = "ticks"      // a tick that fired twice, early or apart from its job
 	Hole       = "hole"       // an entry of the log is missing: nothing that follows can be trusted
 )
 
@@ -80,6 +82,10 @@ func (v Violation) String() string {
 
 // Space models all queues and sessions of a namespace. It is not safe for concurrent use.
 type Space struct {
+	// OldEpochs are the epochs of sweepers of an earlier release, for which each stall may cost
+	// an attempt. Set it before the first step.
+	OldEpochs map[int64]bool
+
 	workers int
 	queues  map[string]*Queue
 }
@@ -96,10 +102,10 @@ func (s *Space) Queue(name string) *Queue { return s.queues[name] }
 func (s *Space) Apply(step history.Step) []Violation {
 	q := s.queues[step.Queue]
 	if q == nil {
-		q = &Queue{name: step.Queue, jobs: map[string]Job{}, senders: map[string]sender{}}
+		q = &Queue{name: step.Queue, jobs: map[string]Job{}, senders: map[string]sender{}, keys: map[string]owner{}, ticks: map[string]int64{}}
 		s.queues[step.Queue] = q
 	}
-	q.step, q.violations = step, nil
+	q.step, q.violations, q.oldSweeper = step, nil, s.OldEpochs[step.Epoch]
 	switch {
 	case step.Back && step.Index > q.next:
 		q.violated(Hole, "", "Redis lost the log from entry %d on, but only %d were read", step.Index, q.next)
@@ -140,6 +146,8 @@ type Job struct {
 	Fence   int64  // of its last claim
 	Session string // of its last claim
 	Marked  bool   // active, and must end as cancelled
+	Key     string // hash of its unique key
+	Beside  string // the running job from which it took the key
 }
 
 // Over reports whether the job has ended.
@@ -159,15 +167,18 @@ type Queue struct {
 	name    string
 	jobs    map[string]Job
 	senders map[string]sender
-	next    int64 // index of the next entry
+	keys    map[string]owner // by hash
+	ticks   map[string]int64 // schedule -> its last tick, ms
+	next    int64            // index of the next entry
 	counts  counts
 	blind   bool
 
 	checkpoints []checkpoint // before each step
-	undo        []func()     // of each change of a job or a sender
+	undo        []func()     // of each change of a job, sender, key or tick
 
 	step       history.Step // the current one
 	violations []Violation  // of it
+	oldSweeper bool         // made it
 }
 
 // sender is the state of a session or client in one queue.

@@ -14,6 +14,8 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Settle: (*Queue).settle, history.Stale: (*Queue).stale, history.Reclaim: (*Queue).reclaim,
 	history.Revive: (*Queue).revive, history.Reschedule: (*Queue).reschedule, history.Remove: (*Queue).remove,
 	history.Forget: (*Queue).forget, history.Drop: (*Queue).forget,
+	history.TakeKey: (*Queue).takeKey, history.Duplicate: (*Queue).duplicate, history.Rewrite: (*Queue).replace,
+	history.Release: (*Queue).release, history.Fire: (*Queue).tick,
 	history.Orphan: (*Queue).repair, history.Stray: (*Queue).repair,
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }
@@ -183,6 +185,9 @@ func (q *Queue) revive(m history.Move) {
 	if m.Spent != 0 {
 		q.violated(Attempts, m.ID, "it was revived with %d attempts spent", m.Spent)
 	}
+	if j.Key != "" && !q.stepHas(history.TakeKey, m.ID) {
+		q.violated(Unique, m.ID, "it was revived without its key %s", j.Key)
+	}
 	j.Spent, j.Stalls, j.Free, j.Until = m.Spent, 0, 0, 0
 	q.wait(m, j, Waiting, j.Due)
 }
@@ -227,4 +232,19 @@ func (q *Queue) endSession(m history.Move) {
 	}
 	s.gone = true
 	q.undo = append(q.undo, set(q.senders, m.ID, s))
+}
+
+// tick checks that the ticks of a schedule only rise, and that none fires early.
+func (q *Queue) tick(m history.Move) {
+	last := q.ticks[m.Key]
+	if m.Due <= last {
+		q.violated(Ticks, m.Key, "tick %d fired after tick %d", m.Due, last)
+	}
+	if m.Due > q.ms() {
+		q.violated(Ticks, m.Key, "tick %d fired %d ms early", m.Due, m.Due-q.ms())
+	}
+	if m.ID != history.NoJob && !q.stepHas(history.Store, m.ID) {
+		q.violated(Ticks, m.Key, "tick %d and its job %s were not stored in one step", m.Due, m.ID)
+	}
+	q.undo = append(q.undo, set(q.ticks, m.Key, max(last, m.Due)))
 }

@@ -20,7 +20,12 @@ type ending struct {
 }
 
 // permanentErrors are the errors that a retry cannot fix.
-var permanentErrors = []error{queue.ErrExists, queue.ErrBadInput, queue.ErrTooLarge, queue.ErrClosed}
+var permanentErrors = []error{queue.ErrExists, queue.ErrDuplicate, queue.ErrBadInput, queue.ErrTooLarge, queue.ErrClosed}
+
+// policies are the values of Item.OnDuplicate.
+var policies = map[string]queue.Duplicate{
+	history.Refuse: queue.DuplicateRefuse, "replace": queue.DuplicateReplace, "update": queue.DuplicateUpdate,
+}
 
 // call does one call and writes both of its lines for each item. An error means that they
 // could not be written.
@@ -65,13 +70,15 @@ func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queu
 		it.Delay = it.Delay.Round(time.Millisecond)
 		op.ID, op.Chosen, op.Delay = it.ID, it.ID != "", it.Delay.Milliseconds()
 		op.Priority, op.Max, op.Sum = it.Priority, it.Max, history.Sum(payload)
+		op.Unique, op.OnDuplicate = it.Unique, it.OnDuplicate
 		if err := p.calls.Write(op); err != nil {
 			return nil, nil, err
 		}
 		ops = append(ops, op)
 		requests = append(requests, queue.Request{Kind: Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{
 			Queue: it.Queue, ID: it.ID, Delay: it.Delay, Priority: queue.Priority(it.Priority), MaxAttempts: it.Max,
-			Backoff: it.Backoff, Timeout: it.Timeout, Retention: it.Retention,
+			Backoff: it.Backoff, Timeout: it.Timeout, Retention: it.Retention, Expires: it.Expires,
+			Unique: it.Unique, UniqueFor: it.UniqueFor, UniqueWhile: it.UniqueWhile, OnDuplicate: policies[it.OnDuplicate],
 		}})
 	}
 	return ops, requests, nil
@@ -92,13 +99,16 @@ func (p *producer) byLibrary(ctx context.Context, first Item, ops []history.Op, 
 		defer stop()
 	}
 	results := make([]queue.Result, 1)
-	if len(requests) == 1 {
+	if len(requests) == 1 && (first.Unique == "" || first.OnDuplicate == history.Refuse) { // Enqueue does not report a replace
 		results[0].ID, results[0].Err = p.jobs.Enqueue(ctx, requests[0])
 	} else {
 		results = p.jobs.EnqueueMany(ctx, requests)
 	}
 	for i, r := range results {
 		ends = append(ends, Ended(ops[i], r.ID, r.Err))
+		if r.Replaced {
+			ends[i].State = history.Replaced
+		}
 		finals = append(finals, slices.ContainsFunc(permanentErrors, func(known error) bool { return errors.Is(r.Err, known) }))
 	}
 	return ends, finals

@@ -210,6 +210,8 @@ func Ended(op history.Op, id string, err error) history.Op {
 	switch {
 	case errors.Is(err, queue.ErrExists):
 		op.Phase, op.Error = history.Fail, Exists
+	case errors.Is(err, queue.ErrDuplicate):
+		op.Phase, op.Error = history.Fail, history.Duplicate
 	case errors.Is(err, queue.ErrUnconfirmed): // it is stored
 		op.Error = err.Error()
 	case queue.IsUnknown(err):

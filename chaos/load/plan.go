@@ -51,6 +51,12 @@ type Item struct {
 	Retention time.Duration
 	Backoff   queue.Backoff
 	Task      Task // its Op is set at each call
+
+	Unique      string
+	UniqueFor   time.Duration
+	UniqueWhile queue.State
+	OnDuplicate string // a key of policies
+	Expires     time.Duration
 }
 
 // shortBackoff lets failing jobs end within the run.
@@ -152,6 +158,7 @@ func (p *planner) job(i int) {
 		p.addDuplicate(d, i)
 	} else {
 		p.drawCall(d)
+		p.drawKey(d)
 	}
 	p.items = append(p.items, d)
 	if moved && d.Due == 0 {
@@ -162,6 +169,34 @@ func (p *planner) job(i int) {
 	}
 	if ended := p.drawEnd(); ended != "" && !moved && !revived && d.Due == 0 {
 		p.planChange(d, ended, p.between(0, d.Delay+2*d.Task.Run+shortBackoff.Base)) // before its start, during it or after its end
+	}
+}
+
+// keysPerUse is small, so that jobs often meet the owner of their key.
+const keysPerUse = 3
+
+// drawKey draws a unique key and an expiry. All jobs of one key use it in the same way. Work
+// without them draws nothing, so that its seeds keep their plans.
+func (p *planner) drawKey(d *draft) {
+	if p.w.Unique+p.w.Expiring == 0 || d.ID != "" || d.By != ByLibrary {
+		return
+	}
+	if p.share(p.w.Expiring) {
+		d.Expires = time.Millisecond
+	}
+	if !p.share(p.w.Unique) {
+		return
+	}
+	uses := []string{"refuse", "refuse", "replace", "update", "for", "while"}
+	use := uses[p.rand.IntN(len(uses))]
+	d.Unique, d.OnDuplicate = fmt.Sprintf("%s:%d", use, p.rand.IntN(keysPerUse)), history.Refuse
+	switch use {
+	case "for":
+		d.UniqueFor = time.Second
+	case "while":
+		d.UniqueWhile = queue.Waiting
+	default:
+		d.OnDuplicate = use
 	}
 }
 

@@ -115,7 +115,7 @@ func (p *producer) resume(plan []Item) error {
 		}
 		item, try := p.item(op.N)
 		p.tries[item] = max(p.tries[item], try+1)
-		e := ending{called: true, phase: op.Phase, final: op.Error == Exists}
+		e := ending{called: true, phase: op.Phase, final: op.Error == Exists || op.Error == history.Duplicate}
 		if op.Phase == history.Invoke {
 			e.phase = history.Unknown
 		}

@@ -22,7 +22,6 @@
 // # Not promised
 //
 // Two nodes, two jobs, two clients and a few faults: a bug that needs more
-// is not found here. The test lists features that are modelled ahead of the code
-// (unique keys). Bytes, batches, limits and Redis's memory
+// is not found here. Schedules, bytes, batches, limits and Redis's memory
 // are not modelled; the tests of package queue and the chaos runs have them.
 package model

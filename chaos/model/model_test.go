@@ -37,14 +37,10 @@ var places = map[string]map[string][][2]string{
 		"IDMEM":    {{"internal/store/lua/prelude.lua", "local memory = 600000"}},
 		"PKNOW":    {{"internal/store/lua/purge.lua", "remembered(body, ended(body, score))"}, {"internal/store/lua/remove.lua", "remembered(body, (not j or j < 3) and ms"}},
 		"AGE":      {{"internal/store/lua/prelude.lua", "if ms - age_ms > 300000 then"}},
+		"UOWNER":   {{"internal/store/lua/exchange/settle.lua", "if values[i] == owners[i] or"}},
+		"RUNIQ":    {{"internal/store/lua/revive.lua", "if place or added[hash] then return hash end"}, {"internal/store/lua/revive.lua", "many('HSET', unique, taken)"}},
 		"CLEAN":    {{"internal/store/lua/exchange/claim.lua", "many('ZREM', delayed, out)"}},
 	},
-}
-
-// ahead are protections whose scripts are still to come.
-var ahead = map[string]string{
-	"calls UOWNER": "unique keys",
-	"calls RUNIQ":  "unique keys",
 }
 
 var protection = regexp.MustCompile(`(?m)^ \*   ([A-Z]+) `)
@@ -63,7 +59,7 @@ func TestEachProtectionIsInTheCode(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(places)) {
 		for _, m := range protection.FindAllStringSubmatch(read(t, name+".pml"), -1) {
 			found := places[name][m[1]]
-			if len(found) == 0 && ahead[name+" "+m[1]] == "" {
+			if len(found) == 0 {
 				t.Errorf("%s.pml has the protection %s; say here where it stands in the code", name, m[1])
 			}
 			for _, p := range found {

@@ -45,6 +45,18 @@ var judgeScenarios = []Scenario{
 		needs: needs{"lost replies": 3, "late copies": 2},
 	},
 	{
+		Name: "keys-and-ticks", Says: "jobs with unique keys are retried, and calls that fire ticks lose their reply or arrive twice: each job keeps its key, and each tick fires once",
+		Settings: cluster(2, 500, 10*sec, brief, unique, schedules(10)), Bars: bars(),
+		plan: repeat(1500*ms, 1700*ms, func(_ *planner, i int) history.Fault {
+			f := history.Fault{Kind: "drop-reply", Aim: "sweeper", Script: "fire", Nth: 1, Times: 1}
+			if i%2 == 1 {
+				f.Kind, f.Delay = "late-copy", 200*ms
+			}
+			return f
+		}),
+		needs: needs{"lost replies": 1, "late copies": 1, "retries": 10, "refused duplicates": 5, "ticks": 10},
+	},
+	{
 		Name: "retries", Says: "most jobs fail a few times, and some always: each ends after its number of attempts, and of two jobs with one id in a batch one is refused",
 		Settings: cluster(2, 800, 8*sec, brief, failing), Bars: bars(),
 		plan: nothing, needs: needs{"retries": 50, "dead jobs": 5, "refused twins": 1},

@@ -63,7 +63,7 @@ type Options struct {
 
 // All returns the scenarios in the order of a list for people.
 func All() []Scenario {
-	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, loadScenarios, judgeScenarios)
+	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, loadScenarios, featureScenarios, judgeScenarios)
 }
 
 // Find returns the scenario of that name.

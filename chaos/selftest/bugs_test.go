@@ -4,7 +4,7 @@ import "slices"
 
 // Bugs returns all of them, in a fixed order.
 func Bugs() []Bug {
-	return slices.Concat(settlementBugs(), sessionBugs(), countingBugs(), claimBugs(), operatorBugs())
+	return slices.Concat(settlementBugs(), sessionBugs(), countingBugs(), claimBugs(), operatorBugs(), keyAndTickBugs())
 }
 
 const (
@@ -180,5 +180,29 @@ func operatorBugs() []Bug {
 		Name: "removed-by-half", Says: "the removal of a running job leaves its token behind",
 		Scenario: "operators", Invariants: []string{"settlement", "place"},
 		Edits: []Edit{{"internal/store/lua/remove.lua", "many('HDEL', jobs, bodies) many('HDEL', active, off)\n", "many('HDEL', jobs, bodies)\n"}},
+	}}
+}
+
+// keyAndTickBugs start two jobs for one unique key, or for one tick.
+func keyAndTickBugs() []Bug {
+	const (
+		fire   = "internal/store/lua/fire.lua"
+		result = "results[i] = TickResult{TickOutcome(one.Str(0)), one.Int(1), one.Str(2)}\n"
+	)
+	return []Bug{{
+		Name: "key-released-early", Says: "each result releases the unique key, also if the job is retried",
+		Scenario: "keys-and-ticks", Invariants: []string{"unique"},
+		Edits: []Edit{{exchangeSettle, "if hash and place ~= 'delayed' and place ~= 'waiting' then", "if hash then"}},
+	}, {
+		Name: "tick-not-compared", Says: "a tick fires without a comparison with the last one",
+		Scenario: "keys-and-ticks", Invariants: []string{"ticks"},
+		Edits: []Edit{{fire, "  if not manual and s.last ~= after then return 'E' end\n", ""}},
+	}, {
+		Name: "tick-in-a-second-call", Says: "one call stores the job of a tick, and a second call writes the tick to fired",
+		Scenario: "keys-and-ticks", Invariants: []string{"ticks"},
+		Edits: []Edit{
+			{fire, "if s.moved then", "if false then"},
+			{"internal/store/fire.go", result, result + "c.Redis.HSet(ctx, c.Keys.Of(queue, \"fired\"), ticks[i].Name, one.Str(1)+\" 0 0\")\n"},
+		},
 	}}
 }

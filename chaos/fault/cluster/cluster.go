@@ -64,6 +64,9 @@ type Spec struct {
 	Skew   map[int]time.Duration // how far a node's wall clock is off, by its number from 0
 	Skewed string                // the program for those, made by Skewed
 
+	OldNodes  int    // so many nodes, the first ones, run OldKelpie; their clocks are right
+	OldKelpie string // the program of another release
+
 	// Lost, if set, is called on another goroutine when a process ended that was neither
 	// killed nor asked to end, or that panicked after it was asked.
 	Lost func(name string, err error)
@@ -265,7 +268,9 @@ func newNode(c *Cluster, number int) *Node {
 func (n *Node) command() process.Command {
 	s := &n.cluster.spec
 	c := process.Command{Program: s.Kelpie}
-	if skew, ok := s.Skew[n.number]; ok {
+	if n.number < s.OldNodes {
+		c.Program = s.OldKelpie
+	} else if skew, ok := s.Skew[n.number]; ok {
 		c.Program, c.Env = s.Skewed, []string{skewVariable + "=" + skew.String()}
 	}
 	c.Args = []string{

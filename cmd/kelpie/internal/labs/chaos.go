@@ -67,6 +67,8 @@ type chaosFlags struct {
 	dir      string
 	kelpie   string
 	skewed   string
+	old      string
+	oldNodes *int
 	netns    bool
 	asJSON   bool
 }
@@ -83,6 +85,7 @@ func chaosRunCommand() (*cobra.Command, *chaosFlags) {
 		Example: `  kelpie chaos run                                       # random faults of all kinds
   kelpie chaos run --scenario kills
   kelpie chaos run --scenario rolling --nodes 7 --jobs 30000 --duration 1m
+  kelpie chaos run --scenario upgrade --old-kelpie /usr/bin/kelpie
   kelpie chaos run --seed 42 --json | jq -r .verdict
   kelpie chaos run --redis redis://10.0.0.5:6379 --scenario stop-long`,
 		Args: cli.ExactArgs(0, ""),
@@ -103,6 +106,8 @@ func chaosRunCommand() (*cobra.Command, *chaosFlags) {
 	fs.StringVar(&f.dir, "report", "", "`FOLDER` of the history and the report (default chaos-<scenario>-<seed>)")
 	fs.StringVar(&f.kelpie, "kelpie", "", "`FILE` of the binary under test (default this one)")
 	fs.StringVar(&f.skewed, "skewed", "", "`FILE` of a binary whose clock can be wrong (default: built from the sources if a scenario needs it)")
+	fs.StringVar(&f.old, "old-kelpie", "", "`FILE` of another release's binary, which some nodes run until the last fault")
+	fs.Var(cli.IntFlag(&f.oldNodes, cli.Between(1, 49)), "old-nodes", "number of nodes that run --old-kelpie (default half of them)")
 	fs.BoolVar(&f.netns, "netns", false, "give each node a network namespace of its own (Linux, root)")
 	cli.JSONFlag(cmd, &f.asJSON, "report.json")
 	return cmd, f
@@ -133,12 +138,15 @@ func completeScenario(*cobra.Command, []string, string) ([]string, cobra.ShellCo
 }
 
 func (f *chaosFlags) options(cmd *cobra.Command) (chaos.Options, error) {
+	if f.oldNodes != nil && f.old == "" {
+		return chaos.Options{}, cli.Usagef("--old-nodes needs --old-kelpie")
+	}
 	if !f.seeded.Given {
 		f.seed = rand.Uint64N(1 << 32) // short enough to type
 	}
 	o := chaos.Options{
 		Scenario: f.scenario, Redis: string(f.redis), Dir: f.dir, Kelpie: f.kelpie, Skewed: f.skewed, Netns: f.netns,
-		Version: cli.Build().Version, Commit: cli.Build().Commit,
+		Version: cli.Build().Version, Commit: cli.Build().Commit, OldKelpie: f.old, OldNodes: orZero(f.oldNodes),
 		Draw: scenario.Options{
 			Seed: f.seed, Duration: f.duration, Foreign: f.redis != "",
 			Nodes: orZero(f.nodes), Workers: orZero(f.workers), Jobs: orZero(f.jobs),

@@ -1,0 +1,52 @@
+package scenario
+
+import (
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// featureScenarios test unique jobs and schedules.
+var featureScenarios = []Scenario{
+	{
+		Name: "unique", Says: "jobs with unique keys fail and are retried, nodes are killed and Redis is set back: a key has one owner, refuses jobs only while it is held, and is gone at the end",
+		Settings: cluster(4, 4_000, 40*sec, unique), Loss: history.Loss{Window: 6 * sec, Why: "Redis was set back by so much"},
+		plan: func(p *planner) {
+			kill := lasts("kill", "holder", 0, 2*sec)
+			repeat(2*sec, 4*sec, inTurn(kill, lasts("rollback", "redis", sec, 3*sec), kill))(p)
+			p.needs["rollbacks"] = (p.count("rollback", "") + 1) / 2
+		},
+		needs: needs{"kills mid-job": 1, "retries": 20, "refused duplicates": 20, "replaced jobs": 10},
+	},
+	{
+		Name: "schedules", Says: "50 schedules fire each second, and the sweeper is killed every 10 s: each tick makes one job, and none is missed or early",
+		Settings: cluster(5, 120, 2*time.Minute, workers(20), schedules(50)), Bars: bars(),
+		plan: func(p *planner) {
+			for more := p.next(4*sec, 5*sec); more; more = p.next(9900*ms, 10100*ms) {
+				p.add(history.Fault{Kind: "kill", Aim: "sweeper", For: p.between(0, 2*sec)})
+			}
+		},
+		needs: needs{"sweeper kills": half, "ticks": 50},
+	},
+	{
+		Name: "schedules-calm", Says: "50 schedules fire each second, without faults: the report shows how late their jobs start",
+		Settings: cluster(5, 60, time.Minute, workers(20), schedules(50)), Bars: bars(),
+		plan: nothing, needs: needs{"ticks": 50},
+	},
+	{
+		Name: "upgrade", Says: "unique jobs and schedules run while nodes are killed, with --old-kelpie beside nodes of another release: no job is lost or doubled",
+		Settings: cluster(4, 1_000, 15*sec, unique, schedules(10)), Bars: bars(),
+		plan:  repeat(2*sec, 3*sec, inTurn(lasts("kill", "sweeper", sec, sec), lasts("kill", "holder", sec, sec))),
+		needs: needs{"sweeper kills": 1, "refused duplicates": 10, "ticks": 10},
+	},
+}
+
+// unique gives half of the jobs a unique key. More jobs fail, die and are revived, and some
+// expire.
+func unique(s *history.Settings) {
+	w := &s.Work
+	w.Unique, w.Expiring, w.Failing, w.Doomed, w.Revived, w.Later = 500, 30, 200, 30, 30, 2*sec
+}
+
+// schedules adds schedules that fire each second.
+func schedules(n int) option { return func(s *history.Settings) { s.Work.Schedules = n } }
