@@ -198,7 +198,7 @@ end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. stamp .. ' ' .. all)
 if stored > 0 then
   call('HSET', meta, 'enqueued', int((m[1] or 0) + stored))
-  call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', stored)
+  call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', int(stored))
 end
 ring(waiting, fifo, wake, m[2], m[3], running)
 if earlier and poked == 0 then call('LPUSH', poke, '1') end

@@ -61,7 +61,7 @@ local function admit(waiting, fifo, gaps, meta, ids, classes)
   end
   if #line > 0 then
     many('RPUSH', fifo, line)
-    call('HINCRBY', meta, 'lined', #line)
+    call('HINCRBY', meta, 'lined', int(n))
   end
   if #ranked > 0 then
     local last, ranks = call('HINCRBY', meta, 'sequence', #ranked), {}

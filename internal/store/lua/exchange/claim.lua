@@ -1,15 +1,12 @@
--- hundred has all numbers of two digits. long gives active an index while it is
--- small: up to 128 short values Redis searches from the first one on, which is a
--- quarter of what settling and claiming a hundred jobs costs.
+-- hundred has all numbers of two digits.
 local hundred = '00010203040506070809101112131415161718192021222324252627282930313233343536373839404142434445464748495051525354555657585960616263646566676869707172737475767778798081828384858687888990919293949596979899'
-local long = string.rep('-', 65)
 
 -- candidates returns the next ids in their order, and which part of them stands in fifo.
 local function candidates(most_)
   local ranked, line = call('ZCARD', waiting), call('LLEN', fifo)
-  if line == 0 then return ranked > 0 and call('ZRANGE', waiting, 0, most_ - 1) or {}, 0, 0 end
+  if line == 0 then return ranked > 0 and call('ZRANGE', waiting, '0', int(most_ - 1)) or {}, 0, 0 end
   if ranked == 0 then
-    local list = call('LRANGE', fifo, 0, most_ - 1)
+    local list = call('LRANGE', fifo, '0', int(most_ - 1))
     return list, 0, #list
   end
   local list, parts = call('ZRANGEBYSCORE', waiting, '-inf', '(' .. behind, 'LIMIT', 0, most_), {}
@@ -30,7 +27,7 @@ local function shorten(wanted, before, taken, stay, closed, gappy)
     local place = taken - 1 - #stay + i
     if place ~= stay[i] - before - 1 then call('LSET', fifo, place, wanted[stay[i]]) end
   end
-  call('LTRIM', fifo, taken - #stay, -1)
+  call('LTRIM', fifo, int(taken - #stay), '-1')
   many('SREM', gaps, closed)
   if gappy and call('LLEN', fifo) == 0 then call('UNLINK', gaps) end
 end
@@ -43,7 +40,7 @@ local function claim(q, k, far)
   local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
   if gone then return got end
   local paused, limit, running, entry = q.paused, q.limit, q.running, q.entry
-  local tried, gappy, sound = q.tried, q.gappy, q.sound
+  local tried, gappy, sound, any_delayed = q.tried, q.gappy, q.sound, q.delayed or q.postponed > 0
   if paused or ARGV[4] == '1' then k = 0 elseif limit then k = math.min(k, limit - running) end
   if k <= 0 then return got end
   local fence = math.max(q.fence, us - 1)
@@ -120,7 +117,7 @@ local function claim(q, k, far)
         elseif far then
           looked = looked + #body
         end
-        out[#out + 1] = id
+        if any_delayed then out[#out + 1] = id end
         if not inline then unranked[#unranked + 1] = id end
       end
       upto = at
@@ -128,11 +125,13 @@ local function claim(q, k, far)
     from, slice = to + 1, math.min(slice * 4, 64) -- what a slice reads in vain is bounded too
   end
   if full and looked <= most or claimed == k then passed = {} end -- the next exchange may find more
+  -- Redis searches a hash of up to 128 short values linearly, which would be a quarter of the
+  -- cost of a hundred jobs. A long value, deleted at once, makes it build an index.
   local flat = running <= 128 and claimed > 16
-  if flat then tokens[2 * claimed + 1], tokens[2 * claimed + 2] = '', long end
+  if flat then tokens[2 * claimed + 1], tokens[2 * claimed + 2] = '', string.rep('-', 65) end
   many('HSET', active, tokens) many('ZADD', dead, spentout)
   if flat then call('HDEL', active, '') end
-  if q.delayed or q.postponed > 0 then many('ZREM', delayed, out) end
+  many('ZREM', delayed, out) -- a broken promotion may have left them there
   many('ZADD', delayed, later_) many('HDEL', tries, nobody) many('ZREM', waiting, unranked)
   shorten(wanted, before, math.min(upto, stop) - before, stay, closed, gappy)
   got.count, got.fence, got.passed, got.suspects = claimed, fence, passed, #later_ > 0

@@ -6,12 +6,12 @@ local function open()
   local m = call('HMGET', meta, 'head', 'fence', 'paused', 'limit',
     'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale', 'promoted', 'orphans', 'claimed', 'log')
   local running, marks, later = call('HLEN', active), call('SCARD', cancels), call('ZCARD', delayed)
-  local tried, gappy = call('HLEN', tries) > 0, call('SCARD', gaps) > 0
-  local sound = call('HLEN', jobs) == running + later + backlog(waiting, fifo, gaps)
+  local tried, gap_count = call('HLEN', tries) > 0, call('SCARD', gaps)
+  local sound = call('HLEN', jobs) == running + later + call('ZCARD', waiting) + call('LLEN', fifo) - gap_count
     + call('ZCARD', dead) + call('ZCARD', completed) + call('ZCARD', cancelled)
-  call('HLEN', minutes) call('LLEN', wake)
+  call('HLEN', minutes)
   if unique then call('HLEN', unique) end
-  local poked = call('LLEN', poke) > 0
+  local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke) > 0
   local first = later > 0 and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   local late = first and tonumber(first) <= ms - 100
     and call('ZRANGEBYSCORE', delayed, '-inf', ms - 100, 'WITHSCORES', 'LIMIT', 0, 100) or {}
@@ -22,7 +22,7 @@ local function open()
     running = running, marks = marks, -- active jobs, and those of them to be cancelled
     delayed = later > 0, first = first, late = late, poked = poked, -- the first due time, and jobs that are overdue
     postponed = 0, -- more than 0 if this call delays jobs
-    tried = tried, gappy = gappy, -- whether tries and gaps have entries
+    tried = tried, gappy = gap_count > 0, woken = woken, -- whether tries, gaps and wake have entries
     sound = sound, -- no job lacks its body, and none is in two places
     entry = entry,
   }

@@ -9,7 +9,7 @@ local function reply(q, verdicts, got)
   for i, field in ipairs({'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale', 'promoted', 'orphans'}) do
     if n[field] > 0 then
       put(field, (m[4 + i] or 0) + n[field])
-      call('HINCRBY', minutes, minute .. ' ' .. field, n[field])
+      call('HINCRBY', minutes, minute .. ' ' .. field, int(n[field]))
     end
   end
   if n.expired > 0 then
@@ -17,7 +17,8 @@ local function reply(q, verdicts, got)
     call('HINCRBY', minutes, minute .. ' expired', n.expired)
   end
   if #set > 0 then call('HSET', meta, unpack(set)) end
-  ring(waiting, fifo, wake, q.paused, q.limit, q.running)
+  local queued = call('ZCARD', waiting) + call('LLEN', fifo) -- with gaps
+  if queued > 0 and not q.woken then ring(waiting, fifo, wake, q.paused, q.limit, q.running) end
   local earliest = (q.delayed or q.postponed > 0) and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   if earliest and q.postponed > 0 and not q.poked and (not q.first or tonumber(earliest) < tonumber(q.first)) then call('LPUSH', poke, '1') end
   if entry and ARGV[4] == '1' and not gone then note(entry, 'bye', session) end
@@ -30,7 +31,7 @@ local function reply(q, verdicts, got)
       if owned[i] and match(owned[i], ' (.*)$') == session then mine[#mine + 1] = some[i] end
     end
   end
-  return {gone and 'GONE' or 'OK', int(ms), table.concat(verdicts), got.jobs, q.paused or '', mine,
-    backlog(waiting, fifo, gaps), earliest or '', got.passed, got.since, got.tries, q.limit or ''}
+  return {gone and 'GONE' or 'OK', int(ms), verdicts, got.jobs, q.paused or '', mine,
+    q.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, q.limit or ''}
 end
 

@@ -7,7 +7,7 @@ local function delay(_, id, ms_, class_)
   return 'delayed', ms + ms_
 end
 
-local function forget(id) gonebody[#gonebody + 1] = id; gonetries[#gonetries + 1] = id end
+local function forget(id) gonebody[#gonebody + 1] = id end
 
 -- moves has a function for each verb. It returns the new place, and the time that goes with it.
 local moves = {
@@ -63,7 +63,7 @@ local function write(tried)
   many('ZADD', completed, done) many('ZADD', cancelled, ceased) many('HSET', jobs, trimmed)
   many('HSET', tries, newtries) many('SREM', cancels, unmark)
   many('HDEL', jobs, gonebody)
-  if tried then many('HDEL', tries, gonetries) end
+  if tried then many('HDEL', tries, gonebody) many('HDEL', tries, gonetries) end
   many('HDEL', active, off)
 end
 
@@ -79,9 +79,9 @@ local function release(fields, owners, entry)
   many('HDEL', unique, free)
 end
 
--- settle ends the attempts that the session reports, and returns a verdict on each.
+-- settle ends the attempts that the session reports, and returns a letter for each.
 local function settle(q)
-  local marks, entry, verdicts, seen = q.marks, q.entry, {}, {}
+  local marks, entry, verdicts, seen, settled = q.marks, q.entry, {}, {}, 0
   local fields, owners = unique and {}, unique and {}
   for j = 1, #ids do
     local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
@@ -94,12 +94,15 @@ local function settle(q)
       if not seen[id] and verb == string.upper(verb) then n.stale = n.stale + 1 end
       if entry then note_stale(entry, id, shown, seen[id] and string.lower(verb) or verb) end
     else
-      seen[id], verdicts[j], off[#off + 1] = true, 'O', id
+      settled = settled + 1
+      seen[id], verdicts[j], off[settled] = true, 'O', id
       if value ~= '' then newtries[#newtries + 1] = id; newtries[#newtries + 1] = (string.gsub(value, '\n@', '\n' .. int(ms), 1)) end
       local place, time
       if marks > 0 and call('SISMEMBER', cancels, id) == 1 then
         verb = verb == string.upper(verb) and 'X' or 'x'
         verdicts[j], place, time = 'X', cancel(id, 'cancelled')
+      elseif act == 'C' then -- most results; the same as moves.C
+        n.completed, gonebody[#gonebody + 1], place = n.completed + 1, id, 'completed'
       elseif verb == 'E' or verb == 'e' then
         place, time = cancel(id, 'expired')
       else
@@ -113,6 +116,6 @@ local function settle(q)
   write(q.tried)
   if unique and #fields > 0 then release(fields, owners, entry) end
   if holder_after then call('HSET', holders, session, holder_after) end
-  return verdicts
+  return settled == #ids and marks == 0 and string.rep('O', settled) or table.concat(verdicts)
 end
 

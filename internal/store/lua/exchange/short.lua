@@ -4,14 +4,14 @@
 -- and the steps below do the work. So a call without any work checks all keys.
 local function short()
   if not holder or gone or #ids > 16 or ARGV[4] == '1' then return end
+  local line = call('LRANGE', fifo, '0', '1')
+  local id, body = k > 0 and line[1], nil
+  if line[2] and k > 1 or not id and #ids == 0 then return end
   local seen = {}
   for j = 1, #ids do
     if ARGV[3 * j + 7] ~= 'C' or seen[ids[j]] or held[j] ~= ARGV[3 * j + 6] then return end
     seen[ids[j]] = true
   end
-  local line = call('LRANGE', fifo, '0', '1')
-  local id, body = k > 0 and line[1], nil
-  if line[2] and k > 1 or not id and #ids == 0 then return end
   local fresh = call('EXISTS', waiting, gaps, cancels, delayed, tries) == 0
   if not fresh and call('EXISTS', waiting, gaps, cancels) > 0 then return end
   local first = not fresh and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
