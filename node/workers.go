@@ -1,6 +1,7 @@
 package node
 
 import (
+	"runtime"
 	"runtime/pprof"
 	"slices"
 	"sync"
@@ -49,6 +50,9 @@ func (p *workers) run(t task) {
 
 // work runs tasks until w is closed.
 func (w worker) work() {
+	// The garbage collector halves a stack of which less than a quarter is in use. This keeps
+	// 16 KiB between two jobs.
+	var ballast [4 << 10]byte
 	closed := false
 	defer func() {
 		if !closed { // a handler has called runtime.Goexit
@@ -61,6 +65,7 @@ func (w worker) work() {
 		t.attempt.claim.Run(t.attempt, t.handler, func(err error) { t.executor.finish(t.attempt, w, err) })
 	}
 	closed = true
+	runtime.KeepAlive(&ballast)
 }
 
 // release takes back a worker whose handler has ended.
