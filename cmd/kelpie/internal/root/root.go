@@ -2,7 +2,9 @@
 package root
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -63,9 +65,21 @@ func New() *cobra.Command {
 	root.RunE = func(cmd *cobra.Command, args []string) error { return cmd.Help() }
 	root.SetFlagErrorFunc(cli.FlagError)
 	root.SetVersionTemplate("kelpie {{.Version}}\n")
+	root.SetHelpFunc(printHelp)
 	cli.AddHelpCommands(root)
 	completeAll(root)
 	return root
+}
+
+// printHelp begins with what most people need: the first paragraph, the examples, the commands
+// and the flags. The details follow.
+func printHelp(cmd *cobra.Command, _ []string) {
+	intro, details, more := strings.Cut(strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)), "\n\n")
+	text := intro + "\n\n" + cmd.UsageString()
+	if more {
+		text += "\n" + details + "\n"
+	}
+	fmt.Fprint(cmd.OutOrStdout(), text)
 }
 
 // addGroup adds commands that stand together in the help of the root.
