@@ -279,6 +279,10 @@ func (c *child) stop() error {
 		_ = half.CloseWrite() // if the process has ended, c.err says so
 	}
 	<-c.over
+	select {
+	case <-c.process.Ended(): // it may write a profile first
+	case <-time.After(time.Second):
+	}
 	return c.err
 }
 
