@@ -37,7 +37,7 @@ stderr with its line, and all good ones are stored. An error of Redis or of stdo
 run, and stderr says after which line. stdout has the ids of the stored jobs in the order of
 the input; with --json it has {line, id} or {line, error} of each job, in an array also its
 element. Exit code: 0 if all are stored, or the input was empty; 1 if some are; 65 if every job
-was bad. If Redis failed and no job was stored, the codes below apply. If each job has an id
+was bad. If Redis failed and no job was stored, see "kelpie --help". If each job has an id
 you can repeat a run that was cut short: existing jobs are refused, or skipped with --exists-ok.
 
 A program can keep "kelpie enqueue --file -" open: it writes a line and reads the id, and then
