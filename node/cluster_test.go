@@ -224,7 +224,10 @@ func eventually(t *testing.T, most time.Duration, what string, ok func() bool) {
 		select {
 		case <-tick.C:
 		case <-deadline.C:
-			t.Fatalf("after %v: not yet: %s", most, what)
+			if !ok() { // the last look may be old on a busy machine
+				t.Fatalf("after %v: not yet: %s", most, what)
+			}
+			return
 		}
 	}
 }

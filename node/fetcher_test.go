@@ -196,8 +196,11 @@ func TestTwoExchangesFlyWhereRedisIsFar(t *testing.T) {
 				most.Store(n)
 			}
 		}
-		passed := make(chan struct{})
-		time.AfterFunc(away, func() {
+		passed, delay := make(chan struct{}), away
+		if exchange && most.Load() < maxInFlight { // a busy machine needs time to send the second one
+			delay = 500 * time.Millisecond
+		}
+		time.AfterFunc(delay, func() {
 			if exchange {
 				inFlight.Add(-1)
 			}

@@ -21,9 +21,12 @@ import (
 
 // heard keeps what a node says.
 type heard struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
+	mu     sync.Mutex
+	buf    bytes.Buffer
+	counts map[string]lineCount
 }
+
+type lineCount struct{ read, found int } // bytes, and lines
 
 func (h *heard) Write(p []byte) (int, error) {
 	h.mu.Lock()
@@ -37,13 +40,23 @@ func (h *heard) String() string {
 	return h.buf.String()
 }
 
-func (h *heard) lines(parts ...string) (n int) {
-	for line := range strings.Lines(h.String()) {
+// lines counts the lines that have all parts. Tests poll it while the log grows, so it reads
+// each line once for each question.
+func (h *heard) lines(parts ...string) int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.counts == nil {
+		h.counts = map[string]lineCount{}
+	}
+	question := strings.Join(parts, "\n")
+	c := h.counts[question]
+	for line := range strings.Lines(string(h.buf.Bytes()[c.read:])) {
 		if !slices.ContainsFunc(parts, func(p string) bool { return !strings.Contains(line, p) }) {
-			n++
+			c.found++
 		}
 	}
-	return n
+	h.counts[question] = lineCount{h.buf.Len(), c.found}
+	return c.found
 }
 
 func (h *heard) logger() zerolog.Logger { return zerolog.New(h) }
