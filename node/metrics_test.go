@@ -220,7 +220,7 @@ func TestCountersSurviveALostSession(t *testing.T) {
 	h := newTestCluster(t)
 	n := h.startWorking(h.config("n1"))
 	eventually(t, patience, "it sweeps", func() bool { return n.counted(t, "kelpie_tenures_total") == 1 })
-	h.do(work{}, queue.JobOptions{Delay: 10 * time.Millisecond})
+	h.do(work{}, queue.JobOptions{Queue: "unserved", Delay: time.Second}) // a node promotes late jobs of its own queues itself
 	eventually(t, patience, "a job is promoted", func() bool { return n.counted(t, "kelpie_sweeper_moves_total") >= 1 })
 	moved := n.counted(t, "kelpie_sweeper_moves_total")
 	n.session.Load().lose("told to by a test")
