@@ -84,6 +84,10 @@ func (c Config) blameBind(e *ConfigError, f cluster.Fault) {
 
 // Warnings names settings that allow a start but are probably mistakes. Run logs them.
 func (c Config) Warnings() (all []Fault) {
+	return append(c.accessWarnings(), c.advertiseWarnings()...)
+}
+
+func (c Config) advertiseWarnings() []Fault {
 	host, _ := splitAdvertise(c.Advertise)
 	ip, err := netip.ParseAddr(host)
 	if err != nil || c.Gossip == gossipOff {

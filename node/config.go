@@ -29,6 +29,10 @@ type Queue struct {
 	Max    int // maximum of concurrent handlers on this node; 0: Config.Workers
 }
 
+// NoWorkers as Config.Workers makes a node that runs no handlers and ignores Config.Queues. It
+// serves the HTTP API and pull workers, and can be the sweeper.
+const NoWorkers = -1
+
 // Config configures a node. Only Redis is required.
 type Config struct {
 	Redis  string // redis://, rediss://, unix:// or redis+sentinel://: see queue.Connect
@@ -39,7 +43,7 @@ type Config struct {
 
 	Queues  []Queue // queues to serve; default: the queue "default"
 	Strict  bool    // serve queues in order instead of by weight; later queues can starve
-	Workers int     // maximum of concurrent handlers over all queues; default 10
+	Workers int     // maximum of concurrent handlers over all queues, or NoWorkers; default 10
 	// KindMax limits the handlers of a kind on this node, over all queues. See "Slots and
 	// limits" in the package comment.
 	KindMax map[string]int
@@ -73,7 +77,15 @@ type Config struct {
 	// Stuck names a loop that blocks once the node has joined, for tests of supervisors.
 	Stuck string
 
-	HTTP     string // "HOST:PORT" of /livez, /readyz and /metrics; default off
+	// HTTP is the "HOST:PORT" of /livez, /readyz and /metrics; default off. With a token in
+	// HTTPTokens, or with HTTPOpen, the node serves the API there too. See docs/access.md.
+	HTTP        string
+	HTTPTokens  string   // token file; read again when it changes
+	HTTPOpen    bool     // direct requests on loopback need no token
+	HTTPCert    string   // PEM file with the certificate chain, for TLS; read again when it changes
+	HTTPKey     string   // PEM file with the key of HTTPCert
+	HTTPOrigins []string // origins whose pages may call the API (CORS): "https://app.example.com", or "*"
+
 	StateDir string // directory that records the last session, so that a restart recovers its jobs at once; default none
 
 	Heartbeat    time.Duration // interval between heartbeats; default 0.5 s
@@ -156,7 +168,9 @@ func (c Config) filled() Config {
 	c.Preset = cmp.Or(c.Preset, string(cluster.Fast))
 	c.Version = cmp.Or(c.Version, buildVersion())
 	c.Stuck = cmp.Or(oldLoopNames[c.Stuck], c.Stuck)
-	if len(c.Queues) == 0 {
+	if c.Workers == NoWorkers {
+		c.Queues = nil
+	} else if len(c.Queues) == 0 {
 		c.Queues = []Queue{{Name: queue.DefaultQueue}}
 	}
 	queues := make([]Queue, len(c.Queues))
@@ -165,6 +179,7 @@ func (c Config) filled() Config {
 	}
 	c.Queues = queues
 	c.KindMax, c.GossipKeys = maps.Clone(c.KindMax), slices.Clone(c.GossipKeys) // the caller may change its own
+	c.HTTPOrigins = slices.Clone(c.HTTPOrigins)
 	return c
 }
 
@@ -184,6 +199,7 @@ func (c Config) Check() error {
 	}
 	c.checkQueues(e)
 	c.checkAddresses(e)
+	c.checkAccess(e)
 	c.checkKeys(e)
 	c.checkTimes(e)
 	c.app(e)
@@ -214,7 +230,7 @@ func (c Config) checkQueues(e *ConfigError) {
 			e.add("KindMax", "kind %s max %d: must be 1 or more", kind, most)
 		}
 	}
-	if c.Workers < 1 || c.Workers > 100_000 {
+	if c.Workers != NoWorkers && (c.Workers < 1 || c.Workers > 100_000) {
 		e.add("Workers", "workers %d: must be 1 to 100000", c.Workers)
 	}
 }
@@ -316,6 +332,10 @@ func (n *Node) Reload(s Settings) error {
 	}
 	c = c.filled()
 	e := &ConfigError{}
+	if (c.Workers == NoWorkers) != (n.cfg.Workers == NoWorkers) {
+		e.add("Workers", "workers: turning them on or off needs a restart")
+		return e
+	}
 	n.changedQueues(e, c)
 	n.unservedLimits(e, c)
 	if len(e.Faults) > 0 {

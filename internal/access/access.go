@@ -1,0 +1,141 @@
+// Package access decides who may use the HTTP API of a node. It reads the token file and the
+// TLS certificate, and reads them again on use when they have changed. It starts no goroutine.
+package access
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// Errors of Identify and ByToken.
+var (
+	ErrNoToken      = errors.New("the request has no token")
+	ErrUnknownToken = errors.New("the token is not in the token file of this node")
+)
+
+// OpenName is the name of a caller that needs no token, see Options.Open.
+const OpenName = "http-open"
+
+var openCaller = &Caller{Name: OpenName, Roles: Roles, Queues: []string{"*"}}
+
+// Options configures a Guard.
+type Options struct {
+	TokenFile string       // "": there are no tokens
+	Open      bool         // direct requests on loopback need no token
+	Warn      func(string) // receives the faults of a changed file, once each; may be nil
+}
+
+// Guard identifies the callers of the API. It is safe for concurrent use.
+type Guard struct {
+	open bool
+
+	mu     sync.Mutex
+	file   watchedFile
+	tokens []token
+	warner warner
+}
+
+// New reads the token file. A missing file and a wrong line are errors; an empty file is not.
+func New(o Options) (*Guard, error) {
+	g := &Guard{open: o.Open, file: watchedFile{path: o.TokenFile}, warner: warner{warn: o.Warn}}
+	if o.TokenFile == "" {
+		return g, nil
+	}
+	_, err := g.file.refresh()
+	if err == nil {
+		g.tokens, err = parseTokens(g.file.text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("token file %s: %w", o.TokenFile, err)
+	}
+	return g, nil
+}
+
+// current returns the tokens that are in the file now. It skips wrong lines instead of keeping
+// the old tokens, so that a typing error cannot keep a revoked token valid.
+func (g *Guard) current() []token {
+	if g.file.path == "" {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	changed, err := g.file.refresh()
+	if !changed {
+		return g.tokens
+	}
+	effect := "the node keeps the tokens that it read before"
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		g.tokens, effect = nil, "the node accepts no token"
+	case err == nil:
+		g.tokens, err = parseTokens(g.file.text)
+		effect = "the node accepts the tokens of the other lines"
+	}
+	if err != nil {
+		err = fmt.Errorf("token file %s: %w; %s", g.file.path, err, effect)
+	}
+	g.warner.report(err)
+	return g.tokens
+}
+
+// On reports whether the API is on now: it is open, or the file has a token.
+func (g *Guard) On() bool { return g.open || len(g.current()) > 0 }
+
+// Identify returns the caller of a request. A request with a token has only the rights of that
+// token, even if it needed none. An open node without any tokens ignores the token, so that an
+// application runs unchanged against "kelpie dev".
+func (g *Guard) Identify(r *http.Request) (*Caller, error) {
+	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if secret = strings.TrimSpace(secret); !strings.EqualFold(scheme, "Bearer") {
+		secret = ""
+	}
+	if g.open && isDirectLoopback(r) && (secret == "" || len(g.current()) == 0) {
+		return openCaller, nil
+	}
+	return g.ByToken(secret)
+}
+
+// ByToken returns the caller that has this token.
+func (g *Guard) ByToken(secret string) (*Caller, error) {
+	if secret == "" {
+		return nil, ErrNoToken
+	}
+	hash := sha256.Sum256([]byte(secret))
+	for _, t := range g.current() {
+		if subtle.ConstantTimeCompare(t.hash, hash[:]) == 1 {
+			return t.caller, nil
+		}
+	}
+	return nil, ErrUnknownToken
+}
+
+// proxyHeaders show that a proxy passed a request on.
+var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"}
+
+// isDirectLoopback reports whether a program on this machine sent the request itself. The
+// check of Host prevents DNS rebinding.
+func isDirectLoopback(r *http.Request) bool {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return ok && IsLoopback(local.String()) && IsLoopback(r.RemoteAddr) && IsLoopback(r.Host) &&
+		!slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header[name] != nil })
+}
+
+// IsLoopback reports whether HOST or HOST:PORT is localhost or a loopback address. It does
+// not resolve names.
+func IsLoopback(address string) bool {
+	host := (&url.URL{Host: address}).Hostname()
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip.IsLoopback()
+	}
+	return strings.EqualFold(strings.TrimSuffix(host, "."), "localhost")
+}

@@ -1,0 +1,173 @@
+package access
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/big"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Role is a set of calls that a token allows. No role contains another one.
+type Role string
+
+// The roles.
+const (
+	Enqueue Role = "enqueue" // enqueue jobs; read state and result of a job by its id
+	Work    Role = "work"    // lease and settle jobs
+	Read    Role = "read"    // read everything but payloads and sessions
+	Payload Role = "payload" // read payloads
+	Operate Role = "operate" // change queues, jobs, nodes and schedules
+)
+
+// Roles lists all roles.
+var Roles = []Role{Enqueue, Work, Read, Payload, Operate}
+
+func (r Role) String() string { return string(r) }
+
+// Caller is the owner of a token. Requests share it, so they must not change it.
+type Caller struct {
+	Name   string
+	Roles  []Role
+	Queues []string // names, in which * stands for any text
+}
+
+// Has reports whether the caller has a role.
+func (c *Caller) Has(r Role) bool { return slices.Contains(c.Roles, r) }
+
+// AllQueues reports whether the caller may use every queue.
+func (c *Caller) AllQueues() bool { return slices.Contains(c.Queues, "*") }
+
+// MayUse reports whether the caller may use a queue.
+func (c *Caller) MayUse(queue string) bool {
+	return c.AllQueues() || slices.ContainsFunc(c.Queues, func(pattern string) bool {
+		matches, _ := path.Match(pattern, queue) // ParseQueue allows no wrong pattern
+		return matches
+	})
+}
+
+// tokenPrefix lets secret scanners recognize a token.
+const tokenPrefix = "klp_"
+
+// NewToken returns a new token for c, and its line for the token file.
+func NewToken(c Caller) (secret, line string) {
+	var random [32]byte
+	rand.Read(random[:]) // never fails (crypto/rand)
+	secret = fmt.Sprintf("%s%043s", tokenPrefix, new(big.Int).SetBytes(random[:]).Text(62))
+	roles := make([]string, len(c.Roles))
+	for i, r := range c.Roles {
+		roles[i] = string(r)
+	}
+	return secret, fmt.Sprintf("%s %s %s sha256:%x", c.Name, strings.Join(roles, ","), strings.Join(c.Queues, ","), sha256.Sum256([]byte(secret)))
+}
+
+var (
+	validName  = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
+	validQueue = regexp.MustCompile(`^[A-Za-z0-9._*-]+$`)
+	anyToken   = regexp.MustCompile(tokenPrefix + `[A-Za-z0-9]{20}`)
+)
+
+// ParseName checks the name of a token.
+func ParseName(s string) (string, error) {
+	switch {
+	case len(s) > 100 || !validName.MatchString(s):
+		return "", errors.New("must be 1 to 100 of A-Z a-z 0-9 . _ -")
+	case s == OpenName:
+		return "", errors.New("is reserved for requests without a token")
+	}
+	return s, nil
+}
+
+// ParseRole reads the name of a role.
+func ParseRole(s string) (Role, error) {
+	if !slices.Contains(Roles, Role(s)) {
+		return "", errors.New("must be enqueue, work, read, payload or operate")
+	}
+	return Role(s), nil
+}
+
+// ParseQueue checks an entry of Caller.Queues.
+func ParseQueue(s string) (string, error) {
+	if len(s) > 100 || !validQueue.MatchString(s) {
+		return "", errors.New("must be 1 to 100 of A-Z a-z 0-9 . _ - and *, which stands for any text")
+	}
+	return s, nil
+}
+
+// token is a line of the token file.
+type token struct {
+	caller *Caller
+	hash   []byte
+}
+
+// maxFaults limits the message about a file that is not a token file at all.
+const maxFaults = 5
+
+// parseTokens returns the tokens of all valid lines, and an error that names the others.
+// Tokens may share a name, so that a new one can replace an old one without a gap.
+func parseTokens(text []byte) (tokens []token, err error) {
+	var faults []string
+	seen := map[string]int{}
+	for i, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		if strings.TrimSpace(line) == "" {
+			continue
+		}
+		t, err := parseLine(line)
+		if first := seen[string(t.hash)]; err == nil && first > 0 {
+			err = fmt.Errorf("has the same hash as line %d", first)
+		}
+		if err != nil {
+			faults = append(faults, fmt.Sprintf("line %d: %v", i+1, err))
+			continue
+		}
+		tokens, seen[string(t.hash)] = append(tokens, t), i+1
+	}
+	if more := len(faults) - maxFaults; more > 0 {
+		faults = append(faults[:maxFaults], fmt.Sprintf("and %d more", more))
+	}
+	if len(faults) > 0 {
+		err = errors.New(strings.Join(faults, "; "))
+	}
+	return tokens, err
+}
+
+// parseLine reads NAME ROLES QUEUES sha256:HASH. Its errors never contain a token.
+func parseLine(line string) (token, error) {
+	fields := strings.Fields(line)
+	switch {
+	case anyToken.MatchString(line):
+		return token{}, errors.New(`has a token instead of its hash: use the line that "kelpie token new" prints`)
+	case len(fields) != 4:
+		return token{}, errors.New("must be NAME ROLES QUEUES sha256:HASH, without spaces after commas")
+	}
+	digits, ok := strings.CutPrefix(fields[3], "sha256:")
+	hash, err := hex.DecodeString(digits)
+	if !ok || err != nil || len(hash) != sha256.Size {
+		return token{}, errors.New("the hash must be sha256: and 64 hexadecimal digits")
+	}
+	c := &Caller{}
+	if c.Name, err = ParseName(fields[0]); err != nil {
+		return token{}, fmt.Errorf("name %.40q %w", fields[0], err)
+	}
+	if c.Roles, err = parseList("role", fields[1], ParseRole); err == nil {
+		c.Queues, err = parseList("queue", fields[2], ParseQueue)
+	}
+	return token{c, hash}, err
+}
+
+func parseList[T any](what, list string, parse func(string) (T, error)) (all []T, err error) {
+	for item := range strings.SplitSeq(list, ",") {
+		v, err := parse(item)
+		if err != nil {
+			return nil, fmt.Errorf("%s %.40q %w", what, item, err)
+		}
+		all = append(all, v)
+	}
+	return all, nil
+}

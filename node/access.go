@@ -1,0 +1,42 @@
+package node
+
+import (
+	"net/url"
+	"strings"
+)
+
+// checkAccess checks the settings that say who may use the API. It reads no file.
+func (c Config) checkAccess(e *ConfigError) {
+	if (c.HTTPCert == "") != (c.HTTPKey == "") {
+		e.add("HTTPCert HTTPKey", "http cert and http key: TLS needs both")
+	}
+	for _, origin := range c.HTTPOrigins {
+		switch {
+		case origin == "*" && c.HTTPOpen:
+			e.add("HTTPOrigins HTTPOpen", "http origin *: with http open, every web page could use the API without a token; name the origins")
+		case origin != "*" && !isOrigin(origin):
+			e.add("HTTPOrigins", "http origin %q: must be * or like https://app.example.com, in lower case, without a path and without the default port", origin)
+		}
+	}
+}
+
+func (c Config) accessWarnings() []Fault {
+	e := &ConfigError{}
+	switch {
+	case c.HTTP != "":
+	case c.HTTPTokens != "":
+		e.add("HTTPTokens", "http tokens: the API is off, because the node has no http address")
+	case c.HTTPOpen:
+		e.add("HTTPOpen", "http open: the API is off, because the node has no http address")
+	}
+	return e.Faults
+}
+
+// isOrigin reports whether a browser could send s as its Origin header.
+func isOrigin(s string) bool {
+	u, err := url.Parse(s)
+	if err != nil || u.Hostname() == "" || strings.Contains(s, "*") || s != strings.ToLower(u.Scheme+"://"+u.Host) {
+		return false
+	}
+	return u.Scheme == "http" && u.Port() != "80" || u.Scheme == "https" && u.Port() != "443"
+}
