@@ -32,6 +32,10 @@ type NodeInfo struct {
 	// no handler for. Nodes of the first release do not report it.
 	Unserved map[string][]string `json:"unserved,omitempty"`
 
+	// Pulled lists, by queue, the kinds that pull workers asked this node for in the last minutes.
+	// "*" stands for all kinds.
+	Pulled map[string][]string `json:"pulled,omitempty"`
+
 	// MinorFormat is the newest minor version of the data that the node knows. With 0 it fires no
 	// schedules and ignores JobOptions.Expires.
 	MinorFormat int `json:"minor_format,omitempty"`
@@ -110,6 +114,14 @@ func ServedBy(nodes []NodeInfo) Served {
 				s.kinds[queueKind{queue, kind}] = true
 			}
 		}
+		for queue, kinds := range n.Pulled {
+			if _, counted := n.Queues[queue]; !counted {
+				s.nodesOf[queue]++
+			}
+			for _, kind := range kinds {
+				s.kinds[queueKind{queue, kind}] = true
+			}
+		}
 		for queue, kinds := range n.Unserved {
 			s.refused[queue] = append(s.refused[queue], kinds...)
 		}
@@ -127,9 +139,11 @@ func (s Served) NodesOf(queue string) int { return s.nodesOf[queue] }
 // reported its queues yet.
 func (s Served) Queue(name string) bool { return s.unknown || s.nodesOf[name] > 0 }
 
-// Kind reports whether a node of the queue has a handler for the kind. It is also true
+// Kind reports whether a node of the queue has a handler or a pull worker for the kind. It is also true
 // while a new node has not reported its kinds yet.
-func (s Served) Kind(queue, kind string) bool { return s.unknown || s.kinds[queueKind{queue, kind}] }
+func (s Served) Kind(queue, kind string) bool {
+	return s.unknown || s.kinds[queueKind{queue, kind}] || s.kinds[queueKind{queue, store.AnyKind}]
+}
 
 // UnservedKinds returns, in alphabetical order, the kinds for which the queue had jobs
 // within the last minutes, but no node with a handler.

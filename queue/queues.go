@@ -102,7 +102,7 @@ func (c *Client) requireUnserved(ctx context.Context, queue string) error {
 	nodes, err := c.Nodes(ctx)
 	var names []string
 	for _, n := range nodes {
-		if _, serves := n.Queues[queue]; serves {
+		if _, serves := n.Queues[queue]; serves || n.Pulled[queue] != nil {
 			names = append(names, n.Name)
 		}
 	}

@@ -22,6 +22,8 @@ const (
 	OutcomeRelease   Outcome = 'L'
 	OutcomeNoHandler Outcome = 'U'
 	OutcomeExpire    Outcome = 'E'
+	OutcomeStall     Outcome = 'T' // a pull worker went silent
+	OutcomeLastStall Outcome = 'K' // the same, and the job has no attempt left
 )
 
 // outcomes has the name of each Outcome, and where the job is after it.
@@ -36,6 +38,8 @@ var outcomes = map[Outcome]struct {
 	OutcomeRelease:   {"released", Waiting},
 	OutcomeNoHandler: {"unserved", Delayed},
 	OutcomeExpire:    {"expired", Cancelled},
+	OutcomeStall:     {"stalled", Waiting},
+	OutcomeLastStall: {"dead", Dead},
 }
 
 func (v Outcome) String() string { return cmp.Or(outcomes[v].name, "unknown") }

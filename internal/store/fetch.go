@@ -91,7 +91,8 @@ type Fetch struct {
 	Risky bool
 
 	// Kinds limits the claims of some kinds. Redis skips the jobs of a kind at its limit,
-	// at most 500 of them or 1 MiB of payloads. They keep their place.
+	// at most 500 of them or 1 MiB of payloads. They keep their place. AnyKind with the
+	// limit 0 excludes all kinds that are not named.
 	Kinds map[string]int
 }
 

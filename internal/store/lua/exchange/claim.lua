@@ -94,7 +94,7 @@ local function claim(q, k, far)
         closed[#closed + 1] = id
       elseif other[j] or given[id] then -- a broken promotion left it twice: it runs once
         if not inline then unranked[#unranked + 1] = id end
-      elseif kind and left[kind] == 0 then -- it keeps its place
+      elseif kind and (left[kind] or left['*']) == 0 then -- it keeps its place
         if not passed[kind] then passed[kind] = true; passed[#passed + 1] = kind end
         if inline then stay[#stay + 1] = at end
         looked = looked + #body

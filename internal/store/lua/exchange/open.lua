@@ -16,7 +16,7 @@ local function open()
   local late = first and tonumber(first) <= ms - 100
     and call('ZRANGEBYSCORE', delayed, '-inf', ms - 100, 'WITHSCORES', 'LIMIT', 0, 100) or {}
   local entry = opened(log, m[14])
-  if entry and not holder then note(entry, 'join', session) end
+  if entry and not holder and session ~= '-' then note(entry, 'join', session) end
   return {
     meta = m, head = tonumber(m[1] or 0), fence = tonumber(m[2] or 0), paused = m[3], limit = m[4],
     running = running, marks = marks, -- active jobs, and those of them to be cancelled

@@ -16,13 +16,17 @@ local function reply(q, verdicts, got)
     call('HINCRBY', meta, 'expired', n.expired)
     call('HINCRBY', minutes, minute .. ' expired', n.expired)
   end
+  if n.stalled then
+    call('HINCRBY', meta, 'stalled', n.stalled)
+    call('HINCRBY', minutes, minute .. ' stalled', n.stalled)
+  end
   if #set > 0 then call('HSET', meta, unpack(set)) end
   local queued = call('ZCARD', waiting) + call('LLEN', fifo) -- with gaps
   if queued > 0 and not q.woken then ring(waiting, fifo, wake, q.paused, q.limit, q.running) end
   local earliest = (q.delayed or q.postponed > 0) and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   if earliest and q.postponed > 0 and not q.poked and (not q.first or tonumber(earliest) < tonumber(q.first)) then call('LPUSH', poke, '1') end
   if entry and ARGV[4] == '1' and not gone then note(entry, 'bye', session) end
-  tell(log, entry, 'exchange', session, poll and '0' or ARGV[2])
+  tell(log, entry, 'exchange', session, (poll or session == '-') and '0' or ARGV[2])
   local mine = {}
   if q.marks > 0 then
     local some = call('SRANDMEMBER', cancels, 100)

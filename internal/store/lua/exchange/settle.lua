@@ -105,6 +105,11 @@ local function settle(q)
         n.completed, gonebody[#gonebody + 1], place = n.completed + 1, id, 'completed'
       elseif verb == 'E' or verb == 'e' then
         place, time = cancel(id, 'expired')
+      elseif verb == 'T' or verb == 't' then
+        n.stalled, place, time = (n.stalled or 0) + 1, (delay_ms == '0' and moves.L or delay)(q, id, delay_ms, class_)
+      elseif verb == 'K' or verb == 'k' then
+        place = moves.D(q, id)
+        n.stalled, n.failed = (n.stalled or 0) + 1, n.failed - 1
       else
         place, time = moves[verb](q, id, delay_ms, class_)
       end

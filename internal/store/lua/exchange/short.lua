@@ -21,7 +21,10 @@ local function short()
     body = call('HGET', jobs, id)
     if not body or call('HEXISTS', active, id) == 1 or first and call('ZSCORE', delayed, id) then return end
     if not fresh and call('HEXISTS', tries, id) == 1 then return end
-    if ARGV[7] ~= '' and string.find(' ' .. ARGV[7], ' ' .. (match(body, '^%d+ (%S+)') or '') .. ' 0 ', 1, true) then return end
+    if ARGV[7] ~= '' then
+      local full = string.find(' ' .. ARGV[7], ' ' .. (match(body, '^%d+ (%S+)') or '') .. ' 0 ', 1, true)
+      if full or string.find(ARGV[7], '*', 1, true) then return end
+    end
   else
     call('HLEN', jobs)
   end

@@ -2,12 +2,14 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
 --       15 wake LIST  16 poke LIST  17 log LIST  optional, for results of unique jobs: 18 unique HASH
--- ARGV  1 session  2 turn  3 k (claims wanted, 1,000 at most are given)  4 sort (1: bye, the last turn; w: a long poll)
+-- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 k (claims wanted, 1,000 at most are given)  4 sort (1: bye, the last turn; w: a long poll)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
---       6 bytes (bound of the bodies, at least one job)  7 bounds ('<kind> <n> ...': at most n claims of that kind; '' none)
+--       6 bytes (bound of the bodies, at least one job)  7 bounds ('<kind> <n> ...': at most n claims of that kind; '' none;
+--       with '* 0' no claims of other kinds)
 --       then 3 per settlement: id  token  act ('<verb> <delay_ms> <class> <tries>', or a verb alone where all is 0 and '')
 --       verbs: C complete (delay_ms: kept so long, class 'h': only the header of it)  R retry  D dead
---       S snooze  L release  U unserved  E expired; in lower case when sent again after an unknown result
+--       S snooze  L release  U unserved  E expired  T stalled (delay_ms 0: released)  K stalled and dead;
+--       in lower case when sent again after an unknown result
 --       tries: the whole new value, '@' after its first newline stands for now; '' leaves it
 --       The act of a unique job begins with '#' and its field in unique
 -- REPLY OK|GONE ms verdicts (O settled, X settled, and a mark made it end as cancelled, S stale) claims (id body ...) paused ids-to-cancel backlog next-due
@@ -30,7 +32,7 @@ local gone = holder and string.sub(holder, 1, 4) == 'gone' -- the session was de
 if poll and not holder then return {'STALE', int(ms), '1'} end
 local last, behind_ = match(holder or '0', '^(%d+) ?(%d*)$')
 if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[2] and '1' or ''} end
-local holder_after = not gone and not poll
+local holder_after = not gone and not poll and session ~= '-'
   and (ARGV[4] == '1' and 'gone ' .. int(ms) or turn == last + 2 and ARGV[2] .. ' ' .. int(turn - 1) or ARGV[2])
 local ids = {} -- of the results; held has their current tokens
 for i = 8, #ARGV, 3 do ids[(i - 5) / 3] = ARGV[i] end

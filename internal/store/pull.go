@@ -1,0 +1,101 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// AnyKind stands for all kinds. It is no valid name.
+const AnyKind = "*"
+
+// pulledFor is how long nodes leave a kind to pull workers after the last one asked for it.
+const pulledFor = 10 * time.Minute
+
+// MarkPulled registers a queue and tells all nodes that pull workers take these kinds from it.
+func (c *Store) MarkPulled(ctx context.Context, queue string, kinds []string) error {
+	pipe := c.Redis.Pipeline()
+	pipe.SAdd(ctx, c.Keys.Shared("queues"), queue)
+	for _, kind := range kinds {
+		pipe.Set(ctx, c.Keys.Of(queue, "pulled:"+kind), "1", pulledFor)
+	}
+	return Wrap("register", queue, "", PipelineError(pipe.Exec(ctx)))
+}
+
+// IsPulled reports whether pull workers take a kind from a queue.
+func (c *Store) IsPulled(ctx context.Context, queue, kind string) (bool, error) {
+	n, err := c.Redis.Exists(ctx, c.Keys.Of(queue, "pulled:"+kind), c.Keys.Of(queue, "pulled:"+AnyKind)).Result()
+	return n > 0, Wrap("look for pull workers", queue, "", err)
+}
+
+// Resume returns the claims that these ids and tokens stand for, without payloads. Any node may
+// have made them. It does not check the tokens: SettleResumed does.
+func (c *Store) Resume(ctx context.Context, queue string, ids, tokens []string) ([]*Claim, error) {
+	args := make([]any, len(ids))
+	for i, id := range ids {
+		args[i] = id
+	}
+	claims := make([]*Claim, 0, len(ids))
+	for len(claims) < len(ids) {
+		r, err := c.Run(ctx, PeekScript, queue, args[len(claims):]...)
+		if err == nil && len(r.List(2)) == 0 {
+			err = fmt.Errorf("script peek: no records for %d jobs", len(ids))
+		}
+		if err != nil {
+			return nil, Wrap("settle", queue, "", err)
+		}
+		for record := range slices.Chunk(r.List(2), 3) {
+			fence, session := SplitToken(tokens[len(claims)])
+			claims = append(claims, newClaim(queue, session, ids[len(claims)], ParseInt(fence), []byte(record.Str(0)+"\n"), record.Str(2)))
+		}
+	}
+	return claims, nil
+}
+
+// SettleResumed sends results outside of any session. They need no sequence number, since
+// a token is accepted only once. After an error it returns the answers so far.
+func (c *Store) SettleResumed(ctx context.Context, queue string, results []*Result) (acks []Ack, err error) {
+	none := &Session{c: c, id: "-", turns: map[string]*Sequence{}}
+	for len(acks) < len(results) {
+		rest := results[len(acks):]
+		reply, err := none.Fetch(ctx, queue, Fetch{Settle: rest[:Fit(rest)]})
+		if err != nil {
+			return acks, err
+		}
+		acks = append(acks, reply.Verdicts...)
+	}
+	return acks, nil
+}
+
+// IsSuspect reports that the job was running during two crashes, and may have caused them.
+func (c *Claim) IsSuspect() bool { return c.tries.Stalls >= 2 }
+
+// Stalled returns the result for a job whose pull worker went silent. The rules are those of
+// lua/reclaim.lua. A worker gets a suspect alone, so a suspect counts as the cause: this crash
+// and its earlier ones each spend an attempt.
+func (c *Claim) Stalled(node string, why error) *Result {
+	t := c.tries
+	if c.IsSuspect() || c.MaxAttempts == 1 {
+		free := t.FreeStalls()
+		t.Spent, t.lines = t.Spent+free, slices.Clone(t.lines)
+		for i, line := range t.lines {
+			if rest, ok := strings.CutSuffix(line, noAttempt); ok && free > 0 {
+				t.lines[i], free = rest+`"`, free-1
+			}
+		}
+		t = t.with(node, ReasonStalled, why.Error())
+		t.Spent++
+	} else {
+		t = t.with(node, ReasonStalled, why.Error()+strings.TrimSuffix(noAttempt, `"`))
+	}
+	t.Stalls++
+	s := &Result{Verb: OutcomeStall, Err: why, claim: c, tries: t.String()}
+	if t.Spent >= c.MaxAttempts {
+		s.Verb = OutcomeLastStall
+	} else if t.Stalls > 2 {
+		s.Delay = time.Duration(min((t.Stalls-1)*(t.Stalls-1), 86400)) * time.Second
+	}
+	return s
+}
