@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"sync"
@@ -49,7 +50,7 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 	f.args = append(f.args[:0], l.head[:3+keys]...)
 	f.args[2] = keys
 	if f.hasUnique() {
-		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue)
+		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional))
 	}
 	f.args = append(f.args, l.c.id, l.seq, age)
 	if s == store.EnqueueScript {
@@ -257,11 +258,16 @@ func (r *Request) terms() string {
 	if r.Timeout != DefaultTimeout {
 		b = strconv.AppendInt(append(b, " t"...), store.Millis(r.Timeout), 10)
 	}
-	if r.Retention > 0 {
-		b = strconv.AppendInt(append(b, " r"...), store.Millis(r.Retention), 10)
+	if r.Retention > 0 || r.Await {
+		b = strconv.AppendInt(append(b, " r"...), store.Millis(cmp.Or(r.Retention, AwaitRetention)), 10)
 	}
 	if s := r.Backoff.String(); s != "" {
 		b = append(append(b, " b"...), s...)
+	}
+	if r.Await {
+		if b = append(b, " e"...); r.Retention == 0 {
+			b = append(b, 'h')
+		}
 	}
 	if r.Expires > 0 {
 		b = strconv.AppendInt(append(b, " x"...), store.Millis(r.Expires), 10)
@@ -276,6 +282,6 @@ func (r *Request) terms() string {
 func (r *Request) sameTerms(o *Request) bool {
 	return r.Kind == o.Kind && r.MaxAttempts == o.MaxAttempts && *r.Priority == *o.Priority && r.chosen == o.chosen &&
 		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff &&
-		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires &&
+		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires && r.Await == o.Await &&
 		(r.Unique == "") == (o.Unique == "") && r.UniqueFor == o.UniqueFor && r.UniqueWhile == o.UniqueWhile && r.OnDuplicate == o.OnDuplicate
 }

@@ -184,7 +184,7 @@ func (b bulk) step(ctx context.Context, p *Progress, part filtered) error {
 }
 
 // Filter selects jobs of one state. A job must match every field that is set. The zero
-// value matches all jobs. A job of which only the id is left (Record.Forgotten) matches no
+// value matches all jobs. A job of which only the id is left matches no
 // kind, error or time.
 type Filter struct {
 	Kinds        []string  // any of these
@@ -235,7 +235,7 @@ func (f *Filter) Fits(r *Record) bool {
 		last = r.Errors[0]
 	}
 	at := whenOf(r)
-	return !r.Forgotten && (len(f.Kinds) == 0 || slices.Contains(f.Kinds, r.Kind)) &&
+	return !r.onlyID() && (len(f.Kinds) == 0 || slices.Contains(f.Kinds, r.Kind)) &&
 		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
 		(f.Error == "" || strings.Contains(strings.ToLower(last.Error), strings.ToLower(f.Error))) &&
 		(f.Cause == "" || f.Cause == causeOf(r)) &&

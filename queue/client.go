@@ -36,6 +36,7 @@ type Client struct {
 	once    sync.Once
 
 	singles sync.Pool // finished commands of one job, for reuse
+	ends    endReader
 }
 
 // New returns a client of the namespace in rdb. It does no I/O and starts no goroutine.
@@ -58,7 +59,10 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	case o.Patience < 0:
 		return nil, fmt.Errorf("patience %v: must not be negative%w", o.Patience, store.BadInput)
 	}
-	return &Client{store: store.New(rdb, o.Prefix), opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{})}, nil
+	return &Client{
+		store: store.New(rdb, o.Prefix), opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
+		ends: endReader{poll: pollEnds},
+	}, nil
 }
 
 // senderID returns a short id, since each queue stores it for 20 minutes. 62 random bits

@@ -12,6 +12,7 @@ var (
 	ErrUnknown     = store.ErrUnknown     // no reply came: the command may have been applied
 	ErrUnconfirmed = store.ErrUnconfirmed // stored, but on fewer replicas than wanted
 	ErrNoJob       = store.ErrNoJob       // the job has completed, was removed or never existed
+	ErrDead        = store.ErrDead        // Await: the job is dead
 	ErrNoQueue     = store.ErrNoQueue     // no queue of this name was ever used
 	ErrWrongState  = store.ErrWrongState  // not possible in the job's state; nothing was changed
 	ErrClosed      = store.ErrClosed      // the client is closed; nothing was sent

@@ -41,6 +41,10 @@ type JobOptions struct {
 	Retention    time.Duration // how long a completed or cancelled job is kept, at least 10 min with an ID; default 0
 	WaitReplicas int           // replicas that must have the job before Enqueue returns; default none
 
+	// Await says that somebody will wait for the job, with Await or Client.Wait. Its end is announced
+	// at once. Without a Retention, its state and result are kept for an hour, but not its payload.
+	Await bool
+
 	// Expires cancels the job if an attempt would start more than this long after its first
 	// due time. It does not stop a handler that runs. Default: never.
 	Expires time.Duration
@@ -79,6 +83,7 @@ func (o *JobOptions) apply(over *JobOptions) {
 	override(&o.Timeout, over.Timeout)
 	override(&o.Retention, over.Retention)
 	override(&o.WaitReplicas, over.WaitReplicas)
+	override(&o.Await, over.Await)
 	override(&o.Expires, over.Expires)
 	override(&o.Unique, over.Unique)
 	override(&o.UniqueFor, over.UniqueFor)
@@ -164,7 +169,7 @@ type Record struct {
 	Backoff         Backoff
 	Payload         []byte    // nil in lists
 	PayloadSize     int       // bytes
-	Forgotten       bool      // only the header is left, to reserve the chosen id
+	Forgotten       bool      // the payload is deleted: the job is kept only for its chosen id or for Await
 	Errors          []Failure // newest first, at most 10
 	ErrorCount      int       // of all errors, also those that are not in Errors
 	Holder          string    // session that runs it, while active
@@ -172,7 +177,16 @@ type Record struct {
 	Broken          string    // why the stored body cannot be read
 	Unique          string    // the key that it was enqueued with
 	ExpiresAt       time.Time // no attempt starts after it; zero: never
+	Await           bool      // as it was enqueued
+
+	// The output of the handler; nil in lists.
+	Result   []byte       // of a completed job
+	Progress *JobProgress // of an active job
+	Log      []string     // the last 20 lines of all attempts, oldest first
 }
+
+// onlyID reports that the job has ended or was removed, and that only its id stays reserved.
+func (r *Record) onlyID() bool { return r.Forgotten && r.Retention == 0 }
 
 // Job returns one job of a queue. ErrNoJob: it has completed, was removed or never
 // existed. A completed job is found as long as its Retention keeps it.
@@ -191,7 +205,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 	r := Record{
 		ID: id, Queue: queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		Timeout: h.Timeout, Retention: h.Retention, Backoff: h.Backoff,
-		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(),
+		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(), Await: h.Await,
 	}
 	if err != nil {
 		r.Broken, r.Payload, r.PayloadSize = err.Error(), body, len(body)
@@ -233,6 +247,9 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 		before := c.store.Lookup(ctx, pipe, queue, id)
 		body := pipe.HGet(ctx, c.store.Keys.Of(queue, "jobs"), id)
 		tried := pipe.HGet(ctx, c.store.Keys.Of(queue, "tries"), id)
+		result := pipe.HGet(ctx, c.store.Keys.Of(queue, "results"), id)
+		progress := pipe.HGet(ctx, c.store.Keys.Of(queue, "progress"), id)
+		log := pipe.HGet(ctx, c.store.Keys.Of(queue, "lines"), id)
 		after := c.store.Lookup(ctx, pipe, queue, id)
 		if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 			return Record{}, store.Wrap("read", queue, id, err)
@@ -246,6 +263,10 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 		}
 		r, h := newRecord(queue, id, []byte(body.Val()), tried.Val())
 		r.place(where.State, where.Score, where.Token, h)
+		r.Progress, _ = store.ParseProgress(progress.Val(), where.Token)
+		if !r.onlyID() {
+			r.Result, r.Log = h.ParseResult(result.Val()), h.ParseLog(log.Val())
+		}
 		return r, nil
 	}
 }

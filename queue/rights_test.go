@@ -115,7 +115,7 @@ func TestTheDocumentAndTheProgramNameTheSameRights(t *testing.T) {
 			listed = append(listed, command)
 		}
 	}
-	want := slices.Sorted(slices.Values(append(store.Commands(), store.OptionalCommand)))
+	want := slices.Sorted(slices.Values(append(store.Commands(), store.OptionalCommands()...)))
 	if !slices.Equal(listed, want) {
 		t.Errorf("deploy/users.acl allows\n%v\nand nodes use\n%v", listed, want)
 	}
@@ -158,7 +158,7 @@ func TestTheProgramSendsNothingElse(t *testing.T) {
 				name := strings.ToLower(m[1])
 				name = cmp.Or(alias[name], name)
 				sent++
-				if !slices.Contains(store.Commands(), name) && name != store.OptionalCommand && !slices.Contains(notSent, name) && !slices.Contains(apart, name) {
+				if !slices.Contains(store.Commands(), name) && !slices.Contains(store.OptionalCommands(), name) && !slices.Contains(notSent, name) && !slices.Contains(apart, name) {
 					t.Errorf("%s sends %s, and rights.go does not ask for it", file, strings.ToUpper(name))
 				}
 			}

@@ -72,12 +72,16 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 		"define": func() error {
 			return s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "k"}})
 		},
+		"report": func() error {
+			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: got[0].ID, Token: got[0].Token(), Log: []string{"line"}}})
+			return err
+		},
 		"restore": func() error { return store.Wrap("restore", q, "", s.c.restore(s.ctx, q)) },
 	}
 }
 
 // callOrder is an order in which each of the calls finds something to do.
-var callOrder = []string{"enqueue", "revive", "reschedule", "repair", "cancel", "exchange", "beat", "promote", "reclaim", "trim", "raise", "condemn",
+var callOrder = []string{"report", "enqueue", "revive", "reschedule", "repair", "cancel", "exchange", "beat", "promote", "reclaim", "trim", "raise", "condemn",
 	"purge", "remove", "pause", "retire", "restore"}
 
 // furnish fills every key of the space, so that each script has something to do.
@@ -122,6 +126,9 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 				names = append(names, "sweeper")
 			}
 			for _, name := range names {
+				if name == "ends" {
+					continue // see TestJobsEndWithoutTheStream
+				}
 				key := s.key(name)
 				if script == store.BeatScript || script == store.CondemnScript || script == store.RaiseScript || script == store.DefineScript {
 					key = s.c.store.Keys.Shared(name)

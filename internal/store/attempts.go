@@ -114,16 +114,19 @@ func parseFailure(line string) Failure {
 }
 
 // clean returns s as valid UTF-8 of at most MaxErrorText bytes, and marks a truncation.
-func clean(s string) string {
+func clean(s string) string { return cut(s, MaxErrorText) }
+
+// cut is clean for any limit.
+func cut(s string, limit int) string {
 	const mark = " [cut]"
-	if len(s) > MaxErrorText {
-		s = s[:MaxErrorText] + mark // a bound on the work below
+	if len(s) > limit {
+		s = s[:limit] + mark // a bound on the work below
 	}
 	s = strings.ToValidUTF8(s, "\uFFFD")
-	if len(s) <= MaxErrorText {
+	if len(s) <= limit {
 		return s
 	}
-	end := MaxErrorText - len(mark)
+	end := limit - len(mark)
 	for !utf8.RuneStart(s[end]) {
 		end--
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -55,6 +56,7 @@ type Claim struct {
 	tries   AttemptHistory
 	expired bool  // at the time of the claim
 	broken  error // the body cannot be read
+	output  atomic.Pointer[output]
 }
 
 // Stalls returns how many nodes died with this job so far.
@@ -75,7 +77,7 @@ func newClaim(queue, session, id string, fence int64, body []byte, record string
 		ID: id, Kind: h.Kind, Queue: queue, Fence: fence,
 		Attempt: c.tries.Spent + 1, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		EnqueuedAt: time.UnixMilli(h.Enqueued).UTC(), DueAt: time.UnixMilli(h.DueAt()).UTC(),
-		Timeout: h.Timeout, Payload: payload, backoff: h.Backoff,
+		Timeout: h.Timeout, Payload: payload, backoff: h.Backoff, claim: c,
 	}
 	return c
 }
@@ -203,11 +205,11 @@ func text(err error) (s string) {
 }
 
 // Fit returns how many of these results fit in one request: at most MaxSettle and 1 MiB of
-// attempt history, but at least one.
+// attempt history and output, but at least one.
 func Fit(all []*Result) int {
 	n, bytes := 0, 0
 	for _, s := range all {
-		bytes += len(s.tries)
+		bytes += len(s.tries) + s.outputSize()
 		if n == MaxSettle || n > 0 && bytes > MaxBatchBytes {
 			break
 		}

@@ -24,6 +24,7 @@ var (
 	ErrUnknown     = errors.New("result unknown")                                     // the command may have been applied
 	ErrUnconfirmed = errors.New("stored, not confirmed")                              // by enough replicas; the job is stored
 	ErrNoJob       = errors.New("no such job")                                        // it has completed (and its Retention is over), was removed, or never existed
+	ErrDead        = errors.New("the job is dead")                                    // a job that the caller has waited for
 	ErrNoQueue     = errors.New("no such queue")                                      // the name was never used
 	ErrWrongState  = errors.New("not possible in this state")                         // such as another due time for an active job; nothing was changed
 	ErrLockLost    = errors.New("the sweeper lock is not held")                       // by the caller
@@ -149,7 +150,7 @@ func ConnectionLost(err error) bool {
 // was understood, or nothing was sent.
 func decided(err error) bool {
 	for _, own := range []error{ErrBadInput, ErrExists, ErrDuplicate, ErrUnconfirmed, ErrNoJob, ErrNoQueue, ErrWrongState, ErrLockLost,
-		ErrFormat, ErrClosed, ErrGone, ErrStale, ErrOvertaken, ErrReadOnly, ErrCluster, ErrRefused} {
+		ErrFormat, ErrClosed, ErrGone, ErrStale, ErrOvertaken, ErrReadOnly, ErrCluster, ErrRefused, ErrDead, ErrCancelled} {
 		if errors.Is(err, own) {
 			return true
 		}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,7 +25,8 @@ type Session struct {
 
 // Sequence counts the commands to one queue.
 type Sequence struct {
-	head []any // the start of each command
+	head    []any        // the start of each command
+	allKeys atomic.Int32 // so many further calls send all optional keys
 
 	mu    sync.Mutex
 	N     int64
@@ -131,27 +133,46 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 	}
 	t := s.Sequence(queue)
 	n, command := t.next()
-	if slices.ContainsFunc(x.Settle, func(r *Result) bool { return r.claim.header.Unique != "" }) {
-		command = ExchangeScript.AddOptional(command, s.c.Keys, queue)
+	r, err := s.exchange(ctx, queue, t, n, command, x)
+	if err == nil && r.Status() == "MORE" {
+		t.allKeys.Store(allKeysCalls)
+		r, err = s.exchange(ctx, queue, t, n, slices.Clone(t.head), x)
 	}
-	command = append(command, &s.id, n, max(x.Want, 0), Flag(x.Bye), x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
-	for _, one := range x.Settle {
-		command = one.args(command)
-	}
-	r, err := ExchangeScript.Call(ctx, s.c.Redis, command)
-	t.recycle(command)
 	if err != nil {
 		return nil, Wrap("exchange", queue, "", err)
 	}
 	return s.parseReply("exchange", queue, r, len(x.Settle))
 }
 
+// allKeysCalls is how many calls send all keys after the script has asked for them.
+const allKeysCalls = 1000
+
+// exchange completes the command with the number n, and sends it.
+func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int64, command []any, x Fetch) (Reply, error) {
+	all := t.allKeys.Load() > 0 && t.allKeys.Add(-1) >= 0 || slices.ContainsFunc(x.Settle, (*Result).hasExtra)
+	if all {
+		command = ExchangeScript.AddOptional(command, s.c.Keys, queue, len(ExchangeScript.Optional))
+	} else if slices.ContainsFunc(x.Settle, func(r *Result) bool { return r.claim.header.Unique != "" }) {
+		command = ExchangeScript.AddOptional(command, s.c.Keys, queue, 1)
+	}
+	command = append(command, &s.id, n, max(x.Want, 0), Flag(x.Bye), x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
+	for _, one := range x.Settle {
+		command = one.args(command, all)
+	}
+	r, err := ExchangeScript.Call(ctx, s.c.Redis, command)
+	t.recycle(command)
+	return r, err
+}
+
 // args appends the result as arguments of the exchange script. Pointers avoid a copy of the
 // strings.
-func (s *Result) args(to []any) []any {
+func (s *Result) args(to []any, allKeys bool) []any {
 	act := s.act()
 	if key := s.claim.header.Unique; key != "" {
 		act = "#" + key.hash() + act.(string)
+	}
+	if allKeys && s.hasExtra() {
+		act = s.extra() + act.(string)
 	}
 	return append(to, &s.claim.ID, &s.claim.token, act)
 }

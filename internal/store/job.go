@@ -25,6 +25,7 @@ type Info struct {
 
 	backoff Backoff  // zero: the default
 	clock   *reading // the last reading of Redis's clock; nil in tests of handlers
+	claim   *Claim   // takes result, progress and log; nil in an Info that a test has made
 }
 
 // Now returns the time by Redis's clock, even if the local clock is wrong. It does no I/O: it
@@ -47,10 +48,11 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ x<expiry ms>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
+//	  [ e[h]][ x<expiry ms>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
-// values are omitted.
+// values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
+// that older nodes keep it too. With h the caller gave none, and only the header is kept.
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -65,6 +67,8 @@ type Header struct {
 	Backoff     Backoff
 	Expires     time.Duration
 	Unique      UniqueKey
+	Await       bool
+	HeaderOnly  bool // the retention does not keep the payload
 }
 
 // ParseBody splits a body; the payload shares its memory.
@@ -117,6 +121,8 @@ func (h *Header) option(o string) (err error) {
 	switch o[0] {
 	case 'd':
 		h.Due, err = strconv.ParseInt(value, 10, 64)
+	case 'e':
+		h.Await, h.HeaderOnly = true, value == "h"
 	case 't':
 		h.Timeout, err = parseMillis(value)
 	case 'r':
@@ -158,7 +164,7 @@ func (h Header) KeepFor() (ms int64, headerOnly bool) {
 	if h.ChosenID {
 		ms = KeepIDFor.Milliseconds()
 	}
-	return max(ms, h.Retention.Milliseconds()), h.ChosenID && h.Retention == 0
+	return max(ms, h.Retention.Milliseconds()), h.HeaderOnly || h.ChosenID && h.Retention == 0
 }
 
 // KeepIDFor is how long an id that a caller chose stays reserved after the job ends.

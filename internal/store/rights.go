@@ -84,22 +84,59 @@ var rights = []right{
 	{"exec", nil},
 }
 
-// OptionalCommand is the one command that a node can work without, in ACL SETUSER syntax.
+// OptionalCommand measures queues. A node can work without it. It is in ACL SETUSER syntax.
 const OptionalCommand = "memory|usage"
 
-// CheckOptional checks that the Redis user may run OptionalCommand. If not, it returns
-// ErrRefused with the affected feature and the command that grants the permission.
-func (c *Store) CheckOptional(ctx context.Context) error {
-	switch err := c.Redis.Do(checking(ctx), "memory", "usage", c.Keys.Of(DefaultQueue, "absent")).Err(); {
-	case err == nil || IsNil(err):
-	case !isAnswer(err):
-		return Wrap("check rights", "", "", err)
-	case lacksCommand(err):
-		const feature = `"kelpie queues" needs to show the memory usage of each queue`
-		return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks optional rights, which %s: ACL SETUSER %s +%s",
-			ErrRefused, feature, c.user(), OptionalCommand))
+// feature is something that a node can work without.
+type feature struct {
+	needs  string // follows "rights, which"
+	rights []right
+}
+
+var (
+	measuring = feature{`"kelpie queues" needs to show the memory usage of each queue`, []right{{OptionalCommand, []any{missingKey}}}}
+	streaming = feature{"Kelpie needs to announce the ends of jobs", []right{
+		{"xadd", []any{missingKey, "nomkstream", "0-0", "f", "v"}},
+		{"xread", []any{"streams", missingKey, "0-0"}},
+		{"xtrim", []any{missingKey, "maxlen", 0}},
+	}}
+)
+
+// OptionalCommands returns the commands that a node can work without.
+func OptionalCommands() (names []string) {
+	for _, r := range slices.Concat(measuring.rights, streaming.rights) {
+		names = append(names, r.command)
 	}
-	return nil
+	return names
+}
+
+// CheckOptional checks that the Redis user may run OptionalCommands. If not, it returns
+// ErrRefused with the affected features and the command that grants the permissions.
+func (c *Store) CheckOptional(ctx context.Context) error {
+	return c.checkFeatures(ctx, measuring, streaming)
+}
+
+// CheckStreams is CheckOptional for the stream of ends.
+func (c *Store) CheckStreams(ctx context.Context) error { return c.checkFeatures(ctx, streaming) }
+
+func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
+	var needs, lacks []string
+	for _, f := range features {
+		for _, r := range f.rights {
+			switch err := c.Redis.Do(checking(ctx), r.words("", c.Keys.Of(DefaultQueue, "absent"))...).Err(); {
+			case err == nil || IsNil(err):
+			case !isAnswer(err):
+				return Wrap("check rights", "", "", err)
+			case lacksCommand(err):
+				needs, lacks = append(needs, f.needs), append(lacks, "+"+r.command)
+			}
+		}
+	}
+	if len(lacks) == 0 {
+		return nil
+	}
+	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks optional rights, which %s: ACL SETUSER %s %s",
+		ErrRefused, strings.Join(slices.Compact(needs), ", and which "), c.user(), strings.Join(lacks, " ")))
 }
 
 // CheckRights checks in one round trip that the Redis user may run every command that nodes
@@ -145,7 +182,11 @@ func (c *Store) CheckRights(ctx context.Context) error {
 
 // words returns the command with real keys in place of the placeholders.
 func (r right) words(text, absent string) []any {
-	words := append([]any{r.command}, r.args...)
+	var words []any
+	for w := range strings.SplitSeq(r.command, "|") {
+		words = append(words, w)
+	}
+	words = append(words, r.args...)
 	for i, w := range words {
 		switch w {
 		case stringKey:

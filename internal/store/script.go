@@ -47,6 +47,7 @@ var (
 	PeekScript       = load("peek")
 	KindsScript      = load("kinds")
 	FireScript       = load("fire")
+	ReportScript     = load("report")
 	DefineScript     = load("define")
 )
 
@@ -95,7 +96,7 @@ func keysOf(name, body string) (keys, types []string, firstOptional int) {
 		switch w {
 		case "optional,":
 			firstOptional = len(keys)
-		case "HASH", "ZSET", "SET", "LIST", "STRING":
+		case "HASH", "ZSET", "SET", "LIST", "STRING", "STREAM":
 			keys, types = append(keys, words[i-1]), append(types, w)
 		}
 	}
@@ -104,7 +105,7 @@ func keysOf(name, body string) (keys, types []string, firstOptional int) {
 
 // exchangeParts are the files of the exchange script, in their order: a function for each
 // step, and main, which calls them.
-var exchangeParts = []string{"start", "short", "open", "settle", "promote", "claim", "reply", "main"}
+var exchangeParts = []string{"start", "short", "open", "settle", "output", "promote", "claim", "reply", "main"}
 
 // Source returns the text of a script without the prelude.
 func Source(name string) string {
@@ -149,13 +150,13 @@ func (s *Script) Head(keys Keys, queue string) []any {
 	return head
 }
 
-// AddOptional appends the optional keys to a copy of Head. Calls without them cost less, and
-// need no rights to these keys.
-func (s *Script) AddOptional(head []any, keys Keys, queue string) []any {
-	for _, key := range keys.List(queue, s.Optional) {
+// AddOptional appends the first n optional keys to a copy of Head. Calls without them cost less,
+// and need no rights to these keys.
+func (s *Script) AddOptional(head []any, keys Keys, queue string, n int) []any {
+	for _, key := range keys.List(queue, s.Optional[:n]) {
 		head = append(head, key)
 	}
-	head[2] = len(s.Keys) + len(s.Optional)
+	head[2] = len(s.Keys) + n
 	return head
 }
 

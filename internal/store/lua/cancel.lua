@@ -1,27 +1,29 @@
 -- cancel: waiting or delayed -> cancelled; active: a mark, and the attempt ends as cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 log LIST
+--       16 ends STREAM
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the place where a job must be, '' for any)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W or D ended, it was waiting or delayed; A marked, it is active; E it has
 --       ended; M it is elsewhere than asked; N no such job; L later (too many bytes for one step) | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
 -- WHY   Finds the job and ends it in one step, so no claim comes in between. An active job gets a mark. Whatever ends
 --       its attempt, a result or a reclaim, then ends the job as cancelled.
-local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, cancels, senders, meta, minutes, log = unpack(KEYS)
+local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, cancels, senders, meta, minutes, log, ends = unpack(KEYS)
 local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local m, from = call('HMGET', meta, 'cancelled', 'log'), ARGV[4]
+local m, from = call('HMGET', meta, 'cancelled', 'log', 'ends'), ARGV[4]
 call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', delayed)
 call('HLEN', active) call('ZCARD', dead) call('ZCARD', completed)
 call('ZCARD', cancelled) call('SCARD', cancels) call('HLEN', minutes)
 local entry = opened(log, m[2])
 
 local outcomes, seen, bytes = {}, {}, 0
-local ceased, trimmed, forget, marks, out, left = {}, {}, {}, {}, {}, {}
+local ceased, trimmed, forget, marks, out, left, news = {}, {}, {}, {}, {}, {}, {}
 local function cease(id, place, body, in_fifo)
   if not body then return 'N' end
   local keep, header = kept(body)
   out[#out + 1] = id
+  if awaited(body, m[3]) then news[#news + 1] = id; news[#news + 1] = 'cancelled' end
   if in_fifo then left[#left + 1] = id end
   if keep > 0 then
     ceased[#ceased + 1] = ms + keep; ceased[#ceased + 1] = id
@@ -72,5 +74,6 @@ if #out > 0 then
   call('HSET', meta, 'cancelled', int((m[1] or 0) + #out))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' cancelled', #out)
 end
+announce(ends, news)
 tell(log, entry, 'cancel', ARGV[1], ARGV[2])
 return {'OK', int(ms), all}

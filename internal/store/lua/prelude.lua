@@ -133,12 +133,12 @@ local memory = 600000
 local function chosen(body) return string.find(options(body), ' c', 1, true) ~= nil end
 
 -- kept returns how long (ms) an ended job is kept, and what replaces its body: nothing if
--- it has a retention, the header if only its id stays reserved.
+-- it has a retention, the header if only its id stays reserved or it is only awaited.
 local function kept(body)
   local retention = tonumber(match(options(body), ' r(%d+)') or 0)
   local least = chosen(body) and memory or 0
-  if retention > 0 then return math.max(retention, least) end
-  return least, match(body, '^[^\n]*') .. '\n'
+  if retention > 0 and not string.find(options(body), ' eh', 1, true) then return math.max(retention, least) end
+  return math.max(retention, least), match(body, '^[^\n]*') .. '\n'
 end
 
 -- remembered returns how long (ms) the id of a removed job stays reserved, and what
@@ -159,6 +159,35 @@ local function attempts(record) return match(record or '', '^%d+') or '0' end
 local function halves(token)
   local fence, session = match(token or '', '^(%d+) (%S+)$')
   return fence or '0', session or '-'
+end
+
+-- appended returns a value of lines (see output.go) with the lines of text at its end. total
+-- counts all lines of the attempt, so that none is added twice; with '0' all are added.
+local function appended(old, enqueued, token, total, text)
+  local owner, writer, count, before = match(old or '', '^(%d+) (%d+) (%d+)(.*)$')
+  local fence, all, new = halves(token), {}, {}
+  for line in string.gmatch(owner == enqueued and before or '', '\n[^\n]+') do all[#all + 1] = line end
+  for line in string.gmatch(text, '\n[^\n]+') do new[#new + 1] = line end
+  count = writer == fence and tonumber(count) or 0
+  total = total == '0' and count + #new or tonumber(total)
+  for i = math.max(#new - (total - count), 0) + 1, #new do all[#all + 1] = new[i] end
+  return enqueued .. ' ' .. fence .. ' ' .. int(math.max(total, count)) .. table.concat(all, '', math.max(#all - 19, 1))
+end
+
+-- awaited says whether the end of a job must be announced. till is the field ends of meta:
+-- until then somebody listens for the ends of all jobs.
+local function awaited(body, till) return (tonumber(till or 0) or 0) > ms or string.find(options(body), ' e', 1, true) end
+
+-- announce adds jobs (id state ...) to the stream ends, which keeps them for 10 minutes. The
+-- rights to streams are optional and readers also poll, so an error must not stop the script.
+local function announce(ends, list)
+  if #list == 0 then return end
+  local optional = redis.pcall
+  for i = 1, #list, 2 do
+    if type(optional('XADD', ends, 'MAXLEN', '~', '100000', '*', 'id', list[i], 'state', list[i + 1])) ~= 'string' then return end
+  end
+  optional('XTRIM', ends, 'MINID', '~', int(ms - 600000))
+  call('EXPIRE', ends, '600')
 end
 
 -- The log of transitions is for tests and chaos runs; internal/store/log.go reads it.

@@ -1,13 +1,14 @@
 -- purge: deletes the jobs of one place, from its head on
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 senders HASH  12 meta HASH  13 minutes HASH  14 log LIST
+--       15 results HASH  16 lines HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 place (or fifo)  5 from  6 to (scores; in fifo: numbers)  7 skip (jobs
 --       with the score from that stay)  8 began (ms: what came or ended later stays)  9 count (jobs at a time, at most 1000)
 -- REPLY OK ms outcome: removed looked skip more from (what the next step is to be given; more is 0 at the end) | STALE ms | OLD ms
 -- AGAIN the outcome of the first time
 -- WHY   Needs no ids from the client. Limited by count and bytes. Reads each body to see whether a caller chose the id:
 --       then the header stays in completed until 10 minutes after the end, and reserves the id.
-local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, senders, meta, minutes, log = unpack(KEYS)
+local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, senders, meta, minutes, log, results, lines = unpack(KEYS)
 local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local place, began, count = ARGV[4], tonumber(ARGV[8]), math.min(ARGV[9], 1000)
@@ -15,6 +16,7 @@ local m = call('HMGET', meta, 'removed', 'log', 'lined')
 local sets = {waiting = waiting, delayed = delayed, dead = dead, completed = completed, cancelled = cancelled}
 call('ZCARD', waiting) call('SCARD', gaps) call('ZCARD', delayed) call('ZCARD', dead) call('ZCARD', completed) call('ZCARD', cancelled)
 call('HLEN', jobs) call('HLEN', tries) call('HLEN', active) call('HLEN', minutes)
+local has_results, has_lines = call('HLEN', results) > 0, call('HLEN', lines) > 0
 local entry, set = opened(log, m[2]), sets[place]
 local length = call('LLEN', fifo)
 local function head() -- of fifo, as far as it was there when the purge began
@@ -81,6 +83,8 @@ if set then many('ZREM', set, cut) else
   call('LTRIM', fifo, looked, -1)
   many('SREM', gaps, closed)
 end
+if has_results then many('HDEL', results, records) end
+if has_lines then many('HDEL', lines, records) end
 local outcome = table.concat({int(removed), int(looked), int(skip), more, from}, ' ')
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. outcome)
 if removed > 0 then

@@ -1,6 +1,7 @@
 -- reclaim: what a dead session holds -> waiting, delayed, dead or cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 delayed ZSET  6 active HASH  7 holders HASH  8 dead ZSET
 --       9 cancelled ZSET  10 cancels SET  11 meta HASH  12 minutes HASH  13 wake LIST  14 poke LIST  15 log LIST
+--       16 ends STREAM
 -- ARGV  1 epoch  2 session  3 node  4 culprit (the job that killed the node, '' if that is not known)  then per job: id
 -- REPLY OK ms moved (id place ...) looked (ids, from the first on, that were looked at) known (1: the session was marked
 --       gone before) | FENCED ms epoch
@@ -9,9 +10,9 @@
 --       session can claim nothing more, so the list of its jobs is complete. A crash uses an attempt only if the job
 --       clearly caused it; then its earlier crashes count too. After the first two crashes a job goes to the head of its
 --       class, since it has waited already. After later ones it is delayed, since it may be what kills its nodes.
-local jobs, tries, waiting, fifo, delayed, active, holders, dead, cancelled, cancels, meta, minutes, wake, poke, log = unpack(KEYS)
+local jobs, tries, waiting, fifo, delayed, active, holders, dead, cancelled, cancels, meta, minutes, wake, poke, log, ends = unpack(KEYS)
 local epoch, session, node, culprit = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
-local m = call('HMGET', meta, 'epoch', 'head', 'stalled', 'dead', 'cancelled', 'paused', 'limit', 'log')
+local m = call('HMGET', meta, 'epoch', 'head', 'stalled', 'dead', 'cancelled', 'paused', 'limit', 'log', 'ends')
 if tonumber(m[1] or 0) > tonumber(epoch) then return {'FENCED', int(ms), m[1]} end
 local holder = call('HGET', holders, session)
 local running, marks = call('HLEN', active), call('SCARD', cancels)
@@ -57,8 +58,8 @@ local function stall(id, record, allowed)
 end
 
 local head, n, moved, seen = tonumber(m[2] or 0), {stalled = 0, dead = 0, cancelled = 0}, {}, {}
-local bytes, looked = 0, 0
-local newtries, ranks, dues, ends, ceased, trimmed, unmark, forget, off = {}, {}, {}, {}, {}, {}, {}, {}, {}
+local bytes, looked, news = 0, 0, {}
+local newtries, ranks, dues, died, ceased, trimmed, unmark, forget, off = {}, {}, {}, {}, {}, {}, {}, {}, {}
 local function move(list, score, id, place)
   list[#list + 1] = score; list[#list + 1] = id
   moved[#moved + 1] = id; moved[#moved + 1] = place
@@ -97,7 +98,7 @@ for i = 5, #ARGV do
       newtries[#newtries + 1] = id; newtries[#newtries + 1] = record
       if over then
         n.dead = n.dead + 1
-        move(ends, ms, id, 'dead')
+        move(died, ms, id, 'dead')
       elseif stalls <= 2 then
         head = head + 1
         move(ranks, rank(class(body), -head), id, 'waiting')
@@ -106,13 +107,15 @@ for i = 5, #ARGV do
         move(dues, due + class(body) / 16, id, 'delayed')
       end
     end
-    if entry then told(id, token, moved[#moved], value, due, till) end
+    local place = moved[#moved]
+    if (place == 'dead' or place == 'cancelled') and awaited(body, m[9]) then news[#news + 1] = id; news[#news + 1] = place end
+    if entry then told(id, token, place, value, due, till) end
   end
 end
 
 call('ZREM', waiting, '') -- opener
 if mark then call('HSET', holders, session, 'gone ' .. int(ms)) end
-many('HSET', tries, newtries) many('ZADD', waiting, ranks) many('ZADD', delayed, dues) many('ZADD', dead, ends)
+many('HSET', tries, newtries) many('ZADD', waiting, ranks) many('ZADD', delayed, dues) many('ZADD', dead, died)
 many('ZADD', cancelled, ceased) many('HSET', jobs, trimmed) many('SREM', cancels, unmark)
 many('HDEL', jobs, forget) many('HDEL', tries, forget) many('HDEL', active, off)
 if m[1] ~= epoch then call('HSET', meta, 'epoch', epoch) end
@@ -125,5 +128,6 @@ for i, field in ipairs({'stalled', 'dead', 'cancelled'}) do
 end
 ring(waiting, fifo, wake, m[6], m[7], running - #off)
 if #dues > 0 and poked == 0 then call('LPUSH', poke, '1') end
+announce(ends, news)
 tell(log, entry, 'reclaim', '-', epoch, m[1] ~= epoch)
 return {'OK', int(ms), moved, looked, mark and 0 or 1}

@@ -1,7 +1,7 @@
 -- remove: deletes jobs from any place
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 wake LIST
---       16 log LIST
+--       16 log LIST  17 results HASH  18 lines HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the place where a job must be, '' for any)
 --       5 force (1: an active one too)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W D A X C K removed from waiting, delayed, active, dead, completed or
@@ -10,7 +10,7 @@
 -- AGAIN the outcomes of the first time
 -- WHY   An active job loses its token, so the result of its handler is stale and restores nothing. If a caller chose the
 --       id, the header stays in completed until 10 minutes after the end: another process may still repeat the enqueue.
-local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, cancels, senders, meta, minutes, wake, log = unpack(KEYS)
+local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, cancels, senders, meta, minutes, wake, log, results, lines = unpack(KEYS)
 local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m, from, force = call('HMGET', meta, 'removed', 'paused', 'limit', 'log'), ARGV[4], ARGV[5] == '1'
@@ -20,6 +20,7 @@ local letters = {waiting = 'W', delayed = 'D', active = 'A', dead = 'X', complet
 for i = 1, #sets do call('ZCARD', sets[i]) end
 local running = call('HLEN', active)
 call('LLEN', fifo) call('SCARD', gaps) call('HLEN', jobs) call('HLEN', tries) call('SCARD', cancels) call('HLEN', minutes) call('LLEN', wake)
+local has_results, has_lines = call('HLEN', results) > 0, call('HLEN', lines) > 0
 local entry = opened(log, m[4])
 
 local outcomes, seen, bytes, removed = {}, {}, 0, 0
@@ -70,6 +71,8 @@ call('ZREM', waiting, '') -- opener
 many('ZADD', completed, known) many('HSET', jobs, headers) many('SREM', cancels, off) many('SADD', gaps, left)
 many('HDEL', tries, records) many('HDEL', jobs, bodies) many('HDEL', active, off)
 for i = 1, #sets do many('ZREM', sets[i], cut[i]) end
+if has_results then many('HDEL', results, records) end
+if has_lines then many('HDEL', lines, records) end
 local all = table.concat(outcomes)
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 if removed > 0 then

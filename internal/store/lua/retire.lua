@@ -1,21 +1,21 @@
 -- retire: a queue without jobs -> marked as removed, its keys expire in an hour
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 cancels SET  14 meta HASH  15 minutes HASH
---       16 wake LIST  17 poke LIST  18 log LIST  19 unique HASH
+--       16 wake LIST  17 poke LIST  18 log LIST  19 unique HASH  20 results HASH  21 progress HASH  22 lines HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)
 -- REPLY OK ms outcome: O marked, H it holds jobs | STALE ms | OLD ms
 -- AGAIN the outcome of the first time
 -- WHY   The registry is in another hash slot, so this script cannot change it. While the mark exists an enqueue stores
 --       nothing, so no job arrives before the queue has left the registry. The keys expire after an hour, which is
 --       longer than anything in them is needed: turns for 20 minutes, gone sessions and the mark.
-local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, log, unique = unpack(KEYS)
+local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, log, unique, results, progress, lines = unpack(KEYS)
 local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m = call('HMGET', meta, 'retired', 'log')
 local holds = call('HLEN', jobs) + call('HLEN', active) + backlog(waiting, fifo, gaps) + call('ZCARD', delayed)
   + call('ZCARD', dead) + call('ZCARD', completed) + call('ZCARD', cancelled)
 call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', waiting) call('HLEN', tries) call('HLEN', holders) call('SCARD', cancels) call('HLEN', minutes) call('LLEN', wake) call('LLEN', poke)
-call('HLEN', unique)
+call('HLEN', unique) call('HLEN', results) call('HLEN', progress) call('HLEN', lines)
 local entry, outcome = opened(log, m[2]), holds > 0 and 'H' or 'O'
 local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke}
 
@@ -24,7 +24,7 @@ if outcome == 'O' then
   call('HSET', meta, 'retired', '1')
   call('HDEL', meta, 'paused', 'limit')
   call('UNLINK', fifo) call('UNLINK', gaps) -- nothing but gaps
-  call('UNLINK', unique)
+  call('UNLINK', unique, results, progress, lines)
   if entry and not m[1] then note(entry, 'retire') end
 end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. outcome)

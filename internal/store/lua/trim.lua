@@ -1,7 +1,7 @@
 -- trim: deletes expired jobs and old entries
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
---       16 unique HASH
+--       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH
 -- ARGV  1 epoch  2 most_dead (jobs that dead may keep)  3..5 cursors of holders, senders, minutes
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs that dead has too many still)
 --       keys (fields in unique) | FENCED ms epoch
@@ -9,8 +9,8 @@
 -- WHY   Limited to 100 jobs of each set and one step of each cursor a call. Never removes the body of a job that waits,
 --       is delayed or active: a job can be enqueued again under the same id. If a caller chose the id of a dropped dead
 --       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue.
-local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, meta, minutes, log, unique = unpack(KEYS)
-local m = call('HMGET', meta, 'epoch', 'dropped', 'log', 'unique_cursor')
+local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, meta, minutes, log, unique, results, progress, lines = unpack(KEYS)
+local m = call('HMGET', meta, 'epoch', 'dropped', 'log', 'unique_cursor', 'ends')
 if tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
 call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('ZCARD', delayed) call('HLEN', active)
@@ -74,6 +74,21 @@ local oldkeys = keys > 0 and step(unique, m[4] or '0', function(_, v)
 end) or {}
 local key_cursor = keys > 0 and table.remove(cursors) -- meta keeps it, so a new sweeper goes on
 
+-- Killed nodes and older releases leave output behind. A sample finds it: a scan would read the large values too.
+local function leftover(hash, owned)
+  local out = {}
+  for _, id in ipairs(call('HLEN', hash) > 0 and call('HRANDFIELD', hash, '200') or {}) do
+    if not owned(id) then out[#out + 1] = id end
+  end
+  swept = swept + #out
+  return out
+end
+local output = call('EXISTS', results, progress, lines) > 0 and {
+  results = leftover(results, function(id) return call('ZSCORE', completed, id) end),
+  progress = leftover(progress, function(id) return call('HEXISTS', active, id) == 1 end),
+  lines = leftover(lines, function(id) return call('HEXISTS', jobs, id) == 1 end),
+}
+
 call('ZREM', waiting, '') -- opener
 many('ZADD', completed, until_) many('HSET', jobs, headers) many('HDEL', tries, records)
 many('HDEL', tries, bodies) many('HDEL', jobs, bodies) -- first: an id without a body is dropped, a body without a place would run again
@@ -81,6 +96,11 @@ for i = 1, #cut do many('ZREM', cut[i][1], cut[i][2]) end
 if length > 0 and length == missing then call('UNLINK', fifo) call('UNLINK', gaps) end
 many('HDEL', holders, oldholders) many('HDEL', senders, oldsenders) many('HDEL', minutes, oldminutes)
 many('HDEL', unique, oldkeys)
+if output then
+  many('HDEL', results, bodies) many('HDEL', lines, bodies) many('HDEL', lines, records)
+  many('HDEL', results, output.results) many('HDEL', progress, output.progress) many('HDEL', lines, output.lines)
+end
+if m[5] and tonumber(m[5]) <= ms then call('HDEL', meta, 'ends') end
 if key_cursor and key_cursor ~= (m[4] or '0') then call('HSET', meta, 'unique_cursor', key_cursor) end
 if m[1] ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
 if #dropped > 0 then call('HSET', meta, 'dropped', int((m[2] or 0) + #dropped)) end

@@ -1,6 +1,6 @@
--- The steps of an exchange, in their order.
-local q = open()
+-- The steps of an exchange after open, in their order.
 local verdicts = settle(q)
+if results then output(q) end
 promote(q)
 local got = claim(q, k)
 -- Postponed suspects return to the head of the queue, so they could hide the other jobs for ever.

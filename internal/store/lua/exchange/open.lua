@@ -4,13 +4,14 @@ local n = {completed = 0, failed = 0, retried = 0, dead = 0, cancelled = 0, stal
 -- its fields head, running, tried and postponed up to date.
 local function open()
   local m = call('HMGET', meta, 'head', 'fence', 'paused', 'limit',
-    'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale', 'promoted', 'orphans', 'claimed', 'log')
+    'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale', 'promoted', 'orphans', 'claimed', 'log', 'ends')
   local running, marks, later = call('HLEN', active), call('SCARD', cancels), call('ZCARD', delayed)
   local tried, gap_count = call('HLEN', tries) > 0, call('SCARD', gaps)
   local sound = call('HLEN', jobs) == running + later + call('ZCARD', waiting) + call('LLEN', fifo) - gap_count
     + call('ZCARD', dead) + call('ZCARD', completed) + call('ZCARD', cancelled)
   call('HLEN', minutes)
   if unique then call('HLEN', unique) end
+  if results then call('HLEN', results) call('HLEN', progress) call('HLEN', lines) end
   local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke) > 0
   local first = later > 0 and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   local late = first and tonumber(first) <= ms - 100
@@ -25,6 +26,10 @@ local function open()
     tried = tried, gappy = gap_count > 0, woken = woken, -- whether tries, gaps and wake have entries
     sound = sound, -- no job lacks its body, and none is in two places
     entry = entry,
+    heard = m[15] and tonumber(m[15]) > ms, -- somebody listens for the ends of all jobs
+    settled = results and {}, -- the attempts that settle has ended, for output
   }
 end
+local q = open()
+if q.heard and #ids > 0 and not ends then return {'MORE', int(ms)} end
 

@@ -1,5 +1,5 @@
 -- The arguments of the commands that write the results: see write.
-local off, gonebody, gonetries, newtries, ranks, dues, ends = {}, {}, {}, {}, {}, {}, {}
+local off, gonebody, gonetries, newtries, ranks, dues, died = {}, {}, {}, {}, {}, {}, {}
 local done, ceased, unmark, trimmed = {}, {}, {}, {}
 
 local function delay(_, id, ms_, class_)
@@ -26,7 +26,7 @@ local moves = {
     return 'completed', ms + keep
   end,
   R = function(...) n.failed = n.failed + 1; n.retried = n.retried + 1; return delay(...) end,
-  D = function(_, id) n.failed = n.failed + 1; n.dead = n.dead + 1; ends[#ends + 1] = ms; ends[#ends + 1] = id; return 'dead' end,
+  D = function(_, id) n.failed = n.failed + 1; n.dead = n.dead + 1; died[#died + 1] = ms; died[#died + 1] = id; return 'dead' end,
   S = delay,
   U = delay,
   L = function(q, id, _, class_) q.head = q.head + 1; ranks[#ranks + 1] = rank(class_, -q.head); ranks[#ranks + 1] = id; return 'waiting' end,
@@ -59,7 +59,7 @@ end
 -- write puts each job into its new place first, and takes it out of the old one last.
 local function write(tried)
   call('ZREM', waiting, '') -- opener: what follows may be written when Redis is full
-  many('ZADD', delayed, dues) many('ZADD', dead, ends) many('ZADD', waiting, ranks)
+  many('ZADD', delayed, dues) many('ZADD', dead, died) many('ZADD', waiting, ranks)
   many('ZADD', completed, done) many('ZADD', cancelled, ceased) many('HSET', jobs, trimmed)
   many('HSET', tries, newtries) many('SREM', cancels, unmark)
   many('HDEL', jobs, gonebody)
@@ -85,6 +85,11 @@ local function settle(q)
   local fields, owners = unique and {}, unique and {}
   for j = 1, #ids do
     local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
+    local extra
+    if results and string.byte(act) == 43 then -- '+'
+      local size, from = match(act, '^.(%d+) ()')
+      extra, act = string.sub(act, from, from + size - 1), string.sub(act, from + size)
+    end
     local hash = unique and string.byte(act) == 35 and string.sub(act, 2, 23) -- after '#'
     if hash then act = string.sub(act, 24) end
     local verb, delay_ms, class_, value = act, '0', '', ''
@@ -114,6 +119,7 @@ local function settle(q)
         place, time = moves[verb](q, id, delay_ms, class_)
       end
       if hash and place ~= 'delayed' and place ~= 'waiting' then fields[#fields + 1], owners[#owners + 1] = hash, id end
+      if extra or results and q.heard then q.settled[#q.settled + 1] = {id = id, token = shown, place = place, time = time, extra = extra} end
       if entry then note_settled(entry, id, held[j], shown, verb, value, place, time) end
     end
   end

@@ -15,7 +15,8 @@ local function short()
   local fresh = call('EXISTS', waiting, gaps, cancels, delayed, tries) == 0
   if not fresh and call('EXISTS', waiting, gaps, cancels) > 0 then return end
   local first = not fresh and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
-  local m = call('HMGET', meta, 'paused', 'limit', 'log', 'fence', 'claimed', 'completed')
+  local m = call('HMGET', meta, 'paused', 'limit', 'log', 'fence', 'claimed', 'completed', 'ends')
+  if m[7] and tonumber(m[7]) > ms then return end
   if m[1] or m[2] or first and tonumber(first) <= ms - 100 then return end
   if id then
     body = call('HGET', jobs, id)

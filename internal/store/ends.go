@@ -1,0 +1,69 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// End says that a job has ended. It is an entry of the stream ends: see announce in
+// lua/prelude.lua.
+type End struct {
+	Queue, ID string
+	State     State     // completed, dead or cancelled
+	At        time.Time // by Redis's clock
+}
+
+// EndsFrom returns the position in a stream of ends before all entries from t on.
+func EndsFrom(t time.Time) string {
+	return fmt.Sprintf("%d-%d", max(t.UnixMilli()-1, 0), int64(math.MaxInt64))
+}
+
+// ReadEnds returns the ends after a position in each queue, and advances the positions. If there
+// are none, it holds a connection and waits for them.
+func (c *Store) ReadEnds(ctx context.Context, positions map[string]string, wait time.Duration) ([]End, error) {
+	var keys, after []string
+	queues := map[string]string{}
+	for queue, position := range positions {
+		key := c.Keys.Of(queue, "ends")
+		keys, after, queues[key] = append(keys, key), append(after, position), queue
+	}
+	streams, err := c.Redis.XRead(checking(ctx), &redis.XReadArgs{Streams: append(keys, after...), Count: 1000, Block: wait}).Result()
+	if err != nil && !IsNil(err) {
+		return nil, Wrap("read ended jobs", "", "", c.ExplainRefusal(err, "xread"))
+	}
+	var ends []End
+	for _, s := range streams {
+		for _, m := range s.Messages {
+			ms, _, _ := strings.Cut(m.ID, "-")
+			id, _ := m.Values["id"].(string)
+			state, _ := m.Values["state"].(string)
+			ends = append(ends, End{queues[s.Stream], id, State(state), time.UnixMilli(ParseInt(ms)).UTC()})
+			positions[queues[s.Stream]] = m.ID
+		}
+	}
+	return ends, nil
+}
+
+// listenFor is how long one Listen lasts.
+const listenFor = time.Minute
+
+// Listen makes a queue announce the end of every job for the next minute.
+func (c *Store) Listen(ctx context.Context, queue string) error {
+	now, err := c.ask(ctx)
+	if err == nil {
+		err = c.Redis.HSet(ctx, c.Keys.Of(queue, "meta"), "ends", now.Add(listenFor).UnixMilli()).Err()
+	}
+	return Wrap("listen", queue, "", err)
+}
+
+// Unlisten undoes Listen if no sweeper will, because the queue does not exist.
+func (c *Store) Unlisten(ctx context.Context, queue string) {
+	if known, err := c.Redis.SIsMember(ctx, c.Keys.Shared("queues"), queue).Result(); err == nil && !known {
+		c.Redis.HDel(ctx, c.Keys.Of(queue, "meta"), "ends")
+	}
+}

@@ -1,0 +1,221 @@
+package store
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Three hashes have the output of jobs, by id:
+//
+//	results   <enqueued ms> <result>
+//	progress  <token> <ms of the last report> [<percent> <text>]
+//	lines     <enqueued ms> <fence> <lines of this attempt>, then each log line: a newline and a JSON string
+//
+// Older releases delete a job and leave its output. So each value names its job or attempt, and
+// readers ignore the values of others. lua/trim.lua deletes them.
+
+// Limits of a job's output.
+const (
+	MaxResult   = 64 << 10 // bytes
+	MaxLogLines = 20       // the last ones are kept
+	MaxLogLine  = 1 << 10  // bytes of a log line or a progress text; the rest is cut
+)
+
+// Progress says how far an attempt has come.
+type Progress struct {
+	Percent float64 // 0 to 100
+	Text    string
+}
+
+// output has the result, progress and log of one attempt. Most attempts have none.
+type output struct {
+	mu       sync.Mutex
+	result   []byte
+	progress *Progress
+	log      []string // the last lines
+	logged   int      // counts all lines
+	changes  int      // counts the calls of Progress and Log
+	sent     Report   // the last one that Redis has answered
+	reported bool     // Redis may have progress of this attempt
+}
+
+// change calls f with the locked output. It does nothing for an Info without a claim.
+func (i *Info) change(f func(*output)) {
+	if i.claim == nil {
+		return
+	}
+	if i.claim.output.Load() == nil {
+		i.claim.output.CompareAndSwap(nil, new(output))
+	}
+	o := i.claim.output.Load()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	f(o)
+}
+
+// Progress reports how far the attempt has come, as a fraction from 0 to 1 and a text. It
+// returns at once: the node sends the latest report once a second.
+func (i *Info) Progress(fraction float64, text string) {
+	p := &Progress{percent(fraction * 100), cut(text, MaxLogLine)}
+	i.change(func(o *output) { o.progress, o.changes, o.reported = p, o.changes+1, true })
+}
+
+// Log adds a line to the log of the job, which keeps the last 20 lines. It returns at once.
+func (i *Info) Log(line string) {
+	line = cut(line, MaxLogLine)
+	i.change(func(o *output) {
+		o.log = append(last(o.log, MaxLogLines-1), line)
+		o.logged, o.changes, o.reported = o.logged+1, o.changes+1, true
+	})
+}
+
+// Result sets the result of the job: v as JSON, or a []byte as it is. It is stored if this
+// attempt completes a job that has Await or a Retention.
+//
+// Return its error from the handler. If v cannot be encoded or is over 64 KiB, the job is then
+// dead at once, since another attempt would fail in the same way.
+func (i *Info) Result(v any) (err error) {
+	raw, ok := v.([]byte)
+	if !ok {
+		if raw, err = json.Marshal(v); err != nil {
+			return Discard(fmt.Errorf("result cannot be encoded: %w", err))
+		}
+	}
+	if err := i.setResult(raw); err != nil {
+		return Discard(err)
+	}
+	return nil
+}
+
+// SetResult sets the bytes that a completion of this attempt stores. ErrTooLarge: they are
+// over MaxResult.
+func (c *Claim) SetResult(raw []byte) error { return c.setResult(raw) }
+
+func (i *Info) setResult(raw []byte) error {
+	if len(raw) > MaxResult {
+		return fmt.Errorf("result is over the limit of %d KiB: store it elsewhere and return its key%w", MaxResult>>10, silent{ErrTooLarge})
+	}
+	i.change(func(o *output) { o.result = slices.Clone(raw) })
+	return nil
+}
+
+// KeepsResult reports whether a result would be stored: the job has Await or a Retention.
+func (i *Info) KeepsResult() bool { return i.claim != nil && i.claim.header.Retention > 0 }
+
+// MarkReported makes the end of this attempt delete its progress. Call it if somebody else may
+// have sent a Report with its token.
+func (c *Claim) MarkReported() { c.change(func(o *output) { o.reported = true }) }
+
+// OutputOf returns the result, the last progress and the log that the handler of c has given.
+func OutputOf(c *Claim) (result []byte, p *Progress, log []string) {
+	c.change(func(o *output) { result, p, log = o.result, o.progress, slices.Clone(o.log) })
+	return result, p, log
+}
+
+// outputSize returns about how many bytes of output a Result has for Redis, or 0 if it has none.
+func (s *Result) outputSize() (n int) {
+	if s.claim.output.Load() == nil {
+		return 0
+	}
+	s.claim.change(func(o *output) {
+		if n = len(s.value(o)); o.reported {
+			n += 1 + len(o.unsent())*MaxLogLine
+		}
+	})
+	return n
+}
+
+// value returns the result that Redis must store.
+func (s *Result) value(o *output) []byte {
+	if s.Verb == OutcomeComplete && s.claim.KeepsResult() {
+		return o.result
+	}
+	return nil
+}
+
+// unsent returns the log lines that Redis has not confirmed.
+func (o *output) unsent() []string { return last(o.log, o.logged-o.sent.logged) }
+
+// hasExtra reports whether the exchange needs the keys of the output for this Result.
+func (s *Result) hasExtra() bool { return s.claim.header.Await || s.outputSize() > 0 }
+
+// extra encodes the output for the exchange script. See ARGV in lua/exchange/start.lua.
+func (s *Result) extra() (text string) {
+	if s.claim.header.Await {
+		text = "e"
+	}
+	s.claim.change(func(o *output) {
+		if o.reported {
+			text += "p"
+		}
+		text = fmt.Sprintf("%s %d %d%s\t%s", text, s.claim.header.Enqueued, o.logged, encodeLog(o.unsent()), s.value(o))
+	})
+	return "+" + strconv.Itoa(len(text)) + " " + text
+}
+
+func last(lines []string, n int) []string { return lines[max(len(lines)-n, 0):] }
+
+func encodeLog(lines []string) string {
+	var b []byte
+	for _, line := range last(lines, MaxLogLines) {
+		quoted, _ := json.Marshal(cut(line, MaxLogLine)) // cannot fail for a string
+		b = append(append(b, '\n'), quoted...)
+	}
+	return string(b)
+}
+
+// percent limits p to 0..100 and rounds it to four decimals.
+func percent(p float64) float64 {
+	if p > 0 { // not NaN
+		return float64(int(min(p, 100)*1e4+0.5)) / 1e4
+	}
+	return 0
+}
+
+// own returns the rest of a value of results or lines, if it belongs to this job.
+func (h Header) own(value string) (string, bool) {
+	return strings.CutPrefix(value, strconv.FormatInt(h.Enqueued, 10)+" ")
+}
+
+// ParseResult returns the result in a value of results, or nil if it is that of another job.
+func (h Header) ParseResult(value string) []byte {
+	if result, ok := h.own(value); ok {
+		return []byte(result)
+	}
+	return nil
+}
+
+// ParseLog returns the log in a value of lines, or nil if it is that of another job.
+func (h Header) ParseLog(value string) (log []string) {
+	rest, ok := h.own(value)
+	if !ok {
+		return nil
+	}
+	for _, quoted := range strings.Split(rest, "\n")[1:] {
+		var line string
+		if json.Unmarshal([]byte(quoted), &line) == nil {
+			log = append(log, line)
+		}
+	}
+	return log
+}
+
+// ParseProgress reads a value of progress. at is zero if the value is not that of this token,
+// and p is nil if no report had a progress.
+func ParseProgress(value, token string) (p *Progress, at time.Time) {
+	rest, ok := strings.CutPrefix(value, token+" ")
+	if !ok {
+		return nil, at
+	}
+	ms, rest, _ := strings.Cut(rest, " ")
+	number, text, _ := strings.Cut(rest, " ")
+	if n, err := strconv.ParseFloat(number, 64); err == nil {
+		p = &Progress{percent(n), text}
+	}
+	return p, time.UnixMilli(ParseInt(ms))
+}

@@ -1,0 +1,85 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Report is the news of a running attempt.
+type Report struct {
+	ID, Token string
+	Progress  *Progress // nil keeps the last one
+	Log       []string  // lines to add
+
+	logged, changes int // as in output; 0 for a report that does not come from a Claim
+}
+
+// reportBatch is how many reports one call of the script takes.
+const reportBatch = 100
+
+// Report stores progress and log lines, and notes the time for each token. It works on a full
+// Redis. It returns AckSettled if the token holds its job, AckCancelled if the job is also marked
+// to be cancelled, and AckStale if nothing was stored.
+func (c *Store) Report(ctx context.Context, queue string, reports []Report) ([]Ack, error) {
+	var acks []Ack
+	for rest := reports; len(rest) > 0; rest = reports[len(acks):] {
+		var args []any
+		for _, r := range rest[:min(len(rest), reportBatch)] {
+			progress := ""
+			if p := r.Progress; p != nil {
+				progress = fmt.Sprintf("%g %s", percent(p.Percent), cut(p.Text, MaxLogLine))
+			}
+			args = append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log))
+		}
+		reply, err := c.Run(ctx, ReportScript, queue, args...)
+		if n := len(reply.Str(2)); err == nil && (n == 0 || n > len(rest)) {
+			err = fmt.Errorf("%w: reply not understood", ErrUnknown)
+		}
+		if err != nil {
+			return nil, Wrap("report", queue, "", err)
+		}
+		acks = append(acks, []Ack(reply.Str(2))...)
+	}
+	return acks, nil
+}
+
+// ReportClaims sends the new progress and log lines of these attempts, if there are any. After
+// an error the next call sends them again, and Redis adds no line twice.
+func (c *Store) ReportClaims(ctx context.Context, queue string, claims []*Claim) error {
+	var reports []Report
+	var from []*Claim
+	for _, claim := range claims {
+		if claim.output.Load() == nil {
+			continue
+		}
+		claim.change(func(o *output) {
+			if o.changes != o.sent.changes {
+				reports = append(reports, Report{claim.ID, claim.token, o.progress, slices.Clone(o.unsent()), o.logged, o.changes})
+				from = append(from, claim)
+			}
+		})
+	}
+	if _, err := c.Report(ctx, queue, reports); err != nil {
+		return err
+	}
+	for i, claim := range from {
+		claim.change(func(o *output) { o.sent = reports[i] })
+	}
+	return nil
+}
+
+// SinceReport returns the age of the last Report with this token, by Redis's clock. ok is false
+// if there is none.
+func (c *Store) SinceReport(ctx context.Context, queue, id, token string) (age time.Duration, ok bool, err error) {
+	pipe := c.Redis.Pipeline()
+	value, now := pipe.HGet(ctx, c.Keys.Of(queue, "progress"), id), pipe.Time(ctx)
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return 0, false, Wrap("read progress", queue, id, err)
+	}
+	if _, at := ParseProgress(value.Val(), token); !at.IsZero() {
+		return max(now.Val().Sub(at), 0), true, nil
+	}
+	return 0, false, nil
+}

@@ -1,0 +1,185 @@
+package queue
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const (
+	pollEnds = 5 * time.Second // between two reads of a job that somebody waits for
+	// readEndsFor bounds a blocking read, which cannot be interrupted. Close and the first
+	// listener of another queue wait for its end.
+	readEndsFor = 200 * time.Millisecond
+	feedLingers = 10 * time.Second // a queue without listeners is still read with the others
+	maxUnread   = 20_000           // ends of one listener
+)
+
+// endReader passes the ends of jobs to all listeners of a client. It uses one goroutine and one
+// connection for all queues, and only while somebody listens.
+type endReader struct {
+	poll time.Duration // pollEnds, except in tests
+
+	mu    sync.Mutex
+	feeds map[string]*feed // by queue; nil while the goroutine does not run
+	err   error            // of the last read
+}
+
+// feed is the stream of one queue.
+type feed struct {
+	position  string
+	listeners map[string]map[*listener]bool // by job id
+	left      time.Time                     // when a listener last left
+}
+
+// listener waits for the end of one job, or of all jobs of a queue if id is empty.
+type listener struct {
+	queue, id string
+	since     time.Time     // by Redis's clock
+	notified  chan struct{} // one slot
+	unread    []*End        // only without an id; under endReader.mu
+}
+
+func (l *listener) notify() {
+	select {
+	case l.notified <- struct{}{}:
+	default:
+	}
+}
+
+// listen returns a listener for the ends from now on. The caller must remove it.
+func (c *Client) listen(ctx context.Context, queue, id string) (*listener, error) {
+	now, err := c.store.Now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c.gate.RLock()
+	defer c.gate.RUnlock()
+	select {
+	case <-c.closed:
+		return nil, store.Wrap("wait", queue, id, ErrClosed)
+	default:
+	}
+	r := &c.ends
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.feeds == nil {
+		r.feeds, r.err = map[string]*feed{}, nil
+		c.running.Go(c.readEnds)
+	}
+	f := r.feeds[queue]
+	if f == nil {
+		f = &feed{position: store.EndsFrom(now), listeners: map[string]map[*listener]bool{}}
+		r.feeds[queue] = f
+	}
+	if f.listeners[id] == nil {
+		f.listeners[id] = map[*listener]bool{}
+	}
+	l := &listener{queue: queue, id: id, since: now.Truncate(time.Millisecond), notified: make(chan struct{}, 1)}
+	f.listeners[id][l] = true
+	return l, nil
+}
+
+func (r *endReader) remove(l *listener) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := r.feeds[l.queue]
+	f.left = time.Now()
+	if delete(f.listeners[l.id], l); len(f.listeners[l.id]) == 0 {
+		delete(f.listeners, l.id)
+	}
+}
+
+// readEnds runs until nobody listens or the client is closed.
+func (c *Client) readEnds() {
+	for positions := c.ends.positions(); positions != nil; positions = c.ends.positions() {
+		ctx, cancel := context.WithTimeout(context.Background(), tryTimeout)
+		ends, err := c.store.ReadEnds(ctx, positions, readEndsFor)
+		cancel()
+		c.ends.deliver(ends, positions, err)
+		if err != nil {
+			select {
+			case <-c.closed:
+			case <-time.After(time.Second):
+			}
+		}
+		select {
+		case <-c.closed:
+			return
+		default:
+		}
+	}
+}
+
+// positions returns where to read in each queue. After nil the goroutine must end.
+func (r *endReader) positions() map[string]string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	positions, wanted := map[string]string{}, false
+	for queue, f := range r.feeds {
+		if len(f.listeners) == 0 && time.Since(f.left) > feedLingers {
+			delete(r.feeds, queue)
+			continue
+		}
+		positions[queue], wanted = f.position, wanted || len(f.listeners) > 0
+	}
+	if !wanted {
+		r.feeds = nil
+		return nil
+	}
+	return positions
+}
+
+// deliver passes on the outcome of a read. When an outage begins or ends, it notifies all
+// listeners: Redis may have lost jobs or entries.
+func (r *endReader) deliver(ends []End, positions map[string]string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if (err == nil) != (r.err == nil) {
+		for _, f := range r.feeds {
+			for _, listeners := range f.listeners {
+				for l := range listeners {
+					l.notify()
+				}
+			}
+		}
+	}
+	r.err = err
+	for queue, position := range positions {
+		r.feeds[queue].position = position
+	}
+	for i, e := range ends {
+		listeners := r.feeds[e.Queue].listeners
+		for l := range listeners[e.ID] {
+			l.notify()
+		}
+		for l := range listeners[""] {
+			if len(l.unread) <= maxUnread && !e.At.Before(l.since) {
+				l.unread = append(l.unread, &ends[i])
+				l.notify()
+			}
+		}
+	}
+}
+
+// next takes the oldest unread end of l, or returns nil. behind says that ends were dropped.
+func (r *endReader) next(l *listener) (e *End, behind bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := len(l.unread); n == 0 || n > maxUnread {
+		return nil, n > 0
+	}
+	if e, l.unread = l.unread[0], l.unread[1:]; len(l.unread) > 0 {
+		l.notify()
+	}
+	return e, false
+}
+
+// failure returns the error of the last read.
+func (r *endReader) failure() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.err
+}
