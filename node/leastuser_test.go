@@ -92,7 +92,10 @@ func (l *leastLife) produces() {
 	ctx := l.t.Context()
 	l.ok(l.client.Store().KeepLog(ctx, queue.DefaultQueue, true))
 	l.doMany(10, work{}, queue.JobOptions{Retention: time.Minute})
-	l.do(work{}, queue.JobOptions{Delay: 200 * time.Millisecond})
+	awaited := l.do(work{}, queue.JobOptions{Delay: 200 * time.Millisecond, Await: true})
+	_, err := queue.Await[any](ctx, l.client, awaited)
+	l.ok(err)
+	l.ok(l.client.Store().CheckStreams(ctx)) // Await reads no stream if the job has ended before
 	fails := l.do(work{Fail: 9}, queue.JobOptions{MaxAttempts: 1})
 	eventually(l.t, patience, "all but one are done", func() bool {
 		return l.completed() == 11 && l.job(fails).State == queue.Dead

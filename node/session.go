@@ -204,6 +204,7 @@ func (s *session) run(ctx, life context.Context) error {
 	for _, l := range s.loops {
 		looping.Go(func() { l.start(loops, l.name == s.node.cfg.Stuck) })
 	}
+	looping.Go(func() { s.reportLoop(loops) })
 	sweeping, stopSweeper := context.WithCancel(hard)
 	swept := make(chan struct{})
 	go func() {

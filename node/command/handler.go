@@ -17,6 +17,8 @@
 //	                         a process that was replaced
 //	KELPIE_JOB_ENQUEUED_AT   RFC 3339, UTC
 //	KELPIE_JOB_TIMEOUT_MS    of this attempt
+//	KELPIE_RESULT            a file for the result of the job, up to 64 KiB; read after exit 0
+//	KELPIE_PROGRESS          a named pipe for lines such as {"percent":40,"text":"page 4","log":"no title"}
 //
 // # Results
 //
@@ -74,6 +76,7 @@ type Handler struct {
 
 	logger    *slog.Logger // behind log; may be nil
 	logOutput atomic.Bool
+	noFiles   atomic.Bool // the last program got no report files
 }
 
 // New returns a Handler. It looks the program up and starts nothing. The error
@@ -101,7 +104,12 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
-	p, err := h.start(job)
+	files, err := openReportFiles(&job.Info)
+	if warned := h.noFiles.Swap(err != nil); err != nil && !warned {
+		h.log.Warn().Err(err).Msg("results and progress of programs are dropped: set TMPDIR to a writable folder")
+	}
+	defer files.close()
+	p, err := h.start(job, files)
 	if err != nil {
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), err)
 	}
@@ -112,6 +120,7 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	err = p.outcome(cause)
 	if err == nil {
 		h.logSuccess(&job.Info, &p.output)
+		err = files.takeResult(&job.Info)
 	}
 	return err
 }
@@ -149,12 +158,12 @@ func inherited(env []string) []string {
 	})
 }
 
-func (h *Handler) environment(j queue.Info) []string {
+func (h *Handler) environment(j queue.Info, files *reportFiles) []string {
 	return append(slices.Clip(h.env), // Clip makes append copy, since jobs share h.env
 		"KELPIE_JOB_ID="+j.ID, "KELPIE_JOB_KIND="+j.Kind, "KELPIE_JOB_QUEUE="+j.Queue,
 		"KELPIE_JOB_ATTEMPT="+strconv.Itoa(j.Attempt), "KELPIE_JOB_MAX_ATTEMPTS="+strconv.Itoa(j.MaxAttempts),
 		"KELPIE_JOB_FENCE="+strconv.FormatInt(j.Fence, 10), "KELPIE_JOB_ENQUEUED_AT="+j.EnqueuedAt.UTC().Format(time.RFC3339Nano),
-		"KELPIE_JOB_TIMEOUT_MS="+strconv.FormatInt(j.Timeout.Milliseconds(), 10))
+		"KELPIE_JOB_TIMEOUT_MS="+strconv.FormatInt(j.Timeout.Milliseconds(), 10), "KELPIE_RESULT="+files.result, "KELPIE_PROGRESS="+files.progress)
 }
 
 // Options say which program runs and how. Only Program is required.

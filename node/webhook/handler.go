@@ -237,7 +237,11 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 	}
 	enough := time.AfterFunc(h.bodyTimeout, cancel)
 	defer enough.Stop()
-	got.excerpt = readExcerpt(resp)
+	if got.status/100 == 2 && job.KeepsResult() {
+		takeResult(job, resp.Body)
+	} else {
+		got.excerpt = readExcerpt(resp)
+	}
 	return got, nil
 }
 

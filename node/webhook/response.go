@@ -1,8 +1,10 @@
 package webhook
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -187,6 +189,20 @@ func readExcerpt(a *http.Response) string {
 		return strings.TrimSpace(text)
 	}
 	return clip(text, excerptBytes) + " ... (cut at 1 KB)"
+}
+
+// takeResult makes a JSON body the result of the job. The webhook is delivered whatever the body
+// is, so a fault goes only to the job's log.
+func takeResult(job *queue.Info, body io.Reader) {
+	result, err := io.ReadAll(io.LimitReader(body, queue.MaxResult+1))
+	switch text := bytes.TrimPrefix(result, []byte("\ufeff")); {
+	case err != nil:
+		job.Log("no result: the body of the answer did not arrive completely")
+	case len(result) > queue.MaxResult:
+		job.Log("no result: the body of the answer is over 64 KiB")
+	case json.Valid(text):
+		_ = job.Result(text) // it is small enough
+	}
 }
 
 // size says how long an answer is: as declared, or else as far as it was read.

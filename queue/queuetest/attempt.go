@@ -2,6 +2,7 @@ package queuetest
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -43,6 +44,19 @@ func (s *Space) wakeAttempts() {
 	defer s.mu.Unlock()
 	for a := range s.attempts {
 		notify(a.wake)
+	}
+}
+
+// sendReports stores progress and log of the running attempts, so that the next command of the
+// code under test sees them.
+func (s *Space) sendReports() {
+	s.reporting.Lock()
+	defer s.reporting.Unlock()
+	s.mu.Lock()
+	running := slices.Collect(maps.Keys(s.attempts))
+	s.mu.Unlock()
+	for _, a := range running {
+		_ = s.jobs.Store().ReportClaims(context.Background(), a.claim.Queue, []*queue.Claim{a.claim}) // fails only after close
 	}
 }
 

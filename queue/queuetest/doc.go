@@ -23,6 +23,12 @@
 // Outage moves the clock as if no node ran, to test the policy for missed ticks. If Options.Now
 // moves the clock, ticks fire at the next Work, Drain or Advance, and may be missed by then.
 //
+// # Results and progress
+//
+// An Outcome has the result, progress and log of its attempt. Client.Job shows the progress of
+// a running handler at once. queue.Await returns after Work or Drain has run the job, so code that
+// enqueues and waits needs its own goroutine.
+//
 // # The clock
 //
 // The clock is frozen at New, and only Advance moves it. Set Options.Now to follow another

@@ -40,6 +40,8 @@ type Space struct {
 	picking sync.Mutex // held while searching for a job to claim
 	sending sync.Mutex // held during a fetch: a session may have at most two in flight per queue
 
+	reporting sync.Mutex // keeps reports in their order
+
 	mu       sync.Mutex
 	now      func() time.Time
 	ahead    time.Duration // the sum of all calls of Advance
@@ -111,6 +113,9 @@ type wire struct {
 
 func (w wire) Write(p []byte) (int, error) {
 	w.s.tick()
+	if w.external {
+		w.s.sendReports()
+	}
 	return w.Conn.Write(p)
 }
 

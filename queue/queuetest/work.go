@@ -24,6 +24,11 @@ type Outcome struct {
 	State queue.State
 	Delay time.Duration // until the next run if State is Delayed; whole milliseconds
 	Err   error         // what the handler returned; a *queue.PanicError if it panicked
+
+	// What the handler gave to Result, Progress (the last call) and Log, even if the job keeps none of it.
+	Result   []byte
+	Progress *queue.JobProgress
+	Log      []string
 }
 
 // String describes the outcome for test messages.
@@ -194,6 +199,7 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 		return nil, err
 	}
 	o := &Outcome{Info: c.Info, Ended: result.Verb, Err: returned}
+	o.Result, o.Progress, o.Log = store.OutputOf(c)
 	switch x.Verdicts[0] {
 	case store.AckSettled:
 		o.State = result.Verb.State()

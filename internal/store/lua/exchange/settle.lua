@@ -86,11 +86,11 @@ local function settle(q)
   for j = 1, #ids do
     local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
     local extra
-    if results and string.byte(act) == 43 then -- '+'
+    if results and string.byte(act, 1) == 43 then -- '+'
       local size, from = match(act, '^.(%d+) ()')
       extra, act = string.sub(act, from, from + size - 1), string.sub(act, from + size)
     end
-    local hash = unique and string.byte(act) == 35 and string.sub(act, 2, 23) -- after '#'
+    local hash = unique and string.byte(act, 1) == 35 and string.sub(act, 2, 23) -- after '#'
     if hash then act = string.sub(act, 24) end
     local verb, delay_ms, class_, value = act, '0', '', ''
     if #act > 1 then verb, delay_ms, class_, value = match(act, '^(%a) (%d+) (%S*) (.*)$') end

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const reportEvery = time.Second
+
+// reportLoop sends the progress and log lines of running handlers until ctx ends. A queue
+// without news costs no call. The last lines of an attempt travel with its result.
+func (s *session) reportLoop(ctx context.Context) {
+	for sleep(ctx, reportEvery) {
+		for _, f := range s.fetchers {
+			s.sendReports(ctx, f.queue, f.jobs.attempts.all())
+		}
+	}
+}
+
+func (s *session) sendReports(ctx context.Context, name string, running []*attempt) {
+	if len(running) == 0 {
+		return
+	}
+	claims := make([]*queue.Claim, len(running))
+	for i, a := range running {
+		claims[i] = a.claim
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := s.node.redis.data.Store().ReportClaims(ctx, name, claims); err != nil && !isOwn(err) {
+		s.node.redis.warn("report progress", err)
+	}
+}
