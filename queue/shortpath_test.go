@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -68,7 +69,8 @@ func (w *twin) fetch(x store.Fetch, ends []error, twice, poll bool) any {
 	}
 	r.Claims = nil
 	slices.Sort(r.Cancel)
-	return fmt.Sprintf("%+v %+v", *r, claims)
+	exported, err := json.Marshal(claims) // without pointers
+	return fmt.Sprintf("%+v %s %v", *r, exported, err)
 }
 
 // drawCall draws a call. Most are simple, so that short paths are frequent.
