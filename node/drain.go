@@ -150,7 +150,7 @@ func (n *Node) logUnreturned(e *HandBackError) {
 // handBack returns the jobs that still run to their queues, and waits until all fetchers have
 // said goodbye. It returns what Redis did not take in time, or nil.
 func (s *session) handBack(fetching *sync.WaitGroup, stopHard func()) *HandBackError {
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		f.jobs.releaseAll()
 	}
 	s.enter(phaseHandBack)
@@ -209,7 +209,7 @@ func (s *session) redisAnswers() bool {
 
 // allResultsSent reports that no result waits to be sent.
 func (s *session) allResultsSent() bool {
-	return !slices.ContainsFunc(s.fetchers, func(f *fetcher) bool { return f.jobs.pending() > 0 })
+	return !slices.ContainsFunc(s.allFetchers(), func(f *fetcher) bool { return f.jobs.pending() > 0 })
 }
 
 // hopeless reports whether to stop waiting for Redis to take the jobs back.
@@ -223,7 +223,7 @@ func (s *session) unreturnedJobs() *HandBackError {
 		return nil // other nodes have its jobs
 	}
 	left := &HandBackError{}
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		f.jobs.mu.Lock()
 		for _, r := range f.jobs.results {
 			left.Jobs = append(left.Jobs, Unreturned{Queue: f.queue, ID: r.Claim().ID, Ended: r.Verb != store.OutcomeRelease})
@@ -276,11 +276,12 @@ func (s *session) applyDrain(drain bool) (news bool) {
 // draining reports that the node takes no more jobs: it stops, or was told to drain.
 func (s *session) draining() bool { return s.phase() != phaseLive || s.node.pool.paused.Load() }
 
-// activeJobs counts the handlers that run. If the node was told to drain, it also counts slots
+// activeJobs counts handlers and leases. If the node was told to drain, it also counts slots
 // that are reserved by a request: an operator restarts the node when this is 0.
 func (s *session) activeJobs() int {
+	_, leased := s.pulled()
 	if s.node.pool.paused.Load() {
-		return s.node.pool.active()
+		return s.node.pool.active() + leased
 	}
-	return s.node.pool.running()
+	return s.node.pool.running() + leased
 }

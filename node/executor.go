@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +23,7 @@ type executor struct {
 	attempts attempts
 	starts   startBarrier
 	meters   map[string]*meters // by kind, as metrics call it; only the fetcher's goroutine uses it
+	pulled   pulledKinds
 	log      zerolog.Logger
 
 	changed chan struct{} // one slot: there is a result or a free slot, or the session has another phase
@@ -47,6 +47,11 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 	}
 	h := node.handlers[c.Kind]
 	if h == nil && c.Broken() == nil {
+		if x.pulled.has(node.redis.data.Store(), c) {
+			x.add(c.Released())
+			x.releaseSlot(c)
+			return
+		}
 		node.metrics.unserved(c)
 		node.limiter.Do("unserved in "+x.slots.queue, func() {
 			x.log.Warn().Str("job", c.ID).Str("kind", c.Kind).Msg("no handler for this kind here, put aside")
@@ -55,19 +60,23 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 		x.releaseSlot(c)
 		return
 	}
-	m := x.metersOf(c)
-	a := newAttempt(c, m, now)
-	x.attempts.add(a, now)
+	a := newAttempt(c, x.metersOf(c), now)
+	x.begin(a, at)
+	x.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Msg("started")
+	x.starts.expect()
+	x.session.workers.run(task{x, a, h})
+}
+
+// begin adds an attempt to those that run.
+func (x *executor) begin(a *attempt, at time.Time) {
+	x.attempts.add(a, a.began)
 	if x.session.leaseUncertain.Load() { // since a moment ago: this attempt was not yet in the list of those to cancel
 		a.cancel(queue.ErrSessionLost)
 	}
 	if x.session.handlersCtx.Err() != nil { // the same
 		a.cancel(context.Cause(x.session.handlersCtx))
 	}
-	m.started(c, at)
-	x.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Msg("started")
-	x.starts.expect()
-	x.session.workers.run(task{x, a, h})
+	a.meters.started(a.claim, at)
 }
 
 // metersOf returns the meters of a claim's kind.
@@ -109,23 +118,6 @@ func (x *executor) judge(a *attempt, err error) *store.Result {
 		result.Err = errors.New(errorLine(result.Err)) // for the log
 	}
 	return result
-}
-
-// maxErrorLine bounds the error in a line of the log, in bytes.
-const maxErrorLine = 500
-
-// errorLine returns the text of a handler's error, which may panic, as one line.
-func errorLine(err error) (line string) {
-	if err == nil {
-		return ""
-	}
-	defer func() {
-		if recover() != nil {
-			line = "an error whose text panics"
-		}
-	}()
-	line = queue.ErrorLine(err.Error())
-	return strings.ToValidUTF8(line[:min(len(line), maxErrorLine)], "")
 }
 
 // finishWithoutHandler decides the result of an attempt whose handler still runs. The
@@ -241,6 +233,7 @@ type attempt struct {
 	began           time.Time
 	ends            time.Time // the attempt's timeout
 	decided         atomic.Bool
+	leased          bool      // a pull worker runs the job
 	endSeen         time.Time // when the monitor first saw that the context had ended; only it uses this
 
 	// of attempts, under its lock
@@ -360,7 +353,7 @@ func (r *attempts) cancel(cause error) {
 // ended yet.
 func (r *attempts) cancelJob(id string, cause error) (running bool) {
 	for _, a := range r.all() {
-		if a.claim.ID == id {
+		if a.claim.ID == id && !a.leased { // a pull worker learns of it with its next heartbeat
 			running = running || a.cause() == nil
 			a.cancel(cause)
 		}

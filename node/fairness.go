@@ -154,7 +154,7 @@ func (p *pool) releaseKinds(s *queueSlots, r reservation, got, waiting []string)
 // jobs wait for the limit of their kind.
 func (p *pool) mayHaveJobs(s *queueSlots) bool {
 	for _, kind := range s.waitingKinds {
-		if k := p.kinds[kind]; k == nil || k.free() > 0 && p.hasTurn(s, k) {
+		if k := p.kinds[kind]; k != nil && k.free() > 0 && p.hasTurn(s, k) { // without a limit it is for pull workers
 			return true
 		}
 	}

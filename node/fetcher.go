@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -39,6 +40,7 @@ type fetcher struct {
 	failing      atomic.Bool  // the last request failed
 	restsUntil   atomic.Int64 // the queue had jobs and gave none; since the start of the session
 	goodbyeSent  atomic.Bool
+	puller       atomic.Pointer[puller] // nil until a pull worker asks for this queue
 
 	// only the loop uses these
 	schedule       schedule
@@ -57,9 +59,10 @@ type fetcher struct {
 type request struct {
 	exchange    store.Fetch
 	reservation reservation
-	isPoll      bool // it waits in Redis for a job
-	pipelined   bool // the loop does not wait for the reply
-	barrier     bool // sent after one of unknown outcome: once it is answered, no older one can act
+	offer       *pull.Offer // instead of a reservation: it claims for pull workers
+	isPoll      bool        // it waits in Redis for a job
+	pipelined   bool        // the loop does not wait for the reply
+	barrier     bool        // sent after one of unknown outcome: once it is answered, no older one can act
 	reply       *store.FetchReply
 	err         error
 }
@@ -69,7 +72,7 @@ func newFetcher(s *session, slots *queueSlots) *fetcher {
 	return &fetcher{
 		session: s, queue: slots.queue, slots: slots, log: log, watchdog: loopWatchdog{born: s.born}, schedule: newSchedule(),
 		replies: make(chan *request, maxInFlight+1), resent: map[*store.Result]bool{},
-		jobs: &executor{session: s, slots: slots, log: log, starts: newStartBarrier(), meters: map[string]*meters{}, changed: make(chan struct{}, 1)},
+		jobs: &executor{session: s, slots: slots, log: log, starts: newStartBarrier(), meters: map[string]*meters{}, pulled: pulledKinds{}, changed: make(chan struct{}, 1)},
 	}
 }
 
@@ -104,7 +107,7 @@ func (f *fetcher) wait(ctx context.Context) (reply *request, more bool) {
 			ended = nil // requests end with ctx: only their replies are awaited
 		} else {
 			now, state := time.Now(), f.state()
-			if wait = f.schedule.nextAttempt(now, state); wait <= 0 && len(f.replies) == 0 {
+			if wait = min(f.schedule.nextAttempt(now, state), f.puller.Load().due(now)); wait <= 0 && len(f.replies) == 0 {
 				return nil, true
 			}
 			wait = min(wait, f.poll(ctx, now, state))
@@ -151,12 +154,15 @@ func (f *fetcher) finished() bool {
 func (f *fetcher) state() fetchState {
 	running := f.jobs.attempts.len() // before the results: a job that ends now counts twice, not never
 	return fetchState{
-		phase: f.session.phase(), mayClaim: f.session.mayClaim(), remote: f.session.rtt.isRemote(), oneQueue: f.session.hasOneQueue(),
+		phase: f.session.phase(), mayClaim: f.session.mayClaim(), remote: f.session.rtt.isRemote(), oneQueue: f.session.hasOneQueue() && f.hasHandlers(),
 		inFlight: f.inFlight, polling: f.polling, results: f.jobs.pending(), urgent: f.jobs.urgent.Load(), running: running, woken: f.woken.Load(),
 		mustCheck: f.mustReconcile || f.reconcileDue.Load() || f.checkDue.Load(), limit: f.slots.limit(),
 		available: func() (int, bool, int) { return f.session.node.pool.available(f.slots) },
 	}
 }
+
+// hasHandlers is false for a queue that only pull workers ask for.
+func (f *fetcher) hasHandlers() bool { return f.slots.limit() > 0 }
 
 // buildRequest takes results and reserves slots. Of two requests in flight each takes half,
 // or the second one would have nothing to do.
@@ -169,8 +175,12 @@ func (f *fetcher) buildRequest() *request {
 	f.woken.Store(false)
 	r.exchange = store.Fetch{Settle: f.jobs.take(most), Bye: f.isGoodbye()}
 	if f.session.mayClaim() && !f.mustReconcile {
+		if r.offer = f.puller.Load().offer(); r.offer != nil {
+			r.exchange.Want, r.exchange.Kinds, r.exchange.Suspects = r.offer.Want, r.offer.Kinds, store.Room{Free: 1, All: 1}
+			return r
+		}
 		r.reservation = pool.reserve(f.slots, most)
-		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, r.reservation.limited()
+		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, f.jobs.pulled.exclude(r.reservation.limited())
 		if r.exchange.Want > 0 {
 			r.exchange.Suspects = pool.reserveSuspects()
 		}
@@ -211,7 +221,7 @@ func (f *fetcher) poll(ctx context.Context, now time.Time, state fetchState) tim
 		return longestWait
 	}
 	r := &request{isPoll: true, reservation: reserved,
-		exchange: store.Fetch{Want: reserved.slots, Kinds: reserved.limited(), Suspects: pool.reserveSuspects()}}
+		exchange: store.Fetch{Want: reserved.slots, Kinds: f.jobs.pulled.exclude(reserved.limited()), Suspects: pool.reserveSuspects()}}
 	f.polling = true
 	go func() {
 		ctx, cancel := context.WithTimeout(ctx, longestWait+callTimeout)
@@ -242,7 +252,10 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	}
 	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
 	node.metrics.exchanged(len(r.exchange.Settle), len(reply.Claims))
-	node.stalls.record(f.queue, reply.Backlog > 0 && !reply.Paused && !f.session.draining(), len(reply.Claims), f.schedule.answered)
+	if r.offer == nil && f.hasHandlers() {
+		waits := reply.Backlog > 0 && !reply.Paused && !f.jobs.pulled.hasAll(reply.Passed)
+		node.stalls.record(f.queue, waits && !f.session.draining(), len(reply.Claims), f.schedule.answered)
+	}
 	f.recordResults(r.exchange.Settle, reply.Verdicts)
 	switch {
 	case r.exchange.Bye, reply.Gone && f.goodbyeUnknown:
@@ -273,6 +286,10 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 
 // startJobs runs the claimed jobs and gives back the slots that were not filled.
 func (f *fetcher) startJobs(r *request) {
+	if r.offer != nil {
+		f.puller.Load().deliver(r.offer, r.reply)
+		return
+	}
 	pool, reply, now := f.session.node.pool, r.reply, time.Now()
 	pool.commitSuspects(r.exchange.Suspects, reply.Claims)
 	kinds := make([]string, 0, len(reply.Claims))
@@ -285,7 +302,7 @@ func (f *fetcher) startJobs(r *request) {
 		f.restsUntil.Store(int64(f.schedule.askAgainAt.Sub(f.session.born)))
 	}
 	gaveNone := r.exchange.Want > 0 && len(reply.Claims) == 0
-	hasBacklog := reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
+	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
 	pool.commit(f.slots, r.reservation, kinds, hasBacklog, reply.Passed)
 }
 
@@ -307,38 +324,16 @@ func (f *fetcher) recordResults(batch []*store.Result, verdicts []store.Ack) {
 			continue
 		}
 		f.jobs.metersOf(c).settled(s, verdicts[i])
-		switch verdicts[i] {
-		case store.AckStale:
-			f.log.Warn().Str("job", c.ID).Int64("fence", c.Fence).Stringer("outcome", s.Verb).
-				Msg("claim lost: another attempt has the job, or it has ended; this result does not count")
-		case store.AckCancelled:
-			f.log.Info().Str("job", c.ID).Str("kind", c.Kind).Msg("cancelled")
-		default:
-			f.logOutcome(s)
-		}
-	}
-}
-
-// logOutcome logs what a result that counts made of its job.
-func (f *fetcher) logOutcome(s *store.Result) {
-	switch c := s.Claim(); s.Verb {
-	case store.OutcomeComplete:
-		f.log.Debug().Str("job", c.ID).Str("kind", c.Kind).Msg("completed")
-	case store.OutcomeRetry:
-		f.log.Warn().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Dur("in_ms", s.Delay).
-			Str("error", errorLine(s.Err)).Msg("failed, runs again")
-	case store.OutcomeDead:
-		f.log.Error().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).
-			Str("error", errorLine(s.Err)).Msg("failed, dead")
-	case store.OutcomeExpire:
-		f.log.Warn().Str("job", c.ID).Str("kind", c.Kind).Msg("expired, cancelled without a start")
-	case store.OutcomeRelease, store.OutcomeSnooze:
-		f.log.Info().Str("job", c.ID).Str("kind", c.Kind).Stringer("outcome", s.Verb).Msg("handed back, no attempt spent")
+		logResult(&f.log, s, verdicts[i])
 	}
 }
 
 // applyFailure plans another try.
 func (f *fetcher) applyFailure(r *request) {
+	if r.offer != nil {
+		r.offer.Fail(r.err)
+		r.exchange.Suspects = store.Room{} // it was not of the pool
+	}
 	switch now := time.Now(); {
 	case r.isPoll && f.session.draining(): // this node has ended the poll
 		f.takeBack(r)
@@ -346,7 +341,7 @@ func (f *fetcher) applyFailure(r *request) {
 	case errors.Is(r.err, queue.ErrOvertaken):
 		f.log.Debug().Msg("a later request was faster, so Redis ignored this one; its content is sent again")
 		f.jobs.putBack(r.exchange.Settle)
-		f.session.node.pool.commit(f.slots, r.reservation, nil, r.exchange.Want > 0, nil)
+		f.session.node.pool.commit(f.slots, r.reservation, nil, r.reservation.slots > 0, nil)
 		f.session.node.pool.commitSuspects(r.exchange.Suspects, nil)
 		return
 	case r.isPoll:

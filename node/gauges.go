@@ -26,6 +26,8 @@ var (
 	buildInfo   = desc("build_info", "Always 1; the label is the version.", "version")
 	slots       = desc("workers", "Handlers that this node runs at most.")
 	active      = desc("active", "Handlers that run on this node.")
+	openPolls   = desc("pull_polls", "Polls of pull workers that wait for a job at this node.")
+	leases      = desc("pull_leases", "Jobs that pull workers have leased from this node.")
 	overrunning = desc("overrunning", "Handlers of this session that still run long after their context ended.")
 	oldestRun   = desc("oldest_running_seconds", "How long the oldest handler of this node has been running.")
 	unclaimed   = desc("unclaimed_seconds", "How long jobs wait in queues that are not paused without this node having claimed any; 0 while it claims, or nothing waits.")
@@ -57,7 +59,7 @@ var (
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
-		scheduleNum, ticks, tickOverdue, tickMissed,
+		openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
 		ch <- d
 	}
@@ -87,6 +89,9 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	}
 	s.gauge(redisUp, boolean(in.redisUp(now)))
 	s.gauge(active, float64(n.pool.running()))
+	_, leased := in.pulled()
+	s.gauge(openPolls, float64(in.pulls.board.Len()))
+	s.gauge(leases, float64(leased))
 	s.gauge(overrunning, float64(in.overrunning()))
 	s.gauge(oldestRun, in.oldest(now).Seconds())
 	s.gauge(unclaimed, n.stalls.unclaimed(now).Seconds())
@@ -191,7 +196,7 @@ func (m *metrics) terms() (in *session, all terms) {
 
 // overrunning counts handlers that ignore the end of their context.
 func (s *session) overrunning() (n int) {
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		for _, a := range f.jobs.attempts.all() {
 			if a.cause() != nil && a.decided.Load() {
 				n++
@@ -210,7 +215,7 @@ func (s *session) oldest(now time.Time) (age time.Duration) {
 }
 
 func (s *session) oldestAttempt() (oldest *attempt) {
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		for _, a := range f.jobs.attempts.all() {
 			if oldest == nil || a.began.Before(oldest.began) {
 				oldest = a

@@ -206,7 +206,7 @@ func (s *session) checkLease(now time.Time) {
 		return
 	}
 	s.log.Warn().Int("handlers", s.active()).Msg("no heartbeat answered for 2/3 of the lease: handlers cancelled, nothing claimed")
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		f.jobs.attempts.cancel(queue.ErrSessionLost)
 	}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -17,7 +18,7 @@ import (
 )
 
 // metrics are what /metrics shows; docs/metrics.md explains each. Labels are
-// bounded: queues and kinds are those of this node's configuration, any other
+// bounded: queues and kinds are those of this node's configuration and pull workers, any other
 // kind is "other", and all other labels come from fixed sets.
 type metrics struct {
 	n        *Node
@@ -36,11 +37,13 @@ type metrics struct {
 	calls    *prometheus.HistogramVec // round trips to Redis
 	failures *prometheus.CounterVec   // failed round trips
 	sessions prometheus.Counter
+	silent   prometheus.Counter // leases that expired
 
 	unknown unknownKinds
 
-	mu   sync.Mutex
-	past terms // of earlier sessions
+	mu     sync.Mutex
+	past   terms // of earlier sessions
+	pulled map[kindOf]*meters
 }
 
 var (
@@ -60,7 +63,7 @@ func newMetrics(n *Node) *metrics {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{Namespace: "kelpie", Name: name, Help: help, Buckets: batches})
 	}
 	m := &metrics{
-		n: n, registry: prometheus.NewRegistry(),
+		n: n, registry: prometheus.NewRegistry(), pulled: map[kindOf]*meters{},
 		attempts: counter("attempts_total", "Attempts that this node ended, by outcome.", "queue", "kind", "outcome"),
 		stale:    counter("stale_total", "Results of this node that were refused because another attempt had the job.", "queue"),
 		wait:     histogram("wait_seconds", "Time from due to the start of a first attempt, by Redis's clock.", seconds, "queue", "kind"),
@@ -72,10 +75,11 @@ func newMetrics(n *Node) *metrics {
 		claims:   batch("exchange_claimed", "Jobs claimed in one successful request to Redis."),
 		calls:    histogram("redis_call_seconds", "Round trips to Redis, by script; other calls have the label plain. Blocking calls are excluded.", trips, "call"),
 		failures: counter("redis_errors_total", "Calls to Redis that failed, by cause.", "cause"),
+		silent:   prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "pull_leases_expired_total", Help: "Jobs that this node took back because their pull worker was silent."}),
 		sessions: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "sessions_total", Help: "Sessions that this node began: one at the start, and one each time that its session was lost."}),
 	}
 	m.own = []prometheus.Collector{m.attempts, m.stale, m.wait, m.late, m.run, m.noKind, m.ignored, m.settles, m.claims,
-		m.calls, m.failures, m.sessions, &gauges{n}, &redisGauges{n}}
+		m.calls, m.failures, m.sessions, m.silent, &gauges{n}, &redisGauges{n}}
 	m.registry.MustRegister(m.own...)
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	for _, q := range n.cfg.Queues { // export zeros, or increase() would miss the first event
@@ -115,6 +119,23 @@ func (m *metrics) meters(queue, kind string) *meters {
 		m: m, queue: queue, kind: kind, wait: m.wait.WithLabelValues(queue, kind), run: m.run.WithLabelValues(queue, kind),
 		completed: m.attempts.WithLabelValues(queue, kind, completed),
 	}
+}
+
+// maxPulledMeters bounds the pairs of queue and kind that pull workers add to the labels.
+const maxPulledMeters = 200
+
+// pulledMeters returns the meters for a job of a pull worker.
+func (m *metrics) pulledMeters(c *queue.Claim) *meters {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	k := kindOf{c.Queue, cmp.Or(c.Kind, "other")}
+	if m.pulled[k] == nil && len(m.pulled) >= maxPulledMeters {
+		k = kindOf{"other", "other"}
+	}
+	if m.pulled[k] == nil {
+		m.pulled[k] = m.meters(k.queue, k.kind)
+	}
+	return m.pulled[k]
 }
 
 var completed = store.OutcomeComplete.String()

@@ -25,7 +25,7 @@ func (s *session) monitor(ctx context.Context, r *loopWatchdog) {
 		now := time.Now()
 		s.checkLease(now)
 		s.checkStalled(now)
-		for _, f := range s.fetchers {
+		for _, f := range s.allFetchers() {
 			f.jobs.attempts.setTimers(now)
 			f.jobs.checkOverruns(now)
 		}
@@ -189,7 +189,7 @@ func (s *session) stalledLoop(now time.Time) string {
 
 // stalledFetcher returns a stalled fetcher, or nil.
 func (s *session) stalledFetcher(now time.Time) *fetcher {
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		if f.watchdog.stalled(now) {
 			return f
 		}

@@ -43,6 +43,7 @@ type Node struct {
 	keyWords   []string               // gossip keys in use; after the start only Reload uses them
 	metrics    *metrics
 	stalls     stallDetector
+	leases     *leaseService
 	http       *api.Server
 	limiter    *logLimiter
 
@@ -70,6 +71,7 @@ func New(c Config) (*Node, error) {
 		first: newSessionID(c.Name), meta: cluster.Meta{Version: c.Version, RedisOK: true},
 	}
 	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
+	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls)}
 	n.appChanged = make(chan struct{}, 1)
 	n.metrics = newMetrics(n)
 	return n, nil
@@ -330,7 +332,7 @@ func (n *Node) ready() error {
 	if silent := in.lease.silentFor(time.Now()); silent > max(redisSilent, 2*n.cfg.Heartbeat) {
 		return fmt.Errorf("Redis is not reachable: no heartbeat was answered for %v", silent.Round(100*time.Millisecond))
 	}
-	if in.overrunning() >= n.pool.workers() { // only a returning handler or a restart helps
+	if workers := n.pool.workers(); workers > 0 && in.overrunning() >= workers { // only a returning handler or a restart helps
 		return errors.New("every worker is held by a handler that ignores its time-out")
 	}
 	return nil

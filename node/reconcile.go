@@ -79,7 +79,7 @@ func (s *session) checkReconnected() {
 // requestReconcile schedules a comparison of claims in every queue that gave this session
 // jobs.
 func (s *session) requestReconcile() {
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		if f.served.Load() {
 			f.reconcileDue.Store(true)
 			notify(f.jobs.changed)
@@ -93,9 +93,9 @@ func (s *session) requestReconcile() {
 func (s *session) reconcileLoop(ctx context.Context, w *loopWatchdog) {
 	for turn := 1; s.waitAndRestore(ctx, w, checkEvery); turn++ {
 		minute := turn%int(reconcileEvery/checkEvery) == 0
-		for i, f := range s.fetchers {
+		for i, f := range s.allFetchers() {
 			switch idle := !f.used.Swap(false); {
-			case idle && i == turn%len(s.fetchers), !idle && minute:
+			case idle && i == turn%len(s.allFetchers()), !idle && minute:
 				f.reconcileDue.Store(true)
 			case !idle && f.jobs.attempts.len() > 0:
 				f.checkDue.Store(true)
@@ -147,13 +147,14 @@ func (f *fetcher) reconcileIfDue(ctx context.Context, r *request) {
 func (f *fetcher) reconcile(ctx context.Context) {
 	call, cancel := context.WithTimeout(ctx, 2*f.session.callLimit())
 	defer cancel()
+	before := f.jobs.attempts.all() // a pull worker may settle its job during the call
 	held, err := f.session.store.Held(call, f.queue)
 	if err != nil {
 		f.reconcileFailed(err)
 		return
 	}
 	known := map[claimed]bool{}
-	for _, a := range f.jobs.attempts.all() {
+	for _, a := range before {
 		known[claimOf(a.claim)] = true
 		if held[a.claim.ID] != a.claim.Token() && !a.decided.Load() {
 			f.abandon(a)
@@ -216,7 +217,9 @@ func (f *fetcher) checkRunning(ctx context.Context) {
 // abandon cancels a handler whose claim is gone. Its result is still sent: Redis refuses it,
 // and it is counted.
 func (f *fetcher) abandon(a *attempt) {
-	if a.cause() == nil {
+	if a.leased {
+		a.cancel(errSettled)
+	} else if a.cause() == nil {
 		f.log.Warn().Str("job", a.claim.ID).Int64("fence", a.claim.Fence).Msg("job runs here but is no longer claimed by this session, handler cancelled")
 		a.cancel(queue.ErrSessionLost)
 	}

@@ -4,17 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -44,7 +37,8 @@ type session struct {
 	store *store.Session
 	log   zerolog.Logger
 
-	fetchers       []*fetcher
+	fetchers       []*fetcher // of the node's own queues
+	pulls          pulls
 	loops          []*loop
 	workers        workers
 	handlersCtx    context.Context // once it has ended, so have the contexts of all handlers
@@ -70,6 +64,7 @@ type session struct {
 
 func newSession(n *Node, id string) (*session, error) {
 	in := &session{node: n, id: id, born: time.Now(), lost: make(chan struct{}), redisLostData: make(chan struct{}, 1), watch: sweeper.NewWatch()}
+	in.pulls.open = make(chan struct{})
 	in.watch.Every(n.cfg.Heartbeat)
 	in.log = n.log.With().Str("session", in.id).Logger()
 	in.handlersCtx, in.endHandlers = context.WithCancelCause(context.Background())
@@ -108,12 +103,11 @@ func (s *session) phase() phase { return phase(s.currentPhase.Load()) }
 
 // enter goes on to a later phase, never back, and wakes all fetchers.
 func (s *session) enter(p phase) {
-	for old := s.currentPhase.Load(); old < int32(p); old = s.currentPhase.Load() {
-		if s.currentPhase.CompareAndSwap(old, int32(p)) {
-			break
-		}
-	}
-	for _, f := range s.fetchers {
+	s.pulls.mu.Lock()
+	defer s.pulls.mu.Unlock()
+	s.currentPhase.Store(int32(max(p, s.phase())))
+	s.pulls.board.SetClosed(s.draining())
+	for _, f := range s.allFetchers() {
 		notify(f.jobs.changed)
 	}
 }
@@ -121,7 +115,7 @@ func (s *session) enter(p phase) {
 // cancelAll ends the contexts of all handlers, also of those that start at this moment.
 func (s *session) cancelAll(cause error) {
 	s.endHandlers(cause)
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		f.jobs.attempts.cancel(cause)
 	}
 }
@@ -161,7 +155,7 @@ func (s *session) lockHolder() string {
 
 // active counts the handlers that run.
 func (s *session) active() (n int) {
-	for _, f := range s.fetchers {
+	for _, f := range s.allFetchers() {
 		n += f.jobs.attempts.len()
 	}
 	return n
@@ -205,6 +199,13 @@ func (s *session) run(ctx, life context.Context) error {
 		looping.Go(func() { l.start(loops, l.name == s.node.cfg.Stuck) })
 	}
 	looping.Go(func() { s.reportLoop(loops) })
+	s.pulls.start = func(p *puller, isNew bool) {
+		looping.Go(func() { p.watch(loops) })
+		if isNew {
+			fetching.Go(func() { p.run(hard) })
+		}
+	}
+	close(s.pulls.open)
 	sweeping, stopSweeper := context.WithCancel(hard)
 	swept := make(chan struct{})
 	go func() {
@@ -270,11 +271,12 @@ func (s *session) info() []byte {
 	n, app := s.node, s.node.app.Load()
 	workers, weights := n.pool.shape()
 	members, more := n.members()
+	pulled, _ := s.pulled()
 	b, _ := json.Marshal(queue.NodeInfo{ // plain fields: cannot fail
 		Name: n.cfg.Name, Session: s.id, Version: n.cfg.Version, Gossip: n.gossipAddr(), HTTP: n.httpAddr(),
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
-		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID,
+		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Pulled: pulled,
 	})
 	return b
 }
@@ -287,103 +289,4 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
-}
-
-// stateDir keeps the last session of this machine. A process that gets the lock of its file
-// knows that the process of that session has ended, and may mark it dead at once. A copy of
-// the directory proves nothing, so the record names the boot of the machine and the file
-// itself.
-type stateDir struct {
-	file *os.File // locked; nil without a state directory
-	prev string   // session of the last process here, if that is proven
-}
-
-// lastRun is the record in the lock file.
-type lastRun struct {
-	Session string `json:"session"`
-	Boot    string `json:"boot"`
-	Device  uint64 `json:"device"`
-	Inode   uint64 `json:"inode"`
-}
-
-// openStateDir takes the lock. It fails while another process has it.
-func openStateDir(dir string) (*stateDir, error) {
-	if dir == "" {
-		return &stateDir{}, nil
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("%w: state directory: %w", ErrConfig, err)
-	}
-	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("%w: state directory: %w", ErrConfig, err)
-	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		_ = f.Close()
-		if !errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: state directory %s: cannot be locked: %w", ErrConfig, dir, err)
-		}
-		return nil, fmt.Errorf("state directory %s: another process uses it", dir) // not ErrConfig: that process may exit
-	}
-	s := &stateDir{file: f}
-	var last lastRun
-	if err := json.NewDecoder(f).Decode(&last); err == nil {
-		if now, err := s.here(last.Session); err == nil && now == last && last.Boot != "" {
-			s.prev = last.Session
-		}
-	}
-	return s, nil
-}
-
-// here returns the record that this file would get now.
-func (s *stateDir) here(session string) (lastRun, error) {
-	info, err := s.file.Stat()
-	if err != nil {
-		return lastRun{}, err
-	}
-	st, ok := info.Sys().(*syscall.Stat_t)
-	if !ok {
-		return lastRun{}, fmt.Errorf("no inode for %s", s.file.Name())
-	}
-	return lastRun{session, bootID(), uint64(st.Dev), uint64(st.Ino)}, nil
-}
-
-// record writes down the session before it registers.
-func (s *stateDir) record(session string) error {
-	if s.file == nil {
-		return nil
-	}
-	r, err := s.here(session)
-	if err != nil {
-		return fmt.Errorf("state directory: %w", err)
-	}
-	b, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	if _, err := s.file.WriteAt(b, 0); err != nil { // overwriting works even on a full disk
-		return fmt.Errorf("state directory: %w", err)
-	}
-	if err := s.file.Truncate(int64(len(b))); err != nil {
-		return fmt.Errorf("state directory: %w", err)
-	}
-	return s.file.Sync()
-}
-
-func (s *stateDir) close() {
-	if s.file != nil {
-		_ = s.file.Close() // and with it the lock
-	}
-}
-
-// bootID changes with every boot of the machine. It is "" if the system does not tell.
-func bootID() string {
-	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if runtime.GOOS == "darwin" {
-		id, err = exec.Command("/usr/sbin/sysctl", "-n", "kern.bootsessionuuid").Output()
-	}
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(id))
 }

@@ -71,7 +71,7 @@ const unlimited = math.MaxInt32
 func (p *pool) resize(c Config) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.size, p.backlogWeight = c.Workers, 0
+	p.size, p.backlogWeight = max(c.Workers, 0), 0
 	served := make(map[string]Queue, len(c.Queues))
 	for _, q := range c.Queues {
 		served[q.Name] = q

@@ -25,7 +25,7 @@ const (
 // token on to the fetcher of the queue. Tokens may get lost, so once a second it also asks how
 // many jobs wait. A node of one queue needs no watcher: its fetcher leaves a long poll.
 func (s *session) watchQueues(ctx context.Context, w *loopWatchdog) {
-	if s.hasOneQueue() {
+	if len(s.fetchers) <= 1 {
 		return
 	}
 	var looked time.Time

@@ -1,0 +1,90 @@
+// Package pull has what the HTTP API and a node share about pull workers: programs in any
+// language that lease jobs over HTTP.
+//
+// A worker opens a poll. The Board of the node collects the open polls, and the node claims only
+// as many jobs as they ask for. The node's session holds these jobs, so they are recovered like
+// all others if the node dies. The worker gets a Lease for each. With it, any node can pass a
+// heartbeat or a result on to Redis.
+package pull
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Limits of one node.
+const (
+	MaxPolls  = 10_000
+	MaxQueues = 1_000
+)
+
+// Errors of Service.Lease.
+var (
+	ErrDraining      = errors.New("this node drains and leases no jobs: ask another node")
+	ErrInterrupted   = errors.New("this node stopped leasing jobs while the poll was open")
+	ErrTooManyPolls  = fmt.Errorf("this node has %d open polls: ask another node", MaxPolls)
+	ErrTooManyQueues = fmt.Errorf("workers have asked this node for %d queues since its start: ask another node", MaxQueues)
+)
+
+// Service is what a node does for pull workers. Heartbeat and Settle answer for each entry.
+type Service interface {
+	Lease(context.Context, Request) ([]*store.Claim, error)
+	Heartbeat(context.Context, []Heartbeat) ([]store.Ack, error)
+	Settle(context.Context, []Settlement) ([]store.Ack, error)
+}
+
+// Request asks for jobs.
+type Request struct {
+	Queues  []string
+	Kinds   []string // none: all kinds
+	Max     int
+	Wait    time.Duration // for the first job
+	Silence time.Duration // after which the worker counts as crashed
+	Worker  string        // a name for the log
+}
+
+// Heartbeat says that a worker still runs a job.
+type Heartbeat struct {
+	Lease
+	Progress *store.Progress
+	Log      []string
+}
+
+// Settlement ends an attempt.
+type Settlement struct {
+	Lease
+	Release bool   // hand the job back
+	Err     error  // else what a Go handler would return
+	Result  []byte // of a completed job
+}
+
+// Lease names one attempt of a job. It is not signed: Redis compares the token.
+type Lease struct{ Queue, ID, Token string }
+
+// LeaseOf returns the lease of a claim.
+func LeaseOf(c *store.Claim) Lease { return Lease{c.Queue, c.ID, c.Token()} }
+
+const leasePrefix = "klq_"
+
+// String returns the text that the worker gets.
+func (l Lease) String() string {
+	return leasePrefix + base64.RawURLEncoding.EncodeToString([]byte(l.Queue+" "+l.Token+" "+l.ID))
+}
+
+// ParseLease reads what String wrote.
+func ParseLease(text string) (Lease, error) {
+	code, ok := strings.CutPrefix(text, leasePrefix)
+	plain, err := base64.RawURLEncoding.DecodeString(code)
+	f := strings.Split(string(plain), " ")
+	if !ok || err != nil || len(f) != 4 || store.ParseInt(f[1]) <= 0 || f[3] == "" ||
+		store.CheckName("queue", f[0]) != nil || store.CheckName("session", f[2]) != nil {
+		return Lease{}, errors.New("this is no lease: send the field lease of the job unchanged")
+	}
+	return Lease{Queue: f[0], Token: f[1] + " " + f[2], ID: f[3]}, nil
+}

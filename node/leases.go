@@ -1,0 +1,178 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+var errNotJoined = fmt.Errorf("%w: this node has no session there at the moment", queue.ErrUnreachable)
+
+// leaseCalls is how many calls for pull workers go to Redis at a time. Fetchers need the other
+// connections.
+const leaseCalls = 4
+
+// leaseService answers the calls of pull workers. It implements pull.Service. Only Lease needs a
+// session: heartbeats and results go straight to Redis, whichever node leased the job.
+type leaseService struct {
+	node    *Node
+	calls   chan struct{}
+	answers answerCache
+}
+
+// call runs f with a time-out as soon as a connection is free.
+func (l *leaseService) call(ctx context.Context, f func(context.Context, *store.Store) error) error {
+	select {
+	case l.calls <- struct{}{}:
+		defer func() { <-l.calls }()
+	case <-time.After(callTimeout):
+		return fmt.Errorf("%w: earlier calls have no answer yet", queue.ErrUnreachable)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout) // a repeat needs the answer
+	defer cancel()
+	return f(ctx, l.node.redis.data.Store())
+}
+
+func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Claim, error) {
+	s := l.node.session.Load()
+	if s == nil || !s.redisUp(time.Now()) {
+		return nil, errNotJoined
+	}
+	select { // the session has registered, and starts its loops
+	case <-s.pulls.open:
+	case <-time.After(callTimeout):
+		return nil, errNotJoined
+	}
+	queues := make([]*pull.Queue, len(r.Queues))
+	for i, name := range r.Queues {
+		p, err := s.pullerOf(name)
+		if err != nil {
+			return nil, err
+		}
+		queues[i] = p.polls
+	}
+	claims, err := s.pulls.board.Poll(ctx, r, queues)
+	if ctx.Err() != nil { // the worker is gone
+		for _, c := range claims {
+			s.endLease(pull.LeaseOf(c), queue.ErrShutdown)
+		}
+		return nil, nil
+	}
+	return claims, err
+}
+
+// endLease ends an attempt if this session has it. s may be nil.
+func (s *session) endLease(l pull.Lease, cause error) {
+	if s == nil {
+		return
+	}
+	if a, ok := s.pulls.leases.Load(l); ok {
+		a.(*attempt).cancel(cause)
+	}
+}
+
+func (l *leaseService) Heartbeat(ctx context.Context, beats []pull.Heartbeat) ([]store.Ack, error) {
+	acks, places, reports := make([]store.Ack, len(beats)), map[string][]int{}, map[string][]store.Report{}
+	for i, b := range beats {
+		places[b.Queue] = append(places[b.Queue], i)
+		reports[b.Queue] = append(reports[b.Queue], store.Report{ID: b.ID, Token: b.Token, Progress: b.Progress, Log: b.Log})
+	}
+	return acks, l.call(ctx, func(ctx context.Context, s *store.Store) error {
+		for name, at := range places {
+			some, err := s.Report(ctx, name, reports[name])
+			if err != nil {
+				return err
+			}
+			for i, ack := range some {
+				acks[at[i]] = ack
+			}
+		}
+		return nil
+	})
+}
+
+func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]store.Ack, error) {
+	answers, byQueue := map[pull.Lease]store.Ack{}, map[string][]pull.Settlement{}
+	for _, one := range all {
+		if _, twice := answers[one.Lease]; twice {
+			continue
+		}
+		if answers[one.Lease] = l.answers.get(one.Lease); answers[one.Lease] == 0 {
+			byQueue[one.Queue] = append(byQueue[one.Queue], one)
+		}
+	}
+	for _, some := range byQueue {
+		if err := l.call(ctx, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) }); err != nil {
+			return nil, err
+		}
+	}
+	acks := make([]store.Ack, len(all))
+	for i, one := range all {
+		acks[i] = answers[one.Lease]
+	}
+	return acks, nil
+}
+
+// settle sends settlements of one queue, and adds what Redis said to answers.
+func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.Settlement, answers map[pull.Lease]store.Ack) error {
+	n, name := l.node, some[0].Queue
+	ids, tokens, results := make([]string, len(some)), make([]string, len(some)), make([]*store.Result, len(some))
+	for i, one := range some {
+		ids[i], tokens[i] = one.ID, one.Token
+	}
+	claims, err := s.Resume(ctx, name, ids, tokens)
+	if err != nil {
+		return err
+	}
+	for i, c := range claims {
+		c.MarkReported()
+		if len(some[i].Result) > 0 {
+			if err := c.SetResult(some[i].Result); err != nil {
+				return err
+			}
+		}
+		if results[i] = c.Settle(n.cfg.Name, some[i].Err); some[i].Release {
+			results[i] = c.Released()
+		}
+	}
+	acks, err := s.SettleResumed(ctx, name, results)
+	log := n.log.With().Str("queue", name).Logger()
+	for i, ack := range acks {
+		if answers[some[i].Lease] = ack; ack != store.AckStale {
+			l.answers.put(some[i].Lease, ack)
+		}
+		n.session.Load().endLease(some[i].Lease, errSettled)
+		n.metrics.pulledMeters(claims[i]).settled(results[i], ack)
+		logResult(&log, results[i], ack)
+	}
+	return err
+}
+
+// answerCache keeps the answers to settlements for at least a minute, so that a repeat gets the
+// same one. At more than 100,000 settlements a minute it keeps the last 100,000.
+type answerCache struct {
+	mu       sync.Mutex
+	new, old map[pull.Lease]store.Ack
+	since    time.Time
+}
+
+// get returns 0 for an unknown lease.
+func (c *answerCache) get(l pull.Lease) store.Ack {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(c.new[l], c.old[l])
+}
+
+func (c *answerCache) put(l pull.Lease, ack store.Ack) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.since) > time.Minute || len(c.new) >= 100_000 {
+		c.old, c.new, c.since = c.new, map[pull.Lease]store.Ack{}, time.Now()
+	}
+	c.new[l] = ack
+}

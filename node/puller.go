@@ -1,0 +1,309 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	pullWait      = 2 * time.Second // for a wake token; shorter than callTimeout
+	announceEvery = time.Minute
+)
+
+// errSettled ends the attempt of a leased job whose claim is gone: some node has settled it.
+var errSettled = errors.New("the job was settled")
+
+// pulls is the part of a session that serves pull workers.
+type pulls struct {
+	board  pull.Board
+	leases sync.Map // pull.Lease -> *attempt
+
+	mu    sync.Mutex                 // held while a queue is added, and while the phase changes
+	start func(*puller, bool)        // runs a puller, and its fetcher if that is new
+	open  chan struct{}              // closed when start is set
+	all   atomic.Pointer[[]*fetcher] // session.fetchers, then those of queues that only pull workers ask for
+}
+
+// puller serves the pull workers of one queue. The fetcher of the queue sends its requests, so
+// they have the same protection against lost replies. Leased jobs take no slot of the pool.
+type puller struct {
+	*fetcher
+	polls   *pull.Queue
+	changed chan struct{} // one slot
+	leased  atomic.Int64
+	wasLast bool // the last request was for polls; only the fetcher's loop uses it
+}
+
+// allFetchers returns the fetchers of the node's own queues and those for pull workers.
+func (s *session) allFetchers() []*fetcher {
+	if all := s.pulls.all.Load(); all != nil {
+		return *all
+	}
+	return s.fetchers
+}
+
+// pullerOf returns the puller of a queue. It starts with the first poll, and ends with the session.
+func (s *session) pullerOf(name string) (*puller, error) {
+	s.pulls.mu.Lock()
+	defer s.pulls.mu.Unlock()
+	all := s.allFetchers()
+	at := slices.IndexFunc(all, func(f *fetcher) bool { return f.queue == name })
+	isNew := at < 0
+	switch {
+	case s.phase() == phaseGone:
+		return nil, errNotJoined
+	case s.draining():
+		return nil, pull.ErrDraining
+	case isNew && len(all)-len(s.fetchers) >= pull.MaxQueues:
+		return nil, pull.ErrTooManyQueues
+	case isNew:
+		grown := append(slices.Clip(all), newFetcher(s, &queueSlots{queue: name, weight: 1}))
+		s.pulls.all.Store(&grown)
+		at, all = len(all), grown
+	}
+	if all[at].puller.Load() == nil {
+		p := &puller{fetcher: all[at], changed: make(chan struct{}, 1)}
+		p.polls = s.pulls.board.NewQueue(func() { notify(p.jobs.changed); notify(p.changed) })
+		all[at].puller.Store(p)
+		s.pulls.start(p, isNew)
+	}
+	return all[at].puller.Load(), nil
+}
+
+// pulled lists by queue the kinds that pull workers ask for, and counts their jobs.
+func (s *session) pulled() (kinds map[string][]string, leased int) {
+	kinds = map[string][]string{}
+	for _, f := range s.allFetchers() {
+		if p := f.puller.Load(); p != nil {
+			leased += int(p.leased.Load())
+			if some := p.kinds(); len(some) > 0 {
+				kinds[f.queue] = some
+			}
+		}
+	}
+	return kinds, leased
+}
+
+func (p *puller) kinds() []string { return p.polls.Kinds(p.leased.Load() > 0) }
+
+// due returns how long the fetcher may wait before it asks for the open polls. p may be nil.
+func (p *puller) due(now time.Time) time.Duration {
+	if p == nil || !p.session.mayClaim() || p.mustReconcile || p.inFlight == maxInFlight {
+		return noRequest
+	}
+	return max(p.polls.Due(now), p.schedule.retryAt.Sub(now))
+}
+
+// offer returns what the next request claims for polls, or nil. Polls and the node's own
+// handlers take turns. p may be nil.
+func (p *puller) offer() (o *pull.Offer) {
+	if p == nil {
+		return nil
+	}
+	if now := time.Now(); !p.wasLast || !p.hasHandlers() || p.schedule.nextAttempt(now, p.state()) > 0 {
+		o = p.polls.Offer(now, maxClaims)
+	}
+	p.wasLast = o != nil
+	return o
+}
+
+// deliver hands the claimed jobs to the polls.
+func (p *puller) deliver(o *pull.Offer, reply *store.FetchReply) {
+	node := p.session.node
+	var claims []*queue.Claim
+	for _, c := range reply.Claims {
+		switch expired := c.Expired(node.cfg.Name); {
+		case !p.session.mayClaim():
+			p.jobs.add(c.Released())
+		case expired != nil:
+			p.jobs.add(expired)
+		case c.Broken() != nil:
+			p.jobs.add(c.Settle(node.cfg.Name, queue.Undecodable(c.Broken())))
+		default:
+			claims = append(claims, c)
+		}
+	}
+	left := o.Deliver(reply, claims, func(c *queue.Claim, r pull.Request) { p.lease(c, r, reply.At) })
+	for _, c := range slices.Backward(left) { // each goes before the one that was returned last
+		p.jobs.add(c.Released())
+	}
+	if reply.Backlog == 0 { // the node's own handlers need not pause for these jobs any more
+		node.pool.setBacklog(p.slots, false)
+	}
+}
+
+// lease begins the attempt of a worker.
+func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
+	s, x := p.session, p.jobs
+	c.MarkReported()
+	a := newAttempt(c, s.node.metrics.pulledMeters(c), time.Now())
+	a.leased = true
+	p.leased.Add(1)
+	s.pulls.leases.Store(pull.LeaseOf(c), a)
+	x.begin(a, at)
+	go func() {
+		p.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Str("worker", r.Worker).Msg("leased")
+		result := p.awaitEnd(a, r)
+		a.meters.ended(a)
+		if a.decided.CompareAndSwap(false, true) && result != nil {
+			result.Again() // the worker may have settled the job at another node a moment ago
+			x.add(result)
+		}
+		s.pulls.leases.Delete(pull.LeaseOf(c))
+		p.leased.Add(-1)
+		x.attempts.remove(a)
+		notify(x.changed)
+	}()
+}
+
+// awaitEnd waits until a lease is over. It returns the result if the worker has sent none.
+func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
+	node, c := p.session.node, a.claim
+	for wait := r.Silence; sleep(a, wait); {
+		var age time.Duration
+		var reported bool
+		err := node.leases.call(a, func(ctx context.Context, s *store.Store) (err error) {
+			if age, reported, err = s.SinceReport(ctx, c.Queue, c.ID, c.Token()); err == nil && !reported {
+				err = p.dropSettled(ctx, []*attempt{a})
+			}
+			return err
+		})
+		switch {
+		case err != nil || a.cause() != nil: // without Redis the worker cannot send a heartbeat
+			wait = r.Silence
+		case reported && age < r.Silence:
+			wait = r.Silence - max(age, 0)
+		default:
+			node.metrics.silent.Inc()
+			return c.Stalled(node.cfg.Name, fmt.Errorf("worker %s was silent for %v", r.Worker, r.Silence))
+		}
+	}
+	if a.cause() == errSettled {
+		return nil
+	}
+	return c.Judge(node.cfg.Name, a.cause(), fmt.Errorf("worker %s sent no result", r.Worker))
+}
+
+// dropSettled ends the attempts whose jobs were settled at other nodes.
+func (p *puller) dropSettled(ctx context.Context, attempts []*attempt) error {
+	for some := range slices.Chunk(attempts, maxClaims) {
+		claims := make([]*queue.Claim, len(some))
+		for i, a := range some {
+			claims[i] = a.claim
+		}
+		held, err := p.session.store.Lookup(ctx, p.queue, claims)
+		if err != nil {
+			return err
+		}
+		for i, a := range some {
+			if !held[i] {
+				a.cancel(errSettled)
+			}
+		}
+	}
+	return nil
+}
+
+// watch waits for the queue's wake token while polls are open, with one connection for all of
+// them. It also announces their kinds, and looks for settled jobs once a second.
+func (p *puller) watch(ctx context.Context) {
+	redis := p.session.node.redis
+	w, err := redis.waiter()
+	for ; err != nil; w, err = redis.waiter() { // it reads the file with the password
+		if redis.warn("wait for jobs of pull workers", err); !sleep(ctx, time.Second) {
+			return
+		}
+	}
+	defer w.close()
+	defer context.AfterFunc(ctx, w.close)()
+	var announced []string
+	var announcedAt, checkedAt time.Time
+	for ctx.Err() == nil {
+		if kinds := p.kinds(); len(kinds) > 0 && (!slices.Equal(kinds, announced) || time.Since(announcedAt) > announceEvery) {
+			announced, announcedAt = kinds, time.Now()
+			_ = w.Store().MarkPulled(ctx, p.queue, kinds) // without it, nodes only postpone such jobs
+		}
+		if time.Since(checkedAt) >= time.Second {
+			checkedAt = time.Now()
+			_ = p.dropSettled(ctx, slices.DeleteFunc(p.jobs.attempts.all(), func(a *attempt) bool { return !a.leased })) // the next check follows
+		}
+		if p.polls.Idle() {
+			p.awaitToken(ctx, w.Store())
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-p.changed:
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// awaitToken wakes the fetcher if the queue gets a job. A token may get lost, so without one it
+// asks whether jobs wait. After an error the fetcher finds out what is wrong.
+func (p *puller) awaitToken(ctx context.Context, s *store.Store) {
+	woken, err := s.WaitForJobs(ctx, []string{p.queue}, pullWait)
+	if err != nil {
+		sleep(ctx, pauseAfter(3))
+	} else if woken == "" {
+		if sizes, err := s.Backlogs(ctx, []string{p.queue}); err == nil && sizes[0] == 0 {
+			return
+		}
+	}
+	p.polls.Wake()
+	if p.polls.Due(time.Now()) > 0 { // the poll has ended: a request passes the token on
+		p.woken.Store(true)
+	}
+	notify(p.jobs.changed)
+}
+
+// pulledKinds remembers for a moment whether pull workers take the kinds that have no handler
+// here. The node leaves such jobs in their place. Only a fetcher's loop uses it.
+type pulledKinds map[string]pulledKind
+
+type pulledKind struct {
+	pulled bool
+	until  time.Time
+}
+
+// has reports whether pull workers of any node take the kind of a claim.
+func (k pulledKinds) has(s *store.Store, c *queue.Claim) bool {
+	if _, known := k[c.Kind]; !known && len(k) < manyKinds {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		k[c.Kind] = pulledKind{false, time.Now().Add(time.Second)}
+		if pulled, _ := s.IsPulled(ctx, c.Queue, c.Kind); pulled {
+			k[c.Kind] = pulledKind{true, time.Now().Add(announceEvery)}
+		}
+	}
+	return k[c.Kind].pulled
+}
+
+// hasAll reports that there are kinds, and that pull workers take all of them.
+func (k pulledKinds) hasAll(kinds []string) bool {
+	return len(kinds) > 0 && !slices.ContainsFunc(kinds, func(kind string) bool { return !k[kind].pulled })
+}
+
+// exclude adds these kinds to the limits of a request.
+func (k pulledKinds) exclude(limits map[string]int) map[string]int {
+	maps.DeleteFunc(k, func(_ string, p pulledKind) bool { return time.Now().After(p.until) })
+	for kind, p := range k {
+		if p.pulled {
+			if limits == nil {
+				limits = map[string]int{}
+			}
+			limits[kind] = 0
+		}
+	}
+	return limits
+}
