@@ -71,7 +71,7 @@ func TestPullAnyNodeSettlesAndARepeatGetsTheSameAnswer(t *testing.T) {
 	id := h.enqueue("thumb", "1", queue.JobOptions{Unique: "cat"})
 	h.enqueue("thumb", "2")
 	c := a.lease(t, func(r *pull.Request) { r.Wait = 0 })[0]
-	if q := h.queue("default"); c.ID != id || q.Counts[queue.Active] != 1 {
+	if q := h.queue("default"); c.ID != id || q.Active != 1 {
 		t.Fatalf("leased %s, want only %s: %+v", c.ID, id, q)
 	}
 	got := []store.Ack{b.beat(t, c), b.settle(t, c, nil), b.settle(t, c, nil), a.settle(t, c, nil), a.beat(t, c)}
@@ -101,7 +101,7 @@ func TestPullAJobThatKillsItsWorkersDiesAlone(t *testing.T) {
 		t.Fatalf("%d jobs, want the suspect alone", len(got))
 	}
 	eventually(t, patience, "it is dead", func() bool { return h.job(id).State == queue.Dead })
-	if f := h.job(id).Failures[0]; f.Reason != queue.ReasonStalled || f.Error != "worker w1 was silent for 20ms" {
+	if f := h.job(id).Errors[0]; f.Reason != queue.ReasonStalled || f.Error != "worker w1 was silent for 20ms" {
 		t.Errorf("failure %+v", f)
 	}
 	if got := h.queue("default").Totals; got.Stalled != 3 || got.Failed != 0 || got.Dead != 1 || h.job(other).State != queue.Waiting {
@@ -142,7 +142,7 @@ func TestPullCancelAndTimeout(t *testing.T) {
 	slow := h.enqueue("thumb", "2", queue.JobOptions{Timeout: 20 * time.Millisecond, MaxAttempts: 1})
 	n.lease(t, nil)
 	eventually(t, patience, "the attempt times out", func() bool { return h.job(slow).State == queue.Dead })
-	if f := h.job(slow).Failures[0]; f.Reason != queue.ReasonTimeout || !strings.Contains(f.Error, "w1") {
+	if f := h.job(slow).Errors[0]; f.Reason != queue.ReasonTimeout || !strings.Contains(f.Error, "w1") {
 		t.Errorf("failure %+v", f)
 	}
 	if got := []store.Ack{n.beat(t, c), n.settle(t, c, nil)}; string(got) != "XX" || h.job(id).State != queue.Cancelled {
@@ -165,7 +165,7 @@ func TestPullAStopEndsPollsAndHandsJobsBack(t *testing.T) {
 	if stop, poll := n.stop(), <-ended; stop != nil || !errors.Is(poll, pull.ErrInterrupted) {
 		t.Errorf("stop: %v, poll: %v", stop, poll)
 	}
-	if r := h.job(id); r.State != queue.Waiting || len(r.Failures) > 0 {
+	if r := h.job(id); r.State != queue.Waiting || r.Failures > 0 {
 		t.Errorf("%+v, want it waiting without a failure", r)
 	}
 }
