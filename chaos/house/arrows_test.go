@@ -19,6 +19,9 @@ var arrows = []arrow{
 	{"internal/store", nil, "the protocol in Redis must be readable without knowing of nodes, locks or gossip"},
 	{"queue", []string{"internal/store", "internal/cron", "internal/plaintext"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
 	{"queue/queuetest", []string{"queue", "internal/store", "internal/scheduler"}, "a test kit for users shows them the namespace only"},
+	{"internal/input", []string{"internal/store", "internal/plaintext", "queue", "node/webhook"}, "the command line and the HTTP API share it, so it knows neither"},
+	{"internal/view", []string{"internal/store", "queue", "lock"}, "the command line and the HTTP API share it, so it knows neither"},
+	{"node/api", []string{"internal/store", "internal/access", "internal/input", "internal/view", "internal/plaintext", "queue", "cluster"}, "the node imports it, and gives it what it needs"},
 	{"internal/cron", nil, "it computes times, and knows nothing of jobs"},
 	{"internal/scheduler", []string{"internal/store", "internal/cron", "queue"}, "the sweeper and queuetest share it, so it knows no locks and no gossip"},
 	{"internal/precisetimer", nil, "it knows the machine's clock, and nothing of jobs"},
@@ -40,7 +43,7 @@ var arrows = []arrow{
 	{"chaos/redistest", []string{"chaos/redisserver", "chaos/process"}, "the tests of every package use it: an arrow back would be a cycle"},
 	{"chaos/hookserver", nil, "it records what arrives, and must not know what nodes say of it"},
 	{"chaos/house", nil, "it reads source, and must work while the rest does not compile"},
-	{"cmd", []string{"internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/access", "chaos"}, "the binary may use every part, and nothing imports it"},
+	{"cmd", []string{"internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/input", "internal/view", "internal/access", "chaos"}, "the binary may use every part, and nothing imports it"},
 	{"deploy", nil, "it runs the binary"},
 	{"deploy/prove", []string{"queue", "chaos/hookserver"}, "it enqueues and counts as any client does; all else it sees from outside, on hosts"},
 }
@@ -50,6 +53,7 @@ var forTests = []string{"chaos/redistest", "queue/queuetest"}
 
 // testArrows are what the tests of single packages may import besides.
 var testArrows = []arrow{
+	{"node/api", []string{"node", "node/command", "node/webhook"}, "the API is tested on real nodes"},
 	{"chaos/redisserver", []string{"queue"}, "its failover is tested with the client that must follow one"},
 	{"node", []string{"chaos/life", "chaos/history"}, "the simulation is judged by the model that judges chaos runs: a second one would be a second opinion on what a job's life is"},
 }

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -19,26 +19,6 @@ type SecretValue interface{ Secret() string }
 // ListValue is a flag with several values. In a file it can be a list, or a map if each
 // value is NAME=VALUE.
 type ListValue interface{ TakesPairs() (pairs bool) }
-
-// Between returns a check that a number is in the inclusive range.
-func Between(least, most int64) func(int64) error {
-	return func(n int64) error {
-		if n < least || n > most {
-			return fmt.Errorf("must be %d to %d", least, most)
-		}
-		return nil
-	}
-}
-
-// Rule strips the name and the value from a validation error of package queue, which leaves
-// "must be ...".
-func Rule(err error) error {
-	if err == nil {
-		return nil
-	}
-	text := err.Error()
-	return errors.New(text[strings.LastIndex(text, ": ")+len(": "):])
-}
 
 // CommaValue is a flag whose text is split at commas.
 type CommaValue interface{ SplitsAtCommas() }
@@ -177,66 +157,11 @@ func (s *secretList) Secret() string { return strings.Join(s.texts, ",") }
 
 func (*secretList) String() string { return "" }
 
-var errDuration = errors.New("must be a duration such as 90s, 1h30m, 2d or 250ms, not negative and at most 100 years (876000h)")
-
-const longest = 876000 * time.Hour
-
-// ParseDuration reads Go durations from 0 to 100 years, which can begin with days of 24
-// hours.
-func ParseDuration(s string) (time.Duration, error) {
-	var sum time.Duration
-	if days, rest, ok := strings.Cut(s, "d"); ok {
-		d, err := time.ParseDuration(days + "h")
-		if err != nil || strings.Trim(days, "0123456789.") != "" || d > longest/24 {
-			return 0, errDuration
-		}
-		if sum, s = 24*d, rest; s == "" {
-			s = "0"
-		}
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 || d > longest-sum {
-		return 0, errDuration
-	}
-	return sum + d, nil
-}
-
-// ParsePositive reads a duration of at least 1 ms.
-func ParsePositive(s string) (time.Duration, error) {
-	d, err := ParseDuration(s)
-	if err == nil && d < time.Millisecond {
-		return 0, errors.New("must be a duration of at least 1ms")
-	}
-	return d, err
-}
-
-// timeLayouts are RFC 3339 and its variants that common programs write: without seconds, or
-// with shorter offsets. All accept fractions of a second.
-var timeLayouts = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"}
-
+// Flags follow the same rules as job files and the HTTP API.
 var (
-	withoutZone  = regexp.MustCompile(`^\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:\d\d([.,]\d+)?)?$`)
-	dayMonthYear = regexp.MustCompile(`^\d{1,2}[./-]\d{1,2}[./-]\d{2,4}\b`)
+	Between       = input.Between
+	Rule          = input.Rule
+	ParseDuration = input.Duration
+	ParsePositive = input.Positive
+	ParseTime     = input.Time
 )
-
-// ParseTime reads a date, a time of day and a zone, from 1970 on. The T can be a blank.
-func ParseTime(s string) (time.Time, error) {
-	text := strings.Replace(s, " ", "T", 1)
-	for _, layout := range timeLayouts {
-		t, err := time.Parse(layout, text)
-		switch {
-		case err != nil:
-		case t.Before(time.UnixMilli(0)) || t.After(queue.MaxDue):
-			return t, fmt.Errorf("must be from 1970 to %s", queue.MaxDue.Format(time.RFC3339))
-		default:
-			return t, nil
-		}
-	}
-	switch {
-	case withoutZone.MatchString(s):
-		return time.Time{}, errors.New("has no time zone: append Z for UTC, or an offset such as +01:00")
-	case dayMonthYear.MatchString(s):
-		return time.Time{}, errors.New("is ambiguous: write year, month and day, such as 2027-01-31T08:30:00Z")
-	}
-	return time.Time{}, errors.New("must be a time such as 2027-01-31T08:30:00.250Z (RFC 3339)")
-}

@@ -16,6 +16,8 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/internal/view"
 )
 
 // Output is stdout. Every call after a failed write returns its error. A closed pipe is
@@ -179,24 +181,16 @@ func (l *Listing) EndPartial(missing error, w io.Writer, empty string) error {
 }
 
 // TimeFormat is RFC 3339 with milliseconds in UTC.
-const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
+const TimeFormat = view.TimeFormat
 
 // JSONTime is a time that is null in JSON and "-" in a table if it is zero.
-type JSONTime time.Time
+type JSONTime = view.Time
 
-func (m JSONTime) MarshalJSON() ([]byte, error) {
-	if time.Time(m).IsZero() {
-		return []byte("null"), nil
-	}
-	return []byte(`"` + m.String() + `"`), nil
-}
+// FormatDuration is a duration rounded for people.
+func FormatDuration(d time.Duration) string { return view.FormatDuration(d) }
 
-func (m JSONTime) String() string {
-	if time.Time(m).IsZero() {
-		return ""
-	}
-	return time.Time(m).UTC().Format(TimeFormat)
-}
+// Map returns f(item) for each item. The result is never nil, so its JSON is an array.
+func Map[T, R any](items []T, f func(T) R) []R { return view.Map(items, f) }
 
 // OneLine makes a text printable for a cell of a table.
 func OneLine(s string) string {
@@ -261,15 +255,6 @@ func JoinWords(words []string, conjunction string) string {
 	return strings.Join(words[:last], ", ") + " " + conjunction + " " + words[last]
 }
 
-// Map returns f(item) for each item. The result is never nil, so its JSON is an array.
-func Map[T, R any](items []T, f func(T) R) []R {
-	results := make([]R, len(items))
-	for i, item := range items {
-		results[i] = f(item)
-	}
-	return results
-}
-
 func Capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 func Clip(s string) string {
@@ -286,17 +271,6 @@ func ShellQuote(s string) string {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
-
-// FormatDuration is a duration rounded for people.
-func FormatDuration(d time.Duration) string {
-	switch {
-	case d < time.Second:
-		return d.Round(time.Millisecond).String()
-	case d < time.Minute:
-		return d.Round(100 * time.Millisecond).String()
-	}
-	return d.Round(time.Second).String()
 }
 
 // RoughDuration is a duration in minutes, hours or days.

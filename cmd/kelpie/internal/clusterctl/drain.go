@@ -13,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -151,7 +152,7 @@ func (f *nodeFlags) printJSON(cmd *cobra.Command, c *queue.Client, names []strin
 	l := out.Listing()
 	for _, n := range infos {
 		if slices.Contains(names, n.Name) {
-			_ = l.Add(viewNode(n)) // End returns the error
+			_ = l.Add(view.NodeOf(n)) // End returns the error
 		}
 	}
 	return l.End(cmd.ErrOrStderr(), "")

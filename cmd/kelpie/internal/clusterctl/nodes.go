@@ -15,35 +15,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
-
-// nodeView is the JSON of a node.
-type nodeView struct {
-	Name           string   `json:"name"`
-	Session        string   `json:"session"`
-	Version        string   `json:"version"`
-	Queues         []string `json:"queues"`
-	Kinds          []string `json:"kinds"`
-	Active         int      `json:"active"`
-	Workers        int      `json:"workers"`
-	Draining       bool     `json:"draining"`
-	Sweeper        bool     `json:"sweeper"`
-	Epoch          int64    `json:"epoch"`
-	HeartbeatAgeMS int64    `json:"heartbeat_age_ms"`
-	Gossip         []string `json:"gossip"`
-	Lost           bool     `json:"lost"`
-}
-
-func viewNode(n queue.NodeInfo) nodeView {
-	return nodeView{
-		Name: n.Name, Session: n.Session, Version: n.Version,
-		Queues: append([]string{}, slices.Sorted(maps.Keys(n.Queues))...),
-		Kinds:  append([]string{}, n.Kinds...),
-		Active: n.Active, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
-		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...),
-	}
-}
 
 var nodeColumns = []string{"NODE", "SESSION", "VERSION", "QUEUES", "ACTIVE", "ROLE", "HEARTBEAT", "SEES"}
 
@@ -146,16 +120,16 @@ func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *no
 	}
 	l := out.Listing(nodeColumns...)
 	for _, n := range infos {
-		_ = l.Add(viewNode(n), nodeRow(n)...) // End returns the error
+		_ = l.Add(view.NodeOf(n), nodeRow(n)...) // End returns the error
 	}
 	var lostTexts []string
 	for _, n := range lost {
 		lostTexts = append(lostTexts, fmt.Sprintf("%s (last heartbeat %s, %s ago)", n.Name, n.Heartbeat.Format(time.RFC3339), cli.FormatDuration(n.HeartbeatAge)))
 		if withLost {
 			gone := queue.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge}
-			view, row := viewNode(gone), nodeRow(gone)
-			view.Lost, row[slices.Index(nodeColumns, "ROLE")] = true, "lost"
-			_ = l.Add(view, row...)
+			v, row := view.NodeOf(gone), nodeRow(gone)
+			v.Lost, row[slices.Index(nodeColumns, "ROLE")] = true, "lost"
+			_ = l.Add(v, row...)
 		}
 	}
 	err = l.End(cmd.ErrOrStderr(), `no nodes: "kelpie node" starts one`)

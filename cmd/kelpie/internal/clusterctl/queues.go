@@ -2,7 +2,6 @@
 package clusterctl
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -68,7 +68,7 @@ func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, name
 	if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
 		return s.Explain(broken)
 	}
-	shown, served, err := completeQueues(cmd.Context(), c, infos, kinds)
+	shown, served, err := view.ReadQueueFacts(cmd.Context(), c, infos, kinds)
 	if err != nil {
 		return s.Explain(err)
 	}
@@ -80,7 +80,7 @@ func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, name
 		l.Header = queueColumns[:narrowColumns]
 	}
 	for _, q := range shown {
-		if err := q.add(l, kinds); err != nil {
+		if err := addQueue(l, q, kinds); err != nil {
 			return err
 		}
 	}
@@ -124,101 +124,13 @@ func suggestCommand(cmd *cobra.Command, name string, missing error) error {
 	return missing
 }
 
-// shownQueue is a queue with all that "kelpie queues" shows of it.
-type shownQueue struct {
-	queue.QueueInfo
-	nodes    int        // number of nodes that serve it
-	unserved []string   // kinds without a handler on these nodes
-	bytes    *int64     // nil: Redis refuses to say it
-	kinds    []kindView // only with --kinds
-}
-
-// completeQueues adds nodes, memory and kinds to the counts.
-func completeQueues(ctx context.Context, c *queue.Client, infos []queue.QueueInfo, kinds bool) ([]shownQueue, queue.Served, error) {
-	nodes, err := c.Nodes(ctx)
-	if err != nil {
-		return nil, queue.Served{}, err
-	}
-	served := queue.ServedBy(nodes)
-	names := cli.Map(infos, func(q queue.QueueInfo) string { return q.Name })
-	bytes, err := c.Bytes(ctx, names...)
-	if err != nil && !errors.Is(err, queue.ErrRefused) {
-		return nil, served, err
-	}
-	shown := make([]shownQueue, len(infos))
-	for i, q := range infos {
-		shown[i] = shownQueue{QueueInfo: q, nodes: served.NodesOf(q.Name), unserved: served.UnservedKinds(q.Name)}
-		if bytes != nil {
-			shown[i].bytes = &bytes[i]
-		}
-		if kinds {
-			if shown[i].kinds, err = kindsOf(ctx, c, shown[i], served); err != nil {
-				return nil, served, err
-			}
-		}
-	}
-	return shown, served, nil
-}
-
-// queueView is the JSON of a queue.
-type queueView struct {
-	Queue           string     `json:"queue"`
-	Waiting         int64      `json:"waiting"`
-	Delayed         int64      `json:"delayed"`
-	Active          int64      `json:"active"`
-	Dead            int64      `json:"dead"`
-	Paused          bool       `json:"paused"`
-	Limit           int64      `json:"limit"`
-	OldestWaitingMS int64      `json:"oldest_waiting_ms"`
-	Totals          totalsView `json:"totals"`
-	LastMinute      flowView   `json:"last_minute"`
-	EmptyInMS       *int64     `json:"empty_in_ms"`
-	Nodes           int        `json:"nodes"`
-	UnservedKinds   []string   `json:"unserved_kinds"`
-	Bytes           *int64     `json:"bytes"`
-	Kinds           []kindView `json:"kinds,omitempty"`
-}
-
-type flowView struct {
-	In  int64 `json:"in"`
-	Out int64 `json:"out"`
-}
-
-type totalsView struct {
-	Enqueued  int64 `json:"enqueued"`
-	Completed int64 `json:"completed"`
-	Failed    int64 `json:"failed"`
-	Retried   int64 `json:"retried"`
-	Stalled   int64 `json:"stalled"`
-	Dead      int64 `json:"dead"`
-	Cancelled int64 `json:"cancelled"`
-	Stale     int64 `json:"stale"`
-	Removed   int64 `json:"removed"`
-	Expired   int64 `json:"expired"`
-}
-
-func viewQueue(q shownQueue) queueView {
-	t := q.Totals
-	v := queueView{
-		Queue: q.Name, Waiting: q.Waiting, Delayed: q.Delayed, Active: q.Active, Dead: q.Dead,
-		Paused: q.Paused, Limit: q.Limit, OldestWaitingMS: q.OldestWaiting.Milliseconds(),
-		Totals:     totalsView{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired},
-		LastMinute: flowView(q.LastMinute), Nodes: q.nodes, UnservedKinds: append([]string{}, q.unserved...),
-		Bytes: q.bytes, Kinds: q.kinds,
-	}
-	if d, ok := q.EmptyIn(); ok {
-		v.EmptyInMS = new(d.Milliseconds())
-	}
-	return v
-}
-
 var queueColumns = []string{"QUEUE", "PAUSED", "WAITING", "DELAYED", "ACTIVE", "LIMIT", "DEAD", "OLDEST", "IN/MIN", "OUT/MIN", "EMPTY", "NODES", "MEMORY",
 	"ENQUEUED", "COMPLETED", "FAILED", "RETRIED", "STALLED"}
 
 // narrowColumns is how many columns fit into a usual terminal.
 const narrowColumns = 13
 
-func queueRow(q shownQueue) []string {
+func queueRow(q view.QueueFacts) []string {
 	n := func(v int64) string { return strconv.FormatInt(v, 10) }
 	paused, limit, oldest := "", "", ""
 	if q.Paused {
@@ -232,7 +144,7 @@ func queueRow(q shownQueue) []string {
 	}
 	return []string{
 		q.Name, paused, n(q.Waiting), n(q.Delayed), n(q.Active), limit, n(q.Dead), oldest,
-		n(q.LastMinute.In), n(q.LastMinute.Out), emptyText(q.QueueInfo), strconv.Itoa(q.nodes), bytesText(q.bytes),
+		n(q.LastMinute.In), n(q.LastMinute.Out), emptyText(q.QueueInfo), strconv.Itoa(q.Nodes), bytesText(q.Bytes),
 		n(q.Totals.Enqueued), n(q.Totals.Completed), n(q.Totals.Failed), n(q.Totals.Retried), n(q.Totals.Stalled),
 	}
 }
@@ -251,34 +163,14 @@ func emptyText(q queue.QueueInfo) string {
 	return "in " + cli.RoughDuration(in)
 }
 
-// kindView is the JSON of a kind in a queue.
-type kindView struct {
-	Kind   string `json:"kind"`
-	Jobs   int64  `json:"jobs"`
-	Bytes  *int64 `json:"bytes"`
-	Served bool   `json:"served"`
-}
-
 var kindColumns = []string{"QUEUE", "KIND", "JOBS", "MEMORY", "SERVED"}
 
-func kindsOf(ctx context.Context, c *queue.Client, q shownQueue, served queue.Served) ([]kindView, error) {
-	infos, err := c.Kinds(ctx, q.Name)
-	views := make([]kindView, len(infos))
-	for i, k := range infos {
-		views[i] = kindView{Kind: k.Kind, Jobs: k.Jobs, Served: served.Kind(q.Name, k.Kind)}
-		if q.bytes != nil {
-			views[i].Bytes = new(int64(k.Share * float64(*q.bytes)))
-		}
-	}
-	return views, err
-}
-
-// add puts a queue into the list, or its kinds into a table of kinds.
-func (q shownQueue) add(l *cli.Listing, kinds bool) error {
+// addQueue puts a queue into the list, or its kinds into a table of kinds.
+func addQueue(l *cli.Listing, q view.QueueFacts, kinds bool) error {
 	if !kinds || l.Out.JSON {
-		return l.Add(viewQueue(q), queueRow(q)[:len(l.Header)]...)
+		return l.Add(view.QueueOf(q), queueRow(q)[:len(l.Header)]...)
 	}
-	for _, k := range q.kinds {
+	for _, k := range q.Kinds {
 		served := "no"
 		if k.Served {
 			served = "yes"

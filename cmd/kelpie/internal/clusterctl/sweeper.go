@@ -1,52 +1,20 @@
 package clusterctl
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strconv"
-	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 )
-
-// lockTTL is the expiry of a node's lock. A key that lasts much longer is not such a lock.
-const lockTTL = 3 * time.Second
-
-// sweeperView is the JSON of "kelpie sweeper".
-type sweeperView struct {
-	Node           string       `json:"node"`
-	Session        string       `json:"session"`
-	Alive          bool         `json:"alive"`
-	Epoch          int64        `json:"epoch"`
-	Since          cli.JSONTime `json:"since"`
-	HeartbeatAgeMS int64        `json:"heartbeat_age_ms"`
-	Lock           lockView     `json:"lock"`
-	Trouble        string       `json:"trouble"`
-}
-
-type lockView struct {
-	Type  string `json:"type"`
-	TTLMS int64  `json:"ttl_ms"`
-	Value string `json:"value"`
-}
-
-// leaderView is the state of the sweeper and its lock.
-type leaderView struct {
-	found  lock.Found
-	epoch  int64
-	nodes  []queue.NodeInfo
-	holder queue.NodeInfo // of the lock; has only session and name if it is not alive
-	alive  bool
-}
 
 // NewSweeper returns "kelpie sweeper".
 func NewSweeper() *cobra.Command {
@@ -76,103 +44,49 @@ there is none), ttl_ms (-1: never expires), value}, trouble ("" if all is well).
 	return cmd
 }
 
-func readLeader(ctx context.Context, s *connect.Connection, c *queue.Client) (r leaderView, err error) {
-	if r.found, err = lock.Look(ctx, s.RDB, c.Store().SweeperKey()); err != nil {
-		return r, store.WrapError("read the lock", err)
-	}
-	r.epoch, err = s.RDB.Get(ctx, c.Store().Key("cluster", "epoch")).Int64()
-	if err != nil && !errors.Is(err, redis.Nil) {
-		return r, store.WrapError("read the epoch", err)
-	}
-	if r.nodes, err = c.Nodes(ctx); err != nil {
-		return r, err
-	}
-	session, ok := lock.SessionOf(r.found.Value)
-	if !ok {
-		return r, nil
-	}
-	r.holder = queue.NodeInfo{Session: session, Name: store.NodeName(session)}
-	for _, n := range r.nodes {
-		if n.Session == session {
-			r.holder, r.alive = n, true
-		}
-	}
-	return r, nil
-}
-
-// since is the start of the last term. An epoch is a time in µs.
-func (r leaderView) since() time.Time {
-	if r.epoch == 0 {
-		return time.Time{}
-	}
-	return time.UnixMicro(r.epoch).UTC()
-}
-
-// ttlMS is the expiry of the lock in ms; -1: never.
-func (r leaderView) ttlMS() int64 { return max(r.found.TTL.Milliseconds(), -1) }
-
-// trouble says in one sentence why no node is the sweeper, "" if one is.
-func (r leaderView) trouble() string {
-	switch why := r.found.Blocks(lockTTL); {
-	case why != "":
-		return "no node can become the sweeper: " + why
-	case r.found.Kind == "" && len(r.nodes) == 0:
-		return "no node is the sweeper: there are no nodes"
-	case r.found.Kind == "":
-		return "no node is the sweeper at this moment: the lock is free"
-	case !r.alive:
-		return "the lock belongs to a node that is not alive; it expires in " + cli.FormatDuration(r.found.TTL)
-	}
-	return ""
-}
-
 func showSweeper(cmd *cobra.Command, s *connect.Connection, c *queue.Client, out *cli.Output) error {
-	r, err := readLeader(cmd.Context(), s, c)
+	r, err := view.ReadLeader(cmd.Context(), c)
 	if err != nil {
 		return s.Explain(err)
 	}
 	if out.JSON {
-		return out.PrintJSON(sweeperView{
-			Node: r.holder.Name, Session: r.holder.Session, Alive: r.alive, Epoch: r.epoch, Since: cli.JSONTime(r.since()),
-			HeartbeatAgeMS: r.holder.HeartbeatAge.Milliseconds(),
-			Lock:           lockView{r.found.Kind, r.ttlMS(), r.found.Value}, Trouble: r.trouble(),
-		})
+		return out.PrintJSON(view.SweeperOf(r))
 	}
-	r.print(out.W)
+	printLeader(out.W, r)
 	return out.Flush()
 }
 
-func (r leaderView) print(w io.Writer) {
-	node, beat := r.holder.Name, ""
-	if r.alive {
-		beat = cli.FormatDuration(r.holder.HeartbeatAge) + " ago"
+func printLeader(w io.Writer, r view.Leader) {
+	node, beat := r.Holder.Name, ""
+	if r.Alive {
+		beat = cli.FormatDuration(r.Holder.HeartbeatAge) + " ago"
 	} else if node != "" {
 		node += " (not alive)"
 	}
 	epoch := ""
-	if r.epoch > 0 {
-		epoch = strconv.FormatInt(r.epoch, 10)
+	if r.Epoch > 0 {
+		epoch = strconv.FormatInt(r.Epoch, 10)
 	}
 	line := func(name, value string) { fmt.Fprintf(w, "%-11s%s\n", name, cli.OneLine(value)) }
 	line("sweeper", node)
-	line("session", r.holder.Session)
+	line("session", r.Holder.Session)
 	line("epoch", epoch)
-	line("since", cli.JSONTime(r.since()).String())
+	line("since", cli.JSONTime(r.Since()).String())
 	line("heartbeat", beat)
-	line("lock", r.lockText())
-	if t := r.trouble(); t != "" {
+	line("lock", lockText(r))
+	if t := r.Trouble(); t != "" {
 		line("trouble", t)
 	}
 }
 
-func (r leaderView) lockText() string {
+func lockText(r view.Leader) string {
 	switch {
-	case r.found.Kind == "":
+	case r.Found.Kind == "":
 		return "free"
-	case r.found.TTL < 0:
-		return "a " + r.found.Kind + " that never expires"
+	case r.Found.TTL < 0:
+		return "a " + r.Found.Kind + " that never expires"
 	}
-	return "expires in " + cli.FormatDuration(r.found.TTL) + " unless it is refreshed"
+	return "expires in " + cli.FormatDuration(r.Found.TTL) + " unless it is refreshed"
 }
 
 func newSweeperUnlock() *cobra.Command {
@@ -207,16 +121,16 @@ nothing to do, exit 0.`,
 
 func unlock(cmd *cobra.Command, s *connect.Connection, c *queue.Client, confirm *cli.Confirmation, force bool) error {
 	ctx := cmd.Context()
-	r, err := readLeader(ctx, s, c)
+	r, err := view.ReadLeader(ctx, c)
 	if err != nil {
 		return s.Explain(err)
 	}
-	what := r.describeLock()
+	what := describeLock(r)
 	switch {
-	case r.found.Kind == "":
+	case r.Found.Kind == "":
 		fmt.Fprintln(cmd.ErrOrStderr(), "there is no lock: nothing to remove")
 		return nil
-	case r.alive && r.found.Blocks(lockTTL) == "" && !force:
+	case r.Alive && r.Found.Blocks(view.LockTTL) == "" && !force:
 		return cli.Failedf("%s is in order: it was left alone; --force removes it", what)
 	case confirm.DryRun:
 		fmt.Fprintln(cmd.ErrOrStderr(), "would remove "+what)
@@ -225,7 +139,7 @@ func unlock(cmd *cobra.Command, s *connect.Connection, c *queue.Client, confirm 
 	if err := confirm.Ask(cmd, "Remove "+what+"?"); err != nil {
 		return err
 	}
-	err = lock.Remove(ctx, s.RDB, c.Store().SweeperKey(), r.found)
+	err = lock.Remove(ctx, s.RDB, c.Store().SweeperKey(), r.Found)
 	if errors.Is(err, lock.ErrChanged) {
 		return cli.WithHint(`"kelpie sweeper" shows it`, cli.Failedf("the lock has changed meanwhile: it was left alone"))
 	}
@@ -236,14 +150,14 @@ func unlock(cmd *cobra.Command, s *connect.Connection, c *queue.Client, confirm 
 	return nil
 }
 
-func (r leaderView) describeLock() string {
+func describeLock(r view.Leader) string {
 	switch {
-	case r.found.Kind != "string":
-		return "a " + r.found.Kind + " in place of the lock"
-	case r.alive:
-		return "the lock of node " + r.holder.Name
-	case r.holder.Session != "":
-		return "the lock of session " + cli.OneLine(r.holder.Session) + ", which is not alive"
+	case r.Found.Kind != "string":
+		return "a " + r.Found.Kind + " in place of the lock"
+	case r.Alive:
+		return "the lock of node " + r.Holder.Name
+	case r.Holder.Session != "":
+		return "the lock of session " + cli.OneLine(r.Holder.Session) + ", which is not alive"
 	}
-	return "the value " + strconv.Quote(cli.Clip(r.found.Value)) + " in place of the lock"
+	return "the value " + strconv.Quote(cli.Clip(r.Found.Value)) + " in place of the lock"
 }

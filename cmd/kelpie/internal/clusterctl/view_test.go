@@ -12,11 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-var someQueue = shownQueue{
-	nodes: 2, unserved: []string{"sned"}, bytes: new(int64(123456)),
+var someQueue = view.QueueFacts{
+	Nodes: 2, Unserved: []string{"sned"}, Bytes: new(int64(123456)),
 	QueueInfo: queue.QueueInfo{
 		Name: "mail", Waiting: 3, Delayed: 2, Active: 1, Dead: 4, Paused: true, Limit: 5, OldestWaiting: 90*time.Second + 250*time.Millisecond,
 		Totals:     queue.Totals{Enqueued: 11, Completed: 12, Failed: 13, Retried: 14, Stalled: 15, Dead: 16, Cancelled: 17, Stale: 18, Promoted: 19, Removed: 20},
@@ -45,12 +46,12 @@ func TestQueueAndNodeViews(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	queues := func(l *cli.Listing) { _ = l.Add(viewQueue(someQueue), queueRow(someQueue)...) }
+	queues := func(l *cli.Listing) { _ = l.Add(view.QueueOf(someQueue), queueRow(someQueue)...) }
 	nodes := func(l *cli.Listing) {
 		alone := queue.NodeInfo{Name: "n3", Session: "n3-ghi", Members: []string{"n3"}}
 		bare := queue.NodeInfo{Name: "n2", Session: "n2-def"} // it has not described itself yet
 		for _, n := range []queue.NodeInfo{someNode, alone, bare} {
-			_ = l.Add(viewNode(n), nodeRow(n)...)
+			_ = l.Add(view.NodeOf(n), nodeRow(n)...)
 		}
 	}
 	golden(t, "queues.txt", list(false, queueColumns, queues))

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -76,14 +77,14 @@ func (n *actionByID) readFile(ctx context.Context) error {
 		}
 	}
 	var ids []string // collected while the next line is there without waiting
-	for l := newLines(src.Reader); ; {
-		line, err := cli.Interruptible(ctx, "the rest was not read", l.next)
+	for l := input.NewLines(src.Reader); ; {
+		line, err := cli.Interruptible(ctx, "the rest was not read", l.Next)
 		id := string(bytes.TrimSpace(line))
 		var bad error
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
-		case errors.Is(err, errLongLine):
+		case errors.Is(err, input.ErrLongLine):
 			bad = err
 		case ctx.Err() != nil:
 			return err
@@ -95,13 +96,13 @@ func (n *actionByID) readFile(ctx context.Context) error {
 		default:
 			ids = append(ids, id)
 		}
-		if bad == nil && len(ids) < lookupSize && l.ready() {
+		if bad == nil && len(ids) < lookupSize && l.Ready() {
 			continue
 		}
 		err = n.batch(ctx, ids)
 		if ids = ids[:0]; err == nil && bad != nil {
 			n.bad++
-			err = n.refuse("", "", fmt.Errorf("line %d: %w", l.n, bad))
+			err = n.refuse("", "", fmt.Errorf("line %d: %w", l.Number(), bad))
 		}
 		if err != nil {
 			return err
@@ -116,13 +117,13 @@ func (n *actionByID) question(in io.Reader) (string, error) {
 		return "", cli.Usagef("--file %s: --yes is needed, since it cannot be counted first", n.file)
 	}
 	count := int64(0)
-	for l := newLines(f); ; {
-		line, err := l.next()
+	for l := input.NewLines(f); ; {
+		line, err := l.Next()
 		switch {
 		case errors.Is(err, io.EOF):
 			_, err = f.Seek(0, io.SeekStart)
 			return cli.Capitalize(n.verb) + " the " + cli.CountJobs(count, "") + " that " + n.file + " names?", err
-		case err != nil && !errors.Is(err, errLongLine):
+		case err != nil && !errors.Is(err, input.ErrLongLine):
 			return "", cli.BadDataf("%s cannot be read: %w", n.file, cli.FileError(err))
 		case len(bytes.TrimSpace(line)) > 0:
 			count++

@@ -11,7 +11,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -96,15 +98,15 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	fs.Var(cli.DurationFlag(&r.Delay, ""), "delay", "due that long from now, by Redis's clock, such as 90s, 1h30m or 2d")
 	fs.Var(cli.TimeFlag(&r.At), "at", "due at that time, such as 2027-01-31T08:30:00.250Z; at once if it has passed")
 	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. For recurring work use --unique (default: a new id)")
-	fs.Var(cli.IntFlag(&r.Priority, checkPriority), "priority", "0 to 9, higher runs first (default 5)")
-	fs.Var(cli.IntFlag(&f.attempts, checkAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies")
+	fs.Var(cli.IntFlag(&r.Priority, input.CheckPriority), "priority", "0 to 9, higher runs first (default 5)")
+	fs.Var(cli.IntFlag(&f.attempts, input.CheckAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies")
 	fs.Var(cli.PositiveFlag(&r.Timeout, ""), "timeout", "time for one attempt (default 30m)")
 	fs.Var(cli.DurationFlag(&r.Retention, ""), "retention", "how long the completed job is kept (default: not at all)")
 	fs.Var(cli.PositiveFlag(&r.Expires, ""), "expires", "cancel the job if an attempt would start that long after it was due (default: never)")
-	fs.Var(cli.ValueFlag(&r.Unique, "KEY", "", parseUnique), "unique", "key that only one job of this kind and queue has at a time")
-	fs.Var(cli.ValueFlag(&r.UniqueFor, "DURATION", "", parseUniqueFor), "unique-for", "hold the key at least that long, even after the job has ended")
-	fs.Var(cli.ValueFlag(&r.UniqueWhile, "STATE", "", parseUniqueWhile), "unique-while", "waiting: hold the key only until the job starts")
-	fs.Var(cli.ValueFlag(&r.OnDuplicate, "POLICY", "", parseDuplicate), "on-duplicate", "if the key is held: refuse the job (default), replace the waiting one, or update it and keep its due time")
+	fs.Var(cli.ValueFlag(&r.Unique, "KEY", "", input.Unique), "unique", "key that only one job of this kind and queue has at a time")
+	fs.Var(cli.ValueFlag(&r.UniqueFor, "DURATION", "", input.UniqueFor), "unique-for", "hold the key at least that long, even after the job has ended")
+	fs.Var(cli.ValueFlag(&r.UniqueWhile, "STATE", "", input.UniqueWhile), "unique-while", "waiting: hold the key only until the job starts")
+	fs.Var(cli.ValueFlag(&r.OnDuplicate, "POLICY", "", input.Duplicate), "on-duplicate", "if the key is held: refuse the job (default), replace the waiting one, or update it and keep its due time")
 }
 
 func (f *enqueueFlags) run(cmd *cobra.Command, args []string) error {
@@ -195,36 +197,29 @@ func readPayload(cmd *cobra.Command, path string) ([]byte, error) {
 	return payload, nil
 }
 
-// idView is the JSON of one job that was stored.
-type idView struct {
-	ID      string `json:"id"`
-	Existed bool   `json:"existed,omitempty"` // and was not stored again
-	duplicateView
-}
-
 func (f *enqueueFlags) one(cmd *cobra.Command) error {
-	invalid := prepareWebhook(&f.request)
+	invalid := input.PrepareWebhook(&f.request)
 	c, done, err := f.Open(cmd.Context(), connect.Write)
 	if err != nil {
 		return err
 	}
 	defer done()
 	res := c.EnqueueMany(cmd.Context(), []queue.Request{f.request})[0]
-	id, err, dup := res.ID, res.Err, duplicateOf(res)
+	id, err, dup := res.ID, res.Err, view.KeyHeldOf(res)
 	existed := f.existsOK && errors.Is(err, queue.ErrExists)
 	if err != nil && !existed && !dup.Duplicate {
 		return f.notStored(id, err)
 	}
 	out := cli.NewOutput(cmd, f.json)
 	out.Strict = true
-	if err := out.Result(idView{id, existed, dup}, id); err != nil {
+	if err := out.Result(view.Stored{ID: id, Existed: existed, KeyHeld: dup}, id); err != nil {
 		return cli.Failedf("%w; the job is stored as %s", err, id)
 	}
 	if existed || oneStream(cmd) {
 		return nil
 	}
 	if dup.Duplicate {
-		fmt.Fprintf(cmd.ErrOrStderr(), "job %s has the key %q: %s\n", id, cli.Clip(f.request.Unique), dup.effect())
+		fmt.Fprintf(cmd.ErrOrStderr(), "job %s has the key %q: %s\n", id, cli.Clip(f.request.Unique), duplicateEffect(res))
 		if !dup.Replaced {
 			return nil
 		}
@@ -233,7 +228,7 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the job is stored, but", invalid)
 	}
 	var n notes
-	n.add(&f.request, inputPlace{})
+	n.add(&f.request, input.Place{})
 	warn(cmd, c, &n)
 	return nil
 }
@@ -288,25 +283,6 @@ func (f *enqueueFlags) many(cmd *cobra.Command) error {
 		warn(cmd, c, &b.notes)
 	}
 	return err
-}
-
-var (
-	checkPriority = cli.Between(0, 9)
-	checkAttempts = cli.Between(1, queue.MaxMaxAttempts)
-)
-
-// prepareWebhook sets the default attempts of a webhook, and returns the error of its payload.
-// The job is stored all the same: the kind can have another handler in a program.
-func prepareWebhook(r *queue.Request) error {
-	if r.Kind != webhook.Kind.Name() {
-		return nil
-	}
-	r.MaxAttempts = cmp.Or(r.MaxAttempts, webhook.DefaultMaxAttempts)
-	var request webhook.Request
-	if err := request.UnmarshalJSON(r.Payload); err != nil {
-		return err
-	}
-	return request.Check()
 }
 
 // oneStream reports whether stdout and stderr are the same stream. A program that reads it

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -16,47 +15,10 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
-
-func TestLinesReadsInBoundedMemory(t *testing.T) {
-	long := strings.Repeat("x", maxLine+1)
-	for name, tt := range map[string]struct {
-		in   string
-		want []string
-	}{
-		"nothing has no lines":                        {"", nil},
-		"the last line needs no end":                  {"a\nb", []string{"a", "b"}},
-		"ends of Windows are ends":                    {"a\r\nb\r\n", []string{"a", "b"}},
-		"an empty line counts":                        {"a\n\nb\n", []string{"a", "", "b"}},
-		"a byte order mark is no data":                {"\xef\xbb\xbfa\n", []string{"a"}},
-		"a line over the buffer is whole":             {strings.Repeat("y", 300<<10) + "\nb\n", []string{strings.Repeat("y", 300<<10), "b"}},
-		"a line of full length is whole":              {long[:maxLine-1] + "\nb\n", []string{long[:maxLine-1], "b"}},
-		"a longer one is skipped, and the next comes": {long + "\nb\n", []string{"<long>", "b"}},
-		"a longer one can be the last":                {"a\n" + long, []string{"a", "<long>"}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			l := newLines(strings.NewReader(tt.in))
-			var got []string
-			for {
-				line, err := l.next()
-				if errors.Is(err, errLongLine) {
-					line = []byte("<long>")
-				} else if err != nil {
-					break
-				}
-				got = append(got, string(line))
-			}
-			if fmt.Sprint(got) != fmt.Sprint(tt.want) {
-				t.Errorf("lines of %d bytes: got %d lines, want %d", len(tt.in), len(got), len(tt.want))
-			}
-			if l.bytes != int64(len(tt.in)) {
-				t.Errorf("%d bytes counted, want %d", l.bytes, len(tt.in))
-			}
-		})
-	}
-}
 
 // newTestEnqueue returns a fileEnqueue with the given results, and its two outputs.
 func newTestEnqueue(outcome func(n int) error) (b *fileEnqueue, out, errOut *bytes.Buffer) {
@@ -132,7 +94,7 @@ func TestBulkStopsAtAFaultOfRedisAndSaysWhere(t *testing.T) {
 			b, out, _ = newTestEnqueue(tt.outcome)
 			b.out.JSON = true
 			again := b.run(t.Context(), manyLines(2500))
-			var lines []fileResult
+			var lines []view.Line
 			if err := json.Unmarshal(out.Bytes(), &lines); err != nil || len(lines) < tt.ids || cli.CodeOf(again) != tt.code {
 				t.Errorf("JSON of %d lines: %v; then %v", len(lines), err, again)
 			}
@@ -228,8 +190,8 @@ func TestJobsAreReadAsPeopleSaveThem(t *testing.T) {
 		"an element without end": {"[\n{\"kind\":\"a\"},\n{\"kind\":", "a",
 			"element 2 (line 3): the JSON object is incomplete\n"},
 		"a line that is incomplete": {"{\"kind\":\n{\"kind\":\"a\"}\n", "a", "line 1: the JSON object is incomplete\n"},
-		"a long element": {`[{"kind":"` + strings.Repeat("x", maxLine) + `"},{"kind":"a"}]`, "a",
-			"element 1 (line 1): " + errLongLine.Error() + "\n"},
+		"a long element": {`[{"kind":"` + strings.Repeat("x", input.MaxLine) + `"},{"kind":"a"}]`, "a",
+			"element 1 (line 1): " + input.ErrLongLine.Error() + "\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -266,7 +228,7 @@ func TestAnArrayIsReadInBoundedMemory(t *testing.T) {
 		return send(ctx, requests)
 	}
 	err := b.run(t.Context(), strings.NewReader("["+strings.Repeat(`{"kind":"a"},`, 5000)+"]"))
-	if n := strings.Count(out.String(), "\n"); err != nil || n != 5000 || largest > chunkLines {
+	if n := strings.Count(out.String(), "\n"); err != nil || n != 5000 || largest > input.ChunkJobs {
 		t.Errorf("%d ids with %d jobs at a time: %v", n, largest, err)
 	}
 }

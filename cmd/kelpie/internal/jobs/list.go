@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -82,7 +83,7 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 		if f.Limit > 0 && list.N >= f.Limit {
 			break
 		}
-		if err := list.Add(jobItem{headOf(r), r.PayloadSize, failuresOf(r)}, row(r)...); err != nil {
+		if err := list.Add(view.JobItemOf(r), row(r)...); err != nil {
 			return err
 		}
 	}
@@ -134,18 +135,6 @@ func UnknownQueue(name string) error {
 	return cli.NotFoundf(`"kelpie queues" lists them`, "no such queue: %s", name)
 }
 
-// groupView is the JSON of a group of dead jobs.
-type groupView struct {
-	Cause   string       `json:"cause"`
-	Queue   string       `json:"queue"`
-	Kind    string       `json:"kind"`
-	Error   string       `json:"error"`
-	Jobs    int64        `json:"jobs"`
-	FirstAt cli.JSONTime `json:"first_at"`
-	LastAt  cli.JSONTime `json:"last_at"`
-	Retry   string       `json:"retry"`
-}
-
 // summarize prints the dead jobs in groups of the same cause.
 func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	queues, f, err := l.resolve(cmd.Context(), c)
@@ -164,8 +153,11 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 			continue
 		}
 		retry := retryCommand(g, f)
-		view := groupView{g.Cause, g.Queue, g.Kind, g.Error, g.Jobs, cli.JSONTime(g.First), cli.JSONTime(g.Last), retry}
-		if err := list.Add(view, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), shorten(g.Error, 80), retry); err != nil {
+		group := struct {
+			view.DeadGroup
+			Retry string `json:"retry"`
+		}{view.DeadGroupOf(g), retry}
+		if err := list.Add(group, g.Cause, strconv.FormatInt(g.Jobs, 10), g.Queue, g.Kind, ago(g.First), ago(g.Last), shorten(g.Error, 80), retry); err != nil {
 			return err
 		}
 	}
@@ -253,13 +245,6 @@ func unknownJob(name, id string) error {
 		"no such job %s: %s", where, id)
 }
 
-// dueView is the JSON of a job with a new due time.
-type dueView struct {
-	ID    string       `json:"id"`
-	Queue string       `json:"queue"`
-	DueAt cli.JSONTime `json:"due_at"`
-}
-
 func (j *jobFlags) reschedule(cmd *cobra.Command, c *queue.Client, args []string) error {
 	id := args[0]
 	r, err := findJob(cmd.Context(), c, j.queue, id)
@@ -276,6 +261,6 @@ func (j *jobFlags) reschedule(cmd *cobra.Command, c *queue.Client, args []string
 	if ago := time.Since(j.at); !j.at.IsZero() && ago > maxClockSkew && !oneStream(cmd) {
 		warnOfPast(cmd.ErrOrStderr(), ago)
 	}
-	view := dueView{id, r.Queue, cli.JSONTime(due)}
-	return cli.NewOutput(cmd, j.json).Result(view, view.DueAt.String())
+	v := view.Due{ID: id, Queue: r.Queue, DueAt: cli.JSONTime(due)}
+	return cli.NewOutput(cmd, j.json).Result(v, v.DueAt.String())
 }

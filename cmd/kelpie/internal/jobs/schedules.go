@@ -10,6 +10,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -87,7 +89,7 @@ has ended. The JSON is {id}.`,
 		} else if err != nil {
 			return err
 		}
-		return out.Result(idView{ID: id}, id)
+		return out.Result(view.Stored{ID: id}, id)
 	})
 }
 
@@ -108,8 +110,8 @@ state}]}. runs has only the last run.`,
 			return err
 		}
 		l := out.Listing("NAME", "CRON", "ZONE", "KIND", "APP", "NEXT", "LAST RUN", "OUTCOME")
-		for _, v := range cli.Map(all, newScheduleView) {
-			_ = l.Add(v, v.row()...) // End returns the error
+		for _, v := range cli.Map(all, view.ScheduleOf) {
+			_ = l.Add(v, scheduleRow(v)...) // End returns the error
 		}
 		defer warnAboutSchedules(cmd, c, all...)
 		return l.End(cmd.ErrOrStderr(), `no schedules; "kelpie schedules set" creates one`)
@@ -132,7 +134,7 @@ retention_ms, expires_ms (0 is never), and payload or payload_base64 unless it i
 			return err
 		}
 		defer warnAboutSchedules(cmd, c, s)
-		return out.Result(newScheduleDetail(s), scheduleText(s))
+		return out.Result(view.ScheduleDetailOf(s), scheduleText(s))
 	})
 }
 
@@ -141,7 +143,7 @@ func warnAboutSchedules(cmd *cobra.Command, c *queue.Client, all ...queue.Schedu
 	var n notes
 	for _, s := range all {
 		if len(s.Upcoming) > 0 {
-			n.add(&s.Job, inputPlace{})
+			n.add(&s.Job, input.Place{})
 		}
 	}
 	switch nodes, err := c.Nodes(cmd.Context()); {

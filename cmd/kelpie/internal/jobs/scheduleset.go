@@ -10,6 +10,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -62,7 +64,7 @@ func (f *scheduleFlags) build(name string, payload []byte) (queue.Schedule, erro
 	if err := s.Check(); err != nil {
 		return s, err
 	}
-	if err := prepareWebhook(&s.Job); err != nil { // it would fail at every tick
+	if err := input.PrepareWebhook(&s.Job); err != nil { // it would fail at every tick
 		return s, cli.BadDataf("schedule %s: %w", name, err)
 	}
 	return s, nil
@@ -125,7 +127,7 @@ func (f *scheduleFlags) set(cmd *cobra.Command, c *queue.Client, _ []string) err
 	}
 	switch out := cli.NewOutput(cmd, f.json); {
 	case f.json:
-		err = out.Result(newScheduleDetail(s), "")
+		err = out.Result(view.ScheduleDetailOf(s), "")
 	case s.Paused:
 		fmt.Fprintf(errOut, "schedule %s is set, and stays paused\n", s.Name)
 	default:
@@ -136,10 +138,8 @@ func (f *scheduleFlags) set(cmd *cobra.Command, c *queue.Client, _ []string) err
 	return err
 }
 
-func formatTick(t time.Time) string { return t.Format(time.RFC3339) }
-
 func printTicks(out *cli.Output, ticks []time.Time) error {
-	lines := cli.Map(ticks, formatTick)
+	lines := cli.Map(ticks, view.FormatTick)
 	return out.Result(lines, strings.Join(lines, "\n"))
 }
 

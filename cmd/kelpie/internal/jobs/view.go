@@ -13,93 +13,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// jobHead is the JSON of a job up to its payload.
-type jobHead struct {
-	ID          string       `json:"id"`
-	Kind        string       `json:"kind"`
-	Queue       string       `json:"queue"`
-	State       queue.State  `json:"state"`
-	Attempts    int          `json:"attempts"`
-	Failures    int          `json:"failures"`
-	Stalls      int          `json:"stalls"`
-	MaxAttempts int          `json:"max_attempts"`
-	Priority    int          `json:"priority"`
-	Timeout     string       `json:"timeout"`
-	Retention   string       `json:"retention"`
-	EnqueuedAt  cli.JSONTime `json:"enqueued_at"`
-	DueAt       cli.JSONTime `json:"due_at"`
-	Node        string       `json:"node"`
-	Session     string       `json:"session"`
-	Fence       int64        `json:"fence"`
-	StartedAt   cli.JSONTime `json:"started_at"`
-	FinishedAt  cli.JSONTime `json:"finished_at"`
-	Unique      string       `json:"unique,omitempty"`
-	ExpiresAt   cli.JSONTime `json:"expires_at,omitzero"`
-}
-
-// failureView is one failed attempt.
-type failureView struct {
-	Attempt int          `json:"attempt"`
-	At      cli.JSONTime `json:"at"`
-	Node    string       `json:"node"`
-	Reason  string       `json:"reason"`
-	Error   string       `json:"error"`
-}
-
-func headOf(r queue.Record) jobHead {
-	return jobHead{
-		ID: r.ID, Kind: r.Kind, Queue: r.Queue, State: r.State,
-		Attempts: r.Attempts, Failures: r.Failures, Stalls: r.Stalls,
-		MaxAttempts: r.MaxAttempts, Priority: r.Priority,
-		Timeout: r.Timeout.String(), Retention: r.Retention.String(),
-		EnqueuedAt: cli.JSONTime(r.EnqueuedAt), DueAt: cli.JSONTime(r.DueAt), FinishedAt: cli.JSONTime(r.FinishedAt),
-		Node: r.Node(), Session: r.Holder, Fence: r.Fence, StartedAt: cli.JSONTime(r.StartedAt()),
-		Unique: r.Unique, ExpiresAt: cli.JSONTime(r.ExpiresAt),
-	}
-}
-
-func failuresOf(r queue.Record) []failureView {
-	out := make([]failureView, len(r.Errors))
-	for i, f := range r.Errors {
-		out[i] = failureView{f.Attempt, cli.JSONTime(f.At), f.Node, f.Reason, f.Error}
-	}
-	return out
-}
-
-// jobJSON is a complete job. Its payload is unchanged if it is JSON, which an encoder would
-// compact; else it is payload_base64.
 func jobJSON(r queue.Record, waits queue.Wait) (json.RawMessage, error) {
-	head, err := cli.EncodeJSON(struct {
-		jobHead
-		WaitsFor   string `json:"waits_for"`
-		ErrorCount int    `json:"error_count"`
-	}{headOf(r), string(waits), r.ErrorCount})
-	if err != nil {
-		return nil, err
-	}
-	failures, err := cli.EncodeJSON(failuresOf(r))
-	if err != nil {
-		return nil, err
-	}
-	name, payload := "payload", r.Payload
-	if r.Broken != "" || !utf8.Valid(payload) || !json.Valid(payload) {
-		name = "payload_base64"
-		if payload, err = cli.EncodeJSON(r.Payload); err != nil { // a []byte becomes base64
-			return nil, err
-		}
-	}
-	return fmt.Appendf(head[:len(head)-1], `,"%s":%s,"errors":%s}`, name, payload, failures), nil
-}
-
-// jobItem is a job in a list, without its payload: that would make the list as large as the
-// queue.
-type jobItem struct {
-	jobHead
-	PayloadSize int           `json:"payload_size"`
-	Errors      []failureView `json:"errors"`
+	return view.JobOf(r, waits).JSON(cli.EncodeJSON)
 }
 
 var jobColumns = []string{"ID", "QUEUE", "KIND", "STATE", "PRIO", "ATTEMPTS", "WHEN", "SIZE", "LAST ERROR"}

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -93,7 +94,7 @@ func TestJobViews(t *testing.T) {
 		cmd := &cobra.Command{}
 		cmd.SetOut(&b)
 		l := cli.NewOutput(cmd, asJSON).Listing(jobColumns...)
-		_ = l.Add(jobItem{headOf(someRecord), someRecord.PayloadSize, failuresOf(someRecord)}, jobRow(someRecord)...)
+		_ = l.Add(view.JobItemOf(someRecord), jobRow(someRecord)...)
 		if err := l.End(&b, "empty"); err != nil {
 			t.Fatal(err)
 		}

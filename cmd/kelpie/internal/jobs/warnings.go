@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // notes collects warnings about stored jobs. The zero value is ready for use.
 type notes struct {
 	past  int // jobs whose time had passed
-	first inputPlace
+	first input.Place
 	age   time.Duration      // how far in the past the first one was
 	kinds map[[2]string]bool // queue and kind of the jobs, maxKinds at most
 
@@ -30,7 +31,7 @@ const (
 	noteTimeout  = 500 * time.Millisecond // for listing the live nodes
 )
 
-func (n *notes) add(r *queue.Request, at inputPlace) {
+func (n *notes) add(r *queue.Request, at input.Place) {
 	if !r.At.IsZero() && time.Since(r.At) > maxClockSkew {
 		if n.past++; n.past == 1 {
 			n.first, n.age = at, time.Since(r.At)
@@ -51,10 +52,10 @@ func (n *notes) add(r *queue.Request, at inputPlace) {
 func (n *notes) write(ctx context.Context, w io.Writer, nodes func(context.Context) ([]queue.NodeInfo, error)) {
 	switch {
 	case n.past == 0:
-	case n.first.n == 0:
+	case n.first.N == 0:
 		warnOfPast(w, n.age)
 	default:
-		fmt.Fprintf(w, "warning: %s had a time in the past: due now (first %s, %s ago)\n", cli.CountJobs(int64(n.past), ""), n.first.to(n.first), age(n.age))
+		fmt.Fprintf(w, "warning: %s had a time in the past: due now (first %s, %s ago)\n", cli.CountJobs(int64(n.past), ""), n.first.To(n.first), age(n.age))
 	}
 	if len(n.kinds) == 0 {
 		return

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -199,7 +200,7 @@ func completionOf(f *pflag.Flag) cobra.CompletionFunc {
 var fixedWords = map[string][]string{
 	"state":         jobs.StateNames(queue.States),
 	"reason":        queue.Reasons,
-	"on-duplicate":  jobs.Duplicates,
+	"on-duplicate":  input.Duplicates,
 	"unique-while":  {"waiting"},
 	"missed":        {"once", "skip", "all"},
 	"overlap":       {"allow", "skip", "replace"},

@@ -1,4 +1,4 @@
-package jobs
+package input
 
 import (
 	"bufio"
@@ -6,20 +6,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/plaintext"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Sizes in bytes.
 const (
-	maxLine    = 2 * queue.DefaultMaxPayload // enough for a payload of full size as base64
-	readBuffer = 256 << 10
+	MaxLine    = 2 * queue.DefaultMaxPayload // enough for a payload of full size as base64
+	ReadBuffer = 256 << 10
 )
 
 const byteOrderMark = "\xef\xbb\xbf"
 
-// lines reads a text file line by line in bounded memory.
-type lines struct {
+// Lines reads a text file line by line in bounded memory.
+type Lines struct {
 	r     *bufio.Reader
 	begun bool
 	n     int   // number of the last line
@@ -27,25 +29,30 @@ type lines struct {
 	long  []byte
 }
 
-func newLines(r io.Reader) *lines { return &lines{r: bufio.NewReaderSize(r, readBuffer)} }
+// NewLines reads from r. It adds no buffer to a bufio.Reader of ReadBuffer bytes.
+func NewLines(r io.Reader) *Lines { return &Lines{r: bufio.NewReaderSize(r, ReadBuffer)} }
 
-var errLongLine = fmt.Errorf("longer than %d bytes; a payload may have %d", maxLine, queue.DefaultMaxPayload)
+// Number is the number of the last line.
+func (l *Lines) Number() int { return l.n }
+
+// ErrLongLine is the error of a line over MaxLine.
+var ErrLongLine = fmt.Errorf("longer than %d bytes; a payload may have %d", MaxLine, queue.DefaultMaxPayload)
 
 // begin detects UTF-16 by the first bytes. Other text is not read through plaintext, whose
 // buffer is small and would make small chunks of jobs.
-func (l *lines) begin() {
+func (l *Lines) begin() {
 	if l.begun {
 		return
 	}
 	l.begun = true
 	if mark, _ := l.r.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
-		l.r = bufio.NewReaderSize(plaintext.NewReader(l.r), readBuffer)
+		l.r = bufio.NewReaderSize(plaintext.NewReader(l.r), ReadBuffer)
 	}
 }
 
-// next returns the next line without its end. It is valid until the next call. After
-// errLongLine the next call continues with the following line.
-func (l *lines) next() ([]byte, error) {
+// Next returns the next line without its end. It is valid until the next call. After
+// ErrLongLine the next call continues with the following line.
+func (l *Lines) Next() ([]byte, error) {
 	l.begin()
 	l.long = l.long[:0]
 	l.n++
@@ -54,10 +61,10 @@ func (l *lines) next() ([]byte, error) {
 		part, err := l.r.ReadSlice('\n')
 		l.bytes += int64(len(part))
 		if errors.Is(err, bufio.ErrBufferFull) || len(l.long) > 0 || tooLong {
-			if tooLong = tooLong || len(l.long)+len(part) > maxLine; tooLong {
+			if tooLong = tooLong || len(l.long)+len(part) > MaxLine; tooLong {
 				l.long = l.long[:0]
 			} else {
-				l.long = append(l.long, part...)
+				l.long = append(slices.Grow(l.long, MaxLine-len(l.long)), part...)
 				part = l.long
 			}
 			if errors.Is(err, bufio.ErrBufferFull) {
@@ -66,7 +73,7 @@ func (l *lines) next() ([]byte, error) {
 		}
 		switch {
 		case tooLong:
-			return nil, errLongLine
+			return nil, ErrLongLine
 		case err == nil || err == io.EOF && len(part) > 0:
 			part = bytes.TrimPrefix(part, []byte(byteOrderMark)) // also in the middle of concatenated files
 			return bytes.TrimRight(part, "\r\n"), nil
@@ -75,19 +82,19 @@ func (l *lines) next() ([]byte, error) {
 	}
 }
 
-// ready reports whether a whole line can be read without waiting.
-func (l *lines) ready() bool {
+// Ready reports whether a whole line can be read without waiting.
+func (l *Lines) Ready() bool {
 	b, _ := l.r.Peek(l.r.Buffered())
 	return bytes.IndexByte(b, '\n') >= 0
 }
 
-// texts reads the JSON text of one job after the other in bounded memory: an object a line, the
+// Jobs reads the JSON text of one job after the other in bounded memory: an object a line, the
 // elements of an array, or objects over several lines, as jq writes them. The first line of
 // the last form has only the bracket, so that an incomplete line does not spoil the next ones.
-type texts struct {
-	*lines
+type Jobs struct {
+	*Lines
 	array  bool // inside a JSON array
-	place  inputPlace
+	place  Place
 	start  int64 // of the current line, as bytes counts
 	column int64 // of the text in its first line, from 0
 }
@@ -95,34 +102,34 @@ type texts struct {
 var errOpenArray = errors.New("the JSON array is incomplete")
 
 // next returns the next text. It is valid until the next call, which can also follow
-// errLongLine and errOpenArray.
-func (t *texts) next() ([]byte, error) {
+// ErrLongLine and errOpenArray.
+func (t *Jobs) next() ([]byte, error) {
 	t.begin()
 	c, err := t.skip()
 	for err == nil && (c == '[' && !t.array || c == ']' && t.array) {
 		_, _ = t.r.Discard(1) // skip has seen it
 		t.bytes++
-		t.array, t.place.element = c == '[', 0
+		t.array, t.place.Element = c == '[', 0
 		c, err = t.skip()
 	}
 	if err != nil && !t.array {
 		return nil, err
 	}
-	t.place.n++
-	t.place.line, t.column = t.n+1, t.bytes-t.start
+	t.place.N++
+	t.place.Line, t.column = t.n+1, t.bytes-t.start
 	switch {
 	case err == io.EOF:
 		t.array = false
-		t.place.element++
+		t.place.Element++
 		return nil, errOpenArray
 	case err != nil:
 		return nil, err
 	case t.array:
-		t.place.element++
+		t.place.Element++
 		return t.value("")
 	}
-	t.place.element = 0
-	line, err := t.lines.next()
+	t.place.Element = 0
+	line, err := t.Lines.Next()
 	t.start = t.bytes
 	if string(line) == "{" {
 		return t.value("{\n")
@@ -131,7 +138,7 @@ func (t *texts) next() ([]byte, error) {
 }
 
 // skip returns the first byte after blanks and the commas of an array, without reading it.
-func (t *texts) skip() (byte, error) {
+func (t *Jobs) skip() (byte, error) {
 	for {
 		c, err := t.r.ReadByte()
 		if err != nil {
@@ -152,14 +159,14 @@ func (t *texts) skip() (byte, error) {
 	}
 }
 
-func (t *texts) marked() bool {
+func (t *Jobs) marked() bool {
 	rest, _ := t.r.Peek(2)
 	return string(rest) == byteOrderMark[1:]
 }
 
 // value reads a JSON value up to its last bracket, or to the comma or line end after it. begun
 // is its part that was read already.
-func (t *texts) value(begun string) ([]byte, error) {
+func (t *Jobs) value(begun string) ([]byte, error) {
 	t.long = append(t.long[:0], begun...)
 	depth, quoted, escaped, tooLong := len(begun)/2, false, false, false
 	for {
@@ -178,7 +185,7 @@ func (t *texts) value(begun string) ([]byte, error) {
 			t.n++
 			t.start = t.bytes
 		}
-		if tooLong = tooLong || len(t.long) == maxLine; !tooLong {
+		if tooLong = tooLong || len(t.long) == MaxLine; !tooLong {
 			t.long = append(t.long, c)
 		}
 		switch {
@@ -198,7 +205,7 @@ func (t *texts) value(begun string) ([]byte, error) {
 			}
 			t.array = t.array && (c == '}' || t.long[0] == '[') // the last bracket of the object is missing
 			if tooLong {
-				return nil, errLongLine
+				return nil, ErrLongLine
 			}
 			return t.long, nil
 		}
@@ -206,7 +213,7 @@ func (t *texts) value(begun string) ([]byte, error) {
 }
 
 // ready reports whether the next text can probably be read without waiting.
-func (t *texts) ready() bool {
+func (t *Jobs) ready() bool {
 	b, _ := t.r.Peek(t.r.Buffered())
 	if t.array {
 		return bytes.IndexByte(b, '}') >= 0
@@ -215,14 +222,14 @@ func (t *texts) ready() bool {
 }
 
 // locate gives an error at a byte of the last text its line and position.
-func (t *texts) locate(text []byte, err error) error {
+func (t *Jobs) locate(text []byte, err error) error {
 	var b *byteError
 	if !errors.As(err, &b) {
 		return err
 	}
 	before := text[:min(b.offset, len(text))]
 	if newlines := bytes.Count(before, []byte("\n")); newlines > 0 {
-		b.place = fmt.Sprintf("line %d, byte %d", t.place.line+newlines, b.offset-bytes.LastIndexByte(before, '\n'))
+		b.place = fmt.Sprintf("line %d, byte %d", t.place.Line+newlines, b.offset-bytes.LastIndexByte(before, '\n'))
 	} else {
 		b.place = fmt.Sprintf("byte %d", t.column+int64(b.offset)+1)
 	}

@@ -1,0 +1,84 @@
+package input
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Limits of one chunk, which is in memory or sent to Redis at a time.
+const (
+	ChunkJobs  = 1000
+	chunkBytes = 4 << 20
+)
+
+// Item is one job of the input.
+type Item struct {
+	Place   Place
+	Request queue.Request
+	Err     error // the job is bad
+	Warning error // about a job that is stored all the same
+}
+
+// Chunk is some jobs in the order of the input.
+type Chunk struct {
+	Items []Item
+	Bytes int64 // of the input until here
+	Err   error // that ended the reading
+}
+
+// NewJobs reads from r.
+func NewJobs(r io.Reader) *Jobs { return &Jobs{Lines: NewLines(r)} }
+
+// Chunk returns the jobs that can be read without waiting, and at least one: if a program
+// writes one line a minute each job is stored at once. base has their defaults.
+func (t *Jobs) Chunk(base queue.Request) (c Chunk) {
+	size := 0
+	for {
+		text, err := t.next()
+		c.Bytes = t.bytes
+		switch {
+		case errors.Is(err, ErrLongLine), errors.Is(err, errOpenArray):
+			c.Items = append(c.Items, Item{Place: t.place, Err: err})
+		case err != nil:
+			c.Err = err
+			return c
+		default:
+			r, err := Job(text, base)
+			it := Item{Place: t.place, Request: r, Err: t.locate(text, err)}
+			if err == nil {
+				it.Warning = PrepareWebhook(&it.Request)
+			}
+			c.Items = append(c.Items, it)
+			size += len(r.Payload)
+		}
+		if len(c.Items) >= ChunkJobs || size >= chunkBytes || len(c.Items) > 0 && !t.ready() {
+			return c
+		}
+	}
+}
+
+// Place is the place of a job in the input.
+type Place struct {
+	N       int // number of the job, from 1
+	Line    int // of its start
+	Element int // of an array, from 1; 0 without one
+}
+
+// To describes the places from p to last: "lines 3 to 5", "element 7 (line 1)".
+func (p Place) To(last Place) string {
+	lines := numbers("line", p.Line, last.Line)
+	if p.Element == 0 || last.Element < p.Element {
+		return lines
+	}
+	return numbers("element", p.Element, last.Element) + " (" + lines + ")"
+}
+
+func numbers(what string, first, last int) string {
+	if first == last {
+		return fmt.Sprintf("%s %d", what, first)
+	}
+	return fmt.Sprintf("%ss %d to %d", what, first, last)
+}

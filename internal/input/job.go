@@ -1,0 +1,264 @@
+package input
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/webhook"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// byteError is an error at a byte of a text.
+type byteError struct {
+	offset        int // from 0
+	before, after string
+	place         string // of the byte, between them
+}
+
+func newByteError(offset int, before, after string) error {
+	return &byteError{offset, before, after, fmt.Sprintf("byte %d", offset+1)}
+}
+
+func (b *byteError) Error() string { return b.before + b.place + b.after }
+
+// FieldError is the fault of one field. Its text names the field.
+type FieldError struct{ Field, Text string }
+
+// FieldErrors are the faults of a job. As an error it is the first of them.
+type FieldErrors []FieldError
+
+func (e FieldErrors) Error() string { return e[0].Text }
+
+func (e *FieldErrors) add(field, format string, args ...any) {
+	if len(*e) < len(JobFields) {
+		*e = append(*e, FieldError{field, fmt.Sprintf(format, args...)})
+	}
+}
+
+func clip(s string) string { return store.Shorten(s, 120) }
+
+// Job reads one job; base has its defaults. It is stricter than encoding/json: a field
+// must be spelt exactly, and can be there once. The result does not refer to text.
+func Job(text []byte, base queue.Request) (queue.Request, error) {
+	if err := checkText(text); err != nil {
+		return base, err
+	}
+	if !json.Valid(text) {
+		return base, broken(text)
+	}
+	var faults FieldErrors
+	fields := map[string]json.RawMessage{}
+	for rest := bytes.TrimSpace(text[1:]); len(rest) > 1; {
+		var key, raw []byte
+		key, rest = cutValue(rest)
+		raw, rest = cutValue(rest)
+		name := unquote(key)
+		switch _, twice := fields[name]; {
+		case twice:
+			faults.add(name, "duplicate field %q", name)
+		case !slices.Contains(JobFields, name):
+			faults.add(clip(name), "unknown field %q: must be one of %s", clip(name), fieldList)
+		case string(raw) == "null" && name != "payload":
+			fields[name] = nil // like a missing field
+		default:
+			fields[name] = raw
+		}
+	}
+	if fill(&base, fields, &faults); faults != nil {
+		return base, faults
+	}
+	return base, nil
+}
+
+// cutValue splits the inside of a valid JSON object after its first key or value. A json.Decoder
+// takes longer for a job than Redis does.
+func cutValue(text []byte) (value, rest []byte) {
+	for i, depth := 0, 0; ; i++ {
+		switch c := text[i]; {
+		case c == '"':
+			for i++; text[i] != '"'; i++ {
+				if text[i] == '\\' {
+					i++
+				}
+			}
+		case depth == 0 && (c == ':' || c == ',' || c == '}'):
+			return bytes.TrimSpace(text[:i]), text[i+1:]
+		case c == '{', c == '[':
+			depth++
+		case c == '}', c == ']':
+			depth--
+		}
+	}
+}
+
+// unquote reads a valid JSON string.
+func unquote(raw []byte) string {
+	if bytes.IndexByte(raw, '\\') < 0 {
+		return string(raw[1 : len(raw)-1])
+	}
+	var s string
+	_ = json.Unmarshal(raw, &s) // it is valid
+	return s
+}
+
+// checkText refuses a text that cannot be a job, before its JSON is read.
+func checkText(text []byte) error {
+	if bytes.IndexByte(text[:min(2, len(text))], 0) >= 0 {
+		return errors.New("is UTF-16 without a byte-order mark; save the file as UTF-8")
+	}
+	if !bytes.HasPrefix(text, []byte("{")) {
+		return errors.New(`must be a JSON object such as {"kind":"email.send","payload":{"to":"a@example.com"}}; CSV is not read`)
+	}
+	if i := plaintext.Invalid(text); i >= 0 {
+		return newByteError(i, "", fmt.Sprintf(" (0x%02X) %v", text[i], plaintext.ErrNotUTF8))
+	}
+	return nil
+}
+
+// broken returns the error of broken JSON with its place.
+func broken(text []byte) error {
+	d := json.NewDecoder(bytes.NewReader(text))
+	err := d.Decode(&json.RawMessage{})
+	rest := text[d.InputOffset():]
+	switch syntax, ok := errors.AsType[*json.SyntaxError](err); {
+	case ok:
+		return newByteError(int(syntax.Offset)-1, "broken JSON at ", ": "+syntax.Error())
+	case err != nil:
+		return errors.New("the JSON object is incomplete")
+	case bytes.HasPrefix(rest, []byte("\r")):
+		return errors.New("the lines end with a carriage return alone; save the file with the line ends of Unix or Windows")
+	}
+	return fmt.Errorf("%s follows the JSON object", clip(string(bytes.TrimSpace(rest))))
+}
+
+var fieldList = strings.Join(JobFields, ", ")
+
+// JobFields are the fields of a job.
+var JobFields = []string{
+	"kind", "queue", "payload", "payload_base64", "delay", "at", "id", "priority", "max_attempts", "timeout", "retention",
+	"expires", "unique", "unique_for", "unique_while", "on_duplicate",
+}
+
+// fill puts the fields of a job into a request. Their rules are those of the flags.
+func fill(r *queue.Request, fields map[string]json.RawMessage, faults *FieldErrors) {
+	if fields["payload_base64"] != nil && string(fields["payload"]) == "null" {
+		fields["payload"] = nil
+	}
+	for _, pair := range [][2]string{{"payload", "payload_base64"}, {"delay", "at"}, {"id", "unique"}} {
+		if fields[pair[0]] != nil && fields[pair[1]] != nil {
+			faults.add(pair[1], "%s and %s: give one of them", pair[0], pair[1])
+		}
+	}
+	if fields["delay"] != nil || fields["at"] != nil {
+		r.Delay, r.At = 0, time.Time{}
+	}
+	if fields["unique"] == nil { // these flags are defaults for the jobs with a key
+		r.UniqueFor, r.UniqueWhile, r.OnDuplicate = 0, "", ""
+	}
+	for _, name := range JobFields {
+		raw := fields[name]
+		if raw == nil {
+			continue
+		}
+		if err := fillOne(r, name, raw); err != nil {
+			faults.add(name, "%s %s: %v", name, clip(string(raw)), err)
+		}
+	}
+	if r.Kind == "" && fields["kind"] == nil {
+		faults.add("kind", "kind is missing")
+	}
+}
+
+// examples are for fields that other programs often write as numbers.
+var examples = map[string]string{
+	"delay": ` such as "90s"`, "timeout": ` such as "90s"`, "retention": ` such as "90s"`, "at": ` such as "2027-01-31T08:30:00Z"`,
+	"expires": ` such as "90s"`, "unique_for": ` such as "90s"`, "unique": ` such as "17"`,
+}
+
+func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
+	switch name {
+	case "payload":
+		r.Payload = bytes.Clone(raw)
+		return nil
+	case "priority":
+		n, err := whole(raw, CheckPriority)
+		r.Priority = queue.Priority(n)
+		return err
+	case "max_attempts":
+		r.MaxAttempts, err = whole(raw, CheckAttempts)
+		return err
+	}
+	if raw[0] != '"' {
+		return errors.New("must be a string" + examples[name])
+	}
+	s := unquote(raw)
+	switch name {
+	case "kind":
+		r.Kind, err = s, Rule(queue.CheckName(name, s))
+	case "queue":
+		r.Queue, err = s, Rule(queue.CheckName(name, s))
+	case "id":
+		r.ID, err = s, Rule(queue.CheckID(s))
+	case "payload_base64":
+		if r.Payload, err = base64.StdEncoding.Strict().DecodeString(s); err != nil {
+			err = errors.New("must be base64 with padding")
+		}
+	case "delay":
+		r.Delay, err = Duration(s)
+	case "at":
+		r.At, err = Time(s)
+	case "timeout":
+		r.Timeout, err = Positive(s)
+	case "expires":
+		r.Expires, err = Positive(s)
+	case "unique":
+		r.Unique, err = Unique(s)
+	case "unique_for":
+		r.UniqueFor, err = UniqueFor(s)
+	case "unique_while":
+		r.UniqueWhile, err = UniqueWhile(s)
+	case "on_duplicate":
+		r.OnDuplicate, err = Duplicate(s)
+	case "retention":
+		r.Retention, err = Duration(s)
+	}
+	return err
+}
+
+// whole reads a JSON number without a fraction. Some programs write 7 as 7.0.
+func whole(raw json.RawMessage, check func(int64) error) (int, error) {
+	f, err := strconv.ParseFloat(string(raw), 64)
+	switch {
+	case err != nil && raw[0] != '-' && (raw[0] < '0' || raw[0] > '9'):
+		return 0, errors.New("must be a number")
+	case f != math.Trunc(f):
+		return 0, errors.New("must be a whole number")
+	}
+	n := int64(max(-1, min(f, math.MaxInt32))) // no rule allows a larger number
+	return int(n), check(n)
+}
+
+// PrepareWebhook sets the default attempts of a webhook, and returns the error of its payload.
+// The job is stored all the same: the kind can have another handler in a program.
+func PrepareWebhook(r *queue.Request) error {
+	if r.Kind != webhook.Kind.Name() {
+		return nil
+	}
+	r.MaxAttempts = cmp.Or(r.MaxAttempts, webhook.DefaultMaxAttempts)
+	var request webhook.Request
+	if err := request.UnmarshalJSON(r.Payload); err != nil {
+		return err
+	}
+	return request.Check()
+}

@@ -1,0 +1,140 @@
+// Package input reads what users write: durations, times and jobs as JSON. The command line and
+// the HTTP API share it, so both accept the same and give the same messages.
+package input
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Between returns a check that a number is in the inclusive range.
+func Between(least, most int64) func(int64) error {
+	return func(n int64) error {
+		if n < least || n > most {
+			return fmt.Errorf("must be %d to %d", least, most)
+		}
+		return nil
+	}
+}
+
+// Rule strips the name and the value from a validation error of package queue, which leaves
+// "must be ...".
+func Rule(err error) error {
+	if err == nil {
+		return nil
+	}
+	text := err.Error()
+	return errors.New(text[strings.LastIndex(text, ": ")+len(": "):])
+}
+
+// The ranges of two options of a job.
+var (
+	CheckPriority = Between(0, 9)
+	CheckAttempts = Between(1, queue.MaxMaxAttempts)
+)
+
+var errDuration = errors.New("must be a duration such as 90s, 1h30m, 2d or 250ms, not negative and at most 100 years (876000h)")
+
+const longest = 876000 * time.Hour
+
+// Duration reads Go durations from 0 to 100 years, which can begin with days of 24
+// hours.
+func Duration(s string) (time.Duration, error) {
+	var sum time.Duration
+	if days, rest, ok := strings.Cut(s, "d"); ok {
+		d, err := time.Duration(days + "h")
+		if err != nil || strings.Trim(days, "0123456789.") != "" || d > longest/24 {
+			return 0, errDuration
+		}
+		if sum, s = 24*d, rest; s == "" {
+			s = "0"
+		}
+	}
+	d, err := time.Duration(s)
+	if err != nil || d < 0 || d > longest-sum {
+		return 0, errDuration
+	}
+	return sum + d, nil
+}
+
+// Positive reads a duration of at least 1 ms.
+func Positive(s string) (time.Duration, error) {
+	d, err := Duration(s)
+	if err == nil && d < time.Millisecond {
+		return 0, errors.New("must be a duration of at least 1ms")
+	}
+	return d, err
+}
+
+// timeLayouts are RFC 3339 and its variants that common programs write: without seconds, or
+// with shorter offsets. All accept fractions of a second.
+var timeLayouts = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07"}
+
+var (
+	withoutZone  = regexp.MustCompile(`^\d{4}-\d\d-\d\d[Tt ]\d\d:\d\d(:\d\d([.,]\d+)?)?$`)
+	dayMonthYear = regexp.MustCompile(`^\d{1,2}[./-]\d{1,2}[./-]\d{2,4}\b`)
+)
+
+// Time reads a date, a time of day and a zone, from 1970 on. The T can be a blank.
+func Time(s string) (time.Time, error) {
+	text := strings.Replace(s, " ", "T", 1)
+	for _, layout := range timeLayouts {
+		t, err := time.Parse(layout, text)
+		switch {
+		case err != nil:
+		case t.Before(time.UnixMilli(0)) || t.After(queue.MaxDue):
+			return t, fmt.Errorf("must be from 1970 to %s", queue.MaxDue.Format(time.RFC3339))
+		default:
+			return t, nil
+		}
+	}
+	switch {
+	case withoutZone.MatchString(s):
+		return time.Time{}, errors.New("has no time zone: append Z for UTC, or an offset such as +01:00")
+	case dayMonthYear.MatchString(s):
+		return time.Time{}, errors.New("is ambiguous: write year, month and day, such as 2027-01-31T08:30:00Z")
+	}
+	return time.Time{}, errors.New("must be a time such as 2027-01-31T08:30:00.250Z (RFC 3339)")
+}
+
+// Duplicates are the values of --on-duplicate.
+var Duplicates = []string{string(queue.DuplicateRefuse), string(queue.DuplicateReplace), string(queue.DuplicateUpdate)}
+
+// Unique refuses an empty key, which is most often a variable that was not set.
+func Unique(s string) (string, error) {
+	if s == "" || len(s) > queue.MaxUniqueKey {
+		return "", fmt.Errorf("must be 1 to %d bytes", queue.MaxUniqueKey)
+	}
+	return s, nil
+}
+
+// UniqueFor reads how long a unique key is held.
+func UniqueFor(s string) (time.Duration, error) {
+	d, err := Positive(s)
+	if err == nil && d > queue.MaxUniqueFor {
+		err = errors.New("must be at most 1 year")
+	}
+	return d, err
+}
+
+// UniqueWhile reads the state in which a job holds its key.
+func UniqueWhile(s string) (queue.State, error) {
+	if s != string(queue.Waiting) {
+		return "", errors.New("must be waiting")
+	}
+	return queue.Waiting, nil
+}
+
+// Duplicate reads one of Duplicates.
+func Duplicate(s string) (queue.Duplicate, error) {
+	if !slices.Contains(Duplicates, s) {
+		return "", errors.New("must be refuse, replace or update")
+	}
+	return queue.Duplicate(s), nil
+}

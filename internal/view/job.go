@@ -1,0 +1,158 @@
+package view
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// JobHead is the JSON of a job up to its payload.
+type JobHead struct {
+	ID          string      `json:"id"`
+	Kind        string      `json:"kind"`
+	Queue       string      `json:"queue"`
+	State       queue.State `json:"state"`
+	Attempts    int         `json:"attempts"`
+	Failures    int         `json:"failures"`
+	Stalls      int         `json:"stalls"`
+	MaxAttempts int         `json:"max_attempts"`
+	Priority    int         `json:"priority"`
+	Timeout     string      `json:"timeout"`
+	Retention   string      `json:"retention"`
+	EnqueuedAt  Time        `json:"enqueued_at"`
+	DueAt       Time        `json:"due_at"`
+	Node        string      `json:"node"`
+	Session     string      `json:"session"`
+	Fence       int64       `json:"fence"`
+	StartedAt   Time        `json:"started_at"`
+	FinishedAt  Time        `json:"finished_at"`
+	Unique      string      `json:"unique,omitempty"`
+	ExpiresAt   Time        `json:"expires_at,omitzero"`
+}
+
+// Failure is one failed attempt.
+type Failure struct {
+	Attempt int    `json:"attempt"`
+	At      Time   `json:"at"`
+	Node    string `json:"node"`
+	Reason  string `json:"reason"`
+	Error   string `json:"error"`
+}
+
+func headOf(r queue.Record) JobHead {
+	return JobHead{
+		ID: r.ID, Kind: r.Kind, Queue: r.Queue, State: r.State,
+		Attempts: r.Attempts, Failures: r.Failures, Stalls: r.Stalls,
+		MaxAttempts: r.MaxAttempts, Priority: r.Priority,
+		Timeout: r.Timeout.String(), Retention: r.Retention.String(),
+		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
+		Node: r.Node(), Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
+		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt),
+	}
+}
+
+func failuresOf(r queue.Record) []Failure {
+	out := make([]Failure, len(r.Errors))
+	for i, f := range r.Errors {
+		out[i] = Failure{f.Attempt, Time(f.At), f.Node, f.Reason, f.Error}
+	}
+	return out
+}
+
+// Job is a complete job.
+type Job struct {
+	JobHead
+	WaitsFor      queue.Wait      `json:"waits_for" doc:"What a waiting or delayed job waits for: time, handler, node, resume, limit, suspect or worker."`
+	ErrorCount    int             `json:"error_count"`
+	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON. Only with the role payload."`
+	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"Any other payload."`
+	Errors        []Failure       `json:"errors" doc:"The last 10 failed attempts, newest first."`
+}
+
+// JobOf returns a complete job.
+func JobOf(r queue.Record, waits queue.Wait) Job {
+	j := Job{JobHead: headOf(r), WaitsFor: waits, ErrorCount: r.ErrorCount, Errors: failuresOf(r)}
+	if r.Broken == "" && utf8.Valid(r.Payload) && json.Valid(r.Payload) {
+		j.Payload = r.Payload
+	} else {
+		j.PayloadBase64 = append([]byte{}, r.Payload...)
+	}
+	return j
+}
+
+// JSON encodes the job and keeps the bytes of its payload, which an encoder would compact.
+func (j Job) JSON(encode func(any) ([]byte, error)) (json.RawMessage, error) {
+	payload := j.Payload
+	if payload == nil {
+		return encode(j)
+	}
+	j.Payload = []byte(`"` + rand.Text() + `"`)
+	b, err := encode(j)
+	return bytes.Replace(b, j.Payload, payload, 1), err
+}
+
+// JobItem is a job in a list, without its payload: that would make the list as large as the
+// queue.
+type JobItem struct {
+	JobHead
+	PayloadSize int       `json:"payload_size"`
+	Errors      []Failure `json:"errors"`
+}
+
+// JobItemOf returns a job for a list.
+func JobItemOf(r queue.Record) JobItem { return JobItem{headOf(r), r.PayloadSize, failuresOf(r)} }
+
+// Stored is the JSON of one job that was stored.
+type Stored struct {
+	ID      string `json:"id"`
+	Existed bool   `json:"existed,omitempty"` // and was not stored again
+	KeyHeld
+}
+
+// Line is the JSON of one job of a file.
+type Line struct {
+	Line    int    `json:"line"`
+	Element int    `json:"element,omitempty"` // of an array
+	ID      string `json:"id,omitempty"`
+	Existed bool   `json:"existed,omitempty"` // and was not stored again
+	KeyHeld
+	Error string `json:"error,omitempty"`
+}
+
+// KeyHeld is the JSON of an enqueue whose key was held.
+type KeyHeld struct {
+	Duplicate bool `json:"duplicate,omitempty"` // no new job was stored
+	Replaced  bool `json:"replaced,omitempty"`  // the job with the key got the new content
+}
+
+// KeyHeldOf says whether another job had the unique key.
+func KeyHeldOf(r queue.Result) KeyHeld {
+	return KeyHeld{r.Replaced || errors.Is(r.Err, queue.ErrDuplicate), r.Replaced}
+}
+
+// Due is the JSON of a job with a new due time.
+type Due struct {
+	ID    string `json:"id"`
+	Queue string `json:"queue"`
+	DueAt Time   `json:"due_at"`
+}
+
+// DeadGroup is the JSON of a group of dead jobs.
+type DeadGroup struct {
+	Cause   string `json:"cause"`
+	Queue   string `json:"queue"`
+	Kind    string `json:"kind"`
+	Error   string `json:"error"`
+	Jobs    int64  `json:"jobs"`
+	FirstAt Time   `json:"first_at"`
+	LastAt  Time   `json:"last_at"`
+}
+
+// DeadGroupOf returns a group of dead jobs.
+func DeadGroupOf(g queue.DeadGroup) DeadGroup {
+	return DeadGroup{g.Cause, g.Queue, g.Kind, g.Error, g.Jobs, Time(g.First), Time(g.Last)}
+}

@@ -1,0 +1,134 @@
+package view
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/lock"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Node is the JSON of a node.
+type Node struct {
+	Name           string   `json:"name"`
+	Session        string   `json:"session"`
+	Version        string   `json:"version"`
+	Queues         []string `json:"queues"`
+	Kinds          []string `json:"kinds"`
+	Active         int      `json:"active"`
+	Workers        int      `json:"workers"`
+	Draining       bool     `json:"draining"`
+	Sweeper        bool     `json:"sweeper"`
+	Epoch          int64    `json:"epoch"`
+	HeartbeatAgeMS int64    `json:"heartbeat_age_ms"`
+	Gossip         []string `json:"gossip"`
+	Lost           bool     `json:"lost"`
+}
+
+// NodeOf returns the JSON of a node.
+func NodeOf(n queue.NodeInfo) Node {
+	return Node{
+		Name: n.Name, Session: n.Session, Version: n.Version,
+		Queues: append([]string{}, slices.Sorted(maps.Keys(n.Queues))...),
+		Kinds:  append([]string{}, n.Kinds...),
+		Active: n.Active, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
+		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...),
+	}
+}
+
+// LockTTL is the expiry of a node's lock. A key that lasts much longer is not such a lock.
+const LockTTL = 3 * time.Second
+
+// Sweeper is the JSON of "kelpie sweeper".
+type Sweeper struct {
+	Node           string `json:"node"`
+	Session        string `json:"session"`
+	Alive          bool   `json:"alive"`
+	Epoch          int64  `json:"epoch"`
+	Since          Time   `json:"since"`
+	HeartbeatAgeMS int64  `json:"heartbeat_age_ms"`
+	Lock           Lock   `json:"lock"`
+	Trouble        string `json:"trouble"`
+}
+
+// Lock is the key of the sweeper's lock.
+type Lock struct {
+	Type  string `json:"type"`
+	TTLMS int64  `json:"ttl_ms"`
+	Value string `json:"value"`
+}
+
+// Leader is the state of the sweeper and its lock.
+type Leader struct {
+	Found  lock.Found
+	Epoch  int64
+	nodes  []queue.NodeInfo
+	Holder queue.NodeInfo // of the lock; has only session and name if it is not alive
+	Alive  bool
+}
+
+// ReadLeader reads the lock and finds its holder.
+func ReadLeader(ctx context.Context, c *queue.Client) (r Leader, err error) {
+	if r.Found, err = lock.Look(ctx, c.Store().Redis, c.Store().SweeperKey()); err != nil {
+		return r, store.WrapError("read the lock", err)
+	}
+	r.Epoch, err = c.Store().Redis.Get(ctx, c.Store().Key("cluster", "epoch")).Int64()
+	if err != nil && !errors.Is(err, redis.Nil) {
+		return r, store.WrapError("read the epoch", err)
+	}
+	if r.nodes, err = c.Nodes(ctx); err != nil {
+		return r, err
+	}
+	session, ok := lock.SessionOf(r.Found.Value)
+	if !ok {
+		return r, nil
+	}
+	r.Holder = queue.NodeInfo{Session: session, Name: store.NodeName(session)}
+	for _, n := range r.nodes {
+		if n.Session == session {
+			r.Holder, r.Alive = n, true
+		}
+	}
+	return r, nil
+}
+
+// Since is the start of the last term. An epoch is a time in µs.
+func (r Leader) Since() time.Time {
+	if r.Epoch == 0 {
+		return time.Time{}
+	}
+	return time.UnixMicro(r.Epoch).UTC()
+}
+
+// ttlMS is the expiry of the lock in ms; -1: never.
+func (r Leader) ttlMS() int64 { return max(r.Found.TTL.Milliseconds(), -1) }
+
+// Trouble says in one sentence why no node is the sweeper, "" if one is.
+func (r Leader) Trouble() string {
+	switch why := r.Found.Blocks(LockTTL); {
+	case why != "":
+		return "no node can become the sweeper: " + why
+	case r.Found.Kind == "" && len(r.nodes) == 0:
+		return "no node is the sweeper: there are no nodes"
+	case r.Found.Kind == "":
+		return "no node is the sweeper at this moment: the lock is free"
+	case !r.Alive:
+		return "the lock belongs to a node that is not alive; it expires in " + FormatDuration(r.Found.TTL)
+	}
+	return ""
+}
+
+// SweeperOf returns the JSON of the sweeper.
+func SweeperOf(r Leader) Sweeper {
+	return Sweeper{
+		Node: r.Holder.Name, Session: r.Holder.Session, Alive: r.Alive, Epoch: r.Epoch, Since: Time(r.Since()),
+		HeartbeatAgeMS: r.Holder.HeartbeatAge.Milliseconds(),
+		Lock:           Lock{r.Found.Kind, r.ttlMS(), r.Found.Value}, Trouble: r.Trouble(),
+	}
+}

@@ -1,0 +1,119 @@
+package view
+
+import (
+	"context"
+	"errors"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// QueueFacts is a queue with all that "kelpie queues" shows of it.
+type QueueFacts struct {
+	queue.QueueInfo
+	Nodes    int      // number of nodes that serve it
+	Unserved []string // kinds without a handler on these nodes
+	Bytes    *int64   // nil: Redis refuses to say it
+	Kinds    []Kind   // only with --kinds
+}
+
+// ReadQueueFacts adds nodes, memory and kinds to the counts.
+func ReadQueueFacts(ctx context.Context, c *queue.Client, infos []queue.QueueInfo, kinds bool) ([]QueueFacts, queue.Served, error) {
+	nodes, err := c.Nodes(ctx)
+	if err != nil {
+		return nil, queue.Served{}, err
+	}
+	served := queue.ServedBy(nodes)
+	names := Map(infos, func(q queue.QueueInfo) string { return q.Name })
+	bytes, err := c.Bytes(ctx, names...)
+	if err != nil && !errors.Is(err, queue.ErrRefused) {
+		return nil, served, err
+	}
+	shown := make([]QueueFacts, len(infos))
+	for i, q := range infos {
+		shown[i] = QueueFacts{QueueInfo: q, Nodes: served.NodesOf(q.Name), Unserved: served.UnservedKinds(q.Name)}
+		if bytes != nil {
+			shown[i].Bytes = &bytes[i]
+		}
+		if kinds {
+			if shown[i].Kinds, err = kindsOf(ctx, c, shown[i], served); err != nil {
+				return nil, served, err
+			}
+		}
+	}
+	return shown, served, nil
+}
+
+// Queue is the JSON of a queue.
+type Queue struct {
+	Queue           string   `json:"queue"`
+	Waiting         int64    `json:"waiting"`
+	Delayed         int64    `json:"delayed"`
+	Active          int64    `json:"active"`
+	Dead            int64    `json:"dead"`
+	Paused          bool     `json:"paused"`
+	Limit           int64    `json:"limit"`
+	OldestWaitingMS int64    `json:"oldest_waiting_ms"`
+	Totals          Totals   `json:"totals"`
+	LastMinute      Flow     `json:"last_minute"`
+	EmptyInMS       *int64   `json:"empty_in_ms"`
+	Nodes           int      `json:"nodes"`
+	UnservedKinds   []string `json:"unserved_kinds"`
+	Bytes           *int64   `json:"bytes"`
+	Kinds           []Kind   `json:"kinds,omitempty"`
+}
+
+// Flow is how many jobs came and left.
+type Flow struct {
+	In  int64 `json:"in"`
+	Out int64 `json:"out"`
+}
+
+// Totals count what happened since a queue exists.
+type Totals struct {
+	Enqueued  int64 `json:"enqueued"`
+	Completed int64 `json:"completed"`
+	Failed    int64 `json:"failed"`
+	Retried   int64 `json:"retried"`
+	Stalled   int64 `json:"stalled"`
+	Dead      int64 `json:"dead"`
+	Cancelled int64 `json:"cancelled"`
+	Stale     int64 `json:"stale"`
+	Removed   int64 `json:"removed"`
+	Expired   int64 `json:"expired"`
+}
+
+// QueueOf returns the JSON of a queue.
+func QueueOf(q QueueFacts) Queue {
+	t := q.Totals
+	v := Queue{
+		Queue: q.Name, Waiting: q.Waiting, Delayed: q.Delayed, Active: q.Active, Dead: q.Dead,
+		Paused: q.Paused, Limit: q.Limit, OldestWaitingMS: q.OldestWaiting.Milliseconds(),
+		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired},
+		LastMinute: Flow(q.LastMinute), Nodes: q.Nodes, UnservedKinds: append([]string{}, q.Unserved...),
+		Bytes: q.Bytes, Kinds: q.Kinds,
+	}
+	if d, ok := q.EmptyIn(); ok {
+		v.EmptyInMS = new(d.Milliseconds())
+	}
+	return v
+}
+
+// Kind is the JSON of a kind in a queue.
+type Kind struct {
+	Kind   string `json:"kind"`
+	Jobs   int64  `json:"jobs"`
+	Bytes  *int64 `json:"bytes"`
+	Served bool   `json:"served"`
+}
+
+func kindsOf(ctx context.Context, c *queue.Client, q QueueFacts, served queue.Served) ([]Kind, error) {
+	infos, err := c.Kinds(ctx, q.Name)
+	views := make([]Kind, len(infos))
+	for i, k := range infos {
+		views[i] = Kind{Kind: k.Kind, Jobs: k.Jobs, Served: served.Kind(q.Name, k.Kind)}
+		if q.Bytes != nil {
+			views[i].Bytes = new(int64(k.Share * float64(*q.Bytes)))
+		}
+	}
+	return views, err
+}

@@ -1,0 +1,87 @@
+package view
+
+import (
+	"cmp"
+	"encoding/json"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Schedule is the JSON of a schedule in a list.
+type Schedule struct {
+	Name         string        `json:"name"`
+	Cron         string        `json:"cron"`
+	Zone         string        `json:"zone"`
+	Kind         string        `json:"kind"`
+	Queue        string        `json:"queue"`
+	Missed       string        `json:"missed"`
+	Overlap      string        `json:"overlap"`
+	App          string        `json:"app"`
+	Revision     string        `json:"revision"`
+	State        string        `json:"state"`
+	Next         []string      `json:"next"`
+	MissedTicks  int64         `json:"missed_ticks"`
+	SkippedTicks int64         `json:"skipped_ticks"`
+	Runs         []ScheduleRun `json:"runs"`
+
+	Why string `json:"-"` // follows State in text for people
+}
+
+// ScheduleRun is a job that a schedule has started.
+type ScheduleRun struct {
+	Tick  string `json:"tick"`
+	ID    string `json:"id"`
+	State string `json:"state"`
+}
+
+// ScheduleOf returns a schedule for a list.
+func ScheduleOf(s queue.ScheduleInfo) Schedule {
+	v := Schedule{
+		Name: s.Name, Cron: s.Cron, Zone: s.Zone, Kind: s.Job.Kind, Queue: s.Job.Queue, Missed: string(s.Missed), Overlap: string(s.Overlap),
+		App: s.App, Revision: s.Revision, State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
+		Runs: Map(s.Runs, func(r queue.ScheduleRun) ScheduleRun {
+			return ScheduleRun{FormatTick(r.Tick), r.JobID, cmp.Or(string(r.State), "deleted")}
+		}),
+	}
+	switch {
+	case s.Broken != "":
+		v.State, v.Why = "broken", ": "+s.Broken
+	case s.Paused:
+		v.State = "paused"
+	case s.Overdue > 0:
+		v.State, v.Why = "overdue", " by "+FormatDuration(s.Overdue)+`; check "kelpie sweeper" and "kelpie doctor"`
+	}
+	return v
+}
+
+// ScheduleDetail is the JSON of one schedule.
+type ScheduleDetail struct {
+	Schedule
+	Priority      int             `json:"priority"`
+	MaxAttempts   int             `json:"max_attempts"`
+	TimeoutMS     int64           `json:"timeout_ms"`
+	RetentionMS   int64           `json:"retention_ms"`
+	ExpiresMS     int64           `json:"expires_ms"`
+	Payload       json.RawMessage `json:"payload,omitempty"`
+	PayloadBase64 []byte          `json:"payload_base64,omitempty"`
+}
+
+// ScheduleDetailOf returns a complete schedule.
+func ScheduleDetailOf(s queue.ScheduleInfo) ScheduleDetail {
+	j := s.Job
+	d := ScheduleDetail{
+		Schedule: ScheduleOf(s), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
+		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(), ExpiresMS: j.Expires.Milliseconds(),
+	}
+	if utf8.Valid(j.Payload) && json.Valid(j.Payload) {
+		d.Payload = j.Payload
+	} else {
+		d.PayloadBase64 = j.Payload
+	}
+	return d
+}
+
+// FormatTick is the time of a tick, in the zone of its schedule.
+func FormatTick(t time.Time) string { return t.Format(time.RFC3339) }
