@@ -31,7 +31,7 @@ func (c *Client) Jobs(ctx context.Context, queue string, s State) iter.Seq2[Reco
 			yield(Record{}, err)
 			return
 		}
-		for p, err := range c.pages(ctx, queue, s, wholeState(s)) {
+		for p, err := range c.pages(ctx, queue, s, wholeState(s), position{}) {
 			if err == nil {
 				p.ids, err = c.peek(ctx, queue, s, p.ids)
 			}
@@ -63,13 +63,13 @@ type idPage struct {
 
 // pages lists the ids of the jobs in a state, span by span. Each page starts after the
 // last id of the previous one, so jobs that leave meanwhile do not shift the rest.
-func (c *Client) pages(ctx context.Context, queue string, s State, spans []span) iter.Seq2[idPage, error] {
+func (c *Client) pages(ctx context.Context, queue string, s State, spans []span, after position) iter.Seq2[idPage, error] {
 	if s == Active {
 		return c.activePages(ctx, queue)
 	}
 	return func(yield func(idPage, error) bool) {
 		for _, part := range spans {
-			for score, id, more := "", "", true; more; {
+			for score, id, more := fmt.Sprintf("%.0f", after.score), after.id, true; more; {
 				r, err := c.store.Run(ctx, store.PageScript, queue, part.place, part.from, part.to, score, id, page)
 				if err != nil {
 					yield(idPage{}, err)
@@ -243,7 +243,7 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 			yield(filtered{}, err)
 			return
 		}
-		pages := c.pages(ctx, queue, s, start.spans(s))
+		pages := c.pages(ctx, queue, s, start.spans(s), position{})
 		if len(f.IDs) > 0 {
 			pages = c.named(ctx, queue, s, f.IDs)
 		}

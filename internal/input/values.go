@@ -48,7 +48,7 @@ const longest = 876000 * time.Hour
 func Duration(s string) (time.Duration, error) {
 	var sum time.Duration
 	if days, rest, ok := strings.Cut(s, "d"); ok {
-		d, err := time.Duration(days + "h")
+		d, err := time.ParseDuration(days + "h")
 		if err != nil || strings.Trim(days, "0123456789.") != "" || d > longest/24 {
 			return 0, errDuration
 		}
@@ -56,7 +56,7 @@ func Duration(s string) (time.Duration, error) {
 			s = "0"
 		}
 	}
-	d, err := time.Duration(s)
+	d, err := time.ParseDuration(s)
 	if err != nil || d < 0 || d > longest-sum {
 		return 0, errDuration
 	}

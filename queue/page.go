@@ -1,0 +1,103 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// maxPageReads is how many jobs one call of JobPage reads at most.
+const maxPageReads = 10_000
+
+// position is a place in a listing: after a job in one span of a state.
+type position struct {
+	state, span int // indices of States and of wholeState
+	score       float64
+	id          string
+}
+
+func (p position) cursor() string {
+	return base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, "%d %d %.0f %s", p.state, p.span, p.score, p.id))
+}
+
+func parseCursor(cursor string) (p position, err error) {
+	if cursor == "" {
+		return p, nil
+	}
+	text, err := base64.RawURLEncoding.DecodeString(cursor)
+	var score int64
+	if err == nil {
+		_, err = fmt.Sscan(string(text), &p.state, &p.span, &score, &p.id)
+	}
+	if err != nil {
+		return p, fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, store.BadInput)
+	}
+	p.score = float64(score)
+	return p, nil
+}
+
+// JobPage returns up to Filter.Limit (default 100) jobs in some states (default all), and the
+// cursor of the next page. The first cursor and the one after the last page are "". Any client
+// can use a cursor. Order and promises are those of Jobs. A call reads at most 10,000 jobs, so
+// with a filter a page can be empty before the end. It ignores Filter.IDs.
+//
+// ErrNoQueue: there is no such queue.
+func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor string, states ...State) (jobs []Record, next string, err error) {
+	at, err := parseCursor(cursor)
+	for _, s := range states {
+		err = cmp.Or(err, checkState(queue, s))
+	}
+	if err == nil {
+		err = c.checkBulk(ctx, queue, Waiting, f, States)
+	}
+	reads := 0
+	take := func(p position, r *Record) bool {
+		fits := !f.reads() || f.Fits(r)
+		if reads++; reads > maxPageReads || fits && len(jobs) == cmp.Or(f.Limit, page) {
+			next = at.cursor()
+			return false
+		}
+		if at = p; fits {
+			jobs = append(jobs, *r)
+		}
+		return true
+	}
+	for i, s := range States {
+		for j := range wholeState(s) {
+			switch order := cmp.Or(cmp.Compare(i, at.state), cmp.Compare(j, at.span)); {
+			case err != nil, next != "", order < 0, len(states) > 0 && !slices.Contains(states, s):
+			case order == 0:
+				err = c.readSpan(ctx, queue, at, take)
+			default:
+				err = c.readSpan(ctx, queue, position{state: i, span: j}, take)
+			}
+		}
+	}
+	return jobs, next, store.Wrap("list", queue, "", err)
+}
+
+// readSpan passes the jobs of a span after a position to take, until that returns false.
+func (c *Client) readSpan(ctx context.Context, queue string, from position, take func(position, *Record) bool) error {
+	s := States[from.state]
+	for p, err := range c.pages(ctx, queue, s, wholeState(s)[from.span:][:1], from) {
+		if s == Active { // its pages always start with the first job
+			p.ids = slices.DeleteFunc(p.ids, func(m match) bool { return m.score < from.score || m.score == from.score && m.id <= from.id })
+		}
+		if err == nil {
+			p.ids, err = c.peek(ctx, queue, s, p.ids)
+		}
+		if err != nil {
+			return err
+		}
+		for _, m := range p.ids {
+			if !take(position{from.state, from.span, m.score, m.id}, &m.record) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
