@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/api"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -24,6 +25,7 @@ type metrics struct {
 	n        *Node
 	registry *prometheus.Registry
 	own      []prometheus.Collector // without those of the Go runtime and the process
+	api      *api.Metrics
 
 	attempts *prometheus.CounterVec   // by queue, kind, outcome
 	stale    *prometheus.CounterVec   // refused results
@@ -80,6 +82,8 @@ func newMetrics(n *Node) *metrics {
 	}
 	m.own = []prometheus.Collector{m.attempts, m.stale, m.wait, m.late, m.run, m.noKind, m.ignored, m.settles, m.claims,
 		m.calls, m.failures, m.sessions, m.silent, &gauges{n}, &redisGauges{n}}
+	m.api = api.NewMetrics()
+	m.own = append(m.own, m.api.Collectors()...)
 	m.registry.MustRegister(m.own...)
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	for _, q := range n.cfg.Queues { // export zeros, or increase() would miss the first event

@@ -289,26 +289,6 @@ func (n *Node) handle(kind string, h queue.Handler) {
 	}
 }
 
-// serveHTTP starts /livez, /readyz and /metrics.
-func (n *Node) serveHTTP() (stop func(), err error) {
-	if n.cfg.HTTP == "" {
-		return func() {}, nil
-	}
-	n.http, err = api.Listen(n.cfg.HTTP, api.Source{Ready: n.ready, Metrics: n.metrics.registry})
-	if err != nil {
-		return nil, unbound("http", err)
-	}
-	n.log.Info().Str("address", n.http.Addr()).Msg("http listens")
-	return n.http.Serve(func(err error) { n.log.Error().Err(err).Msg("http ended") }), nil
-}
-
-func (n *Node) httpAddr() string {
-	if n.http == nil {
-		return ""
-	}
-	return n.http.Addr()
-}
-
 // ready returns why this node takes no jobs now, or nil.
 func (n *Node) ready() error {
 	in := n.session.Load()

@@ -91,6 +91,9 @@ func (g *Guard) current() []token {
 // On reports whether the API is on now: it is open, or the file has a token.
 func (g *Guard) On() bool { return g.open || len(g.current()) > 0 }
 
+// HasTokens reports whether the file has a token now.
+func (g *Guard) HasTokens() bool { return len(g.current()) > 0 }
+
 // Identify returns the caller of a request. A request with a token has only the rights of that
 // token, even if it needed none. An open node without any tokens ignores the token, so that an
 // application runs unchanged against "kelpie dev".

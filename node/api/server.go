@@ -1,14 +1,19 @@
 // Package api serves a node's HTTP: /livez (the process runs), /readyz (it takes
 // jobs: Redis answers, it is registered and not draining) and /metrics for
-// Prometheus. It has no password: bind it to loopback or to a private network.
+// Prometheus. These need no token: bind them to loopback or to a private network.
 // Neither health check depends on gossip. /livez does not depend on Redis, so a
 // Redis outage does not make an orchestrator restart the nodes.
+//
+// With tokens it also serves the HTTP API under /v1/; see docs/http.md. To add a call, add
+// a route. Its checks, its OpenAPI description and the tests of its failures follow from that.
 package api
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"log"
 	"net"
 	"net/http"
 	"sync"
@@ -16,22 +21,41 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Source provides the data of a Server.
 type Source struct {
 	Ready   func() error // nil, or why the node takes no jobs now
 	Metrics prometheus.Gatherer
+	TLS     *tls.Config // nil: plain HTTP
+	Log     *log.Logger // for failed handshakes and panics; nil: that of package log
+
+	// The other fields are for the node, and may change with any release. Without a Guard the API is off.
+	Guard      *access.Guard
+	Origins    []string                      // whose pages may call the API
+	Client     func() (*queue.Client, error) // returns the same client each time
+	Draining   func() bool
+	APIMetrics *Metrics
+	Failed     func(route, requestID string, err error) // receives the cause of each 5xx answer
 }
 
 // Server serves HTTP on one address.
 type Server struct {
 	listener net.Listener
 	server   *http.Server
+	source   Source
+	metrics  *Metrics
+	stopping context.Context // ends when the server begins to stop
 }
 
 // stopTimeout limits the wait for requests in flight when the node stops.
 const stopTimeout = time.Second
+
+// writeTimeout limits an answer, or one part of a stream.
+const writeTimeout = 30 * time.Second
 
 // Listen binds the address; a port of 0 means any free one.
 func Listen(address string, s Source) (*Server, error) {
@@ -39,10 +63,35 @@ func Listen(address string, s Source) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Server{listener: l, server: &http.Server{
-		Handler: routes(s), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
-		WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 1 << 14,
-	}}, nil
+	if s.TLS != nil {
+		l = tls.NewListener(l, s.TLS) // without HTTP/2, which cannot renew a write deadline that has passed
+	}
+	stopping, stop := context.WithCancel(context.Background())
+	server := &Server{listener: l, source: s, metrics: s.APIMetrics, stopping: stopping}
+	mux := routes(s)
+	if s.Guard != nil {
+		server.mountAPI(mux)
+	}
+	server.server = &http.Server{
+		Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
+		WriteTimeout: writeTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 1 << 14, ErrorLog: s.Log,
+	}
+	server.server.RegisterOnShutdown(stop)
+	return server, nil
+}
+
+// mountAPI adds the paths of the API. They answer 404 while it is off.
+func (s *Server) mountAPI(mux *http.ServeMux) {
+	service := sync.OnceValue(func() *service { return newService(s) })
+	for _, pattern := range []string{"/{$}", "/v1/", "/docs", "/openapi.json", "/problems/"} {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			if s.source.Guard.On() {
+				service().ServeHTTP(w, r)
+			} else {
+				apiOff.errorf("This node has no tokens. %s", apiOff.advice).write(w, r)
+			}
+		})
+	}
 }
 
 // Addr is the bound address.
@@ -67,7 +116,7 @@ func (s *Server) Serve(failed func(error)) (stop func()) {
 	}
 }
 
-func routes(s Source) http.Handler {
+func routes(s Source) *http.ServeMux {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, "ok", "") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {

@@ -1,0 +1,200 @@
+package api
+
+import (
+	"errors"
+	"iter"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type jobState struct {
+	ID    string      `json:"id"`
+	Queue string      `json:"queue"`
+	State queue.State `json:"state"`
+}
+
+type newDueTime struct {
+	Delay string `json:"delay,omitempty" doc:"The job is due after this duration; 0s is now."`
+	At    string `json:"at,omitempty" doc:"The job is due at this time."`
+}
+
+type jobCount struct {
+	Queue string      `json:"queue"`
+	State queue.State `json:"state"`
+	Jobs  int64       `json:"jobs" doc:"Send this number as expect to act on the jobs."`
+}
+
+type actionProgress struct {
+	Action   string `json:"action"`
+	Done     int64  `json:"done"`
+	Failed   int    `json:"failed" doc:"Dead jobs that have expired, or whose unique key another job has."`
+	Complete bool   `json:"complete" doc:"If the last line has false, repeat the call."`
+	Error    string `json:"error,omitempty"`
+}
+
+func actionRoutes() []route {
+	const job = " /v1/queues/{queue}/jobs/{id}"
+	operate := needs(access.Operate)
+	return []route{{
+		pattern: "POST" + job + "/cancel", id: "cancelJob", summary: "Cancel a job", doc: "An active job stays active until its handler has stopped.",
+		roles: operate, answers: answers{200: jobState{}}, serve: cancelJob,
+	}, {
+		pattern: "POST" + job + "/retry", id: "retryJob", summary: "Retry a dead job", doc: "It gets all its attempts again.",
+		roles: operate, answers: answers{200: jobState{}}, serve: retryJob,
+	}, {
+		pattern: "POST" + job + "/reschedule", id: "rescheduleJob", summary: "Change when a waiting or delayed job is due",
+		roles: operate, body: newDueTime{}, example: `{"delay":"10m"}`, answers: answers{200: view.Due{}}, serve: rescheduleJob,
+	}, {
+		pattern: "DELETE" + job, id: "removeJob", summary: "Remove a job",
+		params: []param{{in: "query", name: "force", doc: "true also removes an active job. Its result is then refused.", check: oneOf("true", "false")}},
+		roles:  operate, answers: answers{204: nil}, serve: removeJob,
+	},
+		bulkRoute("Retry", queue.Dead),
+		bulkRoute("Cancel", queue.Waiting, queue.Delayed, queue.Active),
+		bulkRoute("Remove", queue.Waiting, queue.Delayed, queue.Completed, queue.Dead, queue.Cancelled),
+	}
+}
+
+// jobProblem is the problem of a change of one job, with its present state after a conflict.
+func (c *call) jobProblem(id string, err error) error {
+	p := problemOf(err, true)
+	switch p.Status {
+	case http.StatusNotFound:
+		return noJob(id)
+	case http.StatusConflict:
+		r, _ := c.client.Job(c.ctx, c.queue(), id) // the state is optional
+		p.ID, p.State = id, r.State
+	case outcomeUnknown.status:
+		p.ID = id
+	}
+	return p
+}
+
+func cancelJob(c *call) error {
+	id := c.r.PathValue("id")
+	state, err := c.client.Cancel(c.ctx, c.queue(), id)
+	if err != nil {
+		return c.jobProblem(id, err)
+	}
+	return c.reply(http.StatusOK, jobState{id, c.queue(), state})
+}
+
+func retryJob(c *call) error {
+	id := c.r.PathValue("id")
+	err := c.client.Retry(c.ctx, c.queue(), []string{id})[0].Err
+	if errors.Is(err, queue.ErrNoJob) { // among the dead ones
+		var r queue.Record
+		if r, err = c.findJob(); err == nil {
+			err = wrongState.errorf("job %s is %s, and only a dead job can be retried; /reschedule runs a delayed job earlier", id, r.State)
+		}
+	}
+	if err != nil {
+		return c.jobProblem(id, err)
+	}
+	return c.reply(http.StatusOK, jobState{id, c.queue(), queue.Waiting})
+}
+
+func rescheduleJob(c *call) error {
+	var in newDueTime
+	if err := c.decode(&in); err != nil {
+		return err
+	}
+	var all faults
+	delay, at := parseField(&all, "delay", in.Delay, input.Duration), parseField(&all, "at", in.At, input.Time)
+	if (in.Delay == "") == (in.At == "") {
+		all.add("body", "delay and at: give one of them")
+	}
+	if all != nil {
+		return all.err()
+	}
+	id := c.r.PathValue("id")
+	due, err := c.client.Reschedule(c.ctx, c.queue(), id, delay, at)
+	if err != nil {
+		return c.jobProblem(id, err)
+	}
+	return c.reply(http.StatusOK, view.Due{ID: id, Queue: c.queue(), DueAt: view.Time(due)})
+}
+
+func removeJob(c *call) error {
+	id := c.r.PathValue("id")
+	if _, err := c.client.Remove(c.ctx, c.queue(), id, c.query.Get("force") == "true"); err != nil {
+		return c.jobProblem(id, err)
+	}
+	return c.send(http.StatusNoContent, mediaJSON, nil)
+}
+
+func bulkRoute(verb string, states ...queue.State) route {
+	action := strings.ToLower(verb)
+	return route{
+		pattern: "POST /v1/queues/{queue}/{state}/" + action, id: action + "Jobs", summary: verb + " all jobs that match a filter",
+		doc:    "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match.",
+		params: []param{{in: "path", name: "state", doc: join(states, ", "), check: oneOf(states...)}},
+		roles:  needs(access.Operate), body: selection{}, example: `{"kind":"mail.send","expect":4210}`,
+		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},
+		serve:   func(c *call) error { return actOnMany(c, action) },
+	}
+}
+
+func actOnMany(c *call, action string) error {
+	var in selection
+	if err := c.decode(&in); err != nil {
+		return err
+	}
+	f, err := c.filter("body", in)
+	if err != nil {
+		return err
+	}
+	name, state := c.queue(), queue.State(c.r.PathValue("state"))
+	n, err := c.client.Count(c.ctx, name, state, f)
+	f.Limit = int(n) // more jobs may arrive after the count
+	switch {
+	case err != nil:
+		return problemOf(err, false)
+	case in.Expect == nil:
+		return c.reply(http.StatusOK, jobCount{name, state, n})
+	case n-*in.Expect > *in.Expect/10:
+		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", n, *in.Expect)
+	case n == 0:
+		return c.report(action, func(func(queue.Progress, error) bool) {})
+	case action == "retry":
+		return c.report(action, c.client.RetryAll(c.ctx, name, f))
+	case action == "cancel":
+		return c.report(action, c.client.CancelAll(c.ctx, name, state, f))
+	}
+	return c.report(action, c.client.RemoveAll(c.ctx, name, state, f, false))
+}
+
+// report runs the steps of an action. It sends a line after the first, then one each second.
+func (c *call) report(action string, steps iter.Seq2[queue.Progress, error]) error {
+	line := actionProgress{Action: action}
+	var sent time.Time
+	send := func() {
+		b, _ := encode(line)    // strings and numbers
+		c.stream(mediaLines, b) // c.ctx ends the steps if the client has left
+		sent = time.Now()
+	}
+	for p, err := range steps {
+		line.Done, line.Failed = p.Done, line.Failed+len(p.Failed)
+		if err == nil && c.stopping.Err() != nil {
+			err = draining.errorf("the node stops; repeat the call at another node")
+		}
+		if err != nil && c.status == 0 && p.Done == 0 {
+			return err
+		} else if err != nil {
+			line.Error = problemOf(err, true).Detail
+			break
+		}
+		if time.Since(sent) > time.Second {
+			send()
+		}
+	}
+	line.Complete = line.Error == ""
+	send()
+	return nil
+}

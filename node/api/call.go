@@ -1,0 +1,276 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	mediaJSON    = "application/json"
+	mediaLines   = "application/jsonl"
+	mediaProblem = "application/problem+json"
+	mediaBytes   = "application/octet-stream"
+)
+
+// call is one request. For a route with roles, caller and client are set, the parameters are
+// valid, and the caller may use the queue in the path.
+type call struct {
+	*service
+	route  *route
+	w      http.ResponseWriter
+	r      *http.Request
+	ctx    context.Context
+	query  url.Values
+	caller *access.Caller
+	client *queue.Client
+	status int // of the answer; 0 until it begins
+}
+
+func (c *call) queue() string { return c.r.PathValue("queue") }
+
+// param is a parameter in the path, the query or a header.
+type param struct {
+	in, name, doc string
+	check         func(string) error // says "must be ..."; may be nil
+	list          bool               // it takes several values between commas
+}
+
+func named(what string) func(string) error {
+	return func(s string) error { return input.Rule(queue.CheckName(what, s)) }
+}
+
+func oneOf[T ~string](values ...T) func(string) error {
+	return func(s string) error {
+		if !slices.Contains(values, T(s)) {
+			return errors.New("must be one of " + join(values, ", "))
+		}
+		return nil
+	}
+}
+
+var pathParams = []param{
+	{in: "path", name: "queue", doc: "Name of the queue.", check: named("queue")},
+	{in: "path", name: "id", doc: "Id of the job, percent-encoded.", check: func(s string) error { return input.Rule(queue.CheckID(s)) }},
+	{in: "path", name: "node", doc: "Name of the node.", check: named("node")},
+	{in: "path", name: "name", doc: "Name of the schedule.", check: named("schedule")},
+}
+
+func (rt *route) allParams() (all []param) {
+	for _, p := range pathParams {
+		if strings.Contains(rt.pattern, "{"+p.name+"}") {
+			all = append(all, p)
+		}
+	}
+	return append(all, rt.params...)
+}
+
+func (c *call) checkParams() (err error) {
+	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
+		return badField("query", "the query cannot be read: %v", err)
+	}
+	var all faults
+	var known []string
+	for _, p := range c.route.allParams() {
+		values := []string{c.r.PathValue(p.name)}
+		if p.in == "query" {
+			known, values = append(known, p.name), c.query[p.name]
+		}
+		if p.list {
+			values = c.list(p.name)
+		} else if len(values) > 1 {
+			all.add("query."+p.name, "%s: give it once", p.name)
+		}
+		for _, v := range values {
+			if p.check != nil && v != "" {
+				all.check(p.in, p.name, v, p.check(v))
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.query)) {
+		if !slices.Contains(known, name) {
+			all.add("query."+name, "unknown parameter %.100q: this route takes %s", name, cmp.Or(strings.Join(known, ", "), "none"))
+		}
+	}
+	return all.err()
+}
+
+// list returns the values of a query parameter that is repeated or has commas.
+func (c *call) list(name string) []string { return split(strings.Join(c.query[name], ",")) }
+
+func split(s string) []string {
+	if s == "" {
+		return nil
+	}
+	return view.Map(strings.Split(s, ","), strings.TrimSpace)
+}
+
+func (c *call) checkEncoding() error {
+	if coding := c.r.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
+		return badField("header.Content-Encoding", "the body is encoded as %.40q; send it without compression", coding)
+	}
+	return nil
+}
+
+// readBody returns the body as UTF-8. An empty one is {}. It ignores Content-Type, which
+// "curl -d" sets wrongly.
+func (c *call) readBody() ([]byte, error) {
+	if err := c.checkEncoding(); err != nil {
+		return nil, err
+	}
+	most := cmp.Or(c.route.maxBody, input.MaxLine)
+	var text []byte
+	var err error
+	if c.r.ContentLength <= most {
+		text, err = io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, most))
+	}
+	if _, over := errors.AsType[*http.MaxBytesError](err); over || c.r.ContentLength > most {
+		return nil, tooLarge.errorf("the body is over the limit of %d bytes; a payload may have %d", most, queue.DefaultMaxPayload)
+	}
+	if err == nil {
+		text, err = plaintext.Decode(text)
+	}
+	if err != nil {
+		return nil, badField("body", "the body cannot be read: %v", err)
+	}
+	if text = bytes.TrimSpace(text); len(text) == 0 {
+		text = []byte("{}")
+	}
+	return text, nil
+}
+
+func (c *call) refuseBody() error {
+	text, err := c.readBody()
+	if err == nil && !slices.Contains([]string{"{}", "[]", "null"}, string(text)) {
+		return badField("body", "this route takes no body")
+	}
+	return err
+}
+
+// decode checks the body against the schema of route.body, and stores it in v.
+func (c *call) decode(v any) error {
+	text, err := c.readBody()
+	if err != nil {
+		return err
+	}
+	if i := plaintext.Invalid(text); i >= 0 {
+		return badField("body", "byte %d of the body is not UTF-8", i+1)
+	}
+	var value any
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber() // a payload may have numbers that no float64 holds
+	if err := d.Decode(&value); err != nil {
+		return badField("body", "the body must be JSON such as %s: %v", c.route.example, err)
+	}
+	var result huma.ValidateResult
+	schemas, path := c.spec.Components.Schemas, huma.NewPathBuffer(nil, 0)
+	path.Push("body")
+	huma.Validate(schemas, schemaOf(schemas, c.route.body), path, huma.ModeWriteToServer, value, &result)
+	var all faults
+	for _, err := range result.Errors {
+		e := err.(*huma.ErrorDetail)
+		at := store.Shorten(e.Location, 120)
+		all.add(at, "%s: %s", strings.TrimPrefix(at, "body."), strings.Replace(e.Message, "unexpected property", "unknown field, see /docs", 1))
+	}
+	if all != nil {
+		return all.err()
+	}
+	err = json.Unmarshal(text, v)
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return badField("body."+e.Field, "%s: %.100s is not of the type %s", e.Field, e.Value, e.Type.Kind())
+	} else if err != nil {
+		return badField("body", "the body cannot be read: %v", err)
+	}
+	return nil
+}
+
+// encode returns v as JSON with a line end. A json.RawMessage is kept as it is.
+func encode(v any) ([]byte, error) {
+	if raw, ok := v.(json.RawMessage); ok {
+		return raw, nil
+	}
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	err := e.Encode(v)
+	return b.Bytes(), err
+}
+
+// reply answers with JSON.
+func (c *call) reply(status int, v any) error {
+	b, err := encode(v)
+	if err != nil {
+		return err
+	}
+	return c.send(status, mediaJSON, b)
+}
+
+// send answers with a whole body. It always returns nil, for the handler to return.
+func (c *call) send(status int, media string, body []byte) error {
+	c.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	c.begin(status, media)
+	_, _ = c.w.Write(body) // the client may be gone
+	return nil
+}
+
+// stream sends the next part of an answer at once, and reports whether the client is still there.
+func (c *call) stream(media string, part []byte) bool {
+	c.w.Header().Set("X-Accel-Buffering", "no")
+	c.begin(http.StatusOK, media)
+	_, err := c.w.Write(part)
+	return err == nil && http.NewResponseController(c.w).Flush() == nil
+}
+
+// begin prepares a write.
+func (c *call) begin(status int, media string) {
+	renewDeadline(c.w)
+	if c.status == 0 {
+		c.status = status
+		c.w.Header().Set("Content-Type", media)
+		c.w.WriteHeader(status)
+	}
+}
+
+// renewDeadline lets the write timeout count from now, so that a call may wait for longer.
+func renewDeadline(w http.ResponseWriter) {
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout)) // the write reports a closed connection
+}
+
+// untilStop returns a context that ends when the client leaves or the server stops.
+func (c *call) untilStop() (context.Context, func()) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	forget := context.AfterFunc(c.stopping, cancel)
+	return ctx, func() { forget(); cancel() }
+}
+
+// statusLeft counts a request whose client left before the answer, as nginx does.
+const statusLeft = 499
+
+func (c *call) fail(err error) {
+	p := problemOf(err, c.r.Method != http.MethodGet)
+	p.write(c.w, c.r)
+	if c.status = p.Status; c.ctx.Err() != nil {
+		c.status = statusLeft
+	} else if p.Status >= http.StatusInternalServerError && p.Type != draining.path() {
+		c.source.Failed(c.route.pattern, p.RequestID, err)
+	}
+}

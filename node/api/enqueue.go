@@ -1,0 +1,293 @@
+package api
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// newJob describes what input.Job reads.
+type newJob struct {
+	Kind          string          `json:"kind" doc:"Says which handler runs the job."`
+	Queue         string          `json:"queue,omitempty" doc:"Default: the queue of the path or the query, else default."`
+	Payload       json.RawMessage `json:"payload,omitempty" doc:"Up to 1 MiB. Its bytes are kept."`
+	PayloadBase64 []byte          `json:"payload_base64,omitempty" doc:"A payload that is not JSON."`
+	Await         bool            `json:"await,omitempty" doc:"Keep state and result for an hour after the end, for ?wait=."`
+	Delay         string          `json:"delay,omitempty" doc:"The job is due after this duration, such as 90s."`
+	At            time.Time       `json:"at,omitempty" doc:"The job is due at this time."`
+	ID            string          `json:"id,omitempty" doc:"A second job with this id is refused until 10 minutes after the end of the first."`
+	Priority      int             `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"0 to 9, higher runs first. Default 5."`
+	MaxAttempts   int             `json:"max_attempts,omitempty" minimum:"1" doc:"Default 3, for webhooks 10."`
+	Timeout       string          `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
+	Retention     string          `json:"retention,omitempty" doc:"How long the completed job is kept. Default: not at all."`
+	Expires       string          `json:"expires,omitempty" doc:"Cancel the job if an attempt would start this long after it was due."`
+	Unique        string          `json:"unique,omitempty" doc:"A key that only one job of this kind and queue has at a time."`
+	UniqueFor     string          `json:"unique_for,omitempty" doc:"Hold the key at least this long."`
+	UniqueWhile   string          `json:"unique_while,omitempty" enum:"waiting" doc:"Hold the key only until the job starts."`
+	OnDuplicate   string          `json:"on_duplicate,omitempty" enum:"refuse,replace,update" doc:"What happens if the key is held. Default refuse."`
+}
+
+type enqueued struct {
+	view.Stored
+	Warning string `json:"warning,omitempty" doc:"Why the job will probably fail."`
+}
+
+type enqueueTotals struct {
+	Stored int    `json:"stored" doc:"Jobs without an error."`
+	Failed int    `json:"failed" doc:"0 only if all jobs are stored."`
+	Error  string `json:"error,omitempty" doc:"Why the rest of the body was not read. The rest counts as one failed job."`
+}
+
+func enqueueRoutes() []route {
+	key := param{in: "header", name: "Idempotency-Key", doc: "A repeat with this key stores nothing. Ignored for a job with id or unique."}
+	return []route{{
+		pattern: "POST /v1/queues/{queue}/jobs", id: "enqueue", summary: "Enqueue a job", roles: needs(access.Enqueue), serve: enqueueOne,
+		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id.",
+		params: []param{key}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
+		answers: answers{200: enqueued{}, 201: enqueued{}},
+	}, {
+		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
+		doc:    "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. Check that failed is 0.",
+		params: []param{key, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
+		body:   media{mediaLines, newJob{}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
+		answers: answers{200: media{mediaLines, either{view.Line{}, enqueueTotals{}}}},
+	}}
+}
+
+// applyKey gives job number n of the request its id from the Idempotency-Key, if that applies.
+func (c *call) applyKey(r *queue.Request, n int) bool {
+	key := c.r.Header.Get("Idempotency-Key")
+	if key == "" || r.ID != "" || r.Unique != "" {
+		return false
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s\n%d", c.caller.Name, r.Queue, key, n))
+	r.ID = "k-" + hex.EncodeToString(sum[:16])
+	return true
+}
+
+// outcomeOf treats a repeat and a held unique key as success.
+func outcomeOf(res queue.Result, keyed bool) (view.Stored, error) {
+	s := view.Stored{ID: res.ID, Existed: keyed && errors.Is(res.Err, queue.ErrExists), KeyHeld: view.KeyHeldOf(res)}
+	if s.Existed || s.Duplicate {
+		return s, nil
+	}
+	return s, res.Err
+}
+
+// badJob is the problem of a job that cannot be read.
+func badJob(err error) error {
+	if all, ok := errors.AsType[input.FieldErrors](err); ok {
+		return faults(view.Map(all, func(e input.FieldError) fault { return fault{"body." + e.Field, e.Text} })).err()
+	}
+	if errors.Is(err, input.ErrLongLine) {
+		return err
+	}
+	return badField("body", "%v", err)
+}
+
+func enqueueOne(c *call) error {
+	text, err := c.readBody()
+	if err != nil {
+		return err
+	}
+	r, err := input.Job(text, queue.Request{JobOptions: queue.JobOptions{Queue: c.queue()}})
+	if err != nil {
+		return badJob(err)
+	}
+	if r.Queue != c.queue() {
+		return badField("body.queue", "queue %q: the path names queue %s", r.Queue, c.queue())
+	}
+	var out enqueued
+	if err := input.PrepareWebhook(&r); err != nil {
+		out.Warning = err.Error()
+	}
+	keyed := c.applyKey(&r, 0)
+	if out.Stored, err = outcomeOf(c.client.EnqueueMany(c.ctx, []queue.Request{r})[0], keyed); err != nil {
+		return c.jobProblem(out.ID, err)
+	}
+	c.locate(r.Queue, out.ID)
+	if out.Existed {
+		c.w.Header().Set("Idempotency-Replayed", "true")
+	}
+	if out.Existed || out.Duplicate {
+		return c.reply(http.StatusOK, out)
+	}
+	return c.reply(http.StatusCreated, out)
+}
+
+// locate sets the header Location to a job.
+func (c *call) locate(queue, id string) {
+	if id = url.PathEscape(id); id == "." || id == ".." {
+		id = strings.ReplaceAll(id, ".", "%2E")
+	}
+	c.w.Header().Set("Location", "/v1/queues/"+queue+"/jobs/"+id)
+}
+
+const (
+	streamIdle  = 5 * time.Minute   // between two reads of a stream of jobs
+	chunkBudget = 4 * input.MaxLine // bytes of the body for one chunk; only a line far over the limit needs more
+
+	// maxHeld is how much of the answer waits for the end of a body of known length. Most clients
+	// and proxies read nothing until they have sent everything.
+	maxHeld = 8 << 20
+)
+
+var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, input.ReadBuffer) }}
+
+// jobStream is one request with many jobs.
+type jobStream struct {
+	*call
+	budget int          // bytes that the current chunk may still read
+	out    bytes.Buffer // lines of the answer that are not sent yet
+	totals enqueueTotals
+	first  *problem // of the first job that failed, with the faults of the next ones
+}
+
+// Read reads the body.
+func (s *jobStream) Read(p []byte) (int, error) {
+	if s.budget <= 0 {
+		return 0, tooLarge.errorf("a line is %v", input.ErrLongLine)
+	}
+	_ = http.NewResponseController(s.w).SetReadDeadline(time.Now().Add(streamIdle)) // the read reports a closed connection
+	n, err := 0, s.stopping.Err()
+	if err == nil {
+		n, err = s.r.Body.Read(p)
+	}
+	switch s.budget -= n; {
+	case err == nil, err == io.EOF:
+		return n, err
+	case s.stopping.Err() != nil:
+		return n, draining.errorf("the node stops; send the rest to another node")
+	}
+	return n, badField("body", "the body cannot be read: %v", err)
+}
+
+func enqueueMany(c *call) error {
+	if err := c.checkEncoding(); err != nil {
+		return err
+	}
+	s, control := &jobStream{call: c}, http.NewResponseController(c.w)
+	defer context.AfterFunc(c.stopping, func() { _ = control.SetReadDeadline(time.Now()) })()
+	buffer := readers.Get().(*bufio.Reader)
+	buffer.Reset(s)
+	defer func() { buffer.Reset(nil); readers.Put(buffer) }()
+	base := queue.Request{JobOptions: queue.JobOptions{Queue: cmp.Or(c.query.Get("queue"), queue.DefaultQueue)}}
+	for jobs := input.NewJobs(buffer); ; {
+		s.budget = chunkBudget
+		chunk := jobs.Chunk(base)
+		if s.budget <= 0 {
+			chunk.Err = tooLarge.errorf("a line is %v", input.ErrLongLine)
+		}
+		if err := cmp.Or(s.store(chunk.Items), chunk.Err); err != nil {
+			return s.end(err)
+		}
+		if c.r.ContentLength < 0 || s.out.Len() > maxHeld {
+			s.answerEarly()
+			if !c.stream(mediaLines, s.out.Next(s.out.Len())) {
+				return nil
+			}
+		}
+	}
+}
+
+// answerEarly lets the answer begin before the body has ended.
+func (s *jobStream) answerEarly() {
+	_ = http.NewResponseController(s.w).EnableFullDuplex() // HTTP/1.1 supports it
+	s.w.Header().Set("Connection", "close")
+}
+
+// store sends the good jobs and writes a line for each job. It returns a failure of Redis.
+func (s *jobStream) store(items []input.Item) (failure error) {
+	requests, keyed := make([]queue.Request, 0, len(items)), make([]bool, len(items))
+	for i := range items {
+		if it := &items[i]; it.Err != nil {
+			it.Err = badJob(it.Err)
+		} else if it.Err = s.mayUse(it.Request.Queue); it.Err == nil {
+			keyed[i] = s.applyKey(&it.Request, it.Place.N)
+			requests = append(requests, it.Request)
+		}
+	}
+	results := s.client.EnqueueMany(context.WithoutCancel(s.ctx), requests)
+	lines := json.NewEncoder(&s.out)
+	for i, it := range items {
+		var stored view.Stored
+		if it.Err == nil {
+			stored, it.Err = outcomeOf(results[0], keyed[i])
+			results = results[1:]
+		}
+		line := view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: stored.ID, Existed: stored.Existed, KeyHeld: stored.KeyHeld}
+		if it.Err == nil {
+			s.totals.Stored++
+		} else {
+			p := s.failed(it)
+			line.Error = p.Detail
+			if failure == nil && p.Status >= http.StatusInternalServerError || p.Status == outcomeUnknown.status {
+				failure = p
+			}
+		}
+		_ = lines.Encode(&line) // into memory
+	}
+	return failure
+}
+
+// failed counts a job that was not stored, and returns its problem.
+func (s *jobStream) failed(it input.Item) *problem {
+	p, place := problemOf(it.Err, true), it.Place.To(it.Place)
+	if s.totals.Failed++; s.first == nil {
+		s.first = &problem{Type: p.Type, Title: p.Title, Status: p.Status, Detail: "no job was stored; " + place + ": " + p.Detail}
+	} else if s.first.Type != p.Type { // job-exists must not hide that other jobs are wrong
+		s.first.Type, s.first.Title, s.first.Status = badInput.path(), badInput.title, badInput.status
+	}
+	s.first.Errors.add(place, "%s", p.Detail)
+	return p
+}
+
+// end sends the totals. If no job was stored and the answer has not begun, it is a problem.
+func (s *jobStream) end(err error) error {
+	nothing := s.status == 0 && s.totals.Stored == 0
+	if err != io.EOF {
+		s.skipRest()
+		if nothing {
+			return err
+		}
+		s.totals.Failed++
+		s.totals.Error = "the rest was not read: " + err.Error()
+	}
+	if nothing && s.first != nil {
+		return s.first
+	}
+	_ = json.NewEncoder(&s.out).Encode(s.totals) // into memory
+	if s.status == 0 {
+		return s.send(http.StatusOK, mediaLines, s.out.Bytes())
+	}
+	s.stream(mediaLines, s.out.Bytes())
+	return nil
+}
+
+// skipRest drops the rest of the body. A client that reads only after it has sent everything
+// would otherwise see a broken connection, and not which jobs are stored.
+func (s *jobStream) skipRest() {
+	s.answerEarly()
+	if s.r.ContentLength > 0 && s.budget > 0 {
+		s.budget = math.MaxInt
+		_, _ = io.Copy(io.Discard, s) // the first error is in the answer
+	}
+}

@@ -1,0 +1,182 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	mediaEvents = "text/event-stream"
+	maxStreams  = 200 // of one node
+	keepAlive   = 15 * time.Second
+)
+
+type countsEvent struct {
+	Queues []view.Queue `json:"queues" doc:"Their field bytes is null."`
+}
+
+type endedEvent struct {
+	ID         string      `json:"id"`
+	Queue      string      `json:"queue"`
+	State      queue.State `json:"state"`
+	FinishedAt view.Time   `json:"finished_at"`
+}
+
+type troubleEvent struct {
+	Error string `json:"error"`
+}
+
+func eventRoutes() []route {
+	return []route{{
+		pattern: "GET /v1/events", id: "events", summary: "Watch server-sent events",
+		doc: "The events counts and nodes come at the start, and within a second of a change. ended comes for each job that ends, " +
+			"and trouble when Redis fails. Events can be lost; use ?wait= if you must know.",
+		params: []param{queuesParam, {
+			in: "query", name: "what", doc: "Some of counts, nodes, ended, between commas. Default: counts,nodes.", check: oneOf("counts", "nodes", "ended"), list: true,
+		}},
+		roles: needs(access.Read), answers: answers{200: media{mediaEvents, either{countsEvent{}, nodeList{}, endedEvent{}, troubleEvent{}}}}, serve: serveEvents,
+	}}
+}
+
+// eventStream is one request for events. The channels of events that it does not want are nil.
+type eventStream struct {
+	*call
+	queues    []string // none: all
+	counts    chan reading[[]view.Queue]
+	nodes     chan reading[nodeList]
+	names     chan reading[[]string]
+	ended     chan reading[queue.End]
+	followed  map[string]func() // by queue; ends its follower
+	followers sync.WaitGroup
+	sent      map[string]string // the last data of each event
+	id        int
+}
+
+func serveEvents(c *call) error {
+	defer c.metrics.streams.Add(-1)
+	if c.metrics.streams.Add(1) > maxStreams {
+		return tooMany.errorf("this node has %d event streams; use another node", maxStreams)
+	}
+	if _, err := c.queueNames(); err != nil {
+		return err
+	}
+	s := &eventStream{call: c, queues: c.list("queues"), followed: map[string]func(){}, sent: map[string]string{}}
+	what := c.list("what")
+	if slices.Contains(what, "ended") {
+		if err := c.client.Store().CheckStreams(c.ctx); err != nil {
+			return err
+		}
+		s.names, s.ended = c.pollers.names.listen(c.client), make(chan reading[queue.End])
+		defer c.pollers.names.leave(s.names)
+	}
+	if what == nil || slices.Contains(what, "counts") {
+		s.counts = c.pollers.counts.listen(c.client)
+		defer c.pollers.counts.leave(s.counts)
+	}
+	if what == nil || slices.Contains(what, "nodes") {
+		s.nodes = c.pollers.nodes.listen(c.client)
+		defer c.pollers.nodes.leave(s.nodes)
+	}
+	s.run()
+	return nil
+}
+
+func (s *eventStream) run() {
+	defer s.followers.Wait()
+	ctx, cancel := s.untilStop()
+	defer cancel()
+	alive, recheck := time.Tick(keepAlive), time.Tick(pollInterval)
+	for ok := s.stream(mediaEvents, []byte("retry: 2000\n\n")) && s.r.Method != http.MethodHead; ok; {
+		select {
+		case r := <-s.counts:
+			visible := slices.DeleteFunc(slices.Clone(r.value), func(q view.Queue) bool { return !s.wants(q.Queue) })
+			ok = s.event("counts", countsEvent{visible}, r.err)
+		case r := <-s.nodes:
+			ok = s.event("nodes", s.visibleNodes(r.value), r.err)
+		case r := <-s.names:
+			if r.err != nil {
+				ok = s.event("", nil, r.err)
+			} else {
+				s.follow(ctx, r.value)
+			}
+		case r := <-s.ended:
+			if e := r.value; r.err != nil || s.wants(e.Queue) {
+				ok = s.event("ended", endedEvent{e.ID, e.Queue, e.State, view.Time(e.At)}, r.err)
+			}
+		case <-alive:
+			ok = s.stream(mediaEvents, []byte(": alive\n\n"))
+		case <-recheck: // the token may have been revoked
+			ok = s.identify() == nil && s.checkRole() == nil
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *eventStream) wants(name string) bool {
+	return !s.hidden(name) && (s.queues == nil || slices.Contains(s.queues, name))
+}
+
+// event sends data, or err as trouble, unless that repeats the last event of its name. It
+// reports whether the client is still there.
+func (s *eventStream) event(name string, data any, err error) bool {
+	if err != nil {
+		text := err.Error()
+		if !s.caller.AllQueues() { // the pollers read all queues, and an error may name one
+			text = problemOf(err, false).Title
+		}
+		delete(s.sent, name)
+		name, data = "trouble", troubleEvent{text}
+	}
+	b, _ := encode(data) // strings and numbers
+	if s.sent[name] == string(b) {
+		return true
+	}
+	delete(s.sent, "trouble")
+	s.sent[name] = string(b)
+	s.id++
+	return s.stream(mediaEvents, fmt.Appendf(nil, "id: %d\nevent: %s\ndata: %s\n", s.id, name, b))
+}
+
+// follow makes the stream read the ends of those queues that it wants. names is sorted.
+func (s *eventStream) follow(ctx context.Context, names []string) {
+	for name, stop := range s.followed {
+		if _, exists := slices.BinarySearch(names, name); !exists {
+			stop()
+			delete(s.followed, name)
+		}
+	}
+	for _, name := range names {
+		if s.followed[name] == nil && s.wants(name) {
+			ctx, stop := context.WithCancel(ctx)
+			s.followed[name] = stop
+			s.followers.Go(func() { s.forwardEnds(ctx, name) })
+		}
+	}
+}
+
+func (s *eventStream) forwardEnds(ctx context.Context, name string) {
+	for ctx.Err() == nil {
+		for e, err := range s.client.Ends(ctx, name) {
+			if ctx.Err() != nil {
+				return
+			}
+			select {
+			case s.ended <- reading[queue.End]{e, err}:
+			case <-ctx.Done():
+			}
+		}
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+		}
+	}
+}

@@ -1,0 +1,258 @@
+package api
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	maxJobWait  = time.Minute
+	maxWaiters  = 10_000 // of one node
+	jobsPerPage = 50
+)
+
+type jobList struct {
+	Jobs []view.JobItem `json:"jobs"`
+	Next *string        `json:"next" doc:"The cursor of the next page; null at the end. With a filter, a page before the end can be empty."`
+}
+
+// jobOutcome is what a caller without the role read sees of a job.
+type jobOutcome struct {
+	ID           string          `json:"id"`
+	Queue        string          `json:"queue"`
+	State        queue.State     `json:"state"`
+	Result       json.RawMessage `json:"result,omitempty"`
+	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"A result that is not JSON."`
+}
+
+type deadGroups struct {
+	Groups     []view.DeadGroup `json:"groups" doc:"The 200 largest groups."`
+	MoreGroups int64            `json:"more_groups"`
+	MoreJobs   int64            `json:"more_jobs"`
+	Error      string           `json:"error,omitempty" doc:"Names the queues that cannot be read."`
+}
+
+var (
+	cursorParam = param{in: "query", name: "cursor", doc: "The field next of the previous page."}
+	queuesParam = param{in: "query", name: "queues", doc: "Only these queues, between commas.", check: named("queue"), list: true}
+)
+
+func jobRoutes() []route {
+	wait := []param{{in: "query", name: "wait", doc: "Answer when the job has ended, or after this duration: up to 60s. Check state.", check: func(s string) error {
+		if d, err := input.Duration(s); err != nil || d > maxJobWait {
+			return errors.New("must be a duration such as 30s, at most 60s")
+		}
+		return nil
+	}}}
+	const doc = `A completed job is found only if it has "await": true or a retention. The role enqueue sees only state and result.`
+	job := answers{200: either{view.Job{}, jobOutcome{}}}
+	return []route{{
+		pattern: "GET /v1/queues/{queue}/jobs/{id}", id: "getJob", summary: "Read a job, or wait for its end", doc: doc,
+		roles: needs(access.Read, access.Enqueue), params: wait, answers: job, serve: getJob,
+	}, {
+		pattern: "GET /v1/jobs/{id}", id: "findJob", summary: "Find a job in any queue", doc: doc,
+		roles: needs(access.Read, access.Enqueue), params: wait, answers: job, serve: getJob,
+	}, {
+		pattern: "GET /v1/queues/{queue}/jobs/{id}/payload", id: "getPayload", summary: "Download the payload of a job",
+		roles: needs(access.Payload), answers: answers{200: media{name: mediaBytes}}, serve: getPayload,
+	}, {
+		pattern: "GET /v1/queues/{queue}/jobs", id: "listJobs", summary: "List jobs, 50 at a time",
+		params: append(filterParams(), cursorParam,
+			param{in: "query", name: "state", doc: "Some of " + join(queue.States, ", ") + ". Default: all.", check: oneOf(queue.States...), list: true}),
+		roles: needs(access.Read), answers: answers{200: jobList{}}, serve: listJobs,
+	}, {
+		pattern: "GET /v1/dead/groups", id: "listDeadGroups", summary: "Group dead jobs by queue, kind and error",
+		doc:   "The cause of a group selects its jobs in lists and actions.",
+		roles: needs(access.Read), params: append(filterParams(), queuesParam), answers: answers{200: deadGroups{}}, serve: listDeadGroups,
+	}}
+}
+
+// findJob reads the job of the path from its queue, or from any queue of the caller.
+func (c *call) findJob() (queue.Record, error) {
+	id, names := c.r.PathValue("id"), []string{c.queue()}
+	if c.queue() == "" {
+		homes, err := c.client.Store().FindQueues(c.ctx, id)
+		if err != nil {
+			return queue.Record{}, err
+		}
+		names = slices.DeleteFunc(homes[0], c.hidden)
+	}
+	for _, name := range names {
+		if r, err := c.client.Job(c.ctx, name, id); !errors.Is(err, queue.ErrNoJob) {
+			return r, err
+		}
+	}
+	return queue.Record{}, noJob(id)
+}
+
+func noJob(id string) error {
+	return notFound.errorf(`no such job: %s has completed, was removed or never existed; "await": true or a retention keeps a completed job`, id)
+}
+
+func getJob(c *call) error {
+	r, err := c.findJob()
+	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 && r.FinishedAt.IsZero() {
+		r, err = c.awaitEnd(r, wait)
+	}
+	if err != nil {
+		return err
+	}
+	if !c.caller.Has(access.Read) {
+		out := jobOutcome{ID: r.ID, Queue: r.Queue, State: r.State, ResultBase64: r.Result}
+		if utf8.Valid(r.Result) && json.Valid(r.Result) {
+			out.Result, out.ResultBase64 = r.Result, nil
+		}
+		return c.reply(http.StatusOK, out)
+	}
+	waits, err := c.client.WaitsFor(c.ctx, &r)
+	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
+		return err
+	}
+	job := view.JobOf(r, waits)
+	if job.Session = c.session(job.Session); !c.caller.Has(access.Payload) || r.Forgotten {
+		job.Payload, job.PayloadBase64 = nil, nil
+	}
+	text, err := job.JSON(encode)
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, text)
+}
+
+// awaitEnd returns the job when it has ended, the time is over, or the server stops.
+func (c *call) awaitEnd(r queue.Record, wait time.Duration) (queue.Record, error) {
+	defer c.waiters.Add(-1)
+	if c.waiters.Add(1) > maxWaiters {
+		return queue.Record{}, tooMany.errorf("%d requests wait for jobs on this node; use another node", maxWaiters)
+	}
+	ctx, cancel := c.untilStop()
+	defer cancel()
+	defer time.AfterFunc(wait, cancel).Stop()
+	name, id := r.Queue, r.ID
+	r, err := c.client.Wait(ctx, name, id)
+	if err != nil && ctx.Err() != nil {
+		r, err = c.client.Job(c.ctx, name, id)
+	}
+	if errors.Is(err, queue.ErrNoJob) {
+		err = noJob(id)
+	}
+	return r, err
+}
+
+func getPayload(c *call) error {
+	r, err := c.findJob()
+	if err != nil {
+		return err
+	}
+	if r.Forgotten {
+		return notFound.errorf("job %s has ended and its payload is deleted; a retention keeps it", r.ID)
+	}
+	c.w.Header().Set("Content-Disposition", "attachment")
+	return c.send(http.StatusOK, mediaBytes, r.Payload)
+}
+
+func listJobs(c *call) error {
+	f, err := c.queryFilter()
+	if err != nil {
+		return err
+	}
+	f.Limit = jobsPerPage
+	states := view.Map(c.list("state"), func(s string) queue.State { return queue.State(s) })
+	records, next, err := c.client.JobPage(c.ctx, c.queue(), f, c.query.Get("cursor"), states...)
+	if err != nil {
+		return err
+	}
+	out := jobList{Jobs: view.Map(records, view.JobItemOf)}
+	for i := range out.Jobs {
+		out.Jobs[i].Session = c.session(out.Jobs[i].Session)
+	}
+	if next != "" {
+		out.Next = &next
+	}
+	return c.reply(http.StatusOK, out)
+}
+
+func listDeadGroups(c *call) error {
+	f, err := c.queryFilter()
+	if err != nil {
+		return err
+	}
+	names, err := c.queueNames()
+	var found queue.DeadGroups
+	if len(names) > 0 { // no name would mean all queues
+		found, err = c.client.DeadGroups(c.ctx, f, names...)
+	}
+	broken, err := partly(err)
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, deadGroups{view.Map(found.Groups, view.DeadGroupOf), found.MoreGroups, found.MoreJobs, broken})
+}
+
+// selection is a filter as the caller writes it, in a body or without Expect in a query.
+type selection struct {
+	Kind   string `json:"kind,omitempty" doc:"Only these kinds, between commas."`
+	Reason string `json:"reason,omitempty" doc:"Only jobs whose last error has one of these reasons, between commas."`
+	Error  string `json:"error,omitempty" doc:"Only jobs whose last error contains this text, ignoring case."`
+	Cause  string `json:"cause,omitempty" doc:"Only the jobs of one group of /v1/dead/groups."`
+	Since  string `json:"since,omitempty" doc:"Only jobs that ended, are due or were enqueued from this time on; 90m means 90 minutes ago."`
+	Until  string `json:"until,omitempty" doc:"Only jobs before this time; see since."`
+	Expect *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
+}
+
+func filterParams() (all []param) {
+	for f := range reflect.TypeFor[selection]().Fields() {
+		if name := strings.ToLower(f.Name); name != "expect" {
+			all = append(all, param{in: "query", name: name, doc: f.Tag.Get("doc")})
+		}
+	}
+	return all
+}
+
+func (c *call) queryFilter() (queue.Filter, error) {
+	get := c.query.Get
+	return c.filter("query", selection{Kind: get("kind"), Reason: get("reason"), Error: get("error"), Cause: get("cause"), Since: get("since"), Until: get("until")})
+}
+
+// filter checks a selection. Ages count back from the time of Redis.
+func (c *call) filter(in string, s selection) (queue.Filter, error) {
+	var all faults
+	f := queue.Filter{Kinds: split(s.Kind), Reasons: split(s.Reason), Error: s.Error, Cause: strings.ToLower(s.Cause)}
+	for _, kind := range f.Kinds {
+		all.check(in, "kind", kind, named("kind")(kind))
+	}
+	for _, reason := range f.Reasons {
+		all.check(in, "reason", reason, oneOf(queue.Reasons...)(reason))
+	}
+	if f.Cause != "" && queue.CheckCause(f.Cause) != nil {
+		all.check(in, "cause", s.Cause, errors.New("must be a code from /v1/dead/groups"))
+	}
+	var failure error
+	when := func(name, text string) time.Time {
+		if ago, err := input.Duration(text); err == nil {
+			now, err := c.client.Store().Now(c.ctx)
+			failure = cmp.Or(failure, store.WrapError("read the time", err))
+			return now.Add(-ago)
+		}
+		at, err := input.Time(text)
+		if err != nil && text != "" {
+			all.check(in, name, text, errors.New("must be a time such as 2027-01-31T08:30:00Z (in a URL, + is %2B), or how long ago, such as 90m"))
+		}
+		return at
+	}
+	f.Since, f.Until = when("since", s.Since), when("until", s.Until)
+	return f, cmp.Or(all.err(), failure)
+}

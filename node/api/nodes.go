@@ -1,0 +1,113 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type nodeList struct {
+	Nodes []view.Node `json:"nodes"`
+	Lost  []view.Node `json:"lost" doc:"Nodes that were declared dead within the last day and have not come back."`
+}
+
+type nodeOrder struct {
+	Name     string `json:"name"`
+	Draining bool   `json:"draining" doc:"What the node was told. It learns this with its next heartbeat."`
+}
+
+type readiness struct {
+	Status string `json:"status" enum:"ready"`
+}
+
+func nodeRoutes() []route {
+	const sessions, allQueues = "Sessions are empty without the role operate.", "The token needs all queues."
+	return []route{{
+		pattern: "GET /v1/nodes", id: "listNodes", summary: "List nodes", doc: sessions,
+		roles: needs(access.Read), answers: answers{200: nodeList{}}, serve: listNodes,
+	}, {
+		pattern: "POST /v1/nodes/{node}/drain", id: "drainNode", summary: "Tell a node to take no more jobs",
+		doc:   "It is drained when /v1/nodes shows draining true and active 0. " + allQueues,
+		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, true, c.client.DrainNodes) },
+	}, {
+		pattern: "POST /v1/nodes/{node}/resume", id: "resumeNode", summary: "Tell a node to take jobs again", doc: allQueues,
+		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, false, c.client.ResumeNodes) },
+	}, {
+		pattern: "GET /v1/sweeper", id: "getSweeper", summary: "Show the node that promotes due jobs and recovers lost ones", doc: sessions,
+		roles: needs(access.Read), answers: answers{200: view.Sweeper{}}, serve: getSweeper,
+	}, {
+		pattern: "GET /v1/ready", id: "ready", summary: "Ask whether a load balancer should use this node", doc: "200 until the node drains, then 503.",
+		answers: answers{200: readiness{}}, serve: getReady,
+	}}
+}
+
+func readNodes(ctx context.Context, c *queue.Client) (nodeList, error) {
+	live, err := c.Nodes(ctx)
+	if err != nil {
+		return nodeList{}, err
+	}
+	lost, err := c.LostNodes(ctx)
+	return nodeList{view.Map(live, view.NodeOf), view.Map(lost, func(n queue.LostNode) view.Node {
+		v := view.NodeOf(queue.NodeInfo{Name: n.Name, Session: n.Session, HeartbeatAge: n.HeartbeatAge})
+		v.Lost = true
+		return v
+	})}, err
+}
+
+// visibleNodes returns a copy with only what the caller may see.
+func (c *call) visibleNodes(l nodeList) nodeList {
+	visible := func(n view.Node) view.Node {
+		if n.Session = c.session(n.Session); slices.ContainsFunc(n.Queues, c.hidden) {
+			n.Queues, n.Kinds = slices.DeleteFunc(slices.Clone(n.Queues), c.hidden), []string{}
+		}
+		return n
+	}
+	return nodeList{view.Map(l.Nodes, visible), view.Map(l.Lost, visible)}
+}
+
+func listNodes(c *call) error {
+	l, err := readNodes(c.ctx, c.client)
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, c.visibleNodes(l))
+}
+
+func orderNode(c *call, drain bool, tell func(context.Context, ...string) error) error {
+	if !c.caller.AllQueues() {
+		return forbidden.errorf("token %s may use only some queues; to drain or resume a node it needs the queue *", c.caller.Name)
+	}
+	name := c.r.PathValue("node")
+	nodes, err := c.client.Nodes(c.ctx)
+	if err != nil {
+		return problemOf(err, false)
+	}
+	if nodes = slices.DeleteFunc(nodes, func(n queue.NodeInfo) bool { return n.Name != name }); len(nodes) == 0 {
+		return notFound.errorf("no such node: %s; /v1/nodes lists them", name)
+	}
+	if err := tell(c.ctx, view.Map(nodes, func(n queue.NodeInfo) string { return n.Session })...); err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, nodeOrder{name, drain})
+}
+
+func getSweeper(c *call) error {
+	leader, err := view.ReadLeader(c.ctx, c.client)
+	if err != nil {
+		return err
+	}
+	s := view.SweeperOf(leader)
+	s.Session, s.Lock.Value = c.session(s.Session), c.session(s.Lock.Value)
+	return c.reply(http.StatusOK, s)
+}
+
+func getReady(c *call) error {
+	if c.source.Draining() {
+		return draining.errorf("this node drains; send new requests to another node")
+	}
+	return c.reply(http.StatusOK, readiness{"ready"})
+}

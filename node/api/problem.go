@@ -1,0 +1,170 @@
+package api
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// problem is an error as RFC 9457 describes it.
+type problem struct {
+	Type      string      `json:"type" doc:"Path of a page on this node that explains the problem. Programs compare it."`
+	Title     string      `json:"title"`
+	Status    int         `json:"status"`
+	Detail    string      `json:"detail" doc:"A sentence for people."`
+	Errors    faults      `json:"errors,omitempty" doc:"The fields that are wrong, 20 at most."`
+	ID        string      `json:"id,omitempty" doc:"The job that exists, or that may have been stored."`
+	State     queue.State `json:"state,omitempty" doc:"The present state of that job."`
+	RequestID string      `json:"request_id" doc:"From the header X-Request-Id, or random."`
+}
+
+func (p *problem) Error() string { return p.Detail }
+
+func (p *problem) write(w http.ResponseWriter, r *http.Request) {
+	if p.RequestID = r.Header.Get("X-Request-Id"); queue.CheckID(p.RequestID) != nil {
+		p.RequestID = rand.Text()
+	}
+	switch p.Status {
+	case http.StatusUnauthorized:
+		w.Header().Set("WWW-Authenticate", `Bearer realm="kelpie"`)
+	case http.StatusTooManyRequests:
+		w.Header().Set("Retry-After", "1")
+	case http.StatusServiceUnavailable:
+		w.Header().Set("Retry-After", "2")
+	}
+	w.Header().Set("Content-Type", mediaProblem)
+	renewDeadline(w)
+	w.WriteHeader(p.Status)
+	b, _ := encode(p) // strings and numbers
+	_, _ = w.Write(b) // the client may be gone
+}
+
+// problemType is a class of problems, with the text of its page.
+type problemType struct {
+	status              int
+	name, title, advice string
+}
+
+func (t problemType) path() string { return "/problems/" + t.name }
+
+func (t problemType) errorf(format string, args ...any) *problem {
+	return &problem{Type: t.path(), Title: t.title, Status: t.status, Detail: fmt.Sprintf(format, args...)}
+}
+
+var (
+	unauthorized   = problemType{401, "unauthorized", "No valid token", `Send "Authorization: Bearer klp_...". "kelpie token new" makes a token; its line must be in the token file of every node.`}
+	forbidden      = problemType{403, "forbidden", "Not allowed", "The token lacks a role or a queue. No role contains another one. Change its line in the token file; nodes need no restart."}
+	apiOff         = problemType{404, "api-off", "The API is off", `Make a token with "kelpie token new" and put its line into the file of --http-tokens. Or use --http-open, for this machine only.`}
+	notFound       = problemType{404, "not-found", "Not found", `Check the name. A completed job is kept only if it has "await": true or a retention. A queue exists from its first job on.`}
+	wrongMethod    = problemType{405, "wrong-method", "Wrong method", "The header Allow lists the methods of this path."}
+	jobExists      = problemType{409, "job-exists", "The job exists", "Nothing was stored. If you repeated a call, the first one succeeded. An id is taken until 10 minutes after the end of its job."}
+	wrongState     = problemType{409, "wrong-state", "Not possible in this state", "Nothing was changed. Read the job, queue or schedule again."}
+	countChanged   = problemType{409, "count-changed", "More jobs match than expected", `Nothing was changed. Count again without "expect", and send the new number if it is right.`}
+	tooLarge       = problemType{413, "too-large", "Too large", "Store large data elsewhere and send its key. POST /v1/jobs takes any number of jobs."}
+	badInput       = problemType{422, "bad-input", "The request is wrong", `Nothing was changed. "errors" names the wrong fields, and /docs lists the right ones.`}
+	tooMany        = problemType{429, "too-many-requests", "Too many requests", "Nothing was changed. Repeat the call after Retry-After seconds, or at another node."}
+	internal       = problemType{500, "internal", "Internal error", `Run "kelpie doctor", and read the log of the node.`}
+	redisRefused   = problemType{500, "redis-refused", "Redis refused the node", `The Redis user of the node lacks a right. "kelpie doctor" prints the command that grants it.`}
+	unavailable    = problemType{503, "unavailable", "Redis is not available", `Repeat the call in a few seconds. If the problem stays, run "kelpie doctor".`}
+	redisFull      = problemType{503, "redis-full", "Redis is out of memory", "Repeat the call when jobs have ended. Or remove jobs, or raise maxmemory."}
+	draining       = problemType{503, "draining", "The node drains", "Send new requests to another node."}
+	outcomeUnknown = problemType{504, "outcome-unknown", "The outcome is unknown", "Redis may have applied the call. Repeat it with the same id or Idempotency-Key."}
+
+	problemTypes = []problemType{
+		unauthorized, forbidden, apiOff, notFound, wrongMethod, jobExists, wrongState, countChanged, tooLarge, badInput, tooMany,
+		internal, redisRefused, unavailable, redisFull, draining, outcomeUnknown,
+	}
+)
+
+// causes maps errors to problems. The first match counts.
+var causes = []struct {
+	problemType
+	errs []error
+}{
+	{outcomeUnknown, []error{queue.ErrUnknown}},
+	{tooLarge, []error{queue.ErrTooLarge, input.ErrLongLine}},
+	{badInput, []error{queue.ErrBadInput}},
+	{notFound, []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
+	{jobExists, []error{queue.ErrExists}},
+	{wrongState, []error{queue.ErrWrongState, queue.ErrDuplicate}},
+	{redisFull, []error{queue.ErrFull}},
+	{redisRefused, []error{queue.ErrRefused}},
+	{unavailable, []error{
+		queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly, queue.ErrClosed, queue.ErrStale, queue.ErrOvertaken, queue.ErrLockLost, queue.ErrCluster,
+	}},
+}
+
+// problemOf classifies an error. writes says that the call may have changed something.
+func problemOf(err error, writes bool) *problem {
+	if p, ok := errors.AsType[*problem](err); ok {
+		return p
+	}
+	t := internal
+	for _, cause := range causes {
+		if slices.ContainsFunc(cause.errs, func(e error) bool { return errors.Is(err, e) }) {
+			t = cause.problemType
+			break
+		}
+	}
+	if t == unavailable && writes && queue.IsUnknown(err) {
+		t = outcomeUnknown
+	}
+	if t.status >= http.StatusInternalServerError {
+		return t.errorf("%s. %s", strings.TrimSuffix(err.Error(), "."), t.advice)
+	}
+	return t.errorf("%v", err)
+}
+
+// fault is one wrong part of a request.
+type fault struct {
+	Location string `json:"location" doc:"Such as body.priority or query.state."`
+	Message  string `json:"message"`
+}
+
+type faults []fault
+
+const maxFaults = 20
+
+func (f *faults) add(location, format string, args ...any) {
+	if len(*f) < maxFaults {
+		*f = append(*f, fault{location, fmt.Sprintf(format, args...)})
+	}
+}
+
+// check adds the fault of a value, unless rule is nil.
+func (f *faults) check(in, name, value string, rule error) {
+	if rule != nil {
+		f.add(in+"."+name, "%s %.120q: %v", name, value, rule)
+	}
+}
+
+// parseField reads an optional field of the body, and adds its fault.
+func parseField[T any](f *faults, name, value string, parse func(string) (T, error)) (v T) {
+	if value != "" {
+		var err error
+		v, err = parse(value)
+		f.check("body", name, value, err)
+	}
+	return v
+}
+
+// err returns the problem with all faults, or nil.
+func (f faults) err() error {
+	if len(f) == 0 {
+		return nil
+	}
+	p := badInput.errorf("%s", strings.Join(view.Map(f, func(one fault) string { return one.Message }), "; "))
+	p.Errors = f
+	return p
+}
+
+func badField(location, format string, args ...any) error {
+	return faults{{location, fmt.Sprintf(format, args...)}}.err()
+}

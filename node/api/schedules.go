@@ -1,0 +1,176 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type scheduleList struct {
+	Schedules []view.Schedule `json:"schedules"`
+}
+
+type scheduleState struct {
+	Name  string `json:"name"`
+	State string `json:"state" enum:"active,paused"`
+}
+
+type newSchedule struct {
+	Cron          string              `json:"cron" doc:"When to run, such as 30 2 * * * or @every 15s."`
+	Zone          string              `json:"zone,omitempty" doc:"Such as Europe/Berlin. Default UTC."`
+	Missed        queue.MissedPolicy  `json:"missed,omitempty" enum:"once,skip,all" doc:"For ticks that are over 10s late. Default once."`
+	Overlap       queue.OverlapPolicy `json:"overlap,omitempty" enum:"allow,skip,replace" doc:"While the previous job has not ended. Default allow."`
+	Kind          string              `json:"kind"`
+	Queue         string              `json:"queue,omitempty" doc:"Default: default."`
+	Payload       json.RawMessage     `json:"payload,omitempty" doc:"Up to 64 KiB. Its bytes are kept."`
+	PayloadBase64 []byte              `json:"payload_base64,omitempty" doc:"A payload that is not JSON."`
+	Priority      *int                `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"Default 5."`
+	MaxAttempts   int                 `json:"max_attempts,omitempty" minimum:"1" maximum:"1000000" doc:"Default 3, for webhooks 10."`
+	Timeout       string              `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
+	Retention     string              `json:"retention,omitempty" doc:"How long a completed job is kept. Default 24h."`
+	Expires       string              `json:"expires,omitempty" doc:"Cancel a job that has not started this long after its tick."`
+}
+
+func scheduleRoutes() []route {
+	const one = " /v1/schedules/{name}"
+	read, operate := needs(access.Read), needs(access.Operate)
+	return []route{{
+		pattern: "GET /v1/schedules", id: "listSchedules", summary: "List schedules",
+		roles: read, answers: answers{200: scheduleList{}}, serve: listSchedules,
+	}, {
+		pattern: "GET" + one, id: "getSchedule", summary: "Read a schedule with its last runs", doc: "Its payload needs the role payload.",
+		roles: read, answers: answers{200: view.ScheduleDetail{}}, serve: withSchedule(showSchedule),
+	}, {
+		pattern: "PUT" + one, id: "setSchedule", summary: "Create or replace a schedule", doc: "A repeat changes nothing. A paused schedule stays paused.",
+		body: newSchedule{}, example: `{"cron":"30 2 * * *","zone":"Europe/Berlin","queue":"mail","kind":"digest"}`,
+		roles: operate, answers: answers{200: view.ScheduleDetail{}}, serve: setSchedule,
+	}, {
+		pattern: "DELETE" + one, id: "removeSchedule", summary: "Remove a schedule", doc: "Its jobs stay.",
+		roles: operate, answers: answers{204: nil}, serve: withSchedule(removeSchedule),
+	}, {
+		pattern: "POST" + one + "/run", id: "runSchedule", summary: "Start the job of a schedule now",
+		roles: operate, answers: answers{201: enqueued{}}, serve: withSchedule(runSchedule),
+	}, {
+		pattern: "POST" + one + "/pause", id: "pauseSchedule", summary: "Pause a schedule",
+		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule("paused", (*queue.Client).PauseSchedule),
+	}, {
+		pattern: "POST" + one + "/resume", id: "resumeSchedule", summary: "Resume a schedule",
+		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule("active", (*queue.Client).ResumeSchedule),
+	}}
+}
+
+func listSchedules(c *call) error {
+	all, err := c.client.Schedules(c.ctx)
+	if err != nil {
+		return err
+	}
+	all = slices.DeleteFunc(all, func(s queue.ScheduleInfo) bool { return c.hidden(s.Job.Queue) })
+	return c.reply(http.StatusOK, scheduleList{view.Map(all, view.ScheduleOf)})
+}
+
+// withSchedule reads the schedule of the path. One of a hidden queue does not exist.
+func withSchedule(serve func(*call, queue.ScheduleInfo) error) func(*call) error {
+	return func(c *call) error {
+		name := c.r.PathValue("name")
+		s, err := c.client.Schedule(c.ctx, name)
+		if errors.Is(err, queue.ErrNoSchedule) || err == nil && c.hidden(s.Job.Queue) {
+			return notFound.errorf("no such schedule: %s; /v1/schedules lists them", name)
+		} else if err != nil {
+			return problemOf(err, false)
+		}
+		return serve(c, s)
+	}
+}
+
+func showSchedule(c *call, s queue.ScheduleInfo) error {
+	if !c.caller.Has(access.Payload) {
+		s.Job.Payload = nil
+	}
+	if !c.caller.Has(access.Read) {
+		s.Runs = nil
+	}
+	return c.reply(http.StatusOK, view.ScheduleDetailOf(s))
+}
+
+func (in newSchedule) schedule(name string) (queue.Schedule, error) {
+	var all faults
+	s := queue.Schedule{Name: name, Cron: in.Cron, Zone: in.Zone, Missed: in.Missed, Overlap: in.Overlap}
+	s.Job = queue.Request{Kind: in.Kind, Payload: in.Payload, JobOptions: queue.JobOptions{
+		Queue: cmp.Or(in.Queue, queue.DefaultQueue), Priority: in.Priority, MaxAttempts: in.MaxAttempts,
+		Timeout:   parseField(&all, "timeout", in.Timeout, input.Positive),
+		Retention: parseField(&all, "retention", in.Retention, input.Positive),
+		Expires:   parseField(&all, "expires", in.Expires, input.Positive),
+	}}
+	if in.PayloadBase64 != nil {
+		if s.Job.Payload = in.PayloadBase64; in.Payload != nil && string(in.Payload) != "null" {
+			all.add("body.payload_base64", "payload and payload_base64: give one of them")
+		}
+	}
+	all.check("body", "kind", in.Kind, named("kind")(in.Kind))
+	all.check("body", "queue", in.Queue, named("queue")(s.Job.Queue))
+	if _, err := (queue.Schedule{Cron: "@daily", Zone: in.Zone}).Next(time.Now(), 1); err != nil {
+		all.add("body.zone", "%v", err)
+	} else if _, err := s.Next(time.Now(), 1); err != nil {
+		all.add("body.cron", "%v", err)
+	}
+	if err := input.PrepareWebhook(&s.Job); err != nil { // it would fail at every tick
+		all.add("body.payload", "%v", err)
+	}
+	return s, all.err()
+}
+
+func setSchedule(c *call) error {
+	var in newSchedule
+	if err := c.decode(&in); err != nil {
+		return err
+	}
+	s, err := in.schedule(c.r.PathValue("name"))
+	if err := cmp.Or(err, c.mayUse(s.Job.Queue)); err != nil {
+		return err
+	}
+	switch old, err := c.client.Schedule(c.ctx, s.Name); {
+	case errors.Is(err, queue.ErrNoSchedule):
+	case err != nil:
+		return problemOf(err, false)
+	case c.hidden(old.Job.Queue):
+		return forbidden.errorf("a schedule with this name belongs to a queue that token %s may not use", c.caller.Name)
+	}
+	if err := c.client.SetSchedule(c.ctx, s); err != nil {
+		return err
+	}
+	return withSchedule(showSchedule)(c)
+}
+
+func removeSchedule(c *call, s queue.ScheduleInfo) error {
+	if err := c.client.RemoveSchedule(c.ctx, s.Name); err != nil {
+		return err
+	}
+	return c.send(http.StatusNoContent, mediaJSON, nil)
+}
+
+func runSchedule(c *call, s queue.ScheduleInfo) error {
+	id, err := c.client.RunSchedule(c.ctx, s.Name)
+	if err != nil {
+		return err
+	}
+	c.locate(s.Job.Queue, id)
+	return c.reply(http.StatusCreated, view.Stored{ID: id})
+}
+
+func switchSchedule(state string, change func(*queue.Client, context.Context, string) error) func(*call) error {
+	return withSchedule(func(c *call, s queue.ScheduleInfo) error {
+		if err := change(c.client, c.ctx, s.Name); err != nil {
+			return err
+		}
+		return c.reply(http.StatusOK, scheduleState{s.Name, state})
+	})
+}

@@ -1,0 +1,256 @@
+package api
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/view"
+)
+
+// route is one call of the API. The router, the checks of a request, the OpenAPI document and
+// /docs are all made from it.
+type route struct {
+	pattern          string // of http.ServeMux
+	id, summary, doc string
+	roles            []access.Role // the caller needs one of them; none: it needs no token
+	params           []param       // beside the wildcards that pathParams describes
+	body             any           // a value of the type of the request; nil: it has none
+	example          string        // of a body
+	maxBody          int64         // bytes; default input.MaxLine
+	answers          answers
+	serve            func(*call) error // an error becomes a problem, so it must not follow a write
+}
+
+// answers has a value of the type of each answer by its status: nil, a value for JSON, a
+// media or an either.
+type answers map[int]any
+
+// media is a body that is not one JSON value. item is a value of the type of its lines, or nil.
+type media struct {
+	name string
+	item any
+}
+
+// either is a body that has one of several types.
+type either []any
+
+func needs(roles ...access.Role) []access.Role { return roles }
+
+func allRoutes() []route {
+	return slices.Concat(
+		enqueueRoutes(),
+		jobRoutes(),
+		actionRoutes(),
+		queueRoutes(),
+		nodeRoutes(),
+		scheduleRoutes(),
+		eventRoutes(),
+	)
+}
+
+// service is the API. The first request builds it, so that an unused API costs nothing.
+type service struct {
+	*Server
+	mux      *http.ServeMux
+	routes   []route
+	spec     *huma.OpenAPI
+	origins  *http.CrossOriginProtection
+	limiters sync.Map // token name -> *rate.Limiter
+	pollers  *pollers
+	waiters  atomic.Int64
+}
+
+// requestsPerSecond is the limit of one token on one node.
+var requestsPerSecond = 1000
+
+func newService(server *Server) *service {
+	s := &service{Server: server, mux: http.NewServeMux(), routes: allRoutes(), pollers: newPollers(), origins: http.NewCrossOriginProtection()}
+	s.spec = describe(s.routes)
+	for _, rt := range slices.Concat(s.routes, pageRoutes()) {
+		s.mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) {
+			c := &call{service: s, route: &rt, w: w, r: r, ctx: r.Context()}
+			if err := c.run(); err != nil {
+				c.fail(err)
+			}
+			s.metrics.requests.WithLabelValues(rt.pattern, strconv.Itoa(c.status)).Inc()
+		})
+	}
+	return s
+}
+
+func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Cache-Control", "no-store")
+	switch origin := s.allowedOrigin(r); {
+	case origin != "":
+		h.Set("Access-Control-Allow-Origin", origin)
+		h.Set("Access-Control-Expose-Headers", "Location, Retry-After, Idempotency-Replayed")
+		h.Set("Vary", "Origin")
+		if r.Method == http.MethodOptions {
+			h.Set("Access-Control-Allow-Methods", strings.Join(methods, ", "))
+			h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Idempotency-Key, Last-Event-ID, X-Request-Id")
+			h.Set("Access-Control-Max-Age", "600")
+			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+	case s.origins.Check(r) != nil:
+		forbidden.errorf("a page of another origin sent this request; --http-origins allows origins").write(w, r)
+		return
+	}
+	s.mux.ServeHTTP(w, r)
+}
+
+// allowedOrigin returns the value of Access-Control-Allow-Origin, or "".
+func (s *service) allowedOrigin(r *http.Request) string {
+	switch origin := r.Header.Get("Origin"); {
+	case origin == "", slices.Contains(s.source.Origins, origin):
+		return origin
+	case slices.Contains(s.source.Origins, "*"):
+		return "*"
+	}
+	return ""
+}
+
+var methods = []string{"GET", "POST", "PUT", "PATCH", "DELETE"}
+
+// noRoute answers a request that no other route matches.
+func noRoute(c *call) error {
+	allowed := strings.Join(slices.DeleteFunc(slices.Clone(methods), func(method string) bool {
+		_, pattern := c.mux.Handler(&http.Request{Method: method, URL: c.r.URL})
+		return pattern == c.route.pattern
+	}), ", ")
+	if allowed == "" {
+		return notFound.errorf("there is no route %.200s; /docs lists the routes", c.r.URL.Path)
+	}
+	c.w.Header().Set("Allow", allowed)
+	return wrongMethod.errorf("%.200s takes %s, not %.20s", c.r.URL.Path, allowed, c.r.Method)
+}
+
+// run checks a request and serves it.
+func (c *call) run() (err error) {
+	if c.route.roles == nil {
+		if !c.source.Guard.HasTokens() { // an open API shows nothing to other machines
+			if err := c.identify(); err != nil {
+				return err
+			}
+		}
+		return c.route.serve(c)
+	}
+	for _, check := range []func() error{c.identify, c.limitRate, c.checkRole, c.checkParams} {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+	if name := c.queue(); name != "" {
+		if err := c.mayUse(name); err != nil {
+			return err
+		}
+	}
+	if c.route.body == nil && c.r.ContentLength != 0 {
+		if err := c.refuseBody(); err != nil {
+			return err
+		}
+	}
+	if c.client, err = c.source.Client(); err != nil {
+		return err
+	}
+	return c.route.serve(c)
+}
+
+func (c *call) identify() (err error) {
+	c.caller, err = c.source.Guard.Identify(c.r)
+	if errors.Is(err, access.ErrUnknownToken) {
+		c.metrics.refused.Inc()
+	}
+	if err != nil {
+		return unauthorized.errorf(`%v; send the header "Authorization: Bearer klp_..." with a token from "kelpie token new"`, err)
+	}
+	c.metrics.lastUsed.WithLabelValues(c.caller.Name).SetToCurrentTime()
+	return nil
+}
+
+// limitRate leaves out the calls of workers: a refused heartbeat or result would run a job twice.
+func (c *call) limitRate() error {
+	if c.caller.Name == access.OpenName || c.route.roles[0] == access.Work {
+		return nil
+	}
+	l, ok := c.limiters.Load(c.caller.Name)
+	if !ok {
+		l, _ = c.limiters.LoadOrStore(c.caller.Name, rate.NewLimiter(rate.Limit(requestsPerSecond), requestsPerSecond))
+	}
+	if !l.(*rate.Limiter).Allow() {
+		return tooMany.errorf("token %s may send %d requests a second to a node; POST /v1/jobs takes many jobs in one request", c.caller.Name, requestsPerSecond)
+	}
+	return nil
+}
+
+func (c *call) checkRole() error {
+	if !slices.ContainsFunc(c.route.roles, c.caller.Has) {
+		return forbidden.errorf("token %s lacks the role %s", c.caller.Name, join(c.route.roles, " or "))
+	}
+	return nil
+}
+
+func (c *call) mayUse(queue string) error {
+	if !c.caller.MayUse(queue) {
+		return forbidden.errorf("token %s may not use queue %s", c.caller.Name, queue)
+	}
+	return nil
+}
+
+// hidden reports whether the caller must not learn of a queue.
+func (c *call) hidden(queue string) bool { return !c.caller.MayUse(queue) }
+
+// session returns a session if the caller may see it. With a session one can forge a lease.
+func (c *call) session(id string) string {
+	if c.caller.Has(access.Operate) && c.caller.Has(access.Read) {
+		return id
+	}
+	return ""
+}
+
+func join[T any](values []T, separator string) string {
+	return strings.Join(view.Map(values, func(v T) string { return fmt.Sprint(v) }), separator)
+}
+
+// Metrics are the metrics of the API, for the node to register.
+type Metrics struct {
+	streams  atomic.Int64
+	requests *prometheus.CounterVec
+	refused  prometheus.Counter
+	lastUsed *prometheus.GaugeVec
+}
+
+// NewMetrics returns metrics for one Server.
+func NewMetrics() *Metrics {
+	return &Metrics{
+		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "kelpie_http_requests_total", Help: "Requests to the HTTP API that were answered.",
+		}, []string{"route", "status"}),
+		refused: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "kelpie_http_refused_tokens_total", Help: "Requests with a token that is not in the token file.",
+		}),
+		lastUsed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "kelpie_http_token_last_used_timestamp_seconds", Help: "When this node last accepted the token.",
+		}, []string{"token"}),
+	}
+}
+
+// Collectors returns each metric.
+func (m *Metrics) Collectors() []prometheus.Collector {
+	return []prometheus.Collector{m.requests, m.refused, m.lastUsed, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "kelpie_http_event_streams", Help: "Open streams of /v1/events.",
+	}, func() float64 { return float64(m.streams.Load()) })}
+}

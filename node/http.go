@@ -1,0 +1,84 @@
+package node
+
+import (
+	"fmt"
+	"log"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/node/api"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// serveHTTP starts the health checks, the metrics and the API.
+func (n *Node) serveHTTP() (stop func(), err error) {
+	if n.cfg.HTTP == "" {
+		return func() {}, nil
+	}
+	client := &ownClient{} // with its own pool, so that callers cannot delay the node's jobs
+	source, err := n.apiSource(client)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	if n.http, err = api.Listen(n.cfg.HTTP, source); err != nil {
+		return nil, unbound("http", err)
+	}
+	n.log.Info().Str("address", n.http.Addr()).Msg("http listens")
+	if !source.Guard.On() {
+		n.log.Info().Msg(`the HTTP API is off; "kelpie token new" makes a token for --http-tokens`)
+	}
+	stopServer := n.http.Serve(func(err error) { n.log.Error().Err(err).Msg("http ended") })
+	return func() {
+		stopServer()
+		client.abort()
+	}, nil
+}
+
+func (n *Node) apiSource(c *ownClient) (s api.Source, err error) {
+	s = api.Source{
+		Ready: n.ready, Metrics: n.metrics.registry, APIMetrics: n.metrics.api, Origins: n.cfg.HTTPOrigins,
+		Log: log.New(httpLog{n}, "", 0),
+		Client: func() (*queue.Client, error) {
+			c.once.Do(func() { c.rdb, c.client, c.err = n.redis.connect(maxConnections, callTimeout) })
+			return c.client, c.err
+		},
+		Draining: func() bool {
+			in := n.session.Load()
+			return in != nil && in.draining()
+		},
+		Failed: func(route, id string, err error) {
+			n.limiter.Do(route, func() { n.log.Warn().Err(err).Str("route", route).Str("request_id", id).Msg("an API request failed") })
+		},
+	}
+	warn := func(text string) { n.log.Warn().Msg(text) }
+	s.Guard, err = access.New(access.Options{TokenFile: n.cfg.HTTPTokens, Open: n.cfg.HTTPOpen, Warn: warn})
+	if err == nil && n.cfg.HTTPCert != "" {
+		s.TLS, err = access.TLS(n.cfg.HTTPCert, n.cfg.HTTPKey, warn)
+	}
+	return s, err
+}
+
+// abort is close without the wait for commands in flight.
+func (c *ownClient) abort() {
+	if c.once.Do(func() { c.err = queue.ErrClosed }); c.rdb != nil {
+		_ = c.rdb.Close()
+	}
+	c.close()
+}
+
+// httpLog passes the messages of net/http to the log of the node.
+type httpLog struct{ n *Node }
+
+func (l httpLog) Write(line []byte) (int, error) {
+	text := strings.TrimSpace(string(line))
+	topic := fmt.Sprintf("%.11s", text) // such as "http: panic"
+	l.n.limiter.Do(topic, func() { l.n.log.Warn().Msg(text) })
+	return len(line), nil
+}
+
+func (n *Node) httpAddr() string {
+	if n.http == nil {
+		return ""
+	}
+	return n.http.Addr()
+}
