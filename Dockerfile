@@ -32,7 +32,7 @@ USER 65532:65532
 VOLUME /var/lib/kelpie
 # These override a configuration that is mounted as /etc/kelpie/kelpie.yaml.
 ENV KELPIE_HTTP=:9746 KELPIE_STATE_DIR=/var/lib/kelpie
-# 9746: health and metrics. 7946: gossip between the nodes.
+# 9746: health, metrics and, with KELPIE_HTTP_TOKENS, the API. 7946: gossip between the nodes.
 EXPOSE 9746 7946/tcp 7946/udp
 # Some orchestrators restart unhealthy containers. That would not help a node without Redis, so
 # this only checks whether the process answers.

@@ -12,7 +12,7 @@ installed() {
 		-e 's,]\(\.\./deploy/README\.md,](guide.md,g' \
 		-e 's,]\(\.\./deploy/(systemd/relaxed\.conf|users\.acl),](../../kelpie/\1,g' \
 		-e 's,]\(\.\./\.\./kelpie/systemd/,](../../kelpie/,g' \
-		-e 's,]\(\.\./deploy/monitoring,](../../kelpie,g' \
+		-e 's,]\(\.\./deploy/(monitoring|proxy),](../../kelpie,g' \
 		-e 's,]\(\.\./deploy/systemd\),](../../../lib/systemd/system),g' \
 		-e "s,]\\((bench|cases)\\.md,]($repository/docs/\\1.md,g" \
 		-e "s,]\\(\\.\\./([^.]),]($repository/\\1,g"

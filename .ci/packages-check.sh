@@ -75,11 +75,18 @@ life() {
 		[ "$(stat -c "%U:%G %a" /etc/kelpie/kelpie.yaml)" = "root:kelpie 640" ]
 		install -d -o kelpie -m 700 /var/lib/kelpie && touch /var/lib/kelpie/lock
 
+		: the API is off, and the last release knows all settings in force
+		[ ! -s /etc/kelpie/tokens ]
+		[ "$(grep -o "^[a-z_]*:" /etc/kelpie/kelpie.yaml | sort | tr -d "\n")" = http:state_dir: ]
+		[ "$(stat -c "%U:%G %a" /etc/kelpie/tokens)" = "root:kelpie 640" ]
+		kelpie token new --name shop --role enqueue --queue mail --file /etc/kelpie/tokens
+
 		: an upgrade keeps what was changed
 		echo "workers: 7" >>/etc/kelpie/kelpie.yaml
 		dpkg --force-confold --install /packages/next.deb
 		grep "^workers: 7" /etc/kelpie/kelpie.yaml
 		[ "$(stat -c "%U:%G %a" /etc/kelpie/kelpie.yaml)" = "root:kelpie 640" ]
+		grep "^shop " /etc/kelpie/tokens
 
 		: removal keeps configuration and state
 		dpkg --remove kelpie

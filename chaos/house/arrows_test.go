@@ -75,7 +75,7 @@ var walls = []wall{
 	{"github.com/netresearch/go-cron", []string{"internal/cron"}, false, "one package corrects its handling of repeated hours, and could replace it"},
 	{"github.com/spf13/cobra", []string{"cmd"}, false, "flags are the binary's; packages take options"},
 	{"github.com/prometheus/client_golang", []string{"node"}, true, "who embeds queue chooses the metrics"},
-	{"net/http", []string{"node", "cmd", "chaos", "deploy/prove"}, true, "the namespace and the sweeper speak to Redis only"},
+	{"net/http", []string{"node", "cmd", "chaos", "deploy/prove", "internal/access"}, true, "the namespace and the sweeper speak to Redis only"},
 }
 
 // broken says which rule e breaks, or nothing.
@@ -201,7 +201,7 @@ func TestTheArrowsCanBreak(t *testing.T) {
 		"no node links a Docker client":           {foreign("node", "github.com/testcontainers/testcontainers-go/wait"), "is for chaos/redistest only"},
 		"no node runs on miniredis":               {foreign("node", "github.com/alicebob/miniredis/v2"), "is for cmd/kelpie, chaos/redistest, queue/queuetest only"},
 		"its tests may":                           {inTest(foreign("node", "github.com/alicebob/miniredis/v2")), ""},
-		"queue speaks no HTTP":                    {foreign("queue", "net/http"), "is for node, cmd, chaos, deploy/prove only"},
+		"queue speaks no HTTP":                    {foreign("queue", "net/http"), "is for node, cmd, chaos, deploy/prove, internal/access only"},
 		"what has no wall is free":                {foreign("queue", "github.com/google/uuid"), ""},
 		"a library that begins alike has no wall": {foreign("queue", "net/httpish"), ""},
 	} {

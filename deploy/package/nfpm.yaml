@@ -84,6 +84,12 @@ contents:
   - src: deploy/users.acl
     dst: /usr/share/kelpie/users.acl
     file_info: {mode: 0644}
+  - src: deploy/proxy/nginx.conf
+    dst: /usr/share/kelpie/nginx.conf
+    file_info: {mode: 0644}
+  - src: deploy/proxy/Caddyfile
+    dst: /usr/share/kelpie/Caddyfile
+    file_info: {mode: 0644}
   - src: deploy/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
     dst: /usr/share/kelpie/
     file_info: {mode: 0644}

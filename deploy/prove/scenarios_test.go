@@ -51,6 +51,7 @@ func (b *testbed) reboot(ctx context.Context) {
 	docker(ctx, "start", h.container())
 	await(ctx, "third node", 30*time.Second, 100*time.Millisecond, func() bool { return listedNodes(ctx, b.nodes[1]) == 3 })
 	b.within("boot of a host until kelpie nodes shows three", time.Since(start), 5*time.Second)
+	b.turnOnAPI(ctx, h)
 }
 
 // listedNodes counts the live nodes that kelpie nodes lists on a host.

@@ -156,7 +156,7 @@ type scenario struct {
 }
 
 var scenarios = []scenario{
-	{"1", "install, and reboot of one host", (*testbed).reboot},
+	{"1", "install, reboot of one host, and a token", (*testbed).reboot},
 	{"2", "rolling restarts", (*testbed).rolling},
 	{"3", "another version, and back", (*testbed).upgrade},
 	{"4", "kill -9 and a stop in the middle of jobs", (*testbed).deaths},

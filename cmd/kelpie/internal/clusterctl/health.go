@@ -34,7 +34,7 @@ type health struct {
 // NewHealth returns "kelpie health".
 func NewHealth() *cobra.Command {
 	var live, asJSON bool
-	var file string
+	var file, cert string
 	address := defaultHTTP
 	cmd := &cobra.Command{
 		Use:   "health",
@@ -46,6 +46,9 @@ stdout. Exit 0 if the node is healthy, 1 if not, 69 if there is no answer within
 With --live it asks only whether the process answers. Use that to decide about a restart:
 without Redis a node takes no jobs, and a restart does not help.
 
+It asks over HTTPS if the node has a certificate. It does not verify the certificate; "kelpie
+doctor" checks its dates.
+
 The JSON is {status, reason (why not)}.`,
 		Example: `  kelpie health
   kelpie health --live --http :9747
@@ -55,15 +58,17 @@ The JSON is {status, reason (why not)}.`,
 			if _, err := config.ReadSettings(cmd.Flags(), NewHealth().Flags(), file, "http"); err != nil {
 				return err
 			}
+			_, _ = config.ReadSettings(cmd.Flags(), NewHealth().Flags(), file, "http-cert") // without it, GetHealth asks twice
 			page := "/readyz"
 			if live {
 				page = "/livez"
 			}
-			return checkHealth(cmd, "http://"+nearby(address)+page, cli.NewOutput(cmd, asJSON))
+			return checkHealth(cmd, nearby(address), page, cert != "", cli.NewOutput(cmd, asJSON))
 		}),
 	}
 	cmd.Flags().Var(cli.ValueFlag(&address, "HOST:PORT", defaultHTTP, parseHostPort), "http",
 		"HTTP address of the node (its --http setting)")
+	cmd.Flags().StringVar(&cert, "http-cert", "", "certificate `FILE` of the node (its --http-cert setting): ask over HTTPS")
 	config.AddFlag(cmd, &file)
 	cmd.Flags().BoolVar(&live, "live", false, "ask only whether the process answers")
 	cli.JSONFlag(cmd, &asJSON, "a JSON object")
@@ -91,8 +96,8 @@ func nearby(address string) string {
 	return net.JoinHostPort(host, port)
 }
 
-func checkHealth(cmd *cobra.Command, url string, out *cli.Output) error {
-	healthy, state, err := askHealth(cmd.Context(), url)
+func checkHealth(cmd *cobra.Command, address, page string, useTLS bool, out *cli.Output) error {
+	healthy, state, err := askHealth(cmd.Context(), address, page, useTLS)
 	if err != nil {
 		return err
 	}
@@ -103,21 +108,16 @@ func checkHealth(cmd *cobra.Command, url string, out *cli.Output) error {
 	return err
 }
 
-// askHealth asks without a proxy, since the node is on this machine.
-func askHealth(ctx context.Context, url string) (healthy bool, state health, err error) {
+func askHealth(ctx context.Context, address, page string, useTLS bool) (healthy bool, state health, err error) {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	answer, err := connect.GetHealth(ctx, address, page, useTLS)
 	if err != nil {
-		return false, state, err
-	}
-	answer, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
-	if err != nil {
-		return false, state, cli.Errorf(cli.ExitUnreachable, "does a node run there, with --http?", "no node answers at %s: %s", request.URL.Host, connect.WhyNoAnswer(err))
+		return false, state, cli.Errorf(cli.ExitUnreachable, "does a node run there, with --http?", "no node answers at %s: %s", address, connect.WhyNoAnswer(err))
 	}
 	defer func() { _ = answer.Body.Close() }()
 	if json.NewDecoder(io.LimitReader(answer.Body, maxHealth)).Decode(&state) != nil || state.Status == "" {
-		return false, state, cli.WithHint("--http names another address", cli.Failedf("the program at %s is not a node of Kelpie (%s)", request.URL.Host, answer.Status))
+		return false, state, cli.WithHint("--http names another address", cli.Failedf("the program at %s is not a node of Kelpie (%s)", address, answer.Status))
 	}
 	return answer.StatusCode == http.StatusOK, state, nil
 }

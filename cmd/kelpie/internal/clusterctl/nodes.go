@@ -187,7 +187,7 @@ func (w *nodeWait) missing(names []string) nodeCheck {
 				continue
 			}
 			sweeper = sweeper || n.Sweeper
-			if !n.Draining && n.Workers > 0 { // without workers it has not described itself yet
+			if !n.Draining && (n.Workers > 0 || n.MinorFormat > 0) { // with neither, it has not described itself yet
 				working = append(working, n.Name)
 			}
 		}

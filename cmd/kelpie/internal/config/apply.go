@@ -159,6 +159,9 @@ func (c *File) unknownSetting(e entry, flags *pflag.FlagSet) {
 
 // similarSettings returns the settings within the given edit distance of name.
 func similarSettings(name string, flags *pflag.FlagSet, letters int) []string {
+	if same := SettingName(strings.ToLower(name)); SettingOf(flags, same) != nil {
+		return []string{same}
+	}
 	names := cobra.Command{SuggestionsMinimumDistance: letters} // cobra computes the distance
 	for _, f := range Settings(flags) {
 		names.AddCommand(&cobra.Command{Use: SettingName(f.Name), Run: func(*cobra.Command, []string) {}})

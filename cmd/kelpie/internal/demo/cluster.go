@@ -31,7 +31,7 @@ type cluster struct {
 
 // start runs one more node.
 func (h *cluster) start(name string) (*process.Child, error) {
-	args := []string{"node", "--redis", h.url, "--prefix", h.prefix, "--name", name,
+	args := []string{"node", "--redis", h.url, "--prefix", h.prefix, "--name", name, "--http", "127.0.0.1:0", "--http-open",
 		"--workers", strconv.Itoa(workers), "--gossip", "127.0.0.1:0", "--webhook-allow", "127.0.0.0/8", "--log-level", "info"}
 	c, err := h.processes.Start(process.Command{Name: name, Program: h.program, Args: args})
 	if err != nil {

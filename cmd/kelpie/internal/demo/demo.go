@@ -143,12 +143,19 @@ func (d *demo) runToEnd(ctx context.Context) error {
 	if err := d.cluster.waitForAll(ctx, d.jobs); err != nil {
 		return err
 	}
+	nodes, err := d.jobs.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, n := range nodes {
+		d.events.add("API of %s: http://%s/docs", n.Name, n.HTTP)
+	}
 	d.events.add("the nodes see each other; enqueuing, part of it due in 2 to 20 s")
 	enough := make(chan struct{})
 	produced := make(chan error, 1)
 	producing, stop := context.WithCancel(ctx)
 	go func() { produced <- d.producer.run(producing, enough) }() // ends below
-	err := d.injectFaults(ctx)
+	err = d.injectFaults(ctx)
 	close(enough)
 	if err != nil {
 		stop()

@@ -87,6 +87,8 @@ func (d *doctor) checks() []doctorCheck {
 		{"unit", func(context.Context) []finding { return judgeUnit(d.unit, d.systemd) }},
 		{"open files", d.checkFiles},
 		{"http", d.checkHTTP},
+		{"api", d.checkAPI},
+		{"certificate", d.checkCertificate},
 		{"time", checkNTP},
 		{"webhooks", func(context.Context) []finding { return judgeProxies(d.environ()) }},
 	}
@@ -111,8 +113,8 @@ func (d *doctor) checks() []doctorCheck {
 
 const doctorHelp = `Look for problems of a deployment, from this machine: the settings of its node, Redis (version,
 persistence, memory, replication, latency, clock, rights), gossip by TCP and UDP to each node,
-and the machine itself. Each line says ok, warning or error, what was found and, if necessary,
-what to do.
+tokens and certificate of the HTTP API, and the machine itself. Each line says ok, warning or
+error, what was found and, if necessary, what to do.
 
 Give it the settings of the node: its configuration file, flags or variables. It changes
 nothing, except that it writes the format of the data to an empty Redis.
@@ -143,6 +145,7 @@ func NewDoctor() *cobra.Command {
 	}
 	d.Connection.AddFlags(cmd)
 	d.AddWorkFlags(cmd)
+	d.AddHTTPFlags(cmd)
 	d.AddClusterFlags(cmd)
 	d.AddGossipFlags(cmd)
 	cmd.Flags().StringVar(&d.unit, "unit", "kelpie", "`NAME` of the systemd unit that runs the node")

@@ -171,7 +171,7 @@ func (d *doctor) checkFiles(context.Context) []finding {
 		}
 		most, from = n, "of the unit"
 	}
-	return []finding{judgeFiles(most, cmp.Or(d.Config.Workers, 10), len(d.Config.Queues), from)}
+	return []finding{judgeFiles(most, max(cmp.Or(d.Config.Workers, 10), 0), len(d.Config.Queues), from)}
 }
 
 // judgeFiles counts up to 5 files for a job that runs a program, and 200 for Redis, gossip and
@@ -200,11 +200,7 @@ func (d *doctor) checkHTTP(ctx context.Context) []finding {
 		host = "localhost"
 	}
 	at := net.JoinHostPort(host, port)
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+at+"/readyz", nil)
-	if err != nil {
-		return []finding{errorFinding(err)}
-	}
-	answer, err := http.DefaultClient.Do(request)
+	answer, err := connect.GetHealth(ctx, at, "/readyz", d.Config.HTTPCert != "")
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return []finding{fine("nobody listens on %s: no node runs here now", at)}
 	}

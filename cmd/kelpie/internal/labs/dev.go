@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
@@ -33,6 +34,9 @@ the command ends, unless --keep names a folder for them; that needs a server.
 Kinds: "echo" logs its payload; "sleep" waits, {"ms": 1000}; "fail" fails always, or so many
 times, {"times": 2, "error": "why"}; "webhook" delivers HTTP, also to this machine. stdout
 says what to type in another terminal; the log of the node, with every job, goes to stderr.
+
+Programs on this machine can use the HTTP API without a token. Others, such as those in a
+container, need --http with an address that they reach, and --http-tokens.
 
 The first SIGINT or SIGTERM drains as a node does; exit 0. No process is left behind, however
 this one ends.`
@@ -74,7 +78,10 @@ func NewDev() *cobra.Command {
 	workers := cli.IntFlag(&f.workers, cli.Between(1, 100_000))
 	workers.Text = "10"
 	fs.Var(workers, "workers", "jobs at a time, over all queues")
-	fs.StringVar(&f.config.HTTP, "http", "", "`HOST:PORT` for /livez, /readyz and /metrics (default "+devHTTP+" or a free port)")
+	fs.StringVar(&f.config.HTTP, "http", "", "`HOST:PORT` for the API, /livez, /readyz and /metrics (default "+devHTTP+" or a free port)")
+	fs.BoolVar(&f.config.HTTPOpen, "http-open", true, "give requests on loopback all roles without a token")
+	fs.StringVar(&f.config.HTTPTokens, "http-tokens", "", "`FILE` with the lines of \"kelpie token new\"")
+	nodecmd.AddOriginsFlag(cmd, &f.config)
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", nodecmd.ParseLevel), "log-level", "debug, info, warn or error")
 	return cmd
 }
@@ -194,17 +201,31 @@ type devGuide struct {
 	prefix string // "" for the default one
 	queue  string // for the examples, "" for the default one
 	http   string // host:port
+	api    string // URL at which the API needs no token, "" if there is none
+	served string // a queue of the node
 }
 
 func (f *devFlags) guide(s *store.Store) devGuide {
-	g := devGuide{redis: s.URL, store: s.Name, detail: s.Detail, keep: f.keep, http: f.config.HTTP}
+	g := devGuide{redis: s.URL, store: s.Name, detail: s.Detail, keep: f.keep, http: f.config.HTTP, api: openURL(f.config), served: queue.DefaultQueue}
 	if f.prefix != defaultPrefix {
 		g.prefix = f.prefix
 	}
 	if c := f.config.Queues; len(c) > 0 && c[0].Name != queue.DefaultQueue {
-		g.queue = "-q " + c[0].Name + " "
+		g.queue, g.served = "-q "+c[0].Name+" ", c[0].Name
 	}
 	return g
+}
+
+// openURL returns the URL at which the API needs no token, or "".
+func openURL(c node.Config) string {
+	address := c.HTTP
+	if host, port, _ := net.SplitHostPort(address); host == "" || net.ParseIP(host).IsUnspecified() {
+		address = "127.0.0.1:" + port
+	}
+	if !c.HTTPOpen || !access.IsLoopback(address) {
+		return ""
+	}
+	return "http://" + address
 }
 
 // print writes the guide. Only lines to be typed are indented.
@@ -232,6 +253,11 @@ func (g devGuide) print(w io.Writer) error {
 		`queues`, `dead list`, `nodes`,
 	} {
 		b.WriteString("  kelpie " + line + "\n")
+	}
+	if g.api != "" {
+		fmt.Fprintf(&b, "\nOr use the HTTP API, which %s/docs describes:\n\n", g.api)
+		fmt.Fprintf(&b, `  curl %s/v1/queues/%s/jobs -H 'Content-Type: application/json' -d '{"kind":"echo","payload":"by HTTP"}'`+"\n", g.api, g.served)
+		fmt.Fprintf(&b, "  curl %s/v1/queues\n", g.api)
 	}
 	b.WriteString("\nCtrl-C ends it. The log follows on stderr.\n")
 	_, err := io.WriteString(w, b.String())

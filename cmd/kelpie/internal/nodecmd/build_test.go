@@ -98,7 +98,7 @@ func TestFilesOfSettingsAreReadAsPeopleSaveThem(t *testing.T) {
 		}
 		cmd, f := nodeCommand()
 		c.Apply(cmd.Flags(), New().Flags())
-		if c.Err() != nil || f.Config.Name != "eu-1" || *f.workers != 20 {
+		if c.Err() != nil || f.Config.Name != "eu-1" || f.Config.Workers != 20 {
 			t.Errorf("a configuration %s: %v, name %q", name, c.Err(), f.Config.Name)
 		}
 	}

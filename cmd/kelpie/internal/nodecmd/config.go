@@ -253,7 +253,11 @@ var configSections = []configSection{
 		{"command", `{report.build: [/usr/local/bin/report, "--quiet"]}`}, {"command-log", ""},
 	}},
 	{"This node", []sample{
-		{"name", "eu-1"}, {"http", "127.0.0.1:9746"}, {"state-dir", "/var/lib/kelpie"}, {"log-level", ""}, {"drain-timeout", ""}, {"allow-eviction", ""},
+		{"name", "eu-1"}, {"state-dir", "/var/lib/kelpie"}, {"log-level", ""}, {"drain-timeout", ""}, {"allow-eviction", ""},
+	}},
+	{"Health, metrics and the HTTP API", []sample{
+		{"http", "127.0.0.1:9746"}, {"http-tokens", "/etc/kelpie/tokens"}, {"http-open", ""},
+		{"http-cert", "/etc/kelpie/cert.pem"}, {"http-key", "/etc/kelpie/key.pem"}, {"http-origins", `["https://app.example.com"]`},
 	}},
 	{"When a node counts as dead", []sample{{"heartbeat", ""}, {"silence", ""}, {"lease", ""}}},
 	{"Gossip between the nodes", []sample{
@@ -273,7 +277,8 @@ const exampleHead = `# The configuration of a Kelpie node. A setting that is a c
 `
 
 // exampleConfig is a configuration file that explains every setting. instance is the name of
-// one of several nodes on a machine.
+// one of several nodes on a machine. It enables only settings that the last release knows,
+// because a downgrade of the package keeps an edited file.
 func exampleConfig(instance string) string {
 	enabled := map[string]string{"http": "127.0.0.1:9746", "state-dir": "/var/lib/kelpie"}
 	if instance != "" {
@@ -361,8 +366,8 @@ func form(f *pflag.Flag) string {
 		return "True or false. "
 	case "DURATION":
 		return "A duration, such as 250ms, 90s, 1h30m or 2d. "
-	case "N":
-		return "A whole number. "
+	case "N|off":
+		return "A whole number, or off. "
 	}
 	return ""
 }

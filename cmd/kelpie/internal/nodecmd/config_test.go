@@ -146,7 +146,7 @@ func TestAFileSaysWhatItsFlagsSay(t *testing.T) {
 func TestAFaultOfAFileHasItsPlace(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct{ text, want string }{
-		"a value outside its rule":      {"strict: true\nworkers: 0", `f:2:10: workers "0": must be 1 to 100000`},
+		"a value outside its rule":      {"strict: true\nworkers: 0", `f:2:10: workers "0": must be 1 to 100000, or off`},
 		"the element of a list":         {"join: [a, b]\nqueues: [a, b=0]", `f:2:13: queues "b=0": the weight of queue b must be 1 to 1000`},
 		"the value in a map":            {"queues:\n  a: 1\n  b: many", `f:3:6: queues "b=many": the weight`},
 		"a word that YAML 1.1 knows":    {"strict: on", `f:1:9: strict "on": must be true or false`},

@@ -1,5 +1,5 @@
-// Package nodecmd has "kelpie node", which runs a node, and "kelpie config", which checks and
-// explains its settings.
+// Package nodecmd has "kelpie node", which runs a node, "kelpie config", which checks and
+// explains its settings, and "kelpie token".
 package nodecmd
 
 import (
@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
+	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -42,6 +43,9 @@ shell script with "exec": otherwise its child processes continue when the node i
 "kelpie jobs show" has the output of a failed program. With --command-log all the log has the
 output of the others, too.
 
+With --http and --http-tokens the node serves the HTTP API: programs in any language enqueue,
+inspect and run jobs through it. "kelpie token new" makes a token, and /docs lists the calls.
+
 At the first SIGINT or SIGTERM the node drains: it takes no new jobs, and running jobs have
 --drain-timeout to finish. Then they are cancelled and, a second later, returned to their
 queues without using up an attempt; exit 0. The second signal returns them at once; exit 130
@@ -59,6 +63,7 @@ The log goes to stderr, as text to a terminal, else as JSON.`
 const nodeExample = `  kelpie node
   kelpie node --queues mail=3,reports --workers 50 --http 127.0.0.1:9746
   kelpie node --webhook-allow 10.0.0.0/8 --state-dir /var/lib/kelpie
+  kelpie node --workers off --http 127.0.0.1:9746 --http-tokens /etc/kelpie/tokens
   kelpie node --config /etc/kelpie/kelpie.yaml
   kelpie node --command 'report.build=/usr/local/bin/report --quiet'
   KELPIE_REDIS=rediss://user:secret@redis.example.com:6380 kelpie node --name eu-1`
@@ -81,6 +86,7 @@ func nodeCommand() (*cobra.Command, *Flags) {
 	}
 	f.AddFlags(cmd)
 	f.AddWorkFlags(cmd)
+	f.AddHTTPFlags(cmd)
 	f.AddClusterFlags(cmd)
 	f.AddGossipFlags(cmd)
 	cmd.Flags().StringVar(&f.chaos, "chaos", "", "`FOLDER` of a chaos run: serve its kind, write its records, apply its link faults")
@@ -185,6 +191,11 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 	if p.File != nil {
 		p.Warnings = append(p.Warnings, cli.Map(p.File.Warnings, config.Fault.String)...)
 	}
+	for _, name := range []string{"queues", "command"} {
+		if flag := flags.Lookup(name); f.Config.Workers == node.NoWorkers && cli.OriginOf(flag) != cli.FromDefault {
+			p.Warnings = append(p.Warnings, cli.PlaceOf(flag)+": a node with workers off ignores the setting "+name)
+		}
+	}
 	for _, warning := range p.Warnings {
 		log.Warn().Msg(warning)
 	}
@@ -204,9 +215,6 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 	}
 	if f.chaos != "" {
 		c.Links = filepath.Join(f.chaos, chaosLinks)
-	}
-	if f.workers != nil {
-		c.Workers = *f.workers
 	}
 	conflicts = f.applyLimits()
 	var err error
@@ -242,12 +250,23 @@ func (f *Flags) checkFiles(flags *pflag.FlagSet, p Parts) error {
 			wrong = append(wrong, config.NewConflict(cli.WithCode(cli.ExitConfig, err), "gossip-key-file"))
 		}
 	}
+	if c := f.Config; c.HTTP != "" {
+		if _, err := access.New(access.Options{TokenFile: c.HTTPTokens}); err != nil {
+			wrong = append(wrong, config.NewConflict(cli.WithCode(cli.ExitConfig, err), "http-tokens"))
+		}
+		if c.HTTPCert != "" {
+			if _, err := access.TLS(c.HTTPCert, c.HTTPKey, nil); err != nil {
+				wrong = append(wrong, config.NewConflict(cli.WithCode(cli.ExitConfig, err), "http-cert", "http-key"))
+			}
+		}
+	}
 	return p.File.Errors(flags, wrong)
 }
 
 // otherFlags are the flags of those fields of node.Config that have another name.
 var otherFlags = map[string]string{
 	"Advertise": "gossip-advertise", "DrainTimeout": "drain-timeout", "GossipKeyFile": "gossip-key-file", "GossipKeys": "gossip-key",
+	"HTTPCert": "http-cert", "HTTPKey": "http-key", "HTTPOpen": "http-open", "HTTPOrigins": "http-origins", "HTTPTokens": "http-tokens",
 	"KindMax": "kind-max", "Preset": "gossip-preset",
 }
 

@@ -27,7 +27,6 @@ type Flags struct {
 	command  programs
 	queueMax []limit
 	kindMax  []limit
-	workers  *int
 	level    zerolog.Level
 	chaos    string
 	root     *cobra.Command // has all commands; nil: the command of these flags is below it
@@ -43,9 +42,8 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.Var(cli.PairsFlag(&c.Queues, "NAMES", queue.DefaultQueue, ParseQueue), "queues",
 		"queues with their weights: a=3,b gives a three times the share of b while both have jobs")
 	fs.BoolVar(&c.Strict, "strict", false, "serve the queues in their order instead of by weight: a later one can starve")
-	workers := cli.IntFlag(&f.workers, cli.Between(1, 100_000))
-	workers.Text = "10"
-	fs.Var(workers, "workers", "maximum number of concurrent jobs, over all queues")
+	fs.Var(cli.ValueFlag(&c.Workers, "N|off", "10", parseWorkers), "workers",
+		"maximum number of concurrent jobs, over all queues; off: the node runs no jobs itself, and serves only the API and pull workers")
 	fs.Var(cli.PairsFlag(&f.queueMax, "BOUNDS", "", parseLimit("queue")), "queue-max",
 		"maximum concurrent jobs of a queue: bulk=8 keeps the other workers free for the other queues; repeatable (default: all workers)")
 	fs.Var(cli.PairsFlag(&f.kindMax, "BOUNDS", "", parseLimit("kind")), "kind-max",
@@ -57,12 +55,29 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.Var(&f.command, "command", `program that runs the jobs of a kind: KIND=PROGRAM ARGUMENTS, or KIND=["PROGRAM","ARGUMENT"]; repeatable`)
 	fs.Var(cli.ValueFlag(&f.command.logOutput, "WHICH", "failed", parseOutputs), "command-log",
 		"program output to log: failed logs one line per failure; all also logs the output of successful programs, as level debug does")
-	fs.StringVar(&c.HTTP, "http", "", "`HOST:PORT` for /livez, /readyz and /metrics (default off)")
 	f.level = zerolog.InfoLevel
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", ParseLevel), "log-level", "debug, info, warn or error")
-	cli.Annotate(cmd, reloadKey, "", "workers", "queue-max", "log-level", "command-log")
+	cli.Annotate(cmd, reloadKey, "", "queue-max", "log-level", "command-log")
+	cli.Annotate(cmd, reloadKey, ", but a change to or from off needs a restart", "workers")
 	cli.Annotate(cmd, reloadKey, ", but a limit for a new command needs a restart", "kind-max")
 	cli.Annotate(cmd, reloadKey, ", but adding or removing a queue needs a restart", "queues")
+}
+
+// AddHTTPFlags adds the flags of the HTTP server, and of the access to its API.
+func (f *Flags) AddHTTPFlags(cmd *cobra.Command) {
+	c, fs := &f.Config, cmd.Flags()
+	fs.StringVar(&c.HTTP, "http", "", "`HOST:PORT` for /livez, /readyz and /metrics, and for the API if --http-tokens or --http-open turns it on (default off)")
+	fs.StringVar(&c.HTTPTokens, "http-tokens", "", "`FILE` with the lines of \"kelpie token new\"; the node rereads it when it changes")
+	fs.BoolVar(&c.HTTPOpen, "http-open", false, "give requests on loopback all roles without a token; not for a node behind a proxy")
+	fs.StringVar(&c.HTTPCert, "http-cert", "", "`FILE` with a certificate chain as PEM, which turns on TLS for all routes; the node rereads it when it changes")
+	fs.StringVar(&c.HTTPKey, "http-key", "", "`FILE` with the key of --http-cert as PEM; the node rereads it when it changes")
+	AddOriginsFlag(cmd, c)
+}
+
+// AddOriginsFlag adds --http-origins.
+func AddOriginsFlag(cmd *cobra.Command, c *node.Config) {
+	cmd.Flags().Var(cli.ListFlag(&c.HTTPOrigins, "ORIGINS", "", cli.ParseText("an origin")), "http-origins",
+		"origins whose web pages may call the API (CORS), such as https://app.example.com; repeatable")
 }
 
 // AddClusterFlags adds the flags for identity, failure detection and shutdown.
@@ -92,6 +107,17 @@ func (f *Flags) AddGossipFlags(cmd *cobra.Command) {
 	fs.Var(cli.ListFlag(&c.Join, "HOSTS", "", cli.ParseText("HOST:PORT")), "join",
 		"HOST:PORT of other nodes, besides those that Redis knows; names are resolved periodically; repeatable")
 	fs.StringVar(&c.Preset, "gossip-preset", "fast", "how soon gossip suspects a node, a `PRESET`: fast (2 s), lan (6 s; busy machines) or wan (40 s; sites far apart)")
+}
+
+func parseWorkers(s string) (int, error) {
+	if s == "off" {
+		return node.NoWorkers, nil
+	}
+	n, err := strconv.Atoi(s)
+	if err != nil || n < 1 || n > 100_000 {
+		return 0, errors.New("must be 1 to 100000, or off")
+	}
+	return n, nil
 }
 
 // ParseQueue reads NAME or NAME=WEIGHT.

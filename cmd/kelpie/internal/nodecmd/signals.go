@@ -211,6 +211,10 @@ func (r *reloader) reload() error {
 // applicable returns the settings that this process can apply, and the flags of which some
 // part needs a restart.
 func (r *reloader) applicable(c node.Config) (next node.Settings, needRestart []string) {
+	if (c.Workers == node.NoWorkers) != (r.now.Workers == node.NoWorkers) {
+		c.Workers = r.now.Workers
+		needRestart = append(needRestart, "workers")
+	}
 	next = c.Settings()
 	wanted := next.Queues
 	next.Queues = slices.Clone(r.now.Queues)

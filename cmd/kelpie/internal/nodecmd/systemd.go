@@ -192,6 +192,9 @@ func (s *supervision) line(now node.Status, stops bool) string {
 		text, why = "waiting", ": "
 	case now.Stage == node.Working:
 		text = fmt.Sprintf("%d of %d workers busy", now.Active, now.Workers)
+		if now.Workers < 1 {
+			text = "workers off"
+		}
 		if now.Sweeper {
 			text += fmt.Sprintf(", sweeper, epoch %d", now.Epoch)
 		}

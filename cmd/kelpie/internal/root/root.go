@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
+	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -60,7 +61,7 @@ func New() *cobra.Command {
 		PersistentPreRunE: cli.ApplyEnv,
 	})
 	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), jobs.NewSchedules())
-	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), doctor.NewDoctor())
+	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
 	root.AddCommand(newVersion(), newManual())
 	root.RunE = func(cmd *cobra.Command, args []string) error { return cmd.Help() }
@@ -204,6 +205,7 @@ var fixedWords = map[string][]string{
 	"unique-while":  {"waiting"},
 	"missed":        {"once", "skip", "all"},
 	"overlap":       {"allow", "skip", "replace"},
+	"role":          cli.Map(access.Roles, access.Role.String),
 	"log-level":     {"debug", "info", "warn", "error"},
 	"command-log":   {"failed", "all"},
 	"gossip-preset": {"fast", "lan", "wan"},
