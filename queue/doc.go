@@ -17,7 +17,8 @@
 // stored. If you chose its id (JobOptions.ID), you can safely call Enqueue again.
 // JobOptions.Delay runs a job later. EnqueueMany and EnqueueAll enqueue many jobs.
 // JobOptions.Unique refuses, debounces or throttles jobs with the same key. Client.SetSchedule
-// enqueues a job by a cron expression.
+// enqueues a job by a cron expression. With JobOptions.Await, Await waits for the result that
+// the handler gives to Job.Result.
 //
 // # Run
 //

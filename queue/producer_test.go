@@ -68,6 +68,25 @@ func TestTheUserOfApplicationsMayOnlyEnqueue(t *testing.T) {
 		}
 	}
 	refusesTheRest(t, c)
+	awaitsWithMoreRights(t, c, all)
+}
+
+// awaitsWithMoreRights adds the rights that docs/results.md names.
+func awaitsWithMoreRights(t *testing.T, c, all *Client) {
+	t.Helper()
+	page, err := os.ReadFile("../docs/results.md")
+	line := regexp.MustCompile(`(?m)^ACL SETUSER enqueue .*$`).FindString(string(page))
+	words := anys(strings.Fields(strings.ReplaceAll(line, "~kelpie:", "~"+c.opts.Prefix+":")))
+	_, cancelled := all.Cancel(t.Context(), q, "later")
+	if err := errors.Join(err, cancelled, all.store.Redis.Do(t.Context(), words...).Err()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Await[any](t.Context(), c, "later"); !errors.Is(err, ErrCancelled) {
+		t.Errorf("await: %v", err)
+	}
+	if _, err := c.store.ReadEnds(t.Context(), map[string]string{q: "0"}, time.Millisecond); err != nil {
+		t.Error(err)
+	}
 }
 
 // enqueuesInEveryWay takes each path of the script: a queue that keeps a log, jobs of

@@ -147,7 +147,7 @@ var fieldList = strings.Join(JobFields, ", ")
 // JobFields are the fields of a job.
 var JobFields = []string{
 	"kind", "queue", "payload", "payload_base64", "delay", "at", "id", "priority", "max_attempts", "timeout", "retention",
-	"expires", "unique", "unique_for", "unique_while", "on_duplicate",
+	"expires", "unique", "unique_for", "unique_while", "on_duplicate", "await",
 }
 
 // fill puts the fields of a job into a request. Their rules are those of the flags.
@@ -190,6 +190,11 @@ func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
 	switch name {
 	case "payload":
 		r.Payload = bytes.Clone(raw)
+		return nil
+	case "await":
+		if json.Unmarshal(raw, &r.Await) != nil {
+			return errors.New("must be true or false")
+		}
 		return nil
 	case "priority":
 		n, err := whole(raw, CheckPriority)

@@ -71,11 +71,37 @@ type Job struct {
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON. Only with the role payload."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"Any other payload."`
 	Errors        []Failure       `json:"errors" doc:"The last 10 failed attempts, newest first."`
+	Output
+}
+
+// Output is the result, the progress and the log of a job.
+type Output struct {
+	Result       json.RawMessage `json:"result,omitempty" doc:"The result of a completed job, if it is JSON."`
+	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"Any other result."`
+	Progress     *JobProgress    `json:"progress,omitempty" doc:"The last report of an active job."`
+	Log          []string        `json:"log,omitempty" doc:"The last 20 log lines, oldest first."`
+}
+
+// JobProgress says how far an attempt has come.
+type JobProgress struct {
+	Percent float64 `json:"percent"`
+	Text    string  `json:"text"`
+}
+
+// OutputOf returns the output of a job.
+func OutputOf(r queue.Record) Output {
+	o := Output{Progress: (*JobProgress)(r.Progress), Log: r.Log}
+	if utf8.Valid(r.Result) && json.Valid(r.Result) {
+		o.Result = r.Result
+	} else {
+		o.ResultBase64 = r.Result
+	}
+	return o
 }
 
 // JobOf returns a complete job.
 func JobOf(r queue.Record, waits queue.Wait) Job {
-	j := Job{JobHead: headOf(r), WaitsFor: waits, ErrorCount: r.ErrorCount, Errors: failuresOf(r)}
+	j := Job{JobHead: headOf(r), WaitsFor: waits, ErrorCount: r.ErrorCount, Errors: failuresOf(r), Output: OutputOf(r)}
 	if r.Broken == "" && utf8.Valid(r.Payload) && json.Valid(r.Payload) {
 		j.Payload = r.Payload
 	} else {
@@ -84,15 +110,20 @@ func JobOf(r queue.Record, waits queue.Wait) Job {
 	return j
 }
 
-// JSON encodes the job and keeps the bytes of its payload, which an encoder would compact.
+// JSON encodes the job and keeps the bytes of payload and result, which an encoder would compact.
 func (j Job) JSON(encode func(any) ([]byte, error)) (json.RawMessage, error) {
-	payload := j.Payload
-	if payload == nil {
-		return encode(j)
+	originals := map[string][]byte{} // by placeholder
+	for _, field := range []*json.RawMessage{&j.Payload, &j.Result} {
+		if *field != nil {
+			placeholder := `"` + rand.Text() + `"`
+			originals[placeholder], *field = *field, []byte(placeholder)
+		}
 	}
-	j.Payload = []byte(`"` + rand.Text() + `"`)
 	b, err := encode(j)
-	return bytes.Replace(b, j.Payload, payload, 1), err
+	for placeholder, original := range originals {
+		b = bytes.Replace(b, []byte(placeholder), original, 1)
+	}
+	return b, err
 }
 
 // JobItem is a job in a list, without its payload: that would make the list as large as the

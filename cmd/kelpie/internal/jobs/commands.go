@@ -18,13 +18,13 @@ import (
 func NewJobs() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "jobs",
-		Short: "List jobs, show, reschedule, cancel, remove or retry them",
+		Short: "List jobs, show, await, reschedule, cancel, remove or retry them",
 		Example: `  kelpie jobs list --queue mail --state delayed
   kelpie jobs show 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs reschedule 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f --delay 10m
   kelpie jobs cancel 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs remove --queue mail --state dead --since 24h --dry-run`,
-	}, newList(), newShow(), newReschedule(), newCancel(), newRemove(),
+	}, newList(), newShow(), newWait(), newReschedule(), newCancel(), newRemove(),
 		newRetry("kelpie jobs retry", "Move dead jobs back to waiting with new attempts (same as dead retry)"))
 }
 
@@ -115,7 +115,7 @@ func newShow() *cobra.Command {
 	var j jobFlags
 	cmd := &cobra.Command{
 		Use:   "show ID",
-		Short: "Show one job with its payload and errors",
+		Short: "Show one job with its payload, progress, result and errors",
 		Long: `Show one job. Without --queue all queues are searched for it.
 
 The JSON is one object: id, kind, queue, state, attempts, failures, stalls,
@@ -123,6 +123,7 @@ max_attempts, priority, timeout, retention, enqueued_at, due_at, node, session, 
 started_at (these four while it is active), finished_at (RFC 3339 with milliseconds,
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
 payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
+If the job has them: result or result_base64, progress{percent, text} and log[].
 
 waits_for says why the job does not run yet: time (its due time), handler (no node of its
 queue has one for its kind), node (none serves its queue), resume (its queue is paused),

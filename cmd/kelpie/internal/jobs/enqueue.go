@@ -23,13 +23,16 @@ const enqueueHelp = `Add one job, or many with --file, and print the ids, one a 
 One job: the payload is the argument, byte for byte, or the content of --payload-file, or
 empty. The exit code is 0 only if Redis has stored the job.
 
+Results: --wait waits for the end of the job, then prints and exits like "kelpie jobs wait".
+--await returns at once, and keeps the result for a later "kelpie jobs wait".
+
 Unique jobs: one job of a kind and queue holds the key of --unique, until it has ended. If the
 key is held, the command prints the id of that job, says so on stderr, and exits with 0; --json
 has "duplicate": true. So the same cron line can run on several hosts.
 
 Many jobs: --file reads one JSON object a line (- is stdin), with the fields kind, queue,
 payload (any JSON value, stored byte for byte) or payload_base64, delay ("90s") or at (RFC
-3339), id, priority, max_attempts, timeout, retention, expires, unique, unique_for,
+3339), id, priority, max_attempts, timeout, retention, await, expires, unique, unique_for,
 unique_while and on_duplicate. A JSON array of such objects, and objects over several lines,
 are accepted, too. The other flags are defaults for fields that are missing or null. An
 unknown, duplicate or misspelt field is an error.
@@ -65,6 +68,7 @@ type enqueueFlags struct {
 	payloadFile string
 	file        string
 	existsOK    bool
+	wait        bool
 	json        bool
 }
 
@@ -85,6 +89,8 @@ func NewEnqueue() *cobra.Command {
 	fs.StringVar(&f.payloadFile, "payload-file", "", "`PATH` of the payload of one job; - is stdin")
 	fs.StringVar(&f.file, "file", "", "`PATH` of many jobs, one JSON object a line or a JSON array; - is stdin")
 	fs.BoolVar(&f.existsOK, "exists-ok", false, "a job whose id exists counts as stored: its id is printed, and the exit code is 0")
+	fs.BoolVar(&f.wait, "wait", false, "wait for the end of the job, and print its id, state and result; implies --await")
+	cli.CommandLineOnly(cmd, "wait")
 	cli.Exclusive(cmd, "payload-file", "file")
 	cli.Exclusive(cmd, "delay", "at")
 	cli.JSONFlag(cmd, &f.json, "a JSON object, with --file a JSON array")
@@ -102,6 +108,7 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	fs.Var(cli.IntFlag(&f.attempts, input.CheckAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies")
 	fs.Var(cli.PositiveFlag(&r.Timeout, ""), "timeout", "time for one attempt (default 30m)")
 	fs.Var(cli.DurationFlag(&r.Retention, ""), "retention", "how long the completed job is kept (default: not at all)")
+	fs.BoolVar(&r.Await, "await", false, "announce the end of the job, and keep its state and result for --retention or 1h")
 	fs.Var(cli.PositiveFlag(&r.Expires, ""), "expires", "cancel the job if an attempt would start that long after it was due (default: never)")
 	fs.Var(cli.ValueFlag(&r.Unique, "KEY", "", input.Unique), "unique", "key that only one job of this kind and queue has at a time")
 	fs.Var(cli.ValueFlag(&r.UniqueFor, "DURATION", "", input.UniqueFor), "unique-for", "hold the key at least that long, even after the job has ended")
@@ -110,6 +117,7 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 }
 
 func (f *enqueueFlags) run(cmd *cobra.Command, args []string) error {
+	f.request.Await = f.request.Await || f.wait
 	if f.attempts != nil {
 		f.request.MaxAttempts = *f.attempts
 	}
@@ -139,6 +147,8 @@ func (f *enqueueFlags) check(cmd *cobra.Command, args []string) error {
 		f.file, f.payloadFile = "", ""
 	}
 	switch {
+	case f.file != "" && f.wait:
+		return cli.Usagef(`--wait is for one job: with --file use --await, and give the ids to "kelpie jobs wait"`)
 	case f.file != "" && f.request.ID != "":
 		return cli.Usagef("--id and --file: each line has its own id")
 	case f.request.ID != "" && f.request.Unique != "":
@@ -212,16 +222,26 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 	}
 	out := cli.NewOutput(cmd, f.json)
 	out.Strict = true
+	if f.wait {
+		f.remark(cmd, c, res, invalid)
+		return f.waitForEnd(cmd.Context(), c, out, id)
+	}
 	if err := out.Result(view.Stored{ID: id, Existed: existed, KeyHeld: dup}, id); err != nil {
 		return cli.Failedf("%w; the job is stored as %s", err, id)
 	}
-	if existed || oneStream(cmd) {
-		return nil
+	f.remark(cmd, c, res, invalid)
+	return nil
+}
+
+// remark writes the notes and warnings about one job to stderr. invalid is the fault of a webhook.
+func (f *enqueueFlags) remark(cmd *cobra.Command, c *queue.Client, res queue.Result, invalid error) {
+	if errors.Is(res.Err, queue.ErrExists) || oneStream(cmd) {
+		return
 	}
-	if dup.Duplicate {
-		fmt.Fprintf(cmd.ErrOrStderr(), "job %s has the key %q: %s\n", id, cli.Clip(f.request.Unique), duplicateEffect(res))
+	if dup := view.KeyHeldOf(res); dup.Duplicate {
+		fmt.Fprintf(cmd.ErrOrStderr(), "job %s has the key %q: %s\n", res.ID, cli.Clip(f.request.Unique), duplicateEffect(res))
 		if !dup.Replaced {
-			return nil
+			return
 		}
 	}
 	if invalid != nil {
@@ -230,12 +250,14 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 	var n notes
 	n.add(&f.request, input.Place{})
 	warn(cmd, c, &n)
-	return nil
 }
 
 // warn prints the warnings about stored jobs.
 func warn(cmd *cobra.Command, c *queue.Client, n *notes) {
 	n.write(cmd.Context(), cmd.ErrOrStderr(), c.Nodes)
+	if n.await {
+		connect.WarnOfOldNodes(cmd.Context(), cmd.ErrOrStderr(), c, "store no results")
+	}
 	if n.expires {
 		connect.WarnOfOldNodes(cmd.Context(), cmd.ErrOrStderr(), c, "run jobs that have expired")
 	}

@@ -123,6 +123,15 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 	some("started at", cli.JSONTime(r.StartedAt()).String())
 	line("finished at", cli.JSONTime(r.FinishedAt).String())
 	line("payload", payloadText(r))
+	if p := r.Progress; p != nil {
+		line("progress", strings.TrimSpace(fmt.Sprintf("%.4g%% %s", p.Percent, p.Text)))
+	}
+	some("result", strings.TrimSpace(preview(r.Result)))
+	label := "log"
+	for _, text := range r.Log {
+		line(label, text)
+		label = ""
+	}
 	for i, f := range r.Errors {
 		name := ""
 		if i == 0 {
@@ -145,12 +154,18 @@ func payloadText(r queue.Record) string {
 		return "(gone: the job has ended)"
 	case len(r.Payload) == 0:
 		return "(empty)"
-	case !utf8.Valid(r.Payload) || bytes.ContainsFunc(r.Payload, isBinary):
-		return fmt.Sprintf("(%d bytes of binary data; --json prints them)", len(r.Payload))
 	}
-	text := strings.ToValidUTF8(string(r.Payload[:min(len(r.Payload), previewBytes)]), "")
-	if len(text) < len(r.Payload) {
-		text += fmt.Sprintf("… (%d bytes in all; --json prints them)", len(r.Payload))
+	return preview(r.Payload)
+}
+
+// preview shows the start of a payload or a result.
+func preview(data []byte) string {
+	if !utf8.Valid(data) || bytes.ContainsFunc(data, isBinary) {
+		return fmt.Sprintf("(%d bytes of binary data; --json prints them)", len(data))
+	}
+	text := strings.ToValidUTF8(string(data[:min(len(data), previewBytes)]), "")
+	if len(text) < len(data) {
+		text += fmt.Sprintf("… (%d bytes in all; --json prints them)", len(data))
 	}
 	return text
 }

@@ -17,7 +17,8 @@ import (
 
 // notes collects warnings about stored jobs. The zero value is ready for use.
 type notes struct {
-	past  int // jobs whose time had passed
+	await bool // a job is awaited
+	past  int  // jobs whose time had passed
 	first input.Place
 	age   time.Duration      // how far in the past the first one was
 	kinds map[[2]string]bool // queue and kind of the jobs, maxKinds at most
@@ -37,6 +38,7 @@ func (n *notes) add(r *queue.Request, at input.Place) {
 			n.first, n.age = at, time.Since(r.At)
 		}
 	}
+	n.await = n.await || r.Await
 	n.expires = n.expires || r.Expires > 0
 	key := [2]string{cmp.Or(r.Queue, queue.DefaultQueue), r.Kind}
 	if n.kinds[key] || len(n.kinds) >= maxKinds {
