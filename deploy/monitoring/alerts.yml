@@ -26,7 +26,7 @@ groups:
           description: On its host, "systemctl status kelpie" and "journalctl -u kelpie -n 50" show why. If the host is gone for good, remove it from the targets of Prometheus.
 
       - alert: KelpieNodesKeepDying
-        expr: max by (job, queue) (increase(kelpie_queue_moves_total{move="stalled"}[10m])) > 0
+        expr: max by (job, queue) (increase(kelpie_queue_moves_total{move="stalled"}[10m])) > 0 unless on (job) increase(kelpie_pull_leases_expired_total[15m]) > 0
         for: 20m
         labels: {severity: warning}
         annotations:
@@ -152,7 +152,7 @@ groups:
           description: '"kelpie queues resume {{ $labels.queue }}" lets the jobs run.'
 
       - alert: KelpieSlotsTaken
-        expr: kelpie_unclaimed_seconds > 600 and kelpie_active >= kelpie_workers
+        expr: kelpie_unclaimed_seconds > 600 and kelpie_active >= (kelpie_workers > 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -246,3 +246,45 @@ groups:
         annotations:
           summary: 'The node at {{ $labels.instance }} has a lasting gossip problem: {{ $labels.trouble }}.'
           description: '"journalctl -u kelpie -g {{ $labels.trouble }}" on its host names the other node and the remedy (see gossip.md in /usr/share/doc/kelpie). "kelpie doctor" there tests TCP and UDP to each node.'
+
+  - name: kelpie-api
+    rules:
+      - alert: KelpieAPIErrors
+        expr: sum by (job, instance) (rate(kelpie_http_requests_total{status=~"5..",route!="GET /v1/ready"}[5m])) / sum by (job, instance) (rate(kelpie_http_requests_total{route!="GET /v1/ready"}[5m])) > 0.05 unless on (job, instance) (kelpie_redis_up == 0 or kelpie_draining == 1)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: The node at {{ $labels.instance }} fails {{ $value | humanizePercentage }} of its API requests.
+          description: '"journalctl -u kelpie -p warning" on its host shows the errors. "kelpie doctor" finds the usual causes, such as a full Redis.'
+
+      - alert: KelpieAPIThrottled
+        expr: sum by (job, instance, route) (rate(kelpie_http_requests_total{status="429"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The node at {{ $labels.instance }} refuses {{ $labels.route }} because of too many requests.
+          description: The answer names the limit. Send many jobs in one request, or spread the callers over more nodes.
+
+      - alert: KelpieTokensRefused
+        expr: increase(kelpie_http_refused_tokens_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The node at {{ $labels.instance }} keeps getting tokens that it does not know.
+          description: A program uses a revoked token, or the token files of the nodes differ. Compare the files. "kelpie config check" on the host names wrong lines.
+
+      - alert: KelpieLeasesExpire
+        expr: sum by (job) (increase(kelpie_pull_leases_expired_total[10m])) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: Pull workers keep going silent, so their jobs run again.
+          description: The workers crash, or send no heartbeat within their lease. Check their logs. "kelpie dead list --reason stalled" shows the jobs that died of it.
+
+      - alert: KelpieManyPolls
+        expr: kelpie_pull_polls > 9000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The node at {{ $labels.instance }} has {{ $value }} open polls, and accepts at most 10,000.
+          description: Spread the pull workers over more nodes, or let each poll ask for several jobs.

@@ -602,3 +602,79 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieGossipTrouble",alertstate="firing",severity="warning",job="kelpie",instance="a",trouble="udp"}', value: 1}
+
+  - name: a minute of API errors, one wrong token and one dead pull worker fire no alert
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_http_requests_total{job="kelpie",instance="a",route="POST /v1/jobs",status="200"}', values: '0+10x200'}
+      - {series: 'kelpie_http_requests_total{job="kelpie",instance="a",route="POST /v1/jobs",status="503"}', values: '0x19 0+50x4 200x175'}
+      - {series: 'kelpie_http_refused_tokens_total{job="kelpie",instance="a"}', values: '0x19 1x180'}
+      - {series: 'kelpie_pull_leases_expired_total{job="kelpie",instance="a"}', values: '0x19 5x180'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 15m}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m}
+
+  - name: the API fails
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_http_requests_total{job="kelpie",instance="a",route="POST /v1/jobs",status="200"}', values: '0+10x200'}
+      - {series: 'kelpie_http_requests_total{job="kelpie",instance="a",route="POST /v1/jobs",status="500"}', values: '0x19 0+2x180'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieAPIErrors",alertstate="firing",severity="critical",job="kelpie",instance="a"}', value: 1}
+
+  - name: a caller sends too many requests
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_http_requests_total{job="kelpie",instance="a",route="POST /v1/jobs",status="429"}', values: '0x19 0+2x180'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieAPIThrottled",alertstate="firing",severity="warning",job="kelpie",instance="a",route="POST /v1/jobs"}', value: 1}
+
+  - name: a program uses a revoked token
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_http_refused_tokens_total{job="kelpie",instance="a"}', values: '0x19 0+2x180'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieTokensRefused",alertstate="firing",severity="warning",job="kelpie",instance="a"}', value: 1}
+
+  - name: pull workers keep dying
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_pull_leases_expired_total{job="kelpie",instance="a"}', values: '0x19 0+2x180'}
+      - {series: 'kelpie_queue_moves_total{job="kelpie",instance="a",queue="mail",move="stalled"}', values: '0x19 0+2x180'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieLeasesExpire",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
+
+  - name: a node is near its limit of polls
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_pull_polls{job="kelpie",instance="a"}', values: '0x19 9500x180'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieManyPolls",alertstate="firing",severity="warning",job="kelpie",instance="a"}', value: 1}
