@@ -125,12 +125,16 @@ func (g *Guard) ByToken(secret string) (*Caller, error) {
 // proxyHeaders show that a proxy passed a request on.
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"}
 
+// IsProxied reports whether a request has a header of a proxy.
+func IsProxied(r *http.Request) bool {
+	return slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header[name] != nil })
+}
+
 // isDirectLoopback reports whether a program on this machine sent the request itself. The
 // check of Host prevents DNS rebinding.
 func isDirectLoopback(r *http.Request) bool {
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	return ok && IsLoopback(local.String()) && IsLoopback(r.RemoteAddr) && IsLoopback(r.Host) &&
-		!slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header[name] != nil })
+	return ok && IsLoopback(local.String()) && IsLoopback(r.RemoteAddr) && IsLoopback(r.Host) && !IsProxied(r)
 }
 
 // IsLoopback reports whether HOST or HOST:PORT is localhost or a loopback address. It does

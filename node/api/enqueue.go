@@ -199,7 +199,11 @@ func enqueueMany(c *call) error {
 		if err := cmp.Or(s.store(chunk.Items), chunk.Err); err != nil {
 			return s.end(err)
 		}
-		if c.r.ContentLength < 0 || s.out.Len() > maxHeld {
+		if access.IsProxied(c.r) { // after an early answer, nginx stops sending and Caddy drops lines
+			if s.out.Len() > maxHeld {
+				return s.end(tooLarge.errorf("too many jobs for one request through a proxy; send at most 50,000 at a time"))
+			}
+		} else if c.r.ContentLength < 0 || s.out.Len() > maxHeld {
 			s.answerEarly()
 			if !c.stream(mediaLines, s.out.Next(s.out.Len())) {
 				return nil
@@ -286,7 +290,7 @@ func (s *jobStream) end(err error) error {
 // would otherwise see a broken connection, and not which jobs are stored.
 func (s *jobStream) skipRest() {
 	s.answerEarly()
-	if s.r.ContentLength > 0 && s.budget > 0 {
+	if (s.r.ContentLength > 0 || access.IsProxied(s.r)) && s.budget > 0 {
 		s.budget = math.MaxInt
 		_, _ = io.Copy(io.Discard, s) // the first error is in the answer
 	}
