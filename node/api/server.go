@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,6 +39,7 @@ type Source struct {
 	Origins    []string                      // whose pages may call the API
 	Client     func() (*queue.Client, error) // returns the same client each time
 	Draining   func() bool
+	Workers    pull.Service
 	APIMetrics *Metrics
 	Failed     func(route, requestID string, err error) // receives the cause of each 5xx answer
 }

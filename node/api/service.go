@@ -55,6 +55,7 @@ func allRoutes() []route {
 		queueRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),
+		leaseRoutes(),
 		eventRoutes(),
 	)
 }

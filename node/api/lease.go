@@ -1,0 +1,262 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	maxLeases    = 100 // in one call
+	defaultLease = 30 * time.Second
+)
+
+type leaseRequest struct {
+	Queues []string `json:"queues" minItems:"1" maxItems:"100" nullable:"false" doc:"They have equal rank. One answer has jobs of one queue."`
+	Kinds  []string `json:"kinds,omitempty" maxItems:"100" doc:"Default: all kinds."`
+	Max    int      `json:"max,omitempty" minimum:"1" maximum:"100" doc:"At most so many jobs. Default 1."`
+	Wait   string   `json:"wait,omitempty" doc:"How long to wait for the first job, up to 1m. Default 0s."`
+	Lease  string   `json:"lease,omitempty" doc:"How long the worker may be silent, 1s to 1h. Default 30s."`
+	Worker string   `json:"worker,omitempty" maxLength:"100" doc:"A name for logs and errors. Default: that of the token."`
+}
+
+type leasedJob struct {
+	ID            string          `json:"id"`
+	Queue         string          `json:"queue"`
+	Kind          string          `json:"kind"`
+	Attempt       int             `json:"attempt"`
+	MaxAttempts   int             `json:"max_attempts"`
+	Deadline      time.Time       `json:"deadline" doc:"The timeout of the attempt. Heartbeats do not extend it."`
+	Lease         string          `json:"lease" doc:"Names this attempt at any node."`
+	Fence         int64           `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
+	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON."`
+	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
+}
+
+type leaseHeartbeat struct {
+	Lease    string         `json:"lease"`
+	Progress *leaseProgress `json:"progress,omitempty"`
+	Log      []string       `json:"log,omitempty" doc:"New lines. A job keeps the last 20."`
+}
+
+type leaseProgress struct {
+	Percent float64 `json:"percent,omitempty" minimum:"0" maximum:"100"`
+	Text    string  `json:"text,omitempty"`
+}
+
+type leaseSettlement struct {
+	Lease   string          `json:"lease"`
+	Outcome string          `json:"outcome" enum:"completed,failed,dead,snoozed,released" doc:"snoozed and released spend no attempt."`
+	Result  json.RawMessage `json:"result,omitempty" doc:"With completed: any JSON of up to 64 KiB."`
+	Error   string          `json:"error,omitempty" doc:"With failed and dead: the cause."`
+	After   string          `json:"after,omitempty" doc:"With snoozed, or with failed instead of the backoff: when the job runs again."`
+}
+
+type leaseStatus struct {
+	Lease  string `json:"lease"`
+	Status string `json:"status" enum:"ok,cancelled,lost" doc:"Unless it is ok, stop working on the job."`
+}
+
+func leaseRoutes() []route {
+	statuses := answers{200: []leaseStatus{}, 409: []leaseStatus{}}
+	example := pull.Lease{Queue: "mail", ID: "1", Token: "1 node-a"}.String()
+	return []route{{
+		pattern: "POST /v1/lease", id: "lease", summary: "Take jobs as a worker",
+		doc:   "Answers [] if no job comes in time. Settle each job, and send heartbeats until then.",
+		roles: needs(access.Work), body: leaseRequest{}, example: `{"queues":["mail"],"max":5}`, answers: answers{200: []leasedJob{}}, serve: lease,
+	}, {
+		pattern: "POST /v1/lease/heartbeat", id: "heartbeat", summary: "Keep up to 100 leases, and report progress",
+		doc:   "The status is 409 if all leases are lost.",
+		roles: needs(access.Work), body: []leaseHeartbeat{}, example: `[{"lease":"` + example + `","progress":{"percent":40}}]`, answers: statuses, serve: heartbeat,
+	}, {
+		pattern: "POST /v1/lease/settle", id: "settle", summary: "End up to 100 leases",
+		doc:   "The status is 409 if all leases are lost. A repeat is safe. At another node it gets lost if the first call has counted.",
+		roles: needs(access.Work), body: []leaseSettlement{}, example: `[{"lease":"` + example + `","outcome":"completed"}]`, answers: statuses, serve: settle,
+	}}
+}
+
+// durationIn parses a duration within bounds.
+func durationIn(least, most time.Duration) func(string) (time.Duration, error) {
+	return func(s string) (time.Duration, error) {
+		d, err := input.Duration(s)
+		if err == nil && (d < least || d > most) {
+			err = fmt.Errorf("must be %v to %v", least, most)
+		}
+		return d, err
+	}
+}
+
+func (c *call) readLeaseRequest() (r pull.Request, err error) {
+	var in leaseRequest
+	if err := c.decode(&in); err != nil {
+		return r, err
+	}
+	var wrong faults
+	for _, name := range in.Queues {
+		if rule := named("queue")(name); rule != nil {
+			wrong.check("body", "queues", name, rule)
+		} else if err := c.mayUse(name); err != nil {
+			return r, err
+		}
+	}
+	for _, kind := range in.Kinds {
+		wrong.check("body", "kinds", kind, named("kind")(kind))
+	}
+	r = pull.Request{
+		Queues: in.Queues, Kinds: in.Kinds, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name),
+		Wait:    parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
+		Silence: cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),
+	}
+	return r, wrong.err()
+}
+
+func lease(c *call) error {
+	r, err := c.readLeaseRequest()
+	if err != nil {
+		return err
+	}
+	claims, err := c.source.Workers.Lease(c.ctx, r)
+	switch {
+	case errors.Is(err, pull.ErrInterrupted):
+		c.w.Header().Set("Connection", "close") // a load balancer then picks another node
+	case errors.Is(err, pull.ErrDraining):
+		c.w.Header().Set("Connection", "close")
+		return draining.errorf("%v", err)
+	case errors.Is(err, pull.ErrTooManyPolls), errors.Is(err, pull.ErrTooManyQueues):
+		return tooMany.errorf("%v", err)
+	case err != nil:
+		return problemOf(err, false) // the node hands back what it may have claimed
+	}
+	jobs := make([][]byte, len(claims))
+	for i, claim := range claims {
+		jobs[i] = encodeLeased(claim)
+	}
+	return c.send(http.StatusOK, mediaJSON, fmt.Appendf(nil, "[%s]\n", bytes.Join(jobs, []byte(","))))
+}
+
+// encodeLeased keeps the bytes of the payload, which an encoder would compact.
+func encodeLeased(c *queue.Claim) []byte {
+	job := leasedJob{
+		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence,
+		Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
+	}
+	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
+	if !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {
+		job.PayloadBase64 = append([]byte{}, c.Payload...)
+	}
+	b, _ := json.Marshal(job) // plain fields
+	if isJSON {
+		b = fmt.Appendf(b[:len(b)-1], `,"payload":%s}`, c.Payload)
+	}
+	return b
+}
+
+// readLeases decodes the entries of a call, and returns the lease of each.
+func readLeases[T any](c *call, entries *[]T, text func(T) string) (leases []pull.Lease, err error) {
+	if err := c.decode(entries); err != nil {
+		return nil, err
+	}
+	if len(*entries) > maxLeases {
+		return nil, badField("body", "%d leases: one call takes at most %d", len(*entries), maxLeases)
+	}
+	var wrong faults
+	for i, entry := range *entries {
+		l, err := pull.ParseLease(text(entry))
+		if err == nil && c.hidden(l.Queue) {
+			return nil, c.mayUse(l.Queue)
+		}
+		wrong.check(fmt.Sprintf("body[%d]", i), "lease", text(entry), err)
+		leases = append(leases, l)
+	}
+	return leases, wrong.err()
+}
+
+func heartbeat(c *call) error {
+	var in []leaseHeartbeat
+	leases, err := readLeases(c, &in, func(h leaseHeartbeat) string { return h.Lease })
+	if err != nil {
+		return err
+	}
+	beats := make([]pull.Heartbeat, len(in))
+	for i, h := range in {
+		beats[i] = pull.Heartbeat{Lease: leases[i], Progress: (*store.Progress)(h.Progress), Log: h.Log}
+	}
+	acks, err := c.source.Workers.Heartbeat(c.ctx, beats)
+	return c.replyStatuses(leases, acks, err)
+}
+
+func settle(c *call) error {
+	var in []leaseSettlement
+	leases, err := readLeases(c, &in, func(s leaseSettlement) string { return s.Lease })
+	if err != nil {
+		return err
+	}
+	var wrong faults
+	all := make([]pull.Settlement, len(in))
+	for i, s := range in {
+		if len(s.Result) > store.MaxResult {
+			return tooLarge.errorf("the result of job %s is over the limit of %d bytes; nothing was settled", leases[i].ID, store.MaxResult)
+		}
+		all[i] = s.parse(&wrong, fmt.Sprintf("body[%d]", i))
+		all[i].Lease = leases[i]
+	}
+	if err := wrong.err(); err != nil {
+		return err
+	}
+	acks, err := c.source.Workers.Settle(c.ctx, all)
+	return c.replyStatuses(leases, acks, err)
+}
+
+// parse translates the outcome. It ignores fields that do not belong to it: a refusal would run
+// the job again.
+func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
+	cause := errors.New(cmp.Or(s.Error, "the worker named no error"))
+	after, err := durationIn(0, store.MaxDelay)(s.After)
+	if s.After != "" || s.Outcome == "snoozed" {
+		wrong.check(at, "after", s.After, err)
+	}
+	switch s.Outcome {
+	case "completed":
+		out.Result = s.Result
+	case "failed":
+		if out.Err = cause; s.After != "" {
+			out.Err = queue.RetryIn(after, cause)
+		}
+	case "dead":
+		out.Err = queue.Discard(cause)
+	case "snoozed":
+		out.Err = queue.Snooze(after)
+	default:
+		out.Release = true
+	}
+	return out
+}
+
+var leaseStatuses = map[store.Ack]string{store.AckSettled: "ok", store.AckCancelled: "cancelled", store.AckStale: "lost"}
+
+func (c *call) replyStatuses(leases []pull.Lease, acks []store.Ack, err error) error {
+	if err != nil {
+		return problemOf(err, false) // whatever Redis did, the worker repeats the call
+	}
+	out, lost := make([]leaseStatus, len(acks)), 0
+	for i, ack := range acks {
+		if out[i] = (leaseStatus{leases[i].String(), leaseStatuses[ack]}); ack == store.AckStale {
+			lost++
+		}
+	}
+	if lost > 0 && lost == len(acks) {
+		return c.reply(http.StatusConflict, out)
+	}
+	return c.reply(http.StatusOK, out)
+}
