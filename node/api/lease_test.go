@@ -17,7 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-const leaseMail = `{"queues":["mail"],"wait":"1m","lease":"1h"}`
+const leaseMail = `{"queues":["mail"],"wait":"30s","lease":"1h"}`
 
 func withoutWorkers(c *node.Config) { c.Workers = node.NoWorkers }
 
