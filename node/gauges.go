@@ -262,15 +262,20 @@ func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
-	if s := g.n.session.Load(); s == nil || !s.heartbeatsAnswered(time.Now()) {
+	in := g.n.session.Load()
+	if in == nil || !in.heartbeatsAnswered(time.Now()) {
 		return
+	}
+	var names []string // with those of pull workers, also when these are gone
+	for _, f := range in.allFetchers() {
+		names = append(names, f.queue)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	var memory sync.WaitGroup
 	memory.Go(func() { sample(ch).memory(ctx, g.n.redis.data) })
 	defer memory.Wait()
-	infos, _ := g.n.redis.data.Store().Describe(ctx, g.n.cfg.queueNames()...) // the hook counts errors
+	infos, _ := g.n.redis.data.Store().Describe(ctx, names...) // the hook counts errors
 	for _, q := range infos {
 		sample(ch).queue(q)
 	}

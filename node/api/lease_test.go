@@ -89,6 +89,7 @@ func TestLeasesOutliveADrain(t *testing.T) {
 	var poll sync.WaitGroup
 	poll.Go(func() { c.do("POST /v1/lease", leaseMail).want(200, "[]") })
 	c.until("GET /metrics", "kelpie_pull_polls 1\n")
+	c.until("GET /metrics", `kelpie_queue_jobs{queue="mail",state="active"} 1`)
 	c.do("POST /v1/nodes/a/drain", "")
 	poll.Wait()
 	c.do("POST /v1/lease", leaseMail).want(503, "another node")
