@@ -95,7 +95,7 @@ func checkFails(t *testing.T, edit map[string]func(string) string) {
 	t.Helper()
 	s := newSpace(t, redistest.Client(t), "redis-server", edit)
 	f := &silentTB{TB: t}
-	for range 20 { // one is enough most of the time, and five of them once failed to find it
+	for range 400 { // one is mostly enough, but with -short a rare move takes 20 on average
 		if !f.failed {
 			check(f, func(rt *rapid.T) { newMachine(s).run(rt) })
 		}

@@ -24,7 +24,7 @@ func TestAVerbNamesTheStateAfterIt(t *testing.T) {
 }
 
 func TestSettlementsOfOneExchangeAreBoundedByCountAndBytes(t *testing.T) {
-	small, big := &Result{}, &Result{tries: strings.Repeat("x", 300<<10)}
+	small, big := &Result{claim: new(Claim)}, &Result{claim: new(Claim), tries: strings.Repeat("x", 300<<10)}
 	for name, tt := range map[string]struct {
 		all  []*Result
 		want int
@@ -32,7 +32,7 @@ func TestSettlementsOfOneExchangeAreBoundedByCountAndBytes(t *testing.T) {
 		"none fit into none":                   {nil, 0},
 		"small ones by count":                  {slices.Repeat([]*Result{small}, MaxSettle+1), MaxSettle},
 		"big ones by bytes":                    {slices.Repeat([]*Result{big}, 10), 3},
-		"one always goes, however big it is":   {[]*Result{{tries: strings.Repeat("x", 2<<20)}, small}, 1},
+		"one always goes, however big it is":   {[]*Result{{claim: new(Claim), tries: strings.Repeat("x", 2<<20)}, small}, 1},
 		"small ones behind big ones count too": {[]*Result{big, big, big, small, big}, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
