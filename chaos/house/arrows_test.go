@@ -56,6 +56,7 @@ var forTests = []string{"chaos/redistest", "queue/queuetest"}
 var testArrows = []arrow{
 	{"node/api", []string{"node", "node/command", "node/webhook"}, "the API is tested on real nodes"},
 	{"chaos/redisserver", []string{"queue"}, "its failover is tested with the client that must follow one"},
+	{"deploy/examples", []string{"queue", "node", "node/command", "node/webhook", "chaos/process"}, "the example workers run as processes against a real node"},
 	{"node", []string{"chaos/life", "chaos/history"}, "the simulation is judged by the model that judges chaos runs: a second one would be a second opinion on what a job's life is"},
 }
 

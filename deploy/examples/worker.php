@@ -1,0 +1,62 @@
+#!/usr/bin/env php
+<?php
+// A Kelpie worker for PHP 8. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
+//   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... php worker.php
+$nodes = explode(',', getenv('KELPIE_API') ?: 'http://127.0.0.1:9746');
+$headers = ['Content-Type: application/json', ...(getenv('KELPIE_TOKEN') ? ['Authorization: Bearer ' . getenv('KELPIE_TOKEN')] : [])];
+$poll = ['queues' => ['texts'], 'kinds' => ['words.count'], 'max' => 1, 'wait' => '5s', 'lease' => '30s', 'worker' => gethostname()];
+
+// Your code. It returns the result, or throws to fail the attempt.
+// PHP has no threads, so $progress sends the heartbeats: call it several times within each lease.
+function handle(array $job, callable $progress): mixed {
+    $pages = $job['payload']['pages'] ?? throw new InvalidArgumentException('the payload has no pages');
+    $words = 0;
+    foreach ($pages as $i => $page) {
+        $progress(100 * $i / count($pages), 'page ' . ($i + 1)); // throws if the job is cancelled or lost
+        usleep(100_000);
+        $words += preg_match_all('/\S+/u', $page);
+    }
+    return ['words' => $words];
+}
+
+// Any node can answer, and each call is safe to repeat.
+function call(string $path, array $body, bool &$giveUp = false): array {
+    global $nodes, $headers;
+    $http = ['method' => 'POST', 'header' => $headers, 'timeout' => 10, 'ignore_errors' => true,
+        'content' => json_encode($body, JSON_THROW_ON_ERROR | JSON_INVALID_UTF8_SUBSTITUTE)];
+    while (!$giveUp) {
+        $answer = @fopen($nodes[0] . $path, 'r', false, stream_context_create(['http' => $http]));
+        $status = $answer ? (int) explode(' ', stream_get_meta_data($answer)['wrapper_data'][0])[1] : 503;
+        $text = $answer ? stream_get_contents($answer) : error_get_last()['message'];
+        if (in_array($status, [200, 409]) && is_array($list = json_decode($text, true))) return $list;
+        fwrite(STDERR, "$nodes[0]: $text\n");
+        if ($status < 500 && !in_array($status, [200, 409, 429])) exit(1);
+        array_push($nodes, array_shift($nodes));
+        sleep(1);
+    }
+    return [];
+}
+
+function run(array $job): void {
+    $last = hrtime(true);
+    $progress = function (float $percent, string $text) use ($job, &$last) {
+        if (hrtime(true) - $last < 2e9) return;
+        $last = hrtime(true);
+        [$answer] = call('/v1/lease/heartbeat', [['lease' => $job['lease'], 'progress' => compact('percent', 'text')]]);
+        if ($answer['status'] !== 'ok') throw new RuntimeException('the job is cancelled or lost');
+    };
+    try {
+        $end = ['outcome' => 'completed', 'result' => handle($job, $progress)];
+    } catch (Throwable $error) {
+        $end = ['outcome' => 'failed', 'error' => $error::class . ': ' . $error->getMessage()];
+    }
+    [$answer] = call('/v1/lease/settle', [['lease' => $job['lease']] + $end]);
+    echo $job['id'], ' ', $answer['status'] === 'ok' ? $end['outcome'] : $answer['status'], "\n";
+}
+
+$stopping = false;
+if (extension_loaded('pcntl')) { // without it a signal ends the worker at once, and the job comes back after its lease
+    pcntl_async_signals(true);
+    foreach ([SIGTERM, SIGINT] as $signal) pcntl_signal($signal, function () use (&$stopping) { $stopping = true; });
+}
+while (!$stopping) foreach (call('/v1/lease', $poll, $stopping) as $job) run($job);

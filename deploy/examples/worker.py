@@ -1,0 +1,60 @@
+#!/usr/bin/env python3
+# A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
+#   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... python3 worker.py
+import http.client, json, os, signal, socket, sys, threading, time, urllib.error, urllib.request
+
+NODES = os.environ.get("KELPIE_API", "http://127.0.0.1:9746").split(",")
+TOKEN = os.environ.get("KELPIE_TOKEN")
+HEADERS = {"Content-Type": "application/json", **({"Authorization": f"Bearer {TOKEN}"} if TOKEN else {})}
+POLL = {"queues": ["texts"], "kinds": ["words.count"], "max": 1, "wait": "5s", "lease": "30s", "worker": socket.gethostname()}
+
+def handle(job, progress):  # Your code. It returns the result, or raises to fail the attempt.
+    pages, words = job["payload"]["pages"], 0
+    for i, page in enumerate(pages):
+        progress(100 * i / len(pages), f"page {i + 1}")  # raises if the job is cancelled or lost
+        time.sleep(0.1)
+        words += len(page.split())
+    return {"words": words}
+
+def call(path, body, give_up=lambda: False):  # Any node can answer, and each call is safe to repeat.
+    while not give_up():
+        request = urllib.request.Request(NODES[0] + path, json.dumps(body).encode(), HEADERS)
+        try:
+            with urllib.request.urlopen(request, timeout=10) as answer:
+                return json.load(answer)
+        except (OSError, http.client.HTTPException) as error:
+            if isinstance(error, urllib.error.HTTPError) and error.code < 500 and error.code != 429:
+                return json.load(error) if error.code == 409 else sys.exit(error.read().decode())
+            print(f"{NODES[0]}: {error}", file=sys.stderr)
+        NODES[:] = NODES[1:] + NODES[:1]
+        time.sleep(1)
+    return []
+
+def run(job):
+    beat, over = {"lease": job["lease"]}, threading.Event()
+
+    def heartbeats():
+        while not over.wait(2):
+            if any(a["status"] != "ok" for a in call("/v1/lease/heartbeat", [beat], over.is_set)):
+                over.set()
+
+    def progress(percent, text):
+        if over.is_set():
+            raise RuntimeError("the job is cancelled or lost")
+        beat["progress"] = {"percent": percent, "text": text}
+
+    threading.Thread(target=heartbeats, daemon=True).start()
+    try:
+        end = {"outcome": "completed", "result": handle(job, progress)}
+    except Exception as error:
+        end = {"outcome": "failed", "error": repr(error)}
+    over.set()
+    [answer] = call("/v1/lease/settle", [{"lease": job["lease"], **end}])
+    print(job["id"], end["outcome"] if answer["status"] == "ok" else answer["status"], flush=True)
+
+stopping = threading.Event()
+for number in signal.SIGTERM, signal.SIGINT:
+    signal.signal(number, lambda *_: stopping.set())
+while not stopping.is_set():
+    for job in call("/v1/lease", POLL, stopping.is_set):
+        run(job)

@@ -1,0 +1,60 @@
+#!/usr/bin/env ruby
+# A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
+#   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... ruby worker.rb
+%w[json net/http socket].each { |library| require library }
+
+NODES = ENV.fetch("KELPIE_API", "http://127.0.0.1:9746").split(",")
+HEADERS = { "Content-Type" => "application/json" }
+HEADERS["Authorization"] = "Bearer #{ENV["KELPIE_TOKEN"]}" if ENV["KELPIE_TOKEN"]
+POLL = { queues: ["texts"], kinds: ["words.count"], max: 1, wait: "5s", lease: "30s", worker: Socket.gethostname }
+
+def handle(job, progress) # Your code. It returns the result, or raises to fail the attempt.
+  pages = job["payload"].fetch("pages")
+  words = pages.each_with_index.sum do |page, i|
+    progress.call(100 * i / pages.size, "page #{i + 1}") # raises if the job is cancelled or lost
+    sleep 0.1
+    page.split.size
+  end
+  { words: words }
+end
+
+def call(path, value, give_up = -> { false }) # Any node can answer, and each call is safe to repeat.
+  until give_up.call
+    uri, body = URI(NODES.first + path), JSON.generate(value)
+    begin
+      options = { use_ssl: uri.scheme == "https", open_timeout: 5, read_timeout: 10 }
+      answer = Net::HTTP.start(uri.hostname, uri.port, options) { |http| http.post(uri.path, body, HEADERS) }
+      return JSON.parse(answer.body) if %w[200 409].include?(answer.code)
+      answer.code.to_i < 500 && answer.code != "429" ? abort(answer.body) : raise(answer.body)
+    rescue => error
+      warn "#{NODES.first}: #{error}"
+      NODES.rotate!
+      sleep 1
+    end
+  end
+  []
+end
+
+def run(job)
+  beat = { lease: job["lease"], progress: { percent: 0 } }
+  heartbeats = Thread.new do
+    loop { sleep 2; break if call("/v1/lease/heartbeat", [beat]).first["status"] != "ok" }
+  end
+  progress = lambda do |percent, text|
+    raise "the job is cancelled or lost" unless heartbeats.alive?
+    beat[:progress] = { percent: percent, text: text }
+  end
+  begin
+    ending = { outcome: "completed", result: handle(job, progress) }
+  rescue => error
+    ending = { outcome: "failed", error: error.inspect }
+  end
+  heartbeats.kill
+  status = call("/v1/lease/settle", [{ lease: job["lease"], **ending }]).first["status"]
+  puts "#{job["id"]} #{status == "ok" ? ending[:outcome] : status}"
+end
+
+$stdout.sync = true
+stopping = false
+%w[TERM INT].each { |signal| trap(signal) { stopping = true } }
+call("/v1/lease", POLL, -> { stopping }).each { |job| run(job) } until stopping
