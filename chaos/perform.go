@@ -58,7 +58,7 @@ func (r *run) perform(ctx context.Context) (err error) {
 	if err == nil {
 		err = r.cluster.End(ctx)
 	}
-	for _, p := range r.producers { // so that the log has an end
+	for _, p := range slices.Concat(r.producers, r.workers) { // so that the log has an end
 		p.Close()
 	}
 	for _, n := range r.cluster.Nodes() {
@@ -110,7 +110,7 @@ func (r *run) runFaults(ctx context.Context) error {
 	r.begin = time.Now()
 	r.mu.Unlock()
 	r.step("striking")
-	for _, p := range r.producers {
+	for _, p := range slices.Concat(r.workers, r.producers) {
 		if err := p.Start(ctx); err != nil {
 			return err
 		}

@@ -16,7 +16,7 @@
 //     front of it for each node, and one for producers and operator. Turn on the log of
 //     transitions before anything can change.
 //  4. Start the nodes, and wait until they see each other and there is a sweeper.
-//  5. Set the schedules. Start producers, operator and faults, each at its time.
+//  5. Set the schedules. Start pull workers, producers, operator and faults, each at its time.
 //  6. Repair everything, and stop old nodes and schedules. Wait until all jobs have ended
 //     and their unique keys are gone, at most Settings.Settle each. Write final.json.
 //  7. Let the nodes drain and leave, and read the rest of the log.
@@ -183,6 +183,8 @@ func (r *run) planOldNodes(ctx context.Context) error {
 		return errors.New("old nodes need the path of their binary")
 	case r.OldNodes < 1 || r.OldNodes >= nodes:
 		return fmt.Errorf("%d of %d nodes are old: at least one must be old, and one new", r.OldNodes, nodes)
+	case r.plan.Settings.PullWorkers > 0:
+		return fmt.Errorf("scenario %s needs the HTTP API on each node, so it cannot have old nodes", r.Scenario.Name)
 	case len(r.Scenario.Skew) > 0:
 		return fmt.Errorf("scenario %s builds its nodes with wrong clocks, so it cannot have old nodes", r.Scenario.Name)
 	}

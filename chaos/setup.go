@@ -41,6 +41,7 @@ type run struct {
 	clientProxy *proxy.Proxy   // of the producers and the operator
 	cluster     *cluster.Cluster
 	producers   []*process.Service // and the operator, which is the last one
+	workers     []*process.Service // pull workers
 	faults      *history.Writer
 	world       *fault.World
 
@@ -63,6 +64,7 @@ func (r *run) open(ctx context.Context) (err error) {
 	r.closers = append(r.closers, r.faults.Close)
 	r.openProducers()
 	r.openWorld()
+	r.openWorkers()
 	return r.save()
 }
 
@@ -246,11 +248,25 @@ func (r *run) openWorld() {
 	r.world = w
 }
 
+// openWorkers makes the pull workers.
+func (r *run) openWorkers() {
+	token, nodes := r.cluster.API()
+	for n := range r.plan.Settings.PullWorkers {
+		name := "w" + strconv.Itoa(n+1)
+		command := process.Command{
+			Program: r.Kelpie, Args: append([]string{"chaos", "pull", "--dir", r.Dir, "--name", name}, nodes...),
+			Env: []string{load.TokenVariable + "=" + token},
+		}
+		w := process.NewService(name, r.group, func() process.Command { return command }, r.fail)
+		r.workers, r.world.Workers = append(r.workers, w), append(r.world.Workers, w)
+	}
+}
+
 // close ends everything in the reverse order, as far as it was opened.
 func (r *run) close() error {
 	r.step("stopping")
 	var all error
-	for _, p := range r.producers {
+	for _, p := range slices.Concat(r.producers, r.workers) {
 		p.Close()
 	}
 	if r.cluster != nil {

@@ -210,7 +210,7 @@ func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recov
 	}
 	k.RedisUp = j.faults.during(h.T, h.T+max(k.Running, k.Moved), harmsLinks) == nil
 	if us, _, known := j.h.Clock.Redis(h.T + k.Running); known && from < us {
-		k.Free = j.slots.free(from, us)
+		k.Free = j.slots.free(from, us) || j.h.Run.Settings.PullWorkers > 0 // their slots are unknown, so each kill counts
 	}
 	return k
 }

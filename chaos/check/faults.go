@@ -214,6 +214,7 @@ func (j *judge) countCoverage() {
 			have[Jobs]++
 		}
 	}
+	j.countPulls(have)
 	for _, name := range Coverages {
 		j.v.Coverage = append(j.v.Coverage, Coverage{Name: name, Have: have[name], Need: j.h.Run.Needs[name]})
 	}

@@ -29,6 +29,7 @@ type ending struct {
 	verb, to string
 	us       int64
 	spends   bool
+	pulled   bool // it is the result of a pull worker
 }
 
 // stored summarizes the enqueues of a job in the log.
@@ -123,8 +124,9 @@ func (j *judge) at(s history.Step) int64 {
 }
 
 func (j *judge) replay() *replay {
+	slots := j.h.Run.Settings.Workers * max(1, j.h.Run.Settings.PullWorkers) // all pull workers may ask one node
 	r := &replay{
-		space: life.New(j.h.Run.Settings.Workers), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
+		space: life.New(slots), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
 		stored: map[key]*stored{}, born: map[string]int64{}, over: map[string]int64{},
 		last: map[string][]record{}, backs: map[string]int{}, whole: map[string]int64{}, promoted: map[key]int64{}, removed: map[key]bool{},
 		n: map[string]int{}, raised: map[string]bool{}, epochs: map[int64]int64{}, obeyed: map[int64]history.Step{},
@@ -272,7 +274,7 @@ func (r *replay) claim(s history.Step, m history.Move, k key) {
 }
 
 func (r *replay) ended(s history.Step, m history.Move, k key) {
-	e := &ending{verb: m.Verb, to: m.To, us: s.US}
+	e := &ending{verb: m.Verb, to: m.To, us: s.US, pulled: m.What == history.Settle && s.Who == ""}
 	e.spends = m.What == history.Reclaim && (m.To == life.Waiting || m.To == life.Delayed || m.To == life.Dead)
 	if m.What == history.Settle {
 		r.n["settle "+m.Verb]++

@@ -51,7 +51,7 @@ func (j *judge) readRuns() *runs {
 			r.all = append(r.all, one)
 			r.byJob[at.key] = append(r.byJob[at.key], one)
 			going[at] = append(going[at], one)
-		} else if list := going[at]; len(list) > 0 {
+		} else if list := going[at]; len(list) > 0 && m.E != history.Answer {
 			list[0].ended, list[0].outcome, list[0].cause = m.T, m.Outcome, m.Cause
 			going[at] = list[1:]
 		}
@@ -195,7 +195,10 @@ func (j *judge) checkConcurrency() {
 	}
 	running, told := map[process]int{}, map[process]bool{}
 	for _, m := range j.h.Marks {
-		p := process{m.Node, m.PID}
+		if m.E == history.Answer {
+			continue
+		}
+		p := process{cmp.Or(m.Worker, m.Node), m.PID}
 		if m.E != "start" {
 			running[p]--
 			continue
@@ -203,7 +206,7 @@ func (j *judge) checkConcurrency() {
 		j.checked(Slots, 1)
 		if running[p]++; running[p] > most && !told[p] {
 			told[p] = true
-			j.violated(Slots, "%s (process %d) ran %d handlers at once, with %d workers", m.Node, m.PID, running[p], most)
+			j.violated(Slots, "%s (process %d) ran %d handlers at once, with %d workers", p.node, m.PID, running[p], most)
 		}
 	}
 }
@@ -333,6 +336,8 @@ func (j *judge) cause(a, b *run) (string, *fault) {
 		return j.causeOfReclaim(c, lost)
 	case a.cause == "timeout" && (c.end.verb == "R" || c.end.verb == "D"):
 		return "the handler kept running after its timeout", nil
+	case a.Worker != "" && !c.end.pulled:
+		return j.causeOfSilence(c, a.Worker)
 	case c.end.verb == "L":
 		return j.causeOfHandBack(a, until)
 	}

@@ -188,8 +188,12 @@ const (
 	KeyRefusals   = "refused duplicates" // enqueues whose unique key was held
 	Replacements  = "replaced jobs"
 	Expiries      = "expired jobs"
-	FiredTicks    = "ticks"             // that made a job
-	OldRuns       = "runs on old nodes" // see Run.OldNodes
+	FiredTicks    = "ticks"                  // that made a job
+	OldRuns       = "runs on old nodes"      // see Run.OldNodes
+	WorkerKills   = "worker kills mid-job"   // kill -9 of a pull worker that ran jobs
+	ExpiredLeases = "expired leases"         // jobs taken from silent pull workers
+	LostLeases    = "late worker results"    // results of pull workers that got "lost"
+	Elsewhere     = "results at other nodes" // than the one that leased the job
 )
 
 // Coverages lists these names in the order of a report.
@@ -197,6 +201,7 @@ var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
+	WorkerKills, ExpiredLeases, LostLeases, Elsewhere,
 }
 
 // Names of the measures.

@@ -59,6 +59,7 @@ type World struct {
 	Nodes      []Process
 	Producers  []Process                       // a new process continues with the rest of the work
 	Operators  []Process                       // the same; at most one
+	Workers    []Process                       // pull workers
 	Links      map[string]RedisLink            // each node's connection to Redis, by the node's name
 	ClientLink RedisLink                       // that of producers and operator
 	Gossip     GossipLinks                     // between the nodes

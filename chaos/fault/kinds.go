@@ -22,6 +22,7 @@ const (
 	AtRedis  = "redis"    // Redis itself
 	Producer = "producer" // a producer; of connections, the one of all producers and the operator
 	Operator = "operator" // the process that acts on whole queues
+	Worker   = "worker"   // a pull worker
 )
 
 // Needs of a kind.

@@ -19,11 +19,11 @@ const (
 	sigstop = "STOP"
 )
 
-// processKinds signal processes of nodes, producers and the operator, and start new ones.
+// processKinds signal processes of nodes, pull workers, producers and the operator, and start new ones.
 var processKinds = []Kind{
 	{
 		Name: "kill", Says: "kill -9; a new process of that name after For",
-		Aims: []string{Holder, Sweeper, Random, Others, All, Producer, Operator}, holds: []resource{process}, inject: signal(sigkill),
+		Aims: []string{Holder, Sweeper, Random, Others, All, Producer, Operator, Worker}, holds: []resource{process}, inject: signal(sigkill),
 	},
 	{
 		Name: "term", Says: "SIGTERM; a new process once it has ended and For is over",
@@ -35,7 +35,7 @@ var processKinds = []Kind{
 	},
 	{
 		Name: "stop", Says: "SIGSTOP, and SIGCONT after For",
-		Aims: linkAims, holds: []resource{process}, inject: signal(sigstop),
+		Aims: slices.Concat(linkAims, []string{Worker}), holds: []resource{process}, inject: signal(sigstop),
 	},
 	{
 		Name: "storm", Says: "kill -9 of the same process Times times (default 5), each new one less than 300 ms after its start",

@@ -47,6 +47,8 @@ func (i *injection) candidates(ctx context.Context) (found []target, why string)
 		found = i.available([]target{{name: AtRedis}})
 	case i.aim == Producer && slices.Contains(i.kind.holds, process):
 		found = i.one(i.available(i.running(i.w.Producers)))
+	case i.aim == Worker:
+		found = i.one(i.available(i.running(i.w.Workers)))
 	case i.aim == Operator:
 		found = i.available(i.running(i.w.Operators))
 	case i.aim == Producer:

@@ -53,6 +53,11 @@ type Settings struct {
 	Settle    time.Duration `json:"settle"`   // after the last fault all jobs must end within this time
 	Topology  string        `json:"topology"` // "one redis-server", "sentinel: 1 master, 2 replicas", ...; with the network
 	Work      Work          `json:"work"`
+
+	// With PullWorkers the nodes run no handlers. So many processes lease the jobs over HTTP,
+	// each up to Workers at a time.
+	PullWorkers int           `json:"pull_workers,omitempty"`
+	PullLease   time.Duration `json:"pull_lease,omitempty"` // how long one of them may be silent
 }
 
 // Work describes the jobs of a run. Shares are per thousand jobs; the remaining jobs are
@@ -87,6 +92,7 @@ type Work struct {
 	Unique    int `json:"unique,omitempty"`    // share with a unique key
 	Expiring  int `json:"expiring,omitempty"`  // share that expires unless it starts at once
 	Schedules int `json:"schedules,omitempty"` // number of schedules; each fires every second
+	Long      int `json:"long,omitempty"`      // share that runs for twice Settings.PullLease
 }
 
 // Fault is one planned fault. The plan depends only on the seed.
@@ -95,7 +101,7 @@ type Fault struct {
 	At   time.Duration `json:"at"`            // after Begin, ns
 	For  time.Duration `json:"for,omitempty"` // until it is repaired; 0: at once
 	Kind string        `json:"kind"`          // kill, stop, cut-redis, ...: see package fault
-	Aim  string        `json:"aim,omitempty"` // holder, sweeper, random, others (all but one), all, redis, producer
+	Aim  string        `json:"aim,omitempty"` // holder, sweeper, random, others (all but one), all, redis, producer, worker
 	// Only some kinds use these.
 	Script string        `json:"script,omitempty"` // name of the script
 	Nth    int           `json:"nth,omitempty"`    // the n-th command after At, from 1
@@ -164,10 +170,11 @@ const (
 	Unknown = "unknown" // it may have been applied
 )
 
-// Mark is a line of a ledger: the start or the end of a handler.
+// Mark is a line of a ledger: the start or the end of a handler, or the answer to the result of
+// a pull worker.
 type Mark struct {
 	T       int64  `json:"t"`
-	E       string `json:"e"` // start, end
+	E       string `json:"e"` // start, end, answer
 	ID      string `json:"id"`
 	Queue   string `json:"q"`
 	Op      string `json:"op"` // "<client>/<n>" of the call that made the job, from its payload
@@ -178,7 +185,15 @@ type Mark struct {
 	Sum     string `json:"sum,omitempty"`     // start: of the payload as it arrived; "bad: ..." if it does not match
 	Outcome string `json:"outcome,omitempty"` // end: ok, fail, panic, snooze, discard, cut (its context ended)
 	Cause   string `json:"cause,omitempty"`   // end: why its context ended, if it did: shutdown, session lost, timeout, cancelled, or the text
+
+	Worker string `json:"worker,omitempty"` // the pull worker that ran it; Node leased the job
+	Via    string `json:"via,omitempty"`    // answer: the node that answered
+	Status string `json:"status,omitempty"` // answer: ok, cancelled or lost; Outcome is as it was sent
+	Again  bool   `json:"again,omitempty"`  // answer: an earlier call may have settled the job
 }
+
+// Answer is the Mark.E of an answer.
+const Answer = "answer"
 
 // Step is a line of log.jsonl: what one call of a script changed.
 type Step struct {
@@ -188,7 +203,7 @@ type Step struct {
 	Back   bool   `json:"back,omitempty"` // Redis lost the log from Index on; no other field is set
 	US     int64  `json:"us"`
 	Script string `json:"script"`
-	Who    string `json:"who"`             // session or client; "" for the sweeper's moves
+	Who    string `json:"who"`             // session or client; "" for the sweeper's moves and the results of pull workers
 	Turn   int64  `json:"turn,omitempty"`  // of Who
 	Epoch  int64  `json:"epoch,omitempty"` // of a sweeper's move
 	Moves  []Move `json:"moves,omitempty"` // none: only the epoch has changed
@@ -204,7 +219,7 @@ type Move struct {
 	Fence   int64  `json:"f,omitempty"`     // claim; settle, reclaim: of the job's token; stale: of the token that was sent
 	Session string `json:"s,omitempty"`     // of the same token
 	Shown   int64  `json:"shown,omitempty"` // settle: fence of the token that was sent, if it was not the job's
-	Verb    string `json:"v,omitempty"`     // settle, stale: C complete R retry D dead S snooze L release U unserved; E expired; X: ended as cancelled
+	Verb    string `json:"v,omitempty"`     // settle, stale: C complete R retry D dead S snooze L release U unserved; E expired; T, K: its pull worker was silent (K: dead); X: ended as cancelled
 	Again   bool   `json:"again,omitempty"` // settle, stale: sent again after an unknown result, or twice in one call; not counted as stale
 	Due     int64  `json:"due,omitempty"`   // ms; if To is delayed, in store with a due time, in promote and reschedule
 	Until   int64  `json:"until,omitempty"` // ms; settle, reclaim, drop: a job that ended stays known until then; 0: it was forgotten at once

@@ -3,7 +3,7 @@
 //
 //	run.json       what was to happen: seed, settings, plan, needs and bars
 //	client.jsonl   every call of a producer: invoked, then ok, failed or unknown
-//	ledger/*.jsonl every start and end of a handler, written by the node itself
+//	ledger/*.jsonl every start and end of a handler, written by its own process
 //	log.jsonl      every transition, as Redis made it (the log of the queues)
 //	faults.jsonl   every fault: begun, hit what, ended, and the health around it
 //	samples.jsonl  what an operator would have seen, a few times a second

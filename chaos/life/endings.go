@@ -1,6 +1,10 @@
 package life
 
-import "github.com/kelpiehq/kelpie/chaos/history"
+import (
+	"cmp"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
 
 // placeOf is where the result of an attempt puts a job.
 var placeOf = map[string]string{
@@ -10,8 +14,14 @@ var placeOf = map[string]string{
 // settle applies the result of an attempt.
 func (q *Queue) settle(m history.Move) {
 	j := q.from(m, Active)
+	q.checkToken(m, j)
+	q.checkMark(m, j, m.Verb == "X")
 	t := &q.counts.totals
 	switch m.Verb {
+	case "T", "K":
+		t.Stalled++
+		q.stalled(m, j)
+		return
 	case "C":
 		t.Completed++
 	case "R":
@@ -25,11 +35,9 @@ func (q *Queue) settle(m history.Move) {
 	case "E":
 		t.Expired++
 	}
-	q.checkToken(m, j)
 	if want := placeOf[m.Verb]; m.To != want {
 		q.violated(Place, m.ID, "verb %q put it into %q", m.Verb, m.To)
 	}
-	q.checkMark(m, j, m.Verb == "X")
 	q.checkSpent(m, j)
 	j.Spent, j.Marked = m.Spent, false
 	switch m.To {
@@ -46,14 +54,18 @@ func (q *Queue) settle(m history.Move) {
 func (q *Queue) checkToken(m history.Move, j Job) {
 	switch {
 	case m.Shown != 0 && m.Shown != m.Fence:
-		q.violated(Settlement, m.ID, "fence %d of %s settled it while fence %d of %s had it", m.Shown, q.step.Who, m.Fence, m.Session)
-	case m.Session != q.step.Who:
+		q.violated(Settlement, m.ID, "fence %d of %s settled it while fence %d of %s had it", m.Shown, cmp.Or(q.step.Who, "a pull worker"), m.Fence, m.Session)
+	case !q.maySettle(m.Session):
 		q.violated(Settlement, m.ID, "%s settled it while %s had it", q.step.Who, m.Session)
 	case j.Fence != m.Fence || j.Session != m.Session:
 		q.violated(Settlement, m.ID, "its token was that of %s with fence %d, but %s had claimed it last, with fence %d",
 			m.Session, m.Fence, j.Session, j.Fence)
 	}
 }
+
+// maySettle reports whether the sender of this step may settle the jobs of a session. The result
+// of a pull worker has no sender, because any node passes it on.
+func (q *Queue) maySettle(session string) bool { return q.step.Who == session || q.step.Who == "" }
 
 // checkMark compares the end of an attempt with the mark that cancels the job.
 func (q *Queue) checkMark(m history.Move, j Job, cancelled bool) {
@@ -89,7 +101,7 @@ func (q *Queue) stale(m history.Move) {
 	if !m.Again {
 		q.counts.totals.Stale++
 	}
-	if j := q.jobs[m.ID]; j.Place == Active && j.Fence == m.Fence && j.Session == m.Session && m.Session == q.step.Who {
+	if j := q.jobs[m.ID]; j.Place == Active && j.Fence == m.Fence && j.Session == m.Session && q.maySettle(m.Session) {
 		q.violated(Settlement, m.ID, "%s was refused though it had the job, with fence %d", m.Session, m.Fence)
 	}
 }
@@ -145,7 +157,7 @@ func (q *Queue) stalled(m history.Move, j Job) {
 	default:
 		j.Free = 0
 	}
-	j.Stalls, j.Spent, j.Stalled = j.Stalls+1, m.Spent, true
+	j.Stalls, j.Spent, j.Stalled = j.Stalls+1, m.Spent, m.What == history.Reclaim
 
 	want := Delayed
 	switch {
@@ -170,8 +182,14 @@ func (q *Queue) stalled(m history.Move, j Job) {
 
 // checkCulprit checks that a node's death costs an attempt only for the job that caused
 // it. That job must have stalled at least twice more than each other job of the session.
-// If it ran alone, it must have stalled before.
+// If it ran alone, it must have stalled before. A pull worker gets a job alone after two stalls.
 func (q *Queue) checkCulprit(m history.Move, j Job) {
+	if m.What == history.Settle {
+		if j.Stalls < 2 {
+			q.violated(Attempts, m.ID, "a silent worker cost it an attempt after %d stalls", j.Stalls)
+		}
+		return
+	}
 	if j.Stalls == 0 {
 		q.violated(Attempts, m.ID, "its first stall cost an attempt")
 	}

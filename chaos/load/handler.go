@@ -48,8 +48,17 @@ func (w *Worker) Close() error { return errors.Join(w.ledger.Close(), w.calls.Cl
 
 // Handle is the handler of Kind. If the ledger cannot be written, the attempt fails
 // before it does anything.
-func (w *Worker) Handle(ctx context.Context, job *queue.Job[[]byte]) (err error) {
-	m := history.Mark{ID: job.ID, Queue: job.Queue, Node: w.node, PID: os.Getpid(), Attempt: job.Attempt, Fence: job.Fence}
+func (w *Worker) Handle(ctx context.Context, job *queue.Job[[]byte]) error {
+	_, err := w.handle(ctx, job, markOf(job, w.node))
+	return err
+}
+
+func markOf(job *queue.Job[[]byte], node string) history.Mark {
+	return history.Mark{ID: job.ID, Queue: job.Queue, Node: node, PID: os.Getpid(), Attempt: job.Attempt, Fence: job.Fence}
+}
+
+// handle runs a job between two lines of the ledger, which it makes from m.
+func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.Mark) (outcome string, err error) {
 	task, bad := Verify(job.In)
 	m.Op = task.Op
 	start, end := m, m
@@ -58,7 +67,7 @@ func (w *Worker) Handle(ctx context.Context, job *queue.Job[[]byte]) (err error)
 		start.Sum = "bad: " + bad.Error()
 	}
 	if err := w.ledger.Write(start); err != nil {
-		return fmt.Errorf("the ledger cannot be written: %w", err)
+		return string(Fail), fmt.Errorf("the ledger cannot be written: %w", err)
 	}
 	defer func() {
 		broken := recover()
@@ -78,10 +87,10 @@ func (w *Worker) Handle(ctx context.Context, job *queue.Job[[]byte]) (err error)
 	}()
 	if bad != nil {
 		end.Outcome = string(Fail)
-		return bad
+		return end.Outcome, bad
 	}
 	end.Outcome, err = w.perform(ctx, task, job)
-	return err
+	return end.Outcome, err
 }
 
 // cut is the outcome of an attempt whose context ended.

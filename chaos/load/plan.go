@@ -235,6 +235,8 @@ func (p *planner) drawOutcome(d *draft) (revived bool) {
 		t.Acts, t.Children = []Act{Child}, 1+p.rand.IntN(3)
 	case is(p.w.Overrun):
 		t.Acts, d.Timeout = []Act{Overrun, OK}, overrunTimeout+p.w.Longest
+	case is(p.w.Long):
+		t.Run = 2 * p.s.PullLease
 	case is(p.w.Revived):
 		t.Acts, d.Max = []Act{Fail}, 1+p.rand.IntN(2)
 		return true

@@ -4,6 +4,7 @@
 //	Plan     draws all jobs from the seed and the settings of the run
 //	Produce  is the body of a producer process: it makes the calls of its part
 //	Worker   is the handler; it writes to a ledger outside of Redis what really ran
+//	Pull     is the body of a pull worker process: it runs that handler on leased jobs
 //
 // # Producers
 //

@@ -6,7 +6,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// featureScenarios test unique jobs and schedules.
+// featureScenarios test unique jobs, schedules and pull workers.
 var featureScenarios = []Scenario{
 	{
 		Name: "unique", Says: "jobs with unique keys fail and are retried, nodes are killed and Redis is set back: a key has one owner, refuses jobs only while it is held, and is gone at the end",
@@ -39,7 +39,30 @@ var featureScenarios = []Scenario{
 		plan:  repeat(2*sec, 3*sec, inTurn(lasts("kill", "sweeper", sec, sec), lasts("kill", "holder", sec, sec))),
 		needs: needs{"sweeper kills": 1, "refused duplicates": 10, "ticks": 10},
 	},
+	{
+		Name: "pull", Says: "nodes and pull workers are killed, and workers are stopped beyond their lease: no job is lost, each result counts once, and the jobs of a killed node soon run again",
+		Settings: cluster(4, 10_000, time.Minute, pulled(4, 30)), Bars: soonElsewhere,
+		plan: func(p *planner) {
+			// Faults take turns: a job that goes to a stopped worker would add its lease to the recovery time.
+			kill := lasts("kill", "holder", 2500*ms, 3*sec)
+			repeat(sec, 1500*ms, inTurn(kill, lasts("kill", "worker", 0, sec), kill, stopWorker))(p)
+			p.needs["kills mid-job"] = (p.count("kill", "holder") + 1) / 2
+		},
+		needs: needs{"worker kills mid-job": 1, "expired leases": 1, "late worker results": 1, "results at other nodes": 100, "reclaimed jobs": 1},
+	},
 }
+
+// pulled lets n pull workers run the jobs. The share long of the jobs outlasts a lease, and
+// the time in which a dead node is found. Pull workers enqueue no jobs and do not panic.
+func pulled(n, long int) option {
+	return func(s *history.Settings) {
+		s.PullWorkers, s.PullLease, s.Workers = n, 3*sec, 40
+		s.Work.Long, s.Work.Parents, s.Work.Panicking = long, 0, 0
+	}
+}
+
+// stopWorker stops a pull worker for longer than its lease.
+var stopWorker = lasts("stop", "worker", 4*sec, 5*sec)
 
 // unique gives half of the jobs a unique key. More jobs fail, die and are revived, and some
 // expire.

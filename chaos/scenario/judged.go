@@ -28,6 +28,12 @@ var judgeScenarios = []Scenario{
 		needs: needs{"stops beyond the lease": 1, "refused settlements": 1},
 	},
 	{
+		Name: "pull-zombies", Says: "pull workers with long jobs are stopped beyond their lease: the results that they send when they wake are refused",
+		Settings: cluster(2, 200, 12*sec, pulled(3, 300)), Bars: bars(),
+		plan:  repeat(1500*ms, 2*sec, stopWorker),
+		needs: needs{"expired leases": 1, "late worker results": 1},
+	},
+	{
 		Name: "echoes", Says: "replies to exchanges and enqueues are lost, and copies of exchanges arrive late: each command counts once",
 		Settings: cluster(3, 0, 9*sec, brief, overloaded), Bars: bars(),
 		plan: func(p *planner) {

@@ -28,6 +28,10 @@ func settlementBugs() []Bug {
 		Scenario: "set-back", Invariants: []string{"settlement"},
 		Edits: []Edit{{exchangeSettle, judge, "if not held[j] or match(held[j], '^%d+') ~= match(shown, '^%d+') or seen[id] then"}},
 	}, {
+		Name: "pull-lease-unchecked", Says: "the result of a pull worker counts if its job is active, whatever its lease",
+		Scenario: "pull-zombies", Invariants: []string{"settlement"},
+		Edits: []Edit{{exchangeSettle, judge, "if not held[j] or held[j] ~= shown and session ~= '-' or seen[id] then"}},
+	}, {
 		Name: "exchange-without-turn", Says: "Redis takes any turn of a session",
 		Scenario: "echoes", Invariants: []string{"turns"},
 		Edits: []Edit{{exchangeStart, "if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[2] and '1' or ''} end\n", ""}},

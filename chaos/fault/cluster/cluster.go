@@ -31,6 +31,8 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -99,6 +101,7 @@ type Cluster struct {
 	nodes   []*Node
 	links   *Links
 	network network
+	token   string // of pull workers
 }
 
 // New returns a cluster that does not run yet. It does no I/O.
@@ -123,12 +126,43 @@ func (c *Cluster) Open(ctx context.Context) (err error) {
 	if err := c.network.open(ctx); err != nil {
 		return err
 	}
+	if err := c.openAPI(); err != nil {
+		return err
+	}
 	var names []string
 	for _, n := range c.nodes {
 		names = append(names, n.Name())
 	}
 	c.links, err = openLinks(filepath.Join(c.dir, linksFile), c.spec.Seed, names, c.network)
 	return err
+}
+
+// tokensFile is the token file of the nodes.
+const tokensFile = "tokens"
+
+// openAPI makes a token and gives each node an HTTP address, if the run has pull workers.
+func (c *Cluster) openAPI() error {
+	if c.spec.Settings.PullWorkers == 0 {
+		return nil
+	}
+	ports, err := freePorts(c.Host(), len(c.nodes))
+	if err != nil {
+		return err
+	}
+	for i, n := range c.nodes {
+		host, _, _ := strings.Cut(c.network.peer(i), ":")
+		n.api = host + ":" + ports[i]
+	}
+	c.token = "klp_" + rand.Text()
+	return history.Replace(filepath.Join(c.dir, tokensFile), fmt.Appendf(nil, "chaos work * sha256:%x\n", sha256.Sum256([]byte(c.token))))
+}
+
+// API returns the token of pull workers, and "NAME=URL" for each node.
+func (c *Cluster) API() (token string, nodes []string) {
+	for _, n := range c.nodes {
+		nodes = append(nodes, n.Name()+"=http://"+n.api)
+	}
+	return c.token, nodes
 }
 
 // Host is the address for servers that the nodes must reach: the loopback address, or
@@ -250,6 +284,7 @@ type Node struct {
 	*process.Service
 	cluster *Cluster
 	number  int
+	api     string // "HOST:PORT" for pull workers, or ""
 }
 
 func newNode(c *Cluster, number int) *Node {
@@ -275,7 +310,7 @@ func (n *Node) command() process.Command {
 	}
 	c.Args = []string{
 		"node", "--redis", s.RedisURL(n.number), "--name", n.Name(), "--gossip", n.cluster.network.gossip(n.number),
-		"--chaos", n.cluster.dir, "--workers", strconv.Itoa(max(1, s.Settings.Workers)),
+		"--chaos", n.cluster.dir,
 	}
 	option := func(flag, value string) {
 		if value != "" {
@@ -288,7 +323,12 @@ func (n *Node) command() process.Command {
 		}
 	}
 	option("--prefix", s.Prefix)
-	option("--queues", strings.Join(s.Settings.Queues, ","))
+	if n.api == "" {
+		option("--workers", strconv.Itoa(max(1, s.Settings.Workers)))
+		option("--queues", strings.Join(s.Settings.Queues, ","))
+	} else {
+		c.Args = append(c.Args, "--workers", "off", "--http", n.api, "--http-tokens", filepath.Join(n.cluster.dir, tokensFile))
+	}
 	length("--heartbeat", s.Settings.Heartbeat)
 	length("--silence", s.Settings.Silence)
 	length("--lease", s.Settings.Lease)

@@ -37,7 +37,7 @@ minute. Its folder has the whole history, report.json and report.html.`,
 		Example: `  kelpie chaos run
   kelpie chaos run --scenario kills --seed 7
   kelpie chaos check chaos-kills-7`,
-	}, newChaosRun(), newChaosCheck(), newChaosList(), newChaosProduce())
+	}, newChaosRun(), newChaosCheck(), newChaosList(), newChaosProduce(), newChaosPull())
 }
 
 const chaosRunHelp = `Run a scenario and check the result. The plan of faults and work follows from the seed: the
@@ -284,6 +284,25 @@ array of {name, says, cases}.`,
 		}),
 	}
 	cli.JSONFlag(cmd, &asJSON, "a JSON array")
+	return cmd
+}
+
+// newChaosPull returns the command of the pull workers that a chaos run starts. It can change
+// at any time.
+func newChaosPull() *cobra.Command {
+	var dir, name string
+	cmd := &cobra.Command{
+		Use: "pull NODE=URL...", Short: "Be a pull worker of a chaos run", Hidden: true,
+		Args: cobra.ArbitraryArgs,
+		RunE: cli.Run(func(cmd *cobra.Command, nodes []string) error {
+			if dir == "" || name == "" || len(nodes) == 0 {
+				return cli.Usagef("--dir, --name and a node are required")
+			}
+			return load.Pull(cmd.Context(), dir, name, nodes)
+		}),
+	}
+	cmd.Flags().StringVar(&dir, "dir", "", "`FOLDER` of the run")
+	cmd.Flags().StringVar(&name, "name", "", "`NAME` of the worker")
 	return cmd
 }
 

@@ -1,0 +1,95 @@
+package check
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// verbsOf lists the verbs that the log may have for each outcome of a pull worker.
+var verbsOf = map[string][]string{
+	"completed": {"C"}, "failed": {"R", "D"}, "dead": {"D"}, "snoozed": {"S"}, "released": {"L"},
+}
+
+// checkAnswers compares the answers that pull workers got for their results with the log.
+func (j *judge) checkAnswers() {
+	if j.h.Final == nil { // the log may be incomplete
+		return
+	}
+	for _, m := range j.h.Marks {
+		if m.E != history.Answer {
+			continue
+		}
+		a := j.claimOf(claimKey{key{m.Queue, m.ID}, m.Fence, m.Node}, m.T)
+		if a == nil { // checkClaim reports it
+			continue
+		}
+		j.checked(Settlement, 1)
+		counted, want := a.end != nil && a.end.pulled, verbsOf[m.Outcome]
+		if m.Status == "cancelled" {
+			want = []string{"X"}
+		}
+		told := fmt.Sprintf("%s answered %q when %s settled %s with fence %d as %s", m.Via, m.Status, m.Worker, a.key, m.Fence, m.Outcome)
+		switch lost := m.Status == "lost"; {
+		case lost && counted && !m.Again:
+			j.violated(Settlement, "%s, but the result counted", told)
+		case !lost && !counted:
+			j.violated(Settlement, "%s, but the log has no such result", told)
+		case !lost && !slices.Contains(want, a.end.verb):
+			j.violated(Settlement, "%s, but the log has verb %s", told, a.end.verb)
+		}
+	}
+}
+
+// checkSilentWorkers checks that a fault explains each lease that expired.
+func (j *judge) checkSilentWorkers() {
+	for _, a := range j.log.attempts {
+		if a.end == nil || a.end.verb != "T" && a.end.verb != "K" {
+			continue
+		}
+		j.checked(Condemned, 1)
+		worker := ""
+		for _, r := range j.runs.byJob[a.key] {
+			if r.claim == a {
+				worker = r.Worker
+			}
+		}
+		if _, culprit := j.causeOfSilence(a, worker); culprit == nil {
+			j.violated(Condemned, "the lease of %s with fence %d expired, but no fault had killed or stopped its worker", a.key, a.fence)
+		}
+	}
+}
+
+// causeOfSilence explains why a node ended the attempt of a pull worker. worker is "" if the
+// attempt never started; then a fault of any worker explains it.
+func (j *judge) causeOfSilence(a *attempt, worker string) (string, *fault) {
+	from, to := j.at(history.Step{US: a.us}), j.at(history.Step{US: a.end.us, T: never})
+	for _, b := range slices.Backward(j.faults.all) {
+		h := b.hits[0]
+		if h.Aim == "worker" && (worker == "" || worker == h.Target) && h.T-clockSlop <= to && b.end >= from-clockSlop {
+			return fmt.Sprintf("the job was taken from worker %s, which was hit by %s", h.Target, b.kind), b
+		}
+	}
+	return "", nil
+}
+
+// countPulls counts the coverage events of pull workers.
+func (j *judge) countPulls(have map[string]int) {
+	have[ExpiredLeases] = j.log.n["settle T"] + j.log.n["settle K"]
+	for _, m := range j.h.Marks {
+		switch {
+		case m.Status == "lost" && !m.Again && !j.log.removed[key{m.Queue, m.ID}]:
+			have[LostLeases]++
+		case m.Status == "ok" && m.Via != m.Node:
+			have[Elsewhere]++
+		}
+	}
+	for _, b := range j.faults.all {
+		h := b.hits[0]
+		cut := func(r *run) bool { return r.Worker == h.Target && r.PID == h.PID && r.ended == 0 }
+		if h.Signal == "KILL" && slices.ContainsFunc(j.runs.all, cut) {
+			have[WorkerKills]++
+		}
+	}
+}
