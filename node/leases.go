@@ -13,23 +13,27 @@ import (
 
 var errNotJoined = fmt.Errorf("%w: this node has no session there at the moment", queue.ErrUnreachable)
 
-// leaseCalls is how many calls for pull workers go to Redis at a time. Fetchers need the other
-// connections.
-const leaseCalls = 4
+// So many calls for pull workers go to Redis at a time. Fetchers need the other connections.
+// Heartbeats have their own limit: behind a backlog of results they would come too late.
+const (
+	leaseCalls = 16
+	leaseBeats = 8
+)
 
 // leaseService answers the calls of pull workers. It implements pull.Service. Only Lease needs a
 // session: heartbeats and results go straight to Redis, whichever node leased the job.
 type leaseService struct {
 	node    *Node
 	calls   chan struct{}
+	beats   chan struct{}
 	answers answerCache
 }
 
-// call runs f with a time-out as soon as a connection is free.
-func (l *leaseService) call(ctx context.Context, f func(context.Context, *store.Store) error) error {
+// call runs f with a time-out as soon as limit has room.
+func (l *leaseService) call(ctx context.Context, limit chan struct{}, f func(context.Context, *store.Store) error) error {
 	select {
-	case l.calls <- struct{}{}:
-		defer func() { <-l.calls }()
+	case limit <- struct{}{}:
+		defer func() { <-limit }()
 	case <-time.After(callTimeout):
 		return fmt.Errorf("%w: earlier calls have no answer yet", queue.ErrUnreachable)
 	}
@@ -82,7 +86,7 @@ func (l *leaseService) Heartbeat(ctx context.Context, beats []pull.Heartbeat) ([
 		places[b.Queue] = append(places[b.Queue], i)
 		reports[b.Queue] = append(reports[b.Queue], store.Report{ID: b.ID, Token: b.Token, Progress: b.Progress, Log: b.Log})
 	}
-	return acks, l.call(ctx, func(ctx context.Context, s *store.Store) error {
+	return acks, l.call(ctx, l.beats, func(ctx context.Context, s *store.Store) error {
 		for name, at := range places {
 			some, err := s.Report(ctx, name, reports[name])
 			if err != nil {
@@ -107,7 +111,7 @@ func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]sto
 		}
 	}
 	for _, some := range byQueue {
-		if err := l.call(ctx, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) }); err != nil {
+		if err := l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) }); err != nil {
 			return nil, err
 		}
 	}

@@ -71,7 +71,7 @@ func New(c Config) (*Node, error) {
 		first: newSessionID(c.Name), meta: cluster.Meta{Version: c.Version, RedisOK: true},
 	}
 	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
-	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls)}
+	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls), beats: make(chan struct{}, leaseBeats)}
 	n.appChanged = make(chan struct{}, 1)
 	n.metrics = newMetrics(n)
 	return n, nil

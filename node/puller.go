@@ -172,7 +172,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 	for wait := r.Silence; sleep(a, wait); {
 		var age time.Duration
 		var reported bool
-		err := node.leases.call(a, func(ctx context.Context, s *store.Store) (err error) {
+		err := node.leases.call(a, node.leases.calls, func(ctx context.Context, s *store.Store) (err error) {
 			if age, reported, err = s.SinceReport(ctx, c.Queue, c.ID, c.Token()); err == nil && !reported {
 				err = p.dropSettled(ctx, []*attempt{a})
 			}

@@ -46,7 +46,11 @@ func connectRedis(c Config, log zerolog.Logger, limiter *logLimiter) (r *redisCo
 	// An idle connection that broke is replaced without an error. Only the new connection tells
 	// that Redis may have come back without its last writes.
 	r.controlClient.AddHook(hook{dialed: func(net.Conn) { r.dials.Add(1) }})
-	client, data, err := r.connect(min(len(c.Queues), maxConnections)+8, callTimeout)
+	size := min(len(c.Queues), maxConnections) + 8
+	if c.HTTPTokens != "" || c.HTTPOpen {
+		size += leaseCalls + leaseBeats
+	}
+	client, data, err := r.connect(size, callTimeout)
 	if err != nil {
 		return nil, err
 	}
