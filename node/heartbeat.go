@@ -112,10 +112,13 @@ func (s *session) sendHeartbeat() error {
 	sent := time.Now() // before the call: a slow reply must not extend the lease
 	reply, err := s.node.redis.control.Store().Heartbeat(ctx, b)
 	s.node.redis.guard.observe(err)
+	took := time.Since(sent)
+	if err != nil || took > redisSilent {
+		s.pulls.outage.Store(int64(time.Since(s.born)))
+	}
 	if err != nil {
 		return err
 	}
-	took := time.Since(sent)
 	s.node.redis.answered("heartbeat")
 	s.lease.extend(sent)
 	s.checkReconnected()

@@ -18,6 +18,7 @@ import (
 const (
 	pullWait      = 2 * time.Second // for a wake token; shorter than callTimeout
 	announceEvery = time.Minute
+	retireAfter   = 15 * time.Minute // without a poll or a lease
 )
 
 // errSettled ends the attempt of a leased job whose claim is gone: some node has settled it.
@@ -26,7 +27,8 @@ var errSettled = errors.New("the job was settled")
 // pulls is the part of a session that serves pull workers.
 type pulls struct {
 	board  pull.Board
-	leases sync.Map // pull.Lease -> *attempt
+	leases sync.Map     // pull.Lease -> *attempt
+	outage atomic.Int64 // when a heartbeat last failed, since the start of the session
 
 	mu    sync.Mutex                 // held while a queue is added, and while the phase changes
 	start func(*puller, bool)        // runs a puller, and its fetcher if that is new
@@ -41,7 +43,8 @@ type puller struct {
 	polls   *pull.Queue
 	changed chan struct{} // one slot
 	leased  atomic.Int64
-	wasLast bool // the last request was for polls; only the fetcher's loop uses it
+	usedAt  time.Time // of the last poll; under pulls.mu
+	wasLast bool      // the last request was for polls; only the fetcher's loop uses it
 }
 
 // allFetchers returns the fetchers of the node's own queues and those for pull workers.
@@ -52,7 +55,21 @@ func (s *session) allFetchers() []*fetcher {
 	return s.fetchers
 }
 
-// pullerOf returns the puller of a queue. It starts with the first poll, and ends with the session.
+// acceptPolls lets pullerOf start loops and fetchers like those of the session.
+func (s *session) acceptPolls(loops, hard context.Context, looping, fetching *sync.WaitGroup) {
+	s.pulls.start = func(p *puller, isNew bool) {
+		if !isNew {
+			looping.Go(func() { p.watch(loops, nil) })
+			return
+		}
+		own, retire := context.WithCancel(hard)
+		fetching.Go(func() { p.run(own) })
+		looping.Go(func() { p.watch(loops, retire) })
+	}
+	close(s.pulls.open)
+}
+
+// pullerOf returns the puller of a queue. It starts with the first poll.
 func (s *session) pullerOf(name string) (*puller, error) {
 	s.pulls.mu.Lock()
 	defer s.pulls.mu.Unlock()
@@ -77,7 +94,21 @@ func (s *session) pullerOf(name string) (*puller, error) {
 		all[at].puller.Store(p)
 		s.pulls.start(p, isNew)
 	}
-	return all[at].puller.Load(), nil
+	p := all[at].puller.Load()
+	p.usedAt = time.Now()
+	return p, nil
+}
+
+// retire removes the fetcher of a queue that only pull workers have used, unless it has work left.
+func (p *puller) retire(now time.Time) bool {
+	s := p.session
+	s.pulls.mu.Lock()
+	defer s.pulls.mu.Unlock()
+	if p.hasHandlers() || now.Sub(p.usedAt) < retireAfter || p.failing.Load() || p.jobs.attempts.len()+p.jobs.pending() > 0 {
+		return false
+	}
+	s.pulls.all.Store(new(slices.DeleteFunc(slices.Clone(s.allFetchers()), func(f *fetcher) bool { return f == p.fetcher })))
+	return true
 }
 
 // pulled lists by queue the kinds that pull workers ask for, and counts their jobs.
@@ -178,9 +209,11 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 			}
 			return err
 		})
-		switch {
+		switch back := time.Since(p.session.born) - time.Duration(p.session.pulls.outage.Load()); {
 		case err != nil || a.cause() != nil: // without Redis the worker cannot send a heartbeat
 			wait = r.Silence
+		case back < r.Silence:
+			wait = r.Silence - back
 		case reported && age < r.Silence:
 			wait = r.Silence - max(age, 0)
 		default:
@@ -214,24 +247,41 @@ func (p *puller) dropSettled(ctx context.Context, attempts []*attempt) error {
 	return nil
 }
 
-// watch waits for the queue's wake token while polls are open, with one connection for all of
-// them. It also announces their kinds, and looks for settled jobs once a second.
-func (p *puller) watch(ctx context.Context) {
-	redis := p.session.node.redis
-	w, err := redis.waiter()
-	for ; err != nil; w, err = redis.waiter() { // it reads the file with the password
-		if redis.warn("wait for jobs of pull workers", err); !sleep(ctx, time.Second) {
+// watch holds a connection while workers use the queue. It returns when ctx ends, or when it has
+// retired the queue and stopped its fetcher.
+func (p *puller) watch(ctx context.Context, stopFetcher func()) {
+	for {
+		select {
+		case <-ctx.Done():
 			return
+		case now := <-time.After(retireAfter):
+			if p.retire(now) {
+				stopFetcher()
+				return
+			}
+		case <-p.changed:
+			if w, err := p.session.node.redis.waiter(); err != nil { // it reads the file with the password
+				p.session.node.redis.warn("wait for jobs of pull workers", err)
+			} else {
+				p.serve(ctx, w)
+			}
 		}
 	}
+}
+
+// serve waits for the queue's wake token while polls are open. It also announces their kinds, and
+// looks for settled jobs once a second.
+func (p *puller) serve(ctx context.Context, w *waiter) {
 	defer w.close()
 	defer context.AfterFunc(ctx, w.close)()
 	var announced []string
-	var announcedAt, checkedAt time.Time
-	for ctx.Err() == nil {
-		if kinds := p.kinds(); len(kinds) > 0 && (!slices.Equal(kinds, announced) || time.Since(announcedAt) > announceEvery) {
-			announced, announcedAt = kinds, time.Now()
-			_ = w.Store().MarkPulled(ctx, p.queue, kinds) // without it, nodes only postpone such jobs
+	var announceAt, checkedAt time.Time
+	for kinds := p.kinds(); len(kinds) > 0 && ctx.Err() == nil; kinds = p.kinds() {
+		if !slices.Equal(kinds, announced) || time.Now().After(announceAt) {
+			announced, announceAt = kinds, time.Now().Add(announceEvery)
+			if w.Store().MarkPulled(ctx, p.queue, kinds) != nil {
+				announceAt = time.Now().Add(time.Second)
+			}
 		}
 		if time.Since(checkedAt) >= time.Second {
 			checkedAt = time.Now()

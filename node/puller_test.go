@@ -231,3 +231,40 @@ func TestPullManyWorkersGetEachJobOnce(t *testing.T) {
 	}
 	eventually(t, patience, "all are completed", func() bool { return h.queue("q0").Totals.Completed+h.queue("q1").Totals.Completed == 120 })
 }
+
+func TestPullAnOutageOfRedisIsNoSilenceOfTheWorker(t *testing.T) {
+	t.Parallel()
+	h, server := newOwnTestCluster(t)
+	n := h.gateway("a")
+	id := h.enqueue("thumb", "1", queue.JobOptions{MaxAttempts: 1})
+	const silence = 4 * time.Second
+	began := time.Now()
+	n.lease(t, func(r *pull.Request) { r.Silence = silence })
+	server.Pause()
+	inTime := time.Since(began) < silence
+	eventually(t, patience, "a heartbeat fails", func() bool { return n.session.Load().pulls.outage.Load() > 0 })
+	failed := n.session.Load().born.Add(time.Duration(n.session.Load().pulls.outage.Load()))
+	server.Resume()
+	eventually(t, patience, "the worker is given up", func() bool { return h.job(id).State == queue.Dead })
+	if after := time.Since(failed); inTime && after < silence {
+		t.Errorf("the worker was given up %v after the outage, want %v", after, silence)
+	}
+}
+
+func TestPullAQueueIsRetiredOnlyWithoutWork(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	h.enqueue("thumb", "1")
+	c, s, later := n.lease(t, nil)[0], n.session.Load(), time.Now().Add(time.Hour)
+	p := s.allFetchers()[0].puller.Load()
+	if p.retire(later) {
+		t.Fatal("it was retired with a lease")
+	}
+	n.settle(t, c, nil)
+	eventually(t, patience, "it is retired", func() bool { return !p.retire(time.Now()) && p.retire(later) })
+	if len(s.allFetchers()) > 0 {
+		t.Error("its fetcher still counts")
+	}
+	s.pulls.all.Store(&[]*fetcher{p.fetcher}) // only watch stops its loop, so the drain must
+}

@@ -199,13 +199,7 @@ func (s *session) run(ctx, life context.Context) error {
 		looping.Go(func() { l.start(loops, l.name == s.node.cfg.Stuck) })
 	}
 	looping.Go(func() { s.reportLoop(loops) })
-	s.pulls.start = func(p *puller, isNew bool) {
-		looping.Go(func() { p.watch(loops) })
-		if isNew {
-			fetching.Go(func() { p.run(hard) })
-		}
-	}
-	close(s.pulls.open)
+	s.acceptPolls(loops, hard, &looping, &fetching)
 	sweeping, stopSweeper := context.WithCancel(hard)
 	swept := make(chan struct{})
 	go func() {

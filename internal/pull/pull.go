@@ -29,7 +29,7 @@ var (
 	ErrDraining      = errors.New("this node drains and leases no jobs: ask another node")
 	ErrInterrupted   = errors.New("this node stopped leasing jobs while the poll was open")
 	ErrTooManyPolls  = fmt.Errorf("this node has %d open polls: ask another node", MaxPolls)
-	ErrTooManyQueues = fmt.Errorf("workers have asked this node for %d queues since its start: ask another node", MaxQueues)
+	ErrTooManyQueues = fmt.Errorf("workers have asked this node for %d queues in the last 15 minutes: ask another node", MaxQueues)
 )
 
 // Service is what a node does for pull workers. Heartbeat and Settle answer for each entry.

@@ -16,7 +16,7 @@ type JobHead struct {
 	Kind        string      `json:"kind"`
 	Queue       string      `json:"queue"`
 	State       queue.State `json:"state"`
-	Attempts    int         `json:"attempts"`
+	Attempts    int         `json:"attempts" doc:"Attempts that failed. The one that completes the job does not count."`
 	Failures    int         `json:"failures"`
 	Stalls      int         `json:"stalls"`
 	MaxAttempts int         `json:"max_attempts"`

@@ -196,6 +196,11 @@ func enqueueMany(c *call) error {
 		if s.budget <= 0 {
 			chunk.Err = tooLarge.errorf("a line is %v", input.ErrLongLine)
 		}
+		if err := c.identify(); err != nil { // the token may have been revoked
+			return s.end(err)
+		} else if err := c.checkRole(); err != nil {
+			return s.end(err)
+		}
 		if err := cmp.Or(s.store(chunk.Items), chunk.Err); err != nil {
 			return s.end(err)
 		}

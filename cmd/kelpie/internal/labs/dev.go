@@ -256,7 +256,7 @@ func (g devGuide) print(w io.Writer) error {
 	}
 	if g.api != "" {
 		fmt.Fprintf(&b, "\nOr use the HTTP API, which %s/docs describes:\n\n", g.api)
-		fmt.Fprintf(&b, `  curl %s/v1/queues/%s/jobs -H 'Content-Type: application/json' -d '{"kind":"echo","payload":"by HTTP"}'`+"\n", g.api, g.served)
+		fmt.Fprintf(&b, `  curl %s/v1/queues/%s/jobs -H 'Content-Type: application/json' -d '{"kind":"echo","payload":"by HTTP","await":true}'`+"\n", g.api, g.served)
 		fmt.Fprintf(&b, "  curl %s/v1/queues\n", g.api)
 	}
 	b.WriteString("\nCtrl-C ends it. The log follows on stderr.\n")
