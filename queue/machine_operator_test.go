@@ -60,7 +60,7 @@ func (a *machine) hold(t *rapid.T) {
 	if paused+most == "" {
 		t.Skip("nothing is asked for")
 	}
-	m := &command{script: store.PauseScript, args: []any{paused, most}}
+	m := &command{script: store.PauseScript, args: []any{paused, most, ""}}
 	_, _ = a.s.c.sender(q).do(a.s.ctx, m)
 	a.asked(t, "pause", func(client string, turn, age int64) (string, string) {
 		return a.m.hold(client, turn, age, paused, most)

@@ -71,12 +71,12 @@ func (c *Client) setPause(ctx context.Context, op, queue, paused, most string) e
 	}
 	err := c.requireQueue(ctx, queue)
 	if err == nil {
-		_, err = c.sender(queue).do(ctx, &command{script: store.PauseScript, args: []any{paused, most}})
+		_, err = c.sender(queue).do(ctx, &command{script: store.PauseScript, args: []any{paused, most, store.Actor(ctx)}})
 	}
 	return store.Wrap(op, queue, "", err)
 }
 
-// RemoveQueue deletes an empty queue with its pause and limit. Its counters are deleted
+// RemoveQueue deletes an empty queue with its pause, limit and history. Its counters are deleted
 // an hour later. A job that is enqueued at the same time or later is not lost: it creates
 // the queue again, without pause and limit.
 //
@@ -127,8 +127,12 @@ func (c *Client) retire(ctx context.Context, queue string) error {
 		return err
 	}
 	retired, err := c.store.Redis.HExists(ctx, c.store.Keys.Of(queue, "meta"), "retired").Result()
-	if err != nil || retired {
+	if err != nil {
 		return err
+	}
+	if retired {
+		c.store.Redis.Unlink(ctx, c.store.Keys.Of(queue, "rates"), c.store.Keys.Of(queue, "worked")) // after an error they expire
+		return nil
 	}
 	if err := c.store.Register(ctx, queue); err != nil {
 		return err
@@ -175,7 +179,7 @@ func (c *Client) requireQueue(ctx context.Context, queue string) error {
 
 // sized are the keys of a queue that may become large.
 var sized = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "active", "senders", "dead", "completed", "cancelled", "meta", "minutes",
-	"results", "progress", "lines"}
+	"results", "progress", "lines", "rates"}
 
 // usageSamples is how many entries of a key Redis looks at to estimate its size.
 const usageSamples = 50
@@ -251,7 +255,7 @@ func (c *Client) Kinds(ctx context.Context, queue string) ([]KindInfo, error) {
 
 type (
 	// QueueInfo is a queue at one moment: Name, the number of jobs in each state, Paused,
-	// Limit, OldestWaiting, NextDue, Totals and LastMinute.
+	// Limit, OldestWaiting, NextDue, Totals, LastMinute, PausedAt and PausedBy.
 	QueueInfo = store.QueueInfo
 
 	// Totals count what happened in a queue. They only rise, as long as Redis keeps its data.

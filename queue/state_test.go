@@ -137,7 +137,7 @@ func readState(ctx context.Context, s *space) (map[string]string, error) {
 		out["meta"] += " " + f + " " + cmp.Or(meta[f], "0")
 	}
 	out["meta"] = strings.TrimSpace(out["meta"])
-	out["held"] = fmt.Sprint(meta["paused"] == "1", " ", cmp.Or(meta["limit"], "0"))
+	out["held"] = fmt.Sprint(meta["paused"] != "", " ", cmp.Or(meta["limit"], "0"))
 	return out, nil
 }
 

@@ -73,9 +73,9 @@ func (s *Sweeper) checkSilence(ctx context.Context, session string, now time.Tim
 	switch {
 	case !ok || silent < s.o.Silence:
 	case silent >= s.o.Lease:
-		s.markDead(ctx, session, beat, silent, "silent for a whole lease")
+		s.markDead(ctx, session, beat, silent, store.DeathLease)
 	case s.askWitness(ctx, session):
-		s.markDead(ctx, session, beat, silent, "silent, and a witness")
+		s.markDead(ctx, session, beat, silent, store.DeathWitnessed)
 	}
 }
 
@@ -103,6 +103,9 @@ func (s *Sweeper) markDead(ctx context.Context, session string, beat int64, sile
 	}
 	if s.o.Held() == session { // its lock was deleted too
 		s.o.Lock.Nudge()
+	}
+	if result == store.Done {
+		s.logHistoryError(ctx, s.o.Space.Store().NoteDeath(ctx, session, beat, why, store.NodeName(s.o.Session)))
 	}
 }
 

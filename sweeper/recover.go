@@ -114,6 +114,9 @@ func (t *term) recoverSession(ctx context.Context, session string, queues []stri
 	if failed = append(failed, more...); len(failed) > 0 {
 		backlog.addFailed(backlogItem{session, failed}, time.Now())
 	}
+	if len(failed) == 0 || sum.Jobs() > 0 {
+		t.noteRecovery(ctx, session, sum)
+	}
 	backlog.add(session, slices.DeleteFunc(slices.Clone(queues), func(q string) bool { return slices.Contains(known, q) }))
 }
 
@@ -129,6 +132,7 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 		sum, more := t.moveJobs(ctx, one.session, held, store.JobRef{})
 		if sum.Jobs() > 0 {
 			t.logRecovered(one.session, sum)
+			t.noteRecovery(ctx, one.session, sum)
 		}
 		now := time.Now()
 		if failed = append(failed, more...); len(failed) > 0 {

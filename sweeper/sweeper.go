@@ -131,6 +131,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 	loops.Go(func() { t.recover(ctx) })
 	loops.Go(func() { t.audit(ctx) })
 	loops.Go(func() { t.fire(ctx) })
+	loops.Go(func() { t.fold(ctx) })
 	loops.Wait()
 }
 

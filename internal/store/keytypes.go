@@ -27,7 +27,8 @@ func (*KeyError) RedisError() {}
 // keyTypes are the types of all keys, by the last part of their names. The headers of
 // the scripts have most of them.
 var keyTypes = sync.OnceValue(func() map[string]string {
-	types := map[string]string{"epoch": "string", "queues": "set", "gossip": "string", "apps": "hash"}
+	types := map[string]string{"epoch": "string", "queues": "set", "gossip": "string", "apps": "hash",
+		"rates": "string", "worked": "zset", "acts": "list", "deaths": "list", "silenced": "hash"}
 	for _, s := range AllScripts() {
 		for i, key := range s.Keys {
 			types[key] = strings.ToLower(s.types[i])

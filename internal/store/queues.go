@@ -27,6 +27,8 @@ type QueueInfo struct {
 	NextDue                                              time.Duration // until the first delayed job is due, negative if overdue; 0 without any
 	Totals                                               Totals
 	LastMinute                                           Flow
+	PausedAt                                             time.Time // zero if an older release paused it
+	PausedBy                                             string    // as in the audit log; "" if a Go program or an older release paused it
 }
 
 // Flow is how many jobs came into a queue and left it within some time.
@@ -152,6 +154,7 @@ func (n queueCounts) info(name string) QueueInfo {
 			Orphans: get("orphans"), Strays: get("strays"), Claimed: get("claimed"), Removed: get("removed"), Expired: get("expired"),
 		},
 	}
+	q.PausedAt, q.PausedBy = ParsePause(m["paused"])
 	if r, err := ParseReply("oldest", n.oldest.Val()); err == nil {
 		if r.Str(2) != "" {
 			q.OldestWaiting = max(time.Duration(r.Int(1)-r.Int(2))*time.Millisecond, 0)

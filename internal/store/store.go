@@ -48,11 +48,11 @@ type Keys struct{ Prefix string }
 
 // Of returns a key of a queue. what is jobs, tries, waiting, fifo, gaps, delayed, active,
 // holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, unique, fired,
-// results, progress, lines, ends or log.
+// results, progress, lines, ends, rates, worked or log.
 func (k Keys) Of(queue, what string) string { return k.Prefix + ":{" + queue + "}:" + what }
 
 // Shared returns a key of the whole namespace. what is sessions, condemned, lost, nodes,
-// sweeper, epoch, queues, format, gossip, meta, schedules, apps or log.
+// sweeper, epoch, queues, format, gossip, meta, schedules, apps, rates, acts, deaths, silenced or log.
 func (k Keys) Shared(what string) string { return k.Of(SharedName, what) }
 
 // List returns keys in the order that a script names them in its header.
@@ -181,7 +181,7 @@ func (c *Store) Now(ctx context.Context) (time.Time, error) {
 const FormatVersion = "1"
 
 // MinorFormat is the newest minor version that this program writes. ARCHITECTURE.md lists them.
-const MinorFormat = 2
+const MinorFormat = 3
 
 // CheckFormat returns ErrFormat if another major version wrote the data, which this program
 // must then leave unchanged. A client calls it before its first command to a queue, after each

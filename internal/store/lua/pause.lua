@@ -1,7 +1,7 @@
 -- pause: a queue hands out no jobs, or again; or at most so many at a time
 -- KEYS  1 waiting ZSET  2 fifo LIST  3 active HASH  4 senders HASH  5 meta HASH  6 wake LIST  7 log LIST
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 paused (1 or 0, '' as it is)  5 most (active at a time, 0 for no
---       limit, '' as it is)
+--       limit, '' as it is)  6 who (the field paused keeps the time and the name of the first pause)
 -- REPLY OK ms outcome (O) | STALE ms | OLD ms
 -- AGAIN the outcome of the first time, and what was set since stays
 -- WHY   A claim is one step of Redis and reads both fields there, so one that comes after this step obeys it. The limit is
@@ -13,7 +13,7 @@ local m, running = call('HMGET', meta, 'paused', 'limit', 'log'), call('HLEN', a
 call('ZCARD', waiting) call('LLEN', fifo) call('LLEN', wake)
 local entry, paused, limit = opened(log, m[3]), m[1], m[2]
 if ARGV[4] ~= '' then
-  paused = ARGV[4] == '1' and '1'
+  paused = ARGV[4] == '1' and (paused or int(ms) .. ' ' .. ARGV[6])
   if entry then note(entry, paused and 'pause' or 'resume') end
 end
 if ARGV[5] ~= '' then

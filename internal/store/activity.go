@@ -1,0 +1,113 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Activity collects in memory what a node sees of one kind in one queue, until SendActivity
+// takes it. All times are those of the queue's Redis. It is safe for concurrent use.
+type Activity struct {
+	Queue, Kind string
+
+	waits       [len(WaitBounds)]atomic.Int64
+	started     atomic.Int64 // the minute of the last start
+	first, last atomic.Int64 // completions (ms) since the last death; 0: none
+	died        atomic.Bool
+}
+
+// Started counts the first attempt of a job.
+func (a *Activity) Started(at time.Time, waited time.Duration) {
+	i := 0
+	for i < len(WaitBounds)-1 && waited > WaitBounds[i] {
+		i++
+	}
+	if minute := minuteOf(at.UnixMilli()); a.started.Load() != minute {
+		a.started.Store(minute)
+	}
+	a.waits[i].Add(1)
+}
+
+// Completed notes that a job has completed.
+func (a *Activity) Completed(at time.Time) {
+	if ms := at.UnixMilli(); a.last.Load() < ms {
+		a.first.CompareAndSwap(0, ms)
+		a.last.Store(ms)
+	}
+}
+
+// Died notes that a job is dead.
+func (a *Activity) Died() {
+	a.first.Store(0)
+	a.died.Store(true)
+}
+
+// workedKept is how long the key worked outlives the last completion in its queue.
+const workedKept = 24 * time.Hour
+
+// SendActivity moves what was collected to Redis. It makes no call if nothing has happened.
+// After an error the numbers are lost: a repeat could count them twice.
+func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
+	pipe := c.Redis.Pipeline()
+	for n, a := range all {
+		for i := range a.waits {
+			if jobs := a.waits[i].Swap(0); jobs > 0 {
+				pipe.HIncrBy(ctx, c.Keys.Of(a.Queue, "minutes"), fmt.Sprint(a.started.Load(), " ", waitNames[i]), jobs)
+			}
+		}
+		worked := c.Keys.Of(a.Queue, "worked")
+		if a.died.Swap(false) {
+			pipe.ZRem(ctx, worked, "first "+a.Kind)
+		}
+		if last := a.last.Swap(0); last > 0 {
+			if first := a.first.Swap(0); first > 0 {
+				pipe.ZAddLT(ctx, worked, redis.Z{Score: float64(first), Member: "first " + a.Kind})
+			}
+			pipe.ZAddGT(ctx, worked, redis.Z{Score: float64(last), Member: "last " + a.Kind})
+			pipe.Expire(ctx, worked, workedKept)
+		}
+		if pipe.Len() >= queuesAtOnce || n == len(all)-1 {
+			if err := PipelineError(pipe.Exec(ctx)); err != nil {
+				return Wrap("send activity", "", "", err)
+			}
+		}
+	}
+	return nil
+}
+
+// Worked says when jobs of a kind have completed. Nodes report it every 10 s.
+type Worked struct {
+	First time.Time // the first completion after the last death that a node has reported
+	Last  time.Time
+}
+
+// Since returns since when a kind works again whose last job died at the given time. It
+// returns false if no job has completed after that.
+func (w Worked) Since(died time.Time) (time.Time, bool) {
+	if w.First.After(died) {
+		return w.First, true
+	}
+	return w.Last, w.Last.After(died)
+}
+
+// Worked returns the completions of a queue by kind, with one command.
+func (c *Store) Worked(ctx context.Context, queue string) (map[string]Worked, error) {
+	list, err := c.Redis.ZRangeWithScores(ctx, c.Keys.Of(queue, "worked"), -2000, -1).Result()
+	out := map[string]Worked{}
+	for _, z := range list {
+		which, kind, _ := strings.Cut(fmt.Sprint(z.Member), " ")
+		w, at := out[kind], time.UnixMilli(int64(z.Score)).UTC()
+		if which == "first" {
+			w.First = at
+		} else {
+			w.Last = at
+		}
+		out[kind] = w
+	}
+	return out, Wrap("read completions", queue, "", err)
+}

@@ -1,0 +1,249 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Scripts count jobs in the hash minutes of their queue. The sweeper folds these counters into
+// the string rates, and the sums of all queues into the shared rates.
+//
+// A fold needs no script and no epoch. rates has the counters of its last 60 minutes, and a fold
+// adds only what minutes has beyond them. So a repeated fold adds nothing, and counts that come
+// late are still added. A fold reads minutes before rates, and deletes counters only after it has
+// written all rates. So each value that it writes is complete up to its time. If a former sweeper
+// overwrites a newer value, the next fold adds the missing minutes again.
+
+// slot has the fields of Counts in their order, or the buckets of Waits.
+type slot [8]int64
+
+// ring is the shape of a series: so many slots of step minutes each.
+type ring struct{ step, slots int64 }
+
+// first returns the number of the oldest slot of a ring that ends before the minute until.
+func (r ring) first(until int64) int64 { return (until-1)/r.step - r.slots + 1 }
+
+const (
+	hourRing = iota
+	dayRing
+	weekRing
+	waitRing
+)
+
+var rings = [...]ring{hourRing: {1, 60}, dayRing: {15, 96}, weekRing: {60, 168}, waitRing: {1, 60}}
+
+const (
+	ratesKept    = 7 * 24 * time.Hour
+	minutesKept  = 60 // in the hash minutes
+	waitsKept    = 5  // minutes, for the wait buckets there
+	fieldsAtOnce = 500
+	foldTimeout  = 10 * time.Minute
+)
+
+// rates is a value of the key rates. Minutes and slots are numbered from 1970.
+type rates struct {
+	until int64 // the first minute that is not folded
+	slots [len(rings)]map[int64]slot
+}
+
+func newRates() *rates {
+	r := &rates{}
+	for i := range r.slots {
+		r.slots[i] = map[int64]slot{}
+	}
+	return r
+}
+
+// encode returns until, and for each slot of each ring a byte with a bit for each counter
+// that is not zero, followed by these counters. All numbers are varints.
+func (r *rates) encode() (b []byte, empty bool) {
+	b, empty = binary.AppendUvarint(nil, uint64(r.until)), true
+	for ring, shape := range rings {
+		for i := range shape.slots {
+			mask := len(b)
+			b = append(b, 0)
+			for bit, n := range r.slots[ring][shape.first(r.until)+i] {
+				if n > 0 {
+					b[mask] |= 1 << bit
+					b, empty = binary.AppendUvarint(b, uint64(n)), false
+				}
+			}
+		}
+	}
+	return b, empty
+}
+
+// parseRates undoes encode. A damaged value counts as empty.
+func parseRates(value string) *rates {
+	r, in := newRates(), strings.NewReader(value)
+	until, err := binary.ReadUvarint(in)
+	if err != nil || until > 1<<31 {
+		return r
+	}
+	r.until = int64(until)
+	for ring, shape := range rings {
+		for i := range shape.slots {
+			mask, err := in.ReadByte()
+			for bit := 0; mask>>bit != 0 && err == nil; bit++ {
+				if mask>>bit&1 == 1 {
+					var n uint64
+					n, err = binary.ReadUvarint(in)
+					r.add(ring, shape.first(r.until)+i, bit, int64(n))
+				}
+			}
+			if err != nil {
+				return newRates()
+			}
+		}
+	}
+	return r
+}
+
+func (r *rates) add(ring int, number int64, counter int, n int64) {
+	s := r.slots[ring][number]
+	s[counter] += n
+	r.slots[ring][number] = s
+}
+
+// counterNames are those in minutes, in the order of slot.
+var (
+	counterNames = []string{"enqueued", "completed", "failed", "retried", "dead", "stalled", "promoted", "cancelled"}
+	waitNames    = []string{"w0", "w1", "w2", "w3", "w4", "w5", "w6", "w7"}
+)
+
+// count adds a field of minutes.
+func (r *rates) count(minute int64, name string, n int64) {
+	if name == "expired" {
+		name = "cancelled"
+	}
+	if i := slices.Index(counterNames, name); i >= 0 {
+		r.add(hourRing, minute, i, n)
+	} else if i := slices.Index(waitNames, name); i >= 0 {
+		r.add(waitRing, minute, i, n)
+	}
+}
+
+// fold adds what the minutes of counted have beyond those of r.
+func (r *rates) fold(counted *rates, until int64) (changed bool) {
+	if r.until > until+minutesKept { // the clock of Redis was set back
+		r.until, changed = until, true
+	}
+	for _, ring := range []int{hourRing, waitRing} {
+		for minute, s := range counted.slots[ring] {
+			if minute < rings[ring].first(r.until) || minute >= until {
+				continue
+			}
+			for i, had := range r.slots[ring][minute] {
+				if more := s[i] - had; more > 0 {
+					changed = true
+					r.add(ring, minute, i, more)
+					if ring == hourRing {
+						r.add(dayRing, minute/rings[dayRing].step, i, more)
+						r.add(weekRing, minute/rings[weekRing].step, i, more)
+					}
+				}
+			}
+		}
+	}
+	r.until = max(r.until, until)
+	return changed
+}
+
+// Fold adds the minutes that ended before now to the histories, and deletes counters that are
+// older than an hour. queues must be all queues. One that was idle for an hour costs one HLEN.
+// A queue with a key of the wrong type is left out and named in the error.
+func (c *Store) Fold(ctx context.Context, queues []string, now time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, foldTimeout)
+	defer cancel()
+	until, sum, old := minuteOf(now.UnixMilli()), newRates(), map[string][]string{}
+	var broken error
+	for _, q := range c.withMinutes(ctx, queues) {
+		fields, err := c.foldQueue(ctx, q, until, sum)
+		switch err = Wrap("fold", q, "", err); {
+		case err == nil:
+			old[q] = fields
+		case errors.Is(err, ErrWrongType):
+			broken = cmp.Or(broken, err)
+		default:
+			return err
+		}
+	}
+	if err := c.foldInto(ctx, SharedName, sum, until); err != nil {
+		return Wrap("fold", "", "", err)
+	}
+	for q, fields := range old {
+		for some := range slices.Chunk(fields, fieldsAtOnce) {
+			if err := c.Redis.HDel(ctx, c.Keys.Of(q, "minutes"), some...).Err(); err != nil {
+				return Wrap("fold", q, "", err)
+			}
+		}
+	}
+	return broken
+}
+
+// withMinutes returns the queues that have counters or cannot be read.
+func (c *Store) withMinutes(ctx context.Context, queues []string) (busy []string) {
+	for some := range slices.Chunk(queues, queuesAtOnce) {
+		pipe := c.Redis.Pipeline()
+		sizes := make([]*redis.IntCmd, len(some))
+		for i, q := range some {
+			sizes[i] = pipe.HLen(ctx, c.Keys.Of(q, "minutes"))
+		}
+		SendPipeline(ctx, pipe)
+		for i, q := range some {
+			if sizes[i].Val() > 0 || sizes[i].Err() != nil {
+				busy = append(busy, q)
+			}
+		}
+	}
+	return busy
+}
+
+// foldQueue folds the counters of a queue, adds them to sum, and returns the fields to delete.
+func (c *Store) foldQueue(ctx context.Context, queue string, until int64, sum *rates) (old []string, err error) {
+	fields := map[string]int64{} // a scan can return a field twice
+	for cursor, more := uint64(0), true; more; more = cursor != 0 {
+		var page []string
+		if page, cursor, err = c.Redis.HScan(ctx, c.Keys.Of(queue, "minutes"), cursor, "", fieldsAtOnce).Result(); err != nil {
+			return nil, err
+		}
+		for i := 0; i+1 < len(page); i += 2 {
+			fields[page[i]] = ParseInt(page[i+1])
+		}
+	}
+	counted := newRates()
+	for field, n := range fields {
+		number, name, _ := strings.Cut(field, " ")
+		minute := ParseInt(number)
+		counted.count(minute, name, n)
+		sum.count(minute, name, n)
+		if age := until - minute; age > minutesKept || age > waitsKept && slices.Contains(waitNames, name) {
+			old = append(old, field)
+		}
+	}
+	return old, c.foldInto(ctx, queue, counted, until)
+}
+
+func (c *Store) foldInto(ctx context.Context, queue string, counted *rates, until int64) error {
+	key := c.Keys.Of(queue, "rates")
+	before, err := c.Redis.Get(ctx, key).Result()
+	if err != nil && !IsNil(err) {
+		return err
+	}
+	r := parseRates(before)
+	if !r.fold(counted, until) && (queue != SharedName || before == "") {
+		return nil
+	}
+	value, empty := r.encode()
+	if empty {
+		return c.Redis.Del(ctx, key).Err()
+	}
+	return c.Redis.Set(ctx, key, value, ratesKept).Err()
+}
