@@ -180,6 +180,8 @@ func (c *call) decode(v any) error {
 	d.UseNumber() // a payload may have numbers that no float64 holds
 	if err := d.Decode(&value); err != nil {
 		return badField("body", "the body must be JSON such as %s: %v", c.route.example, err)
+	} else if value == nil {
+		return badField("body", "the body must be JSON such as %s, not null", c.route.example)
 	}
 	var result huma.ValidateResult
 	schemas, path := c.spec.Components.Schemas, huma.NewPathBuffer(nil, 0)

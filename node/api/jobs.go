@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
@@ -104,18 +103,15 @@ func noJob(id string) error {
 
 func getJob(c *call) error {
 	r, err := c.findJob()
-	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 && r.FinishedAt.IsZero() {
+	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 {
 		r, err = c.awaitEnd(r, wait)
 	}
 	if err != nil {
 		return err
 	}
 	if !c.caller.Has(access.Read) {
-		out := jobOutcome{ID: r.ID, Queue: r.Queue, State: r.State, ResultBase64: r.Result}
-		if utf8.Valid(r.Result) && json.Valid(r.Result) {
-			out.Result, out.ResultBase64 = r.Result, nil
-		}
-		return c.reply(http.StatusOK, out)
+		o := view.OutputOf(r)
+		return c.reply(http.StatusOK, jobOutcome{r.ID, r.Queue, r.State, o.Result, o.ResultBase64})
 	}
 	waits, err := c.client.WaitsFor(c.ctx, &r)
 	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown

@@ -1,0 +1,176 @@
+package api_test
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+var timed = os.Getenv("KELPIE_TEST_TIMES") == "1"
+
+func TestEnqueueKeepsPayloadsAndNamesAllFaults(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const call, payload = "POST /v1/queues/mail/jobs", "{ \"b\": 1.0,\n\"a\": \"<\\u00fc>ü\" }"
+	for _, id := range []string{"a/b?c#%", "..", "retry"} {
+		job := c.do(call, `{"kind":"a","id":"`+id+`","payload":`+payload+`}`).want(201).header.Get("Location")
+		c.do("GET "+job, "").want(200, `"payload":`+payload, `"waits_for":"node"`)
+		c.do("GET "+job+"/payload", "").want(200, payload)
+	}
+	job := c.do(call, `{"kind":"a","payload_base64":"/wA="}`).header.Get("Location")
+	c.do("GET "+job+"/payload", "").want(200, "\xff\x00")
+	c.raw(c.request(call, strings.NewReader("\xef\xbb\xbf{\"kind\":\"a\"}\r\n"))).want(201)
+	c.do(call, `{"priority":12,"delay":5,"Kind":"a"}`).want(422, "body.priority", "must be 0 to 9", "body.delay", "body.Kind", "kind is missing")
+	c.do(call, `{"kind":"webhook","payload":{}}`).want(201, `"warning"`)
+	c.do(call, `{"kind":"a","payload":"`+strings.Repeat("x", queue.DefaultMaxPayload)+`"}`).want(413, "1048576")
+	documented := slices.Sorted(maps.Keys(c.document().Components.Schemas["NewJob"].Value.Properties))
+	if !slices.Equal(documented, slices.Sorted(slices.Values(input.JobFields))) {
+		t.Errorf("the document has the fields %q, the parser %q", documented, input.JobFields)
+	}
+}
+
+func TestARepeatStoresNothing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	c, other := s.start("n1"), s.start("n2")
+	const call, job, key = "POST /v1/queues/mail/jobs", `{"kind":"a"}` + "\n", "Idempotency-Key"
+	id := c.do(call, job, key, "k").want(201).field("id")
+	if other.do(call, job, key, "k").want(200, id).header.Get("Idempotency-Replayed") != "true" {
+		t.Error("a repeat lacks Idempotency-Replayed")
+	}
+	c.as("mail").do(call, job, key, "k").want(201).without(id)
+	c.do(call, `{"kind":"a","id":"`+id+`"}`).want(409, "job-exists", `"state":"waiting"`)
+	id = c.do(call, `{"kind":"a","unique":"u"}`, key, "1").want(201).field("id")
+	c.do(call, `{"kind":"a","unique":"u"}`, key, "2").want(200, id, `"duplicate":true`)
+	c.do("POST /v1/jobs?queue=mail", job, key, "k").want(200).without("existed")
+	other.do("POST /v1/jobs?queue=mail", job+job, key, "k").want(200, `"existed":true}`+"\n"+`{"line":2`, `{"stored":2,"failed":0}`)
+	c.do("GET /v1/queues/mail", "").want(200, `"waiting":5`)
+}
+
+func TestAStreamAnswersEachLineAtOnce(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	body, w := io.Pipe()
+	defer w.Close()
+	go fmt.Fprintln(w, `{"kind":"a","id":"j"}`)
+	res := must(c.http.Do(c.request("POST /v1/jobs", body)))
+	defer res.Body.Close()
+	lines := bufio.NewScanner(res.Body)
+	next := func(want string) {
+		if lines.Scan(); lines.Text() != want {
+			t.Errorf("got %s, want %s", lines.Text(), want)
+		}
+	}
+	next(`{"line":1,"id":"j"}`)
+	fmt.Fprintln(w, `{}`)
+	next(`{"line":2,"error":"kind is missing"}`)
+	w.Close()
+	next(`{"stored":1,"failed":1}`)
+	c.do("POST /v1/jobs", "").want(200, `{"stored":0,"failed":0}`)
+	c.raw(c.request("POST /v1/jobs", strings.NewReader(`[{"kind":"a"},{"kind":"b"}]`))).want(200, `"element":2`, `"stored":2`)
+}
+
+// sendFirst is a client that reads only after it has sent the whole request.
+func (c client) sendFirst(r *http.Request) answer {
+	conn := must(net.Dial("tcp", r.URL.Host))
+	defer conn.Close()
+	check(c.t, conn.SetDeadline(time.Now().Add(4*patience)))
+	check(c.t, r.Write(conn))
+	return c.readAnswer(conn, r)
+}
+
+func (c client) readAnswer(conn net.Conn, r *http.Request) answer {
+	res, err := http.ReadResponse(bufio.NewReader(conn), r)
+	check(c.t, err)
+	return answer{c.t, r.Method + " " + r.URL.Path, res.StatusCode, res.Header, string(must(io.ReadAll(res.Body)))}
+}
+
+func TestAClientThatReadsLateLearnsWhatWasStored(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it sends 100,000 jobs")
+	}
+	t.Parallel()
+	c := siteOn(t, redistest.Dedicated(t)).start("n1")
+	send := func() answer {
+		return c.sendFirst(c.request("POST /v1/jobs?queue=mail", bytes.NewReader(bytes.Repeat(benchLine, 100_000))))
+	}
+	c.redis.Config("maxmemory", "6mb")
+	a := send()
+	a.want(200, "the rest was not read", "out of memory", fmt.Sprintf(`{"stored":%d,`, must(c.jobs.Queue(t.Context(), "mail")).Waiting))
+	c.redis.Config("maxmemory", "0")
+	send().want(200, `{"stored":100000,"failed":0}`)
+}
+
+// endless is a body without an end.
+type endless []byte
+
+func (e endless) Read(p []byte) (int, error) { return copy(p, e), nil }
+
+// It measures all allocations, so it runs alone.
+func TestOversizedBodiesAreRefusedQuickly(t *testing.T) {
+	c := newSite(t).start("n1")
+	var slowest time.Duration
+	var most uint64
+	for _, s := range c.samples() {
+		if s.body == "" || !timed && !strings.HasPrefix(s.id, "enqueue") {
+			continue
+		}
+		for _, length := range []int64{1 << 30, -1} {
+			r := c.request(s.call, endless(strings.Repeat("x", 32<<10)))
+			r.ContentLength = length
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			began, conn := time.Now(), must(net.Dial("tcp", r.URL.Host))
+			go r.Write(conn) // until the connection is closed
+			a := c.readAnswer(conn, r)
+			slowest = max(slowest, time.Since(began))
+			conn.Close()
+			runtime.ReadMemStats(&after)
+			most = max(most, after.TotalAlloc-before.TotalAlloc)
+			c.problem(a, 413, "too-large", "bytes")
+		}
+	}
+	t.Logf("a refusal took at most %v and %d bytes", slowest, most)
+	if timed && (slowest > 100*time.Millisecond || most > 10e6) { // the race detector allocates more
+		t.Error("want at most 100 ms and 10 MB")
+	}
+}
+
+var (
+	benchPayload = fmt.Appendf(nil, `{"to":"customer@example.org","text":"%0161d"}`, 0) // 200 bytes
+	benchLine    = fmt.Appendf(nil, `{"kind":"mail.send","payload":%s}`+"\n", benchPayload)
+)
+
+// BenchmarkBatches enqueues batches of 100 jobs, in turns over one HTTP connection and with
+// EnqueueMany. The ratio should be 0.5 or more. Use -benchtime 1000x.
+func BenchmarkBatches(b *testing.B) {
+	c := siteOn(b, redistest.Dedicated(b)).start("n1")
+	body := bytes.Repeat(benchLine, 100)
+	requests := slices.Repeat([]queue.Request{{Kind: "mail.send", Payload: benchPayload, JobOptions: queue.JobOptions{Queue: "direct"}}}, 100)
+	callers := []client{c, c.as("mail"), c.as("enqueue")} // one token would reach its limit on a fast machine
+	var overHTTP, direct time.Duration
+	for i := 0; b.Loop(); i++ {
+		began := time.Now()
+		c.raw(callers[i%3].request("POST /v1/jobs?queue=mail", bytes.NewReader(body))).want(200, `{"stored":100,`)
+		between := time.Now()
+		check(b, c.jobs.EnqueueMany(b.Context(), requests)[99].Err)
+		overHTTP, direct = overHTTP+between.Sub(began), direct+time.Since(between)
+	}
+	b.ReportMetric(100*float64(b.N)/overHTTP.Seconds(), "http-jobs/s")
+	b.ReportMetric(100*float64(b.N)/direct.Seconds(), "go-jobs/s")
+	b.ReportMetric(direct.Seconds()/overHTTP.Seconds(), "ratio")
+}
