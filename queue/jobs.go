@@ -69,7 +69,7 @@ func (c *Client) pages(ctx context.Context, queue string, s State, spans []span,
 	}
 	return func(yield func(idPage, error) bool) {
 		for _, part := range spans {
-			for score, id, more := fmt.Sprintf("%.0f", after.score), after.id, true; more; {
+			for score, id, more := strconv.FormatFloat(after.score, 'f', -1, 64), after.id, true; more; {
 				r, err := c.store.Run(ctx, store.PageScript, queue, part.place, part.from, part.to, score, id, page)
 				if err != nil {
 					yield(idPage{}, err)

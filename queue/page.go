@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -21,7 +22,7 @@ type position struct {
 }
 
 func (p position) cursor() string {
-	return base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, "%d %d %.0f %s", p.state, p.span, p.score, p.id))
+	return base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, "%d %d %v %s", p.state, p.span, p.score, p.id))
 }
 
 func parseCursor(cursor string) (p position, err error) {
@@ -29,14 +30,12 @@ func parseCursor(cursor string) (p position, err error) {
 		return p, nil
 	}
 	text, err := base64.RawURLEncoding.DecodeString(cursor)
-	var score int64
 	if err == nil {
-		_, err = fmt.Sscan(string(text), &p.state, &p.span, &score, &p.id)
+		_, err = fmt.Sscan(string(text), &p.state, &p.span, &p.score, &p.id)
 	}
-	if err != nil {
+	if err != nil || math.IsNaN(p.score) {
 		return p, fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, store.BadInput)
 	}
-	p.score = float64(score)
 	return p, nil
 }
 

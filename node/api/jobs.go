@@ -104,6 +104,7 @@ func noJob(id string) error {
 func getJob(c *call) error {
 	r, err := c.findJob()
 	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 {
+		r.Payload = nil // thousands of calls may wait
 		r, err = c.awaitEnd(r, wait)
 	}
 	if err != nil {
