@@ -21,7 +21,8 @@ var arrows = []arrow{
 	{"queue/queuetest", []string{"queue", "internal/store", "internal/scheduler"}, "a test kit for users shows them the namespace only"},
 	{"internal/input", []string{"internal/store", "internal/plaintext", "queue", "node/webhook"}, "the command line and the HTTP API share it, so it knows neither"},
 	{"internal/view", []string{"internal/store", "queue", "lock"}, "the command line and the HTTP API share it, so it knows neither"},
-	{"node/api", []string{"internal/store", "internal/pull", "internal/access", "internal/input", "internal/view", "internal/plaintext", "queue", "cluster"}, "the node imports it, and gives it what it needs"},
+	{"node/api", []string{"internal/store", "internal/pull", "internal/access", "internal/input", "internal/view", "internal/plaintext", "internal/overview", "node/dashboard", "queue", "cluster"}, "the node imports it, and gives it what it needs"},
+	{"node/dashboard", []string{"internal/store", "internal/access", "internal/input", "internal/view", "internal/overview", "queue"}, "it shows what Redis stores, so every node shows the same"},
 	{"internal/pull", []string{"internal/store"}, "it matches polls and jobs; the node and its HTTP API share it"},
 	{"internal/cron", nil, "it computes times, and knows nothing of jobs"},
 	{"internal/scheduler", []string{"internal/store", "internal/cron", "queue"}, "the sweeper and queuetest share it, so it knows no locks and no gossip"},
@@ -55,6 +56,7 @@ var forTests = []string{"chaos/redistest", "queue/queuetest"}
 // testArrows are what the tests of single packages may import besides.
 var testArrows = []arrow{
 	{"node/api", []string{"node", "node/command", "node/webhook"}, "the API is tested on real nodes"},
+	{"node/dashboard", []string{"node", "chaos/process"}, "the dashboard is tested on real nodes"},
 	{"chaos/redisserver", []string{"queue"}, "its failover is tested with the client that must follow one"},
 	{"deploy/examples", []string{"queue", "node", "node/command", "node/webhook", "chaos/process"}, "the example workers run as processes against a real node"},
 	{"node", []string{"chaos/life", "chaos/history"}, "the simulation is judged by the model that judges chaos runs: a second one would be a second opinion on what a job's life is"},

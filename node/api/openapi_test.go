@@ -105,7 +105,7 @@ func TestTheDocumentIsValidAndItsCheckCanFail(t *testing.T) {
 	for pattern := range d.routes {
 		c.as("").do("GET /docs", "").want(200, "# "+pattern+"\n")
 	}
-	c.do("GET /", "", "Accept", "text/html").want(200, "<h2", "curl "+c.url).without("<script")
+	c.do("GET /docs", "", "Accept", "text/html").want(200, "<h2", "curl "+c.url).without("<script")
 	c.raw(c.request("GET /v1/queue", nil)).want(404, "/docs lists")
 	c.raw(c.request("GET /v1/jobs", nil)).want(405, "takes POST, not GET")
 }

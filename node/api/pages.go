@@ -42,7 +42,6 @@ func pageRoutes() []route {
 		{pattern: "GET /openapi.json", serve: func(c *call) error { return c.reply(http.StatusOK, c.spec) }},
 		{pattern: "GET /docs", serve: docsPage},
 		{pattern: "GET /problems/{type}", serve: problemPage},
-		{pattern: "GET /{$}", serve: docsPage},
 		{pattern: "/", serve: noRoute},
 	}
 }

@@ -73,6 +73,7 @@ func Listen(address string, s Source) (*Server, error) {
 	mux := routes(s)
 	if s.Guard != nil {
 		server.mountAPI(mux)
+		server.mountDashboard(mux)
 	}
 	server.server = &http.Server{
 		Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
@@ -85,12 +86,12 @@ func Listen(address string, s Source) (*Server, error) {
 // mountAPI adds the paths of the API. They answer 404 while it is off.
 func (s *Server) mountAPI(mux *http.ServeMux) {
 	service := sync.OnceValue(func() *service { return newService(s) })
-	for _, pattern := range []string{"/{$}", "/v1/", "/docs", "/openapi.json", "/problems/"} {
+	for _, pattern := range []string{"/v1/", "/docs", "/openapi.json", "/problems/"} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if s.source.Guard.On() {
 				service().ServeHTTP(w, r)
 			} else {
-				apiOff.errorf("This node has no tokens. %s", apiOff.advice).write(w, r)
+				writeOff(w, r)
 			}
 		})
 	}

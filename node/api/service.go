@@ -1,7 +1,6 @@
 package api
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -172,13 +171,10 @@ func (c *call) run() (err error) {
 
 func (c *call) identify() (err error) {
 	c.caller, err = c.source.Guard.Identify(c.r)
-	if errors.Is(err, access.ErrUnknownToken) {
-		c.metrics.refused.Inc()
-	}
+	c.metrics.countToken(c.caller, err)
 	if err != nil {
 		return unauthorized.errorf(`%v; send the header "Authorization: Bearer klp_..." with a token from "kelpie token new"`, err)
 	}
-	c.metrics.lastUsed.WithLabelValues(c.caller.Name).SetToCurrentTime()
 	return nil
 }
 

@@ -1,0 +1,84 @@
+// Package dashboard serves the pages that operators see at a node's HTTP address; see
+// docs/dashboard.md. It is a part of the node, and its Go API may change with any release.
+//
+// The server renders everything. A page is a route, a function and a file in templates. The
+// script only adds comfort:
+//
+//   - After each event it fetches the page again, and updates the elements that have an id and
+//     data-live. So a page reads the snapshot of the Monitor or its cache, and never Redis itself.
+//   - It sends each POST form itself, and shows a question or an error in a dialog. Without the
+//     script they are pages.
+package dashboard
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync/atomic"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Source provides the data of the dashboard. Its functions return the same value each time.
+type Source struct {
+	Guard    *access.Guard
+	Client   func() (*queue.Client, error)
+	Stopping context.Context               // ends when the server begins to stop
+	Failed   func(route string, err error) // receives the cause of each 5xx answer
+	Checked  func(*access.Caller, error)   // receives the result of each check of a token
+}
+
+// route is a page or an action.
+type route struct {
+	pattern string               // of http.ServeMux; the caller must be allowed to use its {queue}
+	role    access.Role          // the caller needs it, and also read; public: it needs no token
+	serve   func(*request) error // an error becomes a page, so it must not follow a write
+}
+
+const public access.Role = ""
+
+func allRoutes() []route {
+	return slices.Concat(
+		frameRoutes(),
+	)
+}
+
+func frameRoutes() []route {
+	return []route{
+		{"GET /static/{file}", public, serveStatic},
+		{"GET /login", public, loginPage},
+		{"POST /login", public, login},
+		{"POST /logout", public, logout},
+		{"GET /{$}", access.Read, func(r *request) error { return r.redirect("/docs") }},
+		{"/", public, func(r *request) error { return fail(http.StatusNotFound, "There is no page %.200s.", r.URL.Path) }},
+	}
+}
+
+const contentPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; " +
+	"img-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+
+type dashboard struct {
+	source  Source
+	origins http.CrossOriginProtection
+	streams atomic.Int64
+}
+
+// New returns the handler of all pages. It starts nothing.
+func New(s Source) http.Handler {
+	d, mux := &dashboard{source: s}, http.NewServeMux()
+	for _, rt := range allRoutes() {
+		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, in *http.Request) {
+			h := w.Header()
+			h.Set("Content-Security-Policy", contentPolicy)
+			h.Set("X-Content-Type-Options", "nosniff")
+			h.Set("Referrer-Policy", "same-origin")
+			h.Set("Cache-Control", "no-store")
+			r := &request{Request: in, dashboard: d, w: w, ctx: in.Context(), zone: zoneOf(in)}
+			if err := r.run(rt); err != nil {
+				r.showError(err)
+			}
+		})
+	}
+	return mux
+}

@@ -1,0 +1,102 @@
+package dashboard
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+)
+
+const (
+	loginLasts   = 30 * 24 * time.Hour
+	deleteCookie = -time.Second
+)
+
+var forwardedTLS = regexp.MustCompile(`(?i)^[^,]*\bproto="?https\b`)
+
+// hasTLS reports whether the browser uses TLS, to this node or to a proxy.
+func (r *request) hasTLS() bool {
+	return r.TLS != nil || strings.HasPrefix(r.Header.Get("X-Forwarded-Proto"), "https") || forwardedTLS.MatchString(r.Header.Get("Forwarded"))
+}
+
+// tokenCookie returns the name of the cookie with the token, or "" if the token would cross a
+// network in plain text. The address in the browser counts, so a container's port on 127.0.0.1 works.
+func (r *request) tokenCookie() string {
+	switch {
+	case r.hasTLS():
+		return "__Host-kelpie"
+	case access.IsLoopback(r.Host) && !access.IsProxied(r.Request):
+		return "kelpie-token"
+	}
+	return ""
+}
+
+func (r *request) setCookie(name, value string, lasts time.Duration) {
+	http.SetCookie(r.w, &http.Cookie{
+		Name: name, Value: value, Path: "/", MaxAge: int(lasts.Seconds()), HttpOnly: true, Secure: r.hasTLS(), SameSite: http.SameSiteStrictMode,
+	})
+}
+
+// identify accepts the cookie, and all that the API accepts.
+func (r *request) identify() (*access.Caller, error) {
+	guard := r.source.Guard
+	caller, err := guard.Identify(r.Request)
+	if c, missing := r.Cookie(r.tokenCookie()); missing == nil && guard.HasTokens() {
+		caller, err = guard.ByToken(c.Value)
+	}
+	r.source.Checked(caller, err)
+	return caller, err
+}
+
+func (r *request) askForLogin() error {
+	if !r.source.Guard.HasTokens() {
+		return r.showLogin(http.StatusUnauthorized, "")
+	}
+	next := r.URL.RequestURI()
+	if r.Method == http.MethodPost {
+		next = r.back()
+	}
+	if c, err := r.Cookie(r.tokenCookie()); err == nil { // its token was revoked
+		r.setCookie(c.Name, "", deleteCookie)
+	}
+	return r.redirect(link("/login", "next", next))
+}
+
+type loginView struct {
+	HasTokens, Private bool
+	Next, Error        string
+}
+
+func (r *request) showLogin(status int, problem string) error {
+	if !r.source.Guard.On() {
+		status = http.StatusNotFound
+	}
+	return r.renderStatus(status, "login", "Log in", loginView{r.source.Guard.HasTokens(), r.tokenCookie() != "", localAddress(r.value("next")), problem})
+}
+
+func loginPage(r *request) error { return r.showLogin(http.StatusOK, "") }
+
+func login(r *request) error {
+	if r.tokenCookie() == "" {
+		return r.showLogin(http.StatusForbidden, "")
+	}
+	secret := strings.TrimSpace(r.PostForm.Get("token"))
+	caller, err := r.source.Guard.ByToken(secret)
+	switch r.source.Checked(caller, err); {
+	case strings.Contains(secret, "sha256:"):
+		return r.showLogin(http.StatusUnauthorized, "This is a line of the token file. The token itself begins with klp_.")
+	case err != nil:
+		return r.showLogin(http.StatusUnauthorized, sentence(err.Error()))
+	case !caller.Has(access.Read):
+		return r.showLogin(http.StatusForbidden, "Token "+caller.Name+" lacks the role read.")
+	}
+	r.setCookie(r.tokenCookie(), secret, loginLasts)
+	return r.redirect(localAddress(r.value("next")))
+}
+
+func logout(r *request) error {
+	r.setCookie(r.tokenCookie(), "", deleteCookie)
+	return r.redirect("/login")
+}

@@ -1,0 +1,147 @@
+package dashboard
+
+import (
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"embed"
+	"fmt"
+	"hash/crc32"
+	"html/template"
+	"io/fs"
+	"net/http"
+	"path"
+	"strings"
+	"sync"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+)
+
+//go:embed static templates
+var files embed.FS
+
+// frame is the value of $ in the template "main" of a page. Data is the page's own value.
+type frame struct {
+	Data               any
+	Title, Tab, Notice string
+	User, Prefix       string
+	Operate, Payload   bool // roles of the caller
+	AllQueues, HasUser bool // it may use all queues; it has a token
+	Snapshot           any  // nil before the login
+	r                  *request
+}
+
+// Here returns the address of this page with some parameters changed; "" removes one.
+func (f frame) Here(pairs ...any) string { return link(f.r.URL.RequestURI(), pairs...) }
+
+// Value returns a parameter of the request.
+func (f frame) Value(name string) string { return f.r.value(name) }
+
+// Back is the address of the page before.
+func (f frame) Back() string { return f.r.back() }
+
+// tabs has the tab of each page that has none of its own.
+var tabs = map[string]string{"job": "jobs", "queue": "queues", "schedule": "schedules"}
+
+// render answers with templates/NAME.html, which defines "main". It may use the templates of
+// layout.html and of each *.part.html.
+func (r *request) render(name, title string, data any) error {
+	return r.renderStatus(http.StatusOK, name, title, data)
+}
+
+func (r *request) renderStatus(status int, name, title string, data any) error {
+	f := frame{Data: data, Title: title, Tab: cmp.Or(tabs[name], name), Notice: r.takeNotice(), r: r}
+	if c := r.caller; c != nil {
+		f.User, f.HasUser, f.Operate, f.Payload = c.Name, c.Name != access.OpenName, c.Has(access.Operate), c.Has(access.Payload)
+		f.AllQueues = c.AllQueues()
+	}
+	t, err := templates.get(name+" "+r.zone.String(), func() (*template.Template, error) {
+		return template.New("layout.html").Funcs(functions(r.zone)).ParseFS(files, "templates/layout.html", "templates/*.part.html", "templates/"+name+".html")
+	})
+	if err != nil {
+		return err
+	}
+	var b bytes.Buffer
+	if err := t.Execute(&b, f); err != nil {
+		return err
+	}
+	r.send(status, "text/html; charset=utf-8", b.Bytes())
+	return nil
+}
+
+// templates are parsed on first use, for each page and time zone.
+var templates memo[*template.Template]
+
+// memo keeps values that are slow to make. It forgets all when it is full.
+type memo[T any] struct {
+	mu     sync.Mutex
+	values map[string]T
+}
+
+const memoSize = 100
+
+func (m *memo[T]) get(key string, build func() (T, error)) (T, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if v, ok := m.values[key]; ok {
+		return v, nil
+	}
+	if m.values == nil || len(m.values) == memoSize {
+		m.values = map[string]T{}
+	}
+	v, err := build()
+	if err == nil {
+		m.values[key] = v
+	}
+	return v, err
+}
+
+var compressors = sync.Pool{New: func() any {
+	w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
+	return w
+}}
+
+// send answers with a whole body. It ignores write errors, because the browser may be gone.
+func (r *request) send(status int, media string, body []byte) {
+	r.renewDeadline()
+	r.w.Header().Set("Content-Type", media)
+	r.w.Header().Set("Vary", "Accept-Encoding")
+	if !strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+		r.w.WriteHeader(status)
+		_, _ = r.w.Write(body)
+		return
+	}
+	r.w.Header().Set("Content-Encoding", "gzip")
+	r.w.WriteHeader(status)
+	z := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(z)
+	z.Reset(r.w)
+	_, _ = z.Write(body)
+	_ = z.Close()
+}
+
+var staticTypes = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
+
+// staticVersion is part of the address of each static file, so that browsers may keep them.
+var staticVersion = sync.OnceValue(func() string {
+	sum := crc32.NewIEEE()
+	names, _ := fs.Glob(files, "static/*") // embedded files cannot fail
+	for _, name := range names {
+		b, _ := files.ReadFile(name)
+		_, _ = sum.Write(b)
+	}
+	return fmt.Sprintf("%x", sum.Sum32())
+})
+
+func serveStatic(r *request) error {
+	name := r.PathValue("file")
+	b, err := files.ReadFile("static/" + name)
+	if err != nil {
+		return fail(http.StatusNotFound, "There is no file %.200s.", name)
+	}
+	if r.value("v") == staticVersion() { // during an upgrade, the page may be from another release
+		r.w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+	}
+	r.send(http.StatusOK, staticTypes[path.Ext(name)], b)
+	return nil
+}

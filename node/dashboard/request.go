@@ -1,0 +1,222 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const maxForm = 256 << 10 // bytes
+
+// request is one request, with its Form parsed. Public routes have no caller, client and monitor.
+type request struct {
+	*http.Request
+	*dashboard
+	w       http.ResponseWriter
+	ctx     context.Context
+	zone    zone
+	caller  *access.Caller
+	client  *queue.Client
+	changed []string // queues, see record
+}
+
+// run checks a request and serves it.
+func (r *request) run(rt route) (err error) {
+	if r.origins.Check(r.Request) != nil {
+		return fail(http.StatusForbidden, "A page of another site sent this request. Nothing was changed.")
+	}
+	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
+	if err := r.ParseForm(); err != nil {
+		return fail(http.StatusBadRequest, "The request cannot be read: %v.", err)
+	}
+	if rt.role == public {
+		return rt.serve(r)
+	}
+	if r.caller, err = r.identify(); err != nil {
+		return r.askForLogin()
+	}
+	if err := cmp.Or(r.need(access.Read), r.need(rt.role)); err != nil {
+		return err
+	}
+	r.ctx = store.WithActor(r.ctx, r.caller.Name)
+	if r.client, err = r.source.Client(); err != nil {
+		return err
+	}
+	if name := r.PathValue("queue"); name != "" {
+		if err := r.mayUse(name); err != nil {
+			return err
+		}
+	}
+	return rt.serve(r)
+}
+
+func (r *request) need(role access.Role) error {
+	if !r.caller.Has(role) {
+		return fail(http.StatusForbidden, "Token %s lacks the role %s.", r.caller.Name, role)
+	}
+	return nil
+}
+
+// mayUse checks the name of a queue, and that the caller may use it.
+func (r *request) mayUse(name string) error {
+	if err := queue.CheckName("queue", name); err != nil {
+		return fail(http.StatusBadRequest, "%s", sentence(err.Error()))
+	}
+	if !r.caller.MayUse(name) {
+		return fail(http.StatusForbidden, "Token %s may not use queue %s.", r.caller.Name, name)
+	}
+	return nil
+}
+
+// value returns a parameter of the form or the query, without spaces around it.
+func (r *request) value(name string) string { return strings.TrimSpace(r.Form.Get(name)) }
+
+// isRefresh reports whether the script asks for a page that is already open.
+func (r *request) isRefresh() bool { return r.Header["Kelpie-Part"] != nil }
+
+// question is what an action asks first. The answer repeats the request, with all its fields.
+type question struct {
+	Title, Text, Button string
+	Harm                bool       // the action cannot be undone
+	Hidden              url.Values // more fields, such as the count that the user saw
+	Fields              []field
+}
+
+// field is an input of a question: Label [Value] After.
+type field struct{ Label, Name, Value, After string }
+
+// confirmed reports whether the request is the answer to a question.
+func (r *request) confirmed() bool { return r.PostForm.Get("confirmed") == "yes" }
+
+// ask shows a question. An action begins with: if !r.confirmed() { return r.ask(...) }.
+func (r *request) ask(q question) error {
+	hidden := url.Values{}
+	maps.Copy(hidden, r.PostForm)
+	maps.Copy(hidden, q.Hidden)
+	hidden.Set("confirmed", "yes")
+	hidden.Set("back", r.back())
+	for _, f := range q.Fields {
+		hidden.Del(f.Name)
+	}
+	q.Hidden = hidden
+	return r.render("ask", q.Title, q)
+}
+
+// back returns the address of the page on which an action began.
+func (r *request) back() string {
+	address := r.PostForm.Get("back")
+	if from, err := url.Parse(r.Referer()); address == "" && err == nil {
+		address = from.RequestURI()
+	}
+	return localAddress(address)
+}
+
+// localAddress returns address if it is a path on this site, and else that of the overview.
+func localAddress(address string) string {
+	path, _, _ := strings.Cut(address, "?")
+	if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") || strings.Contains(path, `\`) || strings.ContainsFunc(address, unicode.IsControl) {
+		return "/"
+	}
+	return address
+}
+
+// noticeCookie carries the result of an action to the next page. A link cannot forge it.
+const noticeCookie = "kelpie-notice"
+
+// done ends an action. It opens a page, usually r.back(), which shows the notice once.
+func (r *request) done(address, format string, args ...any) error {
+	r.setCookie(noticeCookie, url.QueryEscape(store.Shorten(fmt.Sprintf(format, args...), 600)), time.Minute)
+	return r.redirect(address)
+}
+
+func (r *request) takeNotice() string {
+	c, err := r.Cookie(noticeCookie)
+	if err != nil || r.isRefresh() {
+		return ""
+	}
+	r.setCookie(noticeCookie, "", deleteCookie)
+	text, _ := url.QueryUnescape(c.Value) // a broken notice is none
+	return text
+}
+
+// redirect opens another page. The script gets no 303, because fetch would follow it unseen.
+func (r *request) redirect(address string) error {
+	status := http.StatusSeeOther
+	if r.isRefresh() || r.Header["Kelpie-Dialog"] != nil {
+		status = http.StatusNoContent
+	}
+	r.renewDeadline()
+	r.w.Header().Set("Location", address)
+	r.w.WriteHeader(status)
+	return nil
+}
+
+// renewDeadline lets the write timeout count from now, so that an action may take longer.
+func (r *request) renewDeadline() {
+	_ = http.NewResponseController(r.w).SetWriteDeadline(time.Now().Add(30 * time.Second)) // the write reports a closed connection
+}
+
+// failure is an error with the status and the text of its page.
+type failure struct {
+	status int
+	text   string
+}
+
+func (f *failure) Error() string { return f.text }
+
+func fail(status int, format string, args ...any) error {
+	return &failure{status, fmt.Sprintf(format, args...)}
+}
+
+var errorPages = []struct {
+	status int
+	title  string
+	causes []error
+}{
+	{http.StatusBadRequest, "The request is wrong", []error{queue.ErrBadInput, queue.ErrTooLarge}},
+	{http.StatusForbidden, "Not allowed", nil},
+	{http.StatusNotFound, "Not found", []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
+	{http.StatusConflict, "Not possible now", []error{queue.ErrWrongState, queue.ErrDuplicate, queue.ErrExists}},
+	{http.StatusGatewayTimeout, "The outcome is unknown", []error{queue.ErrUnknown}},
+	{http.StatusServiceUnavailable, "Redis is not available", []error{queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly, queue.ErrClosed, queue.ErrFull}},
+}
+
+func classify(err error) (status int, title string) {
+	status = http.StatusInternalServerError
+	if f, ok := errors.AsType[*failure](err); ok {
+		status = f.status
+	}
+	for _, p := range errorPages {
+		matches := p.status == status
+		for _, cause := range p.causes {
+			matches = matches || errors.Is(err, cause)
+		}
+		if matches {
+			return p.status, p.title
+		}
+	}
+	return status, "The request failed"
+}
+
+func (r *request) showError(err error) {
+	status, title := classify(err)
+	text := sentence(err.Error())
+	if status >= http.StatusInternalServerError && r.ctx.Err() == nil {
+		r.source.Failed(r.Pattern, err)
+		text += ` If the problem stays, run "kelpie doctor".`
+	}
+	if r.renderStatus(status, "error", title, text) != nil {
+		http.Error(r.w, text, status)
+	}
+}

@@ -1,0 +1,144 @@
+// Live updates, dialogs, keys and the theme. The pages work without this script.
+(() => {
+  const $ = (s, from = document) => from?.querySelector(s), all = s => [...document.querySelectorAll(s)];
+  const parse = async answer => new DOMParser().parseFromString(await answer.text(), "text/html");
+  const root = document.documentElement;
+  let settings = {};
+  try { settings = localStorage } catch { /* the browser forbids storage */ }
+  root.classList.add("script");
+  if (settings.theme) root.dataset.theme = settings.theme;
+  document.cookie = `kelpie-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; max-age=31536000; samesite=lax`;
+  const say = text => { if ($("#status").textContent !== text) $("#status").textContent = text; };
+
+  // update changes only what differs, so that scroll positions and open details stay.
+  const update = (old, next) => {
+    if (old.isEqualNode(next)) return;
+    if (old.nodeType !== Node.ELEMENT_NODE || old.nodeName !== next.nodeName || old.getAttribute("id") !== next.getAttribute("id")) return old.replaceWith(next);
+    if (old.matches("details")) next.open = old.open;
+    for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name);
+    for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+    const olds = [...old.childNodes], nexts = [...next.childNodes];
+    nexts.forEach((child, i) => olds[i] ? update(olds[i], child) : old.append(child));
+    olds.slice(nexts.length).forEach(child => child.remove());
+  };
+
+  const offline = "The node does not answer. This page may be out of date.", paused = "Updates are paused. Esc resumes them.";
+  let events, loading, again, pressed;
+  const disturbs = () => document.hidden || pressed || $("dialog[open], form[aria-busy]") || getSelection().toString();
+  const inUse = part => $(":focus-visible, .here, input:checked:not([checked])", part);
+  const refresh = async () => {
+    if (getSelection().toString()) say(paused);
+    if ((again = loading) || disturbs()) return;
+    loading = true;
+    try {
+      const answer = await fetch(location.href, { headers: { "Kelpie-Part": all("[data-live]").map(e => e.id).join(" ") }, signal: AbortSignal.timeout(15000) });
+      if (answer.headers.has("Location")) return location.assign(answer.headers.get("Location"));
+      const fresh = await parse(answer);
+      if (!answer.ok) return say($("#ask p", fresh)?.textContent ?? offline);
+      if (disturbs()) return;
+      document.title = fresh.title;
+      for (const part of all("[data-live]")) {
+        const next = fresh.getElementById(part.getAttribute("id"));
+        if (next && !inUse(part)) update(part, next);
+      }
+      say(all("[data-live]").some(inUse) ? paused : "");
+      describeBar();
+    } catch {
+      say(offline);
+    } finally {
+      loading = false;
+      if (again) refresh();
+    }
+  };
+
+  // A hidden page closes its stream: a browser has only six connections to a host.
+  const listen = () => {
+    events?.close();
+    if (document.hidden || !$("main [data-live]")) return;
+    events = new EventSource("/events");
+    events.onmessage = refresh;
+    events.onerror = () => { events.close(); setTimeout(() => { refresh(); listen(); }, 2000); };
+  };
+  document.addEventListener("visibilitychange", listen);
+  addEventListener("pointerdown", e => { pressed = e.button === 0; });
+  for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, () => { pressed = false; });
+  addEventListener("DOMContentLoaded", async () => {
+    listen();
+    $("#use-keys").checked = settings.shortcuts !== "off";
+    // A link from another site arrives without the cookie. A request of this page has it.
+    const next = location.search && $("#login [name=next]")?.value;
+    if (next && (await fetch(next, { method: "HEAD", headers: { "Kelpie-Part": "" } })).status === 200) location.replace(next);
+  });
+
+  // The answer to an action is the address of the next page, a question or an error.
+  addEventListener("submit", async e => {
+    const form = e.target, attribute = name => e.submitter?.getAttribute("form" + name) ?? form.getAttribute(name);
+    if (attribute("method") !== "post" || form.matches("#login")) return;
+    e.preventDefault();
+    if (form.hasAttribute("aria-busy")) return;
+    form.setAttribute("aria-busy", "true");
+    let content;
+    try {
+      const answer = await fetch(attribute("action") ?? location.href, {
+        method: "POST", headers: { "Kelpie-Dialog": "1" }, body: new URLSearchParams(new FormData(form, e.submitter)),
+      });
+      if (answer.headers.has("Location")) return location.assign(answer.headers.get("Location"));
+      content = $("#ask", await parse(answer));
+    } catch { /* the dialog says that there was no answer */ } finally {
+      form.removeAttribute("aria-busy");
+    }
+    $("#dialog").close();
+    $("#dialog").replaceChildren(content ?? $("#no-answer").content.cloneNode(true));
+    $("#dialog").showModal();
+  });
+
+  const step = by => {
+    const rows = all("tbody tr, .groups > li"), at = rows.indexOf($(".here")), next = rows[Math.max(0, Math.min(rows.length - 1, at + by))];
+    document.activeElement.blur();
+    $("a", next)?.focus({ preventScroll: true });
+    rows[at]?.classList.remove("here");
+    next?.classList.add("here");
+    next?.scrollIntoView({ block: "nearest" });
+  };
+  const keys = {
+    "/": () => $(".find input")?.focus(),
+    "?": () => $("#keys").showModal(),
+    j: () => step(1),
+    k: () => step(-1),
+    x: () => $(".here input[type=checkbox]")?.click(),
+  };
+  let before = "";
+  addEventListener("keydown", e => {
+    if (e.ctrlKey || e.metaKey || e.altKey || $("dialog[open]")) return;
+    if (e.key === "Escape") {
+      $(".here")?.classList.remove("here");
+      for (const box of all("[data-live] input:checked:not([checked])")) if (box.checked) box.click();
+      getSelection().removeAllRanges();
+      return document.activeElement.blur();
+    }
+    if (settings.shortcuts === "off" || e.target.matches("input:not([type=checkbox]), select, textarea")) return;
+    const tab = before === "g" && all(".top nav a").find(a => a.dataset.page[0] === e.key);
+    before = e.key;
+    if (tab) return tab.click();
+    if (keys[e.key]) { e.preventDefault(); keys[e.key](); }
+  });
+
+  addEventListener("click", e => {
+    const on = s => e.target.closest(s);
+    if (on("[data-theme-next]")) {
+      const dark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+      settings.theme = root.dataset.theme = dark ? "light" : "dark";
+    }
+    if (on("dialog [data-close]")) { e.preventDefault(); on("dialog").close(); }
+    if (on("[data-keys]")) keys["?"]();
+    if (on("#use-keys")) settings.shortcuts = e.target.checked ? "on" : "off";
+    const copy = on("[data-copy]");
+    if (copy) navigator.clipboard.writeText(document.getElementById(copy.dataset.copy).textContent).then(() => say("Copied."), () => say("The browser refused to copy."));
+  });
+
+  // The caption of a chart shows the numbers of the bar under the pointer.
+  const describeBar = () => {
+    for (const caption of all(".tell[data-rest]")) caption.textContent = $("g[data-t]:hover", caption.parentNode)?.dataset.t ?? caption.dataset.rest;
+  };
+  addEventListener("pointerover", describeBar);
+})();
