@@ -1,0 +1,87 @@
+package browsertest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+// pages are all pages, each with a text that shows that its data have arrived.
+var pages = []struct{ name, path, text string }{
+	{"queues", "/queues", "thumbnails"},
+	{"queue", "/queues/reports", "reports"},
+	{"nodes", "/nodes", "vm4"},
+	{"schedules", "/schedules", "nightly-invoices"},
+	{"audit", "/audit", "Audit log"},
+	{"overview", "/", "too many connections"},
+	{"login", "/login", "oken"},
+}
+
+func TestPages(t *testing.T) {
+	b := start(t, true)
+	for _, p := range pages {
+		b.run(p.name, func(b browser) {
+			b.open(p.path)
+			b.see(p.text)
+			b.inspect(p.name)
+		})
+	}
+}
+
+// inspect checks the open page in both themes at three widths.
+func (b browser) inspect(name string) {
+	for _, v := range []struct {
+		screen, theme string
+		width         int64
+		axe           bool // it is slow, so it sees each theme and each layout once
+	}{
+		{"phone", "light", 360, false}, {"phone", "dark", 360, true},
+		{"tablet", "dark", 900, false}, {"tablet", "light", 900, false},
+		{"wide", "dark", 1280, false}, {"wide", "light", 1280, true},
+	} {
+		b.run(v.screen+"-"+v.theme, func(b browser) {
+			b.theme(v.theme)
+			b.resize(v.width, 900)
+			if wider := eval[string](b, findOverflow); wider != "" {
+				b.t.Error("wider than the screen:", wider)
+			}
+			if folder := os.Getenv("KELPIE_TEST_PICTURES"); folder != "" {
+				b.resize(v.width, min(eval[int64](b, `document.documentElement.scrollHeight`), 1800))
+				check(b.t, os.MkdirAll(folder, 0o755))
+				check(b.t, os.WriteFile(filepath.Join(folder, name+"-"+v.screen+"-"+v.theme+".png"), act(b, chromedp.CaptureScreenshot()), 0o644))
+			}
+			if v.axe {
+				b.run("accessibility", browser.checkAccessibility)
+			}
+		})
+	}
+}
+
+const findOverflow = `document.documentElement.scrollWidth <= innerWidth ? "" : document.documentElement.scrollWidth + " px: " +
+	[...document.querySelectorAll("body *")].filter(e => e.getBoundingClientRect().right > innerWidth && !e.parentElement.closest(".scroll, nav"))
+	.slice(0, 5).map(e => e.cloneNode().outerHTML).join(" ")`
+
+// runAxe hides the page from its script meanwhile, since a refresh would replace what axe examines.
+const runAxe = `(async () => {
+	Object.defineProperty(document, "hidden", {value: true, configurable: true});
+	const found = await axe.run({preload: false, resultTypes: ["violations"], runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]});
+	delete document.hidden;
+	return found.violations.map(v => v.id + ", " + v.nodes.length + " times: " + v.nodes[0].html + "\n" + v.nodes[0].failureSummary);
+})()`
+
+func (b browser) checkAccessibility() {
+	file := os.Getenv("KELPIE_TEST_AXE")
+	if file == "" {
+		b.t.Skip("KELPIE_TEST_AXE is not set; .ci/browser.sh sets it")
+	}
+	if eval[bool](b, `!window.axe`) {
+		source, err := os.ReadFile(file)
+		check(b.t, err)
+		eval[bool](b, string(source)+";true")
+	}
+	for _, violation := range eval[[]string](b, runAxe) {
+		b.t.Error(violation)
+	}
+}
