@@ -270,7 +270,7 @@ func (s *session) info() []byte {
 		Name: n.cfg.Name, Session: s.id, Version: n.cfg.Version, Gossip: n.gossipAddr(), HTTP: n.httpAddr(),
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
-		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Pulled: pulled,
+		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
 	})
 	return b
 }

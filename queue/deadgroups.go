@@ -74,8 +74,7 @@ func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *De
 		if !f.Fits(&r) {
 			continue
 		}
-		text := withoutNumbers(lastError(&r))
-		code := causeCode(r.Kind, text)
+		code, text := CauseOf(r.Kind, lastError(&r))
 		g := groups[code]
 		switch {
 		case g == nil && len(groups) == maxCauses: // each counts as a group
@@ -113,6 +112,12 @@ func causeOf(r *Record) string {
 		return ""
 	}
 	return causeCode(r.Kind, withoutNumbers(lastError(r)))
+}
+
+// CauseOf returns the Cause and the Error of the DeadGroup of a job with this kind and last error.
+func CauseOf(kind, lastError string) (code, text string) {
+	text = withoutNumbers(lastError)
+	return causeCode(kind, text), text
 }
 
 var causeEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)

@@ -46,6 +46,9 @@ type NodeInfo struct {
 	Revision    string `json:"revision,omitempty"`
 	ScheduleSet string `json:"schedule_set,omitempty"`
 
+	// HeartbeatMS is the interval between its heartbeats. Older releases do not report it.
+	HeartbeatMS int64 `json:"heartbeat_ms,omitempty"`
+
 	Sweeper      bool          `json:"-"` // it holds the lock
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock

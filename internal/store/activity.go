@@ -98,6 +98,11 @@ func (w Worked) Since(died time.Time) (time.Time, bool) {
 // Worked returns the completions of a queue by kind, with one command.
 func (c *Store) Worked(ctx context.Context, queue string) (map[string]Worked, error) {
 	list, err := c.Redis.ZRangeWithScores(ctx, c.Keys.Of(queue, "worked"), -2000, -1).Result()
+	return WorkedOf(list), Wrap("read completions", queue, "", err)
+}
+
+// WorkedOf reads the members of the key worked.
+func WorkedOf(list []redis.Z) map[string]Worked {
 	out := map[string]Worked{}
 	for _, z := range list {
 		which, kind, _ := strings.Cut(fmt.Sprint(z.Member), " ")
@@ -109,5 +114,5 @@ func (c *Store) Worked(ctx context.Context, queue string) (map[string]Worked, er
 		}
 		out[kind] = w
 	}
-	return out, Wrap("read completions", queue, "", err)
+	return out
 }

@@ -142,7 +142,7 @@ func FuzzServer(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, info string) {
-		s := parseServer(parseInfo(info))
+		s := ServerOf(parseInfo(info))
 		_, _, _ = s.String(), s.Warnings(), s.TooOld()
 		if s.Engine == "" || s.Embedded() != (s.Version == "") {
 			t.Errorf("server %+v", s)

@@ -140,13 +140,11 @@ func (n queueCounts) err() error {
 	return cmp.Or(faults...)
 }
 
-func (n queueCounts) info(name string) QueueInfo {
-	m := n.meta.Val()
+// QueueInfoOf returns the settings and totals in the fields of a queue's meta.
+func QueueInfoOf(name string, m map[string]string) QueueInfo {
 	get := func(field string) int64 { return ParseInt(m[field]) }
 	q := QueueInfo{
 		Name: name, Paused: m["paused"] != "", Limit: get("limit"),
-		Waiting: n.waits.Size(), Delayed: n.sizes[Delayed].Val(), Active: n.sizes[Active].Val(),
-		Dead: n.sizes[Dead].Val(), Completed: n.sizes[Completed].Val(), Cancelled: n.sizes[Cancelled].Val(),
 		Totals: Totals{
 			Enqueued: get("enqueued"), Completed: get("completed"), Failed: get("failed"), Retried: get("retried"),
 			Stalled: get("stalled"), Dead: get("dead"), Cancelled: get("cancelled"), Stale: get("stale"),
@@ -155,6 +153,13 @@ func (n queueCounts) info(name string) QueueInfo {
 		},
 	}
 	q.PausedAt, q.PausedBy = ParsePause(m["paused"])
+	return q
+}
+
+func (n queueCounts) info(name string) QueueInfo {
+	q := QueueInfoOf(name, n.meta.Val())
+	q.Waiting, q.Delayed, q.Active = n.waits.Size(), n.sizes[Delayed].Val(), n.sizes[Active].Val()
+	q.Dead, q.Completed, q.Cancelled = n.sizes[Dead].Val(), n.sizes[Completed].Val(), n.sizes[Cancelled].Val()
 	if r, err := ParseReply("oldest", n.oldest.Val()); err == nil {
 		if r.Str(2) != "" {
 			q.OldestWaiting = max(time.Duration(r.Int(1)-r.Int(2))*time.Millisecond, 0)

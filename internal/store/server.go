@@ -114,7 +114,7 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 	if err != nil {
 		return Server{}, err
 	}
-	s := parseServer(info)
+	s := ServerOf(info)
 	if s.Engine == "miniredis" {
 		return s, nil
 	}
@@ -156,9 +156,9 @@ func parseInfo(text string) map[string]string {
 	return fields
 }
 
-// parseServer reads INFO. miniredis answers with clients and stats only, so no
+// ServerOf reads INFO. miniredis answers with clients and stats only, so no
 // version means miniredis.
-func parseServer(f map[string]string) Server {
+func ServerOf(f map[string]string) Server {
 	s := Server{
 		Engine: "redis", Version: f["redis_version"], Role: f["role"], Cluster: f["cluster_enabled"] == "1",
 		AOF: f["aof_enabled"] == "1", Eviction: f["maxmemory_policy"], MaxBytes: ParseInt(f["maxmemory"]),

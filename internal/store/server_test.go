@@ -20,7 +20,7 @@ var serverSamples = map[string]Server{
 func TestWhatRedisSaysOfItselfIsRead(t *testing.T) {
 	t.Parallel()
 	for info, want := range serverSamples {
-		if got := parseServer(parseInfo(info)); got != want {
+		if got := ServerOf(parseInfo(info)); got != want {
 			t.Errorf("from %q\ngot  %+v\nwant %+v", info, got, want)
 		}
 	}

@@ -5,18 +5,21 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
-	mediaEvents = "text/event-stream"
-	maxStreams  = 200 // of one node
-	keepAlive   = 15 * time.Second
+	mediaEvents  = "text/event-stream"
+	maxStreams   = 200 // of one node
+	pollInterval = time.Second
+	keepAlive    = 15 * time.Second
 )
 
 type countsEvent struct {
@@ -30,6 +33,11 @@ type endedEvent struct {
 	FinishedAt view.Time   `json:"finished_at"`
 }
 
+type endOrError struct {
+	value queue.End
+	err   error
+}
+
 type troubleEvent struct {
 	Error string `json:"error"`
 }
@@ -37,7 +45,8 @@ type troubleEvent struct {
 func eventRoutes() []route {
 	return []route{{
 		pattern: "GET /v1/events", id: "events", summary: "Watch server-sent events",
-		doc: "The events counts and nodes come at the start, and within a second of a change. ended comes for each job that ends, " +
+		doc: "The events counts and nodes come at the start, and within a second of a change (later if over 30 queues change at once). " +
+			"ended comes for each job that ends, " +
 			"and trouble when Redis fails. Events can be lost; use ?wait= if you must know.",
 		params: []param{queuesParam, {
 			in: "query", name: "what", doc: "Some of counts, nodes, ended, between commas. Default: counts,nodes.", check: oneOf("counts", "nodes", "ended"), list: true,
@@ -46,14 +55,12 @@ func eventRoutes() []route {
 	}}
 }
 
-// eventStream is one request for events. The channels of events that it does not want are nil.
+// eventStream is one request for events.
 type eventStream struct {
 	*call
 	queues    []string // none: all
-	counts    chan reading[[]view.Queue]
-	nodes     chan reading[nodeList]
-	names     chan reading[[]string]
-	ended     chan reading[queue.End]
+	what      []string
+	ended     chan endOrError
 	followed  map[string]func() // by queue; ends its follower
 	followers sync.WaitGroup
 	sent      map[string]string // the last data of each event
@@ -69,44 +76,32 @@ func serveEvents(c *call) error {
 		return err
 	}
 	s := &eventStream{call: c, queues: c.list("queues"), followed: map[string]func(){}, sent: map[string]string{}}
-	what := c.list("what")
-	if slices.Contains(what, "ended") {
+	if s.what = c.list("what"); s.what == nil {
+		s.what = []string{"counts", "nodes"}
+	}
+	if slices.Contains(s.what, "ended") {
 		if err := c.client.Store().CheckStreams(c.ctx); err != nil {
 			return err
 		}
-		s.names, s.ended = c.pollers.names.listen(c.client), make(chan reading[queue.End])
-		defer c.pollers.names.leave(s.names)
+		s.ended = make(chan endOrError)
 	}
-	if what == nil || slices.Contains(what, "counts") {
-		s.counts = c.pollers.counts.listen(c.client)
-		defer c.pollers.counts.leave(s.counts)
+	m, err := c.monitor()
+	if err == nil {
+		s.run(m)
 	}
-	if what == nil || slices.Contains(what, "nodes") {
-		s.nodes = c.pollers.nodes.listen(c.client)
-		defer c.pollers.nodes.leave(s.nodes)
-	}
-	s.run()
-	return nil
+	return err
 }
 
-func (s *eventStream) run() {
+func (s *eventStream) run(m *overview.Monitor) {
 	defer s.followers.Wait()
 	ctx, cancel := s.untilStop()
 	defer cancel()
+	snapshots := m.Listen(ctx)
 	alive, recheck := time.Tick(keepAlive), time.Tick(pollInterval)
 	for ok := s.stream(mediaEvents, []byte("retry: 2000\n\n")) && s.r.Method != http.MethodHead; ok; {
 		select {
-		case r := <-s.counts:
-			visible := slices.DeleteFunc(slices.Clone(r.value), func(q view.Queue) bool { return !s.wants(q.Queue) })
-			ok = s.event("counts", countsEvent{visible}, r.err)
-		case r := <-s.nodes:
-			ok = s.event("nodes", s.visibleNodes(r.value), r.err)
-		case r := <-s.names:
-			if r.err != nil {
-				ok = s.event("", nil, r.err)
-			} else {
-				s.follow(ctx, r.value)
-			}
+		case snapshot := <-snapshots:
+			ok = s.update(ctx, snapshot)
 		case r := <-s.ended:
 			if e := r.value; r.err != nil || s.wants(e.Queue) {
 				ok = s.event("ended", endedEvent{e.ID, e.Queue, e.State, view.Time(e.At)}, r.err)
@@ -121,6 +116,36 @@ func (s *eventStream) run() {
 	}
 }
 
+// update sends the events of a snapshot, and reports whether the client is still there.
+func (s *eventStream) update(ctx context.Context, snapshot *overview.Snapshot) bool {
+	if snapshot.Err != nil {
+		delete(s.sent, "counts")
+		delete(s.sent, "nodes")
+		return s.event("", nil, snapshot.Err)
+	}
+	queues := slices.DeleteFunc(slices.Clone(snapshot.Queues), func(q *overview.Queue) bool { return q.Broken || !s.wants(q.Name) })
+	slices.SortFunc(queues, func(a, b *overview.Queue) int { return strings.Compare(a.Name, b.Name) })
+	if s.ended != nil {
+		s.follow(ctx, view.Map(queues, func(q *overview.Queue) string { return q.Name }))
+	}
+	counted := !slices.ContainsFunc(queues, func(q *overview.Queue) bool { return q.Counting })
+	if counted && slices.Contains(s.what, "counts") && !s.event("counts", countsEvent{view.Map(queues, (*overview.Queue).View)}, nil) {
+		return false
+	}
+	if !slices.Contains(s.what, "nodes") {
+		return true
+	}
+	var l nodeList
+	for _, n := range snapshot.Nodes {
+		if n.State == overview.Dead {
+			l.Lost = append(l.Lost, n.View())
+		} else {
+			l.Nodes = append(l.Nodes, n.View())
+		}
+	}
+	return s.event("nodes", s.visibleNodes(l), nil)
+}
+
 func (s *eventStream) wants(name string) bool {
 	return !s.hidden(name) && (s.queues == nil || slices.Contains(s.queues, name))
 }
@@ -130,7 +155,7 @@ func (s *eventStream) wants(name string) bool {
 func (s *eventStream) event(name string, data any, err error) bool {
 	if err != nil {
 		text := err.Error()
-		if !s.caller.AllQueues() { // the pollers read all queues, and an error may name one
+		if !s.caller.AllQueues() { // the Monitor reads all queues, and an error may name one
 			text = problemOf(err, false).Title
 		}
 		delete(s.sent, name)
@@ -170,7 +195,7 @@ func (s *eventStream) forwardEnds(ctx context.Context, name string) {
 				return
 			}
 			select {
-			case s.ended <- reading[queue.End]{e, err}:
+			case s.ended <- endOrError{e, err}:
 			case <-ctx.Done():
 			}
 		}

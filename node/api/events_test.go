@@ -100,9 +100,11 @@ func TestEventsGoOnAfterAnOutageAndEndWithTheirToken(t *testing.T) {
 	redistest.Eventually(t, "the stream ends", e.ended.Load)
 }
 
-func goroutinesIn(function string) int {
+func goroutinesIn(function string) int { return goroutinesAt("node/api." + function) }
+
+func goroutinesAt(function string) int {
 	stacks := make([]byte, 8<<20)
-	return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("\ngithub.com/kelpiehq/kelpie/node/api."+function))
+	return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("\ngithub.com/kelpiehq/kelpie/"+function))
 }
 
 // It looks at all goroutines, so it runs alone.
@@ -123,9 +125,8 @@ func TestAnUnusedAPICostsNothing(t *testing.T) {
 	}
 	c.problem(c.do("GET /v1/events", ""), 429, "too-many-requests", "200 event streams")
 	c.do("GET /metrics", "").want(200, "kelpie_http_event_streams 200")
-	if n := goroutinesIn("(*poller[...]).run("); n != 2 {
-		t.Errorf("%d pollers run, want one for names and one for counts", n)
-	}
+	all[1].until("event: counts")
+	redistest.Eventually(t, "one Monitor serves all streams", func() bool { return goroutinesAt("internal/overview.(*Monitor).run(") == 1 })
 	for _, e := range all {
 		check(t, e.close())
 	}

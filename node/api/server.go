@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -50,7 +51,8 @@ type Server struct {
 	server   *http.Server
 	source   Source
 	metrics  *Metrics
-	stopping context.Context // ends when the server begins to stop
+	monitor  func() (*overview.Monitor, error) // the first call makes it
+	stopping context.Context                   // ends when the server begins to stop
 }
 
 // stopTimeout limits the wait for requests in flight when the node stops.
@@ -70,6 +72,7 @@ func Listen(address string, s Source) (*Server, error) {
 	}
 	stopping, stop := context.WithCancel(context.Background())
 	server := &Server{listener: l, source: s, metrics: s.APIMetrics, stopping: stopping}
+	server.monitor = sync.OnceValues(server.newMonitor)
 	mux := routes(s)
 	if s.Guard != nil {
 		server.mountAPI(mux)
@@ -81,6 +84,14 @@ func Listen(address string, s Source) (*Server, error) {
 	}
 	server.server.RegisterOnShutdown(stop)
 	return server, nil
+}
+
+func (s *Server) newMonitor() (*overview.Monitor, error) {
+	c, err := s.source.Client()
+	if err != nil {
+		return nil, err
+	}
+	return overview.New(s.stopping, c), nil
 }
 
 // mountAPI adds the paths of the API. They answer 404 while it is off.

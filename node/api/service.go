@@ -67,7 +67,6 @@ type service struct {
 	spec     *huma.OpenAPI
 	origins  *http.CrossOriginProtection
 	limiters sync.Map // token name -> *rate.Limiter
-	pollers  *pollers
 	waiters  atomic.Int64
 }
 
@@ -75,7 +74,7 @@ type service struct {
 var requestsPerSecond = 1000
 
 func newService(server *Server) *service {
-	s := &service{Server: server, mux: http.NewServeMux(), routes: allRoutes(), pollers: newPollers(), origins: http.NewCrossOriginProtection()}
+	s := &service{Server: server, mux: http.NewServeMux(), routes: allRoutes(), origins: http.NewCrossOriginProtection()}
 	s.spec = describe(s.routes)
 	for _, rt := range slices.Concat(s.routes, pageRoutes()) {
 		s.mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) {

@@ -1,0 +1,110 @@
+package overview
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	cacheRate    = 6 // commands a second for reading values again
+	cacheEntries = 100
+	minAge       = 400 * time.Millisecond
+	unusedAfter  = 5 * time.Second
+	readTimeout  = 20 * time.Second
+)
+
+type cache struct {
+	mu      sync.Mutex
+	entries map[string]*entry
+}
+
+type entry struct {
+	readAt, usedAt time.Time // guarded by cache.mu
+	commands       atomic.Int64
+	done           chan struct{} // closed when value and err are set
+	value          any
+	err            error
+}
+
+// Cached shares one call of read between all callers with the same key, who must not change the
+// value. read must use the client that it gets, and only for reading. A value is read again after
+// 0.4 s, or later if the values in use would otherwise cost more than 6 commands a second.
+// If ctx ends first, the read goes on for the next caller.
+func Cached[T any](ctx context.Context, m *Monitor, key string, read func(context.Context, *queue.Client) (T, error)) (value T, err error) {
+	e, isNew := m.cache.get(key)
+	if isNew {
+		go func() {
+			defer close(e.done)
+			ctx, cancel := context.WithTimeout(context.WithValue(m.ctx, counterKey{}, &e.commands), readTimeout)
+			defer cancel()
+			e.value, e.err = read(ctx, m.client)
+		}()
+	}
+	select {
+	case <-e.done:
+		value, _ = e.value.(T)
+		return value, e.err
+	case <-ctx.Done():
+		return value, ctx.Err()
+	}
+}
+
+// get returns the entry of a key. The caller fills a new one.
+func (c *cache) get(key string) (e *entry, isNew bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	maps.DeleteFunc(c.entries, func(_ string, e *entry) bool { return now.Sub(e.usedAt) > unusedAfter })
+	e = c.entries[key]
+	if e != nil && !e.expired(now, len(c.entries)) {
+		e.usedAt = now
+		return e, false
+	}
+	if c.entries == nil || e == nil && len(c.entries) == cacheEntries {
+		c.entries = map[string]*entry{}
+	}
+	c.entries[key] = &entry{readAt: now, usedAt: now, done: make(chan struct{})}
+	return c.entries[key], true
+}
+
+// expired gives each entry an equal share of cacheRate.
+func (e *entry) expired(now time.Time, entries int) bool {
+	select {
+	case <-e.done:
+		return now.Sub(e.readAt) > max(minAge, time.Duration(e.commands.Load()*int64(entries))*time.Second/cacheRate)
+	default:
+		return false
+	}
+}
+
+func (c *cache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.entries = nil
+}
+
+const (
+	budgetRate  = 18 // commands a second
+	budgetBurst = 16
+)
+
+// budget is a token bucket for commands. It only counts; optional work waits while it is empty.
+type budget struct {
+	mu     sync.Mutex
+	tokens float64
+	at     time.Time
+}
+
+// add returns the new number of tokens.
+func (b *budget) add(n int) float64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.tokens = min(b.tokens+time.Since(b.at).Seconds()*budgetRate, budgetBurst)
+	b.tokens, b.at = max(b.tokens+float64(n), -budgetBurst), time.Now()
+	return b.tokens
+}

@@ -1,0 +1,127 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// cluster is what the reader knows of the shared keys.
+type cluster struct {
+	parts          map[string]part
+	descriptions   map[string]queue.NodeInfo // by their JSON, which is slow to parse with many queues
+	lost           []queue.LostNode
+	silences       map[string]store.Silence
+	noSweeperSince time.Time // by Redis's clock
+}
+
+// part is something that is read only when its version changes, and every 30 s.
+type part struct {
+	version string
+	readAt  time.Time
+}
+
+func (r *reader) readPart(name string, version any, read func() error) error {
+	now := part{fmt.Sprint(version), time.Now()}
+	if old := r.parts[name]; old.version == now.version && time.Since(old.readAt) < 30*time.Second {
+		return nil
+	}
+	if err := read(); err != nil && !errors.Is(err, queue.ErrWrongType) {
+		return err
+	}
+	r.parts[name] = now
+	return nil
+}
+
+func (r *reader) readCluster(ctx context.Context) error {
+	pipe, key := r.store.Redis.Pipeline(), r.store.Keys.Shared
+	beats, now := pipe.ZRangeWithScores(ctx, key("sessions"), 0, -1), pipe.Time(ctx)
+	lock, epoch := pipe.Get(ctx, key("sweeper")), pipe.Get(ctx, key("epoch"))
+	queues, schedules := pipe.SCard(ctx, key("queues")), pipe.HGet(ctx, key("meta"), "schedules")
+	act, death := pipe.LRange(ctx, key("acts"), 0, 0), pipe.LRange(ctx, key("deaths"), 0, 0)
+	ended, silenced := pipe.ZRange(ctx, key("condemned"), -1, -1), pipe.HGetAll(ctx, key("silenced"))
+	descriptions := pipe.HGetAll(ctx, key("nodes"))
+	store.SendPipeline(ctx, pipe)
+	if err := cmp.Or(beats.Err(), now.Err(), queues.Err(), descriptions.Err()); err != nil {
+		return store.WrapError("list nodes", err)
+	}
+	s := &r.known
+	s.At = now.Val().UTC()
+	live := r.parseNodes(beats.Val(), descriptions.Val(), store.LockHolder(lock.Val()), store.ParseInt(epoch.Val()))
+	err := cmp.Or(
+		r.readPart("queues", []any{queues.Val(), act.Val()}, func() error { return r.readNames(ctx) }),
+		r.readPart("schedules", []any{schedules.Val(), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
+		r.readPart("acts", act.Val(), func() (err error) { s.Acts, err = r.store.Acts(ctx, store.MaxActs); return err }),
+		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = r.store.Deaths(ctx); return err }),
+		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = r.client.LostNodes(ctx); return err }),
+		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),
+		r.readSweeper(ctx, live, lock.Val()),
+	)
+	s.Served, s.Nodes = queue.ServedBy(live), view.Map(live, func(n queue.NodeInfo) Node { return Node{n, stateOf(n)} })
+	for _, n := range r.lost {
+		s.Nodes = slices.DeleteFunc(s.Nodes, func(o Node) bool { return o.Session == n.Session }) // it died between the two reads
+		s.Nodes = append(s.Nodes, Node{queue.NodeInfo{Name: n.Name, Session: n.Session, Heartbeat: n.Heartbeat, HeartbeatAge: s.At.Sub(n.Heartbeat)}, Dead})
+	}
+	slices.SortFunc(s.Nodes, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Session, b.Session)) })
+	return err
+}
+
+func (r *reader) parseNodes(beats []redis.Z, texts map[string]string, sweeper string, epoch int64) []queue.NodeInfo {
+	parsed := r.descriptions
+	r.descriptions = map[string]queue.NodeInfo{}
+	return view.Map(beats, func(z redis.Z) queue.NodeInfo {
+		session := z.Member.(string)
+		n, ok := parsed[texts[session]]
+		if !ok {
+			_ = json.Unmarshal([]byte(texts[session]), &n) // unreadable fields stay empty
+		}
+		r.descriptions[texts[session]] = n
+		n.Session, n.Name = session, cmp.Or(n.Name, store.NodeName(session))
+		n.Heartbeat = time.UnixMilli(int64(z.Score)).UTC()
+		n.HeartbeatAge = max(r.known.At.Sub(n.Heartbeat), 0)
+		if session == sweeper {
+			n.Sweeper, n.Epoch = true, epoch
+		}
+		return n
+	})
+}
+
+// stateOf suspects a node that has missed two heartbeats.
+func stateOf(n queue.NodeInfo) NodeState {
+	switch {
+	case n.HeartbeatAge > max(2*time.Duration(n.HeartbeatMS)*time.Millisecond, time.Second):
+		return Suspected
+	case n.Draining:
+		return Draining
+	}
+	return Running
+}
+
+// readSweeper inspects the lock only if no live node holds it.
+func (r *reader) readSweeper(ctx context.Context, live []queue.NodeInfo, lock string) error {
+	if i := slices.IndexFunc(live, func(n queue.NodeInfo) bool { return n.Sweeper }); i >= 0 {
+		leader := view.Leader{Epoch: live[i].Epoch, Holder: live[i], Alive: true}
+		leader.Found.Kind = "string"
+		r.known.Sweeper, r.noSweeperSince = view.SweeperOf(leader), time.Time{}
+		delete(r.parts, "sweeper")
+		return nil
+	}
+	r.noSweeperSince = cmp.Or(r.noSweeperSince, r.known.At)
+	return r.readPart("sweeper", []any{lock, len(live)}, func() error {
+		leader, err := view.ReadLeader(ctx, r.client)
+		if r.known.Sweeper = view.SweeperOf(leader); leader.Found.Blocks(view.LockTTL) != "" { // waiting cannot help
+			r.noSweeperSince = r.known.At.Add(-noSweeperFor)
+		}
+		return err
+	})
+}

@@ -1,0 +1,223 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"hash/maphash"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	maxGroups     = 200 // of a queue in a snapshot
+	deadPerCall   = 60  // queues
+	regroupPeriod = time.Minute
+)
+
+// deadIndex mirrors the sorted set dead of a queue, with the cause of each job. New jobs come at
+// its end. After a removal it reads the ids again, but no errors that it knows.
+type deadIndex struct {
+	jobs    []deadJob
+	lastID  string
+	earlier map[deadKey]*cause // the jobs before a removal, until the index is complete again
+	idsOnly bool               // the next jobs are probably in earlier
+	causes  map[string]*cause
+	readFor [2]int64 // deadVersion when the index was last complete
+	partial bool
+	readAt  time.Time
+
+	groups    []DeadGroup
+	groupedAt time.Time
+	works     map[string]store.Worked // by kind
+	worksAt   time.Time
+}
+
+type deadKey struct {
+	id uint64 // a hash
+	ms int64
+}
+
+type deadJob struct {
+	deadKey
+	cause *cause
+}
+
+type cause struct{ code, kind, text string }
+
+var seed = maphash.MakeSeed()
+
+func keyAt(list store.Reply, i int) deadKey {
+	return deadKey{maphash.String(seed, list.Str(i)), int64(parseScore(list.Str(i + 1)))}
+}
+
+func (q *queueState) deadVersion() [2]int64 { return [2]int64{q.Dead, q.Totals.Dead} }
+
+func (d *deadIndex) counting(size int64) bool { return d.partial || size != d.readFor[0] }
+
+func (r *reader) readDead(ctx context.Context) (bool, error) {
+	var behind []*queueState
+	for _, q := range r.queues {
+		switch {
+		case q.Dead == 0 && q.dead.causes != nil:
+			q.dead, q.OtherDead, r.dead = deadIndex{}, 0, nil
+		case q.Dead > 0 && (q.dead.partial || q.dead.readFor != q.deadVersion()):
+			behind = append(behind, q)
+		case q.Dead > 0 && time.Since(q.dead.groupedAt) > regroupPeriod: // the last hour moves
+			r.group(q)
+		}
+	}
+	if len(behind) == 0 {
+		return false, nil
+	}
+	slices.SortFunc(behind, func(a, b *queueState) int {
+		return cmp.Or(trueFirst(a.shown, b.shown), a.dead.readAt.Compare(b.dead.readAt), cmp.Compare(b.Dead, a.Dead))
+	})
+	behind = first(behind, deadPerCall)
+	var args []any
+	for _, q := range behind {
+		var ms int64
+		if n := len(q.dead.jobs); n > 0 {
+			ms = q.dead.jobs[n-1].ms
+		}
+		args = append(args, q.dead.lastID, ms, store.Flag(!q.dead.idsOnly))
+	}
+	replies, err := survey(ctx, r.store, "dead", behind, []string{"dead", "jobs", "tries"}, args...)
+	for i, q := range behind[:len(replies)] {
+		d := &q.dead
+		d.apply(replies.List(i))
+		if d.readAt = time.Now(); !d.partial {
+			d.readFor, d.earlier, d.idsOnly = q.deadVersion(), nil, false
+		}
+		if d.earlier == nil { // until then the old groups are closer to the truth
+			r.group(q)
+		}
+	}
+	return true, err
+}
+
+// apply adds a reply of the function dead of survey.lua.
+func (d *deadIndex) apply(r store.Reply) {
+	size, start, list, details := int(r.Int(0)), int(r.Int(1)), r.List(3), r.List(4)
+	if d.causes == nil {
+		d.causes = map[string]*cause{}
+	}
+	switch gone := len(d.jobs) - start; {
+	case gone == 0:
+	case gone > 0 && start > 0 && d.jobs[gone].deadKey == keyAt(r.List(2), 0): // only the oldest are gone
+		d.jobs = d.jobs[gone:]
+	default:
+		if d.restart(); start > 0 {
+			return
+		}
+	}
+	byText := map[[2]string]*cause{}
+	for i := 0; i < len(list); i += 2 {
+		key := keyAt(list, i)
+		c := d.earlier[key]
+		if d.idsOnly = c != nil; c == nil && i >= len(details) {
+			break
+		} else if c == nil {
+			c = d.causeOf(details.Str(i), details.Str(i+1), byText)
+		}
+		d.jobs, d.lastID = append(d.jobs, deadJob{key, c}), list.Str(i)
+	}
+	d.partial = len(d.jobs) < size
+}
+
+func (d *deadIndex) restart() {
+	if d.earlier == nil || len(d.earlier) > 2*store.MaxDead {
+		d.earlier = make(map[deadKey]*cause, len(d.jobs))
+	}
+	for _, job := range d.jobs {
+		d.earlier[job.deadKey] = job.cause
+	}
+	d.jobs, d.lastID, d.idsOnly, d.partial = nil, "", true, true
+}
+
+// causeOf returns the cause of a job. byText saves the slow search for numbers in equal errors.
+func (d *deadIndex) causeOf(kind, tries string, byText map[[2]string]*cause) *cause {
+	key := [2]string{kind}
+	if failures := store.ParseHistory(tries).Failures(); len(failures) > 0 {
+		key[1] = failures[0].Error
+	}
+	if byText[key] == nil {
+		code, text := queue.CauseOf(kind, key[1])
+		if d.causes[code] == nil {
+			d.causes[code] = &cause{code, kind, text}
+		}
+		byText[key] = d.causes[code]
+	}
+	return byText[key]
+}
+
+// group computes the groups of a queue from its index, and forgets causes without jobs.
+func (r *reader) group(q *queueState) {
+	d, hourAgo := &q.dead, r.known.At.Add(-time.Hour).UnixMilli()
+	var groups []DeadGroup
+	index := map[*cause]int{}
+	clear(d.causes)
+	for _, job := range d.jobs {
+		at := time.UnixMilli(job.ms).UTC()
+		i, ok := index[job.cause]
+		if c := job.cause; !ok {
+			i, index[c], d.causes[c.code] = len(groups), len(groups), c
+			groups = append(groups, DeadGroup{DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at}})
+		}
+		g := &groups[i]
+		if g.Jobs, g.Last = g.Jobs+1, at; job.ms > hourAgo {
+			g.LastHour++
+		}
+	}
+	slices.SortFunc(groups, largestFirst)
+	d.groups, d.groupedAt, q.OtherDead, r.dead = slices.Clone(first(groups, maxGroups)), time.Now(), 0, nil
+	for _, g := range groups[len(d.groups):] {
+		q.OtherDead += g.Jobs
+	}
+}
+
+func largestFirst(a, b DeadGroup) int {
+	if order := cmp.Or(cmp.Compare(b.Jobs, a.Jobs), b.Last.Compare(a.Last)); order != 0 {
+		return order
+	}
+	return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Cause, b.Cause))
+}
+
+// readWorks reads when the kinds of dead jobs have completed.
+func (r *reader) readWorks(ctx context.Context) (bool, error) {
+	period := time.Now().Truncate(10 * time.Second) // so that the queues share calls
+	old := first(filter(r.queues, func(q *queueState) bool {
+		return q.Dead > 0 && q.Totals.Completed > 0 && !q.dead.worksAt.Equal(period)
+	}), commandsPerCall)
+	if len(old) == 0 {
+		return false, nil
+	}
+	lists, err := survey(ctx, r.store, "command", old, []string{"worked"}, slices.Repeat([]any{"zrange", 3, -2000, -1, "withscores"}, len(old))...)
+	for i, q := range old[:len(lists)] {
+		works := store.WorkedOf(parseSortedSet(lists.List(i)))
+		if q.dead.worksAt = period; !maps.Equal(works, q.dead.works) {
+			q.dead.works, r.dead = works, nil
+		}
+	}
+	return true, err
+}
+
+// deadGroups returns the groups of all queues.
+func (r *reader) deadGroups() []DeadGroup {
+	if r.dead != nil {
+		return r.dead
+	}
+	for _, q := range r.queues {
+		for _, g := range q.dead.groups {
+			if at, works := q.dead.works[g.Kind].Since(g.Last); works && !q.dead.partial {
+				g.WorksSince = at
+			}
+			r.dead = append(r.dead, g)
+		}
+	}
+	slices.SortFunc(r.dead, largestFirst)
+	return r.dead
+}

@@ -1,0 +1,190 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/bits"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// reader holds what is known of a namespace. One goroutine uses it.
+type reader struct {
+	client *queue.Client
+	store  *store.Store
+	known  Snapshot // the fields that need no computing
+	cluster
+
+	queues      []*queueState // by name
+	nextVersion int           // index of the queue whose version is read next
+	nextTask    int
+	dead        []DeadGroup // of all queues; nil after a change
+	info        map[string]string
+
+	polledAt, serverDue, historyDue, schedulesDue time.Time
+}
+
+func newReader(c *queue.Client) *reader {
+	return &reader{client: c, store: c.Store(), known: *emptySnapshot(), cluster: cluster{parts: map[string]part{}}}
+}
+
+// poll reads what must be current: the nodes, and the counts that have changed.
+func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
+	if time.Since(r.polledAt) > linger {
+		r.noSweeperSince = time.Time{}
+	}
+	if err := r.readCluster(ctx); err != nil {
+		return err
+	}
+	r.polledAt = time.Now()
+	for _, q := range r.queues {
+		q.shown = shown[q.Name]
+	}
+	if err := r.readVersions(ctx); err != nil {
+		return err
+	}
+	return r.readCounts(ctx, r.queues)
+}
+
+// tasks are the background work. Each does one short step, and reports whether there was one.
+var tasks = []func(*reader, context.Context) (bool, error){
+	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
+	(*reader).readWorks, (*reader).readSchedules, (*reader).readServer,
+}
+
+// work runs the tasks in turn, until none has work or more returns false.
+func (r *reader) work(ctx context.Context, more func(done int) bool) error {
+	for done, idle := 0, 0; idle < len(tasks) && more(done); {
+		worked, err := tasks[r.nextTask](r, ctx)
+		r.nextTask = (r.nextTask + 1) % len(tasks)
+		if err != nil && !errors.Is(err, queue.ErrWrongType) {
+			return err
+		}
+		if idle++; worked {
+			done, idle = done+1, 0
+		}
+	}
+	return nil
+}
+
+// due reports whether the time has come, and then sets the next one.
+func due(at *time.Time, interval time.Duration) bool {
+	if time.Now().Before(*at) {
+		return false
+	}
+	*at = time.Now().Add(interval)
+	return true
+}
+
+func (r *reader) readServer(ctx context.Context) (worked bool, err error) {
+	if !due(&r.serverDue, 10*time.Second) {
+		return false, nil
+	}
+	start := time.Now()
+	if _, err := r.store.Now(ctx); err != nil {
+		return true, err
+	}
+	r.known.Redis.RoundTrip = time.Since(start)
+	if r.info, err = r.store.Info(ctx); err == nil { // not CONFIG: each refusal would fill the ACL log
+		r.known.Redis.Server = store.ServerOf(r.info)
+	}
+	return true, nil // all else works without the right to INFO
+}
+
+func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
+	if !due(&r.historyDue, 3*time.Second) {
+		return false, nil
+	}
+	h, err := r.store.History(ctx, store.SharedName)
+	if err == nil {
+		r.known.Total.History = h
+	}
+	return true, err
+}
+
+// readHistories reads the histories that are older than that of all queues.
+func (r *reader) readHistories(ctx context.Context) (bool, error) {
+	until := r.known.Total.History.Until
+	old := filter(r.queues, func(q *queueState) bool { return !q.historyUntil.Equal(until) })
+	if len(old) == 0 {
+		return false, nil
+	}
+	slices.SortStableFunc(old, func(a, b *queueState) int {
+		return cmp.Or(trueFirst(a.shown, b.shown), a.historyUntil.Compare(b.historyUntil), busiestFirst(&a.Queue, &b.Queue))
+	})
+	old = first(old, commandsPerCall)
+	values, err := survey(ctx, r.store, "command", old, []string{"rates"}, slices.Repeat([]any{"get", 0}, len(old))...)
+	empty := store.HistoryOf("", until)
+	for i := range values {
+		if old[i].History, old[i].historyUntil = empty, until; values.Str(i) != "" {
+			old[i].History = store.HistoryOf(values.Str(i), until)
+		}
+	}
+	return true, err
+}
+
+// readSchedules reads the schedules after a change or a tick, while one of their jobs has not
+// ended, and every 10 s. It uses at most 4 commands a second.
+func (r *reader) readSchedules(ctx context.Context) (bool, error) {
+	moving := slices.ContainsFunc(r.known.Schedules, func(s queue.ScheduleInfo) bool {
+		return len(s.Upcoming) > 0 && s.Upcoming[0].Before(r.known.At) ||
+			len(s.Runs) > 0 && slices.Contains([]queue.State{queue.Waiting, queue.Active}, s.Runs[0].State)
+	})
+	if late := time.Since(r.schedulesDue); late < 0 || !moving && late < 10*time.Second {
+		return false, nil
+	}
+	var commands atomic.Int64
+	all, err := r.client.Schedules(context.WithValue(ctx, counterKey{}, &commands))
+	r.schedulesDue = time.Now().Add(time.Duration(commands.Load()) * time.Second / 4)
+	if err == nil || errors.Is(err, queue.ErrWrongType) {
+		r.known.Schedules, r.known.Counting.Schedules = all, false
+	}
+	return true, err
+}
+
+func (r *reader) snapshot(err error) *Snapshot {
+	s := r.known
+	if s.Err = err; r.polledAt.IsZero() {
+		return &s
+	}
+	s.Counting.History = s.Total.History.Until.IsZero()
+	for _, state := range r.queues {
+		q := state.Queue
+		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), s.Served.UnservedKinds(q.Name)
+		q.CountingDead = state.dead.counting(q.Dead) || q.Counting
+		if q.OldestWaiting > 0 && !state.changed {
+			q.OldestWaiting += max(r.polledAt.Sub(state.countedAt), 0)
+		}
+		s.Counting.History = s.Counting.History || state.historyUntil.IsZero()
+		s.Queues = append(s.Queues, &q)
+	}
+	s.Total, s.Dead = sum(s.Queues), r.deadGroups()
+	s.Total.History = r.known.Total.History
+	s.Counting.Nodes, s.Counting.Queues, s.Counting.Dead = false, s.Total.Counting, s.Total.CountingDead
+	slices.SortStableFunc(s.Queues, busiestFirst)
+	s.judge(facts{r.info, r.noSweeperSince, r.silences})
+	slices.SortStableFunc(s.Queues, func(a, b *Queue) int { return trueFirst(a.Trouble != "", b.Trouble != "") })
+	return &s
+}
+
+// busiestFirst compares orders of magnitude, so that rows do not change places all the time.
+func busiestFirst(a, b *Queue) int {
+	size := func(n int64) int { return bits.Len64(uint64(n)) }
+	return cmp.Or(size(b.LastMinute.In+b.LastMinute.Out)-size(a.LastMinute.In+a.LastMinute.Out),
+		size(b.Waiting+b.Delayed+b.Active+b.Dead)-size(a.Waiting+a.Delayed+a.Active+a.Dead))
+}
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}

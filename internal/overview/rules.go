@@ -1,0 +1,308 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const (
+	noSweeperFor  = 10 * time.Second
+	lostFor       = 5 * time.Minute
+	pausedFor     = time.Hour
+	behindMinutes = 5
+	manyDead      = 10  // of one cause within an hour
+	quietQueue    = 100 // jobs an hour, below which each dead job counts
+	deadProblems  = 5   // of one queue
+
+	// MemoryPercent is the share of its memory from which Redis needs an operator.
+	MemoryPercent = 80
+)
+
+// Texts that "kelpie doctor" shares.
+const (
+	NoSweeper        = "no node is the sweeper: jobs of dead nodes are not recovered"
+	AdviceSweeper    = `"kelpie sweeper" says why`
+	AdviceAppendOnly = "redis-cli CONFIG SET appendonly yes, then CONFIG REWRITE"
+	AdviceNoEviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE; on a managed service in its parameter group or console"
+	AdviceMemory     = "raise maxmemory, wait until the nodes have run more jobs, or remove jobs"
+	AdviceUnserved   = "correct the name where these jobs are enqueued, or let a node serve it"
+)
+
+// Rules lists all rules, the most urgent first.
+var Rules = []Rule{RuleSweeper, RuleMemory, RuleBroken, RuleUnserved, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+
+var troubles = map[Rule]string{
+	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleDead: "jobs died", RuleBehind: "falls behind", RulePaused: "paused",
+}
+
+// facts are what the rules need beside a snapshot.
+type facts struct {
+	info           map[string]string // of Redis
+	noSweeperSince time.Time
+	silences       map[string]store.Silence
+}
+
+// judge sets the problems and the trouble of the queues.
+func (s *Snapshot) judge(f facts) {
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), redisProblems(f.info))
+	byName := make(map[string]*Queue, len(s.Queues))
+	for _, q := range s.Queues {
+		byName[q.Name] = q
+		if p := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)); p != nil { // one reason for waiting jobs is enough
+			p.Queue = q.Name
+			all = append(all, *p)
+		}
+	}
+	all = append(all, s.deadProblems(byName, f.silences)...)
+	slices.SortStableFunc(all, func(a, b Problem) int { return slices.Index(Rules, a.Rule) - slices.Index(Rules, b.Rule) })
+	for _, p := range all {
+		p.Key = cmp.Or(p.Key, strings.TrimSuffix(string(p.Rule)+":"+p.Queue, ":"))
+		if p.Silence = s.silenceOf(p.Key, f.silences); p.Silence.Key != "" {
+			s.Silenced = append(s.Silenced, p)
+			continue
+		}
+		s.Problems = append(s.Problems, p)
+		if q := byName[p.Queue]; q != nil {
+			q.Trouble = cmp.Or(q.Trouble, troubles[p.Rule])
+		}
+	}
+}
+
+// silenceOf finds the silence of a key or of its first parts.
+func (s *Snapshot) silenceOf(key string, silences map[string]store.Silence) store.Silence {
+	for ; key != ""; key = key[:max(strings.LastIndex(key, ":"), 0)] {
+		if silences[key].Until.After(s.At) {
+			return silences[key]
+		}
+	}
+	return store.Silence{}
+}
+
+// CheckKey returns an error unless key has the form of Problem.Key, or of its first parts.
+func CheckKey(key string) error {
+	parts := strings.SplitN(key, ":", 3)
+	if !slices.Contains(Rules, Rule(parts[0])) {
+		return fmt.Errorf("problem %.60q: must begin with one of the rules %s%w", key, strings.Trim(fmt.Sprint(Rules), "[]"), store.BadInput)
+	}
+	for _, part := range parts[1:] {
+		if err := store.CheckName("part of a problem's key", part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Snapshot) deadProblems(queues map[string]*Queue, silences map[string]store.Silence) (all []Problem) {
+	type list struct {
+		queue    string
+		silenced bool
+	}
+	listed := map[list]int{}
+	for _, g := range s.Dead {
+		if g.LastHour == 0 {
+			continue
+		}
+		key := "dead:" + g.Queue + ":" + g.Cause
+		l := list{g.Queue, s.silenceOf(key, silences).Key != ""}
+		if listed[l] == deadProblems || g.LastHour < manyDead && !isQuiet(queues[g.Queue]) {
+			continue
+		}
+		listed[l]++
+		p := Problem{
+			Key: key, Rule: RuleDead, Action: ActionRetry, Queue: g.Queue, Cause: g.Cause, Jobs: g.Jobs,
+			Title:  fmt.Sprintf("%s of kind %s died in %s.", count(g.Jobs, "job"), g.Kind, g.Queue),
+			Detail: "The error is “" + g.Error + "”.",
+			Advice: fmt.Sprintf("kelpie dead retry -q %s --cause %s", g.Queue, g.Cause),
+		}
+		if !g.WorksSince.IsZero() {
+			p.Detail += " This kind works again since " + g.WorksSince.UTC().Format("15:04 MST") + "."
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+func isQuiet(q *Queue) bool {
+	return q.History.Hour.Slots != nil && max(q.History.Hour.Sum().Ended(), q.LastMinute.Out) < quietQueue
+}
+
+func broken(q *Queue) *Problem {
+	if !q.Broken {
+		return nil
+	}
+	return &Problem{Rule: RuleBroken, Title: "Queue " + q.Name + " cannot be read.",
+		Detail: "One of its keys in Redis has the wrong type.", Advice: `"kelpie doctor" names the key`}
+}
+
+func (s *Snapshot) paused(q *Queue) *Problem {
+	since := s.At.Sub(q.PausedAt)
+	if q.PausedAt.IsZero() { // an older release has paused it
+		since = q.OldestWaiting
+	}
+	if !q.Paused || q.Waiting == 0 || since <= pausedFor {
+		return nil
+	}
+	p := &Problem{Rule: RulePaused, Action: ActionResume, Jobs: q.Waiting, Advice: "kelpie queues resume " + q.Name,
+		Title: "Queue " + q.Name + " is paused.", Detail: backlog(q)}
+	if !q.PausedAt.IsZero() {
+		p.Title = fmt.Sprintf("Queue %s has been paused for %s.", q.Name, span(since))
+	}
+	if q.PausedBy != "" {
+		p.Detail += " It was paused by " + q.PausedBy + "."
+	}
+	return p
+}
+
+func (s *Snapshot) unserved(q *Queue) *Problem {
+	p := Problem{Rule: RuleUnserved, Action: ActionNodes, Advice: AdviceUnserved}
+	switch {
+	case q.Paused:
+		return nil
+	case (q.Waiting > 0 || q.NextDue < 0) && !s.Served.Queue(q.Name):
+		p.Title, p.Detail, p.Jobs = "Nobody can run the jobs in "+q.Name+".", "No node serves this queue.", q.Waiting
+		if q.Waiting > 0 {
+			p.Detail += " " + backlog(q)
+		}
+	case q.Waiting+q.Delayed > 0 && len(q.Unserved) > 0:
+		p.Title = fmt.Sprintf("Nobody can run the jobs of kind %s in %s.", strings.Join(first(q.Unserved, 5), ", "), q.Name)
+		p.Detail = "No node of this queue has a handler for them."
+	default:
+		return nil
+	}
+	return new(p)
+}
+
+func (s *Snapshot) behind(q *Queue) *Problem {
+	recent := q.History.Hour.Last(behindMinutes)
+	growth := recent.Enqueued - recent.Ended()
+	stale := s.At.Sub(q.History.Until) > behindMinutes*time.Minute
+	if q.OldestWaiting <= time.Minute || growth <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
+		return nil
+	}
+	return &Problem{
+		Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting,
+		Title:  fmt.Sprintf("Queue %s falls behind by %s a minute.", q.Name, count(max(growth/behindMinutes, 1), "job")),
+		Detail: backlog(q) + " " + s.WhyWaiting(q), Advice: adviceForWaiting(q),
+	}
+}
+
+func adviceForWaiting(q *Queue) string {
+	switch {
+	case q.Paused:
+		return "kelpie queues resume " + q.Name
+	case q.Limit > 0 && q.Active >= q.Limit:
+		return "raise the limit: kelpie queues limit " + q.Name + " N"
+	}
+	return "add nodes or workers, or look for slow jobs: kelpie jobs list -q " + q.Name + " --state active"
+}
+
+// WhyWaiting says in one sentence why the waiting jobs of a queue do not run yet.
+func (s *Snapshot) WhyWaiting(q *Queue) string {
+	var nodes, workers, busy int64
+	pulled := false
+	for _, n := range s.Nodes {
+		if _, serves := n.Queues[q.Name]; serves && n.State == Running && n.Workers > 0 {
+			nodes, workers, busy = nodes+1, workers+int64(n.Workers), busy+int64(n.Active)
+		}
+		pulled = pulled || n.Pulled[q.Name] != nil
+	}
+	switch {
+	case q.Paused:
+		return "The queue is paused."
+	case q.Nodes == 0:
+		return "No node serves this queue."
+	case q.Limit > 0 && q.Active >= q.Limit:
+		return "The queue is at its limit of " + count(q.Limit, "active job") + "."
+	case pulled:
+		return "Its pull workers take too few jobs."
+	case nodes == 0:
+		return "Its nodes are draining, are silent or have no workers."
+	case max(busy, q.Active)*10 >= workers*9:
+		return fmt.Sprintf("All slots are busy: it has %s on %s.", count(workers, "worker"), count(nodes, "node"))
+	}
+	return fmt.Sprintf("Its nodes use %d of %s; they may limit this queue or its kinds.", busy, count(workers, "worker"))
+}
+
+func (s *Snapshot) nodeProblems(noSweeperSince time.Time) (all []Problem) {
+	if !noSweeperSince.IsZero() && s.At.Sub(noSweeperSince) >= noSweeperFor {
+		_, why, _ := strings.Cut(s.Sweeper.Trouble, ": ")
+		all = append(all, Problem{Rule: RuleSweeper, Title: sentence(NoSweeper), Detail: sentence(cmp.Or(why, s.Sweeper.Trouble)), Advice: AdviceSweeper})
+	}
+	for _, n := range s.Nodes {
+		if n.State == Dead && n.HeartbeatAge > lostFor {
+			all = append(all, Problem{
+				Key: "lost:" + n.Name, Rule: RuleLost, Action: ActionNodes,
+				Title:  fmt.Sprintf("Node %s was lost %s ago and has not come back.", n.Name, span(n.HeartbeatAge)),
+				Advice: "look at its log and start it again; if it is gone for good: kelpie silence lost:" + n.Name,
+			})
+		}
+	}
+	return all
+}
+
+func redisProblems(info map[string]string) (all []Problem) {
+	s := store.ServerOf(info)
+	if s.Embedded() {
+		return nil
+	}
+	add := func(rule Rule, advice, title, detail string) {
+		all = append(all, Problem{Rule: rule, Title: title, Detail: detail, Advice: advice})
+	}
+	if most := cmp.Or(s.MaxBytes, store.ParseInt(info["total_system_memory"])); most > 0 && 100*s.Bytes/most >= MemoryPercent {
+		add(RuleMemory, AdviceMemory, fmt.Sprintf("Redis uses %d %% of its memory.", 100*s.Bytes/most), "A full Redis takes no new jobs.")
+	}
+	switch policy := "Its maxmemory-policy is " + s.Eviction + "."; {
+	case s.Evicts():
+		add(RuleEviction, AdviceNoEviction, "Redis deletes jobs when it is full.", policy)
+	case s.EvictsLock():
+		add(RuleEviction, AdviceNoEviction, "Redis may evict the sweeper's lock when it is full.", policy)
+	}
+	if !s.AOF {
+		add(RulePersistence, AdviceAppendOnly, "Redis has no AOF.", "A crash of Redis loses the jobs since its last snapshot, or all jobs if it takes none.")
+	}
+	return all
+}
+
+func backlog(q *Queue) string {
+	if q.Waiting == 1 {
+		return "1 job has waited for " + span(q.OldestWaiting) + "."
+	}
+	return fmt.Sprintf("%s wait, the oldest for %s.", count(q.Waiting, "job"), span(q.OldestWaiting))
+}
+
+func sentence(text string) string {
+	if text == "" {
+		return ""
+	}
+	return strings.ToUpper(text[:1]) + text[1:] + "."
+}
+
+// count returns "1 job" or "1,200 jobs".
+func count(n int64, noun string) string {
+	digits := strconv.FormatInt(n, 10)
+	for i := len(digits) - 3; i > 0; i -= 3 {
+		digits = digits[:i] + "," + digits[i:]
+	}
+	if n != 1 {
+		noun += "s"
+	}
+	return digits + " " + noun
+}
+
+func span(d time.Duration) string {
+	switch {
+	case d < 2*time.Minute:
+		return count(int64(d.Seconds()), "second")
+	case d < 2*time.Hour:
+		return count(int64(d.Minutes()), "minute")
+	case d < 48*time.Hour:
+		return count(int64(d.Hours()), "hour")
+	}
+	return count(int64(d.Hours()/24), "day")
+}

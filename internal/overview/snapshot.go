@@ -1,0 +1,252 @@
+package overview
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Snapshot is a namespace at one moment. Readers share it and must not change it.
+type Snapshot struct {
+	At       time.Time // of the last answer, by Redis's clock; zero before the first
+	Err      error     // why Redis cannot be read now; the other fields are then those of At
+	Counting Counting
+
+	Problems []Problem // most urgent first
+	Silenced []Problem
+
+	Queues []*Queue    // those with trouble first, then the busiest
+	Total  Queue       // their sum, without Name and Totals
+	Dead   []DeadGroup // largest first; at most 200 of each queue
+
+	Nodes   []Node // live and lost ones, by name
+	Served  queue.Served
+	Sweeper view.Sweeper
+	Deaths  []store.Death // newest first
+	Redis   Redis
+
+	Schedules []queue.ScheduleInfo // by name
+	Acts      []store.Act          // the audit log, newest first
+}
+
+// Counting says which parts of a Snapshot are not complete yet.
+type Counting struct{ Nodes, Queues, Dead, History, Schedules bool }
+
+// Any reports whether some part is not complete.
+func (c Counting) Any() bool { return c != Counting{} }
+
+// Queue is a queue with its history and trouble.
+type Queue struct {
+	queue.QueueInfo
+	Counting bool     // the counts are not known yet
+	Broken   bool     // a key has the wrong type, so there are no counts
+	Nodes    int      // that serve it
+	Unserved []string // kinds without a handler on these nodes
+	Trouble  string   // its most urgent problem in a few words, such as "falls behind"; or ""
+
+	History store.History // without slots until it is read
+
+	CountingDead bool  // its groups in Snapshot.Dead are not complete
+	OtherDead    int64 // dead jobs beyond its 200 largest groups
+}
+
+// View returns the JSON of the queue.
+func (q *Queue) View() view.Queue {
+	return view.QueueOf(view.QueueFacts{QueueInfo: q.QueueInfo, Nodes: q.Nodes, Unserved: q.Unserved})
+}
+
+// DeadGroup is the dead jobs of one queue and cause.
+type DeadGroup struct {
+	queue.DeadGroup
+	LastHour   int64     // how many died within the last hour
+	WorksSince time.Time // a job of the kind completed then, after the last death; or zero
+}
+
+// NodeState is the state of a node in one word.
+type NodeState string
+
+// A suspected node has missed heartbeats. A dead one was declared dead within the last day.
+const (
+	Running   NodeState = "running"
+	Draining  NodeState = "draining"
+	Suspected NodeState = "suspected"
+	Dead      NodeState = "dead"
+)
+
+// Node is a live or lost node. A lost one has only its name, session and heartbeat.
+type Node struct {
+	queue.NodeInfo
+	State NodeState
+}
+
+// View returns the JSON of the node.
+func (n Node) View() view.Node {
+	v := view.NodeOf(n.NodeInfo)
+	v.Lost = n.State == Dead
+	return v
+}
+
+// Redis describes the server.
+type Redis struct {
+	store.Server
+	RoundTrip time.Duration
+}
+
+// Rule names a rule of "What needs you".
+type Rule string
+
+// The rules. docs/top.md describes them.
+const (
+	RuleSweeper     Rule = "sweeper"
+	RuleMemory      Rule = "memory"
+	RuleBroken      Rule = "broken"
+	RuleUnserved    Rule = "unserved"
+	RuleDead        Rule = "dead"
+	RuleBehind      Rule = "behind"
+	RulePaused      Rule = "paused"
+	RuleLost        Rule = "lost"
+	RuleEviction    Rule = "eviction"
+	RulePersistence Rule = "persistence"
+)
+
+// Action is the one thing in the dashboard that helps with a problem.
+type Action string
+
+// The actions. Without one, show Problem.Advice.
+const (
+	ActionRetry  Action = "retry"  // the dead jobs of Queue and Cause
+	ActionQueue  Action = "queue"  // open Queue
+	ActionNodes  Action = "nodes"  // open the nodes
+	ActionResume Action = "resume" // Queue
+)
+
+// Problem is something that needs an operator. Its texts can contain the errors of jobs.
+type Problem struct {
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE or lost:NODE
+	Rule   Rule   `json:"rule"`
+	Title  string `json:"title"`  // one sentence
+	Detail string `json:"detail"` // further sentences, or ""
+	Advice string `json:"advice"` // what to do on the command line
+	Action Action `json:"-"`
+	Queue  string `json:"queue"`
+	Cause  string `json:"cause"`
+	Jobs   int64  `json:"jobs"` // that the action affects
+
+	Silence store.Silence `json:"-"` // in Snapshot.Silenced; its key can be shorter than Key
+}
+
+// Queue returns a queue by name, or nil.
+func (s *Snapshot) Queue(name string) *Queue {
+	if i := slices.IndexFunc(s.Queues, func(q *Queue) bool { return q.Name == name }); i >= 0 {
+		return s.Queues[i]
+	}
+	return nil
+}
+
+// Headline says in one sentence whether something needs an operator.
+func (s *Snapshot) Headline() string {
+	switch n := len(s.Problems); {
+	case s.Err != nil:
+		return "Redis cannot be read"
+	case n == 1:
+		return "One thing needs you"
+	case n > 1 && n < 10:
+		return []string{"Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine"}[n-2] + " things need you"
+	case n > 1:
+		return count(int64(n), "thing") + " need you"
+	case s.Counting.Any():
+		return "Still counting"
+	}
+	return "All is well"
+}
+
+// Viewer is somebody who may see some queues. *access.Caller is one.
+type Viewer interface {
+	AllQueues() bool
+	MayUse(queue string) bool
+}
+
+// For returns a snapshot with only the queues that v may see. It does not hide sessions and the
+// payloads of schedules, which depend on roles.
+func (s *Snapshot) For(v Viewer) *Snapshot {
+	if v.AllQueues() {
+		return s
+	}
+	out := *s
+	visible := func(p Problem) bool { return p.Queue == "" || v.MayUse(p.Queue) }
+	out.Problems, out.Silenced = filter(s.Problems, visible), filter(s.Silenced, visible)
+	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
+	out.Total = sum(out.Queues)
+	out.Total.History = sumHistories(s.Total.History, out.Queues)
+	out.Dead = filter(s.Dead, func(g DeadGroup) bool { return v.MayUse(g.Queue) })
+	out.Schedules = filter(s.Schedules, func(i queue.ScheduleInfo) bool { return v.MayUse(i.Job.Queue) })
+	out.Acts = filter(s.Acts, func(a store.Act) bool { return a.Queue != "" && v.MayUse(a.Queue) })
+	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
+		all := len(n.Queues)
+		n.Queues, n.Unserved, n.Pulled = onlyVisible(n.Queues, v), onlyVisible(n.Unserved, v), onlyVisible(n.Pulled, v)
+		if len(n.Queues) < all {
+			n.Kinds = nil
+		}
+		return n
+	})
+	return &out
+}
+
+func filter[T any](all []T, keep func(T) bool) (kept []T) {
+	for _, item := range all {
+		if keep(item) {
+			kept = append(kept, item)
+		}
+	}
+	return kept
+}
+
+func onlyVisible[T any](byQueue map[string]T, v Viewer) map[string]T {
+	byQueue = maps.Clone(byQueue)
+	maps.DeleteFunc(byQueue, func(name string, _ T) bool { return !v.MayUse(name) })
+	return byQueue
+}
+
+func sum(queues []*Queue) (t Queue) {
+	for _, q := range queues {
+		t.Waiting, t.Delayed, t.Active = t.Waiting+q.Waiting, t.Delayed+q.Delayed, t.Active+q.Active
+		t.Completed, t.Dead, t.Cancelled = t.Completed+q.Completed, t.Dead+q.Dead, t.Cancelled+q.Cancelled
+		t.LastMinute = queue.Flow{In: t.LastMinute.In + q.LastMinute.In, Out: t.LastMinute.Out + q.LastMinute.Out}
+		t.OldestWaiting, t.OtherDead = max(t.OldestWaiting, q.OldestWaiting), t.OtherDead+q.OtherDead
+		t.Counting, t.CountingDead = t.Counting || q.Counting, t.CountingDead || q.CountingDead
+	}
+	return t
+}
+
+// sumHistories adds up the histories of queues, for the times that all covers.
+func sumHistories(all store.History, queues []*Queue) store.History {
+	if all.Until.IsZero() {
+		return all
+	}
+	h := store.HistoryOf("", all.Until)
+	for _, q := range queues {
+		addAligned(h.Hour, q.History.Hour, func(to, from int) {
+			for i, n := range q.History.Waits[from] {
+				h.Waits[to][i] += n
+			}
+		})
+		addAligned(h.Day, q.History.Day, func(int, int) {})
+		addAligned(h.Week, q.History.Week, func(int, int) {})
+	}
+	return h
+}
+
+// addAligned adds the slots of s to those of total with the same time, and calls also for each.
+func addAligned(total, s store.Series, also func(to, from int)) {
+	shift := int(s.Start.Sub(total.Start) / total.Step)
+	for from, counts := range s.Slots {
+		if to := from + shift; to >= 0 && to < len(total.Slots) {
+			total.Slots[to] = total.Slots[to].Plus(counts)
+			also(to, from)
+		}
+	}
+}

@@ -1,0 +1,102 @@
+-- survey: reads many queues in one call; reads only
+-- KEYS  the same number for each item; see the functions below
+-- ARGV  1 name of the function  2 keys per item, then the arguments of each item
+-- REPLY OK ms replies (one per item, from the first on as far as the work goes) failed (numbers of the items that met a
+--       key of the wrong type)
+-- WHY   A dashboard must not send thousands of commands a second. work estimates microseconds, and keeps a call short.
+local read, work, maxwork, at = {}, 0, 1200, 2
+local function nextarg()
+  at = at + 1
+  return ARGV[at]
+end
+local function weighed(value)
+  if type(value) == 'string' then work = work + #value / 400 elseif type(value) == 'table' then work = work + #value / 2 end
+  return value
+end
+
+-- command runs one command. Arguments: its name, the number of further ones, and these.
+function read.command(key)
+  local name, n = nextarg(), tonumber(nextarg())
+  at, work = at + n, work + 3
+  if name == 'time' then return now end
+  return weighed(call(name, key, unpack(ARGV, at - n + 1, at)))
+end
+
+-- version returns a text that changes with nearly every change of the counts.
+function read.version(meta)
+  local m = call('HMGET', meta, 'paused', 'limit', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'lined')
+  for i = 1, 9 do m[i] = m[i] or '' end
+  return table.concat(m, ' ')
+end
+
+-- oldest is internal/store/lua/oldest.lua, with fewer commands.
+local function oldest(jobs, waiting, fifo, gaps)
+  local since
+  local function look(id)
+    local body = weighed(call('HGET', jobs, id))
+    local t = body and tonumber(match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)'))
+    if t and (not since or t < since) then since = t end
+  end
+  local ids = weighed(call('LRANGE', fifo, 0, call('SCARD', gaps) > 0 and 99 or 0))
+  local gap = gapped(gaps, ids)
+  for i = 1, #ids do
+    if not gap[ids[i]] then look(ids[i]) break end
+  end
+  local from = '-inf'
+  for _ = 0, 9 do
+    local head = call('ZRANGEBYSCORE', waiting, from, '+inf', 'WITHSCORES', 'LIMIT', 0, 1)
+    if #head == 0 then break end
+    look(head[1])
+    from, work = int((floor(tonumber(head[2]) / 562949953421312) + 1) * 562949953421312), work + 8
+  end
+  return since and ms - since or 0
+end
+
+local flowfields = {}
+for back = 0, 1 do
+  for _, name in ipairs({'enqueued', 'completed', 'dead', 'cancelled', 'expired'}) do
+    flowfields[#flowfields + 1] = int(floor(ms / 60000) - back) .. ' ' .. name
+  end
+end
+
+-- counts returns what parseCounts reads.
+function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes)
+  local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
+  local n, part = call('HMGET', minutes, unpack(flowfields)), 1 - ms % 60000 / 60000
+  for i = 1, 5 do n[i] = (n[i] or 0) + part * (n[i + 5] or 0) end
+  work = work + 25
+  return {read.version(meta), call('HGETALL', meta), waits, due and call('ZCARD', delayed) or 0, call('HLEN', active),
+    call('ZCARD', completed), call('ZCARD', dead), call('ZCARD', cancelled), waits > 0 and oldest(jobs, waiting, fifo, gaps) or 0,
+    due and tonumber(due) - ms or 0, floor(n[1] + 0.5), floor(n[2] + n[3] + n[4] + n[5] + 0.5)}
+end
+
+-- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it
+-- also returns kind and last failure of each. Reply: size, rank of the first one returned, oldest (id score), list (id
+-- score ...), details (kind failure ...).
+function read.dead(dead, jobs, tries)
+  local id, score, detailed = nextarg(), tonumber(nextarg()), nextarg() == '1'
+  local start = tonumber(call('ZSCORE', dead, id) or -1) == score and call('ZRANK', dead, id) + 1 or 0
+  local list, details = call('ZRANGE', dead, start, start + floor((maxwork - work) / (detailed and 5.5 or 1.2)), 'WITHSCORES'), {}
+  work = work + 15 + #list * 0.6
+  for i = 1, detailed and #list or 0, 2 do
+    details[i] = match(weighed(call('HGET', jobs, list[i])) or '', '^%d+ (%S+) ') or ''
+    local record = weighed(call('HGET', tries, list[i])) or ''
+    local second = string.find(record, '\n', (string.find(record, '\n', 1, true) or 0) + 1, true)
+    details[i + 1], work = second and string.sub(record, 1, second - 1) or record, work + 4
+    if work >= maxwork then break end
+  end
+  return {call('ZCARD', dead), start, call('ZRANGE', dead, 0, 0, 'WITHSCORES'), list, details}
+end
+
+local each, step, replies, failed = read[ARGV[1]], tonumber(ARGV[2]), {}, {}
+for i = 1, #KEYS / step do
+  if work >= maxwork then break end
+  local ok, reply = pcall(each, unpack(KEYS, (i - 1) * step + 1, i * step))
+  if not ok then
+    local text = type(reply) == 'table' and reply.err or tostring(reply)
+    if not string.find(text, 'WRONGTYPE', 1, true) then return redis.error_reply(text) end
+    failed[#failed + 1] = i
+  end
+  replies[i] = ok and reply or false
+end
+return {'OK', int(ms), replies, failed}
