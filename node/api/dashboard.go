@@ -14,7 +14,7 @@ import (
 func (s *Server) mountDashboard(mux *http.ServeMux) {
 	pages := sync.OnceValue(func() http.Handler {
 		return dashboard.New(dashboard.Source{
-			Guard: s.source.Guard, Client: s.source.Client, Stopping: s.stopping, Checked: s.metrics.countToken,
+			Guard: s.source.Guard, Client: s.source.Client, Monitor: s.monitor, Stopping: s.stopping, Checked: s.metrics.countToken,
 			Failed: func(route string, err error) { s.source.Failed(route, "", err) },
 		})
 	})

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -24,6 +25,7 @@ import (
 type Source struct {
 	Guard    *access.Guard
 	Client   func() (*queue.Client, error)
+	Monitor  func() (*overview.Monitor, error)
 	Stopping context.Context               // ends when the server begins to stop
 	Failed   func(route string, err error) // receives the cause of each 5xx answer
 	Checked  func(*access.Caller, error)   // receives the result of each check of a token
@@ -40,6 +42,10 @@ const public access.Role = ""
 
 func allRoutes() []route {
 	return slices.Concat(
+		overviewRoutes(),
+		queueRoutes(),
+		nodeRoutes(),
+		scheduleRoutes(),
 		frameRoutes(),
 	)
 }
@@ -50,7 +56,7 @@ func frameRoutes() []route {
 		{"GET /login", public, loginPage},
 		{"POST /login", public, login},
 		{"POST /logout", public, logout},
-		{"GET /{$}", access.Read, func(r *request) error { return r.redirect("/docs") }},
+		{"GET /events", access.Read, serveEvents},
 		{"/", public, func(r *request) error { return fail(http.StatusNotFound, "There is no page %.200s.", r.URL.Path) }},
 	}
 }

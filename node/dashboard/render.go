@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
 )
 
 //go:embed static templates
@@ -25,9 +26,9 @@ type frame struct {
 	Data               any
 	Title, Tab, Notice string
 	User, Prefix       string
-	Operate, Payload   bool // roles of the caller
-	AllQueues, HasUser bool // it may use all queues; it has a token
-	Snapshot           any  // nil before the login
+	Operate, Payload   bool               // roles of the caller
+	AllQueues, HasUser bool               // it may use all queues; it has a token
+	Snapshot           *overview.Snapshot // nil before the login
 	r                  *request
 }
 
@@ -41,7 +42,7 @@ func (f frame) Value(name string) string { return f.r.value(name) }
 func (f frame) Back() string { return f.r.back() }
 
 // tabs has the tab of each page that has none of its own.
-var tabs = map[string]string{"job": "jobs", "queue": "queues", "schedule": "schedules"}
+var tabs = map[string]string{"problems": "overview", "job": "jobs", "queue": "queues", "schedule": "schedules"}
 
 // render answers with templates/NAME.html, which defines "main". It may use the templates of
 // layout.html and of each *.part.html.
@@ -54,6 +55,9 @@ func (r *request) renderStatus(status int, name, title string, data any) error {
 	if c := r.caller; c != nil {
 		f.User, f.HasUser, f.Operate, f.Payload = c.Name, c.Name != access.OpenName, c.Has(access.Operate), c.Has(access.Payload)
 		f.AllQueues = c.AllQueues()
+	}
+	if r.monitor != nil {
+		f.Prefix, f.Snapshot = r.client.Store().Prefix(), r.snapshot()
 	}
 	t, err := templates.get(name+" "+r.zone.String(), func() (*template.Template, error) {
 		return template.New("layout.html").Funcs(functions(r.zone)).ParseFS(files, "templates/layout.html", "templates/*.part.html", "templates/"+name+".html")

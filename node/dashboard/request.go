@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -28,7 +29,9 @@ type request struct {
 	zone    zone
 	caller  *access.Caller
 	client  *queue.Client
-	changed []string // queues, see record
+	monitor *overview.Monitor
+	seen    *overview.Snapshot // see snapshot
+	changed []string           // queues, see record
 }
 
 // run checks a request and serves it.
@@ -51,6 +54,9 @@ func (r *request) run(rt route) (err error) {
 	}
 	r.ctx = store.WithActor(r.ctx, r.caller.Name)
 	if r.client, err = r.source.Client(); err != nil {
+		return err
+	}
+	if r.monitor, err = r.source.Monitor(); err != nil {
 		return err
 	}
 	if name := r.PathValue("queue"); name != "" {
@@ -136,6 +142,7 @@ const noticeCookie = "kelpie-notice"
 
 // done ends an action. It opens a page, usually r.back(), which shows the notice once.
 func (r *request) done(address, format string, args ...any) error {
+	r.refresh()
 	r.setCookie(noticeCookie, url.QueryEscape(store.Shorten(fmt.Sprintf(format, args...), 600)), time.Minute)
 	return r.redirect(address)
 }

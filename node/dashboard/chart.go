@@ -1,0 +1,126 @@
+package dashboard
+
+import (
+	"fmt"
+	"html/template"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+)
+
+// The box of a chart. Completed jobs stand above its axis, and failed attempts hang below it.
+const chartWidth, chartAbove, chartBelow = 720.0, 122.0, 46.0
+
+// historyView is the card with the history of a queue, or of all queues.
+type historyView struct {
+	Range           string // hour, day or week
+	Counting, Empty bool
+	Queue           *overview.Queue
+	Sum             store.Counts
+	Failed, Wait    string
+	Caption         string
+	Drawing         template.HTML
+	Ticks           []string
+	StuckAt         time.Time // the end of a history that no sweeper continues
+}
+
+func (r *request) history(q *overview.Queue) historyView {
+	h := q.History
+	v := historyView{Range: r.value("range"), Queue: q, Wait: waitText(h.Waited(len(h.Waits)).Quantile(0.95))}
+	series, step, layout := h.Hour, "minute", "15:04"
+	switch v.Range {
+	case "day":
+		series, step, layout = h.Day, "15 minutes", "Mon 15:04"
+	case "week":
+		series, step, layout = h.Week, "hour", "Mon 15:04"
+	default:
+		v.Range = "hour"
+	}
+	if r.snapshot().At.Sub(h.Until) > 5*time.Minute {
+		v.StuckAt = h.Until
+	}
+	v.Sum, v.Counting = series.Sum(), series.Slots == nil && r.snapshot().Counting.History
+	if v.Failed, v.Empty = percent(failedShare(v.Sum)), v.Sum == (store.Counts{}); v.Empty {
+		return v
+	}
+	v.Drawing, v.Caption = drawHistory(series, step, r.zone)
+	for i := range 5 {
+		v.Ticks = append(v.Ticks, series.At(i*len(series.Slots)/4).In(r.zone.Location).Format(layout))
+	}
+	return v
+}
+
+// waitText names a bucket of waits by its bound. The last bucket has none.
+func waitText(bound time.Duration) string {
+	switch last := len(store.WaitBounds) - 1; bound {
+	case 0:
+		return ""
+	case store.WaitBounds[last]:
+		return "> " + duration(store.WaitBounds[last-1])
+	}
+	return "< " + duration(bound)
+}
+
+func failedShare(c store.Counts) float64 {
+	return float64(c.Failed) / float64(max(c.Failed+c.Completed, 1))
+}
+
+func percent(share float64) string {
+	if share > 0 && share < 0.001 {
+		return "< 0.1 %"
+	}
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", 100*share), ".0") + " %"
+}
+
+// drawHistory returns SVG that contains only numbers and times, and a caption.
+func drawHistory(s store.Series, step string, z zone) (template.HTML, string) {
+	var most, mostFailed int64
+	for _, c := range s.Slots {
+		most, mostFailed = max(most, c.Completed, c.Enqueued), max(mostFailed, c.Failed)
+	}
+	down := chartBelow / float64(max(mostFailed, 1))
+	up := chartAbove / float64(max(most, 1))
+	if mostFailed > 0 {
+		up = min(up, down)
+	}
+	zoom, width := min(math.Floor(down/up), 8), chartWidth/float64(len(s.Slots))
+	var b, line []byte
+	for i, c := range s.Slots {
+		x := float64(i) * width
+		b = fmt.Appendf(b, `<g data-t="%s: %s enqueued, %s completed, %s failed, %s dead"><rect class="hit" x="%.1f" width="%.1f" height="176"/>`,
+			z.clock(s.At(i)), number(c.Enqueued), number(c.Completed), number(c.Failed), number(c.Dead), x, width)
+		const bar = `<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%.1f" rx="1.2"/>`
+		if h := max(float64(c.Completed)*up, 1); c.Completed > 0 {
+			b = fmt.Appendf(b, bar, "ok", x+width/8, 126-h, width*0.75, h)
+		}
+		if c.Failed > 0 {
+			b = fmt.Appendf(b, bar, "no", x+width/8, 130.0, width*0.75, max(float64(c.Failed)*up*zoom, 1))
+		}
+		b, line = append(b, "</g>"...), fmt.Appendf(line, " %.1f %.1f", x+width/2, 126-float64(c.Enqueued)*up)
+	}
+	caption := fmt.Sprintf("Jobs per %s, up to %s. The dashed line shows enqueued jobs.", step, number(most))
+	if mostFailed > 0 && zoom > 1 {
+		caption += fmt.Sprintf(" Failed attempts hang below, %.0f times as tall.", zoom)
+	} else if mostFailed > 0 {
+		caption += " Failed attempts hang below."
+	}
+	return template.HTML(fmt.Appendf(b, `<path class="came" d="M%s"/>`, line)), caption
+}
+
+// sparkline returns the path of the completed jobs of a series in a box of 120 by 26.
+func sparkline(s store.Series) string {
+	points := view.Map(slices.Collect(slices.Chunk(s.Slots, 2)), func(two []store.Counts) int64 { return store.Series{Slots: two}.Sum().Completed })
+	if len(points) < 2 || slices.Max(points) == 0 {
+		return "M0 24H120"
+	}
+	path, most := []byte("M"), slices.Max(points)
+	for i, n := range points {
+		path = fmt.Appendf(path, " %d %d", i*120/(len(points)-1), 24-20*n/most)
+	}
+	return string(path)
+}

@@ -1,0 +1,83 @@
+package dashboard
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const maxStreams = 200 // of one node
+
+// snapshot returns what the caller may see. It is the same during one request.
+func (r *request) snapshot() *overview.Snapshot {
+	if r.seen == nil {
+		r.seen = r.monitor.Snapshot(r.namedQueues()...).For(r.caller)
+	}
+	return r.seen
+}
+
+// refresh lets the next page show the effect of an action.
+func (r *request) refresh() { r.monitor.Refresh(r.ctx, append(r.namedQueues(), r.changed...)...) }
+
+func (r *request) namedQueues() (names []string) {
+	for _, name := range []string{r.PathValue("queue"), r.value("queue")} {
+		if r.mayUse(name) == nil {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// record writes an action that has happened to the audit log. A failure is only logged.
+func (r *request) record(a store.Act) {
+	if a.Queue != "" {
+		r.changed = append(r.changed, a.Queue)
+	}
+	if err := r.client.Store().Record(r.ctx, a); err != nil {
+		r.source.Failed(r.Pattern, err)
+	}
+}
+
+// serveEvents tells the script of each new snapshot. The events carry no data: those of the API
+// have all counts, which is too much with 1,000 queues.
+func serveEvents(r *request) error {
+	defer r.streams.Add(-1)
+	if r.streams.Add(1) > maxStreams {
+		return fail(http.StatusTooManyRequests, "This node updates %d pages already.", maxStreams)
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	r.w.Header().Set("Content-Type", "text/event-stream")
+	r.w.Header().Set("X-Accel-Buffering", "no")
+	for snapshots := r.monitor.Listen(ctx); r.Method != http.MethodHead; {
+		select {
+		case <-snapshots:
+		case <-time.After(5 * time.Second): // Redis hangs
+		case <-ctx.Done():
+			return nil
+		case <-r.source.Stopping.Done():
+			return nil
+		}
+		r.renewDeadline()
+		if _, err := io.WriteString(r.w, "data: refresh\n\n"); err != nil || http.NewResponseController(r.w).Flush() != nil {
+			break
+		}
+		if caller, err := r.identify(); err != nil || !caller.Has(access.Read) { // the token was revoked
+			break
+		}
+	}
+	return nil
+}
+
+// awaitSnapshot gives an idle Monitor time to read, for an answer that does not refresh itself.
+func (r *request) awaitSnapshot() {
+	if c := r.snapshot().Counting; c.Nodes || c.Schedules {
+		r.refresh()
+		r.seen = nil
+	}
+}

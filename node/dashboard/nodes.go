@@ -1,0 +1,203 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func nodeRoutes() []route {
+	return []route{
+		{"GET /nodes", access.Read, nodesPage},
+		{"POST /nodes/{node}/drain", access.Operate, withNode(drainNode)},
+		{"POST /nodes/{node}/resume", access.Operate, withNode(resumeNode)},
+	}
+}
+
+// nodeCounts are the running nodes and their slots.
+type nodeCounts struct{ running, busy, slots int }
+
+func countNodes(nodes []overview.Node) (c nodeCounts) {
+	for _, n := range nodes {
+		if slots := max(n.Workers, 0); n.State == overview.Running {
+			c = nodeCounts{c.running + 1, c.busy + min(n.Active, slots), c.slots + slots}
+		}
+	}
+	return c
+}
+
+type nodesView struct {
+	Headline, Lead string
+	Page           listPage[nodeRow]
+	Pictures       []clusterPicture
+	Steps          []recoveryStep // of the newest recovery
+	Recoveries     []store.Death
+}
+
+type nodeRow struct {
+	overview.Node
+	Serves string
+}
+
+func nodesPage(r *request) error {
+	s := r.snapshot()
+	v := nodesView{Headline: "Nodes", Lead: "The nodes are still being counted.", Recoveries: firstOf(s.Deaths, 10)}
+	if !s.Counting.Nodes {
+		v.Headline, v.Lead = nodesHeadline(s.Nodes), nodesLead(s, r.zone)
+	}
+	v.Page = paginate(r, view.Map(s.Nodes, func(n overview.Node) nodeRow {
+		if len(n.Queues)+len(n.Pulled) > 6 {
+			return nodeRow{n, plural(max(len(n.Queues), len(n.Pulled)), "queue")}
+		}
+		names := slices.AppendSeq(slices.Collect(maps.Keys(n.Queues)), maps.Keys(n.Pulled))
+		slices.Sort(names)
+		return nodeRow{n, strings.Join(slices.Compact(names), ", ")}
+	}))
+	v.Pictures = []clusterPicture{drawCluster(v.Page.Rows, "flat", 1100, 420, 12), drawCluster(v.Page.Rows, "tall", 380, 500, 8)}
+	if len(s.Deaths) > 0 {
+		v.Steps = recoverySteps(s.Deaths[0], s.At)
+	}
+	return r.render("nodes", "Nodes", v)
+}
+
+func nodesHeadline(nodes []overview.Node) string {
+	switch running := countNodes(nodes).running; {
+	case running == 0:
+		return "No node takes jobs"
+	case running < len(nodes):
+		return fmt.Sprintf("%d of %d nodes running", running, len(nodes))
+	}
+	return plural(len(nodes), "node") + " running"
+}
+
+func nodesLead(s *overview.Snapshot, z zone) (text string) {
+	for _, n := range firstOf(where(s.Nodes, func(n overview.Node) bool { return n.State == overview.Suspected }), 3) {
+		text += fmt.Sprintf("%s is suspected: it has sent no heartbeat for %s. ", n.Name, duration(n.HeartbeatAge))
+	}
+	if len(s.Deaths) > 0 && s.At.Sub(s.Deaths[0].At) < time.Hour {
+		d := s.Deaths[0]
+		text += fmt.Sprintf("%s was declared dead at %s. ", d.Node(), z.clock(d.At))
+		if d.Jobs > 0 && d.Took() > 0 {
+			text += fmt.Sprintf("%s recovered %s after its last heartbeat. ", plural(d.Jobs, "job was", "jobs were"), duration(d.Took()))
+		}
+	}
+	return text + cmp.Or(sentence(s.Sweeper.Trouble), s.Sweeper.Node+" is the sweeper: it promotes due jobs and recovers lost ones.")
+}
+
+type recoveryStep struct{ Class, Title, Text string }
+
+var deathReasons = map[string]string{
+	store.DeathWitnessed: "It sent no heartbeat, and another node confirmed the failure.",
+	store.DeathLease:     "It sent no heartbeat for a whole lease.",
+}
+
+func recoverySteps(d store.Death, now time.Time) (steps []recoveryStep) {
+	after := func(time.Time) string { return "" }
+	if !d.LastBeat.IsZero() {
+		after = func(t time.Time) string { return " after " + duration(t.Sub(d.LastBeat)) }
+		steps = append(steps, recoveryStep{"", "Last heartbeat", d.Node() + " reported to Redis for the last time."})
+	}
+	steps = append(steps, recoveryStep{"bad", "Declared dead" + after(d.At), cmp.Or(deathReasons[d.Why], "Its session ended.")})
+	last := recoveryStep{"good", "Recovered" + after(d.RecoveredAt), plural(d.Jobs, "job was", "jobs were") + " recovered."}
+	switch {
+	case d.Dead > 0:
+		last.Text += " " + number(d.Dead) + " of them had no attempt left."
+	case d.Jobs > 0:
+		last.Text += " Redis refuses late results of " + d.Node() + "."
+	case !d.RecoveredAt.IsZero():
+		last.Title, last.Text = "Nothing to recover", "It had no active jobs."
+	case now.Sub(d.At) < 10*time.Second:
+		last = recoveryStep{"", "Recovering", "The sweeper looks for its jobs."}
+	default:
+		last = recoveryStep{"", "No jobs recovered", "No sweeper has reported jobs of this node."}
+	}
+	return append(steps, last)
+}
+
+// clusterPicture has Redis at X, Y.
+type clusterPicture struct {
+	Class               string
+	Width, Height, X, Y int
+	Ring                bool
+	Discs               []nodeDisc
+}
+
+type nodeDisc struct {
+	X, Y, Busy                int // Busy is in percent
+	Name, Label, State, Below string
+	Sweeper                   bool
+}
+
+// drawCluster puts up to ringSize nodes around Redis, and more nodes in rows below it.
+func drawCluster(nodes []nodeRow, class string, width, height, ringSize int) clusterPicture {
+	const margin, cell = 66, 94
+	n, columns := len(nodes), width/cell
+	if n <= 2 {
+		height = 2*margin + 40
+	} else if n <= 6 {
+		height = height * 5 / 6
+	}
+	p := clusterPicture{Class: class, Width: width, Height: height, X: width / 2, Y: height / 2, Ring: n <= ringSize}
+	if !p.Ring {
+		p.Y, p.Height = 54, 116+(n+columns-1)/columns*(cell+6)
+	}
+	offset := 0.5 // of the first node from the top, in places
+	if n > 1 && n%2 == 1 {
+		offset = 0
+	}
+	for i, node := range nodes {
+		d := nodeDisc{Name: node.Name, Label: node.Name, State: string(node.State), Below: string(node.State), Sweeper: node.Sweeper}
+		d.X, d.Y = (width-(columns-1)*cell)/2+i%columns*cell, 150+i/columns*(cell+6)
+		if p.Ring {
+			sin, cos := math.Sincos((float64(i) + offset) * 2 * math.Pi / float64(max(n, 2)))
+			d.X, d.Y = p.X+int(sin*float64(min(p.X-50, 200+28*n))), p.Y-int(cos*float64(p.Y-margin))
+		}
+		if name := []rune(d.Label); len(name) > 9 { // names of hosts differ at their end
+			d.Label = string(name[:3]) + "…" + string(name[len(name)-4:])
+		}
+		if node.State == overview.Running && node.Workers > 0 {
+			d.Busy, d.Below = min(100*node.Active/node.Workers, 100), fmt.Sprintf("%d of %d", node.Active, node.Workers)
+		}
+		p.Discs = append(p.Discs, d)
+	}
+	return p
+}
+
+func withNode(serve func(r *request, name string, sessions []string) error) func(*request) error {
+	return func(r *request) error {
+		if err := r.needAllQueues(); err != nil {
+			return err
+		}
+		name := r.PathValue("node")
+		nodes, err := r.client.Nodes(r.ctx)
+		if err != nil {
+			return err
+		}
+		if nodes = where(nodes, func(n queue.NodeInfo) bool { return n.Name == name }); len(nodes) == 0 {
+			return fail(http.StatusNotFound, "There is no live node %.100s.", name)
+		}
+		return serve(r, name, view.Map(nodes, func(n queue.NodeInfo) string { return n.Session }))
+	}
+}
+
+func drainNode(r *request, name string, sessions []string) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Drain " + name + "?", Text: "It finishes its active jobs, and takes no new ones until somebody resumes or restarts it.", Button: "Drain"})
+	}
+	return r.finishAct(r.client.DrainNodes(r.ctx, sessions...), store.Act{What: store.ActDrain, Target: name}, r.back())
+}
+
+func resumeNode(r *request, name string, sessions []string) error {
+	return r.finishAct(r.client.ResumeNodes(r.ctx, sessions...), store.Act{What: store.ActResumeNode, Target: name}, r.back())
+}

@@ -1,0 +1,182 @@
+package dashboard
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func overviewRoutes() []route {
+	return []route{
+		{"GET /{$}", access.Read, overviewPage},
+		{"GET /needs", access.Read, problemsPage},
+		{"GET /audit", access.Read, auditPage},
+		{"GET /find", access.Read, findPage},
+		{"POST /silence", access.Operate, silence},
+		{"POST /unsilence", access.Operate, unsilence},
+	}
+}
+
+// firstOf returns up to n items.
+func firstOf[T any](all []T, n int) []T { return all[:min(len(all), n)] }
+
+// where returns a new slice with the items that match.
+func where[T any](all []T, match func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(item T) bool { return !match(item) })
+}
+
+// matchesSearch reports whether one of the texts contains the parameter q, ignoring case.
+func (r *request) matchesSearch(texts ...string) bool {
+	return strings.Contains(strings.ToLower(strings.Join(texts, " ")), strings.ToLower(r.value("q")))
+}
+
+type overviewView struct {
+	Lead     string
+	Problems []overview.Problem
+	History  historyView
+	Queues   []queueRow
+	Events   []recentEvent
+	Next     []queue.ScheduleInfo
+}
+
+func overviewPage(r *request) error {
+	s := r.snapshot()
+	next := where(s.Schedules, func(i queue.ScheduleInfo) bool { return len(i.Upcoming) > 0 })
+	slices.SortStableFunc(next, func(a, b queue.ScheduleInfo) int { return a.Upcoming[0].Compare(b.Upcoming[0]) })
+	return r.render("overview", s.Headline(), overviewView{
+		overviewLead(s), firstOf(s.Problems, 5), r.history(&s.Total), r.queueRows(firstOf(s.Queues, 8)), recentEvents(s, 5), firstOf(next, 5),
+	})
+}
+
+func overviewLead(s *overview.Snapshot) string {
+	if s.At.IsZero() {
+		return "This node waits for the first answer of Redis."
+	}
+	nodes := countNodes(s.Nodes)
+	text := fmt.Sprintf("%s, with %s of %s busy.", plural(nodes.running, "node runs", "nodes run"), number(nodes.busy), plural(nodes.slots, "slot"))
+	if all := len(s.Queues); all > 0 && !s.Counting.Queues {
+		text = fmt.Sprintf("%s of %s fine. %s", number(all-len(where(s.Queues, hasTrouble))), plural(all, "queue is", "queues are"), text)
+	}
+	if s.Counting.Any() {
+		text += " Some numbers are still being counted."
+	}
+	return text
+}
+
+func problemsPage(r *request) error {
+	s := r.snapshot()
+	return r.render("problems", s.Headline(), paginate(r, slices.Concat(s.Problems, s.Silenced)))
+}
+
+// problem finds the problem that an action names.
+func (r *request) problem() (overview.Problem, error) {
+	r.awaitSnapshot()
+	s := r.snapshot()
+	for _, p := range slices.Concat(s.Problems, s.Silenced) {
+		if p.Key != r.value("key") {
+			continue
+		}
+		if p.Queue == "" || p.Silence.Key == string(p.Rule) {
+			return p, r.needAllQueues()
+		}
+		return p, nil
+	}
+	return overview.Problem{}, fail(http.StatusNotFound, "This node does not see that problem now.")
+}
+
+func silence(r *request) error {
+	p, err := r.problem()
+	if err != nil {
+		return err
+	}
+	if !r.confirmed() {
+		return r.ask(question{
+			Title: "Silence this problem?", Text: p.Title + " The overview hides it for everybody.", Button: "Silence",
+			Fields: []field{{"For", "for", "1d", "such as 30m, 4h or 7d"}},
+		})
+	}
+	d, err := input.Positive(r.value("for"))
+	if err != nil {
+		return fail(http.StatusBadRequest, "Duration %.40q: %v.", r.value("for"), err)
+	}
+	act := store.Act{What: store.ActSilence, Queue: p.Queue, Target: p.Key, Detail: "for " + duration(d)}
+	return r.finishAct(r.client.Store().Silence(r.ctx, p.Key, d), act, r.back())
+}
+
+func unsilence(r *request) error {
+	p, err := r.problem()
+	if err != nil {
+		return err
+	} else if p.Silence.Key == "" {
+		return r.done(r.back(), "The problem is not silenced.")
+	}
+	return r.finishAct(r.client.Store().Silence(r.ctx, p.Silence.Key, 0), store.Act{What: store.ActUnsilence, Queue: p.Queue, Target: p.Silence.Key}, r.back())
+}
+
+// recentEvent is an action or the death of a node.
+type recentEvent struct {
+	At                     time.Time
+	Icon, Class, Who, What string
+}
+
+func recentEvents(s *overview.Snapshot, n int) []recentEvent {
+	all := view.Map(firstOf(s.Acts, n), func(a store.Act) recentEvent { return recentEvent{a.At, "user", "soft", a.Who, actText(a)} })
+	for _, d := range firstOf(s.Deaths, n) {
+		if d.Jobs > 0 {
+			all = append(all, recentEvent{d.RecoveredAt, "retry", "c-done", "", fmt.Sprintf("The sweeper recovered %s of %s", plural(d.Jobs, "job"), d.Node())})
+		}
+		all = append(all, recentEvent{d.At, "dead", "c-dead", d.Node(), "was declared dead"})
+	}
+	slices.SortStableFunc(all, func(a, b recentEvent) int { return b.At.Compare(a.At) })
+	return firstOf(all, n)
+}
+
+type searchResult struct{ What, Name, Note, URL string }
+
+// findPage opens the only thing with the name, or lists all that contain it.
+func findPage(r *request) error {
+	r.awaitSnapshot()
+	s, text := r.snapshot(), r.value("q")
+	var all []searchResult
+	if queue.CheckID(text) == nil {
+		homes, err := overview.Cached(r.ctx, r.monitor, "find "+text, func(ctx context.Context, c *queue.Client) ([][]string, error) {
+			return c.Store().FindQueues(ctx, text)
+		})
+		if err != nil {
+			return err
+		}
+		for _, name := range where(homes[0], r.caller.MayUse) {
+			all = append(all, searchResult{"Job", text, "in " + name, jobURL(name, text)})
+		}
+	}
+	for _, q := range s.Queues {
+		all = append(all, searchResult{"Queue", q.Name, q.Trouble, queueURL(q.Name)})
+	}
+	var kinds []string
+	for _, n := range s.Nodes {
+		all, kinds = append(all, searchResult{"Node", n.Name, string(n.State), "/nodes#node-" + n.Name}), append(kinds, n.Kinds...)
+	}
+	for _, kind := range slices.Compact(slices.Sorted(slices.Values(kinds))) {
+		all = append(all, searchResult{"Kind", kind, "", link("/jobs", "kind", kind)})
+	}
+	for _, i := range s.Schedules {
+		all = append(all, searchResult{"Schedule", i.Name, i.Cron, "/schedules/" + i.Name})
+	}
+	for _, g := range where(s.Dead, func(g overview.DeadGroup) bool { return r.matchesSearch(g.Error) }) {
+		all = append(all, searchResult{"Error", g.Error, plural(g.Jobs, "dead job") + " in " + g.Queue, link("/jobs", "state", queue.Dead, "queue", g.Queue, "cause", g.Cause)})
+	}
+	if exact := where(all, func(f searchResult) bool { return f.Name == text }); len(exact) == 1 {
+		return r.redirect(exact[0].URL)
+	}
+	return r.render("find", "Find", paginate(r, where(all, func(f searchResult) bool { return r.matchesSearch(f.Name) })))
+}

@@ -1,0 +1,234 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func queueRoutes() []route {
+	return []route{
+		{"GET /queues", access.Read, queuesPage},
+		{"GET /queues/{queue}", access.Read, queuePage},
+		{"POST /queues/{queue}/pause", access.Operate, withQueue(pauseQueue)},
+		{"POST /queues/{queue}/resume", access.Operate, withQueue(resumeQueue)},
+		{"POST /queues/{queue}/limit", access.Operate, withQueue(limitQueue)},
+		{"POST /queues/{queue}/remove", access.Operate, withQueue(removeQueue)},
+	}
+}
+
+func hasTrouble(q *overview.Queue) bool { return q.Trouble != "" }
+
+// queueRow is a queue in a table. Its texts are made here, because calls in templates are slow.
+type queueRow struct {
+	*overview.Queue
+	URL, Pause, Spark string
+	Cells             []queueCell
+	Late              bool
+}
+
+type queueCell struct{ Label, Class, Text string }
+
+func (r *request) queueRows(queues []*overview.Queue) []queueRow {
+	if len(queues) > 0 {
+		r.monitor.Snapshot(view.Map(queues, func(q *overview.Queue) string { return q.Name })...) // it counts these first
+	}
+	return view.Map(queues, func(q *overview.Queue) queueRow {
+		cell := func(label, text string, zero, high bool, colour string) queueCell {
+			if zero {
+				return queueCell{label, "zero", text}
+			} else if high {
+				return queueCell{label, "high " + colour, text}
+			}
+			return queueCell{label, "", text}
+		}
+		count := func(label string, n int64) queueCell { return cell(label, number(n), n == 0, false, "") }
+		failed, late, oldest := failedShare(q.History.Hour.Sum()), q.OldestWaiting > time.Minute && !q.Paused, "–"
+		if q.Waiting > 0 {
+			oldest = duration(q.OldestWaiting)
+		}
+		return queueRow{q, queueURL(q.Name), r.pauseText(q), sparkline(q.History.Hour), []queueCell{
+			count("a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),
+			count("delayed", q.Delayed), count("active", q.Active), cell("failed", percent(failed), failed == 0, failed >= 0.05, "c-dead"),
+		}, late}
+	})
+}
+
+func (r *request) pauseText(q *overview.Queue) (text string) {
+	if !q.Paused {
+		return ""
+	}
+	if text = "paused"; q.PausedBy != "" {
+		text += " by " + visible(q.PausedBy)
+	}
+	if !q.PausedAt.IsZero() {
+		text += " since " + r.zone.clock(q.PausedAt)
+	}
+	return text
+}
+
+// queueOrders return the number by which a list falls. Equal queues are sorted by name.
+var queueOrders = map[string]func(*overview.Queue) int64{
+	"name":    func(*overview.Queue) int64 { return 0 },
+	"waiting": func(q *overview.Queue) int64 { return q.Waiting },
+	"busiest": func(q *overview.Queue) int64 { return q.LastMinute.Out },
+	"dead":    func(q *overview.Queue) int64 { return q.Dead },
+}
+
+type queuesView struct {
+	Page     listPage[*overview.Queue]
+	Rows     []queueRow
+	Troubled int
+}
+
+func queuesPage(r *request) error {
+	s := r.snapshot()
+	all := where(s.Queues, func(q *overview.Queue) bool { return r.matchesSearch(q.Name) })
+	if by := queueOrders[r.value("sort")]; by != nil {
+		slices.SortFunc(all, func(a, b *overview.Queue) int { return cmp.Or(cmp.Compare(by(b), by(a)), cmp.Compare(a.Name, b.Name)) })
+	}
+	p := paginate(r, all)
+	return r.render("queues", "Queues", queuesView{p, r.queueRows(p.Rows), len(where(s.Queues, hasTrouble))})
+}
+
+type queueView struct {
+	*overview.Queue
+	Pause, Lead string
+	Problems    []overview.Problem
+	History     historyView
+	Servers     []overview.Node
+	Kinds       []kindRow
+	KindsKnown  bool
+}
+
+func queuePage(r *request) error {
+	s, name := r.snapshot(), r.PathValue("queue")
+	q := s.Queue(name)
+	if q == nil { // it may be new
+		info, err := overview.Cached(r.ctx, r.monitor, "queue "+name, func(ctx context.Context, c *queue.Client) (queue.QueueInfo, error) {
+			return c.Queue(ctx, name)
+		})
+		if err != nil {
+			return err
+		}
+		q = &overview.Queue{QueueInfo: info, Counting: true}
+	}
+	v := queueView{Queue: q, Pause: r.pauseText(q), History: r.history(q)}
+	v.Problems = firstOf(where(slices.Concat(s.Problems, s.Silenced), func(p overview.Problem) bool { return p.Queue == name }), 10)
+	v.Servers = where(s.Nodes, func(n overview.Node) bool { return n.Queues[name] > 0 || n.Pulled[name] != nil })
+	v.Lead = queueLead(s, q)
+	v.Kinds, v.KindsKnown = r.kinds(name)
+	return r.render("queue", name, v)
+}
+
+// queueLead says how jobs flow, and why they wait.
+func queueLead(s *overview.Snapshot, q *overview.Queue) string {
+	if q.Counting {
+		return "Its jobs are still being counted."
+	} else if q.Broken {
+		return "It cannot be read, because one of its keys has the wrong type."
+	}
+	text := fmt.Sprintf("In the last minute %s enqueued, and %s ended.", plural(q.LastMinute.In, "job was", "jobs were"), number(q.LastMinute.Out))
+	if q.Waiting == 0 || q.Paused {
+		return text
+	}
+	if q.OldestWaiting > time.Second {
+		text += " " + s.WhyWaiting(q)
+	}
+	if d, ok := q.EmptyIn(); ok && d > time.Second {
+		text += " At this rate the backlog is gone in " + duration(d) + "."
+	}
+	return text
+}
+
+type kindRow struct {
+	Kind, Share string
+	jobs        int64
+}
+
+// kinds gives up if Redis does not answer at once. A refresh of the page then brings them.
+func (r *request) kinds(name string) (rows []kindRow, ok bool) {
+	limit := 15 * time.Millisecond
+	if r.isRefresh() {
+		if limit = 300 * time.Millisecond; !strings.Contains(r.Header.Get("Kelpie-Part"), "kinds") {
+			return nil, false
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, limit)
+	defer cancel()
+	rows, err := overview.Cached(ctx, r.monitor, "kinds "+name, func(ctx context.Context, c *queue.Client) ([]kindRow, error) { return sampleKinds(ctx, c, name) })
+	return rows, err == nil
+}
+
+// sampleKinds reads fewer jobs than Client.Kinds, so that the call stays far below 5 ms.
+func sampleKinds(ctx context.Context, c *queue.Client, name string) (rows []kindRow, err error) {
+	reply, err := c.Store().Run(ctx, store.KindsScript, name, 100)
+	if err != nil {
+		return nil, err
+	}
+	var all int64
+	for kind := range slices.Chunk(reply.List(3), 3) {
+		rows, all = append(rows, kindRow{Kind: kind.Str(0), jobs: kind.Int(1)}), all+kind.Int(1)
+	}
+	for i, row := range rows {
+		rows[i].Share = fmt.Sprintf("%.0f %%", 100*float64(row.jobs)/float64(all))
+	}
+	slices.SortFunc(rows, func(a, b kindRow) int { return cmp.Or(cmp.Compare(b.jobs, a.jobs), cmp.Compare(a.Kind, b.Kind)) })
+	return firstOf(rows, 20), nil
+}
+
+func withQueue(serve func(*request, queue.QueueInfo) error) func(*request) error {
+	return func(r *request) error {
+		q, err := r.client.Queue(r.ctx, r.PathValue("queue"))
+		if err != nil {
+			return err
+		}
+		return serve(r, q)
+	}
+}
+
+func pauseQueue(r *request, q queue.QueueInfo) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Pause " + q.Name + "?", Text: "Active jobs finish. All others wait until somebody resumes the queue.", Button: "Pause"})
+	}
+	return r.finishAct(r.client.Pause(r.ctx, q.Name), store.Act{What: store.ActPause, Queue: q.Name}, r.back())
+}
+
+func resumeQueue(r *request, q queue.QueueInfo) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Resume " + q.Name + "?", Text: "Nodes start its jobs again. " + plural(q.Waiting, "job waits.", "jobs wait."), Button: "Resume"})
+	}
+	return r.finishAct(r.client.Resume(r.ctx, q.Name), store.Act{What: store.ActResume, Queue: q.Name}, r.back())
+}
+
+func limitQueue(r *request, q queue.QueueInfo) error {
+	if !r.confirmed() {
+		return r.ask(question{
+			Title: "Limit " + q.Name, Text: "The limit counts active jobs over all nodes. 0 means no limit.", Button: "Set the limit",
+			Fields: []field{{"At most", "limit", fmt.Sprint(q.Limit), "active jobs"}},
+		})
+	}
+	n, err := strconv.Atoi(r.value("limit"))
+	if err != nil || n < 0 || n > 1e9 {
+		return fail(http.StatusBadRequest, "Limit %.40q: must be a number from 0 to 1000000000.", r.value("limit"))
+	}
+	return r.finishAct(r.client.Limit(r.ctx, q.Name, n), store.Act{What: store.ActLimit, Queue: q.Name, Detail: strconv.Itoa(n)}, r.back())
+}
+
+func removeQueue(r *request, q queue.QueueInfo) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Remove " + q.Name + "?", Text: "This deletes its settings, totals and history. A new job creates the queue again.", Button: "Remove", Harm: true})
+	}
+	return r.finishAct(r.client.RemoveQueue(r.ctx, q.Name), store.Act{What: store.ActRemoveQueue, Queue: q.Name}, "/queues")
+}

@@ -1,0 +1,85 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func scheduleRoutes() []route {
+	return []route{
+		{"GET /schedules", access.Read, schedulesPage},
+		{"GET /schedules/{name}", access.Read, withSchedule(schedulePage)},
+		{"POST /schedules/{name}/run", access.Operate, withSchedule(runSchedule)},
+		{"POST /schedules/{name}/pause", access.Operate, withSchedule(pauseSchedule)},
+		{"POST /schedules/{name}/resume", access.Operate, withSchedule(resumeSchedule)},
+		{"POST /schedules/{name}/remove", access.Operate, withSchedule(removeSchedule)},
+	}
+}
+
+func schedulesPage(r *request) error {
+	all := where(r.snapshot().Schedules, func(s queue.ScheduleInfo) bool { return r.matchesSearch(s.Name, s.Job.Kind, s.Job.Queue) })
+	return r.render("schedules", "Schedules", paginate(r, all))
+}
+
+// withSchedule reads the schedule of the path. One of a hidden queue does not exist.
+func withSchedule(serve func(*request, queue.ScheduleInfo) error) func(*request) error {
+	return func(r *request) (err error) {
+		var s queue.ScheduleInfo
+		name := r.PathValue("name")
+		read := func(ctx context.Context, c *queue.Client) (queue.ScheduleInfo, error) { return c.Schedule(ctx, name) }
+		if r.Method == http.MethodPost {
+			s, err = read(r.ctx, r.client)
+		} else {
+			s, err = overview.Cached(r.ctx, r.monitor, "schedule "+name, read)
+		}
+		if errors.Is(err, queue.ErrNoSchedule) || err == nil && !r.caller.MayUse(s.Job.Queue) {
+			return fail(http.StatusNotFound, "There is no schedule %.100s.", name)
+		} else if err != nil {
+			return err
+		}
+		return serve(r, s)
+	}
+}
+
+func schedulePage(r *request, s queue.ScheduleInfo) error {
+	return r.render("schedule", s.Name, struct {
+		queue.ScheduleInfo
+		Payload string
+	}{s, string(firstOf(s.Job.Payload, 16<<10))})
+}
+
+func scheduleAct(what string, s queue.ScheduleInfo) store.Act {
+	return store.Act{What: what, Queue: s.Job.Queue, Target: s.Name}
+}
+
+func runSchedule(r *request, s queue.ScheduleInfo) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Run " + s.Name + " now?", Text: "This enqueues one job of kind " + s.Job.Kind + " in " + s.Job.Queue + ". The next runs stay as planned.", Button: "Run now"})
+	}
+	id, err := r.client.RunSchedule(r.ctx, s.Name)
+	return r.finishAct(err, scheduleAct(store.ActRunSchedule, s), jobURL(s.Job.Queue, id))
+}
+
+func pauseSchedule(r *request, s queue.ScheduleInfo) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Pause " + s.Name + "?", Text: "It starts no jobs until somebody resumes it.", Button: "Pause"})
+	}
+	return r.finishAct(r.client.PauseSchedule(r.ctx, s.Name), scheduleAct(store.ActPauseSchedule, s), r.back())
+}
+
+func resumeSchedule(r *request, s queue.ScheduleInfo) error {
+	return r.finishAct(r.client.ResumeSchedule(r.ctx, s.Name), scheduleAct(store.ActResumeSchedule, s), r.back())
+}
+
+func removeSchedule(r *request, s queue.ScheduleInfo) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Remove " + s.Name + "?", Text: "This deletes the schedule and its list of runs. Its jobs stay.", Button: "Remove", Harm: true})
+	}
+	return r.finishAct(r.client.RemoveSchedule(r.ctx, s.Name), scheduleAct(store.ActRemoveSchedule, s), "/schedules")
+}
