@@ -33,8 +33,10 @@ type Chunk struct {
 func NewJobs(r io.Reader) *Jobs { return &Jobs{Lines: NewLines(r)} }
 
 // Chunk returns the jobs that can be read without waiting, and at least one: if a program
-// writes one line a minute each job is stored at once. base has their defaults.
-func (t *Jobs) Chunk(base queue.Request) (c Chunk) {
+// writes one line a minute each job is stored at once. base has their defaults. The chunk
+// reuses the memory of spare, which may be nil.
+func (t *Jobs) Chunk(base queue.Request, spare []Item) Chunk {
+	c := Chunk{Items: spare[:0]}
 	size := 0
 	for {
 		text, err := t.next()

@@ -58,27 +58,45 @@ func Job(text []byte, base queue.Request) (queue.Request, error) {
 		return base, broken(text)
 	}
 	var faults FieldErrors
-	fields := map[string]json.RawMessage{}
+	fields := make(fieldValues, 0, 8)
 	for rest := bytes.TrimSpace(text[1:]); len(rest) > 1; {
 		var key, raw []byte
 		key, rest = cutValue(rest)
 		raw, rest = cutValue(rest)
 		name := unquote(key)
-		switch _, twice := fields[name]; {
-		case twice:
+		switch rank := slices.Index(JobFields, name); {
+		case slices.ContainsFunc(fields, func(f fieldValue) bool { return f.rank == rank }):
 			faults.add(name, "duplicate field %q", name)
-		case !slices.Contains(JobFields, name):
+		case rank < 0:
 			faults.add(clip(name), "unknown field %q: must be one of %s", clip(name), fieldList)
 		case string(raw) == "null" && name != "payload":
-			fields[name] = nil // like a missing field
+			fields = append(fields, fieldValue{rank, nil}) // like a missing field
 		default:
-			fields[name] = raw
+			fields = append(fields, fieldValue{rank, raw})
 		}
 	}
+	slices.SortFunc(fields, func(a, b fieldValue) int { return a.rank - b.rank })
 	if fill(&base, fields, &faults); faults != nil {
 		return base, faults
 	}
 	return base, nil
+}
+
+type fieldValue struct {
+	rank int // in JobFields
+	raw  json.RawMessage
+}
+
+// fieldValues are the few fields that a job has. A map is slower.
+type fieldValues []fieldValue
+
+func (all fieldValues) get(name string) json.RawMessage {
+	for _, f := range all {
+		if JobFields[f.rank] == name {
+			return f.raw
+		}
+	}
+	return nil
 }
 
 // cutValue splits the inside of a valid JSON object after its first key or value. A json.Decoder
@@ -151,23 +169,23 @@ var JobFields = []string{
 }
 
 // fill puts the fields of a job into a request. Their rules are those of the flags.
-func fill(r *queue.Request, fields map[string]json.RawMessage, faults *FieldErrors) {
-	if fields["payload_base64"] != nil && string(fields["payload"]) == "null" {
-		fields["payload"] = nil
+func fill(r *queue.Request, fields fieldValues, faults *FieldErrors) {
+	if fields.get("payload_base64") != nil && string(fields.get("payload")) == "null" {
+		fields = slices.DeleteFunc(fields, func(f fieldValue) bool { return JobFields[f.rank] == "payload" })
 	}
 	for _, pair := range [][2]string{{"payload", "payload_base64"}, {"delay", "at"}, {"id", "unique"}} {
-		if fields[pair[0]] != nil && fields[pair[1]] != nil {
+		if fields.get(pair[0]) != nil && fields.get(pair[1]) != nil {
 			faults.add(pair[1], "%s and %s: give one of them", pair[0], pair[1])
 		}
 	}
-	if fields["delay"] != nil || fields["at"] != nil {
+	if fields.get("delay") != nil || fields.get("at") != nil {
 		r.Delay, r.At = 0, time.Time{}
 	}
-	if fields["unique"] == nil { // these flags are defaults for the jobs with a key
+	if fields.get("unique") == nil { // these flags are defaults for the jobs with a key
 		r.UniqueFor, r.UniqueWhile, r.OnDuplicate = 0, "", ""
 	}
-	for _, name := range JobFields {
-		raw := fields[name]
+	for _, f := range fields {
+		name, raw := JobFields[f.rank], f.raw
 		if raw == nil {
 			continue
 		}
@@ -175,7 +193,7 @@ func fill(r *queue.Request, fields map[string]json.RawMessage, faults *FieldErro
 			faults.add(name, "%s %s: %v", name, clip(string(raw)), err)
 		}
 	}
-	if r.Kind == "" && fields["kind"] == nil {
+	if r.Kind == "" && fields.get("kind") == nil {
 		faults.add("kind", "kind is missing")
 	}
 }

@@ -150,26 +150,36 @@ const (
 	maxHeld = 8 << 20
 )
 
-var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, input.ReadBuffer) }}
+// streamMemory is what one request with many jobs passes on to the next.
+type streamMemory struct {
+	body     *bufio.Reader
+	items    []input.Item
+	requests []queue.Request
+}
+
+var streamMemories = sync.Pool{New: func() any { return &streamMemory{body: bufio.NewReaderSize(nil, input.ReadBuffer)} }}
 
 // jobStream is one request with many jobs.
 type jobStream struct {
 	*call
+	*streamMemory
 	budget int          // bytes that the current chunk may still read
 	out    bytes.Buffer // lines of the answer that are not sent yet
 	totals enqueueTotals
 	first  *problem // of the first job that failed, with the faults of the next ones
 }
 
-// Read reads the body.
+// Read reads the body. One of known length fills p, so that its jobs share a call to Redis.
 func (s *jobStream) Read(p []byte) (int, error) {
 	if s.budget <= 0 {
 		return 0, tooLarge.errorf("a line is %v", input.ErrLongLine)
 	}
 	_ = http.NewResponseController(s.w).SetReadDeadline(time.Now().Add(streamIdle)) // the read reports a closed connection
 	n, err := 0, s.stopping.Err()
-	if err == nil {
-		n, err = s.r.Body.Read(p)
+	for err == nil && n < len(p) && (n == 0 || s.r.ContentLength > 0) {
+		var more int
+		more, err = s.r.Body.Read(p[n:])
+		n += more
 	}
 	switch s.budget -= n; {
 	case err == nil, err == io.EOF:
@@ -184,15 +194,14 @@ func enqueueMany(c *call) error {
 	if err := c.checkEncoding(); err != nil {
 		return err
 	}
-	s, control := &jobStream{call: c}, http.NewResponseController(c.w)
+	s, control := &jobStream{call: c, streamMemory: streamMemories.Get().(*streamMemory)}, http.NewResponseController(c.w)
 	defer context.AfterFunc(c.stopping, func() { _ = control.SetReadDeadline(time.Now()) })()
-	buffer := readers.Get().(*bufio.Reader)
-	buffer.Reset(s)
-	defer func() { buffer.Reset(nil); readers.Put(buffer) }()
+	s.body.Reset(s)
+	defer func() { s.body.Reset(nil); streamMemories.Put(s.streamMemory) }()
 	base := queue.Request{JobOptions: queue.JobOptions{Queue: cmp.Or(c.query.Get("queue"), queue.DefaultQueue)}}
-	for jobs := input.NewJobs(buffer); ; {
+	for jobs := input.NewJobs(s.body); ; {
 		s.budget = chunkBudget
-		chunk := jobs.Chunk(base)
+		chunk := jobs.Chunk(base, s.items)
 		if s.budget <= 0 {
 			chunk.Err = tooLarge.errorf("a line is %v", input.ErrLongLine)
 		}
@@ -225,7 +234,8 @@ func (s *jobStream) answerEarly() {
 
 // store sends the good jobs and writes a line for each job. It returns a failure of Redis.
 func (s *jobStream) store(items []input.Item) (failure error) {
-	requests, keyed := make([]queue.Request, 0, len(items)), make([]bool, len(items))
+	requests, keyed := s.requests[:0], make([]bool, len(items))
+	defer func() { clear(items); clear(requests); s.items, s.requests = items, requests }()
 	for i := range items {
 		if it := &items[i]; it.Err != nil {
 			it.Err = badJob(it.Err)
@@ -235,6 +245,8 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 		}
 	}
 	results := s.client.EnqueueMany(context.WithoutCancel(s.ctx), requests)
+	s.out.Grow(64 * len(items))
+	var line view.Line
 	lines := json.NewEncoder(&s.out)
 	for i, it := range items {
 		var stored view.Stored
@@ -242,7 +254,7 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 			stored, it.Err = outcomeOf(results[0], keyed[i])
 			results = results[1:]
 		}
-		line := view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: stored.ID, Existed: stored.Existed, KeyHeld: stored.KeyHeld}
+		line = view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: stored.ID, Existed: stored.Existed, KeyHeld: stored.KeyHeld}
 		if it.Err == nil {
 			s.totals.Stored++
 		} else {

@@ -56,7 +56,7 @@ func (b *fileEnqueue) run(ctx context.Context, in io.Reader) error {
 
 func (b *fileEnqueue) read(t *input.Jobs, chunks chan<- input.Chunk, stop <-chan struct{}) {
 	for {
-		c := t.Chunk(b.base)
+		c := t.Chunk(b.base, nil)
 		select {
 		case chunks <- c:
 		case <-stop:
