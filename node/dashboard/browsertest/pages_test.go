@@ -1,6 +1,7 @@
 package browsertest
 
 import (
+	"net/url"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,6 +11,12 @@ import (
 
 // pages are all pages, each with a text that shows that its data have arrived.
 var pages = []struct{ name, path, text string }{
+	{"jobs", "/jobs", hangingID},
+	{"jobs-dead", "/jobs?state=dead&queue=mail&error=mailbox", "no mailbox"},
+	{"job", "/queues/reports/jobs/" + hangingID, "62 %: page 124 of 200"},
+	{"job-completed", "/queues/thumbnails/jobs/thumb-7714", `"bytes": 48213`},
+	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "This is only the start."},
+	{"dead", "/dead", "234 dead jobs, 6 causes"},
 	{"queues", "/queues", "thumbnails"},
 	{"queue", "/queues/reports", "reports"},
 	{"nodes", "/nodes", "vm4"},

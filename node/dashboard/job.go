@@ -1,0 +1,145 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type jobView struct {
+	jobRow
+	Gone          bool
+	Input, Output content
+	Timeline      []phase
+	Start, End    time.Time // of the timeline
+	Deadline      time.Time // of the current attempt
+}
+
+// jobOfPath drops the space that jobURL adds to some ids.
+func (r *request) jobOfPath() (name, id string) {
+	return r.PathValue("queue"), strings.TrimSpace(r.PathValue("id"))
+}
+
+func jobPage(r *request) error {
+	name, id := r.jobOfPath()
+	v, err := overview.Cached(r.ctx, r.monitor, jobURL(name, id), func(ctx context.Context, c *queue.Client) (jobView, error) {
+		j, err := c.Job(ctx, name, id)
+		v := jobView{Input: contentOf(j.Payload), Output: contentOf(j.Result)}
+		j.Payload, j.Result, j.Log = nil, nil, view.Map(j.Log, func(line string) string { return excerpt(line, 2<<10) })
+		for i := range j.Errors {
+			j.Errors[i].Error = excerpt(j.Errors[i].Error, 8<<10)
+		}
+		v.Record = j
+		return v, err
+	})
+	status := http.StatusOK
+	switch {
+	case errors.Is(err, queue.ErrNoJob):
+		v.Queue, v.ID, v.Gone = name, id, true
+		if _, noAction := r.Cookie(noticeCookie); noAction != nil && !r.isRefresh() { // otherwise the user saw it end
+			status = http.StatusNotFound
+		}
+	case err != nil:
+		return err
+	default:
+		v.jobRow, v.Deadline = r.jobRow(v.Record), v.StartedAt().Add(v.Timeout)
+		if v.Timeline = timeline(&v.Record, r.redisTime()); v.Timeline != nil {
+			v.Start, v.End = v.EnqueuedAt, v.Timeline[len(v.Timeline)-1].End
+		}
+	}
+	return r.renderStatus(status, "job", id, &v)
+}
+
+// download sends the exact bytes of a payload or result as a file, which a browser never interprets.
+func download(what string, bytesOf func(queue.Record) []byte) func(*request) error {
+	return func(r *request) error {
+		name, id := r.jobOfPath()
+		j, err := r.client.Job(r.ctx, name, id)
+		if err != nil {
+			return err
+		}
+		if len(bytesOf(j)) == 0 {
+			return fail(http.StatusNotFound, "Job %s has no %s.", id, what)
+		}
+		r.w.Header().Set("Content-Disposition", "attachment; filename="+what)
+		r.send(http.StatusOK, "application/octet-stream", bytesOf(j))
+		return nil
+	}
+}
+
+// phase is a part of a job's timeline.
+type phase struct {
+	Class, Label, Node string
+	End                time.Time
+	Length             time.Duration
+	X, Width           float64 // percent
+}
+
+// timeline divides the life of a job. Redis keeps only the end of a past attempt, so its phase
+// includes the wait before it.
+func timeline(j *queue.Record, now time.Time) (all []phase) {
+	if j.EnqueuedAt.IsZero() {
+		return nil
+	}
+	last := j.EnqueuedAt
+	add := func(class, label, node string, end time.Time) {
+		length := max(end.Sub(last), 0)
+		last = last.Add(length)
+		all = append(all, phase{Class: class, Label: label, Node: node, End: last, Length: length})
+	}
+	first := now // a job that was rescheduled or cancelled did not wait for its due time
+	for _, t := range append(view.Map(j.Errors, func(f queue.Failure) time.Time { return f.At }), j.StartedAt(), j.FinishedAt) {
+		if !t.IsZero() && t.Before(first) {
+			first = t
+		}
+	}
+	if j.State != queue.Delayed && j.DueAt.After(last) && !j.DueAt.After(first) {
+		add("wait", "delayed", "", j.DueAt)
+	}
+	for _, f := range slices.Backward(j.Errors) {
+		class := "failed"
+		if f.Reason == queue.ReasonStalled {
+			class = "stalled"
+		}
+		add(class, fmt.Sprint(f.Attempt, " ", f.Reason), f.Node, f.At)
+	}
+	switch j.State {
+	case queue.Waiting:
+		add("wait", "waiting", "", now)
+	case queue.Delayed:
+		add("wait", "delayed", "", j.DueAt)
+	case queue.Active:
+		add("wait", "waited", "", j.StartedAt())
+		add("active", fmt.Sprint(j.Attempts+1, " active"), j.Node(), now)
+	case queue.Completed:
+		add("completed", fmt.Sprint(j.Attempts+1, " completed"), "", j.FinishedAt)
+	case queue.Cancelled:
+		add("wait", "cancelled", "", j.FinishedAt)
+	}
+	layOutPhases(all)
+	return all
+}
+
+// layOutPhases gives each phase room for its label, and shares the rest by length. So a long wait
+// cannot hide a short attempt.
+func layOutPhases(all []phase) {
+	const gap = 0.3
+	n, total, x := float64(len(all)), 0.0, 0.0
+	least := min(11, 100/n)
+	for _, p := range all {
+		total += float64(p.Length) + 1
+	}
+	for i, p := range all {
+		width := least + (100-n*least)*(float64(p.Length)+1)/total
+		all[i].X, all[i].Width = x, width-gap
+		x += width
+	}
+}

@@ -1,0 +1,250 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// auditedQueues is the most entries that one action writes, so that it cannot flush the audit log.
+const auditedQueues = 20
+
+// jobAction changes jobs that match the filter of the request: with the field all, each of
+// them, and otherwise those in the fields job (QUEUE/ID).
+type jobAction struct {
+	name, verb, past string
+	states           []queue.State
+	effect, rule     string
+}
+
+var (
+	retryJobs = jobAction{
+		store.ActRetry, "Retry", "Retried", []queue.State{queue.Dead},
+		"Each gets all its attempts again.", "Only dead jobs can be retried.",
+	}
+	cancelJobs = jobAction{
+		store.ActCancel, "Cancel", "Cancelled", []queue.State{queue.Delayed, queue.Waiting, queue.Active},
+		"A cancelled job never runs again. The handler of an active job is told to stop.", "Only waiting, delayed and active jobs can be cancelled.",
+	}
+	removeJobs = jobAction{
+		store.ActRemove, "Remove", "Removed", []queue.State{queue.Delayed, queue.Waiting, queue.Dead, queue.Completed, queue.Cancelled},
+		"Payloads and errors are deleted too. You cannot undo this.", "An active job must be cancelled first.",
+	}
+)
+
+func (a jobAction) serve(r *request) error {
+	f, err := r.jobFilter()
+	if err != nil {
+		return err
+	}
+	parts, err := r.selection(f, a.states)
+	total := 0
+	for _, p := range parts {
+		total += p.Limit
+	}
+	expected := int(store.ParseInt(r.value("expect")))
+	switch {
+	case err != nil:
+		return err
+	case total == 0:
+		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s", a.rule)
+	case a.name == store.ActRetry && total == 1: // it destroys nothing
+	case !r.confirmed() || total-expected > expected/10:
+		return r.ask(a.question(r, f, parts, total))
+	}
+	if text := r.value("limit"); text != "" {
+		limit, err := strconv.Atoi(strings.ReplaceAll(text, ",", ""))
+		if err != nil || limit < 1 {
+			return fail(http.StatusBadRequest, "The number of jobs must be 1 or more, not %.40q.", text)
+		}
+		total = min(total, limit)
+	}
+	return a.apply(r, parts, total)
+}
+
+// selection returns one filter for each queue and state with selected jobs. Its Limit is their number.
+func (r *request) selection(f jobFilter, states []queue.State) (parts []jobFilter, err error) {
+	ids, err := r.selectedIDs(f)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(ids)) {
+		for _, state := range states {
+			if !f.allows(state) {
+				continue
+			}
+			p := f
+			p.queue, p.state, p.IDs = name, state, ids[name]
+			n, err := r.client.Count(r.ctx, name, state, p.Filter)
+			if err != nil {
+				return nil, err
+			}
+			if p.Limit = int(n); n > 0 {
+				parts = append(parts, p)
+			}
+		}
+	}
+	return parts, nil
+}
+
+// selectedIDs returns ids by queue. nil stands for all jobs of a queue.
+func (r *request) selectedIDs(f jobFilter) (map[string][]string, error) {
+	ids := map[string][]string{}
+	if r.value("all") == "" {
+		for _, job := range r.Form["job"] {
+			name, id, _ := strings.Cut(job, "/")
+			if err := cmp.Or(r.mayUse(name), queue.CheckID(id)); err != nil {
+				return nil, err
+			}
+			ids[name] = append(ids[name], id)
+		}
+		if len(ids) == 0 {
+			return nil, fail(http.StatusBadRequest, "Select some jobs first, or all that match.")
+		}
+		return ids, nil
+	}
+	names, err := r.client.QueueNames(r.ctx)
+	for _, name := range names {
+		switch {
+		case !r.caller.MayUse(name) || cmp.Or(f.queue, name) != name:
+		case f.node == "":
+			ids[name] = nil
+		default:
+			for j, err := range r.client.Store().ActiveJobs(r.ctx, name) {
+				if err != nil {
+					return nil, err
+				}
+				if store.NodeName(j.Session) == f.node {
+					ids[name] = append(ids[name], j.ID)
+				}
+			}
+		}
+	}
+	return ids, err
+}
+
+func (a jobAction) question(r *request, f jobFilter, parts []jobFilter, total int) question {
+	byState, queues := map[queue.State]int{}, map[string]bool{}
+	for _, p := range parts {
+		byState[p.state], queues[p.queue] = byState[p.state]+p.Limit, true
+	}
+	var counts []string
+	for _, s := range slices.Sorted(maps.Keys(byState)) {
+		counts = append(counts, plural(byState[s], string(s)+" job"))
+	}
+	where := "queue " + parts[0].queue
+	if len(queues) > 1 {
+		where = plural(len(queues), "queue")
+	}
+	q := question{Button: a.verb + " " + plural(total, "job"), Harm: a.name != store.ActRetry, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
+	q.Title = q.Button + "?"
+	q.Text = strings.Join(append([]string{strings.Join(counts, " and ") + " in " + where}, r.conditions(f)...), ", ") + ". " + a.effect
+	if total < len(r.Form["job"]) {
+		q.Text += " The other selected jobs stay as they are. " + a.rule
+	}
+	if r.confirmed() {
+		q.Text = "More jobs match now, so nothing was changed yet. " + q.Text
+	}
+	if !q.Harm && r.value("all") != "" {
+		q.Button, q.Fields = a.verb, []field{{"At most", "limit", cmp.Or(r.value("limit"), strconv.Itoa(total)), "jobs. You can try a few first."}}
+	}
+	return q
+}
+
+// conditions describes a filter in words, without its queue and state.
+func (r *request) conditions(f jobFilter) (words []string) {
+	for _, c := range [][2]string{{"kind", "of kind %s"}, {"node", "on node %.100s"}, {"error", "with “%.100s” in the error"}, {"since", "of the last %.40s"}} {
+		if value := r.value(c[0]); value != "" {
+			words = append(words, fmt.Sprintf(c[1], value))
+		}
+	}
+	if f.Cause == "" {
+		return words
+	}
+	for _, g := range r.snapshot().Dead {
+		if g.Cause == f.Cause {
+			return append(words, fmt.Sprintf("with cause %s (%s: “%s”)", g.Cause, g.Kind, g.Error))
+		}
+	}
+	return append(words, "with cause "+f.Cause)
+}
+
+// apply changes up to total jobs. It goes on if the browser leaves.
+func (a jobAction) apply(r *request, parts []jobFilter, total int) error {
+	ctx, conditions := context.WithoutCancel(r.ctx), r.conditions(parts[0])
+	var acts []store.Act
+	var failure, refusal error
+	done := 0
+	for _, p := range parts {
+		if p.Limit = min(p.Limit, total-done); p.Limit == 0 || failure != nil {
+			break
+		}
+		act := store.Act{What: a.name, Queue: p.queue, Detail: strings.Join(append([]string{string(p.state)}, conditions...), ", ")}
+		for step, err := range a.steps(ctx, r.client, p) {
+			if act.Count = int(step.Done); total == 1 && len(step.IDs) == 1 {
+				act.Target = step.IDs[0]
+			}
+			if len(step.Failed) > 0 {
+				refusal = step.Failed[0].Err
+			}
+			if r.source.Stopping.Err() != nil {
+				err = errors.New("the node stops; repeat the action at another node")
+			}
+			if failure = err; err != nil {
+				break
+			}
+		}
+		if done += act.Count; act.Count > 0 {
+			acts = append(acts, act)
+		}
+	}
+	if len(acts) > auditedQueues {
+		acts = []store.Act{{What: a.name, Count: done, Detail: strings.Join(append([]string{"in several queues"}, conditions...), ", ")}}
+	}
+	for _, act := range acts {
+		r.record(act)
+	}
+	next := localAddress(cmp.Or(r.value("next"), r.back()))
+	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, or only its id is left"))
+	switch {
+	case done == total:
+		return r.done(next, "%s %s.", a.past, plural(done, "job"))
+	case failure != nil || done == 0:
+		return fmt.Errorf("%s %s of %s: %w", a.past, number(done), plural(total, "job"), cmp.Or(failure, why))
+	}
+	return r.done(next, "%s %s of %s: %v.", a.past, number(done), plural(total, "job"), why)
+}
+
+func (a jobAction) steps(ctx context.Context, c *queue.Client, p jobFilter) iter.Seq2[queue.Progress, error] {
+	switch a.name {
+	case store.ActRetry:
+		return c.RetryAll(ctx, p.queue, p.Filter)
+	case store.ActCancel:
+		return c.CancelAll(ctx, p.queue, p.state, p.Filter)
+	}
+	return c.RemoveAll(ctx, p.queue, p.state, p.Filter, false)
+}
+
+func runJobNow(r *request) error {
+	name, id := r.jobOfPath()
+	if !r.confirmed() {
+		return r.ask(question{Title: "Run this job now?", Text: "Job " + id + " will not wait for its due time.", Button: "Run now"})
+	}
+	if _, err := r.client.Reschedule(r.ctx, name, id, 0, time.Time{}); err != nil {
+		return err
+	}
+	r.record(store.Act{What: store.ActReschedule, Queue: name, Target: id, Count: 1, Detail: "now"})
+	return r.done(jobURL(name, id), "The job is due now.")
+}

@@ -1,0 +1,197 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	jobsPerPage  = 50
+	mergedQueues = 25              // whose active jobs are sorted together
+	searchTime   = 3 * time.Second // after which a page ends with the jobs that it has
+)
+
+// listedStates is the order of the list.
+var listedStates = []queue.State{queue.Active, queue.Waiting, queue.Delayed, queue.Dead, queue.Completed, queue.Cancelled}
+
+// jobFilter selects jobs for the list and for actions. Empty fields match all jobs.
+type jobFilter struct {
+	queue.Filter
+	state       queue.State
+	queue, node string
+}
+
+// filterAddress returns path with the filter of the request.
+func (r *request) filterAddress(path string) string {
+	for _, name := range []string{"state", "queue", "node", "kind", "error", "cause", "since"} {
+		path = link(path, name, r.value(name))
+	}
+	return path
+}
+
+func (r *request) jobFilter() (f jobFilter, err error) {
+	f = jobFilter{state: queue.State(r.value("state")), queue: r.value("queue"), node: r.value("node")}
+	f.Error, f.Cause = r.value("error"), strings.ToLower(r.value("cause"))
+	if f.queue != "" {
+		err = r.mayUse(f.queue)
+	}
+	if kind := r.value("kind"); kind != "" {
+		f.Kinds, err = []string{kind}, cmp.Or(err, queue.CheckName("kind", kind))
+	}
+	if since := r.value("since"); since != "" {
+		ago, wrong := input.Duration(since)
+		if wrong != nil {
+			return f, fail(http.StatusBadRequest, "Since %.40q %v.", since, wrong)
+		}
+		f.Since = r.redisTime().Add(-ago)
+	}
+	switch {
+	case f.state != "" && !slices.Contains(queue.States, f.state):
+		return f, fail(http.StatusBadRequest, "State %.40q must be one of %v.", f.state, queue.States)
+	case f.Cause != "" && queue.CheckCause(f.Cause) != nil:
+		return f, fail(http.StatusBadRequest, `Cause %.40q must be a code from "kelpie dead summary".`, f.Cause)
+	}
+	return f, err
+}
+
+// redisTime is the time of the snapshot, or this node's before the first one.
+func (r *request) redisTime() time.Time { return cmp.Or(r.snapshot().At, time.Now()) }
+
+// searches reports whether the filter looks at each job, so that the counts of queues do not apply.
+func (f jobFilter) searches() bool {
+	return f.node != "" || f.Kinds != nil || f.Error != "" || f.Cause != "" || !f.Since.IsZero()
+}
+
+func (f jobFilter) allows(s queue.State) bool {
+	return cmp.Or(f.state, s) == s && (f.node == "" || s == queue.Active)
+}
+
+func jobsIn(q *queue.QueueInfo, s queue.State) int64 {
+	return [...]int64{q.Active, q.Waiting, q.Delayed, q.Dead, q.Completed, q.Cancelled}[slices.Index(listedStates, s)]
+}
+
+// queuesWith returns the sorted names of the queues that can have matching jobs in a state.
+func (f jobFilter) queuesWith(s *overview.Snapshot, state queue.State) (names []string) {
+	for _, q := range s.Queues {
+		if f.allows(state) && cmp.Or(f.queue, q.Name) == q.Name && (q.Counting || jobsIn(&q.QueueInfo, state) > 0) {
+			names = append(names, q.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// jobCursor is the start of a page.
+type jobCursor struct {
+	state int // index of listedStates
+	queue string
+	after string // a cursor of JobPage, or the startOrder of an active job
+}
+
+func (c jobCursor) String() string { return fmt.Sprintf("%d~%s~%s", c.state, c.queue, c.after) }
+
+func parseJobCursor(text string) (jobCursor, error) {
+	parts := strings.SplitN(cmp.Or(text, "0~~"), "~", 3)
+	state := int(store.ParseInt(parts[0]))
+	if len(parts) < 3 || state < 0 || state >= len(listedStates) {
+		return jobCursor{}, fail(http.StatusBadRequest, "Cursor %.40q must come from the previous page.", text)
+	}
+	return jobCursor{state, parts[1], parts[2]}, nil
+}
+
+// jobList is one page of jobs.
+type jobList struct {
+	jobs []queue.Record
+	next string // "" at the end
+}
+
+// list reads one page: state by state, and queue by queue.
+func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapshot, at jobCursor) (l jobList, err error) {
+	for start := time.Now(); at.state < len(listedStates); at = (jobCursor{state: at.state + 1}) {
+		state := listedStates[at.state]
+		names := slices.DeleteFunc(f.queuesWith(s, state), func(name string) bool { return name < at.queue })
+		for len(names) > 0 {
+			if at.after == "" || state != queue.Active && at.queue != names[0] {
+				at.queue, at.after = names[0], ""
+			}
+			if f.Limit = jobsPerPage - len(l.jobs); f.Limit == 0 || time.Since(start) > searchTime {
+				return jobList{l.jobs, at.String()}, nil
+			}
+			var found []queue.Record
+			read := 1
+			if state == queue.Active {
+				read = min(len(names), mergedQueues)
+				found, at.after, err = f.longestRunning(ctx, c, names[:read], at.after)
+			} else {
+				found, at.after, err = c.JobPage(ctx, at.queue, f.Filter, at.after, state)
+			}
+			if err != nil && !errors.Is(err, queue.ErrNoQueue) {
+				return l, err
+			}
+			if l.jobs = append(l.jobs, found...); at.after == "" {
+				names = names[read:]
+			}
+		}
+	}
+	return l, nil
+}
+
+// startOrder sorts active jobs by the start of their attempts.
+func startOrder(j queue.Record) string { return fmt.Sprintf("%019d.%s", j.Fence, j.Queue) }
+
+// longestRunning is JobPage for the active jobs of several queues. A job that hangs comes first.
+func (f jobFilter) longestRunning(ctx context.Context, c *queue.Client, names []string, after string) (jobs []queue.Record, next string, err error) {
+	for _, name := range names {
+		before := len(jobs)
+		for j, err := range c.Jobs(ctx, name, queue.Active) {
+			if err != nil {
+				return nil, "", err
+			}
+			if startOrder(j) > after && f.Fits(&j) && cmp.Or(f.node, j.Node()) == j.Node() {
+				jobs = append(jobs, j)
+			}
+			if len(jobs)-before > f.Limit {
+				break
+			}
+		}
+	}
+	slices.SortFunc(jobs, func(a, b queue.Record) int { return cmp.Or(cmp.Compare(a.Fence, b.Fence), cmp.Compare(a.Queue, b.Queue)) })
+	if len(jobs) > f.Limit {
+		jobs, next = jobs[:f.Limit], startOrder(jobs[f.Limit-1])
+	}
+	return jobs, next, addProgress(ctx, c.Store(), jobs)
+}
+
+// addProgress reads the progress of active jobs, which lists leave out.
+func addProgress(ctx context.Context, s *store.Store, jobs []queue.Record) error {
+	byQueue := map[string][]*queue.Record{}
+	for i, j := range jobs {
+		byQueue[j.Queue] = append(byQueue[j.Queue], &jobs[i])
+	}
+	for name, some := range byQueue {
+		values, err := s.Redis.HMGet(ctx, s.Keys.Of(name, "progress"), view.Map(some, func(j *queue.Record) string { return j.ID })...).Result()
+		if err != nil {
+			return store.Wrap("list", name, "", err)
+		}
+		for i, j := range some {
+			value, _ := values[i].(string)
+			token, _, _ := strings.Cut(value, " ")
+			if fence, _ := store.SplitToken(token); store.ParseInt(fence) == j.Fence {
+				j.Progress, _ = store.ParseProgress(value, token)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,203 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	listWait    = 20 * time.Millisecond // after which the page comes without its jobs
+	suggestions = 100                   // of an input field
+)
+
+func jobRoutes() []route {
+	const job = " /queues/{queue}/jobs/{id}"
+	return []route{
+		{"GET /jobs", access.Read, jobsPage},
+		{"GET /dead", access.Read, deadPage},
+		{"GET" + job, access.Read, jobPage},
+		{"GET" + job + "/payload", access.Payload, download("payload", func(j queue.Record) []byte { return j.Payload })},
+		{"GET" + job + "/result", access.Read, download("result", func(j queue.Record) []byte { return j.Result })},
+		{"POST" + job + "/run", access.Operate, runJobNow},
+		{"POST /jobs/retry", access.Operate, retryJobs.serve},
+		{"POST /jobs/cancel", access.Operate, cancelJobs.serve},
+		{"POST /jobs/remove", access.Operate, removeJobs.serve},
+	}
+}
+
+type jobsView struct {
+	Tabs              []stateTab
+	Rows              []jobRow
+	Actions           []jobButton
+	Queues, Kinds     []string // suggestions
+	First, Next       string   // the address of the first page; the cursor of the next one
+	Order             string
+	Matches           int64 // 0 if unknown
+	Searches, Reading bool
+}
+
+type stateTab struct {
+	State queue.State
+	Label string
+	Jobs  int64
+}
+
+type jobButton struct{ Label, Address string }
+
+type jobRow struct {
+	queue.Record
+	Attempt      int
+	Status, Note string
+}
+
+var listOrders = map[queue.State]string{
+	"":              "Active jobs come first.",
+	queue.Active:    "The longest running come first.",
+	queue.Waiting:   "By queue; the next to run come first.",
+	queue.Delayed:   "By queue; the next due come first.",
+	queue.Dead:      "By queue; the oldest come first.",
+	queue.Completed: "By queue; the next to be deleted come first.",
+	queue.Cancelled: "By queue; the next to be deleted come first.",
+}
+
+func jobsPage(r *request) error {
+	if r.value("wait") != "" && r.snapshot().At.IsZero() {
+		r.monitor.Refresh(r.ctx)
+		r.seen = nil
+	}
+	f, err := r.jobFilter()
+	if err != nil {
+		return err
+	}
+	list, ready, err := r.readJobs(f)
+	if err != nil {
+		return err
+	}
+	s := r.snapshot()
+	v := jobsView{
+		Tabs: f.stateTabs(s), Rows: view.Map(list.jobs, r.jobRow), Queues: suggestQueues(s), Kinds: suggestKinds(s),
+		First: r.filterAddress("/jobs"), Next: list.next, Order: listOrders[f.state], Searches: f.searches(), Reading: !ready,
+	}
+	if f.state == queue.Active && len(f.queuesWith(s, f.state)) > mergedQueues {
+		v.Order = fmt.Sprintf("%d queues at a time; their longest running jobs come first.", mergedQueues)
+	}
+	if v.Next == "" && r.value("cursor") == "" {
+		v.Matches = int64(len(v.Rows))
+	} else if !v.Searches && !s.Counting.Queues {
+		v.Matches = v.Tabs[1+slices.Index(listedStates, f.state)].Jobs
+	}
+	for _, a := range []jobAction{retryJobs, cancelJobs, removeJobs} {
+		if slices.ContainsFunc(a.states, f.allows) {
+			v.Actions = append(v.Actions, jobButton{a.verb, r.filterAddress("/jobs/" + a.name)})
+		}
+	}
+	return r.render("jobs", "Jobs", v)
+}
+
+// readJobs does not let a new page wait for a long search. The search goes on, and the next
+// refresh waits for it. A browser without JavaScript asks again with the parameter wait.
+func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
+	s := r.snapshot()
+	at, err := parseJobCursor(r.value("cursor"))
+	if err != nil || s.At.IsZero() {
+		return l, false, cmp.Or(err, s.Err)
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	if !r.isRefresh() && r.value("wait") == "" {
+		defer time.AfterFunc(listWait, cancel).Stop()
+	}
+	key := fmt.Sprintln(r.filterAddress("/jobs"), r.caller.Queues, at)
+	l, err = overview.Cached(ctx, r.monitor, key, func(ctx context.Context, c *queue.Client) (jobList, error) { return f.list(ctx, c, s, at) })
+	if err != nil && ctx.Err() != nil {
+		return jobList{}, false, nil
+	}
+	return l, true, err
+}
+
+func (f jobFilter) stateTabs(s *overview.Snapshot) []stateTab {
+	q := &s.Total
+	if f.queue != "" {
+		q = cmp.Or(s.Queue(f.queue), &overview.Queue{})
+	}
+	all := []stateTab{{Label: "All"}}
+	for _, state := range listedStates {
+		n := jobsIn(&q.QueueInfo, state)
+		all = append(all, stateTab{state, strings.ToUpper(string(state[:1])) + string(state[1:]), n})
+		all[0].Jobs += n
+	}
+	return all
+}
+
+func suggestQueues(s *overview.Snapshot) []string {
+	return view.Map(s.Queues[:min(len(s.Queues), suggestions)], func(q *overview.Queue) string { return q.Name })
+}
+
+func suggestKinds(s *overview.Snapshot) (kinds []string) {
+	for _, n := range s.Nodes {
+		kinds = append(kinds, n.Kinds...)
+	}
+	slices.Sort(kinds)
+	kinds = slices.Compact(kinds)
+	return kinds[:min(len(kinds), suggestions)]
+}
+
+func (r *request) jobRow(j queue.Record) jobRow {
+	row := jobRow{Record: j, Attempt: j.Attempts, Status: r.jobStatus(&j)}
+	if j.State != queue.Dead && j.State != queue.Cancelled {
+		row.Attempt++
+	}
+	if p := j.Progress; p != nil {
+		row.Note = strings.TrimSuffix(fmt.Sprintf("%.0f %%: %s", p.Percent, p.Text), ": ")
+	} else if len(j.Errors) > 0 && j.State != queue.Completed {
+		row.Note = queue.ErrorLine(j.Errors[0].Error)
+	}
+	row.Note = excerpt(row.Note, 300)
+	return row
+}
+
+// jobStatus continues the name of the state: "for 3 s on vm2".
+func (r *request) jobStatus(j *queue.Record) string {
+	now := r.redisTime()
+	switch j.State {
+	case queue.Active:
+		return "for " + duration(now.Sub(j.StartedAt())) + " on " + j.Node()
+	case queue.Delayed:
+		return "until " + r.zone.clock(j.DueAt) + ", " + cmp.Or(obstacle(r.snapshot(), j), "in "+duration(j.DueAt.Sub(now)))
+	case queue.Waiting:
+		since := j.DueAt
+		if len(j.Errors) > 0 {
+			since = j.Errors[0].At
+		}
+		return strings.TrimSuffix("since "+r.zone.clock(since)+", "+obstacle(r.snapshot(), j), ", ")
+	case queue.Dead:
+		return "since " + r.zone.seconds(j.FinishedAt)
+	}
+	return "at " + r.zone.seconds(j.FinishedAt)
+}
+
+// obstacle says why a job cannot start when it is due. Unlike Client.WaitsFor, it does not call Redis.
+func obstacle(s *overview.Snapshot, j *queue.Record) string {
+	switch q := s.Queue(j.Queue); {
+	case q == nil || s.Counting.Nodes:
+		return ""
+	case q.Paused:
+		return "its queue is paused"
+	case !s.Served.Queue(j.Queue):
+		return "no node serves its queue"
+	case !s.Served.Kind(j.Queue, j.Kind):
+		return "no node has a handler for its kind"
+	case j.State == queue.Waiting && q.Limit > 0 && q.Active >= q.Limit:
+		return "its queue is at its limit"
+	}
+	return ""
+}

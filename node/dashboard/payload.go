@@ -1,0 +1,91 @@
+package dashboard
+
+import (
+	"encoding/json"
+	"html/template"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+)
+
+// maxContent is how many bytes of a page a payload or a result takes, roughly.
+const maxContent = 48 << 10
+
+// content is a payload or a result as a page shows it.
+type content struct {
+	HTML         template.HTML
+	Size         int
+	Format       string
+	Cut, Escaped bool // the end is missing; some characters are shown as escapes
+}
+
+func contentOf(raw []byte) content {
+	head := string(raw[:min(len(raw), maxContent+1)])
+	text := visible(head)
+	c := content{Size: len(raw), Format: "text", Escaped: text != head}
+	if !utf8.Valid(raw) {
+		c.Format = "not UTF-8"
+	} else if json.Valid(raw) {
+		c.Format = "JSON"
+		c.HTML, c.Cut = highlight(head)
+		c.Cut = c.Cut || len(head) < len(raw)
+		return c
+	}
+	shown := excerpt(text, maxContent)
+	c.HTML, c.Cut = template.HTML(template.HTMLEscapeString(shown)), shown != text
+	return c
+}
+
+// excerpt returns as much of visible(s) as fits into a number of bytes of HTML.
+func excerpt(s string, room int) string {
+	s = visible(s)
+	for i, c := range s {
+		if room -= utf8.RuneLen(c); strings.ContainsRune(`<>&'"+`, c) {
+			room -= len("&#34;") - 1
+		}
+		if room < 0 {
+			return s[:i] + "…"
+		}
+	}
+	return s
+}
+
+var jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|\[\]|\{\}|[\w.+-]+|\S`)
+
+// highlight indents and colours the start of a JSON text, and keeps its numbers and the order of
+// its keys. json.Indent has no limit: deep nesting makes its output thousands of times larger.
+func highlight(text string) (html template.HTML, cut bool) {
+	var b strings.Builder
+	depth := 0
+	newLine := func(change int) string {
+		depth += change
+		return "\n" + strings.Repeat("  ", depth)
+	}
+	tokens := jsonToken.FindAllString(text, -1)
+	for i, token := range tokens {
+		if b.Len() > maxContent {
+			return template.HTML(b.String()), true
+		}
+		switch token {
+		case "{", "[":
+			b.WriteString(token + newLine(1))
+		case "}", "]":
+			b.WriteString(newLine(-1) + token)
+		case ",":
+			b.WriteString(token + newLine(0))
+		case ":":
+			b.WriteString(": ")
+		default:
+			tag := "u"
+			if i+1 < len(tokens) && tokens[i+1] == ":" {
+				tag = "b"
+			} else if token[0] == '"' {
+				tag = "i"
+			}
+			shown := excerpt(token, maxContent-b.Len())
+			cut = cut || shown != visible(token)
+			b.WriteString("<" + tag + ">" + template.HTMLEscapeString(shown) + "</" + tag + ">")
+		}
+	}
+	return template.HTML(b.String()), cut
+}
