@@ -44,7 +44,7 @@ func jobPage(r *request) error {
 	switch {
 	case errors.Is(err, queue.ErrNoJob):
 		v.Queue, v.ID, v.Gone = name, id, true
-		if _, noAction := r.Cookie(noticeCookie); noAction != nil && !r.isRefresh() { // otherwise the user saw it end
+		if !r.hasNotice() && !r.isRefresh() { // otherwise the user saw it end
 			status = http.StatusNotFound
 		}
 	case err != nil:

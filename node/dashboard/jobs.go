@@ -70,9 +70,8 @@ var listOrders = map[queue.State]string{
 }
 
 func jobsPage(r *request) error {
-	if r.value("wait") != "" && r.snapshot().At.IsZero() {
-		r.monitor.Refresh(r.ctx)
-		r.seen = nil
+	if r.waitsForJobs() {
+		r.awaitSnapshot()
 	}
 	f, err := r.jobFilter()
 	if err != nil {
@@ -103,8 +102,13 @@ func jobsPage(r *request) error {
 	return r.render("jobs", "Jobs", v)
 }
 
-// readJobs does not let a new page wait for a long search. The search goes on, and the next
-// refresh waits for it. A browser without JavaScript asks again with the parameter wait.
+// waitsForJobs is true for a refresh, and for the second request of a browser without JavaScript.
+// That request would lose the notice of an action, so a page with a notice waits too.
+func (r *request) waitsForJobs() bool { return r.isRefresh() || r.value("wait") != "" || r.hasNotice() }
+
+func (r *request) hasNotice() bool { return len(r.CookiesNamed(noticeCookie)) > 0 }
+
+// readJobs does not let a new page wait for a long search. The search goes on for the next request.
 func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 	s := r.snapshot()
 	at, err := parseJobCursor(r.value("cursor"))
@@ -113,7 +117,7 @@ func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
-	if !r.isRefresh() && r.value("wait") == "" {
+	if !r.waitsForJobs() {
 		defer time.AfterFunc(listWait, cancel).Stop()
 	}
 	key := fmt.Sprintln(r.filterAddress("/jobs"), r.caller.Queues, at)

@@ -21,8 +21,12 @@ var pages = []struct{ name, path, text string }{
 	{"queue", "/queues/reports", "reports"},
 	{"nodes", "/nodes", "vm4"},
 	{"schedules", "/schedules", "nightly-invoices"},
-	{"audit", "/audit", "Audit log"},
+	{"audit", "/audit", "queue imports"},
 	{"overview", "/", "too many connections"},
+	{"needs", "/needs", "too many connections"},
+	{"schedule", "/schedules/stock-sync", "shop.notify"},
+	{"find", "/find?q=port", "report.build"},
+	{"error", "/queues/missing", "Not found"},
 	{"login", "/login", "oken"},
 }
 
@@ -32,6 +36,9 @@ func TestPages(t *testing.T) {
 		b.run(p.name, func(b browser) {
 			b.open(p.path)
 			b.see(p.text)
+			if p.name == "error" {
+				b.expectStatus(404)
+			}
 			b.inspect(p.name)
 		})
 	}

@@ -217,7 +217,7 @@ func (s *shop) addFailures(t *testing.T) {
 }
 
 func (s *shop) addWork(t *testing.T) {
-	ctx := t.Context()
+	ctx := store.WithActor(t.Context(), "ada")
 	s.await(t, "reports", hangingID, queue.Active)
 	s.add(t, 1, "thumb", queue.JobOptions{Queue: "thumbnails", ID: "thumb-7714", Retention: time.Hour})
 	s.add(t, 75, "mail.send", queue.JobOptions{Queue: "mail", Retention: time.Hour})
@@ -228,6 +228,8 @@ func (s *shop) addWork(t *testing.T) {
 		s.backdate(t, "reports", id, 7*time.Minute)
 	}
 	check(t, s.jobs.Pause(ctx, "imports"))
+	check(t, s.store.Record(ctx, store.Act{Who: "cli:deploy@vm1", What: store.ActLimit, Queue: "reports", Detail: "12"}))
+	check(t, s.store.Record(ctx, store.Act{What: store.ActPause, Queue: "imports"}))
 	s.add(t, 64, "import.csv", queue.JobOptions{Queue: "imports"})
 	must(s.jobs.Cancel(ctx, "invoices", s.add(t, 1, "invoice.pdf", queue.JobOptions{Queue: "invoices", Delay: time.Hour, Retention: time.Hour})[0]))
 	payload := hostile + strings.Repeat("<b>", 1<<20)
