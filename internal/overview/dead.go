@@ -170,6 +170,7 @@ func (r *reader) group(q *queueState) {
 		g := &groups[i]
 		if g.Jobs, g.Last = g.Jobs+1, at; job.ms > hourAgo {
 			g.LastHour++
+			g.Hour[min(int((job.ms-hourAgo)/180_000), len(g.Hour)-1)]++
 		}
 	}
 	slices.SortFunc(groups, largestFirst)

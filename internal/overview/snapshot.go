@@ -63,6 +63,7 @@ func (q *Queue) View() view.Queue {
 type DeadGroup struct {
 	queue.DeadGroup
 	LastHour   int64     // how many died within the last hour
+	Hour       [20]int32 // the same in steps of 3 minutes, oldest first
 	WorksSince time.Time // a job of the kind completed then, after the last death; or zero
 }
 

@@ -44,6 +44,7 @@ func allRoutes() []route {
 	return slices.Concat(
 		overviewRoutes(),
 		queueRoutes(),
+		jobRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),
 		frameRoutes(),

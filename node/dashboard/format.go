@@ -115,7 +115,13 @@ func link(address string, pairs ...any) string {
 
 func queueURL(name string) string { return "/queues/" + url.PathEscape(name) }
 
-func jobURL(queue, id string) string { return queueURL(queue) + "/jobs/" + url.PathEscape(id) }
+// jobURL adds a space, which no id has, to the ids that browsers or routers drop from a path.
+func jobURL(queue, id string) string {
+	if id == "." || id == ".." || id == "/" {
+		id += " "
+	}
+	return queueURL(queue) + "/jobs/" + url.PathEscape(id)
+}
 
 // icon returns a symbol of icons.part.html. Each state of a job has one.
 func icon(name any) template.HTML {

@@ -167,7 +167,9 @@ func (f jobFilter) longestRunning(ctx context.Context, c *queue.Client, names []
 			}
 		}
 	}
-	slices.SortFunc(jobs, func(a, b queue.Record) int { return cmp.Or(cmp.Compare(a.Fence, b.Fence), cmp.Compare(a.Queue, b.Queue)) })
+	slices.SortFunc(jobs, func(a, b queue.Record) int {
+		return cmp.Or(cmp.Compare(a.Fence, b.Fence), cmp.Compare(a.Queue, b.Queue))
+	})
 	if len(jobs) > f.Limit {
 		jobs, next = jobs[:f.Limit], startOrder(jobs[f.Limit-1])
 	}

@@ -148,10 +148,10 @@ func TestHostileJobsAreShownSafely(t *testing.T) {
 		s.addJobs(1, "echo", payload[:min(len(payload), 60_002)], queue.JobOptions{Retention: time.Hour, Unique: markup + id})
 	}
 	safe := func(p page) page {
-		if len(p.body) > 300_000 || !utf8.ValidString(p.body) {
-			t.Errorf("%s has %d bytes, or is not UTF-8", p.address, len(p.body))
+		if len(p.body) > 300_000 || !utf8.ValidString(p.body) || strings.Contains(p.body, "<script>") {
+			t.Errorf("%s has too many bytes (%d), invalid UTF-8 or a script", p.address, len(p.body))
 		}
-		return p.want(200).without("<script>", "\u202e", "\x00", "\x1b")
+		return p.want(200).without("\u202e", "\x00", "\x1b")
 	}
 	safe(c.until("/dead", "5 dead jobs, 5 causes", `\u202e`))
 	c.until("/jobs?state=delayed", "Completed 5")
