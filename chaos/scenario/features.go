@@ -41,7 +41,7 @@ var featureScenarios = []Scenario{
 	},
 	{
 		Name: "pull", Says: "nodes and pull workers are killed, and workers are stopped beyond their lease: no job is lost, each result counts once, and the jobs of a killed node soon run again",
-		Settings: cluster(4, 10_000, time.Minute, pulled(4, 30)), Bars: soonElsewhere,
+		Settings: cluster(4, 10_000, time.Minute, pulled(4, 30), onePriority), Bars: soonElsewhere,
 		plan: func(p *planner) {
 			// Faults take turns: a job that goes to a stopped worker would add its lease to the recovery time.
 			kill := lasts("kill", "holder", 2500*ms, 3*sec)
@@ -56,7 +56,7 @@ var featureScenarios = []Scenario{
 // the time in which a dead node is found. Pull workers enqueue no jobs and do not panic.
 func pulled(n, long int) option {
 	return func(s *history.Settings) {
-		s.PullWorkers, s.PullLease, s.Workers = n, 3*sec, 40
+		s.PullWorkers, s.PullLease, s.Workers = n, 3*sec, 100
 		s.Work.Long, s.Work.Parents, s.Work.Panicking = long, 0, 0
 	}
 }
