@@ -96,11 +96,13 @@ func (p *puller) run(ctx context.Context, l leased, node string) {
 
 	limited, cancel := context.WithDeadlineCause(ctx, l.Deadline, queue.ErrTimeout)
 	attempt, stop := context.WithCancelCause(limited)
+	unsettled, settled := context.WithCancel(ctx) // on a busy machine a result may take longer than the lease
 	var beating sync.WaitGroup
-	beating.Go(func() { stop(p.heartbeats(attempt, l.Lease)) })
+	defer beating.Wait()
+	defer settled()
+	beating.Go(func() { stop(p.heartbeats(unsettled, l.Lease)) })
 	outcome, err := p.worker.handle(attempt, job, m)
 	cancel()
-	beating.Wait()
 
 	if outcome == cut && errors.Is(context.Cause(attempt), queue.ErrTimeout) {
 		outcome = string(Fail)

@@ -43,9 +43,9 @@ var featureScenarios = []Scenario{
 		Name: "pull", Says: "nodes and pull workers are killed, and workers are stopped beyond their lease: no job is lost, each result counts once, and the jobs of a killed node soon run again",
 		Settings: cluster(4, 10_000, time.Minute, pulled(4, 30), onePriority), Bars: soonElsewhere,
 		plan: func(p *planner) {
-			// Faults take turns: a job that goes to a stopped worker would add its lease to the recovery time.
+			// No stop follows the kill of a node: a job that goes to a stopped worker would add its lease to the recovery time.
 			kill := lasts("kill", "holder", 2500*ms, 3*sec)
-			repeat(sec, 1500*ms, inTurn(kill, lasts("kill", "worker", 0, sec), kill, stopWorker))(p)
+			repeat(sec, 1500*ms, inTurn(kill, lasts("kill", "worker", 0, sec), stopWorker, kill))(p)
 			p.needs["kills mid-job"] = (p.count("kill", "holder") + 1) / 2
 		},
 		needs: needs{"worker kills mid-job": 1, "expired leases": 1, "late worker results": 1, "results at other nodes": 100, "reclaimed jobs": 1},

@@ -29,7 +29,7 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "pull-zombies", Says: "pull workers with long jobs are stopped beyond their lease: the results that they send when they wake are refused",
-		Settings: cluster(2, 200, 12*sec, pulled(3, 300)), Bars: bars(),
+		Settings: cluster(2, 200, 12*sec, pulled(3, 300), func(s *history.Settings) { s.Settle = 25 * sec }), Bars: bars(),
 		plan:  repeat(1500*ms, 2*sec, stopWorker),
 		needs: needs{"expired leases": 1, "late worker results": 1},
 	},
