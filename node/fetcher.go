@@ -256,7 +256,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 		waits := reply.Backlog > 0 && !reply.Paused && !f.jobs.pulled.hasAll(reply.Passed)
 		node.stalls.record(f.queue, waits && !f.session.draining(), len(reply.Claims), f.schedule.answered)
 	}
-	f.recordResults(r.exchange.Settle, reply.Verdicts)
+	f.recordResults(r.exchange.Settle, reply.Verdicts, reply.At)
 	switch {
 	case r.exchange.Bye, reply.Gone && f.goodbyeUnknown:
 		f.goodbyeSent.Store(true)
@@ -312,7 +312,7 @@ func (f *fetcher) isResting(now time.Time) bool {
 }
 
 // recordResults counts and logs what became of each result that was sent.
-func (f *fetcher) recordResults(batch []*store.Result, verdicts []store.Ack) {
+func (f *fetcher) recordResults(batch []*store.Result, verdicts []store.Ack, at time.Time) {
 	for i, s := range batch {
 		c, again := s.Claim(), len(f.resent) > 0 && f.resent[s]
 		if again {
@@ -323,7 +323,7 @@ func (f *fetcher) recordResults(batch []*store.Result, verdicts []store.Ack) {
 				Msg("sent again after an answer was lost: it had counted then, or another attempt has the job")
 			continue
 		}
-		f.jobs.metersOf(c).settled(s, verdicts[i])
+		f.jobs.metersOf(c).settled(s, verdicts[i], at)
 		logResult(&f.log, s, verdicts[i])
 	}
 }

@@ -41,7 +41,8 @@ type metrics struct {
 	sessions prometheus.Counter
 	silent   prometheus.Counter // leases that expired
 
-	unknown unknownKinds
+	activities activities
+	unknown    unknownKinds
 
 	mu     sync.Mutex
 	past   terms // of earlier sessions
@@ -115,13 +116,14 @@ type meters struct {
 	kind      string // the label value
 	wait, run prometheus.Observer
 	completed prometheus.Counter // the most frequent outcome
+	activity  *store.Activity
 }
 
 func (m *metrics) meters(queue, kind string) *meters {
 	m.ignored.WithLabelValues(queue, kind) // export a zero
 	return &meters{
 		m: m, queue: queue, kind: kind, wait: m.wait.WithLabelValues(queue, kind), run: m.run.WithLabelValues(queue, kind),
-		completed: m.attempts.WithLabelValues(queue, kind, completed),
+		completed: m.attempts.WithLabelValues(queue, kind, completed), activity: m.activities.of(queue, kind),
 	}
 }
 
@@ -154,12 +156,14 @@ func (k *meters) started(c *queue.Claim, at time.Time) {
 		since = c.DueAt
 		k.m.late.WithLabelValues(k.queue).Observe(max(at.Sub(since), 0).Seconds())
 	}
-	k.wait.Observe(max(at.Sub(since), 0).Seconds())
+	waited := max(at.Sub(since), 0)
+	k.wait.Observe(waited.Seconds())
+	k.activity.Started(at, waited)
 }
 
 func (k *meters) ended(a *attempt) { k.run.Observe(time.Since(a.began).Seconds()) }
 
-func (k *meters) settled(s *store.Result, v store.Ack) {
+func (k *meters) settled(s *store.Result, v store.Ack, at time.Time) {
 	switch outcome := s.Verb.String(); {
 	case v == store.AckStale:
 		k.m.stale.WithLabelValues(k.queue).Inc()
@@ -167,7 +171,11 @@ func (k *meters) settled(s *store.Result, v store.Ack) {
 		k.m.attempts.WithLabelValues(k.queue, k.kind, string(queue.Cancelled)).Inc()
 	case outcome == completed:
 		k.completed.Inc()
+		k.activity.Completed(at)
 	default:
+		if s.Verb == store.OutcomeDead || s.Verb == store.OutcomeLastStall {
+			k.activity.Died()
+		}
 		k.m.attempts.WithLabelValues(k.queue, k.kind, outcome).Inc()
 	}
 }

@@ -127,9 +127,9 @@ func TestNothingThatAProducerChoosesIsALabel(t *testing.T) {
 		n.metrics.unserved(c)
 		n.metrics.overrun(c)
 		for _, err := range []error{nil, errors.New(text), queue.Discard(errors.New(text)), queue.Snooze(time.Second)} {
-			k.settled(c.Settle("n1", err), store.AckSettled)
+			k.settled(c.Settle("n1", err), store.AckSettled, time.Now())
 		}
-		k.settled(c.Released(), store.AckStale)
+		k.settled(c.Released(), store.AckStale, time.Now())
 		n.metrics.called("exchange", time.Second, queue.Cause(errors.New(text)))
 	}
 	all("known", "id", "error")

@@ -198,6 +198,7 @@ func (s *session) run(ctx, life context.Context) error {
 	for _, l := range s.loops {
 		looping.Go(func() { l.start(loops, l.name == s.node.cfg.Stuck) })
 	}
+	looping.Go(func() { s.activityLoop(loops) })
 	looping.Go(func() { s.reportLoop(loops) })
 	s.acceptPolls(loops, hard, &looping, &fetching)
 	sweeping, stopSweeper := context.WithCancel(hard)

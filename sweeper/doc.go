@@ -40,9 +40,10 @@
 //   - audit checks each queue every 10 s (10 queues at a time, 5 a second): it looks
 //     for jobs of unknown sessions, repairs inconsistent entries, and deletes jobs
 //     whose retention is over.
+//   - fold adds the counters of each finished minute to the history.
 //
 // An error never ends a loop: it is logged, with a limit on the number of lines, and
-// the step is retried within a second.
+// the step is retried within a second (a fold within a minute).
 //
 // Each term has an epoch, and each queue keeps the highest one that it has seen. A
 // call with a lower epoch is refused. Then the sweeper makes a new epoch if it still

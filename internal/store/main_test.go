@@ -1,6 +1,13 @@
 package store
 
-import "time"
+import (
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+)
+
+func TestMain(m *testing.M) { redistest.Main(m) }
 
 const q = "mail" // the queue of most tests
 

@@ -51,6 +51,8 @@ type Queue struct {
 	Active          int64    `json:"active"`
 	Dead            int64    `json:"dead"`
 	Paused          bool     `json:"paused"`
+	PausedAt        *Time    `json:"paused_at,omitempty"`
+	PausedBy        string   `json:"paused_by,omitempty" doc:"As in the audit log."`
 	Limit           int64    `json:"limit"`
 	OldestWaitingMS int64    `json:"oldest_waiting_ms"`
 	Totals          Totals   `json:"totals"`
@@ -91,6 +93,9 @@ func QueueOf(q QueueFacts) Queue {
 		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired},
 		LastMinute: Flow(q.LastMinute), Nodes: q.Nodes, UnservedKinds: append([]string{}, q.Unserved...),
 		Bytes: q.Bytes, Kinds: q.Kinds,
+	}
+	if !q.PausedAt.IsZero() {
+		v.PausedAt, v.PausedBy = new(Time(q.PausedAt)), q.PausedBy
 	}
 	if d, ok := q.EmptyIn(); ok {
 		v.EmptyInMS = new(d.Milliseconds())

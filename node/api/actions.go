@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -82,6 +83,7 @@ func cancelJob(c *call) error {
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
+	c.record(store.Act{What: store.ActCancel, Target: id, Count: 1})
 	return c.reply(http.StatusOK, jobState{id, c.queue(), state})
 }
 
@@ -97,6 +99,7 @@ func retryJob(c *call) error {
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
+	c.record(store.Act{What: store.ActRetry, Target: id, Count: 1})
 	return c.reply(http.StatusOK, jobState{id, c.queue(), queue.Waiting})
 }
 
@@ -118,6 +121,7 @@ func rescheduleJob(c *call) error {
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
+	c.record(store.Act{What: store.ActReschedule, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
 	return c.reply(http.StatusOK, view.Due{ID: id, Queue: c.queue(), DueAt: view.Time(due)})
 }
 
@@ -126,6 +130,7 @@ func removeJob(c *call) error {
 	if _, err := c.client.Remove(c.ctx, c.queue(), id, c.query.Get("force") == "true"); err != nil {
 		return c.jobProblem(id, err)
 	}
+	c.record(store.Act{What: store.ActRemove, Target: id, Count: 1})
 	return c.send(http.StatusNoContent, mediaJSON, nil)
 }
 
@@ -153,6 +158,7 @@ func actOnMany(c *call, action string) error {
 	name, state := c.queue(), queue.State(c.r.PathValue("state"))
 	n, err := c.client.Count(c.ctx, name, state, f)
 	f.Limit = int(n) // more jobs may arrive after the count
+	act := store.Act{What: action, Detail: in.words(state)}
 	switch {
 	case err != nil:
 		return problemOf(err, false)
@@ -161,18 +167,18 @@ func actOnMany(c *call, action string) error {
 	case n-*in.Expect > *in.Expect/10:
 		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", n, *in.Expect)
 	case n == 0:
-		return c.report(action, func(func(queue.Progress, error) bool) {})
+		return c.report(act, func(func(queue.Progress, error) bool) {})
 	case action == "retry":
-		return c.report(action, c.client.RetryAll(c.ctx, name, f))
+		return c.report(act, c.client.RetryAll(c.ctx, name, f))
 	case action == "cancel":
-		return c.report(action, c.client.CancelAll(c.ctx, name, state, f))
+		return c.report(act, c.client.CancelAll(c.ctx, name, state, f))
 	}
-	return c.report(action, c.client.RemoveAll(c.ctx, name, state, f, false))
+	return c.report(act, c.client.RemoveAll(c.ctx, name, state, f, false))
 }
 
 // report runs the steps of an action. It sends a line after the first, then one each second.
-func (c *call) report(action string, steps iter.Seq2[queue.Progress, error]) error {
-	line := actionProgress{Action: action}
+func (c *call) report(act store.Act, steps iter.Seq2[queue.Progress, error]) error {
+	line := actionProgress{Action: act.What}
 	var sent time.Time
 	send := func() {
 		b, _ := encode(line)    // strings and numbers
@@ -193,6 +199,9 @@ func (c *call) report(action string, steps iter.Seq2[queue.Progress, error]) err
 		if time.Since(sent) > time.Second {
 			send()
 		}
+	}
+	if act.Count = int(line.Done); act.Count > 0 {
+		c.record(act)
 	}
 	line.Complete = line.Error == ""
 	send()

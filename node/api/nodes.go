@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -32,10 +33,10 @@ func nodeRoutes() []route {
 	}, {
 		pattern: "POST /v1/nodes/{node}/drain", id: "drainNode", summary: "Tell a node to take no more jobs",
 		doc:   "It is drained when /v1/nodes shows draining true and active 0. " + allQueues,
-		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, true, c.client.DrainNodes) },
+		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, store.ActDrain, c.client.DrainNodes) },
 	}, {
 		pattern: "POST /v1/nodes/{node}/resume", id: "resumeNode", summary: "Tell a node to take jobs again", doc: allQueues,
-		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, false, c.client.ResumeNodes) },
+		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, store.ActResumeNode, c.client.ResumeNodes) },
 	}, {
 		pattern: "GET /v1/sweeper", id: "getSweeper", summary: "Show the node that promotes due jobs and recovers lost ones", doc: sessions,
 		roles: needs(access.Read), answers: answers{200: view.Sweeper{}}, serve: getSweeper,
@@ -77,7 +78,7 @@ func listNodes(c *call) error {
 	return c.reply(http.StatusOK, c.visibleNodes(l))
 }
 
-func orderNode(c *call, drain bool, tell func(context.Context, ...string) error) error {
+func orderNode(c *call, what string, tell func(context.Context, ...string) error) error {
 	if !c.caller.AllQueues() {
 		return forbidden.errorf("token %s may use only some queues; to drain or resume a node it needs the queue *", c.caller.Name)
 	}
@@ -92,7 +93,8 @@ func orderNode(c *call, drain bool, tell func(context.Context, ...string) error)
 	if err := tell(c.ctx, view.Map(nodes, func(n queue.NodeInfo) string { return n.Session })...); err != nil {
 		return err
 	}
-	return c.reply(http.StatusOK, nodeOrder{name, drain})
+	c.record(store.Act{What: what, Target: name})
+	return c.reply(http.StatusOK, nodeOrder{name, what == store.ActDrain})
 }
 
 func getSweeper(c *call) error {

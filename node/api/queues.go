@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -148,7 +149,7 @@ func changeQueue(c *call) error {
 	var in queueChange
 	err := c.decode(&in)
 	if err == nil && in.Limit != nil { // before a resume, which starts jobs
-		err = c.client.Limit(c.ctx, c.queue(), *in.Limit)
+		err = c.recordUnless(c.client.Limit(c.ctx, c.queue(), *in.Limit), store.Act{What: store.ActLimit, Detail: strconv.Itoa(*in.Limit)})
 	}
 	switch {
 	case err != nil:
@@ -156,9 +157,9 @@ func changeQueue(c *call) error {
 		err = badField("body", "give paused, limit or both")
 	case in.Paused == nil:
 	case *in.Paused:
-		err = c.client.Pause(c.ctx, c.queue())
+		err = c.recordUnless(c.client.Pause(store.WithActor(c.ctx, c.caller.Name), c.queue()), store.Act{What: store.ActPause})
 	default:
-		err = c.client.Resume(c.ctx, c.queue())
+		err = c.recordUnless(c.client.Resume(c.ctx, c.queue()), store.Act{What: store.ActResume})
 	}
 	if err != nil {
 		return err
@@ -174,5 +175,6 @@ func removeQueue(c *call) error {
 	if err := c.client.RemoveQueue(c.ctx, c.queue()); err != nil {
 		return err
 	}
+	c.record(store.Act{What: store.ActRemoveQueue})
 	return c.send(http.StatusNoContent, mediaJSON, nil)
 }

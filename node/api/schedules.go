@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -61,10 +62,10 @@ func scheduleRoutes() []route {
 		roles: operate, answers: answers{201: enqueued{}}, serve: withSchedule(runSchedule),
 	}, {
 		pattern: "POST" + one + "/pause", id: "pauseSchedule", summary: "Pause a schedule",
-		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule("paused", (*queue.Client).PauseSchedule),
+		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule(store.ActPauseSchedule, "paused", (*queue.Client).PauseSchedule),
 	}, {
 		pattern: "POST" + one + "/resume", id: "resumeSchedule", summary: "Resume a schedule",
-		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule("active", (*queue.Client).ResumeSchedule),
+		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule(store.ActResumeSchedule, "active", (*queue.Client).ResumeSchedule),
 	}}
 }
 
@@ -147,6 +148,7 @@ func setSchedule(c *call) error {
 	if err := c.client.SetSchedule(c.ctx, s); err != nil {
 		return err
 	}
+	c.record(store.Act{What: store.ActSetSchedule, Queue: s.Job.Queue, Target: s.Name, Detail: s.Cron})
 	return withSchedule(showSchedule)(c)
 }
 
@@ -154,6 +156,7 @@ func removeSchedule(c *call, s queue.ScheduleInfo) error {
 	if err := c.client.RemoveSchedule(c.ctx, s.Name); err != nil {
 		return err
 	}
+	c.record(store.Act{What: store.ActRemoveSchedule, Queue: s.Job.Queue, Target: s.Name})
 	return c.send(http.StatusNoContent, mediaJSON, nil)
 }
 
@@ -162,15 +165,17 @@ func runSchedule(c *call, s queue.ScheduleInfo) error {
 	if err != nil {
 		return err
 	}
+	c.record(store.Act{What: store.ActRunSchedule, Queue: s.Job.Queue, Target: s.Name})
 	c.locate(s.Job.Queue, id)
 	return c.reply(http.StatusCreated, view.Stored{ID: id})
 }
 
-func switchSchedule(state string, change func(*queue.Client, context.Context, string) error) func(*call) error {
+func switchSchedule(what, state string, change func(*queue.Client, context.Context, string) error) func(*call) error {
 	return withSchedule(func(c *call, s queue.ScheduleInfo) error {
 		if err := change(c.client, c.ctx, s.Name); err != nil {
 			return err
 		}
+		c.record(store.Act{What: what, Queue: s.Job.Queue, Target: s.Name})
 		return c.reply(http.StatusOK, scheduleState{s.Name, state})
 	})
 }

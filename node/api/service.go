@@ -54,6 +54,7 @@ func allRoutes() []route {
 		queueRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),
+		historyRoutes(),
 		leaseRoutes(),
 		eventRoutes(),
 	)

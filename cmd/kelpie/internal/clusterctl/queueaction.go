@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -18,6 +19,7 @@ import (
 type queueAction struct {
 	connect.Connection
 	json     bool
+	act      store.Act // for the audit log
 	do       func(c *queue.Client, ctx context.Context, name string) error
 	describe func(q queue.QueueInfo) string // the result, for people
 }
@@ -47,7 +49,7 @@ func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) e
 	l := out.Listing()
 	missing, failures := 0, 0
 	for _, name := range names {
-		q, err := a.one(cmd.Context(), c, name)
+		q, err := a.one(cmd, c, name)
 		switch {
 		case errors.Is(err, queue.ErrNoQueue):
 			missing++
@@ -78,10 +80,13 @@ func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) e
 
 // one applies the action to a queue and returns its new state. For a removed queue only Name
 // is set.
-func (a *queueAction) one(ctx context.Context, c *queue.Client, name string) (queue.QueueInfo, error) {
+func (a *queueAction) one(cmd *cobra.Command, c *queue.Client, name string) (queue.QueueInfo, error) {
+	ctx := store.WithActor(cmd.Context(), connect.Actor())
 	if err := a.do(c, ctx, name); err != nil {
 		return queue.QueueInfo{}, err
 	}
+	a.act.Queue = name
+	connect.Record(cmd, c, a.act)
 	q, err := c.Queue(ctx, name)
 	if errors.Is(err, queue.ErrNoQueue) {
 		return queue.QueueInfo{Name: name}, nil
@@ -90,7 +95,7 @@ func (a *queueAction) one(ctx context.Context, c *queue.Client, name string) (qu
 }
 
 func newQueuesPause() *cobra.Command {
-	a := &queueAction{do: (*queue.Client).Pause, describe: func(q queue.QueueInfo) string {
+	a := &queueAction{act: store.Act{What: store.ActPause}, do: (*queue.Client).Pause, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " is paused: no job starts any more, " + cli.FormatCount(q.Active) + " still run"
 	}}
 	return a.command(&cobra.Command{
@@ -105,7 +110,7 @@ jobs that come due. Pausing a paused queue is not an error.`,
 }
 
 func newQueuesResume() *cobra.Command {
-	a := &queueAction{do: (*queue.Client).Resume, describe: func(q queue.QueueInfo) string {
+	a := &queueAction{act: store.Act{What: store.ActResume}, do: (*queue.Client).Resume, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " goes on: " + cli.CountJobs(q.Waiting, "waiting")
 	}}
 	return a.command(&cobra.Command{
@@ -142,13 +147,16 @@ limit. Jobs that run already continue. For the limit of one node see its --queue
   kelpie queues limit mail 0`,
 		Args: cli.ExactArgs(2, "a queue or its limit"),
 		RunE: a.Run(connect.Write, parse, func(cmd *cobra.Command, c *queue.Client, args []string) error {
+			a.act = store.Act{What: store.ActLimit, Detail: strconv.Itoa(limit)}
 			return a.run(cmd, c, args[:1])
 		}),
 	})
 }
 
 func newQueuesRemove() *cobra.Command {
-	a := &queueAction{do: (*queue.Client).RemoveQueue, describe: func(q queue.QueueInfo) string { return "queue " + q.Name + " is removed" }}
+	a := &queueAction{act: store.Act{What: store.ActRemoveQueue}, do: (*queue.Client).RemoveQueue, describe: func(q queue.QueueInfo) string {
+		return "queue " + q.Name + " is removed"
+	}}
 	return a.command(&cobra.Command{
 		Use:   "remove QUEUE...",
 		Short: "Delete an empty queue that no node serves",

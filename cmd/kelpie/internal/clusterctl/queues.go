@@ -34,7 +34,8 @@ missing.
 
 A queue exists from its first job or its first node on. The JSON is an array of
 {queue, waiting, delayed, active, dead, paused, limit (of active jobs over all
-nodes, 0 is none), oldest_waiting_ms (0 if nothing waits), totals{enqueued,
+nodes, 0 is none), paused_at and paused_by (only while it is paused, and if they are
+known), oldest_waiting_ms (0 if nothing waits), totals{enqueued,
 completed, failed, retried, stalled, dead, cancelled, stale, removed, expired}, last_minute{in,
 out}, empty_in_ms (null if as many jobs come as leave, or more), nodes, unserved_kinds,
 bytes (null if the user of Redis may not ask: +memory|usage), kinds (only with

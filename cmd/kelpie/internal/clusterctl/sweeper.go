@@ -146,6 +146,7 @@ func unlock(cmd *cobra.Command, s *connect.Connection, c *queue.Client, confirm 
 	if err != nil {
 		return s.Explain(store.WrapError("remove the lock", err))
 	}
+	connect.Record(cmd, c, store.Act{What: store.ActUnlock, Target: r.Holder.Name})
 	fmt.Fprintln(cmd.ErrOrStderr(), "removed "+what)
 	return nil
 }

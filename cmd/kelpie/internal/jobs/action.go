@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -155,6 +156,19 @@ type actionRun struct {
 	printIDs bool
 	done     tally
 	failed   int64
+	acts     []store.Act // for the audit log
+}
+
+// note counts changed jobs for the audit log. Jobs with the same queue and detail share an entry.
+func (r *actionRun) note(q, id, detail string, jobs int64) {
+	i := slices.IndexFunc(r.acts, func(a store.Act) bool { return a.Queue == q && a.Detail == detail })
+	switch {
+	case r.confirm.DryRun:
+	case i < 0:
+		r.acts = append(r.acts, store.Act{What: r.verb, Queue: q, Target: id, Count: int(jobs), Detail: detail})
+	default:
+		r.acts[i].Target, r.acts[i].Count = "", r.acts[i].Count+int(jobs)
+	}
 }
 
 // jobResult is the JSON of one job.
@@ -198,8 +212,10 @@ func (r *actionRun) refuse(q, id string, err error) error {
 	return r.list.Add(jobResult{ID: id, Queue: q, Error: err.Error()})
 }
 
-// finish ends stdout. complete is false if the action was cut short.
+// finish writes the audit log and ends stdout. complete is false if the action was cut short.
 func (r *actionRun) finish(complete bool, states tally) error {
+	connect.Record(r.cmd, r.client, r.acts...)
+	r.acts = nil
 	switch {
 	case r.printIDs && (r.out.JSON || r.confirm.DryRun && r.list.N > 0):
 		return r.list.End(r.cmd.ErrOrStderr(), "")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/queue"
@@ -147,9 +148,10 @@ func (m *bulkAction) change(ctx context.Context) error {
 					return nil
 				}
 			}
-			before := m.done[s]
+			before, detail := m.done[s], strings.TrimSuffix(string(s)+", "+m.filter.words(), ", ")
 			for p, err := range m.action.all(m.client, context.WithoutCancel(ctx), q, s, f) {
 				if p.Done > 0 {
+					m.note(q, "", detail, before+p.Done-m.done[s])
 					m.done[s] = before + p.Done
 				}
 				if e := m.report(q, p); e != nil {

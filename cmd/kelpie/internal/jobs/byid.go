@@ -137,6 +137,7 @@ func (n *actionByID) change(ctx context.Context, queues []string, id string) err
 	switch {
 	case err == nil:
 		n.done[state]++
+		n.note(q, id, "", 1)
 		if n.verb == cancelVerb && state == queue.Active && n.printIDs && !n.out.JSON && !n.confirm.DryRun {
 			n.say("job " + id + " is active: its handler is told to stop, and it ends as cancelled")
 		}

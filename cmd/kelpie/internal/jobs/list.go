@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -252,6 +253,9 @@ func (j *jobFlags) reschedule(cmd *cobra.Command, c *queue.Client, args []string
 		return j.Explain(err)
 	}
 	due, err := c.Reschedule(cmd.Context(), r.Queue, id, j.delay, j.at)
+	if err == nil {
+		connect.Record(cmd, c, store.Act{What: store.ActReschedule, Queue: r.Queue, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
+	}
 	if errors.Is(err, queue.ErrNoJob) {
 		return unknownJob(r.Queue, id)
 	}

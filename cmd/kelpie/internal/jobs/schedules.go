@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -62,15 +63,23 @@ func scheduleAction(verb, state string, do func(*queue.Client, context.Context, 
 	return scheduleCommand(&cobra.Command{
 		Use: verb + " NAME", Short: short, Long: long + "\n\nThe JSON is {name, state}.", Example: "  kelpie schedules " + verb + " nightly",
 	}, connect.Write, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
+		act := scheduleAct(cmd, c, verb+" schedule", args[0])
 		if err := do(c, cmd.Context(), args[0]); err != nil {
 			return err
 		}
+		connect.Record(cmd, c, act)
 		if out.JSON {
 			return out.Result(map[string]string{"name": args[0], "state": state}, "")
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "schedule %s is %s\n", args[0], state)
 		return nil
 	})
+}
+
+// scheduleAct returns an entry of the audit log.
+func scheduleAct(cmd *cobra.Command, c *queue.Client, what, name string) store.Act {
+	s, _ := c.Schedule(cmd.Context(), name) // the queue is optional
+	return store.Act{What: what, Queue: s.Job.Queue, Target: name}
 }
 
 func newScheduleRun() *cobra.Command {
@@ -89,6 +98,7 @@ has ended. The JSON is {id}.`,
 		} else if err != nil {
 			return err
 		}
+		connect.Record(cmd, c, scheduleAct(cmd, c, store.ActRunSchedule, args[0]))
 		return out.Result(view.Stored{ID: id}, id)
 	})
 }

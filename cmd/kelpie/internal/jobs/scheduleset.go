@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -122,6 +123,7 @@ func (f *scheduleFlags) set(cmd *cobra.Command, c *queue.Client, _ []string) err
 		return f.Explain(err)
 	}
 	s, err := c.Schedule(ctx, f.schedule.Name)
+	connect.Record(cmd, c, store.Act{What: store.ActSetSchedule, Queue: s.Job.Queue, Target: f.schedule.Name, Detail: f.schedule.Cron})
 	if err != nil {
 		return cli.WithHint("the schedule is set", f.Explain(err))
 	}

@@ -60,7 +60,7 @@ func New() *cobra.Command {
 		SilenceUsage:      true,
 		PersistentPreRunE: cli.ApplyEnv,
 	})
-	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), jobs.NewSchedules())
+	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), jobs.NewSchedules(), clusterctl.NewAudit())
 	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
 	root.AddCommand(newVersion(), newManual())

@@ -1,0 +1,70 @@
+package clusterctl
+
+import (
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type auditFlags struct {
+	connect.Connection
+	queue string
+	limit int
+	json  bool
+}
+
+// NewAudit returns the command "kelpie audit".
+func NewAudit() *cobra.Command {
+	var f auditFlags
+	cmd := &cobra.Command{
+		Use:   "audit",
+		Short: "Show who changed jobs, queues, nodes and schedules",
+		Long: `Show the audit log, the newest entry first. It has the last 1000 actions of the command
+line, the HTTP API and the dashboard. Enqueues are not in it, nor are actions of Go programs
+and of older releases.
+
+WHO is the name of a token, cli:USER@HOST, or http-open for a caller without a token.
+
+The JSON is an array of {at, who, action, queue, target, jobs, detail}.`,
+		Example: "  kelpie audit\n  kelpie audit --queue mail --limit 5 --json",
+		Args:    cli.ExactArgs(0, ""),
+		RunE:    f.Run(connect.Read, f.check, f.list),
+	}
+	f.AddFlags(cmd)
+	cmd.Flags().VarP(cli.NameFlag(&f.queue, "queue", ""), "queue", "q", "only entries of this queue")
+	cmd.Flags().IntVar(&f.limit, "limit", 100, "at most `N` entries; 0 is all")
+	cli.JSONFlag(cmd, &f.json, "a JSON array")
+	return cmd
+}
+
+func (f *auditFlags) check(*cobra.Command, []string) error {
+	if f.limit < 0 {
+		return cli.Usagef("--limit %d: must be 0 or more", f.limit)
+	}
+	return nil
+}
+
+func (f *auditFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error {
+	acts, err := c.Store().Acts(cmd.Context(), store.MaxActs)
+	if err != nil {
+		return f.Explain(err)
+	}
+	l := cli.NewOutput(cmd, f.json).Listing("TIME", "WHO", "ACTION", "QUEUE", "TARGET", "JOBS", "DETAIL")
+	for _, a := range cli.Map(acts, view.ActOf) {
+		if f.queue != "" && a.Queue != f.queue || f.limit > 0 && l.N == f.limit {
+			continue
+		}
+		jobs := ""
+		if a.Jobs > 0 {
+			jobs = strconv.Itoa(a.Jobs)
+		}
+		_ = l.Add(a, a.At.String(), a.Who, a.Action, a.Queue, a.Target, jobs, a.Detail) // End returns the error
+	}
+	return l.End(cmd.ErrOrStderr(), "no entries in the audit log")
+}

@@ -1,0 +1,69 @@
+package store
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+)
+
+func TestTheAuditLogKeepsTheNewestEntries(t *testing.T) {
+	t.Parallel()
+	c := New(redistest.Client(t), redistest.Prefix(t))
+	ended, cancel := context.WithCancel(WithActor(t.Context(), "ann"))
+	cancel()
+	for i := range MaxActs + 1 {
+		redistest.Eventually(t, "it is recorded", func() bool { return c.Record(ended, Act{What: ActRetry, Count: i}) == nil })
+	}
+	acts, err := c.Acts(t.Context(), 2*MaxActs)
+	if err != nil || len(acts) != MaxActs || acts[0].Count != MaxActs || acts[0].Who != "ann" {
+		t.Errorf("%d entries, the first %+v, %v", len(acts), acts[:min(len(acts), 1)], err)
+	}
+}
+
+func TestSilencesEnd(t *testing.T) {
+	t.Parallel()
+	c, ctx := New(redistest.Client(t), redistest.Prefix(t)), WithActor(t.Context(), "ann")
+	for i, key := range []string{"lifted", "long", "short", "lifted"} {
+		if err := c.Silence(ctx, key, time.Duration(3-i)*time.Hour); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := c.Silences(ctx, time.Now().Add(90*time.Minute)); err != nil || len(got) != 1 || got["long"].Who != "ann" {
+		t.Errorf("silences %+v, %v", got, err)
+	}
+}
+
+func TestAKindWorksSinceItsFirstCompletionAfterADeath(t *testing.T) {
+	t.Parallel()
+	c := New(redistest.Client(t), redistest.Prefix(t))
+	here, there := &Activity{Queue: "q", Kind: "k"}, &Activity{Queue: "q", Kind: "k"}
+	since := func() (time.Time, bool) {
+		if err := c.SendActivity(t.Context(), []*Activity{here, there}); err != nil {
+			t.Fatal(err)
+		}
+		worked, _ := c.Worked(t.Context(), "q")
+		return worked["k"].Since(time.Unix(20, 0))
+	}
+	here.Completed(time.Unix(10, 0))
+	there.Died()
+	if at, works := since(); works {
+		t.Errorf("it works since %v, before its death", at)
+	}
+	for _, second := range []int64{30, 40} {
+		here.Completed(time.Unix(second, 0))
+		if at, works := since(); !works || at.Unix() != 30 {
+			t.Errorf("it works since %d (%v), want 30", at.Unix(), works)
+		}
+	}
+}
+
+func TestQuantilesOfWaits(t *testing.T) {
+	t.Parallel()
+	for q, want := range map[float64]time.Duration{0: 10 * time.Millisecond, .9: 10 * time.Millisecond, .95: time.Second, 1: time.Hour} {
+		if got := (Waits{1: 90, 3: 9, 7: 1}).Quantile(q); got != want {
+			t.Errorf("quantile %v is %v, want %v", q, got, want)
+		}
+	}
+}

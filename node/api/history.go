@@ -1,0 +1,104 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type auditLog struct {
+	Entries []view.Act `json:"entries" doc:"The newest first."`
+}
+
+func historyRoutes() []route {
+	span := []param{{in: "query", name: "range", doc: "hour (default) by minutes, day by quarters of an hour, or week by hours.", check: oneOf("hour", "day", "week")}}
+	read := needs(access.Read)
+	return []route{{
+		pattern: "GET /v1/history", id: "getHistory", summary: "Read the history of all queues together", doc: "The token needs all queues.",
+		params: span, roles: read, answers: answers{200: view.History{}}, serve: getHistory,
+	}, {
+		pattern: "GET /v1/queues/{queue}/history", id: "getQueueHistory", summary: "Read the history of a queue",
+		params: span, roles: read, answers: answers{200: view.History{}}, serve: getHistory,
+	}, {
+		pattern: "GET /v1/audit", id: "getAudit", summary: "Read the audit log",
+		doc: "A token for some queues sees only their entries. Actions of Go programs and of older releases are missing.",
+		params: []param{
+			{in: "query", name: "queue", doc: "Only the entries of this queue.", check: named("queue")},
+			{in: "query", name: "limit", doc: "1 to 1000 entries. Default 100.", check: checkAuditLimit},
+		},
+		roles: read, answers: answers{200: auditLog{}}, serve: getAudit,
+	}}
+}
+
+func getHistory(c *call) error {
+	if c.queue() != "" {
+		if _, err := c.client.Queue(c.ctx, c.queue()); err != nil {
+			return err
+		}
+	} else if !c.caller.AllQueues() {
+		return forbidden.errorf("token %s may use only some queues; /v1/queues/{queue}/history has the history of one", c.caller.Name)
+	}
+	h, err := c.client.Store().History(c.ctx, cmp.Or(c.queue(), store.SharedName))
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, view.HistoryOf(h, c.query.Get("range")))
+}
+
+func checkAuditLimit(s string) error {
+	if n, err := strconv.Atoi(s); err != nil || n < 1 || n > store.MaxActs {
+		return fmt.Errorf("must be 1 to %d", store.MaxActs)
+	}
+	return nil
+}
+
+func getAudit(c *call) error {
+	only := c.query.Get("queue")
+	if only != "" && c.hidden(only) {
+		return c.mayUse(only)
+	}
+	acts, err := c.client.Store().Acts(c.ctx, store.MaxActs)
+	if err != nil {
+		return err
+	}
+	acts = slices.DeleteFunc(acts, func(a store.Act) bool {
+		return only != "" && a.Queue != only || !c.caller.AllQueues() && (a.Queue == "" || c.hidden(a.Queue))
+	})
+	limit, _ := strconv.Atoi(cmp.Or(c.query.Get("limit"), "100")) // it was checked
+	return c.reply(http.StatusOK, auditLog{view.Map(acts[:min(limit, len(acts))], view.ActOf)})
+}
+
+// record writes an action to the audit log, by default for the queue of the path. The action
+// has happened, so an error only goes to the log of the node.
+func (c *call) record(a store.Act) {
+	a.Who, a.Queue = c.caller.Name, cmp.Or(a.Queue, c.queue())
+	if err := c.client.Store().Record(c.ctx, a); err != nil {
+		c.source.Failed(c.route.pattern, "", fmt.Errorf("its action was done, but: %w", err))
+	}
+}
+
+// recordUnless records an action unless it failed with err, which it returns.
+func (c *call) recordUnless(err error, a store.Act) error {
+	if err == nil {
+		c.record(a)
+	}
+	return err
+}
+
+// words describes the selected jobs for the audit log.
+func (s selection) words(state queue.State) string {
+	text := string(state)
+	for _, f := range [][2]string{{"kind", s.Kind}, {"reason", s.Reason}, {"cause", s.Cause}, {"since", s.Since}, {"until", s.Until}, {"error", s.Error}} {
+		if f[1] != "" {
+			text += ", " + f[0] + " " + f[1]
+		}
+	}
+	return text
+}
