@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -61,6 +62,7 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 		return
 	}
 	a := newAttempt(c, x.metersOf(c), now)
+	a.startSpan(node.cfg.Name)
 	x.begin(a, at)
 	x.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Msg("started")
 	x.starts.expect()
@@ -101,6 +103,7 @@ func (x *executor) finish(a *attempt, w worker, err error) {
 		}
 		a.meters.ended(a)
 		if a.decided.CompareAndSwap(false, true) {
+			endSpan(a.span, result)
 			x.add(result)
 		}
 		x.attempts.remove(a)
@@ -126,6 +129,7 @@ func (x *executor) finishWithoutHandler(a *attempt, result *store.Result) {
 	if !a.decided.CompareAndSwap(false, true) {
 		return
 	}
+	endSpan(a.span, result)
 	x.session.node.metrics.overrun(a.claim)
 	x.log.Warn().Str("job", a.claim.ID).Str("kind", a.claim.Kind).Msg("the handler ignores the end of its context; decided without it")
 	x.add(result)
@@ -230,6 +234,7 @@ type attempt struct {
 	cancel          context.CancelCauseFunc
 	claim           *queue.Claim
 	meters          *meters
+	span            trace.Span // nil if traces are off
 	began           time.Time
 	ends            time.Time // the attempt's timeout
 	decided         atomic.Bool

@@ -135,6 +135,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 	}
 	for i, c := range claims {
 		c.MarkReported()
+		c.SetSpan(some[i].Span)
 		if len(some[i].Result) > 0 {
 			if err := c.SetResult(some[i].Result); err != nil {
 				return err
@@ -150,6 +151,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 	for i, ack := range acks {
 		if answers[some[i].Lease] = ack; ack != store.AckStale {
 			l.answers.put(some[i].Lease, ack)
+			traceSettlement(some[i].Lease, results[i])
 		}
 		n.session.Load().endLease(some[i].Lease, errSettled)
 		n.metrics.pulledMeters(claims[i]).settled(results[i], ack, time.UnixMilli(now))

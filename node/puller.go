@@ -179,6 +179,7 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	c.MarkReported()
 	a := newAttempt(c, s.node.metrics.pulledMeters(c), time.Now())
 	a.leased = true
+	a.startSpan(s.node.cfg.Name)
 	p.leased.Add(1)
 	s.pulls.leases.Store(pull.LeaseOf(c), a)
 	x.begin(a, at)
@@ -186,6 +187,7 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 		p.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Str("worker", r.Worker).Msg("leased")
 		result := p.awaitEnd(a, r)
 		a.meters.ended(a)
+		endSpan(a.span, result)
 		if a.decided.CompareAndSwap(false, true) && result != nil {
 			result.Again() // the worker may have settled the job at another node a moment ago
 			x.add(result)

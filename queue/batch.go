@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/tracing"
 )
 
 // Bounds of one batch: what a script does in one step.
@@ -241,7 +242,7 @@ func (o *opaque) MarshalBinary() ([]byte, error) { return *o, nil }
 // terms returns the options of a job for enqueue.lua: its class, its due time, and the two
 // parts of its header. The script puts the time of Redis between these.
 func (r *Request) terms() string {
-	b := make([]byte, 0, 96)
+	b := make([]byte, 0, 160)
 	b = strconv.AppendInt(b, int64(9-*r.Priority), 10)
 	b = strconv.AppendInt(append(b, ' '), store.Millis(r.Delay), 10)
 	b = append(b, ' ')
@@ -272,6 +273,9 @@ func (r *Request) terms() string {
 	if r.Expires > 0 {
 		b = strconv.AppendInt(append(b, " x"...), store.Millis(r.Expires), 10)
 	}
+	if r.span != nil {
+		b = tracing.AppendTraceparent(append(b, " p"...), r.span.SpanContext())
+	}
 	if r.Unique != "" {
 		b = r.appendPolicy(b)
 	}
@@ -282,6 +286,6 @@ func (r *Request) terms() string {
 func (r *Request) sameTerms(o *Request) bool {
 	return r.Kind == o.Kind && r.MaxAttempts == o.MaxAttempts && *r.Priority == *o.Priority && r.chosen == o.chosen &&
 		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff &&
-		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires && r.Await == o.Await &&
+		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires && r.Await == o.Await && r.sameSpan(o) &&
 		(r.Unique == "") == (o.Unique == "") && r.UniqueFor == o.UniqueFor && r.UniqueWhile == o.UniqueWhile && r.OnDuplicate == o.OnDuplicate
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/google/uuid"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -20,7 +21,9 @@ type Request struct {
 	Payload []byte // any bytes; copied, so you can change it after Enqueue returns
 	JobOptions
 
-	chosen bool
+	chosen  bool
+	ownSpan bool       // span was started for this request
+	span    trace.Span // stored with the job; may be nil
 }
 
 // Result is the outcome for one of many jobs.
@@ -45,6 +48,7 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 	if err := r.prepare(c.opts.MaxPayload); err != nil {
 		return "", err
 	}
+	r.startSpan(ctx)
 	m := c.enqueueOne(&r)
 	outcomes, err := c.sender(r.Queue).do(ctx, m)
 	result := m.result(0, outcomes, err)
@@ -77,7 +81,7 @@ func (c *Client) enqueueQueue(ctx context.Context, requests []Request, at []int,
 	items, bytes := 0, 0
 	for len(at) > 0 {
 		var next chunk
-		next, at = c.chunk(requests, at, results)
+		next, at = c.chunk(ctx, requests, at, results)
 		if len(next.jobs) > 0 {
 			next.sender = c.sender(next.jobs[0].Queue)
 			next.command = enqueueCommand(next.jobs)
@@ -111,7 +115,7 @@ type chunk struct {
 
 // chunk prepares as many requests as fit into a chunk, and returns the indices of the rest.
 // It sets the result of each invalid request.
-func (c *Client) chunk(requests []Request, at []int, results []Result) (chunk, []int) {
+func (c *Client) chunk(ctx context.Context, requests []Request, at []int, results []Result) (chunk, []int) {
 	k := chunk{jobs: make([]Request, 0, min(len(at), chunkItems)), at: at[:0]}
 	for n, i := range at {
 		r := requests[i]
@@ -121,6 +125,7 @@ func (c *Client) chunk(requests []Request, at []int, results []Result) (chunk, [
 		err := r.prepare(c.opts.MaxPayload)
 		results[i] = Result{ID: r.ID, Err: err}
 		if err == nil {
+			r.startSpan(ctx)
 			k.bytes += len(r.Payload)
 			k.jobs, k.at = append(k.jobs, r), append(k.at, i)
 		}
@@ -161,7 +166,8 @@ func (r *Request) prepare(maxPayload int) error {
 	return nil
 }
 
-// result returns the result of job i, from what await has returned for its command.
+// result returns the result of job i, from what await has returned for its command. It ends
+// the span of the job.
 func (m *command) result(i int, outcomes string, err error) Result {
 	r, outcome := &m.jobs[i], byte(0)
 	if i < len(outcomes) {
@@ -182,9 +188,11 @@ func (m *command) result(i int, outcomes string, err error) Result {
 	case err != nil && r.WaitReplicas > short.Have: // others of the batch may have wanted more
 		err = fmt.Errorf("%w: %d of %d replicas have it", ErrUnconfirmed, short.Have, r.WaitReplicas)
 	default:
+		r.endSpan(result)
 		return result
 	}
 	result.Err = store.Wrap("enqueue", r.Queue, result.ID, err)
+	r.endSpan(result)
 	return result
 }
 
@@ -273,6 +281,7 @@ func (s *stream) add(r Request, err error) {
 		err = r.prepare(s.c.opts.MaxPayload)
 	}
 	if one.id = r.ID; err == nil {
+		r.startSpan(s.ctx)
 		m := s.c.enqueueOne(&r)
 		one.sender = s.c.sender(r.Queue)
 		if err = one.sender.begin(s.ctx, m); err == nil {
@@ -280,6 +289,7 @@ func (s *stream) add(r Request, err error) {
 		} else {
 			s.c.giveBack(m)
 			err = store.Wrap("enqueue", r.Queue, r.ID, err)
+			r.endSpan(Result{Err: err})
 		}
 	}
 	one.err = err
@@ -318,7 +328,11 @@ func (s *stream) result(one streamed) Result {
 // drop abandons the jobs whose results the caller has not taken.
 func (s *stream) drop() {
 	for _, one := range s.out {
-		if one.sent != nil && !one.sender.takeBack(one.sent) {
+		if one.sent == nil {
+			continue
+		}
+		one.sent.jobs[0].endSpan(Result{Err: ErrUnknown})
+		if !one.sender.takeBack(one.sent) {
 			one.sent.gone.Store(true)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/otlp"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/root"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
@@ -43,6 +44,7 @@ const exitLeaking = 99
 // mainChecked is main with that check.
 func mainChecked() {
 	config.DefaultPath = os.Getenv(configEnv)
+	otlp.FlushTimeout = 30 * time.Second
 	code := cli.Main(root.New(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 	if os.Getenv(leaksEnv) != "" {
 		probe := goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probe") // Shutdown does not wait for one under way
@@ -61,7 +63,7 @@ type checked struct{ m *testing.M }
 func (c checked) Run() int {
 	for _, e := range os.Environ() {
 		name, _, _ := strings.Cut(e, "=")
-		if strings.HasPrefix(name, "KELPIE_") && !strings.HasPrefix(name, "KELPIE_TEST_") {
+		if strings.HasPrefix(name, "KELPIE_") && !strings.HasPrefix(name, "KELPIE_TEST_") || strings.HasPrefix(name, "OTEL_") || name == "TRACEPARENT" {
 			os.Unsetenv(name)
 		}
 	}

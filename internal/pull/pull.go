@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/tracing"
 )
 
 // Limits of one node.
@@ -65,16 +66,23 @@ type Settlement struct {
 }
 
 // Lease names one attempt of a job. It is not signed: Redis compares the token.
-type Lease struct{ Queue, ID, Token string }
+type Lease struct {
+	Queue, ID, Token string
+	Span             string // traceparent of the attempt, if its node makes spans
+}
 
 // LeaseOf returns the lease of a claim.
-func LeaseOf(c *store.Claim) Lease { return Lease{c.Queue, c.ID, c.Token()} }
+func LeaseOf(c *store.Claim) Lease { return Lease{c.Queue, c.ID, c.Token(), c.Span()} }
 
 const leasePrefix = "klq_"
 
 // String returns the text that the worker gets.
 func (l Lease) String() string {
-	return leasePrefix + base64.RawURLEncoding.EncodeToString([]byte(l.Queue+" "+l.Token+" "+l.ID))
+	plain := l.Queue + " " + l.Token + " " + l.ID
+	if l.Span != "" {
+		plain += " " + l.Span
+	}
+	return leasePrefix + base64.RawURLEncoding.EncodeToString([]byte(plain))
 }
 
 // ParseLease reads what String wrote.
@@ -82,9 +90,13 @@ func ParseLease(text string) (Lease, error) {
 	code, ok := strings.CutPrefix(text, leasePrefix)
 	plain, err := base64.RawURLEncoding.DecodeString(code)
 	f := strings.Split(string(plain), " ")
+	span := ""
+	if len(f) == 5 && f[4] != "" && tracing.Traceparent(tracing.WithParent(context.Background(), f[4])) == f[4] {
+		f, span = f[:4], f[4]
+	}
 	if !ok || err != nil || len(f) != 4 || store.ParseInt(f[1]) <= 0 || f[3] == "" ||
 		store.CheckName("queue", f[0]) != nil || store.CheckName("session", f[2]) != nil {
 		return Lease{}, errors.New("this is no lease: send the field lease of the job unchanged")
 	}
-	return Lease{Queue: f[0], Token: f[1] + " " + f[2], ID: f[3]}, nil
+	return Lease{Queue: f[0], Token: f[1] + " " + f[2], ID: f[3], Span: span}, nil
 }

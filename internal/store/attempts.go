@@ -16,7 +16,7 @@ import (
 // lua/reclaim.lua writes the same form:
 //
 //	<attempts spent> <stalls> <unserved> <errors in all>
-//	<ms> <attempt> <node> <reason> <JSON string>
+//	<ms> <attempt> <node>[;<traceparent>] <reason> <JSON string>
 
 const (
 	MaxErrors    = 10
@@ -50,6 +50,7 @@ var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, 
 type AttemptHistory struct {
 	Spent, Stalls, NoHandler, Errors int
 	lines                            []string
+	span                             string // traceparent of the current attempt
 }
 
 // ParseHistory never fails. Unreadable counts are 0, so that a damaged history cannot cause
@@ -74,6 +75,9 @@ func (t AttemptHistory) failed(node, reason, text string) string {
 // with adds an error of the current attempt; "@" stands for the time.
 func (t AttemptHistory) with(node, reason, text string) AttemptHistory {
 	quoted, _ := json.Marshal(clean(text)) // cannot fail for a string
+	if t.span != "" {
+		node += spanMark + t.span
+	}
 	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, node, reason, quoted)
 	t.lines, t.Errors = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...), t.Errors+1
 	return t
@@ -110,7 +114,8 @@ func parseFailure(line string) Failure {
 	if json.Unmarshal([]byte(f[4]), &text) != nil {
 		text = clean(f[4])
 	}
-	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: f[2], Reason: f[3], Error: text}
+	node, _, _ := strings.Cut(f[2], spanMark)
+	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: node, Reason: f[3], Error: text}
 }
 
 // clean returns s as valid UTF-8 of at most MaxErrorText bytes, and marks a truncation.

@@ -48,11 +48,12 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
+//	  [ e[h]][ x<expiry ms>][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
-// that older nodes keep it too. With h the caller gave none, and only the header is kept.
+// that older nodes keep it too. With h the caller gave none, and only the header is kept. p names
+// the span of the enqueue (format 1.3).
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -67,6 +68,7 @@ type Header struct {
 	Backoff     Backoff
 	Expires     time.Duration
 	Unique      UniqueKey
+	Traceparent string
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
 }
@@ -123,6 +125,8 @@ func (h *Header) option(o string) (err error) {
 		h.Due, err = strconv.ParseInt(value, 10, 64)
 	case 'e':
 		h.Await, h.HeaderOnly = true, value == "h"
+	case 'p':
+		h.Traceparent = value
 	case 't':
 		h.Timeout, err = parseMillis(value)
 	case 'r':

@@ -20,6 +20,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -58,18 +59,24 @@ type enqueueTotals struct {
 
 func enqueueRoutes() []route {
 	key := param{in: "header", name: "Idempotency-Key", doc: "A repeat with this key stores nothing. Ignored for a job with id or unique."}
+	parent := param{in: "header", name: "traceparent", doc: "W3C trace context. The spans of the job join this trace. An invalid value is ignored."}
 	return []route{{
 		pattern: "POST /v1/queues/{queue}/jobs", id: "enqueue", summary: "Enqueue a job", roles: needs(access.Enqueue), serve: enqueueOne,
 		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id.",
-		params: []param{key}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
+		params: []param{key, parent}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: enqueued{}, 201: enqueued{}},
 	}, {
 		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
 		doc:    "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. Check that failed is 0.",
-		params: []param{key, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
+		params: []param{key, parent, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
 		body:   media{mediaLines, newJob{}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: media{mediaLines, either{view.Line{}, enqueueTotals{}}}},
 	}}
+}
+
+// traced returns the context of the call with the span of its header traceparent.
+func (c *call) traced() context.Context {
+	return tracing.WithParent(c.ctx, c.r.Header.Get("Traceparent"))
 }
 
 // applyKey gives job number n of the request its id from the Idempotency-Key, if that applies.
@@ -120,7 +127,7 @@ func enqueueOne(c *call) error {
 		out.Warning = err.Error()
 	}
 	keyed := c.applyKey(&r, 0)
-	if out.Stored, err = outcomeOf(c.client.EnqueueMany(c.ctx, []queue.Request{r})[0], keyed); err != nil {
+	if out.Stored, err = outcomeOf(c.client.EnqueueMany(c.traced(), []queue.Request{r})[0], keyed); err != nil {
 		return c.jobProblem(out.ID, err)
 	}
 	c.locate(r.Queue, out.ID)
@@ -244,7 +251,7 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 			requests = append(requests, it.Request)
 		}
 	}
-	results := s.client.EnqueueMany(context.WithoutCancel(s.ctx), requests)
+	results := s.client.EnqueueMany(context.WithoutCancel(s.traced()), requests)
 	s.out.Grow(64 * len(items))
 	var line view.Line
 	lines := json.NewEncoder(&s.out)

@@ -40,6 +40,7 @@ type leasedJob struct {
 	Deadline      time.Time       `json:"deadline" doc:"The timeout of the attempt. Heartbeats do not extend it."`
 	Lease         string          `json:"lease" doc:"Names this attempt at any node."`
 	Fence         int64           `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
+	Traceparent   string          `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
 }
@@ -148,7 +149,7 @@ func lease(c *call) error {
 // encodeLeased keeps the bytes of the payload, which an encoder would compact.
 func encodeLeased(c *queue.Claim) []byte {
 	job := leasedJob{
-		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence,
+		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
 		Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
 	}
 	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)

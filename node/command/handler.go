@@ -19,6 +19,7 @@
 //	KELPIE_JOB_TIMEOUT_MS    of this attempt
 //	KELPIE_RESULT            a file for the result of the job, up to 64 KiB; read after exit 0
 //	KELPIE_PROGRESS          a named pipe for lines such as {"percent":40,"text":"page 4","log":"no title"}
+//	TRACEPARENT              the span of the program, if traces are on
 //
 // # Results
 //
@@ -61,6 +62,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
 )
@@ -109,8 +111,10 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		h.log.Warn().Err(err).Msg("results and progress of programs are dropped: set TMPDIR to a writable folder")
 	}
 	defer files.close()
-	p, err := h.start(job, files)
+	ctx, span := h.startSpan(ctx)
+	p, err := h.start(job, h.environment(ctx, job.Info, files))
 	if err != nil {
+		endSpan(span, nil, err)
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), err)
 	}
 	cause := p.await(ctx, h.grace)
@@ -118,6 +122,7 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a detached child process still holds the output pipe; output truncated")
 	}
 	err = p.outcome(cause)
+	endSpan(span, p, err)
 	if err == nil {
 		h.logSuccess(&job.Info, &p.output)
 		err = files.takeResult(&job.Info)
@@ -158,12 +163,16 @@ func inherited(env []string) []string {
 	})
 }
 
-func (h *Handler) environment(j queue.Info, files *reportFiles) []string {
-	return append(slices.Clip(h.env), // Clip makes append copy, since jobs share h.env
+func (h *Handler) environment(ctx context.Context, j queue.Info, files *reportFiles) []string {
+	env := append(slices.Clip(h.env), // Clip makes append copy, since jobs share h.env
 		"KELPIE_JOB_ID="+j.ID, "KELPIE_JOB_KIND="+j.Kind, "KELPIE_JOB_QUEUE="+j.Queue,
 		"KELPIE_JOB_ATTEMPT="+strconv.Itoa(j.Attempt), "KELPIE_JOB_MAX_ATTEMPTS="+strconv.Itoa(j.MaxAttempts),
 		"KELPIE_JOB_FENCE="+strconv.FormatInt(j.Fence, 10), "KELPIE_JOB_ENQUEUED_AT="+j.EnqueuedAt.UTC().Format(time.RFC3339Nano),
 		"KELPIE_JOB_TIMEOUT_MS="+strconv.FormatInt(j.Timeout.Milliseconds(), 10), "KELPIE_RESULT="+files.result, "KELPIE_PROGRESS="+files.progress)
+	if parent := tracing.Traceparent(ctx); parent != "" {
+		env = append(env, "TRACEPARENT="+parent)
+	}
+	return env
 }
 
 // Options say which program runs and how. Only Program is required.

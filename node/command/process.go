@@ -39,7 +39,7 @@ type process struct {
 	killed bool // killGroup has run, so the PID may belong to another process by now
 }
 
-func (h *Handler) start(job *queue.Job[[]byte], files *reportFiles) (*process, error) {
+func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) {
 	closeInherited()
 	stdin, in, err := os.Pipe()
 	if err != nil {
@@ -51,7 +51,7 @@ func (h *Handler) start(job *queue.Job[[]byte], files *reportFiles) (*process, e
 		return nil, err
 	}
 	p := &process{
-		cmd:     &exec.Cmd{Path: h.path, Args: h.args, Dir: h.dir, Env: h.environment(job.Info, files), Stdin: stdin, Stdout: stdout, Stderr: stdout, SysProcAttr: attributes()},
+		cmd:     &exec.Cmd{Path: h.path, Args: h.args, Dir: h.dir, Env: env, Stdin: stdin, Stdout: stdout, Stderr: stdout, SysProcAttr: attributes()},
 		handler: h, in: in, out: out,
 		outputDone: make(chan struct{}), graceOver: make(chan struct{}), ended: make(chan struct{}),
 	}

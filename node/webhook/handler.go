@@ -26,6 +26,7 @@
 //     id.timestamp.body, one for each secret, separated by spaces. To change a secret, use the
 //     new and the old one for a while. A receiver with its own secrets gets no other signature.
 //     A signed job must not have a full stop in its ID, which would make the text ambiguous.
+//   - Traceparent names the span of the request, if traces are on and the payload has no such header.
 //
 // # Answers
 //
@@ -186,7 +187,7 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 	}
 	speed, begun := inconclusive, time.Now()
 	defer func() { h.hosts.leave(p.host, speed, time.Now()) }() // deferred: a panic must not keep the place
-	got, err := h.send(ctx, job, p)
+	got, err := h.sendTraced(ctx, job, p)
 	if err == nil {
 		speed = answered
 		return got.verdict(h.maxRetryAfter)

@@ -12,7 +12,7 @@ for i = 1, #ARGV do
   local record = call('HGET', tries, ARGV[i]) or ''
   bytes = bytes + (body and #body or 0) + #record
   local header = body and match(body, '^[^\n]*') or ''
-  out[#out + 1] = string.sub(header, 1, 1000)
+  out[#out + 1] = string.sub(header, 1, 1100)
   out[#out + 1] = body and math.max(#body - #header - 1, 0) or -1
   out[#out + 1] = record
 end

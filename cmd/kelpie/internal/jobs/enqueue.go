@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/otlp"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/plaintext"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -48,6 +49,9 @@ you can repeat a run that was cut short: existing jobs are refused, or skipped w
 A program can keep "kelpie enqueue --file -" open: it writes a line and reads the id, and then
 the job is stored. If it reads stdout and stderr as one stream each line has one answer: the
 id, or an error that begins with "kelpie: ". Warnings are left out then.
+
+Traces: the jobs join the trace that the variable TRACEPARENT names. With
+OTEL_EXPORTER_OTLP_ENDPOINT the command also sends a span for each job: see docs/traces.md.
 
 Times and durations: a day (1d) is 24 hours. A time needs a zone. A job whose time has passed
 is due at once, and stderr says so. Fractions of a millisecond are rounded up.`
@@ -124,6 +128,13 @@ func (f *enqueueFlags) run(cmd *cobra.Command, args []string) error {
 	if err := f.check(cmd, args); err != nil {
 		return err
 	}
+	warn := func(text string) {
+		if !oneStream(cmd) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(text))
+		}
+	}
+	defer otlp.Start(otlp.Options{Version: cli.Build().Version, Warn: warn})()
+	cmd.SetContext(otlp.Parent(cmd.Context(), warn))
 	if f.file != "" {
 		return f.many(cmd)
 	}

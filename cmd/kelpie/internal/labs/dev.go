@@ -123,6 +123,7 @@ func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 	if err := f.guide(s).print(cmd.OutOrStdout()); err != nil {
 		return err
 	}
+	defer nodecmd.StartTraces(log)()
 	err = n.Run(ctx)
 	switch {
 	case context.Cause(ctx) == errStoreEnded:

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/otlp"
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
@@ -58,6 +59,8 @@ terminal drains when the terminal closes. SIGQUIT prints all stacks and ends the
 
 Under systemd (Type=notify) the node reports when it is ready, what it does, and that its
 loops still run. Its state directory is that of the unit.
+
+With OTEL_EXPORTER_OTLP_ENDPOINT the node sends OpenTelemetry traces: see docs/traces.md.
 
 The log goes to stderr, as text to a terminal, else as JSON.`
 
@@ -113,6 +116,7 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 	if f.UnreadableConfig != "" {
 		log.Warn().Str("file", f.UnreadableConfig).Msg("this user may not read the configuration file: it is ignored")
 	}
+	defer StartTraces(log)()
 	reload := supervisor.reloading(newReload(cmd, f, p, log))
 	ctx, release := DrainOnSignal(cmd.Context(), log, cli.IsTerminal(cmd.ErrOrStderr()), abort, reload)
 	defer release()
@@ -133,6 +137,11 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		return cli.WithCode(cli.SignalCode(abort.Signal), err)
 	}
 	return f.Explain(err)
+}
+
+// StartTraces sends the spans of a node to a collector, if the OTEL_* variables ask for it.
+func StartTraces(log zerolog.Logger) (stop func()) {
+	return otlp.Start(otlp.Options{Version: cli.Build().Version, Retry: true, Warn: func(text string) { log.Warn().Msg(text) }})
 }
 
 // chaosLinks is the file of a chaos run with the faults of the gossip between nodes.

@@ -1,0 +1,82 @@
+// Package tracing makes the OpenTelemetry spans of jobs; docs/traces.md lists them. It uses the
+// global tracer provider. Until the program sets one, it makes no span and allocates nothing.
+package tracing
+
+import (
+	"context"
+	"encoding/hex"
+	"reflect"
+	"strings"
+
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
+)
+
+// On reports whether the program has set a tracer provider. The default provider allocates for
+// each span, and only the name of its type identifies it.
+func On() bool {
+	p := otel.GetTracerProvider()
+	_, off := p.(noop.TracerProvider)
+	return !off && p != nil && reflect.TypeOf(p).String() != "*global.tracerProvider"
+}
+
+// Start starts a span. Check On first, since the arguments allocate.
+func Start(ctx context.Context, name string, kind trace.SpanKind, o ...trace.SpanStartOption) (context.Context, trace.Span) {
+	return otel.Tracer("github.com/kelpiehq/kelpie").Start(ctx, valid(name), append(o, trace.WithSpanKind(kind))...)
+}
+
+// Job returns the attributes that all spans of a job have. operation is send, process or settle.
+func Job(operation, queue, kind, id string) trace.SpanStartOption {
+	return trace.WithAttributes(
+		attribute.String("messaging.system", "kelpie"),
+		attribute.String("messaging.operation.type", operation),
+		attribute.String("messaging.operation.name", operation),
+		attribute.String("messaging.destination.name", queue),
+		Text("messaging.message.id", id),
+		Text("kelpie.job.kind", kind),
+	)
+}
+
+// Text returns an attribute whose value can have any bytes.
+func Text(key, value string) attribute.KeyValue { return attribute.String(key, valid(value)) }
+
+// Fail marks a span as failed. errorType must come from a small set.
+func Fail(span trace.Span, errorType, text string) {
+	span.SetAttributes(attribute.String("error.type", errorType))
+	span.SetStatus(codes.Error, valid(text))
+}
+
+// valid returns about 1 KiB of s at most, as UTF-8. One invalid string would fail the export of
+// a whole batch.
+func valid(s string) string { return strings.ToValidUTF8(s[:min(len(s), 1024)], "\uFFFD") }
+
+// WithParent returns ctx with the span that a W3C traceparent names. It ignores an invalid one.
+func WithParent(ctx context.Context, traceparent string) context.Context {
+	if traceparent == "" {
+		return ctx
+	}
+	return propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": traceparent})
+}
+
+// Traceparent returns the W3C traceparent of the span in ctx, or "".
+func Traceparent(ctx context.Context) string {
+	if s := trace.SpanContextFromContext(ctx); s.IsValid() {
+		return string(AppendTraceparent(make([]byte, 0, 64), s))
+	}
+	return ""
+}
+
+// AppendTraceparent appends the W3C traceparent of a valid span.
+func AppendTraceparent(b []byte, s trace.SpanContext) []byte {
+	traceID, spanID := s.TraceID(), s.SpanID()
+	b = hex.AppendEncode(append(b, "00-"...), traceID[:])
+	b = hex.AppendEncode(append(b, '-'), spanID[:])
+	if s.IsSampled() {
+		return append(b, "-01"...)
+	}
+	return append(b, "-00"...)
+}

@@ -1,0 +1,42 @@
+package webhook
+
+import (
+	"context"
+	"net"
+	"strconv"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/kelpiehq/kelpie/internal/tracing"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// sendTraced is send with a span. The span has no path and no query, which often hold a secret.
+func (h *Handler) sendTraced(ctx context.Context, job *queue.Info, p plan) (answer, error) {
+	if !tracing.On() {
+		return h.send(ctx, job, p)
+	}
+	host, digits, _ := net.SplitHostPort(p.host) // plan has checked it
+	port, _ := strconv.Atoi(digits)
+	ctx, span := tracing.Start(ctx, p.method, trace.SpanKindClient, trace.WithAttributes(
+		attribute.String("http.request.method", p.method), attribute.String("url.scheme", p.url.Scheme),
+		tracing.Text("server.address", host), attribute.Int("server.port", port)))
+	defer span.End()
+	if parent := tracing.Traceparent(ctx); parent != "" && p.header["Traceparent"] == nil {
+		p.header.Set("Traceparent", parent)
+	}
+	got, err := h.send(ctx, job, p)
+	switch {
+	case isTimeout(err):
+		tracing.Fail(span, "timeout", err.Error())
+	case err != nil:
+		tracing.Fail(span, "_OTHER", err.Error())
+	default:
+		span.SetAttributes(attribute.Int("http.response.status_code", got.status))
+		if got.status/100 != 2 {
+			tracing.Fail(span, strconv.Itoa(got.status), "")
+		}
+	}
+	return got, err
+}

@@ -1,0 +1,47 @@
+package queue
+
+import (
+	"context"
+	"errors"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/kelpiehq/kelpie/internal/tracing"
+)
+
+// startSpan starts the span of a prepared request. Without a tracer provider the job gets the
+// span of ctx, if there is one.
+func (r *Request) startSpan(ctx context.Context) {
+	span := trace.SpanFromContext(ctx)
+	on := tracing.On()
+	if on {
+		_, span = tracing.Start(ctx, "send "+r.Queue, trace.SpanKindProducer, tracing.Job("send", r.Queue, r.Kind, r.ID),
+			trace.WithAttributes(attribute.Int("messaging.message.body.size", len(r.Payload))))
+	}
+	if span.SpanContext().IsValid() {
+		r.span, r.ownSpan = span, on
+	}
+}
+
+// endSpan ends the span that startSpan has started. A duplicate is no error of the span.
+func (r *Request) endSpan(result Result) {
+	if !r.ownSpan {
+		return
+	}
+	switch err := result.Err; {
+	case errors.Is(err, ErrExists), errors.Is(err, ErrDuplicate), err == nil && result.Replaced:
+		r.span.SetAttributes(attribute.Bool("kelpie.job.duplicate", true), tracing.Text("messaging.message.id", result.ID))
+	case err != nil:
+		tracing.Fail(r.span, "_OTHER", err.Error())
+	}
+	r.span.End()
+}
+
+// sameSpan reports whether two requests store the same trace context.
+func (r *Request) sameSpan(o *Request) bool {
+	if r.span == nil || o.span == nil {
+		return r.span == nil && o.span == nil
+	}
+	return r.span.SpanContext().Equal(o.span.SpanContext())
+}
