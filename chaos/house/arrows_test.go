@@ -57,6 +57,7 @@ var forTests = []string{"chaos/redistest", "queue/queuetest"}
 
 // testArrows are what the tests of single packages may import besides.
 var testArrows = []arrow{
+	{"internal/tracing", []string{"queue"}, "they set the global tracer provider, which would affect the other tests of queue"},
 	{"node/api", []string{"node", "node/command", "node/webhook"}, "the API is tested on real nodes"},
 	{"node/dashboard", []string{"node", "chaos/process"}, "the dashboard is tested on real nodes"},
 	{"chaos/redisserver", []string{"queue"}, "its failover is tested with the client that must follow one"},

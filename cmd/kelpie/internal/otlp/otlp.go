@@ -74,10 +74,15 @@ func Start(o Options) (stop func()) {
 
 func newClient(retry bool) otlptrace.Client {
 	policy := otlptracehttp.RetryConfig{Enabled: retry, InitialInterval: time.Second, MaxInterval: 2 * time.Second, MaxElapsedTime: 5 * time.Second}
-	if env(exporterVariable("PROTOCOL")) == "grpc" {
-		return otlptracegrpc.NewClient(otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig(policy)))
+	overGRPC := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig(policy))}
+	overHTTP := []otlptracehttp.Option{otlptracehttp.WithRetry(policy)}
+	if env(exporterVariable("ENDPOINT")) == "" { // the standard's default is http://localhost, but the SDK's is https
+		overGRPC, overHTTP = append(overGRPC, otlptracegrpc.WithInsecure()), append(overHTTP, otlptracehttp.WithInsecure())
 	}
-	return otlptracehttp.NewClient(otlptracehttp.WithRetry(policy))
+	if env(exporterVariable("PROTOCOL")) == "grpc" {
+		return otlptracegrpc.NewClient(overGRPC...)
+	}
+	return otlptracehttp.NewClient(overHTTP...)
 }
 
 // Parent returns ctx with the span that the variable TRACEPARENT names.

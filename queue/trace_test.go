@@ -1,0 +1,24 @@
+package queue
+
+import (
+	"context"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/tracing"
+)
+
+func TestTracesThatAreOffAllocateNothing(t *testing.T) {
+	traced := tracing.WithParent(t.Context(), "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
+	for name, ctx := range map[string]context.Context{"without a parent": t.Context(), "with a parent": traced} {
+		if n := testing.AllocsPerRun(10000, func() {
+			r := Request{Kind: "mail"}
+			r.startSpan(ctx)
+			if other := r; !r.sameSpan(&other) || (r.span != nil) != (ctx == traced) {
+				t.Fatalf("%s: the request has the wrong span", name)
+			}
+			r.endSpan(Result{})
+		}); n != 0 {
+			t.Errorf("%s: %v allocations for a job", name, n)
+		}
+	}
+}
