@@ -50,7 +50,7 @@ func jobPage(r *request) error {
 	case err != nil:
 		return err
 	default:
-		v.jobRow, v.Deadline = r.jobRow(v.Record), v.StartedAt().Add(v.Timeout)
+		v.jobRow, v.Deadline = r.jobRow(v.Record, r.redisTime()), v.StartedAt().Add(v.Timeout)
 		if v.Timeline = timeline(&v.Record, r.redisTime()); v.Timeline != nil {
 			v.Start, v.End = v.EnqueuedAt, v.Timeline[len(v.Timeline)-1].End
 		}
@@ -109,7 +109,7 @@ func timeline(j *queue.Record, now time.Time) (all []phase) {
 		if f.Reason == queue.ReasonStalled {
 			class = "stalled"
 		}
-		add(class, fmt.Sprint(f.Attempt, " ", f.Reason), f.Node, f.At)
+		add(class, fmt.Sprint(f.Attempt, ": ", f.Reason), f.Node, f.At)
 	}
 	switch j.State {
 	case queue.Waiting:
@@ -118,9 +118,9 @@ func timeline(j *queue.Record, now time.Time) (all []phase) {
 		add("wait", "delayed", "", j.DueAt)
 	case queue.Active:
 		add("wait", "waited", "", j.StartedAt())
-		add("active", fmt.Sprint(j.Attempts+1, " active"), j.Node(), now)
+		add("active", fmt.Sprint(j.Attempts+1, ": active"), j.Node(), now)
 	case queue.Completed:
-		add("completed", fmt.Sprint(j.Attempts+1, " completed"), "", j.FinishedAt)
+		add("completed", fmt.Sprint(j.Attempts+1, ": completed"), "", j.FinishedAt)
 	case queue.Cancelled:
 		add("wait", "cancelled", "", j.FinishedAt)
 	}

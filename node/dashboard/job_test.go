@@ -13,12 +13,12 @@ func TestTimelineShowsEveryPhase(t *testing.T) {
 	at := func(seconds int64) time.Time { return time.Unix(1e9+seconds, 0) }
 	failed := []queue.Failure{{Attempt: 1, At: at(7201), Reason: "failed"}}
 	for want, j := range map[string]queue.Record{
-		"delayed 2 h, 1 failed 1 s, waited 4 s, 2 active 5 s": {State: queue.Active, DueAt: at(7200), Errors: failed, Attempts: 1, Fence: at(7205).UnixMicro()},
+		"delayed 2 h, 1: failed 1 s, waited 4 s, 2: active 5 s": {State: queue.Active, DueAt: at(7200), Errors: failed, Attempts: 1, Fence: at(7205).UnixMicro()},
 
-		"1 failed 2 h, delayed 30 s": {State: queue.Delayed, DueAt: at(7231), Errors: failed},
-		"1 completed 3 s":            {State: queue.Completed, DueAt: at(600), FinishedAt: at(3)}, // it was rescheduled
-		"cancelled 0 s":              {State: queue.Cancelled, FinishedAt: at(-5)},                // the clock was set back
-		"waiting 2 h":                {State: queue.Waiting, DueAt: at(0)},
+		"1: failed 2 h, delayed 30 s": {State: queue.Delayed, DueAt: at(7231), Errors: failed},
+		"1: completed 3 s":            {State: queue.Completed, DueAt: at(600), FinishedAt: at(3)}, // it was rescheduled
+		"cancelled 0 s":               {State: queue.Cancelled, FinishedAt: at(-5)},                // the clock was set back
+		"waiting 2 h":                 {State: queue.Waiting, DueAt: at(0)},
 	} {
 		j.EnqueuedAt = at(0)
 		var got []string

@@ -113,12 +113,14 @@ func parseJobCursor(text string) (jobCursor, error) {
 
 // jobList is one page of jobs.
 type jobList struct {
-	jobs []queue.Record
-	next string // "" at the end
+	jobs   []queue.Record
+	next   string // "" at the end
+	readAt time.Time
 }
 
 // list reads one page: state by state, and queue by queue.
 func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapshot, at jobCursor) (l jobList, err error) {
+	l.readAt = s.At
 	for start := time.Now(); at.state < len(listedStates); at = (jobCursor{state: at.state + 1}) {
 		state := listedStates[at.state]
 		names := slices.DeleteFunc(f.queuesWith(s, state), func(name string) bool { return name < at.queue })
@@ -127,7 +129,8 @@ func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapsh
 				at.queue, at.after = names[0], ""
 			}
 			if f.Limit = jobsPerPage - len(l.jobs); f.Limit == 0 || time.Since(start) > searchTime {
-				return jobList{l.jobs, at.String()}, nil
+				l.next = at.String()
+				return l, nil
 			}
 			var found []queue.Record
 			read := 1
@@ -189,10 +192,7 @@ func addProgress(ctx context.Context, s *store.Store, jobs []queue.Record) error
 		}
 		for i, j := range some {
 			value, _ := values[i].(string)
-			token, _, _ := strings.Cut(value, " ")
-			if fence, _ := store.SplitToken(token); store.ParseInt(fence) == j.Fence {
-				j.Progress, _ = store.ParseProgress(value, token)
-			}
+			j.Progress, _ = store.ParseProgress(value, fmt.Sprint(j.Fence, " ", j.Holder))
 		}
 	}
 	return nil

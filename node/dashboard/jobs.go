@@ -16,6 +16,7 @@ import (
 
 const (
 	listWait    = 20 * time.Millisecond // after which the page comes without its jobs
+	oldList     = 5 * time.Second       // the cache keeps a list longer the more commands it takes
 	suggestions = 100                   // of an input field
 )
 
@@ -41,7 +42,8 @@ type jobsView struct {
 	Queues, Kinds     []string // suggestions
 	First, Next       string   // the address of the first page; the cursor of the next one
 	Order             string
-	Matches           int64 // 0 if unknown
+	Matches           int64     // 0 if unknown
+	ReadAt            time.Time // only of an old list
 	Searches, Reading bool
 }
 
@@ -83,8 +85,12 @@ func jobsPage(r *request) error {
 	}
 	s := r.snapshot()
 	v := jobsView{
-		Tabs: f.stateTabs(s), Rows: view.Map(list.jobs, r.jobRow), Queues: suggestQueues(s), Kinds: suggestKinds(s),
+		Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
 		First: r.filterAddress("/jobs"), Next: list.next, Order: listOrders[f.state], Searches: f.searches(), Reading: !ready,
+	}
+	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt) })
+	if s.At.Sub(list.readAt) > oldList {
+		v.ReadAt = list.readAt
 	}
 	if f.state == queue.Active && len(f.queuesWith(s, f.state)) > mergedQueues {
 		v.Order = fmt.Sprintf("%d queues at a time; their longest running jobs come first.", mergedQueues)
@@ -155,8 +161,8 @@ func suggestKinds(s *overview.Snapshot) (kinds []string) {
 	return kinds[:min(len(kinds), suggestions)]
 }
 
-func (r *request) jobRow(j queue.Record) jobRow {
-	row := jobRow{Record: j, Attempt: j.Attempts, Status: r.jobStatus(&j)}
+func (r *request) jobRow(j queue.Record, now time.Time) jobRow {
+	row := jobRow{Record: j, Attempt: j.Attempts, Status: r.jobStatus(&j, now)}
 	if j.State != queue.Dead && j.State != queue.Cancelled {
 		row.Attempt++
 	}
@@ -170,8 +176,7 @@ func (r *request) jobRow(j queue.Record) jobRow {
 }
 
 // jobStatus continues the name of the state: "for 3 s on vm2".
-func (r *request) jobStatus(j *queue.Record) string {
-	now := r.redisTime()
+func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	switch j.State {
 	case queue.Active:
 		return "for " + duration(now.Sub(j.StartedAt())) + " on " + j.Node()

@@ -166,9 +166,10 @@ func actOnSchedule(b browser) {
 	b.confirm("Pause stock-sync?", "Paused")
 	b.begin("/schedules/stock-sync", "/resume")
 	b.notice("Resumed")
+	before := b.queue("webhooks").Totals.Completed
 	b.click("button", "Run now")
 	b.confirm("Run stock-sync now?", "stock-sync")
-	b.inRedis("its job has run", func() bool { return b.queue("webhooks").Completed > 0 })
+	b.inRedis("its job has run", func() bool { return b.queue("webhooks").Totals.Completed > before })
 	b.begin("/schedules/stock-sync", "/remove")
 	b.confirm("Remove stock-sync?", "Removed")
 	b.inRedis("two schedules are left", func() bool { return len(must(b.jobs.Schedules(b.t.Context()))) == 2 })
@@ -248,6 +249,6 @@ func lookAtHostileJob(b browser) {
 	b.see(hostileID)
 	isText()
 	b.click("tbody a", hostileID)
-	b.see("1 MiB, not UTF-8", `\xff\xfe`)
+	b.see("1 MiB, not UTF-8", `\xff\xfe`, "This is only the start.", "1 line, newest last")
 	isText()
 }

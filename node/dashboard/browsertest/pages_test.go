@@ -11,11 +11,11 @@ import (
 
 // pages are all pages, each with a text that shows that its data have arrived.
 var pages = []struct{ name, path, text string }{
-	{"jobs", "/jobs", hangingID},
+	{"jobs", "/jobs", "62 %: page 124"},
 	{"jobs-dead", "/jobs?state=dead&queue=mail&error=mailbox", "no mailbox"},
 	{"job", "/queues/reports/jobs/" + hangingID, "62 %: page 124 of 200"},
 	{"job-completed", "/queues/thumbnails/jobs/thumb-7714", `"bytes": 48213`},
-	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "This is only the start."},
+	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "1 line, newest last"},
 	{"dead", "/dead", "234 dead jobs, 6 causes"},
 	{"queues", "/queues", "thumbnails"},
 	{"queue", "/queues/reports", "reports"},

@@ -184,8 +184,12 @@ func (s *shop) backdate(t *testing.T, name, id string, ago time.Duration) {
 		}
 		check(t, rdb.HSet(ctx, key("tries"), id, strings.Join(lines, "\n")).Err())
 	}
-	body := rdb.HGet(ctx, key("jobs"), id).Val()
-	check(t, rdb.HSet(ctx, key("jobs"), id, strings.Replace(body, strings.Fields(body)[4], fmt.Sprint(at), 1)).Err())
+	enqueued := strings.Fields(rdb.HGet(ctx, key("jobs"), id).Val())[4]
+	for _, hash := range []string{key("jobs"), key("lines")} {
+		if value := rdb.HGet(ctx, hash, id).Val(); value != "" {
+			check(t, rdb.HSet(ctx, hash, id, strings.Replace(value, enqueued, fmt.Sprint(at), 1)).Err())
+		}
+	}
 }
 
 func (s *shop) addFailures(t *testing.T) {
