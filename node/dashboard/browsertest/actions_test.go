@@ -67,7 +67,7 @@ func (b browser) confirm(question, notice string) {
 
 func (b browser) notice(text string) {
 	b.t.Helper()
-	b.until(`document.querySelector(".notice").textContent.includes(%s)`, text)
+	b.until(`!document.querySelector("#ask") && document.querySelector(".notice").textContent.includes(%s)`, text)
 }
 
 // inRedis waits until Redis shows the effect of an action.
@@ -202,7 +202,9 @@ func useKeyboard(b browser) {
 	b.until(`document.querySelector("tbody tr:nth-child(2) input").checked`)
 	b.press("\r")
 	b.until(`document.querySelector("h1").textContent == %s`, hangingID)
-	b.press("/thumb-7714\r")
+	b.press("/")
+	b.fill(".find input:focus", "thumb-7714")
+	b.press("\r")
 	b.until(`location.pathname == "/queues/thumbnails/jobs/thumb-7714"`)
 }
 
