@@ -3,10 +3,12 @@ package overview
 import (
 	"context"
 	"maps"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -29,17 +31,23 @@ type entry struct {
 	done           chan struct{} // closed when value and err are set
 	value          any
 	err            error
+	previous       any // the value of the last read, or nil
 }
 
 // Cached shares one call of read between all callers with the same key, who must not change the
 // value. read must use the client that it gets, and only for reading. A value is read again after
 // 0.4 s, or later if the values in use would otherwise cost more than 6 commands a second.
-// If ctx ends first, the read goes on for the next caller.
+// If ctx ends first, Cached returns the previous value if there is one, and the read goes on.
 func Cached[T any](ctx context.Context, m *Monitor, key string, read func(context.Context, *queue.Client) (T, error)) (value T, err error) {
 	e, isNew := m.cache.get(key)
 	if isNew {
 		go func() {
 			defer close(e.done)
+			defer func() { // as net/http does: a page must not end the node
+				if p := recover(); p != nil {
+					e.err = &store.PanicError{Value: p, Stack: debug.Stack()}
+				}
+			}()
 			ctx, cancel := context.WithTimeout(context.WithValue(m.ctx, counterKey{}, &e.commands), readTimeout)
 			defer cancel()
 			e.value, e.err = read(ctx, m.client)
@@ -50,6 +58,9 @@ func Cached[T any](ctx context.Context, m *Monitor, key string, read func(contex
 		value, _ = e.value.(T)
 		return value, e.err
 	case <-ctx.Done():
+		if previous, ok := e.previous.(T); ok {
+			return previous, nil
+		}
 		return value, ctx.Err()
 	}
 }
@@ -69,6 +80,9 @@ func (c *cache) get(key string) (e *entry, isNew bool) {
 		c.entries = map[string]*entry{}
 	}
 	c.entries[key] = &entry{readAt: now, usedAt: now, done: make(chan struct{})}
+	if e != nil && e.err == nil {
+		c.entries[key].previous = e.value
+	}
 	return c.entries[key], true
 }
 

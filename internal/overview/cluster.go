@@ -117,6 +117,9 @@ func (r *reader) readSweeper(ctx context.Context, live []queue.NodeInfo, lock st
 		return nil
 	}
 	r.noSweeperSince = cmp.Or(r.noSweeperSince, r.known.At)
+	if !slices.ContainsFunc(live, func(n queue.NodeInfo) bool { return stateOf(n) != Suspected || n.HeartbeatAge < noSweeperFor }) {
+		r.noSweeperSince = r.known.At.Add(-noSweeperFor) // no node is left to take the lock
+	}
 	return r.readPart("sweeper", []any{lock, len(live)}, func() error {
 		leader, err := view.ReadLeader(ctx, r.client)
 		if r.known.Sweeper = view.SweeperOf(leader); leader.Found.Blocks(view.LockTTL) != "" { // waiting cannot help

@@ -84,3 +84,21 @@ func TestCachedValuesShareTheirCommands(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowReadKeepsTheLastValueAndAPanicIsAnError(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := &Monitor{ctx: t.Context()}
+		must(Cached(t.Context(), m, "k", func(context.Context, *queue.Client) (int, error) { return 7, nil }))
+		time.Sleep(time.Second)
+		slow := func(context.Context, *queue.Client) (int, error) { time.Sleep(time.Second); panic("bug") }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if got, err := Cached(ctx, m, "k", slow); got != 7 || err != nil {
+			t.Errorf("got %d, %v", got, err)
+		}
+		if _, err := Cached(t.Context(), m, "k", slow); err == nil {
+			t.Error("no error")
+		}
+	})
+}

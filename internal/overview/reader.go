@@ -35,7 +35,8 @@ func newReader(c *queue.Client) *reader {
 
 // poll reads what must be current: the nodes, and the counts that have changed.
 func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
-	if time.Since(r.polledAt) > linger {
+	paused := time.Since(r.polledAt) > linger
+	if paused {
 		r.noSweeperSince = time.Time{}
 	}
 	if err := r.readCluster(ctx); err != nil {
@@ -47,6 +48,9 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 	}
 	if err := r.readVersions(ctx); err != nil {
 		return err
+	}
+	for _, q := range r.queues {
+		q.Counting = q.Counting || paused && q.changed // its counts are too old
 	}
 	return r.readCounts(ctx, r.queues)
 }

@@ -152,6 +152,9 @@ func TestANodeIsSuspectedThenDeadThenBack(t *testing.T) {
 	want(Running)
 	check(rdb.ZAdd(s.ctx, s.Store().Keys.Shared("sessions"), redis.Z{Member: "n1-a", Score: float64(beat)}).Err())
 	want(Suspected)
+	if got := s.snapshot().Problems; !has(got, "sweeper") {
+		t.Errorf("all nodes are silent, and the problems are %+v", got)
+	}
 	must(s.Store().MarkDead(s.ctx, "n1-a", beat))
 	want(Dead)
 	must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-b", Info: slow}))

@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/clusterctl"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -55,7 +56,7 @@ func judgeNodes(nodes []queue.NodeInfo, own string) (all []finding) {
 		all = append(all, warn("restart the nodes to use a new package", "they run %s, and this program is %s", texts[0], own))
 	}
 	if !sweeps && !young {
-		all = append(all, warn(`"kelpie sweeper" says why`, "no node is the sweeper: jobs of dead nodes are not recovered"))
+		all = append(all, warn(overview.AdviceSweeper, overview.NoSweeper))
 	}
 	for _, n := range nodes {
 		if n.Gossip != "" && n.KnownMembers() < gossiping && !young {
@@ -226,10 +227,39 @@ func (d *doctor) checkQueues(ctx context.Context) (all []finding) {
 		return []finding{errorFinding(d.Explain(err))}
 	}
 	for _, warning := range clusterctl.UnservedWarnings(infos, queue.ServedBy(d.nodes)) {
-		all = append(all, warn("correct the name where these jobs are enqueued, or let a node serve it", "%s", warning))
+		all = append(all, warn(overview.AdviceUnserved, "%s", warning))
 	}
 	if len(all) == 0 {
 		all = append(all, fine("nodes serve all queues and kinds that have jobs"))
+	}
+	return all
+}
+
+// checkProblems reports the problems of "kelpie top" that no other check finds.
+func (d *doctor) checkProblems(ctx context.Context) (all []finding) {
+	const most = 20
+	s, err := overview.Read(ctx, d.client, checkTimeout/2)
+	if err != nil {
+		return []finding{warn("", "cannot be checked: %s", connect.RedisMessage(err))}
+	}
+	rules := []overview.Rule{overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost}
+	if len(d.nodes) == 0 { // checkQueues does not apply
+		rules = append(rules, overview.RuleUnserved)
+	}
+	for _, p := range s.Problems {
+		if slices.Contains(rules, p.Rule) {
+			all = append(all, warn(p.Advice, "%s", strings.TrimSpace(p.Title+" "+p.Detail)))
+		}
+	}
+	switch {
+	case len(all) > most:
+		return append(all[:most], warn(`"kelpie top --json" lists all`, "and %d more", len(all)-most))
+	case s.Counting.Any():
+		return append(all, warn(`"kelpie top" reads all`, "the time was too short to read all queues and dead jobs"))
+	case len(s.Silenced) > 0:
+		return append(all, fine(`%d silenced; "kelpie silence" lists the silences`, len(s.Silenced)))
+	case len(all) == 0:
+		return []finding{fine("no problems with dead jobs, backlogs, pauses or lost nodes")}
 	}
 	return all
 }

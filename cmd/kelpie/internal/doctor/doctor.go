@@ -107,14 +107,15 @@ func (d *doctor) checks() []doctorCheck {
 		{"redis host", d.needsInfo(d.checkRedisHost)},
 		{"nodes", d.checkNodes},
 		{"queues", d.checkQueues},
+		{"needs you", d.checkProblems},
 		{"gossip", d.checkPeers},
 	}, local...)
 }
 
 const doctorHelp = `Look for problems of a deployment, from this machine: the settings of its node, Redis (version,
 persistence, memory, replication, latency, clock, rights), gossip by TCP and UDP to each node,
-tokens and certificate of the HTTP API, and the machine itself. Each line says ok, warning or
-error, what was found and, if necessary, what to do.
+tokens and certificate of the HTTP API, the problems of "kelpie top", and the machine itself.
+Each line says ok, warning or error, what was found and, if necessary, what to do.
 
 Give it the settings of the node: its configuration file, flags or variables. It changes
 nothing, except that it writes the format of the data to an empty Redis.

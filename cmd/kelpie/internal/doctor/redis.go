@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -88,7 +89,7 @@ func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
 
 // judgePersistence says which jobs a crash of Redis, or of its machine, can lose.
 func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
-	const appendonly = "redis-cli CONFIG SET appendonly yes, then CONFIG REWRITE"
+	const appendonly = overview.AdviceAppendOnly
 	switch {
 	case s.Embedded():
 		return []finding{bad(cli.ExitFailed, "install redis-server or valkey-server", "an embedded store, which keeps nothing")}
@@ -137,7 +138,7 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	if s.Embedded() {
 		return nil
 	}
-	const noeviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE; on a managed service in its parameter group or console"
+	const noeviction = overview.AdviceNoEviction
 	used, most, of := infoNumber(info["used_memory"]), s.MaxBytes, "maxmemory"
 	if most == 0 {
 		most, of = infoNumber(info["total_system_memory"]), "the memory of its machine"
@@ -158,11 +159,11 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	}
 	share := 100 * used / most
 	found := fmt.Sprintf("%d MiB used, %d %% of %s", used>>20, share, of)
-	const advice = "raise maxmemory, wait until the nodes have run more jobs, or remove jobs"
+	const advice = overview.AdviceMemory
 	switch {
 	case full || s.MaxBytes > 0 && share >= 100:
 		return append(all, bad(cli.ExitFailed, advice, "Redis is full and takes no new jobs: %s", found))
-	case share >= 80:
+	case share >= overview.MemoryPercent:
 		return append(all, warn(advice+": a full Redis takes no new jobs", "%s", found))
 	}
 	return append(all, fine("%s", found))

@@ -61,7 +61,8 @@ func New() *cobra.Command {
 		PersistentPreRunE: cli.ApplyEnv,
 	})
 	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), jobs.NewSchedules(), clusterctl.NewAudit())
-	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor())
+	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor(),
+		clusterctl.NewTop(), clusterctl.NewSilence())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
 	root.AddCommand(newVersion(), newManual())
 	root.RunE = func(cmd *cobra.Command, args []string) error { return cmd.Help() }

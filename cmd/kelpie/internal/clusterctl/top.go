@@ -1,0 +1,244 @@
+package clusterctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	topCountLimit = 10 * time.Second
+	topRows       = 20 // of problems and of queues, without a screen
+
+	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l" // second screen, no cursor, no wrapping
+	leaveScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
+)
+
+type topFlags struct {
+	connect.Connection
+	once, json bool
+}
+
+// NewTop returns the command "kelpie top".
+func NewTop() *cobra.Command {
+	var f topFlags
+	cmd := &cobra.Command{
+		Use:   "top",
+		Short: "Show what needs you, and the busiest queues",
+		Long: `Show what needs you and what helps, the nodes, and the queues: first those with trouble,
+then the busiest. In a terminal it updates itself until Ctrl-C; otherwise it prints once.
+Problems do not change the exit code. "kelpie silence" hides one by its key in brackets.
+
+The JSON is {at, headline, counting, problems, silenced, queues, nodes}. A problem is {key,
+rule, title, detail, advice, queue, cause, jobs}. counting is true if 10 s were too short to
+read everything.`,
+		Example: "  kelpie top\n  kelpie top --json | jq -r '.problems[].title'",
+		Args:    cli.ExactArgs(0, ""),
+		RunE:    f.Run(connect.Read, nil, f.show),
+	}
+	f.AddFlags(cmd)
+	cmd.Flags().BoolVar(&f.once, "once", false, "print once, also in a terminal")
+	cli.JSONFlag(cmd, &f.json, "one JSON object")
+	return cmd
+}
+
+type topJSON struct {
+	At       view.Time          `json:"at"`
+	Headline string             `json:"headline"`
+	Counting bool               `json:"counting"`
+	Problems []overview.Problem `json:"problems"`
+	Silenced []overview.Problem `json:"silenced"`
+	Queues   []view.Queue       `json:"queues"`
+	Nodes    []view.Node        `json:"nodes"`
+}
+
+func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
+	out := cli.NewOutput(cmd, f.json)
+	if out.Screen && !f.once && !f.json && os.Getenv("TERM") != "dumb" {
+		return watchTop(cmd.Context(), c, out)
+	}
+	s, err := overview.Read(cmd.Context(), c, topCountLimit)
+	if err != nil {
+		return f.Explain(err)
+	}
+	return out.Result(topJSON{
+		view.Time(s.At), s.Headline(), s.Counting.Any(), append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
+		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View),
+	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
+}
+
+func watchTop(ctx context.Context, c *queue.Client, out *cli.Output) error {
+	snapshots := overview.New(ctx, c).Listen(ctx)
+	err := out.PrintAll(enterScreen)
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			return out.PrintAll(leaveScreen)
+		case s := <-snapshots:
+			width, height, _ := term.GetSize(int(os.Stdout.Fd())) // 0 if unknown
+			width, height = cmp.Or(width, 80), cmp.Or(height, 24)
+			lines := summaryLines(s, max(height/8, 1), width)
+			lines = append(lines, queueLines(s, max(height-len(lines)-3, 1))...)
+			err = out.PrintAll("\x1b[H" + strings.Join(lines[:min(len(lines), height)], "\x1b[K\n") + "\x1b[J")
+		}
+	}
+	return err
+}
+
+// summaryLines returns the headline, the first problems and the nodes.
+func summaryLines(s *overview.Snapshot, problems, width int) []string {
+	lines := []string{s.Headline()}
+	if len(s.Problems) > 0 && s.Counting.Any() {
+		lines[0] += " (still counting)"
+	}
+	if len(s.Silenced) > 0 {
+		lines[0] += fmt.Sprintf(" (%d silenced)", len(s.Silenced))
+	}
+	if s.Err != nil {
+		lines = append(lines, wrap(" ", s.Err.Error(), width)...)
+	}
+	for _, p := range s.Problems[:min(len(s.Problems), problems)] {
+		lines = slices.Concat(lines, wrap("!", p.Title+" "+p.Detail+" ["+p.Key+"]", width), wrap("  >", p.Advice, width))
+	}
+	if more := len(s.Problems) - problems; more > 0 {
+		lines = append(lines, fmt.Sprintf("and %d more; --json lists all", more))
+	}
+	names, busy, workers := map[overview.NodeState][]string{}, 0, 0
+	for _, n := range s.Nodes {
+		names[n.State], busy, workers = append(names[n.State], n.Name), busy+n.Active, workers+n.Workers
+	}
+	nodes := fmt.Sprintf("%d running, %d of %d workers busy, sweeper: %s", len(names[overview.Running]), busy, workers, cmp.Or(s.Sweeper.Node, "none"))
+	for _, state := range []overview.NodeState{overview.Draining, overview.Suspected, overview.Dead} {
+		if names[state] != nil {
+			nodes += fmt.Sprintf("; %s: %s", state, cli.FirstOf(names[state]))
+		}
+	}
+	return append(append(lines, ""), wrap("Nodes:", nodes, width)...)
+}
+
+// wrap breaks a text into printable lines, with a mark before the first.
+func wrap(mark, text string, width int) (lines []string) {
+	line := mark
+	for word := range strings.FieldsSeq(cli.OneLine(text)) {
+		if len(line) > len(mark) && len(line)+1+len(word) >= width {
+			lines, line = append(lines, line), strings.Repeat(" ", len(mark))
+		}
+		line += " " + word
+	}
+	return append(lines, line)
+}
+
+func queueLines(s *overview.Snapshot, rows int) []string {
+	if len(s.Queues) == 0 {
+		return []string{"", "There are no queues yet."}
+	}
+	var text strings.Builder
+	w, n := tabwriter.NewWriter(&text, 2, 0, 2, ' ', 0), cli.FormatCount
+	fmt.Fprint(w, "\nQUEUE\tWAITING\tOLDEST\tACTIVE\tDEAD\tIN/MIN\tOUT/MIN\tTROUBLE")
+	for _, q := range s.Queues[:min(len(s.Queues), rows)] {
+		oldest, trouble := "", q.Trouble
+		if q.Waiting > 0 {
+			oldest = cli.FormatDuration(q.OldestWaiting)
+		}
+		if q.Paused {
+			trouble = "paused"
+		}
+		cells := []string{q.Name, n(q.Waiting), oldest, n(q.Active), n(q.Dead), n(q.LastMinute.In), n(q.LastMinute.Out), trouble}
+		if q.Counting || q.Broken {
+			clear(cells[1:7])
+		}
+		fmt.Fprint(w, "\n", strings.Join(cli.Map(cells, cli.OneLine), "\t"))
+	}
+	if more := len(s.Queues) - rows; more > 0 {
+		fmt.Fprintf(w, "\nand %d more; \"kelpie queues\" lists all", more)
+	}
+	_ = w.Flush() // into memory
+	return strings.Split(text.String(), "\n")
+}
+
+type silenceFlags struct {
+	connect.Connection
+	duration  time.Duration
+	off, json bool
+}
+
+// NewSilence returns the command "kelpie silence".
+func NewSilence() *cobra.Command {
+	var f silenceFlags
+	cmd := &cobra.Command{
+		Use:   "silence [KEY]",
+		Short: "Hide a problem for some time, or list the silences",
+		Long: `Hide a problem in "kelpie top" and in the dashboard, for everybody. Then list the silences.
+
+"kelpie top" shows the key of each problem. The first parts of a key hide more: dead:mail
+hides all dead jobs of that queue, and dead the whole rule.
+
+The JSON is an array of {key, who, until}.`,
+		Example: "  kelpie silence paused:imports --for 8h\n  kelpie silence paused:imports --off\n  kelpie silence",
+		Args:    cli.MaxArgs(1),
+		RunE:    f.Run(connect.Write, f.check, f.run),
+	}
+	f.AddFlags(cmd)
+	cmd.Flags().Var(cli.PositiveFlag(&f.duration, "24h"), "for", "how long the problem is hidden")
+	cmd.Flags().BoolVar(&f.off, "off", false, "show the problem again")
+	cli.CommandLineOnly(cmd, "for", "off")
+	cli.Exclusive(cmd, "for", "off")
+	cli.JSONFlag(cmd, &f.json, "a JSON array")
+	return cmd
+}
+
+func (f *silenceFlags) check(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 && (f.off || cmd.Flags().Changed("for")) {
+		return cli.Usagef(`the key of a problem is missing; "kelpie top" shows it`)
+	}
+	for _, key := range args {
+		if err := overview.CheckKey(key); err != nil {
+			return cli.Usagef("%w", err)
+		}
+	}
+	return nil
+}
+
+func (f *silenceFlags) run(cmd *cobra.Command, c *queue.Client, args []string) error {
+	ctx := store.WithActor(cmd.Context(), connect.Actor())
+	for _, key := range args {
+		act := store.Act{What: store.ActSilence, Target: key, Detail: "for " + cli.FormatDuration(f.duration)}
+		if f.off {
+			act, f.duration = store.Act{What: store.ActUnsilence, Target: key}, 0
+		}
+		if err := c.Store().Silence(ctx, key, f.duration); err != nil {
+			return f.Explain(err)
+		}
+		connect.Record(cmd, c, act)
+	}
+	now, err := c.Store().Now(ctx)
+	if err != nil {
+		return f.Explain(err)
+	}
+	all, err := c.Store().Silences(ctx, now)
+	if err != nil {
+		return f.Explain(err)
+	}
+	l := cli.NewOutput(cmd, f.json).Listing("KEY", "WHO", "UNTIL")
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		who, until := all[key].Who, view.Time(all[key].Until).String()
+		_ = l.Add(map[string]string{"key": key, "who": who, "until": until}, key, who, until) // End returns the error
+	}
+	return l.End(cmd.ErrOrStderr(), "nothing is silenced")
+}

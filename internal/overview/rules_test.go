@@ -1,0 +1,112 @@
+package overview
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
+
+// scene is a healthy namespace with one queue and one node, for a test to change.
+type scene struct {
+	Snapshot
+	facts
+	q    Queue
+	node queue.NodeInfo
+}
+
+func (s *scene) die(n int64) {
+	s.Dead = []DeadGroup{{DeadGroup: queue.DeadGroup{Queue: "mail", Kind: "send", Cause: "c", Error: "no", Jobs: 3000}, LastHour: n}}
+}
+
+func (s *scene) fallBehind() {
+	s.q.OldestWaiting, s.q.History.Hour.Slots[59] = 7*time.Minute, store.Counts{Enqueued: 300, Completed: 100}
+}
+
+func (s *scene) pause(d time.Duration) {
+	s.q.Paused, s.q.PausedAt, s.q.PausedBy = true, noon.Add(-d), "ada"
+}
+
+func (s *scene) lose(d time.Duration) {
+	s.Nodes = []Node{{queue.NodeInfo{Name: "n2", HeartbeatAge: d}, Dead}}
+}
+
+var ruleCases = map[string]struct {
+	change    func(*scene)
+	key, text string // of the only problem; "" for none
+}{
+	"all is well":               {func(*scene) {}, "", ""},
+	"ten died":                  {func(s *scene) { s.die(10) }, "dead:mail:c", "3,000 jobs of kind send died in mail."},
+	"nine died":                 {func(s *scene) { s.die(9) }, "", ""},
+	"one died in a quiet queue": {func(s *scene) { s.die(1); s.q.History.Hour.Slots[0].Completed = 99 }, "dead:mail:c", "“no”"},
+	"they died long ago":        {func(s *scene) { s.die(0); s.q.History.Hour.Slots[0].Completed = 0 }, "", ""},
+	"the kind works again":      {func(s *scene) { s.die(10); s.Dead[0].WorksSince = noon }, "dead:mail:c", "works again since 12:00 UTC"},
+
+	"behind":                {(*scene).fallBehind, "behind:mail", "by 40 jobs a minute"},
+	"behind, slots full":    {func(s *scene) { s.fallBehind(); s.node.Active = 4 }, "behind:mail", "All slots are busy"},
+	"behind, at the limit":  {func(s *scene) { s.fallBehind(); s.q.Limit, s.q.Active = 2, 2 }, "behind:mail", "limit of 2 active jobs"},
+	"behind, paused":        {func(s *scene) { s.fallBehind(); s.pause(time.Minute) }, "behind:mail", "is paused"},
+	"behind, draining":      {func(s *scene) { s.fallBehind(); s.node.Draining = true }, "behind:mail", "draining"},
+	"growing, short waits":  {func(s *scene) { s.fallBehind(); s.q.OldestWaiting = time.Minute }, "", ""},
+	"long waits, no growth": {func(s *scene) { s.q.OldestWaiting = time.Hour }, "", ""},
+	"catching up":           {func(s *scene) { s.fallBehind(); s.q.LastMinute.Out = 50 }, "", ""},
+
+	"no node":          {func(s *scene) { s.fallBehind(); clear(s.node.Queues) }, "unserved:mail", "No node serves"},
+	"no node, no jobs": {func(s *scene) { clear(s.node.Queues); s.q.Waiting = 0 }, "", ""},
+	"no handler":       {func(s *scene) { s.q.Unserved = []string{"sned"} }, "unserved:mail", "kind sned"},
+	"broken":           {func(s *scene) { s.q.Broken = true }, "broken:mail", "wrong type"},
+
+	"paused long":              {func(s *scene) { s.pause(61 * time.Minute) }, "paused:mail", "paused by ada"},
+	"paused briefly":           {func(s *scene) { s.pause(time.Hour) }, "", ""},
+	"paused, no jobs":          {func(s *scene) { s.pause(2 * time.Hour); s.q.Waiting = 0 }, "", ""},
+	"paused by an old release": {func(s *scene) { s.q.Paused, s.q.OldestWaiting = true, 3*time.Hour }, "paused:mail", "oldest for 3 hours"},
+
+	"no sweeper":          {func(s *scene) { s.noSweeperSince = noon.Add(-10 * time.Second) }, "sweeper", "No node is the sweeper"},
+	"the sweeper changes": {func(s *scene) { s.noSweeperSince = noon.Add(-9 * time.Second) }, "", ""},
+	"a node is lost":      {func(s *scene) { s.lose(6 * time.Minute) }, "lost:n2", "6 minutes ago"},
+	"a node restarts":     {func(s *scene) { s.lose(4 * time.Minute) }, "", ""},
+
+	"memory":   {func(s *scene) { s.info["used_memory"] = "81" }, "memory", "81 %"},
+	"eviction": {func(s *scene) { s.info["maxmemory_policy"] = "allkeys-lru" }, "eviction", "deletes jobs"},
+	"no AOF":   {func(s *scene) { s.info["aof_enabled"] = "0" }, "persistence", "appendonly yes"},
+}
+
+func judged(change func(*scene), silence store.Silence) *scene {
+	s := &scene{node: queue.NodeInfo{Name: "n1", Workers: 4, Queues: map[string]int{"mail": 1}}}
+	s.info = map[string]string{"redis_version": "7.0.0", "aof_enabled": "1", "maxmemory": "100", "used_memory": "79"}
+	s.q = Queue{QueueInfo: queue.QueueInfo{Name: "mail", Waiting: 5}, Nodes: 1, History: store.HistoryOf("", noon)}
+	s.q.History.Hour.Slots[0].Completed = 100
+	change(s)
+	s.At, s.Queues, s.silences = noon, []*Queue{&s.q}, map[string]store.Silence{silence.Key: silence}
+	s.Nodes, s.Served = append(s.Nodes, Node{s.node, stateOf(s.node)}), queue.ServedBy([]queue.NodeInfo{s.node})
+	s.judge(s.facts)
+	return s
+}
+
+func TestEachRuleAndItsSilence(t *testing.T) {
+	for name, tt := range ruleCases {
+		t.Run(name, func(t *testing.T) {
+			s := judged(tt.change, store.Silence{Key: tt.key, Until: noon}) // it is over
+			if tt.key == "" {
+				if s.Headline() != "All is well" {
+					t.Errorf("got %+v", s.Problems)
+				}
+				return
+			}
+			if s.Headline() != "One thing needs you" || !has(s.Problems, tt.key) || !strings.Contains(fmt.Sprint(s.Problems), tt.text) {
+				t.Fatalf("got %+v, want %s with %q", s.Problems, tt.key, tt.text)
+			}
+			for _, key := range []string{tt.key, string(s.Problems[0].Rule)} {
+				s := judged(tt.change, store.Silence{Key: key, Until: noon.Add(time.Second)})
+				if CheckKey(key) != nil || len(s.Problems) > 0 || !has(s.Silenced, tt.key) || s.q.Trouble != "" {
+					t.Errorf("with %s silenced: %+v", key, s.Problems)
+				}
+			}
+		})
+	}
+}
