@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -73,8 +74,12 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 	if len(behind) == 0 {
 		return false, nil
 	}
+	now := time.Now()
+	urgency := func(q *queueState) float64 { // large queues get more turns
+		return min(now.Sub(q.dead.readAt), time.Minute).Seconds() * float64(max(q.Dead-int64(len(q.dead.jobs)), 100))
+	}
 	slices.SortFunc(behind, func(a, b *queueState) int {
-		return cmp.Or(trueFirst(a.shown, b.shown), a.dead.readAt.Compare(b.dead.readAt), cmp.Compare(b.Dead, a.Dead))
+		return cmp.Or(trueFirst(a.shown, b.shown), cmp.Compare(urgency(b), urgency(a)))
 	})
 	behind = first(behind, deadPerCall)
 	var args []any
@@ -173,14 +178,14 @@ func (r *reader) group(q *queueState) {
 			g.Hour[min(int((job.ms-hourAgo)/180_000), len(g.Hour)-1)]++
 		}
 	}
-	slices.SortFunc(groups, largestFirst)
+	slices.SortFunc(groups, func(a, b DeadGroup) int { return largestFirst(&a, &b) })
 	d.groups, d.groupedAt, q.OtherDead, r.dead = slices.Clone(first(groups, maxGroups)), time.Now(), 0, nil
 	for _, g := range groups[len(d.groups):] {
 		q.OtherDead += g.Jobs
 	}
 }
 
-func largestFirst(a, b DeadGroup) int {
+func largestFirst(a, b *DeadGroup) int {
 	if order := cmp.Or(cmp.Compare(b.Jobs, a.Jobs), b.Last.Compare(a.Last)); order != 0 {
 		return order
 	}
@@ -211,14 +216,17 @@ func (r *reader) deadGroups() []DeadGroup {
 	if r.dead != nil {
 		return r.dead
 	}
+	var all []*DeadGroup
 	for _, q := range r.queues {
-		for _, g := range q.dead.groups {
+		for i := range q.dead.groups {
+			g := &q.dead.groups[i]
 			if at, works := q.dead.works[g.Kind].Since(g.Last); works && !q.dead.partial {
 				g.WorksSince = at
 			}
-			r.dead = append(r.dead, g)
+			all = append(all, g)
 		}
 	}
-	slices.SortFunc(r.dead, largestFirst)
+	slices.SortFunc(all, largestFirst)
+	r.dead = view.Map(all, func(g *DeadGroup) DeadGroup { return *g })
 	return r.dead
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -182,4 +183,26 @@ func TestAViewerLearnsNothingOfOtherQueues(t *testing.T) {
 	if got != "4 2 2 1 1 1" {
 		t.Errorf("got %s", got)
 	}
+}
+
+// BenchmarkMostDeadGroups measures a snapshot after a change, with 200 groups in each of 1,000 queues.
+func BenchmarkMostDeadGroups(b *testing.B) {
+	r := &reader{polledAt: time.Now(), known: Snapshot{At: time.Now()}}
+	for i := range 1000 {
+		q := &queueState{dead: deadIndex{causes: map[string]*cause{}}}
+		for j := range maxGroups {
+			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j)}})
+		}
+		r.queues = append(r.queues, q)
+		r.group(q)
+	}
+	for b.Loop() {
+		r.group(r.queues[0])
+		r.snapshot(nil)
+	}
+	var memory runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&memory)
+	b.ReportMetric(float64(memory.HeapAlloc)/1e6, "MB")
+	runtime.KeepAlive(r)
 }
