@@ -29,6 +29,9 @@ import (
 const patience = 30 * time.Second
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 4 && os.Args[1] == "victim" {
+		runVictim(os.Args[2], os.Args[3])
+	}
 	redistest.SideBySide(8)
 	redistest.Main(m)
 }

@@ -64,7 +64,7 @@ func nodesPage(r *request) error {
 		slices.Sort(names)
 		return nodeRow{n, strings.Join(slices.Compact(names), ", ")}
 	}))
-	v.Pictures = []clusterPicture{drawCluster(v.Page.Rows, "flat", 1100, 420, 12), drawCluster(v.Page.Rows, "tall", 380, 500, 8)}
+	v.Pictures = clusterPictures(v.Page.Rows)
 	if len(s.Deaths) > 0 {
 		v.Steps = recoverySteps(s.Deaths[0], s.At)
 	}
@@ -137,6 +137,11 @@ type nodeDisc struct {
 	X, Y, Busy                int // Busy is in percent
 	Name, Label, State, Below string
 	Sweeper                   bool
+}
+
+// clusterPictures returns one picture for wide screens and one for phones.
+func clusterPictures(nodes []nodeRow) []clusterPicture {
+	return []clusterPicture{drawCluster(nodes, "flat", 1100, 420, 10), drawCluster(nodes, "tall", 380, 500, 8)}
 }
 
 // drawCluster puts up to ringSize nodes around Redis, and more nodes in rows below it.

@@ -1,0 +1,141 @@
+package dashboard_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// put enqueues n jobs and returns the id of the last.
+func (s *site) put(n int, name, kind, payload string) (id string) {
+	for range n {
+		id = must(s.jobs.Enqueue(s.t.Context(), queue.Request{Kind: kind, Payload: []byte(payload), JobOptions: queue.JobOptions{Queue: name}}))
+	}
+	return id
+}
+
+func (s *site) putSchedule(name, queueName string) {
+	job := queue.Request{Kind: "echo", Payload: []byte("<b>private"), JobOptions: queue.JobOptions{Queue: queueName}}
+	check(s.t, s.jobs.SetSchedule(s.t.Context(), queue.Schedule{Name: name, Cron: "@every 1000h", Job: job}))
+}
+
+var clusterPages = []string{"/", "/?range=week", "/needs", "/queues", "/nodes", "/schedules", "/audit"}
+
+func TestEmptyPagesAndAnOutage(t *testing.T) {
+	t.Parallel()
+	c := siteOn(t, redistest.Dedicated(t)).withoutNode()
+	c.until("/", "There are no queues yet", "No history for the last hour")
+	c.until("/schedules", "There are no schedules")
+	c.until("/nodes", "No node takes jobs")
+	c.get("/queues/mail").want(404, "mail")
+	c.get("/queues/a%20b").want(400, "a b")
+	c.redis.Kill()
+	for _, address := range clusterPages {
+		c.until(address, "Redis cannot be read.").want(200)
+	}
+}
+
+func TestTheOverviewNamesAndSilencesProblems(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.put(2, "mail", "echo", "")
+	c.put(10, "default", "fail", "<i>broken \u202e")
+	c.until("/", "Nobody can run the jobs in mail", "10 jobs of kind fail died", "Retry 10").without("<i>broken", "\u202e")
+	c.as("read").get("/").want(200).without("formaction")
+	ask := c.post("/silence?key=unserved:mail")
+	ask.confirm("for", "soon").want(400, `"soon"`)
+	ask.confirm("for", "2h").want(200, "Silenced unserved:mail.")
+	c.until("/", "1 silenced problem").without("Nobody can run", "Silenced unserved")
+	c.until("/needs", "Silenced by all")
+	c.post("/unsilence?key=unserved:mail").want(200)
+	c.until("/", "Nobody can run")
+}
+
+func TestActionsOnAQueue(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	id := c.put(1, "mail", "echo", "")
+	ask := c.post("/queues/mail/pause", "back", "/queues/mail")
+	if must(c.jobs.Queue(t.Context(), "mail")).Paused {
+		t.Error("the question paused the queue")
+	}
+	ask.confirm().want(200, "Paused queue mail.", "<h1>mail")
+	c.until("/queues", "paused by all since")
+	c.post("/queues/mail/limit").confirm("limit", "-1").want(400, "from 0 to")
+	c.post("/queues/mail/limit").confirm("limit", "7").want(200)
+	c.post("/queues/mail/resume").confirm().want(200)
+	c.until("/queues/mail", "Active 0 of 7", "/queues/mail/pause", "echo no node runs it 100 %")
+	c.post("/queues/mail/remove").confirm().want(409)
+	must(c.jobs.Remove(t.Context(), "mail", id, false))
+	c.post("/queues/mail/remove").confirm().want(200, "Removed queue mail.")
+	c.until("/audit", "all removed queue mail", "all resumed queue mail", "limit of queue mail 7")
+	c.until("/audit?q=PAUSE", "all paused queue mail").without("resumed")
+}
+
+func TestQueuesArePagedSortedAndFound(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).withoutNode()
+	for i := range 105 {
+		check(t, c.jobs.Store().Register(t.Context(), fmt.Sprintf("q%03d", i)))
+	}
+	id := c.put(1, "q104", "echo", "")
+	c.until("/queues", "105 queues, 1 with trouble", "Dead q104 not served", "1 to 100 of 105")
+	c.until("/queues?sort=name&page=9", "101 to 105", "Dead q100").without("q099")
+	c.until("/find?q=Q10", "5 results")
+	c.until("/find?q=q007", "<h1>q007")
+	if got := c.get("/find?q=" + id).address; got != "/queues/q104/jobs/"+id {
+		t.Errorf("the search for a job opened %s", got)
+	}
+}
+
+func TestHistoryInTheZoneOfTheBrowser(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.put(1, "mail", "echo", "")
+	at, st := time.Now().Add(-10*time.Minute), s.jobs.Store()
+	field := func(t time.Time) string { return fmt.Sprint(t.Unix()/60, " completed") }
+	check(t, st.Redis.HSet(t.Context(), st.Keys.Of("mail", "minutes"), field(at), 1200, field(at.Add(-3*time.Hour)), 34).Err())
+	c := s.start("n1")
+	c.until("/?range=day", "Completed 1,234")
+	c.until("/queues/mail", "Completed 1,200")
+	c.get("/queues/mail", "Cookie", "kelpie-zone=Asia/Kolkata").want(200, at.UTC().Add(330*time.Minute).Format("15:04")+": 0 enqueued, 1,200 completed")
+	c.get("/", "Cookie", "kelpie-zone=Nowhere").want(200, "Times are in UTC")
+}
+
+func TestActionsOnASchedule(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.putSchedule("digest", "mail")
+	c.until("/", "digest starts echo in mail")
+	c.get("/schedules/digest").want(200, "&lt;b&gt;private")
+	c.as("operate").get("/schedules/digest").want(200).without("private")
+	c.post("/schedules/digest/run").confirm()
+	c.until("/schedules/digest", "/queues/mail/jobs/")
+	c.post("/schedules/digest/pause").confirm()
+	c.until("/schedules", "/schedules/digest/resume")
+	c.post("/schedules/digest/resume")
+	c.until("/schedules", "/schedules/digest/pause")
+	c.post("/schedules/digest/remove").confirm()
+	c.get("/schedules/digest").want(404)
+	c.until("/audit", "ran schedule digest", "removed schedule digest")
+}
+
+func TestNoPageShowsAHiddenQueue(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	id := c.put(1, "secret", "echo", "")
+	c.putSchedule("secret-plan", "secret")
+	c.post("/queues/secret/limit").confirm("limit", "1")
+	c.until("/", "jobs in secret", "secret-plan", "limit of queue secret")
+	c = c.as("mail")
+	for _, address := range append(clusterPages, "/find?q=sec", "/find?q="+id) {
+		c.get(address).want(200).without("secret")
+	}
+	c.get("/queues/secret").want(403)
+	c.post("/queues/secret/pause").want(403)
+	c.post("/schedules/secret-plan/run").want(404)
+	c.post("/silence?key=unserved:secret").want(404)
+}
