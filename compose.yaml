@@ -1,8 +1,13 @@
-# Three nodes, a persistent Redis, and Prometheus:
+# Three nodes, a dashboard, a persistent Redis, and Prometheus:
 #
 #   docker compose up --detach --build
 #   docker compose exec node /kelpie nodes
 #   docker compose exec node /kelpie enqueue -k webhook '{"url":"https://example.org/hook","body":{"n":1}}'
+#
+# The dashboard is at http://127.0.0.1:9746/. This prints a token for it, and stores its hash:
+#
+#   docker compose exec -T node /kelpie token new --name ops --role read,payload,operate --queue '*' |
+#     { read -r token; echo "$token"; cat >>deploy/compose.tokens; }
 #
 # Alerts are at http://127.0.0.1:9090/alerts. "--scale node=5" runs five nodes.
 services:
@@ -19,6 +24,17 @@ services:
       test: [CMD, /kelpie, health] # whether the node takes jobs; Docker Compose does not restart it if not
       interval: 5s
     stop_grace_period: 45s # the drain time-out (25 s), and 15 s more
+    restart: unless-stopped
+
+  dashboard: # a node that runs no jobs
+    image: kelpie
+    pull_policy: never # the service node builds it
+    depends_on: [node]
+    command: node --name dashboard --workers off --http-tokens /etc/kelpie/tokens
+    environment:
+      KELPIE_REDIS: redis://redis:6379
+    ports: ["127.0.0.1:${DASHBOARD_PORT:-9746}:9746"]
+    volumes: ["./deploy/compose.tokens:/etc/kelpie/tokens:ro"]
     restart: unless-stopped
 
   redis:

@@ -52,15 +52,16 @@ stand_in() {
 
 named() { sed -n "s,^ *image: \($1:.*\),\1,p" compose.yaml; }
 
-three_nodes() { [ "$(kelpie nodes --json | grep -o '"session"' | wc -l)" -eq 3 ]; }
-three_healthy() { [ "$(docker ps --quiet --filter "label=com.docker.compose.project=$COMPOSE_PROJECT_NAME" --filter health=healthy --filter ancestor=kelpie | wc -l)" -eq 3 ]; }
+four_nodes() { [ "$(kelpie nodes --json | grep -o '"session"' | wc -l)" -eq 4 ]; }
+three_healthy() { [ "$(docker ps --quiet --filter "label=com.docker.compose.project=$COMPOSE_PROJECT_NAME" --filter health=healthy --filter label=com.docker.compose.service=node | wc -l)" -eq 3 ]; }
+asks_for_token() { curl --silent --location --header 'Accept: text/html' "http://$(compose port dashboard 9746)/" | grep -q 'kelpie token new'; }
 state_is() { kelpie jobs show --json "$1" | tr -d ' ' | grep -q "\"state\":\"$2\""; }
 asks() { curl --silent --fail --get "http://$prometheus/api/v1/$1" --data-urlencode "$2" | grep -q "$3"; }
 
 # drained looks at how the nodes ended: 137 would be a kill at the end of the grace.
 drained() {
 	local codes
-	codes=$(docker ps --all --quiet --filter "label=com.docker.compose.project=$COMPOSE_PROJECT_NAME" --filter ancestor=kelpie | xargs docker inspect --format '{{.State.ExitCode}}' | tr '\n' ' ')
+	codes=$(docker ps --all --quiet --filter "label=com.docker.compose.project=$COMPOSE_PROJECT_NAME" --filter label=com.docker.compose.service=node | xargs docker inspect --format '{{.State.ExitCode}}' | tr '\n' ' ')
 	[ "$codes" = "0 0 0 " ] || fail "the nodes ended with $codes"
 }
 
@@ -68,7 +69,7 @@ tools docker-compose:docker-compose curl:curl
 sh .ci/go.sh
 engine
 # beside a cluster that somebody runs here, with receivers in containers
-export COMPOSE_PROJECT_NAME=kelpie-test PROMETHEUS_PORT=0 KELPIE_WEBHOOK_ALLOW=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+export COMPOSE_PROJECT_NAME=kelpie-test PROMETHEUS_PORT=0 DASHBOARD_PORT=0 KELPIE_WEBHOOK_ALLOW=10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
 compose config --quiet
 machine=$(machine)
 stand_in "$(named redis)" 'WORKDIR /data'
@@ -81,7 +82,8 @@ say "images"
 at_end 'quietly down compose down --volumes --timeout 1'
 quietly up compose up --detach --no-build
 node=$(compose ps --quiet node | sed -n 1p) prometheus=$(compose port prometheus 9090)
-await "three nodes" three_nodes
+await "three nodes and the dashboard" four_nodes
+await "the dashboard asks for a token" asks_for_token
 job=$(kelpie enqueue --kind webhook --retention 1h '{"url":"http://prometheus:9090/-/healthy","method":"GET"}')
 await "a job is completed" state_is "$job" completed
 await "Prometheus sees the nodes" asks query 'query=sum(up{job="kelpie"})' '"3"'

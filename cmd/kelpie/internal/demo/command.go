@@ -71,6 +71,7 @@ Nothing needs to be installed. A redis-server or valkey-server (6.2.7 or later) 
 the PATH is used if there is one, with AOF in a temporary folder; else a Redis
 inside this process. Everything listens on 127.0.0.1 and free ports, and nothing
 is left behind, also after Ctrl-C. The nodes serve the HTTP API without a token.
+The first line has the address of a dashboard; its page Nodes shows the kills.
 
 The closing table is based on the results of enqueue and on the requests that
 arrived, not on the nodes' own counters. On a real server each recovery must take

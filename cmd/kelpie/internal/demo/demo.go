@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"time"
@@ -39,6 +40,7 @@ type demo struct {
 	store     *store.Store
 	jobs      *queue.Client
 	prefix    string
+	dashboard net.Listener
 	receiver  *receiver
 	producer  *producer
 	cluster   *cluster
@@ -56,6 +58,11 @@ func (d *demo) run(ctx context.Context) (_ report, err error) {
 		return report{}, err
 	}
 	defer func() { err = errors.Join(err, d.processes.Close()) }()
+	if d.dashboard, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+		return report{}, err
+	}
+	defer d.dashboard.Close()
+	d.events.add("dashboard: http://%s/", d.dashboard.Addr())
 	if err := d.open(ctx); err != nil {
 		return report{}, err
 	}
@@ -104,6 +111,11 @@ func (d *demo) runAll(ctx context.Context) (report, error) {
 	defer stop()
 	wg.Go(func() {
 		if err := d.receiver.run(ctx); err != nil {
+			d.fail(err)
+		}
+	})
+	wg.Go(func() {
+		if err := d.serveDashboard(ctx, d.dashboard); err != nil {
 			d.fail(err)
 		}
 	})
@@ -224,7 +236,7 @@ func (d *demo) snapshot() snapshot {
 	l, changes := d.observer.latest()
 	return snapshot{
 		elapsed: time.Since(d.events.begun), store: d.store.Name, state: l, changes: changes, gone: d.cluster.killed(),
-		accepted: d.producer.count(), tally: d.receiver.counts(), events: d.events.tail(),
+		accepted: d.producer.count(), tally: d.receiver.counts(), events: d.events.tail(), address: d.dashboard.Addr().String(),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -245,10 +246,12 @@ func TestNothingIsLeftBehind(t *testing.T) {
 			}
 			var tr traces
 			tr.read(stdout)
-			if len(tr.pids) != len(firstNodes) || len(tr.addrs) != 2 {
-				t.Errorf("the demo said %+v, want %d processes, a store and a receiver", tr, len(firstNodes))
+			if len(tr.pids) != len(firstNodes) || len(tr.addrs) != 3 {
+				t.Errorf("the demo said %+v, want %d processes, a dashboard, a store and a receiver", tr, len(firstNodes))
+			} else if res, err := http.Head("http://" + tr.addrs[0] + "/nodes"); err != nil || res.Header.Get("Content-Security-Policy") == "" || res.StatusCode != http.StatusOK {
+				t.Errorf("the first address is not the dashboard: %+v, %v", res, err)
 			}
-			if left := tr.left(dir); len(left) != len(firstNodes)+3 {
+			if left := tr.left(dir); len(left) != len(firstNodes)+4 {
 				t.Errorf("while it runs there are %v: this test would not see them go", left)
 			}
 			tt.end(c, stdin, stdout)

@@ -15,6 +15,7 @@ import (
 type snapshot struct {
 	elapsed  time.Duration
 	store    string
+	address  string // of the dashboard
 	state    clusterState
 	changes  int
 	gone     []string // names of killed nodes
@@ -34,6 +35,9 @@ func (s snapshot) draw(rows, columns int) []string {
 		fmt.Sprintf("kelpie demo   %s   %.0f s of less than 60   Ctrl-C ends it", s.store, s.elapsed.Seconds()),
 		"",
 		fmt.Sprintf("  %-8s %-9s %8s %8s   %s", "node", "", "active", "beat", "members that it sees"),
+	}
+	if s.address != "" {
+		lines = slices.Insert(lines, 0, "Dashboard: http://"+s.address+"/")
 	}
 	lines = append(lines, s.members()...)
 	lines = append(lines, "", s.sweeperLine(), "",

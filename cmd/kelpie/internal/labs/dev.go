@@ -2,6 +2,7 @@
 package labs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,7 @@ Kinds: "echo" logs its payload; "sleep" waits, {"ms": 1000}; "fail" fails always
 times, {"times": 2, "error": "why"}; "webhook" delivers HTTP, also to this machine. stdout
 says what to type in another terminal; the log of the node, with every job, goes to stderr.
 
-Programs on this machine can use the HTTP API without a token. Others, such as those in a
+On this machine the dashboard and the HTTP API need no token. Other callers, such as those in a
 container, need --http with an address that they reach, and --http-tokens.
 
 The first SIGINT or SIGTERM drains as a node does; exit 0. No process is left behind, however
@@ -78,7 +79,7 @@ func NewDev() *cobra.Command {
 	workers := cli.IntFlag(&f.workers, cli.Between(1, 100_000))
 	workers.Text = "10"
 	fs.Var(workers, "workers", "jobs at a time, over all queues")
-	fs.StringVar(&f.config.HTTP, "http", "", "`HOST:PORT` for the API, /livez, /readyz and /metrics (default "+devHTTP+" or a free port)")
+	fs.StringVar(&f.config.HTTP, "http", "", "`HOST:PORT` for the dashboard, the API, /livez, /readyz and /metrics (default "+devHTTP+" or a free port)")
 	fs.BoolVar(&f.config.HTTPOpen, "http-open", true, "give requests on loopback all roles without a token")
 	fs.StringVar(&f.config.HTTPTokens, "http-tokens", "", "`FILE` with the lines of \"kelpie token new\"")
 	nodecmd.AddOriginsFlag(cmd, &f.config)
@@ -238,6 +239,7 @@ func (g devGuide) print(w io.Writer) error {
 		jobs = "Jobs are deleted when this process ends. With a redis-server or valkey-server on the PATH, --keep FOLDER keeps them."
 	}
 	var b strings.Builder
+	fmt.Fprintf(&b, "Dashboard: %s/\n", cmp.Or(g.api, "http://"+g.http))
 	fmt.Fprintf(&b, "Store: %s at %s, %s.\n%s\n", g.store, g.redis, g.detail, jobs)
 	fmt.Fprintf(&b, "Node: kinds echo, sleep, fail and webhook (also to this machine), metrics at http://%s/metrics.\n", g.http)
 	fmt.Fprintf(&b, "\nIn another terminal:\n\n  export KELPIE_REDIS=%s\n", g.redis)

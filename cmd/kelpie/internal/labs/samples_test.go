@@ -103,7 +103,7 @@ func TestTheGuideNamesAllThatMatters(t *testing.T) {
 	}{
 		"what goes with the process": {
 			devGuide{redis: "redis://h:1", store: "redis-server 7.0.15", detail: "AOF", http: "h:2"},
-			[]string{"Store: redis-server 7.0.15 at redis://h:1, AOF.\nJobs are deleted when this process ends. --keep FOLDER keeps them.\n", "\n  export KELPIE_REDIS=redis://h:1\n  kelpie enqueue -k echo '\"hello\"'\n", "http://h:2/metrics"},
+			[]string{"Dashboard: http://h:2/\nStore: redis-server 7.0.15 at redis://h:1, AOF.\nJobs are deleted when this process ends. --keep FOLDER keeps them.\n", "\n  export KELPIE_REDIS=redis://h:1\n  kelpie enqueue -k echo '\"hello\"'\n", "http://h:2/metrics"},
 		},
 		"what is kept":            {devGuide{keep: "/k"}, []string{"Jobs are kept in /k. "}},
 		"what cannot be kept":     {devGuide{store: "miniredis"}, []string{"With a redis-server or valkey-server on the PATH, --keep"}},
