@@ -51,7 +51,7 @@ func (s *site) withoutNode() client {
 	return client{site: s, url: server.URL, token: s.tokens["all"], http: server.Client()}
 }
 
-// events opens the stream of a page. The time-out of the client or of the test ends it.
+// events opens the stream of a page. It ends after a minute at the latest.
 func (c client) events() *bufio.Scanner {
 	ctx, cancel := context.WithTimeout(c.t.Context(), 2*patience)
 	r := must(http.NewRequestWithContext(ctx, "GET", c.url+"/events", nil))

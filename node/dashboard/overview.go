@@ -63,7 +63,7 @@ func overviewLead(s *overview.Snapshot) string {
 		return "This node waits for the first answer of Redis."
 	}
 	nodes := countNodes(s.Nodes)
-	text := fmt.Sprintf("%s, with %s of %s busy.", plural(nodes.running, "node runs", "nodes run"), number(nodes.busy), plural(nodes.slots, "slot"))
+	text := fmt.Sprintf("%s running, with %s of %s busy.", plural(nodes.running, "node is", "nodes are"), number(nodes.busy), plural(nodes.slots, "slot"))
 	if all := len(s.Queues); all > 0 && !s.Counting.Queues {
 		text = fmt.Sprintf("%s of %s fine. %s", number(all-len(where(s.Queues, hasTrouble))), plural(all, "queue is", "queues are"), text)
 	}

@@ -59,7 +59,7 @@ func (r *request) queueRows(queues []*overview.Queue) []queueRow {
 			oldest = duration(q.OldestWaiting)
 		}
 		return queueRow{q, queueURL(q.Name), r.pauseText(q), sparkline(q.History.Hour), []queueCell{
-			count("a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),
+			count("jobs a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),
 			count("delayed", q.Delayed), count("active", q.Active), cell("failed", percent(failed), failed == 0, failed >= 0.05, "c-dead"),
 		}, late}
 	})
@@ -127,13 +127,13 @@ func queuePage(r *request) error {
 	v := queueView{Queue: q, Pause: r.pauseText(q), History: r.history(q)}
 	v.Problems = firstOf(where(slices.Concat(s.Problems, s.Silenced), func(p overview.Problem) bool { return p.Queue == name }), 10)
 	v.Servers = where(s.Nodes, func(n overview.Node) bool { return n.Queues[name] > 0 || n.Pulled[name] != nil })
-	v.Lead = queueLead(s, q)
+	v.Lead = queueLead(s, q, v.Problems)
 	v.Kinds, v.KindsKnown = r.kinds(name)
 	return r.render("queue", name, v)
 }
 
-// queueLead says how jobs flow, and why they wait.
-func queueLead(s *overview.Snapshot, q *overview.Queue) string {
+// queueLead says how jobs flow, and why they wait unless a problem says so.
+func queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem) string {
 	if q.Counting {
 		return "Its jobs are still being counted."
 	} else if q.Broken {
@@ -143,8 +143,9 @@ func queueLead(s *overview.Snapshot, q *overview.Queue) string {
 	if q.Waiting == 0 || q.Paused {
 		return text
 	}
-	if q.OldestWaiting > time.Second {
-		text += " " + s.WhyWaiting(q)
+	why := s.WhyWaiting(q)
+	if q.OldestWaiting > time.Second && !slices.ContainsFunc(shown, func(p overview.Problem) bool { return strings.Contains(p.Detail, why) }) {
+		text += " " + why
 	}
 	if d, ok := q.EmptyIn(); ok && d > time.Second {
 		text += " At this rate the backlog is gone in " + duration(d) + "."

@@ -43,7 +43,7 @@ func TestTheOverviewNamesAndSilencesProblems(t *testing.T) {
 	c := newSite(t).start("n1")
 	c.put(2, "mail", "echo", "")
 	c.put(10, "default", "fail", "<i>broken \u202e")
-	c.until("/", "Nobody can run the jobs in mail", "10 jobs of kind fail died", "Retry 10").without("<i>broken", "\u202e")
+	c.until("/", "Nobody can run the jobs in mail", "10 jobs of kind fail died", "Retry 10", "&lt;i&gt;broken").without("\u202e")
 	c.as("read").get("/").want(200).without("formaction")
 	ask := c.post("/silence?key=unserved:mail")
 	ask.confirm("for", "soon").want(400, `"soon"`)
@@ -98,7 +98,8 @@ func TestHistoryInTheZoneOfTheBrowser(t *testing.T) {
 	at, st := time.Now().Add(-10*time.Minute), s.jobs.Store()
 	field := func(t time.Time) string { return fmt.Sprint(t.Unix()/60, " completed") }
 	check(t, st.Redis.HSet(t.Context(), st.Keys.Of("mail", "minutes"), field(at), 1200, field(at.Add(-3*time.Hour)), 34).Err())
-	c := s.start("n1")
+	check(t, st.Fold(t.Context(), []string{"mail"}, time.Now()))
+	c := s.withoutNode()
 	c.until("/?range=day", "Completed 1,234")
 	c.until("/queues/mail", "Completed 1,200")
 	c.get("/queues/mail", "Cookie", "kelpie-zone=Asia/Kolkata").want(200, at.UTC().Add(330*time.Minute).Format("15:04")+": 0 enqueued, 1,200 completed")

@@ -38,6 +38,9 @@ func (f frame) Here(pairs ...any) string { return link(f.r.URL.RequestURI(), pai
 // Value returns a parameter of the request.
 func (f frame) Value(name string) string { return f.r.value(name) }
 
+// IsGet reports whether a reload of the page is harmless.
+func (f frame) IsGet() bool { return f.r.Method == http.MethodGet }
+
 // Back is the address of the page before.
 func (f frame) Back() string { return f.r.back() }
 

@@ -274,6 +274,7 @@ func (s *shop) addHistory(t *testing.T) {
 			set("completed", done)
 			set("failed", failed)
 			set("retried", failed)
+			set("w3", done) // they waited up to 1 s
 		}
 		check(t, s.store.Redis.HSet(t.Context(), s.store.Keys.Of(name, "minutes"), counters).Err())
 	}
