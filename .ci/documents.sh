@@ -6,9 +6,10 @@ cd "$(dirname "$0")/.."
 mkdir -p "$1"
 repository=https://github.com/kelpiehq/kelpie/blob/main
 
-# installed changes the links of a page in docs.
+# installed changes the links of a page in docs, and leaves out its screenshots.
 installed() {
 	sed -E \
+		-e '/^!\[.*]\(img\//d' \
 		-e 's,]\(\.\./deploy/README\.md,](guide.md,g' \
 		-e 's,]\(\.\./deploy/(systemd/relaxed\.conf|users\.acl),](../../kelpie/\1,g' \
 		-e 's,]\(\.\./\.\./kelpie/systemd/,](../../kelpie/,g' \
