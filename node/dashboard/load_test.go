@@ -2,6 +2,7 @@ package dashboard_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -43,7 +44,8 @@ func TestTimesUnderLoad(t *testing.T) {
 	l.beat(50)
 	s.start("n2")
 	l.client = s.start("n1")
-	t.Logf("Redis uses %.1f %% of a core without a browser", l.redisCPU(3*time.Second))
+	time.Sleep(8 * time.Second) // the new sweeper checks all active jobs
+	t.Logf("Redis uses %.1f %% of a core without a browser", l.redisCPU(10*time.Second))
 	s.redis.Config("slowlog-log-slower-than", "1000")
 	s.redis.Config("slowlog-max-len", "100000")
 	check(t, l.rdb.Do(t.Context(), "slowlog", "reset").Err())
@@ -54,7 +56,7 @@ func TestTimesUnderLoad(t *testing.T) {
 	}
 	stop := l.browse("/", "/dead", "/nodes", "/queues/q0", "/jobs?queue=q0&state=waiting", "/queues/q0/jobs/one")
 	time.Sleep(5 * time.Second) // the reads of the first looks end
-	t.Logf("Redis uses %.1f %% of a core with browsers", l.redisCPU(5*time.Second))
+	t.Logf("Redis uses %.1f %% of a core with browsers", l.redisCPU(10*time.Second))
 	slow := must(l.rdb.SlowLogGet(t.Context(), -1).Result()) // before MONITOR slows Redis down
 	connections := l.countCommands(10 * time.Second)
 	stop()
@@ -212,7 +214,7 @@ func (l *load) judgeCalls(calls []redis.SlowLog) {
 	for _, call := range calls {
 		name := call.Args[0]
 		if name == "evalsha" {
-			name = "script " + store.Scripts()[call.Args[1]] + " on " + call.Args[3][strings.LastIndex(call.Args[3], ":")+1:]
+			name = "script " + cmp.Or(store.Scripts()[call.Args[1]], "survey") + " on " + call.Args[3][strings.LastIndex(call.Args[3], ":")+1:]
 		}
 		byName[name] = append(byName[name], call.Duration)
 	}
