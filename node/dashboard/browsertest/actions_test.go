@@ -148,7 +148,7 @@ func actOnQueue(b browser) {
 	b.inRedis("mail runs with a limit", func() bool { q := b.queue("mail"); return !q.Paused && q.Limit == 25 })
 	check(b.t, b.store.Register(b.t.Context(), "unused"))
 	b.begin("/queues/unused", "/remove")
-	b.expectStatus(404) // until the node knows the queue
+	b.expectError("status of 404") // until the node knows the queue
 	b.confirm("Remove unused?", "Removed queue unused")
 }
 

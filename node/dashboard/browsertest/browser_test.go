@@ -86,13 +86,15 @@ func (b browser) noteErrors(event any) {
 	}
 }
 
-// expectStatus drops the console's report of an answer that the test has provoked.
-func (b browser) expectStatus(status int) {
+// expectError drops errors that the test has provoked, and reports whether there was one.
+func (b browser) expectError(part string) (found bool) {
 	for text := range b.console.Range {
-		if strings.Contains(text.(string), fmt.Sprint("status of ", status)) {
+		if strings.Contains(text.(string), part) {
 			b.console.Delete(text)
+			found = true
 		}
 	}
+	return found
 }
 
 // run is a subtest that also fails if the console shows an error.

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 )
 
 // pages are all pages, each with a text that shows that its data have arrived.
@@ -37,10 +39,24 @@ func TestPages(t *testing.T) {
 			b.open(p.path)
 			b.see(p.text)
 			if p.name == "error" {
-				b.expectStatus(404)
+				b.expectError("status of 404")
 			}
 			b.inspect(p.name)
 		})
+	}
+	b.run("planted", findPlantedFaults)
+}
+
+// findPlantedFaults shows that the checks can fail.
+func findPlantedFaults(b browser) {
+	b.open("/login")
+	eval[string](b, `document.querySelector("main").innerHTML += '<input size="900" style="color: red">'`)
+	redistest.Eventually(b.t, "the console reports the inline style", func() bool { return b.expectError("Content Security Policy") })
+	if eval[string](b, findOverflow) == "" {
+		b.t.Error("the wide input was not found")
+	}
+	if len(b.violations()) == 0 {
+		b.t.Error("the missing label was not found")
 	}
 }
 
@@ -86,6 +102,12 @@ const runAxe = `(async () => {
 })()`
 
 func (b browser) checkAccessibility() {
+	for _, violation := range b.violations() {
+		b.t.Error(violation)
+	}
+}
+
+func (b browser) violations() []string {
 	file := os.Getenv("KELPIE_TEST_AXE")
 	if file == "" {
 		b.t.Skip("KELPIE_TEST_AXE is not set; .ci/browser.sh sets it")
@@ -95,7 +117,5 @@ func (b browser) checkAccessibility() {
 		check(b.t, err)
 		eval[bool](b, string(source)+";true")
 	}
-	for _, violation := range eval[[]string](b, runAxe) {
-		b.t.Error(violation)
-	}
+	return eval[[]string](b, runAxe)
 }
