@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 )
@@ -25,7 +26,8 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 4 && os.Args[1] == "node" {
 		runChild(os.Args[2], os.Args[3])
 	}
-	redistest.Main(m)
+	// A probe of a stopped node can last longer than the check for leaks waits.
+	redistest.Main(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
 // must is for calls that fail only if the test is wrong.

@@ -18,7 +18,6 @@ var pages = []struct{ name, path, text string }{
 	{"job", "/queues/reports/jobs/" + hangingID, "62 %: page 124 of 200"},
 	{"job-completed", "/queues/thumbnails/jobs/thumb-7714", `"bytes": 48213`},
 	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "1 line, newest last"},
-	{"dead", "/dead", "234 dead jobs, 6 causes"},
 	{"queues", "/queues", "thumbnails"},
 	{"queue", "/queues/reports", "reports"},
 	{"nodes", "/nodes", "vm4"},
@@ -28,6 +27,7 @@ var pages = []struct{ name, path, text string }{
 	{"needs", "/needs", "too many connections"},
 	{"schedule", "/schedules/stock-sync", "shop.notify"},
 	{"find", "/find?q=port", "report.build"},
+	{"dead", "/dead", "This kind works again since"},
 	{"error", "/queues/missing", "Not found"},
 	{"login", "/login", "oken"},
 }
@@ -68,7 +68,7 @@ func (b browser) inspect(name string) {
 		axe           bool // it is slow, so it sees each theme and each layout once
 	}{
 		{"phone", "light", 360, false}, {"phone", "dark", 360, true},
-		{"tablet", "dark", 900, false}, {"tablet", "light", 900, false},
+		{"tablet", "dark", 1024, false}, {"tablet", "light", 1024, false},
 		{"wide", "dark", 1280, false}, {"wide", "light", 1280, true},
 	} {
 		b.run(v.screen+"-"+v.theme, func(b browser) {

@@ -87,7 +87,9 @@ func newNode(redis, name, tokenFile string, queues ...string) *node.Node {
 		node.Handle(n, queue.Define[[]byte](kind), func(ctx context.Context, j job) error {
 			j.Log("loaded 48,113 orders")
 			j.Log("waiting for the chart of page 124")
-			j.Progress(0.62, "page 124 of 200")
+			if j.ID == hangingID {
+				j.Progress(0.62, "page 124 of 200")
+			}
 			<-ctx.Done()
 			return ctx.Err()
 		})
