@@ -106,6 +106,11 @@ func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
 	}
 	h, err := r.store.History(ctx, store.SharedName)
 	if err == nil {
+		if old := r.known.Total.History; h.Until.Equal(old.Until) && h.Week.Sum() != old.Week.Sum() { // the first fold ever
+			for _, q := range r.queues {
+				q.historyUntil = time.Time{}
+			}
+		}
 		r.known.Total.History = h
 	}
 	return true, err

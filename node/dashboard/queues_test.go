@@ -98,8 +98,9 @@ func TestHistoryInTheZoneOfTheBrowser(t *testing.T) {
 	at, st := time.Now().Add(-10*time.Minute), s.jobs.Store()
 	field := func(t time.Time) string { return fmt.Sprint(t.Unix()/60, " completed") }
 	check(t, st.Redis.HSet(t.Context(), st.Keys.Of("mail", "minutes"), field(at), 1200, field(at.Add(-3*time.Hour)), 34).Err())
-	check(t, st.Fold(t.Context(), []string{"mail"}, time.Now()))
 	c := s.withoutNode()
+	c.until("/queues/mail", "No history for the last hour")
+	check(t, st.Fold(t.Context(), []string{"mail"}, time.Now()))
 	c.until("/?range=day", "Completed 1,234")
 	c.until("/queues/mail", "Completed 1,200")
 	c.get("/queues/mail", "Cookie", "kelpie-zone=Asia/Kolkata").want(200, at.UTC().Add(330*time.Minute).Format("15:04")+": 0 enqueued, 1,200 completed")
