@@ -162,14 +162,11 @@ func drawCluster(nodes []nodeRow, class string, width, height, ringSize int) clu
 		offset = 0
 	}
 	for i, node := range nodes {
-		d := nodeDisc{Name: node.Name, Label: node.Name, State: string(node.State), Below: string(node.State), Sweeper: node.Sweeper}
+		d := nodeDisc{Name: node.Name, Label: shortName(node.Name), State: string(node.State), Below: string(node.State), Sweeper: node.Sweeper}
 		d.X, d.Y = (width-(columns-1)*cell)/2+i%columns*cell, 150+i/columns*(cell+6)
 		if p.Ring {
 			sin, cos := math.Sincos((float64(i) + offset) * 2 * math.Pi / float64(max(n, 2)))
 			d.X, d.Y = p.X+int(sin*float64(min(p.X-50, 200+28*n))), p.Y-int(cos*float64(p.Y-margin))
-		}
-		if name := []rune(d.Label); len(name) > 9 { // names of hosts differ at their end
-			d.Label = string(name[:3]) + "…" + string(name[len(name)-4:])
 		}
 		if node.State == overview.Running && node.Workers > 0 {
 			d.Busy, d.Below = min(100*node.Active/node.Workers, 100), fmt.Sprintf("%d of %d", node.Active, node.Workers)
@@ -177,6 +174,18 @@ func drawCluster(nodes []nodeRow, class string, width, height, ringSize int) clu
 		p.Discs = append(p.Discs, d)
 	}
 	return p
+}
+
+// shortName fits the name of a node into its disc. Host names differ at the end of their first part.
+func shortName(name string) string {
+	const room = 9
+	if host, _, _ := strings.Cut(name, "."); len(name) > room && strings.Trim(host, "0123456789") != "" {
+		name = host
+	}
+	if len(name) > room {
+		return "…" + strings.TrimLeft(name[len(name)-room+2:], "-_.")
+	}
+	return name
 }
 
 func withNode(serve func(r *request, name string, sessions []string) error) func(*request) error {
