@@ -35,7 +35,7 @@ const NoWorkers = -1
 
 // Config configures a node. Only Redis is required.
 type Config struct {
-	Redis  string // redis://, rediss://, unix:// or redis+sentinel://: see queue.Connect
+	Redis  string // redis://, rediss://, unix://, redis+sentinel:// or redis+cluster://: see queue.Open
 	Prefix string // key prefix (the namespace) and gossip label; default "kelpie"
 	Name   string // node name, [A-Za-z0-9._-]{1,80}; default: the host name
 	// Instance distinguishes nodes on one host: the default name becomes HOST-INSTANCE.

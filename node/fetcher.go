@@ -39,6 +39,7 @@ type fetcher struct {
 	used         atomic.Bool  // it had jobs since the last check
 	failing      atomic.Bool  // the last request failed
 	restsUntil   atomic.Int64 // the queue had jobs and gave none; since the start of the session
+	answeredAt   atomic.Int64 // of the last reply; the same
 	goodbyeSent  atomic.Bool
 	puller       atomic.Pointer[puller] // nil until a pull worker asks for this queue
 
@@ -245,6 +246,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	}
 	node, reply := f.session.node, r.reply
 	f.schedule.succeeded(time.Now(), r.isPoll)
+	f.answeredAt.Store(int64(f.schedule.answered.Sub(f.session.born)))
 	f.failing.Store(false)
 	node.redis.answered("exchange in queue " + f.queue)
 	if len(r.exchange.Settle)+len(reply.Claims)+f.jobs.attempts.len() > 0 {

@@ -200,6 +200,10 @@ func (s *session) checkLease(now time.Time) {
 		s.lease.extendByPeers(now, limit)
 	}
 	uncertain := s.lease.age(now) > limit
+	if uncertain && s.node.redis.isCluster() {
+		s.checkQueueLeases(now, limit)
+		return
+	}
 	if s.leaseUncertain.Swap(uncertain) == uncertain {
 		return
 	}
@@ -211,6 +215,20 @@ func (s *session) checkLease(now time.Time) {
 	s.log.Warn().Int("handlers", s.active()).Msg("no heartbeat answered for 2/3 of the lease: handlers cancelled, nothing claimed")
 	for _, f := range s.allFetchers() {
 		f.jobs.attempts.cancel(queue.ErrSessionLost)
+	}
+}
+
+// checkQueueLeases replaces the lease on a cluster while heartbeats fail. A queue marks a session
+// as gone before it gives its jobs to others, and says so in each reply. So handlers go on where
+// the master of their queue answers.
+func (s *session) checkQueueLeases(now time.Time, limit time.Duration) {
+	for _, f := range s.allFetchers() {
+		if f.jobs.attempts.len() > 0 && now.Sub(s.born)-time.Duration(f.answeredAt.Load()) > limit+keepInTouch {
+			s.node.limiter.Do("lease of "+f.queue, func() {
+				f.log.Warn().Msg("neither heartbeats nor the master of this queue answered for 2/3 of the lease: handlers cancelled")
+			})
+			f.jobs.attempts.cancel(queue.ErrSessionLost)
+		}
 	}
 }
 

@@ -44,7 +44,7 @@ func (l *leaseService) call(ctx context.Context, limit chan struct{}, f func(con
 
 func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Claim, error) {
 	s := l.node.session.Load()
-	if s == nil || !s.redisUp(time.Now()) {
+	if s == nil || !s.redisUp(time.Now()) && !l.node.redis.isCluster() { // other masters may work
 		return nil, errNotJoined
 	}
 	select { // the session has registered, and starts its loops

@@ -222,7 +222,7 @@ func (n *Node) joinGossip(ctx context.Context) (leave func(), err error) {
 // ownClient is what Node.Client returns.
 type ownClient struct {
 	once   sync.Once
-	rdb    *redis.Client
+	rdb    redis.UniversalClient
 	client *queue.Client
 	err    error
 }
@@ -233,7 +233,7 @@ type ownClient struct {
 func (n *Node) Client() (*queue.Client, error) {
 	c := &n.client
 	c.once.Do(func() {
-		if c.rdb, c.err = queue.Connect(n.cfg.Redis); c.err == nil {
+		if c.rdb, c.err = queue.Open(n.cfg.Redis); c.err == nil {
 			c.client, c.err = queue.New(c.rdb, queue.Options{Prefix: n.cfg.Prefix})
 		}
 	})

@@ -25,15 +25,15 @@ const maxConnections = 64
 // redisConns holds the connections to Redis. Heartbeats, requests of the queues and blocking
 // calls have their own pools, so that none has to wait for another.
 type redisConns struct {
-	controlClient *redis.Client
-	clients       []*redis.Client
+	controlClient redis.UniversalClient
+	clients       []redis.UniversalClient
 	control       *queue.Client // heartbeats, lock
 	data          *queue.Client // requests of the queues, sweeps, reads
 
 	cfg      Config
 	log      zerolog.Logger
 	limiter  *logLimiter
-	dials    atomic.Int64 // connections that the control pool has made
+	dials    atomic.Int64 // new connections that may lead to a Redis without its last writes
 	failures failureTracker
 	guard    guard // of all calls but heartbeats
 }
@@ -55,13 +55,16 @@ func connectRedis(c Config, log zerolog.Logger, limiter *logLimiter) (r *redisCo
 		return nil, err
 	}
 	client.AddHook(hook{call: r.guard.call})
-	r.data, r.clients = data, []*redis.Client{r.controlClient, client}
+	if data.Store().Cluster != nil { // heartbeats reach only one of the masters
+		client.AddHook(hook{dialed: func(net.Conn) { r.dials.Add(1) }})
+	}
+	r.data, r.clients = data, []redis.UniversalClient{r.controlClient, client}
 	return r, nil
 }
 
 // connect makes a client with its own pool. It does not connect yet.
-func (r *redisConns) connect(pool int, timeout time.Duration) (*redis.Client, *queue.Client, error) {
-	client, err := queue.Connect(r.cfg.Redis, func(o *redis.Options) {
+func (r *redisConns) connect(pool int, timeout time.Duration) (redis.UniversalClient, *queue.Client, error) {
+	client, err := queue.Open(r.cfg.Redis, func(o *redis.Options) {
 		o.PoolSize, o.ReadTimeout, o.WriteTimeout = pool, timeout, timeout
 		if r.cfg.redis != nil {
 			r.cfg.redis(o)
@@ -73,6 +76,8 @@ func (r *redisConns) connect(pool int, timeout time.Duration) (*redis.Client, *q
 	space, err := queue.New(client, queue.Options{Prefix: r.cfg.Prefix})
 	return client, space, err
 }
+
+func (r *redisConns) isCluster() bool { return r.data.Store().Cluster != nil }
 
 // close ends every connection, blocked ones as well.
 func (r *redisConns) close() {

@@ -5,11 +5,11 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -219,21 +219,25 @@ func (p *pool) resetWatchLocked() {
 	}
 }
 
-// waiter is a client for one blocking call at a time. Such a call ends early only if its
-// connection is closed.
+// waiter is a client for one blocking call at a time, or on a cluster one for each queue. Such
+// a call ends early only if its connection is closed.
 type waiter struct {
 	*queue.Client
-	client *redis.Client
-	conn   atomic.Pointer[net.Conn]
+	client redis.UniversalClient
 	calls  sync.WaitGroup
-	mu     sync.Mutex // held while calls grows, and while closed changes
+	mu     sync.Mutex // held while calls grows; guards the rest
+	conns  []net.Conn
 	closed bool
 }
 
 func (r *redisConns) waiter() (*waiter, error) {
 	w := &waiter{}
 	var err error
-	if w.client, w.Client, err = r.connect(1, callTimeout); err != nil {
+	pool := 1
+	if r.isCluster() {
+		pool += store.MaxBlocking
+	}
+	if w.client, w.Client, err = r.connect(pool, callTimeout); err != nil {
 		return nil, err
 	}
 	w.client.AddHook(hook{call: r.guard.call})
@@ -254,16 +258,19 @@ func (w *waiter) close() {
 
 // interrupt ends the blocking call. The next call makes a new connection.
 func (w *waiter) interrupt() {
-	if conn := w.conn.Load(); conn != nil {
-		_ = (*conn).Close()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, conn := range w.conns {
+		_ = conn.Close()
 	}
+	w.conns = nil
 }
 
 func (w *waiter) dialed(conn net.Conn) {
-	w.conn.Store(&conn)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed { // close may have missed this connection
+	w.conns = append(w.conns[max(len(w.conns)-4*store.MaxBlocking, 0):], conn) // the oldest ones are long closed
+	if w.closed {                                                              // close may have missed this connection
 		_ = conn.Close()
 	}
 }

@@ -27,7 +27,7 @@ type URLError struct {
 }
 
 func (e *URLError) Error() string {
-	return fmt.Sprintf("redis URL %q: %s; use redis://[user:password@]host:port[/db], rediss://..., unix://path or redis+sentinel://host:port,.../MASTER", e.URL, e.Reason)
+	return fmt.Sprintf("redis URL %q: %s; use redis://[user:password@]host:port[/db], rediss://..., unix://path, redis+cluster://host:port,... or redis+sentinel://host:port,.../MASTER", e.URL, e.Reason)
 }
 
 func (e *URLError) Unwrap() error { return ErrBadInput }
@@ -48,9 +48,9 @@ func wrongPart(address string, err error) string {
 	case strings.Trim(address, quotes) != address:
 		return "the quotes around it must go"
 	case !hasScheme:
-		return "the scheme is missing: it must begin with redis://, rediss:// (TLS), unix:// or redis+sentinel://"
+		return "the scheme is missing: it must begin with redis://, rediss:// (TLS), unix://, redis+cluster:// or redis+sentinel://"
 	case scheme != "redis" && scheme != "rediss" && scheme != "unix":
-		return "the scheme must be redis://, rediss:// (TLS), unix:// or redis+sentinel://"
+		return "the scheme must be redis://, rediss:// (TLS), unix://, redis+cluster:// or redis+sentinel://"
 	case passwordBreaksOff(rest):
 		return "special characters in user and password must be percent-encoded: / as %2F, ? as %3F, # as %23"
 	}
@@ -254,7 +254,7 @@ func parseSentinel(address string) (*failover, error) {
 		return nil, badURL(address, "the name of the master must be printable, without spaces")
 	}
 	for host := range strings.SplitSeq(hosts, ",") {
-		addr, ok := sentinelAddr(host)
+		addr, ok := withPort(host, sentinelPort)
 		if !ok {
 			return nil, badURL(address, "each Sentinel must be host or host:port")
 		}
@@ -280,11 +280,11 @@ func parseSentinel(address string) (*failover, error) {
 	return f, nil
 }
 
-// sentinelAddr adds the usual port to a host without one.
-func sentinelAddr(host string) (string, bool) {
+// withPort adds the usual port to a host without one.
+func withPort(host, usual string) (string, bool) {
 	name, port, err := net.SplitHostPort(host)
 	if err != nil {
-		name, port = strings.Trim(host, "[]"), sentinelPort
+		name, port = strings.Trim(host, "[]"), usual
 	}
 	return net.JoinHostPort(name, port), name != "" && port != "" && printable(name) && !strings.ContainsAny(name, "@/?")
 }

@@ -85,13 +85,13 @@ func (l *sender) keysNeeded(f *batch) int {
 // prepare returns the age of the next command. Mostly that needs no call to Redis, and then
 // no timer either.
 func (l *sender) prepare(ctx context.Context, s *store.Script) (int64, error) {
-	if age, ok := l.c.store.Clock.Recent(); ok && time.Since(l.checkedAt) < registeredFor && time.Since(l.registeredAt) < registeredFor {
+	if age, ok := l.c.store.ClockOf(l.queue).Recent(); ok && time.Since(l.checkedAt) < registeredFor && time.Since(l.registeredAt) < registeredFor {
 		return age, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	age, err := l.ask(ctx, s)
-	for try := 0; store.ConnectionLost(err) && try < maxQuestions && l.pause(try); try++ {
+	for try := 0; (store.ConnectionLost(err) || store.IsMoving(err)) && try < maxQuestions && l.pause(try); try++ {
 		age, err = l.ask(ctx, s)
 	}
 	return age, err
@@ -100,10 +100,15 @@ func (l *sender) prepare(ctx context.Context, s *store.Script) (int64, error) {
 // ask sends what must be known before the command: that the queue is ready, and the
 // time in Redis. It can be repeated freely.
 func (l *sender) ask(ctx context.Context, s *store.Script) (age int64, err error) {
-	if err = l.ensureRegistered(ctx, s); err != nil {
+	if l.c.store.Cluster != nil && l.wasRegistered {
+		err = l.renewRegistration(ctx, s)
+	} else {
+		err = l.ensureRegistered(ctx, s)
+	}
+	if err != nil {
 		return 0, err
 	}
-	return l.c.store.ServerTime(ctx)
+	return l.c.store.ServerTime(ctx, l.queue)
 }
 
 // roundTrip sends a batch once. If it returns a reply and an error, too few replicas have
@@ -125,7 +130,10 @@ func (l *sender) sendAndWaitReplicas(ctx context.Context, f *batch, replicas int
 	var wait, touch *redis.IntCmd
 	s, args := f.commands[0].script, f.args
 	for _, command := range [][]any{args, append([]any{"eval", s.Text}, args[2:]...)} {
-		pipe := l.c.store.Redis.Pipeline() // WAIT counts what its own connection wrote
+		pipe, err := l.c.store.PipelineOf(ctx, l.queue) // WAIT counts what its own connection wrote
+		if err != nil {
+			return nil, err
+		}
 		call = pipe.Do(ctx, command...)
 		if again { // the script may have nothing left to write
 			touch = pipe.HIncrBy(ctx, l.c.store.Keys.Of(l.queue, "meta"), "enqueued", 0)

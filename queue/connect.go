@@ -21,7 +21,7 @@ import (
 )
 
 // Connect returns a connection pool for a Redis server, or for a master with Sentinels.
-// It does not connect yet. The caller closes the pool.
+// Open also takes a Redis Cluster. It does not connect yet. The caller closes the pool.
 //
 //	redis://[user:password@]host:port[/db]
 //	rediss://...                               with TLS
@@ -64,16 +64,20 @@ func Connect(address string, tune ...func(*redis.Options)) (*redis.Client, error
 	return rdb, nil
 }
 
-// CheckURL validates an address for Connect. The error never contains the password. Files that
+// CheckURL validates an address for Open. The error never contains the password. Files that
 // the address names are not read.
 func CheckURL(address string) error {
 	_, _, err := Endpoints(address)
 	return err
 }
 
-// Endpoints returns the network addresses of the server or the Sentinels, without credentials.
+// Endpoints returns the network addresses of the servers or the Sentinels, without credentials.
 // network is tcp or unix.
 func Endpoints(address string) (network string, addrs []string, err error) {
+	if isCluster(address) {
+		c, err := parseCluster(address)
+		return "tcp", c.seeds, err
+	}
 	if isSentinel(address) {
 		f, err := parseSentinel(address)
 		if err != nil {
@@ -104,6 +108,9 @@ func ParseURL(address string) (*redis.Options, error) {
 func parseServerURL(address string) (*redis.Options, identity, error) {
 	if isSentinel(address) {
 		return nil, identity{}, badURL(address, "this is a Sentinel address; use Connect for it")
+	}
+	if isCluster(address) {
+		return nil, identity{}, badURL(address, "this is a cluster address; use Open for it")
 	}
 	o, id, err := serverOptions(address)
 	if err != nil {
@@ -154,7 +161,10 @@ func redact(address string) string {
 	if !hasScheme {
 		scheme = ""
 	}
-	if isSentinel(address) { // url.Parse does not accept a list of hosts
+	if isSentinel(address) || isCluster(address) { // url.Parse does not accept a list of hosts
+		if passwordBreaksOff(rest) {
+			return scheme + "://..."
+		}
 		rest, _, _ = strings.Cut(rest, "?")
 		return scheme + "://..." + store.Shorten(rest[strings.LastIndexByte(rest, '@')+1:], 100)
 	}

@@ -25,7 +25,7 @@ var (
 	ErrFormat      = store.ErrFormat      // another major version of Kelpie wrote the data
 	ErrNoTLS       = store.ErrNoTLS       // with ErrUnreachable: the server does not speak TLS
 	ErrWantsTLS    = store.ErrWantsTLS    // with ErrUnreachable: the server seems to expect TLS
-	ErrCluster     = store.ErrCluster     // Redis runs in cluster mode, which is not supported
+	ErrCluster     = store.ErrCluster     // Redis runs in cluster mode, and the address is not redis+cluster://
 )
 
 // Errors that only nodes receive.

@@ -34,6 +34,7 @@ type sender struct {
 	seq           int64
 	registeredAt  time.Time     // when the queue was put into the registry; zero: not yet, or another Redis may answer
 	checkedAt     time.Time     // when the format was checked; zero as above
+	wasRegistered bool          // at any time
 	keysChecked   bool          // a single job has had all keys checked since registeredAt
 	uniqueAllowed bool          // Redis has accepted unique jobs; until then they share no batch, since its user may lack the rights
 	sent          *store.Script // the last one
@@ -227,7 +228,13 @@ func (l *sender) decide(f *batch) (string, error) {
 		r, err := l.roundTrip(ctx, f, replicas, unknown)
 		l.c.release()
 		if r != nil {
-			l.c.store.Clock.Saw(r.Int(1))
+			l.c.store.ClockOf(l.queue).Saw(r.Int(1))
+			if r.Status() == "OLD" && l.c.store.Cluster != nil && !unknown && time.Now().Before(until) { // its age was by the clock of another master
+				if err = l.encode(ctx, f); err != nil {
+					return "", err
+				}
+				continue
+			}
 			if r.Status() == "RETIRED" && time.Now().Before(until) {
 				if err = l.recreateQueue(ctx, f); err != nil {
 					return "", err
@@ -243,6 +250,9 @@ func (l *sender) decide(f *batch) (string, error) {
 		l.registeredAt, l.checkedAt = time.Time{}, time.Time{} // the connection broke, or another Redis answers
 		_, definite := store.Explain(err)
 		if definite && !unknown {
+			if store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try) {
+				continue
+			}
 			return "", err
 		}
 		unknown = true
@@ -265,7 +275,18 @@ func (l *sender) ensureRegistered(ctx context.Context, s *store.Script) error {
 		if err := l.c.store.AddQueues(ctx, l.queue); err != nil {
 			return err
 		}
-		l.registeredAt, l.keysChecked = time.Now(), false
+		l.registeredAt, l.keysChecked, l.wasRegistered = time.Now(), false, true
+	}
+	return nil
+}
+
+// renewRegistration is ensureRegistered for a known queue of a cluster. The master of the registry
+// may be away while that of the queue works. The next command tries again.
+func (l *sender) renewRegistration(ctx context.Context, s *store.Script) error {
+	ctx, cancel := context.WithTimeout(ctx, tryTimeout/3)
+	defer cancel()
+	if err := l.ensureRegistered(ctx, s); err != nil && !isOutage(err) {
+		return err
 	}
 	return nil
 }

@@ -16,8 +16,9 @@ type arrow struct {
 }
 
 var arrows = []arrow{
-	{"internal/store", nil, "the protocol in Redis must be readable without knowing of nodes, locks or gossip"},
-	{"queue", []string{"internal/store", "internal/cron", "internal/plaintext", "internal/tracing"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
+	{"internal/rediscluster", nil, "it routes commands, and knows nothing of jobs"},
+	{"internal/store", []string{"internal/rediscluster"}, "the protocol in Redis must be readable without knowing of nodes, locks or gossip"},
+	{"queue", []string{"internal/store", "internal/rediscluster", "internal/cron", "internal/plaintext", "internal/tracing"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
 	{"queue/queuetest", []string{"queue", "internal/store", "internal/scheduler"}, "a test kit for users shows them the namespace only"},
 	{"internal/input", []string{"internal/store", "internal/plaintext", "queue", "node/webhook"}, "the command line and the HTTP API share it, so it knows neither"},
 	{"internal/view", []string{"internal/store", "queue", "lock"}, "the command line and the HTTP API share it, so it knows neither"},

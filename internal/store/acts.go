@@ -68,7 +68,7 @@ func Actor(ctx context.Context) string {
 func (c *Store) Record(ctx context.Context, a Act) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
-	now, err := c.ask(ctx)
+	now, err := c.ask(ctx, SharedName)
 	if err == nil {
 		a.At, a.Who = now.Truncate(time.Millisecond), cmp.Or(a.Who, Actor(ctx))
 		a.Target, a.Detail = Shorten(a.Target, 250), Shorten(a.Detail, 300)
@@ -194,7 +194,7 @@ func (d Death) Took() time.Duration {
 
 // NoteDeath notes that the node by has just marked a session dead. beat is its last heartbeat.
 func (c *Store) NoteDeath(ctx context.Context, session string, beat int64, why, by string) error {
-	now, err := c.ask(ctx)
+	now, err := c.ask(ctx, SharedName)
 	if err == nil {
 		err = c.pushJSON(ctx, "deaths", Death{Session: session, LastBeat: time.UnixMilli(beat).UTC(), At: now, Why: why, By: by}, maxDeathNotes)
 	}
@@ -211,7 +211,7 @@ func (c *Store) NoteRecovery(ctx context.Context, session string, got Reclaimed,
 	} else if d.Jobs == 0 {
 		return nil
 	}
-	if d.RecoveredAt, err = c.ask(ctx); err == nil {
+	if d.RecoveredAt, err = c.ask(ctx, SharedName); err == nil {
 		err = c.pushJSON(ctx, "deaths", d, maxDeathNotes)
 	}
 	return Wrap("note a recovery", "", "", err)

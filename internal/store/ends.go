@@ -32,7 +32,7 @@ func (c *Store) ReadEnds(ctx context.Context, positions map[string]string, wait 
 		key := c.Keys.Of(queue, "ends")
 		keys, after, queues[key] = append(keys, key), append(after, position), queue
 	}
-	streams, err := c.Redis.XRead(checking(ctx), &redis.XReadArgs{Streams: append(keys, after...), Count: 1000, Block: wait}).Result()
+	streams, err := c.readStreams(checking(ctx), keys, after, wait)
 	if err != nil && !IsNil(err) {
 		return nil, Wrap("read ended jobs", "", "", c.ExplainRefusal(err, "xread"))
 	}
@@ -49,12 +49,34 @@ func (c *Store) ReadEnds(ctx context.Context, positions map[string]string, wait 
 	return ends, nil
 }
 
+// readStreams is XREAD. A cluster cannot wait for several slots, so there it polls, and fails only
+// if no stream can be read.
+func (c *Store) readStreams(ctx context.Context, keys, after []string, wait time.Duration) (streams []redis.XStream, err error) {
+	if c.Cluster == nil || len(keys) == 1 {
+		return c.Redis.XRead(ctx, &redis.XReadArgs{Streams: append(keys, after...), Count: 1000, Block: wait}).Result()
+	}
+	pipe, reads := c.Redis.Pipeline(), make([]*redis.XStreamSliceCmd, len(keys))
+	for i, key := range keys {
+		reads[i] = pipe.XRead(ctx, &redis.XReadArgs{Streams: []string{key, after[i]}, Count: 1000, Block: -1})
+	}
+	_, err = pipe.Exec(ctx)
+	for _, r := range reads {
+		if streams = append(streams, r.Val()...); r.Err() == nil || IsNil(r.Err()) {
+			err = nil
+		}
+	}
+	if len(streams) == 0 {
+		<-time.After(min(pollPause(len(keys)), wait))
+	}
+	return streams, err
+}
+
 // listenFor is how long one Listen lasts.
 const listenFor = time.Minute
 
 // Listen makes a queue announce the end of every job for the next minute.
 func (c *Store) Listen(ctx context.Context, queue string) error {
-	now, err := c.ask(ctx)
+	now, err := c.ask(ctx, queue)
 	if err == nil {
 		err = c.Redis.HSet(ctx, c.Keys.Of(queue, "meta"), "ends", now.Add(listenFor).UnixMilli()).Err()
 	}

@@ -233,7 +233,7 @@ const (
 
 // parseReply reads the reply to a request with settled results. op is the call that sent them.
 func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchReply, error) {
-	s.c.Clock.Saw(r.Int(replyTime))
+	s.c.ClockOf(queue).Saw(r.Int(replyTime))
 	verdicts, claims, fence, records := r.Str(replyVerdicts), r.List(replyClaims), r.Int(replyFence), r.List(replyTries)
 	switch {
 	case r.Status() == "STALE" && verdicts == "1":

@@ -33,7 +33,7 @@ func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, err
 	if err != nil {
 		return HeartbeatReply{}, Wrap("beat", "", "", err)
 	}
-	c.Clock.Saw(r.Int(1))
+	c.ClockOf(SharedName).Saw(r.Int(1))
 	switch r.Status() {
 	case "LOST":
 		return HeartbeatReply{}, Wrap("beat", "", "", ErrGone)

@@ -95,7 +95,7 @@ func (c *Store) History(ctx context.Context, queue string) (History, error) {
 // Histories returns the histories of some queues and, under SharedName, that of all queues.
 // Each costs one GET. A key of the wrong type counts as empty.
 func (c *Store) Histories(ctx context.Context, queues ...string) (map[string]History, error) {
-	now, err := c.ServerTime(ctx)
+	now, err := c.ServerTime(ctx, SharedName)
 	if err != nil {
 		return nil, Wrap("read the history", "", "", err)
 	}

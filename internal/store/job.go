@@ -39,7 +39,7 @@ func (i *Info) Now() time.Time {
 }
 
 // SetClock gives the claim the store's last reading of Redis's clock, for Now.
-func (c *Claim) SetClock(of *Store) { c.clock = of.Clock.last.Load() }
+func (c *Claim) SetClock(of *Store) { c.clock = of.ClockOf(c.Queue).last.Load() }
 
 // Backoff returns the wait between attempts that the job was enqueued with. It is the
 // zero value where none was given.

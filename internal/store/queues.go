@@ -100,8 +100,8 @@ func (c *Store) describe(ctx context.Context, names []string) []queueCounts {
 	all := c.count(ctx, names)
 	noScript := func(n queueCounts) bool { return IsNoScript(n.oldest.Err()) }
 	var err error
-	for try := 0; try < 5 && slices.ContainsFunc(all, noScript); try++ { // it may be flushed again meanwhile
-		_, err = c.Run(ctx, OldestScript, names[0])
+	for try := 0; (try < 5 || c.Cluster != nil && try < len(names)) && slices.ContainsFunc(all, noScript); try++ { // each master needs it, and it may be flushed again
+		_, err = c.Run(ctx, OldestScript, names[slices.IndexFunc(all, noScript)])
 		all = c.count(ctx, names)
 	}
 	for _, n := range all {

@@ -120,6 +120,9 @@ func (c *Store) CheckOptional(ctx context.Context) error {
 func (c *Store) CheckStreams(ctx context.Context) error { return c.checkFeatures(ctx, streaming) }
 
 func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
+	if c.Cluster != nil {
+		return c.checkMasters(ctx, func(m *Store, ctx context.Context) error { return m.checkFeatures(ctx, features...) })
+	}
 	var needs, lacks []string
 	for _, f := range features {
 		for _, r := range f.rights {
@@ -144,6 +147,9 @@ func (c *Store) checkFeatures(ctx context.Context, features ...feature) error {
 // otherwise stop a script halfway. Its only write creates the key format if that is missing.
 // ErrRefused lists the missing permissions in ACL SETUSER syntax. ErrBusy: try again later.
 func (c *Store) CheckRights(ctx context.Context) error {
+	if c.Cluster != nil { // each server has its own users, and checks rights before it redirects
+		return c.checkMasters(ctx, (*Store).CheckRights)
+	}
 	ctx = checking(ctx)
 	text, absent := c.Keys.Shared("format"), c.Keys.Of(DefaultQueue, "absent")
 	pipe := c.Redis.Pipeline()

@@ -71,6 +71,9 @@ func (s Server) String() string {
 	case s.RDB:
 		keeps = "RDB snapshots only"
 	}
+	if s.Cluster {
+		s.Role = "cluster"
+	}
 	return fmt.Sprintf("%s, %s, %s, maxmemory-policy %s, %d replicas", s.Name(), s.Role, keeps, cmp.Or(s.Eviction, "unknown"), s.Replicas)
 }
 
@@ -108,8 +111,12 @@ func (s Server) Warnings() []string {
 }
 
 // Server inspects the Redis server. It returns the result even with ErrReadOnly (a replica) or
-// ErrCluster (cluster mode).
+// ErrCluster (a server of a cluster without a cluster address). For a cluster it returns the
+// worst value that a master has for each property.
 func (c *Store) Server(ctx context.Context) (Server, error) {
+	if c.Cluster != nil {
+		return worstOfMasters(ctx, c, (*Store).Server, Server.worse)
+	}
 	info, err := c.Info(ctx)
 	if err != nil {
 		return Server{}, err
@@ -132,7 +139,7 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 		s.Replay, _ = c.Redis.Do(ctx, "acl", "dryrun", "default", "hset", c.Keys.Of(DefaultQueue, "jobs"), "field", "value").Text()
 	}
 	switch {
-	case s.Cluster:
+	case s.Cluster && !c.isMaster:
 		return s, Wrap("ask Redis", "", "", ErrCluster)
 	case s.Role != "master":
 		return s, Wrap("ask Redis", "", "", fmt.Errorf("%w: it is a replica", ErrReadOnly))
@@ -140,8 +147,16 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 	return s, nil
 }
 
-// Info returns the fields of INFO.
+// Info returns the fields of INFO. For a cluster it returns those of the fullest master.
 func (c *Store) Info(ctx context.Context) (map[string]string, error) {
+	if c.Cluster != nil {
+		return worstOfMasters(ctx, c, (*Store).Info, func(a, b map[string]string) map[string]string {
+			if ServerOf(b).fullness() > ServerOf(a).fullness() {
+				return b
+			}
+			return a
+		})
+	}
 	text, err := c.Redis.Info(ctx).Result()
 	return parseInfo(text), Wrap("ask Redis", "", "", err)
 }
@@ -175,9 +190,11 @@ func ServerOf(f map[string]string) Server {
 
 // CheckWrites returns ErrFull or ErrReadOnly if Redis refuses writes. It writes nothing.
 func (c *Store) CheckWrites(ctx context.Context) error {
-	err := c.Redis.Do(checking(ctx), "set", c.Keys.Of(DefaultQueue, "absent"), "", "xx").Err()
-	if IsNil(err) {
-		return nil
+	queues, err := c.oneQueuePerMaster(ctx)
+	for _, q := range queues {
+		if err := c.Redis.Do(checking(ctx), "set", c.Keys.Of(q, "absent"), "", "xx").Err(); err != nil && !IsNil(err) {
+			return Wrap("ask Redis", "", "", err)
+		}
 	}
 	return Wrap("ask Redis", "", "", err)
 }

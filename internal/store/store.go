@@ -4,21 +4,30 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rediscluster"
 )
 
 // Store is one namespace in Redis. It is safe for concurrent use.
 type Store struct {
 	Redis redis.UniversalClient
 	Keys  Keys
-	Clock ServerClock
+	Clock ServerClock // without a cluster; see ClockOf
+
+	Cluster  *rediscluster.Client // the same as Redis if that is a Redis Cluster, else nil
+	clocks   sync.Map             // address of a master -> *ServerClock
+	waits    sync.Map             // wake or poke -> *tokenWaits
+	isMaster bool                 // Redis is one master of a cluster: see OnMasters
 }
 
 func New(rdb redis.UniversalClient, prefix string) *Store {
-	return &Store{Redis: rdb, Keys: Keys{prefix}}
+	cluster, _ := rdb.(*rediscluster.Client)
+	return &Store{Redis: rdb, Keys: Keys{prefix}, Cluster: cluster}
 }
 
 // Run runs a script on the keys of a queue, or on the shared keys for SharedName.
@@ -151,27 +160,38 @@ func (s *ServerClock) Recent() (ms int64, ok bool) {
 	return 0, false
 }
 
-// ServerTime returns the Redis time (ms) of the last reply. It asks Redis if there was no
-// reply within the last minute.
-func (c *Store) ServerTime(ctx context.Context) (int64, error) {
-	if ms, ok := c.Clock.Recent(); ok {
+// ServerTime returns the time (ms) of the last reply from the server of a queue. It asks that
+// server if there was no reply within the last minute.
+func (c *Store) ServerTime(ctx context.Context, queue string) (int64, error) {
+	if ms, ok := c.ClockOf(queue).Recent(); ok {
 		return ms, nil
 	}
-	t, err := c.ask(ctx)
+	t, err := c.ask(ctx, queue)
 	return t.UnixMilli(), err
 }
 
-func (c *Store) ask(ctx context.Context) (time.Time, error) {
-	t, err := c.Redis.Time(ctx).Result()
-	if err == nil {
-		c.Clock.Saw(t.UnixMilli())
+func (c *Store) ask(ctx context.Context, queue string) (time.Time, error) {
+	var now *redis.TimeCmd
+	if c.Cluster == nil || queue == SharedName {
+		now = c.Redis.Time(ctx)
+	} else {
+		pipe := c.Redis.Pipeline()
+		pipe.HLen(ctx, c.Keys.Of(queue, "meta")) // leads to the master of the queue
+		now = pipe.Time(ctx)
+		SendPipeline(ctx, pipe)
 	}
-	return t.UTC(), err
+	if now.Err() == nil {
+		c.ClockOf(queue).Saw(now.Val().UnixMilli())
+	}
+	return now.Val().UTC(), now.Err()
 }
 
-// Now asks Redis for its time, by which jobs are due.
-func (c *Store) Now(ctx context.Context) (time.Time, error) {
-	t, err := c.ask(ctx)
+// Now asks Redis for its time. On a cluster it is that of heartbeats and schedules.
+func (c *Store) Now(ctx context.Context) (time.Time, error) { return c.NowOf(ctx, SharedName) }
+
+// NowOf asks for the time by which the jobs of a queue are due.
+func (c *Store) NowOf(ctx context.Context, queue string) (time.Time, error) {
+	t, err := c.ask(ctx, queue)
 	return t, Wrap("ask the time", "", "", err)
 }
 

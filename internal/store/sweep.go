@@ -35,7 +35,7 @@ func (c *Store) checkFence(s *Script, queue string, r Reply, err error) (Reply, 
 	if err != nil {
 		return nil, Wrap(s.Name, queue, "", err)
 	}
-	c.Clock.Saw(r.Int(1))
+	c.ClockOf(queue).Saw(r.Int(1))
 	if r.Status() == "FENCED" {
 		return nil, Wrap(s.Name, queue, "", &FencedError{Seen: r.Int(2)})
 	}
@@ -75,16 +75,18 @@ type Due struct {
 // and moves nothing, so it is cheap even for many queues.
 func (c *Store) NextDue(ctx context.Context, queues []string) []Due {
 	pipe := c.Redis.Pipeline()
-	now := pipe.Time(ctx)
-	first := make([]*redis.ZSliceCmd, len(queues))
+	first, clocks := make([]*redis.ZSliceCmd, len(queues)), make([]*redis.TimeCmd, len(queues))
 	for i, q := range queues {
 		first[i] = pipe.ZRangeWithScores(ctx, c.Keys.Of(q, "delayed"), 0, 0)
+		if clocks[i] = clocks[0]; i == 0 || c.Cluster != nil { // each master has its own clock
+			clocks[i] = pipe.Time(ctx)
+		}
 	}
 	SendPipeline(ctx, pipe)
 	out := make([]Due, len(queues))
 	for i, q := range queues {
 		out[i] = Due{Queue: q, In: -1}
-		z := first[i].Val()
+		z, now := first[i].Val(), clocks[i]
 		switch err := cmp.Or(first[i].Err(), now.Err()); {
 		case err != nil:
 			out[i].Err = Wrap("look at", q, "", err)

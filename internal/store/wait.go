@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -26,6 +27,9 @@ func (c *Store) WaitForDue(ctx context.Context, queues []string, wait time.Durat
 }
 
 func (c *Store) waitFor(ctx context.Context, what string, queues []string, wait time.Duration) (string, error) {
+	if c.Cluster != nil {
+		return c.waitOnCluster(ctx, what, queues, max(wait, time.Second))
+	}
 	keys := make([]string, len(queues))
 	for i, q := range queues {
 		keys[i] = c.Keys.Of(q, what)
@@ -67,7 +71,7 @@ func (c *Store) Backlogs(ctx context.Context, queues []string) ([]int64, error) 
 		}
 		read = true
 	}
-	if !read {
+	if !read && (c.Cluster == nil || len(at) == len(queues)) {
 		return nil, Wrap("count", "", "", all[0].Err())
 	}
 	return sizes, nil
@@ -81,20 +85,141 @@ const queuesPerExists = 16
 func (c *Store) nonempty(ctx context.Context, queues []string) (at []int, err error) {
 	pipe := c.Redis.Pipeline()
 	var found []*redis.IntCmd
-	for some := range slices.Chunk(queues, queuesPerExists) {
+	share := queuesPerExists
+	if c.Cluster != nil {
+		share = 1
+	}
+	for some := range slices.Chunk(queues, share) {
 		var keys []string
 		for _, q := range some {
 			keys = append(keys, c.Keys.Of(q, "waiting"), c.Keys.Of(q, FIFO))
 		}
 		found = append(found, pipe.Exists(ctx, keys...))
 	}
-	if _, err := pipe.Exec(ctx); err != nil {
+	if _, err := pipe.Exec(ctx); err != nil && c.Cluster == nil { // on a cluster, other masters may have answered
 		return nil, err
 	}
 	for i := range queues {
-		if found[i/queuesPerExists].Val() > 0 {
+		if found[i/share].Val() > 0 || found[i/share].Err() != nil {
 			at = append(at, i)
 		}
 	}
 	return at, nil
+}
+
+// A cluster refuses a BLPOP of several slots. So up to MaxBlocking queues get a connection each.
+// The others are polled, with 1,000 commands a second or once a second.
+const (
+	MaxBlocking  = 32
+	shortestPoll = 20 * time.Millisecond
+	failedWait   = 250 * time.Millisecond
+)
+
+func pollPause(queues int) time.Duration {
+	return min(max(time.Duration(queues)*time.Millisecond, shortestPoll), time.Second)
+}
+
+// tokenWaits are the waits of a Store for one sort of token on a cluster.
+type tokenWaits struct {
+	mu       sync.Mutex
+	blocking map[string]bool // queues with a BLPOP in flight; it may outlast the call that began it
+	taken    []string        // queues whose token no caller has got yet
+	arrived  chan struct{}   // one slot
+	pollAt   time.Time
+	pollsNow bool
+}
+
+// waitOnCluster is waitFor for several slots. A queue whose wait fails counts as woken: the caller
+// then finds the error itself, and the other queues go on.
+func (c *Store) waitOnCluster(ctx context.Context, what string, queues []string, wait time.Duration) (string, error) {
+	state, _ := c.waits.LoadOrStore(what, &tokenWaits{blocking: map[string]bool{}, arrived: make(chan struct{}, 1)})
+	w, over := state.(*tokenWaits), time.After(wait)
+	for {
+		queue, pause := w.next(ctx, c, what, queues, wait)
+		if queue != "" {
+			return queue, nil
+		}
+		select {
+		case <-w.arrived:
+		case <-time.After(pause):
+		case <-over:
+			return "", nil
+		case <-ctx.Done():
+			return "", WrapError("wait for "+what, &EndedError{Why: ctx.Err()})
+		case <-c.Cluster.Closed():
+			return "", WrapError("wait for "+what, ErrClosed)
+		}
+	}
+}
+
+// next returns a queue whose token was taken. Otherwise it begins the missing waits, and says when
+// to call it again.
+func (w *tokenWaits) next(ctx context.Context, c *Store, what string, queues []string, wait time.Duration) (queue string, pause time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.taken) > 0 {
+		queue, w.taken = w.taken[0], w.taken[1:]
+		return queue, 0
+	}
+	var rest []string
+	for _, q := range queues {
+		switch {
+		case w.blocking[q]:
+		case len(w.blocking) < MaxBlocking:
+			w.blocking[q] = true
+			go w.block(context.WithoutCancel(ctx), c, what, q, wait)
+		default:
+			rest = append(rest, q)
+		}
+	}
+	if len(rest) == 0 || w.pollsNow {
+		return "", wait
+	}
+	if time.Until(w.pollAt) <= 0 {
+		w.pollsNow, w.pollAt = true, time.Now().Add(pollPause(len(rest)))
+		go w.poll(context.WithoutCancel(ctx), c, what, rest)
+	}
+	return "", time.Until(w.pollAt)
+}
+
+func (w *tokenWaits) block(ctx context.Context, c *Store, what, queue string, wait time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, wait+2*time.Second)
+	defer cancel()
+	err := c.Redis.BLPop(ctx, wait, c.Keys.Of(queue, what)).Err()
+	if err != nil && !IsNil(err) {
+		select {
+		case <-time.After(failedWait):
+		case <-c.Cluster.Closed():
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.blocking, queue)
+	w.ended(queue, !IsNil(err))
+}
+
+// poll takes the tokens by deleting their lists, which have at most one.
+func (w *tokenWaits) poll(ctx context.Context, c *Store, what string, queues []string) {
+	pipe, deleted := c.Redis.Pipeline(), make([]*redis.IntCmd, len(queues))
+	for i, q := range queues {
+		deleted[i] = pipe.Del(ctx, c.Keys.Of(q, what))
+	}
+	SendPipeline(ctx, pipe)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.pollsNow = false
+	for i, q := range queues {
+		w.ended(q, deleted[i].Val() > 0 || IsUnknown(deleted[i].Err()))
+	}
+}
+
+// ended tells the caller that a wait is over. It runs under mu.
+func (w *tokenWaits) ended(queue string, woken bool) {
+	if woken && !slices.Contains(w.taken, queue) {
+		w.taken = append(w.taken, queue)
+	}
+	select {
+	case w.arrived <- struct{}{}:
+	default:
+	}
 }

@@ -33,7 +33,7 @@ type Connection struct {
 	Cmd              *cobra.Command // owns the flags; if nil, the file is not read
 	UnreadableConfig string         // that file, if this user may not read it
 
-	RDB *redis.Client // set by Dial and Open
+	RDB redis.UniversalClient // set by Dial and Open
 }
 
 // AddFlags adds --redis, --prefix and --config.
@@ -123,7 +123,7 @@ func parseRedisURL(s string) (string, error) {
 
 // Dial returns a client without sending anything to Redis. The caller must call closeAll.
 func (s *Connection) Dial(tune ...func(*redis.Options)) (c *queue.Client, closeAll func(), err error) {
-	rdb, err := queue.Connect(string(s.Redis), tune...) // reads the files that the address names
+	rdb, err := queue.Open(string(s.Redis), tune...) // reads the files that the address names
 	switch {
 	case err != nil && s.Cmd == nil:
 		return nil, nil, cli.Usagef("--redis: %w", err)

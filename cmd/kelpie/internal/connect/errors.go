@@ -42,7 +42,7 @@ func (s *Connection) Explain(err error) error {
 	case errors.Is(err, queue.ErrWrongType):
 		return cli.WithHint("another program writes under this prefix; \"kelpie doctor\" says what to do", err)
 	case errors.Is(err, queue.ErrCluster):
-		return cli.Errorf(cli.ExitConfig, "", "Redis at %s runs in cluster mode, which is not supported", at)
+		return cli.Errorf(cli.ExitConfig, "begin the address with redis+cluster://, or rediss+cluster:// for TLS", "Redis at %s runs in cluster mode", at)
 	}
 	return err
 }
@@ -56,10 +56,10 @@ func (s *Connection) noteFull(ctx context.Context, c *queue.Client, server queue
 
 // user is the name that this command logs in with.
 func (s *Connection) user() string {
-	if s.RDB == nil || s.RDB.Options().Username == "" {
-		return "default"
+	if rdb, ok := s.RDB.(interface{ Options() *redis.Options }); ok && rdb.Options().Username != "" {
+		return rdb.Options().Username
 	}
-	return s.RDB.Options().Username
+	return "default"
 }
 
 // readOnlyHint says how Redis can accept writes again.

@@ -1,0 +1,232 @@
+// Package rediscluster sends each command to the master of a Redis Cluster that has its key. It
+// keeps one go-redis client for each master.
+//
+// It differs from the ClusterClient of go-redis in three ways that Kelpie depends on:
+//
+//   - It repeats a command only if Redis has certainly not executed it. So an error still tells
+//     whether the outcome is known.
+//   - In a pipeline, a command without a key goes over the connection of its neighbour. So WAIT
+//     counts the right writes, and TIME reads the right clock.
+//   - Calls to a master that does not answer fail at once, so they do not hold up the others.
+package rediscluster
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// A command that Redis refuses for the moment is repeated so often, with this pause.
+const (
+	maxTries   = 10
+	retryPause = 10 * time.Millisecond
+)
+
+// Options configures a Client.
+type Options struct {
+	Seeds   []string                        // servers to ask for the masters
+	Connect func(addr string) *redis.Client // makes the client of one server
+	Home    string                          // a key; its master gets the other commands without one
+}
+
+// Client implements redis.UniversalClient for commands, pipelines and transactions. Watch,
+// Subscribe and Conn use the first seed.
+type Client struct {
+	*redis.Client
+	*topology
+}
+
+// New does no I/O.
+func New(o Options) *Client {
+	t := newTopology(o)
+	c := &Client{Client: o.Connect(o.Seeds[0]), topology: t}
+	c.Client.AddHook(router{t})
+	return c
+}
+
+// AddHook adds a hook to the clients of all present and future masters.
+func (c *Client) AddHook(h redis.Hook) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hooks = append(c.hooks, h)
+	for _, m := range c.masters {
+		m.client.AddHook(h)
+	}
+}
+
+// Close closes all connections.
+func (c *Client) Close() error {
+	c.close()
+	return c.Client.Close()
+}
+
+// AgainError says that the cluster cannot serve a key at the moment: its slot moves, or has no
+// master. Nothing was executed.
+type AgainError struct{ Reply string }
+
+func (e *AgainError) Error() string {
+	return "TRYAGAIN the cluster moves this slot or has no master for it (" + e.Reply + ")"
+}
+
+// RedisError marks it as an answer of Redis.
+func (*AgainError) RedisError() {}
+
+// router is the hook that takes all commands of a Client.
+type router struct{ *topology }
+
+func (router) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (r router) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error { return r.run(ctx, []redis.Cmder{cmd}) }
+}
+
+func (r router) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return r.run
+}
+
+// unit is a command with a key and its neighbours without one, or a transaction.
+type unit struct {
+	slot  int
+	keyed redis.Cmder
+	cmds  []redis.Cmder
+}
+
+func isTransaction(cmds []redis.Cmder) bool {
+	return len(cmds) > 2 && cmds[0].Name() == "multi" && cmds[len(cmds)-1].Name() == "exec"
+}
+
+func (r router) split(cmds []redis.Cmder) []unit {
+	units, from, found := []unit{{slot: r.home, keyed: cmds[0]}}, 0, false
+	for i, cmd := range cmds {
+		switch key, has := keyOf(cmd); {
+		case has && !found:
+			units[0], found = unit{slot: Slot(key), keyed: cmd}, true
+		case has && !isTransaction(cmds):
+			units, from = append(units, unit{slot: Slot(key), keyed: cmd}), i
+		}
+		units[len(units)-1].cmds = cmds[from : i+1]
+	}
+	return units
+}
+
+// run executes commands and returns the first error.
+func (r router) run(ctx context.Context, cmds []redis.Cmder) error {
+	for try, units := 0, r.split(cmds); len(units) > 0 && try < maxTries; try++ {
+		if try > 1 && !sleep(ctx, retryPause) {
+			break
+		}
+		units = r.sendAll(ctx, units, try == 0)
+	}
+	if i := slices.IndexFunc(cmds, func(c redis.Cmder) bool { return c.Err() != nil }); i >= 0 {
+		return cmds[i].Err()
+	}
+	return nil
+}
+
+// sendAll calls all masters side by side, and returns the units to repeat.
+func (r router) sendAll(ctx context.Context, units []unit, first bool) (again []unit) {
+	batches, owners := map[*master][]redis.Cmder{}, make([]*master, len(units))
+	unknown := r.load(ctx)
+	for i, u := range units {
+		err := unknown
+		if err == nil {
+			owners[i], err = r.usable(ctx, u.slot)
+		}
+		if setErrors(u.cmds, err); err == nil {
+			batches[owners[i]] = append(batches[owners[i]], u.cmds...)
+		}
+	}
+	var calls sync.WaitGroup
+	for m, cmds := range batches {
+		if len(batches) == 1 {
+			r.send(ctx, m, cmds)
+		} else {
+			calls.Go(func() { r.send(ctx, m, cmds) })
+		}
+	}
+	calls.Wait()
+	for i, u := range units {
+		// A master that refuses connections may have been replaced long ago.
+		if err := u.keyed.Err(); owners[i] != nil && err != nil && (r.redirected(u, owners[i]) || first && isDial(err)) {
+			again = append(again, u)
+		}
+	}
+	return again
+}
+
+func (r router) send(ctx context.Context, m *master, cmds []redis.Cmder) {
+	var err error
+	if len(cmds) == 1 {
+		err = m.client.Process(ctx, cmds[0])
+	} else {
+		pipe := m.client.Pipeline()
+		if isTransaction(cmds) {
+			pipe, cmds = m.client.TxPipeline(), cmds[1:len(cmds)-1]
+		}
+		_ = pipe.BatchProcess(ctx, cmds...) // it only collects them
+		if _, err = pipe.Exec(ctx); !slices.ContainsFunc(cmds, func(c redis.Cmder) bool { return c.Err() != nil }) {
+			setErrors(cmds, err)
+		}
+	}
+	if isNetwork(err) || isNetwork(cmds[len(cmds)-1].Err()) {
+		r.suspect(m)
+	}
+}
+
+// redirected reports whether the cluster has refused a unit, and learns from the answer. It does
+// not follow ASK: Redis runs no script with missing keys while a slot moves, and a queue always
+// has some.
+func (r router) redirected(u unit, from *master) bool {
+	err := u.keyed.Err()
+	if !isAnswer(err) {
+		return false
+	}
+	switch word, rest, _ := strings.Cut(err.Error(), " "); word {
+	case "MOVED":
+		_, addr, _ := strings.Cut(rest, " ")
+		r.moved(u.slot, addr, from.addr)
+	case "CLUSTERDOWN":
+		r.refreshSoon()
+	case "ASK", "TRYAGAIN":
+	default:
+		return false
+	}
+	setErrors(u.cmds, &AgainError{err.Error()})
+	return true
+}
+
+func setErrors(cmds []redis.Cmder, err error) {
+	for _, cmd := range cmds {
+		cmd.SetErr(err)
+	}
+}
+
+func isAnswer(err error) bool { return errors.As(err, new(redis.Error)) }
+
+func isDial(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "dial"
+}
+
+// isNetwork reports a failed connection that this process has not closed itself.
+func isNetwork(err error) bool {
+	return err != nil && !errors.Is(err, net.ErrClosed) &&
+		(errors.As(err, new(net.Error)) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF))
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,336 @@
+package rediscluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	askTimeout = time.Second            // for CLUSTER SLOTS, with a new connection
+	askNext    = 100 * time.Millisecond // without an answer by then, the next server is asked too
+	askPause   = 250 * time.Millisecond // between two refreshes
+)
+
+// topology knows which master has each slot, and which masters do not answer. It asks the cluster
+// only at first and after an error.
+type topology struct {
+	o       Options
+	home    int
+	loading chan struct{}   // one slot: held during the first refresh
+	life    context.Context // ends with close
+	end     func()
+	running sync.WaitGroup
+
+	mu         sync.RWMutex
+	owners     []*master // by slot; nil before the first answer
+	masters    map[string]*master
+	servers    []string // masters and replicas
+	hooks      []redis.Hook
+	refreshing bool
+}
+
+// master is a server that has slots, or had some.
+type master struct {
+	addr   string
+	client *redis.Client
+
+	// under topology.mu
+	checking chan struct{} // after a failed call; closed when it is known whether the master answers
+	away     error         // why it does not
+}
+
+func newTopology(o Options) *topology {
+	t := &topology{o: o, home: Slot(o.Home), loading: make(chan struct{}, 1), masters: map[string]*master{}}
+	t.life, t.end = context.WithCancel(context.Background())
+	return t
+}
+
+func (t *topology) close() {
+	t.mu.Lock()
+	t.end()
+	for _, m := range t.masters {
+		_ = m.client.Close()
+	}
+	t.mu.Unlock()
+	t.running.Wait()
+}
+
+// Closed is closed when the client is.
+func (t *topology) Closed() <-chan struct{} { return t.life.Done() }
+
+// Suspect is for callers of Master.Client whose call has failed. It checks the master and asks who
+// has its slots.
+func (t *topology) Suspect(addr string) {
+	t.mu.RLock()
+	m := t.masters[addr]
+	t.mu.RUnlock()
+	t.suspect(m)
+	t.refreshSoon()
+}
+
+// Master is a server with slots.
+type Master struct {
+	Addr   string
+	Slots  int
+	Client *redis.Client // for this server alone; do not close it
+	Away   error         // why it is known not to answer, or nil
+}
+
+// Masters returns the masters as this client knows them, by address. See also Refresh.
+func (t *topology) Masters(ctx context.Context) (all []Master, err error) {
+	if err := t.load(ctx); err != nil {
+		return nil, err
+	}
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	slots := map[*master]int{}
+	for _, m := range t.owners {
+		slots[m]++
+	}
+	delete(slots, nil)
+	for m, n := range slots {
+		all = append(all, Master{m.addr, n, m.client, m.away})
+	}
+	if len(all) == 0 {
+		return nil, errNoMaster
+	}
+	slices.SortFunc(all, func(a, b Master) int { return strings.Compare(a.Addr, b.Addr) })
+	return all, nil
+}
+
+// MasterOf returns the address of the master that had a key at the last call, or "". It does no I/O.
+func (t *topology) MasterOf(key string) string {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if slot := Slot(key); t.owners != nil && t.owners[slot] != nil {
+		return t.owners[slot].addr
+	}
+	return ""
+}
+
+var errNoMaster = &AgainError{"no master is known"}
+
+// usable returns the master of a slot, unless it is away.
+func (t *topology) usable(ctx context.Context, slot int) (*master, error) {
+	for {
+		t.mu.RLock()
+		m := t.owners[slot]
+		var state master
+		if m != nil {
+			state = *m
+		}
+		t.mu.RUnlock()
+		switch {
+		case m == nil:
+			t.refreshSoon()
+			return nil, errNoMaster
+		case state.away != nil:
+			return nil, state.away
+		case state.checking == nil:
+			return m, nil
+		}
+		select {
+		case <-state.checking:
+		case <-ctx.Done():
+			return nil, notSent(fmt.Errorf("master %s does not answer: %w", m.addr, ctx.Err()))
+		}
+	}
+}
+
+// notSent makes an error one of connecting, which tells callers that nothing was sent.
+func notSent(err error) error {
+	if err == nil || isAnswer(err) || isDial(err) {
+		return err
+	}
+	return &net.OpError{Op: "dial", Net: "tcp", Err: err}
+}
+
+// suspect checks a master after a failed call, until it answers or has no slots any more.
+func (t *topology) suspect(m *master) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m.checking != nil || m.away != nil || t.life.Err() != nil {
+		return
+	}
+	m.checking = make(chan struct{})
+	t.running.Go(func() {
+		for t.isAway(m) && sleep(t.life, askPause) {
+		}
+	})
+}
+
+func (t *topology) isAway(m *master) bool {
+	_, err := t.ask(t.life, m.addr)
+	if isAnswer(err) {
+		err = nil
+	} else if err != nil {
+		_ = t.Refresh(t.life) // the next check tries again
+		err = notSent(fmt.Errorf("master %s does not answer: %w", m.addr, err))
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m.checking != nil {
+		close(m.checking)
+	}
+	if m.checking, m.away = nil, err; !slices.Contains(t.owners, m) {
+		m.away = nil
+	}
+	return m.away != nil
+}
+
+// moved applies a redirect that the server from has sent.
+func (t *topology) moved(slot int, addr, from string) {
+	t.mu.Lock()
+	t.owners[slot] = t.master(resolve(addr, from))
+	t.mu.Unlock()
+	t.refreshSoon() // slots rarely move alone
+}
+
+// resolve completes an address that the server from has announced. Redis leaves out a host that it
+// does not know, and the brackets of IPv6.
+func resolve(addr, from string) string {
+	colon := strings.LastIndexByte(addr, ':')
+	host := strings.Trim(addr[:max(colon, 0)], "[]?")
+	same, _, _ := net.SplitHostPort(from)
+	return net.JoinHostPort(cmp.Or(host, same), addr[colon+1:])
+}
+
+// master returns the master with an address. The caller holds mu.
+func (t *topology) master(addr string) *master {
+	if t.masters[addr] == nil {
+		m := &master{addr: addr, client: t.o.Connect(addr)}
+		for _, h := range t.hooks {
+			m.client.AddHook(h)
+		}
+		if t.masters[addr] = m; t.life.Err() != nil {
+			_ = m.client.Close()
+		}
+	}
+	return t.masters[addr]
+}
+
+// load makes the first refresh.
+func (t *topology) load(ctx context.Context) error {
+	loaded := func() bool {
+		t.mu.RLock()
+		defer t.mu.RUnlock()
+		return t.owners != nil
+	}
+	if t.life.Err() != nil {
+		return redis.ErrClosed
+	} else if loaded() {
+		return nil
+	}
+	select {
+	case t.loading <- struct{}{}:
+		defer func() { <-t.loading }()
+	case <-ctx.Done():
+		return notSent(ctx.Err())
+	}
+	if loaded() {
+		return nil
+	}
+	return t.Refresh(ctx)
+}
+
+// refreshSoon refreshes in the background, unless that has just happened.
+func (t *topology) refreshSoon() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.refreshing || t.life.Err() != nil {
+		return
+	}
+	t.refreshing = true
+	t.running.Go(func() {
+		_ = t.Refresh(t.life) // the next refused command tries again
+		sleep(t.life, askPause)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.refreshing = false
+	})
+}
+
+// Refresh asks the cluster for its masters. It asks the known servers in random order, since one
+// that is cut off has an old answer, and then the seeds.
+func (t *topology) Refresh(ctx context.Context) (err error) {
+	t.mu.RLock()
+	servers := slices.Clone(t.servers)
+	t.mu.RUnlock()
+	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
+	servers = append(servers, t.o.Seeds...)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers := make(chan error, len(servers))
+	for open := 0; open+len(servers) > 0; {
+		if len(servers) > 0 {
+			go func(addr string) { answers <- t.refreshFrom(ctx, addr) }(servers[0])
+			open, servers = open+1, servers[1:]
+		}
+		select {
+		case <-time.After(askNext):
+		case last := <-answers:
+			if open--; last == nil {
+				return nil
+			} else if !isAnswer(err) { // a refusal says more than a server that is down
+				err = last
+			}
+		}
+	}
+	return notSent(err)
+}
+
+func (t *topology) refreshFrom(ctx context.Context, addr string) error {
+	ranges, err := t.ask(ctx, addr)
+	if err != nil {
+		return err
+	} else if len(ranges) == 0 {
+		return errNoMaster
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.owners, t.servers = make([]*master, Slots), nil
+	for _, r := range ranges {
+		for i, server := range r.Nodes {
+			t.servers = append(t.servers, resolve(server.Addr, addr))
+			if i > 0 { // a replica
+				continue
+			}
+			for slot, m := max(r.Start, 0), t.master(resolve(server.Addr, addr)); slot <= min(r.End, Slots-1); slot++ {
+				t.owners[slot] = m
+			}
+		}
+	}
+	slices.Sort(t.servers)
+	t.servers = slices.Compact(t.servers)
+	return nil
+}
+
+// ask uses a connection of its own: those of the pool may all be blocked.
+func (t *topology) ask(ctx context.Context, addr string) ([]redis.ClusterSlot, error) {
+	c := t.o.Connect(addr)
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
+	call, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	ranges, err := c.ClusterSlots(call).Result()
+	switch {
+	case err == nil:
+	case errors.Is(err, redis.ErrClosed):
+		err = cmp.Or(ctx.Err(), err)
+	case strings.Contains(err.Error(), "NOPERM"):
+		err = fmt.Errorf("%w; on a cluster its user needs a further right: ACL SETUSER %s +cluster|slots", err, cmp.Or(c.Options().Username, "default"))
+	case strings.Contains(err.Error(), "cluster support disabled"):
+		err = fmt.Errorf("%w: leave +cluster out of the address", err)
+	}
+	return ranges, err
+}

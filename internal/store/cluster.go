@@ -1,0 +1,145 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/rediscluster"
+)
+
+// ClockOf returns the clock of the server that has a queue.
+func (c *Store) ClockOf(queue string) *ServerClock {
+	if c.Cluster == nil {
+		return &c.Clock
+	}
+	master := c.Cluster.MasterOf(queue) // the name of a queue is its hash tag
+	clock, ok := c.clocks.Load(master)
+	if !ok {
+		clock, _ = c.clocks.LoadOrStore(master, &ServerClock{})
+	}
+	return clock.(*ServerClock)
+}
+
+// PipelineOf returns a pipeline in which commands without a key go to the server of a queue, if
+// their neighbours have its keys.
+func (c *Store) PipelineOf(ctx context.Context, queue string) (redis.Pipeliner, error) {
+	if cluster, ok := c.Redis.(*redis.ClusterClient); ok { // a program has brought its own
+		master, err := cluster.MasterForKey(ctx, queue)
+		if err != nil {
+			return nil, NotSent(err)
+		}
+		return master.Pipeline(), nil
+	}
+	return c.Redis.Pipeline(), nil
+}
+
+// IsMoving reports that a cluster has refused a command because it moves the slot or replaces its
+// master.
+func IsMoving(err error) bool { return errors.As(err, new(*rediscluster.AgainError)) }
+
+// OnMaster is what one master has answered.
+type OnMaster[T any] struct {
+	Addr  string // "" without a cluster
+	Slots int
+	Value T
+	Err   error
+}
+
+// OnMasters calls ask side by side with a Store for each master alone. Without a cluster it calls
+// ask once, with c.
+func OnMasters[T any](ctx context.Context, c *Store, ask func(*Store) (T, error)) ([]OnMaster[T], error) {
+	if c.Cluster == nil {
+		v, err := ask(c)
+		return []OnMaster[T]{{Value: v, Err: err}}, nil
+	}
+	masters, err := c.Cluster.Masters(ctx)
+	all := make([]OnMaster[T], len(masters))
+	var calls sync.WaitGroup
+	for i, m := range masters {
+		if all[i] = (OnMaster[T]{Addr: m.Addr, Slots: m.Slots, Err: WrapError("ask Redis", m.Away)}); m.Away == nil {
+			calls.Go(func() { all[i].Value, all[i].Err = ask(&Store{Redis: m.Client, Keys: c.Keys, isMaster: true}) })
+		}
+	}
+	calls.Wait()
+	return all, WrapError("ask Redis", err)
+}
+
+// worstOfMasters merges the answers of the masters. It leaves out those that are away or have just
+// been replaced, unless all are.
+func worstOfMasters[T any](ctx context.Context, c *Store, ask func(*Store, context.Context) (T, error), merge func(a, b T) T) (worst T, err error) {
+	all, err := OnMasters(ctx, c, func(master *Store) (T, error) {
+		ctx, cancel := context.WithTimeout(ctx, masterTimeout)
+		defer cancel()
+		return ask(master, ctx)
+	})
+	answered := false
+	for _, m := range all {
+		switch {
+		case errors.Is(m.Err, ErrUnreachable), errors.Is(m.Err, ErrBusy), errors.Is(m.Err, ErrReadOnly):
+			c.Cluster.Suspect(m.Addr)
+			err = m.Err
+		case m.Err != nil:
+			return m.Value, fmt.Errorf("master %s: %w", m.Addr, m.Err)
+		case answered:
+			worst = merge(worst, m.Value)
+		default:
+			worst, answered = m.Value, true
+		}
+	}
+	if answered {
+		err = nil
+	}
+	return worst, err
+}
+
+// masterTimeout leaves the caller time for more when one master does not answer.
+const masterTimeout = time.Second
+
+// checkMasters runs a check on each master.
+func (c *Store) checkMasters(ctx context.Context, check func(*Store, context.Context) error) error {
+	_, err := worstOfMasters(ctx, c, func(m *Store, ctx context.Context) (bool, error) { return true, check(m, ctx) }, func(a, _ bool) bool { return a })
+	return err
+}
+
+// oneQueuePerMaster makes up names of queues, so that each master has one.
+func (c *Store) oneQueuePerMaster(ctx context.Context) (names []string, err error) {
+	if c.Cluster == nil {
+		return []string{DefaultQueue}, nil
+	}
+	masters, err := c.Cluster.Masters(ctx)
+	has := map[string]bool{"": true}
+	for i := 0; len(names) < len(masters) && i < 10*rediscluster.Slots; i++ {
+		if name := fmt.Sprint(i); !has[c.Cluster.MasterOf(name)] {
+			names, has[c.Cluster.MasterOf(name)] = append(names, name), true
+		}
+	}
+	return names, err
+}
+
+// fullness is the share of maxmemory that is used.
+func (s Server) fullness() float64 { return float64(s.Bytes) / float64(cmp.Or(s.MaxBytes, 1<<62)) }
+
+// worse returns the riskier of each property of two masters.
+func (s Server) worse(o Server) Server {
+	if o.TooOld() || o.IgnoresReplicas() && !s.TooOld() {
+		s.Engine, s.Version = o.Engine, o.Version
+	}
+	if o.Evicts() || o.EvictsLock() && !s.Evicts() {
+		s.Eviction = o.Eviction
+	}
+	if o.Forgets() {
+		s.Replay = o.Replay
+	}
+	if o.fullness() > s.fullness() {
+		s.Bytes, s.MaxBytes = o.Bytes, o.MaxBytes
+	}
+	s.Fsync = max(s.Fsync, o.Fsync) // always, everysec, no
+	s.AOF, s.RDB, s.NoConfig, s.Replicas = s.AOF && o.AOF, s.RDB && o.RDB, s.NoConfig || o.NoConfig, min(s.Replicas, o.Replicas)
+	return s
+}
