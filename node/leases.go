@@ -147,7 +147,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 	}
 	acks, err := s.SettleResumed(ctx, name, results)
 	log := n.log.With().Str("queue", name).Logger()
-	now, _ := n.redis.data.Store().Clock.Recent() // from this reply
+	now, _ := n.redis.data.Store().ClockOf(name).Recent() // from this reply
 	for i, ack := range acks {
 		if answers[some[i].Lease] = ack; ack != store.AckStale {
 			l.answers.put(some[i].Lease, ack)

@@ -31,6 +31,7 @@ type Options struct {
 	NoAOF    bool     // keep nothing on disk
 	Password string   // that clients must send
 	Args     []string // more arguments, such as "--maxmemory", "1gb"
+	Env      []string // more environment variables, see ShiftClock
 	Name     string   // of its process in the group; default redis
 }
 
@@ -235,7 +236,7 @@ func (s *Server) args() []string {
 
 // run starts the process and waits until it serves.
 func (s *Server) run(ctx context.Context) error {
-	child, err := s.group.Start(process.Command{Name: s.o.Name, Program: "/bin/sh", Args: s.args()})
+	child, err := s.group.Start(process.Command{Name: s.o.Name, Program: "/bin/sh", Args: s.args(), Env: s.o.Env})
 	if err != nil {
 		return err
 	}
