@@ -35,7 +35,7 @@ var shared struct {
 func Main(m *testing.M, opts ...goleak.Option) {
 	redis.SetLogger(noLog{}) // it would print a line for each dial to a stopped server
 	code := m.Run()
-	err := stopShared()
+	err := errors.Join(stopShared(), stopSharedCluster())
 	if code == 0 {
 		err = errors.Join(err, leaks(opts))
 	}
@@ -115,6 +115,7 @@ func Both(t *testing.T, f func(t *testing.T, rdb *redis.Client, kind string)) {
 	t.Helper()
 	t.Run("redis-server", func(t *testing.T) { f(t, Client(t), "redis-server") })
 	t.Run("miniredis", func(t *testing.T) {
+		NotOnCluster(t, "it has a server of its own")
 		rdb := redisserver.NewClient(miniredis.RunT(t).Addr(), "")
 		t.Cleanup(func() { _ = rdb.Close() })
 		f(t, rdb, "miniredis")

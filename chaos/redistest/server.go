@@ -87,6 +87,7 @@ type backend interface {
 // some 20 ms as a process, a second as a container.
 func Dedicated(t testing.TB, opts ...Option) *Server {
 	t.Helper()
+	NotOnCluster(t, "it has a server of its own")
 	s, err := start(opts)
 	if err != nil {
 		t.Fatal(err)
