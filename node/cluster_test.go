@@ -23,17 +23,16 @@ type testCluster struct {
 	url    string
 	prefix string
 	client *queue.Client
-	rdb    *redis.Client
+	rdb    redis.UniversalClient
 	ledger *ledger
 }
 
 func testClusterAt(t *testing.T, url, prefix string) *testCluster {
 	t.Helper()
-	o, err := queue.ParseURL(url)
+	rdb, err := queue.Open(url)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rdb := redis.NewClient(o)
 	c, err := queue.New(rdb, queue.Options{Prefix: prefix})
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +42,7 @@ func testClusterAt(t *testing.T, url, prefix string) *testCluster {
 }
 
 func newTestCluster(t *testing.T) *testCluster {
-	return testClusterAt(t, redistest.Shared(t).URL(), redistest.Prefix(t))
+	return testClusterAt(t, redistest.URL(t), redistest.Prefix(t))
 }
 
 // newOwnTestCluster has a Redis of its own, to be hurt.

@@ -132,7 +132,7 @@ func TestExhaustedPoolRecoversQuickly(t *testing.T) {
 		for _, p := range append(n.redis.clients, pool) {
 			eventually(t, patience, "no connection is held for nobody", func() bool {
 				s := p.PoolStats()
-				return s.TotalConns <= uint32(p.Options().PoolSize) && s.TotalConns-s.IdleConns <= 1 && s.PendingRequests == 0
+				return s.TotalConns <= uint32(p.(*redis.Client).Options().PoolSize) && s.TotalConns-s.IdleConns <= 1 && s.PendingRequests == 0
 			})
 		}
 	})

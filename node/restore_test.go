@@ -48,7 +48,7 @@ func TestSomebodyEmptiesRedis(t *testing.T) {
 }
 
 // dump is all that Redis has, as DUMP gives it.
-func dump(t *testing.T, rdb *redis.Client) map[string]string {
+func dump(t *testing.T, rdb redis.UniversalClient) map[string]string {
 	t.Helper()
 	all := map[string]string{}
 	for it := rdb.Scan(t.Context(), 0, "*", 1000).Iterator(); it.Next(t.Context()); {

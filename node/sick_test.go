@@ -37,7 +37,7 @@ type sickNode struct {
 func newSickNode(t *testing.T, tune func(*Config), o ...redistest.Option) *sickNode {
 	t.Helper()
 	h, server := newOwnTestCluster(t, o...)
-	w := &sickNode{testCluster: h, t: t, server: server, admin: h.rdb.Conn(), said: map[string]bool{}}
+	w := &sickNode{testCluster: h, t: t, server: server, admin: h.rdb.(*redis.Client).Conn(), said: map[string]bool{}}
 	t.Cleanup(func() { _ = w.admin.Close() })
 	w.ok(w.admin.Ping(t.Context()).Err())
 	c := h.config("n1")

@@ -161,13 +161,13 @@ var sicknesses = map[string]sickness{
 // login makes a new connection of the administrator, after a restart.
 func (w *sickNode) login() {
 	_ = w.admin.Close()
-	w.admin = w.rdb.Conn()
+	w.admin = w.rdb.(*redis.Client).Conn()
 	w.t.Cleanup(func() { _ = w.admin.Close() })
 }
 
 // spin has a script run until it is killed.
 func (w *sickNode) spin() {
-	conn := w.rdb.WithTimeout(time.Minute)
+	conn := w.rdb.(*redis.Client).WithTimeout(time.Minute)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

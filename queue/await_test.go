@@ -21,7 +21,7 @@ import (
 
 // liveSpace is a space with a running clock. Its calls end after a minute, and its client does
 // not poll for announced jobs.
-func liveSpace(t *testing.T, rdb *redis.Client) *space {
+func liveSpace(t *testing.T, rdb redis.UniversalClient) *space {
 	s := newSpace(t, rdb, "", nil)
 	s.setTime(time.Time{})
 	ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
@@ -75,7 +75,7 @@ func TestAwaitMissesNoEnd(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := liveSpace(t, redistest.Client(t))
+			s := liveSpace(t, sharedRedis(t))
 			id := s.add(JobOptions{Await: true, MaxAttempts: 1})
 			if r, err := s.endDuringWait(id, func() { tt.end(s, s.session("n-1"), id) }); r.State != tt.state {
 				t.Fatalf("missed the end: %q, %v", r.State, err)
@@ -118,7 +118,7 @@ func TestAwaitEndsWithoutAnAnnouncement(t *testing.T) {
 		ErrClosed:        func(s *space, _ func()) { _ = s.c.Close() },
 		context.Canceled: func(_ *space, stop func()) { stop() },
 	} {
-		s := liveSpace(t, redistest.Client(t))
+		s := liveSpace(t, sharedRedis(t))
 		s.add(JobOptions{ID: "j", Retention: time.Hour})
 		ctx, stop := context.WithCancel(s.ctx)
 		s.afterRead(sync.OnceFunc(func() { end(s, stop) }))

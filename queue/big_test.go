@@ -66,7 +66,7 @@ func TestSetsOfAnySizeAreWorkedOffInSteps(t *testing.T) {
 	}
 	for _, size := range sizes {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			s := newSpace(t, redistest.Client(t), "redis-server", nil)
+			s := newSpace(t, sharedRedis(t), "redis-server", nil)
 			epoch := s.epoch("n-9")
 			revived := func() { finish(t, s.c.RetryAll(s.ctx, q, Filter{})) }
 			for name, tt := range map[string]struct {
@@ -169,7 +169,7 @@ func TestAMillionJobsBlockNobody(t *testing.T) {
 }
 
 // plain lets the scripts run as they are, without a clock of the test's.
-func (s *space) plain(rdb *redis.Client) {
+func (s *space) plain(rdb redis.UniversalClient) {
 	s.t.Helper()
 	c, err := New(rdb, Options{Prefix: s.c.store.Prefix()})
 	s.ok(err)

@@ -80,7 +80,7 @@ func TestCancelSaysWhyNot(t *testing.T) {
 		after := s.snapshot()
 		before["senders"] = after["senders"]
 		s.unchanged(before)
-		if keys := s.rdb.Keys(s.ctx, s.c.store.Keys.Of("misspelt", "*")).Val(); len(keys) != 0 {
+		if keys := s.keysLike(s.c.store.Keys.Of("misspelt", "*")); len(keys) != 0 {
 			t.Errorf("a misspelt name left %v", keys)
 		}
 	})

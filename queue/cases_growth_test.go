@@ -82,9 +82,7 @@ func (s *space) entries() (n int64) {
 			n++
 		}
 	}
-	keys, err := s.rdb.Keys(s.ctx, s.c.store.Prefix()+":*").Result()
-	s.ok(err)
-	for _, key := range keys {
+	for _, key := range s.keysLike(s.c.store.Prefix() + ":*") {
 		count(key)
 	}
 	return n

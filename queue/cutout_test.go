@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
-
-	"github.com/kelpiehq/kelpie/chaos/redistest"
 )
 
 // silentTB lets a check fail without failing the test.
@@ -93,7 +91,7 @@ func TestAMissingLineOfTheLogIsFound(t *testing.T) {
 // checkFails runs the state machine with changed scripts, which must fail.
 func checkFails(t *testing.T, edit map[string]func(string) string) {
 	t.Helper()
-	s := newSpace(t, redistest.Client(t), "redis-server", edit)
+	s := newSpace(t, sharedRedis(t), "redis-server", edit)
 	f := &silentTB{TB: t}
 	for range 400 { // one is mostly enough, but with -short a rare move takes 20 on average
 		if !f.failed {

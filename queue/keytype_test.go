@@ -13,7 +13,7 @@ import (
 // Redis says WRONGTYPE, but not of which key.
 func TestAKeyOfTheWrongTypeIsNamed(t *testing.T) {
 	t.Parallel()
-	rdb, err := Connect(redistest.Shared(t).URL())
+	rdb, err := Open(redistest.URL(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -245,9 +245,9 @@ func TestTheWholeJobSpaceHasOnlyKnownKeys(t *testing.T) {
 		for _, k := range clusterKeys {
 			known[s.c.store.Keys.Shared(k)] = true
 		}
-		for it := s.rdb.Scan(s.ctx, 0, s.c.store.Prefix()+":*", 1000).Iterator(); it.Next(s.ctx); {
-			if !known[it.Val()] {
-				t.Errorf("key %s is none of the design", it.Val())
+		for _, key := range s.keysLike(s.c.store.Prefix() + ":*") {
+			if !known[key] {
+				t.Errorf("key %s is none of the design", key)
 			}
 		}
 	})

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -180,13 +181,28 @@ func readAnswer(r *bufio.Reader) ([]byte, error) {
 // through returns a client of the space that goes through a proxy.
 func (s *space) through(o Options, tune func(*redis.Options), decide func(command string, n int) harm) (*Client, *proxy) {
 	s.t.Helper()
-	p := newProxy(s.t, s.rdb.Options().Addr, decide)
-	opts, err := ParseURL("redis://" + p.listener.Addr().String())
-	s.ok(err)
-	if tune != nil {
-		tune(opts)
+	if tune == nil {
+		tune = func(*redis.Options) {}
 	}
-	rdb := redis.NewClient(opts)
+	var p *proxy
+	var rdb redis.UniversalClient
+	if cluster := s.c.store.Cluster; cluster != nil { // only to the master of q
+		p = newProxy(s.t, cluster.MasterOf(q), decide)
+		rdb = sharedRedis(s.t, tune, func(o *redis.Options) {
+			o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if addr == cluster.MasterOf(q) {
+					addr = p.listener.Addr().String()
+				}
+				return new(net.Dialer).DialContext(ctx, network, addr)
+			}
+		})
+	} else {
+		p = newProxy(s.t, s.rdb.(*redis.Client).Options().Addr, decide)
+		opts, err := ParseURL("redis://" + p.listener.Addr().String())
+		s.ok(err)
+		tune(opts)
+		rdb = redis.NewClient(opts)
+	}
 	rdb.AddHook(s.tap)
 	o.Prefix = s.c.store.Prefix()
 	c, err := New(rdb, o)

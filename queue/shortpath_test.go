@@ -29,7 +29,7 @@ func newTwin(t *testing.T, short bool) *twin {
 	if short {
 		edit = nil
 	}
-	s := newSpace(t, redistest.Client(t), "redis-server", edit)
+	s := newSpace(t, sharedRedis(t), "redis-server", edit)
 	s.c.id = "client"
 	return &twin{space: s, short: short, node: s.session("n-1")}
 }
@@ -187,7 +187,7 @@ func TestAShortPathFailsBeforeItsFirstWriteOrNotAtAll(t *testing.T) {
 	t.Parallel()
 	for name, tt := range shortCalls {
 		for _, key := range queueKeys {
-			s := newSpace(t, redistest.Client(t), "redis-server", nil)
+			s := newSpace(t, sharedRedis(t), "redis-server", nil)
 			s.ok(s.c.store.KeepLog(s.ctx, q, true))
 			call := tt.prepare(s, s.afterOneJob())
 			s.ok(s.rdb.Set(s.ctx, s.key(key), "foreign", 0).Err())

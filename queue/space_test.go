@@ -23,7 +23,7 @@ import (
 type space struct {
 	t    testing.TB
 	ctx  context.Context
-	rdb  *redis.Client
+	rdb  redis.UniversalClient
 	c    *Client
 	tap  *tap
 	kind string // redis-server or miniredis
@@ -41,11 +41,38 @@ func both(t *testing.T, f func(t *testing.T, s *space)) {
 	t.Parallel()
 	redistest.Both(t, func(t *testing.T, rdb *redis.Client, kind string) {
 		t.Parallel()
+		if redistest.OnCluster() {
+			f(t, newSpace(t, sharedRedis(t), kind, nil))
+			return
+		}
 		f(t, newSpace(t, rdb, kind, nil))
 	})
 }
 
-func newSpace(t testing.TB, rdb *redis.Client, kind string, edit map[string]func(string) string) *space {
+// sharedRedis returns a client of the server or the cluster that the tests share.
+func sharedRedis(t testing.TB, tune ...func(*redis.Options)) redis.UniversalClient {
+	if !redistest.OnCluster() {
+		return redistest.Client(t)
+	}
+	rdb, err := Open(redistest.URL(t), tune...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = rdb.Close() })
+	return rdb
+}
+
+// keysLike returns the matching keys of all masters.
+func (s *space) keysLike(pattern string) (keys []string) {
+	all, err := store.OnMasters(s.ctx, s.c.store, func(m *store.Store) ([]string, error) { return m.Redis.Keys(s.ctx, pattern).Result() })
+	for _, m := range all {
+		keys, err = append(keys, m.Value...), cmp.Or(err, m.Err)
+	}
+	s.ok(err)
+	return keys
+}
+
+func newSpace(t testing.TB, rdb redis.UniversalClient, kind string, edit map[string]func(string) string) *space {
 	t.Helper()
 	prefix := redistest.Prefix(t)
 	s := &space{t: t, ctx: t.Context(), rdb: rdb, kind: kind, tap: newTap(prefix+":clock", edit)}

@@ -4,6 +4,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 )
 
 // tap sits in a test's connection to Redis. It gives Redis a clock that stands
@@ -55,7 +58,7 @@ func newTap(clock string, edit map[string]func(string) string) *tap {
 			text = store.WithPrelude(changed)
 		}
 		timed := strings.Replace(text, "local now = call('TIME')", fmt.Sprintf(
-			"local set = call('GET', '%s')\nlocal now = set and {string.sub(set, 1, -7), match(set, '0*(%%d+)', -6)} or call('TIME')", clock), 1)
+			"%s\nlocal now = set and {string.sub(set, 1, -7), match(set, '0*(%%d+)', -6)} or call('TIME')", p.readClock()), 1)
 		if timed == text {
 			panic("the prelude reads TIME in another way than this test knows")
 		}
@@ -195,12 +198,34 @@ func (p *tap) tellTime(cmd redis.Cmder) {
 }
 
 // set stops Redis's clock at t; the zero time lets it run.
-func (p *tap) set(ctx context.Context, rdb *redis.Client, t time.Time) error {
+func (p *tap) set(ctx context.Context, rdb redis.UniversalClient, t time.Time) error {
 	p.mu.Lock()
 	p.now = t
 	p.mu.Unlock()
-	if t.IsZero() {
-		return rdb.Del(ctx, p.clock).Err()
+	var err error
+	for _, key := range p.clockKeys() {
+		if t.IsZero() {
+			err = cmp.Or(err, rdb.Del(ctx, key).Err())
+		} else {
+			err = cmp.Or(err, rdb.Set(ctx, key, t.UnixMicro(), 0).Err())
+		}
 	}
-	return rdb.Set(ctx, p.clock, t.UnixMicro(), 0).Err()
+	return err
+}
+
+// clockKeys has a key on each master.
+func (p *tap) clockKeys() []string {
+	if redistest.OnCluster() {
+		return []string{"{a}" + p.clock, "{b}" + p.clock, "{c}" + p.clock}
+	}
+	return []string{p.clock}
+}
+
+// readClock is Lua that reads the key which this server has.
+func (p *tap) readClock() string {
+	if !redistest.OnCluster() {
+		return "local set = call('GET', '" + p.clock + "')"
+	}
+	return "local set for _, key in ipairs({'" + strings.Join(p.clockKeys(), "', '") + "'}) do " +
+		"local v = redis.pcall('GET', key) if type(v) == 'string' then set = v end end"
 }

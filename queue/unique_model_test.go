@@ -10,7 +10,6 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -160,7 +159,7 @@ func (m *keyModel) compare(t *rapid.T) {
 }
 
 func runKeyModel(t *testing.T, rt *rapid.T, edit map[string]func(string) string) {
-	s := newSpace(t, redistest.Client(t), "redis-server", edit)
+	s := newSpace(t, sharedRedis(t), "redis-server", edit)
 	defer s.rdb.Close()
 	m := &keyModel{space: s, plain: rapid.Bool().Draw(rt, "plain"), node: s.session("n-1"), epoch: s.epoch("n-0"), owner: map[string]*keyedJob{}, until: map[string]time.Time{}}
 	rt.Repeat(map[string]func(*rapid.T){

@@ -21,11 +21,11 @@ func (s *space) uniqueKeys() int64 { return s.rdb.HLen(s.ctx, s.key("unique")).V
 
 func TestFiftyClientsRaceForOneKey(t *testing.T) {
 	t.Parallel()
-	s := newSpace(t, redistest.Client(t), "redis-server", nil)
+	s := newSpace(t, sharedRedis(t), "redis-server", nil)
 	results, start := make([]Result, 50), make(chan struct{})
 	var all sync.WaitGroup
 	for i := range results {
-		c, err := New(redistest.Client(t), Options{Prefix: s.c.store.Prefix()})
+		c, err := New(sharedRedis(t), Options{Prefix: s.c.store.Prefix()})
 		s.ok(err)
 		all.Go(func() {
 			defer c.Close()
@@ -51,7 +51,7 @@ func TestFiftyClientsRaceForOneKey(t *testing.T) {
 
 func TestCallersThatShareABatchGetTheirOwnDuplicates(t *testing.T) {
 	t.Parallel()
-	s := newSpace(t, redistest.Client(t), "redis-server", nil)
+	s := newSpace(t, sharedRedis(t), "redis-server", nil)
 	var all sync.WaitGroup
 	for i := range 50 {
 		all.Go(func() {
@@ -171,7 +171,7 @@ func TestRetryAllNamesDuplicates(t *testing.T) {
 
 func TestTrimFindsEveryLeftOverKey(t *testing.T) {
 	t.Parallel()
-	s := newSpace(t, redistest.Client(t), "redis-server", nil)
+	s := newSpace(t, sharedRedis(t), "redis-server", nil)
 	var requests []Request
 	for i := range 1000 {
 		r := keyed(fmt.Sprint(i))

@@ -27,8 +27,8 @@ type world struct {
 	t      *testing.T
 	ctx    context.Context
 	prefix string
-	dial   func() *redis.Client // closed with the test
-	rdb    *redis.Client
+	dial   func() redis.UniversalClient // closed with the test
+	rdb    redis.UniversalClient
 	client *queue.Client // of somebody who enqueues and looks
 	redis  *miniredis.Miniredis
 }
@@ -42,7 +42,7 @@ func inBubble(t *testing.T, test func(t *testing.T, w *world)) {
 		m := miniredis.NewMiniRedis()
 		m.ClockTTL(true)
 		t.Cleanup(m.Close)
-		w := newWorld(t, "kelpie", func() *redis.Client {
+		w := newWorld(t, "kelpie", func() redis.UniversalClient {
 			rdb := redis.NewClient(&redis.Options{
 				Dialer:                   func(context.Context, string, string) (net.Conn, error) { return wired(m.Dial()) },
 				MaxRetries:               -1,
@@ -64,10 +64,20 @@ func inBubble(t *testing.T, test func(t *testing.T, w *world)) {
 func onRedis(t *testing.T) *world {
 	t.Helper()
 	t.Parallel()
-	return newWorld(t, redistest.Prefix(t), func() *redis.Client { return redistest.Client(t) })
+	return newWorld(t, redistest.Prefix(t), func() redis.UniversalClient {
+		if !redistest.OnCluster() {
+			return redistest.Client(t)
+		}
+		rdb, err := queue.Open(redistest.URL(t))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = rdb.Close() })
+		return rdb
+	})
 }
 
-func newWorld(t *testing.T, prefix string, dial func() *redis.Client) *world {
+func newWorld(t *testing.T, prefix string, dial func() redis.UniversalClient) *world {
 	t.Helper()
 	w := &world{t: t, ctx: context.Background(), prefix: prefix, dial: dial}
 	w.client, w.rdb = w.space(nil)
@@ -75,7 +85,7 @@ func newWorld(t *testing.T, prefix string, dial func() *redis.Client) *world {
 }
 
 // space returns a client with its own connection, through l if it is not nil.
-func (w *world) space(l *line) (*queue.Client, *redis.Client) {
+func (w *world) space(l *line) (*queue.Client, redis.UniversalClient) {
 	w.t.Helper()
 	rdb := w.dial()
 	if l != nil {
@@ -173,7 +183,7 @@ type node struct {
 	log     *logbook
 	witness witness
 	holder  atomic.Pointer[string]
-	wires   []*redis.Client
+	wires   []redis.UniversalClient
 	cancel  context.CancelFunc
 	done    sync.WaitGroup
 }
@@ -183,7 +193,7 @@ func (w *world) node(session string) *node {
 	n := &node{w: w, line: &line{}, heart: &line{}, log: &logbook{}}
 	space, rdb := w.space(n.line)
 	blocking, wire := w.space(n.line)
-	n.wires = []*redis.Client{rdb, wire}
+	n.wires = []redis.UniversalClient{rdb, wire}
 	l, err := lock.New(rdb, lock.Options{Key: space.Store().SweeperKey(), Session: session,
 		Alive: func() bool { return n.Alive() }, Held: func() bool { return n.held() != "" }})
 	w.must(err)

@@ -58,6 +58,7 @@ var forTests = []string{"chaos/redistest", "queue/queuetest"}
 
 // testArrows are what the tests of single packages may import besides.
 var testArrows = []arrow{
+	{"internal/rediscluster", []string{"chaos/redisserver", "internal/store", "queue", "node"}, "what can go wrong on a cluster is tested in one place, with real clients and nodes"},
 	{"internal/tracing", []string{"queue"}, "they set the global tracer provider, which would affect the other tests of queue"},
 	{"node/api", []string{"node", "node/command", "node/webhook"}, "the API is tested on real nodes"},
 	{"node/dashboard", []string{"node", "chaos/process"}, "the dashboard is tested on real nodes"},
