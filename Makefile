@@ -55,6 +55,9 @@ chaos: need-go ## kill -9 until 15 have hit running jobs, 5 nodes, 20,000 jobs (
 chaos-short: need-go ## faults of all kinds, two minutes (ARGS="--seed 7 --report DIR")
 	@sh .ci/chaos.sh mixed $(ARGS)
 
+test-cluster: need-go ## the tests of queue, node and sweeper on a Redis Cluster (ARGS="-short")
+	@KELPIE_TEST_CLUSTER=1 sh .ci/test.sh $(ARGS) ./queue ./node ./sweeper
+
 chaos-selftest: need-go ## each planted bug must be found, and a sound build pass (ARGS="-some 6")
 	@sh .ci/chaos.sh selftest $(ARGS)
 
@@ -82,4 +85,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build demo test race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-compose test-upgrade test-deploy test-deploy-full test-engines need-go
+.PHONY: help build demo test race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines need-go

@@ -10,7 +10,7 @@ set -u
 cd "$(dirname "$0")/.." || exit 1
 
 # The tests' outcome must not hang on the caller's settings.
-for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do
+for name in $(env | sed -nE 's/^((KELPIE_|OTEL_|TRACEPARENT)[A-Za-z0-9_]*)=.*/\1/p'); do
 	case $name in KELPIE_TEST_*) ;; *) unset "$name" ;; esac
 done
 export KELPIE_CONFIG=off # nor on the configuration of a node here

@@ -31,6 +31,11 @@ type leaseService struct {
 
 // call runs f with a time-out as soon as limit has room.
 func (l *leaseService) call(ctx context.Context, limit chan struct{}, f func(context.Context, *store.Store) error) error {
+	defer func(began time.Time) { // heartbeats may be stuck here: that is no silence of their workers
+		if s := l.node.session.Load(); s != nil && time.Since(began) > redisSilent {
+			s.pulls.outage.Store(int64(time.Since(s.born)))
+		}
+	}(time.Now())
 	select {
 	case limit <- struct{}{}:
 		defer func() { <-limit }()

@@ -19,6 +19,7 @@ import (
 // work is the payload of the kind "work": what its handler does.
 type work struct {
 	Sleep  time.Duration // ends at once when its context does
+	HoldOn string        // on this node it runs until its context ends
 	Ignore time.Duration // sleeps on, whatever its context says
 	Fail   int           // fails up to this attempt
 	Panic  int           // panics up to this attempt
@@ -120,6 +121,9 @@ func workHandler(path, node string) func(context.Context, *queue.Job[work]) erro
 		result := "goexit"
 		defer func() { appendTo(path, "end", j.Info, node, result) }()
 		do := j.In
+		if do.HoldOn == node {
+			do.Sleep = time.Hour
+		}
 		if do.Sleep > 0 && !sleep(ctx, do.Sleep) {
 			result = strings.Fields(context.Cause(ctx).Error())[1] // node, session, time, job
 			return ctx.Err()

@@ -250,8 +250,8 @@ func TestOriginsADeadWorkersJobsComeBackAndSpendNoAttempt(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)
 	n1 := h.spawn(order{Name: "n1"})
-	ids := h.doMany(3, work{Sleep: 5 * time.Second})
-	last := h.do(work{Sleep: 5 * time.Second}, queue.JobOptions{MaxAttempts: 1})
+	ids := h.doMany(3, work{HoldOn: "n1"})
+	last := h.do(work{HoldOn: "n1"}, queue.JobOptions{MaxAttempts: 1})
 	eventually(t, patience, "all run", func() bool { return len(h.ledger.holds("n1")) == 4 })
 	var log logBook
 	c := h.config("n2")

@@ -28,7 +28,7 @@ var errSettled = errors.New("the job was settled")
 type pulls struct {
 	board  pull.Board
 	leases sync.Map     // pull.Lease -> *attempt
-	outage atomic.Int64 // when a heartbeat last failed, since the start of the session
+	outage atomic.Int64 // when Redis last failed or was slow, since the start of the session
 
 	mu    sync.Mutex                 // held while a queue is added, and while the phase changes
 	start func(*puller, bool)        // runs a puller, and its fetcher if that is new

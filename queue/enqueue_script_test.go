@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
 
 	"errors"
@@ -223,6 +224,7 @@ func TestAnOldCommandIsRefusedLongBeforeItsSenderIsForgotten(t *testing.T) {
 }
 
 func TestAClientThatSleptAsksForTheTimeAgain(t *testing.T) {
+	redistest.NotOnCluster(t, "there the client repeats a command that seems too old")
 	both(t, func(t *testing.T, s *space) {
 		s.adds("a")
 		s.pass(time.Hour) // Redis's clock steps, or the client slept: the age in hand is too old

@@ -367,6 +367,7 @@ func TestAClusterRefusesProducersAndOperators(t *testing.T) {
 // TestALostReplyBeforeAnEnqueueIsAskedForAgain: what is asked before the command changes
 // nothing, so a lost reply to it fails no call.
 func TestALostReplyBeforeAnEnqueueIsAskedForAgain(t *testing.T) {
+	redistest.NotOnCluster(t, "the proxy does not see the shared keys")
 	both(t, func(t *testing.T, s *space) {
 		for _, command := range []string{"get", "sadd", "time"} {
 			c, p := s.through(Options{}, nil, on(command, loseReply, 1, 2))

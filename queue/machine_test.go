@@ -40,7 +40,8 @@ func newMachine(s *space) *machine {
 	for _, k := range clusterKeys {
 		keys = append(keys, s.c.store.Keys.Shared(k))
 	}
-	s.ok(s.rdb.Del(s.ctx, keys...).Err())
+	s.ok(s.rdb.Del(s.ctx, keys[:len(queueKeys)]...).Err()) // one hash slot at a time
+	s.ok(s.rdb.Del(s.ctx, keys[len(queueKeys):]...).Err())
 	s.setTime(noon)
 	c, err := New(s.rdb, Options{Prefix: s.c.store.Prefix()})
 	s.ok(err)

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
 
 	"errors"
@@ -81,6 +82,7 @@ func TestAPauseOfAQueueThatWasRemovedLasts(t *testing.T) {
 // TestAJobThatArrivesWhileItsQueueIsRemovedBringsItBack: another client enqueues
 // right before the queue leaves the registry, or right after.
 func TestAJobThatArrivesWhileItsQueueIsRemovedBringsItBack(t *testing.T) {
+	redistest.NotOnCluster(t, "the proxy does not see the shared keys")
 	both(t, func(t *testing.T, s *space) {
 		for _, at := range []string{"srem", "hexists"} {
 			id := s.add(JobOptions{}) // from now on this client believes the queue to be registered

@@ -44,7 +44,9 @@ func TestHistoryCountsOnceAfterAFoldThatFailed(t *testing.T) {
 	w, l := onRedis(t), &line{}
 	failing, _ := w.space(l)
 	for calls, err := 0, net.ErrClosed; err != nil; calls++ {
-		w.must(w.rdb.Del(w.ctx, w.key("a", "rates"), w.key("b", "rates"), w.key(store.SharedName, "rates")).Err())
+		for _, name := range []string{"a", "b", store.SharedName} {
+			w.must(w.rdb.Del(w.ctx, w.key(name, "rates")).Err())
+		}
 		w.counted("a", foldTime, 200, 1, "enqueued")
 		w.counted("b", foldTime, 200, 2, "enqueued")
 		left := calls

@@ -47,7 +47,7 @@ type Client struct {
 func New(o Options) *Client {
 	t := newTopology(o)
 	c := &Client{Client: o.Connect(o.Seeds[0]), topology: t}
-	c.Client.AddHook(router{t})
+	c.Client.AddHook(router{topology: t})
 	return c
 }
 
@@ -79,7 +79,10 @@ func (e *AgainError) Error() string {
 func (*AgainError) RedisError() {}
 
 // router is the hook that takes all commands of a Client.
-type router struct{ *topology }
+type router struct {
+	*topology
+	isPipeline bool
+}
 
 func (router) DialHook(next redis.DialHook) redis.DialHook { return next }
 
@@ -88,7 +91,7 @@ func (r router) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 }
 
 func (r router) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return r.run
+	return router{r.topology, true}.run
 }
 
 // unit is a command with a key and its neighbours without one, or a transaction.
@@ -163,7 +166,7 @@ func (r router) sendAll(ctx context.Context, units []unit, first bool) (again []
 
 func (r router) send(ctx context.Context, m *master, cmds []redis.Cmder) {
 	var err error
-	if len(cmds) == 1 {
+	if !r.isPipeline {
 		err = m.client.Process(ctx, cmds[0])
 	} else {
 		pipe := m.client.Pipeline()

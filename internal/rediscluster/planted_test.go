@@ -18,7 +18,7 @@ var bugs = []bug{
 		"TestWaitAsks", "confirmed without a replica"},
 	{"one-clock", "../store/cluster.go", "ClockOf(queue string) *ServerClock {", "if BUG { return &c.Clock }",
 		"TestEachMaster", "the wrong clock"},
-	{"due-by-one-clock", "../store/sweep.go", "i == 0 || c.Cluster != nil", " && !BUG",
+	{"due-by-one-clock", "../store/sweep.go", "now; c.Cluster != nil", " && !BUG",
 		"TestEachMaster", "wrong due time"},
 	{"no-reconciliation", "../../node/reconcile.go", "checkReconnected() {", "if BUG { return }",
 		"TestAFailover", "the job runs again"},

@@ -76,9 +76,10 @@ type Due struct {
 func (c *Store) NextDue(ctx context.Context, queues []string) []Due {
 	pipe := c.Redis.Pipeline()
 	first, clocks := make([]*redis.ZSliceCmd, len(queues)), make([]*redis.TimeCmd, len(queues))
+	now := pipe.Time(ctx)
 	for i, q := range queues {
 		first[i] = pipe.ZRangeWithScores(ctx, c.Keys.Of(q, "delayed"), 0, 0)
-		if clocks[i] = clocks[0]; i == 0 || c.Cluster != nil { // each master has its own clock
+		if clocks[i] = now; c.Cluster != nil { // each master has its own clock
 			clocks[i] = pipe.Time(ctx)
 		}
 	}
