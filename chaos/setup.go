@@ -35,7 +35,7 @@ type run struct {
 	group       *process.Group
 	prefix      string
 	store       runRedis
-	rdb, clock  *redis.Client // not through the proxies
+	rdb, clock  redis.UniversalClient // not through the proxies
 	space       *queue.Client
 	proxies     []*proxy.Proxy // by node; none: the nodes reach Redis directly
 	clientProxy *proxy.Proxy   // of the producers and the operator
@@ -53,7 +53,7 @@ type run struct {
 // open sets up everything. Nodes and producers do not run yet.
 func (r *run) open(ctx context.Context) (err error) {
 	r.prefix = "chaos-" + strings.ToLower(rand.Text()[:8])
-	for _, step := range []func(context.Context) error{r.openCluster, r.openStore, r.openProxies, r.prepareQueues} {
+	for _, step := range []func(context.Context) error{r.openCluster, r.openStore, r.openProxies, r.prepareQueues, r.compareClocks} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -114,11 +114,11 @@ func (r *run) openStore(ctx context.Context) (err error) {
 	if r.store, err = openStore(ctx, r); err != nil {
 		return err
 	}
-	if r.rdb, err = queue.Connect(r.store.url); err != nil {
+	if r.rdb, err = queue.Open(r.store.url); err != nil {
 		return err
 	}
 	r.closers = append(r.closers, r.rdb.Close)
-	if r.clock, err = queue.Connect(r.store.url); err != nil {
+	if r.clock, err = queue.Open(r.store.url); err != nil {
 		return err
 	}
 	r.closers = append(r.closers, r.clock.Close)
@@ -188,6 +188,30 @@ func (r *run) prepareQueues(ctx context.Context) error {
 	return nil
 }
 
+// compareClocks sets ClocksAhead on a Redis Cluster. The fastest of some readings counts.
+func (r *run) compareClocks(ctx context.Context) error {
+	s := r.space.Store()
+	if s.Cluster == nil {
+		return nil
+	}
+	r.plan.ClocksAhead = map[string]int64{}
+	for _, q := range r.plan.Settings.Queues {
+		fastest := time.Hour
+		for range 20 {
+			before, err1 := r.clock.Time(ctx).Result()
+			own, err2 := s.NowOf(ctx, q)
+			after, err3 := r.clock.Time(ctx).Result()
+			if err := errors.Join(err1, err2, err3); err != nil {
+				return err
+			}
+			if took := after.Sub(before); took < fastest {
+				fastest, r.plan.ClocksAhead[q] = took, (own.Sub(before) - took/2).Round(time.Millisecond).Milliseconds()
+			}
+		}
+	}
+	return nil
+}
+
 // logs are the names of all logs.
 func (r *run) logs() []string { return append([]string{history.ClusterLog}, r.plan.Settings.Queues...) }
 
@@ -224,7 +248,7 @@ func (r *run) openProducers() {
 func (r *run) openWorld() {
 	w := &fault.World{
 		Links: map[string]fault.RedisLink{}, Gossip: r.cluster.Links(), Cables: map[string]fault.NetworkCable{},
-		Redis: r.store.redis, Failover: r.store.failover, Space: r.space, Settings: r.plan.Settings, Record: r.record,
+		Redis: r.store.redis, Failover: r.store.failover, Cluster: r.store.cluster, Space: r.space, Settings: r.plan.Settings, Record: r.record,
 	}
 	for i, n := range r.cluster.Nodes() {
 		w.Nodes = append(w.Nodes, n)

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -26,6 +28,7 @@ type runRedis struct {
 	dirs     []string // of their data
 	redis    fault.Redis
 	failover func(context.Context) error
+	cluster  *redisserver.Cluster
 	closers  []func() error
 }
 
@@ -35,6 +38,9 @@ func openStore(ctx context.Context, r *run) (runRedis, error) {
 		return foreignStore(r.Redis)
 	}
 	o := redisserver.Options{Host: r.cluster.Host(), Fsync: r.Scenario.Server.Fsync}
+	if r.Scenario.Server.Cluster {
+		return clusterStore(ctx, r, o)
+	}
 	if r.Scenario.Server.Sentinel {
 		s, err := redisserver.StartSentinel(ctx, r.group, o)
 		if err != nil {
@@ -59,8 +65,28 @@ func openStore(ctx context.Context, r *run) (runRedis, error) {
 	}, nil
 }
 
+// clusterStore starts a Redis Cluster. With ClocksApart, the third shard has the right time and
+// the sessions. The first is behind it, and the second ahead.
+func clusterStore(ctx context.Context, r *run, o redisserver.Options) (runRedis, error) {
+	all := redisserver.ClusterOptions{Options: o, Replicas: true, NodeTimeout: 3 * time.Second}
+	if d := r.Scenario.Server.ClocksApart; d != 0 {
+		all.Each = func(i int, o *redisserver.Options) error {
+			return o.ShiftClock([]time.Duration{-d, d, 0}[i%redisserver.Masters])
+		}
+	}
+	c, err := redisserver.StartCluster(ctx, r.group, all)
+	if err != nil {
+		return runRedis{}, err
+	}
+	st := runRedis{url: c.URL(), topology: "cluster: 3 masters, 3 replicas; no proxies", cluster: c, closers: []func() error{c.Close}}
+	for _, server := range c.Servers() {
+		st.dirs = append(st.dirs, server.Dir())
+	}
+	return st, nil
+}
+
 // foreignStore describes the user's own Redis. It gets no proxies with TLS, which they
-// cannot read, or with Sentinel, where the master's address changes.
+// cannot read, or with Sentinel or a cluster, where Redis names the masters.
 func foreignStore(address string) (runRedis, error) {
 	st := runRedis{url: address, topology: "external Redis, no proxies"}
 	u, err := url.Parse(address)
@@ -88,7 +114,7 @@ func (st *runRedis) through(addr string) string {
 // durable describes the persistence settings of Redis, for run.json.
 func (st *runRedis) durable(s queue.Server) string {
 	switch {
-	case st.failover != nil:
+	case st.failover != nil, st.cluster != nil:
 		return "failover"
 	case st.fsync != "":
 		return "appendfsync " + st.fsync
@@ -121,11 +147,25 @@ func (o *ownRedis) FlushAll(ctx context.Context) error {
 
 // removeKeys removes all keys of a prefix from the user's own Redis.
 func removeKeys(ctx context.Context, address, prefix string) error {
-	rdb, err := queue.Connect(address)
+	rdb, err := queue.Open(address)
 	if err != nil {
 		return err
 	}
 	defer rdb.Close()
+	space, err := queue.New(rdb, queue.Options{})
+	if err != nil {
+		return err
+	}
+	defer space.Close()
+	masters, err := store.OnMasters(ctx, space.Store(), func(m *store.Store) (any, error) { return nil, unlinkAll(ctx, m.Redis, prefix) })
+	for _, m := range masters {
+		err = errors.Join(err, m.Err)
+	}
+	return err
+}
+
+// unlinkAll removes the keys of a prefix from one server.
+func unlinkAll(ctx context.Context, rdb redis.Cmdable, prefix string) error {
 	keys := rdb.Scan(ctx, 0, prefix+":*", 1000).Iterator()
 	for keys.Next(ctx) {
 		if !strings.HasPrefix(keys.Val(), prefix+":") {

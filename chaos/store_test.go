@@ -15,6 +15,7 @@ func TestSomebodysOwnRedisGetsProxiesWhereTheyUnderstandIt(t *testing.T) {
 		through  string
 	}{
 		"a plain server":                 {"redis://u:secret@10.0.0.5:6380/3", "10.0.0.5:6380", "redis://u:secret@127.0.0.1:7/3"},
+		"a cluster names its masters":    {"redis+cluster://10.0.0.5:7000,10.0.0.6:7000", "", ""},
 		"TLS is not understood":          {"rediss://10.0.0.5:6380", "", ""},
 		"a socket is no place of TCP":    {"unix:///run/redis.sock", "", ""},
 		"the Sentinels change the place": {"redis+sentinel://10.0.0.5:26379/mymaster", "", ""},

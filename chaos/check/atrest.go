@@ -58,6 +58,7 @@ func (j *judge) places(name string, q history.QueueFinal) map[string]string {
 // compareWithModel compares the final contents of a queue with the state of its model.
 func (j *judge) compareWithModel(name string, q history.QueueFinal, where map[string]string, model *life.Queue) {
 	us, _, known := j.h.Clock.Redis(j.h.Final.T)
+	us += j.h.Run.ClocksAhead[name] * 1000
 	for _, id := range slices.Sorted(maps.Keys(where)) {
 		job := model.Job(id)
 		if want := job.Kept(); want != where[id] && want != life.Nowhere {

@@ -16,9 +16,9 @@ var (
 	onCommands    = []string{"hold", "late", "lose"}
 	onGossip      = []string{"cut-gossip", "gossip-one-way", "gossip-loss", "gossip-duplicate", "gossip-delay"}
 	// onRedis keep all nodes from Redis, or Redis from writing.
-	onRedis = []string{"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy", "flush-all", "rollback", "failover"}
+	onRedis = []string{"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy", "flush-all", "rollback", "failover", "master-kill", "shard-pause", "slot-move"}
 	// losing can cost Redis acknowledged writes.
-	losing = []string{"redis-kill", "redis-loading", "redis-disk", "flush-all", "rollback", "failover"}
+	losing = []string{"redis-kill", "redis-loading", "redis-disk", "flush-all", "rollback", "failover", "master-kill"}
 )
 
 const (
@@ -255,13 +255,13 @@ func (j *judge) ofFaults() map[string]int {
 			have[LateCopies] += b.count
 		case b.is("redis-full") && b.heal != never:
 			have[FullRedis] += j.settledWithin(b.hits[0].T, b.heal)
-		case b.is("failover"):
+		case b.is("failover", "master-kill"):
 			have[Failovers]++
 		}
 		if b.is("redis-kill", "redis-loading", "rollback") {
 			have[RedisRestarts]++
 		}
-		if b.is("redis-kill", "redis-loading", "redis-pause", "redis-busy", "redis-disk", "failover") {
+		if b.is("redis-kill", "redis-loading", "redis-pause", "redis-busy", "redis-disk", "failover", "master-kill", "shard-pause") {
 			have[RedisOutages]++
 		}
 	}

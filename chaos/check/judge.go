@@ -38,7 +38,7 @@
 //
 // The order in a queue comes from its log. Where the log is compared with faults or
 // ledgers, times of Redis are translated by the pairs in the history, and 100 ms are
-// tolerated.
+// tolerated. On a Redis Cluster they are also tolerated between two logs.
 //
 // # Not judged
 //
@@ -77,7 +77,7 @@ func Judge(h *history.History) *Verdict {
 		j.checkProducers, j.checkHandlers, j.checkFinalState, j.checkCounters, j.checkAllEnded,
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers,
-		j.measureRecovery, j.measureLateness, j.measureTicks,
+		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()
 	}

@@ -141,7 +141,9 @@ func (j *judge) replay() *replay {
 		r.holes = append(r.holes, "there is none at all")
 	}
 	for _, s := range j.h.Steps {
-		for _, w := range r.space.Apply(s) {
+		violations := r.space.Apply(s)
+		s = j.onOneClock(s)
+		for _, w := range violations {
 			j.violation(w, s)
 		}
 		if s.Back {

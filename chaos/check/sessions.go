@@ -42,7 +42,7 @@ func (j *judge) checkDeadSessions() {
 			continue
 		}
 		j.checked(Condemned, 1)
-		if us, over := j.log.over[c.session]; !over || us > c.us {
+		if us, over := j.log.over[c.session]; !over || j.later(us, c.us) {
 			if j.h.Final != nil && !j.faults.lossBefore(c.t) { // otherwise the log of sessions may have lost it
 				j.violated(Condemned, "%s was marked gone in %s, but it had not left or been declared dead", c.session, c.queue)
 			}
@@ -182,7 +182,7 @@ func (j *judge) checkEpochs() {
 		s := j.log.obeyed[epoch]
 		us, raised := j.log.epochs[epoch]
 		switch {
-		case raised && us <= s.US, j.faults.lossBefore(j.at(s)), j.h.Final == nil && !raised:
+		case raised && !j.later(us, s.US), j.faults.lossBefore(j.at(s)), j.h.Final == nil && !raised:
 		case raised:
 			j.violated(Epoch, "queue %s accepted epoch %d before it was raised", s.Queue, epoch)
 		default:

@@ -227,4 +227,8 @@ const (
 	TickLateP50       = "tick_late_p50_ms"   // from a tick until its job was claimed
 	TickLateP99       = "tick_late_p99_ms"   //
 	TickLateMax       = "tick_late_max_ms"   //
+
+	// Of the queues of other shards, during the fault of a shard.
+	OthersPause     = "other_shards_pause_ms"  // the longest time in which one of them started no job
+	OthersCancelled = "other_shards_cancelled" // handlers that their node cancelled for a lost session
 )

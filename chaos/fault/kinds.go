@@ -29,6 +29,7 @@ const (
 const (
 	OwnRedis  = "a Redis of the run's own"
 	Replicas  = "a Redis with replicas and Sentinels"
+	Shards    = "a Redis Cluster of the run's own"
 	OwnLinks  = "a proxy in front of Redis"
 	OwnGossip = "gossip links that can be broken"
 	Netns     = "a network namespace for each node"
@@ -52,7 +53,7 @@ type injectFunc func(ctx context.Context, i *injection) error
 
 // Kinds returns all kinds, by family.
 func Kinds() []Kind {
-	return slices.Concat(processKinds, linkKinds, commandKinds, []Kind{lastWordsKind}, gossipKinds, redisKinds)
+	return slices.Concat(processKinds, linkKinds, commandKinds, []Kind{lastWordsKind}, gossipKinds, redisKinds, shardKinds)
 }
 
 // Find returns the kind of that name.
@@ -80,7 +81,7 @@ func Check(f history.Fault) error {
 // lacks returns the first requirement of a kind that the world does not meet, or "".
 func (w *World) lacks(k Kind) string {
 	has := map[string]bool{
-		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil,
+		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil, Shards: w.Cluster != nil,
 		OwnLinks: len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
 	}
 	for _, need := range k.Needs {

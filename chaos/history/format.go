@@ -37,6 +37,10 @@ type Run struct {
 
 	OldNodes  []string `json:"old_nodes,omitempty"`  // names of the nodes that run another binary
 	OldCommit string   `json:"old_commit,omitempty"` // of that binary
+
+	// ClocksAhead is set on a Redis Cluster. By queue: how many ms the clock of its master is ahead
+	// of the master with the sessions, whose clock is in clock.jsonl.
+	ClocksAhead map[string]int64 `json:"clocks_ahead,omitempty"`
 }
 
 // Settings of the cluster and of the work.
@@ -93,6 +97,9 @@ type Work struct {
 	Expiring  int `json:"expiring,omitempty"`  // share that expires unless it starts at once
 	Schedules int `json:"schedules,omitempty"` // number of schedules; each fires every second
 	Long      int `json:"long,omitempty"`      // share that runs for twice Settings.PullLease
+
+	WaitReplicas int `json:"wait_replicas,omitempty"` // of each enqueue; without their confirmation its outcome is unknown
+	InFlight     int `json:"in_flight,omitempty"`     // calls of a producer at a time; default 32
 }
 
 // Fault is one planned fault. The plan depends only on the seed.
@@ -103,6 +110,7 @@ type Fault struct {
 	Kind string        `json:"kind"`          // kill, stop, cut-redis, ...: see package fault
 	Aim  string        `json:"aim,omitempty"` // holder, sweeper, random, others (all but one), all, redis, producer, worker
 	// Only some kinds use these.
+	Queue  string        `json:"queue,omitempty"`  // or ClusterLog: its shard is hit
 	Script string        `json:"script,omitempty"` // name of the script
 	Nth    int           `json:"nth,omitempty"`    // the n-th command after At, from 1
 	Times  int           `json:"times,omitempty"`
@@ -113,7 +121,7 @@ type Fault struct {
 // RedisKinds are the kinds of faults that break Redis itself.
 var RedisKinds = []string{
 	"redis-kill", "redis-loading", "redis-pause", "redis-full", "redis-disk", "redis-busy",
-	"script-flush", "flush-all", "rollback", "failover",
+	"script-flush", "flush-all", "rollback", "failover", "master-kill", "shard-pause", "slot-move",
 }
 
 // Bar is an upper limit for a measure.
@@ -299,6 +307,7 @@ type FaultEvent struct {
 	Sweeper bool     `json:"sweeper,omitempty"` // it held the lock
 	PID     int      `json:"pid,omitempty"`
 	Held    []string `json:"held,omitempty"`   // "<queue>/<id>" that the session held right after the hit
+	Spared  []string `json:"spared,omitempty"` // hit of a shard: the queues of the other shards
 	Signal  string   `json:"signal,omitempty"` // hit of a process: KILL, TERM or STOP
 	Count   int      `json:"count,omitempty"`  // end: commands that were hit
 	OK      bool     `json:"ok"`               // health: all nodes that should run have a fresh heartbeat, and Redis answers
@@ -325,7 +334,7 @@ type Sample struct {
 	Members map[string]int   `json:"members"` // by node: how many members it sees in gossip
 	Sweeper string           `json:"sweeper"` // session
 	Epoch   int64            `json:"epoch"`
-	Memory  int64            `json:"memory"`          // of Redis, bytes
+	Memory  int64            `json:"memory"`          // of Redis, bytes; on a cluster, of the last queue's master
 	Timer   int64            `json:"timer"`           // how late a timer of this process was, µs: it shows how busy the machine is
 	Error   string           `json:"error,omitempty"` // Redis did not answer
 }

@@ -77,7 +77,7 @@ func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queu
 		ops = append(ops, op)
 		requests = append(requests, queue.Request{Kind: Kind.Name(), Payload: payload, JobOptions: queue.JobOptions{
 			Queue: it.Queue, ID: it.ID, Delay: it.Delay, Priority: queue.Priority(it.Priority), MaxAttempts: it.Max,
-			Backoff: it.Backoff, Timeout: it.Timeout, Retention: it.Retention, Expires: it.Expires,
+			Backoff: it.Backoff, Timeout: it.Timeout, Retention: it.Retention, Expires: it.Expires, WaitReplicas: p.replicas,
 			Unique: it.Unique, UniqueFor: it.UniqueFor, UniqueWhile: it.UniqueWhile, OnDuplicate: policies[it.OnDuplicate],
 		}})
 	}
@@ -106,6 +106,9 @@ func (p *producer) byLibrary(ctx context.Context, first Item, ops []history.Op, 
 	}
 	for i, r := range results {
 		ends = append(ends, Ended(ops[i], r.ID, r.Err))
+		if errors.Is(r.Err, queue.ErrUnconfirmed) { // a failover may lose it
+			ends[i].Phase = history.Unknown
+		}
 		if r.Replaced {
 			ends[i].State = history.Replaced
 		}

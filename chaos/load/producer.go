@@ -17,11 +17,11 @@ import (
 type Options struct {
 	Dir    string // of the run: run.json has seed, settings and Begin; client.jsonl gets the calls
 	Number int    // of the producer, from 1 to Work.Producers; one more is the operator
-	Redis  string // address for queue.Connect
+	Redis  string // address for queue.Open
 	Prefix string // of the namespace; default "kelpie"
 	Kelpie string // program for the calls of the command line; default this one
 
-	InFlight int // calls at a time; default 32
+	InFlight int // calls at a time; default Work.InFlight
 }
 
 // OperatorName is the name of the operator's process and of its calls.
@@ -45,6 +45,8 @@ type producer struct {
 	calls *history.Writer
 	begin int64 // T
 	total int   // items in the plan
+
+	replicas int // that each enqueue waits for
 
 	mu    sync.Mutex
 	ids   map[int]string // by item: id of the job that it enqueued
@@ -74,7 +76,7 @@ func Produce(ctx context.Context, o Options) error {
 			return err
 		}
 	}
-	rdb, err := queue.Connect(o.Redis)
+	rdb, err := queue.Open(o.Redis)
 	if err != nil {
 		return err
 	}
@@ -91,10 +93,10 @@ func Produce(ctx context.Context, o Options) error {
 	defer calls.Close()
 	plan := Plan(run.Seed, run.Settings)
 	p := &producer{
-		Options: o, name: name, jobs: jobs, calls: calls, total: len(plan),
+		Options: o, name: name, jobs: jobs, calls: calls, total: len(plan), replicas: run.Settings.Work.WaitReplicas,
 		begin: cmp.Or(run.Begin, history.Now()), ids: map[int]string{}, tries: map[int]int{}, done: map[int]bool{},
 	}
-	p.InFlight, p.Prefix = cmp.Or(o.InFlight, 32), jobs.Store().Prefix()
+	p.InFlight, p.Prefix = cmp.Or(o.InFlight, run.Settings.Work.InFlight, 32), jobs.Store().Prefix()
 	if err := p.resume(plan); err != nil {
 		return err
 	}

@@ -214,7 +214,7 @@ func settlements(h *history.History, from int64) (all []int64) {
 	for _, step := range h.Steps {
 		at := step.T
 		if h.Clock != nil {
-			if t, _, ok := h.Clock.Local(step.US); ok {
+			if t, _, ok := h.Clock.Local(step.US - h.Run.ClocksAhead[step.Queue]*1000); ok {
 				at = t
 			}
 		}

@@ -120,6 +120,8 @@ var meanings = []page.Fact{
 	{Name: check.SettledAgain, Value: "stored results that were sent again"},
 	{Name: check.SettleTime, Value: "from the last fault until all jobs had ended"},
 	{Name: check.LossWindow, Value: "age of the oldest job that Redis lost"},
+	{Name: check.OthersPause, Value: "longest pause of a queue on a healthy shard"},
+	{Name: check.OthersCancelled, Value: "handlers cancelled on healthy shards"},
 }
 
 // meaning returns what a measure is, or its name.

@@ -47,6 +47,9 @@ type Scenario struct {
 type Server struct {
 	Fsync    string // always or everysec
 	Sentinel bool   // a master, replicas and three Sentinels
+
+	Cluster     bool          // a Redis Cluster of three masters with a replica each
+	ClocksApart time.Duration // from one of its shards to the next
 }
 
 // Options change a scenario's own settings. The zero value changes nothing.
@@ -63,7 +66,7 @@ type Options struct {
 
 // All returns the scenarios in the order of a list for people.
 func All() []Scenario {
-	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, loadScenarios, featureScenarios, judgeScenarios)
+	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, shardScenarios, loadScenarios, featureScenarios, judgeScenarios)
 }
 
 // Find returns the scenario of that name.
@@ -80,7 +83,7 @@ func Find(name string) (Scenario, bool) {
 // left names the kinds of fault that were left out because the Redis is foreign.
 // The error says why there is nothing to run.
 func (s Scenario) Plan(o Options) (run history.Run, left []string, err error) {
-	if o.Foreign && s.Server.Sentinel {
+	if o.Foreign && (s.Server.Sentinel || s.Server.ClocksApart != 0) {
 		return run, nil, fmt.Errorf("scenario %s needs Redis servers of its own", s.Name)
 	}
 	settings := s.with(o)

@@ -137,7 +137,7 @@ func TestAForeignRedisIsNeverStruck(t *testing.T) {
 		run, left, err := s.Plan(Options{Seed: 3, Foreign: true})
 		for _, f := range run.Plan {
 			k, ok := fault.Find(f.Kind)
-			if !ok || slices.Contains(k.Needs, fault.OwnRedis) || slices.Contains(k.Needs, fault.Replicas) {
+			if !ok || slices.Contains(k.Needs, fault.OwnRedis) || slices.Contains(k.Needs, fault.Replicas) || slices.Contains(k.Needs, fault.Shards) {
 				t.Errorf("%s: plans %s on external Redis", s.Name, f.Kind)
 			}
 		}
@@ -154,7 +154,7 @@ func TestAForeignRedisIsNeverStruck(t *testing.T) {
 func TestStrikesOnRedisAreKnown(t *testing.T) {
 	t.Parallel()
 	for _, k := range fault.Kinds() {
-		own := slices.Contains(k.Needs, fault.OwnRedis) || slices.Contains(k.Needs, fault.Replicas)
+		own := slices.Contains(k.Needs, fault.OwnRedis) || slices.Contains(k.Needs, fault.Replicas) || slices.Contains(k.Needs, fault.Shards)
 		if listed := slices.Contains(history.RedisKinds, k.Name); own != listed {
 			t.Errorf("%s: strikes Redis: %v in package history, %v in package fault", k.Name, listed, own)
 		}

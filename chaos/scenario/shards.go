@@ -1,0 +1,71 @@
+package scenario
+
+import (
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// shardScenarios run on a Redis Cluster.
+var shardScenarios = []Scenario{
+	{
+		Name: "cluster-kills", Says: "kill -9 of nodes and of the sweeper on a Redis Cluster: no job is lost, and the jobs soon run on other nodes",
+		Settings: cluster(4, 1_200, 35*sec, sharded), Server: Server{Cluster: true}, Bars: soonElsewhere,
+		plan: killsInTurn, needs: needs{"kills mid-job": half, "sweeper kills": 1},
+	},
+	{
+		Name: "cluster-clocks", Says: "the clocks of the masters are 10 minutes apart, and nodes are killed: each queue follows the clock of its own master",
+		Settings: cluster(4, 1_200, 35*sec, sharded), Server: Server{Cluster: true, ClocksApart: 10 * time.Minute},
+		Bars: append([]history.Bar{{Measure: "late_p50_ms", Most: 100, Why: "the sweeper knows each clock"}}, soonElsewhere...),
+		plan: killsInTurn, needs: needs{"kills mid-job": half, "sweeper kills": 1, "promotions": 20},
+	},
+	{
+		Name: "cluster-failover", Says: "masters die, and their replicas lack the last writes: no job that WaitReplicas confirmed is lost, and the other shards go on",
+		Settings: cluster(4, 1_400, 40*sec, sharded, confirmed), Server: Server{Cluster: true}, Bars: othersGoOn,
+		plan: func(p *planner) {
+			for i := 0; p.next(3*sec, 5*sec); i++ {
+				p.add(history.Fault{Kind: "master-kill", Queue: []string{"b", history.ClusterLog, "c"}[i%3]})
+				p.cursor += 16 * sec
+			}
+		},
+		needs: needs{"failovers": every, "rollbacks": 1},
+	},
+	{
+		Name: "cluster-reshard", Says: "the slots of busy queues and of the sessions move between masters: no job is lost or runs twice",
+		Settings: cluster(4, 1_200, 35*sec, sharded), Server: Server{Cluster: true}, Bars: append([]history.Bar{none("duplicates", "")}, othersGoOn...),
+		plan: repeat(sec, 2*sec, func(p *planner, i int) history.Fault {
+			return history.Fault{Kind: "slot-move", Queue: []string{"a", history.ClusterLog, "b", "c"}[i%4], For: p.between(0, 3*sec)}
+		}),
+	},
+	{
+		Name: "cluster-outage", Says: "the shard with the sessions and the sweeper's lock is away for 30 s: no node is declared dead, and the other shards go on",
+		Settings: cluster(4, 1_500, 45*sec, sharded), Server: Server{Cluster: true}, Bars: othersGoOn,
+		plan: func(p *planner) {
+			p.next(4*sec, 6*sec)
+			p.add(history.Fault{Kind: "shard-pause", Queue: history.ClusterLog, For: 30 * sec})
+			if p.cursor += 2 * sec; !p.foreign { // without peers, only the masters of its queues extend a node's lease
+				p.add(history.Fault{Kind: "cut-gossip", Aim: "random", For: 22 * sec})
+			}
+		},
+		needs: needs{"faults": every},
+	},
+}
+
+var killsInTurn = repeat(3*sec, 4*sec, inTurn(lasts("kill", "sweeper", 0, 2*sec), lasts("kill", "holder", 0, 2*sec)))
+
+// othersGoOn requires that the fault of a shard costs no node, and does not stop other shards.
+var othersGoOn = bars(
+	none("condemned_unexplained", "only a shard was down"), none("reclaimed", "only a shard was down"),
+	none("other_shards_cancelled", "their masters answered"),
+	history.Bar{Measure: "other_shards_pause_ms", Most: 5000, Why: "their masters answered"},
+)
+
+// sharded gives each of three masters a queue. Calls that wait for one of them do not hold up
+// the producers.
+func sharded(s *history.Settings) {
+	s.Queues, s.Workers, s.Work.InFlight = []string{"a", "b", "c"}, 20, 1000
+	handlers(20*ms, sec)(s)
+}
+
+// confirmed lets each enqueue wait for a replica. Handlers and the command line enqueue nothing.
+func confirmed(s *history.Settings) { s.Work.WaitReplicas, s.Work.CLI, s.Work.Parents = 1, 0, 0 }
