@@ -65,6 +65,33 @@ func (n *Node) beats(session string) bool {
 	return in != nil && in.watch.Fresh(session, time.Now())
 }
 
+// rivalSessions returns the sessions that a partial list of heartbeats must have: the witness and
+// the warnings of gossip ask whether they are alive.
+func (s *session) rivalSessions() []string {
+	if s.node.gossip == nil || s.lease.sessions.Load() <= watchAll {
+		return nil
+	}
+	return rivals(s.node.gossip.Members(), s.watch)
+}
+
+// rivals returns the sessions of live members that share their address or name with another
+// member that is alive or still has a session.
+func rivals(members []cluster.Member, watch *sweeper.Watch) (sessions []string) {
+	addrs, names := map[string]int{}, map[string]int{}
+	for _, m := range members {
+		if _, listed := watch.Beat(m.Meta.Session); listed || m.State == cluster.Alive {
+			addrs[m.Addr]++
+			names[m.Node]++
+		}
+	}
+	for _, m := range members {
+		if m.State == cluster.Alive && m.Meta.Session != "" && (addrs[m.Addr] > 1 || names[m.Node] > 1 && len(sessions) < mostMembers) {
+			sessions = append(sessions, m.Meta.Session)
+		}
+	}
+	return sessions
+}
+
 // ever accepts heartbeats of any age. During a Redis outage all of them get old.
 const ever = math.MaxInt64
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/sweeper"
 )
 
 const (
@@ -26,6 +27,8 @@ type leaseTracker struct {
 	answered       time.Time // start of the last answered heartbeat
 	vouchedByPeers time.Time // until then no other node reached Redis
 	info           []byte    // as sent last
+
+	sessions atomic.Int64 // in Redis, at the last answer
 }
 
 // extend records an answered heartbeat.
@@ -79,6 +82,8 @@ func (s *session) heartbeatLoop(ctx context.Context, r *loopWatchdog) {
 		wait := s.node.cfg.Heartbeat
 		if s.watch.Suspicious(time.Now()) {
 			wait = min(wait, suspectEvery)
+		} else if s.lease.sessions.Load() > watchAll && s.sweeper.Stats().Sweeping {
+			wait = sweeper.PartialInterval(wait)
 		}
 		if !r.sleep(ctx, wait) {
 			return
@@ -104,12 +109,16 @@ func (s *session) sendHeartbeat() error {
 	ctx, cancel := context.WithTimeout(context.Background(), beatTimeout)
 	defer cancel()
 	all := s.watchesAllSessions()
-	b := store.Heartbeat{Session: s.id, All: all, Drained: s.node.pool.paused.Load()}
+	b := store.Heartbeat{Session: s.id, Drained: s.node.pool.paused.Load()}
 	info := s.info()
 	if !bytes.Equal(info, s.lease.info) {
 		b.Info = info
 	}
 	sent := time.Now() // before the call: a slow reply must not extend the lease
+	if all {
+		b.Silent, b.All = s.watch.Ask(sent)
+		b.Silent.AllUpTo, b.Silent.Also = watchAll, s.rivalSessions()
+	}
 	reply, err := s.node.redis.control.Store().Heartbeat(ctx, b)
 	s.node.redis.guard.observe(err)
 	took := time.Since(sent)
@@ -135,14 +144,15 @@ func (s *session) sendHeartbeat() error {
 	if reply.Lock == "" {
 		s.onLockFree() // it may have expired before its holder was marked dead
 	}
-	beats := reply.All
-	if !all {
-		beats = map[string]int64{}
-		if reply.Pulse > 0 {
-			beats[reply.Holder] = reply.Pulse
-		}
+	s.lease.sessions.Store(int64(reply.Sessions))
+	switch {
+	case all:
+		s.watch.SeeReply(sent, time.Now(), reply)
+	case reply.Pulse > 0:
+		s.watch.See(sent, time.Now(), map[string]int64{reply.Holder: reply.Pulse})
+	default:
+		s.watch.See(sent, time.Now(), nil)
 	}
-	s.watch.See(sent, time.Now(), beats)
 	s.node.meet()
 	if s.applyDrain(reply.Drain) {
 		return s.sendHeartbeat() // tells at once that the node drains
@@ -154,7 +164,7 @@ func (s *session) sendHeartbeat() error {
 // large cluster only some nodes do, and the others watch the sweeper.
 func (s *session) watchesAllSessions() bool {
 	sessions := s.node.gossipSessions()
-	if len(sessions) <= watchAll && len(s.watch.Sessions()) <= watchAll {
+	if len(sessions) <= watchAll && s.lease.sessions.Load() <= watchAll {
 		return true
 	}
 	if s.sweeper.Stats().Sweeping {

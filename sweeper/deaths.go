@@ -175,6 +175,7 @@ func (a *auditor) mustWait(name string, lives, condemned bool, now time.Time) bo
 		a.dead.add(name)
 		return false
 	}
+	a.s.o.Watch.askForAll(now.Add(a.s.o.Silence + absentFor))
 	since, known := a.absent[name]
 	if !known {
 		a.absent[name] = now

@@ -29,6 +29,11 @@ type Watch struct {
 	last    time.Time // when the last answered heartbeat was sent
 	seen    map[string]observedBeat
 	missing map[string]time.Time // sessions that have disappeared since the last gap, and when
+
+	// for partial answers: see partial.go
+	lateAfter time.Duration
+	replies   []reply   // the latest ones since the last gap, oldest first
+	allUntil  time.Time // until then Ask asks for all sessions
 }
 
 // observedBeat is the heartbeat of a session, and when its first answer
@@ -38,19 +43,22 @@ type observedBeat struct {
 	beat  int64
 	since time.Time
 	moved bool // it has changed since the last gap, so the session is alive
+
+	listed  time.Time // later than since if partial answers have left it out
+	suspect bool      // answers must list it until it changes
 }
 
 // NewWatch returns a Watch without observations.
 func NewWatch() *Watch {
-	return &Watch{changed: make(chan struct{}, 1), gap: watchGap, seen: map[string]observedBeat{}, missing: map[string]time.Time{}}
+	return &Watch{changed: make(chan struct{}, 1), gap: watchGap, lateAfter: lateAfter(watchGap / 2), seen: map[string]observedBeat{}, missing: map[string]time.Time{}}
 }
 
-// Every sets the interval between the heartbeats of this node. It matters only
-// above half a second: then two intervals without an answer are a gap.
+// Every sets the interval between the heartbeats of this node. Above half a
+// second, two intervals without an answer are a gap.
 func (w *Watch) Every(heartbeat time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.gap = max(watchGap, 2*heartbeat)
+	w.gap, w.lateAfter = max(watchGap, 2*heartbeat), lateAfter(heartbeat)
 }
 
 // See observes the heartbeats of all sessions, as an answer of Redis lists
@@ -59,9 +67,14 @@ func (w *Watch) Every(heartbeat time.Duration) {
 func (w *Watch) See(sent, got time.Time, beats map[string]int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if sent.Before(w.last) {
-		return
+	if !sent.Before(w.last) {
+		w.replies = nil
+		w.see(sent, got, beats)
 	}
+}
+
+// see is See for a caller that holds w.mu.
+func (w *Watch) see(sent, got time.Time, beats map[string]int64) {
 	anew := w.isStale(sent)
 	if anew {
 		w.began = got
@@ -69,13 +82,15 @@ func (w *Watch) See(sent, got time.Time, beats map[string]int64) {
 	}
 	for session := range w.seen {
 		if _, ok := beats[session]; !ok {
-			w.missing[session] = got
+			if !w.isPartial() {
+				w.missing[session] = got
+			}
 			delete(w.seen, session)
 		}
 	}
 	for session, beat := range beats {
 		if old, ok := w.seen[session]; anew || !ok || old.beat != beat {
-			w.seen[session] = observedBeat{beat: beat, since: got, moved: !anew}
+			w.seen[session] = observedBeat{beat: beat, since: got, listed: got, moved: !anew}
 		}
 		delete(w.missing, session)
 	}
@@ -118,15 +133,18 @@ func (w *Watch) beatAndSilence(session string, now time.Time) (beat int64, silen
 	if !ok || w.isStale(now) {
 		return s.beat, 0, ok
 	}
+	if w.last.Sub(s.listed) < w.gap { // a live session gets the time to disprove what backdate has concluded
+		s.since = s.listed
+	}
 	return s.beat, max(0, w.last.Sub(s.since)), true
 }
 
 // Missing returns how long there has been no session of that name. It returns 0
-// if there is one, and while Redis does not answer.
+// if there is one, after a partial answer, and while Redis does not answer.
 func (w *Watch) Missing(name string, now time.Time) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, ok := w.seen[name]; ok || w.isStale(now) {
+	if _, ok := w.seen[name]; ok || w.isStale(now) || w.isPartial() {
 		return 0
 	}
 	if since, ok := w.missing[name]; ok {

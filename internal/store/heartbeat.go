@@ -13,6 +13,18 @@ type Heartbeat struct {
 	Info    []byte // JSON for the nodes hash; nil if unchanged
 	Bye     bool   // the last one: the session ends
 	Drained bool   // the node drains at an operator's request
+	Silent  SilentQuery
+}
+
+// SilentQuery asks for the silent sessions, at a cost that does not grow with the live ones. The
+// reply also has the eight newest heartbeats and that of the sweeper. It has all sessions if Redis
+// has lost writes or its clock was set back.
+type SilentQuery struct {
+	For      time.Duration // least age of a heartbeat, by Redis's clock; 0: no query
+	AllUpTo  int           // list all sessions if there are no more than these
+	Previous int64         // the caller's last heartbeat (Redis ms), or 0
+	Earliest int64         // a clock before this time (Redis ms) was set back
+	Also     []string      // sessions to list in any case
 }
 
 // HeartbeatReply is the reply to a Heartbeat.
@@ -24,12 +36,23 @@ type HeartbeatReply struct {
 	All    map[string]int64 // session -> heartbeat, if requested
 	Drain  bool             // the node must drain; see queue.Client.DrainNodes
 	At     time.Time        // by Redis's clock
+
+	Sessions int  // how many there were before this heartbeat
+	Partial  bool // All has only what SilentQuery asks for
+	Forgot   bool // Redis did not have SilentQuery.Previous
 }
 
 // Heartbeat records a heartbeat for a session. ErrGone: the session was declared dead, which
 // is final. ErrFormat: the data belongs to another major version; nothing was done.
 func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, error) {
-	r, err := c.Run(ctx, BeatScript, SharedName, b.Session, Flag(b.All), b.Info, Flag(b.Bye), FormatVersion, Flag(b.Drained))
+	args := []any{b.Session, Flag(b.All), b.Info, Flag(b.Bye), FormatVersion, Flag(b.Drained)}
+	if q := b.Silent; q.For > 0 {
+		args = append(args, max(q.For.Milliseconds(), 1), q.AllUpTo, q.Previous, q.Earliest)
+		for _, session := range q.Also {
+			args = append(args, session)
+		}
+	}
+	r, err := c.Run(ctx, BeatScript, SharedName, args...)
 	if err != nil {
 		return HeartbeatReply{}, Wrap("beat", "", "", err)
 	}
@@ -42,13 +65,16 @@ func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, err
 	}
 	out := HeartbeatReply{
 		Known: r.Str(2) == "1", Lock: r.Str(3), Holder: LockHolder(r.Str(3)), Pulse: r.Int(4), Drain: r.Str(6) == "1",
-		At: time.UnixMilli(r.Int(1)).UTC(),
+		At: time.UnixMilli(r.Int(1)).UTC(), Sessions: int(r.Int(7)), Partial: r.Int(8) == 1, Forgot: r.Int(9) == 1,
 	}
-	if b.All {
+	if b.All || b.Silent.For > 0 {
 		list := r.List(5)
 		out.All = make(map[string]int64, len(list)/2)
 		for i := 0; i+1 < len(list); i += 2 {
 			out.All[list.Str(i)] = list.Int(i + 1)
+		}
+		if out.Pulse > 0 {
+			out.All[out.Holder] = out.Pulse
 		}
 	}
 	return out, nil
