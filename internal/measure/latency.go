@@ -1,15 +1,16 @@
 package measure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-	"github.com/redis/go-redis/v9"
-
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -111,7 +112,7 @@ func lateness(ctx context.Context, r *round) ([]outcome, error) {
 
 // lateness enqueues the jobs and waits until they have started.
 func (r *round) lateness(ctx context.Context, w *stopwatch, queues []string) (outcome, error) {
-	before, err := r.compareClocks(ctx)
+	before, err := r.compareClocks(ctx, queues)
 	if err != nil {
 		return outcome{}, err
 	}
@@ -127,22 +128,27 @@ func (r *round) lateness(ctx context.Context, w *stopwatch, queues []string) (ou
 	if err := awaitFor(ctx, w.ledger, w.reach(len(w.first)), lead+r.o.Spread+r.quiet); err != nil {
 		return outcome{}, err
 	}
-	after, err := r.compareClocks(ctx)
+	after, err := r.compareClocks(ctx, queues)
 	if err != nil {
 		return outcome{}, err
 	}
-	return w.lateness(before.middle(after)), nil
+	for i := range before {
+		before[i] = before[i].middle(after[i])
+	}
+	return w.lateness(before...), nil
 }
 
 // lateness is what the stopwatch has measured. A job is early if its fence, which is
-// the time of the claim in µs by Redis's clock, is before its due time.
-func (w *stopwatch) lateness(c clock) outcome {
+// the time of the claim in µs by Redis's clock, is before its due time. The jobs use the
+// clocks in turn, as they use the queues.
+func (w *stopwatch) lateness(clocks ...clock) outcome {
 	o := outcome{label: "lateness of delayed jobs", unit: "ms", better: Lower, of: "p99", times: newTimes()}
 	for n := range w.first {
 		s := w.of(n)
 		if s.at.IsZero() {
 			continue
 		}
+		c := clocks[n%len(clocks)]
 		late := c.late(s.at, s.due)
 		if s.fence < s.due.UnixMicro() || late < -c.error {
 			o.early++
@@ -150,7 +156,7 @@ func (w *stopwatch) lateness(c clock) outcome {
 		record(o.times, late)
 	}
 	o.value = millis(o.times.ValueAtQuantile(99))
-	if c.error > time.Millisecond/2 {
+	if c := slices.MaxFunc(clocks, func(a, b clock) int { return cmp.Compare(a.error, b.error) }); c.error > time.Millisecond/2 {
 		o.notes = append(o.notes, fmt.Sprintf("the clock of Redis is known to %v only", c.error.Round(10*time.Microsecond)))
 	}
 	return o
@@ -174,21 +180,31 @@ type clock struct {
 	error time.Duration // at most, if both run equally fast
 }
 
-// compareClocks compares the clocks of Redis and of this machine. Due times of other
+// compareClocks compares the clock of each queue with this machine's. Due times of other
 // systems are by this machine's clock.
-func (r *round) compareClocks(ctx context.Context) (clock, error) {
+func (r *round) compareClocks(ctx context.Context, queues []string) (clocks []clock, err error) {
 	if r.other != nil {
-		return clock{}, nil
+		return []clock{{}}, nil
 	}
-	return compareClock(ctx, r.rdb)
+	known := map[*store.ServerClock]clock{}
+	for _, q := range queues {
+		server := r.ops.Store().ClockOf(q)
+		if _, ok := known[server]; !ok {
+			if known[server], err = compareClock(ctx, r.ops.Store(), q); err != nil {
+				return nil, err
+			}
+		}
+		clocks = append(clocks, known[server])
+	}
+	return clocks, nil
 }
 
 // compareClock asks 50 times and takes the quickest answer.
-func compareClock(ctx context.Context, rdb *redis.Client) (clock, error) {
+func compareClock(ctx context.Context, s *store.Store, queue string) (clock, error) {
 	best := clock{error: time.Hour}
 	for range 50 {
 		sent := time.Now()
-		there, err := rdb.Time(ctx).Result()
+		there, err := s.NowOf(ctx, queue)
 		took := time.Since(sent)
 		if err != nil {
 			return best, fmt.Errorf("ask Redis for its time: %w", err)

@@ -46,7 +46,7 @@
 //   - limit: PING and a script without any of Kelpie, which shows what is possible.
 //
 // The cost of a run is that of the whole Redis between two readings, so other users
-// of it count too.
+// of it count too. On a cluster it is the sum over the masters.
 //
 // With Options.RTT, what is measured goes through a proxy in this process. Filling
 // and reading do not. The proxy needs CPU as well. Timers are exact to about a
@@ -121,9 +121,10 @@ const patience = 30 * time.Second
 // bench is one Run.
 type bench struct {
 	o        Options
-	other    *otherSystem  // nil: Kelpie is measured
-	rdb      *redis.Client // straight to Redis, for what is not measured
-	address  string        // for what is measured; that of the proxy with Options.RTT
+	other    *otherSystem          // nil: Kelpie is measured
+	rdb      redis.UniversalClient // straight to Redis, for what is not measured
+	address  string                // for what is measured; that of the proxy with Options.RTT
+	masters  int                   // 0 without a cluster
 	children *process.Group
 	progress progress
 	quiet    time.Duration // patience while jobs are awaited
@@ -137,7 +138,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
-	rdb, err := queue.Connect(o.Redis)
+	rdb, err := queue.Open(o.Redis)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +146,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	return newBench(o, rdb).run(ctx)
 }
 
-func newBench(o Options, rdb *redis.Client) *bench {
+func newBench(o Options, rdb redis.UniversalClient) *bench {
 	b := &bench{o: o, rdb: rdb, address: o.Redis, quiet: patience, progress: progress{report: o.Progress}}
 	if o.System != nil {
 		b.other = &otherSystem{System: o.System, due: map[int]time.Time{}}
@@ -164,6 +165,7 @@ func (b *bench) run(ctx context.Context) (_ *Report, err error) {
 	if r.Server, err = describe(ctx, b.rdb, jobs, b.o.Redis); err != nil {
 		return nil, err
 	}
+	b.masters = r.Server.Masters
 	stopProxy, err := b.startProxy(ctx)
 	if err != nil {
 		return nil, err
@@ -204,7 +206,7 @@ func (b *bench) startProxy(ctx context.Context) (stop func(), err error) {
 	var serving sync.WaitGroup
 	serving.Go(func() { p.run(ctx) })
 	stop = func() { cancel(); serving.Wait() }
-	far, err := queue.Connect(b.address)
+	far, err := queue.Open(b.address)
 	if err != nil {
 		stop()
 		return nil, err
@@ -245,11 +247,11 @@ func (b *bench) measure(ctx context.Context, name string) ([]Measure, error) {
 // round is one run of a measure. It starts with an empty namespace.
 type round struct {
 	*bench
-	n    int           // 0: it warms up
-	wire *redis.Client // for what is measured
-	jobs *queue.Client // over wire
-	ops  *queue.Client // over rdb, for what is not measured
-	fail func(error)   // ends the round because of an error
+	n    int                   // 0: it warms up
+	wire redis.UniversalClient // for what is measured
+	jobs *queue.Client         // over wire
+	ops  *queue.Client         // over rdb, for what is not measured
+	fail func(error)           // ends the round because of an error
 
 	decode bool // payloads are JSON, and handlers decode them
 }
@@ -258,7 +260,7 @@ type round struct {
 func (b *bench) round(ctx context.Context, m definition, n int) (found []outcome, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	wire, err := queue.Connect(b.address, func(o *redis.Options) { o.PoolSize = max(o.PoolSize, b.o.Callers) })
+	wire, err := queue.Open(b.address, func(o *redis.Options) { o.PoolSize = max(o.PoolSize, b.o.Callers) })
 	if err != nil {
 		return nil, err
 	}
@@ -266,7 +268,7 @@ func (b *bench) round(ctx context.Context, m definition, n int) (found []outcome
 	defer func() { err = errors.Join(err, wire.Close(), b.sweep(ctx)) }()
 	for _, one := range []struct {
 		client **queue.Client
-		rdb    *redis.Client
+		rdb    redis.UniversalClient
 	}{{&r.jobs, wire}, {&r.ops, b.rdb}} {
 		if *one.client, err = queue.New(one.rdb, queue.Options{Prefix: b.o.Prefix}); err != nil {
 			return nil, err
@@ -287,11 +289,20 @@ func (r *round) count(jobs int) int {
 	return jobs
 }
 
-// queues names the queues of a measure.
-func (r *round) queues() []string {
-	names := make([]string, r.o.Queues)
-	for i := range names {
-		names[i] = fmt.Sprint("q", i)
+// queues names the queues of a measure. On a cluster it skips names, so that the masters
+// get equal numbers of queues.
+func (r *round) queues() (names []string) {
+	has := map[string]int{}
+	for i := 0; len(names) < r.o.Queues; i++ {
+		name := fmt.Sprint("q", i)
+		if r.masters > 1 && i < 100*r.o.Queues { // a master may have hardly any slots
+			master := r.ops.Store().Cluster.MasterOf(name)
+			if has[master] > len(names)/r.masters {
+				continue
+			}
+			has[master]++
+		}
+		names = append(names, name)
 	}
 	return names
 }

@@ -16,7 +16,7 @@ import (
 // Options say what to measure and how. Only Redis is required. A zero means the
 // default. The numbers are those of one run.
 type Options struct {
-	Redis   string `json:"-"`      // address: see queue.Connect; it may hold a password, so no report repeats it
+	Redis   string `json:"-"`      // address: see queue.Open; it may hold a password, so no report repeats it
 	Prefix  string `json:"prefix"` // of every key that is written; default "kelpie-bench-" and 16 random hex digits
 	Version string `json:"-"`      // of Kelpie, for the report
 	System  System `json:"-"`      // measured in place of Kelpie
@@ -126,8 +126,8 @@ func (o Options) check() error {
 	if o.Nodes > o.Workers {
 		add(fmt.Errorf("nodes %d: must be at most the %d workers, which they share", o.Nodes, o.Workers))
 	}
-	if o.RTT > 0 && strings.Contains(o.Redis, "+sentinel://") {
-		add(errors.New("rtt: goes with the address of a server, not with Sentinels"))
+	if o.RTT > 0 && (strings.Contains(o.Redis, "+sentinel://") || strings.Contains(o.Redis, "+cluster://")) {
+		add(errors.New("rtt: goes with the address of a server, not with Sentinels or a cluster"))
 	}
 	if err := errors.Join(faults...); err != nil {
 		return fmt.Errorf("%w: %w", ErrOptions, err)

@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -27,6 +29,7 @@ type reading struct {
 	reads    float64 // of sockets, or unknown
 	memory   float64 // bytes in use, or unknown
 	pending  float64 // values that a thread of Redis has yet to free
+	others   float64 // masters in this sum besides the first
 }
 
 // read asks for a reading.
@@ -34,11 +37,39 @@ func (b *bench) read(ctx context.Context) (reading, error) {
 	if s, ok := b.o.System.(Storage); ok {
 		return readStorage(ctx, s)
 	}
-	return read(ctx, b.rdb)
+	all, err := onMasters(ctx, b.rdb, read)
+	if err != nil {
+		return reading{}, err
+	}
+	sum := all[0]
+	for _, r := range all[1:] {
+		sum = sum.plus(r)
+	}
+	return sum, nil
+}
+
+// plus adds the reading of another master.
+func (r reading) plus(o reading) reading {
+	add := func(a, b float64) float64 {
+		if a == unknown || b == unknown {
+			return unknown
+		}
+		return a + b
+	}
+	return reading{r.at, add(r.cpu, o.cpu), add(r.commands, o.commands), add(r.reads, o.reads), add(r.memory, o.memory), r.pending + o.pending, r.others + 1}
+}
+
+// onMasters asks each master of a cluster, or the only server.
+func onMasters[T any](ctx context.Context, rdb redis.UniversalClient, ask func(context.Context, redis.UniversalClient) (T, error)) (values []T, err error) {
+	all, err := store.OnMasters(ctx, store.New(rdb, ""), func(m *store.Store) (T, error) { return ask(ctx, m.Redis) })
+	for _, m := range all {
+		values, err = append(values, m.Value), cmp.Or(err, m.Err)
+	}
+	return values, err
 }
 
 // read asks Redis for a reading: one round trip, two with miniredis.
-func read(ctx context.Context, rdb *redis.Client) (reading, error) {
+func read(ctx context.Context, rdb redis.UniversalClient) (reading, error) {
 	text, err := rdb.Info(ctx, "all").Result()
 	if refusal := redis.Error(nil); errors.As(err, &refusal) { // miniredis does not know sections
 		text, err = rdb.Info(ctx).Result()
@@ -93,7 +124,7 @@ func (f info) number(name string) float64 {
 }
 
 // cost is what each job cost between two readings. The second reading itself is one
-// read, which does not count.
+// read on each master, which does not count.
 func (r reading) cost(until reading, jobs int) Cost {
 	each := func(from, to, less float64, scale float64) float64 {
 		if from == unknown || to == unknown || jobs == 0 {
@@ -104,7 +135,7 @@ func (r reading) cost(until reading, jobs int) Cost {
 	return Cost{
 		CPU:      each(r.cpu, until.cpu, 0, 100_000),
 		Commands: each(r.commands, until.commands, 0, 1),
-		Reads:    each(r.reads, until.reads, 1, 1),
+		Reads:    each(r.reads, until.reads, 1+until.others, 1),
 	}
 }
 
@@ -139,7 +170,7 @@ func (b *bench) calm(ctx context.Context) (reading, error) {
 }
 
 // describe asks which Redis is measured.
-func describe(ctx context.Context, rdb *redis.Client, jobs *queue.Client, address string) (Server, error) {
+func describe(ctx context.Context, rdb redis.UniversalClient, jobs *queue.Client, address string) (Server, error) {
 	s, err := jobs.Store().Server(ctx)
 	if err != nil {
 		return Server{}, err
@@ -153,6 +184,11 @@ func describe(ctx context.Context, rdb *redis.Client, jobs *queue.Client, addres
 	}
 	out.Save = rdb.ConfigGet(ctx, "save").Val()["save"] // empty where CONFIG is not allowed
 	out.IOThreads, _ = strconv.Atoi(rdb.ConfigGet(ctx, "io-threads").Val()["io-threads"])
+	if cluster := jobs.Store().Cluster; cluster != nil {
+		masters, err := cluster.Masters(ctx)
+		out.Masters = len(masters)
+		return out, err
+	}
 	return out, nil
 }
 
@@ -175,9 +211,14 @@ func sameHost(address string) bool {
 // number of removed keys.
 func Sweep(ctx context.Context, rdb redis.UniversalClient, prefix string) (gone int64, err error) {
 	for range 10 {
-		n, err := sweepOnce(ctx, rdb, prefix)
-		gone += n
-		if err != nil || n == 0 {
+		before := gone
+		counts, err := onMasters(ctx, rdb, func(ctx context.Context, master redis.UniversalClient) (int64, error) {
+			return sweepOnce(ctx, master, prefix)
+		})
+		for _, n := range counts {
+			gone += n
+		}
+		if err != nil || gone == before {
 			return gone, err
 		}
 	}
@@ -190,7 +231,12 @@ func sweepOnce(ctx context.Context, rdb redis.UniversalClient, prefix string) (g
 		if err != nil {
 			return gone, fmt.Errorf("look for the keys of the bench: %w", err)
 		}
-		if len(keys) > 0 {
+		byTag := map[string][]string{} // a cluster takes one slot in a command
+		for _, key := range keys {
+			tag := key[:strings.IndexByte(key, '}')+1]
+			byTag[tag] = append(byTag[tag], key)
+		}
+		for _, keys := range byTag {
 			n, err := rdb.Unlink(ctx, keys...).Result()
 			if gone += n; err != nil {
 				return gone, fmt.Errorf("remove the keys of the bench: %w", err)

@@ -49,9 +49,10 @@ type Server struct {
 	MaxBytes  int64  `json:"maxmemory"` // 0: none
 	Policy    string `json:"policy"`    // maxmemory-policy
 	Replicas  int    `json:"replicas"`
-	Embedded  bool   `json:"embedded"`   // a miniredis: its figures mean nothing
-	SameHost  bool   `json:"same_host"`  // reached by loopback or a Unix socket: it shares the cores with the bench
-	IOThreads int    `json:"io_threads"` // 0 where it cannot be read
+	Masters   int    `json:"masters,omitempty"` // of a Redis Cluster
+	Embedded  bool   `json:"embedded"`          // a miniredis: its figures mean nothing
+	SameHost  bool   `json:"same_host"`         // reached by loopback or a Unix socket: it shares the cores with the bench
+	IOThreads int    `json:"io_threads"`        // 0 where it cannot be read
 }
 
 // Whether a higher or a lower figure is better.

@@ -30,7 +30,10 @@ const pipelineSize = 16
 
 // limit measures Redis and the way to it, without Kelpie.
 func limit(ctx context.Context, r *round) ([]outcome, error) {
-	if err := threeWrites.Load(ctx, r.wire).Err(); err != nil {
+	load := func(ctx context.Context, master redis.UniversalClient) (string, error) {
+		return threeWrites.Load(ctx, master).Result()
+	}
+	if _, err := onMasters(ctx, r.wire, load); err != nil {
 		return nil, fmt.Errorf("load a script: %w", err)
 	}
 	ping := func(ctx context.Context) error { return r.wire.Ping(ctx).Err() }

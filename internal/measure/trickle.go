@@ -88,7 +88,7 @@ func (t *task) startProducer(ctx context.Context, other *otherSystem, fail func(
 }
 
 func (t *task) produce(ctx context.Context, other *otherSystem, begin <-chan struct{}) error {
-	rdb, err := queue.Connect(t.Redis)
+	rdb, err := queue.Open(t.Redis)
 	if err != nil {
 		return err
 	}

@@ -84,6 +84,9 @@ func server(s measure.Server) string {
 	if s.SameHost {
 		text += " on this machine"
 	}
+	if s.Masters > 0 {
+		text += fmt.Sprintf(", a cluster of %d masters", s.Masters)
+	}
 	if s.IOThreads > 1 {
 		text += fmt.Sprintf(", %d I/O threads", s.IOThreads)
 	}

@@ -38,8 +38,8 @@ const ExitHelp = `Exit codes:
   69   Redis is not reachable, or still loading
   77   Redis refused the login or a command
   78   the configuration is bad: an invalid value in a file or an environment variable,
-       settings that contradict each other, a Redis in cluster mode or too old, data of
-       another format
+       settings that contradict each other, a Redis that is too old, a Redis Cluster
+       without redis+cluster://, data of another format
   130  cut short by SIGINT (a node: by the second one)
   143  cut short by SIGTERM (a node: by the second one)`
 

@@ -39,7 +39,7 @@ type Connection struct {
 // AddFlags adds --redis, --prefix and --config.
 func (s *Connection) AddFlags(cmd *cobra.Command) {
 	s.Redis = DefaultURL
-	cmd.Flags().Var(&s.Redis, "redis", "address of Redis: redis://[user:password@]host:port[/db], rediss://... (TLS), unix:///path, or redis+sentinel://host:port,host:port/MASTER; the parameters ca, cert, key and password_file name files")
+	cmd.Flags().Var(&s.Redis, "redis", "address of Redis: redis://[user:password@]host:port[/db], rediss://... (TLS), unix:///path, redis+cluster://host:port,host:port, or redis+sentinel://host:port,host:port/MASTER; the parameters ca, cert, key and password_file name files")
 	cmd.Flags().Var(cli.NameFlag(&s.Prefix, "prefix", "kelpie"), "prefix", "name of the namespace: the prefix of every Redis key, and the gossip label")
 	config.AddFlag(cmd, &s.ConfigFile)
 	s.Cmd = cmd

@@ -27,6 +27,9 @@ is synced every second, or else a Redis inside this process, whose figures mean 
 --redis it uses keys of its own there and deletes them, also after Ctrl-C. A bench uses the
 full capacity of Redis, so it refuses one with other keys unless you give --beside.
 
+--cluster starts a Redis Cluster of 3 masters. On any cluster the bench spreads its --queues
+evenly over the masters, and adds up their CPU time, commands and memory.
+
 Each measure runs --runs times, and some once more before to warm up. A figure is the median
 with the minimum and maximum; times have percentiles. Every run checks that each accepted job
 was delivered exactly once.
@@ -43,6 +46,7 @@ const benchExample = `  kelpie bench                                       # all
   kelpie bench drain --workers 100 --processes 3
   kelpie bench enqueue enqueue-bulk drain --redis redis://10.0.0.5:6379 --runs 5
   kelpie bench drain pickup --rtt 1ms                # as if Redis were further away
+  kelpie bench drain --cluster --queues 3            # on 3 masters of its own
   kelpie bench --json > bench.json
   kelpie bench --html bench.html`
 
@@ -72,18 +76,19 @@ var benchSizes = []benchSize{
 
 // benchFlags are the flags of "kelpie bench".
 type benchFlags struct {
-	conn   connect.Connection
-	sizes  []*int // of benchSizes; nil: unsaid
-	spread time.Duration
-	watch  time.Duration
-	keep   time.Duration
-	rtt    time.Duration
-	unique bool
-	quick  bool
-	beside bool
-	list   bool
-	asJSON bool
-	html   string
+	conn    connect.Connection
+	sizes   []*int // of benchSizes; nil: unsaid
+	spread  time.Duration
+	watch   time.Duration
+	keep    time.Duration
+	rtt     time.Duration
+	unique  bool
+	cluster bool
+	quick   bool
+	beside  bool
+	list    bool
+	asJSON  bool
+	html    string
 
 	leftover string // prefix of a bench that was killed
 }
@@ -103,6 +108,8 @@ func benchCommand() (*cobra.Command, *benchFlags) {
 			switch {
 			case f.list:
 				return listMeasures(cmd, f.asJSON)
+			case f.cluster && f.conn.Redis != "":
+				return cli.Usagef("--cluster starts its own servers, so it does not go with --redis; give a cluster of yours as --redis redis+cluster://host:port")
 			case f.leftover != "":
 				return f.sweep(cmd)
 			}
@@ -120,12 +127,13 @@ func benchCommand() (*cobra.Command, *benchFlags) {
 	fs.Var(cli.DurationFlag(&f.keep, "0s"), "retention", "how long drain keeps completed jobs; 0s drops them at once")
 	fs.Var(cli.DurationFlag(&f.rtt, "0s"), "rtt", "delay added to every round trip to Redis, by a proxy in this process")
 	fs.BoolVar(&f.unique, "unique", false, "give each job a unique key, except delayed jobs and those of trickle")
+	fs.BoolVar(&f.cluster, "cluster", false, "start a Redis Cluster of 3 masters instead of one server; --queues 3 uses them all")
 	fs.BoolVar(&f.quick, "quick", false, "small sizes and one run, with rough figures; other flags can raise the sizes")
 	fs.BoolVar(&f.beside, "beside", false, "measure also if Redis has other keys, whose users will notice it")
 	fs.BoolVar(&f.list, "list", false, "only list the measures")
 	fs.StringVar(&f.html, "html", "", "also write a page with charts to `PATH`")
 	fs.Var(cli.ValueFlag(&f.leftover, "PREFIX", "", parseLeftover), "sweep", "only delete the keys of a bench that was killed")
-	cli.CommandLineOnly(cmd, "sweep", "spread", "watch", "retention", "rtt", "unique", "quick", "beside", "list", "html")
+	cli.CommandLineOnly(cmd, "sweep", "spread", "watch", "retention", "rtt", "unique", "cluster", "quick", "beside", "list", "html")
 	cli.JSONFlag(cmd, &f.asJSON, "a JSON object, or an array with --list")
 	return cmd, f
 }

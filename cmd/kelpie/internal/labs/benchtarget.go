@@ -11,9 +11,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
@@ -35,6 +37,9 @@ func (f *benchFlags) open(ctx context.Context, o measure.Options, tell func(stri
 	if err != nil {
 		return nil, err
 	}
+	if f.cluster {
+		return f.startCluster(ctx, group, tell)
+	}
 	s, err := store.Open(ctx, group, store.Options{})
 	if err != nil {
 		return nil, errors.Join(err, group.Close())
@@ -52,6 +57,21 @@ func (f *benchFlags) open(ctx context.Context, o measure.Options, tell func(stri
 		}
 		return errors.Join(err, group.Close(), s.Close())
 	}, nil
+}
+
+// startCluster is open for --cluster.
+func (f *benchFlags) startCluster(ctx context.Context, group *process.Group, tell func(string)) (end func(error) error, err error) {
+	program, _ := redisserver.Find(ctx)
+	if program == "" {
+		return nil, errors.Join(cli.Failedf("--cluster needs a redis-server or valkey-server of version 7 or later on the PATH"), group.Close())
+	}
+	c, err := redisserver.StartCluster(ctx, group, redisserver.ClusterOptions{Options: redisserver.Options{Program: program}})
+	if err != nil {
+		return nil, errors.Join(err, group.Close())
+	}
+	f.conn.Redis = connect.URL(c.URL())
+	tell(fmt.Sprintf("started %d masters of %s, AOF with appendfsync %s", redisserver.Masters, c.Servers()[0].Name(), c.Servers()[0].Fsync()))
+	return func(err error) error { return errors.Join(err, group.Close(), c.Close()) }, nil
 }
 
 const embeddedNote = "this Redis is inside a process of Kelpie: the bench shows that all works, its figures mean nothing"
@@ -84,7 +104,7 @@ func (f *benchFlags) inspect(ctx context.Context, o measure.Options, tell func(s
 			return err
 		}
 	}
-	foreign, left, err := f.findKeys(ctx, info)
+	foreign, left, err := f.findKeys(ctx, c, info)
 	switch {
 	case err != nil:
 		return err
@@ -118,8 +138,19 @@ func checkRoom(o measure.Options, at string, info map[string]string) error {
 
 // findKeys looks for keys that do not belong to a bench, in all databases, and for the
 // prefix of another bench. Both are "" if there are none.
-func (f *benchFlags) findKeys(ctx context.Context, info map[string]string) (foreign, left string, err error) {
-	rdb := f.conn.RDB
+func (f *benchFlags) findKeys(ctx context.Context, c *queue.Client, info map[string]string) (foreign, left string, err error) {
+	if rdb, ok := f.conn.RDB.(*redis.Client); ok {
+		return findKeysOn(ctx, rdb, info)
+	}
+	masters, err := c.Store().Cluster.Masters(ctx)
+	for _, m := range masters {
+		key, prefix, failure := findKeysOn(ctx, m.Client, nil)
+		foreign, left, err = cmp.Or(foreign, key), cmp.Or(left, prefix), cmp.Or(err, failure)
+	}
+	return foreign, left, err
+}
+
+func findKeysOn(ctx context.Context, rdb *redis.Client, info map[string]string) (foreign, left string, err error) {
 	own := "db" + strconv.Itoa(rdb.Options().DB)
 	for _, name := range slices.Sorted(maps.Keys(info)) {
 		number, isDB := strings.CutPrefix(name, "db")

@@ -250,7 +250,7 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 // checkFiles checks the files that the settings of a node name.
 func (f *Flags) checkFiles(flags *pflag.FlagSet, p Parts) error {
 	var wrong []config.Conflict
-	if rdb, err := queue.Connect(string(f.Redis)); err != nil {
+	if rdb, err := queue.Open(string(f.Redis)); err != nil {
 		wrong = append(wrong, config.NewConflict(cli.Errorf(cli.ExitConfig, "", "--redis: %w", err), "redis"))
 	} else {
 		_ = rdb.Close()
