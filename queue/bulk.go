@@ -194,6 +194,10 @@ type Filter struct {
 	Since, Until time.Time // from and before: when the job ended (dead, completed, cancelled), is due (delayed) or was enqueued (waiting, active)
 	IDs          []string  // any of these
 	Limit        int       // maximum number of jobs; 0: no limit
+
+	// Shift, if set, returns what to add to Since and Until for a queue. It serves times that count
+	// back from now on a Redis Cluster, where each master has its own clock.
+	Shift func(queue string) (since, until time.Duration) `json:"-"`
 }
 
 // reads reports whether the filter needs the record of each job.
@@ -235,11 +239,15 @@ func (f *Filter) Fits(r *Record) bool {
 		last = r.Errors[0]
 	}
 	at := whenOf(r)
+	var since, until time.Duration
+	if f.Shift != nil {
+		since, until = f.Shift(r.Queue)
+	}
 	return !r.onlyID() && (len(f.Kinds) == 0 || slices.Contains(f.Kinds, r.Kind)) &&
 		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
 		(f.Error == "" || strings.Contains(strings.ToLower(last.Error), strings.ToLower(f.Error))) &&
 		(f.Cause == "" || f.Cause == causeOf(r)) &&
-		(f.Since.IsZero() || !at.Before(f.Since)) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until))
+		(f.Since.IsZero() || !at.Before(f.Since.Add(since))) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until.Add(until)))
 }
 
 // whenOf returns the time that Since and Until are compared with.

@@ -25,7 +25,7 @@ var arrows = []arrow{
 	{"node/api", []string{"internal/store", "internal/pull", "internal/access", "internal/input", "internal/view", "internal/plaintext", "internal/overview", "node/dashboard", "queue", "cluster", "internal/tracing"}, "the node imports it, and gives it what it needs"},
 	{"node/dashboard", []string{"internal/store", "internal/access", "internal/input", "internal/view", "internal/overview", "queue"}, "it shows what Redis stores, so every node shows the same"},
 	{"internal/pull", []string{"internal/store", "internal/tracing"}, "it matches polls and jobs; the node and its HTTP API share it"},
-	{"internal/overview", []string{"internal/store", "internal/view", "queue"}, "the command line, the HTTP API and the dashboard share it, so it knows none of them"},
+	{"internal/overview", []string{"internal/rediscluster", "internal/store", "internal/view", "queue"}, "the command line, the HTTP API and the dashboard share it, so it knows none of them"},
 	{"internal/tracing", nil, "every package that makes spans may import it"},
 	{"internal/cron", nil, "it computes times, and knows nothing of jobs"},
 	{"internal/scheduler", []string{"internal/store", "internal/cron", "queue"}, "the sweeper and queuetest share it, so it knows no locks and no gossip"},
@@ -48,7 +48,7 @@ var arrows = []arrow{
 	{"chaos/redistest", []string{"chaos/redisserver", "chaos/process"}, "the tests of every package use it: an arrow back would be a cycle"},
 	{"chaos/hookserver", nil, "it records what arrives, and must not know what nodes say of it"},
 	{"chaos/house", nil, "it reads source, and must work while the rest does not compile"},
-	{"cmd", []string{"internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/input", "internal/view", "internal/overview", "internal/access", "chaos", "internal/tracing"}, "the binary may use every part, and nothing imports it"},
+	{"cmd", []string{"internal/rediscluster", "internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/input", "internal/view", "internal/overview", "internal/access", "chaos", "internal/tracing"}, "the binary may use every part, and nothing imports it"},
 	{"deploy", nil, "it runs the binary"},
 	{"deploy/prove", []string{"queue", "chaos/hookserver"}, "it enqueues and counts as any client does; all else it sees from outside, on hosts"},
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 )
@@ -27,6 +28,8 @@ import (
 //	exits CODE COMMAND ARGS...  run it and compare its exit code
 //	server NAME [CONFIG...]     start a Redis of this script's own: $NAME is its
 //	                            URL, $NAME_ADDR its host:port
+//	cluster                     use a Redis Cluster; only in rediscluster.txtar
+//	cluster kill QUEUE          kill the master of a queue
 //	pause NAME                  stop a server of this script in its tracks
 //	redis [URL] COMMAND...      ask a Redis; the answer is stdout
 //	repeat N FILE TEXT          write TEXT N times, %d in it is the number
@@ -43,11 +46,17 @@ func TestScripts(t *testing.T) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
 			t.Parallel()
 			w := &world{t: t, shared: shared, own: map[string]*redistest.Server{}}
+			if filepath.Base(file) == "rediscluster.txtar" {
+				if testing.Short() {
+					t.Skip("a cluster takes seconds")
+				}
+				w.masters = redistest.Cluster(t, redisserver.ClusterOptions{})
+			}
 			testscript.Run(t, testscript.Params{
 				Files: []string{file}, Setup: w.setup, RequireExplicitExec: true, RequireUniqueNames: true,
 				Cmds: map[string]func(*testscript.TestScript, bool, []string){
 					"exits": w.exits, "server": w.server, "pause": w.pause, "redis": w.redis, "repeat": w.repeat, "eventually": w.eventually,
-					"users": w.users, "examples": w.examples,
+					"users": w.users, "cluster": w.cluster, "examples": w.examples,
 				},
 			})
 		})
@@ -56,9 +65,10 @@ func TestScripts(t *testing.T) {
 
 // world is the environment of one script.
 type world struct {
-	t      *testing.T
-	shared *redistest.Server
-	own    map[string]*redistest.Server
+	t       *testing.T
+	shared  *redistest.Server
+	own     map[string]*redistest.Server
+	masters *redisserver.Cluster
 }
 
 func (w *world) setup(e *testscript.Env) error {
@@ -106,6 +116,16 @@ func (w *world) server(ts *testscript.TestScript, neg bool, args []string) {
 	host, port, _ := strings.Cut(s.Addr(), ":")
 	ts.Setenv(args[0]+"_HOST", host)
 	ts.Setenv(args[0]+"_PORT", port)
+}
+
+func (w *world) cluster(ts *testscript.TestScript, _ bool, args []string) {
+	if len(args) == 0 {
+		ts.Setenv("KELPIE_REDIS", w.masters.URL())
+		return
+	}
+	master, err := w.masters.MasterOf(w.t.Context(), args[1])
+	ts.Check(err)
+	master.Kill()
 }
 
 func (w *world) pause(ts *testscript.TestScript, neg bool, args []string) {

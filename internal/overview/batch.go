@@ -18,8 +18,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// queuesPerCall is the most hash tags in one call of survey.lua. Redis Cluster allows only 1.
-var queuesPerCall = 350
+// queuesPerCall is the most hash tags in one call of survey.lua. For a cluster see surveyEach.
+const queuesPerCall = 350
 
 const commandsPerCall = 300
 
@@ -33,6 +33,9 @@ var surveyScript = sync.OnceValue(func() *store.Script {
 // survey calls a function of survey.lua once, for the first of these queues. It returns at least
 // one reply. That of a queue with a key of the wrong type is nil.
 func survey(ctx context.Context, s *store.Store, function string, queues []*queueState, keyNames []string, args ...any) (store.Reply, error) {
+	if s.Cluster != nil {
+		return surveyEach(ctx, s, function, queues, keyNames, args)
+	}
 	var keys []string
 	for _, q := range first(queues, queuesPerCall) {
 		keys = append(keys, s.Keys.List(q.Name, keyNames)...)
@@ -50,6 +53,7 @@ func batchingClient(ctx context.Context, c *queue.Client, b *budget) *queue.Clie
 	front.AddHook(batcher{c.Store(), front, b})
 	context.AfterFunc(ctx, func() { _ = front.Close() })
 	batching, _ := queue.New(front, queue.Options{Prefix: c.Store().Prefix()}) // c has the same prefix
+	batching.Store().Cluster = c.Store().Cluster
 	return batching
 }
 
@@ -83,6 +87,11 @@ func (b batcher) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 
 func (b batcher) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if b.to.Cluster != nil {
+			b.count(ctx, (len(cmds)+pipelineSize-1)/pipelineSize)
+			_, err := b.to.Redis.Pipelined(ctx, func(pipe redis.Pipeliner) error { return pipe.BatchProcess(ctx, cmds...) })
+			return err
+		}
 		for rest := cmds; len(rest) > 0; {
 			n, err := b.send(ctx, rest)
 			if err != nil {

@@ -43,13 +43,16 @@ func (r *reader) readNames(ctx context.Context) error {
 
 // readVersions finds the changed queues, unless one call can count them all.
 func (r *reader) readVersions(ctx context.Context) error {
-	if len(r.queues) <= min(countsPerCall, queuesPerCall) {
+	if len(r.queues) <= countsPerCall {
 		return nil
 	}
 	if r.nextVersion >= len(r.queues) {
 		r.nextVersion = 0
 	}
 	some := first(r.queues[r.nextVersion:], versionsPerPoll)
+	if r.store.Cluster != nil {
+		some = first(some, clusterVersionsPerPoll)
+	}
 	r.nextVersion += len(some)
 	for rest := filter(some, func(q *queueState) bool { return !q.changed || q.version == "" && !q.Broken }); len(rest) > 0; {
 		versions, err := survey(ctx, r.store, "version", rest, []string{"meta"})
@@ -61,7 +64,7 @@ func (r *reader) readVersions(ctx context.Context) error {
 			if q.Counting { // a queue without counters has never had a job
 				q.version, q.Counting = v, v == "" || strings.TrimSpace(v) != ""
 			}
-			q.changed = q.Counting || !q.Broken && v != q.version
+			q.changed = q.Counting || !q.Broken && v != q.version || q.Away && v != ""
 		}
 		rest = rest[len(versions):]
 	}

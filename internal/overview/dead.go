@@ -63,6 +63,7 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 	var behind []*queueState
 	for _, q := range r.queues {
 		switch {
+		case q.Away:
 		case q.Dead == 0 && q.dead.causes != nil:
 			q.dead, q.OtherDead, r.dead = deadIndex{}, 0, nil
 		case q.Dead > 0 && (q.dead.partial || q.dead.readFor != q.deadVersion()):
@@ -92,6 +93,9 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 	}
 	replies, err := survey(ctx, r.store, "dead", behind, []string{"dead", "jobs", "tries"}, args...)
 	for i, q := range behind[:len(replies)] {
+		if q.Away {
+			continue
+		}
 		d := &q.dead
 		d.apply(replies.List(i))
 		if d.readAt = time.Now(); !d.partial {
@@ -161,7 +165,7 @@ func (d *deadIndex) causeOf(kind, tries string, byText map[[2]string]*cause) *ca
 
 // group computes the groups of a queue from its index, and forgets causes without jobs.
 func (r *reader) group(q *queueState) {
-	d, hourAgo := &q.dead, r.known.At.Add(-time.Hour).UnixMilli()
+	d, hourAgo := &q.dead, r.known.At.Add(q.Ahead-time.Hour).UnixMilli()
 	var groups []DeadGroup
 	index := map[*cause]int{}
 	clear(d.causes)
@@ -196,7 +200,7 @@ func largestFirst(a, b *DeadGroup) int {
 func (r *reader) readWorks(ctx context.Context) (bool, error) {
 	period := time.Now().Truncate(10 * time.Second) // so that the queues share calls
 	old := first(filter(r.queues, func(q *queueState) bool {
-		return q.Dead > 0 && q.Totals.Completed > 0 && !q.dead.worksAt.Equal(period)
+		return !q.Away && q.Dead > 0 && q.Totals.Completed > 0 && !q.dead.worksAt.Equal(period)
 	}), commandsPerCall)
 	if len(old) == 0 {
 		return false, nil

@@ -29,7 +29,7 @@ type space struct {
 	reader  *reader
 }
 
-func newSpace(t *testing.T, rdb *redis.Client) *space {
+func newSpace(t *testing.T, rdb redis.UniversalClient) *space {
 	c := must(queue.New(rdb, queue.Options{Prefix: redistest.Prefix(t)}))
 	t.Cleanup(func() { _ = c.Close() })
 	return &space{c, t, t.Context(), must(c.Store().Session("n1-a")), newReader(batchingClient(t.Context(), c, &budget{}))}

@@ -24,9 +24,10 @@ type reader struct {
 	nextVersion int           // index of the queue whose version is read next
 	nextTask    int
 	dead        []DeadGroup // of all queues; nil after a change
+	away        int         // queues whose master is away
 	info        map[string]string
 
-	polledAt, serverDue, historyDue, schedulesDue time.Time
+	polledAt, serverDue, mastersDue, historyDue, schedulesDue time.Time
 }
 
 func newReader(c *queue.Client) *reader {
@@ -43,8 +44,13 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 		return err
 	}
 	r.polledAt = time.Now()
+	if away := len(filter(r.queues, func(q *queueState) bool { return q.Away })); away != r.away {
+		r.away, r.mastersDue = away, time.Time{}
+	}
+	r.readMasters(ctx)
 	for _, q := range r.queues {
 		q.shown = shown[q.Name]
+		r.locate(&q.Queue)
 	}
 	if err := r.readVersions(ctx); err != nil {
 		return err
@@ -66,7 +72,7 @@ func (r *reader) work(ctx context.Context, more func(done int) bool) error {
 	for done, idle := 0, 0; idle < len(tasks) && more(done); {
 		worked, err := tasks[r.nextTask](r, ctx)
 		r.nextTask = (r.nextTask + 1) % len(tasks)
-		if err != nil && !errors.Is(err, queue.ErrWrongType) {
+		if err != nil && !errors.Is(err, queue.ErrWrongType) && !r.store.IsMasterAway(err) {
 			return err
 		}
 		if idle++; worked {
@@ -119,7 +125,7 @@ func (r *reader) readTotalHistory(ctx context.Context) (bool, error) {
 // readHistories reads the histories that are older than that of all queues.
 func (r *reader) readHistories(ctx context.Context) (bool, error) {
 	until := r.known.Total.History.Until
-	old := filter(r.queues, func(q *queueState) bool { return !q.historyUntil.Equal(until) })
+	old := filter(r.queues, func(q *queueState) bool { return !q.Away && !q.historyUntil.Equal(until) })
 	if len(old) == 0 {
 		return false, nil
 	}
@@ -130,8 +136,11 @@ func (r *reader) readHistories(ctx context.Context) (bool, error) {
 	values, err := survey(ctx, r.store, "command", old, []string{"rates"}, slices.Repeat([]any{"get", 0}, len(old))...)
 	empty := store.HistoryOf("", until)
 	for i := range values {
+		if old[i].Away {
+			continue
+		}
 		if old[i].History, old[i].historyUntil = empty, until; values.Str(i) != "" {
-			old[i].History = store.HistoryOf(values.Str(i), until)
+			old[i].History = store.HistoryOf(values.Str(i), until.Add(old[i].Ahead.Round(time.Minute)))
 		}
 	}
 	return true, err
@@ -165,17 +174,19 @@ func (r *reader) snapshot(err error) *Snapshot {
 	for _, state := range r.queues {
 		q := state.Queue
 		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), s.Served.UnservedKinds(q.Name)
-		q.CountingDead = state.dead.counting(q.Dead) || q.Counting
+		q.CountingDead = state.dead.counting(q.Dead) && !q.Away || q.Counting
 		if q.OldestWaiting > 0 && !state.changed {
 			q.OldestWaiting += max(r.polledAt.Sub(state.countedAt), 0)
 		}
-		s.Counting.History = s.Counting.History || state.historyUntil.IsZero()
+		s.Counting.History = s.Counting.History || state.historyUntil.IsZero() && !q.Away
 		s.Queues = append(s.Queues, &q)
 	}
 	s.Total, s.Dead = sum(s.Queues), r.deadGroups()
 	s.Total.History = r.known.Total.History
 	s.Counting.Nodes, s.Counting.Queues, s.Counting.Dead = false, s.Total.Counting, s.Total.CountingDead
 	slices.SortStableFunc(s.Queues, busiestFirst)
+	s.Masters = withLoad(s.Masters, s.Queues)
+	markHot(s.Masters, s.Queues)
 	s.judge(facts{r.info, r.noSweeperSince, r.silences})
 	slices.SortStableFunc(s.Queues, func(a, b *Queue) int { return trueFirst(a.Trouble != "", b.Trouble != "") })
 	return &s

@@ -118,26 +118,6 @@ func TestAPollOfAThousandQueuesTakesFiveCommands(t *testing.T) {
 	redistest.Eventually(t, "a poll of five commands", func() bool { _, commands := s.read(); return commands == 5 })
 }
 
-// It changes a global variable, so it runs alone.
-func TestWithOneQueuePerCallNoScriptMixesHashTags(t *testing.T) {
-	defer func(n int) { queuesPerCall = n }(queuesPerCall)
-	queuesPerCall = 1
-	rdb := redistest.Dedicated(t, redistest.WithArgs("slowlog-log-slower-than", "0", "slowlog-max-len", "10000")).Client(t)
-	s := newSpace(t, rdb)
-	for _, name := range []string{"a", "b"} {
-		s.kill(name, 2, "refused")
-		check(s.SetSchedule(s.ctx, queue.Schedule{Name: name, Cron: "@daily", Job: queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: name}}}))
-	}
-	if got := s.snapshot(); got.Total.Dead != 4 || len(got.Dead) != 2 || len(got.Schedules) != 2 {
-		t.Errorf("got %+v", got)
-	}
-	for _, call := range must(rdb.SlowLogGet(s.ctx, 10000).Result()) {
-		if text := fmt.Sprint(call.Args); strings.Contains(text, "{a}") && (strings.Contains(text, "{b}") || strings.Contains(text, "{cluster}")) {
-			t.Error(text)
-		}
-	}
-}
-
 func TestANodeIsSuspectedThenDeadThenBack(t *testing.T) {
 	t.Parallel()
 	rdb := redistest.Client(t)

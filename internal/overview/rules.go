@@ -35,7 +35,7 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMemory, RuleBroken, RuleUnserved, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleMemory, RuleBroken, RuleUnserved, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleDead: "jobs died", RuleBehind: "falls behind", RulePaused: "paused",
@@ -50,11 +50,13 @@ type facts struct {
 
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), redisProblems(f.info))
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), redisProblems(f.info))
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q
-		if p := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)); p != nil { // one reason for waiting jobs is enough
+		if q.Away {
+			q.Trouble = "master is away"
+		} else if p := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)); p != nil { // one reason for waiting jobs is enough
 			p.Queue = q.Name
 			all = append(all, *p)
 		}
@@ -141,7 +143,7 @@ func broken(q *Queue) *Problem {
 }
 
 func (s *Snapshot) paused(q *Queue) *Problem {
-	since := s.At.Sub(q.PausedAt)
+	since := s.At.Sub(q.PausedAt) + q.Ahead
 	if q.PausedAt.IsZero() { // an older release has paused it
 		since = q.OldestWaiting
 	}
@@ -181,7 +183,7 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 func (s *Snapshot) behind(q *Queue) *Problem {
 	recent := q.History.Hour.Last(behindMinutes)
 	growth := recent.Enqueued - recent.Ended()
-	stale := s.At.Sub(q.History.Until) > behindMinutes*time.Minute
+	stale := s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute
 	if q.OldestWaiting <= time.Minute || growth <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
 		return nil
 	}

@@ -28,6 +28,7 @@ type Snapshot struct {
 	Sweeper view.Sweeper
 	Deaths  []store.Death // newest first
 	Redis   Redis
+	Masters []Master // by address; nil without a Redis Cluster
 
 	Schedules []queue.ScheduleInfo // by name
 	Acts      []store.Act          // the audit log, newest first
@@ -43,10 +44,14 @@ func (c Counting) Any() bool { return c != Counting{} }
 type Queue struct {
 	queue.QueueInfo
 	Counting bool     // the counts are not known yet
-	Broken   bool     // a key has the wrong type, so there are no counts
+	Broken   bool     // a key has the wrong type, or it is Away, so there are no counts
 	Nodes    int      // that serve it
 	Unserved []string // kinds without a handler on these nodes
 	Trouble  string   // its most urgent problem in a few words, such as "falls behind"; or ""
+
+	Master string        // its address, on a Redis Cluster
+	Away   bool          // the master does not serve it now
+	Ahead  time.Duration // the master's clock, of that of Snapshot.At
 
 	History store.History // without slots until it is read
 
@@ -102,6 +107,7 @@ type Rule string
 
 // The rules. docs/top.md describes them.
 const (
+	RuleMaster      Rule = "master"
 	RuleSweeper     Rule = "sweeper"
 	RuleMemory      Rule = "memory"
 	RuleBroken      Rule = "broken"
@@ -181,7 +187,7 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	visible := func(p Problem) bool { return p.Queue == "" || v.MayUse(p.Queue) }
 	out.Problems, out.Silenced = filter(s.Problems, visible), filter(s.Silenced, visible)
 	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
-	out.Total = sum(out.Queues)
+	out.Total, out.Masters = sum(out.Queues), withLoad(s.Masters, out.Queues)
 	out.Total.History = sumHistories(s.Total.History, out.Queues)
 	out.Dead = filter(s.Dead, func(g DeadGroup) bool { return v.MayUse(g.Queue) })
 	out.Schedules = filter(s.Schedules, func(i queue.ScheduleInfo) bool { return v.MayUse(i.Job.Queue) })

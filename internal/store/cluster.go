@@ -43,6 +43,48 @@ func (c *Store) PipelineOf(ctx context.Context, queue string) (redis.Pipeliner, 
 // master.
 func IsMoving(err error) bool { return errors.As(err, new(*rediscluster.AgainError)) }
 
+// IsMasterAway reports an error of a cluster that may affect only the queues of one master.
+func (c *Store) IsMasterAway(err error) bool {
+	return c.Cluster != nil && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrBusy))
+}
+
+// Ahead tells how far the clock of a queue is ahead of that of the shared keys.
+type Ahead func(queue string) time.Duration
+
+// Clocks is Now, and compares the clocks of the masters that answer, to a second.
+func (c *Store) Clocks(ctx context.Context) (time.Time, Ahead, error) {
+	now, err := c.Now(ctx)
+	if c.Cluster == nil || err != nil {
+		return now, func(string) time.Duration { return 0 }, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
+	defer cancel()
+	start, ahead := time.Now(), map[string]time.Duration{}
+	all, err := OnMasters(ctx, c, func(m *Store) (time.Duration, error) {
+		theirs, err := m.Now(ctx)
+		return theirs.Sub(now) - time.Since(start), err
+	})
+	for _, m := range all {
+		if m.Err == nil {
+			ahead[m.Addr] = m.Value.Round(time.Second)
+		}
+	}
+	return now, func(queue string) time.Duration { return ahead[c.Cluster.MasterOf(queue)] }, err
+}
+
+// Shift returns a value for queue.Filter.Shift. It moves the bounds that were given as ages.
+func (a Ahead) Shift(sinceIsAge, untilIsAge bool) func(string) (since, until time.Duration) {
+	return func(queue string) (since, until time.Duration) {
+		if sinceIsAge {
+			since = a(queue)
+		}
+		if untilIsAge {
+			until = a(queue)
+		}
+		return since, until
+	}
+}
+
 // OnMaster is what one master has answered.
 type OnMaster[T any] struct {
 	Addr  string // "" without a cluster

@@ -115,7 +115,8 @@ func (c *Store) Histories(ctx context.Context, queues ...string) (map[string]His
 			if q == SharedName && r.until > 0 { // it is written last, and also when nothing has happened
 				until = r.until
 			}
-			out[q] = r.history(max(until, r.until))
+			ahead, _ := c.minutesAhead(ctx, q) // its master has just answered
+			out[q] = r.history(max(until+ahead, r.until))
 		}
 	}
 	return out, nil

@@ -158,7 +158,7 @@ func (r *rates) fold(counted *rates, until int64) (changed bool) {
 
 // Fold adds the minutes that ended before now to the histories, and deletes counters that are
 // older than an hour. queues must be all queues. One that was idle for an hour costs one HLEN.
-// A queue with a key of the wrong type is left out and named in the error.
+// A queue with a key of the wrong type, or whose master is away, is left out and named in the error.
 func (c *Store) Fold(ctx context.Context, queues []string, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, foldTimeout)
 	defer cancel()
@@ -169,7 +169,7 @@ func (c *Store) Fold(ctx context.Context, queues []string, now time.Time) error 
 		switch err = Wrap("fold", q, "", err); {
 		case err == nil:
 			old[q] = fields
-		case errors.Is(err, ErrWrongType):
+		case errors.Is(err, ErrWrongType), c.IsMasterAway(err):
 			broken = cmp.Or(broken, err)
 		default:
 			return err
@@ -208,6 +208,10 @@ func (c *Store) withMinutes(ctx context.Context, queues []string) (busy []string
 
 // foldQueue folds the counters of a queue, adds them to sum, and returns the fields to delete.
 func (c *Store) foldQueue(ctx context.Context, queue string, until int64, sum *rates) (old []string, err error) {
+	ahead, err := c.minutesAhead(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
 	fields := map[string]int64{} // a scan can return a field twice
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
 		var page []string
@@ -224,11 +228,29 @@ func (c *Store) foldQueue(ctx context.Context, queue string, until int64, sum *r
 		minute := ParseInt(number)
 		counted.count(minute, name, n)
 		sum.count(minute, name, n)
-		if age := until - minute; age > minutesKept || age > waitsKept && slices.Contains(waitNames, name) {
+		if age := min(until, until+ahead) - minute; age > minutesKept || age > waitsKept && slices.Contains(waitNames, name) {
 			old = append(old, field)
 		}
 	}
-	return old, c.foldInto(ctx, queue, counted, until)
+	return old, c.foldInto(ctx, queue, counted, until+ahead)
+}
+
+// minutesAhead compares the clock of a queue with that of the shared keys. Counters keep the minute
+// of their own clock, also in the sum: if they were shifted, a change of the difference would count
+// them twice.
+func (c *Store) minutesAhead(ctx context.Context, queue string) (int64, error) {
+	if c.ClockOf(queue) == c.ClockOf(SharedName) {
+		return 0, nil
+	}
+	own, err := c.ask(ctx, queue)
+	if err != nil {
+		return 0, err
+	}
+	shared, err := c.ask(ctx, SharedName)
+	if err != nil {
+		return 0, err
+	}
+	return int64(own.Sub(shared).Round(time.Minute) / time.Minute), nil
 }
 
 func (c *Store) foldInto(ctx context.Context, queue string, counted *rates, until int64) error {

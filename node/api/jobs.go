@@ -238,9 +238,12 @@ func (c *call) filter(in string, s selection) (queue.Filter, error) {
 		all.check(in, "cause", s.Cause, errors.New("must be a code from /v1/dead/groups"))
 	}
 	var failure error
+	var ahead store.Ahead
+	isAge := map[string]bool{}
 	when := func(name, text string) time.Time {
 		if ago, err := input.Duration(text); err == nil {
-			now, err := c.client.Store().Now(c.ctx)
+			now, clocks, err := c.client.Store().Clocks(c.ctx)
+			ahead, isAge[name] = clocks, true
 			failure = cmp.Or(failure, store.WrapError("read the time", err))
 			return now.Add(-ago)
 		}
@@ -251,5 +254,6 @@ func (c *call) filter(in string, s selection) (queue.Filter, error) {
 		return at
 	}
 	f.Since, f.Until = when("since", s.Since), when("until", s.Until)
+	f.Shift = ahead.Shift(isAge["since"], isAge["until"])
 	return f, cmp.Or(all.err(), failure)
 }

@@ -41,7 +41,7 @@ func (r *request) history(q *overview.Queue) historyView {
 	default:
 		v.Range = "hour"
 	}
-	if r.snapshot().At.Sub(h.Until) > 5*time.Minute {
+	if r.snapshot().At.Sub(h.Until)+q.Ahead > 5*time.Minute {
 		v.StuckAt = h.Until
 	}
 	v.Sum, v.Counting = series.Sum(), series.Slots == nil && r.snapshot().Counting.History

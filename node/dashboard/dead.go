@@ -68,6 +68,10 @@ func deadPage(r *request) error {
 }
 
 func (f *jobFilter) fitsGroup(g *overview.DeadGroup) bool {
+	if f.Shift != nil {
+		ahead, _ := f.Shift(g.Queue)
+		f.Since = f.Since.Add(ahead)
+	}
 	return cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause && !g.Last.Before(f.Since) &&
 		(f.Kinds == nil || slices.Contains(f.Kinds, g.Kind)) &&
 		(f.Error == "" || strings.Contains(strings.ToLower(g.Error), strings.ToLower(f.Error)))

@@ -50,8 +50,9 @@ func jobPage(r *request) error {
 	case err != nil:
 		return err
 	default:
-		v.jobRow, v.Deadline = r.jobRow(v.Record, r.redisTime()), v.StartedAt().Add(v.Timeout)
-		if v.Timeline = timeline(&v.Record, r.redisTime()); v.Timeline != nil {
+		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
+		v.jobRow, v.Deadline = r.jobRow(v.Record, now), v.StartedAt().Add(v.Timeout)
+		if v.Timeline = timeline(&v.Record, now); v.Timeline != nil {
 			v.Start, v.End = v.EnqueuedAt, v.Timeline[len(v.Timeline)-1].End
 		}
 	}

@@ -55,7 +55,7 @@ func (r *request) jobFilter() (f jobFilter, err error) {
 		if wrong != nil {
 			return f, fail(http.StatusBadRequest, "Since %.40q %v.", since, wrong)
 		}
-		f.Since = r.redisTime().Add(-ago)
+		f.Since, f.Shift = r.redisTime().Add(-ago), store.Ahead(r.snapshot().Ahead).Shift(true, false)
 	}
 	switch {
 	case f.state != "" && !slices.Contains(queue.States, f.state):
@@ -85,7 +85,7 @@ func jobsIn(q *queue.QueueInfo, s queue.State) int64 {
 // queuesWith returns the sorted names of the queues that can have matching jobs in a state.
 func (f jobFilter) queuesWith(s *overview.Snapshot, state queue.State) (names []string) {
 	for _, q := range s.Queues {
-		if f.allows(state) && cmp.Or(f.queue, q.Name) == q.Name && (q.Counting || jobsIn(&q.QueueInfo, state) > 0) {
+		if f.allows(state) && cmp.Or(f.queue, q.Name) == q.Name && (!q.Away || f.queue != "") && (q.Counting || jobsIn(&q.QueueInfo, state) > 0) {
 			names = append(names, q.Name)
 		}
 	}

@@ -88,7 +88,7 @@ func jobsPage(r *request) error {
 		Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
 		First: r.filterAddress("/jobs"), Next: list.next, Order: listOrders[f.state], Searches: f.searches(), Reading: !ready,
 	}
-	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt) })
+	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt.Add(s.Ahead(j.Queue))) })
 	if s.At.Sub(list.readAt) > oldList {
 		v.ReadAt = list.readAt
 	}

@@ -136,6 +136,8 @@ func queuePage(r *request) error {
 func queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem) string {
 	if q.Counting {
 		return "Its jobs are still being counted."
+	} else if q.Away {
+		return "It cannot be read, because its Redis master does not answer."
 	} else if q.Broken {
 		return "It cannot be read, because one of its keys has the wrong type."
 	}

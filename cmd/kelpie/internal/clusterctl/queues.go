@@ -66,7 +66,9 @@ func checkQueueNames(_ *cobra.Command, names []string) error { return cli.CheckN
 
 func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, names []string, kinds, wide bool, out *cli.Output) error {
 	infos, broken := readQueues(cmd, c, names)
-	if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
+	if len(infos) > 0 && c.Store().IsMasterAway(broken) {
+		broken = s.Explain(broken)
+	} else if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
 		return s.Explain(broken)
 	}
 	shown, served, err := view.ReadQueueFacts(cmd.Context(), c, infos, kinds)

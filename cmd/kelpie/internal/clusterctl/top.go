@@ -47,7 +47,8 @@ Problems do not change the exit code. "kelpie silence" hides one by its key in b
 
 The JSON is {at, headline, counting, problems, silenced, queues, nodes}. A problem is {key,
 rule, title, detail, advice, queue, cause, jobs}. counting is true if 10 s were too short to
-read everything.`,
+read everything. On a Redis Cluster it also has masters: {address, away, shared, bytes, queues,
+jobs_per_minute, percent, hot, advice}.`,
 		Example: "  kelpie top\n  kelpie top --json | jq -r '.problems[].title'",
 		Args:    cli.ExactArgs(0, ""),
 		RunE:    f.Run(connect.Read, nil, f.show),
@@ -66,6 +67,7 @@ type topJSON struct {
 	Silenced []overview.Problem `json:"silenced"`
 	Queues   []view.Queue       `json:"queues"`
 	Nodes    []view.Node        `json:"nodes"`
+	Masters  []overview.Master  `json:"masters,omitempty"`
 }
 
 func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
@@ -79,7 +81,7 @@ func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	}
 	return out.Result(topJSON{
 		view.Time(s.At), s.Headline(), s.Counting.Any(), append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
-		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View),
+		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View), s.Masters,
 	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
 }
 
@@ -129,7 +131,21 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 			nodes += fmt.Sprintf("; %s: %s", state, cli.FirstOf(names[state]))
 		}
 	}
-	return append(append(lines, ""), wrap("Nodes:", nodes, width)...)
+	lines = append(append(lines, ""), wrap("Nodes:", nodes, width)...)
+	if s.Masters != nil {
+		lines = append(lines, wrap("Masters:", strings.Join(cli.Map(s.Masters, masterText), ", "), width)...)
+	}
+	return lines
+}
+
+func masterText(m overview.Master) string {
+	switch {
+	case m.Away:
+		return m.Addr + " away"
+	case m.Hot:
+		return fmt.Sprintf("%s %d%% (hot)", m.Addr, m.Share)
+	}
+	return fmt.Sprintf("%s %d%%", m.Addr, m.Share)
 }
 
 // wrap breaks a text into printable lines, with a mark before the first.

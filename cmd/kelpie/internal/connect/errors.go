@@ -26,6 +26,9 @@ func (s *Connection) Explain(err error) error {
 	case err == nil, errors.Is(err, queue.ErrUnknown), errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, queue.ErrUnreachable), errors.Is(err, queue.ErrBusy), errors.Is(err, context.DeadlineExceeded):
+		if master := s.awayMaster(); master != "" {
+			return cli.Errorf(cli.ExitUnreachable, `"kelpie doctor" checks each master`, "master %s of the Redis Cluster is not reachable: %s", master, WhyNoAnswer(err))
+		}
 		if s.UnreadableConfig != "" {
 			return cli.WithHint(s.UnreadableConfig+" may name another Redis, and this user may not read it: use sudo or --redis", unreachable(at, err))
 		}
@@ -45,6 +48,19 @@ func (s *Connection) Explain(err error) error {
 		return cli.Errorf(cli.ExitConfig, "begin the address with redis+cluster://, or rediss+cluster:// for TLS", "Redis at %s runs in cluster mode", at)
 	}
 	return err
+}
+
+// awayMaster returns a master of a cluster that is known not to answer, or "".
+func (s *Connection) awayMaster() string {
+	if cluster := store.New(s.RDB, s.Prefix).Cluster; cluster != nil && cluster.MasterOf(store.SharedName) != "" {
+		masters, _ := cluster.Masters(context.Background()) // they are known, so it does no I/O
+		for _, m := range masters {
+			if m.Away != nil {
+				return m.Addr
+			}
+		}
+	}
+	return ""
 }
 
 // noteFull prints a note if Redis is full and takes no new jobs.

@@ -235,13 +235,18 @@ func (d *doctor) checkQueues(ctx context.Context) (all []finding) {
 	return all
 }
 
-// checkProblems reports the problems of "kelpie top" that no other check finds.
-func (d *doctor) checkProblems(ctx context.Context) (all []finding) {
-	const most = 20
+// checkProblems reports the problems of "kelpie top" that no other check finds, and the load of
+// the masters.
+func (d *doctor) checkProblems(ctx context.Context) []finding {
 	s, err := overview.Read(ctx, d.client, checkTimeout/2)
 	if err != nil {
 		return []finding{warn("", "cannot be checked: %s", connect.RedisMessage(err))}
 	}
+	return append(of("load", judgeLoad(s.Masters)...), d.judgeProblems(s)...)
+}
+
+func (d *doctor) judgeProblems(s *overview.Snapshot) (all []finding) {
+	const most = 20
 	rules := []overview.Rule{overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost}
 	if len(d.nodes) == 0 { // checkQueues does not apply
 		rules = append(rules, overview.RuleUnserved)

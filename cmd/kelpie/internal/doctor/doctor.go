@@ -95,27 +95,34 @@ func (d *doctor) checks() []doctorCheck {
 	if d.client == nil {
 		return local
 	}
-	return append([]doctorCheck{
-		{"rights", d.checkRights},
-		{"data format", d.checkData},
-		{"keys", d.checkKeys},
+	servers := []doctorCheck{
 		{"persistence", d.needsInfo(func(context.Context) []finding { return judgePersistence(d.server, d.info) })},
 		{"memory", d.needsInfo(d.checkMemory)},
 		{"replication", d.needsInfo(d.checkReplication)},
-		{"connections", func(context.Context) []finding { return judgeConnections(d.info) }},
+		{"connections", func(context.Context) []finding { return judgeConnections(d.info, neededConnections(d.nodes, false)) }},
 		{"latency", d.checkTimes},
+	}
+	if d.client.Store().Cluster != nil {
+		servers = []doctorCheck{{"masters", d.checkMasters}}
+	}
+	return slices.Concat([]doctorCheck{
+		{"rights", d.checkRights},
+		{"data format", d.checkData},
+		{"keys", d.checkKeys},
+	}, servers, []doctorCheck{
 		{"redis host", d.needsInfo(d.checkRedisHost)},
 		{"nodes", d.checkNodes},
 		{"queues", d.checkQueues},
 		{"needs you", d.checkProblems},
 		{"gossip", d.checkPeers},
-	}, local...)
+	}, local)
 }
 
 const doctorHelp = `Look for problems of a deployment, from this machine: the settings of its node, Redis (version,
 persistence, memory, replication, latency, clock, rights), gossip by TCP and UDP to each node,
 tokens and certificate of the HTTP API, the problems of "kelpie top", and the machine itself.
-Each line says ok, warning or error, what was found and, if necessary, what to do.
+Each line says ok, warning or error, what was found and, if necessary, what to do. On a Redis
+Cluster it checks each master, and says which queues share one and which one is hot.
 
 Give it the settings of the node: its configuration file, flags or variables. It changes
 nothing, except that it writes the format of the data to an empty Redis.

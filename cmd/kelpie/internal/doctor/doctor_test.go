@@ -68,7 +68,10 @@ func TestTheDoctorsJudgement(t *testing.T) {
 		"a replica that copies":    {[]finding{judgeReplication(1, 0, map[string]string{"slave0": "ip=10.0.0.2,state=send_bulk"})}, []string{"warning: online: 0 of 1"}},
 		"too few replicas":         {[]finding{judgeReplication(0, 1, nil)}, []string{"error: refuses writes"}},
 		"replicas that are waited": {[]finding{judgeReplication(1, 1, map[string]string{"slave0": "ip=10.0.0.2,state=online"})}, []string{"ok: min-replicas-to-write: 1"}},
-		"hardly a connection left": {judgeConnections(map[string]string{"connected_clients": "80", "maxclients": "100"}), []string{"warning: 80 of 100"}},
+		"hardly a connection left": {judgeConnections(map[string]string{"connected_clients": "80", "maxclients": "100"}, 0), []string{"warning: 80 of 100"}},
+		"too many nodes":           {judgeConnections(map[string]string{"connected_clients": "3000", "maxclients": "10000"}, neededConnections(make([]queue.NodeInfo, 700), false)), []string{"warning: may open 9,800"}},
+		"full coverage":            {[]finding{judgeCoverage("yes")}, []string{"warning: stops while any other"}},
+		"clocks of masters":        {judgeMasterClocks([]time.Duration{0, time.Minute, -time.Minute}), []string{"warning: 2m0s apart"}},
 
 		"a near Redis":        {[]finding{judgeLatency(200*time.Microsecond, 3*time.Millisecond)}, []string{"ok: takes 200µs, at worst 3ms"}},
 		"a far one":           {[]finding{judgeLatency(20*time.Millisecond, 30*time.Millisecond)}, []string{"warning: each job pays"}},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -36,7 +37,7 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	}
 	d.info, _ = c.Store().Info(ctx) // the same question has just succeeded
 	d.nodes, d.nodesErr = c.Nodes(ctx)
-	if errors.Is(d.nodesErr, queue.ErrBusy) {
+	if errors.Is(d.nodesErr, queue.ErrBusy) && c.Store().Cluster == nil {
 		d.client = nil // it would not answer other questions either
 		return errorFinding(d.Explain(d.nodesErr)), done
 	}
@@ -208,13 +209,32 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 	return fine("master, replicas: %d, min-replicas-to-write: %d", replicas, least)
 }
 
-func judgeConnections(info map[string]string) []finding {
+// neededConnections is how many connections the nodes may open to one server under load. On a
+// cluster a node also waits for each queue with a connection of its own.
+func neededConnections(nodes []queue.NodeInfo, cluster bool) (all int64) {
+	for _, n := range nodes {
+		need := 14 + min(len(n.Queues), 64)
+		if len(n.Pulled) > 0 {
+			need += 24 + len(n.Pulled)
+		}
+		if cluster {
+			need += min(len(n.Queues), store.MaxBlocking)
+		}
+		all += int64(need)
+	}
+	return all
+}
+
+func judgeConnections(info map[string]string, needed int64) []finding {
 	used, most := infoNumber(info["connected_clients"]), infoNumber(info["maxclients"])
 	switch {
 	case most == 0:
 		return nil
 	case used*5 >= most*4:
 		return []finding{warn("raise maxclients; a node needs 14 connections and one for each of its queues", "%s of %s connections are in use", cli.FormatCount(used), cli.FormatCount(most))}
+	case needed*5 >= most*4:
+		return []finding{warn("raise maxclients to "+cli.FormatCount(needed*3/2)+", and the limit of open files of Redis with it",
+			"maxclients is %s, and under load the nodes may open %s connections; %s are in use", cli.FormatCount(most), cli.FormatCount(needed), cli.FormatCount(used))}
 	}
 	return []finding{fine("%s of %s are in use", cli.FormatCount(used), cli.FormatCount(most))}
 }
@@ -222,18 +242,24 @@ func judgeConnections(info map[string]string) []finding {
 // trips is how many round trips are measured.
 const trips = 50
 
-// checkTimes measures round trips, and the difference of the clocks by the fastest one.
 func (d *doctor) checkTimes(ctx context.Context) []finding {
+	latency, apart, err := measureTimes(ctx, d.client.Store())
+	if errors.Is(err, queue.ErrRefused) {
+		return nil // checkRights reports it
+	} else if err != nil {
+		return []finding{errorFinding(d.Explain(err))}
+	}
+	return append([]finding{latency}, of("clock", judgeClock(apart))...)
+}
+
+// measureTimes measures round trips, and the difference of the clocks by the fastest one.
+func measureTimes(ctx context.Context, s *store.Store) (latency finding, apart time.Duration, err error) {
 	took := make([]time.Duration, 0, trips)
-	var apart time.Duration
 	for range trips {
 		sent := time.Now()
-		theirs, err := d.client.Store().Now(ctx)
-		if errors.Is(err, queue.ErrRefused) {
-			return nil // checkRights reports it
-		}
+		theirs, err := s.Now(ctx)
 		if err != nil {
-			return []finding{errorFinding(d.Explain(err))}
+			return latency, 0, err
 		}
 		trip := time.Since(sent)
 		if len(took) == 0 || trip < slices.Min(took) {
@@ -242,7 +268,7 @@ func (d *doctor) checkTimes(ctx context.Context) []finding {
 		took = append(took, trip)
 	}
 	slices.Sort(took)
-	return append([]finding{judgeLatency(took[trips/2], took[trips-1])}, of("clock", judgeClock(apart))...)
+	return judgeLatency(took[trips/2], took[trips-1]), apart, nil
 }
 
 func judgeLatency(median, worst time.Duration) finding {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -107,9 +108,10 @@ func (f *filter) order(now time.Time) error {
 // resolve returns the filter of package queue. Ages count back from the time of Redis.
 func (f *filter) resolve(ctx context.Context, s *connect.Connection) (queue.Filter, error) {
 	var now time.Time
+	var ahead store.Ahead
 	if f.since.relative() || f.until.relative() {
 		var err error
-		if now, err = s.RDB.Time(ctx).Result(); err != nil {
+		if now, ahead, err = store.New(s.RDB, s.Prefix).Clocks(ctx); err != nil {
 			return queue.Filter{}, s.Explain(err)
 		}
 	}
@@ -117,6 +119,7 @@ func (f *filter) resolve(ctx context.Context, s *connect.Connection) (queue.Filt
 		return queue.Filter{}, err
 	}
 	q := queue.Filter{Kinds: f.kinds, Reasons: f.reasons, Error: f.text, Cause: f.cause, Since: f.since.by(now), Until: f.until.by(now)}
+	q.Shift = ahead.Shift(f.since.relative(), f.until.relative())
 	if f.limit != nil {
 		q.Limit = *f.limit
 	}

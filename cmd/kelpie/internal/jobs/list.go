@@ -63,11 +63,11 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	}
 	columns, row := jobColumns, jobRow
 	if slices.Contains(l.states, queue.Active) {
-		now, err := l.RDB.Time(ctx).Result()
+		now, ahead, err := c.Store().Clocks(ctx)
 		if err != nil {
 			return l.Explain(err)
 		}
-		columns, row = activeColumns, func(r queue.Record) []string { return activeRow(r, now) }
+		columns, row = activeColumns, func(r queue.Record) []string { return activeRow(r, now.Add(ahead(r.Queue))) }
 	}
 	out := cli.NewOutput(cmd, l.json)
 	list := out.Listing(columns...)
