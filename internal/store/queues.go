@@ -56,9 +56,10 @@ func (c *Store) QueueNames(ctx context.Context) ([]string, error) {
 
 // Describe describes the named queues in order, with one round trip per 100. An unknown queue
 // is empty. A queue with a key of the wrong type is left out and named in the error; the
-// others are still returned.
+// others are still returned. So they are while a master of a cluster is away.
 func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, error) {
 	out, broken := make([]QueueInfo, 0, len(names)), []error(nil)
+	var away error
 	for some := range slices.Chunk(names, queuesAtOnce) {
 		for i, n := range c.describe(ctx, some) {
 			err := Wrap("describe", some[i], "", n.err())
@@ -67,12 +68,14 @@ func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, err
 				out = append(out, n.info(some[i]))
 			case errors.Is(err, ErrWrongType):
 				broken = append(broken, err)
+			case c.IsMasterAway(err):
+				away = cmp.Or(away, err)
 			default: // it affects all queues
 				return nil, err
 			}
 		}
 	}
-	return out, errors.Join(broken...)
+	return out, errors.Join(append(broken, away)...)
 }
 
 // DescribeOne is Describe for one queue.

@@ -98,7 +98,9 @@ func listQueues(c *call) error {
 		keys, out.Next = keys[:queuesPerPage], &keys[queuesPerPage-1]
 	}
 	infos, err := c.client.Store().Describe(c.ctx, view.Map(keys, func(key string) string { return key[2:] })...)
-	if out.Error, err = partly(err); err != nil {
+	if c.client.Store().IsMasterAway(err) {
+		out.Error = "some queues are missing, because their Redis master does not answer"
+	} else if out.Error, err = partly(err); err != nil {
 		return err
 	}
 	facts, _, err := view.ReadQueueFacts(c.ctx, c.client, infos, false)
@@ -123,7 +125,7 @@ func (c *call) rankByTrouble(names []string) (map[string]int, error) {
 // readCounts describes queues without their memory, which takes Redis long. It skips broken ones.
 func readCounts(ctx context.Context, c *queue.Client, names []string) ([]view.Queue, error) {
 	infos, err := c.Store().Describe(ctx, names...)
-	if _, err = partly(err); err != nil {
+	if _, err = partly(err); err != nil && !c.Store().IsMasterAway(err) {
 		return nil, err
 	}
 	nodes, err := c.Nodes(ctx)

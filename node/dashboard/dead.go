@@ -68,11 +68,12 @@ func deadPage(r *request) error {
 }
 
 func (f *jobFilter) fitsGroup(g *overview.DeadGroup) bool {
+	since := f.Since
 	if f.Shift != nil {
 		ahead, _ := f.Shift(g.Queue)
-		f.Since = f.Since.Add(ahead)
+		since = since.Add(ahead)
 	}
-	return cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause && !g.Last.Before(f.Since) &&
+	return cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause && !g.Last.Before(since) &&
 		(f.Kinds == nil || slices.Contains(f.Kinds, g.Kind)) &&
 		(f.Error == "" || strings.Contains(strings.ToLower(g.Error), strings.ToLower(f.Error)))
 }

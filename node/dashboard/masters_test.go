@@ -40,6 +40,6 @@ func TestPagesAndAPIOnARedisCluster(t *testing.T) {
 	servers.Servers()[0].Kill()
 	shows(map[string]string{
 		"/": servers.Servers()[0].Addr() + " does not answer", "/nodes": "no answer", "/queues/mail": "its Redis master does not answer",
-		"/dead": "no luck", "/jobs": "no luck", "/v1/queues/default": "dead",
+		"/dead": "no luck", "/jobs": "no luck", "/v1/queues": "some queues are missing",
 	})
 }
