@@ -61,7 +61,8 @@ var testArrows = []arrow{
 	{"internal/rediscluster", []string{"chaos/redisserver", "internal/store", "queue", "node"}, "what can go wrong on a cluster is tested in one place, with real clients and nodes"},
 	{"internal/tracing", []string{"queue"}, "they set the global tracer provider, which would affect the other tests of queue"},
 	{"node/api", []string{"node", "node/command", "node/webhook"}, "the API is tested on real nodes"},
-	{"node/dashboard", []string{"node", "chaos/process"}, "the dashboard is tested on real nodes"},
+	{"internal/overview", []string{"chaos/redisserver"}, "it is tested on a real Redis Cluster"},
+	{"node/dashboard", []string{"node", "chaos/redisserver", "chaos/process"}, "the dashboard is tested on real nodes"},
 	{"chaos/redisserver", []string{"queue"}, "its failover is tested with the client that must follow one"},
 	{"node/dashboard/browsertest", []string{"node", "queue", "internal/store", "internal/access"}, "the browser looks at real nodes"},
 	{"deploy/examples", []string{"queue", "node", "node/command", "node/webhook", "chaos/process"}, "the example workers run as processes against a real node"},
@@ -173,7 +174,7 @@ func TestTheArrowsCanBreak(t *testing.T) {
 		edge edge
 		want string // in the message; empty: there is none
 	}{
-		"queue does not know nodes":               {ours("queue", "node"), "queue may import internal/store, internal/cron, internal/plaintext, internal/tracing, not node"},
+		"queue does not know nodes":               {ours("queue", "node"), "queue may import internal/store, internal/rediscluster, internal/cron, internal/plaintext, internal/tracing, not node"},
 		"nor do its tests":                        {inTest(ours("queue", "node")), "not node"},
 		"nor what is below it":                    {ours("queue/internal/wire", "lock"), "not lock"},
 		"its own parts are its own":               {ours("queue", "queue/lua"), ""},

@@ -3,8 +3,8 @@
 --       6 meta HASH  7 log LIST
 -- ARGV  1 session  2 all (1: every session's beat is wanted)  3 info (JSON, '' if unchanged)  4 bye  5 major (of the format)
 --       6 drained (1: it drains, since it was told to)  7 silent (ms; list only beats of this age, and a few others)  8 few (list
---       all up to so many sessions)  9 previous (its last beat, or 0)  10 earliest (ms that the clock must have reached),
---       then sessions to list in any case
+--       all up to so many sessions)  9 previous (its last beat, or 0)  10 earliest (ms that the clock must have reached)
+--       then the ids of sessions to list in any case
 -- REPLY OK ms known (1: nodes had this session) sweeper (the lock's value) beat (of its holder) beats (session ms ...)
 --       drain (1: it shall drain) count (of sessions) partial (1: beats leaves sessions out)
 --       forgot (1: previous is not its last beat) | LOST ms | FORMAT ms found (nothing was done)

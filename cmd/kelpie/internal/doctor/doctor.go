@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
+	"github.com/kelpiehq/kelpie/internal/rediscluster"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -102,7 +103,7 @@ func (d *doctor) checks() []doctorCheck {
 		{"connections", func(context.Context) []finding { return judgeConnections(d.info, neededConnections(d.nodes, false)) }},
 		{"latency", d.checkTimes},
 	}
-	if d.client.Store().Cluster != nil {
+	if _, ok := d.RDB.(*rediscluster.Client); ok {
 		servers = []doctorCheck{{"masters", d.checkMasters}}
 	}
 	return slices.Concat([]doctorCheck{
