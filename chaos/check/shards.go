@@ -40,7 +40,7 @@ func (j *judge) measureOtherShards() {
 				if r.T > last && r.T <= until {
 					last, pause = r.T, max(pause, r.T-last)
 				}
-				if r.cause == "session lost" && r.ended >= b.begin && r.T <= b.end {
+				if r.cause == "session lost" && r.ended >= b.begin && r.T <= b.end && !j.log.removed[r.key()] { // a removal gives the same cause
 					cancelled++
 				}
 			}
