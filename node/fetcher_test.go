@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/redis/go-redis/v9"
 )
@@ -343,6 +344,7 @@ func TestALongPollThatRedisDoesNotKnowIsFollowedByAnExchange(t *testing.T) {
 // The connection of the polls may be refused alone: the last one below maxclients is
 // taken, or the password is a new one.
 func TestPollsThatFailAloneAreTriedEverMoreRarely(t *testing.T) {
+	redistest.NotOnCluster(t, "there one try dials several servers")
 	t.Parallel()
 	h := newTestCluster(t)
 	c := h.config("n1")

@@ -232,10 +232,13 @@ func (s *session) checkLease(now time.Time) {
 // as gone before it gives its jobs to others, and says so in each reply. So handlers go on where
 // the master of their queue answers.
 func (s *session) checkQueueLeases(now time.Time, limit time.Duration) {
+	if s.lease.age(now) > s.node.cfg.Lease { // the jobs may move at any moment
+		limit = min(limit, callTimeout)
+	}
 	for _, f := range s.allFetchers() {
 		if f.jobs.attempts.len() > 0 && now.Sub(s.born)-time.Duration(f.answeredAt.Load()) > limit+keepInTouch {
 			s.node.limiter.Do("lease of "+f.queue, func() {
-				f.log.Warn().Msg("neither heartbeats nor the master of this queue answered for 2/3 of the lease: handlers cancelled")
+				f.log.Warn().Msg("neither heartbeats nor the master of this queue answer: handlers cancelled")
 			})
 			f.jobs.attempts.cancel(queue.ErrSessionLost)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cluster"
 )
 
@@ -64,6 +65,7 @@ func TestWhoIsCutOffWithOthersIsNotExcused(t *testing.T) {
 }
 
 func TestDoubtBeginsAfterTwoThirdsOfTheLeaseAndEndsWithAnAnswer(t *testing.T) {
+	redistest.NotOnCluster(t, "there each queue has its own lease")
 	t.Parallel()
 	h := newTestCluster(t)
 	in := h.lone(t, h.config("n1"))

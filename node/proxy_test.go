@@ -8,16 +8,16 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // proxy stands between a node and Redis. It can hold back the replies of chosen
 // commands, and swallow everything both ways without closing a connection.
 type proxy struct {
-	listener net.Listener
-	target   string
-	done     chan struct{} // the test is over
-	pumps    sync.WaitGroup
+	address string
+	ports   [][2][]byte   // of each master of a cluster and of its listener, as CLUSTER SLOTS has them
+	done    chan struct{} // the test is over
+	pumps   sync.WaitGroup
 
 	mu    sync.Mutex
 	links []*link // all that ever were
@@ -28,26 +28,36 @@ type proxy struct {
 
 func startProxy(t *testing.T, url string) *proxy {
 	t.Helper()
-	o, err := redis.ParseURL(url)
+	_, targets, err := queue.Endpoints(url)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &proxy{listener: l, target: o.Addr, done: make(chan struct{}), open: make(chan struct{})}
+	p := &proxy{done: make(chan struct{}), open: make(chan struct{})}
 	close(p.open)
-	p.pumps.Go(p.accept)
-	t.Cleanup(func() {
-		close(p.done)
-		_ = l.Close()
-		p.pumps.Wait()
-	})
+	t.Cleanup(func() { close(p.done); p.pumps.Wait() })
+	port := func(addr string) []byte { return []byte(addr[strings.LastIndexByte(addr, ':'):] + "\r\n$40") }
+	for _, target := range targets {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = l.Close() })
+		p.address = strings.Split(url, "//")[0] + "//" + l.Addr().String()
+		p.ports = append(p.ports, [2][]byte{port(target), port(l.Addr().String())})
+		defer p.pumps.Go(func() { p.accept(l, target) }) // when ports is complete
+	}
 	return p
 }
 
-func (p *proxy) url() string { return "redis://" + p.listener.Addr().String() }
+func (p *proxy) url() string { return p.address }
+
+// redirect makes a reply of a cluster lead to the proxy.
+func (p *proxy) redirect(reply []byte) []byte {
+	for _, pair := range p.ports {
+		reply = bytes.ReplaceAll(reply, pair[0], pair[1])
+	}
+	return reply
+}
 
 // holdReplies asks f for each request; what it returns is waited for before
 // anything more of Redis's answers on that connection passes. nil passes at once.
@@ -104,13 +114,13 @@ func (p *proxy) state() (hold func(string) <-chan struct{}, open chan struct{}) 
 	return p.hold, p.open
 }
 
-func (p *proxy) accept() {
+func (p *proxy) accept(listener net.Listener, target string) {
 	for {
-		in, err := p.listener.Accept()
+		in, err := listener.Accept()
 		if err != nil {
 			return
 		}
-		out, err := net.Dial("tcp", p.target)
+		out, err := net.Dial("tcp", target)
 		if err != nil {
 			_ = in.Close()
 			continue
@@ -189,7 +199,7 @@ func (l *link) replies() {
 				return
 			}
 		}
-		if _, err := l.in.Write(buf[:n]); err != nil {
+		if _, err := l.in.Write(l.p.redirect(buf[:n])); err != nil {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
@@ -217,6 +218,7 @@ func (p *printed) Printf(_ context.Context, format string, v ...any) {
 // An answer that arrives while the node stops must not make go-redis print a warning.
 // Not parallel: its logger is one for the process.
 func TestStoppingANodeMakesGoRedisPrintNothing(t *testing.T) {
+	redistest.NotOnCluster(t, "there a wait ends without its reply")
 	said := &printed{}
 	redis.SetLogger(said)
 	h := newTestCluster(t)

@@ -42,6 +42,12 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 	s := f.commands[0].script
 	age, err := l.prepare(ctx, s)
 	if err != nil {
+		until := time.Now().Add(l.c.opts.Patience)
+		for try := 0; store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try); try++ {
+			age, err = l.prepare(ctx, s)
+		}
+	}
+	if err != nil {
 		return store.NotSent(err)
 	}
 	if l.sent != s {
@@ -91,7 +97,7 @@ func (l *sender) prepare(ctx context.Context, s *store.Script) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	age, err := l.ask(ctx, s)
-	for try := 0; (store.ConnectionLost(err) || store.IsMoving(err)) && try < maxQuestions && l.pause(try); try++ {
+	for try := 0; store.ConnectionLost(err) && try < maxQuestions && l.pause(try); try++ {
 		age, err = l.ask(ctx, s)
 	}
 	return age, err

@@ -137,6 +137,9 @@ func (r router) run(ctx context.Context, cmds []redis.Cmder) error {
 func (r router) sendAll(ctx context.Context, units []unit, first bool) (again []unit) {
 	batches, owners := map[*master][]redis.Cmder{}, make([]*master, len(units))
 	unknown := r.load(ctx)
+	if ctx.Err() == context.DeadlineExceeded { // that says nothing about a master
+		unknown = notSent(ctx.Err())
+	}
 	for i, u := range units {
 		err := unknown
 		if err == nil {

@@ -112,12 +112,18 @@ batch:
 	for i, r := range results {
 		owners[i].setLast(r.Last)
 		s.report(ticks[i], r, now)
+		if r.Outcome == store.TickEarly && s.store.Cluster != nil { // the clock of the queue's master is behind
+			s.failed[q] = time.Now().Add(earlyPause - retryAfter)
+		}
 		if r.Outcome == store.TickBlocked && err == nil {
 			err = s.cancel(ctx, owners[i], r.LastJob)
 		}
 	}
 	return err
 }
+
+// earlyPause is the pause after a tick for which it was too early.
+const earlyPause = 100 * time.Millisecond
 
 // cancelTimeout is shorter than the patience of a client, which would stall the sweeper.
 const cancelTimeout = 2 * time.Second

@@ -193,9 +193,22 @@ func (w *tokenWaits) block(ctx context.Context, c *Store, what, queue string, wa
 		}
 	}
 	w.mu.Lock()
-	defer w.mu.Unlock()
 	delete(w.blocking, queue)
 	w.ended(queue, !IsNil(err))
+	w.mu.Unlock()
+	if err == nil && w.isLeft(queue) { // the node is full by now, so the token is for another one
+		c.Redis.LPush(ctx, c.Keys.Of(queue, what), "1")
+	}
+}
+
+// isLeft takes a token back if no caller comes for it soon.
+func (w *tokenWaits) isLeft(queue string) bool {
+	<-time.After(shortestPoll)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := len(w.taken)
+	w.taken = slices.DeleteFunc(w.taken, func(q string) bool { return q == queue })
+	return len(w.taken) < before
 }
 
 // poll takes the tokens by deleting their lists, which have at most one.

@@ -62,7 +62,17 @@ func (a jobAction) serve(r *request) error {
 		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s", a.rule)
 	case a.name == store.ActRetry && total == 1: // it destroys nothing
 	case !r.confirmed() || total-expected > expected/10:
-		return r.ask(a.question(r, f, parts, total))
+		q := a.question(r, f, parts, total)
+		now, err := r.client.Store().Now(r.ctx)
+		if err != nil {
+			return err
+		}
+		q.Hidden.Set("asked", strconv.FormatInt(now.UnixMilli(), 10))
+		return r.ask(q)
+	case a.name != store.ActRetry && r.value("all") != "":
+		if err := r.spareNewJobs(parts); err != nil {
+			return err
+		}
 	}
 	if text := r.value("limit"); text != "" {
 		limit, err := strconv.Atoi(strings.ReplaceAll(text, ",", ""))
@@ -72,6 +82,23 @@ func (a jobAction) serve(r *request) error {
 		total = min(total, limit)
 	}
 	return a.apply(r, parts, total)
+}
+
+// spareNewJobs leaves out the jobs that came after the question. The time of a delayed job is
+// its due time, so for these only their number counts.
+func (r *request) spareNewJobs(parts []jobFilter) error {
+	asked := store.ParseInt(r.value("asked"))
+	now, err := r.client.Store().Now(r.ctx)
+	for i := 0; i < len(parts) && asked > 0 && err == nil; i++ {
+		there := now
+		if r.client.Store().Cluster != nil {
+			there, err = r.client.Store().NowOf(r.ctx, parts[i].queue)
+		}
+		if parts[i].state != queue.Delayed {
+			parts[i].Until = time.UnixMilli(asked + 1).Add(there.Sub(now))
+		}
+	}
+	return err
 }
 
 // selection returns one filter for each queue and state with selected jobs. Its Limit is their number.
@@ -217,7 +244,7 @@ func (a jobAction) apply(r *request, parts []jobFilter, total int) error {
 		r.record(act)
 	}
 	next := localAddress(cmp.Or(r.value("next"), r.back()))
-	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, or only its id is left"))
+	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left"))
 	switch {
 	case done == total:
 		return r.done(next, "%s %s.", a.past, plural(done, "job"))

@@ -108,6 +108,13 @@ func TestJobActionsAskAndObeyTokens(t *testing.T) {
 	if acts := must(s.jobs.Store().Acts(t.Context(), 10)); len(acts) != 3 || acts[0].Who != "mail" || acts[0].What != "remove" || acts[0].Count != 14 {
 		t.Errorf("audit log: %+v", acts)
 	}
+
+	asked = c.post("/jobs/remove", "all", "yes", "queue", "other", "back", "/jobs").want(200, "Remove 2 jobs?")
+	for at := must(s.jobs.Store().Now(t.Context())); must(s.jobs.Store().Now(t.Context())).Sub(at) < 2*time.Millisecond; {
+	}
+	must(s.jobs.Cancel(t.Context(), "other", other[1]))
+	s.addJobs(1, "send", "", queue.JobOptions{Queue: "other"})
+	asked.confirm().want(200, "Removed 1 of 2 jobs", "came after the question")
 }
 
 func TestDeadJobsOfOneCauseAreRetried(t *testing.T) {

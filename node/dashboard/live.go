@@ -76,7 +76,7 @@ func serveEvents(r *request) error {
 
 // awaitSnapshot gives an idle Monitor time to read, for an answer that does not refresh itself.
 func (r *request) awaitSnapshot() {
-	if c := r.snapshot().Counting; c.Nodes || c.Schedules {
+	if s := r.snapshot(); (s.Counting.Nodes || s.Counting.Schedules) && s.Err == nil && !r.isRefresh() {
 		r.refresh()
 		r.seen = nil
 	}
