@@ -14,7 +14,7 @@ func TestDurations(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
-		"1d": day, "2d12h": 60 * time.Hour, "1.5d": 36 * time.Hour, "0d": 0, "36500d": longest, "90s": 90 * time.Second, "0": 0,
+		"1d": day, "2d12h": 60 * time.Hour, "1.5d": 36 * time.Hour, "0d": 0, "36500d": 36500 * day, "90s": 90 * time.Second, "0": 0,
 		"": -1, "d": -1, "1": -1, "-1d": -1, "1d-1h": -1, "1h2d": -1, "1d1d": -1, "1d5": -1, "1 d": -1,
 		"36500d1ns": -1, "36501d": -1, "99999999999d": -1, "1day": -1,
 	} {
