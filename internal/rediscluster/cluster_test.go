@@ -282,6 +282,7 @@ func TestAnIdleClientFindsTheNewMaster(t *testing.T) {
 	for i := 1; i < len(w.Servers()); i++ {
 		admin := w.admin(i)
 		w.until("all know it", func() bool {
+			//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS
 			return !strings.Contains(fmt.Sprint(admin.ClusterSlots(w.ctx).Val()), w.Servers()[0].Addr())
 		})
 	}

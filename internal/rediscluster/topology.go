@@ -322,6 +322,7 @@ func (t *topology) ask(ctx context.Context, addr string) ([]redis.ClusterSlot, e
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	call, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS
 	ranges, err := c.ClusterSlots(call).Result()
 	switch {
 	case err == nil:
