@@ -296,8 +296,8 @@ func (w witness) succeeded(session, addr string, members []cluster.Member) bool 
 // alive: an isolated node would take all of them for dead.
 func (w witness) reachesOthers(ctx context.Context, session string, addrs map[string]string) bool {
 	fresh, tried := 0, 0
-	for _, other := range w.in.watch.Sessions() {
-		if other == session || other == w.in.id || !w.in.watch.Fresh(other, time.Now()) {
+	for _, other := range w.in.watch.FreshSessions(time.Now()) {
+		if other == session || other == w.in.id {
 			continue
 		}
 		fresh++

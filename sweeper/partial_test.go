@@ -83,12 +83,7 @@ func TestPartialAnswersShowADeathAsSoonAsCompleteOnes(t *testing.T) {
 		c.run(time.Second + phase)
 		c.kill()
 		c.wantDeadBy(2500 * ms)
-		fresh := 0
-		for _, session := range c.Sessions() {
-			if c.Fresh(session, c.time()) {
-				fresh++
-			}
-		}
+		fresh := len(c.FreshSessions(c.time()))
 		if len(c.Sessions()) != 9 || fresh != 8 || c.Fresh(c.dead, c.time()) {
 			t.Errorf("%d of %v are fresh", fresh, c.Sessions())
 		}

@@ -158,6 +158,18 @@ func (w *Watch) Missing(name string, now time.Time) time.Duration {
 func (w *Watch) Fresh(session string, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	return w.isFresh(session, now)
+}
+
+// FreshSessions returns the fresh sessions of the last answer, sorted. Sessions
+// and Fresh cannot replace it: the next partial answer has other sessions.
+func (w *Watch) FreshSessions(now time.Time) []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.seen)), func(session string) bool { return !w.isFresh(session, now) })
+}
+
+func (w *Watch) isFresh(session string, now time.Time) bool {
 	s, ok := w.seen[session]
 	return ok && s.moved && !w.isStale(now) && now.Sub(s.since) < w.gap
 }

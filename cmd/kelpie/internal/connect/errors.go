@@ -27,7 +27,7 @@ func (s *Connection) Explain(err error) error {
 		return err
 	case errors.Is(err, queue.ErrUnreachable), errors.Is(err, queue.ErrBusy), errors.Is(err, context.DeadlineExceeded):
 		if master := s.awayMaster(); master != "" {
-			return cli.Errorf(cli.ExitUnreachable, `"kelpie doctor" checks each master`, "master %s of the Redis Cluster is not reachable: %s", master, WhyNoAnswer(err))
+			return cli.Errorf(cli.ExitUnreachable, "start it again, or let a replica replace it", "master %s of the Redis Cluster is not reachable: %s", master, WhyNoAnswer(err))
 		}
 		if s.UnreadableConfig != "" {
 			return cli.WithHint(s.UnreadableConfig+" may name another Redis, and this user may not read it: use sudo or --redis", unreachable(at, err))
