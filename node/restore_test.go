@@ -283,7 +283,7 @@ func TestAClusterIsRefusedInOneSentence(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	err = n.Run(ctx)
-	if !errors.Is(err, ErrConfig) || !errors.Is(err, queue.ErrCluster) || !strings.Contains(err.Error(), "cluster mode, which is not supported") {
+	if !errors.Is(err, ErrConfig) || !errors.Is(err, queue.ErrCluster) || !strings.Contains(err.Error(), "cluster mode, which needs a redis+cluster:// address") {
 		t.Errorf("Run returned %v", err)
 	}
 	if _, err := h.client.Enqueue(t.Context(), queue.Request{Kind: "work"}); !errors.Is(err, queue.ErrCluster) || queue.IsUnknown(err) {

@@ -357,7 +357,7 @@ func TestAClusterRefusesProducersAndOperators(t *testing.T) {
 	t.Parallel() // on redis-server only: see lacks["config"]
 	p := &patient{t: t, prefix: redistest.Prefix(t), ctx: t.Context(), server: redistest.Dedicated(t, redistest.WithArgs("cluster-enabled", "yes"))}
 	p.admin = p.server.Client(t)
-	a := ailment{kind: ErrCluster, acts: ErrCluster, says: ": Redis runs in cluster mode, which is not supported: CLUSTERDOWN "}
+	a := ailment{kind: ErrCluster, acts: ErrCluster, says: ": Redis runs in cluster mode, which needs a redis+cluster:// address: CLUSTERDOWN "}
 	a.meets(p, p.client(p.server.URL()), "now")
 	if _, err := p.client(p.server.URL()).Server(p.ctx); !errors.Is(err, ErrCluster) {
 		t.Errorf("asked what it is: %v", err)

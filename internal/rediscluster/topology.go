@@ -17,7 +17,7 @@ import (
 
 const (
 	askTimeout = time.Second            // for CLUSTER SLOTS, with a new connection
-	askNext    = 100 * time.Millisecond // without an answer by then, the next server is asked too
+	askNext    = 300 * time.Millisecond // without an answer by then, the next server is asked too
 	askPause   = 250 * time.Millisecond // between two refreshes
 )
 
@@ -120,6 +120,17 @@ func (t *topology) MasterOf(key string) string {
 
 var errNoMaster = &AgainError{"no master is known"}
 
+type insistKey struct{}
+
+// Insist makes calls try a master that seems to be away, since it may only be slow. It is for
+// calls that hold up nothing else. c may be nil.
+func (c *Client) Insist(ctx context.Context) context.Context {
+	if c == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, insistKey{}, true)
+}
+
 // usable returns the master of a slot, unless it is away.
 func (t *topology) usable(ctx context.Context, slot int) (*master, error) {
 	for {
@@ -134,6 +145,8 @@ func (t *topology) usable(ctx context.Context, slot int) (*master, error) {
 		case m == nil:
 			t.refreshSoon()
 			return nil, errNoMaster
+		case ctx.Value(insistKey{}) != nil:
+			return m, nil
 		case state.away != nil:
 			return nil, state.away
 		case state.checking == nil:

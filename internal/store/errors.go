@@ -41,7 +41,7 @@ var (
 	ErrWrongType   = errors.New("a key of the namespace has the wrong type")        // nothing was written
 	ErrNoTLS       = errors.New("the server does not answer in TLS")                // with ErrUnreachable; nothing was sent
 	ErrWantsTLS    = errors.New("the server hung up before its first answer")       // with ErrUnreachable; typical of a server that expects TLS
-	ErrCluster     = errors.New("Redis runs in cluster mode: use redis+cluster://") // nothing was done
+	ErrCluster     = errors.New("Redis runs in cluster mode, which needs a redis+cluster:// address") // nothing was done
 )
 
 // Causes of a handler's context, found with context.Cause.

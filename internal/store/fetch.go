@@ -159,7 +159,7 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 	for _, one := range x.Settle {
 		command = one.args(command, all)
 	}
-	r, err := ExchangeScript.Call(ctx, s.c.Redis, command)
+	r, err := ExchangeScript.Call(s.c.Cluster.Insist(ctx), s.c.Redis, command)
 	t.recycle(command)
 	return r, err
 }

@@ -52,7 +52,7 @@ func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, err
 			args = append(args, session)
 		}
 	}
-	r, err := c.Run(ctx, BeatScript, SharedName, args...)
+	r, err := c.Run(c.Cluster.Insist(ctx), BeatScript, SharedName, args...)
 	if err != nil {
 		return HeartbeatReply{}, Wrap("beat", "", "", err)
 	}
