@@ -174,3 +174,20 @@ func BenchmarkBatches(b *testing.B) {
 	b.ReportMetric(100*float64(b.N)/direct.Seconds(), "go-jobs/s")
 	b.ReportMetric(direct.Seconds()/overHTTP.Seconds(), "ratio")
 }
+
+func TestAStreamOfJobsEndsWithItsToken(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("a")
+	body, w := io.Pipe()
+	defer w.Close()
+	go fmt.Fprintln(w, `{"kind":"a","queue":"mail"}`)
+	res := must(c.http.Do(c.request("POST /v1/jobs", body)))
+	defer res.Body.Close()
+	check(t, os.Remove(c.tokenFile))
+	c.until("GET /v1/queues", "/problems/")
+	fmt.Fprintln(w, `{"kind":"a","queue":"mail"}`)
+	w.Close()
+	if answer, _ := io.ReadAll(res.Body); !strings.Contains(string(answer), `"stored":1,"failed":1`) {
+		t.Errorf("got %s, want only the first job stored", answer)
+	}
+}
