@@ -265,6 +265,7 @@ func (s *session) callLimit() time.Duration {
 func (s *session) info() []byte {
 	n, app := s.node, s.node.app.Load()
 	workers, weights := n.pool.shape()
+	queueMax, kindMax := n.pool.reportedLimits()
 	members, more := n.members()
 	pulled, _ := s.pulled()
 	b, _ := json.Marshal(queue.NodeInfo{ // plain fields: cannot fail
@@ -272,6 +273,7 @@ func (s *session) info() []byte {
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
 		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
+		QueueMax: queueMax, KindMax: kindMax,
 	})
 	return b
 }

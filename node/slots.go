@@ -110,6 +110,24 @@ func (p *pool) shape() (workers int, weights map[string]int) {
 	return p.size, weights
 }
 
+// reportedLimits returns the limits that are below the number of workers.
+func (p *pool) reportedLimits() (queues, kinds map[string]int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	queues, kinds = map[string]int{}, map[string]int{}
+	for _, s := range p.queues {
+		if most := s.limit(); most > 0 && most < p.size {
+			queues[s.queue] = most
+		}
+	}
+	for kind, k := range p.kinds {
+		if k.max < p.size {
+			kinds[kind] = k.max
+		}
+	}
+	return queues, kinds
+}
+
 // workers is how many handlers may run.
 func (p *pool) workers() int {
 	p.mu.Lock()

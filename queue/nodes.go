@@ -49,6 +49,11 @@ type NodeInfo struct {
 	// HeartbeatMS is the interval between its heartbeats. Older releases do not report it.
 	HeartbeatMS int64 `json:"heartbeat_ms,omitempty"`
 
+	// QueueMax and KindMax are its limits of active jobs, by queue and by kind. They list only
+	// limits below Workers. Older releases do not report them.
+	QueueMax map[string]int `json:"queue_max,omitempty"`
+	KindMax  map[string]int `json:"kind_max,omitempty"`
+
 	Sweeper      bool          `json:"-"` // it holds the lock
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock

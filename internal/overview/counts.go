@@ -13,7 +13,7 @@ import (
 
 const (
 	countsPerCall   = 30
-	versionsPerPoll = 1050
+	versionsPerPoll = 3 * queuesPerCall
 )
 
 // queueState is what the reader knows of one queue.
@@ -46,10 +46,8 @@ func (r *reader) readVersions(ctx context.Context) error {
 	if len(r.queues) <= countsPerCall {
 		return nil
 	}
-	if r.nextVersion >= len(r.queues) {
-		r.nextVersion = 0
-	}
-	some := first(r.queues[r.nextVersion:], versionsPerPoll)
+	r.nextVersion %= len(r.queues)
+	some := first(slices.Concat(r.queues[r.nextVersion:], r.queues[:r.nextVersion]), versionsPerPoll)
 	if r.store.Cluster != nil {
 		some = first(some, clusterVersionsPerPoll)
 	}

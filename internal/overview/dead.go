@@ -3,9 +3,11 @@ package overview
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"hash/maphash"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -15,7 +17,8 @@ import (
 
 const (
 	maxGroups     = 200 // of a queue in a snapshot
-	deadPerCall   = 60  // queues
+	deadPerCall   = 40  // queues
+	maxExample    = 200 // characters
 	regroupPeriod = time.Minute
 )
 
@@ -47,7 +50,7 @@ type deadJob struct {
 	cause *cause
 }
 
-type cause struct{ code, kind, text string }
+type cause struct{ code, kind, text, example string }
 
 var seed = maphash.MakeSeed()
 
@@ -156,11 +159,17 @@ func (d *deadIndex) causeOf(kind, tries string, byText map[[2]string]*cause) *ca
 	if byText[key] == nil {
 		code, text := queue.CauseOf(kind, key[1])
 		if d.causes[code] == nil {
-			d.causes[code] = &cause{code, kind, text}
+			d.causes[code] = &cause{code, kind, text, exampleOf(key[1])}
 		}
 		byText[key] = d.causes[code]
 	}
 	return byText[key]
+}
+
+// exampleOf returns the start of an error, in one line.
+func exampleOf(text string) string {
+	line := fmt.Sprintf("%.*s", maxExample, queue.ErrorLine(text))
+	return strings.Join(strings.Fields(strings.ToValidUTF8(line, "")), " ")
 }
 
 // group computes the groups of a queue from its index, and forgets causes without jobs.
@@ -174,7 +183,7 @@ func (r *reader) group(q *queueState) {
 		i, ok := index[job.cause]
 		if c := job.cause; !ok {
 			i, index[c], d.causes[c.code] = len(groups), len(groups), c
-			groups = append(groups, DeadGroup{DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at}})
+			groups = append(groups, DeadGroup{DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at}, Example: c.example})
 		}
 		g := &groups[i]
 		if g.Jobs, g.Last = g.Jobs+1, at; job.ms > hourAgo {

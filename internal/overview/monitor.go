@@ -52,7 +52,9 @@ func New(ctx context.Context, c *queue.Client) *Monitor {
 	return m
 }
 
-func emptySnapshot() *Snapshot { return &Snapshot{Counting: Counting{true, true, true, true, true}} }
+func emptySnapshot() *Snapshot {
+	return &Snapshot{Counting: Counting{true, true, true, true, true}, Total: Queue{Counting: true}}
+}
 
 // Snapshot returns the newest snapshot, and keeps the Monitor polling for 10 s. If it was idle,
 // the call waits up to 25 ms for the first poll. The shown queues are counted before all others.

@@ -119,11 +119,11 @@ func (s *Snapshot) deadProblems(queues map[string]*Queue, silences map[string]st
 		p := Problem{
 			Key: key, Rule: RuleDead, Action: ActionRetry, Queue: g.Queue, Cause: g.Cause, Jobs: g.Jobs,
 			Title:  fmt.Sprintf("%s of kind %s died in %s.", count(g.Jobs, "job"), g.Kind, g.Queue),
-			Detail: "The error is “" + g.Error + "”.",
+			Detail: g.ErrorSentence(),
 			Advice: fmt.Sprintf("kelpie dead retry -q %s --cause %s", g.Queue, g.Cause),
 		}
 		if !g.WorksSince.IsZero() {
-			p.Detail += " This kind works again since " + g.WorksSince.UTC().Format("15:04 MST") + "."
+			p.Detail += " Other jobs of this kind have completed since " + g.WorksSince.UTC().Format("15:04 MST") + "."
 		}
 		all = append(all, p)
 	}
@@ -178,57 +178,6 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 		return nil
 	}
 	return new(p)
-}
-
-func (s *Snapshot) behind(q *Queue) *Problem {
-	recent := q.History.Hour.Last(behindMinutes)
-	growth := recent.Enqueued - recent.Ended()
-	stale := s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute
-	if q.OldestWaiting <= time.Minute || growth <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
-		return nil
-	}
-	return &Problem{
-		Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting,
-		Title:  fmt.Sprintf("Queue %s falls behind by %s a minute.", q.Name, count(max(growth/behindMinutes, 1), "job")),
-		Detail: backlog(q) + " " + s.WhyWaiting(q), Advice: adviceForWaiting(q),
-	}
-}
-
-func adviceForWaiting(q *Queue) string {
-	switch {
-	case q.Paused:
-		return "kelpie queues resume " + q.Name
-	case q.Limit > 0 && q.Active >= q.Limit:
-		return "raise the limit: kelpie queues limit " + q.Name + " N"
-	}
-	return "add nodes or workers, or look for slow jobs: kelpie jobs list -q " + q.Name + " --state active"
-}
-
-// WhyWaiting says in one sentence why the waiting jobs of a queue do not run yet.
-func (s *Snapshot) WhyWaiting(q *Queue) string {
-	var nodes, workers, busy int64
-	pulled := false
-	for _, n := range s.Nodes {
-		if _, serves := n.Queues[q.Name]; serves && n.State == Running && n.Workers > 0 {
-			nodes, workers, busy = nodes+1, workers+int64(n.Workers), busy+int64(n.Active)
-		}
-		pulled = pulled || n.Pulled[q.Name] != nil
-	}
-	switch {
-	case q.Paused:
-		return "The queue is paused."
-	case q.Nodes == 0:
-		return "No node serves this queue."
-	case q.Limit > 0 && q.Active >= q.Limit:
-		return "The queue is at its limit of " + count(q.Limit, "active job") + "."
-	case pulled:
-		return "Its pull workers take too few jobs."
-	case nodes == 0:
-		return "Its nodes are draining, are silent or have no workers."
-	case max(busy, q.Active)*10 >= workers*9:
-		return fmt.Sprintf("All slots are busy: it has %s on %s.", count(workers, "worker"), count(nodes, "node"))
-	}
-	return fmt.Sprintf("Its nodes use %d of %s; they may limit this queue or its kinds.", busy, count(workers, "worker"))
 }
 
 func (s *Snapshot) nodeProblems(noSweeperSince time.Time) (all []Problem) {

@@ -21,11 +21,21 @@ type scene struct {
 }
 
 func (s *scene) die(n int64) {
-	s.Dead = []DeadGroup{{DeadGroup: queue.DeadGroup{Queue: "mail", Kind: "send", Cause: "c", Error: "no", Jobs: 3000}, LastHour: n}}
+	s.Dead = []DeadGroup{{DeadGroup: queue.DeadGroup{Queue: "mail", Kind: "send", Cause: "c", Error: "no", Jobs: 3000}, Example: "no", LastHour: n}}
 }
 
 func (s *scene) fallBehind() {
 	s.q.OldestWaiting, s.q.History.Hour.Slots[59] = 7*time.Minute, store.Counts{Enqueued: 300, Completed: 100}
+}
+
+func (s *scene) limitQueue(active int64, busy int) {
+	s.fallBehind()
+	s.node.QueueMax, s.q.Active, s.node.Active = map[string]int{"mail": 2}, active, busy
+}
+
+func (s *scene) limitKind() {
+	s.fallBehind()
+	s.node.Queues["images"], s.node.Kinds, s.node.KindMax = 1, []string{"resize"}, map[string]int{"resize": 1}
 }
 
 func (s *scene) pause(d time.Duration) {
@@ -45,10 +55,16 @@ var ruleCases = map[string]struct {
 	"nine died":                 {func(s *scene) { s.die(9) }, "", ""},
 	"one died in a quiet queue": {func(s *scene) { s.die(1); s.q.History.Hour.Slots[0].Completed = 99 }, "dead:mail:c", "“no”"},
 	"they died long ago":        {func(s *scene) { s.die(0); s.q.History.Hour.Slots[0].Completed = 0 }, "", ""},
-	"the kind works again":      {func(s *scene) { s.die(10); s.Dead[0].WorksSince = noon }, "dead:mail:c", "works again since 12:00 UTC"},
+	"others completed":          {func(s *scene) { s.die(10); s.Dead[0].WorksSince = noon }, "dead:mail:c", "Other jobs of this kind have completed since 12:00 UTC"},
 
-	"behind":                {(*scene).fallBehind, "behind:mail", "by 40 jobs a minute"},
-	"behind, slots full":    {func(s *scene) { s.fallBehind(); s.node.Active = 4 }, "behind:mail", "All slots are busy"},
+	"behind":                {(*scene).fallBehind, "behind:mail", "mail falls behind."},
+	"behind, a new queue":   {func(s *scene) { s.fallBehind(); s.q.History.Hour.Slots[58].Enqueued = 30 }, "behind:mail", "by 200 jobs a minute"},
+	"behind, queue-max":     {func(s *scene) { s.limitQueue(2, 2) }, "behind:mail", "this queue to 2 of their 4 workers"},
+	"queue-max, all busy":   {func(s *scene) { s.limitQueue(2, 4) }, "behind:mail", "raise --queue-max"},
+	"below queue-max":       {func(s *scene) { s.limitQueue(1, 4) }, "behind:mail", "All workers are busy"},
+	"behind, kind-max":      {(*scene).limitKind, "behind:mail", "kind resize to 1 worker (--kind-max)"},
+	"behind, an old node":   {(*scene).fallBehind, "behind:mail", "do not report their --queue-max"},
+	"behind, all busy":      {func(s *scene) { s.fallBehind(); s.node.Active = 4 }, "behind:mail", "All workers are busy"},
 	"behind, at the limit":  {func(s *scene) { s.fallBehind(); s.q.Limit, s.q.Active = 2, 2 }, "behind:mail", "limit of 2 active jobs"},
 	"behind, paused":        {func(s *scene) { s.fallBehind(); s.pause(time.Minute) }, "behind:mail", "is paused"},
 	"behind, draining":      {func(s *scene) { s.fallBehind(); s.node.Draining = true }, "behind:mail", "draining"},
@@ -108,5 +124,12 @@ func TestEachRuleAndItsSilence(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestAProblemHidesTheKindsOfOtherQueues(t *testing.T) {
+	s := judged((*scene).limitKind, store.Silence{})
+	if some, all := s.For(onlyQueue("mail")).Problems[0], s.Problems[0]; strings.Contains(some.Detail, "resize") || !strings.Contains(all.Detail, "resize") {
+		t.Errorf("a viewer of mail sees %q, and others see %q", some.Detail, all.Detail)
 	}
 }

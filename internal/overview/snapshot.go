@@ -67,9 +67,18 @@ func (q *Queue) View() view.Queue {
 // DeadGroup is the dead jobs of one queue and cause.
 type DeadGroup struct {
 	queue.DeadGroup
+	Example    string    // the error of one job with this cause, with its numbers
 	LastHour   int64     // how many died within the last hour
 	Hour       [20]int32 // the same in steps of 3 minutes, oldest first
 	WorksSince time.Time // a job of the kind completed then, after the last death; or zero
+}
+
+// ErrorSentence quotes a real error of the group.
+func (g DeadGroup) ErrorSentence() string {
+	if g.Example == g.Error {
+		return "The error is “" + g.Error + "”."
+	}
+	return "An example of the error is “" + g.Example + "”."
 }
 
 // NodeState is the state of a node in one word.
@@ -195,11 +204,18 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
 		all := len(n.Queues)
 		n.Queues, n.Unserved, n.Pulled = onlyVisible(n.Queues, v), onlyVisible(n.Unserved, v), onlyVisible(n.Pulled, v)
-		if len(n.Queues) < all {
-			n.Kinds = nil
+		if n.QueueMax = onlyVisible(n.QueueMax, v); len(n.Queues) < all {
+			n.Kinds, n.KindMax = nil, nil
 		}
 		return n
 	})
+	for _, problems := range [][]Problem{out.Problems, out.Silenced} {
+		for i, p := range problems {
+			if p.Rule == RuleBehind { // it can name kinds of other queues
+				out.explainBehind(&problems[i], out.Queue(p.Queue))
+			}
+		}
+	}
 	return &out
 }
 

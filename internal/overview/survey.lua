@@ -4,7 +4,7 @@
 -- REPLY OK ms replies (one per item, from the first on as far as the work goes) failed (numbers of the items that met a
 --       key of the wrong type)
 -- WHY   A dashboard must not send thousands of commands a second. work estimates microseconds, and keeps a call short.
-local read, work, maxwork, at = {}, 0, 1200, 2
+local read, work, maxwork, at = {}, 0, ARGV[1] == 'dead' and 800 or 1200, 2
 local function nextarg()
   at = at + 1
   return ARGV[at]

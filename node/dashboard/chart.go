@@ -13,7 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/view"
 )
 
-// The box of a chart. Completed jobs stand above its axis, and failed attempts hang below it.
+// The box of a chart. Completed jobs are above its axis, and failed attempts are below it.
 const chartWidth, chartAbove, chartBelow = 720.0, 122.0, 46.0
 
 // historyView is the card with the history of a queue, or of all queues.
@@ -105,9 +105,9 @@ func drawHistory(s store.Series, step string, z zone) (template.HTML, string) {
 	}
 	caption := fmt.Sprintf("Jobs per %s, up to %s. The dashed line shows enqueued jobs.", step, number(most))
 	if mostFailed > 0 && zoom > 1 {
-		caption += fmt.Sprintf(" Failed attempts hang below, %.0f times as tall.", zoom)
+		caption += fmt.Sprintf(" Bars below the axis show failed attempts, enlarged %.0f times.", zoom)
 	} else if mostFailed > 0 {
-		caption += " Failed attempts hang below."
+		caption += " Bars below the axis show failed attempts."
 	}
 	return template.HTML(fmt.Appendf(b, `<path class="came" d="M%s"/>`, line)), caption
 }

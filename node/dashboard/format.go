@@ -41,7 +41,7 @@ func plural(n any, one string, many ...string) string {
 	return "1 " + one
 }
 
-// duration rounds for people: 12 ms, 2.4 s, 41 s, 7 min, 2 h 5 min, 6 days.
+// duration rounds for people: 12 ms, 2.4 s, 100 s, 7 min, 2 h 5 min, 6 days.
 func duration(d time.Duration) string {
 	switch {
 	case d <= 0:
@@ -50,7 +50,7 @@ func duration(d time.Duration) string {
 		return fmt.Sprintf("%d ms", max(d.Milliseconds(), 1))
 	case d < 10*time.Second:
 		return strings.TrimSuffix(fmt.Sprintf("%.1f", d.Seconds()), ".0") + " s"
-	case d < time.Minute:
+	case d < 2*time.Minute: // as in the texts of problems
 		return fmt.Sprintf("%d s", d/time.Second)
 	case d < time.Hour:
 		return fmt.Sprintf("%d min", d/time.Minute)

@@ -41,7 +41,7 @@ type jobsView struct {
 	Actions           []jobButton
 	Queues, Kinds     []string // suggestions
 	First, Next       string   // the address of the first page; the cursor of the next one
-	Order             string
+	Order, Lead       string
 	Matches           int64     // 0 if unknown
 	ReadAt            time.Time // only of an old list
 	Searches, Reading bool
@@ -85,7 +85,7 @@ func jobsPage(r *request) error {
 	}
 	s := r.snapshot()
 	v := jobsView{
-		Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
+		Lead: f.lead(s), Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
 		First: r.filterAddress("/jobs"), Next: list.next, Order: listOrders[f.state], Searches: f.searches(), Reading: !ready,
 	}
 	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt.Add(s.Ahead(j.Queue))) })
@@ -106,6 +106,22 @@ func jobsPage(r *request) error {
 		}
 	}
 	return r.render("jobs", "Jobs", v)
+}
+
+// lead returns the text below the heading.
+func (f jobFilter) lead(s *overview.Snapshot) string {
+	if f.Cause != "" {
+		for _, g := range s.Dead {
+			if g.Cause == f.Cause && cmp.Or(f.queue, g.Queue) == g.Queue {
+				return "Jobs of kind " + g.Kind + " with one cause. " + g.ErrorSentence()
+			}
+		}
+		return "Jobs with the cause " + f.Cause + "."
+	}
+	if f.allows(queue.Completed) || f.allows(queue.Cancelled) {
+		return "Completed and cancelled jobs are deleted at once, unless they have a retention."
+	}
+	return "Open a job to see its attempts and payload."
 }
 
 // waitsForJobs is true for a refresh, and for the second request of a browser without JavaScript.

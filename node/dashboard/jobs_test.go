@@ -42,7 +42,11 @@ func (p page) matches(pattern string) (all []string) {
 // listed returns the ids on all pages of a list.
 func (c client) listed(address string) (ids []string) {
 	for next := []string{address}; next != nil; {
-		p := c.get(next[0] + "&wait=yes").want(200)
+		var p page
+		redistest.Eventually(c.t, "the jobs are read", func() bool {
+			p = c.get(next[0] + "&wait=yes").want(200)
+			return p.lacks("Still reading the jobs.")
+		})
 		ids, next = append(ids, p.matches(`name="job" value="[^/]*/([^"]*)"`)...), p.matches(`rel="next" href="([^"]*)"`)
 	}
 	return ids
@@ -71,8 +75,8 @@ func TestJobsAreListedOnceAcrossStatesAndQueues(t *testing.T) {
 	if got := c.as("mail").listed("/jobs?"); !slices.Equal(got, mail) {
 		t.Errorf("the token for mail sees %d jobs, want its 45", len(got))
 	}
-	c.get("/queues/mail/jobs/"+mail[0]).want(200, "no node serves its queue")
-	c.get("/jobs?queue=typo&wait=yes").want(200, "There is no queue typo.")
+	c.until("/queues/mail/jobs/"+mail[0], "no node serves its queue")
+	c.until("/jobs?queue=typo&wait=yes", "There is no queue typo.")
 	for _, query := range []string{"state=gone", "kind=a+b", "queue={}", "since=soon", "cause=1", "cursor=9~a~", "cursor=1~mail~!"} {
 		c.get("/jobs?wait=yes&"+query).want(400, "must")
 	}
@@ -126,9 +130,11 @@ func TestDeadJobsOfOneCauseAreRetried(t *testing.T) {
 		s.addJobs(1, "fail", "rare "+strings.Repeat("x", i+1), queue.JobOptions{})
 	}
 	retry := c.until("/dead", "171 dead jobs, 52 causes", "120 in the last hour", "Next page").matches(`action="(/jobs/retry[^"]*)"`)[0]
-	c.get("/dead?page=99").want(200, "rare", "Previous page").without("is full", "Next page")
-	c.get("/dead?error=DISK").want(200, "120 dead jobs, 1 cause").without("rare")
-	c.as("mail").get("/dead").want(200, "No dead jobs").without("is full")
+	c.until("/dead?page=99", "rare", "Previous page").without("is full", "Next page")
+	c.until("/dead?error=DISK", "120 dead jobs, 1 cause").without("rare")
+	c.as("mail").until("/dead", "No dead jobs").without("is full")
+	c.until("/", "An example of the error is “disk 7 is full”.")
+	c.until(strings.Replace(retry, "/retry", "", 1), "with one cause. An example of the error is “disk 7 is full”.").without("retention")
 	check(t, s.jobs.Pause(t.Context(), "default"))
 	asked := c.post(retry, "all", "yes", "back", "/dead").want(200, "Retry 120 jobs?", "disk # is full")
 	asked.confirm("limit", "0").want(400, "1 or more")

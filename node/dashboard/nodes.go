@@ -25,13 +25,13 @@ func nodeRoutes() []route {
 	}
 }
 
-// nodeCounts are the running nodes and their slots.
-type nodeCounts struct{ running, busy, slots int }
+// nodeCounts are the running nodes and their workers.
+type nodeCounts struct{ running, busy, workers int }
 
 func countNodes(nodes []overview.Node) (c nodeCounts) {
 	for _, n := range nodes {
-		if slots := max(n.Workers, 0); n.State == overview.Running {
-			c = nodeCounts{c.running + 1, c.busy + min(n.Active, slots), c.slots + slots}
+		if workers := max(n.Workers, 0); n.State == overview.Running {
+			c = nodeCounts{c.running + 1, c.busy + min(n.Active, workers), c.workers + workers}
 		}
 	}
 	return c

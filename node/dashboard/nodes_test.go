@@ -112,11 +112,24 @@ func TestDrainAndResumeANode(t *testing.T) {
 	c := newSite(t).start("n1")
 	session := must(c.jobs.Nodes(t.Context()))[0].Session
 	c.until("/nodes", "n1 is the sweeper", session)
-	c.as("read").get("/nodes").want(200, "n1").without(session, "/drain")
+	c.as("read").until("/nodes", "n1 running").without(session, "/drain")
 	c.as("mail").post("/nodes/n1/drain", "confirmed", "yes").want(403, "needs the queue *")
 	c.post("/nodes/n2/drain").want(404, "no live node n2")
 	c.post("/nodes/n1/drain").confirm().want(200, "Drained node n1.")
 	c.until("/nodes", "n1 draining", "/nodes/n1/resume")
 	c.post("/nodes/n1/resume").want(200, "Resumed node n1.")
 	c.until("/nodes", "n1 running")
+}
+
+func TestPagesNameTheLimitsOfANodeAndLinkToItsJobs(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1", func(cfg *node.Config) {
+		cfg.Workers, cfg.Queues, cfg.KindMax = 6, []node.Queue{{Name: "images", Max: 2}, {Name: "mail"}}, map[string]int{"hold": 3}
+	})
+	c.put(3, "images", "hold", "")
+	c.awaitJobs("images", queue.Active, 2)
+	c.put(3, "mail", "hold", "")
+	c.until("/queues/images", "limit this queue to 2 of their 6 workers (--queue-max)")
+	c.until("/queues/mail", "limit the kind hold to 3 workers (--kind-max)")
+	c.until(c.until("/nodes", "3 of 6").matches(`href="([^"]*)"[^>]*>3 of 6`)[0]+"&wait=yes", "3 jobs.", "node n1")
 }

@@ -59,18 +59,28 @@ func overviewPage(r *request) error {
 }
 
 func overviewLead(s *overview.Snapshot) string {
-	if s.At.IsZero() {
-		return "This node waits for the first answer of Redis."
+	if s.Counting.Nodes && s.Err != nil {
+		return "The numbers appear when Redis answers."
+	} else if s.Counting.Nodes {
+		return "Kelpie is counting the jobs and nodes. The numbers appear in a moment."
 	}
 	nodes := countNodes(s.Nodes)
-	text := fmt.Sprintf("%s running, with %s of %s busy.", plural(nodes.running, "node is", "nodes are"), number(nodes.busy), plural(nodes.slots, "slot"))
+	text := fmt.Sprintf("%s running, with %s of %s busy.", plural(nodes.running, "node is", "nodes are"), number(nodes.busy), plural(nodes.workers, "worker"))
 	if all := len(s.Queues); all > 0 && !s.Counting.Queues {
-		text = fmt.Sprintf("%s of %s fine. %s", number(all-len(where(s.Queues, hasTrouble))), plural(all, "queue is", "queues are"), text)
+		text = troubleText(len(where(s.Queues, hasTrouble)), all) + " " + text
 	}
 	if s.Counting.Any() {
 		text += " Some numbers are still being counted."
 	}
 	return text
+}
+
+func troubleText(troubled, queues int) string {
+	if troubled == 0 {
+		return "No queue has trouble."
+	}
+	of := "of " + plural(queues, "queue")
+	return plural(troubled, of+" has", of+" have") + " trouble."
 }
 
 func problemsPage(r *request) error {

@@ -59,7 +59,7 @@ func (r *request) queueRows(queues []*overview.Queue) []queueRow {
 			oldest = duration(q.OldestWaiting)
 		}
 		return queueRow{q, queueURL(q.Name), r.pauseText(q), sparkline(q.History.Hour), []queueCell{
-			count("jobs a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),
+			count("ended a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),
 			count("delayed", q.Delayed), count("active", q.Active), cell("failed", percent(failed), failed == 0, failed >= 0.05, "c-dead"),
 		}, late}
 	})

@@ -44,7 +44,7 @@ func TestTheOverviewNamesAndSilencesProblems(t *testing.T) {
 	c.put(2, "mail", "echo", "")
 	c.put(10, "default", "fail", "<i>broken \u202e")
 	c.until("/", "Nobody can run the jobs in mail", "10 jobs of kind fail died", "Retry 10", "&lt;i&gt;broken").without("\u202e")
-	c.as("read").get("/").want(200).without("formaction")
+	c.as("read").until("/", "Nobody can run").without("formaction")
 	ask := c.post("/silence?key=unserved:mail")
 	ask.confirm("for", "soon").want(400, `"soon"`)
 	ask.confirm("for", "2h").want(200, "Silenced unserved:mail.")
@@ -102,8 +102,10 @@ func TestHistoryInTheZoneOfTheBrowser(t *testing.T) {
 	c.until("/queues/mail", "No history for the last hour")
 	check(t, st.Fold(t.Context(), []string{"mail"}, time.Now()))
 	c.until("/?range=day", "Completed 1,234")
-	c.until("/queues/mail", "Completed 1,200")
-	c.get("/queues/mail", "Cookie", "kelpie-zone=Asia/Kolkata").want(200, at.UTC().Add(330*time.Minute).Format("15:04")+": 0 enqueued, 1,200 completed")
+	c.until("/queues/mail", "Completed 1,200", "count full minutes, up to")
+	redistest.Eventually(t, "the chart has the time of Kolkata", func() bool {
+		return c.get("/queues/mail", "Cookie", "kelpie-zone=Asia/Kolkata").has(at.UTC().Add(330*time.Minute).Format("15:04") + ": 0 enqueued, 1,200 completed")
+	})
 	c.get("/", "Cookie", "kelpie-zone=Nowhere").want(200, "Times are in UTC")
 }
 
@@ -112,8 +114,8 @@ func TestActionsOnASchedule(t *testing.T) {
 	c := newSite(t).start("n1")
 	c.putSchedule("digest", "mail")
 	c.until("/", "digest starts echo in mail")
-	c.get("/schedules/digest").want(200, "&lt;b&gt;private")
-	c.as("operate").get("/schedules/digest").want(200).without("private")
+	c.until("/schedules/digest", "&lt;b&gt;private")
+	c.as("operate").until("/schedules/digest", "<h1>digest").without("private")
 	c.post("/schedules/digest/run").confirm()
 	c.until("/schedules/digest", "/queues/mail/jobs/")
 	c.post("/schedules/digest/pause").confirm()
@@ -121,7 +123,7 @@ func TestActionsOnASchedule(t *testing.T) {
 	c.post("/schedules/digest/resume")
 	c.until("/schedules", "/schedules/digest/pause")
 	c.post("/schedules/digest/remove").confirm()
-	c.get("/schedules/digest").want(404)
+	redistest.Eventually(t, "the schedule is gone", func() bool { return c.get("/schedules/digest").status == 404 })
 	c.until("/audit", "ran schedule digest", "removed schedule digest")
 }
 
@@ -140,4 +142,12 @@ func TestNoPageShowsAHiddenQueue(t *testing.T) {
 	c.post("/queues/secret/pause").want(403)
 	c.post("/schedules/secret-plan/run").want(404)
 	c.post("/silence?key=unserved:secret").want(404)
+}
+
+func TestPagesShowNoZerosBeforeTheFirstCount(t *testing.T) {
+	t.Parallel()
+	c := siteOn(t, redistest.Dedicated(t)).withoutNode()
+	c.redis.Kill()
+	c.until("/", "Waiting now – still counting", "The numbers appear")
+	c.until("/queues", "still being counted").without("0 waiting")
 }

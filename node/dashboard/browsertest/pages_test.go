@@ -27,7 +27,7 @@ var pages = []struct{ name, path, text string }{
 	{"needs", "/needs", "too many connections"},
 	{"schedule", "/schedules/stock-sync", "shop.notify"},
 	{"find", "/find?q=port", "report.build"},
-	{"dead", "/dead", "This kind works again since"},
+	{"dead", "/dead", "Other jobs of this kind have completed since"},
 	{"error", "/queues/missing", "Not found"},
 	{"login", "/login", "oken"},
 }

@@ -1,0 +1,116 @@
+package overview
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+func (s *Snapshot) behind(q *Queue) *Problem {
+	growth := func(minutes int) int64 {
+		recent := q.History.Hour.Last(minutes)
+		return recent.Enqueued - recent.Ended()
+	}
+	stale := s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute
+	if q.OldestWaiting <= time.Minute || growth(behindMinutes) <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
+		return nil
+	}
+	p := &Problem{Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting, Title: "Queue " + q.Name + " falls behind."}
+	if rate := growth(1); rate > 0 && growth(2) > rate { // the minute in which the growth began shows only a part of the rate
+		p.Title = fmt.Sprintf("Queue %s falls behind by %s a minute.", q.Name, count(rate, "job"))
+	}
+	s.explainBehind(p, q)
+	return p
+}
+
+func (s *Snapshot) explainBehind(p *Problem, q *Queue) {
+	why, advice := s.whyWaiting(q)
+	p.Detail = backlog(q) + " " + why
+	p.Advice = cmp.Or(advice, "add nodes or workers") + ", or look for slow jobs: kelpie jobs list -q " + q.Name + " --state active"
+	switch {
+	case q.Paused:
+		p.Advice = "kelpie queues resume " + q.Name
+	case q.Limit > 0 && q.Active >= q.Limit:
+		p.Advice = "raise the limit: kelpie queues limit " + q.Name + " N"
+	}
+}
+
+// capacity describes the running nodes of a queue.
+type capacity struct {
+	nodes, workers, busy int64
+	allowed              int64            // workers that the queue may use
+	kinds                map[string]int64 // workers that each limited kind may use
+	old                  bool             // a node does not report its limits
+}
+
+func (s *Snapshot) capacityOf(queue string) capacity {
+	c := capacity{kinds: map[string]int64{}}
+	nodes := filter(s.Nodes, func(n Node) bool {
+		_, serves := n.Queues[queue]
+		return serves && n.State == Running && n.Workers > 0
+	})
+	for _, n := range nodes {
+		c.nodes, c.workers, c.busy = c.nodes+1, c.workers+int64(n.Workers), c.busy+int64(n.Active)
+		c.allowed, c.old = c.allowed+int64(cmp.Or(n.QueueMax[queue], n.Workers)), c.old || n.HeartbeatMS == 0
+		for kind := range n.KindMax {
+			c.kinds[kind] = 0
+		}
+	}
+	for kind := range c.kinds {
+		for _, n := range nodes {
+			if slices.Contains(n.Kinds, kind) {
+				c.kinds[kind] += int64(cmp.Or(n.KindMax[kind], n.Workers))
+			}
+		}
+	}
+	return c
+}
+
+// WhyWaiting says why the waiting jobs of a queue do not run yet.
+func (s *Snapshot) WhyWaiting(q *Queue) string {
+	why, _ := s.whyWaiting(q)
+	return why
+}
+
+// whyWaiting gives advice only if a limit of the nodes is in the way.
+func (s *Snapshot) whyWaiting(q *Queue) (why, advice string) {
+	switch {
+	case q.Paused:
+		return "The queue is paused.", ""
+	case q.Nodes == 0:
+		return "No node serves this queue.", ""
+	case q.Limit > 0 && q.Active >= q.Limit:
+		return "The queue is at its limit of " + count(q.Limit, "active job") + ".", ""
+	case slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Pulled[q.Name] != nil }):
+		return "Its pull workers take too few jobs.", ""
+	}
+	return s.capacityOf(q.Name).explain(q.Active)
+}
+
+func (c capacity) explain(active int64) (why, advice string) {
+	workers, limit := count(c.workers, "worker"), ""
+	if c.allowed < c.workers {
+		limit = fmt.Sprintf("Its nodes limit this queue to %d of their %s (--queue-max).", c.allowed, workers)
+	}
+	full := max(c.busy, active)*10 >= c.workers*9
+	switch why = fmt.Sprintf("Its nodes use %d of %s.", c.busy, workers); {
+	case c.nodes == 0:
+		return "Its nodes are draining, are silent or have no workers.", ""
+	case limit != "" && (active*10 >= c.allowed*9 || !full && len(c.kinds) == 0):
+		return limit, "raise --queue-max on its nodes"
+	case full:
+		why = fmt.Sprintf("All workers are busy: %d on %s.", c.workers, count(c.nodes, "node"))
+	case len(c.kinds) > 0:
+		var limits []string
+		for _, kind := range first(slices.Sorted(maps.Keys(c.kinds)), 5) {
+			limits = append(limits, kind+" to "+count(c.kinds[kind], "worker"))
+		}
+		why, advice = why+" They limit the kind "+strings.Join(limits, ", ")+" (--kind-max).", "raise --kind-max on its nodes"
+	case c.old:
+		why += " Nodes of an older release do not report their --queue-max and --kind-max."
+	}
+	return strings.TrimSpace(why + " " + limit), advice
+}
