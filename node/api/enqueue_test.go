@@ -183,6 +183,7 @@ func TestAStreamOfJobsEndsWithItsToken(t *testing.T) {
 	go fmt.Fprintln(w, `{"kind":"a","queue":"mail"}`)
 	res := must(c.http.Do(c.request("POST /v1/jobs", body)))
 	defer res.Body.Close()
+	c.do("GET /v1/queues", "").want(200)
 	check(t, os.Remove(c.tokenFile))
 	c.until("GET /v1/queues", "/problems/")
 	fmt.Fprintln(w, `{"kind":"a","queue":"mail"}`)
