@@ -201,6 +201,10 @@ func TestANodeKeepsItsNameOverItsProcesses(t *testing.T) {
 	})
 	n1.Resume()
 	f.healthy()
+	f.eventually("the killed session is declared dead", func(map[string]queue.NodeInfo) bool {
+		nodes, _ := f.space.Nodes(t.Context())
+		return len(nodes) == 2
+	})
 	n1.Pause() // End lets it go on, else it could not end
 	if err := f.End(t.Context()); err != nil {
 		t.Error(err)
@@ -399,7 +403,7 @@ func TestANodeGetsWhatTheSpecSays(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.dir, h.network = "/run", &loopback{port: "0"}
-	const rest = " --chaos /run --workers 7 --prefix p --queues a,b=3 --heartbeat 1s --silence 2s --lease 9s --drain-timeout 3s"
+	const rest = " --chaos /run --prefix p --workers 7 --queues a,b=3 --heartbeat 1s --silence 2s --lease 9s --drain-timeout 3s"
 	for i, want := range []string{
 		"/bin/kelpie node --redis r0 --name n1 --gossip 127.0.66.1:0" + rest,
 		"KELPIE_CHAOS_SKEW=-2m0s /bin/skewed node --redis r1 --name n2 --gossip 127.0.66.2:0" + rest,
