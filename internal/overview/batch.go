@@ -19,7 +19,7 @@ import (
 )
 
 // queuesPerCall is the most hash tags in one call of survey.lua. For a cluster see surveyEach.
-const queuesPerCall = 230
+const queuesPerCall = 170
 
 const commandsPerCall = 300
 

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	listWait    = 20 * time.Millisecond // after which the page comes without its jobs
+	listWait    = 10 * time.Millisecond // after which the page comes without its jobs
 	oldList     = 5 * time.Second       // the cache keeps a list longer the more commands it takes
 	suggestions = 100                   // of an input field
 )
