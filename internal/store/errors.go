@@ -17,30 +17,30 @@ import (
 // The errors of a call. errors.Is finds each of them; the text around
 // it names the job, the queue or the field.
 var (
-	ErrBadInput    = errors.New("bad input")                                        // a field is invalid; nothing was sent
-	ErrTooLarge    = errors.New("payload is over the limit")                        // nothing was sent
-	ErrExists      = errors.New("a job with this id exists")                        // nothing was stored
-	ErrDuplicate   = errors.New("another job has this unique key")                  // nothing was changed
-	ErrUnknown     = errors.New("result unknown")                                   // the command may have been applied
-	ErrUnconfirmed = errors.New("stored, not confirmed")                            // by enough replicas; the job is stored
-	ErrNoJob       = errors.New("no such job")                                      // it has completed (and its Retention is over), was removed, or never existed
-	ErrDead        = errors.New("the job is dead")                                  // a job that the caller has waited for
-	ErrNoQueue     = errors.New("no such queue")                                    // the name was never used
-	ErrWrongState  = errors.New("not possible in this state")                       // such as another due time for an active job; nothing was changed
-	ErrLockLost    = errors.New("the sweeper lock is not held")                     // by the caller
-	ErrFormat      = errors.New("the data has another format")                      // written by another major version
-	ErrClosed      = errors.New("the client is closed")                             // nothing was sent
-	ErrGone        = errors.New("the session was declared dead")                    // by the script that was called
-	ErrStale       = errors.New("the command arrived after a newer one")            // of the same sender; ignored now, but a copy may have been applied earlier
-	ErrOvertaken   = errors.New("a newer command arrived first")                    // of the same sender; this command is never applied
-	ErrUnreachable = errors.New("Redis is not reachable")                           // nothing was sent, unless IsUnknown
-	ErrRefused     = errors.New("Redis refused the login or the command")           // nothing was done
-	ErrFull        = errors.New("Redis is out of memory")                           // nothing was written
-	ErrReadOnly    = errors.New("Redis does not accept writes")                     // replica, MISCONF or too few replicas
-	ErrBusy        = errors.New("Redis is busy or still loading")                   // nothing was done
-	ErrWrongType   = errors.New("a key of the namespace has the wrong type")        // nothing was written
-	ErrNoTLS       = errors.New("the server does not answer in TLS")                // with ErrUnreachable; nothing was sent
-	ErrWantsTLS    = errors.New("the server hung up before its first answer")       // with ErrUnreachable; typical of a server that expects TLS
+	ErrBadInput    = errors.New("bad input")                                                          // a field is invalid; nothing was sent
+	ErrTooLarge    = errors.New("payload is over the limit")                                          // nothing was sent
+	ErrExists      = errors.New("a job with this id exists")                                          // nothing was stored
+	ErrDuplicate   = errors.New("another job has this unique key")                                    // nothing was changed
+	ErrUnknown     = errors.New("result unknown")                                                     // the command may have been applied
+	ErrUnconfirmed = errors.New("stored, not confirmed")                                              // by enough replicas; the job is stored
+	ErrNoJob       = errors.New("no such job")                                                        // it has completed (and its Retention is over), was removed, or never existed
+	ErrDead        = errors.New("the job is dead")                                                    // a job that the caller has waited for
+	ErrNoQueue     = errors.New("no such queue")                                                      // the name was never used
+	ErrWrongState  = errors.New("not possible in this state")                                         // such as another due time for an active job; nothing was changed
+	ErrLockLost    = errors.New("the sweeper lock is not held")                                       // by the caller
+	ErrFormat      = errors.New("the data has another format")                                        // written by another major version
+	ErrClosed      = errors.New("the client is closed")                                               // nothing was sent
+	ErrGone        = errors.New("the session was declared dead")                                      // by the script that was called
+	ErrStale       = errors.New("the command arrived after a newer one")                              // of the same sender; ignored now, but a copy may have been applied earlier
+	ErrOvertaken   = errors.New("a newer command arrived first")                                      // of the same sender; this command is never applied
+	ErrUnreachable = errors.New("Redis is not reachable")                                             // nothing was sent, unless IsUnknown
+	ErrRefused     = errors.New("Redis refused the login or the command")                             // nothing was done
+	ErrFull        = errors.New("Redis is out of memory")                                             // nothing was written
+	ErrReadOnly    = errors.New("Redis does not accept writes")                                       // replica, MISCONF or too few replicas
+	ErrBusy        = errors.New("Redis is busy or still loading")                                     // nothing was done
+	ErrWrongType   = errors.New("a key of the namespace has the wrong type")                          // nothing was written
+	ErrNoTLS       = errors.New("the server does not answer in TLS")                                  // with ErrUnreachable; nothing was sent
+	ErrWantsTLS    = errors.New("the server hung up before its first answer")                         // with ErrUnreachable; typical of a server that expects TLS
 	ErrCluster     = errors.New("Redis runs in cluster mode, which needs a redis+cluster:// address") // nothing was done
 )
 
