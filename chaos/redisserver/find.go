@@ -113,6 +113,11 @@ func FreePort(host string) (int, error) {
 	var err error
 	for range 100 {
 		port := LowPort + rand.IntN(HighPort-LowPort)
+		var marker net.PacketConn // of a Server that is down for the moment
+		if marker, err = net.ListenPacket("udp", net.JoinHostPort(host, strconv.Itoa(port))); err != nil {
+			continue
+		}
+		_ = marker.Close()
 		var l net.Listener
 		if l, err = net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port))); err == nil {
 			return port, l.Close()

@@ -62,6 +62,10 @@ type Server struct {
 	rdb   *redis.Client
 	name  string
 
+	// marker is the UDP port with the same number. While the server is down, it keeps FreePort
+	// of all processes from giving its port away.
+	marker net.PacketConn
+
 	changing  sync.Mutex    // held while the process is changed
 	loadDelay time.Duration // of each command that it loads, see Reload; guarded by changing
 
@@ -108,6 +112,7 @@ func open(ctx context.Context, g *process.Group, o Options, master string) (_ *S
 	if err := os.MkdirAll(s.data(), 0o700); err != nil {
 		return nil, err
 	}
+	s.marker, _ = net.ListenPacket("udp", s.Addr()) // the server works without it
 	s.rdb = NewClient(s.Addr(), o.Password)
 	if err := s.run(ctx); err != nil {
 		s.Kill()
@@ -164,7 +169,12 @@ func (s *Server) snapshot() string { return filepath.Join(s.dir, "snapshot") }
 func (s *Server) Fsync() string { return s.o.Fsync }
 
 // Close closes the connections to the server. The group ends the process.
-func (s *Server) Close() error { return s.rdb.Close() }
+func (s *Server) Close() error {
+	if s.marker != nil {
+		_ = s.marker.Close()
+	}
+	return s.rdb.Close()
+}
 
 // Kill ends the server as kill -9 does, also a paused one, and waits until it is
 // gone.
