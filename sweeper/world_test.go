@@ -251,6 +251,9 @@ func (n *node) beat(ctx context.Context, beats *queue.Client) {
 		b, err := beats.Store().Heartbeat(ctx, store.Heartbeat{Session: n.o.Session, All: true})
 		if err == nil {
 			n.holder.Store(&b.Holder)
+			if b.Lock == "" {
+				n.o.Lock.Nudge() // as a real node: the lock may expire before its holder is marked dead
+			}
 			n.o.Watch.See(sent, time.Now(), b.All)
 		}
 		every := 500 * ms
