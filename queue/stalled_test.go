@@ -1,0 +1,44 @@
+package queue
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// reclaim.lua counts the crashes of nodes, and Claim.Stalled those of pull workers. Nobody
+// knows what else a pull worker ran, so it is compared with a node that ran other jobs too.
+func TestASilentWorkerCostsAJobTheSameAsADeadNode(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		epoch := s.epoch("n-z")
+		crashUntilDead := func(id string, attempts int, crash func(session string, n *store.Session, c *Claim)) (life string) {
+			s.add(JobOptions{ID: id, MaxAttempts: attempts})
+			for i := 0; i < 10 && s.state(id) != Dead; i++ {
+				session := fmt.Sprint(id, "-", i)
+				n := s.session(session)
+				crash(session, n, s.exchange(n, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}}).Claims[0])
+				r := s.record(id)
+				life += fmt.Sprintf("%s, %d attempts, %d stalls, due in %v\n", r.State, r.Attempts, r.Stalls, max(0, r.DueAt.Sub(s.now)))
+				s.pass(time.Minute)
+				s.promote(epoch)
+			}
+			s.wantState(id, Dead)
+			return life
+		}
+		for attempts := 1; attempts <= 6; attempts++ {
+			onNodes := crashUntilDead(fmt.Sprint("node", attempts), attempts, func(session string, _ *store.Session, c *Claim) {
+				if c.IsSuspect() {
+					s.die(epoch, session)
+				} else {
+					s.reclaim(epoch, session) // without a culprit
+				}
+			})
+			onWorkers := crashUntilDead(fmt.Sprint("worker", attempts), attempts, func(_ string, n *store.Session, c *Claim) { s.settle(n, c.Stalled("n", errBroke)) })
+			if onNodes != onWorkers {
+				t.Errorf("with %d attempts on nodes:\n%son pull workers:\n%s", attempts, onNodes, onWorkers)
+			}
+		}
+	})
+}
