@@ -29,45 +29,15 @@ function read.version(meta)
   return table.concat(m, ' ')
 end
 
--- oldest is internal/store/lua/oldest.lua, with fewer commands.
-local function oldest(jobs, waiting, fifo, gaps)
-  local since
-  local function look(id)
-    local body = weighed(call('HGET', jobs, id))
-    local t = body and tonumber(match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)'))
-    if t and (not since or t < since) then since = t end
-  end
-  local ids = weighed(call('LRANGE', fifo, 0, call('SCARD', gaps) > 0 and 99 or 0))
-  local gap = gapped(gaps, ids)
-  for i = 1, #ids do
-    if not gap[ids[i]] then look(ids[i]) break end
-  end
-  local from = '-inf'
-  for _ = 0, 9 do
-    local head = call('ZRANGEBYSCORE', waiting, from, '+inf', 'WITHSCORES', 'LIMIT', 0, 1)
-    if #head == 0 then break end
-    look(head[1])
-    from, work = int((floor(tonumber(head[2]) / 562949953421312) + 1) * 562949953421312), work + 8
-  end
-  return since and ms - since or 0
-end
-
-local flowfields = {}
-for back = 0, 1 do
-  for _, name in ipairs({'enqueued', 'completed', 'dead', 'cancelled', 'expired'}) do
-    flowfields[#flowfields + 1] = int(floor(ms / 60000) - back) .. ' ' .. name
-  end
-end
-
 -- counts returns what parseCounts reads.
 function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes)
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
-  local n, part = call('HMGET', minutes, unpack(flowfields)), 1 - ms % 60000 / 60000
-  for i = 1, 5 do n[i] = (n[i] or 0) + part * (n[i + 5] or 0) end
-  work = work + 25
+  local since, cost = nil, 0
+  if waits > 0 then since, cost = waitingsince(jobs, waiting, fifo, gaps) end
+  work = work + 25 + cost
   return {read.version(meta), call('HGETALL', meta), waits, due and call('ZCARD', delayed) or 0, call('HLEN', active),
-    call('ZCARD', completed), call('ZCARD', dead), call('ZCARD', cancelled), waits > 0 and oldest(jobs, waiting, fifo, gaps) or 0,
-    due and tonumber(due) - ms or 0, floor(n[1] + 0.5), floor(n[2] + n[3] + n[4] + n[5] + 0.5)}
+    call('ZCARD', completed), call('ZCARD', dead), call('ZCARD', cancelled), since and ms - since or 0,
+    due and tonumber(due) - ms or 0, lastminute(minutes)}
 end
 
 -- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it

@@ -220,11 +220,11 @@ func (c *Store) NoteRecovery(ctx context.Context, session string, got Reclaimed,
 // Deaths returns about the last 100 deaths, the newest first, with one command.
 func (c *Store) Deaths(ctx context.Context) ([]Death, error) {
 	list, err := c.Redis.LRange(ctx, c.Keys.Shared("deaths"), 0, maxDeathNotes-1).Result()
-	return ParseDeaths(list), Wrap("read deaths", "", "", err)
+	return parseDeaths(list), Wrap("read deaths", "", "", err)
 }
 
-// ParseDeaths merges the notes of the list deaths by session.
-func ParseDeaths(list []string) (out []Death) {
+// parseDeaths merges the notes of the list deaths by session.
+func parseDeaths(list []string) (out []Death) {
 	for _, note := range slices.Backward(decodeEach[Death](list)) {
 		i := slices.IndexFunc(out, func(d Death) bool { return d.Session == note.Session })
 		if i < 0 {

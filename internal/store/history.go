@@ -5,8 +5,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Counts says what happened to jobs within some time.
@@ -86,40 +84,25 @@ func (h History) Waited(n int) (sum Waits) {
 }
 
 // History returns the history of a queue, or that of all queues for SharedName. Without any
-// jobs all its slots are zero.
+// jobs, or with a key of the wrong type, all its slots are zero.
 func (c *Store) History(ctx context.Context, queue string) (History, error) {
-	all, err := c.Histories(ctx, queue)
-	return all[queue], err
-}
-
-// Histories returns the histories of some queues and, under SharedName, that of all queues.
-// Each costs one GET. A key of the wrong type counts as empty.
-func (c *Store) Histories(ctx context.Context, queues ...string) (map[string]History, error) {
 	now, err := c.ServerTime(ctx, SharedName)
 	if err != nil {
-		return nil, Wrap("read the history", "", "", err)
+		return History{}, Wrap("read the history", "", "", err)
 	}
-	out, until := map[string]History{}, minuteOf(now)
-	for some := range slices.Chunk(slices.Compact(append([]string{SharedName}, queues...)), queuesAtOnce) {
-		pipe := c.Redis.Pipeline()
-		values := make([]*redis.StringCmd, len(some))
-		for i, q := range some {
-			values[i] = pipe.Get(ctx, c.Keys.Of(q, "rates"))
+	var r *rates
+	until := minuteOf(now)
+	for _, q := range slices.Compact([]string{SharedName, queue}) {
+		value, err := c.Redis.Get(ctx, c.Keys.Of(q, "rates")).Result()
+		if err != nil && !IsNil(err) && !IsWrongType(err) {
+			return History{}, Wrap("read the history", "", "", err)
 		}
-		SendPipeline(ctx, pipe)
-		for i, q := range some {
-			if err := values[i].Err(); err != nil && !IsNil(err) && !IsWrongType(err) {
-				return nil, Wrap("read the history", "", "", err)
-			}
-			r := parseRates(values[i].Val())
-			if q == SharedName && r.until > 0 { // it is written last, and also when nothing has happened
-				until = r.until
-			}
-			ahead, _ := c.minutesAhead(ctx, q) // its master has just answered
-			out[q] = r.history(max(until+ahead, r.until))
+		if r = parseRates(value); q == SharedName && r.until > 0 { // it is written last, and also when nothing has happened
+			until = r.until
 		}
 	}
-	return out, nil
+	ahead, _ := c.minutesAhead(ctx, queue) // its master has just answered
+	return r.history(max(until+ahead, r.until)), nil
 }
 
 // HistoryOf reads a value of the key rates. until is History.Until of all queues.

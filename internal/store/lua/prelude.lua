@@ -116,6 +116,46 @@ end
 -- options returns what follows the fixed fields of a header: see job.go.
 local function options(body) return match(body, '^%d+ %S+ %d+ %d %d+([^\n]*)') or '' end
 
+-- waitingsince returns when the oldest waiting job was enqueued or due, or nil, and about how
+-- many microseconds that took. The head of each class is its oldest. It does not look
+-- behind a hundred gaps: a claim drops them first.
+local function waitingsince(jobs, waiting, fifo, gaps)
+  local ids = call('LRANGE', fifo, 0, call('SCARD', gaps) > 0 and 99 or 0)
+  local gap, from, cost, since = gapped(gaps, ids), '-inf', #ids / 2, nil
+  local function look(id)
+    local body = call('HGET', jobs, id) or ''
+    local t = tonumber(match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)') or '')
+    if t and (not since or t < since) then since = t end
+    cost = cost + #body / 400
+  end
+  for i = 1, #ids do
+    if not gap[ids[i]] then look(ids[i]) break end
+  end
+  for _ = 0, 9 do
+    local head = call('ZRANGEBYSCORE', waiting, from, '+inf', 'WITHSCORES', 'LIMIT', 0, 1)
+    if #head == 0 then break end
+    look(head[1])
+    from, cost = int((floor(tonumber(head[2]) / 562949953421312) + 1) * 562949953421312), cost + 8
+  end
+  return since, cost
+end
+
+-- minutefields are the counters of this minute and of the one before.
+local minutefields = {}
+for back = 0, 1 do
+  for _, name in ipairs({'enqueued', 'completed', 'dead', 'cancelled', 'expired'}) do
+    minutefields[#minutefields + 1] = int(floor(ms / 60000) - back) .. ' ' .. name
+  end
+end
+
+-- lastminute returns how many jobs came and how many ended within the last 60 seconds. Jobs
+-- are counted by the minute, so only a part of the minute before counts.
+local function lastminute(minutes)
+  local n, part = call('HMGET', minutes, unpack(minutefields)), 1 - ms % 60000 / 60000
+  for i = 1, 5 do n[i] = (n[i] or 0) + part * (n[i + 5] or 0) end
+  return floor(n[1] + 0.5), floor(n[2] + n[3] + n[4] + n[5] + 0.5)
+end
+
 -- overdue says whether it is too late to start a job.
 local function overdue(body)
   local after = match(options(body), ' x(%d+)')
