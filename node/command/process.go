@@ -135,8 +135,34 @@ func (p *process) await(ctx context.Context, grace time.Duration) (cause error) 
 	_ = p.in.SetWriteDeadline(now)
 	_ = p.out.SetReadDeadline(now.Add(outputWait))
 	p.copying.Wait()
+	if os.IsTimeout(p.readErr) {
+		p.readRest()
+	}
 	_ = p.out.Close()
 	return cause
+}
+
+// readRest takes what the pipe holds now, and does not wait. On a busy machine outputWait
+// can pass before the output was read.
+func (p *process) readRest() {
+	raw, err := p.out.SyscallConn()
+	if err != nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) {
+		buf := make([]byte, 64<<10)
+		for range 32 { // more than a pipe holds; a process that left the group may write for ever
+			n, err := syscall.Read(int(fd), buf)
+			if err != nil {
+				return
+			}
+			if n == 0 {
+				p.readErr = nil
+				return
+			}
+			_, _ = p.output.Write(buf[:n])
+		}
+	})
 }
 
 // stop asks the group to end, and kills it after grace.

@@ -236,6 +236,9 @@ func TestAProgramThatCannotBeStarted(t *testing.T) {
 	t.Parallel()
 	write := func(t *testing.T, text string) string {
 		path := filepath.Join(t.TempDir(), "program")
+		// A child that is forked meanwhile would hold the file open: "text file busy".
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
 		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -376,5 +379,22 @@ func TestAFloodOfOutputIsBounded(t *testing.T) {
 				t.Errorf("%d bytes were allocated", grown)
 			}
 		})
+	}
+}
+
+func TestOutputIsKeptWhenItsReaderWasLate(t *testing.T) {
+	t.Parallel()
+	out, in, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.Close()
+	if _, err := in.WriteString("last words"); err != nil {
+		t.Fatal(err)
+	}
+	p := &process{in: in, out: out, readErr: os.ErrDeadlineExceeded, ended: make(chan struct{})}
+	close(p.ended)
+	if err := p.await(t.Context(), 0); err != nil || p.output.String() != "last words" {
+		t.Errorf("%v, output %q", err, p.output.String())
 	}
 }
