@@ -145,8 +145,6 @@ func TestRedirectWithoutLocationNamesNone(t *testing.T) {
 
 func TestNoAnswerIsTriedAgain(t *testing.T) {
 	t.Parallel()
-	closed := listen(t, "127.0.0.1:0")
-	closed.Close()
 	hangUp := receive(t, func(w http.ResponseWriter, _ *http.Request) { panic(http.ErrAbortHandler) })
 	half := receive(t, func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, _ := w.(http.Hijacker).Hijack()
@@ -162,7 +160,7 @@ func TestNoAnswerIsTriedAgain(t *testing.T) {
 		w.Header().Set("X", strings.Repeat("x", 1<<20))
 	})
 	for name, tt := range map[string]struct{ url, want string }{
-		"nobody listens":       {"http://" + closed.Addr().String(), "refused"},
+		"nobody listens":       {"http://" + refusing(t), "refused"},
 		"hung up":              {hangUp.URL, "while"},
 		"half an answer":       {half.URL, "EOF"},
 		"not HTTP":             {other.URL, "malformed HTTP"},
@@ -180,9 +178,7 @@ func TestNoAnswerIsTriedAgain(t *testing.T) {
 
 func TestReasonDoesNotRepeatTheURL(t *testing.T) {
 	t.Parallel()
-	l := listen(t, "127.0.0.1:0")
-	l.Close()
-	v := try(t, handler(t, Options{}), Request{URL: "http://" + l.Addr().String() + "/?token=geheim"})
+	v := try(t, handler(t, Options{}), Request{URL: "http://" + refusing(t) + "/?token=geheim"})
 	if v.err == nil || strings.Contains(v.err.Error(), "geheim") {
 		t.Errorf("%v", v.err)
 	}

@@ -301,3 +301,16 @@ for (const c of JSON.parse(require('node:fs').readFileSync(0))) process.stdout.w
 		})
 	}
 }
+
+// refusing returns an address at which nobody listens. It is the near end of an open
+// connection, so no other listener gets its port.
+func refusing(t testing.TB) string {
+	t.Helper()
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
+	conn, err := dialer.Dial("tcp", listen(t, "127.0.0.1:0").Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return conn.LocalAddr().String()
+}

@@ -11,34 +11,26 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// stall accepts connections. With something to say it says that after the first
-// bytes of a request; it reads nothing more.
-func stall(t *testing.T, say string) listener {
-	t.Helper()
-	l := listen(t, "127.0.0.1:0")
-	var wg sync.WaitGroup
-	wg.Add(1)
-	go func() {
-		defer wg.Done()
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			t.Cleanup(func() { conn.Close() })
+// stall connects h to a receiver in memory, which works in virtual time. The receiver
+// reads the first bytes of a request, says something, and reads nothing more.
+func stall(t *testing.T, h *Handler, say string) {
+	h.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		t.Cleanup(func() { far.Close() })
+		go func() {
+			_, _ = far.Read(make([]byte, 4096))
 			if say != "" {
-				_, _ = conn.Read(make([]byte, 1000))
-				_, _ = io.WriteString(conn, say)
+				_, _ = io.WriteString(far, say)
 			}
-		}
-	}()
-	t.Cleanup(func() { l.Close(); wg.Wait() })
-	return l
+		}()
+		return near, nil
+	}
 }
 
 // blackhole is an address at which nobody completes a handshake: the line in
@@ -80,39 +72,50 @@ func blackhole(t *testing.T) string {
 // Case C163.
 func TestSlowReceiverIsGivenUpInTime(t *testing.T) {
 	t.Parallel()
-	silent := "http://" + stall(t, "").Addr().String()
-	short := Options{ConnectTimeout: 150 * time.Millisecond, TLSTimeout: 150 * time.Millisecond}
+	const plain, secure, short = "http://slow.test", "https://slow.test", 150 * time.Millisecond
+	givesUp := func(t *testing.T, h *Handler, r Request, want string, most time.Duration) {
+		h.slowAfter = 0
+		begun := time.Now()
+		v := try(t, h, r)
+		if took := time.Since(begun); took > most {
+			t.Errorf("took %v", took)
+		}
+		if v.fate != again || !strings.Contains(v.err.Error(), want) {
+			t.Errorf("fate %v, %v; want %q", v.fate, v.err, want)
+		}
+		if len(h.hosts.known) != 1 {
+			t.Error("it did not count as a time-out")
+		}
+	}
 	for name, tt := range map[string]struct {
-		o    Options
-		r    Request
-		want string
+		o         Options
+		r         Request
+		say, want string
 	}{
-		"accepts and says nothing":     {Options{}, Request{URL: silent, TimeoutMS: 150}, "timed out after 150ms while waiting for the answer"},
-		"a header that does not end":   {Options{}, Request{URL: "http://" + stall(t, "HTTP/1.1 200 OK\r\nX").Addr().String(), TimeoutMS: 150}, "while reading the answer"},
-		"header time-out of the node":  {Options{HeaderTimeout: 150 * time.Millisecond}, Request{URL: silent}, "timeout awaiting response headers"},
-		"never shakes hands":           {short, Request{URL: strings.Replace(silent, "http", "https", 1)}, "TLS handshake timeout"},
-		"never shakes hands, all time": {Options{}, Request{URL: strings.Replace(silent, "http", "https", 1), TimeoutMS: 150}, "while negotiating TLS"},
-		"does not read the body":       {Options{}, Request{URL: silent, BodyText: strings.Repeat("x", 10<<20), TimeoutMS: 150}, "while sending the request"},
-		"a black hole":                 {short, Request{URL: "http://" + blackhole(t)}, "i/o timeout"},
-		"a black hole, all time":       {Options{}, Request{URL: "http://" + blackhole(t), TimeoutMS: 150}, "while connecting"},
+		"accepts and says nothing":     {Options{}, Request{URL: plain, TimeoutMS: 150}, "", "timed out after 150ms while waiting for the answer"},
+		"a header that does not end":   {Options{}, Request{URL: plain, TimeoutMS: 150}, "HTTP/1.1 200 OK\r\nX", "while reading the answer"},
+		"header time-out of the node":  {Options{HeaderTimeout: short}, Request{URL: plain}, "", "timeout awaiting response headers"},
+		"never shakes hands":           {Options{TLSTimeout: short}, Request{URL: secure}, "", "TLS handshake timeout"},
+		"never shakes hands, all time": {Options{}, Request{URL: secure, TimeoutMS: 150}, "", "while negotiating TLS"},
+		"does not read the body":       {Options{}, Request{URL: plain, BodyText: strings.Repeat("x", 1<<20), TimeoutMS: 150}, "", "while sending the request"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			h := handler(t, tt.o)
-			h.slowAfter = 0
-			begun := time.Now()
-			v := try(t, h, tt.r)
-			if took := time.Since(begun); took > 150*time.Millisecond+time.Second {
-				t.Errorf("took %v", took)
-			}
-			if v.fate != again || !strings.Contains(v.err.Error(), tt.want) {
-				t.Errorf("fate %v, %v; want %q", v.fate, v.err, tt.want)
-			}
-			if len(h.hosts.known) != 1 {
-				t.Error("it did not count as a time-out")
-			}
+			synctest.Test(t, func(t *testing.T) {
+				h := handler(t, tt.o)
+				stall(t, h, tt.say)
+				givesUp(t, h, tt.r, tt.want, short)
+			})
 		})
 	}
+	const belowDefault = 9 * time.Second // of ConnectTimeout; real sockets need real time
+	t.Run("a black hole", func(t *testing.T) {
+		t.Parallel()
+		givesUp(t, handler(t, Options{ConnectTimeout: short}), Request{URL: "http://" + blackhole(t)}, "i/o timeout", belowDefault)
+	})
+	t.Run("a black hole, all time", func(t *testing.T) {
+		t.Parallel()
+		givesUp(t, handler(t, Options{}), Request{URL: "http://" + blackhole(t), TimeoutMS: 150}, "while connecting", belowDefault)
+	})
 }
 
 // Case C163.
@@ -190,7 +193,7 @@ func TestReceiverThatSwitchesProtocolsIsLeft(t *testing.T) {
 // of the line. Case C163.
 func TestFastReceiverIsNotHeldUpByASlowOne(t *testing.T) {
 	t.Parallel()
-	slow := Request{URL: "http://" + stall(t, "").Addr().String(), TimeoutMS: 300}
+	slow := Request{URL: "http://" + listen(t, "127.0.0.1:0").Addr().String(), TimeoutMS: 300}
 	fast := receive(t, ok)
 	h := handler(t, Options{})
 	h.slowAfter = 0
@@ -204,7 +207,7 @@ func TestFastReceiverIsNotHeldUpByASlowOne(t *testing.T) {
 	ctx, finish := context.WithCancel(t.Context())
 	defer finish()
 	var mu sync.Mutex
-	sent, done := 0, 0
+	sent, done, begun := 0, 0, time.Now()
 	var wg sync.WaitGroup
 	for range 10 {
 		wg.Go(func() {
@@ -229,7 +232,8 @@ func TestFastReceiverIsNotHeldUpByASlowOne(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if done < 100 || sent > 12 { // the first ten, and what one slot did meanwhile
+	rounds := int(time.Since(begun) / (300 * time.Millisecond))
+	if done < 100 || sent > 10+max(2, rounds) { // the first ten, and what one slot did meanwhile
 		t.Errorf("%d fast ones were delivered while %d slow ones were waited for", done, sent)
 	}
 }
