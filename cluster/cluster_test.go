@@ -105,7 +105,7 @@ func TestAKeyCanBeChangedMemberByMember(t *testing.T) {
 	b.sees(a.Name(), Alive)
 }
 
-func TestARestartUnderTheSameNameAndPortIsSeenAtOnce(t *testing.T) {
+func TestARestartUnderTheSameNameAndPortIsSeenQuickly(t *testing.T) {
 	t.Parallel()
 	n := newNetwork()
 	a := start(t, n, Config{Name: "a"})
@@ -116,7 +116,7 @@ func TestARestartUnderTheSameNameAndPortIsSeenAtOnce(t *testing.T) {
 	// The wrap would silence the new one with the old: a network of its own.
 	again := start(t, newNetwork(), Config{Name: "b", Bind: b.Addr(), Seeds: []string{a.Addr()}})
 	a.sees(again.Name(), Alive)
-	if took := time.Since(killed); took > 3*time.Second {
+	if took := time.Since(killed); tooSlow(took, 3*time.Second) {
 		t.Errorf("seen after %v", took)
 	}
 	if m, _ := a.members.get(b.Name()); m.State == Left {
@@ -164,7 +164,7 @@ func TestLeavingIsSeenAsLeftAndIsQuick(t *testing.T) {
 	}
 	took := c.stop()
 	t.Logf("left within %v", took)
-	if took > time.Second {
+	if tooSlow(took, time.Second) {
 		t.Errorf("leaving took %v", took)
 	}
 	for _, p := range []*peer{a, b} {
@@ -361,7 +361,7 @@ func TestWhatMemberlistSaysAfterShutdownIsHarmless(t *testing.T) {
 	}
 }
 
-func TestAStopDoesNotWaitForAJoinThatHangs(t *testing.T) {
+func TestAStopIsQuickBesideAJoinThatHangs(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -374,7 +374,7 @@ func TestAStopDoesNotWaitForAJoinThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if took := a.stop(); took > time.Second {
+	if took := a.stop(); tooSlow(took, time.Second) || took > a.cfg.tune.tcp/2 { // the join ends by itself after tune.tcp
 		t.Errorf("the stop took %v", took)
 	}
 }

@@ -26,7 +26,7 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-func TestWitness(t *testing.T) {
+func TestWitnessAnswersQuickly(t *testing.T) {
 	t.Parallel()
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -55,7 +55,11 @@ func TestWitness(t *testing.T) {
 					return nil, ctx.Err()
 				}
 				return new(net.Dialer).DialContext(ctx, network, addr)
-			}})
+			}}, func(c *Cluster) {
+				if !tt.swallow {
+					connectsPatiently(c)
+				}
+			})
 			l := listen(t)
 			addr := l.Addr().String()
 			if tt.meet {
@@ -77,7 +81,7 @@ func TestWitness(t *testing.T) {
 			if got := a.Witness(ctx, "s1", addr); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
-			if took := time.Since(begun); took > 2*time.Second {
+			if took := time.Since(begun); tooSlow(took, 2*time.Second) {
 				t.Errorf("took %v", took)
 			}
 		})
@@ -88,8 +92,8 @@ func TestMembersAreMetWithoutBeingAskedFor(t *testing.T) {
 	t.Parallel()
 	var heard journal
 	n := newNetwork()
-	a := start(t, n, Config{Name: "a", Log: heard.logger()})
-	b := start(t, n, Config{Name: "b", Seeds: []string{a.Addr()}, Meta: Meta{Session: "s-b"}})
+	a := start(t, n, Config{Name: "a", Log: heard.logger()}, connectsPatiently)
+	b := start(t, n, Config{Name: "b", Seeds: []string{a.Addr()}, Meta: Meta{Session: "s-b"}}, connectsPatiently)
 	a.sees(b.Name(), Alive)
 	redistest.Eventually(t, "a meets b", func() bool { return a.probed.get("s-b").reached })
 	if !b.Reaches(t.Context(), a.Addr()) { // the visits leave no trace in a log
@@ -305,3 +309,6 @@ func TestWhoDoesNotAnswerByUDP(t *testing.T) {
 		})
 	}
 }
+
+// connectsPatiently keeps a stall of this machine from looking like a peer that does not answer.
+func connectsPatiently(c *Cluster) { c.cfg.tune.connect = patience }
