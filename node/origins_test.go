@@ -54,30 +54,33 @@ func (h *testCluster) redisTime() time.Time {
 	return now.Truncate(time.Millisecond)
 }
 
-func TestOriginsQueuedWith5And2And10SecondsTheyRun2And5And10NeverEarly(t *testing.T) {
+func TestOriginsQueuedWith5And2And10SecondsTheyRun2And5And10QuicklyAndNeverEarly(t *testing.T) {
 	t.Parallel()
-	h := newTestCluster(t)
-	h.startWorking(h.config("n1"))
-	want := map[string]time.Duration{}
-	var order []string
-	for _, s := range []time.Duration{5, 2, 10} {
-		id := h.do(work{}, queue.JobOptions{Delay: s * time.Second})
-		want[id] = s * time.Second
-		order = append(order, id)
-	}
-	eventually(t, patience, "all three run", func() bool { return h.completed() == 3 })
-	var ran []string
-	for _, e := range h.ledger.of("start", "", "") {
-		ran = append(ran, e.id)
-		late := e.at.Sub(h.due(e.id, want[e.id]))
-		t.Logf("the job of %v started %v after its due time", want[e.id], late.Round(time.Microsecond))
-		if late < 0 || late > 2*time.Second {
-			t.Errorf("the job of %v started %v after its due time", want[e.id], late)
+	timed(t, func(t *testing.T, quick quickCheck) {
+		h := newTestCluster(t)
+		h.startWorking(h.config("n1"))
+		want := map[string]time.Duration{}
+		var order []string
+		for _, s := range []time.Duration{5, 2, 10} {
+			id := h.do(work{}, queue.JobOptions{Delay: s * time.Second})
+			want[id] = s * time.Second
+			order = append(order, id)
 		}
-	}
-	if wanted := []string{order[1], order[0], order[2]}; !slices.Equal(ran, wanted) {
-		t.Errorf("ran %v, want %v", ran, wanted)
-	}
+		eventually(t, patience, "all three run", func() bool { return h.completed() == 3 })
+		var ran []string
+		for _, e := range h.ledger.of("start", "", "") {
+			ran = append(ran, e.id)
+			late := e.at.Sub(h.due(e.id, want[e.id]))
+			t.Logf("the job of %v started %v after its due time", want[e.id], late.Round(time.Microsecond))
+			quick(late <= 2*time.Second, "the job of %v started %v late", want[e.id], late)
+			if late < 0 {
+				t.Errorf("the job of %v started %v after its due time", want[e.id], late)
+			}
+		}
+		if wanted := []string{order[1], order[0], order[2]}; !slices.Equal(ran, wanted) {
+			t.Errorf("ran %v, want %v", ran, wanted)
+		}
+	})
 }
 
 // due is when a job that was enqueued by its UUIDv7 was due, at the soonest: the
@@ -90,56 +93,62 @@ func (h *testCluster) due(id string, delay time.Duration) time.Time {
 	return time.UnixMilli(ms).Add(delay)
 }
 
-func TestOriginsMovedToAnotherTimeAJobRunsThenAndOnlyThen(t *testing.T) {
+func TestOriginsMovedToOtherTimesJobsRunThenAndOnlyThen(t *testing.T) {
 	t.Parallel()
-	h := newTestCluster(t)
-	h.startWorking(h.config("n1"))
-	ctx := context.Background()
-	sooner := h.do(work{}, queue.JobOptions{Delay: time.Hour})
-	later := h.do(work{}, queue.JobOptions{Delay: time.Second})
-	dueSooner, err := h.client.Reschedule(ctx, "default", sooner, 2*time.Second, time.Time{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	dueLater, err := h.client.Reschedule(ctx, "default", later, 0, h.redisTime().Add(4*time.Second))
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, patience, "both run", func() bool { return h.completed() == 2 })
-	pass(500 * time.Millisecond)
-	for id, due := range map[string]time.Time{sooner: dueSooner, later: dueLater} {
-		starts := h.ledger.starts(id)
-		if len(starts) != 1 || starts[0].at.Before(due) || starts[0].at.Sub(due) > 2*time.Second {
-			t.Errorf("due %v, started %v: want once, then and only then", due, starts)
+	timed(t, func(t *testing.T, quick quickCheck) {
+		h := newTestCluster(t)
+		ctx := context.Background()
+		sooner := h.do(work{}, queue.JobOptions{Delay: time.Hour})
+		later := h.do(work{}, queue.JobOptions{Delay: time.Second})
+		dueLater, err := h.client.Reschedule(ctx, "default", later, 0, h.redisTime().Add(4*time.Second))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		h.startWorking(h.config("n1")) // not before: it might run that job first
+		dueSooner, err := h.client.Reschedule(ctx, "default", sooner, 2*time.Second, time.Time{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, patience, "both run", func() bool { return h.completed() == 2 })
+		pass(500 * time.Millisecond)
+		for id, due := range map[string]time.Time{sooner: dueSooner, later: dueLater} {
+			starts := h.ledger.starts(id)
+			if len(starts) != 1 || starts[0].at.Before(due) {
+				t.Fatalf("due %v, started %v: want once, then and only then", due, starts)
+			}
+			quick(starts[0].at.Sub(due) <= 2*time.Second, "due %v, started %v", due, starts)
+		}
+	})
 }
 
-func TestOriginsThreeAttemptsFailAt0And1And5Seconds(t *testing.T) {
+func TestOriginsTheTimesOfThreeAttemptsAre0And1And5Seconds(t *testing.T) {
 	t.Parallel()
-	h := newTestCluster(t)
-	h.startWorking(h.config("n1"))
-	id := h.do(work{Fail: 100})
-	eventually(t, patience, "it is dead", func() bool { return h.job(id).State == queue.Dead })
-	starts := h.ledger.starts(id)
-	if len(starts) != 3 {
-		t.Fatalf("%d attempts: %v, want 3", len(starts), starts)
-	}
-	for i, want := range []time.Duration{0, time.Second, 5 * time.Second} {
-		at := starts[i].at.Sub(starts[0].at)
-		t.Logf("attempt %d at %v", i+1, at.Round(time.Millisecond))
-		if at < want || at > want+want/5+2*time.Second { // 10 % jitter each, never less
-			t.Errorf("attempt %d at %v, want %v", i+1, at, want)
+	timed(t, func(t *testing.T, quick quickCheck) {
+		h := newTestCluster(t)
+		h.startWorking(h.config("n1"))
+		id := h.do(work{Fail: 100})
+		eventually(t, patience, "it is dead", func() bool { return h.job(id).State == queue.Dead })
+		starts := h.ledger.starts(id)
+		if len(starts) != 3 {
+			t.Fatalf("%d attempts: %v, want 3", len(starts), starts)
 		}
-	}
-	r := h.job(id)
-	if r.Attempts != 3 || r.Failures != 3 || len(r.Errors) != 3 || r.Errors[0].Error != errWork.Error() || r.FinishedAt.IsZero() ||
-		r.Kind != "work" || len(r.Payload) == 0 {
-		t.Errorf("%+v: want the whole job with its errors and when it died", r)
-	}
-	if q := h.queue("default"); q.Totals.Dead != 1 || q.Totals.Retried != 2 || q.Totals.Failed != 3 || q.Dead != 1 {
-		t.Errorf("%+v: want it counted once among the dead", q)
-	}
+		for i, want := range []time.Duration{0, time.Second, 5 * time.Second} {
+			at := starts[i].at.Sub(starts[0].at)
+			t.Logf("attempt %d at %v", i+1, at.Round(time.Millisecond))
+			quick(at <= want+want/5+2*time.Second, "attempt %d at %v, want %v", i+1, at, want)
+			if at < want { // 10 % jitter each, never less
+				t.Errorf("attempt %d at %v, want %v", i+1, at, want)
+			}
+		}
+		r := h.job(id)
+		if r.Attempts != 3 || r.Failures != 3 || len(r.Errors) != 3 || r.Errors[0].Error != errWork.Error() || r.FinishedAt.IsZero() ||
+			r.Kind != "work" || len(r.Payload) == 0 {
+			t.Errorf("%+v: want the whole job with its errors and when it died", r)
+		}
+		if q := h.queue("default"); q.Totals.Dead != 1 || q.Totals.Retried != 2 || q.Totals.Failed != 3 || q.Dead != 1 {
+			t.Errorf("%+v: want it counted once among the dead", q)
+		}
+	})
 }
 
 func TestOriginsManyWorkersNeverShareAJob(t *testing.T) {
