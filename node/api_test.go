@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 func get(t *testing.T, n *started, path string) (code int, body string) {
@@ -56,7 +57,8 @@ func TestHealthTellsTheTruth(t *testing.T) {
 	})
 	server.Restart()
 	eventually(t, patience, "ready again", func() bool { code, _ := ready(); return code == 200 })
-	h.do(work{Sleep: 2 * time.Second})
+	gate, open := h.gate()
+	h.do(work{Gate: gate})
 	eventually(t, patience, "it runs", func() bool { return len(h.ledger.of("start", "", "")) == 1 })
 	ended := make(chan error, 1)
 	go func() { ended <- n.stop() }()
@@ -64,6 +66,7 @@ func TestHealthTellsTheTruth(t *testing.T) {
 	if code, _ := get(t, n, "/livez"); code != 200 {
 		t.Errorf("/livez while it drains: %d, want 200", code)
 	}
+	open()
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
@@ -102,7 +105,7 @@ func TestMetricsCountAndTheirLabelsAreBounded(t *testing.T) {
 	c.HTTP = "127.0.0.1:0"
 	n := h.startWorking(c)
 	h.doMany(3, work{})
-	h.do(work{Fail: 100})
+	h.do(work{Fail: 100}, queue.JobOptions{Backoff: queue.Backoff{Base: time.Hour}})
 	for i := range 30 {
 		h.enqueue("unknown-"+strings.Repeat("x", i), "")
 	}
@@ -113,7 +116,7 @@ func TestMetricsCountAndTheirLabelsAreBounded(t *testing.T) {
 	var body string
 	eventually(t, patience, "the settlements are counted, and the node sees itself", func() bool {
 		_, body = get(t, n, "/metrics")
-		for _, late := range []string{`{kind="work",outcome="completed",queue="default"} 3`, `{kind="work",outcome="retried",queue="default"}`, "kelpie_sweeper 1", "kelpie_gossip_members 1"} {
+		for _, late := range []string{`{kind="work",outcome="completed",queue="default"} 3`, `{kind="work",outcome="retried",queue="default"}`, "kelpie_queue_jobs{", "kelpie_redis_up 1", "kelpie_sweeper 1", "kelpie_gossip_members 1"} {
 			if !strings.Contains(body, late) {
 				return false
 			}

@@ -277,11 +277,11 @@ func TestJobsRun(t *testing.T) {
 					t.Fatalf("%s ran twice, or was never enqueued", id)
 				}
 				delete(want, id)
-			case <-time.After(10 * time.Second):
+			case <-time.After(patience):
 				t.Fatalf("%d jobs did not run", len(want))
 			}
 		}
-		eventually(t, 5*time.Second, "all completed", func() bool { return h.queue("default").Totals.Completed == 100 })
+		eventually(t, patience, "all completed", func() bool { return h.queue("default").Totals.Completed == 100 })
 	})
 }
 

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -22,7 +26,10 @@ func TestSIGTERMFinishesOrHandsBackAndEndsWithZero(t *testing.T) {
 	long := h.doMany(4, work{Sleep: time.Minute})
 	eventually(t, patience, "all run", func() bool { return len(h.ledger.of("start", "", "")) == 8 })
 	n.signal(syscall.SIGTERM)
-	eventually(t, patience, "the node drains", func() bool { nodes := h.nodes(); return len(nodes) == 1 && nodes[0].Draining })
+	eventually(t, patience, "the node drains", func() bool { // Redis shows that for less than a second
+		log, _ := os.ReadFile(n.log)
+		return strings.Contains(string(log), `"message":"draining"`)
+	})
 	later := h.do(work{})
 	if code := n.wait(patience); code != 0 {
 		t.Errorf("exit code %d, want 0", code)
@@ -49,7 +56,8 @@ func TestSecondSignalHandsBackAtOnce(t *testing.T) {
 	c, abort := h.config("n1"), make(chan struct{})
 	c.Abort, c.DrainTimeout = abort, time.Minute
 	n := h.startWorking(c)
-	polite, ignoring := h.do(work{Sleep: time.Minute}), h.do(work{Ignore: 3 * time.Second})
+	gate, open := h.gate()
+	polite, ignoring := h.do(work{Sleep: time.Minute}), h.do(work{Gate: gate})
 	eventually(t, patience, "both run", func() bool { return len(h.ledger.of("start", "", "")) == 2 })
 	ended := make(chan error, 1)
 	go func() { ended <- n.stop() }()
@@ -65,6 +73,7 @@ func TestSecondSignalHandsBackAtOnce(t *testing.T) {
 			t.Errorf("job %s: %+v, want waiting with its attempts untouched", id, r)
 		}
 	}
+	open()
 	eventually(t, patience, "the ignoring handler ends", func() bool { return len(h.ledger.ends(ignoring)) == 1 })
 }
 
@@ -143,20 +152,18 @@ func TestSecondSignalQuicklyEndsTheWaitForCancelledHandlers(t *testing.T) {
 		h := newTestCluster(t)
 		c, abort := h.config("n1"), make(chan struct{})
 		c.Abort, c.DrainTimeout = abort, time.Millisecond
+		var asked time.Time
+		c.Log = zerolog.New(io.Discard).Hook(said("cancelling the handlers that still run", func() { asked = time.Now(); close(abort) }))
 		n := h.startWorking(c)
-		id := h.do(work{Ignore: 6 * time.Second})
+		gate, open := h.gate()
+		id := h.do(work{Gate: gate})
 		eventually(t, patience, "it runs", func() bool { return len(h.ledger.starts(id)) == 1 })
-		in := n.session.Load()
-		ended := make(chan error, 1)
-		go func() { ended <- n.stop() }()
-		<-in.handlersCtx.Done()
-		asked := time.Now()
-		close(abort)
-		if err := <-ended; !errors.Is(err, ErrAborted) {
+		if err := n.stop(); !errors.Is(err, ErrAborted) {
 			t.Errorf("Run returned %v, want ErrAborted", err)
 		}
 		took := time.Since(asked)
 		quick(took <= 3*time.Second, "it ended %v after the second signal", took.Round(time.Millisecond))
+		open()
 		eventually(t, patience, "the handler ends", func() bool { return len(h.ledger.ends(id)) == 1 })
 	})
 }
@@ -222,9 +229,7 @@ func TestANodeThatIsToldToDrainFinishesWhatItHasAndStays(t *testing.T) {
 	}
 	h.mark("n1", h.client.ResumeNodes)
 	eventually(t, patience, "all run", func() bool { return h.completed() == int64(len(later))+2 })
-	if i := h.told("n1"); i.Draining || n.ready() != nil {
-		t.Errorf("after it was told to go on: %+v, %v", i, n.ready())
-	}
+	eventually(t, patience, "it says that it goes on", func() bool { return !h.told("n1").Draining && n.ready() == nil })
 }
 
 // A claim on its way when the mark arrives is the reason why the number of jobs
@@ -285,6 +290,7 @@ func TestANodeThatDrainsCountsTheJobOfALostPollUntilItIsHandedBack(t *testing.T)
 	}
 	close(release)
 	eventually(t, patience, "none is left", func() bool { return h.told("n1").Active == 0 })
+	eventually(t, patience, "it is handed back", func() bool { return h.job(id).State == queue.Waiting })
 	if r := h.job(id); r.State != queue.Waiting || r.Attempts != 0 {
 		t.Errorf("%+v, want waiting with its attempts untouched", r)
 	}

@@ -72,7 +72,10 @@ func TestTheGossipKeyOfAClusterChangesUnderLoad(t *testing.T) {
 	file := func(name string) string { return filepath.Join(folder, name) }
 	put := func(name string, keys ...string) {
 		t.Helper()
-		if err := os.WriteFile(file(name), []byte("# gossip\n"+strings.Join(keys, "\n")+"\n"), 0o600); err != nil {
+		if err := os.WriteFile(file("next"), []byte("# gossip\n"+strings.Join(keys, "\n")+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(file("next"), file(name)); err != nil { // the node may read it at any moment
 			t.Fatal(err)
 		}
 	}
@@ -169,6 +172,7 @@ func TestTwoLiveNodesWithOneName(t *testing.T) {
 	if nodes[0].session.Load().id == nodes[1].session.Load().id {
 		t.Fatal("one session")
 	}
+	eventually(t, patience, "both are registered", func() bool { return len(h.nodes()) == 2 })
 	infos, err := h.client.Nodes(t.Context())
 	if err != nil || len(infos) != 2 || infos[0].Name != "twin" || infos[1].Name != "twin" || infos[0].Session == infos[1].Session {
 		t.Errorf("%+v, %v", infos, err)
@@ -199,9 +203,8 @@ func TestReadinessDoesNotDependOnGossip(t *testing.T) {
 	h.awaitNodes(2)
 	wall.up.Store(true)
 	eventually(t, 45*time.Second, "n1 knows that it is alone", func() bool { return n1.gossip.Health().Isolated })
-	if err := n1.ready(); err != nil {
-		t.Errorf("not ready: %v", err)
-	}
+	eventually(t, patience, "it is ready while it is alone", func() bool { return n1.ready() == nil && n1.gossip.Health().Isolated })
+	eventually(t, patience, "it warns", func() bool { return said.lines(`"trouble":"isolated"`) > 0 })
 	if said.lines("isolated: none of the known members answers", `"trouble":"isolated"`) != 1 {
 		t.Errorf("said %s", said.String())
 	}
@@ -234,6 +237,7 @@ func TestHundredsOfLongNames(t *testing.T) {
 	if m := b.alive()[0]; m.Node != c.Name || m.Meta.Session != a.session.Load().id {
 		t.Errorf("%+v", m)
 	}
+	eventually(t, patience, "both are registered", func() bool { return len(h.nodes()) == 2 })
 	infos, err := h.client.Nodes(t.Context())
 	i := slices.IndexFunc(infos, func(n queue.NodeInfo) bool { return n.Name == c.Name })
 	if err != nil || i < 0 {

@@ -21,6 +21,7 @@ type work struct {
 	Sleep  time.Duration // ends at once when its context does
 	HoldOn string        // on this node it runs until its context ends
 	Ignore time.Duration // sleeps on, whatever its context says
+	Gate   string        // runs while this file exists, whatever its context says
 	Fail   int           // fails up to this attempt
 	Panic  int           // panics up to this attempt
 	Goexit int           // ends its goroutine up to this attempt
@@ -131,6 +132,12 @@ func workHandler(path, node string) func(context.Context, *queue.Job[work]) erro
 		if do.Ignore > 0 {
 			sleep(context.Background(), do.Ignore)
 		}
+		for do.Gate != "" {
+			if _, err := os.Stat(do.Gate); err != nil {
+				break
+			}
+			pass(10 * time.Millisecond)
+		}
 		switch {
 		case j.Attempt <= do.Exit:
 			os.Exit(7)
@@ -146,4 +153,10 @@ func workHandler(path, node string) func(context.Context, *queue.Job[work]) erro
 		result = "ok"
 		return nil
 	}
+}
+
+// gate returns a path for work.Gate. Such jobs run until open is called or the test ends.
+func (h *testCluster) gate() (path string, open func()) {
+	path = h.t.TempDir()
+	return path, func() { _ = os.Remove(path) }
 }

@@ -157,12 +157,14 @@ func TestMetricsTellWhatANodeDoes(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)
 	n1 := h.startWorking(h.config("n1"))
+	h.do(work{}) // n2 may take all later jobs
+	eventually(t, patience, "n1 has run a job", func() bool { return h.completed() == 1 })
 	h.startWorking(h.config("n2"))
 	h.awaitNodes(2)
 	h.doMany(50, work{})
 	h.do(work{}, queue.JobOptions{Delay: 100 * time.Millisecond})
 	h.do(work{Fail: 1}, queue.JobOptions{Backoff: queue.Backoff{Growth: queue.Constant, Base: 10 * time.Millisecond}})
-	eventually(t, patience, "all are done", func() bool { return h.completed() == 52 })
+	eventually(t, patience, "all are done", func() bool { return h.completed() == 53 })
 	eventually(t, patience, "both have told what they did", func() bool {
 		_, v := series(t, n1.Node)
 		return v["outcome=completed"] && v["call=exchange"] && v["call=beat"] && v["call=plain"] && v["reason=expired"] && v["move=condemned"]
@@ -250,10 +252,10 @@ func TestScrapeWithoutRedisIsQuick(t *testing.T) {
 			t.Errorf("/metrics of a silent Redis: %d, want 200 with all but the queues", code)
 		}
 		eventually(t, patience, "it is known to be away", func() bool { return n.ready() != nil })
-		before := n.counted(t, "kelpie_redis_errors_total")
-		if _, body := get(t, n, "/metrics"); !strings.Contains(body, `kelpie_redis_errors_total{cause="no_answer"}`) || before == 0 {
-			t.Errorf("/metrics does not say that Redis is away")
-		}
+		eventually(t, patience, "/metrics says that Redis is away", func() bool {
+			_, body := get(t, n, "/metrics")
+			return strings.Contains(body, `kelpie_redis_errors_total{cause="no_answer"}`) && n.counted(t, "kelpie_redis_errors_total") > 0
+		})
 		eventually(t, patience, "a heartbeat has failed", func() bool { up, ok := n.gauge(t, "kelpie_redis_up"); return ok && up == 0 })
 	})
 }

@@ -228,9 +228,10 @@ func TestHandlerThatIgnoresItsTimeoutKeepsItsSlotAndLosesItsResult(t *testing.T)
 	if n, ok := n.gauge(t, "kelpie_overrunning"); !ok || n != 1 {
 		t.Errorf("kelpie_overrunning is %v, want 1", n)
 	}
-	if err := n.ready(); err == nil || err.Error() != "every worker is held by a handler that ignores its time-out" {
-		t.Errorf("ready says %v, though no worker can take a job", err)
-	}
+	eventually(t, patience, "readyz says that no worker can take a job", func() bool {
+		err := n.ready()
+		return err != nil && err.Error() == "every worker is held by a handler that ignores its time-out"
+	})
 	if s := n.Status(); s.Stuck != "" {
 		t.Errorf("a loop hangs: %s; want a node that lives", s.Stuck)
 	}

@@ -182,12 +182,18 @@ func TestReconcileFollowsQuicklyAfterABreakThatNoCallMet(t *testing.T) {
 		h.awaitNodes(1)
 		ctx := context.Background()
 		jobs, active := h.prefix+":{default}:jobs", h.prefix+":{default}:active"
-		id := h.do(work{Sleep: 500 * time.Millisecond})
+		gate, open := h.gate()
+		id := h.do(work{Gate: gate})
 		eventually(t, patience, "it runs", func() bool { return len(h.ledger.starts(id)) == 1 })
 		body, token := h.rdb.HGet(ctx, jobs, id).Val(), h.rdb.HGet(ctx, active, id).Val()
+		open()
 		eventually(t, patience, "it is settled", func() bool { return h.completed() == 1 })
-		h.rdb.HSet(ctx, jobs, id, body)
-		h.rdb.HSet(ctx, active, id, token)
+		both := h.rdb.TxPipeline() // in one step: the audit runs a job that it finds without a place
+		both.HSet(ctx, jobs, id, body)
+		both.HSet(ctx, active, id, token)
+		if _, err := both.Exec(ctx); err != nil {
+			t.Fatal(err)
+		}
 		broke := time.Now()
 		if err := h.rdb.Do(ctx, "CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes").Err(); err != nil {
 			t.Fatal(err)

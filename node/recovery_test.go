@@ -1,7 +1,6 @@
 package node
 
 import (
-	"net"
 	"slices"
 	"strings"
 	"syscall"
@@ -148,12 +147,13 @@ func (h *testCluster) nodeBeside(nodes []*child) *child {
 }
 
 // killWithJobs kills a node in the middle of its jobs and checks how long it
-// took until the last of them ran elsewhere: at least the lease, less the beat
-// that may have been the last one, and at most most.
+// took until the last of them ran elsewhere: at least the lease from its last
+// heartbeat, and at most most from its death.
 func (h *testCluster) killWithJobs(quick quickCheck, victim *child, lease, most time.Duration) {
 	h.t.Helper()
 	ids := h.occupy(victim.name, work{Sleep: time.Minute})
 	held := h.ledger.holds(victim.name)
+	beat := h.told(victim.name).Heartbeat
 	killed := time.Now()
 	victim.kill()
 	eventually(h.t, most+patience, "the jobs run elsewhere", func() bool { return len(h.ledger.of("start", "", "")) == len(ids)+len(held) })
@@ -170,8 +170,8 @@ func (h *testCluster) killWithJobs(quick quickCheck, victim *child, lease, most 
 	took := last.Sub(killed)
 	h.t.Logf("%d jobs of %s ran elsewhere %v after its death", len(held), victim.name, took.Round(time.Millisecond))
 	quick(took <= most, "recovery took %v, want at most %v", took, most)
-	if took < lease-600*time.Millisecond {
-		h.t.Errorf("recovery took %v, want at least %v", took, lease)
+	if silent := last.Sub(beat); silent < lease-100*time.Millisecond {
+		h.t.Errorf("recovery came %v after a heartbeat, want at least %v", silent, lease)
 	}
 }
 
@@ -194,16 +194,12 @@ func TestJobsOfAKilledNodeThatIsBackAtOnceRunAgainQuickly(t *testing.T) {
 	t.Parallel()
 	timed(t, func(t *testing.T, quick quickCheck) {
 		h := newTestCluster(t)
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		o := order{Name: "n3", Gossip: l.Addr().String()}
-		_ = l.Close() // free for the node
+		o := order{Name: "n3"}
 		h.spawn(order{Name: "n1", Workers: 30})
 		h.spawn(order{Name: "n2", Workers: 30})
 		victim := h.spawn(o)
 		h.awaitNodes(3)
+		o.Gossip = h.told("n3").Gossip
 		ids := h.occupy(victim.name, work{Sleep: time.Minute})
 		held := h.ledger.holds(victim.name)
 		killed := time.Now()

@@ -166,7 +166,7 @@ func giveUp(t *testing.T, c *queue.Client, n int) {
 		calls.Go(func() {
 			for range n / 50 {
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-				if _, err := c.Store().WaitForJobs(ctx, []string{"nobody"}, time.Second); err == nil || errors.Is(err, queue.ErrClosed) {
+				if _, err := c.Store().WaitForJobs(ctx, []string{"nobody"}, patience); err == nil || errors.Is(err, queue.ErrClosed) {
 					t.Errorf("a call that was given up returned %v", err)
 				}
 				cancel()

@@ -42,6 +42,7 @@ func TestSomebodyEmptiesRedis(t *testing.T) {
 			t.Errorf("job %s ended %v, want it cancelled since nobody holds it", id, ends)
 		}
 	}
+	eventually(t, patience, "the new job is settled", func() bool { return h.completed() > 0 })
 	if q := h.queue("default"); q.Active != 0 || q.Totals.Completed != 1 {
 		t.Errorf("%+v, want only the new job, completed", q)
 	}
@@ -76,7 +77,7 @@ func TestRedisComesBackAsItWasBefore(t *testing.T) {
 	eventually(t, patience, "ten run", func() bool { return len(h.ledger.of("start", "", "")) == 10 })
 	later := h.do(work{}, queue.JobOptions{Delay: 5 * time.Second}) // claimed since
 	before := dump(t, h.rdb)
-	eventually(t, patience, "five are done", func() bool { return h.completed() == 5 })
+	eventually(t, patience, "five are done", func() bool { return h.completed() >= 5 })
 	gone := h.do(work{})
 	eventually(t, patience, "what is forgotten has run", func() bool { return len(h.ledger.ends(gone)) == 1 })
 	eventually(t, patience, "the delayed one has run", func() bool { return len(h.ledger.ends(later)) == 1 })
@@ -235,11 +236,11 @@ func TestTheNameOfRedisIsGone(t *testing.T) {
 	if err := h.rdb.Do(t.Context(), "client", "kill", "type", "normal", "skipme", "yes").Err(); err != nil {
 		t.Fatal(err)
 	}
-	before := tries.Load()
+	began, before := time.Now(), tries.Load()
 	eventually(t, patience, "readyz says so", func() bool { err := n.ready(); return err != nil && strings.Contains(err.Error(), "no such host") })
 	pass(2 * time.Second)
-	if d := tries.Load() - before; d > 4*maxDials {
-		t.Errorf("%d tries in some 3 s", d)
+	if d, took := tries.Load()-before, time.Since(began); float64(d) > max(4, took.Seconds())*maxDials {
+		t.Errorf("%d tries in %v", d, took)
 	}
 	gone.Store(false)
 	id := h.do(work{})

@@ -198,16 +198,14 @@ func (s sickness) test(t *testing.T, quick quickCheck) {
 	s.fall(w)
 	if s.while == nil {
 		pass(sickFor)
-		w.eventuallyNow("readyz says "+s.says, func() bool { return s.says == "" || w.heard(s.says) })
 	} else {
 		s.while(w)
 	}
+	w.eventuallyNow("readyz says "+s.says, func() bool { return s.says == "" || w.heard(s.says) })
 	s.heal(w)
 	stop()
 	if s.says == "" { // a busy machine may make it say more
 		quick(w.heard(""), "readyz said %v, want nothing", w.said)
-	} else if !w.heard(s.says) {
-		t.Errorf("readyz said %v, want %q", w.said, s.says)
 	}
 	w.recovers(quick)
 	eventually(t, patience, "the job that ran meanwhile is settled", func() bool {

@@ -84,12 +84,11 @@ var sicknesses = map[string]sickness{
 				w.eventuallyNow("a delayed job and one of a dead session run", func() bool { return len(w.ledger.ends(id)) == 1 })
 			}
 			pass(sickFor)
-			if q := w.queue("other"); q.Totals.Completed != 2 || q.Active != 0 {
-				w.t.Errorf("%+v, want both settled while it is full", q)
-			}
-			if now, _, _ := w.client.Store().LastBeat(context.Background(), session); now <= beat {
-				w.t.Error("no heartbeat was taken while it is full")
-			}
+			w.eventuallyNow("both are settled while it is full", func() bool { q := w.queue("other"); return q.Totals.Completed == 2 && q.Active == 0 })
+			w.eventuallyNow("a heartbeat is taken while it is full", func() bool {
+				now, _, _ := w.client.Store().LastBeat(context.Background(), session)
+				return now > beat
+			})
 		},
 		heal: func(w *sickNode) { w.command("config", "set", "maxmemory", "0") },
 	},
@@ -120,8 +119,6 @@ var sicknesses = map[string]sickness{
 	},
 	"something else is under a key of one queue": {
 		fall: func(w *sickNode) {
-			w.command("zadd", w.prefix+":{other}:waiting", 1, "x") // so that there is something to put aside
-			w.command("rename", w.prefix+":{other}:waiting", w.prefix+":{other}:aside")
 			w.command("set", w.prefix+":{other}:waiting", "text")
 			w.command("lpush", w.prefix+":{other}:wake", "1")
 		},
@@ -130,7 +127,7 @@ var sicknesses = map[string]sickness{
 			w.eventuallyNow("the other queue goes on", func() bool { return len(w.ledger.ends(id)) == 1 })
 			pass(sickFor)
 		},
-		heal: func(w *sickNode) { w.command("del", w.prefix+":{other}:waiting", w.prefix+":{other}:aside") },
+		heal: func(w *sickNode) { w.command("del", w.prefix+":{other}:waiting") },
 		says: "exchange in queue other fails",
 	},
 	"C119 it forgets every script again and again": {
