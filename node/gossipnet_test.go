@@ -320,9 +320,14 @@ func TestBesideARedisThatWasAwayGossipStillTakesTheWayToTheOthers(t *testing.T) 
 	t.Parallel()
 	ip := otherThanLoopback(t)
 	h := newTestCluster(t)
+	old, err := net.Listen("tcp", net.JoinHostPort(ip, "0")) // not the default port, where a real node may run
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer old.Close()
 	pipe := h.rdb.TxPipeline()
 	pipe.ZAdd(t.Context(), h.client.Store().Key("cluster", "sessions"), zAt("n2-old", time.Now().Add(-time.Hour)))
-	pipe.HSet(t.Context(), h.client.Store().Key("cluster", "nodes"), "n2-old", fmt.Sprintf(`{"gossip":"%s:7946"}`, ip))
+	pipe.HSet(t.Context(), h.client.Store().Key("cluster", "nodes"), "n2-old", fmt.Sprintf(`{"gossip":%q}`, old.Addr()))
 	if _, err := pipe.Exec(t.Context()); err != nil {
 		t.Fatal(err)
 	}
