@@ -260,7 +260,7 @@ func TestABrokenQueueIsNamedAndHidesNoOther(t *testing.T) {
 				s.ok(s.c.store.Register(s.ctx, "a", "broken", "z"))
 				s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.Of("broken", key)).Err())
 				s.ok(s.rdb.Set(s.ctx, s.c.store.Keys.Of("broken", key), "x", 0).Err())
-				_ = s.rdb.ScriptFlush(s.ctx) // which is mended in the same call
+				s.tap.forgetScripts() // which is mended in the same call
 				all, err := s.c.Queues(s.ctx)
 				if len(all) != 2 || all[0].Name != "a" || all[1].Name != "z" {
 					t.Errorf("Queues = %+v, want a and z", all)

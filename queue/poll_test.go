@@ -116,7 +116,7 @@ func TestALongPollBringsItsScriptAlong(t *testing.T) {
 		n := s.session("n-1")
 		s.exchange(n, store.Fetch{})
 		s.adds("a")
-		s.ok(s.rdb.ScriptFlush(s.ctx).Err())
+		s.tap.forgetScripts()
 		if out, err := n.Poll(s.ctx, s.c.store, q, store.Fetch{Want: 1}, time.Second); err != nil || len(out.Claims) != 1 {
 			t.Errorf("%+v, %v: want the job", out, err)
 		}

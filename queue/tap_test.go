@@ -62,11 +62,22 @@ func newTap(clock string, edit map[string]func(string) string) *tap {
 		if timed == text {
 			panic("the prelude reads TIME in another way than this test knows")
 		}
-		sum := sha1.Sum([]byte(timed))
-		p.shas[s.Lua.Hash()] = hex.EncodeToString(sum[:])
-		p.texts[s.Text] = timed
+		p.replace(s, timed)
 	}
 	return p
+}
+
+func (p *tap) replace(s *store.Script, text string) {
+	sum := sha1.Sum([]byte(text))
+	p.shas[s.Lua.Hash()], p.texts[s.Text] = hex.EncodeToString(sum[:]), text
+}
+
+// forgetScripts gives each script a hash that Redis does not know. SCRIPT FLUSH would
+// also hit the other tests on the server. No command may be in flight.
+func (p *tap) forgetScripts() {
+	for _, s := range store.AllScripts() {
+		p.replace(s, p.texts[s.Text]+"\n")
+	}
 }
 
 func (p *tap) DialHook(next redis.DialHook) redis.DialHook { return next }
