@@ -1,9 +1,7 @@
 package queue
 
 import (
-	"bufio"
 	"errors"
-	"net"
 	"strings"
 	"testing"
 
@@ -30,18 +28,9 @@ func now(t *testing.T, address string) error {
 func TestARedisWithoutAFreeConnectionIsBusy(t *testing.T) {
 	t.Parallel()
 	server := redistest.Dedicated(t)
-	server.Config("maxclients", "2")
-	for full := false; !full; { // until one is refused
-		conn, err := net.Dial("tcp", server.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		if _, err := conn.Write([]byte("PING\r\n")); err != nil {
-			break
-		}
-		answer, _ := bufio.NewReader(conn).ReadString('\n')
-		full = strings.HasPrefix(answer, "-ERR max")
+	// This connection stays open and takes the only place.
+	if err := server.Client(t).ConfigSet(t.Context(), "maxclients", "1").Err(); err != nil {
+		t.Fatal(err)
 	}
 	for range 20 {
 		err := now(t, server.URL())

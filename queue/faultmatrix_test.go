@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"regexp"
 
 	"context"
 	"errors"
@@ -31,6 +32,7 @@ type ailment struct {
 	unknown    bool   // the result may be unknown
 	onlyNew    bool   // who was connected before goes on
 	mayBe      bool   // what was not known may have been done
+	query      string // of the address, for the clients that meet the fault
 }
 
 // patient is a Redis that falls sick.
@@ -198,6 +200,7 @@ var ailments = map[string]ailment{
 		fall: func(p *patient) { p.server.Pause() },
 		heal: func(p *patient) { p.server.Resume() },
 		kind: ErrUnreachable, acts: ErrUnreachable, says: "Redis is not reachable: ", unknown: true, mayBe: true,
+		query: "?read_timeout=1s",
 	},
 }
 
@@ -211,7 +214,7 @@ func TestEachFaultOfRedisHasAKindASentenceAndACertainty(t *testing.T) {
 			t.Parallel()
 			p := &patient{t: t, server: redistest.Dedicated(t, a.args...), prefix: redistest.Prefix(t), ctx: t.Context()}
 			p.admin = p.server.Client(t)
-			before := p.client(p.server.URL())
+			before := p.client(p.server.URL() + a.query)
 			for _, id := range []string{"of before", "of now"} {
 				p.ok(p.enqueue(before, strings.ReplaceAll(id, " ", "-")))
 			}
@@ -219,7 +222,7 @@ func TestEachFaultOfRedisHasAKindASentenceAndACertainty(t *testing.T) {
 			if a.to != nil {
 				url = a.to(p)
 			}
-			fresh := p.client(url)
+			fresh := p.client(url + a.query)
 			a.fall(p)
 			if !a.onlyNew {
 				a.meets(p, before, "before")
@@ -242,7 +245,7 @@ func (p *patient) ok(err error) {
 
 func (p *patient) client(url string) *Client {
 	p.t.Helper()
-	rdb, err := Connect(url, func(o *redis.Options) { o.ReadTimeout = time.Second })
+	rdb, err := Connect(url)
 	p.ok(err)
 	p.t.Cleanup(func() { _ = rdb.Close() })
 	c, err := New(rdb, Options{Prefix: p.prefix, Patience: 300 * time.Millisecond})
@@ -264,6 +267,9 @@ func (a ailment) meets(p *patient, c *Client, who string) {
 	a.is(p, "cancel in queue mail, job of-"+who, err, a.acts)
 }
 
+// scriptPrefix is what Redis 6.2 puts before the error of a command in a script.
+var scriptPrefix = regexp.MustCompile(`ERR Error running script \(call to f_\w+\): (@user_script: ?\d+: )+-?`)
+
 func (a ailment) is(p *patient, what string, err, want error) {
 	p.t.Helper()
 	switch {
@@ -273,7 +279,7 @@ func (a ailment) is(p *patient, what string, err, want error) {
 		p.t.Errorf("%s: %v, want it to go on", what, err)
 	case !errors.Is(err, want) && (a.also == nil || !errors.Is(err, a.also)):
 		p.t.Errorf("%s: %v, want %v", what, err, want)
-	case !strings.HasPrefix(err.Error(), what+": ") || !strings.Contains(err.Error(), a.says) || strings.Contains(err.Error(), "\n"):
+	case !strings.HasPrefix(err.Error(), what+": ") || !strings.Contains(scriptPrefix.ReplaceAllString(err.Error(), ""), a.says) || strings.Contains(err.Error(), "\n"):
 		p.t.Errorf("%q, want one sentence that begins with %q and has %q", err, what, a.says)
 	case IsUnknown(err) && !a.unknown:
 		p.t.Errorf("%s: %v, want it known that nothing was done", what, err)
@@ -310,7 +316,7 @@ func (a ailment) isOver(p *patient, url string) {
 func TestAnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
 	t.Parallel() // on redis-server only: see lacks["restart"]
 	p := &patient{t: t, prefix: redistest.Prefix(t), ctx: t.Context(),
-		server: redistest.Dedicated(t, redistest.WithAOF("everysec"), redistest.WithArgs("key-load-delay", "100"))}
+		server: redistest.Dedicated(t, redistest.WithAOF("always"), redistest.WithArgs("key-load-delay", "100"))}
 	p.admin = p.server.Client(t)
 	for range 10 { // a second of loading
 		pipe := p.admin.Pipeline()
@@ -321,7 +327,8 @@ func TestAnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
 		p.ok(err)
 	}
 	p.server.Kill()
-	c, refused, back := p.client(p.server.URL()), make(chan error, 1), make(chan struct{})
+	// After as many failed dials as its pool has places, go-redis dials only once a second.
+	c, refused, back := p.client(p.server.URL()+"?pool_size=10000"), make(chan error, 1), make(chan struct{})
 	go func() {
 		defer close(refused)
 		for {

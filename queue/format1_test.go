@@ -18,6 +18,9 @@ func TestDataOfFormat1OpensWhole(t *testing.T) {
 	if os.Getenv("KELPIE_TEST_BACKEND") == "container" {
 		t.Skip("a Redis in a container does not see the file")
 	}
+	if strings.HasPrefix(redistest.Shared(t).Version(), "6.") {
+		t.Skip("the file has RDB version 10, which came with Redis 7.0")
+	}
 	saved, err := os.ReadFile("testdata/format-1.rdb")
 	if err != nil {
 		t.Fatal(err)
