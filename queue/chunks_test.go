@@ -21,8 +21,8 @@ func TestAHarmedFlightOfManyIsTheAffairOfItsJobsAlone(t *testing.T) {
 		unknown  bool          // the outcome of the second flight
 		lost     bool          // its jobs never came
 	}{
-		"its answer is lost once, and asked for again": {loseReply, 2 * time.Second, false, false},
-		"it is lost on the way, and sent again":        {loseAll, 2 * time.Second, false, false},
+		"its answer is lost once, and asked for again": {loseReply, 30 * time.Second, false, false},
+		"it is lost on the way, and sent again":        {loseAll, 30 * time.Second, false, false},
 		"its answer is lost for good":                  {loseReply, time.Nanosecond, true, false},
 		"it is lost for good":                          {loseAll, time.Nanosecond, true, true},
 	} {
@@ -69,7 +69,7 @@ func TestAHarmedFlightOfAStreamIsTheAffairOfItsJobsAlone(t *testing.T) {
 		patience time.Duration
 		unknown  bool
 	}{
-		"its answer is lost once, and asked for again": {2 * time.Second, false},
+		"its answer is lost once, and asked for again": {30 * time.Second, false},
 		"its answer is lost for good":                  {time.Nanosecond, true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -136,7 +136,6 @@ func TestAQueueIsRemovedWithNoJobInIt(t *testing.T) {
 		}
 		wg.Go(h.remove)
 		wg.Wait()
-		h.end = time.Now().Add(time.Hour)
 		h.drainAll(s.session("last-1"))
 		known, err := s.c.QueueNames(s.ctx)
 		s.ok(err)
@@ -167,11 +166,19 @@ type housekeeping struct {
 	removed       int
 }
 
+// goesOn is true until the end, and on a slow machine until the first removal.
+func (h *housekeeping) goesOn() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	over := time.Since(h.end)
+	return over < 0 || h.removed == 0 && over < 30*time.Second
+}
+
 func (h *housekeeping) produce(seed int) {
 	c, err := New(h.s.rdb, Options{Prefix: h.s.c.store.Prefix()})
 	h.s.ok(err)
 	defer c.Close()
-	for i := seed; time.Now().Before(h.end); i += 7 {
+	for i := seed; h.goesOn(); i += 7 {
 		many := make([]Request, 5)
 		name := h.names[i%len(h.names)]
 		for j := range many {
@@ -190,7 +197,7 @@ func (h *housekeeping) produce(seed int) {
 }
 
 func (h *housekeeping) drain(n *store.Session) {
-	for time.Now().Before(h.end) {
+	for h.goesOn() {
 		h.pass(n)
 	}
 }
@@ -229,7 +236,7 @@ func (h *housekeeping) pass(n *store.Session) (ran int) {
 }
 
 func (h *housekeeping) remove() {
-	for time.Now().Before(h.end) {
+	for h.goesOn() {
 		for _, name := range h.names {
 			for _, err := range h.s.c.Purge(h.s.ctx, name, Dead, Completed, Cancelled) {
 				if err != nil && !errors.Is(err, ErrNoQueue) {
@@ -238,7 +245,9 @@ func (h *housekeeping) remove() {
 			}
 			switch err := h.s.c.RemoveQueue(h.s.ctx, name); {
 			case err == nil:
+				h.mu.Lock()
 				h.removed++
+				h.mu.Unlock()
 			case !errors.Is(err, ErrWrongState) && !errors.Is(err, ErrNoQueue) && !errors.Is(err, redis.Nil):
 				h.s.t.Error(err)
 			}

@@ -162,16 +162,13 @@ func TestWaitReplicas(t *testing.T) {
 	}
 }
 
-// awaitLink returns when the replica has caught up.
+// awaitLink returns when the replica gets new writes. The first value may come with the
+// snapshot, up to a second before the master sends anything else.
 func awaitLink(t *testing.T, s *space, replica *redis.Client) {
 	t.Helper()
-	s.ok(s.rdb.Set(s.ctx, "link", "up", 0).Err())
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(20 * time.Second); replica.Get(s.ctx, "link").Val() != "up"; <-tick.C {
-		if time.Now().After(end) {
-			t.Fatal("the replica does not come up")
-		}
+	for _, value := range []string{"first", "second"} {
+		s.ok(s.rdb.Set(s.ctx, "link", value, 0).Err())
+		redistest.Eventually(t, "the replica has the "+value+" value", func() bool { return replica.Get(s.ctx, "link").Val() == value })
 	}
 }
 

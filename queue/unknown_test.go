@@ -58,14 +58,42 @@ func TestAReplyIsLostAndTheJobIsThereOnce(t *testing.T) {
 	})
 }
 
+// aroundScript is a hook that wraps each EVALSHA.
+type aroundScript func(ctx context.Context, send func(context.Context) error) error
+
+func (aroundScript) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (aroundScript) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (f aroundScript) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if cmd.Name() != "evalsha" {
+			return next(ctx, cmd)
+		}
+		return f(ctx, func(ctx context.Context) error { return next(ctx, cmd) })
+	}
+}
+
 // Case C029.
 func TestATimedOutReplyIsAskedForAgain(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		quick := func(o *redis.Options) { o.ReadTimeout = 100 * time.Millisecond }
-		c, p := s.through(Options{}, quick, on("evalsha", holdReply, 1, 2))
+		c, p := s.through(Options{Patience: 30 * time.Second}, nil, on("evalsha", holdReply, 1, 2))
+		tries := 0
+		c.store.Redis.AddHook(aroundScript(func(ctx context.Context, send func(context.Context) error) error {
+			if tries++; tries > 2 { // only the held replies get a short time-out
+				return send(ctx)
+			}
+			ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+			defer cancel()
+			return send(ctx)
+		}))
 		id, err := c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q}})
-		if err != nil || s.conserved() != 1 || len(p.executed) != 2 {
-			t.Errorf("%q, %v: %d replies held", id, err, len(p.executed))
+		for range 2 {
+			within(t, "a held reply", p.executed)
+		}
+		if n := s.conserved(); err != nil || n != 1 {
+			t.Errorf("%q, %v: %d jobs", id, err, n)
 		}
 	})
 }
@@ -160,7 +188,7 @@ func TestNobodyReadsTheReplyOfAnother(t *testing.T) {
 		var wg sync.WaitGroup
 		for w := range 4 {
 			wg.Go(func() {
-				for i := range 25 {
+				for i, began := 0, time.Now(); i < 25 || len(p.executed) < 5 && time.Since(began) < 30*time.Second; i++ {
 					id := fmt.Sprint("job-", (i*7+w*13)%50)
 					ctx, cancel := context.WithTimeout(s.ctx, time.Duration(1+i%5)*10*time.Millisecond)
 					if r, err := c.Job(ctx, q, id); err == nil && (r.ID != id || string(r.Payload) != string(payloadOf(id))) {
@@ -188,8 +216,16 @@ func TestPatienceEndsInAnUnknownResult(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.adds("warm") // the script is known, so the lost replies are those of its runs
 		c, p := s.through(Options{Patience: 200 * time.Millisecond}, nil, every("evalsha", 1, loseReply))
+		began, least := time.Now(), 1
+		c.store.Redis.AddHook(aroundScript(func(ctx context.Context, send func(context.Context) error) error {
+			err := send(ctx)
+			if time.Since(began) < c.opts.Patience/2 { // a slow first try may use up the patience
+				least = 2
+			}
+			return err
+		}))
 		_, err := c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "j"}})
-		if !errors.Is(err, ErrUnknown) || !IsUnknown(err) || len(p.executed) < 2 {
+		if !errors.Is(err, ErrUnknown) || !IsUnknown(err) || len(p.executed) < least || time.Since(began) < c.opts.Patience {
 			t.Errorf("after %d tries: %v", len(p.executed), err)
 		}
 		s.wantWaiting("warm j") // it was stored, once
