@@ -113,6 +113,9 @@ func TestSessionOf(t *testing.T) {
 // The tests below run in real time, on a real Redis and on miniredis, to show that
 // redislock and look.lua do the same on both.
 
+// longTTL lets a term and each call outlast a stall of the machine.
+const longTTL = time.Minute
+
 // onBoth runs f on both kinds of Redis, each time with another key.
 func onBoth(t *testing.T, f func(t *testing.T, rdb *redis.Client, key string)) {
 	t.Parallel()
@@ -161,20 +164,20 @@ func await[T any](t *testing.T, c <-chan T, what string) T {
 
 func TestTheLifeOfALock(t *testing.T) {
 	onBoth(t, func(t *testing.T, rdb *redis.Client, key string) {
-		a, began, stop := live(t, rdb, Options{Key: key, Session: "a"})
+		a, began, stop := live(t, rdb, Options{Key: key, Session: "a", TTL: longTTL})
 		one := await(t, began, "the first term")
 		stored, err := rdb.Get(t.Context(), key).Result()
 		if err != nil || stored != one.Value() {
 			t.Fatalf("GET = %q, %v; Value() = %q", stored, err, one.Value())
 		}
-		if ttl := rdb.PTTL(t.Context(), key).Val(); ttl <= 0 || ttl > 3*time.Second {
+		if ttl := rdb.PTTL(t.Context(), key).Val(); ttl <= 0 || ttl > longTTL {
 			t.Errorf("PTTL = %v", ttl)
 		}
 		if s, _ := SessionOf(stored); s != "a" {
 			t.Errorf("SessionOf(%q) = %q", stored, s)
 		}
 
-		b, next, _ := live(t, rdb, Options{Key: key, Session: "b", Held: func() bool { return true }})
+		b, next, _ := live(t, rdb, Options{Key: key, Session: "b", TTL: longTTL, Held: func() bool { return true }})
 		stop()
 		b.Nudge()
 		if two := await(t, next, "the second term"); two.Value() == one.Value() || !two.Valid() || one.Valid() {
@@ -188,7 +191,7 @@ func TestTheLifeOfALock(t *testing.T) {
 
 func TestALostKeyEndsTheTermAndIsObtainedAgain(t *testing.T) {
 	onBoth(t, func(t *testing.T, rdb *redis.Client, key string) {
-		l, began, _ := live(t, rdb, Options{Key: key, Session: "a"})
+		l, began, _ := live(t, rdb, Options{Key: key, Session: "a", TTL: longTTL, Refresh: 100 * time.Millisecond, Retry: 100 * time.Millisecond})
 		one := await(t, began, "the first term")
 		if err := rdb.Del(t.Context(), key).Err(); err != nil {
 			t.Fatal(err)
@@ -229,7 +232,7 @@ func TestWhatLookFinds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onBoth(t, func(t *testing.T, rdb *redis.Client, key string) {
-				l, err := New(rdb, Options{Key: key, Session: "a"})
+				l, err := New(rdb, Options{Key: key, Session: "a", TTL: longTTL})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -251,7 +254,7 @@ func TestATermEndsWithRedisAndTheNextBeginsAfterItsReturn(t *testing.T) {
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	rdb := server.Client(t)
-	l, began, _ := live(t, rdb, Options{Key: "k", Session: "a", TTL: 1500 * time.Millisecond})
+	l, began, _ := live(t, rdb, Options{Key: "k", Session: "a", TTL: 1500 * time.Millisecond, Refresh: 50 * time.Millisecond})
 	one := await(t, began, "the first term")
 	server.Kill()
 	await(t, one.done, "the end of the first term")
