@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -69,17 +70,27 @@ func TestOrphansAndStraysAreRepairedAndCounted(t *testing.T) {
 
 // C049: many overdue jobs in one queue do not delay another queue. C048: each step is
 // bounded, so Redis can answer other clients in between.
-func TestAnOverdueQueueDoesNotStarveOthers(t *testing.T) {
+func TestOtherQueuesStayQuickBesideAnOverdueOne(t *testing.T) {
 	w := onRedis(t)
 	const overdue = 20_000
 	w.must(w.client.Store().Register(w.ctx, "b"))
 	w.enqueue("a", overdue, queue.JobOptions{Delay: time.Hour})
 	w.hasten("a")
-	n := w.node("n1-a").start()
+	w.enqueue("c", 1, queue.JobOptions{Delay: time.Hour})
+	w.hasten("c")
+	n := w.node("n1-a")
+	var turn atomic.Int64 // of the call that promotes the job of c
+	n.line.breakBy(func(command string) error {
+		if command == "promote" && w.rdb.ZCard(w.ctx, w.key("c", "delayed")).Val() > 0 {
+			turn.Add(1)
+		}
+		return nil
+	})
+	n.start()
 	w.eventually("the flood begins", func() bool { return n.Stats().Promoted > 0 })
 	var worst, ping time.Duration
 	probes := 0
-	for n.Stats().Promoted < overdue {
+	for w.info("a").Delayed > 0 {
 		began := time.Now()
 		w.must(w.rdb.Ping(w.ctx).Err())
 		ping = max(ping, time.Since(began))
@@ -87,7 +98,10 @@ func TestAnOverdueQueueDoesNotStarveOthers(t *testing.T) {
 		probes++
 	}
 	t.Logf("%d probes during the flood: lateness at most %v, ping at most %v", probes, worst, ping)
-	if worst > time.Second || ping > 250*ms { // a loaded machine runs these under the race detector
+	if turn.Load() > 10 {
+		t.Errorf("queue c waited for %d calls", turn.Load())
+	}
+	if timed && (worst > time.Second || ping > 250*ms) {
 		t.Errorf("queue b is late by up to %v, a ping took up to %v", worst, ping)
 	}
 	if i := w.info("a"); i.Waiting != overdue || i.Delayed != 0 {

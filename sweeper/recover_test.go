@@ -51,7 +51,7 @@ func (w *world) conserved(q string, ids []string) {
 }
 
 // C048: the jobs of a dead node are moved in bounded batches, from all queues.
-func TestADeadNodesJobsAreRecoveredFromAllQueues(t *testing.T) {
+func TestADeadNodesJobsAreRecoveredQuicklyFromAllQueues(t *testing.T) {
 	w := onRedis(t)
 	ids := map[string][]string{}
 	for i, held := range []int{0, 1, 100, 450} {
@@ -66,7 +66,7 @@ func TestADeadNodesJobsAreRecoveredFromAllQueues(t *testing.T) {
 	began := time.Now()
 	n.witness.dead.Store("n9-z", true)
 	w.eventually("551 jobs are back", func() bool { return n.Stats().Reclaimed == 551 })
-	if took := time.Since(began); took > 3*time.Second {
+	if took := time.Since(began); timed && took > 3*time.Second {
 		t.Errorf("the recovery took %v", took)
 	}
 	w.eventually("it is told", func() bool { return n.log.count("recovered 551 jobs of node n9") == 1 })
@@ -75,9 +75,10 @@ func TestADeadNodesJobsAreRecoveredFromAllQueues(t *testing.T) {
 		if i := w.info(q); int(i.Waiting) != len(all) || i.Active != 0 {
 			t.Errorf("%s: %+v", q, i)
 		}
-		if mark := w.rdb.HGet(w.ctx, w.key(q, "holders"), "n9-z").Val(); !strings.HasPrefix(mark, "gone ") {
-			t.Errorf("%s: the mark is %q", q, mark)
-		}
+		// A queue that the node never used gets its mark after the log line.
+		w.eventually(q+" has the mark", func() bool {
+			return strings.HasPrefix(w.rdb.HGet(w.ctx, w.key(q, "holders"), "n9-z").Val(), "gone ")
+		})
 	}
 	if calls, least := n.line.calls("reclaim"), 4+1+1+5; calls < least {
 		t.Errorf("%d calls moved all, want at least %d bounded ones", calls, least)
