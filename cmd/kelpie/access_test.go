@@ -138,9 +138,7 @@ func TestAGatewayWithTLS(t *testing.T) {
 	g := startGateway(t, "http_cert: $DIR/cert.pem\nhttp_key: $DIR/key.pem\n")
 	g.want(t, "POST", "/v1/queues/mail/jobs", `{"kind":"a"}`, 201, `"id"`)
 	for _, config := range []string{g.dir + "/kelpie.yaml", "off"} {
-		if !becomesTrue(func() bool { // it waits only 2 s for an answer
-			return exec.Command("kelpie", "health", "--live", "--http", g.address, "--config", config).Run() == nil
-		}) {
+		if exec.Command("kelpie", "health", "--live", "--http", g.address, "--config", config).Run() != nil {
 			t.Errorf("kelpie health --config %s fails", config)
 		}
 	}

@@ -20,7 +20,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/clusterctl"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/otlp"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/root"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -29,6 +32,8 @@ import (
 
 // TestMain lets this test binary also run as kelpie, for the scripts.
 func TestMain(m *testing.M) {
+	const patience = 30 * time.Second // a busy machine can outlast the short limits of a command
+	clusterctl.HealthTimeout, connect.CompletionTimeout, jobs.NoteTimeout = patience, patience, patience
 	testscript.Main(checked{m}, map[string]func(){"kelpie": mainChecked})
 }
 

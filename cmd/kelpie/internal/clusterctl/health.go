@@ -20,10 +20,12 @@ import (
 )
 
 const (
-	defaultHTTP   = "127.0.0.1:9746" // of a node from a package
-	healthTimeout = 2 * time.Second
-	maxHealth     = 64 << 10 // bytes of an answer
+	defaultHTTP = "127.0.0.1:9746" // of a node from a package
+	maxHealth   = 64 << 10         // bytes of an answer
 )
+
+// HealthTimeout is how long "kelpie health" waits for the node. Tests change it.
+var HealthTimeout = 2 * time.Second
 
 // health is the JSON of a node about its health.
 type health struct {
@@ -109,7 +111,7 @@ func checkHealth(cmd *cobra.Command, address, page string, useTLS bool, out *cli
 }
 
 func askHealth(ctx context.Context, address, page string, useTLS bool) (healthy bool, state health, err error) {
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	ctx, cancel := context.WithTimeout(ctx, HealthTimeout)
 	defer cancel()
 	answer, err := connect.GetHealth(ctx, address, page, useTLS)
 	if err != nil {

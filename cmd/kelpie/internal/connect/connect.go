@@ -255,8 +255,8 @@ func (s *Connection) Address() string {
 	return strings.Join(addrs, ",")
 }
 
-// completionTimeout is how long the completion of a shell waits for Redis.
-const completionTimeout = 500 * time.Millisecond
+// CompletionTimeout is how long the completion of a shell waits for Redis. Tests change it.
+var CompletionTimeout = 500 * time.Millisecond
 
 // NameLookup asks Redis for names.
 type NameLookup func(ctx context.Context, c *queue.Client) ([]string, error)
@@ -279,9 +279,9 @@ func NamesFromRedis(cmd *cobra.Command, from NameLookup) []string {
 		}
 	}
 	s.Redis, s.Prefix = *url, prefix.Value.String()
-	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), CompletionTimeout)
 	defer cancel()
-	c, closeAll, err := s.Dial(func(o *redis.Options) { o.DialTimeout = completionTimeout })
+	c, closeAll, err := s.Dial(func(o *redis.Options) { o.DialTimeout = CompletionTimeout })
 	if err != nil {
 		return nil
 	}

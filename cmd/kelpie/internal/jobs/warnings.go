@@ -28,9 +28,11 @@ type notes struct {
 
 const (
 	maxKinds     = 1000
-	maxClockSkew = time.Minute            // a time that has just passed means "now"
-	noteTimeout  = 500 * time.Millisecond // for listing the live nodes
+	maxClockSkew = time.Minute // a time that has just passed means "now"
 )
+
+// NoteTimeout is how long an enqueue waits for the list of live nodes. Tests change it.
+var NoteTimeout = 500 * time.Millisecond
 
 func (n *notes) add(r *queue.Request, at input.Place) {
 	if !r.At.IsZero() && time.Since(r.At) > maxClockSkew {
@@ -62,7 +64,7 @@ func (n *notes) write(ctx context.Context, w io.Writer, nodes func(context.Conte
 	if len(n.kinds) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+	ctx, cancel := context.WithTimeout(ctx, NoteTimeout)
 	defer cancel()
 	if live, err := nodes(ctx); err == nil {
 		for _, text := range n.unserved(queue.ServedBy(live)) {
