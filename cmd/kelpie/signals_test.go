@@ -14,9 +14,6 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 )
 
-// patient waits until a signal does not count as a repetition of the last one.
-func patient() { <-time.After(150 * time.Millisecond) } // the rule is about time
-
 // Case C026.
 func TestOtherSignalsDoNotEndANode(t *testing.T) {
 	t.Parallel()
@@ -46,12 +43,17 @@ func TestTheSecondSignalReturnsJobsAtOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := startDelivering(t)
-			p.signal(t, tt.first, `"message":"draining`)
-			p.signal(t, syscall.SIGHUP, "") // neither the second nor a reason to end
-			patient()
+			p := startDelivering(t, "--log-level", "debug")
+			p.signal(t, tt.first, "the next signal counts as the second")
+			p.signal(t, syscall.SIGHUP, "this signal has no effect")
+			p.server.Pause() // so that the node is still there for the twin
+			sent := time.Now()
 			p.signal(t, tt.second, `"message":"returning running jobs`)
-			_ = p.cmd.Process.Signal(tt.second) // its twin, as timeout(1) sends one
+			// Its twin, as timeout(1) sends one. After 100 ms it would be the third signal.
+			if time.Since(sent) < 50*time.Millisecond {
+				p.signal(t, tt.second, "")
+			}
+			p.server.Resume()
 			if code := p.end(t); code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
@@ -63,12 +65,10 @@ func TestTheSecondSignalReturnsJobsAtOnce(t *testing.T) {
 // Case C026.
 func TestTheThirdSignalEndsTheProcess(t *testing.T) {
 	t.Parallel()
-	p := startDelivering(t)
+	p := startDelivering(t, "--log-level", "debug")
 	p.server.Pause() // or there would be no time for it
-	p.signal(t, syscall.SIGTERM, `"message":"draining`)
-	patient()
-	p.signal(t, syscall.SIGTERM, `"message":"returning running jobs`)
-	patient()
+	p.signal(t, syscall.SIGTERM, "the next signal counts as the second")
+	p.signal(t, syscall.SIGTERM, "the next signal ends the process")
 	p.signal(t, syscall.SIGTERM, "")
 	if p.end(t); p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
 		t.Errorf("it ended with %v, want it ended by SIGTERM", p.cmd.ProcessState)

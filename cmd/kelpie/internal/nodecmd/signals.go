@@ -97,6 +97,7 @@ func (s *drainSignal) follow(ctx context.Context) {
 			s.log.Info().Stringer("signal", got).Msg("draining; a second signal returns running jobs at once")
 			s.drain()
 			s.dropSame(ctx)
+			s.log.Debug().Msg("the next signal counts as the second")
 		case got != syscall.SIGHUP && stops == 1: // a terminal can send more than one SIGHUP when it closes
 			stops++
 			s.log.Warn().Stringer("signal", got).Msg("returning running jobs to their queues")
@@ -104,6 +105,7 @@ func (s *drainSignal) follow(ctx context.Context) {
 			close(s.abort.Closed)
 			s.dropSame(ctx)
 			signal.Reset(os.Interrupt, syscall.SIGTERM)
+			s.log.Debug().Msg("the next signal ends the process")
 		}
 	}
 }
