@@ -40,8 +40,8 @@ func newGraveyard(t *testing.T, n int) *graveyard {
 	t.Cleanup(func() { _ = c.Close() })
 	g.c = c
 	requests := make([]queue.Request, n)
-	for i := range requests {
-		requests[i].Kind, requests[i].Queue, requests[i].ID = "echo", "mail", fmt.Sprint("m", i)
+	for i := range requests { // the long ids fill a pipe, so a command with --ids cannot end before its reader acts
+		requests[i].Kind, requests[i].Queue, requests[i].ID = "echo", "mail", fmt.Sprintf("m%099d", i)
 	}
 	for _, r := range c.EnqueueMany(t.Context(), requests) {
 		if r.Err != nil {

@@ -97,10 +97,10 @@ func newRestarts(t *testing.T) *restarts {
 func (r *restarts) load(over <-chan struct{}) {
 	tick := time.NewTicker(25 * time.Millisecond)
 	defer tick.Stop()
-	for {
+	for last := false; !last; {
 		select {
 		case <-over:
-			return
+			last = true // one more job, so that the last node has joined before its signal
 		case <-tick.C:
 		}
 		_, err := r.client.Enqueue(context.Background(), queue.Request{
@@ -171,6 +171,7 @@ func (r *restarts) life(name string) {
 	switch code := cmd.ProcessState.ExitCode(); {
 	case code == cli.ExitOK, code == 130, code == 143:
 	case code == -1 && said.Len() == 0: // the signal came before the node knew signals
+	case code == -1 && len(signals) == 2 && strings.Contains(said.String(), `"step":"stop http"`): // the second came after the last step
 	default:
 		r.t.Errorf("%s ended with %v:\n%s", name, cmd.ProcessState, said)
 	}
