@@ -93,9 +93,11 @@ func TestLeasesOutliveADrain(t *testing.T) {
 	c.do("POST /v1/nodes/a/drain", "")
 	poll.Wait()
 	c.do("POST /v1/lease", leaseMail).want(503, "another node")
+	c.until("GET /v1/nodes", `"draining":true`)
 	c.until("GET /v1/nodes", `"active":1`)
 	c.do("POST /v1/lease/settle", entry(lease, `,"outcome":"released"`)).want(200, `"ok"`)
 	c.do("POST /v1/nodes/a/resume", "")
+	c.until("GET /v1/nodes", `"draining":false`) // /readyz changes a moment before the node accepts polls
 	c.until("GET /readyz", `"ready"`)
 	c.do("POST /v1/lease", leaseMail).want(200, `"attempt":1`)
 }

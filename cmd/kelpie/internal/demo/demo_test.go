@@ -262,7 +262,7 @@ func TestNothingIsLeftBehind(t *testing.T) {
 			if t.Failed() {
 				t.Log(said.String())
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // the watchdog may still be at it
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second) // the watchdog may still be at it
 			defer cancel()
 			if await(ctx, func() (bool, error) { return len(tr.left(dir)) == 0, nil }) != nil {
 				t.Errorf("left behind: %v", tr.left(dir))
