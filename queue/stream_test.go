@@ -172,8 +172,9 @@ func TestTheEndOfTheContextEndsAStream(t *testing.T) {
 		if read != 11 || !errors.Is(last.Err, context.Canceled) || IsUnknown(last.Err) {
 			t.Errorf("%d jobs were read, the last result is %v: want 11, the last one never sent", read, last.Err)
 		}
-		if stored > 10 || s.conserved() < stored {
-			t.Errorf("%d results without error, %d jobs there", stored, s.conserved())
+		s.adds("last") // it waits for a batch that may still be in flight
+		if there := s.conserved() - 1; stored > 10 || there < stored {
+			t.Errorf("%d results without error, %d jobs there", stored, there)
 		}
 	})
 }
