@@ -86,7 +86,7 @@ func (s *started) ready() error {
 	return s.Node.ready()
 }
 
-// counted is the sum of a counter over its labels.
+// counted is the sum of a counter or a gauge over its labels.
 func (s *started) counted(t *testing.T, name string) (sum float64) {
 	t.Helper()
 	families, err := s.metrics.registry.Gather()
@@ -98,7 +98,7 @@ func (s *started) counted(t *testing.T, name string) (sum float64) {
 			continue
 		}
 		for _, m := range f.GetMetric() {
-			sum += m.GetCounter().GetValue()
+			sum += m.GetCounter().GetValue() + m.GetGauge().GetValue()
 		}
 	}
 	return sum

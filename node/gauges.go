@@ -96,7 +96,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s.gauge(oldestRun, in.oldest(now).Seconds())
 	s.gauge(unclaimed, n.stalls.unclaimed(now).Seconds())
 	s.gauge(draining, boolean(in.draining()))
-	s.gauge(doubt, boolean(in.leaseUncertain.Load()))
+	s.gauge(doubt, boolean(in.leaseUncertain.Load() || in.leaseByQueue.Load()))
 	st := in.sweeper.Stats()
 	s.gauge(sweeping, boolean(st.Sweeping))
 	s.gauge(epoch, float64(st.Epoch))
@@ -263,7 +263,7 @@ func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	in := g.n.session.Load()
-	if in == nil || !in.heartbeatsAnswered(time.Now()) {
+	if in == nil || !in.heartbeatsAnswered(time.Now()) && !g.n.redis.isCluster() { // other masters may work
 		return
 	}
 	var names []string // with those of pull workers, also when these are gone

@@ -210,7 +210,7 @@ func (s *session) checkLease(now time.Time) {
 		s.lease.extendByPeers(now, limit)
 	}
 	uncertain := s.lease.age(now) > limit
-	if uncertain && s.node.redis.isCluster() {
+	if s.leaseByQueue.Store(uncertain && s.node.redis.isCluster()); s.leaseByQueue.Load() {
 		s.checkQueueLeases(now, limit)
 		return
 	}

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -85,23 +87,28 @@ func (s *session) endLease(l pull.Lease, cause error) {
 	}
 }
 
+// affectsAllQueues reports an error after which the other queues of a call need not be tried.
+func affectsAllQueues(s *store.Store, err error) bool {
+	return err != nil && !s.IsMasterAway(err) && !errors.Is(err, store.ErrWrongType)
+}
+
 func (l *leaseService) Heartbeat(ctx context.Context, beats []pull.Heartbeat) ([]store.Ack, error) {
 	acks, places, reports := make([]store.Ack, len(beats)), map[string][]int{}, map[string][]store.Report{}
 	for i, b := range beats {
 		places[b.Queue] = append(places[b.Queue], i)
 		reports[b.Queue] = append(reports[b.Queue], store.Report{ID: b.ID, Token: b.Token, Progress: b.Progress, Log: b.Log})
 	}
-	return acks, l.call(ctx, l.beats, func(ctx context.Context, s *store.Store) error {
+	return acks, l.call(ctx, l.beats, func(ctx context.Context, s *store.Store) (first error) {
 		for name, at := range places {
 			some, err := s.Report(ctx, name, reports[name])
-			if err != nil {
-				return err
+			if first = cmp.Or(first, err); affectsAllQueues(s, err) {
+				break
 			}
 			for i, ack := range some {
 				acks[at[i]] = ack
 			}
 		}
-		return nil
+		return first
 	})
 }
 
@@ -115,10 +122,15 @@ func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]sto
 			byQueue[one.Queue] = append(byQueue[one.Queue], one)
 		}
 	}
+	var first error
 	for _, some := range byQueue {
-		if err := l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) }); err != nil {
-			return nil, err
+		err := l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) })
+		if first = cmp.Or(first, err); affectsAllQueues(l.node.redis.data.Store(), err) || first != nil && ctx.Err() != nil {
+			break
 		}
+	}
+	if first != nil {
+		return nil, first
 	}
 	acks := make([]store.Ack, len(all))
 	for i, one := range all {

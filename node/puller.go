@@ -43,8 +43,9 @@ type puller struct {
 	polls   *pull.Queue
 	changed chan struct{} // one slot
 	leased  atomic.Int64
-	usedAt  time.Time // of the last poll; under pulls.mu
-	wasLast bool      // the last request was for polls; only the fetcher's loop uses it
+	outage  atomic.Int64 // like pulls.outage, for this queue alone: on a cluster its master may be away
+	usedAt  time.Time    // of the last poll; under pulls.mu
+	wasLast bool         // the last request was for polls; only the fetcher's loop uses it
 }
 
 // allFetchers returns the fetchers of the node's own queues and those for pull workers.
@@ -211,7 +212,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 			}
 			return err
 		})
-		switch back := time.Since(p.session.born) - time.Duration(p.session.pulls.outage.Load()); {
+		switch back := time.Since(p.session.born) - time.Duration(max(p.session.pulls.outage.Load(), p.outage.Load())); {
 		case err != nil || a.cause() != nil: // without Redis the worker cannot send a heartbeat
 			wait = r.Silence
 		case back < r.Silence:
@@ -238,6 +239,7 @@ func (p *puller) dropSettled(ctx context.Context, attempts []*attempt) error {
 		}
 		held, err := p.session.store.Lookup(ctx, p.queue, claims)
 		if err != nil {
+			p.outage.Store(int64(time.Since(p.session.born)))
 			return err
 		}
 		for i, a := range some {

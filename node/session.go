@@ -45,6 +45,7 @@ type session struct {
 	endHandlers    context.CancelCauseFunc
 	currentPhase   atomic.Int32 // phase
 	leaseUncertain atomic.Bool  // other nodes may have marked this session dead: it claims nothing
+	leaseByQueue   atomic.Bool  // the same on a cluster, where it goes on: see checkQueueLeases
 	lost           chan struct{}
 	loseOnce       sync.Once
 

@@ -66,7 +66,7 @@ var testArrows = []arrow{
 	{"chaos/redisserver", []string{"queue"}, "its failover is tested with the client that must follow one"},
 	{"node/dashboard/browsertest", []string{"node", "queue", "internal/store", "internal/access"}, "the browser looks at real nodes"},
 	{"deploy/examples", []string{"queue", "node", "node/command", "node/webhook", "chaos/process"}, "the example workers run as processes against a real node"},
-	{"node", []string{"chaos/life", "chaos/history"}, "the simulation is judged by the model that judges chaos runs: a second one would be a second opinion on what a job's life is"},
+	{"node", []string{"chaos/life", "chaos/history", "chaos/redisserver"}, "the simulation is judged by the model that judges chaos runs, and leases are tested on a real Redis Cluster"},
 }
 
 // wall keeps what others wrote in one place.

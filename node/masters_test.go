@@ -1,0 +1,83 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// onThreeMasters starts a Redis Cluster. Its masters have queue b, queue c and the shared keys.
+func onThreeMasters(t *testing.T) (*testCluster, []*redisserver.Server) {
+	if testing.Short() {
+		t.Skip("a cluster takes seconds to start")
+	}
+	t.Parallel()
+	c := redistest.Cluster(t, redisserver.ClusterOptions{Options: redisserver.Options{Fsync: "always"}})
+	return testClusterAt(t, c.URL(), "kelpie"), c.Servers()
+}
+
+func (h *testCluster) leaseFrom(n *started, name string, silence time.Duration) *queue.Claim {
+	h.enqueue("thumb", "1", queue.JobOptions{Queue: name})
+	return n.lease(h.t, func(r *pull.Request) { r.Queues, r.Silence = []string{name}, silence })[0]
+}
+
+func TestPullCallsReachOtherQueuesWhileAMasterIsAway(t *testing.T) {
+	h, masters := onThreeMasters(t)
+	n := h.gateway("a")
+	away := pull.LeaseOf(h.leaseFrom(n, "b", time.Hour))
+	masters[0].Kill()
+	for range 10 { // the queues of a call have no order
+		c := h.leaseFrom(n, "c", time.Hour)
+		_, err := n.leases.Heartbeat(t.Context(), []pull.Heartbeat{{Lease: away}, {Lease: pull.LeaseOf(c)}})
+		if _, arrived, _ := h.client.Store().SinceReport(t.Context(), "c", c.ID, c.Token()); err == nil || !arrived {
+			t.Fatalf("heartbeat: %v, arrived in c: %v; want an error and true", err, arrived)
+		}
+		_, err = n.leases.Settle(t.Context(), []pull.Settlement{{Lease: away}, {Lease: pull.LeaseOf(c)}})
+		if active := h.queue("c").Active; err == nil || active != 0 {
+			t.Fatalf("settle: %v, active in c: %d; want an error and 0", err, active)
+		}
+	}
+	if err := masters[0].Restart(t.Context()); err != nil { // the node returns its job when it stops
+		t.Fatal(err)
+	}
+	eventually(t, patience, "a repeat succeeds", func() bool {
+		_, err := n.leases.Settle(t.Context(), []pull.Settlement{{Lease: away}})
+		return err == nil
+	})
+}
+
+func TestPullALeaseBeginsAnewWhenItsMasterIsBack(t *testing.T) {
+	h, masters := onThreeMasters(t)
+	const silence = 10 * time.Second
+	c := h.leaseFrom(h.gateway("a"), "b", silence)
+	pass(2 * time.Second)
+	killed := time.Now()
+	masters[0].Kill()
+	pass(3 * time.Second)
+	if err := masters[0].Restart(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, patience, "the job of the silent worker returns", func() bool {
+		r, err := h.client.Job(t.Context(), "b", c.ID)
+		return err == nil && r.State == queue.Waiting
+	})
+	if after := time.Since(killed); after < silence {
+		t.Errorf("it returned %v after its master was killed, want at least the lease", after)
+	}
+}
+
+func TestMetricsWithoutTheMasterOfTheSharedKeys(t *testing.T) {
+	h, masters := onThreeMasters(t)
+	c := h.config("a")
+	c.Queues = []Queue{{Name: "b"}}
+	h.enqueue("thumb", "1", queue.JobOptions{Queue: "b", Delay: time.Hour})
+	n := h.startWorking(c)
+	eventually(t, patience, "it is ready", func() bool { return n.ready() == nil })
+	masters[2].Kill()
+	eventually(t, patience, "it doubts its lease", func() bool { return n.counted(t, "kelpie_doubt") == 1 })
+	eventually(t, patience, "it counts the job", func() bool { return n.counted(t, "kelpie_queue_jobs") == 1 })
+}
