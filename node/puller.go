@@ -118,15 +118,13 @@ func (s *session) pulled() (kinds map[string][]string, leased int) {
 	for _, f := range s.allFetchers() {
 		if p := f.puller.Load(); p != nil {
 			leased += int(p.leased.Load())
-			if some := p.kinds(); len(some) > 0 {
+			if some := p.polls.Kinds(); len(some) > 0 {
 				kinds[f.queue] = some
 			}
 		}
 	}
 	return kinds, leased
 }
-
-func (p *puller) kinds() []string { return p.polls.Kinds(p.leased.Load() > 0) }
 
 // due returns how long the fetcher may wait before it asks for the open polls. p may be nil.
 func (p *puller) due(now time.Time) time.Duration {
@@ -185,6 +183,7 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	s.pulls.leases.Store(pull.LeaseOf(c), a)
 	x.begin(a, at)
 	go func() {
+		defer p.polls.Hold(r.Kinds)()
 		p.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Str("worker", r.Worker).Msg("leased")
 		result := p.awaitEnd(a, r)
 		a.meters.ended(a)
@@ -280,7 +279,7 @@ func (p *puller) serve(ctx context.Context, w *waiter) {
 	defer context.AfterFunc(ctx, w.close)()
 	var announced []string
 	var announceAt, checkedAt time.Time
-	for kinds := p.kinds(); len(kinds) > 0 && ctx.Err() == nil; kinds = p.kinds() {
+	for kinds := p.polls.Kinds(); len(kinds) > 0 && ctx.Err() == nil; kinds = p.polls.Kinds() {
 		if !slices.Equal(kinds, announced) || time.Now().After(announceAt) {
 			announced, announceAt = kinds, time.Now().Add(announceEvery)
 			if w.Store().MarkPulled(ctx, p.queue, kinds) != nil {

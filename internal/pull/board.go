@@ -39,6 +39,7 @@ type Queue struct {
 	mayHave  bool     // jobs may wait in Redis
 	inFlight int      // offers
 	wanted   map[string]time.Time
+	held     map[string]int // open leases, by the kinds that their workers asked for
 }
 
 // group has the polls of a queue that ask for the same kinds.
@@ -67,7 +68,7 @@ type place struct {
 // NewQueue adds a queue. The board calls changed when Due or Idle may have changed. changed must
 // neither block nor call the board.
 func (b *Board) NewQueue(changed func()) *Queue {
-	return &Queue{board: b, changed: changed, mayHave: true, wanted: map[string]time.Time{}}
+	return &Queue{board: b, changed: changed, mayHave: true, wanted: map[string]time.Time{}, held: map[string]int{}}
 }
 
 // Poll returns jobs of one of the queues, or none when r.Wait is over or ctx has ended. With a
@@ -173,12 +174,12 @@ func (q *Queue) remove(p *poll) {
 	delete(p.places, q)
 	if g.polls.Len() == 0 {
 		q.groups = slices.DeleteFunc(q.groups, func(other *group) bool { return other == g })
-		q.remember(g)
+		q.remember(g.kinds...)
 	}
 }
 
-func (q *Queue) remember(g *group) {
-	for _, kind := range g.kinds {
+func (q *Queue) remember(kinds ...string) {
+	for _, kind := range kinds {
 		if _, known := q.wanted[kind]; !known && len(q.wanted) >= maxKinds {
 			kind = store.AnyKind
 		}
@@ -186,15 +187,32 @@ func (q *Queue) remember(g *group) {
 	}
 }
 
-// Kinds returns the kinds that workers asked for in the last minute, sorted. While workers are
-// busy with jobs, it forgets none.
-func (q *Queue) Kinds(busy bool) []string {
+// Hold keeps kinds in Kinds until release is called. A worker that is busy with a job does not poll.
+func (q *Queue) Hold(kinds []string) (release func()) {
+	add := func(n int) {
+		q.board.mu.Lock()
+		defer q.board.mu.Unlock()
+		for _, kind := range kinds {
+			if q.held[kind] += n; q.held[kind] == 0 {
+				delete(q.held, kind)
+			}
+		}
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
+// Kinds returns the kinds that workers asked for or held in the last minute, sorted.
+func (q *Queue) Kinds() []string {
 	q.board.mu.Lock()
 	defer q.board.mu.Unlock()
 	for _, g := range q.groups {
-		q.remember(g)
+		q.remember(g.kinds...)
 	}
-	maps.DeleteFunc(q.wanted, func(_ string, at time.Time) bool { return !busy && time.Since(at) > remembered })
+	for kind := range q.held {
+		q.remember(kind)
+	}
+	maps.DeleteFunc(q.wanted, func(_ string, at time.Time) bool { return time.Since(at) > remembered })
 	return slices.Sorted(maps.Keys(q.wanted))
 }
 

@@ -1,0 +1,30 @@
+package pull
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestALeaseKeepsOnlyTheKindsOfItsWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b Board
+		q := b.NewQueue(func() {})
+		wantAfter := func(d time.Duration, want string) {
+			t.Helper()
+			<-time.After(d)
+			if got := strings.Join(q.Kinds(), " "); got != want {
+				t.Errorf("kinds %q, want %q", got, want)
+			}
+		}
+		if _, err := b.Poll(t.Context(), Request{Kinds: []string{"old"}, Wait: time.Second}, []*Queue{q}); err != nil {
+			t.Fatal(err)
+		}
+		release := q.Hold([]string{"new"})
+		wantAfter(0, "new old")
+		wantAfter(2*remembered, "new")
+		release()
+		wantAfter(2*remembered, "")
+	})
+}
