@@ -155,7 +155,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		c.SetSpan(some[i].Span)
 		if len(some[i].Result) > 0 {
 			if err := c.SetResult(some[i].Result); err != nil {
-				return err
+				some[i].Err = queue.Discard(err) // another attempt would fail in the same way
 			}
 		}
 		if results[i] = c.Settle(n.cfg.Name, some[i].Err); some[i].Release {

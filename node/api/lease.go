@@ -52,14 +52,14 @@ type leaseHeartbeat struct {
 }
 
 type leaseProgress struct {
-	Percent float64 `json:"percent,omitempty" minimum:"0" maximum:"100"`
+	Percent float64 `json:"percent,omitempty" doc:"0 to 100. Any other value counts as the nearer of these."`
 	Text    string  `json:"text,omitempty"`
 }
 
 type leaseSettlement struct {
 	Lease   string          `json:"lease"`
 	Outcome string          `json:"outcome" enum:"completed,failed,dead,snoozed,released" doc:"snoozed and released spend no attempt."`
-	Result  json.RawMessage `json:"result,omitempty" doc:"With completed: any JSON of up to 64 KiB."`
+	Result  json.RawMessage `json:"result,omitempty" doc:"With completed: any JSON. If it is over 64 KiB, the job is dead."`
 	Error   string          `json:"error,omitempty" doc:"With failed and dead: the cause."`
 	After   string          `json:"after,omitempty" doc:"With snoozed, or with failed instead of the backoff: when the job runs again."`
 }
@@ -206,9 +206,6 @@ func settle(c *call) error {
 	var wrong faults
 	all := make([]pull.Settlement, len(in))
 	for i, s := range in {
-		if len(s.Result) > store.MaxResult {
-			return tooLarge.errorf("the result of job %s is over the limit of %d bytes; nothing was settled", leases[i].ID, store.MaxResult)
-		}
 		all[i] = s.parse(&wrong, fmt.Sprintf("body[%d]", i))
 		all[i].Lease = leases[i]
 	}
@@ -224,7 +221,7 @@ func settle(c *call) error {
 func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	cause := errors.New(cmp.Or(s.Error, "the worker named no error"))
 	after, err := durationIn(0, store.MaxDelay)(s.After)
-	if s.After != "" || s.Outcome == "snoozed" {
+	if s.After != "" && s.Outcome == "failed" || s.Outcome == "snoozed" {
 		wrong.check(at, "after", s.After, err)
 	}
 	switch s.Outcome {

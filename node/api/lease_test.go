@@ -41,12 +41,16 @@ func TestLeaseOutcomes(t *testing.T) {
 		{`"failed","error":"no luck","after":"1h"`, `"state":"delayed"`, "no luck"},
 		{`"dead","error":"never"`, `"state":"dead"`, "never"},
 		{`"snoozed","after":"1h"`, `"state":"delayed"`},
+		{`"completed","after":"soon"`, `"state":"completed"`},
+		{`"completed","result":"` + strings.Repeat("x", 64<<10) + `"`, `"state":"dead"`, "over the limit of 64 KiB"},
 		{`"released"`, `"state":"waiting"`},
 	} {
 		job := "GET /v1/jobs/" + a.do("POST /v1/queues/mail/jobs", `{"kind":"send","await":true,"payload":{"a": "<b>"}}`).field("id")
 		lease := a.as("work").do("POST /v1/lease", leaseMail).want(200, `"payload":{"a": "<b>"}`, `"attempt":1`).field("lease")
 		b.do("POST /v1/lease/heartbeat", entry(lease, `,"progress":{"percent":40},"log":["page 4 is empty"]`)).want(200, `"ok"`)
 		a.do(job, "").want(200, `"percent":40`)
+		b.do("POST /v1/lease/heartbeat", entry(lease, `,"progress":{"percent":101}`)).want(200, `"ok"`)
+		a.do(job, "").want(200, `"percent":100`)
 		for range 2 {
 			b.do("POST /v1/lease/settle", entry(lease, `,"outcome":`+tt[0])).want(200, `"ok"`)
 		}
@@ -77,7 +81,6 @@ func TestLeaseCallsNameTheirFaults(t *testing.T) {
 	c.as("mail").do("POST /v1/lease/settle", entry(lease, `,"outcome":"dead"`)).want(403, "queue other")
 	c.do("POST /v1/lease/heartbeat", entry("17", "")).want(422, "body[0].lease")
 	c.do("POST /v1/lease/settle", entry(lease, `,"outcome":"snoozed"`)).want(422, "body[0].after")
-	c.do("POST /v1/lease/settle", entry(lease, `,"outcome":"completed","result":"`+strings.Repeat("x", 64<<10)+`"`)).want(413, "nothing was settled")
 	c.do("POST /v1/lease/settle", entry(lease, `,"outcome":"completed"`)).want(200, `"ok"`)
 }
 
