@@ -69,7 +69,7 @@ func (c *call) jobProblem(id string, err error) error {
 	case http.StatusNotFound:
 		return noJob(id)
 	case http.StatusConflict:
-		r, _ := c.client.Job(c.ctx, c.queue(), id) // the state is optional
+		r, _ := c.readJob(c.queue(), id) // the state is optional
 		p.ID, p.State = id, r.State
 	case outcomeUnknown.status:
 		p.ID = id

@@ -101,7 +101,7 @@ func (c *call) checkParams() (err error) {
 			all.add("query."+p.name, "%s: give it once", p.name)
 		}
 		for _, v := range values {
-			if p.check != nil && v != "" {
+			if p.check != nil && (v != "" || p.list) {
 				all.check(p.in, p.name, v, p.check(v))
 			}
 		}
@@ -144,7 +144,7 @@ func (c *call) readBody() ([]byte, error) {
 		text, err = io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, most))
 	}
 	if _, over := errors.AsType[*http.MaxBytesError](err); over || c.r.ContentLength > most {
-		return nil, tooLarge.errorf("the body is over the limit of %d bytes; a payload may have %d", most, queue.DefaultMaxPayload)
+		return nil, tooLarge.errorf("the body is over the limit of %d bytes; a payload may have %d, and a list can be sent in several calls", most, queue.DefaultMaxPayload)
 	}
 	if err == nil {
 		text, err = plaintext.Decode(text)

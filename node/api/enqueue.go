@@ -174,6 +174,8 @@ type jobStream struct {
 	out    bytes.Buffer // lines of the answer that are not sent yet
 	totals enqueueTotals
 	first  *problem // of the first job that failed, with the faults of the next ones
+
+	unknown bool // a job that failed may be stored
 }
 
 // Read reads the body. One of known length fills p, so that its jobs share a call to Redis.
@@ -284,13 +286,15 @@ func (s *jobStream) failed(it input.Item) *problem {
 	} else if s.first.Type != p.Type { // job-exists must not hide that other jobs are wrong
 		s.first.Type, s.first.Title, s.first.Status = badInput.path(), badInput.title, badInput.status
 	}
+	s.unknown = s.unknown || p.Status == outcomeUnknown.status
 	s.first.Errors.add(place, "%s", p.Detail)
 	return p
 }
 
-// end sends the totals. If no job was stored and the answer has not begun, it is a problem.
+// end sends the totals. If no job was stored and the answer has not begun, it is a problem. If jobs
+// may be stored, the caller needs the lines with their ids.
 func (s *jobStream) end(err error) error {
-	nothing := s.status == 0 && s.totals.Stored == 0
+	nothing := s.status == 0 && s.totals.Stored == 0 && !s.unknown
 	if err != io.EOF {
 		s.skipRest()
 		if nothing {

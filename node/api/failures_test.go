@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
@@ -200,8 +201,13 @@ func TestAnEnqueueWithoutAReplyIsUnknown(t *testing.T) {
 	c := siteOn(t, redistest.Dedicated(t)).start("n1")
 	const call, job = "POST /v1/queues/mail/jobs", `{"kind":"a"}`
 	c.do(call, job).want(201)
+	other := c.site.start("n2")
+	other.do("POST /v1/jobs?queue=many", job).want(200)
 	c.redis.Pause()
+	var many sync.WaitGroup
+	many.Go(func() { other.do("POST /v1/jobs?queue=many", job).want(200, `"id":`, "may have applied", `"stored":0`) })
 	a := c.do(call, job, "Idempotency-Key", "k")
+	many.Wait()
 	c.redis.Resume()
 	c.problem(a, 504, "outcome-unknown", "same id")
 	if again := c.do(call, job, "Idempotency-Key", "k"); again.status >= 300 || again.field("id") != a.field("id") {

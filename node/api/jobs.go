@@ -90,11 +90,21 @@ func (c *call) findJob() (queue.Record, error) {
 		names = slices.DeleteFunc(homes[0], c.hidden)
 	}
 	for _, name := range names {
-		if r, err := c.client.Job(c.ctx, name, id); !errors.Is(err, queue.ErrNoJob) {
+		if r, err := c.readJob(name, id); !errors.Is(err, queue.ErrNoJob) {
 			return r, err
 		}
 	}
 	return queue.Record{}, noJob(id)
+}
+
+// readJob does not find a job of which only the reserved id is left: a removed job would look
+// like a completed one.
+func (c *call) readJob(name, id string) (queue.Record, error) {
+	r, err := c.client.Job(c.ctx, name, id)
+	if err == nil && r.State == queue.Completed && r.Forgotten && r.Retention == 0 {
+		return queue.Record{}, queue.ErrNoJob
+	}
+	return r, err
 }
 
 func noJob(id string) error {
@@ -141,7 +151,7 @@ func (c *call) awaitEnd(r queue.Record, wait time.Duration) (queue.Record, error
 	name, id := r.Queue, r.ID
 	r, err := c.client.Wait(ctx, name, id)
 	if err != nil && ctx.Err() != nil {
-		r, err = c.client.Job(c.ctx, name, id)
+		r, err = c.readJob(name, id)
 	}
 	if errors.Is(err, queue.ErrNoJob) {
 		err = noJob(id)

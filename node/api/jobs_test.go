@@ -134,3 +134,18 @@ func TestSchedulesAreSetRunAndRemoved(t *testing.T) {
 	c.do("DELETE"+s, "").want(204)
 	c.do("GET /v1/schedules", "").want(200, `{"schedules":[]}`)
 }
+
+func TestARemovedJobIsNotShownAsCompleted(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("a")
+	const job = `{"kind":"send","id":"j","await":true}`
+	c.do("POST /v1/queues/other/jobs", job).want(201)
+	c.do("DELETE /v1/queues/other/jobs/j", "").want(204)
+	c.do("GET /v1/jobs/j", "").want(404, "was removed")
+	c.do("POST /v1/queues/other/jobs", job).want(409).without(`"state"`)
+}
+
+func TestAnEmptyItemOfAListIsRefused(t *testing.T) {
+	t.Parallel()
+	newSite(t).start("a").do("GET /v1/dead/groups?queues=,", "").want(422, "query.queues")
+}

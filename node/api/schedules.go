@@ -162,7 +162,11 @@ func removeSchedule(c *call, s queue.ScheduleInfo) error {
 
 func runSchedule(c *call, s queue.ScheduleInfo) error {
 	id, err := c.client.RunSchedule(c.ctx, s.Name)
-	if err != nil {
+	if id != "" && queue.IsUnknown(err) {
+		p := outcomeUnknown.errorf("%v. A repeat starts another job, so look for job %s in the runs of the schedule first.", err, id)
+		p.ID = id
+		return p
+	} else if err != nil {
 		return err
 	}
 	c.record(store.Act{What: store.ActRunSchedule, Queue: s.Job.Queue, Target: s.Name})
