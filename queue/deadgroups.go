@@ -40,8 +40,8 @@ type DeadGroups struct {
 
 // DeadGroups groups the dead jobs of some queues, or of all queues, by their cause. It
 // reads a page at a time and no payloads, and ignores IDs and Limit of the filter. If a
-// key of a queue has the wrong type, DeadGroups returns an error that names it, together
-// with the groups of the other queues.
+// key of a queue has the wrong type, or its master is away, DeadGroups returns an error
+// that names it, together with the groups of the other queues.
 func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (DeadGroups, error) {
 	if err := f.check(); err != nil {
 		return DeadGroups{}, store.Wrap("group", "", "", err)
@@ -54,14 +54,18 @@ func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (De
 	}
 	var out DeadGroups
 	var broken []error
+	var away store.AwayError
 	for _, q := range queues {
 		err := c.groupDead(ctx, q, &f, &out)
+		if c.store.SkipAway(&away, q, err) {
+			continue
+		}
 		if err != nil && !errors.Is(err, ErrWrongType) {
 			return DeadGroups{}, err
 		}
 		broken = append(broken, err)
 	}
-	return out, errors.Join(broken...)
+	return out, errors.Join(append(broken, away.OrNil())...)
 }
 
 // groupDead adds the groups of one queue.

@@ -150,7 +150,8 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 var errNowhere = fmt.Errorf("%w: it has completed, was removed or never existed", ErrNoJob)
 
 // Find looks for a job in every queue. ErrNoJob: it has completed, was removed or never
-// existed. A completed job is found as long as its Retention keeps it.
+// existed. A completed job is found as long as its Retention keeps it. While a master of a
+// cluster is away, the error names its queues; Job still reads from the others.
 func (c *Client) Find(ctx context.Context, id string) (Record, error) {
 	homes, err := c.store.FindQueues(ctx, id)
 	if err != nil {

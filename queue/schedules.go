@@ -178,7 +178,9 @@ func (c *Client) Schedule(ctx context.Context, name string) (ScheduleInfo, error
 	return infos[0], nil
 }
 
-// Schedules returns all schedules, sorted by name. Each has only its last run.
+// Schedules returns all schedules, sorted by name. Each has only its last run. While a master of a
+// cluster is away, it returns an error that names the queues there, together with the schedules
+// of the other queues.
 func (c *Client) Schedules(ctx context.Context) ([]ScheduleInfo, error) {
 	all, err := c.store.Schedules(ctx)
 	if err != nil {
@@ -194,9 +196,10 @@ func (c *Client) describeSchedules(ctx context.Context, records []store.Schedule
 	if err != nil {
 		return nil, err
 	}
+	var away store.AwayError
 	infos, byQueue := make([]ScheduleInfo, len(records)), map[string][]*ScheduleRun{}
 	for i, f := range c.store.ReadFired(ctx, records, runs) {
-		if f.Err != nil {
+		if f.Err != nil && !c.store.SkipAway(&away, records[i].Queue, f.Err) {
 			return nil, f.Err
 		}
 		infos[i] = scheduleInfo(records[i], f, now)
@@ -206,12 +209,12 @@ func (c *Client) describeSchedules(ctx context.Context, records []store.Schedule
 	}
 	for queue, all := range byQueue {
 		for some := range slices.Chunk(all, chunkItems) {
-			if err := c.readStates(ctx, queue, some); err != nil {
+			if err := c.readStates(ctx, queue, some); err != nil && !c.store.SkipAway(&away, queue, err) {
 				return nil, err
 			}
 		}
 	}
-	return infos, nil
+	return slices.DeleteFunc(infos, func(s ScheduleInfo) bool { return slices.Contains(away.Queues, s.Job.Queue) }), away.OrNil()
 }
 
 // readStates sets the state of each run whose job still exists.

@@ -78,12 +78,15 @@ func TestAClusterWithDifferentClocksAndAMasterThatIsAway(t *testing.T) {
 		got = s.snapshot()
 		return got.Queue("b").Away && got.Queue("c").Dead == 3 && slices.ContainsFunc(got.Masters, func(m Master) bool { return m.Away })
 	})
-	if !has(got.Problems, "master") || has(got.Problems, "broken:b") || len(got.Dead) != 3 {
+	if !has(got.Problems, "master") || has(got.Problems, "broken:b") || len(got.Dead) != 2 || !slices.Contains(got.Away, "b") {
 		t.Errorf("got %+v", got)
 	}
 	if err := fold(); err == nil || store.HistoryOf(rdb.Get(s.ctx, s.Store().Key("c", "rates")).Val(), time.Time{}).Hour.Sum().Dead != 3 {
 		t.Errorf("the fold must go on with c and name b: %v", err)
 	}
 	check(c.Servers()[0].Restart(s.ctx))
-	redistest.Eventually(t, "the master is back", func() bool { return !has(s.snapshot().Problems, "master") })
+	redistest.Eventually(t, "the master is back", func() bool {
+		got = s.snapshot()
+		return !has(got.Problems, "master") && len(got.Away) == 0 && len(got.Dead) == 3 && len(got.Schedules) == 3
+	})
 }

@@ -20,12 +20,13 @@ type reader struct {
 	known  Snapshot // the fields that need no computing
 	cluster
 
-	queues      []*queueState // by name
-	nextVersion int           // index of the queue whose version is read next
-	nextTask    int
-	dead        []DeadGroup // of all queues; nil after a change
-	away        int         // queues whose master is away
-	info        map[string]string
+	queues        []*queueState // by name
+	nextVersion   int           // index of the queue whose version is read next
+	nextTask      int
+	dead          []DeadGroup // of all queues; nil after a change
+	away          int         // queues whose master is away
+	schedulesAway []string    // queues whose schedules are missing
+	info          map[string]string
 
 	polledAt, serverDue, mastersDue, historyDue, schedulesDue time.Time
 }
@@ -45,7 +46,7 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 	}
 	r.polledAt = time.Now()
 	if away := len(filter(r.queues, func(q *queueState) bool { return q.Away })); away != r.away {
-		r.away, r.mastersDue = away, time.Time{}
+		r.away, r.mastersDue, r.schedulesDue = away, time.Time{}, time.Time{}
 	}
 	r.readMasters(ctx)
 	for _, q := range r.queues {
@@ -147,9 +148,9 @@ func (r *reader) readHistories(ctx context.Context) (bool, error) {
 }
 
 // readSchedules reads the schedules after a change or a tick, while one of their jobs has not
-// ended, and every 10 s. It uses at most 4 commands a second.
+// ended or some are missing, and every 10 s. It uses at most 4 commands a second.
 func (r *reader) readSchedules(ctx context.Context) (bool, error) {
-	moving := slices.ContainsFunc(r.known.Schedules, func(s queue.ScheduleInfo) bool {
+	moving := r.schedulesAway != nil || slices.ContainsFunc(r.known.Schedules, func(s queue.ScheduleInfo) bool {
 		return len(s.Upcoming) > 0 && s.Upcoming[0].Before(r.known.At) ||
 			len(s.Runs) > 0 && slices.Contains([]queue.State{queue.Waiting, queue.Active}, s.Runs[0].State)
 	})
@@ -159,8 +160,8 @@ func (r *reader) readSchedules(ctx context.Context) (bool, error) {
 	var commands atomic.Int64
 	all, err := r.client.Schedules(context.WithValue(ctx, counterKey{}, &commands))
 	r.schedulesDue = time.Now().Add(time.Duration(commands.Load()) * time.Second / 4)
-	if err == nil || errors.Is(err, queue.ErrWrongType) {
-		r.known.Schedules, r.known.Counting.Schedules = all, false
+	if away := store.AwayQueues(err); err == nil || away != nil || errors.Is(err, queue.ErrWrongType) {
+		r.known.Schedules, r.known.Counting.Schedules, r.schedulesAway = all, false, away
 	}
 	return true, err
 }
@@ -173,6 +174,9 @@ func (r *reader) snapshot(err error) *Snapshot {
 	s.Counting.History = s.Total.History.Until.IsZero()
 	for _, state := range r.queues {
 		q := state.Queue
+		if q.Away {
+			q.QueueInfo, q.OtherDead, s.Away = store.QueueInfo{Name: q.Name}, 0, append(s.Away, q.Name)
+		}
 		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), s.Served.UnservedKinds(q.Name)
 		q.CountingDead = state.dead.counting(q.Dead) && !q.Away || q.Counting
 		if q.OldestWaiting > 0 && !state.changed {
@@ -182,6 +186,10 @@ func (r *reader) snapshot(err error) *Snapshot {
 		s.Queues = append(s.Queues, &q)
 	}
 	s.Total, s.Dead = sum(s.Queues), r.deadGroups()
+	if s.Away != nil {
+		s.Dead = filter(s.Dead, func(g DeadGroup) bool { _, away := slices.BinarySearch(s.Away, g.Queue); return !away })
+	}
+	s.Away = slices.Compact(slices.Sorted(slices.Values(append(s.Away, r.schedulesAway...))))
 	s.Total.History = r.known.Total.History
 	s.Counting.Nodes, s.Counting.Queues, s.Counting.Dead = false, s.Total.Counting, s.Total.CountingDead
 	slices.SortStableFunc(s.Queues, busiestFirst)

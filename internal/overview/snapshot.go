@@ -22,6 +22,7 @@ type Snapshot struct {
 	Queues []*Queue    // those with trouble first, then the busiest
 	Total  Queue       // their sum, without Name and Totals
 	Dead   []DeadGroup // largest first; at most 200 of each queue
+	Away   []string    // sorted queues whose master is away; their counts, dead jobs and schedules are missing
 
 	Nodes   []Node // live and lost ones, by name
 	Served  queue.Served
@@ -198,6 +199,7 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
 	out.Total, out.Masters = sum(out.Queues), withLoad(s.Masters, out.Queues)
 	out.Total.History = sumHistories(s.Total.History, out.Queues)
+	out.Away = filter(s.Away, v.MayUse)
 	out.Dead = filter(s.Dead, func(g DeadGroup) bool { return v.MayUse(g.Queue) })
 	out.Schedules = filter(s.Schedules, func(i queue.ScheduleInfo) bool { return v.MayUse(i.Job.Queue) })
 	out.Acts = filter(s.Acts, func(a store.Act) bool { return a.Queue != "" && v.MayUse(a.Queue) })

@@ -111,6 +111,7 @@ const lookupBatch = 10_000
 
 // FindQueues returns, for each id, the queues that contain it in alphabetical order. It reads
 // no body. It takes two round trips, plus one for each further 10,000 pairs of id and queue.
+// With an AwayError it returns what the other queues contain.
 func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, error) {
 	for _, id := range ids {
 		if err := CheckID(id); err != nil {
@@ -121,6 +122,7 @@ func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, erro
 	if err != nil {
 		return nil, err
 	}
+	var away AwayError
 	homes := make([][]string, len(ids))
 	for from, all := 0, len(ids)*len(queues); from < all; from += lookupBatch {
 		pipe := c.Redis.Pipeline()
@@ -129,16 +131,16 @@ func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, erro
 			pair := from + i
 			known[i] = pipe.HExists(ctx, c.Keys.Of(queues[pair%len(queues)], "jobs"), ids[pair/len(queues)])
 		}
-		if _, err := pipe.Exec(ctx); err != nil {
-			return nil, Wrap("find", "", ids[from/len(queues)], err)
-		}
+		SendPipeline(ctx, pipe)
 		for i, k := range known {
 			if pair := from + i; k.Val() {
 				homes[pair/len(queues)] = append(homes[pair/len(queues)], queues[pair%len(queues)])
+			} else if err := k.Err(); err != nil && !c.SkipAway(&away, queues[pair%len(queues)], err) {
+				return nil, Wrap("find", "", ids[pair/len(queues)], err)
 			}
 		}
 	}
-	return homes, nil
+	return homes, away.OrNil()
 }
 
 // ActiveJob is one id in active.

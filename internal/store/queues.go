@@ -59,7 +59,7 @@ func (c *Store) QueueNames(ctx context.Context) ([]string, error) {
 // others are still returned. So they are while a master of a cluster is away.
 func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, error) {
 	out, broken := make([]QueueInfo, 0, len(names)), []error(nil)
-	var away error
+	var away AwayError
 	for some := range slices.Chunk(names, queuesAtOnce) {
 		for i, n := range c.describe(ctx, some) {
 			err := Wrap("describe", some[i], "", n.err())
@@ -68,14 +68,13 @@ func (c *Store) Describe(ctx context.Context, names ...string) ([]QueueInfo, err
 				out = append(out, n.info(some[i]))
 			case errors.Is(err, ErrWrongType):
 				broken = append(broken, err)
-			case c.IsMasterAway(err):
-				away = cmp.Or(away, err)
+			case c.SkipAway(&away, some[i], err):
 			default: // it affects all queues
 				return nil, err
 			}
 		}
 	}
-	return out, errors.Join(append(broken, away)...)
+	return out, errors.Join(append(broken, away.OrNil())...)
 }
 
 // DescribeOne is Describe for one queue.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -24,6 +25,7 @@ const (
 
 type countsEvent struct {
 	Queues []view.Queue `json:"queues" doc:"Their field bytes is null."`
+	Error  string       `json:"error,omitempty" doc:"Names the queues whose Redis master is away."`
 }
 
 type endedEvent struct {
@@ -128,8 +130,9 @@ func (s *eventStream) update(ctx context.Context, snapshot *overview.Snapshot) b
 	if s.ended != nil {
 		s.follow(ctx, view.Map(queues, func(q *overview.Queue) string { return q.Name }))
 	}
+	away := store.AwayText(slices.DeleteFunc(slices.Clone(snapshot.Away), func(name string) bool { return !s.wants(name) }))
 	counted := !slices.ContainsFunc(queues, func(q *overview.Queue) bool { return q.Counting })
-	if counted && slices.Contains(s.what, "counts") && !s.event("counts", countsEvent{view.Map(queues, (*overview.Queue).View)}, nil) {
+	if counted && slices.Contains(s.what, "counts") && !s.event("counts", countsEvent{view.Map(queues, (*overview.Queue).View), away}, nil) {
 		return false
 	}
 	if !slices.Contains(s.what, "nodes") {

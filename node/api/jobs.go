@@ -84,7 +84,9 @@ func (c *call) findJob() (queue.Record, error) {
 	id, names := c.r.PathValue("id"), []string{c.queue()}
 	if c.queue() == "" {
 		homes, err := c.client.Store().FindQueues(c.ctx, id)
-		if err != nil {
+		if err = store.OnlyAway(err, c.caller.MayUse); store.AwayQueues(err) != nil {
+			return queue.Record{}, unavailable.errorf("%v; /v1/queues/{queue}/jobs/{id} reads a job of another queue", err)
+		} else if err != nil {
 			return queue.Record{}, err
 		}
 		names = slices.DeleteFunc(homes[0], c.hidden)

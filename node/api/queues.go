@@ -67,9 +67,9 @@ func (c *call) queueNames() ([]string, error) {
 	return slices.DeleteFunc(names, c.hidden), err
 }
 
-// partly turns the error of a read that skipped some broken queues into a text.
+// partly turns the error of a read that skipped broken or away queues into a text.
 func partly(err error) (string, error) {
-	if errors.Is(err, queue.ErrWrongType) {
+	if errors.Is(err, queue.ErrWrongType) || store.AwayQueues(err) != nil {
 		return err.Error(), nil
 	}
 	return "", err
@@ -98,9 +98,7 @@ func listQueues(c *call) error {
 		keys, out.Next = keys[:queuesPerPage], &keys[queuesPerPage-1]
 	}
 	infos, err := c.client.Store().Describe(c.ctx, view.Map(keys, func(key string) string { return key[2:] })...)
-	if c.client.Store().IsMasterAway(err) {
-		out.Error = "some queues are missing, because their Redis master does not answer"
-	} else if out.Error, err = partly(err); err != nil {
+	if out.Error, err = partly(err); err != nil {
 		return err
 	}
 	facts, _, err := view.ReadQueueFacts(c.ctx, c.client, infos, false)
@@ -125,7 +123,7 @@ func (c *call) rankByTrouble(names []string) (map[string]int, error) {
 // readCounts describes queues without their memory, which takes Redis long. It skips broken ones.
 func readCounts(ctx context.Context, c *queue.Client, names []string) ([]view.Queue, error) {
 	infos, err := c.Store().Describe(ctx, names...)
-	if _, err = partly(err); err != nil && !c.Store().IsMasterAway(err) {
+	if _, err = partly(err); err != nil {
 		return nil, err
 	}
 	nodes, err := c.Nodes(ctx)

@@ -18,6 +18,7 @@ import (
 
 type scheduleList struct {
 	Schedules []view.Schedule `json:"schedules"`
+	Error     string          `json:"error,omitempty" doc:"Names the queues whose schedules cannot be read."`
 }
 
 type scheduleState struct {
@@ -71,11 +72,13 @@ func scheduleRoutes() []route {
 
 func listSchedules(c *call) error {
 	all, err := c.client.Schedules(c.ctx)
-	if err != nil {
+	err = store.OnlyAway(err, c.caller.MayUse)
+	away := store.AwayQueues(err)
+	if err != nil && away == nil {
 		return err
 	}
 	all = slices.DeleteFunc(all, func(s queue.ScheduleInfo) bool { return c.hidden(s.Job.Queue) })
-	return c.reply(http.StatusOK, scheduleList{view.Map(all, view.ScheduleOf)})
+	return c.reply(http.StatusOK, scheduleList{view.Map(all, view.ScheduleOf), store.AwayText(away)})
 }
 
 // withSchedule reads the schedule of the path. One of a hidden queue does not exist.
@@ -83,7 +86,7 @@ func withSchedule(serve func(*call, queue.ScheduleInfo) error) func(*call) error
 	return func(c *call) error {
 		name := c.r.PathValue("name")
 		s, err := c.client.Schedule(c.ctx, name)
-		if errors.Is(err, queue.ErrNoSchedule) || err == nil && c.hidden(s.Job.Queue) {
+		if errors.Is(err, queue.ErrNoSchedule) || err == nil && c.hidden(s.Job.Queue) || slices.ContainsFunc(store.AwayQueues(err), c.hidden) {
 			return notFound.errorf("no such schedule: %s; /v1/schedules lists them", name)
 		} else if err != nil {
 			return problemOf(err, false)

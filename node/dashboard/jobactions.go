@@ -49,7 +49,15 @@ func (a jobAction) serve(r *request) error {
 	if err != nil {
 		return err
 	}
-	parts, err := r.selection(f, a.states)
+	ids, skipped, err := r.selectedIDs(f)
+	if err != nil {
+		return err
+	}
+	note := ""
+	if len(skipped) > 0 {
+		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
+	}
+	parts, err := r.selection(f, ids, a.states)
 	total := 0
 	for _, p := range parts {
 		total += p.Limit
@@ -59,7 +67,7 @@ func (a jobAction) serve(r *request) error {
 	case err != nil:
 		return err
 	case total == 0:
-		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s", a.rule)
+		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note)
 	case a.name == store.ActRetry && total == 1: // it destroys nothing
 	case !r.confirmed() || total-expected > expected/10:
 		q := a.question(r, f, parts, total)
@@ -68,6 +76,9 @@ func (a jobAction) serve(r *request) error {
 			return err
 		}
 		q.Hidden.Set("asked", strconv.FormatInt(now.UnixMilli(), 10))
+		if q.Text += note; note != "" {
+			q.Hidden.Set("skip", strings.Join(skipped, " "))
+		}
 		return r.ask(q)
 	case a.name != store.ActRetry && r.value("all") != "":
 		if err := r.spareNewJobs(parts); err != nil {
@@ -81,7 +92,7 @@ func (a jobAction) serve(r *request) error {
 		}
 		total = min(total, limit)
 	}
-	return a.apply(r, parts, total)
+	return a.apply(r, parts, total, note)
 }
 
 // spareNewJobs leaves out the jobs that came after the question. The time of a delayed job is
@@ -102,11 +113,7 @@ func (r *request) spareNewJobs(parts []jobFilter) error {
 }
 
 // selection returns one filter for each queue and state with selected jobs. Its Limit is their number.
-func (r *request) selection(f jobFilter, states []queue.State) (parts []jobFilter, err error) {
-	ids, err := r.selectedIDs(f)
-	if err != nil {
-		return nil, err
-	}
+func (r *request) selection(f jobFilter, ids map[string][]string, states []queue.State) (parts []jobFilter, err error) {
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
 		for _, state := range states {
 			if !f.allows(state) {
@@ -126,32 +133,40 @@ func (r *request) selection(f jobFilter, states []queue.State) (parts []jobFilte
 	return parts, nil
 }
 
-// selectedIDs returns ids by queue. nil stands for all jobs of a queue.
-func (r *request) selectedIDs(f jobFilter) (map[string][]string, error) {
-	ids := map[string][]string{}
+// selectedIDs returns ids by queue. nil stands for all jobs of a queue. Of all queues it skips
+// those whose master is away, or was away at the question.
+func (r *request) selectedIDs(f jobFilter) (ids map[string][]string, skipped []string, err error) {
+	ids = map[string][]string{}
 	if r.value("all") == "" {
 		for _, job := range r.Form["job"] {
 			name, id, _ := strings.Cut(job, "/")
 			if err := cmp.Or(r.mayUse(name), queue.CheckID(id)); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			ids[name] = append(ids[name], id)
 		}
 		if len(ids) == 0 {
-			return nil, fail(http.StatusBadRequest, "Select some jobs first, or all that match.")
+			return nil, nil, fail(http.StatusBadRequest, "Select some jobs first, or all that match.")
 		}
-		return ids, nil
+		return ids, nil, nil
 	}
 	names, err := r.client.QueueNames(r.ctx)
+	names = where(names, func(name string) bool { return r.caller.MayUse(name) && cmp.Or(f.queue, name) == name })
+	up, away := r.client.Store().Reachable(r.ctx, names)
+	if len(up) == 0 {
+		return nil, nil, cmp.Or(err, away)
+	}
+	skip := append(strings.Fields(r.value("skip")), store.AwayQueues(away)...)
 	for _, name := range names {
 		switch {
-		case !r.caller.MayUse(name) || cmp.Or(f.queue, name) != name:
+		case slices.Contains(skip, name):
+			skipped = append(skipped, name)
 		case f.node == "":
 			ids[name] = nil
 		default:
 			for j, err := range r.client.Store().ActiveJobs(r.ctx, name) {
 				if err != nil {
-					return nil, err
+					return nil, nil, err
 				}
 				if store.NodeName(j.Session) == f.node {
 					ids[name] = append(ids[name], j.ID)
@@ -159,7 +174,7 @@ func (r *request) selectedIDs(f jobFilter) (map[string][]string, error) {
 			}
 		}
 	}
-	return ids, err
+	return ids, skipped, nil
 }
 
 func (a jobAction) question(r *request, f jobFilter, parts []jobFilter, total int) question {
@@ -208,8 +223,8 @@ func (r *request) conditions(f jobFilter) (words []string) {
 	return append(words, "with cause "+f.Cause)
 }
 
-// apply changes up to total jobs. It goes on if the browser leaves.
-func (a jobAction) apply(r *request, parts []jobFilter, total int) error {
+// apply changes up to total jobs. It goes on if the browser leaves. note ends its message.
+func (a jobAction) apply(r *request, parts []jobFilter, total int, note string) error {
 	ctx, conditions := context.WithoutCancel(r.ctx), r.conditions(parts[0])
 	var acts []store.Act
 	var failure, refusal error
@@ -247,11 +262,11 @@ func (a jobAction) apply(r *request, parts []jobFilter, total int) error {
 	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left"))
 	switch {
 	case done == total:
-		return r.done(next, "%s %s.", a.past, plural(done, "job"))
+		return r.done(next, "%s %s.%s", a.past, plural(done, "job"), note)
 	case failure != nil || done == 0:
 		return fmt.Errorf("%s %s of %s: %w", a.past, number(done), plural(total, "job"), cmp.Or(failure, why))
 	}
-	return r.done(next, "%s %s of %s: %v.", a.past, number(done), plural(total, "job"), why)
+	return r.done(next, "%s %s of %s: %v.%s", a.past, number(done), plural(total, "job"), why, note)
 }
 
 func (a jobAction) steps(ctx context.Context, c *queue.Client, p jobFilter) iter.Seq2[queue.Progress, error] {

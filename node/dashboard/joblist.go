@@ -85,7 +85,7 @@ func jobsIn(q *queue.QueueInfo, s queue.State) int64 {
 // queuesWith returns the sorted names of the queues that can have matching jobs in a state.
 func (f jobFilter) queuesWith(s *overview.Snapshot, state queue.State) (names []string) {
 	for _, q := range s.Queues {
-		if f.allows(state) && cmp.Or(f.queue, q.Name) == q.Name && (!q.Away || f.queue != "") && (q.Counting || jobsIn(&q.QueueInfo, state) > 0) {
+		if f.allows(state) && cmp.Or(f.queue, q.Name) == q.Name && !q.Away && (q.Counting || jobsIn(&q.QueueInfo, state) > 0) {
 			names = append(names, q.Name)
 		}
 	}

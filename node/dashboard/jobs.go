@@ -142,7 +142,7 @@ func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 	if !r.waitsForJobs() {
 		defer time.AfterFunc(listWait, cancel).Stop()
 	}
-	key := fmt.Sprintln(r.filterAddress("/jobs"), r.caller.Queues, at)
+	key := fmt.Sprintln(r.filterAddress("/jobs"), r.caller.Queues, s.Away, at)
 	l, err = overview.Cached(ctx, r.monitor, key, func(ctx context.Context, c *queue.Client) (jobList, error) { return f.list(ctx, c, s, at) })
 	if err != nil && ctx.Err() != nil {
 		return jobList{}, false, nil

@@ -162,7 +162,10 @@ func findPage(r *request) error {
 		homes, err := overview.Cached(r.ctx, r.monitor, "find "+text, func(ctx context.Context, c *queue.Client) ([][]string, error) {
 			return c.Store().FindQueues(ctx, text)
 		})
-		if err != nil {
+		if away := store.AwayQueues(err); away != nil { // the snapshot may not know it yet
+			marked := *s
+			marked.Away, r.seen = where(away, r.caller.MayUse), &marked
+		} else if err != nil {
 			return err
 		}
 		for _, name := range where(homes[0], r.caller.MayUse) {

@@ -11,11 +11,13 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 //go:embed static templates
@@ -37,6 +39,17 @@ func (f frame) Here(pairs ...any) string { return link(f.r.URL.RequestURI(), pai
 
 // Value returns a parameter of the request.
 func (f frame) Value(name string) string { return f.r.value(name) }
+
+// Away names the queues that the page lacks because their master is away, or is "".
+func (f frame) Away() string { return store.AwayText(f.Snapshot.Away) }
+
+// QueueIsAway reports whether the filter names one of these queues.
+func (f frame) QueueIsAway() bool { return slices.Contains(f.Snapshot.Away, f.Value("queue")) }
+
+// IsPartial reports whether the filter includes one of these queues.
+func (f frame) IsPartial() bool {
+	return f.QueueIsAway() || f.Value("queue") == "" && len(f.Snapshot.Away) > 0
+}
 
 // IsGet reports whether a reload of the page is harmless.
 func (f frame) IsGet() bool { return f.r.Method == http.MethodGet }

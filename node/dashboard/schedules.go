@@ -38,7 +38,7 @@ func withSchedule(serve func(*request, queue.ScheduleInfo) error) func(*request)
 		} else {
 			s, err = overview.Cached(r.ctx, r.monitor, "schedule "+name, read)
 		}
-		if errors.Is(err, queue.ErrNoSchedule) || err == nil && !r.caller.MayUse(s.Job.Queue) {
+		if errors.Is(err, queue.ErrNoSchedule) || err == nil && !r.caller.MayUse(s.Job.Queue) || err != nil && store.OnlyAway(err, r.caller.MayUse) == nil {
 			return fail(http.StatusNotFound, "There is no schedule %.100s.", name)
 		} else if err != nil {
 			return err

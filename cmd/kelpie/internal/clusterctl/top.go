@@ -48,7 +48,7 @@ Problems do not change the exit code. "kelpie silence" hides one by its key in b
 The JSON is {at, headline, counting, problems, silenced, queues, nodes}. A problem is {key,
 rule, title, detail, advice, queue, cause, jobs}. counting is true if 10 s were too short to
 read everything. On a Redis Cluster it also has masters: {address, away, shared, bytes, queues,
-jobs_per_minute, percent, hot, advice}.`,
+jobs_per_minute, percent, hot, advice}. away_queues names the queues that cannot be read.`,
 		Example: "  kelpie top\n  kelpie top --json | jq -r '.problems[].title'",
 		Args:    cli.ExactArgs(0, ""),
 		RunE:    f.Run(connect.Read, nil, f.show),
@@ -68,6 +68,7 @@ type topJSON struct {
 	Queues   []view.Queue       `json:"queues"`
 	Nodes    []view.Node        `json:"nodes"`
 	Masters  []overview.Master  `json:"masters,omitempty"`
+	Away     []string           `json:"away_queues,omitempty"`
 }
 
 func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
@@ -81,7 +82,7 @@ func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	}
 	return out.Result(topJSON{
 		view.Time(s.At), s.Headline(), s.Counting.Any(), append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
-		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View), s.Masters,
+		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View), s.Masters, s.Away,
 	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
 }
 

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ func (s *Connection) Explain(err error) error {
 	switch {
 	case err == nil, errors.Is(err, queue.ErrUnknown), errors.Is(err, context.Canceled):
 		return err
+	case store.AwayQueues(err) != nil:
+		return s.explainAway(err)
 	case errors.Is(err, queue.ErrUnreachable), errors.Is(err, queue.ErrBusy), errors.Is(err, context.DeadlineExceeded):
 		if master := s.awayMaster(); master != "" {
 			return cli.Errorf(cli.ExitUnreachable, "start it again, or let a replica replace it", "master %s of the Redis Cluster is not reachable: %s", master, WhyNoAnswer(err))
@@ -48,6 +51,15 @@ func (s *Connection) Explain(err error) error {
 		return cli.Errorf(cli.ExitConfig, "begin the address with redis+cluster://, or rediss+cluster:// for TLS", "Redis at %s runs in cluster mode", at)
 	}
 	return err
+}
+
+// explainAway keeps the names of the queues that are missing.
+func (s *Connection) explainAway(err error) error {
+	hint := "start " + cmp.Or(s.awayMaster(), "the master") + " again, or let a replica replace it"
+	if s.Cmd != nil && s.Cmd.Flags().Lookup("queue") != nil {
+		hint += "; -q QUEUE works for the other queues"
+	}
+	return cli.Errorf(cli.ExitUnreachable, hint, "%w", err)
 }
 
 // awayMaster returns a master of a cluster that is known not to answer, or "".

@@ -15,6 +15,7 @@ import (
 type bulkAction struct {
 	actionRun
 	queues []string
+	away   error // names the queues that are left out
 	match  queue.Filter
 	total  int64 // counted before; -1: not counted
 	bar    cli.ProgressBar
@@ -61,6 +62,10 @@ func (m *bulkAction) run(ctx context.Context) (err error) {
 	if len(m.states) == 0 {
 		m.states = m.action.states
 	}
+	m.queues, m.away = m.client.Store().Reachable(ctx, m.queues)
+	if m.away = m.Explain(m.away); m.away != nil && len(m.queues) == 0 {
+		return m.away
+	}
 	m.total = -1
 	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) {
 		counts, err := m.count(ctx)
@@ -75,7 +80,7 @@ func (m *bulkAction) run(ctx context.Context) (err error) {
 			found[n.State] += n.Jobs
 		}
 		if m.total = found.sum(); m.total == 0 {
-			return m.end()
+			return m.end(ctx)
 		}
 		if err := m.confirm.Ask(m.cmd, m.question(found)); err != nil {
 			return err
@@ -85,7 +90,7 @@ func (m *bulkAction) run(ctx context.Context) (err error) {
 	if err := m.change(ctx); err != nil {
 		return m.abort(ctx, err)
 	}
-	return m.end()
+	return m.end(ctx)
 }
 
 // count returns the number of matching jobs for each queue and state.
@@ -119,7 +124,7 @@ func (m *bulkAction) show(counts []stateCount) error {
 	for _, n := range counts {
 		_ = l.Add(n, n.Queue, string(n.State), strconv.FormatInt(n.Jobs, 10)) // End returns the error
 	}
-	return l.End(m.cmd.ErrOrStderr(), "no such jobs")
+	return l.EndPartial(m.away, m.cmd.ErrOrStderr(), "no such jobs")
 }
 
 func (m *bulkAction) question(found tally) string {
@@ -133,6 +138,9 @@ func (m *bulkAction) question(found tally) string {
 func (m *bulkAction) where() string {
 	if m.queue != "" {
 		return "queue " + m.queue
+	}
+	if m.away != nil {
+		return "the queues whose master answers"
 	}
 	return "all queues"
 }
@@ -182,7 +190,10 @@ func (m *bulkAction) report(q string, p queue.Progress) error {
 	return m.out.Flush()
 }
 
-func (m *bulkAction) end() error {
+func (m *bulkAction) end(ctx context.Context) error {
+	if m.away != nil {
+		return m.abort(ctx, m.away)
+	}
 	m.bar.Clear()
 	if err := m.finish(true, m.done); err != nil {
 		return m.stdoutError(err)

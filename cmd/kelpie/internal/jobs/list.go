@@ -71,7 +71,8 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	}
 	out := cli.NewOutput(cmd, l.json)
 	list := out.Listing(columns...)
-	var broken []error
+	queues, away := c.Store().Reachable(ctx, queues)
+	broken := []error{l.Explain(away)}
 	for r, err := range l.jobs(ctx, c, queues, f) {
 		if errors.Is(err, queue.ErrWrongType) { // other queues can still be read
 			broken = append(broken, err)
@@ -143,7 +144,9 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 		return err
 	}
 	found, broken := c.DeadGroups(cmd.Context(), f, queues...)
-	if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
+	if store.AwayQueues(broken) != nil {
+		broken = l.Explain(broken)
+	} else if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
 		return l.Explain(broken)
 	}
 	list := cli.NewOutput(cmd, l.json).Listing("CAUSE", "JOBS", "QUEUE", "KIND", "FIRST", "LAST", "ERROR", "TO RETRY THEM")
@@ -205,6 +208,12 @@ func (j *jobFlags) flags(cmd *cobra.Command) {
 
 func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) error {
 	r, err := findJob(cmd.Context(), c, j.queue, args[0])
+	if store.AwayQueues(err) != nil {
+		if homes, _ := c.Store().FindQueues(cmd.Context(), args[0]); homes != nil && homes[0] != nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v; a job there may have the same id\n", err)
+			r, err = findJob(cmd.Context(), c, homes[0][0], args[0])
+		}
+	}
 	if err != nil {
 		return j.Explain(err)
 	}

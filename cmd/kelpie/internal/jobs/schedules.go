@@ -116,7 +116,7 @@ state}]}. runs has only the last run.`,
 		Args:    cli.ExactArgs(0, ""),
 	}, connect.Read, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, _ []string) error {
 		all, err := c.Schedules(cmd.Context())
-		if err != nil {
+		if err != nil && store.AwayQueues(err) == nil {
 			return err
 		}
 		l := out.Listing("NAME", "CRON", "ZONE", "KIND", "APP", "NEXT", "LAST RUN", "OUTCOME")
@@ -124,7 +124,7 @@ state}]}. runs has only the last run.`,
 			_ = l.Add(v, scheduleRow(v)...) // End returns the error
 		}
 		defer warnAboutSchedules(cmd, c, all...)
-		return l.End(cmd.ErrOrStderr(), `no schedules; "kelpie schedules set" creates one`)
+		return l.EndPartial(err, cmd.ErrOrStderr(), `no schedules; "kelpie schedules set" creates one`)
 	})
 }
 
