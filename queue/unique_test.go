@@ -226,6 +226,18 @@ func TestAJobThatExpiresDoesNotTakeNewerOnesAlong(t *testing.T) {
 	})
 }
 
+func TestAnUpdateDoesNotExpireWhileItsJobWaitsForARetry(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		s.add(JobOptions{Unique: "a"})
+		s.settle(n, s.one(n).Settle("n", RetryIn(time.Minute, errBroke)))
+		id := s.add(JobOptions{Unique: "a", OnDuplicate: DuplicateUpdate, Expires: time.Second})
+		if got := s.record(id).ExpiresAt.Sub(s.now); got != time.Minute+time.Second {
+			t.Errorf("it expires in %v, want a second after the retry", got)
+		}
+	})
+}
+
 func TestADeadJobThatHasExpiredStaysDead(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n, id := s.session("n-1"), s.add(JobOptions{Expires: time.Second})

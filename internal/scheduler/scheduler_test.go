@@ -139,6 +139,20 @@ func TestOverlap(t *testing.T) {
 	}
 }
 
+func TestAnExpiredJobMakesNoScheduleSkip(t *testing.T) {
+	w, s := newWorld(t), minutely("s")
+	s.Overlap, s.Job.Expires = queue.OverlapSkip, 90*time.Second
+	w.set(s)
+	for _, minute := range []float64{1, 2, 3} {
+		w.at(minute)
+	}
+	var runs strings.Builder
+	for _, r := range w.info("s").Runs {
+		fmt.Fprintf(&runs, "%d %s, ", r.Tick.Minute(), r.State)
+	}
+	w.want("runs", fmt.Sprint(runs.String(), w.info("s").SkippedTicks, " skipped"), "3 waiting, 1 cancelled, 1 skipped")
+}
+
 // C061
 func TestTwoSchedulersFireEachTickOnce(t *testing.T) {
 	w := newWorld(t)

@@ -169,8 +169,8 @@ local function replace(id, r)
   local place, score = whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
   local times = r.update and (match(old, '^%d+ %S+ %d+ %d (%d+ d%d+)') or match(old, '^%d+ %S+ %d+ %d (%d+)'))
   class_, due, given, header, given_ids, attempts_ = terms(r.text, times)
-  if r.update then -- it keeps its due time, but expires no sooner than the new job would
-    local later = math.max(due - match(times or stamp, '%d+$'), 0)
+  if r.update then -- it keeps its due time; the expiry counts from that or from the new one, whichever is later
+    local later = math.max(math.max(due, floor(score or 0)) - match(times or stamp, '%d+$'), 0)
     local fixed, rest = match(header, '^(%d+ %S+)(.*)$')
     header = fixed .. string.gsub(rest, ' x(%d+)', function(after) return ' x' .. int(math.min(after + later, 4e12)) end)
     due = score and floor(score) or ms

@@ -51,10 +51,11 @@ local function decide(s, after, tick, overlap, id)
   if manual and call('HEXISTS', jobs, id) == 1 then return 'E' end
   if tonumber(tick) > ms then return 'N' end
   if id == '' then return 'G' end
-  if overlap ~= 'allow' and s.id and (s.stored or whereabouts(s.id, jobs, waiting, delayed, active, dead, completed, cancelled)) then
-    return overlap == 'skip' and 'S' or 'B'
-  end
-  return 'O'
+  if overlap == 'allow' or not s.id then return 'O' end
+  local place = s.stored or whereabouts(s.id, jobs, waiting, delayed, active, dead, completed, cancelled)
+  if not place then return 'O' end
+  local expired = not s.stored and place ~= 'active' and overdue(call('HGET', jobs, s.id)) -- it will never run
+  return overlap == 'skip' and not expired and 'S' or 'B'
 end
 
 local results, bodies, ids, classes, records, blocked = {}, {}, {}, {}, {}, false
