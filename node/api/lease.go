@@ -37,6 +37,7 @@ type leasedJob struct {
 	Kind          string          `json:"kind"`
 	Attempt       int             `json:"attempt"`
 	MaxAttempts   int             `json:"max_attempts"`
+	DueAt         time.Time       `json:"due_at" doc:"The first due time, such as the tick of a schedule."`
 	Deadline      time.Time       `json:"deadline" doc:"The timeout of the attempt. Heartbeats do not extend it."`
 	Lease         string          `json:"lease" doc:"Names this attempt at any node."`
 	Fence         int64           `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
@@ -150,7 +151,7 @@ func lease(c *call) error {
 func encodeLeased(c *queue.Claim) []byte {
 	job := leasedJob{
 		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
-		Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
+		DueAt: c.DueAt, Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
 	}
 	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
 	if !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {

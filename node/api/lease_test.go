@@ -62,7 +62,7 @@ func TestLeaseOfASilentWorkerIsLost(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).startGateway("a")
 	job := "GET /v1/jobs/" + c.do("POST /v1/queues/mail/jobs", `{"kind":"send","await":true,"payload_base64":"/w=="}`).field("id")
-	old := c.do("POST /v1/lease", `{"queues":["mail"],"lease":"1s","worker":"img-3"}`).want(200, `"payload_base64":"/w=="`).field("lease")
+	old := c.do("POST /v1/lease", `{"queues":["mail"],"lease":"1s","worker":"img-3"}`).want(200, `"payload_base64":"/w=="`, `"due_at":"2`).field("lease")
 	now := c.do("POST /v1/lease", leaseMail).want(200, `"attempt":1`).field("lease")
 	c.do("POST /v1/lease/heartbeat", entry(old, `,"progress":{"text":"zombie"},"log":["zombie"]`)).want(409, `"lost"`)
 	c.do("POST /v1/lease/settle", entry(old, `,"outcome":"completed","result":"zombie"`)).want(409, `"lost"`)

@@ -16,6 +16,7 @@
 //	KELPIE_JOB_FENCE         rises with every claim in the queue: a database can use it to refuse
 //	                         a process that was replaced
 //	KELPIE_JOB_ENQUEUED_AT   RFC 3339, UTC
+//	KELPIE_JOB_DUE_AT        the first due time, such as the tick of a schedule
 //	KELPIE_JOB_TIMEOUT_MS    of this attempt
 //	KELPIE_RESULT            a file for the result of the job, up to 64 KiB; read after exit 0
 //	KELPIE_PROGRESS          a named pipe for lines such as {"percent":40,"text":"page 4","log":"no title"}
@@ -168,6 +169,7 @@ func (h *Handler) environment(ctx context.Context, j queue.Info, files *reportFi
 		"KELPIE_JOB_ID="+j.ID, "KELPIE_JOB_KIND="+j.Kind, "KELPIE_JOB_QUEUE="+j.Queue,
 		"KELPIE_JOB_ATTEMPT="+strconv.Itoa(j.Attempt), "KELPIE_JOB_MAX_ATTEMPTS="+strconv.Itoa(j.MaxAttempts),
 		"KELPIE_JOB_FENCE="+strconv.FormatInt(j.Fence, 10), "KELPIE_JOB_ENQUEUED_AT="+j.EnqueuedAt.UTC().Format(time.RFC3339Nano),
+		"KELPIE_JOB_DUE_AT="+j.DueAt.UTC().Format(time.RFC3339Nano),
 		"KELPIE_JOB_TIMEOUT_MS="+strconv.FormatInt(j.Timeout.Milliseconds(), 10), "KELPIE_RESULT="+files.result, "KELPIE_PROGRESS="+files.progress)
 	if parent := tracing.Traceparent(ctx); parent != "" {
 		env = append(env, "TRACEPARENT="+parent)

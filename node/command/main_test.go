@@ -78,7 +78,7 @@ func self(t *testing.T, role, script string, extra ...*os.File) (cmd *exec.Cmd, 
 func job(payload string) *queue.Job[[]byte] {
 	return &queue.Job[[]byte]{In: []byte(payload), Info: queue.Info{
 		ID: "job-1", Kind: "report.build", Queue: "reports", Attempt: 2, MaxAttempts: 3, Fence: 1 << 52,
-		EnqueuedAt: time.Date(2030, 1, 2, 3, 4, 5, 6e6, time.UTC), Timeout: time.Minute,
+		EnqueuedAt: time.Date(2030, 1, 2, 3, 4, 5, 6e6, time.UTC), DueAt: time.Date(2030, 1, 3, 0, 0, 0, 0, time.UTC), Timeout: time.Minute,
 	}}
 }
 

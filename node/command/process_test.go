@@ -60,7 +60,8 @@ func TestEnvironmentTellsTheJobAndNoSecret(t *testing.T) {
 	got := strings.Split(strings.TrimSpace(read(t, dir, "got")), "\n")
 	for _, want := range []string{
 		"KELPIE_JOB_ID=job-1", "KELPIE_JOB_KIND=report.build", "KELPIE_JOB_QUEUE=reports", "KELPIE_JOB_ATTEMPT=2", "KELPIE_JOB_MAX_ATTEMPTS=3",
-		"KELPIE_JOB_FENCE=4503599627370496", "KELPIE_JOB_ENQUEUED_AT=2030-01-02T03:04:05.006Z", "KELPIE_JOB_TIMEOUT_MS=60000", "GIVEN=1", "SOMETHING_ELSE=kept",
+		"KELPIE_JOB_FENCE=4503599627370496", "KELPIE_JOB_ENQUEUED_AT=2030-01-02T03:04:05.006Z", "KELPIE_JOB_DUE_AT=2030-01-03T00:00:00Z",
+		"KELPIE_JOB_TIMEOUT_MS=60000", "GIVEN=1", "SOMETHING_ELSE=kept",
 	} {
 		if !slices.Contains(got, want) {
 			t.Errorf("no %s in %q", want, got)
