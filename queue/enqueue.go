@@ -178,7 +178,7 @@ func (m *command) result(i int, outcomes string, err error) Result {
 		result.ID = m.owners[i]
 	}
 	switch short, unconfirmed := errors.AsType[*store.UnconfirmedError](err); {
-	case m.unique && err != nil && strings.Contains(err.Error(), "NOPERM"):
+	case m.unique && err != nil && strings.Contains(err.Error(), "permissions to access"): // a key
 		err = fmt.Errorf("%w: %w", store.ErrUniqueNotAllowed, err)
 	case err != nil && !unconfirmed:
 	case outcome == 'E':

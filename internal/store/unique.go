@@ -6,7 +6,7 @@ import (
 	"errors"
 )
 
-// ErrUniqueNotAllowed explains a refusal. The user "enqueue" of the first release lacks these rights.
+// ErrUniqueNotAllowed explains a refusal to a user who may enqueue only other jobs.
 var ErrUniqueNotAllowed = errors.New("unique jobs are not allowed for this user of Redis: it needs the keys unique and tries, and ZSCORE")
 
 // UniqueKey is the key of a unique job as its header has it: a hash of kind and key, which is

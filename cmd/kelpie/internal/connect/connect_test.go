@@ -116,3 +116,11 @@ func TestWhoMayNotReadTheFileLearnsOfIt(t *testing.T) {
 		})
 	}
 }
+
+func TestHintsNameTheUserOfTheAddress(t *testing.T) {
+	for address, want := range map[URL]string{"redis://kelpie:pw@db.invalid/1": "kelpie", "redis+cluster://a:pw@db.invalid:6379": "a", "redis://db.invalid": "default"} {
+		if got := (&Connection{Redis: address}).user(); got != want {
+			t.Errorf("%s: user %q, want %q", address, got, want)
+		}
+	}
+}

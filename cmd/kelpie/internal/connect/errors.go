@@ -84,7 +84,12 @@ func (s *Connection) noteFull(ctx context.Context, c *queue.Client, server queue
 
 // user is the name that this command logs in with.
 func (s *Connection) user() string {
-	if rdb, ok := s.RDB.(interface{ Options() *redis.Options }); ok && rdb.Options().Username != "" {
+	rdb, err := queue.Open(string(s.Redis)) // a node has no s.RDB; this opens no connection
+	if err != nil {
+		return "default"
+	}
+	defer rdb.Close()
+	if rdb, ok := rdb.(interface{ Options() *redis.Options }); ok && rdb.Options().Username != "" {
 		return rdb.Options().Username
 	}
 	return "default"

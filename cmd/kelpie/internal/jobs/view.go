@@ -151,7 +151,7 @@ func stateText(r queue.Record) string {
 func payloadText(r queue.Record) string {
 	switch {
 	case r.Forgotten:
-		return "(gone: the job has ended)"
+		return "(gone: the job has ended or was removed)"
 	case len(r.Payload) == 0:
 		return "(empty)"
 	}
