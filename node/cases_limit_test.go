@@ -15,7 +15,7 @@ import (
 // restarts: never do more run than the limit, and afterwards as many as before. Case C107.
 func TestKillsAndARestartDoNotMoveTheLimit(t *testing.T) {
 	t.Parallel()
-	const limit, jobs = 5, 150
+	const limit = 5
 	h, server := newOwnTestCluster(t, redistest.WithAOF("always"))
 	ctx := context.Background()
 	h.do(work{}, queue.JobOptions{Delay: time.Hour}) // so that the queue is there
@@ -28,11 +28,16 @@ func TestKillsAndARestartDoNotMoveTheLimit(t *testing.T) {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		spawn(name)
 	}
-	h.doMany(jobs, work{Sleep: 100 * time.Millisecond})
+	jobs := 0
+	add := func(n int) { jobs += len(h.doMany(n, work{Sleep: 100 * time.Millisecond})) }
+	add(150)
 	killed := map[string]time.Time{}
 	kill := func(next string) { // of a node that holds a job: which ones do is not said
 		var victim string
 		eventually(t, patience, "a node holds a job", func() bool {
+			if len(h.ledger.of("end", "", "")) >= jobs { // the nodes were faster than this test
+				add(50)
+			}
 			for name := range nodes {
 				if len(h.ledger.holds(name)) > 0 {
 					victim = name
@@ -53,16 +58,17 @@ func TestKillsAndARestartDoNotMoveTheLimit(t *testing.T) {
 	kill("n6")
 	eventually(t, 2*patience, "all have ended", func() bool {
 		q, err := h.client.Queue(ctx, "default")
-		return err == nil && q.Totals.Completed == jobs && q.Waiting+q.Active == 0
+		return err == nil && q.Totals.Completed == int64(jobs) && q.Waiting+q.Active == 0
 	})
 	if most := active(); most > limit {
 		t.Errorf("%d were active at a time, want at most %d", most, limit)
 	}
-	if most := h.ledger.together(killed); most != limit {
-		t.Errorf("%d ran at a time, want %d at the most and once at least", most, limit)
+	if most := h.ledger.together(killed); most > limit {
+		t.Errorf("%d ran at a time, want at most %d", most, limit)
 	}
 	h.doMany(2*limit-2, work{Sleep: time.Minute}) // fewer than there are slots
 	eventually(t, patience, "the limit is used in full", func() bool { q := h.queue("default"); return q.Active == limit && q.Waiting == limit-2 })
+	eventually(t, patience, "as many handlers run", func() bool { return h.ledger.together(killed) == limit })
 	if err := h.client.Limit(ctx, "default", 0); err != nil {
 		t.Fatal(err)
 	}

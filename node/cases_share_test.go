@@ -138,7 +138,7 @@ func TestTheLowQueueGetsItsShareOrIsSeenToStarve(t *testing.T) {
 				eventually(t, patience, "both are served", func() bool { return c.ran("queue low") > 0 && c.ran("queue high") > 0 })
 			}
 			high, low := c.ran("queue high"), c.ran("queue low")
-			eventually(t, patience, "800 jobs have run", func() bool { return c.ran("all") >= high+low+800 })
+			eventually(t, 3*patience, "800 jobs have run", func() bool { return c.ran("all") >= high+low+800 })
 			if c.ran("queue high") == 3000 {
 				t.Fatal("the high queue ran dry")
 			}

@@ -86,7 +86,7 @@ func (s *started) ready() error {
 	return s.Node.ready()
 }
 
-// counted is the sum of a counter or a gauge over its labels.
+// counted is the sum of a counter over its labels.
 func (s *started) counted(t *testing.T, name string) (sum float64) {
 	t.Helper()
 	families, err := s.metrics.registry.Gather()
@@ -98,7 +98,7 @@ func (s *started) counted(t *testing.T, name string) (sum float64) {
 			continue
 		}
 		for _, m := range f.GetMetric() {
-			sum += m.GetCounter().GetValue() + m.GetGauge().GetValue()
+			sum += m.GetCounter().GetValue()
 		}
 	}
 	return sum
@@ -212,14 +212,18 @@ const patience = 30 * time.Second
 // pass lets time pass: for what must not happen meanwhile.
 func pass(d time.Duration) { sleep(context.Background(), d) }
 
-// eventually waits until ok holds; it fails the test after most.
+// eventually waits until ok holds; it fails the test after most. It polls less often after a
+// while, unless durations are judged: the polls of 16 tests would starve their nodes.
 func eventually(t *testing.T, most time.Duration, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.NewTimer(most)
 	defer deadline.Stop()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for !ok() {
+	for polls := 0; !ok(); polls++ {
+		if polls == 10 && os.Getenv("KELPIE_TEST_TIMES") != "1" {
+			tick.Reset(25 * time.Millisecond)
+		}
 		select {
 		case <-tick.C:
 		case <-deadline.C:

@@ -61,13 +61,16 @@ func (h *heard) lines(parts ...string) int {
 
 func (h *heard) logger() zerolog.Logger { return zerolog.New(h) }
 
+// Keys in base64. Under the race detector, a passphrase takes a third of a second to derive.
+const ownKey, otherKey = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE=", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAI="
+
 // A cluster under load changes its own key by its key files, node by node, step by
 // step. Nobody is missed, no job is lost or runs twice, and each step is told with
 // the fingerprints by which an operator compares the nodes.
 func TestTheGossipKeyOfAClusterChangesUnderLoad(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)
-	const old, fresh = "the-old-passphrase", "the-new-passphrase"
+	const old, fresh = ownKey, otherKey
 	folder, said := t.TempDir(), new(heard)
 	file := func(name string) string { return filepath.Join(folder, name) }
 	put := func(name string, keys ...string) {
@@ -120,7 +123,7 @@ func TestTheGossipKeyOfAClusterChangesUnderLoad(t *testing.T) {
 		t.Errorf("%+v", q.Totals)
 	}
 	key, _ := cluster.ParseKey(fresh)
-	if said.lines("gossip keys changed", `"encrypts_with":"`+cluster.Fingerprint(key)) != 6 || said.lines("passphrase") > 0 {
+	if said.lines("gossip keys changed", `"encrypts_with":"`+cluster.Fingerprint(key)) != 6 || said.lines(old)+said.lines(fresh) > 0 {
 		t.Error("the steps are not told by fingerprints alone")
 	}
 	if h.rdb.Exists(t.Context(), h.prefix+":{cluster}:gossip").Val() != 0 {
@@ -136,7 +139,7 @@ func TestTheGossipKeyOfAClusterChangesUnderLoad(t *testing.T) {
 // step meet.
 func TestOwnKeysAndTheKeyInRedisGoTogether(t *testing.T) {
 	t.Parallel()
-	const own = "a-passphrase-of-our-own"
+	const own = ownKey
 	steps := [][]string{nil, {"redis", own}, {own, "redis"}, {own}}
 	for i, before := range steps[:3] {
 		t.Run(fmt.Sprintf("step %d", i+1), func(t *testing.T) {

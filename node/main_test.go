@@ -13,6 +13,8 @@ func TestMain(m *testing.M) {
 	if order := os.Getenv(childEnv); order != "" {
 		os.Exit(runChild(order))
 	}
+	// Tests with a node in virtual time do not call t.Parallel. They compute without a pause, and
+	// would starve the nodes that run in real time.
 	redistest.SideBySide(16)
 	redistest.Main(m)
 }

@@ -78,6 +78,6 @@ func TestMetricsWithoutTheMasterOfTheSharedKeys(t *testing.T) {
 	n := h.startWorking(c)
 	eventually(t, patience, "it is ready", func() bool { return n.ready() == nil })
 	masters[2].Kill()
-	eventually(t, patience, "it doubts its lease", func() bool { return n.counted(t, "kelpie_doubt") == 1 })
-	eventually(t, patience, "it counts the job", func() bool { return n.counted(t, "kelpie_queue_jobs") == 1 })
+	eventually(t, patience, "it doubts its lease", func() bool { v, _ := n.gauge(t, "kelpie_doubt"); return v == 1 })
+	eventually(t, patience, "it counts the job", func() bool { v, _ := n.gauge(t, "kelpie_queue_jobs"); return v == 1 })
 }

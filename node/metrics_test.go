@@ -186,7 +186,6 @@ func TestMetricsTellWhatANodeDoes(t *testing.T) {
 
 // Who is told to look at Redis finds nothing where a loop of the node itself hangs.
 func TestANodeThatSendsNoHeartbeatDoesNotBlameRedis(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := startInBubble(t, "beat")
 		pass(11 * time.Second)

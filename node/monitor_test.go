@@ -111,6 +111,9 @@ func hanging(t *testing.T, workers, limit int, during func(r *run, n *started, l
 			t.Error(err)
 		}
 		_, _ = client.Close(), rdb.Close()
+		for _, a := range w.all {
+			a.kill() // go-redis may still dial
+		}
 		close(w.hurry)
 		w.flying.Wait()
 		w.redis.Close()
@@ -121,7 +124,6 @@ func hanging(t *testing.T, workers, limit int, during func(r *run, n *started, l
 // All handlers hang: the process beats, answers and is ready, and yet it is told
 // within a minute, once a minute, in the log and by two metrics. Case C092.
 func TestAllSlotsHang(t *testing.T) {
-	t.Parallel()
 	hanging(t, 4, 0, func(r *run, n *started, log *lines, release chan struct{}) {
 		r.pass(40 * time.Second)
 		if found := log.with(allTaken); len(found) != 0 {
@@ -159,7 +161,6 @@ func TestAllSlotsHang(t *testing.T) {
 // The queue lets one job run, and the node could run two: more workers, as the line
 // advises, would change nothing.
 func TestSlotsThatALimitKeepsFreeAreNotTaken(t *testing.T) {
-	t.Parallel()
 	hanging(t, 2, 1, func(r *run, n *started, log *lines, release chan struct{}) {
 		r.pass(3 * time.Minute)
 		if found := log.with(allTaken); len(found) != 0 || n.pool.running() != 1 {

@@ -103,8 +103,8 @@ func TestReloadChangesNothingWhenAnythingIsWrong(t *testing.T) {
 }
 
 // The gossip keys of a cluster change by reloads, step by step, and nobody is missed.
+// It runs alone, since its passphrase takes much CPU under the race detector.
 func TestReloadChangesTheGossipKeys(t *testing.T) {
-	t.Parallel()
 	const own = "a-passphrase-of-our-own"
 	h := newTestCluster(t)
 	words := []string{"redis", own}

@@ -82,7 +82,6 @@ func TestSimulation(t *testing.T) {
 
 // Seeds that failed once, and what came of it.
 func TestSimulationOfSeedsThatFailedOnce(t *testing.T) {
-	t.Parallel()
 	for seed, why := range map[uint64]string{
 		60:   "a lost heartbeat at the end of a drain was taken for a Redis that is gone",
 		1119: "a lost answer at the end of a drain used up the time in which all had to be handed back",

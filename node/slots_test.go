@@ -281,7 +281,7 @@ func TestAThousandQueuesOnOneNode(t *testing.T) {
 		eventually(t, patience, "the job has run", func() bool { return c.ran("all") == i+1 })
 		pickups = append(pickups, time.Since(asked))
 	}
-	t.Logf("picked up after %v (median of 50, polled each 5 ms)", median(pickups))
+	t.Logf("picked up after %v (median of 50)", median(pickups))
 	var all []queue.Request
 	for i := range 3 * manyQueues {
 		all = append(all, queue.Request{Kind: "k", Payload: []byte("0"), JobOptions: queue.JobOptions{Queue: fmt.Sprint("q", i%manyQueues)}})

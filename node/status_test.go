@@ -118,6 +118,7 @@ func startInBubble(t *testing.T, stuck string) *bubble {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
+		a.kill() // go-redis may still dial
 		close(w.hurry)
 		w.redis.Close()
 		pass(5 * time.Second) // go-redis notices closed pools so late
@@ -138,7 +139,6 @@ func (ignoring) Write(p []byte) (int, error) { return len(p), nil }
 // However Redis is away, and for how long: a restart of the node would mend
 // nothing, so none of its loops may look stuck. Case C195.
 func TestNoLoopIsStuckWithoutRedis(t *testing.T) {
-	t.Parallel()
 	for name, away := range map[string]func(*bubble) dialer{
 		"it refuses connections": func(b *bubble) dialer {
 			return func(context.Context) (net.Conn, error) { return nil, &net.OpError{Op: "dial", Err: errStopped} }
@@ -182,7 +182,6 @@ func TestNoLoopIsStuckWithoutRedis(t *testing.T) {
 
 // Case C195.
 func TestALoopThatStandsStillIsNamed(t *testing.T) {
-	t.Parallel()
 	for given, name := range map[string]string{
 		"beat": "beat", "listen": "listen", "monitor": "monitor", "reconcile": "reconcile",
 		"patrol": "monitor", "roll-call": "reconcile", // the names of earlier releases
@@ -207,7 +206,6 @@ func TestALoopThatStandsStillIsNamed(t *testing.T) {
 
 // Handlers that hang take their slots, and a restart would spend their attempts. Case C195.
 func TestHandlersThatHangAreNoStuckLoop(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := startInBubble(t, "")
 		rdb, client := (&run{world: b.world}).client(t, b.world.actor("client"))
