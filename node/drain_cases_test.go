@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
 )
@@ -155,6 +156,10 @@ func TestStopDuringTheStart(t *testing.T) {
 		t.Parallel()
 		h := newTestCluster(t)
 		p := startProxy(t, h.url)
+		// Redis must have the script, or the reply that is held would be NOSCRIPT.
+		if _, err := h.client.Store().Heartbeat(t.Context(), store.Heartbeat{Session: "n0-a", Bye: true}); err != nil {
+			t.Fatal(err)
+		}
 		never := make(chan struct{})
 		p.holdReplies(func(request string) <-chan struct{} {
 			if strings.Contains(request, ":sessions") && strings.Contains(request, ":condemned") {
@@ -197,6 +202,9 @@ func TestStopDuringTheStart(t *testing.T) {
 			}
 			if ctx.Err() == nil {
 				t.Fatalf("the log never said %q", line)
+			}
+			if n.session.Load() != nil {
+				t.Error("it joined the cluster after the stop")
 			}
 			if r := h.job(id); r.Attempts != 0 || r.State == queue.Active || len(h.nodes()) != 0 {
 				t.Errorf("job %+v, nodes %v: want nothing held and nobody registered", r, h.nodes())

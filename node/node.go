@@ -141,15 +141,16 @@ func stopped(err error) error {
 func (n *Node) live(ctx context.Context) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer n.awaitLeftovers(end)
-	for session := n.first; ; session = newSessionID(n.cfg.Name) {
+	for session := n.first; ctx.Err() == nil; session = newSessionID(n.cfg.Name) {
 		in, err := newSession(n, session)
 		if err != nil {
 			return err
 		}
-		if err := in.run(ctx, life); err != nil || in.phase() != phaseGone || ctx.Err() != nil {
+		if err := in.run(ctx, life); err != nil || in.phase() != phaseGone {
 			return err
 		}
 	}
+	return nil
 }
 
 // awaitLeftovers waits for the fetchers of lost sessions. After a while it ends them, although
