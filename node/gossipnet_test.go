@@ -61,7 +61,7 @@ func (h *heard) lines(parts ...string) int {
 
 func (h *heard) logger() zerolog.Logger { return zerolog.New(h) }
 
-// Keys in base64. Under the race detector, a passphrase takes a third of a second to derive.
+// Keys in base64. Under the race detector, a passphrase takes much CPU.
 const ownKey, otherKey = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE=", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAI="
 
 // A cluster under load changes its own key by its key files, node by node, step by
