@@ -65,7 +65,8 @@ drained() {
 	[ "$codes" = "0 0 0 " ] || fail "the nodes ended with $codes"
 }
 
-tools docker-compose:docker-compose curl:curl
+tools curl:curl
+docker compose version >/dev/null 2>&1 || tools docker-compose:docker-compose
 sh .ci/go.sh
 engine
 # beside a cluster that somebody runs here, with receivers in containers

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Checks deploy/monitoring: alerts against the faults they are for, every expression
 # and every name. Takes promtool from the PATH, else out of Debian's package
-# prometheus, which is not installed: no service starts.
+# promtool or, before Debian 13, prometheus. The package is only unpacked: no service starts.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -12,8 +12,10 @@ fetch() {
 	}
 	rm -rf .cache/prometheus
 	mkdir -p .cache/prometheus
-	(cd .cache/prometheus && apt-get -q -o APT::Sandbox::User= download prometheus && dpkg-deb -x prometheus_*.deb . && rm prometheus_*.deb) >&2
+	(cd .cache/prometheus && { download promtool 2>/dev/null || download prometheus; } && dpkg-deb -x ./*.deb . && rm ./*.deb) >&2
 }
+
+download() { apt-get -q -o APT::Sandbox::User= download "$1"; }
 
 promtool=$(command -v promtool) || {
 	promtool=$PWD/.cache/prometheus/usr/bin/promtool

@@ -54,7 +54,7 @@ alike() {
 #   maintainer-script-calls-systemctl debhelper's way would start the node
 #   non-standard-file-perm            the configuration may hold a password
 rules() {
-	quietly lintian lintian --allow-root --fail-on error,warning \
+	quietly lintian lintian --profile debian --allow-root --fail-on error,warning \
 		--suppress-tags statically-linked-binary,maintainer-script-calls-systemctl,non-standard-file-perm "$deb"
 }
 

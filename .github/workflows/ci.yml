@@ -21,6 +21,8 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
+      # Chromium's sandbox needs user namespaces, which Ubuntu restricts.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
         env:
           CI_RUN: ${{ github.run_number }}
@@ -49,6 +51,7 @@ jobs:
       - run: make test ARGS="-run 'OutageOfRedis|TwoMillion' ./node ./queue"
         env:
           KELPIE_TEST_LONG: "1"
+          KELPIE_TEST_BACKEND: process # installs a Redis, although Docker answers
 
   # every planted bug, every search of the models, the big kill run and a longer
   # mixed one; the report is kept
@@ -100,5 +103,5 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-      - run: sudo apt-get update && sudo apt-get install -y debootstrap
+      - run: sudo apt-get update && sudo apt-get install -y debootstrap debian-archive-keyring
       - run: sudo env "PATH=$PATH" .ci/bare
