@@ -10,11 +10,14 @@ build: need-go ## build bin/kelpie
 	CGO_ENABLED=0 go build -o bin/kelpie ./cmd/kelpie
 
 demo: need-go ## three nodes, real webhooks, two kill -9, nothing lost (ARGS="--json")
-	@test -x bin/kelpie || echo "Building bin/kelpie: the first time takes a minute." >&2
+	@test -x bin/kelpie || echo "Building bin/kelpie: the first time takes a few minutes." >&2
 	@CGO_ENABLED=0 go build -o bin/kelpie ./cmd/kelpie
 	@exec bin/kelpie demo $(ARGS)
 
-test: need-go ## all tests; finds, runs or installs a Redis (NO_INSTALL=1: it does not; KELPIE_TEST_LONG=1: full sizes)
+test: need-go ## the quick tests; finds or installs a Redis (NO_INSTALL=1: it does not; ARGS="./queue": go test ./queue)
+	@sh .ci/test.sh $(or $(ARGS),quick)
+
+test-all: need-go ## all tests, with the race detector where it works, over 20 minutes (KELPIE_TEST_LONG=1: full sizes)
 	@sh .ci/test.sh $(ARGS)
 
 race: need-go ## the same, and insists on the race detector
@@ -85,4 +88,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build demo test race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines need-go
+.PHONY: help build demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines need-go

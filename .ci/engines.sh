@@ -2,7 +2,7 @@
 # Fetches Redis 8.0 and Valkey 8.1 of Debian trixie and unpacks them, with the
 # libraries they need, into .cache/engines: beside the system, which keeps its
 # own packages, its own libc and apt's own state. Prints one folder a line, each
-# with a redis-server in it. Needs apt-get, on Debian or a derivative.
+# with a redis-server in it. Needs apt-get, on Debian or a derivative, but no root.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -22,11 +22,18 @@ aptly() {
 		-o Dir::State::status="$apt/status" -o Dir::Cache="$apt/cache" -o APT::Sandbox::User= "$@" >&2
 }
 
+# fetch_keyring unpacks Debian's keys from the system's own signed archive. Ubuntu does
+# not install them.
+fetch_keyring() {
+	(cd "$apt" && apt-get -q -o APT::Sandbox::User= download debian-archive-keyring && dpkg-deb -x ./*.deb keys) >&2 &&
+		keyring=$apt/keys$keyring
+}
+
 fetch() {
 	command -v apt-get >/dev/null && command -v dpkg-deb >/dev/null || fail "apt-get and dpkg-deb are needed"
-	[ -e "$keyring" ] || fail "$keyring is missing: apt-get install debian-archive-keyring"
 	rm -rf "$all"
 	mkdir -p "$apt/lists/partial" "$apt/cache/archives/partial" "$apt/debs" "$root"
+	[ -e "$keyring" ] || fetch_keyring || fail "$keyring is missing: apt-get install debian-archive-keyring"
 	: >"$apt/status"
 	echo "deb [signed-by=$keyring] http://deb.debian.org/debian trixie main" >"$apt/sources.list"
 	aptly update

@@ -1,8 +1,11 @@
 #!/bin/sh
-# make test: all tests, with a Redis of their own. Arguments go to "go test"
-# (default ./...).
+# Runs tests with a Redis of their own.
 #
-#   RACE=1        insists on the race detector; else it is on where it works
+#   .ci/test.sh quick [FLAGS]  make test: the tests that .ci/quick.sh selects
+#   .ci/test.sh                make test-all: all tests
+#   .ci/test.sh ARGS...        go test ARGS...
+#
+#   RACE=1        insists on the race detector; else it is on where it works, except for quick
 #   RACE=0        is without it
 #   NO_INSTALL=1  installs nothing
 #   KELPIE_TEST_LONG=1  full sizes: Redis away for a minute, two million jobs
@@ -28,6 +31,8 @@ container)
 	echo "Redis: ${KELPIE_TEST_IMAGE:-redis:7-alpine}, in a container" ;;
 esac
 
+[ "${1:-}" != quick ] || : "${RACE:=0}"
+
 # runtime/cgo is what the race detector needs a C compiler for; on macOS, where
 # it needs none, the package still tells whether there is one.
 race=
@@ -48,6 +53,36 @@ fi
 # A program under the race detector sleeps a second at its end, and the tests of
 # the command line run hundreds.
 export GORACE="${GORACE:-} atexit_sleep_ms=0"
+
+# compile PACKAGE...: compiles their tests without linking them, and shows progress.
+# It prints no compiler errors, since go test does.
+compile() {
+	echo "Compiling the tests: the first time takes a few minutes."
+	go list $race -v -export -test -deps "$@" 2>&1 >/dev/null | {
+		count=0
+		while read -r line; do
+			case $line in
+			"go: "*) echo "$line" ;;
+			*) [ $(((count += 1) % 50)) -ne 0 ] || echo "  $count packages compiled" ;;
+			esac
+		done
+	}
+}
+
+# The seeds are fixed, so that each run tests the same cases. -count=1 turns off the cache
+# of results, which does not notice another Redis.
+if [ "${1:-}" = quick ]; then
+	shift
+	. .ci/quick.sh
+	export KELPIE_TEST_SEEDS="${KELPIE_TEST_SEEDS:-30}" RAPID_SEED="${RAPID_SEED:-1}"
+	packages=$(quick_packages) || exit 1
+	# shellcheck disable=SC2086 # a list of words
+	{
+		compile $packages
+		echo "Running the quick tests: about two minutes. make test-all runs all tests."
+		set -- -short -count=1 -p 2 -skip "$(slow_pattern)" "$@" $packages
+	}
+fi
 
 # By default one package runs at a time, since their nodes have time-outs. That would also
 # compile on one core, so all packages are compiled before.

@@ -7,7 +7,8 @@
 # What it does and why goes to stderr; exit 1 when there is none. In this order:
 # KELPIE_TEST_BACKEND and KELPIE_TEST_REDIS, the PATH, .cache/bin, a
 # redis-check-rdb on the PATH (the same program, which acts by its name), a
-# Docker engine, the package manager. NO_INSTALL=1 stops before the last one.
+# Docker engine, the package manager. Without root, or if the package is too old, it
+# unpacks Debian's Redis into .cache, which needs apt-get. NO_INSTALL=1 forbids both.
 # No daemon is started, port 6379 is not looked at, and sudo never asks.
 # KELPIE_TEST_FOR names who asks, in messages (default: make test).
 set -u
@@ -121,6 +122,14 @@ become_root() {
 	sudo -n true 2>/dev/null
 }
 
+# unpack needs no root. The link in .cache/bin lets the next run find the server.
+unpack() {
+	has apt-get && has dpkg-deb || return 1
+	say "$asker: $none. Unpacking Debian's Redis into .cache, without root."
+	sh "$root/.ci/engines.sh" >/dev/null && mkdir -p "$bin" &&
+		ln -sf "$root/.cache/engines/redis-8/redis-server" "$bin/redis-server" && look
+}
+
 none="no redis-server or valkey-server >= 6.2.7 on the PATH"
 [ "${KELPIE_TEST_BACKEND:-}" = process ] || none="$none, and no Docker engine answers"
 
@@ -129,10 +138,13 @@ install_one() {
 	become_root
 	may=$?
 	[ "${NO_INSTALL:-}" != 1 ] || fail "$none; NO_INSTALL=1 forbids to install one, which would be: $typed"
-	[ "$may" -eq 0 ] || fail "$none; I may not install one, so let root do it: $typed"
+	if [ "$may" -ne 0 ]; then
+		unpack || fail "$none; I may not install one, so let root do it: $typed"
+		return
+	fi
 	say "$asker: $none. Installing one: $typed"
 	$as sh -c "$install" >&2 || fail "could not install a Redis: $typed"
-	look || link || fail "what $typed installed is not a Redis of 6.2.7 or later: start a Docker engine, or see https://redis.io/docs/latest/operate/oss_and_stack/install/"
+	look || link || unpack || fail "what $typed installed is not a Redis of 6.2.7 or later: start a Docker engine, or see https://redis.io/docs/latest/operate/oss_and_stack/install/"
 }
 
 main() {
