@@ -33,19 +33,8 @@ type sent struct {
 
 // newMachine empties the space and starts anew with another client.
 func newMachine(s *space) *machine {
-	var keys []string
-	for _, k := range queueKeys {
-		keys = append(keys, s.key(k))
-	}
-	for _, k := range clusterKeys {
-		keys = append(keys, s.c.store.Keys.Shared(k))
-	}
-	s.ok(s.rdb.Del(s.ctx, keys[:len(queueKeys)]...).Err()) // one hash slot at a time
-	s.ok(s.rdb.Del(s.ctx, keys[len(queueKeys):]...).Err())
-	s.setTime(noon)
-	c, err := New(s.rdb, Options{Prefix: s.c.store.Prefix()})
-	s.ok(err)
-	s.c, s.tap.keep, s.tap.copies = c, true, nil
+	s.reset()
+	s.tap.keep, s.tap.copies = true, nil
 	a := &machine{s: s, m: newModel(noon.UnixMicro()), nodes: map[string]*store.Session{}}
 	for _, name := range []string{"a-1", "b-1", "c-1", "a-2"} {
 		a.nodes[name], a.names = s.session(name), append(a.names, name)
@@ -161,6 +150,12 @@ func (a *machine) enqueue(t *rapid.T) {
 			Delay: pick(t, "delay", 0, 0, 0, time.Millisecond, 40*time.Millisecond, time.Second), Retention: pick(t, "retention", 0, 0, 5*time.Second)}
 		if rapid.IntRange(0, 3).Draw(t, "chosen") > 0 {
 			o.ID = a.id(t)
+		} else {
+			o.Unique = pick(t, "unique", "a", "", "b")
+		}
+		o.Await = pick(t, "await", false, true, false)
+		if o.Unique == "" { // the model does not know that a new job replaces an expired one with its key
+			o.Expires = pick(t, "expires", 0, time.Millisecond, 0, 2*time.Second)
 		}
 		requests[i] = Request{Kind: "k", Payload: []byte("x"), JobOptions: o}
 	}
@@ -168,7 +163,7 @@ func (a *machine) enqueue(t *rapid.T) {
 	for i, r := range a.s.c.EnqueueMany(a.s.ctx, requests) {
 		o := requests[i].JobOptions
 		items = append(items, modelItem{id: r.ID, class: 9 - *o.Priority, max: o.MaxAttempts, chosen: o.ID != "",
-			delay: o.Delay.Milliseconds(), retention: o.Retention.Milliseconds()})
+			delay: o.Delay.Milliseconds(), retention: o.Retention.Milliseconds(), await: o.Await, key: o.Unique, expires: o.Expires.Milliseconds()})
 	}
 	client := a.s.c.id
 	turn, age := a.command()
@@ -249,6 +244,14 @@ func (a *machine) exchangeOf(t *rapid.T, name string) {
 	}
 	turn := a.nodes[name].Sequence(q).N
 	a.did(t, "exchange", func() string { return said(a.m.exchange(name, turn, x.Want, x.Bye, x.Suspects, ends)) })
+	if err != nil {
+		return
+	}
+	for _, c := range out.Claims {
+		if got, want := c.Expired("n") != nil, a.m.expired(a.m.jobs[c.ID]); got != want {
+			t.Fatalf("%s has expired: %v, by the model: %v", c.ID, got, want)
+		}
+	}
 }
 
 // said is what digest makes of the answer to an exchange.
@@ -261,6 +264,9 @@ func said(word, verdicts string, claims []string) string {
 }
 
 func end(t *rapid.T, c *Claim) *store.Result {
+	if r := c.Expired("n"); r != nil && pick(t, "expire", true, true, false) { // a node that stops releases it instead
+		return r
+	}
 	return map[string]func() *store.Result{
 		"complete": func() *store.Result { return c.Settle("n", nil) },
 		"fail":     func() *store.Result { return c.Settle("n", errBroke) },

@@ -28,9 +28,8 @@ func (m *model) cancelJobs(sender string, turn, age int64, from State, ids []str
 	seen := map[string]bool{}
 	for _, id := range ids {
 		j := m.jobs[id]
-		living := j != nil && (j.place == Waiting || j.place == Delayed || j.place == Active)
 		switch {
-		case seen[id], j != nil && !living:
+		case seen[id], j != nil && !m.lives(id):
 			out += "E"
 		case j == nil:
 			out += "N"
@@ -77,6 +76,9 @@ func (m *model) remove(id string) string {
 	over := j.place == Completed || j.place == Cancelled
 	if over && j.chosen && j.retention == 0 {
 		return "F"
+	}
+	if announcesEveryEnd && m.lives(id) {
+		m.announce(id, removed)
 	}
 	m.leave(id)
 	letter := map[State]string{Waiting: "W", Delayed: "D", Active: "A", Dead: "X", Completed: "C", Cancelled: "K"}[j.place]

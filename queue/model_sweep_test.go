@@ -59,8 +59,7 @@ func (m *model) reclaim(epoch int64, session, culprit string, ids []string) int 
 		over := m.stall(j, id == culprit)
 		switch {
 		case over:
-			m.count["dead"]++
-			j.to(Dead, m.ms())
+			m.die(id)
 		case j.stalls <= 2:
 			m.toHead(j)
 		default:
@@ -99,6 +98,7 @@ func (m *model) trim(epoch int64) int {
 	}
 	n := 0
 	m.close()
+	maps.DeleteFunc(m.owners, func(_, id string) bool { return !m.lives(id) })
 	maps.DeleteFunc(m.senders, func(_ string, s modelSender) bool { return s.ms < m.ms()-1_200_000 })
 	for session, since := range m.gone {
 		if since < m.ms()-3_600_000 {

@@ -20,6 +20,8 @@ type model struct {
 	senders map[string]modelSender
 	beats   map[string]int64 // of the sessions
 	doomed  map[string]bool
+	owners  map[string]string // the job that took each unique key last
+	ends    []string          // what was announced: "id=state"
 
 	raised                       int64 // last epoch of the space
 	epoch, fence, sequence, head int64
@@ -40,9 +42,13 @@ type modelJob struct {
 	chosen                         bool
 	retention                      int64 // ms
 	header                         bool  // the payload is gone
-	inLine                         bool  // waits in fifo
-	rank                           int64 // else: in waiting, within its class
-	score                          int64 // ms: due, end or until
+	await                          bool
+	headerOnly                     bool   // its retention does not keep the payload
+	key                            string // unique
+	expires                        int64  // ms: no attempt starts later; 0 never
+	inLine                         bool   // waits in fifo
+	rank                           int64  // else: in waiting, within its class
+	score                          int64  // ms: due, end or until
 	token                          string
 	marked                         bool // shall end as cancelled
 	tried                          bool
@@ -71,7 +77,7 @@ func (j *modelJob) stands() int {
 func newModel(us int64) *model {
 	return &model{us: us, jobs: map[string]*modelJob{}, holders: map[string]int64{}, missed: map[string]int64{}, gone: map[string]int64{},
 		senders: map[string]modelSender{}, beats: map[string]int64{}, doomed: map[string]bool{}, count: map[string]int64{},
-		line: modelLine{gaps: map[string]bool{}}}
+		owners: map[string]string{}, line: modelLine{gaps: map[string]bool{}}}
 }
 
 func (m *model) ms() int64 { return m.us / 1000 }
@@ -118,26 +124,58 @@ func (j *modelJob) to(place State, score int64) {
 // end takes a job to completed or cancelled, or away.
 func (m *model) end(id string, place State) {
 	m.leave(id)
+	m.announce(id, place)
 	j := m.jobs[id]
 	switch {
-	case j.retention > 0 && j.chosen:
+	case j.chosen:
 		j.to(place, m.ms()+max(j.retention, store.KeepIDFor.Milliseconds()))
 	case j.retention > 0:
 		j.to(place, m.ms()+j.retention)
-	case j.chosen:
-		j.to(place, m.ms()+store.KeepIDFor.Milliseconds())
-		j.header, j.tried = true, j.tried && place == Cancelled
 	default:
 		delete(m.jobs, id)
+	}
+	if j.retention == 0 || j.headerOnly {
+		j.header, j.tried = true, j.tried && place == Cancelled
+	}
+}
+
+// die takes a job to dead.
+func (m *model) die(id string) {
+	m.count["dead"]++
+	m.announce(id, Dead)
+	m.jobs[id].to(Dead, m.ms())
+}
+
+// announcesEveryEnd says whether a removal, and a death at the claim, are announced too.
+const announcesEveryEnd = false
+
+func (m *model) announce(id string, state State) {
+	if m.jobs[id].await {
+		m.ends = append(m.ends, id+"="+string(state))
+	}
+}
+
+// lives reports that a job exists and has not ended.
+func (m *model) lives(id string) bool {
+	j := m.jobs[id]
+	return j != nil && (j.place == Waiting || j.place == Delayed || j.place == Active)
+}
+
+func (m *model) expired(j *modelJob) bool { return j.expires > 0 && j.expires < m.ms() }
+
+// take gives a job its unique key, if it has one.
+func (m *model) take(id string) {
+	if key := m.jobs[id].key; key != "" {
+		m.owners[key] = id
 	}
 }
 
 // modelItem is a job to enqueue.
 type modelItem struct {
-	id               string
-	class, max       int
-	chosen           bool
-	delay, retention int64
+	id, key                   string
+	class, max                int
+	chosen, await             bool
+	delay, retention, expires int64
 }
 
 // turnOf says whether a sender's turn is new; else what it gets.
@@ -159,20 +197,33 @@ func (m *model) enqueue(sender string, turn, age int64, items []modelItem) (stri
 	if !fresh {
 		return word, out
 	}
+	owners := ""
 	for _, i := range items {
+		if owner := m.owners[i.key]; m.lives(owner) {
+			out, owners = out+"D", owners+" "+owner
+			continue
+		}
 		if m.jobs[i.id] != nil {
 			out += "E"
 			continue
 		}
 		out += "O"
-		j := &modelJob{class: i.class, max: i.max, chosen: i.chosen, retention: i.retention}
+		j := &modelJob{class: i.class, max: i.max, chosen: i.chosen, retention: i.retention, await: i.await, key: i.key}
+		if i.await && i.retention == 0 {
+			j.retention, j.headerOnly = AwaitRetention.Milliseconds(), true
+		}
+		if i.expires > 0 {
+			j.expires = m.ms() + i.delay + i.expires
+		}
 		if m.jobs[i.id] = j; i.delay > 0 {
 			j.to(Delayed, m.ms()+i.delay)
 		} else {
 			m.toWaiting(i.id)
 		}
+		m.take(i.id)
 		m.count["enqueued"]++
 	}
+	out += owners
 	m.senders[sender] = modelSender{turn, m.ms(), out}
 	return word, out
 }
@@ -211,14 +262,20 @@ func (m *model) revive(sender string, turn, age int64, ids []string) (string, st
 	}
 	for _, id := range ids {
 		j := m.jobs[id]
-		if j == nil || j.place != Dead {
+		switch {
+		case j == nil || j.place != Dead:
 			out += "N"
-			continue
+		case m.expired(j):
+			out += "X"
+		case m.lives(m.owners[j.key]):
+			out += "D"
+		default:
+			out += "O"
+			m.toWaiting(id)
+			m.take(id)
+			j.spent, j.stalls, j.unserved = 0, 0, 0
+			m.count["revived"]++
 		}
-		out += "O"
-		m.toWaiting(id)
-		j.spent, j.stalls, j.unserved = 0, 0, 0
-		m.count["revived"]++
 	}
 	m.senders[sender] = modelSender{turn, m.ms(), out}
 	return word, out
@@ -269,6 +326,9 @@ func (m *model) exchange(session string, turn int64, want int, bye bool, room st
 		}
 		verdicts, seen[e.id] = verdicts+verdict, true
 		m.settle(e, j)
+		if !m.lives(e.id) && m.owners[j.key] == e.id {
+			delete(m.owners, j.key)
+		}
 	}
 	if last < 0 {
 		word, want = "GONE", 0
@@ -330,8 +390,10 @@ func (m *model) settle(e modelEnd, j *modelJob) {
 		j.to(Delayed, m.ms()+e.delay)
 	case store.OutcomeDead:
 		m.count["failed"]++
-		m.count["dead"]++
-		j.to(Dead, m.ms())
+		m.die(e.id)
+	case store.OutcomeExpire:
+		m.count["expired"]++
+		m.end(e.id, Cancelled)
 	case store.OutcomeSnooze, store.OutcomeNoHandler:
 		j.to(Delayed, m.ms()+e.delay)
 	case store.OutcomeRelease:
@@ -360,6 +422,9 @@ func (m *model) claim(session string, want int, room store.Room) (claims []strin
 		case j.tried && j.spent >= j.max:
 			m.count["dead"]++
 			j.to(Dead, m.ms())
+			if announcesEveryEnd {
+				m.announce(id, Dead)
+			}
 			return true
 		case j.stalls >= 2:
 			places := min(1<<(j.stalls-2), room.All)

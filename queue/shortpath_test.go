@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -49,7 +50,7 @@ func (w *twin) enqueue(kind string, o JobOptions) any {
 // fetch ends the oldest attempts with these errors. With twice it will report the last again.
 func (w *twin) fetch(x store.Fetch, ends []error, twice, poll bool) any {
 	for i, c := range w.held[:min(len(ends), len(w.held))] {
-		x.Settle = append(x.Settle, c.Settle("n", ends[i]))
+		x.Settle = append(x.Settle, cmp.Or(c.Expired("n"), c.Settle("n", ends[i])))
 	}
 	if !twice {
 		w.held = w.held[len(x.Settle):]
@@ -82,6 +83,14 @@ func drawCall(t *rapid.T) func(*twin) any {
 		if rarely("options") {
 			o.Priority, o.Delay, o.Retention = Priority(pick(t, "priority", 5, 9, 0)), pick(t, "delay", 0, time.Second, time.Hour), pick(t, "retention", 0, time.Hour)
 		}
+		switch pick(t, "feature", "", "", "", "", "await", "unique", "expires", "", "") {
+		case "await":
+			o.Await = true
+		case "unique":
+			o.Unique = pick(t, "key", "a", "b")
+		case "expires":
+			o.Expires = time.Millisecond
+		}
 		return func(w *twin) any { return w.enqueue(kind, o) }
 	case "fetch":
 		x, ends := store.Fetch{Want: pick(t, "want", 1, 5, 0)}, make([]error, rapid.IntRange(0, 3).Draw(t, "results"))
@@ -100,6 +109,7 @@ func drawCall(t *rapid.T) func(*twin) any {
 	return pick(t, "other",
 		func(w *twin) any { return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0)) },
 		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, fmt.Sprint("j", w.jobs))) },
+		func(w *twin) any { return w.rdb.HSet(w.ctx, w.key("meta"), "ends", w.now.UnixMilli()+1).Err() }, // a listener, until time passes
 		func(w *twin) any { return w.c.Limit(w.ctx, q, 1) },
 		func(w *twin) any { return w.c.Pause(w.ctx, q) })
 }

@@ -87,6 +87,17 @@ func newSpace(t testing.TB, rdb redis.UniversalClient, kind string, edit map[str
 	return s
 }
 
+// reset empties the space and starts anew with another client.
+func (s *space) reset() {
+	s.t.Helper()
+	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(q, queueKeys)...).Err()) // one hash slot at a time
+	s.ok(s.rdb.Del(s.ctx, s.c.store.Keys.List(store.SharedName, clusterKeys)...).Err())
+	s.setTime(noon)
+	c, err := New(s.rdb, Options{Prefix: s.c.store.Prefix()})
+	s.ok(err)
+	s.c = c
+}
+
 func (s *space) setTime(t time.Time) {
 	s.t.Helper()
 	s.now = t
@@ -325,9 +336,26 @@ func (s *space) dump(key string) string {
 		v, err = s.rdb.LRange(s.ctx, key, 0, -1).Result()
 	case "string":
 		v, err = s.rdb.Get(s.ctx, key).Result()
+	case "stream":
+		entries, e := s.rdb.XRange(s.ctx, key, "-", "+").Result()
+		var values []map[string]any // without the ids of the entries, which have the real time
+		for _, entry := range entries {
+			values = append(values, entry.Values)
+		}
+		v, err = values, e
 	}
 	s.ok(err)
 	return fmt.Sprint(kind, " ", v)
+}
+
+// endsText returns entries of the stream ends as "id=state", sorted.
+func endsText(entries []redis.XMessage) string {
+	var list []string
+	for _, e := range entries {
+		list = append(list, fmt.Sprint(e.Values["id"], "=", e.Values["state"]))
+	}
+	slices.Sort(list)
+	return strings.Join(list, " ")
 }
 
 // unchanged fails for each key that is not what it was.

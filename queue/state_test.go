@@ -14,9 +14,9 @@ import (
 )
 
 // stateParts are what the model and Redis must agree on after every action.
-var stateParts = []string{"waiting", "delayed", "active", "dead", "completed", "cancelled", "bodies", "tries", "cancels", "holders", "senders", "sessions", "condemned", "held", "gaps", "meta"}
+var stateParts = []string{"waiting", "delayed", "active", "dead", "completed", "cancelled", "bodies", "tries", "cancels", "holders", "senders", "sessions", "condemned", "held", "gaps", "unique", "ends", "meta"}
 
-var metaFields = []string{"enqueued", "completed", "failed", "retried", "stalled", "dead", "cancelled", "stale", "claimed", "promoted", "revived", "removed"}
+var metaFields = []string{"enqueued", "completed", "failed", "retried", "stalled", "dead", "cancelled", "stale", "claimed", "promoted", "revived", "removed", "expired"}
 
 // state is the model as text.
 func (m *model) state() map[string]string {
@@ -54,6 +54,8 @@ func (m *model) state() map[string]string {
 	out["holders"], out["senders"], out["sessions"], out["condemned"] = m.holding(), m.sending(), text2(m.beats), strings.Join(slices.Sorted(maps.Keys(m.doomed)), " ")
 	out["held"] = fmt.Sprint(m.paused, " ", m.limit)
 	out["gaps"] = m.gapText()
+	out["unique"] = strings.Join(slices.Sorted(maps.Values(m.owners)), " ")
+	out["ends"] = strings.Join(slices.Sorted(slices.Values(m.ends)), " ")
 	out["meta"] = fmt.Sprint("sequence ", m.sequence, " lined ", m.line.lined, " head ", m.head, " fence ", m.fence, " epoch ", m.epoch)
 	for _, f := range metaFields {
 		out["meta"] += fmt.Sprint(" ", f, " ", m.count[f])
@@ -103,11 +105,12 @@ func readState(ctx context.Context, s *space) (map[string]string, error) {
 		sets[p] = pipe.ZRangeWithScores(ctx, s.c.store.Keys.Shared(p), 0, -1)
 	}
 	hashes := map[string]*redis.MapStringStringCmd{}
-	for _, h := range []string{"jobs", "tries", "active", "holders", "senders", "meta"} {
+	for _, h := range []string{"jobs", "tries", "active", "holders", "senders", "unique", "meta"} {
 		hashes[h] = pipe.HGetAll(ctx, s.key(h))
 	}
 	marks, gaps := pipe.SMembers(ctx, s.key("cancels")), pipe.SMembers(ctx, s.key("gaps"))
 	wake, poke := pipe.LLen(ctx, s.key("wake")), pipe.LLen(ctx, s.key("poke"))
+	ends := pipe.XRange(ctx, s.key("ends"), "-", "+")
 	if _, err := pipe.Exec(ctx); err != nil {
 		return nil, err
 	}
@@ -132,6 +135,8 @@ func readState(ctx context.Context, s *space) (map[string]string, error) {
 		return "whole"
 	})
 	out["cancels"] = strings.Join(slices.Sorted(slices.Values(marks.Val())), " ")
+	out["unique"] = strings.Join(slices.Sorted(maps.Values(hashes["unique"].Val())), " ")
+	out["ends"] = endsText(ends.Val())
 	meta := hashes["meta"].Val()
 	for _, f := range append([]string{"sequence", "lined", "head", "fence", "epoch"}, metaFields...) {
 		out["meta"] += " " + f + " " + cmp.Or(meta[f], "0")

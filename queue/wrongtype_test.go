@@ -136,7 +136,40 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 				s.broken(script.Name, name, key, call)
 			}
 		}
+		calls := s.callsWithAllKeys()
+		for _, script := range store.AllScripts() {
+			if !slices.ContainsFunc(script.Optional, func(name string) bool { return name != "ends" }) {
+				continue
+			}
+			call := calls[script.Name]
+			if call == nil {
+				t.Fatalf("callsWithAllKeys has no call of %s", script.Name)
+			}
+			for _, name := range slices.Concat(script.Keys, script.Optional) {
+				if name != "ends" {
+					s.broken(script.Name, name, s.key(name), call)
+				}
+			}
+			before := fmt.Sprint(s.snapshot())
+			if err := call(); err != nil || before == fmt.Sprint(s.snapshot()) {
+				t.Errorf("%s with all its keys wrote nothing: %v", script.Name, err)
+			}
+		}
 	})
+}
+
+// callsWithAllKeys has a call of each script with optional keys. It would write to all of them.
+func (s *space) callsWithAllKeys() map[string]func() error {
+	n := s.session("n-4")
+	s.add(JobOptions{Unique: "runs", Await: true, Priority: Priority(9)})
+	result := s.speak(s.one(n), "output").Settle("n", nil)
+	return map[string]func() error{
+		"enqueue": enqueueWith(JobOptions{Queue: q, Unique: "new"})(s, nil),
+		"exchange": func() error {
+			_, err := n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{result}})
+			return err
+		},
+	}
 }
 
 func (s *space) broken(script, name, key string, call func() error) {
