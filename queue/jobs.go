@@ -31,7 +31,7 @@ func (c *Client) Jobs(ctx context.Context, queue string, s State) iter.Seq2[Reco
 			yield(Record{}, err)
 			return
 		}
-		for p, err := range c.pages(ctx, queue, s, wholeState(s), position{}) {
+		for p, err := range c.pages(ctx, queue, s, store.WholeState(s), position{}) {
 			if err == nil {
 				p.ids, err = c.peek(ctx, queue, s, p.ids)
 			}
@@ -63,14 +63,14 @@ type idPage struct {
 
 // pages lists the ids of the jobs in a state, span by span. Each page starts after the
 // last id of the previous one, so jobs that leave meanwhile do not shift the rest.
-func (c *Client) pages(ctx context.Context, queue string, s State, spans []span, after position) iter.Seq2[idPage, error] {
+func (c *Client) pages(ctx context.Context, queue string, s State, spans []store.Span, after position) iter.Seq2[idPage, error] {
 	if s == Active {
 		return c.activePages(ctx, queue)
 	}
 	return func(yield func(idPage, error) bool) {
 		for _, part := range spans {
 			for score, id, more := strconv.FormatFloat(after.score, 'f', -1, 64), after.id, true; more; {
-				r, err := c.store.Run(ctx, store.PageScript, queue, part.place, part.from, part.to, score, id, page)
+				r, err := c.store.Run(ctx, store.PageScript, queue, part.Place, part.From, part.To, score, id, page)
 				if err != nil {
 					yield(idPage{}, err)
 					return
@@ -165,60 +165,9 @@ func (c *Client) Find(ctx context.Context, id string) (Record, error) {
 	return Record{}, store.Wrap("find", "", id, errNowhere)
 }
 
-// snapshot marks the position of a queue at the start of a bulk operation. Jobs that arrive or
-// return later are skipped. Otherwise a job that keeps dying would be retried forever.
-type snapshot struct{ ms, sequence, head, lined int64 }
-
-func (c *Client) snapshotNow(ctx context.Context, queue string) (b snapshot, err error) {
-	pipe := c.store.Redis.Pipeline()
-	now := pipe.Time(ctx)
-	meta := pipe.HMGet(ctx, c.store.Keys.Of(queue, "meta"), "sequence", "head", "lined")
-	if _, err := pipe.Exec(ctx); err != nil {
-		return b, err
-	}
-	text := func(i int) string { s, _ := meta.Val()[i].(string); return s }
-	return snapshot{now.Val().UnixMilli(), store.ParseInt(text(0)), store.ParseInt(text(1)), store.ParseInt(text(2))}, nil
-}
-
-// span is a range of scores in a sorted set, or of sequence numbers in the list fifo.
-type span struct{ place, from, to string }
-
-// defaultClass is the priority class of the jobs in fifo; see lua/prelude.lua. They run after
-// the jobs of this class in the sorted set waiting, and before those of later classes.
-const defaultClass = 9 - DefaultPriority
-
-// wholeState returns the spans that cover a state, in listing order.
-func wholeState(s State) []span {
-	if s != Waiting {
-		return []span{{string(s), "-inf", "+inf"}}
-	}
-	behind := int64(defaultClass+1) << 49
-	return []span{{"waiting", "-inf", fmt.Sprint(behind - 1)}, {store.FIFO, "0", "+inf"}, {"waiting", fmt.Sprint(behind), "+inf"}}
-}
-
-// spans returns the ranges that held jobs at the time of the snapshot, as far as scores show
-// that. Each priority class of waiting has its own range; see rank in lua/prelude.lua.
-func (b snapshot) spans(s State) []span {
-	switch s {
-	case Waiting:
-		var out []span
-		for class := range int64(10) {
-			middle := class<<49 + 1<<48
-			out = append(out, span{"waiting", fmt.Sprint(middle - b.head), fmt.Sprint(middle + b.sequence)})
-			if class == defaultClass {
-				out = append(out, span{store.FIFO, "0", fmt.Sprint(b.lined)})
-			}
-		}
-		return out
-	case Dead:
-		return []span{{"dead", "-inf", strconv.FormatInt(b.ms, 10)}}
-	}
-	return wholeState(s)
-}
-
-// includes reports whether a job predates the snapshot, in states whose scores do not show it.
-func (b snapshot) includes(r *Record) bool {
-	end := time.UnixMilli(b.ms)
+// predates reports whether a job is older than the snapshot, in states whose scores do not show it.
+func predates(r *Record, b store.Snapshot) bool {
+	end := time.UnixMilli(b.Millis)
 	switch r.State {
 	case Delayed:
 		return !r.EnqueuedAt.After(end)
@@ -239,12 +188,12 @@ type filtered struct {
 // walk yields the jobs of a state that match a filter, a page at a time.
 func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter.Seq2[filtered, error] {
 	return func(yield func(filtered, error) bool) {
-		start, err := c.snapshotNow(ctx, queue)
+		start, err := c.store.Snapshot(ctx, queue)
 		if err != nil {
 			yield(filtered{}, err)
 			return
 		}
-		pages := c.pages(ctx, queue, s, start.spans(s), position{})
+		pages := c.pages(ctx, queue, s, start.Spans(s), position{})
 		if len(f.IDs) > 0 {
 			pages = c.named(ctx, queue, s, f.IDs)
 		}
@@ -261,7 +210,7 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 }
 
 // filterPage keeps the jobs that match the filter and predate the snapshot.
-func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter, b snapshot, p idPage) (filtered, error) {
+func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter, b store.Snapshot, p idPage) (filtered, error) {
 	out := filtered{looked: int64(len(p.ids) + len(p.failed)), failed: p.failed}
 	list := p.ids
 	if f.reads() || s != Waiting && s != Dead && s != Active {
@@ -269,7 +218,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 		if list, err = c.peek(ctx, queue, s, list); err != nil {
 			return out, err
 		}
-		list = slices.DeleteFunc(list, func(one match) bool { return !f.Fits(&one.record) || !b.includes(&one.record) })
+		list = slices.DeleteFunc(list, func(one match) bool { return !f.Fits(&one.record) || !predates(&one.record, b) })
 	}
 	for _, one := range list {
 		out.fit = append(out.fit, one.id)

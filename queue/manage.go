@@ -201,7 +201,7 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 		states = []State{Waiting, Delayed}
 	}
 	return func(yield func(Progress, error) bool) {
-		var start snapshot
+		var start store.Snapshot
 		var err error
 		for _, s := range states {
 			if err == nil {
@@ -209,7 +209,7 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 			}
 		}
 		if err == nil {
-			start, err = c.snapshotNow(ctx, queue)
+			start, err = c.store.Snapshot(ctx, queue)
 		}
 		if err != nil {
 			yield(Progress{}, store.Wrap("purge", queue, "", err))
@@ -217,7 +217,7 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 		}
 		var p Progress
 		for _, s := range slices.Compact(slices.Sorted(slices.Values(states))) {
-			for _, part := range start.spans(s) {
+			for _, part := range start.Spans(s) {
 				if !c.purge(ctx, queue, part, start, &p, yield) {
 					return
 				}
@@ -227,10 +227,10 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 }
 
 // purge deletes the jobs of one span. It returns false if the iteration must stop.
-func (c *Client) purge(ctx context.Context, queue string, part span, start snapshot, p *Progress, yield func(Progress, error) bool) bool {
-	from, skip := part.from, "0"
+func (c *Client) purge(ctx context.Context, queue string, part store.Span, start store.Snapshot, p *Progress, yield func(Progress, error) bool) bool {
+	from, skip := part.From, "0"
 	for {
-		m := &command{script: store.PurgeScript, args: []any{part.place, from, part.to, skip, start.ms, purgeBatch}}
+		m := &command{script: store.PurgeScript, args: []any{part.Place, from, part.To, skip, start.Millis, purgeBatch}}
 		outcome, err := c.sender(queue).do(ctx, m)
 		if err == nil {
 			from, skip, err = p.purged(outcome)

@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// defaultClass is the class of the jobs in fifo.
+const defaultClass = 9 - DefaultPriority
+
 // modelLine is what waits in line, by the model: the ids that stand in fifo, those
 // among them that are gaps, and how many ever stood there.
 type modelLine struct {

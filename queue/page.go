@@ -16,7 +16,7 @@ const maxPageReads = 10_000
 
 // position is a place in a listing: after a job in one span of a state.
 type position struct {
-	state, span int // indices of States and of wholeState
+	state, span int // indices of States and of store.WholeState
 	score       float64
 	id          string
 }
@@ -66,7 +66,7 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 		return true
 	}
 	for i, s := range States {
-		for j := range wholeState(s) {
+		for j := range store.WholeState(s) {
 			switch order := cmp.Or(cmp.Compare(i, at.state), cmp.Compare(j, at.span)); {
 			case err != nil, next != "", order < 0, len(states) > 0 && !slices.Contains(states, s):
 			case order == 0:
@@ -82,7 +82,7 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 // readSpan passes the jobs of a span after a position to take, until that returns false.
 func (c *Client) readSpan(ctx context.Context, queue string, from position, take func(position, *Record) bool) error {
 	s := States[from.state]
-	for p, err := range c.pages(ctx, queue, s, wholeState(s)[from.span:][:1], from) {
+	for p, err := range c.pages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from) {
 		if s == Active { // its pages always start with the first job
 			p.ids = slices.DeleteFunc(p.ids, func(m match) bool { return m.score < from.score || m.score == from.score && m.id <= from.id })
 		}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"strconv"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -105,6 +107,61 @@ func (b WaitingCount) Size() int64 { return max(b.ranked.Val()+b.line.Val()-b.ga
 func (b WaitingCount) Err() error { return cmp.Or(b.ranked.Err(), b.line.Err(), b.gaps.Err()) }
 
 const FIFO = "fifo"
+
+// Snapshot marks the position of a queue at the start of a bulk operation. Jobs that arrive or
+// return later are skipped. Otherwise a job that keeps dying would be retried forever.
+type Snapshot struct {
+	Millis                int64 // by Redis's clock
+	sequence, head, lined int64
+}
+
+// Snapshot reads the position of a queue.
+func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err error) {
+	pipe := c.Redis.Pipeline()
+	now := pipe.Time(ctx)
+	meta := pipe.HMGet(ctx, c.Keys.Of(queue, "meta"), "sequence", "head", "lined")
+	if _, err := pipe.Exec(ctx); err != nil {
+		return b, err
+	}
+	text := func(i int) string { s, _ := meta.Val()[i].(string); return s }
+	return Snapshot{now.Val().UnixMilli(), ParseInt(text(0)), ParseInt(text(1)), ParseInt(text(2))}, nil
+}
+
+// Span is a range of scores in a sorted set, or of sequence numbers in the list fifo.
+type Span struct{ Place, From, To string }
+
+// defaultClass is the priority class of the jobs in fifo; see lua/prelude.lua. They run after
+// the jobs of this class in the sorted set waiting, and before those of later classes.
+const defaultClass = 9 - DefaultPriority
+
+// WholeState returns the spans that cover a state, in listing order.
+func WholeState(s State) []Span {
+	if s != Waiting {
+		return []Span{{string(s), "-inf", "+inf"}}
+	}
+	behind := int64(defaultClass+1) << 49
+	return []Span{{"waiting", "-inf", fmt.Sprint(behind - 1)}, {FIFO, "0", "+inf"}, {"waiting", fmt.Sprint(behind), "+inf"}}
+}
+
+// Spans returns the ranges that held jobs at the time of the snapshot, as far as scores show
+// that. Each priority class of waiting has its own range; see rank in lua/prelude.lua.
+func (b Snapshot) Spans(s State) []Span {
+	switch s {
+	case Waiting:
+		var out []Span
+		for class := range int64(10) {
+			middle := class<<49 + 1<<48
+			out = append(out, Span{"waiting", fmt.Sprint(middle - b.head), fmt.Sprint(middle + b.sequence)})
+			if class == defaultClass {
+				out = append(out, Span{FIFO, "0", fmt.Sprint(b.lined)})
+			}
+		}
+		return out
+	case Dead:
+		return []Span{{"dead", "-inf", strconv.FormatInt(b.Millis, 10)}}
+	}
+	return WholeState(s)
+}
 
 // lookupBatch is how many lookups FindQueues sends in one pipeline.
 const lookupBatch = 10_000
