@@ -34,15 +34,36 @@ func TestReadmeShowsTheExample(t *testing.T) {
 	}
 }
 
-// The Go blocks of docs/schedules.md are parts of a test.
 func TestSchedulesPageShowsTestedCode(t *testing.T) {
 	t.Parallel()
+	showsTestedCode(t, "docs/schedules.md", "node/nightly_test.go")
+}
+
+func TestGoGuideShowsTestedCode(t *testing.T) {
+	t.Parallel()
+	showsTestedCode(t, "docs/go.md", "node/guide_test.go")
+}
+
+// showsTestedCode checks that the Go blocks of a page are parts of a test.
+func showsTestedCode(t *testing.T, page, test string) {
+	t.Helper()
 	compact := func(s string) string { return strings.Join(strings.Fields(s), " ") }
-	tested := compact(document(t, "node/nightly_test.go"))
-	for _, block := range strings.Split(document(t, "docs/schedules.md"), "```go\n")[1:] {
+	tested := compact(document(t, test))
+	for _, block := range strings.Split(document(t, page), "```go\n")[1:] {
 		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(tested, compact(code)) {
-			t.Errorf("node/nightly_test.go does not have this block of docs/schedules.md:\n%s", code)
+			t.Errorf("%s does not have this block of %s:\n%s", test, page, code)
 		}
+	}
+}
+
+// People read these two pages from top to bottom. Details belong in docs.
+func TestTheFirstPagesAreShort(t *testing.T) {
+	t.Parallel()
+	if words := len(strings.Fields(document(t, "README.md"))); words > 1300 {
+		t.Errorf("README.md has %d words, at most 1300 are allowed: move details to docs", words)
+	}
+	if lines := strings.Count(document(t, "CONTRIBUTING.md"), "\n"); lines > 60 {
+		t.Errorf("CONTRIBUTING.md has %d lines, at most 60 are allowed", lines)
 	}
 }
 
