@@ -45,7 +45,7 @@ type modelJob struct {
 	await                          bool
 	headerOnly                     bool   // its retention does not keep the payload
 	key                            string // unique
-	expires                        int64  // ms: no attempt starts later; 0 never
+	due, expires                   int64  // ms: its first due time, and how much later an attempt may start
 	inLine                         bool   // waits in fifo
 	rank                           int64  // else: in waiting, within its class
 	score                          int64  // ms: due, end or until
@@ -161,7 +161,7 @@ func (m *model) lives(id string) bool {
 	return j != nil && (j.place == Waiting || j.place == Delayed || j.place == Active)
 }
 
-func (m *model) expired(j *modelJob) bool { return j.expires > 0 && j.expires < m.ms() }
+func (m *model) expired(j *modelJob) bool { return j.expires > 0 && j.due+j.expires < m.ms() }
 
 // take gives a job its unique key, if it has one.
 func (m *model) take(id string) {
@@ -212,9 +212,7 @@ func (m *model) enqueue(sender string, turn, age int64, items []modelItem) (stri
 		if i.await && i.retention == 0 {
 			j.retention, j.headerOnly = AwaitRetention.Milliseconds(), true
 		}
-		if i.expires > 0 {
-			j.expires = m.ms() + i.delay + i.expires
-		}
+		j.due, j.expires = m.ms()+i.delay, i.expires
 		if m.jobs[i.id] = j; i.delay > 0 {
 			j.to(Delayed, m.ms()+i.delay)
 		} else {
@@ -243,13 +241,13 @@ func (m *model) reschedule(sender string, turn, age int64, id string, delay int6
 	case delay > 0:
 		m.leave(id)
 		j.to(Delayed, m.ms()+delay)
-		out = fmt.Sprint("O", j.score)
+		j.due, out = j.score, fmt.Sprint("O", j.score)
 	default:
 		if j.place == Delayed {
 			j.urgent = false
 			m.toWaiting(id)
 		}
-		out = fmt.Sprint("O", m.ms())
+		j.due, out = m.ms(), fmt.Sprint("O", m.ms())
 	}
 	m.senders[sender] = modelSender{turn, m.ms(), out}
 	return word, out
