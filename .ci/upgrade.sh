@@ -4,11 +4,13 @@
 # of jobs. Redis has the users and the nodes have the configuration of that
 # release. Nothing may be lost, and no node may refuse to start. Then a chaos run
 # tests unique jobs and schedules beside nodes of that release.
+#
+#   .ci/upgrade.sh COMMIT    starts from an earlier release
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-release=$(cat .ci/release) # the commit that users run
-redis=$(sh chaos/redistest/find.sh)
+release=${1:-$(cat .ci/release)} # the commit that users run
+redis=$(KELPIE_TEST_BACKEND=process KELPIE_TEST_FOR="make test-upgrade" sh chaos/redistest/find.sh)
 redis=${redis#process }
 
 dir=$(mktemp -d)

@@ -1,15 +1,17 @@
-// Package compat keeps the promise of the Go API: what a program could name in
-// the last release, it can name in this one, with the same type.
 package compat
 
 //lint:file-ignore SA1019 deprecated names are part of the promise
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"iter"
+	"log"
+	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"testing"
 	"time"
@@ -23,6 +25,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos"
 	"github.com/kelpiehq/kelpie/chaos/check"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/chaos/scenario"
 	"github.com/kelpiehq/kelpie/cluster"
@@ -30,21 +33,20 @@ import (
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/api"
 	"github.com/kelpiehq/kelpie/node/command"
+	"github.com/kelpiehq/kelpie/node/dashboard"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 	"github.com/kelpiehq/kelpie/sweeper"
 )
 
-// Every exported symbol, field and method of release f86a954. Add those of a new
-// release when it is made; remove none.
+// Every exported symbol, field and method of release 8dbb807. Remove none.
 
-const _ queue.Condemned = queue.Absent
-const _ queue.State = queue.Active
-const _ queue.Condemned = queue.Alive
+var _ func(ctx context.Context, c *queue.Client, id string) (out int, err error) = queue.Await[int]
+
+const _ time.Duration = queue.AwaitRetention
 
 var _ queue.Backoff
-var _ = func(x *queue.Backoff, v queue.Growth) queue.Growth { x.Growth = v; return x.Growth }
 var _ = func(x *queue.Backoff, v time.Duration) time.Duration { x.Base = v; return x.Base }
 var _ = func(x *queue.Backoff, v time.Duration) time.Duration { x.Max = v; return x.Max }
 var _ func(*queue.Backoff, int) time.Duration = (*queue.Backoff).Delay
@@ -63,33 +65,39 @@ var _ = func(x *queue.Beats, v int64) int64 { x.Pulse = v; return x.Pulse }
 var _ = func(x *queue.Beats, v map[string]int64) map[string]int64 { x.All = v; return x.All }
 var _ = func(x *queue.Beats, v bool) bool { x.Drain = v; return x.Drain }
 var _ = func(x *queue.Beats, v time.Time) time.Time { x.At = v; return x.At }
-
-const _ queue.State = queue.Cancelled
-
+var _ = func(x *queue.Beats, v int) int { x.Sessions = v; return x.Sessions }
+var _ = func(x *queue.Beats, v bool) bool { x.Partial = v; return x.Partial }
+var _ = func(x *queue.Beats, v bool) bool { x.Forgot = v; return x.Forgot }
 var _ func(err error) string = queue.Cause
-
-const _ queue.Verdict = queue.Ceased
-
+var _ func(kind string, lastError string) (code string, text string) = queue.CauseOf
+var _ func(s string) error = queue.CheckCause
 var _ func(id string) error = queue.CheckID
 var _ func(what string, name string) error = queue.CheckName
 var _ func(address string) error = queue.CheckURL
 var _ queue.Claim
-var _ = func(x *queue.Claim, v queue.Info) queue.Info { x.Info = v; return x.Info }
 var _ func(*queue.Claim) error = (*queue.Claim).Broken
-var _ func(*queue.Claim, string, error, error) *queue.Settlement = (*queue.Claim).Judge
-var _ func(*queue.Claim, string, error) *queue.Settlement = (*queue.Claim).JudgeOverrun
-var _ func(*queue.Claim) *queue.Settlement = (*queue.Claim).Released
-var _ func(*queue.Claim, context.Context, queue.Handler, func(error)) = (*queue.Claim).Run
-var _ func(*queue.Claim, string, error) *queue.Settlement = (*queue.Claim).Settle
+var _ func(*queue.Claim) bool = (*queue.Claim).IsSuspect
+var _ func(*queue.Claim) bool = (*queue.Claim).KeepsResult
+var _ func(*queue.Claim, string) = (*queue.Claim).Log
+var _ func(*queue.Claim) = (*queue.Claim).MarkReported
+var _ func(*queue.Claim) time.Time = (*queue.Claim).Now
+var _ func(*queue.Claim, int) int = (*queue.Claim).Places
+var _ func(*queue.Claim) string = (*queue.Claim).PreviousSpan
+var _ func(*queue.Claim, float64, string) = (*queue.Claim).Progress
+var _ func(*queue.Claim, any) (err error) = (*queue.Claim).Result
+var _ func(*queue.Claim, []byte) error = (*queue.Claim).SetResult
+var _ func(*queue.Claim, string) = (*queue.Claim).SetSpan
+var _ func(*queue.Claim) string = (*queue.Claim).Span
 var _ func(*queue.Claim) int = (*queue.Claim).Stalls
 var _ func(*queue.Claim) string = (*queue.Claim).Token
-var _ func(*queue.Claim) *queue.Settlement = (*queue.Claim).Unserved
+var _ func(*queue.Claim) string = (*queue.Claim).Traceparent
 var _ queue.Client
 var _ func(*queue.Client, context.Context, string, int64) (queue.Repaired, error) = (*queue.Client).Audit
 var _ func(*queue.Client, context.Context, []string, time.Duration) (string, error) = (*queue.Client).AwaitPoke
 var _ func(*queue.Client, context.Context, []string, time.Duration) (string, error) = (*queue.Client).AwaitWake
 var _ func(*queue.Client, context.Context, []string) ([]int64, error) = (*queue.Client).Backlogs
 var _ func(*queue.Client, context.Context, queue.Beat) (queue.Beats, error) = (*queue.Client).Beat
+var _ func(*queue.Client, context.Context, ...string) ([]int64, error) = (*queue.Client).Bytes
 var _ func(*queue.Client, context.Context, string, string) (queue.State, error) = (*queue.Client).Cancel
 var _ func(*queue.Client, context.Context, string, queue.State, queue.Filter) iter.Seq2[queue.Progress, error] = (*queue.Client).CancelAll
 var _ func(*queue.Client, context.Context) error = (*queue.Client).CheckFormat
@@ -97,8 +105,10 @@ var _ func(*queue.Client, context.Context) error = (*queue.Client).CheckRights
 var _ func(*queue.Client) error = (*queue.Client).Close
 var _ func(*queue.Client, context.Context, string, int64) (queue.Condemned, error) = (*queue.Client).Condemn
 var _ func(*queue.Client, context.Context, string, queue.State, queue.Filter) (int64, error) = (*queue.Client).Count
+var _ func(*queue.Client, context.Context, queue.Filter, ...string) (queue.DeadGroups, error) = (*queue.Client).DeadGroups
 var _ func(*queue.Client, context.Context, ...string) ([]queue.QueueInfo, error) = (*queue.Client).Describe
 var _ func(*queue.Client, context.Context, ...string) error = (*queue.Client).DrainNodes
+var _ func(*queue.Client, context.Context, string) iter.Seq2[queue.End, error] = (*queue.Client).Ends
 var _ func(*queue.Client, context.Context, queue.Request) (string, error) = (*queue.Client).Enqueue
 var _ func(*queue.Client, context.Context, iter.Seq[queue.Request]) iter.Seq2[int, queue.Result] = (*queue.Client).EnqueueAll
 var _ func(*queue.Client, context.Context, []queue.Request) []queue.Result = (*queue.Client).EnqueueMany
@@ -109,16 +119,20 @@ var _ func(*queue.Client, context.Context, []string) []queue.Holders = (*queue.C
 var _ func(*queue.Client, context.Context, ...string) ([][]string, error) = (*queue.Client).Homes
 var _ func(*queue.Client, context.Context) (map[string]string, error) = (*queue.Client).Info
 var _ func(*queue.Client, context.Context, string, string) (queue.Record, error) = (*queue.Client).Job
+var _ func(*queue.Client, context.Context, string, queue.Filter, string, ...queue.State) (jobs []queue.Record, next string, err error) = (*queue.Client).JobPage
 var _ func(*queue.Client, context.Context, string, queue.State) iter.Seq2[queue.Record, error] = (*queue.Client).Jobs
 var _ func(*queue.Client, context.Context, string, bool) error = (*queue.Client).KeepLog
 var _ func(*queue.Client, string, string) string = (*queue.Client).Key
+var _ func(*queue.Client, context.Context, string) ([]queue.KindInfo, error) = (*queue.Client).Kinds
 var _ func(*queue.Client, context.Context, string, []string) (known []string) = (*queue.Client).Knowing
 var _ func(*queue.Client, context.Context, string) (int64, bool, error) = (*queue.Client).LastBeat
 var _ func(*queue.Client, context.Context, string, int) error = (*queue.Client).Limit
+var _ func(*queue.Client, context.Context) ([]queue.LostNode, error) = (*queue.Client).LostNodes
 var _ func(*queue.Client, context.Context, []string) []queue.Due = (*queue.Client).NextDue
 var _ func(*queue.Client, context.Context) ([]queue.NodeInfo, error) = (*queue.Client).Nodes
 var _ func(*queue.Client, context.Context) (time.Time, error) = (*queue.Client).Now
 var _ func(*queue.Client, context.Context, string) error = (*queue.Client).Pause
+var _ func(*queue.Client, context.Context, string) error = (*queue.Client).PauseSchedule
 var _ func(*queue.Client) string = (*queue.Client).Prefix
 var _ func(*queue.Client, context.Context, string, int64) (queue.Promoted, error) = (*queue.Client).Promote
 var _ func(*queue.Client, context.Context, string, ...queue.State) iter.Seq2[queue.Progress, error] = (*queue.Client).Purge
@@ -132,28 +146,45 @@ var _ func(*queue.Client, context.Context, ...string) error = (*queue.Client).Re
 var _ func(*queue.Client, context.Context, string, string, bool) (queue.State, error) = (*queue.Client).Remove
 var _ func(*queue.Client, context.Context, string, queue.State, queue.Filter, bool) iter.Seq2[queue.Progress, error] = (*queue.Client).RemoveAll
 var _ func(*queue.Client, context.Context, string) error = (*queue.Client).RemoveQueue
+var _ func(*queue.Client, context.Context, string) error = (*queue.Client).RemoveSchedule
 var _ func(*queue.Client, context.Context, string, string, time.Duration, time.Time) (time.Time, error) = (*queue.Client).Reschedule
 var _ func(*queue.Client, context.Context, string) error = (*queue.Client).Resume
 var _ func(*queue.Client, context.Context, ...string) error = (*queue.Client).ResumeNodes
+var _ func(*queue.Client, context.Context, string) error = (*queue.Client).ResumeSchedule
+var _ func(*queue.Client, context.Context, string, []string) []queue.Result = (*queue.Client).Retry
+var _ func(*queue.Client, context.Context, string, queue.Filter) iter.Seq2[queue.Progress, error] = (*queue.Client).RetryAll
 var _ func(*queue.Client, context.Context, string, []string) []queue.Result = (*queue.Client).Revive
 var _ func(*queue.Client, context.Context, string, queue.Filter) iter.Seq2[queue.Progress, error] = (*queue.Client).ReviveAll
 var _ func(*queue.Client, context.Context) (queues []string, condemned map[string]int64, err error) = (*queue.Client).Roster
+var _ func(*queue.Client, context.Context, string) (id string, err error) = (*queue.Client).RunSchedule
+var _ func(*queue.Client, context.Context, string) (queue.ScheduleInfo, error) = (*queue.Client).Schedule
+var _ func(*queue.Client, context.Context) ([]queue.ScheduleInfo, error) = (*queue.Client).Schedules
 var _ func(*queue.Client, context.Context) (queue.Server, error) = (*queue.Client).Server
 var _ func(*queue.Client, string) (*queue.Session, error) = (*queue.Client).Session
 var _ func(*queue.Client, context.Context) (live map[string]int64, condemned map[string]int64, err error) = (*queue.Client).Sessions
+var _ func(*queue.Client, context.Context, queue.Schedule) error = (*queue.Client).SetSchedule
 var _ func(*queue.Client, context.Context, []string) []queue.Soundness = (*queue.Client).Sound
 var _ func(*queue.Client) string = (*queue.Client).SweeperKey
 var _ func(*queue.Client, context.Context, string, int64, queue.TrimCursor) (queue.Trimmed, error) = (*queue.Client).Trim
 var _ func(*queue.Client, context.Context, []string, int64, []queue.TrimCursor) ([]queue.Trimmed, []error) = (*queue.Client).TrimMany
+var _ func(*queue.Client, context.Context, string, string) (queue.Record, error) = (*queue.Client).Wait
+var _ func(*queue.Client, context.Context, *queue.Record) (queue.Wait, error) = (*queue.Client).WaitsFor
 var _ func() []string = queue.Commands
-
-const _ queue.State = queue.Completed
-
 var _ queue.Condemned
 var _ func(address string, tune ...func(*redis.Options)) (*redis.Client, error) = queue.Connect
+var _ queue.DeadGroup
+var _ = func(x *queue.DeadGroup, v string) string { x.Cause = v; return x.Cause }
+var _ = func(x *queue.DeadGroup, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *queue.DeadGroup, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *queue.DeadGroup, v string) string { x.Error = v; return x.Error }
+var _ = func(x *queue.DeadGroup, v int64) int64 { x.Jobs = v; return x.Jobs }
+var _ = func(x *queue.DeadGroup, v time.Time) time.Time { x.First = v; return x.First }
+var _ = func(x *queue.DeadGroup, v time.Time) time.Time { x.Last = v; return x.Last }
+var _ queue.DeadGroups
+var _ = func(x *queue.DeadGroups, v []queue.DeadGroup) []queue.DeadGroup { x.Groups = v; return x.Groups }
+var _ = func(x *queue.DeadGroups, v int64) int64 { x.MoreGroups = v; return x.MoreGroups }
+var _ = func(x *queue.DeadGroups, v int64) int64 { x.MoreJobs = v; return x.MoreJobs }
 
-const _ queue.Growth = queue.Constant
-const _ queue.State = queue.Dead
 const _ = queue.DefaultMaxAttempts
 const _ = queue.DefaultMaxPayload
 const _ = queue.DefaultPriority
@@ -161,23 +192,29 @@ const _ = queue.DefaultQueue
 const _ time.Duration = queue.DefaultTimeout
 
 var _ func(name string, defaults ...queue.JobOptions) queue.Kind[int] = queue.Define[int]
-
-const _ queue.State = queue.Delayed
-
 var _ func(err error) error = queue.Discard
-
-const _ queue.Condemned = queue.Done
-
 var _ queue.Due
 var _ = func(x *queue.Due, v string) string { x.Queue = v; return x.Queue }
 var _ = func(x *queue.Due, v time.Duration) time.Duration { x.In = v; return x.In }
 var _ = func(x *queue.Due, v error) error { x.Err = v; return x.Err }
+var _ queue.Duplicate
+
+const _ queue.Duplicate = queue.DuplicateRefuse
+const _ queue.Duplicate = queue.DuplicateReplace
+const _ queue.Duplicate = queue.DuplicateUpdate
+
+var _ queue.End
+var _ = func(x *queue.End, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *queue.End, v string) string { x.ID = v; return x.ID }
+var _ = func(x *queue.End, v time.Time) time.Time { x.At = v; return x.At }
 var _ func(address string) (network string, addrs []string, err error) = queue.Endpoints
 var _ error = queue.ErrBadInput
 var _ error = queue.ErrBusy
 var _ error = queue.ErrCancelled
 var _ error = queue.ErrClosed
 var _ error = queue.ErrCluster
+var _ error = queue.ErrDead
+var _ error = queue.ErrDuplicate
 var _ error = queue.ErrExists
 var _ error = queue.ErrFormat
 var _ error = queue.ErrFull
@@ -185,6 +222,8 @@ var _ error = queue.ErrGone
 var _ error = queue.ErrLockLost
 var _ error = queue.ErrNoJob
 var _ error = queue.ErrNoQueue
+var _ error = queue.ErrNoSchedule
+var _ error = queue.ErrNoTLS
 var _ error = queue.ErrOvertaken
 var _ error = queue.ErrReadOnly
 var _ error = queue.ErrRefused
@@ -196,28 +235,25 @@ var _ error = queue.ErrTooLarge
 var _ error = queue.ErrUnconfirmed
 var _ error = queue.ErrUnknown
 var _ error = queue.ErrUnreachable
+var _ error = queue.ErrWantsTLS
 var _ error = queue.ErrWrongState
 var _ error = queue.ErrWrongType
+var _ func(text string) string = queue.ErrorLine
 var _ queue.Exchange
-var _ = func(x *queue.Exchange, v []*queue.Settlement) []*queue.Settlement { x.Settle = v; return x.Settle }
 var _ = func(x *queue.Exchange, v int) int { x.Want = v; return x.Want }
-var _ = func(x *queue.Exchange, v bool) bool { x.Risky = v; return x.Risky }
 var _ = func(x *queue.Exchange, v bool) bool { x.Bye = v; return x.Bye }
 var _ = func(x *queue.Exchange, v int) int { x.Bytes = v; return x.Bytes }
+var _ = func(x *queue.Exchange, v bool) bool { x.Risky = v; return x.Risky }
 var _ = func(x *queue.Exchange, v map[string]int) map[string]int { x.Kinds = v; return x.Kinds }
 var _ queue.Exchanged
-var _ = func(x *queue.Exchanged, v []queue.Verdict) []queue.Verdict { x.Verdicts = v; return x.Verdicts }
-var _ = func(x *queue.Exchanged, v []*queue.Claim) []*queue.Claim { x.Claims = v; return x.Claims }
 var _ = func(x *queue.Exchanged, v bool) bool { x.Gone = v; return x.Gone }
 var _ = func(x *queue.Exchanged, v bool) bool { x.Paused = v; return x.Paused }
+var _ = func(x *queue.Exchanged, v bool) bool { x.Limited = v; return x.Limited }
 var _ = func(x *queue.Exchanged, v []string) []string { x.Cancel = v; return x.Cancel }
 var _ = func(x *queue.Exchanged, v int) int { x.Backlog = v; return x.Backlog }
 var _ = func(x *queue.Exchanged, v time.Duration) time.Duration { x.Next = v; return x.Next }
 var _ = func(x *queue.Exchanged, v []string) []string { x.Passed = v; return x.Passed }
 var _ = func(x *queue.Exchanged, v time.Time) time.Time { x.At = v; return x.At }
-
-const _ queue.Growth = queue.Exponential
-
 var _ queue.Failure
 var _ = func(x *queue.Failure, v int) int { x.Attempt = v; return x.Attempt }
 var _ = func(x *queue.Failure, v time.Time) time.Time { x.At = v; return x.At }
@@ -231,12 +267,20 @@ var _ queue.Filter
 var _ = func(x *queue.Filter, v []string) []string { x.Kinds = v; return x.Kinds }
 var _ = func(x *queue.Filter, v []string) []string { x.Reasons = v; return x.Reasons }
 var _ = func(x *queue.Filter, v string) string { x.Error = v; return x.Error }
+var _ = func(x *queue.Filter, v string) string { x.Cause = v; return x.Cause }
 var _ = func(x *queue.Filter, v time.Time) time.Time { x.Since = v; return x.Since }
 var _ = func(x *queue.Filter, v time.Time) time.Time { x.Until = v; return x.Until }
 var _ = func(x *queue.Filter, v []string) []string { x.IDs = v; return x.IDs }
 var _ = func(x *queue.Filter, v int) int { x.Limit = v; return x.Limit }
+var _ = func(x *queue.Filter, v func(queue string) (since time.Duration, until time.Duration)) func(queue string) (since time.Duration, until time.Duration) {
+	x.Shift = v
+	return x.Shift
+}
 var _ func(*queue.Filter, *queue.Record) bool = (*queue.Filter).Fits
 var _ func(all []*queue.Settlement) int = queue.Fit
+var _ queue.Flow
+var _ = func(x *queue.Flow, v int64) int64 { x.In = v; return x.In }
+var _ = func(x *queue.Flow, v int64) int64 { x.Out = v; return x.Out }
 var _ queue.Growth
 var _ queue.Handler
 var _ queue.Holders
@@ -255,10 +299,20 @@ var _ = func(x *queue.Info, v time.Time) time.Time { x.EnqueuedAt = v; return x.
 var _ = func(x *queue.Info, v time.Time) time.Time { x.DueAt = v; return x.DueAt }
 var _ = func(x *queue.Info, v time.Duration) time.Duration { x.Timeout = v; return x.Timeout }
 var _ = func(x *queue.Info, v []byte) []byte { x.Payload = v; return x.Payload }
+var _ func(*queue.Info) bool = (*queue.Info).KeepsResult
+var _ func(*queue.Info, string) = (*queue.Info).Log
+var _ func(*queue.Info) time.Time = (*queue.Info).Now
+var _ func(*queue.Info, float64, string) = (*queue.Info).Progress
+var _ func(*queue.Info, any) (err error) = (*queue.Info).Result
 var _ func(err error) bool = queue.IsUnknown
 var _ queue.Job[int]
 var _ = func(x *queue.Job[int], v queue.Info) queue.Info { x.Info = v; return x.Info }
 var _ = func(x *queue.Job[int], v int) int { x.In = v; return x.In }
+var _ func(*queue.Job[int]) bool = (*queue.Job[int]).KeepsResult
+var _ func(*queue.Job[int], string) = (*queue.Job[int]).Log
+var _ func(*queue.Job[int]) time.Time = (*queue.Job[int]).Now
+var _ func(*queue.Job[int], float64, string) = (*queue.Job[int]).Progress
+var _ func(*queue.Job[int], any) (err error) = (*queue.Job[int]).Result
 var _ queue.JobOptions
 var _ = func(x *queue.JobOptions, v string) string { x.Queue = v; return x.Queue }
 var _ = func(x *queue.JobOptions, v string) string { x.ID = v; return x.ID }
@@ -270,14 +324,29 @@ var _ = func(x *queue.JobOptions, v queue.Backoff) queue.Backoff { x.Backoff = v
 var _ = func(x *queue.JobOptions, v time.Duration) time.Duration { x.Timeout = v; return x.Timeout }
 var _ = func(x *queue.JobOptions, v time.Duration) time.Duration { x.Retention = v; return x.Retention }
 var _ = func(x *queue.JobOptions, v int) int { x.WaitReplicas = v; return x.WaitReplicas }
+var _ = func(x *queue.JobOptions, v bool) bool { x.Await = v; return x.Await }
+var _ = func(x *queue.JobOptions, v time.Duration) time.Duration { x.Expires = v; return x.Expires }
+var _ = func(x *queue.JobOptions, v string) string { x.Unique = v; return x.Unique }
+var _ = func(x *queue.JobOptions, v time.Duration) time.Duration { x.UniqueFor = v; return x.UniqueFor }
+var _ = func(x *queue.JobOptions, v queue.State) queue.State { x.UniqueWhile = v; return x.UniqueWhile }
+var _ = func(x *queue.JobOptions, v queue.Duplicate) queue.Duplicate { x.OnDuplicate = v; return x.OnDuplicate }
+var _ queue.JobProgress
+var _ = func(x *queue.JobProgress, v float64) float64 { x.Percent = v; return x.Percent }
+var _ = func(x *queue.JobProgress, v string) string { x.Text = v; return x.Text }
 var _ queue.Kind[int]
 var _ func(*queue.Kind[int], []byte) (in int, err error) = (*queue.Kind[int]).Decode
 var _ func(*queue.Kind[int], context.Context, *queue.Client, int, ...queue.JobOptions) (string, error) = (*queue.Kind[int]).Enqueue
 var _ func(*queue.Kind[int], context.Context, *queue.Client, iter.Seq[int], ...queue.JobOptions) iter.Seq2[int, queue.Result] = (*queue.Kind[int]).EnqueueAll
 var _ func(*queue.Kind[int], context.Context, *queue.Client, []int, ...queue.JobOptions) []queue.Result = (*queue.Kind[int]).EnqueueMany
 var _ func(*queue.Kind[int], func(context.Context, *queue.Job[int]) error) queue.Handler = (*queue.Kind[int]).Handler
+var _ func(*queue.Kind[int], int, ...queue.JobOptions) queue.Request = (*queue.Kind[int]).Must
 var _ func(*queue.Kind[int]) string = (*queue.Kind[int]).Name
+var _ func(*queue.Kind[int]) string = (*queue.Kind[int]).Queue
 var _ func(*queue.Kind[int], int, ...queue.JobOptions) (queue.Request, error) = (*queue.Kind[int]).Request
+var _ queue.KindInfo
+var _ = func(x *queue.KindInfo, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *queue.KindInfo, v int64) int64 { x.Jobs = v; return x.Jobs }
+var _ = func(x *queue.KindInfo, v float64) float64 { x.Share = v; return x.Share }
 var _ queue.LogEntry
 var _ = func(x *queue.LogEntry, v int64) int64 { x.Index = v; return x.Index }
 var _ = func(x *queue.LogEntry, v time.Time) time.Time { x.At = v; return x.At }
@@ -285,13 +354,10 @@ var _ = func(x *queue.LogEntry, v string) string { x.Script = v; return x.Script
 var _ = func(x *queue.LogEntry, v string) string { x.Who = v; return x.Who }
 var _ = func(x *queue.LogEntry, v int64) int64 { x.Turn = v; return x.Turn }
 var _ = func(x *queue.LogEntry, v int64) int64 { x.Epoch = v; return x.Epoch }
-var _ = func(x *queue.LogEntry, v []queue.LogMove) []queue.LogMove { x.Moves = v; return x.Moves }
 var _ = func(x *queue.LogEntry, v string) string { x.Raw = v; return x.Raw }
 var _ queue.LogMove
 var _ = func(x *queue.LogMove, v string) string { x.What = v; return x.What }
 var _ = func(x *queue.LogMove, v string) string { x.ID = v; return x.ID }
-var _ = func(x *queue.LogMove, v queue.State) queue.State { x.From = v; return x.From }
-var _ = func(x *queue.LogMove, v queue.State) queue.State { x.To = v; return x.To }
 var _ = func(x *queue.LogMove, v int64) int64 { x.Fence = v; return x.Fence }
 var _ = func(x *queue.LogMove, v string) string { x.Session = v; return x.Session }
 var _ = func(x *queue.LogMove, v int64) int64 { x.Shown = v; return x.Shown }
@@ -300,7 +366,13 @@ var _ = func(x *queue.LogMove, v bool) bool { x.Again = v; return x.Again }
 var _ = func(x *queue.LogMove, v int64) int64 { x.Due = v; return x.Due }
 var _ = func(x *queue.LogMove, v int64) int64 { x.Until = v; return x.Until }
 var _ = func(x *queue.LogMove, v int) int { x.Spent = v; return x.Spent }
+var _ = func(x *queue.LogMove, v string) string { x.Key = v; return x.Key }
 var _ = func(x *queue.LogMove, v int) int { x.Max = v; return x.Max }
+var _ queue.LostNode
+var _ = func(x *queue.LostNode, v string) string { x.Name = v; return x.Name }
+var _ = func(x *queue.LostNode, v string) string { x.Session = v; return x.Session }
+var _ = func(x *queue.LostNode, v time.Time) time.Time { x.Heartbeat = v; return x.Heartbeat }
+var _ = func(x *queue.LostNode, v time.Duration) time.Duration { x.HeartbeatAge = v; return x.HeartbeatAge }
 
 const _ = queue.MaxDead
 
@@ -308,8 +380,20 @@ var _ time.Time = queue.MaxDue
 
 const _ = queue.MaxLimit
 const _ = queue.MaxMaxAttempts
+const _ = queue.MaxResult
+const _ = queue.MaxSchedulePayload
+const _ = queue.MaxSchedules
 const _ = queue.MaxSettle
+const _ time.Duration = queue.MaxUniqueFor
+const _ = queue.MaxUniqueKey
 const _ = queue.MinVersion
+const _ time.Duration = queue.MissedAfter
+const _ queue.MissedPolicy = queue.MissedAll
+const _ queue.MissedPolicy = queue.MissedOnce
+
+var _ queue.MissedPolicy
+
+const _ queue.MissedPolicy = queue.MissedSkip
 
 var _ func(rdb redis.UniversalClient, o queue.Options) (*queue.Client, error) = queue.New
 var _ queue.NodeInfo
@@ -326,10 +410,20 @@ var _ = func(x *queue.NodeInfo, v bool) bool { x.Draining = v; return x.Draining
 var _ = func(x *queue.NodeInfo, v time.Time) time.Time { x.Since = v; return x.Since }
 var _ = func(x *queue.NodeInfo, v []string) []string { x.Members = v; return x.Members }
 var _ = func(x *queue.NodeInfo, v int) int { x.More = v; return x.More }
+var _ = func(x *queue.NodeInfo, v map[string][]string) map[string][]string { x.Unserved = v; return x.Unserved }
+var _ = func(x *queue.NodeInfo, v map[string][]string) map[string][]string { x.Pulled = v; return x.Pulled }
+var _ = func(x *queue.NodeInfo, v int) int { x.MinorFormat = v; return x.MinorFormat }
+var _ = func(x *queue.NodeInfo, v string) string { x.App = v; return x.App }
+var _ = func(x *queue.NodeInfo, v string) string { x.Revision = v; return x.Revision }
+var _ = func(x *queue.NodeInfo, v string) string { x.ScheduleSet = v; return x.ScheduleSet }
+var _ = func(x *queue.NodeInfo, v int64) int64 { x.HeartbeatMS = v; return x.HeartbeatMS }
+var _ = func(x *queue.NodeInfo, v map[string]int) map[string]int { x.QueueMax = v; return x.QueueMax }
+var _ = func(x *queue.NodeInfo, v map[string]int) map[string]int { x.KindMax = v; return x.KindMax }
 var _ = func(x *queue.NodeInfo, v bool) bool { x.Sweeper = v; return x.Sweeper }
 var _ = func(x *queue.NodeInfo, v int64) int64 { x.Epoch = v; return x.Epoch }
 var _ = func(x *queue.NodeInfo, v time.Time) time.Time { x.Heartbeat = v; return x.Heartbeat }
 var _ = func(x *queue.NodeInfo, v time.Duration) time.Duration { x.HeartbeatAge = v; return x.HeartbeatAge }
+var _ func(*queue.NodeInfo) int = (*queue.NodeInfo).KnownMembers
 var _ func(*queue.NodeInfo) int = (*queue.NodeInfo).Sees
 var _ func(session string) string = queue.NodeName
 var _ queue.OpError
@@ -339,11 +433,18 @@ var _ = func(x *queue.OpError, v string) string { x.Job = v; return x.Job }
 var _ = func(x *queue.OpError, v error) error { x.Err = v; return x.Err }
 var _ func(*queue.OpError) string = (*queue.OpError).Error
 var _ func(*queue.OpError) error = (*queue.OpError).Unwrap
+var _ func(address string, tune ...func(*redis.Options)) (redis.UniversalClient, error) = queue.Open
 var _ queue.Options
 var _ = func(x *queue.Options, v string) string { x.Prefix = v; return x.Prefix }
 var _ = func(x *queue.Options, v int) int { x.MaxPayload = v; return x.MaxPayload }
 var _ = func(x *queue.Options, v time.Duration) time.Duration { x.Patience = v; return x.Patience }
 
+const _ queue.OverlapPolicy = queue.OverlapAllow
+
+var _ queue.OverlapPolicy
+
+const _ queue.OverlapPolicy = queue.OverlapReplace
+const _ queue.OverlapPolicy = queue.OverlapSkip
 const _ time.Duration = queue.Overrun
 
 var _ queue.PanicError
@@ -364,9 +465,6 @@ const _ = queue.PromoteBatch
 var _ queue.Promoted
 var _ = func(x *queue.Promoted, v int) int { x.Moved = v; return x.Moved }
 var _ = func(x *queue.Promoted, v time.Duration) time.Duration { x.Next = v; return x.Next }
-
-const _ queue.Growth = queue.Quadratic
-
 var _ queue.QueueInfo
 var _ = func(x *queue.QueueInfo, v string) string { x.Name = v; return x.Name }
 var _ = func(x *queue.QueueInfo, v int64) int64 { x.Waiting = v; return x.Waiting }
@@ -379,8 +477,11 @@ var _ = func(x *queue.QueueInfo, v bool) bool { x.Paused = v; return x.Paused }
 var _ = func(x *queue.QueueInfo, v int64) int64 { x.Limit = v; return x.Limit }
 var _ = func(x *queue.QueueInfo, v time.Duration) time.Duration { x.OldestWaiting = v; return x.OldestWaiting }
 var _ = func(x *queue.QueueInfo, v time.Duration) time.Duration { x.NextDue = v; return x.NextDue }
-var _ = func(x *queue.QueueInfo, v queue.Totals) queue.Totals { x.Totals = v; return x.Totals }
+var _ = func(x *queue.QueueInfo, v time.Time) time.Time { x.PausedAt = v; return x.PausedAt }
+var _ = func(x *queue.QueueInfo, v string) string { x.PausedBy = v; return x.PausedBy }
+var _ func(*queue.QueueInfo) (time.Duration, bool) = (*queue.QueueInfo).EmptyIn
 
+const _ = queue.ReasonExpired
 const _ = queue.ReasonFailed
 const _ = queue.ReasonPanic
 const _ = queue.ReasonRefused
@@ -398,6 +499,7 @@ var _ = func(x *queue.Reclaimed, v int) int { x.Delayed = v; return x.Delayed }
 var _ = func(x *queue.Reclaimed, v int) int { x.Dead = v; return x.Dead }
 var _ = func(x *queue.Reclaimed, v int) int { x.Cancelled = v; return x.Cancelled }
 var _ = func(x *queue.Reclaimed, v []string) []string { x.DeadIDs = v; return x.DeadIDs }
+var _ = func(x *queue.Reclaimed, v bool) bool { x.Known = v; return x.Known }
 var _ func(*queue.Reclaimed) int = (*queue.Reclaimed).Jobs
 var _ queue.Record
 var _ = func(x *queue.Record, v string) string { x.ID = v; return x.ID }
@@ -423,6 +525,14 @@ var _ = func(x *queue.Record, v int) int { x.ErrorCount = v; return x.ErrorCount
 var _ = func(x *queue.Record, v string) string { x.Holder = v; return x.Holder }
 var _ = func(x *queue.Record, v int64) int64 { x.Fence = v; return x.Fence }
 var _ = func(x *queue.Record, v string) string { x.Broken = v; return x.Broken }
+var _ = func(x *queue.Record, v string) string { x.Unique = v; return x.Unique }
+var _ = func(x *queue.Record, v time.Time) time.Time { x.ExpiresAt = v; return x.ExpiresAt }
+var _ = func(x *queue.Record, v bool) bool { x.Await = v; return x.Await }
+var _ = func(x *queue.Record, v []byte) []byte { x.Result = v; return x.Result }
+var _ = func(x *queue.Record, v *queue.JobProgress) *queue.JobProgress { x.Progress = v; return x.Progress }
+var _ = func(x *queue.Record, v []string) []string { x.Log = v; return x.Log }
+var _ func(*queue.Record) string = (*queue.Record).Node
+var _ func(*queue.Record) time.Time = (*queue.Record).StartedAt
 var _ queue.Repaired
 var _ = func(x *queue.Repaired, v int) int { x.Orphans = v; return x.Orphans }
 var _ = func(x *queue.Repaired, v int) int { x.Strays = v; return x.Strays }
@@ -433,12 +543,48 @@ var _ = func(x *queue.Request, v queue.JobOptions) queue.JobOptions { x.JobOptio
 var _ queue.Result
 var _ = func(x *queue.Result, v string) string { x.ID = v; return x.ID }
 var _ = func(x *queue.Result, v error) error { x.Err = v; return x.Err }
+var _ = func(x *queue.Result, v bool) bool { x.Replaced = v; return x.Replaced }
 var _ func(d time.Duration, err error) error = queue.RetryAfter
+
+const _ = queue.RetryBatch
+
 var _ func(d time.Duration, err error) error = queue.RetryIn
 
 const _ = queue.ReviveBatch
 
+var _ queue.Schedule
+var _ = func(x *queue.Schedule, v string) string { x.Name = v; return x.Name }
+var _ = func(x *queue.Schedule, v string) string { x.Cron = v; return x.Cron }
+var _ = func(x *queue.Schedule, v string) string { x.Zone = v; return x.Zone }
+var _ = func(x *queue.Schedule, v queue.Request) queue.Request { x.Job = v; return x.Job }
+var _ = func(x *queue.Schedule, v queue.MissedPolicy) queue.MissedPolicy { x.Missed = v; return x.Missed }
+var _ = func(x *queue.Schedule, v queue.OverlapPolicy) queue.OverlapPolicy { x.Overlap = v; return x.Overlap }
+var _ func(*queue.Schedule) error = (*queue.Schedule).Check
+var _ func(*queue.Schedule, time.Time, int) ([]time.Time, error) = (*queue.Schedule).Next
+var _ queue.ScheduleInfo
+var _ = func(x *queue.ScheduleInfo, v queue.Schedule) queue.Schedule { x.Schedule = v; return x.Schedule }
+var _ = func(x *queue.ScheduleInfo, v string) string { x.App = v; return x.App }
+var _ = func(x *queue.ScheduleInfo, v string) string { x.Revision = v; return x.Revision }
+var _ = func(x *queue.ScheduleInfo, v bool) bool { x.Paused = v; return x.Paused }
+var _ = func(x *queue.ScheduleInfo, v []time.Time) []time.Time { x.Upcoming = v; return x.Upcoming }
+var _ = func(x *queue.ScheduleInfo, v time.Duration) time.Duration { x.Overdue = v; return x.Overdue }
+var _ = func(x *queue.ScheduleInfo, v int64) int64 { x.MissedTicks = v; return x.MissedTicks }
+var _ = func(x *queue.ScheduleInfo, v int64) int64 { x.SkippedTicks = v; return x.SkippedTicks }
+var _ = func(x *queue.ScheduleInfo, v []queue.ScheduleRun) []queue.ScheduleRun { x.Runs = v; return x.Runs }
+var _ = func(x *queue.ScheduleInfo, v string) string { x.Broken = v; return x.Broken }
+var _ func(*queue.ScheduleInfo) error = (*queue.ScheduleInfo).Check
+var _ func(*queue.ScheduleInfo, time.Time, int) ([]time.Time, error) = (*queue.ScheduleInfo).Next
+var _ queue.ScheduleRun
+var _ = func(x *queue.ScheduleRun, v time.Time) time.Time { x.Tick = v; return x.Tick }
+var _ = func(x *queue.ScheduleRun, v string) string { x.JobID = v; return x.JobID }
 var _ func() map[string]string = queue.Scripts
+var _ queue.Served
+var _ func(*queue.Served, string, string) bool = (*queue.Served).Kind
+var _ func(*queue.Served) int = (*queue.Served).Nodes
+var _ func(*queue.Served, string) int = (*queue.Served).NodesOf
+var _ func(*queue.Served, string) bool = (*queue.Served).Queue
+var _ func(*queue.Served, string) []string = (*queue.Served).UnservedKinds
+var _ func(nodes []queue.NodeInfo) queue.Served = queue.ServedBy
 var _ queue.Server
 var _ = func(x *queue.Server, v string) string { x.Engine = v; return x.Engine }
 var _ = func(x *queue.Server, v string) string { x.Version = v; return x.Version }
@@ -447,43 +593,38 @@ var _ = func(x *queue.Server, v bool) bool { x.Cluster = v; return x.Cluster }
 var _ = func(x *queue.Server, v bool) bool { x.AOF = v; return x.AOF }
 var _ = func(x *queue.Server, v string) string { x.Fsync = v; return x.Fsync }
 var _ = func(x *queue.Server, v bool) bool { x.RDB = v; return x.RDB }
+var _ = func(x *queue.Server, v bool) bool { x.NoConfig = v; return x.NoConfig }
 var _ = func(x *queue.Server, v string) string { x.Eviction = v; return x.Eviction }
 var _ = func(x *queue.Server, v int64) int64 { x.MaxBytes = v; return x.MaxBytes }
+var _ = func(x *queue.Server, v int64) int64 { x.Bytes = v; return x.Bytes }
 var _ = func(x *queue.Server, v int) int { x.Replicas = v; return x.Replicas }
 var _ = func(x *queue.Server, v string) string { x.Replay = v; return x.Replay }
 var _ func(*queue.Server) bool = (*queue.Server).Embedded
 var _ func(*queue.Server) bool = (*queue.Server).Evicts
+var _ func(*queue.Server) bool = (*queue.Server).EvictsLock
 var _ func(*queue.Server) bool = (*queue.Server).Forgets
+var _ func(*queue.Server) bool = (*queue.Server).IgnoresReplicas
 var _ func(*queue.Server) string = (*queue.Server).Name
+var _ func(*queue.Server) bool = (*queue.Server).NearlyFull
 var _ func(*queue.Server) string = (*queue.Server).String
 var _ func(*queue.Server) bool = (*queue.Server).TooOld
 var _ func(*queue.Server) []string = (*queue.Server).Warnings
 var _ queue.Session
 var _ func(*queue.Session, context.Context, string, queue.Exchange) (*queue.Exchanged, error) = (*queue.Session).Exchange
-var _ func(*queue.Session, context.Context, string, string, string) (*queue.Settlement, error) = (*queue.Session).HandBack
 var _ func(*queue.Session, context.Context, string) (map[string]string, error) = (*queue.Session).Held
 var _ func(*queue.Session) string = (*queue.Session).ID
-var _ func(*queue.Session, context.Context, string, []*queue.Claim) ([]bool, error) = (*queue.Session).Lookup
 var _ func(*queue.Session, context.Context, *queue.Client, string, queue.Exchange, time.Duration) (*queue.Exchanged, error) = (*queue.Session).Poll
-
-const _ queue.Verdict = queue.Settled
-
 var _ queue.Settlement
-var _ = func(x *queue.Settlement, v queue.Verb) queue.Verb { x.Verb = v; return x.Verb }
 var _ = func(x *queue.Settlement, v time.Duration) time.Duration { x.Delay = v; return x.Delay }
 var _ = func(x *queue.Settlement, v error) error { x.Err = v; return x.Err }
 var _ func(*queue.Settlement) = (*queue.Settlement).Again
-var _ func(*queue.Settlement) *queue.Claim = (*queue.Settlement).Claim
+var _ func(*queue.Settlement) bool = (*queue.Settlement).MayWait
 var _ func(d time.Duration) error = queue.Snooze
 var _ queue.Soundness
 var _ = func(x *queue.Soundness, v string) string { x.Queue = v; return x.Queue }
 var _ = func(x *queue.Soundness, v bool) bool { x.Sound = v; return x.Sound }
 var _ = func(x *queue.Soundness, v error) error { x.Err = v; return x.Err }
-
-const _ queue.Verdict = queue.Stale
-
 var _ queue.State
-var _ []queue.State = queue.States
 var _ queue.Totals
 var _ = func(x *queue.Totals, v int64) int64 { x.Enqueued = v; return x.Enqueued }
 var _ = func(x *queue.Totals, v int64) int64 { x.Completed = v; return x.Completed }
@@ -500,27 +641,33 @@ var _ = func(x *queue.Totals, v int64) int64 { x.Orphans = v; return x.Orphans }
 var _ = func(x *queue.Totals, v int64) int64 { x.Strays = v; return x.Strays }
 var _ = func(x *queue.Totals, v int64) int64 { x.Claimed = v; return x.Claimed }
 var _ = func(x *queue.Totals, v int64) int64 { x.Removed = v; return x.Removed }
+var _ = func(x *queue.Totals, v int64) int64 { x.Expired = v; return x.Expired }
 var _ queue.TrimCursor
 var _ queue.Trimmed
 var _ = func(x *queue.Trimmed, v int) int { x.Forgotten = v; return x.Forgotten }
 var _ = func(x *queue.Trimmed, v []string) []string { x.Dropped = v; return x.Dropped }
 var _ = func(x *queue.Trimmed, v int) int { x.Excess = v; return x.Excess }
 var _ = func(x *queue.Trimmed, v int) int { x.Swept = v; return x.Swept }
-var _ = func(x *queue.Trimmed, v queue.TrimCursor) queue.TrimCursor { x.Next = v; return x.Next }
+var _ = func(x *queue.Trimmed, v int) int { x.UniqueKeys = v; return x.UniqueKeys }
+var _ queue.URLError
+var _ = func(x *queue.URLError, v string) string { x.URL = v; return x.URL }
+var _ = func(x *queue.URLError, v string) string { x.Reason = v; return x.Reason }
+var _ func(*queue.URLError) string = (*queue.URLError).Error
+var _ func(*queue.URLError) error = (*queue.URLError).Unwrap
 var _ func(err error) error = queue.Undecodable
 var _ queue.Verb
 var _ func(*queue.Verb) string = (*queue.Verb).String
-
-const _ queue.Verb = queue.VerbComplete
-const _ queue.Verb = queue.VerbDead
-const _ queue.Verb = queue.VerbRelease
-const _ queue.Verb = queue.VerbRetry
-const _ queue.Verb = queue.VerbSnooze
-const _ queue.Verb = queue.VerbUnserved
-
 var _ queue.Verdict
+var _ queue.Wait
 
-const _ queue.State = queue.Waiting
+const _ queue.Wait = queue.WaitsForHandler
+const _ queue.Wait = queue.WaitsForLimit
+const _ queue.Wait = queue.WaitsForNode
+const _ queue.Wait = queue.WaitsForNothing
+const _ queue.Wait = queue.WaitsForResume
+const _ queue.Wait = queue.WaitsForSuspect
+const _ queue.Wait = queue.WaitsForTime
+const _ queue.Wait = queue.WaitsForWorker
 
 var _ func(t testing.TB, s *queuetest.Space, kinds ...queuetest.Handled) []queuetest.Outcome = queuetest.Drain
 var _ func(least time.Duration, most time.Duration) queuetest.Match = queuetest.DueBetween
@@ -528,6 +675,8 @@ var _ func(d time.Duration) queuetest.Match = queuetest.DueIn
 var _ queuetest.Enqueued[int]
 var _ = func(x *queuetest.Enqueued[int], v queue.Record) queue.Record { x.Record = v; return x.Record }
 var _ = func(x *queuetest.Enqueued[int], v int) int { x.In = v; return x.In }
+var _ func(*queuetest.Enqueued[int]) string = (*queuetest.Enqueued[int]).Node
+var _ func(*queuetest.Enqueued[int]) time.Time = (*queuetest.Enqueued[int]).StartedAt
 var _ queuetest.Handled
 var _ func(id string) queuetest.Match = queuetest.ID
 var _ func(v any) queuetest.Match = queuetest.Input
@@ -539,10 +688,14 @@ var _ queuetest.Options
 var _ = func(x *queuetest.Options, v func() time.Time) func() time.Time { x.Now = v; return x.Now }
 var _ queuetest.Outcome
 var _ = func(x *queuetest.Outcome, v queue.Info) queue.Info { x.Info = v; return x.Info }
-var _ = func(x *queuetest.Outcome, v queue.Verb) queue.Verb { x.Ended = v; return x.Ended }
 var _ = func(x *queuetest.Outcome, v queue.State) queue.State { x.State = v; return x.State }
 var _ = func(x *queuetest.Outcome, v time.Duration) time.Duration { x.Delay = v; return x.Delay }
 var _ = func(x *queuetest.Outcome, v error) error { x.Err = v; return x.Err }
+var _ = func(x *queuetest.Outcome, v []byte) []byte { x.Result = v; return x.Result }
+var _ = func(x *queuetest.Outcome, v *queue.JobProgress) *queue.JobProgress { x.Progress = v; return x.Progress }
+var _ = func(x *queuetest.Outcome, v []string) []string { x.Log = v; return x.Log }
+var _ func(*queuetest.Outcome) bool = (*queuetest.Outcome).KeepsResult
+var _ func(*queuetest.Outcome) time.Time = (*queuetest.Outcome).Now
 var _ func(*queuetest.Outcome) string = (*queuetest.Outcome).String
 var _ func(p int) queuetest.Match = queuetest.Priority
 var _ func(name string) queuetest.Match = queuetest.Queue
@@ -553,9 +706,11 @@ var _ func(*queuetest.Space, time.Duration) = (*queuetest.Space).Advance
 var _ func(*queuetest.Space) *queue.Client = (*queuetest.Space).Client
 var _ func(*queuetest.Space, queue.Options) *queue.Client = (*queuetest.Space).NewClient
 var _ func(*queuetest.Space) time.Time = (*queuetest.Space).Now
+var _ func(*queuetest.Space, time.Duration) = (*queuetest.Space).Outage
 var _ func(*queuetest.Space) *redis.Client = (*queuetest.Space).Redis
 var _ func(s queue.State) queuetest.Match = queuetest.State
 var _ func(n int) queuetest.Match = queuetest.Times
+var _ func(key string) queuetest.Match = queuetest.Unique
 var _ func(t testing.TB, s *queuetest.Space, kind queue.Kind[int], h func(context.Context, *queue.Job[int]) error) queuetest.Outcome = queuetest.Work[int]
 
 const _ cluster.Evidence = cluster.Accepted
@@ -591,6 +746,10 @@ var _ = func(x *cluster.Config, v func(ctx context.Context) ([]string, error)) f
 	x.Peers = v
 	return x.Peers
 }
+var _ = func(x *cluster.Config, v func(session string) bool) func(session string) bool {
+	x.Beats = v
+	return x.Beats
+}
 var _ = func(x *cluster.Config, v [][]byte) [][]byte { x.Keys = v; return x.Keys }
 var _ = func(x *cluster.Config, v cluster.Meta) cluster.Meta { x.Meta = v; return x.Meta }
 var _ = func(x *cluster.Config, v zerolog.Logger) zerolog.Logger { x.Log = v; return x.Log }
@@ -606,6 +765,7 @@ var _ = func(x *cluster.Config, v func(memberlist.NodeAwareTransport) memberlist
 	x.Wrap = v
 	return x.Wrap
 }
+var _ func(*cluster.Config) error = (*cluster.Config).Check
 var _ cluster.ConfigError
 var _ = func(x *cluster.ConfigError, v []cluster.Fault) []cluster.Fault { x.Faults = v; return x.Faults }
 var _ func(*cluster.ConfigError) string = (*cluster.ConfigError).Error
@@ -749,13 +909,74 @@ var _ func(*lock.Tenure, error) = (*lock.Tenure).Resign
 var _ func(*lock.Tenure, int64) = (*lock.Tenure).SetEpoch
 var _ func(*lock.Tenure) bool = (*lock.Tenure).Valid
 var _ func(*lock.Tenure) string = (*lock.Tenure).Value
+
+const _ = webhook.DefaultMaxAttempts
+
+var _ webhook.Handler
+var _ func(*webhook.Handler) error = (*webhook.Handler).Close
+var _ func(*webhook.Handler, context.Context, *queue.Job[webhook.Request]) error = (*webhook.Handler).Deliver
+var _ func(environ []string) (names []string) = webhook.IgnoredProxies
+var _ queue.Kind[webhook.Request] = webhook.Kind
+var _ func(o webhook.Options) (*webhook.Handler, error) = webhook.New
+var _ webhook.Options
+var _ = func(x *webhook.Options, v []netip.Prefix) []netip.Prefix { x.Allow = v; return x.Allow }
+var _ = func(x *webhook.Options, v []string) []string { x.Secrets = v; return x.Secrets }
+var _ = func(x *webhook.Options, v string) string { x.Version = v; return x.Version }
+var _ = func(x *webhook.Options, v *slog.Logger) *slog.Logger { x.Logger = v; return x.Logger }
+var _ = func(x *webhook.Options, v zerolog.Logger) zerolog.Logger { x.Log = v; return x.Log }
+var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.ConnectTimeout = v; return x.ConnectTimeout }
+var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.TLSTimeout = v; return x.TLSTimeout }
+var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.HeaderTimeout = v; return x.HeaderTimeout }
+var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.MaxRetryAfter = v; return x.MaxRetryAfter }
+var _ = func(x *webhook.Options, v int) int { x.PerHost = v; return x.PerHost }
+var _ = func(x *webhook.Options, v *x509.CertPool) *x509.CertPool { x.RootCAs = v; return x.RootCAs }
+var _ = func(x *webhook.Options, v *net.Resolver) *net.Resolver { x.Resolver = v; return x.Resolver }
+var _ webhook.Request
+var _ = func(x *webhook.Request, v string) string { x.URL = v; return x.URL }
+var _ = func(x *webhook.Request, v string) string { x.Method = v; return x.Method }
+var _ = func(x *webhook.Request, v map[string]string) map[string]string { x.Headers = v; return x.Headers }
+var _ = func(x *webhook.Request, v json.RawMessage) json.RawMessage { x.Body = v; return x.Body }
+var _ = func(x *webhook.Request, v string) string { x.BodyText = v; return x.BodyText }
+var _ = func(x *webhook.Request, v []byte) []byte { x.BodyBase64 = v; return x.BodyBase64 }
+var _ = func(x *webhook.Request, v int64) int64 { x.TimeoutMS = v; return x.TimeoutMS }
+var _ func(*webhook.Request) error = (*webhook.Request).Check
+var _ func(*webhook.Request) ([]byte, error) = (*webhook.Request).MarshalJSON
+var _ func(*webhook.Request) ([]byte, error) = (*webhook.Request).Payload
+var _ func(*webhook.Request, []byte) error = (*webhook.Request).UnmarshalJSON
+var _ func(s dashboard.Source) http.Handler = dashboard.New
+var _ dashboard.Source
+var _ = func(x *dashboard.Source, v func() (*queue.Client, error)) func() (*queue.Client, error) {
+	x.Client = v
+	return x.Client
+}
+var _ = func(x *dashboard.Source, v context.Context) context.Context { x.Stopping = v; return x.Stopping }
+var _ = func(x *dashboard.Source, v func(route string, err error)) func(route string, err error) {
+	x.Failed = v
+	return x.Failed
+}
 var _ func(address string, s api.Source) (*api.Server, error) = api.Listen
+var _ api.Metrics
+var _ func(*api.Metrics) []prometheus.Collector = (*api.Metrics).Collectors
+var _ func() *api.Metrics = api.NewMetrics
 var _ api.Server
 var _ func(*api.Server) string = (*api.Server).Addr
 var _ func(*api.Server, func(error)) (stop func()) = (*api.Server).Serve
 var _ api.Source
 var _ = func(x *api.Source, v func() error) func() error { x.Ready = v; return x.Ready }
 var _ = func(x *api.Source, v prometheus.Gatherer) prometheus.Gatherer { x.Metrics = v; return x.Metrics }
+var _ = func(x *api.Source, v *tls.Config) *tls.Config { x.TLS = v; return x.TLS }
+var _ = func(x *api.Source, v *log.Logger) *log.Logger { x.Log = v; return x.Log }
+var _ = func(x *api.Source, v []string) []string { x.Origins = v; return x.Origins }
+var _ = func(x *api.Source, v func() (*queue.Client, error)) func() (*queue.Client, error) {
+	x.Client = v
+	return x.Client
+}
+var _ = func(x *api.Source, v func() bool) func() bool { x.Draining = v; return x.Draining }
+var _ = func(x *api.Source, v *api.Metrics) *api.Metrics { x.APIMetrics = v; return x.APIMetrics }
+var _ = func(x *api.Source, v func(route string, requestID string, err error)) func(route string, requestID string, err error) {
+	x.Failed = v
+	return x.Failed
+}
 var _ func(o sweeper.Options) (*sweeper.Sweeper, error) = sweeper.New
 var _ func() *sweeper.Watch = sweeper.NewWatch
 var _ sweeper.Options
@@ -769,6 +990,14 @@ var _ = func(x *sweeper.Options, v time.Duration) time.Duration { x.Silence = v;
 var _ = func(x *sweeper.Options, v time.Duration) time.Duration { x.Lease = v; return x.Lease }
 var _ = func(x *sweeper.Options, v func() string) func() string { x.Held = v; return x.Held }
 var _ = func(x *sweeper.Options, v zerolog.Logger) zerolog.Logger { x.Log = v; return x.Log }
+var _ func(heartbeat time.Duration) time.Duration = sweeper.PartialInterval
+var _ sweeper.ScheduleStats
+var _ = func(x *sweeper.ScheduleStats, v int64) int64 { x.Fired = v; return x.Fired }
+var _ = func(x *sweeper.ScheduleStats, v int64) int64 { x.Missed = v; return x.Missed }
+var _ = func(x *sweeper.ScheduleStats, v int64) int64 { x.Skipped = v; return x.Skipped }
+var _ = func(x *sweeper.ScheduleStats, v int64) int64 { x.LastMissed = v; return x.LastMissed }
+var _ = func(x *sweeper.ScheduleStats, v int64) int64 { x.Active = v; return x.Active }
+var _ = func(x *sweeper.ScheduleStats, v time.Duration) time.Duration { x.Overdue = v; return x.Overdue }
 var _ sweeper.Stats
 var _ = func(x *sweeper.Stats, v bool) bool { x.Sweeping = v; return x.Sweeping }
 var _ = func(x *sweeper.Stats, v int64) int64 { x.Epoch = v; return x.Epoch }
@@ -782,6 +1011,11 @@ var _ = func(x *sweeper.Stats, v int64) int64 { x.Dropped = v; return x.Dropped 
 var _ = func(x *sweeper.Stats, v int64) int64 { x.Orphans = v; return x.Orphans }
 var _ = func(x *sweeper.Stats, v int64) int64 { x.Strays = v; return x.Strays }
 var _ = func(x *sweeper.Stats, v int64) int64 { x.Errors = v; return x.Errors }
+var _ = func(x *sweeper.Stats, v int64) int64 { x.Unserved = v; return x.Unserved }
+var _ = func(x *sweeper.Stats, v sweeper.ScheduleStats) sweeper.ScheduleStats {
+	x.Schedules = v
+	return x.Schedules
+}
 var _ = func(x *sweeper.Stats, v string) string { x.Failing = v; return x.Failing }
 var _ = func(x *sweeper.Stats, v time.Time) time.Time { x.LastSweep = v; return x.LastSweep }
 var _ sweeper.Sweeper
@@ -793,6 +1027,7 @@ var _ func(*sweeper.Watch, string) (int64, bool) = (*sweeper.Watch).Beat
 var _ func(*sweeper.Watch) <-chan struct{} = (*sweeper.Watch).Changed
 var _ func(*sweeper.Watch, time.Duration) = (*sweeper.Watch).Every
 var _ func(*sweeper.Watch, string, time.Time) bool = (*sweeper.Watch).Fresh
+var _ func(*sweeper.Watch, time.Time) []string = (*sweeper.Watch).FreshSessions
 var _ func(*sweeper.Watch, string, time.Time) time.Duration = (*sweeper.Watch).Missing
 var _ func(*sweeper.Watch, time.Time, time.Time, map[string]int64) = (*sweeper.Watch).See
 var _ func(*sweeper.Watch) []string = (*sweeper.Watch).Sessions
@@ -806,6 +1041,7 @@ var _ interface {
 	Testify(ctx context.Context, session string) bool
 } = (sweeper.Witness)(nil)
 var _ func(key string) error = node.CheckGossipKey
+var _ func(path string) error = node.CheckGossipKeyFile
 var _ node.Config
 var _ = func(x *node.Config, v string) string { x.Redis = v; return x.Redis }
 var _ = func(x *node.Config, v string) string { x.Prefix = v; return x.Prefix }
@@ -815,6 +1051,9 @@ var _ = func(x *node.Config, v []node.Queue) []node.Queue { x.Queues = v; return
 var _ = func(x *node.Config, v bool) bool { x.Strict = v; return x.Strict }
 var _ = func(x *node.Config, v int) int { x.Workers = v; return x.Workers }
 var _ = func(x *node.Config, v map[string]int) map[string]int { x.KindMax = v; return x.KindMax }
+var _ = func(x *node.Config, v string) string { x.App = v; return x.App }
+var _ = func(x *node.Config, v string) string { x.Revision = v; return x.Revision }
+var _ = func(x *node.Config, v []queue.Schedule) []queue.Schedule { x.Schedules = v; return x.Schedules }
 var _ = func(x *node.Config, v string) string { x.Gossip = v; return x.Gossip }
 var _ = func(x *node.Config, v string) string { x.Advertise = v; return x.Advertise }
 var _ = func(x *node.Config, v []string) []string { x.GossipKeys = v; return x.GossipKeys }
@@ -824,6 +1063,11 @@ var _ = func(x *node.Config, v string) string { x.Preset = v; return x.Preset }
 var _ = func(x *node.Config, v string) string { x.Links = v; return x.Links }
 var _ = func(x *node.Config, v string) string { x.Stuck = v; return x.Stuck }
 var _ = func(x *node.Config, v string) string { x.HTTP = v; return x.HTTP }
+var _ = func(x *node.Config, v string) string { x.HTTPTokens = v; return x.HTTPTokens }
+var _ = func(x *node.Config, v bool) bool { x.HTTPOpen = v; return x.HTTPOpen }
+var _ = func(x *node.Config, v string) string { x.HTTPCert = v; return x.HTTPCert }
+var _ = func(x *node.Config, v string) string { x.HTTPKey = v; return x.HTTPKey }
+var _ = func(x *node.Config, v []string) []string { x.HTTPOrigins = v; return x.HTTPOrigins }
 var _ = func(x *node.Config, v string) string { x.StateDir = v; return x.StateDir }
 var _ = func(x *node.Config, v time.Duration) time.Duration { x.Heartbeat = v; return x.Heartbeat }
 var _ = func(x *node.Config, v time.Duration) time.Duration { x.Silence = v; return x.Silence }
@@ -831,13 +1075,15 @@ var _ = func(x *node.Config, v time.Duration) time.Duration { x.Lease = v; retur
 var _ = func(x *node.Config, v time.Duration) time.Duration { x.DrainTimeout = v; return x.DrainTimeout }
 var _ = func(x *node.Config, v bool) bool { x.AllowEviction = v; return x.AllowEviction }
 var _ = func(x *node.Config, v string) string { x.Version = v; return x.Version }
+var _ = func(x *node.Config, v *slog.Logger) *slog.Logger { x.Logger = v; return x.Logger }
 var _ = func(x *node.Config, v zerolog.Logger) zerolog.Logger { x.Log = v; return x.Log }
 var _ = func(x *node.Config, v <-chan struct{}) <-chan struct{} { x.Abort = v; return x.Abort }
 var _ func(*node.Config) error = (*node.Config).Check
 var _ func(*node.Config, context.Context, ...string) (bind string, advertise string, err error) = (*node.Config).GossipAddresses
-var _ func(*node.Config, context.Context, *queue.Client) (keys [][]byte, err error) = (*node.Config).LookAtGossipKeys
+var _ func(*node.Config, context.Context, *queue.Client) ([][]byte, error) = (*node.Config).LookAtGossipKeys
 var _ func(*node.Config) node.Settings = (*node.Config).Settings
 var _ func(*node.Config) time.Duration = (*node.Config).StopTimeout
+var _ func(*node.Config) (all []node.Fault) = (*node.Config).Warnings
 var _ node.ConfigError
 var _ = func(x *node.ConfigError, v []node.Fault) []node.Fault { x.Faults = v; return x.Faults }
 var _ func(*node.ConfigError) string = (*node.ConfigError).Error
@@ -856,9 +1102,15 @@ var _ = func(x *node.HandBackError, v []string) []string { x.Unknown = v; return
 var _ func(*node.HandBackError) string = (*node.HandBackError).Error
 var _ func(n *node.Node, kind queue.Kind[int], h func(context.Context, *queue.Job[int]) error) = node.Handle[int]
 var _ func(c node.Config) (*node.Node, error) = node.New
+
+const _ = node.NoWorkers
+
 var _ node.Node
 var _ func(*node.Node) error = (*node.Node).Check
+var _ func(*node.Node) (*queue.Client, error) = (*node.Node).Client
+var _ func(*node.Node, context.Context) (faults []error) = (*node.Node).Probe
 var _ func(*node.Node, node.Settings) error = (*node.Node).Reload
+var _ func(*node.Node, string, string, []queue.Schedule) error = (*node.Node).ReloadSchedules
 var _ func(*node.Node, context.Context) (err error) = (*node.Node).Run
 var _ func(*node.Node) node.Status = (*node.Node).Status
 var _ node.Queue
@@ -895,6 +1147,7 @@ const _ node.Stage = node.Working
 
 var _ command.Handler
 var _ func(*command.Handler) error = (*command.Handler).Close
+var _ func(*command.Handler, bool) = (*command.Handler).LogOutput
 var _ func(*command.Handler, context.Context, *queue.Job[[]byte]) error = (*command.Handler).Run
 var _ func(name string) queue.Kind[[]byte] = command.Kind
 var _ func(o command.Options) (*command.Handler, error) = command.New
@@ -904,37 +1157,10 @@ var _ = func(x *command.Options, v []string) []string { x.Args = v; return x.Arg
 var _ = func(x *command.Options, v string) string { x.Dir = v; return x.Dir }
 var _ = func(x *command.Options, v []string) []string { x.Env = v; return x.Env }
 var _ = func(x *command.Options, v time.Duration) time.Duration { x.Grace = v; return x.Grace }
+var _ = func(x *command.Options, v *slog.Logger) *slog.Logger { x.Logger = v; return x.Logger }
 var _ = func(x *command.Options, v zerolog.Logger) zerolog.Logger { x.Log = v; return x.Log }
+var _ = func(x *command.Options, v bool) bool { x.LogOutput = v; return x.LogOutput }
 var _ func(ctx context.Context) = command.Reap
-var _ webhook.Handler
-var _ func(*webhook.Handler) error = (*webhook.Handler).Close
-var _ func(*webhook.Handler, context.Context, *queue.Job[webhook.Request]) error = (*webhook.Handler).Deliver
-var _ queue.Kind[webhook.Request] = webhook.Kind
-var _ func(o webhook.Options) (*webhook.Handler, error) = webhook.New
-var _ webhook.Options
-var _ = func(x *webhook.Options, v []netip.Prefix) []netip.Prefix { x.Allow = v; return x.Allow }
-var _ = func(x *webhook.Options, v []string) []string { x.Secrets = v; return x.Secrets }
-var _ = func(x *webhook.Options, v string) string { x.Version = v; return x.Version }
-var _ = func(x *webhook.Options, v zerolog.Logger) zerolog.Logger { x.Log = v; return x.Log }
-var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.ConnectTimeout = v; return x.ConnectTimeout }
-var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.TLSTimeout = v; return x.TLSTimeout }
-var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.HeaderTimeout = v; return x.HeaderTimeout }
-var _ = func(x *webhook.Options, v time.Duration) time.Duration { x.MaxRetryAfter = v; return x.MaxRetryAfter }
-var _ = func(x *webhook.Options, v int) int { x.PerHost = v; return x.PerHost }
-var _ = func(x *webhook.Options, v *x509.CertPool) *x509.CertPool { x.RootCAs = v; return x.RootCAs }
-var _ = func(x *webhook.Options, v *net.Resolver) *net.Resolver { x.Resolver = v; return x.Resolver }
-var _ webhook.Request
-var _ = func(x *webhook.Request, v string) string { x.URL = v; return x.URL }
-var _ = func(x *webhook.Request, v string) string { x.Method = v; return x.Method }
-var _ = func(x *webhook.Request, v map[string]string) map[string]string { x.Headers = v; return x.Headers }
-var _ = func(x *webhook.Request, v json.RawMessage) json.RawMessage { x.Body = v; return x.Body }
-var _ = func(x *webhook.Request, v string) string { x.BodyText = v; return x.BodyText }
-var _ = func(x *webhook.Request, v []byte) []byte { x.BodyBase64 = v; return x.BodyBase64 }
-var _ = func(x *webhook.Request, v int64) int64 { x.TimeoutMS = v; return x.TimeoutMS }
-var _ func(*webhook.Request) error = (*webhook.Request).Check
-var _ func(*webhook.Request) ([]byte, error) = (*webhook.Request).MarshalJSON
-var _ func(*webhook.Request) ([]byte, error) = (*webhook.Request).Payload
-var _ func(*webhook.Request, []byte) error = (*webhook.Request).UnmarshalJSON
 var _ func(dir string) (*chaos.Result, error) = chaos.Check
 var _ chaos.Options
 var _ = func(x *chaos.Options, v scenario.Scenario) scenario.Scenario { x.Scenario = v; return x.Scenario }
@@ -947,6 +1173,8 @@ var _ = func(x *chaos.Options, v bool) bool { x.Netns = v; return x.Netns }
 var _ = func(x *chaos.Options, v string) string { x.Command = v; return x.Command }
 var _ = func(x *chaos.Options, v string) string { x.Version = v; return x.Version }
 var _ = func(x *chaos.Options, v string) string { x.Commit = v; return x.Commit }
+var _ = func(x *chaos.Options, v string) string { x.OldKelpie = v; return x.OldKelpie }
+var _ = func(x *chaos.Options, v int) int { x.OldNodes = v; return x.OldNodes }
 var _ = func(x *chaos.Options, v func(string)) func(string) { x.Tell = v; return x.Tell }
 var _ = func(x *chaos.Options, v func(chaos.Progress)) func(chaos.Progress) { x.Show = v; return x.Show }
 var _ chaos.Progress
@@ -969,8 +1197,12 @@ var _ = func(x *chaos.Result, v *check.Verdict) *check.Verdict { x.Verdict = v; 
 var _ func(ctx context.Context, o chaos.Options) (*chaos.Result, error) = chaos.Run
 var _ func(t *testing.T, f func(t *testing.T, rdb *redis.Client, kind string)) = redistest.Both
 var _ func(t testing.TB) *redis.Client = redistest.Client
+var _ func(t testing.TB, o redisserver.ClusterOptions) *redisserver.Cluster = redistest.Cluster
 var _ func(t testing.TB, opts ...redistest.Option) *redistest.Server = redistest.Dedicated
+var _ func(t testing.TB, what string, done func() bool) = redistest.Eventually
 var _ func(m *testing.M, opts ...goleak.Option) = redistest.Main
+var _ func(t testing.TB, why string) = redistest.NotOnCluster
+var _ func() bool = redistest.OnCluster
 var _ redistest.Option
 var _ func(t testing.TB) string = redistest.Prefix
 var _ func(b testing.TB, addr string, calls int) (perSecond float64) = redistest.Reference
@@ -986,5 +1218,11 @@ var _ func(*redistest.Server) string = (*redistest.Server).URL
 var _ func(*redistest.Server) string = (*redistest.Server).Version
 var _ func(t testing.TB) *redistest.Server = redistest.Shared
 var _ func(n int) = redistest.SideBySide
+var _ func(t testing.TB) string = redistest.URL
 var _ func(fsync string) redistest.Option = redistest.WithAOF
 var _ func(pairs ...string) redistest.Option = redistest.WithArgs
+
+var _ = func(x *queue.End, v queue.State) queue.State { x.State = v; return x.State }
+var _ = func(x *queue.ScheduleRun, v queue.State) queue.State { x.State = v; return x.State }
+var _ = func(x *queue.QueueInfo, v queue.Flow) queue.Flow { x.LastMinute = v; return x.LastMinute }
+var _ func(*queue.Info) queue.Backoff = (*queue.Info).Backoff
