@@ -37,7 +37,7 @@ func noRollCall(c *wireCall, answer []byte) []byte {
 	return []byte("*2\r\n$1\r\n0\r\n*0\r\n")
 }
 
-const fenced = "if tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end\n"
+const fenced = "if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end\n"
 
 // plants are the protections, each with the beginning of a message that names
 // what it protects from.
@@ -53,7 +53,7 @@ var plants = []struct {
 	{"the token of a settlement", without("if held[j] ~= shown or seen[id] then", "if not held[j] or seen[id] then", "exchange"), "settlement:"},
 	{"Redis's clock", without("'(' .. int(ms + 1)", "'(' .. int(ms + 40)", "promote"), "early:"},
 	{"the beat seen by who condemns", without("if tonumber(beat) ~= tonumber(ARGV[2]) then return {'ALIVE', int(ms)} end\n", "", "condemn"), "condemned:"},
-	{"the turn of a client", without("local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])\n", "local refusal = false\n", "enqueue"), "turns:"},
+	{"the turn of a client", without("local refusal = refused(ARGV[1], ARGV[2], ARGV[3])\n", "local refusal = false\n", "enqueue"), "turns:"},
 }
 
 // within is how many seeds may pass before a missing protection is found. The

@@ -72,6 +72,10 @@ func TestAwaitMissesNoEnd(t *testing.T) {
 		"failed":    {Dead, ErrDead, func(s *space, n *store.Session, _ string) { s.settle(n, s.one(n).Settle("n", errBroke)) }},
 		"killed":    {Dead, ErrDead, func(s *space, n *store.Session, _ string) { s.one(n); s.reclaim(s.epoch("s-1"), n.ID()) }},
 		"cancelled": {Cancelled, ErrCancelled, func(s *space, _ *store.Session, id string) { _, _ = s.c.Cancel(s.ctx, q, id) }},
+		"no attempt left at the claim": {Dead, ErrDead, func(s *space, n *store.Session, id string) {
+			s.ok(s.rdb.HSet(s.ctx, s.key("tries"), id, "1 0 0 0").Err())
+			s.claim(n, 1)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -87,7 +91,33 @@ func TestAwaitMissesNoEnd(t *testing.T) {
 	}
 }
 
-// The test above must fail if Wait reads the state before the time.
+func TestARemovalEndsAWaitAtOnceAndIsNotListedAsAnEnd(t *testing.T) {
+	t.Parallel()
+	for name, remove := range map[string]func(*space, string){
+		"remove": func(s *space, id string) { _, _ = s.c.Remove(s.ctx, q, id, false) },
+		"purge": func(s *space, _ string) {
+			for range s.c.Purge(s.ctx, q, Waiting) {
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := liveSpace(t, sharedRedis(t))
+			id := s.add(JobOptions{Await: true})
+			all, err := s.c.listen(s.ctx, q, "")
+			s.ok(err)
+			defer s.c.ends.remove(all)
+			if _, err := s.endDuringWait(id, func() { remove(s, id) }); !errors.Is(err, ErrNoJob) {
+				t.Errorf("Wait: %v, want ErrNoJob", err)
+			}
+			if e, _ := s.c.ends.next(all); e != nil {
+				t.Errorf("listed as an end: %+v", e)
+			}
+		})
+	}
+}
+
+// TestAwaitMissesNoEnd must fail if Wait reads the state before the time.
 func TestAPlantedBugInWaitIsFound(t *testing.T) {
 	const listen, read = "\tl, err := c.listen(ctx, queue, id)\n", "\tr, err := c.read(ctx, queue, id)\n"
 	source, err := os.ReadFile("await.go")

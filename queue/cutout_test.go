@@ -57,12 +57,12 @@ func TestAMissingProtectionIsFound(t *testing.T) {
 func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, from, to string }{
-		"the state that was asked for":     {"cancel", "from ~= '' and from ~= place", "false"},
-		"the twin in a batch":              {"cancel", "elseif seen[id] then outcome = 'E'\n", ""},
-		"force":                            {"remove", "place == 'active' and not force", "false"},
-		"the mark that goes with an entry": {"remove", " many('SREM', cancels, off)", ""},
-		"the id that is remembered":        {"remove", "many('ZADD', completed, known) many('HSET', jobs, headers)", "for i = 2, #known, 2 do bodies[#bodies + 1] = known[i] end"},
-		"who wakes after a resume":         {"pause", "ring(waiting, fifo, wake, paused, limit, running)\n", ""},
+		"the state that was asked for":     {"cancel", "from ~= '' and from ~= state", "false"},
+		"the twin in a batch":              {"cancel", "if seen[id] then return 'E' end\n", ""},
+		"force":                            {"remove", "state == 'active' and not force", "false"},
+		"the mark that goes with an entry": {"remove", "deactivate(stopped, stopped)", "deactivate(stopped, {})"},
+		"the id that is remembered":        {"remove", "= remembered(body, ended)", "= remembered(body, ended), nil"},
+		"who wakes after a resume":         {"pause", "\nring(paused, limit, running)", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -12,7 +12,7 @@ import (
 )
 
 // removed is how a job ends that an operator deletes.
-const removed State = "removed"
+const removed = store.Removed
 
 // audience says for which jobs an end gets an entry in the stream ends.
 type audience int
@@ -43,7 +43,7 @@ var endings = []ending{
 	{"dead by refusal", Active, Dead, tellsAll, true, "dead failed", (*endingJob).refuse, JobOptions{MaxAttempts: 9}},
 	{"dead by a stall, reclaim", Active, Dead, tellsAll, false, "dead stalled", (*endingJob).killNode, JobOptions{}},
 	{"dead by a stall, settle", Active, Dead, tellsAll, true, "dead stalled", (*endingJob).stall, JobOptions{}},
-	{"dead at its claim", Waiting, Dead, tellsNobody, false, "dead", (*endingJob).claimWithoutAttempts, JobOptions{}},
+	{"dead at its claim", Waiting, Dead, tellsAll, false, "dead", (*endingJob).claimWithoutAttempts, JobOptions{}},
 
 	{"cancelled while waiting", Waiting, Cancelled, tellsAll, false, "cancelled", (*endingJob).cancel, JobOptions{}},
 	{"cancelled while waiting, priority", Waiting, Cancelled, tellsAll, false, "cancelled", (*endingJob).cancel, JobOptions{Priority: Priority(9)}},
@@ -52,13 +52,13 @@ var endings = []ending{
 	{"cancelled while active, reclaim", Active, Cancelled, tellsAll, false, "cancelled", (*endingJob).cancelAndKillNode, JobOptions{}},
 	{"expired", Active, Cancelled, tellsAll, true, "expired", (*endingJob).expire, JobOptions{Expires: time.Millisecond}},
 
-	{"removed while waiting", Waiting, removed, tellsNobody, false, "removed", (*endingJob).remove, JobOptions{}},
-	{"removed while waiting, priority", Waiting, removed, tellsNobody, false, "removed", (*endingJob).remove, JobOptions{Priority: Priority(9)}},
-	{"removed while delayed", Delayed, removed, tellsNobody, false, "removed", (*endingJob).remove, JobOptions{}},
-	{"removed while active", Active, removed, tellsNobody, false, "removed", (*endingJob).remove, JobOptions{}},
-	{"purged while waiting", Waiting, removed, tellsNobody, false, "removed", (*endingJob).purge, JobOptions{}},
-	{"purged while waiting, priority", Waiting, removed, tellsNobody, false, "removed", (*endingJob).purge, JobOptions{Priority: Priority(9)}},
-	{"purged while delayed", Delayed, removed, tellsNobody, false, "removed", (*endingJob).purge, JobOptions{}},
+	{"removed while waiting", Waiting, removed, tellsAwaited, false, "removed", (*endingJob).remove, JobOptions{}},
+	{"removed while waiting, priority", Waiting, removed, tellsAwaited, false, "removed", (*endingJob).remove, JobOptions{Priority: Priority(9)}},
+	{"removed while delayed", Delayed, removed, tellsAwaited, false, "removed", (*endingJob).remove, JobOptions{}},
+	{"removed while active", Active, removed, tellsAwaited, false, "removed", (*endingJob).remove, JobOptions{}},
+	{"purged while waiting", Waiting, removed, tellsAwaited, false, "removed", (*endingJob).purge, JobOptions{}},
+	{"purged while waiting, priority", Waiting, removed, tellsAwaited, false, "removed", (*endingJob).purge, JobOptions{Priority: Priority(9)}},
+	{"purged while delayed", Delayed, removed, tellsAwaited, false, "removed", (*endingJob).purge, JobOptions{}},
 
 	// The death of these jobs was announced, and has freed their key.
 	{"removed while dead", Dead, removed, tellsNobody, true, "removed", (*endingJob).remove, JobOptions{}},

@@ -156,7 +156,7 @@ func (r *endReader) deliver(ends []End, positions map[string]string, err error) 
 			l.notify()
 		}
 		for l := range listeners[""] {
-			if len(l.unread) <= maxUnread && !e.At.Before(l.since) {
+			if e.State != store.Removed && len(l.unread) <= maxUnread && !e.At.Before(l.since) {
 				l.unread = append(l.unread, &ends[i])
 				l.notify()
 			}

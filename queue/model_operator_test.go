@@ -77,7 +77,7 @@ func (m *model) remove(id string) string {
 	if over && j.chosen && j.retention == 0 {
 		return "F"
 	}
-	if announcesEveryEnd && m.lives(id) {
+	if m.lives(id) {
 		m.announce(id, removed)
 	}
 	m.leave(id)

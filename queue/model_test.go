@@ -146,9 +146,6 @@ func (m *model) die(id string) {
 	m.jobs[id].to(Dead, m.ms())
 }
 
-// announcesEveryEnd says whether a removal, and a death at the claim, are announced too.
-const announcesEveryEnd = false
-
 func (m *model) announce(id string, state State) {
 	if m.jobs[id].await {
 		m.ends = append(m.ends, id+"="+string(state))
@@ -420,9 +417,7 @@ func (m *model) claim(session string, want int, room store.Room) (claims []strin
 		case j.tried && j.spent >= j.max:
 			m.count["dead"]++
 			j.to(Dead, m.ms())
-			if announcesEveryEnd {
-				m.announce(id, Dead)
-			}
+			m.announce(id, Dead)
 			return true
 		case j.stalls >= 2:
 			places := min(1<<(j.stalls-2), room.All)

@@ -50,12 +50,9 @@ func newTap(clock string, edit map[string]func(string) string) *tap {
 	for _, s := range store.AllScripts() {
 		text := s.Text
 		if f := edit[s.Name]; f != nil {
-			body := store.Source(s.Name)
-			changed := f(body)
-			if changed == body {
+			if text = f(text); text == s.Text {
 				panic("nothing of " + s.Name + ".lua was changed")
 			}
-			text = store.WithPrelude(changed)
 		}
 		timed := strings.Replace(text, "local now = call('TIME')", fmt.Sprintf(
 			"%s\nlocal now = set and {string.sub(set, 1, -7), match(set, '0*(%%d+)', -6)} or call('TIME')", p.readClock()), 1)

@@ -138,7 +138,7 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 		}
 		calls := s.callsWithAllKeys()
 		for _, script := range store.AllScripts() {
-			if !slices.ContainsFunc(script.Optional, func(name string) bool { return name != "ends" }) {
+			if len(script.Optional) == 0 {
 				continue
 			}
 			call := calls[script.Name]

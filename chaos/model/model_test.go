@@ -17,7 +17,7 @@ var places = map[string]map[string][][2]string{
 	"claims": {
 		"TURN":     {{"internal/store/lua/exchange/start.lua", "turn <= tonumber(last)"}, {"node/fetcher.go", "f.mustReconcile = true"}},
 		"TOMB":     {{"internal/store/lua/reclaim.lua", "call('HSET', holders, session, 'gone ' .. int(ms))"}, {"internal/store/lua/exchange/claim.lua", "if gone then return got end"}},
-		"ONE":      {{"internal/store/lua/exchange/claim.lua", "many('HSET', active, tokens)"}},
+		"ONE":      {{"internal/store/lua/exchange/claim.lua", "activate(tokens, running)"}},
 		"ORDER":    {{"sweeper/deaths.go", "holders := a.holders(ctx, queues)"}},
 		"REPOCH":   {{"sweeper/term.go", "t.newEpoch(ctx, fenced.Seen)"}, {"internal/store/lua/raise.lua", "math.max(us, last + 1, ARGV[2] + 1)"}},
 		"ROLLCALL": {{"node/fetcher.go", "reconcile finds jobs whose claim was lost"}},
@@ -31,15 +31,15 @@ var places = map[string]map[string][][2]string{
 		"SEEN":     {{"internal/store/lua/enqueue.lua", "(seen[id] or call"}},
 		"CMARK":    {{"internal/store/lua/exchange/settle.lua", "call('SISMEMBER', cancels, id) == 1"}, {"internal/store/lua/reclaim.lua", "call('SISMEMBER', cancels, id) == 1"}},
 		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= shown"}},
-		"NEWFIRST": {{"internal/store/lua/promote.lua", "admit(waiting, fifo, gaps, meta, ids, classes)\n  call('ZREM', delayed, unpack(ids))"}},
+		"NEWFIRST": {{"internal/store/lua/transitions.lua", "local new_place, old_data, old_place, announcements = 1, 2, 3, 4"}},
 		"PATOM":    {{"internal/store/lua/promote.lua", "call('ZRANGEBYSCORE', delayed"}},
 		"TRIMOK":   {{"internal/store/lua/trim.lua", "before(match(v, '^%d+ (%d+)'), 1200000)"}},
 		"IDMEM":    {{"internal/store/lua/prelude.lua", "local memory = 600000"}},
-		"PKNOW":    {{"internal/store/lua/purge.lua", "remembered(body, ended(body, score))"}, {"internal/store/lua/remove.lua", "remembered(body, (not j or j < 3) and ms"}},
+		"PKNOW":    {{"internal/store/lua/transitions.lua", "= remembered(body, ended)"}},
 		"AGE":      {{"internal/store/lua/prelude.lua", "if ms - age_ms > 300000 then"}},
 		"UOWNER":   {{"internal/store/lua/exchange/settle.lua", "if values[i] == owners[i] or"}},
 		"RUNIQ":    {{"internal/store/lua/revive.lua", "if place or added[hash] then return hash end"}, {"internal/store/lua/revive.lua", "many('HSET', unique, taken)"}},
-		"CLEAN":    {{"internal/store/lua/exchange/claim.lua", "many('ZREM', delayed, out)"}},
+		"CLEAN":    {{"internal/store/lua/exchange/claim.lua", "withdraw_all(out, delayed)"}},
 	},
 }
 

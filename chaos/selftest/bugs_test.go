@@ -62,7 +62,7 @@ func settlementBugs() []Bug {
 
 // sessionBugs declare living sessions dead, or accept dead ones.
 func sessionBugs() []Bug {
-	const fencedByEpoch = "if tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end\n"
+	const fencedByEpoch = "if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end\n"
 	return []Bug{{
 		Name: "no-gone-mark", Says: "reclaim moves the jobs of a session without marking it gone",
 		Scenario: "last-words", Invariants: []string{"gone"},
@@ -88,7 +88,7 @@ func sessionBugs() []Bug {
 		Scenario: "last-words", Invariants: []string{"epoch"},
 		Edits: []Edit{
 			{promote, fencedByEpoch, ""},
-			{reclaim, "if tonumber(m[1] or 0) > tonumber(epoch) then return {'FENCED', int(ms), m[1]} end\n", ""},
+			{reclaim, "if tonumber(last_epoch or 0) > tonumber(epoch) then return {'FENCED', int(ms), last_epoch} end\n", ""},
 			{"internal/store/lua/trim.lua", fencedByEpoch, ""},
 			{"internal/store/lua/repair.lua", fencedByEpoch, ""},
 		},
@@ -125,8 +125,8 @@ func countingBugs() []Bug {
 	}, {
 		Name: "old-place-first", Says: "promote takes a job out of its old place before it stands in the new one, and may break in between",
 		Scenario: "due-together", Invariants: []string{"place", "lost"},
-		Edits: []Edit{{promote, "  admit(waiting, fifo, gaps, meta, ids, classes)\n  call('ZREM', delayed, unpack(ids))\n",
-			"  call('ZREM', delayed, unpack(ids))\n  if us % 10 == 0 then error('torn') end\n  admit(waiting, fifo, gaps, meta, ids, classes)\n"}},
+		Edits: []Edit{{promote, "write_moves()\n",
+			"for i = 1, #due, 2 do call('ZREM', delayed, due[i]) end\nif #due > 0 and us % 10 == 0 then error('torn') end\nwrite_moves()\n"}},
 	}}
 }
 
@@ -156,7 +156,7 @@ func claimBugs() []Bug {
 		Name: "no-active-set", Says: "a claim takes a job out of waiting and notes nowhere who runs it",
 		Scenario: "no-replies", Invariants: []string{"place", "lost"},
 		Edits: []Edit{
-			{exchangeClaim, "  many('HSET', active, tokens) many('ZADD', dead, spentout)\n", "  many('ZADD', dead, spentout)\n"},
+			{exchangeClaim, "  activate(tokens, running)\n", ""},
 			{exchangeSettle, "if held[j] ~= shown or seen[id] then", "if seen[id] then"},
 		},
 	}}
@@ -171,7 +171,7 @@ func operatorBugs() []Bug {
 	}, {
 		Name: "cancelled-comes-back", Says: "the job of a dead node is tried again although it was cancelled",
 		Scenario: "operators", Invariants: []string{"cancelled"},
-		Edits: []Edit{{reclaim, "elseif marks > 0 and call('SISMEMBER', cancels, id) == 1 then", "elseif false then"}},
+		Edits: []Edit{{reclaim, "if marks > 0 and call('SISMEMBER', cancels, id) == 1 then", "if false then"}},
 	}, {
 		Name: "pause-unread", Says: "a claim does not look whether its queue is paused",
 		Scenario: "operators", Invariants: []string{"hold"},
@@ -183,7 +183,7 @@ func operatorBugs() []Bug {
 	}, {
 		Name: "removed-by-half", Says: "the removal of a running job leaves its token behind",
 		Scenario: "operators", Invariants: []string{"settlement", "place"},
-		Edits: []Edit{{"internal/store/lua/remove.lua", "many('HDEL', jobs, bodies) many('HDEL', active, off)\n", "many('HDEL', jobs, bodies)\n"}},
+		Edits: []Edit{{"internal/store/lua/remove.lua", "deactivate(stopped, stopped)\n", "deactivate({}, stopped)\n"}},
 	}}
 }
 

@@ -9,8 +9,9 @@
 //	           reschedule                          └─ released, stalled ───┘
 //
 // Each arrow is one script in lua/, one atomic step of Redis. A script reads and checks
-// everything before its first write, since Redis does not roll back. It writes the new place
-// of a job before it removes the old one.
+// everything before its first write, since Redis does not roll back. A script only decides.
+// lua/transitions.lua has a function for each change of state, which writes the new place of a job
+// before it removes the old one.
 //
 // The header of a script lists its KEYS, its arguments (ARGV) and its possible replies (REPLY),
 // says what a repeated call returns (AGAIN), and gives the reasons for its form (WHY). A turn is

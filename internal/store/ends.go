@@ -11,12 +11,15 @@ import (
 )
 
 // End says that a job has ended. It is an entry of the stream ends: see announce in
-// lua/prelude.lua.
+// lua/transitions.lua.
 type End struct {
 	Queue, ID string
 	State     State     // completed, dead or cancelled
 	At        time.Time // by Redis's clock
 }
+
+// Removed is the state in an End of an awaited job that an operator has removed.
+const Removed State = "removed"
 
 // EndsFrom returns the position in a stream of ends before all entries from t on.
 func EndsFrom(t time.Time) string {

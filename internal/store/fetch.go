@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -25,8 +24,7 @@ type Session struct {
 
 // Sequence counts the commands to one queue.
 type Sequence struct {
-	head    []any        // the start of each command
-	allKeys atomic.Int32 // so many further calls send all optional keys
+	head []any // the start of each command
 
 	mu    sync.Mutex
 	N     int64
@@ -134,22 +132,15 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 	t := s.Sequence(queue)
 	n, command := t.next()
 	r, err := s.exchange(ctx, queue, t, n, command, x)
-	if err == nil && r.Status() == "MORE" {
-		t.allKeys.Store(allKeysCalls)
-		r, err = s.exchange(ctx, queue, t, n, slices.Clone(t.head), x)
-	}
 	if err != nil {
 		return nil, Wrap("exchange", queue, "", err)
 	}
 	return s.parseReply("exchange", queue, r, len(x.Settle))
 }
 
-// allKeysCalls is how many calls send all keys after the script has asked for them.
-const allKeysCalls = 1000
-
 // exchange completes the command with the number n, and sends it.
 func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int64, command []any, x Fetch) (Reply, error) {
-	all := t.allKeys.Load() > 0 && t.allKeys.Add(-1) >= 0 || slices.ContainsFunc(x.Settle, (*Result).hasExtra)
+	all := slices.ContainsFunc(x.Settle, (*Result).hasExtra)
 	if all {
 		command = ExchangeScript.AddOptional(command, s.c.Keys, queue, len(ExchangeScript.Optional))
 	} else if slices.ContainsFunc(x.Settle, func(r *Result) bool { return r.claim.header.Unique != "" }) {
@@ -157,7 +148,7 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 	}
 	command = append(command, &s.id, n, max(x.Want, 0), Flag(x.Bye), x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
 	for _, one := range x.Settle {
-		command = one.args(command, all)
+		command = one.args(command)
 	}
 	r, err := ExchangeScript.Call(s.c.Cluster.Insist(ctx), s.c.Redis, command)
 	t.recycle(command)
@@ -166,12 +157,12 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 
 // args appends the result as arguments of the exchange script. Pointers avoid a copy of the
 // strings.
-func (s *Result) args(to []any, allKeys bool) []any {
+func (s *Result) args(to []any) []any {
 	act := s.act()
 	if key := s.claim.header.Unique; key != "" {
 		act = "#" + key.hash() + act.(string)
 	}
-	if allKeys && s.hasExtra() {
+	if s.hasExtra() {
 		act = s.extra() + act.(string)
 	}
 	return append(to, &s.claim.ID, &s.claim.token, act)

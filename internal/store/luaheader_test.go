@@ -22,9 +22,9 @@ var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kin
 var (
 	writers = []string{"ZADD", "ZREM", "HSET", "HDEL", "HINCRBY", "SADD", "SREM", "LPUSH", "RPUSH", "SET", "SETNX", "DEL", "EXPIRE", "PERSIST", "LTRIM", "LSET", "UNLINK"}
 	aCall   = regexp.MustCompile(`\b(?:call|many)\('([A-Z]+)', *([\w.\[\]]+)`)
-	aRing   = regexp.MustCompile(`\bring\((\w+), (\w+)`)
-	anAdmit = regexp.MustCompile(`\badmit\(waiting, fifo, gaps, meta, `)
-	unpacks = regexp.MustCompile(`(?m)^local (.+) = unpack\(KEYS\)$`)
+	aRing   = regexp.MustCompile(`\bring\(`)
+	aWrite  = regexp.MustCompile(`\b(write_moves|add_count)\(`) // shared functions that write, besides ring and tell
+	aCheck  = regexp.MustCompile(`\bcheck_keys\('[A-Z]+', (.*)\)`)
 	anArg   = regexp.MustCompile(`(?m)(?:^-- ARGV|\s\s)\s*(\d+)(?:\.\.(\d+))? [a-z_]+`)
 	perItem = regexp.MustCompile(`(?:then|per job).*(?:per (?:item|settlement|job|suspect)|id)`)
 	sixEach = regexp.MustCompile(`then (\d) per`)
@@ -70,14 +70,14 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(files) != len(AllScripts()) { // the prelude is no script, and exchange is a directory
-		t.Errorf("%d files in lua/ and %d scripts: each file but the prelude is one script, and exchange has a directory", len(files), len(AllScripts()))
+	if len(files)-2 != len(AllScripts())-1 {
+		t.Errorf("%d files in lua/ and %d scripts: each file but prelude and transitions is one script, and exchange has a directory", len(files), len(AllScripts()))
 	}
 	for _, s := range AllScripts() {
 		t.Run(s.Name, func(t *testing.T) {
 			f := readLua(t, s.Name)
 			checkHeader(t, f)
-			checkKeys(t, f, slices.Concat(s.Keys, s.Optional))
+			checkKeys(t, f, s)
 			checkArguments(t, f)
 			checkReplies(t, f)
 			checkPaths(t, f, slices.Concat(s.Keys, s.Optional))
@@ -85,7 +85,7 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 		})
 	}
 	t.Run("prelude", func(t *testing.T) {
-		body := comment.ReplaceAllString(Source("prelude"), "")
+		body := comment.ReplaceAllString(Source("prelude")+Source("transitions"), "")
 		if n := strings.Count(body, "'TIME'"); n != 1 {
 			t.Errorf("TIME is read %d times, want once", n)
 		}
@@ -109,26 +109,23 @@ func checkHeader(t *testing.T, f luaFile) {
 	}
 }
 
-func checkKeys(t *testing.T, f luaFile, keys []string) {
-	m := unpacks.FindStringSubmatch(f.body)
-	if m == nil {
-		t.Fatal("the keys are not unpacked in one line")
+func checkKeys(t *testing.T, f luaFile, s *Script) {
+	keys, rest := slices.Concat(s.Keys, s.Optional), f.body
+	_, code, unpacked := strings.Cut(comment.ReplaceAllString(s.Text, ""), "\nlocal "+strings.Join(keys, ", ")+" = unpack(KEYS)\n")
+	if !unpacked {
+		t.Fatal("the keys of the header are not unpacked")
 	}
-	if names := strings.Split(m[1], ", "); !slices.Equal(names, keys) {
-		t.Errorf("unpacked %v, the header has %v", names, keys)
-	}
-	rest := strings.Replace(f.body, m[0], "", 1)
 	for _, k := range keys {
 		known := strings.Fields(keyNames)
 		if !slices.Contains(known, k) {
 			t.Errorf("key %s is none that keys.go knows", k)
 		}
-		if !regexp.MustCompile(`[(,{ ]` + k + `[),} ]`).MatchString(rest) {
+		if !regexp.MustCompile(`[(,{ ]` + k + `[),} ]`).MatchString(code) {
 			t.Errorf("key %s is declared and not used", k)
 		}
 	}
 	if regexp.MustCompile(`\bKEYS\b`).MatchString(rest) {
-		t.Error("KEYS is used besides the one unpack")
+		t.Error("KEYS is used, although each key has a variable")
 	}
 	for _, text := range regexp.MustCompile(`'[^'\n]*'`).FindAllString(rest, -1) {
 		if strings.ContainsAny(text, "{}:") {
@@ -136,7 +133,7 @@ func checkKeys(t *testing.T, f luaFile, keys []string) {
 		}
 	}
 	for _, c := range aCall.FindAllStringSubmatch(rest, -1) {
-		if c[1] != "TIME" && !slices.Contains(keys, c[2]) && !map[string]bool{"sets[i]": true, "sets[j]": true, "cut[i][1]": true, "hash": true, "set": true}[c[2]] {
+		if c[1] != "TIME" && !slices.Contains(keys, c[2]) && !map[string]bool{"sets[i]": true, "sets[j]": true, "hash": true, "set": true}[c[2]] {
 			t.Errorf("%s of %s: not a declared key", c[1], c[2])
 		}
 	}
@@ -245,11 +242,11 @@ func checkPaths(t *testing.T, f luaFile, keys []string) {
 // the scripts that must go on.
 func checkOrder(t *testing.T, f luaFile, keys []string) {
 	first, opener := -1, false
-	admits := anAdmit.FindStringIndex(f.body) // lets jobs in with a write
-	read := map[string]bool{"ends": true}     // announce ignores errors
+	shared := aWrite.FindStringIndex(f.body)
+	read := map[string]bool{"ends": true} // announce ignores errors
 	for _, at := range aCall.FindAllStringSubmatchIndex(f.body, -1) {
-		if admits != nil && at[0] > admits[0] {
-			first = admits[0]
+		if shared != nil && at[0] > shared[0] {
+			first = shared[0]
 			break
 		}
 		command, key := f.body[at[2]:at[3]], f.body[at[4]:at[5]]
@@ -273,14 +270,16 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 	if !known || opener != goesOn {
 		t.Errorf("begins its writes with an opener: %v, must: %v (known: %v)", opener, goesOn, known)
 	}
-	if strings.Contains(f.body, "sets[i]") { // repair reads a list of sets
-		for k := range strings.SplitSeq(regexp.MustCompile(`sets = \{(.*?)\}`).FindStringSubmatch(f.body)[1], ", ") {
+	for _, m := range aCheck.FindAllStringSubmatch(f.body[:first], -1) {
+		for k := range strings.SplitSeq(m[1], ", ") {
 			read[k] = true
 		}
 	}
-	for _, m := range regexp.MustCompile(`(?:over|step|refused|opened)\((\w+), `).FindAllStringSubmatch(f.body[:first], -1) {
+	for _, m := range regexp.MustCompile(`(?:leftover|step)\((\w+), `).FindAllStringSubmatch(f.body[:first], -1) {
 		read[m[1]] = true
 	}
+	read["senders"] = read["senders"] || strings.Contains(f.body[:first], "refused(")
+	read["log"] = read["log"] || strings.Contains(f.body[:first], "opened(")
 	if strings.Contains(f.body[:first], "backlog(waiting, fifo, gaps)") {
 		read["waiting"], read["fifo"], read["gaps"] = true, true, true
 	}
@@ -303,7 +302,7 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 // checkLast: each script that writes tells what it did under its own name, behind
 // all other writes.
 func checkLast(t *testing.T, f luaFile, first int) {
-	told := regexp.MustCompile(`\btell\(log, entry, '(\w+)'`).FindAllStringSubmatchIndex(f.body, -1)
+	told := regexp.MustCompile(`\btell\(entry, '(\w+)'`).FindAllStringSubmatchIndex(f.body, -1)
 	if len(told) != 1 || f.body[told[0][2]:told[0][3]] != f.name || told[0][0] < first {
 		t.Fatalf("it must write one log entry, as %s and behind the first write", f.name)
 	}
@@ -312,8 +311,8 @@ func checkLast(t *testing.T, f luaFile, first int) {
 			t.Errorf("%s comes behind the log entry, which must be the last write", c[1])
 		}
 	}
-	if aRing.MatchString(f.body[told[0][1]:]) {
-		t.Error("the wake token comes behind the log entry, which must be the last write")
+	if tail := f.body[told[0][1]:]; aRing.MatchString(tail) || aWrite.MatchString(tail) {
+		t.Error("a shared function writes behind the log entry, which must be the last write")
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// definition is a paragraph of lua/prelude.lua.
+// definition is a paragraph of lua/prelude.lua or lua/transitions.lua.
 type definition struct {
 	text string
 	uses []string // the words of its code
@@ -16,7 +16,7 @@ type definition struct {
 var preludeStart, definitions = readPrelude()
 
 func readPrelude() (string, map[string]*definition) {
-	all, byName := paragraphs(read("prelude")), map[string]*definition{}
+	all, byName := paragraphs(read("prelude")+"\n"+read("transitions")), map[string]*definition{}
 	for _, text := range all[1:] {
 		d := &definition{text, codeWords(text)}
 		for _, name := range declared(text) {
@@ -26,12 +26,15 @@ func readPrelude() (string, map[string]*definition) {
 	return all[0], byName
 }
 
-// WithPrelude returns the text that Redis runs for the source of a script. Lua creates each
-// function anew in every call, so a script gets only the definitions that it uses, each
-// right before the paragraph that first uses it. A script that returns early does not pay
-// for the rest.
+// WithPrelude returns the text that Redis runs for the source of a script. Each key of the
+// header becomes a variable, which the shared functions use too. Lua creates each function anew
+// in every call, so a script gets only the definitions that it uses, each right before the
+// paragraph that first uses it. A script that returns early does not pay for the rest.
 func WithPrelude(source string) string {
 	parts := []string{preludeStart}
+	if keys, _, _ := keysOf(source); len(keys) > 0 {
+		parts = append(parts, "local "+strings.Join(keys, ", ")+" = unpack(KEYS)")
+	}
 	var added []*definition
 	var add func(*definition)
 	add = func(d *definition) {

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	lua "github.com/yuin/gopher-lua"
+	"github.com/yuin/gopher-lua/parse"
 )
 
 func TestAScriptGetsDefinitionsWhereItFirstUsesThem(t *testing.T) {
@@ -21,7 +24,7 @@ func TestScriptsDefineEachNameOfThePreludeOnceAndBeforeItsUse(t *testing.T) {
 	t.Parallel()
 	for _, s := range AllScripts() {
 		own, code := declared(Source(s.Name)), comment.ReplaceAllString(s.Text, "")
-		for _, name := range declared(Source("prelude")) {
+		for _, name := range declared(Source("prelude") + Source("transitions")) {
 			if slices.Contains(own, name) {
 				t.Errorf("%s declares %s, which is a name of the prelude", s.Name, name)
 			}
@@ -30,5 +33,47 @@ func TestScriptsDefineEachNameOfThePreludeOnceAndBeforeItsUse(t *testing.T) {
 				t.Errorf("%s uses %s before its definition: %s", s.Name, name, first)
 			}
 		}
+	}
+}
+
+// globals returns the global variables that a compiled function and those in it use.
+func globals(f *lua.FunctionProto) (names []string) {
+	for _, instruction := range f.Code {
+		if op := int(instruction >> 26); op == lua.OP_GETGLOBAL || op == lua.OP_SETGLOBAL {
+			names = append(names, f.Constants[instruction&0x3ffff].String())
+		}
+	}
+	for _, inner := range f.FunctionPrototypes {
+		names = append(names, globals(inner)...)
+	}
+	return names
+}
+
+// undefined returns the names that a script uses and that neither it nor Redis defines.
+func undefined(t *testing.T, text string) []string {
+	t.Helper()
+	chunk, err := parse.Parse(strings.NewReader(text), "script")
+	if err != nil {
+		t.Fatal(err)
+	}
+	compiled, err := lua.Compile(chunk, "script")
+	if err != nil {
+		t.Fatal(err)
+	}
+	builtIn := strings.Fields("redis KEYS ARGV string table math unpack tonumber type ipairs pairs next")
+	return slices.DeleteFunc(globals(compiled), func(name string) bool { return slices.Contains(builtIn, name) })
+}
+
+// Redis notices a missing key only when it runs that line, which may be between two writes.
+func TestAScriptHasEachKeyOfItsSharedFunctions(t *testing.T) {
+	t.Parallel()
+	for _, s := range AllScripts() {
+		if names := undefined(t, s.Text); len(names) > 0 {
+			t.Errorf("%s uses %v: add such a key to its header, or rename the variable that has the name of a shared function", s.Name, names)
+		}
+	}
+	without := strings.Replace(Source("cancel"), "16 ends STREAM", "", 1)
+	if !slices.Contains(undefined(t, WithPrelude(without)), "ends") {
+		t.Error("a missing key is not found")
 	}
 }

@@ -76,7 +76,7 @@ func Scripts() map[string]string {
 func load(name string) *Script {
 	body := Source(name)
 	text := WithPrelude(body)
-	keys, types, optional := keysOf(name, body)
+	keys, types, optional := keysOf(body)
 	s := &Script{Name: name, Lua: redis.NewScript(text), Text: text, Keys: slices.Clip(keys[:optional]), Optional: keys[optional:], types: types}
 	loaded = append(loaded, s)
 	return s
@@ -85,12 +85,9 @@ func load(name string) *Script {
 // keysOf reads the header of a script, the one place that lists its keys and their types:
 // each is the word before its type. Every program does this for all scripts when it
 // starts, hence no regular expressions.
-func keysOf(name, body string) (keys, types []string, firstOptional int) {
-	_, rest, begins := strings.Cut(body, "\n-- KEYS ")
-	header, _, ends := strings.Cut(rest, "\n-- ARGV")
-	if !begins || !ends {
-		panic("internal/store/lua/" + name + ".lua: no KEYS in its header")
-	}
+func keysOf(body string) (keys, types []string, firstOptional int) {
+	_, rest, _ := strings.Cut(body, "\n-- KEYS ")
+	header, _, _ := strings.Cut(rest, "\n-- ARGV")
 	words := strings.Fields(header)
 	for i, w := range words {
 		switch w {

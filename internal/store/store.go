@@ -201,7 +201,7 @@ func (c *Store) NowOf(ctx context.Context, queue string) (time.Time, error) {
 const FormatVersion = "1"
 
 // MinorFormat is the newest minor version that this program writes. ARCHITECTURE.md lists them.
-const MinorFormat = 3
+const MinorFormat = 4
 
 // CheckFormat returns ErrFormat if another major version wrote the data, which this program
 // must then leave unchanged. A client calls it before its first command to a queue, after each

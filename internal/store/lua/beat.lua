@@ -13,21 +13,20 @@
 --       that the sweeper looks for jobs that it may still hold. drained repeats the mark in meta: Redis may have lost
 --       it, or the node may have a new session. The age of a beat says nothing after lost writes or when the clock was
 --       set back, so then all are listed. The newest beats show the caller some sessions that are alive.
-local sessions, condemned, nodes, format, sweeper, meta, log = unpack(KEYS)
 local session = ARGV[1]
 if call('ZSCORE', condemned, session) then return {'LOST', int(ms)} end
 local known = call('HEXISTS', nodes, session)
 local count, silent = call('ZCARD', sessions), tonumber(ARGV[7] or 0)
 local partial = silent > 0 and ARGV[2] ~= '1' and count > tonumber(ARGV[8]) and ms >= tonumber(ARGV[10])
 local forgot = silent > 0 and ARGV[9] ~= '0' and tonumber(call('ZSCORE', sessions, session) or 0) ~= tonumber(ARGV[9])
-local old = ARGV[4] == '1' and longdead(condemned) or {}
+local old = ARGV[4] == '1' and longdead() or {}
 local kind, lock = call('TYPE', sweeper), false
 if (kind.ok or kind) == 'string' then lock = call('GET', sweeper) end
 local written = call('GET', format)
 if written and match(written, '^[^.]*') ~= ARGV[5] then return {'FORMAT', int(ms), written} end
 local mark = 'drain ' .. session
 local m = call('HMGET', meta, 'log', mark)
-local entry, drain = opened(log, m[1]), m[2]
+local entry, drain = opened(m[1]), m[2]
 
 call('ZREM', sessions, '') -- opener
 if ARGV[4] == '1' then
@@ -43,7 +42,7 @@ else
   if known == 0 and ARGV[6] == '1' then drain = call('HSET', meta, mark, '1') end
 end
 if not written then call('SETNX', format, ARGV[5]) end
-tell(log, entry, 'beat', session, '0')
+tell(entry, 'beat', session, '0')
 local holder = lock and string.sub(lock, 23) or ''
 local beats = partial and not forgot and call('ZRANGE', sessions, -8, -1, 'WITHSCORES') or {}
 partial = #beats > 0 and tonumber(beats[#beats]) <= ms

@@ -8,72 +8,62 @@
 -- AGAIN the outcomes of the first time
 -- WHY   Finds the job and ends it in one step, so no claim comes in between. An active job gets a mark. Whatever ends
 --       its attempt, a result or a reclaim, then ends the job as cancelled.
-local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, cancels, senders, meta, minutes, log, ends = unpack(KEYS)
-local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
+local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local m, from = call('HMGET', meta, 'cancelled', 'log', 'ends'), ARGV[4]
-call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', delayed)
-call('HLEN', active) call('ZCARD', dead) call('ZCARD', completed)
-call('ZCARD', cancelled) call('SCARD', cancels) call('HLEN', minutes)
-local entry = opened(log, m[2])
+local from = ARGV[4]
+local logged, listened_until = unpack(call('HMGET', meta, 'log', 'ends'))
+check_keys('HLEN', jobs, tries, active, minutes)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('SCARD', gaps, cancels)
+check_keys('LLEN', fifo)
+local entry = opened(logged)
 
-local outcomes, seen, bytes = {}, {}, 0
-local ceased, trimmed, forget, marks, out, left, news = {}, {}, {}, {}, {}, {}, {}
-local function cease(id, place, body, in_fifo)
-  if not body then return 'N' end
-  local keep, header = kept(body)
-  out[#out + 1] = id
-  if awaited(body, m[3]) then news[#news + 1] = id; news[#news + 1] = 'cancelled' end
-  if in_fifo then left[#left + 1] = id end
-  if keep > 0 then
-    ceased[#ceased + 1] = ms + keep; ceased[#ceased + 1] = id
-    if header then trimmed[#trimmed + 1] = id; trimmed[#trimmed + 1] = header end
-  else
-    forget[#forget + 1] = id
-  end
-  if entry then note(entry, 'cancel', id, place, keep > 0 and int(ms + keep) or '-') end
-  return place == 'waiting' and 'W' or 'D'
-end
+local seen, marks, bytes, count = {}, {}, 0, 0
+
 local function mark(id)
+  if from ~= '' and from ~= 'active' then return 'M' end
+  seen[id] = true
   if call('SISMEMBER', cancels, id) == 0 then
     marks[#marks + 1] = id
     if entry then note(entry, 'mark', id) end
   end
   return 'A'
 end
-local function ended(id) return call('ZSCORE', dead, id) or call('ZSCORE', completed, id) or call('ZSCORE', cancelled, id) end
+
+-- where returns the state and the place of a job that waits or is delayed.
 local function where(id, body)
-  if call('ZSCORE', waiting, id) then return 'waiting' end
-  if call('ZSCORE', delayed, id) then return 'delayed' end
-  if lined(id, body, fifo, gaps) and not ended(id) then return 'waiting', true end
-end
-for i = 5, #ARGV do
-  local id, outcome = ARGV[i], nil
-  if bytes >= most then outcome = 'L'
-  elseif seen[id] then outcome = 'E'
-  elseif call('HEXISTS', active, id) == 1 then
-    if from ~= '' and from ~= 'active' then outcome = 'M' else seen[id], outcome = true, mark(id) end
-  else
-    local body = call('HGET', jobs, id)
-    local place, in_fifo = where(id, body)
-    bytes = bytes + (body and #body or 0)
-    if not place then outcome = body and 'E' or 'N'
-    elseif from ~= '' and from ~= place then outcome = 'M'
-    else seen[id], outcome = true, cease(id, place, body, in_fifo) end
-  end
-  outcomes[#outcomes + 1] = outcome
+  if call('ZSCORE', waiting, id) then return 'waiting', waiting end
+  if call('ZSCORE', delayed, id) then return 'delayed', delayed end
+  if lined(id, body) and not has_ended(id) then return 'waiting', fifo end
 end
 
-call('ZREM', waiting, '') -- opener
-many('ZADD', cancelled, ceased) many('HSET', jobs, trimmed) many('SADD', cancels, marks)
-many('SADD', gaps, left)
-many('HDEL', tries, forget) many('HDEL', jobs, forget) many('ZREM', waiting, out) many('ZREM', delayed, out)
-local all = table.concat(outcomes)
-call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
-if #out > 0 then
-  call('HSET', meta, 'cancelled', int((m[1] or 0) + #out))
-  call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' cancelled', #out)
+local function cancel(id)
+  if bytes >= most then return 'L' end
+  if seen[id] then return 'E' end
+  if call('HEXISTS', active, id) == 1 then return mark(id) end
+  local body = call('HGET', jobs, id)
+  local state, place = where(id, body)
+  bytes = bytes + (body and #body or 0)
+  if not state then return body and 'E' or 'N' end
+  if from ~= '' and from ~= state then return 'M' end
+  seen[id] = true
+  if not body then return 'N' end
+  count = count + 1
+  local kept_until = finish(id, 'cancelled', body, has_listener(listened_until))
+  withdraw(id, place)
+  if place == waiting then withdraw(id, delayed) end -- a broken promotion may have left it in both
+  if entry then note(entry, 'cancel', id, state, kept_until and int(kept_until) or '-') end
+  return state == 'waiting' and 'W' or 'D'
 end
-announce(ends, news)
-tell(log, entry, 'cancel', ARGV[1], ARGV[2])
+
+local outcomes = {}
+for i = 5, #ARGV do outcomes[#outcomes + 1] = cancel(ARGV[i]) end
+local all = table.concat(outcomes)
+
+call('ZREM', waiting, '') -- opener
+many('SADD', cancels, marks)
+write_moves()
+call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
+add_count('cancelled', count)
+tell(entry, 'cancel', ARGV[1], ARGV[2])
 return {'OK', int(ms), all}

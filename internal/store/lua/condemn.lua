@@ -7,7 +7,6 @@
 -- WHY   Compares the heartbeat once more, so a session that has recovered stays alive. Deletes the sweeper lock of a
 --       dead session too, so that its successor need not wait until the lock expires. lost keeps the last heartbeats of
 --       dead sessions for a day: condemned also has sessions that ended normally.
-local sessions, condemned, nodes, meta, log, sweeper, lost = unpack(KEYS)
 local session = ARGV[1]
 local beat = call('ZSCORE', sessions, session)
 if not beat then return {'ABSENT', int(ms)} end
@@ -15,8 +14,8 @@ if tonumber(beat) ~= tonumber(ARGV[2]) then return {'ALIVE', int(ms)} end
 local kind, lock = call('TYPE', sweeper), false
 if (kind.ok or kind) == 'string' then lock = call('GET', sweeper) end
 call('ZCARD', condemned) call('HLEN', nodes)
-local entry = opened(log, call('HGET', meta, 'log'))
-local old = longdead(condemned)
+local entry = opened(call('HGET', meta, 'log'))
+local old = longdead()
 local forgotten = call('ZRANGEBYSCORE', lost, '-inf', ms - 86400000, 'LIMIT', 0, 100)
 
 call('ZREM', sessions, '') -- opener
@@ -30,5 +29,5 @@ call('HDEL', nodes, session)
 call('HDEL', meta, 'drain ' .. session)
 if lock and string.sub(lock, 23) == session then call('DEL', sweeper) end
 if entry then note(entry, 'condemn', session) end
-tell(log, entry, 'condemn', '-', '0')
+tell(entry, 'condemn', '-', '0')
 return {'DONE', int(ms)}

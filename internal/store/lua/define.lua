@@ -6,7 +6,6 @@
 -- AGAIN OK: the record is the new one already
 -- WHY   The comparison keeps concurrent changes apart, such as a pause and a deployment. The version tells the sweeper to
 --       read the schedules again. A full Redis refuses only a new schedule, so an operator can still pause or remove one.
-local schedules, meta = unpack(KEYS)
 local found = call('HGET', schedules, ARGV[1]) or ''
 if found ~= ARGV[2] and found ~= ARGV[3] then return {'CHANGED', int(ms)} end
 if found == '' and ARGV[3] ~= '' and call('HLEN', schedules) >= tonumber(ARGV[5]) then return {'LIMIT', int(ms)} end

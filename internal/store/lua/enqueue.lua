@@ -13,13 +13,12 @@
 -- AGAIN the outcomes of the first time
 -- WHY   A client without a reply repeats the turn, and nothing is stored twice. HSET jobs is the first write: if Redis
 --       is full it refuses this one, and nothing is stored.
-local jobs, fifo, active, senders, meta, minutes, wake, log, waiting, delayed, poke, gaps, dead, completed, cancelled, tries, unique = unpack(KEYS)
-local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
+local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m = call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired', 'lined')
 if m[5] then return {'RETIRED', int(ms)} end
 call('HLEN', minutes)
-local entry, stamp = opened(log, m[4]), int(ms)
+local entry, stamp = opened(m[4]), int(ms)
 
 -- terms returns class, due time, the due time as text if one was given, header, whether the
 -- ids were chosen, and the attempts for the log. times replaces the two times of the header.
@@ -49,7 +48,7 @@ if not gaps then
   end
   call('HSET', jobs, id, header .. payload)
   if due > ms then
-    call('ZADD', delayed, due + class_ / 16, id)
+    call('ZADD', delayed, delayed_score(due, class_), id)
   elseif class_ == usual then
     call('RPUSH', fifo, id)
     in_fifo = int(in_fifo + 1)
@@ -61,15 +60,15 @@ if not gaps then
   call('HINCRBY', minutes, fmt('%d enqueued', floor(ms / 60000)), '1')
   if signal and due > ms then call('LPUSH', poke, '1') elseif signal then call('LPUSH', wake, '1') end
   if entry then note(entry, 'store', id, due <= ms and 'waiting' or 'delayed', given or '-', attempts_ or '-') end
-  tell(log, entry, 'enqueue', ARGV[1], ARGV[2])
+  tell(entry, 'enqueue', ARGV[1], ARGV[2])
   return {'OK', stamp, 'O'}
 end
 
 local first = call('ZRANGE', delayed, '0', '0', 'WITHSCORES')
 local running = call('HLEN', active)
 call('HLEN', jobs) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', dead) call('ZCARD', completed)
-call('ZCARD', cancelled) call('LLEN', wake)
-local poked = call('LLEN', poke)
+call('ZCARD', cancelled)
+local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke)
 
 -- Unique jobs. hashes has the field in unique of each one, by its index in ARGV, and owners the
 -- values of these fields. taken is what this call writes there.
@@ -95,11 +94,11 @@ end
 -- duplicate returns the outcome of the job at ARGV[i] if another job keeps the key. A job that
 -- waits and has expired will never run, so it is replaced whatever the policy is.
 local function duplicate(i, text)
-  local owner, place, timed = added[hashes[i]], 'waiting', false
-  if not owner then owner, place, timed = keyholder(owners[hashes[i]], jobs, tries, waiting, delayed, active, dead, completed, cancelled) end
-  if not owner or policy ~= 'n' and place == 'active' and not timed then return end
+  local owner, place, timed = added[hashes[i]], waiting, false
+  if not owner then owner, place, timed = keyholder(owners[hashes[i]]) end
+  if not owner or policy ~= 'n' and place == active and not timed then return end
   others[#others + 1] = owner
-  local waits = place and place ~= 'active'
+  local waits = place and place ~= active
   local stale = waits and not timed and not added[hashes[i]] and overdue(call('HGET', jobs, owner))
   if stale then
     local n = #taken
@@ -113,7 +112,7 @@ local function duplicate(i, text)
   return 'D'
 end
 
-local earliest = tonumber(first[2] or math.huge)
+local earliest = first[2] and due_and_class(first[2]) or math.huge
 local seen, outcomes, bodies, ready, classes, dues, again = {}, {}, {}, {}, {}, {}, {}
 local stored, earlier = 0, false
 local text, class_, due, given, header, given_ids, attempts_
@@ -142,9 +141,9 @@ for i = 4, #ARGV, 2 do
       local n = #ready + 1
       ready[n], classes[n] = id, class_
     else
-      dues[#dues + 1] = due + class_ / 16
-      dues[#dues + 1] = id
-      if due < floor(earliest) then earliest, earlier = due, true end
+      local n = #dues
+      dues[n + 1], dues[n + 2] = delayed_score(due, class_), id
+      earlier = earlier or due < earliest
     end
     if entry then note(entry, 'store', id, due <= ms and 'waiting' or 'delayed', given or '-', attempts_ or '-') end
     if hash then
@@ -154,43 +153,50 @@ for i = 4, #ARGV, 2 do
     end
   end
 end
-
-many('HSET', jobs, bodies)
-admit(waiting, fifo, gaps, meta, ready, classes)
-many('ZADD', delayed, dues)
--- what an earlier job of the same id may have left where its body is no more
-many('ZREM', dead, again) many('ZREM', completed, again) many('ZREM', cancelled, again)
-local all = table.concat(outcomes)
-
--- replace gives a waiting or delayed job new content and all its attempts. A waiting job that
--- is still due keeps its place unless its priority changes.
-local function replace(id, r)
-  local old, record = call('HGET', jobs, id), call('HGET', tries, id)
-  local place, score = whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
-  local times = r.update and (match(old, '^%d+ %S+ %d+ %d (%d+ d%d+)') or match(old, '^%d+ %S+ %d+ %d (%d+)'))
-  class_, due, given, header, given_ids, attempts_ = terms(r.text, times)
-  if r.update then -- it keeps its due time; the expiry counts from that or from the new one, whichever is later
-    local later = math.max(math.max(due, floor(score or 0)) - match(times or stamp, '%d+$'), 0)
-    local fixed, rest = match(header, '^(%d+ %S+)(.*)$')
-    header = fixed .. string.gsub(rest, ' x(%d+)', function(after) return ' x' .. int(math.min(after + later, 4e12)) end)
-    due = score and floor(score) or ms
-  end
-  call('HSET', jobs, id, string.sub(header, 1, -2) .. r.content)
-  if record then call('HSET', tries, id, (string.gsub(record, '^%d+ %d+ %d+', '0 0 0'))) end
-  if due > ms or place == 'delayed' or class_ ~= class(old) then
-    if place == 'fifo' then call('SADD', gaps, id) elseif place == 'waiting' then call('ZREM', waiting, id) end
-    if due > ms then
-      call('ZADD', delayed, due + class_ / 16, id)
-      earlier = earlier or due < floor(earliest)
-    else
-      admit(waiting, fifo, gaps, meta, {id}, {class_})
-      call('ZREM', delayed, id)
-    end
-  end
-  if entry then note(entry, 'replace', id, score and 'delayed' or 'waiting', due > ms and 'delayed' or 'waiting', int(due), attempts_) end
+admit(ready, classes)
+postpone_all(dues)
+if #again > 0 then -- an earlier job of the same id may have left the id behind
+  withdraw_all(again, dead)
+  withdraw_all(again, completed)
+  withdraw_all(again, cancelled)
 end
 
+many('HSET', jobs, bodies)
+write_moves()
+local all = table.concat(outcomes)
+
 if unique then
+  -- replace gives a waiting or delayed job new content and all its attempts. A waiting job that
+  -- is still due keeps its place unless its priority changes.
+  local function replace(id, r)
+    local old, record = call('HGET', jobs, id), call('HGET', tries, id)
+    local place, score = whereabouts(id)
+    local times = r.update and (match(old, '^%d+ %S+ %d+ %d (%d+ d%d+)') or match(old, '^%d+ %S+ %d+ %d (%d+)'))
+    class_, due, given, header, given_ids, attempts_ = terms(r.text, times)
+    if r.update then -- it keeps its due time; the expiry counts from that or from the new one, whichever is later
+      local later = math.max(math.max(due, floor(score or 0)) - match(times or stamp, '%d+$'), 0)
+      local fixed, rest = match(header, '^(%d+ %S+)(.*)$')
+      header = fixed .. string.gsub(rest, ' x(%d+)', function(after) return ' x' .. int(math.min(after + later, 4e12)) end)
+      due = score and floor(score) or ms
+    end
+    call('HSET', jobs, id, string.sub(header, 1, -2) .. r.content)
+    if record then call('HSET', tries, id, (string.gsub(record, '^%d+ %d+ %d+', '0 0 0'))) end
+    if due > ms then
+      postpone(id, due, class_)
+      if place ~= delayed then withdraw(id, place) end
+      earlier = earlier or due < earliest
+    elseif place == delayed then
+      admit({id}, {class_})
+      withdraw(id, delayed)
+    elseif class_ ~= class(old) then
+      withdraw(id, place)
+      write_moves() -- the old and the new place can be the same key
+      admit({id}, {class_})
+    end
+    write_moves()
+    if entry then note(entry, 'replace', id, score and 'delayed' or 'waiting', due > ms and 'delayed' or 'waiting', int(due), attempts_) end
+  end
+
   many('HSET', unique, taken)
   for i = 1, #replaced do replace(replaced[i].id, replaced[i]) end
   if #others > 0 then all = all .. ' ' .. table.concat(others, ' ') end
@@ -200,7 +206,7 @@ if stored > 0 then
   call('HSET', meta, 'enqueued', int((m[1] or 0) + stored))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', int(stored))
 end
-ring(waiting, fifo, wake, m[2], m[3], running)
+if not woken then ring(m[2], m[3], running) end
 if earlier and poked == 0 then call('LPUSH', poke, '1') end
-tell(log, entry, 'enqueue', ARGV[1], ARGV[2])
+tell(entry, 'enqueue', ARGV[1], ARGV[2])
 return {'OK', stamp, all}

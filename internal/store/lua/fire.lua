@@ -10,7 +10,6 @@
 -- AGAIN E for each tick that the first call has recorded
 -- WHY   A job and the record of its tick are written in one step, and only if the caller knows the last tick. So no tick
 --       fires twice, and a sweeper notices when Redis has lost ticks. A full Redis refuses the first write.
-local jobs, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, fired, meta, minutes, wake, log = unpack(KEYS)
 local m = call('HMGET', meta, 'epoch', 'enqueued', 'paused', 'limit', 'log', 'retired')
 local manual = ARGV[1] == '0'
 if not manual and tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
@@ -18,7 +17,7 @@ if m[6] then return {'RETIRED', int(ms)} end
 local running = call('HLEN', active)
 call('HLEN', jobs) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', delayed) call('ZCARD', dead)
 call('ZCARD', completed) call('ZCARD', cancelled) call('HLEN', minutes) call('LLEN', wake)
-local entry = opened(log, m[5])
+local entry = opened(m[5])
 
 -- fired has two fields for a schedule. '<name>' is '<last tick> <missed> <skipped>'.
 -- '<name> runs' has the last 20 jobs, the newest first, as lines '<tick> <id>[ <outcome>]'.
@@ -52,9 +51,9 @@ local function decide(s, after, tick, overlap, id)
   if tonumber(tick) > ms then return 'N' end
   if id == '' then return 'G' end
   if overlap == 'allow' or not s.id then return 'O' end
-  local place = s.stored or whereabouts(s.id, jobs, waiting, delayed, active, dead, completed, cancelled)
+  local place = s.stored or whereabouts(s.id)
   if not place then return 'O' end
-  local expired = not s.stored and place ~= 'active' and overdue(call('HGET', jobs, s.id)) -- it will never run
+  local expired = not s.stored and place ~= active and overdue(call('HGET', jobs, s.id)) -- it will never run
   return overlap == 'skip' and not expired and 'S' or 'B'
 end
 
@@ -84,16 +83,17 @@ for _, name in ipairs(names) do
   if s.moved then records[#records + 1] = name; records[#records + 1] = s.last .. ' ' .. int(s.missed) .. ' ' .. int(s.skipped) end
   if s.stored then records[#records + 1] = name .. ' runs'; records[#records + 1] = s.runs end
 end
+admit(ids, classes)
 
 many('HSET', jobs, bodies)
 many('HSET', fired, records)
-admit(waiting, fifo, gaps, meta, ids, classes)
+write_moves()
 if #ids > 0 or blocked then -- a full Redis must refuse B too: nothing could replace the cancelled job
   call('HSET', meta, 'enqueued', int((m[2] or 0) + #ids))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', #ids)
 end
 local newer = not manual and m[1] ~= ARGV[1]
 if newer then call('HSET', meta, 'epoch', ARGV[1]) end
-ring(waiting, fifo, wake, m[3], m[4], running)
-tell(log, entry, 'fire', '-', ARGV[1], newer)
+ring(m[3], m[4], running)
+tell(entry, 'fire', '-', ARGV[1], newer)
 return {'OK', int(ms), results}

@@ -4,7 +4,6 @@
 -- REPLY OK ms size (jobs that there are) kinds (kind jobs bytes ...)
 -- AGAIN about the same
 -- WHY   A sample bounds the work on a large queue. The bodies stay in Redis; large ones end the sample early.
-local jobs = unpack(KEYS)
 local ids, read = call('HRANDFIELD', jobs, ARGV[1]), 0
 local kinds, count, bytes = {}, {}, {}
 for i = 1, #ids do

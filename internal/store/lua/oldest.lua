@@ -4,7 +4,6 @@
 -- REPLY OK ms since (enqueued or due, in ms; '' if nothing waits) came went (jobs within the last minute)
 -- AGAIN the same
 -- WHY   The bodies stay in Redis; only a number leaves it.
-local jobs, waiting, fifo, gaps, minutes = unpack(KEYS)
 local since = waitingsince(jobs, waiting, fifo, gaps)
 local came, went = lastminute(minutes)
 return {'OK', int(ms), since and int(since) or '', int(came), int(went)}

@@ -6,7 +6,6 @@
 -- WHY   Goes on behind an id, also when that has left meanwhile, so none that stays is missed or shown twice. Equal scores
 --       are in the order of their bytes; Lua's own comparison follows the locale of the server. Numbers of fifo do not change while jobs leave at its head; those of
 --       jobs that are passed there, since their kind has no claim left, grow: such a one may be shown twice.
-local waiting, fifo, gaps, delayed, dead, completed, cancelled, meta = unpack(KEYS)
 local set = ({waiting = waiting, delayed = delayed, dead = dead, completed = completed, cancelled = cancelled})[ARGV[1]]
 local to, score, last, count = ARGV[3], ARGV[4], ARGV[5], tonumber(ARGV[6])
 

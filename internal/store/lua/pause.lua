@@ -6,12 +6,11 @@
 -- AGAIN the outcome of the first time, and what was set since stays
 -- WHY   A claim is one step of Redis and reads both fields there, so one that comes after this step obeys it. The limit is
 --       held against the number of active jobs itself: there is no counter that a crash could leave wrong.
-local waiting, fifo, active, senders, meta, wake, log = unpack(KEYS)
-local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
+local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m, running = call('HMGET', meta, 'paused', 'limit', 'log'), call('HLEN', active)
 call('ZCARD', waiting) call('LLEN', fifo) call('LLEN', wake)
-local entry, paused, limit = opened(log, m[3]), m[1], m[2]
+local entry, paused, limit = opened(m[3]), m[1], m[2]
 if ARGV[4] ~= '' then
   paused = ARGV[4] == '1' and (paused or int(ms) .. ' ' .. ARGV[6])
   if entry then note(entry, paused and 'pause' or 'resume') end
@@ -26,6 +25,6 @@ if paused then call('HSET', meta, 'paused', paused) else call('HDEL', meta, 'pau
 if limit then call('HSET', meta, 'limit', limit) else call('HDEL', meta, 'limit') end
 if paused or limit then call('PERSIST', meta) end -- it expires where the queue was removed
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' O')
-ring(waiting, fifo, wake, paused, limit, running)
-tell(log, entry, 'pause', ARGV[1], ARGV[2])
+ring(paused, limit, running)
+tell(entry, 'pause', ARGV[1], ARGV[2])
 return {'OK', int(ms), 'O'}

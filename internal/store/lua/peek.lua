@@ -4,7 +4,6 @@
 -- REPLY OK ms records (header-or-empty size tries ...), one of each per id, from the first on as far as the bytes go
 -- AGAIN the same
 -- WHY   A list of jobs must not carry their payloads out of Redis.
-local jobs, tries = unpack(KEYS)
 local out, bytes = {}, 0
 for i = 1, #ARGV do
   if bytes >= most then break end

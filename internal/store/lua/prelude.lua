@@ -1,5 +1,7 @@
 -- What the scripts share. Each script begins with this paragraph, which reads the time of
--- Redis. It gets the other paragraphs where it first uses them: see prelude.go.
+-- Redis, and with the keys of its header. It gets the other paragraphs, and those of
+-- transitions.lua, where it first uses them: see prelude.go. A function takes keys as arguments
+-- only if a script may call it for several queues.
 local call, fmt, match, floor = redis.call, string.format, string.match, math.floor
 local now = call('TIME')
 local us = now[1] * 1000000 + now[2]
@@ -15,6 +17,18 @@ end
 -- many calls a command with any number of arguments: unpack has a limit.
 local function many(command, key, args)
   for i = 1, #args, 998 do call(command, key, unpack(args, i, math.min(i + 997, #args))) end
+end
+
+-- check_keys fails if one of the keys has a wrong type for a command such as HLEN.
+local function check_keys(command, ...)
+  for _, key in ipairs({...}) do call(command, key) end
+end
+
+-- add_count raises a counter of the queue, and the same counter of this minute.
+local function add_count(field, n)
+  if n == 0 then return end
+  call('HINCRBY', meta, field, n)
+  call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' ' .. field, n)
 end
 
 -- rank returns the score of a job in waiting: class 0 (priority 9) comes first, and
@@ -47,67 +61,42 @@ local function gapped(gaps, ids)
   return out
 end
 
--- admit adds jobs to the waiting ones, each behind all others of its class. A job whose
--- id is still in gaps goes before fifo.
-local function admit(waiting, fifo, gaps, meta, ids, classes)
-  local line, n, ranked, gap = {}, 0, {}, gapped(gaps, ids)
-  for i = 1, #ids do
-    if classes[i] == usual and not gap[ids[i]] then
-      n = n + 1
-      line[n] = ids[i]
-    else
-      ranked[#ranked + 1] = i
-    end
-  end
-  if #line > 0 then
-    many('RPUSH', fifo, line)
-    call('HINCRBY', meta, 'lined', int(n))
-  end
-  if #ranked > 0 then
-    local last, ranks = call('HINCRBY', meta, 'sequence', #ranked), {}
-    for i = 1, #ranked do
-      ranks[2 * i - 1], ranks[2 * i] = rank(classes[ranked[i]], last - #ranked + i), ids[ranked[i]]
-    end
-    many('ZADD', waiting, ranks)
-  end
-end
-
 -- backlog is how many jobs wait.
 local function backlog(waiting, fifo, gaps) return call('ZCARD', waiting) + call('LLEN', fifo) - call('SCARD', gaps) end
 
 -- lined says whether a job is in fifo. The caller has checked that it is in no other
 -- place.
-local function lined(id, body, fifo, gaps)
+local function lined(id, body)
   return body and class(body) == usual and call('LLEN', fifo) > 0 and call('SISMEMBER', gaps, id) == 0
 end
 
--- whereabouts returns the key that has a job which has not ended: 'active', 'waiting',
--- 'delayed' or 'fifo', and its score in delayed. It returns nothing for any other id.
-local function whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
+-- whereabouts returns the key that has a job which has not ended: active, waiting,
+-- delayed or fifo, and its score in delayed. It returns nothing for any other id.
+local function whereabouts(id)
   if call('HEXISTS', jobs, id) == 0 then return end
-  if call('HEXISTS', active, id) == 1 then return 'active' end
+  if call('HEXISTS', active, id) == 1 then return active end
   local score = call('ZSCORE', delayed, id)
-  if score then return 'delayed', tonumber(score) end
-  if call('ZSCORE', waiting, id) then return 'waiting' end
-  if not (call('ZSCORE', completed, id) or call('ZSCORE', dead, id) or call('ZSCORE', cancelled, id)) then return 'fifo' end
+  if score then return delayed, tonumber(score) end
+  if call('ZSCORE', waiting, id) then return waiting end
+  if not (call('ZSCORE', completed, id) or call('ZSCORE', dead, id) or call('ZSCORE', cancelled, id)) then return fifo end
 end
 
 -- keyholder reads a value of unique: '<id>[ <until ms>][ w]'. If the key is held it returns
 -- the id, the place of the job if it is the job that holds it, and ' <until ms>' if the time
 -- holds it. With w a job holds its key only until its first attempt. So a value that stays
 -- behind blocks nobody, and no script has to delete it in time.
-local function keyholder(value, jobs, tries, waiting, delayed, active, dead, completed, cancelled)
+local function keyholder(value)
   local id, until_, mark = match(value, '^(%S*) ?(%d*) ?(w?)')
-  local place = whereabouts(id, jobs, waiting, delayed, active, dead, completed, cancelled)
-  if place and mark == 'w' and (place == 'active' or not match(call('HGET', tries, id) or '0 0 ', '^0 0 ')) then place = nil end
+  local place = whereabouts(id)
+  if place and mark == 'w' and (place == active or not match(call('HGET', tries, id) or '0 0 ', '^0 0 ')) then place = nil end
   local timed = until_ ~= '' and tonumber(until_) > ms and ' ' .. until_
   if place or timed then return id, place, timed end
 end
 
 -- ring pushes the wake token of the queue if there is none and a job can be claimed. A
 -- gap counts as a job, so that a claim drops it.
-local function ring(waiting, fifo, wake, paused, limit, active)
-  if not paused and (not limit or active < tonumber(limit))
+local function ring(paused, limit, running)
+  if not paused and (not limit or running < tonumber(limit))
     and (call('LLEN', fifo) > 0 or call('ZCARD', waiting) > 0) and call('LLEN', wake) == 0 then
     call('LPUSH', wake, '1')
   end
@@ -189,6 +178,23 @@ local function remembered(body, ended)
   return ended + memory, string.gsub(match(body, '^[^\n]*'), ' r%d+', '', 1) .. '\n'
 end
 
+-- ended_at returns when a job with a score in a place has ended, or nothing if it has not.
+local function ended_at(place, score, body)
+  if place == dead then return score end
+  if place == completed or place == cancelled then return score - kept(body) end
+end
+
+-- living says whether an id is active, delayed or in waiting. If it is among the ended jobs
+-- too, it was enqueued again, and the body belongs to the new job.
+local function living(id)
+  return call('HEXISTS', active, id) == 1 or call('ZSCORE', waiting, id) or call('ZSCORE', delayed, id)
+end
+
+-- has_ended says whether an id is dead, completed or cancelled.
+local function has_ended(id)
+  return call('ZSCORE', dead, id) or call('ZSCORE', completed, id) or call('ZSCORE', cancelled, id)
+end
+
 -- placeholder says whether only the reserved id of an ended job is left.
 local function placeholder(body) return chosen(body) and not string.find(options(body), ' r', 1, true) end
 
@@ -214,25 +220,16 @@ local function appended(old, enqueued, token, total, text)
   return enqueued .. ' ' .. fence .. ' ' .. int(math.max(total, count)) .. table.concat(all, '', math.max(#all - 19, 1))
 end
 
--- awaited says whether the end of a job must be announced. till is the field ends of meta:
--- until then somebody listens for the ends of all jobs.
-local function awaited(body, till) return (tonumber(till or 0) or 0) > ms or string.find(options(body), ' e', 1, true) end
+-- awaited says whether a caller waits for the end of a job.
+local function awaited(body) return string.find(options(body), ' e', 1, true) ~= nil end
 
--- announce adds jobs (id state ...) to the stream ends, which keeps them for 10 minutes. The
--- rights to streams are optional and readers also poll, so an error must not stop the script.
-local function announce(ends, list)
-  if #list == 0 then return end
-  local optional = redis.pcall
-  for i = 1, #list, 2 do
-    if type(optional('XADD', ends, 'MAXLEN', '~', '100000', '*', 'id', list[i], 'state', list[i + 1])) ~= 'string' then return end
-  end
-  optional('XTRIM', ends, 'MINID', '~', int(ms - 600000))
-  call('EXPIRE', ends, '600')
-end
+-- has_listener reads the field ends of meta. Until that time somebody listens for the ends of
+-- all jobs.
+local function has_listener(till) return till and (tonumber(till) or 0) > ms end
 
 -- The log of transitions is for tests and chaos runs; internal/store/log.go reads it.
 -- opened returns an empty entry if the field log of meta asks for one.
-local function opened(log, on)
+local function opened(on)
   if on == '1' and call('LLEN', log) then return {} end
 end
 
@@ -240,7 +237,7 @@ end
 local function note(entry, ...) entry[#entry + 1] = table.concat({...}, ' ') end
 
 -- tell writes an entry that has a move or is wanted anyway. It is the last write of a script.
-local function tell(log, entry, script, who, number, wanted)
+local function tell(entry, script, who, number, wanted)
   if not entry or #entry == 0 and not wanted then return end
   table.insert(entry, 1, script .. ' ' .. int(us) .. ' ' .. who .. ' ' .. number)
   call('RPUSH', log, table.concat(entry, '\n'))
@@ -248,7 +245,7 @@ end
 
 -- longdead returns some sessions that were marked dead more than a day ago. A script that
 -- adds a session to condemned removes these, so the set covers one day.
-local function longdead(condemned)
+local function longdead()
   return call('ZRANGEBYSCORE', condemned, '-inf', ms - 86400000, 'LIMIT', 0, 100)
 end
 
@@ -256,7 +253,7 @@ end
 -- too old to know whether it was applied, OK with the first outcomes if it is a repeat,
 -- STALE if a later turn of its sender was applied. It returns nothing if the command must
 -- be applied.
-local function refused(senders, client, turn, age_ms)
+local function refused(client, turn, age_ms)
   if ms - age_ms > 300000 then return {'OLD', int(ms)} end
   local n, outcomes = match(call('HGET', senders, client) or '', '^(%d+) %d+ (.*)$')
   if not n or turn - n > 0 then return end

@@ -6,29 +6,22 @@
 -- AGAIN nothing more to move
 -- WHY   Redis's clock decides here what is due, so no job is early. The score contains the class, so no body must be
 --       read.
-local waiting, fifo, gaps, delayed, active, meta, minutes, wake, log = unpack(KEYS)
-local m = call('HMGET', meta, 'epoch', 'promoted', 'paused', 'limit', 'log')
-if tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
+local last_epoch, paused, limit, logged = unpack(call('HMGET', meta, 'epoch', 'paused', 'limit', 'log'))
+if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
 local due = call('ZRANGEBYSCORE', delayed, '-inf', '(' .. int(ms + 1), 'WITHSCORES', 'LIMIT', 0, math.min(100, ARGV[2]))
 local running = call('HLEN', active)
-call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps) call('HLEN', minutes) call('LLEN', wake)
-local entry = opened(log, m[5])
+check_keys('HLEN', minutes)
+check_keys('ZCARD', waiting)
+check_keys('LLEN', fifo, wake)
+check_keys('SCARD', gaps)
+local entry = opened(logged)
+promote_due(due, entry)
 
-local ids, classes = {}, {}
-for i = 1, #due, 2 do
-  local score = tonumber(due[i + 1])
-  ids[#ids + 1], classes[#classes + 1] = due[i], (score - floor(score)) * 16
-  if entry then note(entry, 'promote', due[i], int(floor(score))) end
-end
 call('ZREM', waiting, '') -- opener
-if #ids > 0 then
-  admit(waiting, fifo, gaps, meta, ids, classes)
-  call('ZREM', delayed, unpack(ids))
-  call('HSET', meta, 'promoted', int((m[2] or 0) + #ids))
-  call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' promoted', #ids)
-end
-if m[1] ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
-ring(waiting, fifo, wake, m[3], m[4], running)
-tell(log, entry, 'promote', '-', ARGV[1], m[1] ~= ARGV[1])
-local next = call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
-return {'OK', int(ms), #ids, next and int(math.max(floor(tonumber(next)) * 1000 - us, 0)) or ''}
+write_moves()
+add_count('promoted', #due / 2)
+if last_epoch ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
+ring(paused, limit, running)
+tell(entry, 'promote', '-', ARGV[1], last_epoch ~= ARGV[1])
+local next_score = call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
+return {'OK', int(ms), #due / 2, next_score and int(math.max(due_and_class(next_score) * 1000 - us, 0)) or ''}

@@ -6,13 +6,12 @@
 -- WHY   An epoch is made like a fence: from Redis's clock, and above the last epoch and above any that a queue has seen.
 --       So it rises even if Redis has lost the last one. Once a term this script also removes marks to drain, and
 --       descriptions of nodes without a session, which remain when Redis loses data.
-local sweeper, epoch, sessions, nodes, meta, log = unpack(KEYS)
 local kind = call('TYPE', sweeper)
 if (kind.ok or kind) ~= 'string' or call('GET', sweeper) ~= ARGV[1] then return {'LOST', int(ms)} end
 local last = tonumber(call('GET', epoch) or 0) or 0
 local names = call('HLEN', nodes) <= 2000 and call('HKEYS', nodes) or {}
 local lost, marks, stale = {}, call('HKEYS', meta), {}
-local entry = opened(log, call('HGET', meta, 'log'))
+local entry = opened(call('HGET', meta, 'log'))
 for i = 1, #names do
   if #lost < 900 and not call('ZSCORE', sessions, names[i]) then lost[#lost + 1] = names[i] end
 end
@@ -27,5 +26,5 @@ call('SET', epoch, int(value))
 if #lost > 0 then call('HDEL', nodes, unpack(lost)) end
 many('HDEL', meta, stale)
 if entry then note(entry, 'raise', string.sub(ARGV[1], 23)) end
-tell(log, entry, 'raise', '-', int(value))
+tell(entry, 'raise', '-', int(value))
 return {'OK', int(value)}

@@ -1,7 +1,7 @@
 -- reclaim: what a dead session holds -> waiting, delayed, dead or cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 delayed ZSET  6 active HASH  7 holders HASH  8 dead ZSET
 --       9 cancelled ZSET  10 cancels SET  11 meta HASH  12 minutes HASH  13 wake LIST  14 poke LIST  15 log LIST
---       16 ends STREAM
+--       16 ends STREAM  17 completed ZSET
 -- ARGV  1 epoch  2 session  3 node  4 culprit (the job that killed the node, '' if that is not known)  then per job: id
 -- REPLY OK ms moved (id place ...) looked (ids, from the first on, that were looked at) known (1: the session was marked
 --       gone before) | FENCED ms epoch
@@ -10,16 +10,15 @@
 --       session can claim nothing more, so the list of its jobs is complete. A crash uses an attempt only if the job
 --       clearly caused it; then its earlier crashes count too. After the first two crashes a job goes to the head of its
 --       class, since it has waited already. After later ones it is delayed, since it may be what kills its nodes.
-local jobs, tries, waiting, fifo, delayed, active, holders, dead, cancelled, cancels, meta, minutes, wake, poke, log, ends = unpack(KEYS)
 local epoch, session, node, culprit = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
-local m = call('HMGET', meta, 'epoch', 'head', 'stalled', 'dead', 'cancelled', 'paused', 'limit', 'log', 'ends')
-if tonumber(m[1] or 0) > tonumber(epoch) then return {'FENCED', int(ms), m[1]} end
+local last_epoch, paused, limit, logged, listened_until = unpack(call('HMGET', meta, 'epoch', 'paused', 'limit', 'log', 'ends'))
+if tonumber(last_epoch or 0) > tonumber(epoch) then return {'FENCED', int(ms), last_epoch} end
 local holder = call('HGET', holders, session)
-local running, marks = call('HLEN', active), call('SCARD', cancels)
-call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('LLEN', fifo) call('ZCARD', delayed) call('ZCARD', dead)
-call('ZCARD', cancelled) call('HLEN', minutes) call('LLEN', wake)
-local poked = call('LLEN', poke)
-local entry = opened(log, m[8])
+local running, marks, poked = call('HLEN', active), call('SCARD', cancels), call('LLEN', poke)
+check_keys('HLEN', jobs, tries, minutes)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('LLEN', fifo, wake)
+local entry, listening = opened(logged), has_listener(listened_until)
 local mark = not holder or string.sub(holder, 1, 4) ~= 'gone'
 if entry and mark then note(entry, 'gone', session) end
 
@@ -57,77 +56,76 @@ local function stall(id, record, allowed)
     int(spent) .. ' ' .. int(stalls) .. ' ' .. (unserved or '0') .. ' ' .. int(count) .. '\n' .. table.concat(list, '\n')
 end
 
-local head, n, moved, seen = tonumber(m[2] or 0), {stalled = 0, dead = 0, cancelled = 0}, {}, {}
-local bytes, looked, news = 0, 0, {}
-local newtries, ranks, dues, died, ceased, trimmed, unmark, forget, off = {}, {}, {}, {}, {}, {}, {}, {}, {}
-local function move(list, score, id, place)
-  list[#list + 1] = score; list[#list + 1] = id
-  moved[#moved + 1] = id; moved[#moved + 1] = place
+local n = {stalled = 0, dead = 0, cancelled = 0, postponed = 0}
+local newtries, marked = {}, {}
+
+-- move decides where a job goes. It returns the new state, the new record of attempts, the
+-- due time of a delayed job, and until when a cancelled one is kept.
+local function move(id, body)
+  if not body then
+    marked[#marked + 1] = id
+    erase(id)
+    return 'nowhere'
+  end
+  if marks > 0 and call('SISMEMBER', cancels, id) == 1 then
+    marked[#marked + 1] = id
+    n.cancelled = n.cancelled + 1
+    return 'cancelled', nil, nil, finish(id, 'cancelled', body, listening)
+  end
+  local allowed = tonumber(match(body, '^%d+ %S+ (%d+) ') or 1)
+  local over, stalls, record = stall(id, call('HGET', tries, id) or '', allowed)
+  n.stalled = n.stalled + 1
+  newtries[#newtries + 1] = id
+  newtries[#newtries + 1] = record
+  if over then
+    n.dead = n.dead + 1
+    finish(id, 'dead', body, listening)
+    return 'dead', record
+  end
+  if stalls <= 2 then
+    admit_first(id, class(body))
+    return 'waiting', record
+  end
+  local due = ms + math.min((stalls - 1) * (stalls - 1), 86400) * 1000
+  n.postponed = n.postponed + 1
+  postpone(id, due, class(body))
+  return 'delayed', record, due
 end
-local function told(id, token, place, record, due, till)
-  local f, whose = halves(token)
-  if not record then record = call('HGET', tries, id) end
-  note(entry, 'reclaim', id, place == 'nowhere' and '-' or place, f, whose, attempts(record), due and int(due) or '-', till and int(till) or '-')
+
+local function note_reclaimed(id, token, state, record, due, kept_until)
+  local fence, whose = halves(token)
+  local spent = attempts(record or call('HGET', tries, id))
+  note(entry, 'reclaim', id, state == 'nowhere' and '-' or state, fence, whose, spent, due and int(due) or '-', kept_until and int(kept_until) or '-')
 end
+
+local moved, stopped, seen, bytes, looked = {}, {}, {}, 0, 0
 for i = 5, #ARGV do
   if bytes >= most then break end
   local id = ARGV[i]
-  looked = looked + 1
   local token = call('HGET', active, id)
+  looked = looked + 1
   if token and not seen[id] and match(token, ' (.*)$') == session then
-    seen[id], off[#off + 1] = true, id
     local body = call('HGET', jobs, id)
+    local state, record, due, kept_until = move(id, body)
+    seen[id] = true
     bytes = bytes + (body and #body or 0)
-    local value, due, till
-    if not body then
-      unmark[#unmark + 1] = id
-      forget[#forget + 1] = id; moved[#moved + 1] = id; moved[#moved + 1] = 'nowhere'
-    elseif marks > 0 and call('SISMEMBER', cancels, id) == 1 then
-      local keep, header = kept(body)
-      n.cancelled, unmark[#unmark + 1] = n.cancelled + 1, id
-      if keep > 0 then
-        till = ms + keep
-        move(ceased, till, id, 'cancelled')
-        if header then trimmed[#trimmed + 1] = id; trimmed[#trimmed + 1] = header end
-      else
-        forget[#forget + 1] = id; moved[#moved + 1] = id; moved[#moved + 1] = 'cancelled'
-      end
-    else
-      local over, stalls, record = stall(id, call('HGET', tries, id) or '', tonumber(match(body, '^%d+ %S+ (%d+) ') or 1))
-      n.stalled, value = n.stalled + 1, record
-      newtries[#newtries + 1] = id; newtries[#newtries + 1] = record
-      if over then
-        n.dead = n.dead + 1
-        move(died, ms, id, 'dead')
-      elseif stalls <= 2 then
-        head = head + 1
-        move(ranks, rank(class(body), -head), id, 'waiting')
-      else
-        due = ms + math.min((stalls - 1) * (stalls - 1), 86400) * 1000
-        move(dues, due + class(body) / 16, id, 'delayed')
-      end
-    end
-    local place = moved[#moved]
-    if (place == 'dead' or place == 'cancelled') and awaited(body, m[9]) then news[#news + 1] = id; news[#news + 1] = place end
-    if entry then told(id, token, place, value, due, till) end
+    stopped[#stopped + 1] = id
+    moved[#moved + 1] = id
+    moved[#moved + 1] = state
+    if entry then note_reclaimed(id, token, state, record, due, kept_until) end
   end
 end
+deactivate(stopped, marked)
 
 call('ZREM', waiting, '') -- opener
 if mark then call('HSET', holders, session, 'gone ' .. int(ms)) end
-many('HSET', tries, newtries) many('ZADD', waiting, ranks) many('ZADD', delayed, dues) many('ZADD', dead, died)
-many('ZADD', cancelled, ceased) many('HSET', jobs, trimmed) many('SREM', cancels, unmark)
-many('HDEL', jobs, forget) many('HDEL', tries, forget) many('HDEL', active, off)
-if m[1] ~= epoch then call('HSET', meta, 'epoch', epoch) end
-if #ranks > 0 then call('HSET', meta, 'head', int(head)) end
-for i, field in ipairs({'stalled', 'dead', 'cancelled'}) do
-  if n[field] > 0 then
-    call('HSET', meta, field, int((m[2 + i] or 0) + n[field]))
-    call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' ' .. field, n[field])
-  end
-end
-ring(waiting, fifo, wake, m[6], m[7], running - #off)
-if #dues > 0 and poked == 0 then call('LPUSH', poke, '1') end
-announce(ends, news)
-tell(log, entry, 'reclaim', '-', epoch, m[1] ~= epoch)
+many('HSET', tries, newtries)
+write_moves()
+if last_epoch ~= epoch then call('HSET', meta, 'epoch', epoch) end
+add_count('stalled', n.stalled)
+add_count('dead', n.dead)
+add_count('cancelled', n.cancelled)
+ring(paused, limit, running - #stopped)
+if n.postponed > 0 and poked == 0 then call('LPUSH', poke, '1') end
+tell(entry, 'reclaim', '-', epoch, last_epoch ~= epoch)
 return {'OK', int(ms), moved, looked, mark and 0 or 1}

@@ -7,59 +7,71 @@
 -- WHY   Checks again, in one step, what the audit found. An active id without a body is left to its session, which
 --       reports a result or is reclaimed. To find an id in fifo the script must read the list, at most 100,000 ids a
 --       call. If fifo is longer, the ids that may be in it are left for later.
-local jobs, tries, waiting, fifo, gaps, delayed, active, dead, completed, cancelled, meta, wake, log = unpack(KEYS)
-local m = call('HMGET', meta, 'epoch', 'orphans', 'strays', 'paused', 'limit', 'log')
-if tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
-local running = call('HLEN', active)
+local last_epoch, paused, limit, logged = unpack(call('HMGET', meta, 'epoch', 'paused', 'limit', 'log'))
+if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
+local running, length = call('HLEN', active), call('LLEN', fifo)
+check_keys('HLEN', jobs, tries)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('SCARD', gaps)
+check_keys('LLEN', wake)
+local entry = opened(logged)
+
 local sets = {waiting, delayed, dead, completed, cancelled}
-for i = 1, #sets do call('ZCARD', sets[i]) end
-local length, steps = call('LLEN', fifo), 100000
-call('SCARD', gaps) call('LLEN', wake)
-local entry, names = opened(log, m[6]), {'waiting', 'delayed', 'dead', 'completed', 'cancelled'}
-local orphans, strays, records, ready, classes, left, seen = 0, 0, {}, {}, {}, {}, {}
-local cut, bytes = {{}, {}, {}, {}, {}}, 0
-local function stands(id) -- nothing: not known
-  if length == 0 or call('SISMEMBER', gaps, id) == 1 then return 0 end
+local states = {'waiting', 'delayed', 'dead', 'completed', 'cancelled'}
+local records, strays, classes = {}, {}, {}
+local orphans, bytes, steps = 0, 0, 100000
+
+-- in_fifo returns nil if the search would take too long.
+local function in_fifo(id)
+  if length == 0 or call('SISMEMBER', gaps, id) == 1 then return false end
   steps = steps - length
-  if steps >= 0 then return call('LPOS', fifo, id) and 1 or 0 end
+  if steps >= 0 then return call('LPOS', fifo, id) and true or false end
 end
-for i = 2, #ARGV do
-  local id, places = ARGV[i], 0
-  local body = call('HEXISTS', jobs, id) == 1
+
+-- drop takes an id without a body out of its places.
+local function drop(id)
+  local found = false
   for j = 1, #sets do
-    if not seen[id] and call('ZSCORE', sets[j], id) then
-      places = places + 1
-      if not body then
-        cut[j][#cut[j] + 1] = id
-        if entry then note(entry, 'orphan', id, names[j]) end
-      end
+    if call('ZSCORE', sets[j], id) then
+      found = true
+      withdraw(id, sets[j])
+      if entry then note(entry, 'orphan', id, states[j]) end
     end
   end
-  if not body and not seen[id] then
-    if places == 0 and stands(id) == 1 then
-      places, left[#left + 1] = 1, id
-      if entry then note(entry, 'orphan', id, 'waiting') end
-    end
-    if places > 0 then orphans = orphans + 1 end
-    if call('HEXISTS', active, id) == 0 and call('HEXISTS', tries, id) == 1 then records[#records + 1] = id end
-  elseif body and not seen[id] and places == 0 and bytes < most and call('HEXISTS', active, id) == 0 and stands(id) == 0 then
-    local text = call('HGET', jobs, id)
-    bytes, strays = bytes + #text, strays + 1
-    ready[#ready + 1], classes[#classes + 1] = id, class(text)
+  if not found and in_fifo(id) then
+    found = true
+    withdraw(id, fifo)
+    if entry then note(entry, 'orphan', id, 'waiting') end
+  end
+  if found then orphans = orphans + 1 end
+  if call('HEXISTS', active, id) == 0 and call('HEXISTS', tries, id) == 1 then records[#records + 1] = id end
+end
+
+local seen = {}
+for i = 2, #ARGV do
+  local id = ARGV[i]
+  if seen[id] then -- named twice
+  elseif call('HEXISTS', jobs, id) == 0 then
+    drop(id)
+  elseif bytes < most and not living(id) and not has_ended(id) and in_fifo(id) == false then
+    local body = call('HGET', jobs, id)
+    bytes = bytes + #body
+    strays[#strays + 1] = id
+    classes[#classes + 1] = class(body)
     if entry then note(entry, 'stray', id) end
   end
   seen[id] = true
 end
+admit(strays, classes)
 
 call('ZREM', waiting, '') -- opener
-admit(waiting, fifo, gaps, meta, ready, classes)
-many('SADD', gaps, left)
-for j = 1, #sets do many('ZREM', sets[j], cut[j]) end
+write_moves()
 many('HDEL', tries, records)
-if m[1] ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
-if orphans + strays > 0 then
-  call('HSET', meta, 'orphans', int((m[2] or 0) + orphans), 'strays', int((m[3] or 0) + strays))
+if last_epoch ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
+if orphans + #strays > 0 then
+  call('HINCRBY', meta, 'orphans', orphans)
+  call('HINCRBY', meta, 'strays', #strays)
 end
-ring(waiting, fifo, wake, m[4], m[5], running)
-tell(log, entry, 'repair', '-', ARGV[1], m[1] ~= ARGV[1])
-return {'OK', int(ms), orphans, strays}
+ring(paused, limit, running)
+tell(entry, 'repair', '-', ARGV[1], last_epoch ~= ARGV[1])
+return {'OK', int(ms), orphans, #strays}

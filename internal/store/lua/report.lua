@@ -5,7 +5,6 @@
 -- AGAIN the same; lines without a total are added again
 -- WHY   Only the token of the current attempt may write, so a worker that was replaced changes nothing. This is also the
 --       heartbeat of pull workers, so it must work when Redis is full.
-local jobs, waiting, active, cancels, progress, lines = unpack(KEYS)
 call('HLEN', jobs) call('HLEN', active) call('HLEN', progress) call('HLEN', lines)
 local marks, verdicts, bytes = call('SCARD', cancels), {}, 0
 

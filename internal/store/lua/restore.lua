@@ -6,15 +6,14 @@
 -- AGAIN nothing more to do
 -- WHY   A client sends this after the reply RETIRED, when it has registered the queue again. The keys of a queue in use
 --       must not expire.
-local tries, holders, senders, cancels, meta, minutes, wake, poke, log = unpack(KEYS)
 local m = call('HMGET', meta, 'retired', 'log')
 call('HLEN', tries) call('HLEN', holders) call('HLEN', senders) call('SCARD', cancels) call('HLEN', minutes)
 call('LLEN', wake) call('LLEN', poke)
-local entry = opened(log, m[2])
+local entry = opened(m[2])
 local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke}
 
 call('HDEL', meta, 'retired')
 for i = 1, #sets do call('PERSIST', sets[i]) end
 if entry and m[1] then note(entry, 'restore') end
-tell(log, entry, 'restore', ARGV[1], '0')
+tell(entry, 'restore', ARGV[1], '0')
 return {'OK', int(ms), m[1] and '1' or '0'}

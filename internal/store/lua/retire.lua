@@ -8,22 +8,22 @@
 -- WHY   The registry is in another hash slot, so this script cannot change it. While the mark exists an enqueue stores
 --       nothing, so no job arrives before the queue has left the registry. The keys expire after an hour, which is
 --       longer than anything in them is needed: turns for 20 minutes, gone sessions and the mark.
-local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, log, unique, results, progress, lines = unpack(KEYS)
-local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
+local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m = call('HMGET', meta, 'retired', 'log')
 local holds = call('HLEN', jobs) + call('HLEN', active) + backlog(waiting, fifo, gaps) + call('ZCARD', delayed)
   + call('ZCARD', dead) + call('ZCARD', completed) + call('ZCARD', cancelled)
 call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', waiting) call('HLEN', tries) call('HLEN', holders) call('SCARD', cancels) call('HLEN', minutes) call('LLEN', wake) call('LLEN', poke)
 call('HLEN', unique) call('HLEN', results) call('HLEN', progress) call('HLEN', lines)
-local entry, outcome = opened(log, m[2]), holds > 0 and 'H' or 'O'
+local entry, outcome = opened(m[2]), holds > 0 and 'H' or 'O'
 local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke}
 
 call('ZREM', waiting, '') -- opener
 if outcome == 'O' then
   call('HSET', meta, 'retired', '1')
   call('HDEL', meta, 'paused', 'limit')
-  call('UNLINK', fifo) call('UNLINK', gaps) -- nothing but gaps
+  clear_fifo()
+  write_moves()
   call('UNLINK', unique, results, progress, lines)
   if entry and not m[1] then note(entry, 'retire') end
 end
@@ -31,5 +31,5 @@ call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. outcome)
 if outcome == 'O' then
   for i = 1, #sets do call('EXPIRE', sets[i], 3600) end
 end
-tell(log, entry, 'retire', ARGV[1], ARGV[2])
+tell(entry, 'retire', ARGV[1], ARGV[2])
 return {'OK', int(ms), outcome}

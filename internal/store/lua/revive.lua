@@ -8,15 +8,15 @@
 -- AGAIN the outcomes of the first time
 -- WHY   The counts start again, and the errors stay readable. Adding the job to waiting is the first write: if Redis is
 --       full it refuses this one, and nothing has moved.
-local jobs, tries, waiting, fifo, gaps, active, dead, senders, meta, minutes, wake, log, delayed, completed, cancelled, unique = unpack(KEYS)
-local refusal = refused(senders, ARGV[1], ARGV[2], ARGV[3])
+local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local m = call('HMGET', meta, 'revived', 'paused', 'limit', 'log')
+local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
 local running = call('HLEN', active)
-call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps)
-call('ZCARD', dead) call('HLEN', minutes) call('LLEN', wake)
-call('ZCARD', delayed) call('ZCARD', completed) call('ZCARD', cancelled) call('HLEN', unique)
-local entry = opened(log, m[4])
+check_keys('HLEN', jobs, tries, minutes, unique)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('LLEN', fifo, wake)
+check_keys('SCARD', gaps)
+local entry = opened(logged)
 
 -- retake returns the field and value of a unique job in unique, or the field alone if a
 -- living job has the key. A time that holds the key goes on.
@@ -24,7 +24,7 @@ local taken, added = {}, {}
 local function retake(id, body)
   local mark, hash = match(options(body), ' o%a(w?)%d* u(' .. string.rep('%S', 22) .. ')')
   if not hash then return end
-  local _, place, timed = keyholder(call('HGET', unique, hash) or '', jobs, tries, waiting, delayed, active, dead, completed, cancelled)
+  local _, place, timed = keyholder(call('HGET', unique, hash) or '')
   if place or added[hash] then return hash end
   return hash, id .. (timed or '') .. (mark ~= '' and ' w' or '')
 end
@@ -52,15 +52,15 @@ for i = 4, #ARGV do
     end
   end
 end
-
-admit(waiting, fifo, gaps, meta, ids, classes)
-many('HSET', unique, taken) many('HSET', tries, records) many('ZREM', dead, ids)
+admit(ids, classes)
+withdraw_all(ids, dead)
 local all = table.concat(outcomes)
+
+write_moves()
+many('HSET', unique, taken)
+many('HSET', tries, records)
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
-if #ids > 0 then
-  call('HSET', meta, 'revived', int((m[1] or 0) + #ids))
-  call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' revived', #ids)
-end
-ring(waiting, fifo, wake, m[2], m[3], running)
-tell(log, entry, 'revive', ARGV[1], ARGV[2])
+add_count('revived', #ids)
+ring(paused, limit, running)
+tell(entry, 'revive', ARGV[1], ARGV[2])
 return {'OK', int(ms), all}

@@ -9,49 +9,54 @@
 -- WHY   Limited to 100 jobs of each set and one step of each cursor a call. Never removes the body of a job that waits,
 --       is delayed or active: a job can be enqueued again under the same id. If a caller chose the id of a dropped dead
 --       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue.
-local jobs, tries, waiting, fifo, gaps, delayed, active, holders, senders, dead, completed, cancelled, meta, minutes, log, unique, results, progress, lines = unpack(KEYS)
-local m = call('HMGET', meta, 'epoch', 'dropped', 'log', 'unique_cursor', 'ends')
-if tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
+local last_epoch, logged, last_cursor, listened_until = unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends'))
+if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
-call('HLEN', jobs) call('HLEN', tries) call('ZCARD', waiting) call('ZCARD', delayed) call('HLEN', active)
-local entry = opened(log, m[3])
-local function living(id)
-  return call('HEXISTS', active, id) == 1 or call('ZSCORE', waiting, id) or call('ZSCORE', delayed, id)
-end
-local bodies, cut, dropped = {}, {}, {}
-local function over(set, ids, place)
-  local out = {}
-  for i = 1, #ids do
-    out[i] = ids[i]
-    if entry and place then note(entry, 'forget', ids[i], place) end
-    if not living(ids[i]) then bodies[#bodies + 1] = ids[i] end
-  end
-  cut[#cut + 1] = {set, out}
-end
-over(completed, call('ZRANGEBYSCORE', completed, '-inf', ms, 'LIMIT', 0, 100), 'completed')
-over(cancelled, call('ZRANGEBYSCORE', cancelled, '-inf', ms, 'LIMIT', 0, 100), 'cancelled')
-local surplus, headers, until_, records = call('ZCARD', dead) - ARGV[2], {}, {}, {}
-if surplus > 0 then
-  local oldest, outright, bytes = call('ZRANGE', dead, 0, math.min(surplus, 100) - 1, 'WITHSCORES'), {}, 0
-  for i = 1, #oldest, 2 do
-    if bytes >= most then break end
-    local id, ended = oldest[i], tonumber(oldest[i + 1])
-    local body = ended + memory > ms and not living(id) and call('HGET', jobs, id)
-    bytes, dropped[#dropped + 1] = bytes + (body and #body or 0), id
-    local left, header = remembered(body or '', ended)
-    if header then
-      headers[#headers + 1] = id; headers[#headers + 1] = header
-      until_[#until_ + 1] = left; until_[#until_ + 1] = id
-      records[#records + 1] = id
-      if entry then note(entry, 'drop', id, 'completed', int(left)) end
-    else
-      outright[#outright + 1] = id
-      if entry then note(entry, 'drop', id, '-', '-') end
+check_keys('HLEN', jobs, tries, active)
+check_keys('ZCARD', waiting, delayed)
+local entry = opened(logged)
+local forgotten, dropped = 0, {}
+
+-- expire deletes the jobs of a state whose retention is over. ids are these jobs.
+local function expire(set, state, ids)
+  for _, id in ipairs(ids) do
+    if entry then note(entry, 'forget', id, state) end
+    if not living(id) then
+      forgotten = forgotten + 1
+      erase(id)
+      erase_output(id)
     end
   end
-  over(dead, outright)
-  cut[#cut + 1] = {dead, records}
+  withdraw_all(ids, set)
 end
+
+-- drop deletes a dead job, and returns how many bytes it has read.
+local function drop(id, ended)
+  local body, reserved_until = '', nil
+  if living(id) then
+    withdraw(id, dead)
+  else
+    body = ended + memory > ms and call('HGET', jobs, id) or ''
+    reserved_until = discard(id, body, dead, ended)
+    forgotten = forgotten + 1
+  end
+  dropped[#dropped + 1] = id
+  if entry then note(entry, 'drop', id, reserved_until and 'completed' or '-', reserved_until and int(reserved_until) or '-') end
+  return #body
+end
+
+expire(completed, 'completed', call('ZRANGEBYSCORE', completed, '-inf', ms, 'LIMIT', 0, 100))
+expire(cancelled, 'cancelled', call('ZRANGEBYSCORE', cancelled, '-inf', ms, 'LIMIT', 0, 100))
+local surplus = call('ZCARD', dead) - ARGV[2]
+if surplus > 0 then
+  local oldest = call('ZRANGE', dead, 0, math.min(surplus, 100) - 1, 'WITHSCORES')
+  local bytes = 0
+  for i = 1, #oldest, 2 do
+    if bytes >= most then break end
+    bytes = bytes + drop(oldest[i], tonumber(oldest[i + 1]))
+  end
+end
+if length > 0 and length == missing then clear_fifo() end
 
 -- one step through a hash: the fields that old() names
 local swept, cursors = 0, {}
@@ -69,8 +74,8 @@ local oldholders = step(holders, ARGV[3], function(_, v) return before(match(v, 
 local oldsenders = step(senders, ARGV[4], function(_, v) return before(match(v, '^%d+ (%d+)'), 1200000) end)
 local oldminutes = step(minutes, ARGV[5], function(f) return (tonumber(match(f, '^%d+')) or 0) < floor(ms / 60000) - 1440 end)
 local keys = call('HLEN', unique)
-local oldkeys = keys > 0 and step(unique, m[4] or '0', function(_, v)
-  return tonumber(match(v, ' (%d+)') or 0) <= ms and not keyholder(v, jobs, tries, waiting, delayed, active, dead, completed, cancelled)
+local oldkeys = keys > 0 and step(unique, last_cursor or '0', function(_, v)
+  return tonumber(match(v, ' (%d+)') or 0) <= ms and not keyholder(v)
 end) or {}
 local key_cursor = keys > 0 and table.remove(cursors) -- meta keeps it, so a new sweeper goes on
 
@@ -90,19 +95,19 @@ local output = call('EXISTS', results, progress, lines) > 0 and {
 }
 
 call('ZREM', waiting, '') -- opener
-many('ZADD', completed, until_) many('HSET', jobs, headers) many('HDEL', tries, records)
-many('HDEL', tries, bodies) many('HDEL', jobs, bodies) -- first: an id without a body is dropped, a body without a place would run again
-for i = 1, #cut do many('ZREM', cut[i][1], cut[i][2]) end
-if length > 0 and length == missing then call('UNLINK', fifo) call('UNLINK', gaps) end
-many('HDEL', holders, oldholders) many('HDEL', senders, oldsenders) many('HDEL', minutes, oldminutes)
+write_moves()
+many('HDEL', holders, oldholders)
+many('HDEL', senders, oldsenders)
+many('HDEL', minutes, oldminutes)
 many('HDEL', unique, oldkeys)
 if output then
-  many('HDEL', results, bodies) many('HDEL', lines, bodies) many('HDEL', lines, records)
-  many('HDEL', results, output.results) many('HDEL', progress, output.progress) many('HDEL', lines, output.lines)
+  many('HDEL', results, output.results)
+  many('HDEL', progress, output.progress)
+  many('HDEL', lines, output.lines)
 end
-if m[5] and tonumber(m[5]) <= ms then call('HDEL', meta, 'ends') end
-if key_cursor and key_cursor ~= (m[4] or '0') then call('HSET', meta, 'unique_cursor', key_cursor) end
-if m[1] ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
-if #dropped > 0 then call('HSET', meta, 'dropped', int((m[2] or 0) + #dropped)) end
-tell(log, entry, 'trim', '-', ARGV[1], m[1] ~= ARGV[1])
-return {'OK', int(ms), #bodies + #records, dropped, swept, cursors, math.max(surplus - #dropped, 0), keys}
+if listened_until and not has_listener(listened_until) then call('HDEL', meta, 'ends') end
+if key_cursor and key_cursor ~= (last_cursor or '0') then call('HSET', meta, 'unique_cursor', key_cursor) end
+if last_epoch ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
+if #dropped > 0 then call('HINCRBY', meta, 'dropped', #dropped) end
+tell(entry, 'trim', '-', ARGV[1], last_epoch ~= ARGV[1])
+return {'OK', int(ms), forgotten, dropped, swept, cursors, math.max(surplus - #dropped, 0), keys}

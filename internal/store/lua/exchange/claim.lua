@@ -3,12 +3,11 @@ local hundred = '000102030405060708091011121314151617181920212223242526272829303
 
 -- candidates returns the next ids in their order, and which part of them stands in fifo.
 local function candidates(most_)
-  local ranked, line = call('ZCARD', waiting), call('LLEN', fifo)
-  if line == 0 then return ranked > 0 and call('ZRANGE', waiting, '0', int(most_ - 1)) or {}, 0, 0 end
-  if ranked == 0 then
+  if not q.ranked then
     local list = call('LRANGE', fifo, '0', int(most_ - 1))
     return list, 0, #list
   end
+  if call('LLEN', fifo) == 0 then return call('ZRANGE', waiting, '0', int(most_ - 1)), 0, 0 end
   local list, parts = call('ZRANGEBYSCORE', waiting, '-inf', '(' .. behind, 'LIMIT', 0, most_), {}
   local before = #list
   if before < most_ then parts[1] = call('LRANGE', fifo, 0, most_ - before - 1) end
@@ -20,23 +19,11 @@ local function candidates(most_)
   return list, before, stop
 end
 
--- shorten takes what was looked at out of the head of fifo, but for the places in stay.
-local function shorten(wanted, before, taken, stay, closed, gappy)
-  if taken <= #stay then return end
-  for i = #stay, 1, -1 do -- those that stay close up, the last one first, before the head is cut
-    local place = taken - 1 - #stay + i
-    if place ~= stay[i] - before - 1 then call('LSET', fifo, place, wanted[stay[i]]) end
-  end
-  call('LTRIM', fifo, int(taken - #stay), '-1')
-  many('SREM', gaps, closed)
-  if gappy and call('LLEN', fifo) == 0 then call('UNLINK', gaps) end
-end
-
 -- claim gives the session up to k jobs. It returns them as jobs (id body ...), their count
 -- and fences, their tries, and the kinds that were passed over. With far it looks beyond
 -- the first k jobs.
 local function claim(q, k, far)
-  local claims, claimed, later_, passed, tries_ = {}, 0, {}, {}, {}
+  local claims, claimed, passed, tries_ = {}, 0, {}, {}
   local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
   if gone then return got end
   local paused, limit, running, entry = q.paused, q.limit, q.running, q.entry
@@ -50,7 +37,8 @@ local function claim(q, k, far)
   local bounded = next(left) ~= nil
   local wanted, before, stop = candidates(k + ahead)
   local budget = tonumber(ARGV[6])
-  local tokens, out, unranked, nobody, spentout, closed, stay, given = {}, {}, {}, {}, {}, {}, {}, {}
+  local tokens, out, unranked, closed, stay, given = {}, {}, {}, {}, {}, {}
+  local suspects, postponed = {}, 0
   local from, slice, full, upto = 1, 4, false, 0
   local stem, stemmed = '', -1
   local function text(f) -- int(f), for one number after the other
@@ -61,7 +49,7 @@ local function claim(q, k, far)
   local function spent(id, body, record)
     if tonumber(attempts(record)) < tonumber(match(body, '^%d+ %S+ (%d+)') or math.huge) then return false end
     n.dead = n.dead + 1
-    spentout[#spentout + 1] = ms; spentout[#spentout + 1] = id
+    finish(id, 'dead', body, q.listening)
     if entry then note(entry, 'spentout', id, attempts(record)) end
     return true
   end
@@ -76,8 +64,10 @@ local function claim(q, k, far)
     local takes = math.min(2 ^ (stalls - 2), tonumber(places))
     if takes > 0 and takes <= tonumber(room) then room = room - takes return false end
     local waited = ms - (match(record, '\n(%d+) ') or ms)
-    local again = ms + math.min(math.max(floor(waited / 128), 25) + #later_, 5000)
-    later_[#later_ + 1] = again; later_[#later_ + 1] = id
+    local again = ms + math.min(math.max(floor(waited / 128), 25) + 2 * postponed, 5000)
+    suspects[id] = true
+    postponed = postponed + 1
+    postpone(id, again, 0)
     if entry then note(entry, 'later', id, int(again)) end
     return true
   end
@@ -96,12 +86,16 @@ local function claim(q, k, far)
         if not inline then unranked[#unranked + 1] = id end
       elseif kind and (left[kind] or left['*']) == 0 then -- it keeps its place
         if not passed[kind] then passed[kind] = true; passed[#passed + 1] = kind end
-        if inline then stay[#stay + 1] = at end
+        if inline then
+          stay[#stay + 1] = at - before - 1
+          stay[#stay + 1] = id
+        end
         looked = looked + #body
         if looked > most then upto, full = at, true break end
       else
         if not body then
-          n.orphans = n.orphans + 1; nobody[#nobody + 1] = id
+          n.orphans = n.orphans + 1
+          erase(id)
           if entry then note(entry, 'orphan', id, 'waiting') end
         elseif not record or not spent(id, body, record) and not aside(id, record) then
           local size = #body + (record and #record or 0)
@@ -117,7 +111,7 @@ local function claim(q, k, far)
         elseif far then
           looked = looked + #body
         end
-        if any_delayed then out[#out + 1] = id end
+        if any_delayed and not suspects[id] then out[#out + 1] = id end
         if not inline then unranked[#unranked + 1] = id end
       end
       upto = at
@@ -125,17 +119,17 @@ local function claim(q, k, far)
     from, slice = to + 1, math.min(slice * 4, 64) -- what a slice reads in vain is bounded too
   end
   if full and looked <= most or claimed == k then passed = {} end -- the next exchange may find more
-  -- Redis searches a hash of up to 128 short values linearly, which would be a quarter of the
-  -- cost of a hundred jobs. A long value, deleted at once, makes it build an index.
-  local flat = running <= 128 and claimed > 16
-  if flat then tokens[2 * claimed + 1], tokens[2 * claimed + 2] = '', string.rep('-', 65) end
-  many('HSET', active, tokens) many('ZADD', dead, spentout)
-  if flat then call('HDEL', active, '') end
-  many('ZREM', delayed, out) -- a broken promotion may have left them there
-  many('ZADD', delayed, later_) many('HDEL', tries, nobody) many('ZREM', waiting, unranked)
-  shorten(wanted, before, math.min(upto, stop) - before, stay, closed, gappy)
-  got.count, got.fence, got.passed, got.suspects = claimed, fence, passed, #later_ > 0
-  q.running, q.postponed = running + claimed, q.postponed + #later_
+  activate(tokens, running)
+  withdraw_all(out, delayed) -- a broken promotion may have left them there
+  withdraw_all(unranked, waiting)
+  shorten(math.min(upto, stop) - before, closed, stay)
+  write_moves()
+  if gappy and call('LLEN', fifo) == 0 then
+    clear_fifo()
+    write_moves()
+  end
+  got.count, got.fence, got.passed, got.suspects = claimed, fence, passed, postponed > 0
+  q.running, q.postponed = running + claimed, q.postponed + postponed
   return got
 end
 

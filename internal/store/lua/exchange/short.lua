@@ -33,7 +33,7 @@ local function short()
   if #ids > 0 then call('HLEN', minutes) end
   local left = (line[2] and call('LLEN', fifo) or #line) - (id and 1 or 0)
   local signal = left > 0 and call('LLEN', wake) == 0
-  local entry, fence = opened(log, m[3]), id and int(math.max((m[4] or 0) + 1, us)) or ''
+  local entry, fence = opened(m[3]), id and int(math.max((m[4] or 0) + 1, us)) or ''
 
   call('ZREM', waiting, '') -- opener
   if #ids > 0 then
@@ -55,7 +55,7 @@ local function short()
     note(entry, 'settle', ids[j], 'completed', f, whose, 'C', attempts(records and records[j]), '-', '-', '-')
   end
   if entry and id then note(entry, 'claim', id, fence, session, '0') end
-  tell(log, entry, 'exchange', session, poll and '0' or ARGV[2])
+  tell(entry, 'exchange', session, poll and '0' or ARGV[2])
   return {'OK', int(ms), string.rep('O', #ids), id and {id, body} or '', '', '', left, first or '', '', fence}
 end
 local answered = short()

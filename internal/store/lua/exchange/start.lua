@@ -1,8 +1,8 @@
 -- exchange: reports the results of active jobs and claims waiting ones, in one round trip of a node
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
---       15 wake LIST  16 poke LIST  17 log LIST  optional, for results of unique jobs: 18 unique HASH
---       and for output: 19 results HASH  20 progress HASH  21 lines HASH  22 ends STREAM
+--       15 wake LIST  16 poke LIST  17 log LIST  18 ends STREAM  optional, for results of unique jobs: 19 unique HASH
+--       and for output: 20 results HASH  21 progress HASH  22 lines HASH
 -- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 k (claims wanted, 1,000 at most are given)  4 sort (1: bye, the last turn; w: a long poll)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 bounds ('<kind> <n> ...': at most n claims of that kind; '' none;
@@ -20,7 +20,6 @@
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
 --       (an empty part may be '', or missing at the end)
 --       | STALE ms never (1: nor was this turn ever carried out; '' that is not known)
---       | MORE ms (somebody listens for the ends of all jobs: nothing was done, send this turn again with all keys)
 -- AGAIN STALE: a turn (sequence number) that is not higher than the last one does nothing. A session has at most two
 --       turns in flight. If the second one arrives first, holders records that the first one was never applied.
 --       A long poll runs after a wait for wake. Its turn is far above the others and is not stored, so lower turns still
@@ -28,7 +27,6 @@
 -- WHY   A result counts only if its whole token is that of the current attempt. So a late result of a worker that lost
 --       the job changes nothing. All checks come before the first write, so a script never stops half-way.
 --       Jobs of a kind at its limit are skipped and keep their place: at most so many as ahead says, and 1 MiB.
-local jobs, tries, waiting, fifo, gaps, delayed, active, holders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, log, unique, results, progress, lines, ends = unpack(KEYS)
 local session, turn, k = ARGV[1], tonumber(ARGV[2]), math.min(tonumber(ARGV[3]), 1000)
 local poll = ARGV[4] == 'w'
 local holder = call('HGET', holders, session)

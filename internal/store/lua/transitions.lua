@@ -1,0 +1,273 @@
+-- Each change of a job's state is one function of this file. A script decides what happens
+-- to a job and calls the function, which knows what follows. These functions only plan their
+-- writes. After all its checks the script calls write_moves, which sends them.
+--
+-- The steps of write_moves, in their order. A job gets its new place before it loses the old
+-- one. Its body is deleted before its id: an id without a body is dropped, but a body without
+-- a place would run again.
+local new_place, old_data, old_place, announcements = 1, 2, 3, 4
+local planned = {false, false, false, false} -- by step: its writes, and by key the arguments that plan has collected
+
+-- defer adds a write to a step: a function, or the arguments of many.
+local function defer(step, write)
+  local writes = planned[step]
+  if writes then
+    writes[#writes + 1] = write
+  else
+    planned[step] = {write}
+  end
+end
+
+-- plan_all adds a command with a list of arguments to a step.
+local function plan_all(step, command, key, args)
+  if #args == 0 then return end
+  defer(step, {command, key, args})
+end
+
+-- plan adds one or two arguments to the command that a step has for a key. So many jobs share
+-- one command.
+local function plan(step, command, key, first, second)
+  local args = planned[step] and planned[step][key]
+  if args then
+    local length = #args
+    args[length + 1] = first
+    args[length + 2] = second
+  else
+    args = {first, second}
+    plan_all(step, command, key, args)
+    planned[step][key] = args
+  end
+end
+
+-- write_moves sends what was planned since its last call.
+local function write_moves()
+  for step = new_place, announcements do
+    local writes = planned[step]
+    if writes then
+      planned[step] = false
+      for i = 1, #writes do
+        local write = writes[i]
+        if type(write) == 'function' then write() else many(unpack(write)) end
+      end
+    end
+  end
+end
+
+-- admit makes jobs wait, each behind all others of its class. A job whose id is still in gaps
+-- goes before fifo.
+local function admit(ids, classes)
+  if #ids == 0 then return end
+  defer(new_place, function()
+    local gap = gapped(gaps, ids)
+    local line, length, ranked = {}, 0, {}
+    for i = 1, #ids do
+      if classes[i] == usual and not gap[ids[i]] then
+        length = length + 1
+        line[length] = ids[i]
+      else
+        ranked[#ranked + 1] = i
+      end
+    end
+    if length > 0 then
+      many('RPUSH', fifo, line)
+      call('HINCRBY', meta, 'lined', int(length))
+    end
+    if #ranked > 0 then
+      local before = call('HINCRBY', meta, 'sequence', #ranked) - #ranked
+      local ranks = {}
+      for i = 1, #ranked do
+        ranks[2 * i - 1] = rank(classes[ranked[i]], before + i)
+        ranks[2 * i] = ids[ranked[i]]
+      end
+      many('ZADD', waiting, ranks)
+    end
+  end)
+end
+
+-- admit_first makes a job wait before all others of its class.
+local head_count -- the field of meta that counts such jobs
+local function admit_first(id, class_)
+  head_count = (head_count or call('HGET', meta, 'head') or 0) + 1
+  plan(new_place, 'ZADD', waiting, rank(class_, -head_count), id)
+  plan(new_place, 'HSET', meta, 'head', int(head_count))
+end
+
+-- delayed_score returns the score of a job in delayed. It contains the class, so that a
+-- promotion reads no body.
+local function delayed_score(due, class_) return due + class_ / 16 end
+
+-- due_and_class reads a score of delayed.
+local function due_and_class(score)
+  score = tonumber(score)
+  local due = floor(score)
+  return due, (score - due) * 16
+end
+
+-- postpone delays a job until a time (ms).
+local function postpone(id, due, class_)
+  plan(new_place, 'ZADD', delayed, delayed_score(due, class_), id)
+end
+
+-- postpone_all is postpone for a list (score id ...).
+local function postpone_all(list) plan_all(new_place, 'ZADD', delayed, list) end
+
+-- withdraw takes a job out of a place: fifo or a sorted set.
+local function withdraw(id, place)
+  if place == fifo then
+    plan(old_place, 'SADD', gaps, id)
+  else
+    plan(old_place, 'ZREM', place, id)
+  end
+end
+
+-- withdraw_all takes jobs out of a sorted set.
+local function withdraw_all(ids, place) plan_all(old_place, 'ZREM', place, ids) end
+
+-- shorten takes the first count ids out of fifo. closed has the gaps among them. stay has
+-- those that keep their order at the head (index id ...).
+local function shorten(count, closed, stay)
+  local cut = count - #stay / 2
+  if cut <= 0 then return end
+  defer(old_place, function()
+    for i = #stay / 2, 1, -1 do -- the last one moves first, so none is overwritten
+      local index = cut + i - 1
+      if index ~= stay[2 * i - 1] then call('LSET', fifo, index, stay[2 * i]) end
+    end
+    call('LTRIM', fifo, int(cut), '-1')
+    many('SREM', gaps, closed)
+  end)
+end
+
+-- clear_fifo deletes a fifo that has nothing but gaps.
+local function clear_fifo()
+  defer(old_place, function() call('UNLINK', fifo, gaps) end)
+end
+
+-- promote_due makes delayed jobs wait. list is a part of delayed (id score ...).
+local function promote_due(list, entry)
+  local ids, classes = {}, {}
+  for i = 1, #list / 2 do
+    local due, class_ = due_and_class(list[2 * i])
+    ids[i] = list[2 * i - 1]
+    classes[i] = class_
+    if entry then note(entry, 'promote', ids[i], int(due)) end
+  end
+  admit(ids, classes)
+  withdraw_all(ids, delayed)
+end
+
+-- activate makes jobs active. tokens is a list (id token ...), and running is the size of active.
+local function activate(tokens, running)
+  -- Redis searches a hash of up to 128 short values linearly, which would be a quarter of the
+  -- cost of a hundred jobs. A long value, deleted at once, makes it build an index.
+  if running <= 128 and #tokens > 32 then
+    tokens[#tokens + 1] = ''
+    tokens[#tokens + 1] = string.rep('-', 65)
+    plan_all(old_place, 'HDEL', active, {''})
+  end
+  plan_all(new_place, 'HSET', active, tokens)
+end
+
+-- deactivate ends the attempts of active jobs. marked has those that may be in cancels.
+local function deactivate(ids, marked)
+  plan_all(old_place, 'SREM', cancels, marked)
+  plan_all(old_place, 'HDEL', active, ids)
+end
+
+-- announce adds the end of a job to the stream ends, which keeps it for 10 minutes. The rights
+-- to streams are optional and readers also poll, so an error must not stop the script.
+local function announce(id, state)
+  local news = planned[announcements] and planned[announcements][ends]
+  if not news then
+    news = {}
+    defer(announcements, function()
+      local optional = redis.pcall
+      for i = 1, #news, 2 do
+        local added = optional('XADD', ends, 'MAXLEN', '~', '100000', '*', 'id', news[i], 'state', news[i + 1])
+        if type(added) ~= 'string' then return end
+      end
+      optional('XTRIM', ends, 'MINID', '~', int(ms - 600000))
+      call('EXPIRE', ends, '600')
+    end)
+    planned[announcements][ends] = news
+  end
+  news[#news + 1] = id
+  news[#news + 1] = state
+end
+
+-- erase deletes the body and the attempts of a job.
+local function erase(id)
+  plan(old_data, 'HDEL', tries, id)
+  plan(old_data, 'HDEL', jobs, id)
+end
+
+-- erase_output deletes the result and the log lines of a job.
+local has_results, has_lines
+local function erase_output(id)
+  if has_results == nil then
+    has_results = call('HLEN', results) > 0
+    has_lines = call('HLEN', lines) > 0
+  end
+  if has_results then plan(old_data, 'HDEL', results, id) end
+  if has_lines then plan(old_data, 'HDEL', lines, id) end
+end
+
+-- finish_with ends a job as completed, dead or cancelled, and returns until when it is kept. A
+-- dead job stays whole, without such a time. Others stay for keep_ms, and header replaces their
+-- body if it is given. The caller takes the job out of its old place.
+local function finish_with(id, state, announced, keep_ms, header)
+  if announced then announce(id, state) end
+  if state == 'dead' then
+    plan(new_place, 'ZADD', dead, ms, id)
+    return
+  end
+  if keep_ms == 0 then
+    erase(id)
+    return
+  end
+  plan(new_place, 'ZADD', state == 'completed' and completed or cancelled, ms + keep_ms, id)
+  if header then
+    plan(new_place, 'HSET', jobs, id, header)
+    -- a cancelled job keeps its attempts: they say whether it has expired
+    if state == 'completed' then plan(old_data, 'HDEL', tries, id) end
+  end
+  return ms + keep_ms
+end
+
+-- finish is finish_with for a script that has read the body. listening says that somebody
+-- listens for the ends of all jobs.
+local function finish(id, state, body, listening)
+  return finish_with(id, state, listening or awaited(body), kept(body))
+end
+
+-- finish_plain completes jobs that are neither kept nor announced. These are most jobs, so it
+-- takes a list. tried says whether tries has any entries.
+local function finish_plain(ids, tried)
+  if tried then plan_all(old_data, 'HDEL', tries, ids) end
+  plan_all(old_data, 'HDEL', jobs, ids)
+end
+
+-- discard deletes a job that ended at a time (ms), and takes it out of place if that is given.
+-- If a caller chose the id, the header stays in completed until 10 minutes after the end:
+-- another process may still repeat the enqueue. discard then returns until when.
+local function discard(id, body, place, ended)
+  local reserved_until, header = remembered(body, ended)
+  if header then
+    plan(new_place, 'ZADD', completed, reserved_until, id)
+    plan(new_place, 'HSET', jobs, id, header)
+    plan(old_data, 'HDEL', tries, id)
+  else
+    erase(id)
+  end
+  erase_output(id)
+  if place and not (header and place == completed) then withdraw(id, place) end
+  return reserved_until
+end
+
+-- remove_job is discard for an operator, in any state. score is that of the job in place. Only a
+-- caller that awaits the job is told: a removal is no end for those who listen to all jobs.
+local function remove_job(id, body, place, score)
+  local ended = ended_at(place, score, body)
+  if not ended and awaited(body) then announce(id, 'removed') end
+  return discard(id, body, place, ended or ms)
+end
