@@ -27,11 +27,13 @@ const (
 	installs = `echo "$@" >>"$TRACE"; case $1 in
 	install | add | -S | --non-interactive) cp "$STORE"/* "$HERE" ;; esac`
 	nothing = `echo "$@" >>"$TRACE"` // a package manager that does not have it
+	unpacks = `mkdir -p "$HERE/../.cache/engines/redis-8" && cp "$STORE"/* "$HERE/../.cache/engines/redis-8"`
 )
 
 type findCase struct {
 	path   map[string]string // programs on the PATH
 	store  map[string]string // programs that a package manager brings
+	unpack string            // what .ci/engines.sh does
 	env    []string
 	want   string   // stdout, with HERE for the PATH's directory and BIN for .cache/bin
 	says   []string // in stderr
@@ -75,6 +77,21 @@ var findCases = map[string]findCase{
 		says: []string{"let root do it: sudo sh -c 'apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends redis-tools'"},
 	},
 	"a user without sudo gets it too": {path: map[string]string{"apt-get": installs, "id": isUser}, says: []string{"let root do it: apt-get update"}},
+	"a user without root gets Debian's Redis unpacked": {
+		path: map[string]string{"apt-get": installs, "dpkg-deb": answers, "id": isUser}, store: map[string]string{"redis-server": redis70}, unpack: unpacks,
+		want: "process BIN/redis-server", says: []string{"Unpacking Debian's Redis"},
+	},
+	"if that fails, the user gets the command to type": {
+		path: map[string]string{"apt-get": installs, "dpkg-deb": answers, "id": isUser}, unpack: refuses, says: []string{"let root do it: apt-get update"},
+	},
+	"NO_INSTALL=1 unpacks nothing": {
+		path: map[string]string{"apt-get": installs, "dpkg-deb": answers, "id": isUser}, store: map[string]string{"redis-server": redis70}, unpack: unpacks,
+		env: []string{"NO_INSTALL=1"}, says: []string{"NO_INSTALL=1 forbids"},
+	},
+	"Debian's Redis is also unpacked if the installed one is too old": {
+		path: map[string]string{"apt-get": nothing, "dpkg-deb": answers, "id": isRoot, "redis-check-rdb": rdbOr60}, store: map[string]string{"redis-server": redis70}, unpack: unpacks,
+		want: "process BIN/redis-server", traces: "install -y --no-install-recommends redis-tools",
+	},
 	"NO_INSTALL=1 refuses with the command": {
 		path: map[string]string{"apt-get": installs, "id": isRoot}, env: []string{"NO_INSTALL=1"}, says: []string{"NO_INSTALL=1 forbids to install one, which would be: apt-get update &&"},
 	},
@@ -134,8 +151,11 @@ func newFinder(t *testing.T, script string, tt findCase) *finder {
 	dir := t.TempDir()
 	f := &finder{here: filepath.Join(dir, "here"), bin: filepath.Join(dir, "bin"), traced: filepath.Join(dir, "trace")}
 	store := filepath.Join(dir, "store")
-	for place, programs := range map[string]map[string]string{f.here: tt.path, store: tt.store} {
-		if err := os.Mkdir(place, 0o755); err != nil {
+	linked := filepath.Join(dir, "chaos", "redistest", "find.sh") // so that it takes dir for the repository
+	for place, programs := range map[string]map[string]string{
+		f.here: tt.path, store: tt.store, filepath.Join(dir, ".ci"): {"engines.sh": tt.unpack}, filepath.Dir(linked): nil,
+	} {
+		if err := os.MkdirAll(place, 0o755); err != nil {
 			t.Fatal(err)
 		}
 		for name, body := range programs {
@@ -156,7 +176,10 @@ func newFinder(t *testing.T, script string, tt findCase) *finder {
 			t.Fatal(err)
 		}
 	}
-	f.cmd = exec.CommandContext(t.Context(), "/bin/sh", script)
+	if err := os.Symlink(script, linked); err != nil {
+		t.Fatal(err)
+	}
+	f.cmd = exec.CommandContext(t.Context(), "/bin/sh", linked)
 	f.cmd.Env = []string{"PATH=" + f.here, "KELPIE_TEST_BIN=" + f.bin, "TRACE=" + f.traced, "STORE=" + store, "HERE=" + f.here}
 	for _, e := range tt.env {
 		f.cmd.Env = append(f.cmd.Env, f.place(e))
