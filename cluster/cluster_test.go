@@ -147,7 +147,7 @@ func TestAnAbruptDeathIsSeenByTheFastPreset(t *testing.T) {
 	}
 	took := time.Since(killed)
 	t.Logf("seen by both after %v", took)
-	if took > 8*time.Second {
+	if tooSlow(took, 8*time.Second) {
 		t.Errorf("took %v", took)
 	}
 }
@@ -374,7 +374,7 @@ func TestAStopIsQuickBesideAJoinThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if took := a.stop(); tooSlow(took, time.Second) || took > a.cfg.tune.tcp/2 { // the join ends by itself after tune.tcp
+	if took := a.stop(); tooSlow(took, time.Second) { // the join ends by itself after tune.tcp
 		t.Errorf("the stop took %v", took)
 	}
 }

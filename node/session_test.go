@@ -70,7 +70,7 @@ func TestLoopsOfLostSessionsEndWithTheNode(t *testing.T) {
 	go func() { n.leftovers.Wait(); close(done) }()
 	select {
 	case <-done:
-	case <-time.After(3 * time.Second):
+	case <-time.After(patience):
 		t.Error("a loop of the lost session goes on after the node")
 	}
 }

@@ -93,9 +93,14 @@ func checkFails(t *testing.T, edit map[string]func(string) string) {
 	t.Helper()
 	s := newSpace(t, sharedRedis(t), "redis-server", edit)
 	f := &silentTB{TB: t}
-	for range 400 { // one is mostly enough, but with -short a rare move takes 20 on average
+	for try := range 400 { // one is mostly enough, but with -short a rare move takes 20 on average
 		if !f.failed {
-			check(f, func(rt *rapid.T) { newMachine(s).run(rt) })
+			check(f, func(rt *rapid.T) {
+				for range try { // so that the tries differ, also with a fixed RAPID_SEED
+					rapid.Uint64().Draw(rt, "unused")
+				}
+				newMachine(s).run(rt)
+			})
 		}
 	}
 	if !f.failed {

@@ -244,7 +244,7 @@ func TestPatienceEndsInAnUnknownResult(t *testing.T) {
 func TestATurnThatWasGivenUpIsNeverUsedForAnythingElse(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		c, p := s.through(Options{Patience: time.Nanosecond}, nil, on("evalsha", holdReply, 1))
-		ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
+		ctx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
 		first := make(chan error, 1)
 		go func() {

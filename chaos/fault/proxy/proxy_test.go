@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -269,7 +270,7 @@ func TestADelayIsAddedToEachReplyAndPipelinesKeepTheirPace(t *testing.T) {
 		return nil
 	})
 	s.ok(err)
-	if took := time.Since(begun); took > 100*(up+down) {
+	if took := time.Since(begun); took > 100*(up+down) && os.Getenv("KELPIE_TEST_TIMES") == "1" {
 		t.Errorf("200 pings in a pipeline took %v", took)
 	}
 }

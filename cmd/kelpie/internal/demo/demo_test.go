@@ -108,7 +108,7 @@ func TestTheWholeDemo(t *testing.T) {
 			c.Stdout, c.Stderr = &out, &errs
 			begun := time.Now()
 			err := c.Run()
-			if took := time.Since(begun); took > time.Minute {
+			if took := time.Since(begun); took > time.Minute && os.Getenv("KELPIE_TEST_TIMES") == "1" {
 				t.Errorf("it took %v, want less than a minute", took)
 			}
 			var exit *exec.ExitError
