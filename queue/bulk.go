@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -245,9 +246,14 @@ func (f *Filter) Fits(r *Record) bool {
 	}
 	return !r.onlyID() && (len(f.Kinds) == 0 || slices.Contains(f.Kinds, r.Kind)) &&
 		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
-		(f.Error == "" || strings.Contains(strings.ToLower(last.Error), strings.ToLower(f.Error))) &&
+		(f.Error == "" || containsFold(last.Error, f.Error)) &&
 		(f.Cause == "" || f.Cause == causeOf(r)) &&
 		(f.Since.IsZero() || !at.Before(f.Since.Add(since))) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until.Add(until)))
+}
+
+// containsFold ignores case. It does not read a part that is too long for the text.
+func containsFold(text, part string) bool {
+	return len(part) <= utf8.UTFMax*len(text) && strings.Contains(strings.ToLower(text), strings.ToLower(part))
 }
 
 // whenOf returns the time that Since and Until are compared with.

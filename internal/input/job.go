@@ -59,11 +59,7 @@ func Job(text []byte, base queue.Request) (queue.Request, error) {
 	}
 	var faults FieldErrors
 	fields := make(fieldValues, 0, 8)
-	for rest := bytes.TrimSpace(text[1:]); len(rest) > 1; {
-		var key, raw []byte
-		key, rest = cutValue(rest)
-		raw, rest = cutValue(rest)
-		name := unquote(key)
+	for name, raw := range Fields(bytes.TrimSpace(text)) {
 		switch rank := slices.Index(JobFields, name); {
 		case slices.ContainsFunc(fields, func(f fieldValue) bool { return f.rank == rank }):
 			faults.add(name, "duplicate field %q", name)
@@ -97,37 +93,6 @@ func (all fieldValues) get(name string) json.RawMessage {
 		}
 	}
 	return nil
-}
-
-// cutValue splits the inside of a valid JSON object after its first key or value. A json.Decoder
-// takes longer for a job than Redis does.
-func cutValue(text []byte) (value, rest []byte) {
-	for i, depth := 0, 0; ; i++ {
-		switch c := text[i]; {
-		case c == '"':
-			for i++; text[i] != '"'; i++ {
-				if text[i] == '\\' {
-					i++
-				}
-			}
-		case depth == 0 && (c == ':' || c == ',' || c == '}'):
-			return bytes.TrimSpace(text[:i]), text[i+1:]
-		case c == '{', c == '[':
-			depth++
-		case c == '}', c == ']':
-			depth--
-		}
-	}
-}
-
-// unquote reads a valid JSON string.
-func unquote(raw []byte) string {
-	if bytes.IndexByte(raw, '\\') < 0 {
-		return string(raw[1 : len(raw)-1])
-	}
-	var s string
-	_ = json.Unmarshal(raw, &s) // it is valid
-	return s
 }
 
 // checkText refuses a text that cannot be a job, before its JSON is read.
@@ -225,7 +190,7 @@ func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
 	if raw[0] != '"' {
 		return errors.New("must be a string" + examples[name])
 	}
-	s := unquote(raw)
+	s := Unquote(raw)
 	switch name {
 	case "kind":
 		r.Kind, err = s, Rule(queue.CheckName(name, s))

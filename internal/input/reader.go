@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/plaintext"
@@ -37,6 +38,12 @@ func (l *Lines) Number() int { return l.n }
 
 // ErrLongLine is the error of a line over MaxLine.
 var ErrLongLine = fmt.Errorf("longer than %d bytes; a payload may have %d", MaxLine, queue.DefaultMaxPayload)
+
+// Interrupted reports whether a read failed because its connection stalled or broke.
+func Interrupted(err error) bool {
+	_, network := errors.AsType[net.Error](err)
+	return network || errors.Is(err, io.ErrUnexpectedEOF)
+}
 
 // begin detects UTF-16 by the first bytes. Other text is not read through plaintext, whose
 // buffer is small and would make small chunks of jobs.

@@ -19,8 +19,11 @@ func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(r, unicode.BOMOverride(encoding.Nop.NewDecoder()))
 }
 
-// Decode is NewReader for text in memory.
+// Decode is NewReader for text in memory. It may return b itself.
 func Decode(b []byte) ([]byte, error) {
+	if len(b) > 0 && b[0] < utf8.RuneSelf { // no mark
+		return b, nil
+	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), b)
 	return text, err
 }

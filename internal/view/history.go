@@ -46,7 +46,7 @@ type HistorySlot struct {
 
 // HistoryOf returns the JSON of the last "day" or "week", or else of the last hour.
 func HistoryOf(h store.History, span string) History {
-	v := History{Until: Time(h.Until)}
+	v := History{Until: Time(h.Until), Slots: []HistorySlot{}}
 	s, long := map[string]store.Series{"day": h.Day, "week": h.Week}[span]
 	if !long {
 		s, v.WaitBoundsMS = h.Hour, Map(store.WaitBounds[:], time.Duration.Milliseconds)

@@ -20,7 +20,7 @@ type Schedule struct {
 	Overlap      string        `json:"overlap"`
 	App          string        `json:"app"`
 	Revision     string        `json:"revision"`
-	State        string        `json:"state"`
+	State        string        `json:"state" enum:"active,paused,overdue,broken"`
 	Next         []string      `json:"next"`
 	MissedTicks  int64         `json:"missed_ticks"`
 	SkippedTicks int64         `json:"skipped_ticks"`
@@ -33,7 +33,7 @@ type Schedule struct {
 type ScheduleRun struct {
 	Tick  string `json:"tick"`
 	ID    string `json:"id"`
-	State string `json:"state"`
+	State string `json:"state" enum:"waiting,delayed,active,completed,dead,cancelled,deleted"`
 }
 
 // ScheduleOf returns a schedule for a list.

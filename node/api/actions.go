@@ -29,6 +29,8 @@ type jobCount struct {
 	Queue string      `json:"queue"`
 	State queue.State `json:"state"`
 	Jobs  int64       `json:"jobs" doc:"Send this number as expect to act on the jobs."`
+
+	*actionProgress // with expect, for a caller that wants one JSON value
 }
 
 type actionProgress struct {
@@ -53,7 +55,7 @@ func actionRoutes() []route {
 		roles: operate, body: newDueTime{}, example: `{"delay":"10m"}`, answers: answers{200: view.Due{}}, serve: rescheduleJob,
 	}, {
 		pattern: "DELETE" + job, id: "removeJob", summary: "Remove a job",
-		params: []param{{in: "query", name: "force", doc: "true also removes an active job. Its result is then refused.", check: oneOf("true", "false")}},
+		params: []param{{in: "query", name: "force", doc: "true also removes an active job. Its result is then refused.", values: []string{"true", "false"}}},
 		roles:  operate, answers: answers{204: nil}, serve: removeJob,
 	},
 		bulkRoute("Retry", queue.Dead),
@@ -138,8 +140,9 @@ func bulkRoute(verb string, states ...queue.State) route {
 	action := strings.ToLower(verb)
 	return route{
 		pattern: "POST /v1/queues/{queue}/{state}/" + action, id: action + "Jobs", summary: verb + " all jobs that match a filter",
-		doc:    "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match.",
-		params: []param{{in: "path", name: "state", doc: join(states, ", "), check: oneOf(states...)}},
+		doc: "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match. " +
+			`With "Accept: application/json" the answer is one value, with the fields of the last line.`,
+		params: []param{{in: "path", name: "state", doc: join(states, ", "), values: view.Map(states, func(s queue.State) string { return string(s) })}},
 		roles:  needs(access.Operate), body: selection{}, example: `{"kind":"mail.send","expect":4210}`,
 		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},
 		serve:   func(c *call) error { return actOnMany(c, action) },
@@ -159,30 +162,40 @@ func actOnMany(c *call, action string) error {
 	n, err := c.client.Count(c.ctx, name, state, f)
 	f.Limit = int(n) // more jobs may arrive after the count
 	act := store.Act{What: action, Detail: in.words(state)}
+	count := jobCount{Queue: name, State: state, Jobs: n}
 	switch {
 	case err != nil:
 		return problemOf(err, false)
 	case in.Expect == nil:
-		return c.reply(http.StatusOK, jobCount{name, state, n})
+		return c.reply(http.StatusOK, count)
 	case n-*in.Expect > *in.Expect/10:
 		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", n, *in.Expect)
 	case n == 0:
-		return c.report(act, func(func(queue.Progress, error) bool) {})
+		return c.report(count, act, func(func(queue.Progress, error) bool) {})
 	case action == "retry":
-		return c.report(act, c.client.RetryAll(c.ctx, name, f))
+		return c.report(count, act, c.client.RetryAll(c.ctx, name, f))
 	case action == "cancel":
-		return c.report(act, c.client.CancelAll(c.ctx, name, state, f))
+		return c.report(count, act, c.client.CancelAll(c.ctx, name, state, f))
 	}
-	return c.report(act, c.client.RemoveAll(c.ctx, name, state, f, false))
+	return c.report(count, act, c.client.RemoveAll(c.ctx, name, state, f, false))
 }
 
 // report runs the steps of an action. It sends a line after the first, then one each second.
-func (c *call) report(act store.Act, steps iter.Seq2[queue.Progress, error]) error {
+func (c *call) report(count jobCount, act store.Act, steps iter.Seq2[queue.Progress, error]) error {
 	line := actionProgress{Action: act.What}
 	var sent time.Time
-	send := func() {
-		b, _ := encode(line)    // strings and numbers
-		c.stream(mediaLines, b) // c.ctx ends the steps if the client has left
+	send := func(last bool) { // c.ctx ends the steps if the client has left
+		switch {
+		case !c.wantsOneValue():
+			b, _ := encode(line) // strings and numbers
+			c.stream(mediaLines, b)
+		case last:
+			count.actionProgress = &line
+			b, _ := encode(count)
+			c.stream(mediaJSON, b)
+		default:
+			c.stream(mediaJSON, []byte(" ")) // clients and proxies close a silent connection
+		}
 		sent = time.Now()
 	}
 	for p, err := range steps {
@@ -197,13 +210,13 @@ func (c *call) report(act store.Act, steps iter.Seq2[queue.Progress, error]) err
 			break
 		}
 		if time.Since(sent) > time.Second {
-			send()
+			send(false)
 		}
 	}
 	if act.Count = int(line.Done); act.Count > 0 {
 		c.record(act)
 	}
 	line.Complete = line.Error == ""
-	send()
+	send(true)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"mime"
 	"net/http"
 	"net/url"
 	"slices"
@@ -15,12 +16,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/plaintext"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -52,6 +50,7 @@ func (c *call) queue() string { return c.r.PathValue("queue") }
 type param struct {
 	in, name, doc string
 	check         func(string) error // says "must be ..."; may be nil
+	values        []string           // instead of check, if it takes one of these
 	list          bool               // it takes several values between commas
 }
 
@@ -94,6 +93,9 @@ func (c *call) checkParams() (err error) {
 		values := []string{c.r.PathValue(p.name)}
 		if p.in == "query" {
 			known, values = append(known, p.name), c.query[p.name]
+		}
+		if p.values != nil {
+			p.check = oneOf(p.values...)
 		}
 		if p.list {
 			values = c.list(p.name)
@@ -150,12 +152,21 @@ func (c *call) readBody() ([]byte, error) {
 		text, err = plaintext.Decode(text)
 	}
 	if err != nil {
-		return nil, badField("body", "the body cannot be read: %v", err)
+		return nil, unreadable(err)
 	}
 	if text = bytes.TrimSpace(text); len(text) == 0 {
 		text = []byte("{}")
 	}
 	return text, nil
+}
+
+// unreadable is the problem of a body that cannot be read. Callers do not repeat a bad request,
+// so a failure of the network must not look like one.
+func unreadable(err error) error {
+	if input.Interrupted(err) {
+		return interrupted.errorf("the body did not arrive: %v. %s", err, interrupted.advice)
+	}
+	return badField("body", "the body cannot be read: %v", err)
 }
 
 func (c *call) refuseBody() error {
@@ -166,43 +177,14 @@ func (c *call) refuseBody() error {
 	return err
 }
 
-// decode checks the body against the schema of route.body, and stores it in v.
-func (c *call) decode(v any) error {
-	text, err := c.readBody()
-	if err != nil {
-		return err
-	}
-	if i := plaintext.Invalid(text); i >= 0 {
-		return badField("body", "byte %d of the body is not UTF-8", i+1)
-	}
-	var value any
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.UseNumber() // a payload may have numbers that no float64 holds
-	if err := d.Decode(&value); err != nil {
-		return badField("body", "the body must be JSON such as %s: %v", c.route.example, err)
-	} else if value == nil {
-		return badField("body", "the body must be JSON such as %s, not null", c.route.example)
-	}
-	var result huma.ValidateResult
-	schemas, path := c.spec.Components.Schemas, huma.NewPathBuffer(nil, 0)
-	path.Push("body")
-	huma.Validate(schemas, schemaOf(schemas, c.route.body), path, huma.ModeWriteToServer, value, &result)
-	var all faults
-	for _, err := range result.Errors {
-		e := err.(*huma.ErrorDetail)
-		at := store.Shorten(e.Location, 120)
-		all.add(at, "%s: %s", strings.TrimPrefix(at, "body."), strings.Replace(e.Message, "unexpected property", "unknown field, see /docs", 1))
-	}
-	if all != nil {
-		return all.err()
-	}
-	err = json.Unmarshal(text, v)
-	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return badField("body."+e.Field, "%s: %.100s is not of the type %s", e.Field, e.Value, e.Type.Kind())
-	} else if err != nil {
-		return badField("body", "the body cannot be read: %v", err)
-	}
-	return nil
+// wantsOneValue reports whether the caller accepts JSON but no JSON lines.
+func (c *call) wantsOneValue() bool {
+	accepted := view.Map(split(strings.Join(c.r.Header.Values("Accept"), ",")), func(s string) string {
+		name, _, _ := mime.ParseMediaType(s) // "" if it is wrong
+		return name
+	})
+	return slices.Contains(accepted, mediaJSON) &&
+		!slices.ContainsFunc(accepted, func(name string) bool { return name == mediaLines || strings.HasSuffix(name, "/*") })
 }
 
 // encode returns v as JSON with a line end. A json.RawMessage is kept as it is.
@@ -272,7 +254,7 @@ func (c *call) fail(err error) {
 	p.write(c.w, c.r)
 	if c.status = p.Status; c.ctx.Err() != nil {
 		c.status = statusLeft
-	} else if p.Status >= http.StatusInternalServerError && p.Type != draining.path() {
+	} else if p.Status >= http.StatusInternalServerError && p.Type != draining.path() && p.Type != interrupted.path() {
 		c.source.Failed(c.route.pattern, p.RequestID, err)
 	}
 }

@@ -57,6 +57,12 @@ type enqueueTotals struct {
 	Error  string `json:"error,omitempty" doc:"Why the rest of the body was not read. The rest counts as one failed job."`
 }
 
+// enqueueReport is the answer for many jobs as one value. jobStream writes it in parts.
+type enqueueReport struct {
+	Jobs []view.Line `json:"jobs"`
+	enqueueTotals
+}
+
 func enqueueRoutes() []route {
 	key := param{in: "header", name: "Idempotency-Key", doc: "A repeat with this key stores nothing. Ignored for a job with id or unique."}
 	parent := param{in: "header", name: "traceparent", doc: "W3C trace context. The spans of the job join this trace. An invalid value is ignored."}
@@ -67,10 +73,11 @@ func enqueueRoutes() []route {
 		answers: answers{200: enqueued{}, 201: enqueued{}},
 	}, {
 		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
-		doc:    "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. Check that failed is 0.",
+		doc: "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. " +
+			`With "Accept: application/json" it is one value. Check that failed is 0.`,
 		params: []param{key, parent, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
-		body:   media{mediaLines, newJob{}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
-		answers: answers{200: media{mediaLines, either{view.Line{}, enqueueTotals{}}}},
+		body:   either{[]newJob{}, media{mediaLines, newJob{}}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
+		answers: answers{200: either{enqueueReport{}, media{mediaLines, either{view.Line{}, enqueueTotals{}}}}},
 	}}
 }
 
@@ -172,6 +179,7 @@ type jobStream struct {
 	*streamMemory
 	budget int          // bytes that the current chunk may still read
 	out    bytes.Buffer // lines of the answer that are not sent yet
+	media  string       // of the answer
 	totals enqueueTotals
 	first  *problem // of the first job that failed, with the faults of the next ones
 
@@ -196,7 +204,7 @@ func (s *jobStream) Read(p []byte) (int, error) {
 	case s.stopping.Err() != nil:
 		return n, draining.errorf("the node stops; send the rest to another node")
 	}
-	return n, badField("body", "the body cannot be read: %v", err)
+	return n, unreadable(err)
 }
 
 func enqueueMany(c *call) error {
@@ -205,6 +213,10 @@ func enqueueMany(c *call) error {
 	}
 	s, control := &jobStream{call: c, streamMemory: streamMemories.Get().(*streamMemory)}, http.NewResponseController(c.w)
 	defer context.AfterFunc(c.stopping, func() { _ = control.SetReadDeadline(time.Now()) })()
+	if s.media = mediaLines; c.wantsOneValue() {
+		s.media = mediaJSON
+		s.out.WriteString(`{"jobs":[`)
+	}
 	s.body.Reset(s)
 	defer func() { s.body.Reset(nil); streamMemories.Put(s.streamMemory) }()
 	base := queue.Request{JobOptions: queue.JobOptions{Queue: cmp.Or(c.query.Get("queue"), queue.DefaultQueue)}}
@@ -228,7 +240,7 @@ func enqueueMany(c *call) error {
 			}
 		} else if c.r.ContentLength < 0 || s.out.Len() > maxHeld {
 			s.answerEarly()
-			if !c.stream(mediaLines, s.out.Next(s.out.Len())) {
+			if !c.stream(s.media, s.out.Next(s.out.Len())) {
 				return nil
 			}
 		}
@@ -273,7 +285,12 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 				failure = p
 			}
 		}
-		_ = lines.Encode(&line) // into memory
+		if s.media == mediaJSON && s.totals.Stored+s.totals.Failed > 1 {
+			s.out.WriteByte(',')
+		}
+		if _ = lines.Encode(&line); s.media == mediaJSON { // into memory
+			s.out.Truncate(s.out.Len() - 1) // a caller that reads only the last line still finds the totals
+		}
 	}
 	return failure
 }
@@ -306,11 +323,15 @@ func (s *jobStream) end(err error) error {
 	if nothing && s.first != nil {
 		return s.first
 	}
-	_ = json.NewEncoder(&s.out).Encode(s.totals) // into memory
-	if s.status == 0 {
-		return s.send(http.StatusOK, mediaLines, s.out.Bytes())
+	totals, _ := json.Marshal(s.totals) // strings and numbers
+	if s.media == mediaJSON {
+		totals = append([]byte("],"), totals[1:]...)
 	}
-	s.stream(mediaLines, s.out.Bytes())
+	s.out.Write(append(totals, '\n'))
+	if s.status == 0 {
+		return s.send(http.StatusOK, s.media, s.out.Bytes())
+	}
+	s.stream(s.media, s.out.Bytes())
 	return nil
 }
 

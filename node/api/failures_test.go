@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -31,9 +32,8 @@ func (c client) samples() (all []sample) {
 			s.roles = view.Map(*op.Security, func(r openapi3.SecurityRequirement) string { return r["token"][0] })
 		}
 		if op.RequestBody != nil {
-			for _, content := range op.RequestBody.Value.Content {
-				s.body = string(must(json.Marshal(content.Example)))
-			}
+			content := op.RequestBody.Value.Content
+			s.body = string(must(json.Marshal(cmp.Or(content["application/jsonl"], content["application/json"]).Example)))
 		}
 		c.prepare(&s, pattern)
 		all = append(all, s)

@@ -18,7 +18,7 @@ type auditLog struct {
 }
 
 func historyRoutes() []route {
-	span := []param{{in: "query", name: "range", doc: "hour (default) by minutes, day by quarters of an hour, or week by hours.", check: oneOf("hour", "day", "week")}}
+	span := []param{{in: "query", name: "range", doc: "hour (default) by minutes, day by quarters of an hour, or week by hours.", values: []string{"hour", "day", "week"}}}
 	read := needs(access.Read)
 	return []route{{
 		pattern: "GET /v1/history", id: "getHistory", summary: "Read the history of all queues together", doc: "The token needs all queues.",

@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	maxJobWait  = time.Minute
-	maxWaiters  = 10_000 // of one node
-	jobsPerPage = 50
+	maxJobWait      = time.Minute
+	maxWaiters      = 10_000 // of one node
+	jobsPerPage     = 50
+	maxFilterValues = 1000 // kinds or reasons; each job is compared with each
 )
 
 type jobList struct {
@@ -239,6 +240,11 @@ func (c *call) queryFilter() (queue.Filter, error) {
 // filter checks a selection. Ages count back from the time of Redis.
 func (c *call) filter(in string, s selection) (queue.Filter, error) {
 	var all faults
+	for _, list := range [][2]string{{"kind", s.Kind}, {"reason", s.Reason}} {
+		if n := strings.Count(list[1], ",") + 1; n > maxFilterValues {
+			return queue.Filter{}, badField(in+"."+list[0], "%s: %d values; a filter takes at most %d", list[0], n, maxFilterValues)
+		}
+	}
 	f := queue.Filter{Kinds: split(s.Kind), Reasons: split(s.Reason), Error: s.Error, Cause: strings.ToLower(s.Cause)}
 	for _, kind := range f.Kinds {
 		all.check(in, "kind", kind, named("kind")(kind))

@@ -23,7 +23,7 @@ const (
 )
 
 type leaseRequest struct {
-	Queues []string `json:"queues" minItems:"1" maxItems:"100" nullable:"false" doc:"They have equal rank. One answer has jobs of one queue."`
+	Queues []string `json:"queues" minItems:"1" maxItems:"100" doc:"They have equal rank. One answer has jobs of one queue."`
 	Kinds  []string `json:"kinds,omitempty" maxItems:"100" doc:"Default: all kinds."`
 	Max    int      `json:"max,omitempty" minimum:"1" maximum:"100" doc:"At most so many jobs. Default 1."`
 	Wait   string   `json:"wait,omitempty" doc:"How long to wait for the first job, up to 1m. Default 0s."`
@@ -49,7 +49,22 @@ type leasedJob struct {
 type leaseHeartbeat struct {
 	Lease    string         `json:"lease"`
 	Progress *leaseProgress `json:"progress,omitempty"`
-	Log      []string       `json:"log,omitempty" doc:"New lines. A job keeps the last 20."`
+	Log      logLines       `json:"log,omitempty" doc:"New lines. A job keeps the last 20."`
+}
+
+// logLines decodes only the lines that a job keeps.
+type logLines []string
+
+func (l *logLines) UnmarshalJSON(text []byte) error {
+	if *l = nil; text[0] == '[' { // bodyCheck has seen only strings
+		skip := input.Length(text) - store.MaxLogLines
+		for i, line := range input.Elements(text) {
+			if i >= skip {
+				*l = append(*l, input.Unquote(line))
+			}
+		}
+	}
+	return nil
 }
 
 type leaseProgress struct {
@@ -166,11 +181,15 @@ func encodeLeased(c *queue.Claim) []byte {
 
 // readLeases decodes the entries of a call, and returns the lease of each.
 func readLeases[T any](c *call, entries *[]T, text func(T) string) (leases []pull.Lease, err error) {
-	if err := c.decode(entries); err != nil {
+	body, err := c.readJSON()
+	if err != nil {
 		return nil, err
 	}
-	if len(*entries) > maxLeases {
-		return nil, badField("body", "%d leases: one call takes at most %d", len(*entries), maxLeases)
+	if n := input.Length(body); n > maxLeases {
+		return nil, badField("body", "%d leases: one call takes at most %d", n, maxLeases)
+	}
+	if err := c.unmarshal(body, entries); err != nil {
+		return nil, err
 	}
 	var wrong faults
 	for i, entry := range *entries {

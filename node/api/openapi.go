@@ -4,91 +4,113 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
-	"reflect"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
-	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/google/jsonschema-go/jsonschema"
 )
 
-// describe writes the OpenAPI document. It does not use huma.Register, whose errors are
-// configured by package variables that a program with its own huma API would share.
-func describe(routes []route) *huma.OpenAPI {
-	schemas := huma.NewMapRegistry("#/components/schemas/", huma.DefaultSchemaNamer)
-	schemas.RegisterTypeAlias(reflect.TypeFor[view.Time](), reflect.TypeFor[*time.Time]())
-	spec := &huma.OpenAPI{
-		OpenAPI: "3.1.0",
-		Info:    &huma.Info{Title: "Kelpie", Version: "1", Description: conventions},
-		Components: &huma.Components{
-			Schemas:         schemas,
-			SecuritySchemes: map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer", Description: `From "kelpie token new".`}},
-		},
-	}
-	for _, rt := range routes {
-		contentOf(schemas, rt.body)
-	}
-	ofRequests := maps.Clone(schemas.Map())
-	for _, rt := range routes {
-		spec.AddOperation(rt.operation(schemas))
-	}
-	for name, s := range schemas.Map() {
-		if ofRequests[name] == nil {
-			s.AdditionalProperties = nil // answers may get new fields
-		}
-	}
-	return spec
+// document is the OpenAPI document.
+type document struct {
+	OpenAPI    string                          `json:"openapi"`
+	Info       map[string]string               `json:"info"`
+	Paths      map[string]map[string]operation `json:"paths"` // by path and method
+	Components struct {
+		Schemas         map[string]*jsonschema.Schema `json:"schemas"`
+		SecuritySchemes map[string]map[string]string  `json:"securitySchemes"`
+	} `json:"components"`
 }
 
-func (rt *route) operation(schemas huma.Registry) *huma.Operation {
-	method, path, _ := strings.Cut(rt.pattern, " ")
-	op := &huma.Operation{
-		Method: method, Path: path, OperationID: rt.id, Summary: rt.summary, Description: rt.doc,
-		Responses: map[string]*huma.Response{"default": {Description: "A problem", Content: contentOf(schemas, media{mediaProblem, problem{}})}},
+type operation struct {
+	ID          string                     `json:"operationId"`
+	Summary     string                     `json:"summary"`
+	Description string                     `json:"description,omitempty"`
+	Security    []map[string][]string      `json:"security,omitempty"`
+	Parameters  []parameter                `json:"parameters,omitempty"`
+	RequestBody bodyDescription            `json:"requestBody,omitzero"`
+	Responses   map[string]bodyDescription `json:"responses"`
+}
+
+type parameter struct {
+	In          string             `json:"in"`
+	Name        string             `json:"name"`
+	Description string             `json:"description"`
+	Required    bool               `json:"required,omitempty"`
+	Schema      *jsonschema.Schema `json:"schema"`
+}
+
+// bodyDescription describes a request or a response.
+type bodyDescription struct {
+	Description string                `json:"description,omitempty"`
+	Required    bool                  `json:"required,omitempty"`
+	Content     map[string]*mediaType `json:"content,omitempty"`
+}
+
+type mediaType struct {
+	Schema  *jsonschema.Schema `json:"schema,omitempty"`
+	Example json.RawMessage    `json:"example,omitempty"`
+}
+
+// describe writes the OpenAPI document, and adds the types of the routes to all.
+func describe(routes []route, all schemas) *document {
+	d := &document{
+		OpenAPI: "3.1.0", Info: map[string]string{"title": "Kelpie", "version": "1", "description": conventions},
+		Paths: map[string]map[string]operation{},
+	}
+	for _, rt := range routes {
+		all.contentOf(rt.body)
+	}
+	for _, s := range all { // only those of requests: answers may get new fields
+		s.AdditionalProperties = &jsonschema.Schema{Not: &jsonschema.Schema{}} // false
+	}
+	for _, rt := range routes {
+		method, path, _ := strings.Cut(rt.pattern, " ")
+		if d.Paths[path] == nil {
+			d.Paths[path] = map[string]operation{}
+		}
+		d.Paths[path][strings.ToLower(method)] = rt.operation(all)
+	}
+	d.Components.Schemas = all.byName()
+	d.Components.SecuritySchemes = map[string]map[string]string{"token": {"type": "http", "scheme": "bearer", "description": `From "kelpie token new".`}}
+	return d
+}
+
+func (rt *route) operation(all schemas) operation {
+	op := operation{
+		ID: rt.id, Summary: rt.summary, Description: rt.doc,
+		RequestBody: bodyDescription{Required: rt.body != nil, Content: all.contentOf(rt.body)},
+		Responses:   map[string]bodyDescription{"default": {Description: "A problem", Content: all.contentOf(media{mediaProblem, problem{}})}},
 	}
 	for _, role := range rt.roles {
 		op.Security = append(op.Security, map[string][]string{"token": {string(role)}})
 	}
 	for _, p := range rt.allParams() {
-		op.Parameters = append(op.Parameters, &huma.Param{In: p.in, Name: p.name, Description: p.doc, Required: p.in == "path", Schema: &huma.Schema{Type: "string"}})
+		op.Parameters = append(op.Parameters, parameter{p.in, p.name, p.doc, p.in == "path", &jsonschema.Schema{Type: "string", Enum: enumOf(p.values)}})
 	}
-	if rt.body != nil {
-		op.RequestBody = &huma.RequestBody{Required: true, Content: contentOf(schemas, rt.body)}
-		for _, content := range op.RequestBody.Content {
-			content.Example = json.RawMessage(rt.example)
+	for _, content := range op.RequestBody.Content {
+		if content.Example = json.RawMessage(rt.example); content.Schema.Items != nil && rt.example[0] != '[' {
+			content.Example = json.RawMessage("[" + rt.example + "]")
 		}
 	}
 	for status, body := range rt.answers {
-		op.Responses[strconv.Itoa(status)] = &huma.Response{Description: http.StatusText(status), Content: contentOf(schemas, body)}
+		op.Responses[strconv.Itoa(status)] = bodyDescription{Description: http.StatusText(status), Content: all.contentOf(body)}
 	}
 	return op
 }
 
 // contentOf describes a body by media type. The schema of a stream is that of one line.
-func contentOf(schemas huma.Registry, body any) map[string]*huma.MediaType {
+func (all schemas) contentOf(body any) map[string]*mediaType {
 	switch body := body.(type) {
 	case nil:
 		return nil
 	case media:
-		return map[string]*huma.MediaType{body.name: {Schema: schemaOf(schemas, body.item)}}
+		return map[string]*mediaType{body.name: {Schema: all.of(body.item)}}
 	case either:
 		if _, mixed := body[1].(media); mixed {
-			all := contentOf(schemas, body[0])
-			maps.Copy(all, contentOf(schemas, body[1]))
-			return all
+			content := all.contentOf(body[0])
+			maps.Copy(content, all.contentOf(body[1]))
+			return content
 		}
 	}
-	return contentOf(schemas, media{mediaJSON, body})
-}
-
-func schemaOf(schemas huma.Registry, v any) *huma.Schema {
-	switch v := v.(type) {
-	case nil:
-		return nil
-	case either:
-		return &huma.Schema{AnyOf: view.Map(v, func(one any) *huma.Schema { return schemaOf(schemas, one) })}
-	}
-	return schemas.Schema(reflect.TypeOf(v), true, "")
+	return all.contentOf(media{mediaJSON, body})
 }

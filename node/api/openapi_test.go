@@ -57,10 +57,12 @@ func (d document) check(r *http.Request, body string, a answer) error {
 			}
 		}
 		if op.RequestBody != nil && !a.has(`"error":`) { // else some lines may be wrong
-			for media, content := range op.RequestBody.Value.Content {
-				if err := checkBody(media, content, body); err != nil {
-					return fmt.Errorf("request: %w", err)
-				}
+			content, media := op.RequestBody.Value.Content, "application/jsonl"
+			if content[media] == nil || strings.HasPrefix(strings.TrimSpace(body), "[") {
+				media = "application/json"
+			}
+			if err := checkBody(media, content[media], body); err != nil {
+				return fmt.Errorf("request: %w", err)
 			}
 		}
 	}
@@ -78,6 +80,9 @@ func (d document) check(r *http.Request, body string, a answer) error {
 
 // checkBody checks a JSON value, or each value of a stream.
 func checkBody(media string, content *openapi3.MediaType, body string) error {
+	if media == "application/json" && body != "" && !json.Valid([]byte(body)) {
+		return errors.New("the body is not one JSON value")
+	}
 	for d := json.NewDecoder(strings.NewReader(body)); content.Schema != nil && d.More(); {
 		var v any
 		if err := d.Decode(&v); err != nil {

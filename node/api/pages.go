@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/danielgtaylor/huma/v2"
+	"github.com/google/jsonschema-go/jsonschema"
 
 	"github.com/kelpiehq/kelpie/internal/view"
 )
@@ -66,22 +66,22 @@ func docsPage(c *call) error {
 	if c.r.TLS != nil || c.r.Header.Get("X-Forwarded-Proto") == "https" {
 		base = "https://" + c.r.Host
 	}
-	schemas := c.spec.Components.Schemas
+	named := c.spec.Components.Schemas
 	all := []section{{"Kelpie HTTP API", conventions}, {"Quick start", strings.ReplaceAll(quickStart, "URL", base)}}
 	for _, rt := range c.routes {
-		all = append(all, section{rt.pattern, rt.text(schemas)})
+		all = append(all, section{rt.pattern, rt.text(c.schemas)})
 	}
-	for _, name := range slices.Sorted(maps.Keys(schemas.Map())) {
-		all = append(all, section{name, fieldsText(schemas.Map()[name])})
+	for _, name := range slices.Sorted(maps.Keys(named)) {
+		all = append(all, section{name, fieldsText(named[name])})
 	}
 	return c.page(append(all, view.Map(problemTypes, problemType.section)...)...)
 }
 
-func (rt *route) text(schemas huma.Registry) string {
+func (rt *route) text(all schemas) string {
 	lines := []string{strings.TrimSpace(rt.summary + ". " + rt.doc), ""}
 	add := func(name, text string) { lines = append(lines, fmt.Sprintf("  %-23s %s", name, text)) }
 	body := func(name string, v any) {
-		content := contentOf(schemas, v)
+		content := all.contentOf(v)
 		for _, media := range slices.Sorted(maps.Keys(content)) {
 			add(name, typeText(content[media].Schema)+" ("+media+")")
 		}
@@ -102,17 +102,17 @@ func (rt *route) text(schemas huma.Registry) string {
 	return strings.Join(lines, "\n")
 }
 
-func fieldsText(s *huma.Schema) string {
+func fieldsText(s *jsonschema.Schema) string {
 	return strings.Join(view.Map(slices.Sorted(maps.Keys(s.Properties)), func(name string) string {
 		kind := typeText(s.Properties[name])
-		if !slices.Contains(s.Required, name) {
+		if !isRequired(s, name) {
 			kind += ", optional"
 		}
 		return strings.TrimRight(fmt.Sprintf("  %-18s %-20s %s", name, kind, s.Properties[name].Description), " ")
 	}), "\n")
 }
 
-func typeText(s *huma.Schema) string {
+func typeText(s *jsonschema.Schema) string {
 	switch {
 	case s == nil:
 		return "bytes"
@@ -127,7 +127,7 @@ func typeText(s *huma.Schema) string {
 	case s.Format == "date-time":
 		return "time"
 	}
-	return cmp.Or(s.Type, "any JSON")
+	return cmp.Or(typeOf(s), "any JSON")
 }
 
 const pageHead = `<!doctype html><html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">

@@ -75,11 +75,12 @@ var (
 	unavailable    = problemType{503, "unavailable", "Redis is not available", `Repeat the call in a few seconds. If the problem stays, run "kelpie doctor".`}
 	redisFull      = problemType{503, "redis-full", "Redis is out of memory", "Repeat the call when jobs have ended. Or remove jobs, or raise maxmemory."}
 	draining       = problemType{503, "draining", "The node drains", "Send new requests to another node."}
+	interrupted    = problemType{503, "interrupted", "The request was interrupted", "Send the whole request again."}
 	outcomeUnknown = problemType{504, "outcome-unknown", "The outcome is unknown", "Redis may have applied the call. Repeat it with the same id or Idempotency-Key."}
 
 	problemTypes = []problemType{
 		unauthorized, forbidden, apiOff, notFound, wrongMethod, jobExists, wrongState, countChanged, tooLarge, badInput, tooMany,
-		internal, redisRefused, unavailable, redisFull, draining, outcomeUnknown,
+		internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown,
 	}
 )
 
@@ -132,8 +133,10 @@ type faults []fault
 
 const maxFaults = 20
 
+func (f faults) full() bool { return len(f) >= maxFaults }
+
 func (f *faults) add(location, format string, args ...any) {
-	if len(*f) < maxFaults {
+	if !f.full() {
 		*f = append(*f, fault{location, fmt.Sprintf(format, args...)})
 	}
 }

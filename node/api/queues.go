@@ -39,7 +39,7 @@ func queueRoutes() []route {
 	return []route{{
 		pattern: "GET /v1/queues", id: "listQueues", summary: "List queues, 100 at a time",
 		params: []param{cursorParam, {
-			in: "query", name: "sort", check: oneOf("name", "trouble"),
+			in: "query", name: "sort", values: []string{"name", "trouble"},
 			doc: "name (default), or trouble: first queues with jobs that no node serves, then paused ones, late ones, and those with dead jobs.",
 		}},
 		roles: needs(access.Read), answers: answers{200: queueList{}}, serve: listQueues,

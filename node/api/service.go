@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/danielgtaylor/huma/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
@@ -65,7 +64,8 @@ type service struct {
 	*Server
 	mux      *http.ServeMux
 	routes   []route
-	spec     *huma.OpenAPI
+	schemas  schemas
+	spec     *document
 	origins  *http.CrossOriginProtection
 	limiters sync.Map // token name -> *rate.Limiter
 	waiters  atomic.Int64
@@ -75,8 +75,8 @@ type service struct {
 var requestsPerSecond = 1000
 
 func newService(server *Server) *service {
-	s := &service{Server: server, mux: http.NewServeMux(), routes: allRoutes(), origins: http.NewCrossOriginProtection()}
-	s.spec = describe(s.routes)
+	s := &service{Server: server, mux: http.NewServeMux(), routes: allRoutes(), schemas: schemas{}, origins: http.NewCrossOriginProtection()}
+	s.spec = describe(s.routes, s.schemas)
 	for _, rt := range slices.Concat(s.routes, pageRoutes()) {
 		s.mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) {
 			c := &call{service: s, route: &rt, w: w, r: r, ctx: r.Context()}

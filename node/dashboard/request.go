@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -40,7 +41,9 @@ func (r *request) run(rt route) (err error) {
 		return fail(http.StatusForbidden, "A page of another site sent this request. Nothing was changed.")
 	}
 	r.Body = http.MaxBytesReader(r.w, r.Body, maxForm)
-	if err := r.ParseForm(); err != nil {
+	if err := r.ParseForm(); input.Interrupted(err) {
+		return fail(http.StatusRequestTimeout, "The request did not arrive completely. Nothing was changed. Send it again.")
+	} else if err != nil {
 		return fail(http.StatusBadRequest, "The request cannot be read: %v.", err)
 	}
 	if rt.role == public {

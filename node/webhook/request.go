@@ -119,6 +119,9 @@ func (r *Request) UnmarshalJSON(payload []byte) error {
 func decodeHeaders(value json.RawMessage) (map[string]string, error) {
 	headers := map[string]string{}
 	err := eachField(value, func(name string, value json.RawMessage) (err error) {
+		if len(headers) == 10*maxHeaders { // Check names a smaller excess exactly
+			return fmt.Errorf("over %d of them: must be at most %d", len(headers), maxHeaders)
+		}
 		if headers[name], err = decodeText(value); err != nil {
 			return fmt.Errorf("%q: %w", clip(name, 100), err)
 		}

@@ -1,0 +1,176 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/google/jsonschema-go/jsonschema"
+
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// decode checks the body against the schema of route.body, and stores it in v.
+func (c *call) decode(v any) error {
+	text, err := c.readJSON()
+	if err != nil {
+		return err
+	}
+	return c.unmarshal(text, v)
+}
+
+// readJSON returns a body that is one JSON value, and not null.
+func (c *call) readJSON() ([]byte, error) {
+	text, err := c.readBody()
+	if err != nil {
+		return nil, err
+	}
+	if i := plaintext.Invalid(text); i >= 0 {
+		return nil, badField("body", "byte %d of the body is not UTF-8", i+1)
+	}
+	if !json.Valid(text) {
+		if err := json.NewDecoder(bytes.NewReader(text)).Decode(new(json.RawMessage)); err != nil {
+			return nil, badField("body", "the body must be JSON such as %s: %v", c.route.example, err)
+		}
+		return nil, unreadable(json.Unmarshal(text, new(json.RawMessage))) // something follows the value
+	}
+	if string(text) == "null" {
+		return nil, badField("body", "the body must be JSON such as %s, not null", c.route.example)
+	}
+	return text, nil
+}
+
+// unmarshal is decode for the text from readJSON.
+func (c *call) unmarshal(text []byte, v any) error {
+	check := bodyCheck{named: c.spec.Components.Schemas}
+	if check.value(c.schemas.of(c.route.body), []byte("body"), text); check.faults != nil {
+		return check.err()
+	}
+	err := json.Unmarshal(text, v)
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return badField("body."+e.Field, "%s: %.100s is not of the type %s", e.Field, e.Value, e.Type.Kind())
+	} else if err != nil {
+		return unreadable(err)
+	}
+	return nil
+}
+
+// bodyCheck finds the faults of valid JSON. The validator of package jsonschema reports only
+// one fault, and needs the decoded value, which can take a hundred times the size of its text.
+// This one reads the text in place, skips payloads and results, and stops at maxFaults.
+type bodyCheck struct {
+	named map[string]*jsonschema.Schema
+	faults
+}
+
+func (b *bodyCheck) fail(path []byte, format string, args ...any) {
+	at := store.Shorten(string(path), 120)
+	b.add(at, "%s: %s", strings.TrimPrefix(at, "body."), fmt.Sprintf(format, args...))
+}
+
+func (b *bodyCheck) value(s *jsonschema.Schema, path, text []byte) {
+	if s.Ref != "" {
+		s = b.named[strings.TrimPrefix(s.Ref, refPrefix)]
+	}
+	switch want, first := typeOf(s), text[0]; {
+	case want == "", want == "boolean" && (first == 't' || first == 'f'), first == 'n' && slices.Contains(s.Types, "null"):
+	case want == "object" && first == '{':
+		b.object(s, path, text)
+	case want == "array" && first == '[':
+		b.array(s, path, text)
+	case want == "string" && first == '"':
+		b.text(s, path, input.Unquote(text))
+	case want == "integer", want == "number":
+		b.number(s, path, text)
+	default:
+		b.fail(path, "expected %s", want)
+	}
+}
+
+// object reports the fields in the order of their names, and unknown ones last. As in
+// encoding/json, the case of a name does not matter, and a field can be there twice.
+func (b *bodyCheck) object(s *jsonschema.Schema, path, text []byte) {
+	names := slices.Sorted(maps.Keys(s.Properties))
+	values := make([][]byte, len(names))
+	field := func(i int) {
+		if required := isRequired(s, names[i]); values[i] == nil && required {
+			b.fail(path, "expected required property %s to be present", names[i])
+		} else if values[i] != nil && (required || string(values[i]) != "null") {
+			b.value(s.Properties[names[i]], append(append(path, '.'), names[i]...), values[i])
+		}
+	}
+	var unknown bodyCheck
+	for key, value := range input.Fields(text) {
+		i := slices.IndexFunc(names, func(name string) bool { return strings.EqualFold(name, key) })
+		switch {
+		case b.full():
+			return
+		case i >= 0:
+			if values[i] != nil {
+				field(i)
+			}
+			values[i] = value
+		case !unknown.full():
+			unknown.fail(fmt.Appendf(path, ".%s", key), "unknown field, see /docs")
+		}
+	}
+	for i := range names {
+		field(i)
+	}
+	for _, f := range unknown.faults {
+		b.add(f.Location, "%s", f.Message)
+	}
+}
+
+func (b *bodyCheck) array(s *jsonschema.Schema, path, text []byte) {
+	if s.MinItems != nil && input.Length(text) < *s.MinItems {
+		b.fail(path, "expected array length >= %d", *s.MinItems)
+	}
+	if s.MaxItems != nil && input.Length(text) > *s.MaxItems {
+		b.fail(path, "expected array length <= %d", *s.MaxItems)
+	}
+	path = slices.Grow(append(path, '['), 32) // all elements share it
+	for i, element := range input.Elements(text) {
+		if b.full() {
+			return
+		}
+		b.value(s.Items, append(strconv.AppendInt(path, int64(i), 10), ']'), element)
+	}
+}
+
+var base64Text = regexp.MustCompile(`^[a-zA-Z0-9+/_-]*=*$`)
+
+func (b *bodyCheck) text(s *jsonschema.Schema, path []byte, value string) {
+	if s.MaxLength != nil && utf8.RuneCountInString(value) > *s.MaxLength {
+		b.fail(path, "expected length <= %d", *s.MaxLength)
+	}
+	if s.ContentEncoding == "base64" && !base64Text.MatchString(value) {
+		b.fail(path, "expected string to be base64 encoded")
+	}
+	if s.Enum != nil && !slices.Contains(s.Enum, any(value)) {
+		b.fail(path, `expected value to be one of "%s"`, join(s.Enum, ", "))
+	}
+}
+
+func (b *bodyCheck) number(s *jsonschema.Schema, path, text []byte) {
+	n, err := strconv.ParseFloat(string(text), 64)
+	if err != nil || typeOf(s) == "integer" && n != math.Trunc(n) {
+		b.fail(path, "expected %s", typeOf(s))
+	}
+	if err == nil && s.Minimum != nil && n < *s.Minimum {
+		b.fail(path, "expected number >= %v", *s.Minimum)
+	}
+	if err == nil && s.Maximum != nil && n > *s.Maximum {
+		b.fail(path, "expected number <= %v", *s.Maximum)
+	}
+}

@@ -1,0 +1,142 @@
+package api
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/jsonschema-go/jsonschema"
+
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const refPrefix = "#/components/schemas/"
+
+// schemas has the JSON Schema of each struct. describe fills it, and requests only read it.
+type schemas map[reflect.Type]*jsonschema.Schema
+
+func schemaName(t reflect.Type) string { return strings.ToUpper(t.Name()[:1]) + t.Name()[1:] }
+
+func (all schemas) byName() map[string]*jsonschema.Schema {
+	named := map[string]*jsonschema.Schema{}
+	for t, s := range all {
+		if named[schemaName(t)] != nil {
+			panic("two types have the schema name " + schemaName(t))
+		}
+		named[schemaName(t)] = s
+	}
+	return named
+}
+
+// of returns the schema of a value or an either, or nil for nil.
+func (all schemas) of(v any) *jsonschema.Schema {
+	switch v := v.(type) {
+	case nil:
+		return nil
+	case either:
+		return &jsonschema.Schema{AnyOf: view.Map(v, all.of)}
+	}
+	return all.ofType(reflect.TypeOf(v))
+}
+
+// ofType returns a new schema. That of a struct is a reference. A list is never null, so an
+// answer must not have a nil slice.
+func (all schemas) ofType(t reflect.Type) *jsonschema.Schema {
+	switch t {
+	case reflect.TypeFor[time.Time](), reflect.TypeFor[view.Time]():
+		return &jsonschema.Schema{Type: "string", Format: "date-time"}
+	case reflect.TypeFor[json.RawMessage]():
+		return &jsonschema.Schema{Description: "Any JSON value."} // an empty schema is written as true, which many tools refuse
+	case reflect.TypeFor[[]byte]():
+		return &jsonschema.Schema{Type: "string", ContentEncoding: "base64"}
+	case reflect.TypeFor[queue.State]():
+		return &jsonschema.Schema{Type: "string", Enum: enumOf(queue.States)}
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return all.ofType(t.Elem())
+	case reflect.Slice:
+		return &jsonschema.Schema{Type: "array", Items: all.ofType(t.Elem())}
+	case reflect.Map:
+		return &jsonschema.Schema{Type: "object", AdditionalProperties: all.ofType(t.Elem())}
+	case reflect.Struct:
+		if all[t] == nil {
+			all[t] = &jsonschema.Schema{Type: "object", Properties: map[string]*jsonschema.Schema{}}
+			all.addFields(all[t], t, false)
+		}
+		return &jsonschema.Schema{Ref: refPrefix + schemaName(t)}
+	}
+	s, err := jsonschema.ForType(t, nil)
+	if err != nil {
+		panic(err)
+	}
+	s.Format = map[string]string{"integer": "int64", "number": "double"}[s.Type]
+	return s
+}
+
+// addFields adds the fields of a struct to s. Those of an embedded pointer are optional.
+func (all schemas) addFields(s *jsonschema.Schema, t reflect.Type, allOptional bool) {
+	for f := range t.Fields() {
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+		isPointer := f.Type.Kind() == reflect.Pointer
+		switch {
+		case f.Anonymous && isPointer:
+			all.addFields(s, f.Type.Elem(), true)
+		case f.Anonymous:
+			all.addFields(s, f.Type, allOptional)
+		case f.IsExported() && name != "-":
+			name = cmp.Or(name, f.Name)
+			field, omitted := all.ofField(f), strings.Contains(options, "omit")
+			if field.Type != "" && !omitted && (isPointer || f.Type == reflect.TypeFor[view.Time]()) {
+				field.Type, field.Types = "", []string{field.Type, "null"}
+			}
+			if s.Properties[name] = field; !omitted && !allOptional {
+				s.Required = append(s.Required, name)
+			}
+		}
+	}
+}
+
+// ofField applies the tags of a field. In a list, only doc, minItems and maxItems concern the
+// list itself. bodyCheck must know each limit that is read here.
+func (all schemas) ofField(f reflect.StructField) *jsonschema.Schema {
+	s := all.ofType(f.Type)
+	s.Description = cmp.Or(f.Tag.Get("doc"), s.Description)
+	s.MinItems, s.MaxItems = numberTag[int](f, "minItems"), numberTag[int](f, "maxItems")
+	value := cmp.Or(s.Items, s)
+	value.Minimum, value.Maximum = numberTag[float64](f, "minimum"), numberTag[float64](f, "maximum")
+	value.MaxLength = numberTag[int](f, "maxLength")
+	if values := split(f.Tag.Get("enum")); values != nil {
+		value.Enum = enumOf(values)
+	}
+	return s
+}
+
+func numberTag[T int | float64](f reflect.StructField, name string) (n *T) {
+	if err := json.Unmarshal([]byte(cmp.Or(f.Tag.Get(name), "null")), &n); err != nil {
+		panic(fmt.Sprintf("tag %s of field %s: %v", name, f.Name, err))
+	}
+	return n
+}
+
+func enumOf[T ~string](values []T) (enum []any) {
+	for _, v := range values {
+		enum = append(enum, string(v))
+	}
+	return enum
+}
+
+// typeOf returns the type of a schema without null, or "" if it has none.
+func typeOf(s *jsonschema.Schema) string {
+	if len(s.Types) > 0 {
+		return s.Types[0]
+	}
+	return s.Type
+}
+
+func isRequired(s *jsonschema.Schema, field string) bool { return slices.Contains(s.Required, field) }
