@@ -287,6 +287,9 @@ func (r *Request) terms() string {
 	if r.Expires > 0 {
 		b = strconv.AppendInt(append(b, " x"...), store.Millis(r.Expires), 10)
 	}
+	if r.keyed != nil {
+		b = append(append(b, " k"...), r.keyed.Digest...)
+	}
 	if r.span != nil {
 		b = tracing.AppendTraceparent(append(b, " p"...), r.span.SpanContext())
 	}
@@ -299,7 +302,7 @@ func (r *Request) terms() string {
 // sameTerms says whether the terms of two requests are the same.
 func (r *Request) sameTerms(o *Request) bool {
 	return r.Kind == o.Kind && r.MaxAttempts == o.MaxAttempts && *r.Priority == *o.Priority && r.chosen == o.chosen &&
-		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff &&
+		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff && r.keyed == o.keyed &&
 		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires && r.Await == o.Await && r.sameSpan(o) &&
 		(r.Unique == "") == (o.Unique == "") && r.UniqueFor == o.UniqueFor && r.UniqueWhile == o.UniqueWhile && r.OnDuplicate == o.OnDuplicate
 }

@@ -24,7 +24,12 @@ type Request struct {
 	chosen  bool
 	ownSpan bool       // span was started for this request
 	span    trace.Span // stored with the job; may be nil
+	keyed   *store.Keyed
 }
+
+// SetKeyed gives the job its identity under an idempotency key, or none. It is for Kelpie's own
+// packages and may change with any release.
+func (r *Request) SetKeyed(k *store.Keyed) { r.keyed = k }
 
 // Result is the outcome for one of many jobs.
 type Result struct {
@@ -154,6 +159,9 @@ func (r *Request) prepare(maxPayload int) error {
 	}
 	if len(r.Payload) > maxPayload {
 		return fmt.Errorf("payload of %d bytes: %w of %d bytes%w", len(r.Payload), ErrTooLarge, maxPayload, store.BadInput)
+	}
+	if r.keyed != nil { // after the check, so that a unique job can have it too
+		r.ID = r.keyed.ID
 	}
 	r.chosen = r.ID != ""
 	if !r.chosen {

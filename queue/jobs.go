@@ -115,21 +115,13 @@ func (c *Client) activePages(ctx context.Context, queue string) iter.Seq2[idPage
 // peek reads the headers of jobs, in several steps if the bodies are large. It drops ids that
 // have no body.
 func (c *Client) peek(ctx context.Context, queue string, s State, batch []match) ([]match, error) {
-	var list store.Reply
-	for rest := batch; len(rest) > 0; rest = batch[len(list)/3:] {
-		args := make([]any, len(rest))
-		for i, f := range rest {
-			args[i] = f.id
-		}
-		r, err := c.store.Run(ctx, store.PeekScript, queue, args...)
-		if err != nil {
-			return nil, err
-		}
-		records := r.List(2)
-		if len(records) < 3 || len(records) > 3*len(rest) {
-			return nil, fmt.Errorf("script peek: %d records for %d jobs", len(records)/3, len(rest))
-		}
-		list = append(list, records...)
+	ids := make([]any, len(batch))
+	for i, f := range batch {
+		ids[i] = f.id
+	}
+	list, err := c.store.Peek(ctx, queue, ids)
+	if err != nil {
+		return nil, err
 	}
 	out := batch[:0]
 	for i, f := range batch {

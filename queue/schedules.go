@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -122,14 +123,23 @@ func (stateError) Unwrap() error   { return ErrWrongState }
 // job. The ticks do not change. The overlap policy applies: with OverlapSkip the error is
 // ErrWrongState until the previous job has ended.
 func (c *Client) RunSchedule(ctx context.Context, name string) (id string, err error) {
+	return c.RunScheduleKeyed(ctx, name, nil)
+}
+
+// RunScheduleKeyed is RunSchedule under an idempotency key, unless k is nil. A repeat gets
+// ErrExists. It is for Kelpie's own packages and may change with any release.
+func (c *Client) RunScheduleKeyed(ctx context.Context, name string, k *store.Keyed) (id string, err error) {
 	r, err := c.scheduleRecord(ctx, name)
+	if k != nil {
+		r.Header = strings.Replace(r.Header, "\n", "\n c k"+k.Digest, 1)
+	}
 	if err == nil {
-		id, err = c.runSchedule(ctx, r.ScheduleDefinition)
+		id, err = c.runSchedule(ctx, r.ScheduleDefinition, k)
 	}
 	return id, store.WrapError("run schedule "+name, err)
 }
 
-func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition) (string, error) {
+func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition, k *store.Keyed) (string, error) {
 	if err := scheduleOf(d).Check(); err != nil {
 		return "", err
 	}
@@ -137,11 +147,18 @@ func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition) (s
 		return "", err
 	}
 	id := uuid.Must(uuid.NewV7()).String() // crypto/rand never fails
+	if k != nil {
+		id = k.ID
+	}
 	results, err := c.store.Fire(ctx, d.Queue, store.ManualRun, []store.Tick{{ScheduleDefinition: d, JobID: id}})
 	if err != nil {
 		return id, err
 	}
 	switch r := results[0]; r.Outcome {
+	case store.TickStale: // the id exists
+		if k != nil {
+			return id, ErrExists
+		}
 	case store.TickSkipped:
 		return "", stateError(fmt.Sprintf("its job %s has not ended, and its overlap policy is skip", r.LastJob))
 	case store.TickBlocked:
@@ -149,7 +166,7 @@ func (c *Client) runSchedule(ctx context.Context, d store.ScheduleDefinition) (s
 			return "", err
 		}
 		d.Overlap = string(OverlapAllow)
-		return c.runSchedule(ctx, d)
+		return c.runSchedule(ctx, d, k)
 	}
 	return id, nil
 }

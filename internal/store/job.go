@@ -48,12 +48,12 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
+//	  [ e[h]][ x<expiry ms>][ k<digest>][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
 // that older nodes keep it too. With h the caller gave none, and only the header is kept. p names
-// the span of the enqueue (format 1.3).
+// the span of the enqueue (format 1.3). k belongs to an idempotency key: see keyed.go (format 1.4).
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -69,6 +69,7 @@ type Header struct {
 	Expires     time.Duration
 	Unique      UniqueKey
 	Traceparent string
+	Digest      string
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
 }
@@ -125,6 +126,8 @@ func (h *Header) option(o string) (err error) {
 		h.Due, err = strconv.ParseInt(value, 10, 64)
 	case 'e':
 		h.Await, h.HeaderOnly = true, value == "h"
+	case 'k':
+		h.Digest = value
 	case 'p':
 		h.Traceparent = value
 	case 't':

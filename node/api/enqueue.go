@@ -5,11 +5,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"net/http"
@@ -48,6 +45,7 @@ type newJob struct {
 
 type enqueued struct {
 	view.Stored
+	Differs bool   `json:"differs,omitempty" doc:"The Idempotency-Key belongs to a job with another payload. The new payload is not stored."`
 	Warning string `json:"warning,omitempty" doc:"Why the job will probably fail."`
 }
 
@@ -64,18 +62,17 @@ type enqueueReport struct {
 }
 
 func enqueueRoutes() []route {
-	key := param{in: "header", name: "Idempotency-Key", doc: "A repeat with this key stores nothing. Ignored for a job with id or unique."}
 	parent := param{in: "header", name: "traceparent", doc: "W3C trace context. The spans of the job join this trace. An invalid value is ignored."}
 	return []route{{
 		pattern: "POST /v1/queues/{queue}/jobs", id: "enqueue", summary: "Enqueue a job", roles: needs(access.Enqueue), serve: enqueueOne,
-		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id.",
-		params: []param{key, parent}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
+		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id. 422: the Idempotency-Key belongs to a job of another kind.",
+		params: []param{keyParam, parent}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: enqueued{}, 201: enqueued{}},
 	}, {
 		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
 		doc: "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. " +
 			`With "Accept: application/json" it is one value. Check that failed is 0.`,
-		params: []param{key, parent, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
+		params: []param{keyParam, parent, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
 		body:   either{[]newJob{}, media{mediaLines, newJob{}}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: either{enqueueReport{}, media{mediaLines, either{view.Line{}, enqueueTotals{}}}}},
 	}}
@@ -84,26 +81,6 @@ func enqueueRoutes() []route {
 // traced returns the context of the call with the span of its header traceparent.
 func (c *call) traced() context.Context {
 	return tracing.WithParent(c.ctx, c.r.Header.Get("Traceparent"))
-}
-
-// applyKey gives job number n of the request its id from the Idempotency-Key, if that applies.
-func (c *call) applyKey(r *queue.Request, n int) bool {
-	key := c.r.Header.Get("Idempotency-Key")
-	if key == "" || r.ID != "" || r.Unique != "" {
-		return false
-	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s\n%d", c.caller.Name, r.Queue, key, n))
-	r.ID = "k-" + hex.EncodeToString(sum[:16])
-	return true
-}
-
-// outcomeOf treats a repeat and a held unique key as success.
-func outcomeOf(res queue.Result, keyed bool) (view.Stored, error) {
-	s := view.Stored{ID: res.ID, Existed: keyed && errors.Is(res.Err, queue.ErrExists), KeyHeld: view.KeyHeldOf(res)}
-	if s.Existed || s.Duplicate {
-		return s, nil
-	}
-	return s, res.Err
 }
 
 // badJob is the problem of a job that cannot be read.
@@ -129,22 +106,15 @@ func enqueueOne(c *call) error {
 	if r.Queue != c.queue() {
 		return badField("body.queue", "queue %q: the path names queue %s", r.Queue, c.queue())
 	}
-	var out enqueued
+	var warning string
 	if err := input.PrepareWebhook(&r); err != nil {
-		out.Warning = err.Error()
+		warning = err.Error()
 	}
-	keyed := c.applyKey(&r, 0)
-	if out.Stored, err = outcomeOf(c.client.EnqueueMany(c.traced(), []queue.Request{r})[0], keyed); err != nil {
-		return c.jobProblem(out.ID, err)
+	o := c.applyKey(&r, 0)
+	if o.set(c.client.EnqueueMany(c.traced(), []queue.Request{r})[0]); o.err != nil {
+		return c.jobProblem(o.ID, uniqueAdvice(&r, o))
 	}
-	c.locate(r.Queue, out.ID)
-	if out.Existed {
-		c.w.Header().Set("Idempotency-Replayed", "true")
-	}
-	if out.Existed || out.Duplicate {
-		return c.reply(http.StatusOK, out)
-	}
-	return c.reply(http.StatusCreated, out)
+	return c.replyStored(o, warning)
 }
 
 // locate sets the header Location to a job.
@@ -169,6 +139,7 @@ type streamMemory struct {
 	body     *bufio.Reader
 	items    []input.Item
 	requests []queue.Request
+	outcomes []outcome
 }
 
 var streamMemories = sync.Pool{New: func() any { return &streamMemory{body: bufio.NewReaderSize(nil, input.ReadBuffer)} }}
@@ -201,6 +172,8 @@ func (s *jobStream) Read(p []byte) (int, error) {
 	switch s.budget -= n; {
 	case err == nil, err == io.EOF:
 		return n, err
+	case s.stopping.Err() != nil && s.r.Header.Get(keyHeader) != "": // the key counts by the place in the request
+		return n, draining.errorf("the node stops; send the whole request again to another node")
 	case s.stopping.Err() != nil:
 		return n, draining.errorf("the node stops; send the rest to another node")
 	}
@@ -255,25 +228,36 @@ func (s *jobStream) answerEarly() {
 
 // store sends the good jobs and writes a line for each job. It returns a failure of Redis.
 func (s *jobStream) store(items []input.Item) (failure error) {
-	requests, keyed := s.requests[:0], make([]bool, len(items))
-	defer func() { clear(items); clear(requests); s.items, s.requests = items, requests }()
+	requests, outcomes := s.requests[:0], s.outcomes[:0]
+	defer func() {
+		clear(items)
+		clear(requests)
+		clear(outcomes)
+		s.items, s.requests, s.outcomes = items, requests, outcomes
+	}()
 	for i := range items {
 		if it := &items[i]; it.Err != nil {
 			it.Err = badJob(it.Err)
 		} else if it.Err = s.mayUse(it.Request.Queue); it.Err == nil {
-			keyed[i] = s.applyKey(&it.Request, it.Place.N)
+			outcomes = append(outcomes, s.applyKey(&it.Request, it.Place.N))
 			requests = append(requests, it.Request)
 		}
 	}
-	results := s.client.EnqueueMany(context.WithoutCancel(s.traced()), requests)
+	for i, res := range s.client.EnqueueMany(context.WithoutCancel(s.traced()), requests) {
+		outcomes[i].set(res)
+	}
+	s.checkRepeats(outcomes)
 	s.out.Grow(64 * len(items))
 	var line view.Line
-	lines := json.NewEncoder(&s.out)
-	for i, it := range items {
+	lines, rest := json.NewEncoder(&s.out), outcomes
+	for _, it := range items {
 		var stored view.Stored
 		if it.Err == nil {
-			stored, it.Err = outcomeOf(results[0], keyed[i])
-			results = results[1:]
+			o := rest[0]
+			if rest = rest[1:]; o.differs { // most often the caller has sent only a part of its jobs again
+				o.refuse(usedKey("another job at this place of a request"))
+			}
+			stored, it.Err = o.Stored, uniqueAdvice(&it.Request, o)
 		}
 		line = view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: stored.ID, Existed: stored.Existed, KeyHeld: stored.KeyHeld}
 		if it.Err == nil {

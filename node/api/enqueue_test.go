@@ -61,6 +61,41 @@ func TestARepeatStoresNothing(t *testing.T) {
 	c.do("GET /v1/queues/mail", "").want(200, `"waiting":5`)
 }
 
+func TestAnotherJobUnderAUsedKeyIsNotReportedAsStored(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const one, many, key = "POST /v1/queues/default/jobs", "POST /v1/jobs?queue=mail", "Idempotency-Key"
+	line := func(payload string) string { return `{"kind":"a","payload":"` + payload + `"}` + "\n" }
+	c.do(many, line("A")+"{}\n"+line("C"), key, "f").want(200, `{"stored":2,"failed":1}`)
+	c.problem(c.do(many, line("B"), key, "f"), 422, "bad-input", "line 1", "new key")
+	c.do(many, line("A")+line("B")+line("D"), key, "f").want(200, `"existed":true`, `{"line":3,"error":"the job is not stored`, `{"stored":2,"failed":1}`)
+	c.do(many, line("A")+line("B")+line("C"), key, "f").want(200, `{"stored":3,"failed":0}`)
+	c.do("GET /v1/queues/mail", "").want(200, `"waiting":3`)
+
+	const id = "k-ad081351fdcec49c52f88fc94fd7c54c" // as in all releases
+	c.do(one, `{"kind":"echo","payload":1}`, key, "order-17").want(201, id)
+	c.until("GET /v1/jobs/"+id, "not-found") // its payload is deleted
+	c.do(one, `{"kind":"echo","payload":1}`, key, "order-17").want(200, id).without("differs")
+	c.do(one, `{"kind":"echo","payload":2}`, key, "order-17").want(200, id, `"differs":true`)
+	c.problem(c.do(one, `{"kind":"invoice","payload":1}`, key, "order-17"), 422, "bad-input", "another kind")
+}
+
+func TestAKeyCoversUniqueJobsAndRunsOfSchedules(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const enqueue, run, key = "POST /v1/queues/default/jobs", "POST /v1/schedules/s/run", "Idempotency-Key"
+	c.do("PUT /v1/schedules/s", `{"cron":"@every 24h","kind":"echo","overlap":"skip"}`).want(200)
+	for call, body := range map[string]string{enqueue: `{"kind":"echo","unique":"u","await":true}`, run: ""} {
+		id := c.do(call, body, key, "1").want(201).field("id")
+		c.do(call, body, key, "1").want(200, id)
+		c.until("GET /v1/jobs/"+id, `"completed"`)
+		c.do(call, body, key, "1").want(200, id, `"existed":true`).without("differs")
+		c.do(call, body, key, "2").want(201).without(id)
+	}
+	c.do(enqueue, `{"kind":"echo","unique":"other"}`, key, "1").want(201)
+	c.until("GET /v1/queues/default", `"enqueued":5`)
+}
+
 func TestAStreamAnswersEachLineAtOnce(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

@@ -145,7 +145,9 @@ func TestAStopAnswersOpenCallsQuickly(t *testing.T) {
 	defer w.Close()
 	var calls sync.WaitGroup
 	calls.Go(func() { c.do("GET /v1/jobs/j?wait=60s", "").want(200, `"state":"waiting"`) })
-	calls.Go(func() { c.raw(c.request("POST /v1/jobs", lines)).want(200, `"stored":1,"failed":1`, "another node") })
+	calls.Go(func() { 
+		c.raw(c.request("POST /v1/jobs", lines, "Idempotency-Key", "k")).want(200, `"stored":1,"failed":1`, "whole request again to another node")
+	})
 	fmt.Fprintln(w, `{"kind":"a","queue":"mail"}`)
 	c.until("GET /v1/queues/mail", `"waiting":2`)
 	redistest.Eventually(t, "a call waits", func() bool { return goroutinesIn("(*call).awaitEnd(") == 1 })

@@ -59,8 +59,8 @@ func scheduleRoutes() []route {
 		pattern: "DELETE" + one, id: "removeSchedule", summary: "Remove a schedule", doc: "Its jobs stay.",
 		roles: operate, answers: answers{204: nil}, serve: withSchedule(removeSchedule),
 	}, {
-		pattern: "POST" + one + "/run", id: "runSchedule", summary: "Start the job of a schedule now",
-		roles: operate, answers: answers{201: enqueued{}}, serve: withSchedule(runSchedule),
+		pattern: "POST" + one + "/run", id: "runSchedule", summary: "Start the job of a schedule now", doc: "200: the Idempotency-Key belongs to the job with this id.",
+		roles: operate, params: []param{keyParam}, answers: answers{200: enqueued{}, 201: enqueued{}}, serve: withSchedule(runSchedule),
 	}, {
 		pattern: "POST" + one + "/pause", id: "pauseSchedule", summary: "Pause a schedule",
 		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule(store.ActPauseSchedule, "paused", (*queue.Client).PauseSchedule),
@@ -164,17 +164,21 @@ func removeSchedule(c *call, s queue.ScheduleInfo) error {
 }
 
 func runSchedule(c *call, s queue.ScheduleInfo) error {
-	id, err := c.client.RunSchedule(c.ctx, s.Name)
-	if id != "" && queue.IsUnknown(err) {
+	o := outcome{queue: s.Job.Queue, kind: s.Job.Kind, keyed: c.keyed(&s.Job, "schedule "+s.Name)}
+	id, err := c.client.RunScheduleKeyed(c.ctx, s.Name, o.keyed)
+	switch o.set(queue.Result{ID: id, Err: err}); {
+	case o.err == nil:
+	case id != "" && o.keyed == nil && queue.IsUnknown(err):
 		p := outcomeUnknown.errorf("%v. A repeat starts another job, so look for job %s in the runs of the schedule first.", err, id)
 		p.ID = id
 		return p
-	} else if err != nil {
+	default:
 		return err
 	}
-	c.record(store.Act{What: store.ActRunSchedule, Queue: s.Job.Queue, Target: s.Name})
-	c.locate(s.Job.Queue, id)
-	return c.reply(http.StatusCreated, view.Stored{ID: id})
+	if !o.Existed {
+		c.record(store.Act{What: store.ActRunSchedule, Queue: s.Job.Queue, Target: s.Name})
+	}
+	return c.replyStored(o, "")
 }
 
 func switchSchedule(what, state string, change func(*queue.Client, context.Context, string) error) func(*call) error {

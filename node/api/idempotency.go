@@ -1,0 +1,125 @@
+package api
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const keyHeader = "Idempotency-Key"
+
+var keyParam = param{in: "header", name: keyHeader, doc: "A repeat with this key stores nothing. Ignored for a job with an id."}
+
+// outcome is what became of one job of a request.
+type outcome struct {
+	queue, kind string
+	keyed       *store.Keyed // nil: no Idempotency-Key applies
+
+	view.Stored
+	differs bool // the job under the key has another payload
+	err     error
+}
+
+// keyed returns the identity of a job under the Idempotency-Key, or nil if none applies. place
+// tells the jobs of one key apart. All releases must derive the same id, because a repeat can
+// reach a node of another one.
+func (c *call) keyed(r *queue.Request, place any) *store.Keyed {
+	key := c.r.Header.Get(keyHeader)
+	if key == "" || r.ID != "" {
+		return nil
+	}
+	text := fmt.Appendf(nil, "%s\n%s\n%s\n%v", c.caller.Name, r.Queue, key, place)
+	if r.Unique != "" {
+		text = append(text, "\n"+r.Unique...)
+	}
+	sum := sha256.Sum256(text)
+	return &store.Keyed{ID: "k-" + hex.EncodeToString(sum[:16]), Digest: store.DigestOf(r.Kind, r.Payload)}
+}
+
+// applyKey prepares job number n of the request for its enqueue.
+func (c *call) applyKey(r *queue.Request, n int) outcome {
+	o := outcome{queue: r.Queue, kind: r.Kind, keyed: c.keyed(r, n)}
+	r.SetKeyed(o.keyed)
+	return o
+}
+
+// set takes the result of the enqueue. A held unique key is a success. So is a used
+// Idempotency-Key, unless checkRepeats objects.
+func (o *outcome) set(res queue.Result) {
+	o.Stored = view.Stored{ID: res.ID, Existed: o.keyed != nil && errors.Is(res.Err, queue.ErrExists), KeyHeld: view.KeyHeldOf(res)}
+	if !o.Existed && !o.Duplicate {
+		o.err = res.Err
+	}
+}
+
+// checkRepeats compares each job whose key was used before with the job that has used it.
+func (c *call) checkRepeats(all []outcome) {
+	byQueue := map[string][]*outcome{}
+	for i := range all {
+		if o := &all[i]; o.Existed {
+			byQueue[o.queue] = append(byQueue[o.queue], o)
+		}
+	}
+	for name, repeats := range byQueue {
+		headers, err := c.client.Store().Headers(c.ctx, name, view.Map(repeats, func(o *outcome) any { return o.ID }))
+		for i, o := range repeats {
+			if err != nil {
+				o.refuse(problemOf(err, false))
+			} else {
+				o.compare(headers[i])
+			}
+		}
+	}
+}
+
+func (o *outcome) compare(first store.Header) {
+	switch {
+	case first.Kind == "":
+		o.refuse(unavailable.errorf("the Idempotency-Key has just expired; a repeat stores the job again"))
+	case first.Kind != o.kind:
+		o.refuse(usedKey("a job of another kind"))
+	default: // a node of 8dbb807 stores no digest
+		o.differs = first.Digest != "" && first.Digest != o.keyed.Digest
+	}
+}
+
+// refuse drops the id, which belongs to another job.
+func (o *outcome) refuse(err error) { o.Stored, o.err = view.Stored{}, err }
+
+func usedKey(by string) error {
+	return badField("header."+keyHeader, "the job is not stored: its Idempotency-Key was used for %s; send it with a new key", by)
+}
+
+// replyStored answers a call that stores one job.
+func (c *call) replyStored(o outcome, warning string) error {
+	all := []outcome{o}
+	c.checkRepeats(all)
+	if o = all[0]; o.err != nil {
+		return o.err
+	}
+	c.locate(o.queue, o.ID)
+	if o.Existed {
+		c.w.Header().Set("Idempotency-Replayed", "true")
+	}
+	status := http.StatusCreated
+	if o.Existed || o.Duplicate {
+		status = http.StatusOK
+	}
+	return c.reply(status, enqueued{o.Stored, o.differs, warning})
+}
+
+// uniqueAdvice corrects the advice for an unknown outcome if a repeat of the job is not safe. A
+// job that has replaced another one leaves no id of its own.
+func uniqueAdvice(r *queue.Request, o outcome) error {
+	merges := r.OnDuplicate == queue.DuplicateReplace || r.OnDuplicate == queue.DuplicateUpdate
+	if o.err == nil || r.Unique == "" || o.keyed != nil && !merges || problemOf(o.err, true).Type != outcomeUnknown.path() {
+		return o.err
+	}
+	return outcomeUnknown.errorf("%v. Look for the job before you send it again: a repeat stores a second one if its unique key is free by then.", o.err)
+}
