@@ -1,12 +1,11 @@
 package api
 
 import (
-	"context"
+	"bytes"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
@@ -35,11 +34,6 @@ type endedEvent struct {
 	FinishedAt view.Time   `json:"finished_at"`
 }
 
-type endOrError struct {
-	value queue.End
-	err   error
-}
-
 type troubleEvent struct {
 	Error string `json:"error"`
 }
@@ -60,13 +54,11 @@ func eventRoutes() []route {
 // eventStream is one request for events.
 type eventStream struct {
 	*call
-	queues    []string // none: all
-	what      []string
-	ended     chan endOrError
-	followed  map[string]func() // by queue; ends its follower
-	followers sync.WaitGroup
-	sent      map[string]string // the last data of each event
-	id        int
+	queues []string // none: all
+	what   []string
+	ended  inbox
+	sent   map[string][]byte // the last data of each event
+	id     int
 }
 
 func serveEvents(c *call) error {
@@ -77,7 +69,7 @@ func serveEvents(c *call) error {
 	if _, err := c.queueNames(); err != nil {
 		return err
 	}
-	s := &eventStream{call: c, queues: c.list("queues"), followed: map[string]func(){}, sent: map[string]string{}}
+	s := &eventStream{call: c, queues: c.list("queues"), sent: map[string][]byte{}}
 	if s.what = c.list("what"); s.what == nil {
 		s.what = []string{"counts", "nodes"}
 	}
@@ -85,7 +77,7 @@ func serveEvents(c *call) error {
 		if err := c.client.Store().CheckStreams(c.ctx); err != nil {
 			return err
 		}
-		s.ended = make(chan endOrError)
+		s.ended.filled = make(chan struct{}, 1)
 	}
 	m, err := c.monitor()
 	if err == nil {
@@ -95,7 +87,7 @@ func serveEvents(c *call) error {
 }
 
 func (s *eventStream) run(m *overview.Monitor) {
-	defer s.followers.Wait()
+	defer s.ends.follow(s.stopping, s.client, &s.ended, nil)
 	ctx, cancel := s.untilStop()
 	defer cancel()
 	snapshots := m.Listen(ctx)
@@ -103,11 +95,9 @@ func (s *eventStream) run(m *overview.Monitor) {
 	for ok := s.stream(mediaEvents, []byte("retry: 2000\n\n")) && s.r.Method != http.MethodHead; ok; {
 		select {
 		case snapshot := <-snapshots:
-			ok = s.update(ctx, snapshot)
-		case r := <-s.ended:
-			if e := r.value; r.err != nil || s.wants(e.Queue) {
-				ok = s.event("ended", endedEvent{e.ID, e.Queue, e.State, view.Time(e.At)}, r.err)
-			}
+			ok = s.update(snapshot)
+		case <-s.ended.filled:
+			ok = s.sendEnds()
 		case <-alive:
 			ok = s.stream(mediaEvents, []byte(": alive\n\n"))
 		case <-recheck: // the token may have been revoked
@@ -119,92 +109,87 @@ func (s *eventStream) run(m *overview.Monitor) {
 }
 
 // update sends the events of a snapshot, and reports whether the client is still there.
-func (s *eventStream) update(ctx context.Context, snapshot *overview.Snapshot) bool {
+func (s *eventStream) update(snapshot *overview.Snapshot) bool {
 	if snapshot.Err != nil {
 		delete(s.sent, "counts")
 		delete(s.sent, "nodes")
-		return s.event("", nil, snapshot.Err)
+		return s.trouble(snapshot.Err)
 	}
+	e := s.excerpts.get(snapshot, fmt.Sprint(s.what, s.queues, s.caller.Queues, s.caller.Roles), s.excerptOf)
+	if s.ended.filled != nil {
+		s.ends.follow(s.stopping, s.client, &s.ended, e.queues)
+	}
+	return s.event("counts", e.counts) && s.event("nodes", e.nodes)
+}
+
+func (s *eventStream) excerptOf(snapshot *overview.Snapshot) (e excerpt) {
 	queues := slices.DeleteFunc(slices.Clone(snapshot.Queues), func(q *overview.Queue) bool { return q.Broken || !s.wants(q.Name) })
 	slices.SortFunc(queues, func(a, b *overview.Queue) int { return strings.Compare(a.Name, b.Name) })
-	if s.ended != nil {
-		s.follow(ctx, view.Map(queues, func(q *overview.Queue) string { return q.Name }))
+	e.queues = view.Map(queues, func(q *overview.Queue) string { return q.Name })
+	if slices.Contains(s.what, "counts") && !slices.ContainsFunc(queues, func(q *overview.Queue) bool { return q.Counting }) {
+		away := store.AwayText(slices.DeleteFunc(slices.Clone(snapshot.Away), func(name string) bool { return !s.wants(name) }))
+		e.counts = eventData(countsEvent{view.Map(queues, (*overview.Queue).View), away})
 	}
-	away := store.AwayText(slices.DeleteFunc(slices.Clone(snapshot.Away), func(name string) bool { return !s.wants(name) }))
-	counted := !slices.ContainsFunc(queues, func(q *overview.Queue) bool { return q.Counting })
-	if counted && slices.Contains(s.what, "counts") && !s.event("counts", countsEvent{view.Map(queues, (*overview.Queue).View), away}, nil) {
-		return false
-	}
-	if !slices.Contains(s.what, "nodes") {
-		return true
-	}
-	var l nodeList
-	for _, n := range snapshot.Nodes {
-		if n.State == overview.Dead {
-			l.Lost = append(l.Lost, n.View())
-		} else {
-			l.Nodes = append(l.Nodes, n.View())
+	if slices.Contains(s.what, "nodes") {
+		var l nodeList
+		for _, n := range snapshot.Nodes {
+			if n.State == overview.Dead {
+				l.Lost = append(l.Lost, n.View())
+			} else {
+				l.Nodes = append(l.Nodes, n.View())
+			}
 		}
+		e.nodes = eventData(s.visibleNodes(l))
 	}
-	return s.event("nodes", s.visibleNodes(l), nil)
+	return e
 }
 
 func (s *eventStream) wants(name string) bool {
 	return !s.hidden(name) && (s.queues == nil || slices.Contains(s.queues, name))
 }
 
-// event sends data, or err as trouble, unless that repeats the last event of its name. It
-// reports whether the client is still there.
-func (s *eventStream) event(name string, data any, err error) bool {
-	if err != nil {
-		text := err.Error()
-		if !s.caller.AllQueues() { // the Monitor reads all queues, and an error may name one
-			text = problemOf(err, false).Title
+// sendEnds sends the unread ends, and reports whether the client is still there.
+func (s *eventStream) sendEnds() bool {
+	for _, r := range s.ends.take(&s.ended) {
+		switch e := r.value; {
+		case r.err != nil && !s.trouble(r.err):
+			return false
+		case r.err == nil && s.wants(e.Queue) && !s.event("ended", eventData(endedEvent{e.ID, e.Queue, e.State, view.Time(e.At)})):
+			return false
 		}
-		delete(s.sent, name)
-		name, data = "trouble", troubleEvent{text}
 	}
-	b, _ := encode(data) // strings and numbers
-	if s.sent[name] == string(b) {
+	return true
+}
+
+func (s *eventStream) trouble(err error) bool {
+	text := err.Error()
+	if !s.caller.AllQueues() { // the Monitor reads all queues, and an error may name one
+		text = problemOf(err, false).Title
+	}
+	return s.event("trouble", eventData(troubleEvent{text}))
+}
+
+// eventData returns the JSON of an event, and the empty line that ends the event.
+func eventData(v any) []byte {
+	b, _ := encode(v) // strings and numbers
+	return append(b, '\n')
+}
+
+// event sends data, unless it is nil or repeats the last event of its name. It reports whether
+// the client is still there. It does not copy data, which can be large and which streams share.
+func (s *eventStream) event(name string, data []byte) bool {
+	if data == nil {
 		return true
 	}
-	delete(s.sent, "trouble")
-	s.sent[name] = string(b)
+	repeats := bytes.Equal(s.sent[name], data)
+	if s.sent[name] = data; repeats {
+		return true
+	}
+	if name != "trouble" {
+		delete(s.sent, "trouble")
+	}
 	s.id++
-	return s.stream(mediaEvents, fmt.Appendf(nil, "id: %d\nevent: %s\ndata: %s\n", s.id, name, b))
-}
-
-// follow makes the stream read the ends of those queues that it wants. names is sorted.
-func (s *eventStream) follow(ctx context.Context, names []string) {
-	for name, stop := range s.followed {
-		if _, exists := slices.BinarySearch(names, name); !exists {
-			stop()
-			delete(s.followed, name)
-		}
-	}
-	for _, name := range names {
-		if s.followed[name] == nil && s.wants(name) {
-			ctx, stop := context.WithCancel(ctx)
-			s.followed[name] = stop
-			s.followers.Go(func() { s.forwardEnds(ctx, name) })
-		}
-	}
-}
-
-func (s *eventStream) forwardEnds(ctx context.Context, name string) {
-	for ctx.Err() == nil {
-		for e, err := range s.client.Ends(ctx, name) {
-			if ctx.Err() != nil {
-				return
-			}
-			select {
-			case s.ended <- endOrError{e, err}:
-			case <-ctx.Done():
-			}
-		}
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
-		}
-	}
+	renewDeadline(s.w)
+	_, _ = fmt.Fprintf(s.w, "id: %d\nevent: %s\ndata: ", s.id, name) // the next write reports an error
+	return s.stream(mediaEvents, data)
 }

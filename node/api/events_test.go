@@ -134,6 +134,28 @@ func TestAnUnusedAPICostsNothing(t *testing.T) {
 }
 
 // It looks at all goroutines, so it runs alone.
+func TestStreamsShareTheReaderOfAQueue(t *testing.T) {
+	c := newSite(t).start("n1")
+	c.do("POST /v1/queues/mail/jobs", `{"kind":"a"}`).want(201)
+	readers := func(n int) func() bool { return func() bool { return goroutinesAt("queue.(*Client).yieldEnds(") == n } }
+	all := []*events{c.as("mail").events("?what=ended,nodes")}
+	for len(all) < 10 {
+		all = append(all, c.events("?what=ended,nodes"))
+	}
+	for _, e := range all {
+		e.until("event: nodes") // it follows its queues
+	}
+	redistest.Eventually(t, "one reader for each of both queues", readers(2))
+	all[0].untilAnEndIn("mail")
+	for _, e := range all[1:] {
+		e.until(`"queue":"mail","state":"cancelled"`)
+		check(t, e.close())
+	}
+	redistest.Eventually(t, "only the queue of the last stream has a reader", readers(1))
+	all[0].untilAnEndIn("mail")
+}
+
+// It looks at all goroutines, so it runs alone.
 func TestAStopAnswersOpenCallsQuickly(t *testing.T) {
 	if !timed {
 		t.Skip("a stop gives them one second; set KELPIE_TEST_TIMES=1")

@@ -69,6 +69,8 @@ type service struct {
 	origins  *http.CrossOriginProtection
 	limiters sync.Map // token name -> *rate.Limiter
 	waiters  atomic.Int64
+	ends     endHub
+	excerpts excerpts
 }
 
 // requestsPerSecond is the limit of one token on one node.
