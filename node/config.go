@@ -77,7 +77,7 @@ type Config struct {
 	// Stuck names a loop that blocks once the node has joined, for tests of supervisors.
 	Stuck string
 
-	// HTTP is the "HOST:PORT" of /livez, /readyz and /metrics; default off. With a token in
+	// HTTP is the "HOST:PORT" of /livez, /readyz and /metrics; "" for none. With a token in
 	// HTTPTokens, or with HTTPOpen, the node serves the API there too. See docs/access.md.
 	HTTP        string
 	HTTPTokens  string   // token file; read again when it changes

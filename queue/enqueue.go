@@ -47,7 +47,8 @@ type Result struct {
 //   - ErrDuplicate: the job with the returned id has the unique key. Nothing was stored.
 //   - ErrUnknown: the job may be stored. If you chose its id, you can safely call Enqueue
 //     again until 10 minutes after the job's end.
-//   - ErrUnconfirmed: the job is stored, but on fewer replicas than wanted.
+//   - ErrUnconfirmed: the job is stored, but on fewer replicas than wanted. After a repeat the
+//     error is also ErrExists or ErrDuplicate.
 //   - Any other error: nothing was stored.
 func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 	if err := r.prepare(c.opts.MaxPayload); err != nil {
@@ -174,6 +175,9 @@ func (r *Request) prepare(maxPayload int) error {
 	return nil
 }
 
+// refusals are the errors of those outcomes of enqueue.lua that store nothing.
+var refusals = map[byte]error{'E': ErrExists, 'D': ErrDuplicate}
+
 // result returns the result of job i, from what await has returned for its command. It ends
 // the span of the job.
 func (m *command) result(i int, outcomes string, err error) Result {
@@ -189,12 +193,13 @@ func (m *command) result(i int, outcomes string, err error) Result {
 	case m.unique && err != nil && strings.Contains(err.Error(), "permissions to access"): // a key
 		err = fmt.Errorf("%w: %w", store.ErrUniqueNotAllowed, err)
 	case err != nil && !unconfirmed:
-	case outcome == 'E':
-		err = ErrExists
-	case outcome == 'D':
-		err = ErrDuplicate
 	case err != nil && r.WaitReplicas > short.Have: // others of the batch may have wanted more
 		err = fmt.Errorf("%w: %d of %d replicas have it", ErrUnconfirmed, short.Have, r.WaitReplicas)
+		if refusals[outcome] != nil { // a repeat must not look confirmed
+			err = fmt.Errorf("%w; %w", refusals[outcome], err)
+		}
+	case outcome == 'E', outcome == 'D':
+		err = refusals[outcome]
 	default:
 		r.endSpan(result)
 		return result

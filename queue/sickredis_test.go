@@ -122,7 +122,7 @@ func TestWaitReplicas(t *testing.T) {
 		{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "warm", WaitReplicas: 1}},
 		{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "plain"}},
 		{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "wants", WaitReplicas: 1}}})
-	if !errors.Is(r[0].Err, ErrExists) || r[1].Err != nil || !errors.Is(r[2].Err, ErrUnconfirmed) {
+	if !errors.Is(r[0].Err, ErrExists) || !errors.Is(r[0].Err, ErrUnconfirmed) || r[1].Err != nil || !errors.Is(r[2].Err, ErrUnconfirmed) {
 		t.Errorf("of three, each its own: %v", r)
 	}
 	replica := redistest.Dedicated(t)

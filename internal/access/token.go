@@ -18,7 +18,8 @@ type Role string
 
 // The roles.
 const (
-	Enqueue Role = "enqueue" // enqueue jobs; read state and result of a job by its id
+	Enqueue Role = "enqueue" // enqueue jobs; read state, reason and result of a job by its id
+	Cancel  Role = "cancel"  // cancel a job by its id
 	Work    Role = "work"    // lease and settle jobs
 	Read    Role = "read"    // read everything but payloads and sessions
 	Payload Role = "payload" // read payloads
@@ -26,7 +27,7 @@ const (
 )
 
 // Roles lists all roles.
-var Roles = []Role{Enqueue, Work, Read, Payload, Operate}
+var Roles = []Role{Enqueue, Cancel, Work, Read, Payload, Operate}
 
 func (r Role) String() string { return string(r) }
 
@@ -86,7 +87,7 @@ func ParseName(s string) (string, error) {
 // ParseRole reads the name of a role.
 func ParseRole(s string) (Role, error) {
 	if !slices.Contains(Roles, Role(s)) {
-		return "", errors.New("must be enqueue, work, read, payload or operate")
+		return "", errors.New("must be enqueue, cancel, work, read, payload or operate")
 	}
 	return Role(s), nil
 }

@@ -130,7 +130,7 @@ var fieldList = strings.Join(JobFields, ", ")
 // JobFields are the fields of a job.
 var JobFields = []string{
 	"kind", "queue", "payload", "payload_base64", "delay", "at", "id", "priority", "max_attempts", "timeout", "retention",
-	"expires", "unique", "unique_for", "unique_while", "on_duplicate", "await",
+	"expires", "unique", "unique_for", "unique_while", "on_duplicate", "await", "backoff", "backoff_base", "backoff_max", "wait_replicas",
 }
 
 // fill puts the fields of a job into a request. Their rules are those of the flags.
@@ -167,6 +167,7 @@ func fill(r *queue.Request, fields fieldValues, faults *FieldErrors) {
 var examples = map[string]string{
 	"delay": ` such as "90s"`, "timeout": ` such as "90s"`, "retention": ` such as "90s"`, "at": ` such as "2027-01-31T08:30:00Z"`,
 	"expires": ` such as "90s"`, "unique_for": ` such as "90s"`, "unique": ` such as "17"`,
+	"backoff": ` such as "exponential"`, "backoff_base": ` such as "90s"`, "backoff_max": ` such as "90s"`,
 }
 
 func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
@@ -186,11 +187,17 @@ func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
 	case "max_attempts":
 		r.MaxAttempts, err = whole(raw, CheckAttempts)
 		return err
+	case "wait_replicas":
+		r.WaitReplicas, err = whole(raw, CheckReplicas)
+		return err
 	}
 	if raw[0] != '"' {
 		return errors.New("must be a string" + examples[name])
 	}
-	s := Unquote(raw)
+	return fillText(r, name, Unquote(raw))
+}
+
+func fillText(r *queue.Request, name, s string) (err error) {
 	switch name {
 	case "kind":
 		r.Kind, err = s, Rule(queue.CheckName(name, s))
@@ -220,6 +227,12 @@ func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
 		r.OnDuplicate, err = Duplicate(s)
 	case "retention":
 		r.Retention, err = Duration(s)
+	case "backoff":
+		r.Backoff.Growth, err = Growth(s)
+	case "backoff_base":
+		r.Backoff.Base, err = BackoffDelay(s)
+	case "backoff_max":
+		r.Backoff.Max, err = BackoffDelay(s)
 	}
 	return err
 }

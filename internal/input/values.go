@@ -5,11 +5,13 @@ package input
 import (
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -33,10 +35,11 @@ func Rule(err error) error {
 	return errors.New(text[strings.LastIndex(text, ": ")+len(": "):])
 }
 
-// The ranges of two options of a job.
+// The ranges of some options of a job.
 var (
 	CheckPriority = Between(0, 9)
 	CheckAttempts = Between(1, queue.MaxMaxAttempts)
+	CheckReplicas = Between(0, math.MaxInt16)
 )
 
 var errDuration = errors.New("must be a duration such as 90s, 1h30m, 2d or 250ms, not negative and at most 100 years (876000h)")
@@ -101,6 +104,23 @@ func Time(s string) (time.Time, error) {
 		return time.Time{}, errors.New("is ambiguous: write year, month and day, such as 2027-01-31T08:30:00Z")
 	}
 	return time.Time{}, errors.New("must be a time such as 2027-01-31T08:30:00.250Z (RFC 3339)")
+}
+
+// Growth reads one of store.GrowthNames.
+func Growth(s string) (queue.Growth, error) {
+	if !slices.Contains(store.GrowthNames, s) {
+		return "", errors.New("must be quadratic, exponential or constant")
+	}
+	return queue.Growth(s[:1]), nil
+}
+
+// BackoffDelay reads the base or the maximum of a backoff.
+func BackoffDelay(s string) (time.Duration, error) {
+	d, err := Positive(s)
+	if err == nil {
+		err = Rule(store.CheckBackoff(queue.Backoff{Base: d}))
+	}
+	return d, err
 }
 
 // Duplicates are the values of --on-duplicate.

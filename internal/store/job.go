@@ -205,6 +205,9 @@ const (
 	Constant    Growth = "c"
 )
 
+// GrowthNames are the growths as users write them. Each begins with its letter.
+var GrowthNames = []string{"quadratic", "exponential", "constant"}
+
 // Backoff is the delay between two attempts. Up to 10 % are added, so that jobs which
 // failed together do not run again together. The zero value waits 1, 4, 9, ... seconds.
 // Claim.Settle uses it.

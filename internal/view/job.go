@@ -7,6 +7,7 @@ import (
 	"errors"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -32,6 +33,32 @@ type JobHead struct {
 	FinishedAt  Time        `json:"finished_at"`
 	Unique      string      `json:"unique,omitempty"`
 	ExpiresAt   Time        `json:"expires_at,omitzero"`
+	Backoff
+}
+
+// Backoff is the wait between attempts, as users write it. It is empty for the default.
+type Backoff struct {
+	Growth string `json:"backoff,omitempty" enum:"quadratic,exponential,constant" doc:"How the wait between attempts grows. Default quadratic: 1s, 4s, 9s."`
+	Base   string `json:"backoff_base,omitempty" doc:"The first wait. Default 1s."`
+	Max    string `json:"backoff_max,omitempty" doc:"The longest wait. Default and at most 24h."`
+}
+
+// BackoffOf returns the backoff of a stored job or schedule.
+func BackoffOf(b queue.Backoff) Backoff {
+	for _, name := range store.GrowthNames {
+		if queue.Growth(name[:1]) == b.Growth {
+			return Backoff{name, b.Base.String(), b.Max.String()}
+		}
+	}
+	return Backoff{}
+}
+
+// Text describes the backoff for people, or is empty.
+func (b Backoff) Text() string {
+	if b.Growth == "" {
+		return ""
+	}
+	return b.Growth + ", from " + b.Base + " up to " + b.Max
 }
 
 // Failure is one failed attempt.
@@ -51,7 +78,7 @@ func headOf(r queue.Record) JobHead {
 		Timeout: r.Timeout.String(), Retention: r.Retention.String(),
 		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
 		Node: r.Node(), Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
-		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt),
+		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff),
 	}
 }
 

@@ -66,6 +66,8 @@ type ScheduleDetail struct {
 	ExpiresMS     int64           `json:"expires_ms"`
 	Payload       json.RawMessage `json:"payload,omitempty"`
 	PayloadBase64 []byte          `json:"payload_base64,omitempty"`
+	Await         bool            `json:"await,omitempty"`
+	Backoff
 }
 
 // ScheduleDetailOf returns a complete schedule.
@@ -74,6 +76,7 @@ func ScheduleDetailOf(s queue.ScheduleInfo) ScheduleDetail {
 	d := ScheduleDetail{
 		Schedule: ScheduleOf(s), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
 		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(), ExpiresMS: j.Expires.Milliseconds(),
+		Await: j.Await, Backoff: BackoffOf(j.Backoff),
 	}
 	if utf8.Valid(j.Payload) && json.Valid(j.Payload) {
 		d.Payload = j.Payload

@@ -78,6 +78,15 @@ func TestRolesHidePayloadsAndSessions(t *testing.T) {
 	c.as("enqueue").do("GET /v1/jobs/j", "").want(200, `{"id":"j","queue":"default","state":"active"}`)
 }
 
+func TestAProducerLearnsTheReasonAndMayCancel(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("POST /v1/jobs", `{"kind":"fail","id":"dead","payload":"private"}`+"\n"+`{"kind":"a","id":"later","delay":"1h"}`).want(200)
+	c.as("enqueue").until("GET /v1/jobs/dead", `"state":"dead"`).want(200, `"reason":"refused"`).without("private")
+	c.as("cancel").do("POST /v1/queues/default/delayed/cancel", `{"expect":1}`).want(403)
+	c.as("cancel").do("POST /v1/queues/default/jobs/later/cancel", "").want(200, `"state":"cancelled"`)
+}
+
 func TestOnlyListedOriginsMayCall(t *testing.T) {
 	t.Parallel()
 	const app = "https://app.example.org"

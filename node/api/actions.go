@@ -46,7 +46,7 @@ func actionRoutes() []route {
 	operate := needs(access.Operate)
 	return []route{{
 		pattern: "POST" + job + "/cancel", id: "cancelJob", summary: "Cancel a job", doc: "An active job stays active until its handler has stopped.",
-		roles: operate, answers: answers{200: jobState{}}, serve: cancelJob,
+		roles: needs(access.Operate, access.Cancel), answers: answers{200: jobState{}}, serve: cancelJob,
 	}, {
 		pattern: "POST" + job + "/retry", id: "retryJob", summary: "Retry a dead job", doc: "It gets all its attempts again.",
 		roles: operate, answers: answers{200: jobState{}}, serve: retryJob,

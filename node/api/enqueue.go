@@ -41,6 +41,8 @@ type newJob struct {
 	UniqueFor     string          `json:"unique_for,omitempty" doc:"Hold the key at least this long."`
 	UniqueWhile   string          `json:"unique_while,omitempty" enum:"waiting" doc:"Hold the key only until the job starts."`
 	OnDuplicate   string          `json:"on_duplicate,omitempty" enum:"refuse,replace,update" doc:"What happens if the key is held. Default refuse."`
+	WaitReplicas  int             `json:"wait_replicas,omitempty" minimum:"0" maximum:"32767" doc:"The call fails with 504 unless this many replicas of Redis confirm the job."`
+	view.Backoff
 }
 
 type enqueued struct {

@@ -96,6 +96,33 @@ func TestAKeyCoversUniqueJobsAndRunsOfSchedules(t *testing.T) {
 	c.until("GET /v1/queues/default", `"enqueued":5`)
 }
 
+func TestJobsAndSchedulesTakeABackoff(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const backoff = `"backoff":"exponential","backoff_base":"2s","backoff_max":"1h0m0s"`
+	c.do("PUT /v1/schedules/s", `{"cron":"@every 24h","kind":"hold","await":true,`+backoff+`}`).want(200, backoff, `"await":true`)
+	for call, body := range map[string]string{"POST /v1/queues/mail/jobs": `{"kind":"a",` + backoff + `}`, "POST /v1/schedules/s/run": ""} {
+		c.do("GET "+c.do(call, body).want(201).header.Get("Location"), "").want(200, backoff)
+	}
+	c.do("POST /v1/queues/mail/jobs", `{"kind":"a","backoff":"linear","backoff_max":"2d"}`).want(422, "body.backoff", "exponential or constant", "1ms to 24h")
+	c.do("POST /v1/queues/mail/jobs", `{"kind":"a","backoff_base":"2m","backoff_max":"1m"}`).want(422, "backoff max 1m0s")
+	c.do("PUT /v1/schedules/s", `{"cron":"@daily","kind":"a","backoff_base":"2m","backoff_max":"1m"}`).want(422, "backoff max 1m0s")
+}
+
+func TestAJobWithoutItsReplicasIsUnconfirmed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("each call waits 1.5 s for a replica")
+	}
+	t.Parallel()
+	c := siteOn(t, redistest.Dedicated(t)).start("n1")
+	const job, key = `{"kind":"a","wait_replicas":1}`, "Idempotency-Key"
+	for range 2 { // a repeat asks again
+		c.problem(c.do("POST /v1/queues/mail/jobs", job, key, "k").want(504, `"id":"k-`), 504, "unconfirmed", "0 of 1 replicas")
+	}
+	c.do("POST /v1/jobs?queue=mail", job).want(200, `"id":`, "0 of 1 replicas", `"stored":0`)
+	c.do("GET /v1/queues/mail", "").want(200, `"waiting":2`)
+}
+
 func TestAStreamAnswersEachLineAtOnce(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

@@ -167,7 +167,7 @@ func TestAStopAnswersOpenCallsQuickly(t *testing.T) {
 	defer w.Close()
 	var calls sync.WaitGroup
 	calls.Go(func() { c.do("GET /v1/jobs/j?wait=60s", "").want(200, `"state":"waiting"`) })
-	calls.Go(func() { 
+	calls.Go(func() {
 		c.raw(c.request("POST /v1/jobs", lines, "Idempotency-Key", "k")).want(200, `"stored":1,"failed":1`, "whole request again to another node")
 	})
 	fmt.Fprintln(w, `{"kind":"a","queue":"mail"}`)

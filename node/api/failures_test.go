@@ -207,7 +207,9 @@ func TestAnEnqueueWithoutAReplyIsUnknown(t *testing.T) {
 	c.redis.Pause()
 	var many sync.WaitGroup
 	many.Go(func() { other.do("POST /v1/jobs?queue=many", job).want(200, `"id":`, "may have applied", `"stored":0`) })
-	many.Go(func() { other.do("POST /v1/queues/unique/jobs", `{"kind":"a","unique":"u"}`).want(504, "Look for the job").without("same id") })
+	many.Go(func() {
+		other.do("POST /v1/queues/unique/jobs", `{"kind":"a","unique":"u"}`).want(504, "Look for the job").without("same id")
+	})
 	a := c.do(call, job, "Idempotency-Key", "k")
 	many.Wait()
 	c.redis.Resume()

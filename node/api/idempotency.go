@@ -53,7 +53,7 @@ func (c *call) applyKey(r *queue.Request, n int) outcome {
 // Idempotency-Key, unless checkRepeats objects.
 func (o *outcome) set(res queue.Result) {
 	o.Stored = view.Stored{ID: res.ID, Existed: o.keyed != nil && errors.Is(res.Err, queue.ErrExists), KeyHeld: view.KeyHeldOf(res)}
-	if !o.Existed && !o.Duplicate {
+	if !o.Existed && !o.Duplicate || errors.Is(res.Err, queue.ErrUnconfirmed) {
 		o.err = res.Err
 	}
 }

@@ -34,6 +34,7 @@ type jobOutcome struct {
 	ID           string          `json:"id"`
 	Queue        string          `json:"queue"`
 	State        queue.State     `json:"state"`
+	Reason       string          `json:"reason,omitempty" doc:"Why the job is dead, or expired for one that was cancelled for that. The text of the error needs the role read."`
 	Result       json.RawMessage `json:"result,omitempty"`
 	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"A result that is not JSON."`
 }
@@ -57,7 +58,7 @@ func jobRoutes() []route {
 		}
 		return nil
 	}}}
-	const doc = `A completed job is found only if it has "await": true or a retention. The role enqueue sees only state and result.`
+	const doc = `A completed job is found only if it has "await": true or a retention. The role enqueue sees only state, reason and result.`
 	job := answers{200: either{view.Job{}, jobOutcome{}}}
 	return []route{{
 		pattern: "GET /v1/queues/{queue}/jobs/{id}", id: "getJob", summary: "Read a job, or wait for its end", doc: doc,
@@ -125,7 +126,7 @@ func getJob(c *call) error {
 	}
 	if !c.caller.Has(access.Read) {
 		o := view.OutputOf(r)
-		return c.reply(http.StatusOK, jobOutcome{r.ID, r.Queue, r.State, o.Result, o.ResultBase64})
+		return c.reply(http.StatusOK, jobOutcome{r.ID, r.Queue, r.State, endReason(r), o.Result, o.ResultBase64})
 	}
 	waits, err := c.client.WaitsFor(c.ctx, &r)
 	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
@@ -140,6 +141,13 @@ func getJob(c *call) error {
 		return err
 	}
 	return c.reply(http.StatusOK, text)
+}
+
+func endReason(r queue.Record) string {
+	if len(r.Errors) > 0 && (r.State == queue.Dead || r.State == queue.Cancelled && r.Errors[0].Reason == queue.ReasonExpired) {
+		return r.Errors[0].Reason
+	}
+	return ""
 }
 
 // awaitEnd returns the job when it has ended, the time is over, or the server stops.

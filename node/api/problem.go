@@ -77,10 +77,11 @@ var (
 	draining       = problemType{503, "draining", "The node drains", "Send new requests to another node."}
 	interrupted    = problemType{503, "interrupted", "The request was interrupted", "Send the whole request again."}
 	outcomeUnknown = problemType{504, "outcome-unknown", "The outcome is unknown", "Redis may have applied the call. Repeat it with the same id or Idempotency-Key."}
+	unconfirmed    = problemType{504, "unconfirmed", "Too few replicas have the job", "The job is stored, but a failover can lose it. A repeat with the same Idempotency-Key only asks the replicas again."}
 
 	problemTypes = []problemType{
 		unauthorized, forbidden, apiOff, notFound, wrongMethod, jobExists, wrongState, countChanged, tooLarge, badInput, tooMany,
-		internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown,
+		internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed,
 	}
 )
 
@@ -90,6 +91,7 @@ var causes = []struct {
 	errs []error
 }{
 	{outcomeUnknown, []error{queue.ErrUnknown}},
+	{unconfirmed, []error{queue.ErrUnconfirmed}},
 	{tooLarge, []error{queue.ErrTooLarge, input.ErrLongLine}},
 	{badInput, []error{queue.ErrBadInput}},
 	{notFound, []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},

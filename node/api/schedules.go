@@ -40,6 +40,8 @@ type newSchedule struct {
 	Timeout       string              `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
 	Retention     string              `json:"retention,omitempty" doc:"How long a completed job is kept. Default 24h."`
 	Expires       string              `json:"expires,omitempty" doc:"Cancel a job that has not started this long after its tick."`
+	Await         bool                `json:"await,omitempty" doc:"Announce the end of each job, for ?wait=."`
+	view.Backoff
 }
 
 func scheduleRoutes() []route {
@@ -109,10 +111,15 @@ func (in newSchedule) schedule(name string) (queue.Schedule, error) {
 	var all faults
 	s := queue.Schedule{Name: name, Cron: in.Cron, Zone: in.Zone, Missed: in.Missed, Overlap: in.Overlap}
 	s.Job = queue.Request{Kind: in.Kind, Payload: in.Payload, JobOptions: queue.JobOptions{
-		Queue: cmp.Or(in.Queue, queue.DefaultQueue), Priority: in.Priority, MaxAttempts: in.MaxAttempts,
+		Queue: cmp.Or(in.Queue, queue.DefaultQueue), Priority: in.Priority, MaxAttempts: in.MaxAttempts, Await: in.Await,
 		Timeout:   parseField(&all, "timeout", in.Timeout, input.Positive),
 		Retention: parseField(&all, "retention", in.Retention, input.Positive),
 		Expires:   parseField(&all, "expires", in.Expires, input.Positive),
+		Backoff: queue.Backoff{
+			Growth: parseField(&all, "backoff", in.Growth, input.Growth),
+			Base:   parseField(&all, "backoff_base", in.Base, input.BackoffDelay),
+			Max:    parseField(&all, "backoff_max", in.Max, input.BackoffDelay),
+		},
 	}}
 	if in.PayloadBase64 != nil {
 		if s.Job.Payload = in.PayloadBase64; in.Payload != nil && string(in.Payload) != "null" {

@@ -78,6 +78,9 @@ The JSON is {status, reason (why not)}.`,
 }
 
 func parseHostPort(s string) (string, error) {
+	if s == "off" {
+		return "", errors.New("must be HOST:PORT: a node without HTTP cannot be asked")
+	}
 	_, port, err := net.SplitHostPort(s)
 	if n, e := strconv.ParseUint(port, 10, 16); err != nil || e != nil || n == 0 {
 		return "", errors.New("must be HOST:PORT")

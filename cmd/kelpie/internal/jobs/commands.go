@@ -62,7 +62,7 @@ with payload_size in place of the payload. A list of any length is written as it
 	}
 	l.flags(cmd)
 	cmd.Flags().Var(cli.ListFlag(&l.states, "STATES", "", parseState), "state",
-		"only these states: waiting, delayed, active, completed, dead, cancelled (default all)")
+		"only these states: waiting, delayed, active, completed, dead, cancelled (default: all states)")
 	return cmd
 }
 
@@ -303,7 +303,7 @@ func newDeadPurge() *cobra.Command {
 		RunE: cli.Run(a.run),
 	}
 	a.AddFlags(cmd)
-	cmd.Flags().VarP(cli.NameFlag(&a.queue, "queue", ""), "queue", "q", "only jobs of this queue (default all)")
+	cmd.Flags().VarP(cli.NameFlag(&a.queue, "queue", ""), "queue", "q", "only jobs of this queue (default: all queues)")
 	a.filter.flags(cmd)
 	cmd.Flags().BoolVar(&a.ids, "ids", false, "print the ids of all jobs that were deleted")
 	a.confirm.Flags(cmd)

@@ -33,10 +33,10 @@ has "duplicate": true. So the same cron line can run on several hosts.
 
 Many jobs: --file reads one JSON object a line (- is stdin), with the fields kind, queue,
 payload (any JSON value, stored byte for byte) or payload_base64, delay ("90s") or at (RFC
-3339), id, priority, max_attempts, timeout, retention, await, expires, unique, unique_for,
-unique_while and on_duplicate. A JSON array of such objects, and objects over several lines,
-are accepted, too. The other flags are defaults for fields that are missing or null. An
-unknown, duplicate or misspelt field is an error.
+3339), id, priority, max_attempts, backoff, backoff_base, backoff_max, timeout, retention,
+await, expires, unique, unique_for, unique_while, on_duplicate and wait_replicas. A JSON array
+of such objects, and objects over several lines, are accepted, too. The other flags are
+defaults for fields that are missing or null. An unknown, duplicate or misspelt field is an error.
 
 Jobs are stored while the file is read, each one independently. A bad job is named on
 stderr with its line, and all good ones are stored. An error of Redis or of stdout stops the
@@ -69,6 +69,7 @@ type enqueueFlags struct {
 	connect.Connection
 	request     queue.Request
 	attempts    *int
+	replicas    *int
 	payloadFile string
 	file        string
 	existsOK    bool
@@ -110,10 +111,14 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. For recurring work use --unique (default: a new id)")
 	fs.Var(cli.IntFlag(&r.Priority, input.CheckPriority), "priority", "0 to 9, higher runs first (default 5)")
 	fs.Var(cli.IntFlag(&f.attempts, input.CheckAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies")
+	fs.Var(cli.ValueFlag(&r.Backoff.Growth, "GROWTH", "", input.Growth), "backoff", "how the wait between attempts grows: quadratic, exponential or constant (default quadratic)")
+	fs.Var(cli.ValueFlag(&r.Backoff.Base, "DURATION", "", input.BackoffDelay), "backoff-base", "first wait between attempts (default 1s)")
+	fs.Var(cli.ValueFlag(&r.Backoff.Max, "DURATION", "", input.BackoffDelay), "backoff-max", "longest wait between attempts (default 24h)")
+	fs.Var(cli.IntFlag(&f.replicas, input.CheckReplicas), "wait-replicas", "fail unless that many replicas of Redis confirm the job; it is stored all the same (default 0)")
 	fs.Var(cli.PositiveFlag(&r.Timeout, ""), "timeout", "time for one attempt (default 30m)")
 	fs.Var(cli.DurationFlag(&r.Retention, ""), "retention", "how long the completed job is kept (default: not at all)")
 	fs.BoolVar(&r.Await, "await", false, "announce the end of the job, and keep its state and result for --retention or 1h")
-	fs.Var(cli.PositiveFlag(&r.Expires, ""), "expires", "cancel the job if an attempt would start that long after it was due (default: never)")
+	fs.Var(cli.PositiveFlag(&r.Expires, ""), "expires", "cancel the job if an attempt would start that long after it was due (default: no expiry)")
 	fs.Var(cli.ValueFlag(&r.Unique, "KEY", "", input.Unique), "unique", "key that only one job of this kind and queue has at a time")
 	fs.Var(cli.ValueFlag(&r.UniqueFor, "DURATION", "", input.UniqueFor), "unique-for", "hold the key at least that long, even after the job has ended")
 	fs.Var(cli.ValueFlag(&r.UniqueWhile, "STATE", "", input.UniqueWhile), "unique-while", "waiting: hold the key only until the job starts")
@@ -124,6 +129,9 @@ func (f *enqueueFlags) run(cmd *cobra.Command, args []string) error {
 	f.request.Await = f.request.Await || f.wait
 	if f.attempts != nil {
 		f.request.MaxAttempts = *f.attempts
+	}
+	if f.replicas != nil {
+		f.request.WaitReplicas = *f.replicas
 	}
 	if err := f.check(cmd, args); err != nil {
 		return err
@@ -228,7 +236,7 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 	res := c.EnqueueMany(cmd.Context(), []queue.Request{f.request})[0]
 	id, err, dup := res.ID, res.Err, view.KeyHeldOf(res)
 	existed := f.existsOK && errors.Is(err, queue.ErrExists)
-	if err != nil && !existed && !dup.Duplicate {
+	if err != nil && !existed && !dup.Duplicate || errors.Is(err, queue.ErrUnconfirmed) {
 		return f.notStored(id, err)
 	}
 	out := cli.NewOutput(cmd, f.json)
@@ -275,6 +283,9 @@ func warn(cmd *cobra.Command, c *queue.Client, n *notes) {
 }
 
 func (f *enqueueFlags) notStored(id string, err error) error {
+	if errors.Is(err, queue.ErrUnconfirmed) {
+		return cli.Errorf(cli.ExitFailed, "a failover can lose the job; with --id and --exists-ok a repeat only asks the replicas again", "%w", err)
+	}
 	if errors.Is(err, queue.ErrUnknown) {
 		hint := fmt.Sprintf("%q shows whether it was stored", "kelpie jobs show "+id)
 		if f.request.ID != "" {

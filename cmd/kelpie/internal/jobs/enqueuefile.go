@@ -102,7 +102,7 @@ func (b *fileEnqueue) report(it input.Item, res queue.Result, groups *faults) {
 	err := it.Err
 	if err == nil {
 		line.Existed = b.existsOK && errors.Is(res.Err, queue.ErrExists)
-		if !line.Existed && !line.Duplicate {
+		if !line.Existed && !line.Duplicate || errors.Is(res.Err, queue.ErrUnconfirmed) {
 			err = b.jobError(res.Err)
 		}
 	}
@@ -135,6 +135,7 @@ func (b *fileEnqueue) jobError(err error) error {
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, queue.ErrUnconfirmed): // the replicas would miss the next jobs too
 	case errors.Is(err, queue.ErrExists):
 		return queue.ErrExists
 	case errors.Is(err, queue.ErrBadInput):

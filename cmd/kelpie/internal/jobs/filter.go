@@ -39,7 +39,7 @@ func (f *filter) flags(cmd *cobra.Command) {
 	fs.Var(timeFilterFlag(&f.since), "since", "only jobs from this TIME on, such as 2027-01-31T08:30:00Z or 90m (ago). "+
 		"The time of a job is its end if it has ended, its due time if it is delayed, else its enqueue time")
 	fs.Var(timeFilterFlag(&f.until), "until", "only jobs before this TIME; see --since")
-	fs.Var(cli.IntFlag(&f.limit, checkLimit), "limit", "at most N jobs (default all)")
+	fs.Var(cli.IntFlag(&f.limit, checkLimit), "limit", "at most N jobs (default: no limit)")
 }
 
 func checkLimit(n int64) error {

@@ -31,7 +31,7 @@ type listFlags struct {
 
 func (l *listFlags) flags(cmd *cobra.Command) {
 	l.AddFlags(cmd)
-	cmd.Flags().VarP(cli.NameFlag(&l.queue, "queue", ""), "queue", "q", "only this queue (default all)")
+	cmd.Flags().VarP(cli.NameFlag(&l.queue, "queue", ""), "queue", "q", "only this queue (default: all queues)")
 	l.filter.flags(cmd)
 	cli.JSONFlag(cmd, &l.json, "a JSON array")
 }

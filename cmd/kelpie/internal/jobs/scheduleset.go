@@ -46,9 +46,10 @@ func (f *scheduleFlags) flags() *pflag.FlagSet {
 	fs.StringVar((*string)(&s.Missed), "missed", "once", "`POLICY` for ticks that are more than 10s late: once runs the latest, skip none, all the last 100")
 	fs.StringVar((*string)(&s.Overlap), "overlap", "allow", "`POLICY` while the previous job has not ended: allow another job, skip the tick, or replace that job")
 	fs.Var(cli.PositiveFlag(&f.request.Retention, ""), "retention", "how long a completed job is kept (default 24h)")
-	fs.Var(cli.PositiveFlag(&f.request.Expires, ""), "expires", "cancel a job that has not started this long after its tick (default: never)")
+	fs.Var(cli.PositiveFlag(&f.request.Expires, ""), "expires", "cancel a job that has not started this long after its tick (default: no expiry)")
+	fs.BoolVar(&f.request.Await, "await", false, "announce the end of each job to those who wait for it")
 	f.jobFlags(job)
-	for _, name := range []string{"kind", "queue", "priority", "max-attempts", "timeout"} {
+	for _, name := range []string{"kind", "queue", "priority", "max-attempts", "backoff", "backoff-base", "backoff-max", "timeout"} {
 		fs.AddFlag(job.Flags().Lookup(name))
 	}
 	return fs
@@ -169,7 +170,7 @@ func newScheduleNext() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&s.Zone, "zone", "UTC", zoneHelp)
 	cmd.Flags().Var(cli.IntFlag(&count, cli.Between(1, 100_000)), "count", "number of ticks (default 5)")
-	cmd.Flags().Var(cli.TimeFlag(&from), "from", "print the ticks after this time, such as 2027-01-31T08:30:00Z (default: now)")
+	cmd.Flags().Var(cli.TimeFlag(&from), "from", "print the ticks after this time, such as 2027-01-31T08:30:00Z (default: the present time)")
 	cli.JSONFlag(cmd, &asJSON, "a JSON array of times")
 	return cmd
 }

@@ -46,6 +46,9 @@ func scheduleText(s queue.ScheduleInfo) string {
 	add("queue", v.Queue)
 	add("priority", fmt.Sprint(*s.Job.Priority))
 	add("max attempts", fmt.Sprint(s.Job.MaxAttempts))
+	if text := view.BackoffOf(s.Job.Backoff).Text(); text != "" {
+		add("backoff", text)
+	}
 	add("timeout", s.Job.Timeout.String())
 	add("retention", s.Job.Retention.String())
 	if s.Job.Expires > 0 {

@@ -109,6 +109,7 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 	line("state", stateText(r))
 	some("waits for", waitWords[waits])
 	line("attempts", attemptsText(r))
+	some("backoff", view.BackoffOf(r.Backoff).Text())
 	line("priority", strconv.Itoa(r.Priority))
 	line("timeout", r.Timeout.String())
 	line("retention", r.Retention.String())

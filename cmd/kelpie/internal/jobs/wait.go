@@ -54,7 +54,7 @@ func newWait() *cobra.Command {
 	}
 	f.AddFlags(cmd)
 	cmd.Flags().VarP(cli.NameFlag(&f.queue, "queue", ""), "queue", "q", "queue of the jobs (default: look in all)")
-	cmd.Flags().Var(cli.PositiveFlag(&f.timeout, ""), "timeout", "stop waiting after that long; the jobs go on (default: never)")
+	cmd.Flags().Var(cli.PositiveFlag(&f.timeout, ""), "timeout", "stop waiting after that long; the jobs go on (default: no limit)")
 	cli.CommandLineOnly(cmd, "timeout") // KELPIE_TIMEOUT is that of an attempt
 	cli.JSONFlag(cmd, &f.json, "a JSON array")
 	return cmd

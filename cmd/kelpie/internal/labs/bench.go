@@ -60,18 +60,18 @@ type benchSize struct {
 
 var benchSizes = []benchSize{
 	{"runs", 1, 100, func(o *measure.Options) *int { return &o.Runs }, "runs of each measure that count (default 3)"},
-	{"jobs", 1, 10_000_000, func(o *measure.Options) *int { return &o.Jobs }, "jobs of a run of enqueue, enqueue-bulk, drain, drain-json and, per state, memory (default 100,000)"},
+	{"jobs", 1, 10_000_000, func(o *measure.Options) *int { return &o.Jobs }, "jobs of a run of enqueue, enqueue-bulk, drain, drain-json and, per state, memory (default 100000)"},
 	{"payload", measure.MinPayload, 1 << 20, func(o *measure.Options) *int { return &o.Payload }, "bytes of each job (default 200)"},
 	{"workers", 1, 10_000, func(o *measure.Options) *int { return &o.Workers }, "jobs at a time of each process in drain, shared out to its nodes (default 100)"},
 	{"processes", 0, 64, func(o *measure.Options) *int { return &o.Processes }, "processes that drain; 0: this one does (default 0)"},
 	{"nodes", 1, 100, func(o *measure.Options) *int { return &o.Nodes }, "nodes in each process that drains (default 1)"},
 	{"queues", 1, 10_000, func(o *measure.Options) *int { return &o.Queues }, "queues that the jobs of drain, pickup, lateness and idle are spread over (default 1)"},
-	{"batch", 1, 100_000, func(o *measure.Options) *int { return &o.Batch }, "jobs that enqueue-bulk hands over at a time (default 1,000)"},
+	{"batch", 1, 100_000, func(o *measure.Options) *int { return &o.Batch }, "jobs that enqueue-bulk hands over at a time (default 1000)"},
 	{"callers", 1, 10_000, func(o *measure.Options) *int { return &o.Callers }, "goroutines of enqueue, and connections of limit (default 50)"},
-	{"samples", 1, 1_000_000, func(o *measure.Options) *int { return &o.Samples }, "jobs of a run of pickup and lateness (default 1,000)"},
+	{"samples", 1, 1_000_000, func(o *measure.Options) *int { return &o.Samples }, "jobs of a run of pickup and lateness (default 1000)"},
 	{"held", 1, 10_000, func(o *measure.Options) *int { return &o.Held }, "jobs that the killed process of recovery holds (default 20)"},
 	{"backlog", 0, 10_000_000, func(o *measure.Options) *int { return &o.Backlog }, "further jobs that wait during the enqueue measures and drain (default 0)"},
-	{"far", 0, 10_000_000, func(o *measure.Options) *int { return &o.Far }, "further jobs, due in a year, during lateness (default 500,000)"},
+	{"far", 0, 10_000_000, func(o *measure.Options) *int { return &o.Far }, "further jobs, due in a year, during lateness (default 500000)"},
 }
 
 // benchFlags are the flags of "kelpie bench".

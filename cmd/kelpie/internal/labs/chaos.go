@@ -101,7 +101,7 @@ func chaosRunCommand() (*cobra.Command, *chaosFlags) {
 	fs.Var(cli.IntFlag(&f.jobs, cli.Between(1, 10_000_000)), "jobs", "jobs to enqueue (default the scenario's)")
 	fs.Var(cli.PositiveFlag(&f.duration, ""), "duration", "duration of faults and work (default the scenario's)")
 	f.seeded = cli.ValueFlag(&f.seed, "S", "", parseSeed)
-	fs.Var(f.seeded, "seed", "seed of the plan (default random, and printed)")
+	fs.Var(f.seeded, "seed", "seed of the plan (default: a random one, which is printed)")
 	fs.Var(&f.redis, "redis", "address of a Redis of your own (default: the run starts its own)")
 	fs.StringVar(&f.dir, "report", "", "`FOLDER` of the history and the report (default chaos-<scenario>-<seed>)")
 	fs.StringVar(&f.kelpie, "kelpie", "", "`FILE` of the binary under test (default this one)")

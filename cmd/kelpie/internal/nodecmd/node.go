@@ -224,6 +224,9 @@ func (f *Flags) build(p *Parts, log zerolog.Logger) (conflicts []config.Conflict
 	for _, address := range []*string{&c.Gossip, &c.Advertise, &c.HTTP} {
 		*address = strings.TrimSpace(*address)
 	}
+	if c.HTTP == "off" {
+		c.HTTP = ""
+	}
 	if f.chaos != "" {
 		c.Links = filepath.Join(f.chaos, chaosLinks)
 	}

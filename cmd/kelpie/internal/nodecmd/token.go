@@ -21,7 +21,8 @@ With --file the command appends the second line to that file, and prints only th
 
 No role contains another one:
 
-  enqueue  enqueue jobs; read the state and the result of a job by its id
+  enqueue  enqueue jobs; read the state, the reason and the result of a job by its id
+  cancel   cancel a job by its id
   work     lease and settle jobs
   read     read everything but payloads and the sessions of nodes
   payload  read payloads
@@ -72,7 +73,7 @@ func newTokenNew() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.Var(cli.ValueFlag(&f.caller.Name, "NAME", "", access.ParseName), "name", "name of the program or person that gets the token")
-	flags.Var(cli.ListFlag(&f.caller.Roles, "ROLES", "", access.ParseRole), "role", "enqueue, work, read, payload or operate; repeatable")
+	flags.Var(cli.ListFlag(&f.caller.Roles, "ROLES", "", access.ParseRole), "role", "enqueue, cancel, work, read, payload or operate; repeatable")
 	flags.Var(cli.ListFlag(&f.caller.Queues, "NAMES", "", access.ParseQueue), "queue", "queues that the token may use; * stands for any text and needs quotes; repeatable")
 	flags.StringVar(&f.file, "file", "", "token `FILE` to append the line to; it is created if it is missing")
 	cli.CommandLineOnly(cmd, "name", "role", "queue", "file")
@@ -101,6 +102,9 @@ func (f *tokenFlags) run(cmd *cobra.Command, _ []string) error {
 	err := cli.NewOutput(cmd, f.json).Result(tokenView{f.caller.Name, f.caller.Roles, f.caller.Queues, secret, line}, text)
 	if err == nil && !f.json {
 		fmt.Fprintln(cmd.ErrOrStderr(), "Save the token now: it is shown only once.", advice)
+	}
+	if err == nil && f.caller.Has(access.Cancel) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: nodes of release 8dbb807 refuse a token with the role cancel, and do not start with its line; upgrade all nodes first")
 	}
 	return err
 }

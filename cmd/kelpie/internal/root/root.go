@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -203,6 +204,7 @@ var fixedWords = map[string][]string{
 	"state":         jobs.StateNames(queue.States),
 	"reason":        queue.Reasons,
 	"on-duplicate":  input.Duplicates,
+	"backoff":       store.GrowthNames,
 	"unique-while":  {"waiting"},
 	"missed":        {"once", "skip", "all"},
 	"overlap":       {"allow", "skip", "replace"},
