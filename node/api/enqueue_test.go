@@ -93,7 +93,8 @@ func TestAKeyCoversUniqueJobsAndRunsOfSchedules(t *testing.T) {
 		c.do(call, body, key, "2").want(201).without(id)
 	}
 	c.do(enqueue, `{"kind":"echo","unique":"other"}`, key, "1").want(201)
-	c.until("GET /v1/queues/default", `"enqueued":5`)
+	c.do(enqueue, `{"kind":"echo","unique":"last","on_duplicate":"replace"}`, key, "1").want(201).without(`"k-`)
+	c.until("GET /v1/queues/default", `"enqueued":6`)
 }
 
 func TestJobsAndSchedulesTakeABackoff(t *testing.T) {

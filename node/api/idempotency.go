@@ -14,7 +14,7 @@ import (
 
 const keyHeader = "Idempotency-Key"
 
-var keyParam = param{in: "header", name: keyHeader, doc: "A repeat with this key stores nothing. Ignored for a job with an id."}
+var keyParam = param{in: "header", name: keyHeader, doc: "A repeat with this key stores nothing. Ignored for a job with an id, or with on_duplicate replace or update."}
 
 // outcome is what became of one job of a request.
 type outcome struct {
@@ -31,7 +31,8 @@ type outcome struct {
 // reach a node of another one.
 func (c *call) keyed(r *queue.Request, place any) *store.Keyed {
 	key := c.r.Header.Get(keyHeader)
-	if key == "" || r.ID != "" {
+	merges := r.OnDuplicate == queue.DuplicateReplace || r.OnDuplicate == queue.DuplicateUpdate // such a job may end up under another id
+	if key == "" || r.ID != "" || merges {
 		return nil
 	}
 	text := fmt.Appendf(nil, "%s\n%s\n%s\n%v", c.caller.Name, r.Queue, key, place)
@@ -114,11 +115,9 @@ func (c *call) replyStored(o outcome, warning string) error {
 	return c.reply(status, enqueued{o.Stored, o.differs, warning})
 }
 
-// uniqueAdvice corrects the advice for an unknown outcome if a repeat of the job is not safe. A
-// job that has replaced another one leaves no id of its own.
+// uniqueAdvice corrects the advice for an unknown outcome if a repeat of the job is not safe.
 func uniqueAdvice(r *queue.Request, o outcome) error {
-	merges := r.OnDuplicate == queue.DuplicateReplace || r.OnDuplicate == queue.DuplicateUpdate
-	if o.err == nil || r.Unique == "" || o.keyed != nil && !merges || problemOf(o.err, true).Type != outcomeUnknown.path() {
+	if o.err == nil || r.Unique == "" || o.keyed != nil || problemOf(o.err, true).Type != outcomeUnknown.path() {
 		return o.err
 	}
 	return outcomeUnknown.errorf("%v. Look for the job before you send it again: a repeat stores a second one if its unique key is free by then.", o.err)
