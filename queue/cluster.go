@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"net"
 	"strings"
 
@@ -79,8 +80,18 @@ func parseCluster(address string) (c clusterAddress, err error) {
 
 // connect makes the pool of one server. Its certificate must have its own name. Managed services
 // give a single name and announce IP addresses: then it must have that name.
-func (c clusterAddress) connect(addr string) *redis.Client {
+func (c clusterAddress) connect(addr string, check func(context.Context, *redis.Conn) error) *redis.Client {
 	o := *c.server
+	if check != nil {
+		o.OnConnect = func(ctx context.Context, conn *redis.Conn) error {
+			if own := c.server.OnConnect; own != nil { // it may log in
+				if err := own(ctx, conn); err != nil {
+					return err
+				}
+			}
+			return check(ctx, conn)
+		}
+	}
 	o.Addr, o.TLSConfig, o.MaintNotificationsConfig = addr, o.TLSConfig.Clone(), o.MaintNotificationsConfig.Clone()
 	if o.TLSConfig != nil && c.id.serverName == "" {
 		host, _, _ := net.SplitHostPort(addr)

@@ -19,8 +19,7 @@ const (
 	pipelineSize           = 50
 	clusterVersionsPerPoll = 3 * pipelineSize
 
-	masterTimeout = time.Second
-	hotFrom       = 100 // jobs a minute
+	hotFrom = 100 // jobs a minute
 )
 
 // AdviceMaster says what to do about a master that does not answer.
@@ -47,11 +46,11 @@ func (r *reader) readMasters(ctx context.Context) {
 	if r.store.Cluster == nil || !due(&r.mastersDue, 10*time.Second) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.store.Cluster.CheckTimeout())
 	defer cancel()
 	_ = r.store.Cluster.Refresh(ctx) // else the known masters are asked
 	all, _ := store.OnMasters(context.WithoutCancel(ctx), r.store, func(m *store.Store) (Master, error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*masterTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*r.store.Cluster.CheckTimeout())
 		defer cancel()
 		info, _ := m.Info(ctx) // all else works without the right to INFO
 		now, err := m.Now(ctx)

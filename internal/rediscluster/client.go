@@ -1,13 +1,15 @@
 // Package rediscluster sends each command to the master of a Redis Cluster that has its key. It
 // keeps one go-redis client for each master.
 //
-// It differs from the ClusterClient of go-redis in three ways that Kelpie depends on:
+// It differs from the ClusterClient of go-redis in four ways that Kelpie depends on:
 //
 //   - It repeats a command only if Redis has certainly not executed it. So an error still tells
 //     whether the outcome is known.
 //   - In a pipeline, a command without a key goes over the connection of its neighbour. So WAIT
 //     counts the right writes, and TIME reads the right clock.
 //   - Calls to a master that does not answer fail at once, so they do not hold up the others.
+//   - It uses a server only if that knows a node of this cluster. So it does not move to another
+//     cluster whose server has got an old address.
 package rediscluster
 
 import (
@@ -31,9 +33,10 @@ const (
 
 // Options configures a Client.
 type Options struct {
-	Seeds   []string                        // servers to ask for the masters
-	Connect func(addr string) *redis.Client // makes the client of one server
-	Home    string                          // a key; its master gets the other commands without one
+	Seeds []string // servers to ask for the masters
+	Home  string   // a key; its master gets the other commands without one
+	// Connect makes the client of one server. Each new connection must pass check, unless it is nil.
+	Connect func(addr string, check func(context.Context, *redis.Conn) error) *redis.Client
 }
 
 // Client implements redis.UniversalClient for commands, pipelines and transactions. Watch,
@@ -45,9 +48,9 @@ type Client struct {
 
 // New does no I/O.
 func New(o Options) *Client {
-	t := newTopology(o)
-	c := &Client{Client: o.Connect(o.Seeds[0]), topology: t}
-	c.Client.AddHook(router{topology: t})
+	c := &Client{Client: o.Connect(o.Seeds[0], nil)}
+	c.topology = newTopology(o, c.Options())
+	c.Client.AddHook(router{topology: c.topology})
 	return c
 }
 

@@ -28,6 +28,8 @@ var bugs = []bug{
 		"TestRedirects", "is not busy"},
 	{"one-lease", "../../node/heartbeat.go", "uncertain && s.node.redis.isCluster()", " && !BUG",
 		"TestHandlersGoOn", "a healthy master was cancelled"},
+	{"any-cluster", "refresh.go", "if t.ids == nil", " || BUG",
+		"TestAClientStays", "in the other one"},
 	{"waits-for-each-master", "topology.go", "suspect(m *master) {", "if BUG { return }",
 		"TestTheSweeperGoesOn", "one after the other"},
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -16,9 +15,8 @@ import (
 )
 
 const (
-	askTimeout = time.Second            // for CLUSTER SLOTS, with a new connection
-	askNext    = 300 * time.Millisecond // without an answer by then, the next server is asked too
-	askPause   = 250 * time.Millisecond // between two refreshes
+	askNext  = 300 * time.Millisecond // without an answer by then, the next server is asked too
+	askPause = 250 * time.Millisecond // between two refreshes
 )
 
 // topology knows which master has each slot, and which masters do not answer. It asks the cluster
@@ -31,10 +29,14 @@ type topology struct {
 	end     func()
 	running sync.WaitGroup
 
+	askTimeout   time.Duration // to connect, log in and get the answer to CLUSTER SLOTS
+	checkTimeout time.Duration
+
 	mu         sync.RWMutex
 	owners     []*master // by slot; nil before the first answer
 	masters    map[string]*master
-	servers    []string // masters and replicas
+	servers    []string        // masters and replicas
+	ids        map[string]bool // their node ids
 	hooks      []redis.Hook
 	refreshing bool
 }
@@ -49,9 +51,11 @@ type master struct {
 	away     error         // why it does not
 }
 
-func newTopology(o Options) *topology {
+func newTopology(o Options, server *redis.Options) *topology {
 	t := &topology{o: o, home: Slot(o.Home), loading: make(chan struct{}, 1), masters: map[string]*master{}}
 	t.life, t.end = context.WithCancel(context.Background())
+	t.checkTimeout = max(time.Second, server.DialTimeout/2, server.ReadTimeout/3)
+	t.askTimeout = t.checkTimeout + server.DialTimeout + 2*server.ReadTimeout
 	return t
 }
 
@@ -67,6 +71,10 @@ func (t *topology) close() {
 
 // Closed is closed when the client is.
 func (t *topology) Closed() <-chan struct{} { return t.life.Done() }
+
+// CheckTimeout is how long to wait for a master if that holds up other work. It is 1 s, and grows
+// with time-outs that the user has raised.
+func (t *topology) CheckTimeout() time.Duration { return t.checkTimeout }
 
 // Suspect is for callers of Master.Client whose call has failed. It checks the master and asks who
 // has its slots.
@@ -183,8 +191,8 @@ func (t *topology) suspect(m *master) {
 }
 
 func (t *topology) isAway(m *master) bool {
-	_, err := t.ask(t.life, m.addr)
-	if isAnswer(err) {
+	_, err := t.ask(t.life, m.addr, t.checkTimeout)
+	if isAnswer(err) && !errors.Is(err, errNoMaster) {
 		err = nil
 	} else if err != nil {
 		_ = t.Refresh(t.life) // the next check tries again
@@ -221,7 +229,7 @@ func resolve(addr, from string) string {
 // master returns the master with an address. The caller holds mu.
 func (t *topology) master(addr string) *master {
 	if t.masters[addr] == nil {
-		m := &master{addr: addr, client: t.o.Connect(addr)}
+		m := &master{addr: addr, client: t.o.Connect(addr, t.checkConnection)}
 		for _, h := range t.hooks {
 			m.client.AddHook(h)
 		}
@@ -271,80 +279,4 @@ func (t *topology) refreshSoon() {
 		defer t.mu.Unlock()
 		t.refreshing = false
 	})
-}
-
-// Refresh asks the cluster for its masters. It asks the known servers in random order, since one
-// that is cut off has an old answer, and then the seeds.
-func (t *topology) Refresh(ctx context.Context) (err error) {
-	t.mu.RLock()
-	servers := slices.Clone(t.servers)
-	t.mu.RUnlock()
-	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
-	servers = append(servers, t.o.Seeds...)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	answers := make(chan error, len(servers))
-	for open := 0; open+len(servers) > 0; {
-		if len(servers) > 0 {
-			go func(addr string) { answers <- t.refreshFrom(ctx, addr) }(servers[0])
-			open, servers = open+1, servers[1:]
-		}
-		select {
-		case <-time.After(askNext):
-		case last := <-answers:
-			if open--; last == nil {
-				return nil
-			} else if !isAnswer(err) { // a refusal says more than a server that is down
-				err = last
-			}
-		}
-	}
-	return notSent(err)
-}
-
-func (t *topology) refreshFrom(ctx context.Context, addr string) error {
-	ranges, err := t.ask(ctx, addr)
-	if err != nil {
-		return err
-	} else if len(ranges) == 0 {
-		return errNoMaster
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.owners, t.servers = make([]*master, Slots), nil
-	for _, r := range ranges {
-		for i, server := range r.Nodes {
-			t.servers = append(t.servers, resolve(server.Addr, addr))
-			if i > 0 { // a replica
-				continue
-			}
-			for slot, m := max(r.Start, 0), t.master(resolve(server.Addr, addr)); slot <= min(r.End, Slots-1); slot++ {
-				t.owners[slot] = m
-			}
-		}
-	}
-	slices.Sort(t.servers)
-	t.servers = slices.Compact(t.servers)
-	return nil
-}
-
-// ask uses a connection of its own: those of the pool may all be blocked.
-func (t *topology) ask(ctx context.Context, addr string) ([]redis.ClusterSlot, error) {
-	c := t.o.Connect(addr)
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
-	call, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	//lint:ignore SA1019 Redis 6.2 has no CLUSTER SHARDS
-	ranges, err := c.ClusterSlots(call).Result()
-	switch {
-	case err == nil:
-	case errors.Is(err, redis.ErrClosed):
-		err = cmp.Or(ctx.Err(), err)
-	case strings.Contains(err.Error(), "NOPERM"):
-		err = fmt.Errorf("%w; on a cluster its user needs a further right: ACL SETUSER %s +cluster|slots", err, cmp.Or(c.Options().Username, "default"))
-	case strings.Contains(err.Error(), "cluster support disabled"):
-		err = fmt.Errorf("%w: leave +cluster out of the address", err)
-	}
-	return ranges, err
 }

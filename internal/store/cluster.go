@@ -57,7 +57,7 @@ func (c *Store) Clocks(ctx context.Context) (time.Time, Ahead, error) {
 	if c.Cluster == nil || err != nil {
 		return now, func(string) time.Duration { return 0 }, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, masterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Cluster.CheckTimeout())
 	defer cancel()
 	start, ahead := time.Now(), map[string]time.Duration{}
 	all, err := OnMasters(ctx, c, func(m *Store) (time.Duration, error) {
@@ -116,7 +116,7 @@ func OnMasters[T any](ctx context.Context, c *Store, ask func(*Store) (T, error)
 // been replaced, unless all are.
 func worstOfMasters[T any](ctx context.Context, c *Store, ask func(*Store, context.Context) (T, error), merge func(a, b T) T) (worst T, err error) {
 	all, err := OnMasters(ctx, c, func(master *Store) (T, error) {
-		ctx, cancel := context.WithTimeout(ctx, masterTimeout)
+		ctx, cancel := context.WithTimeout(ctx, c.Cluster.CheckTimeout()) // the caller needs time for more if one does not answer
 		defer cancel()
 		return ask(master, ctx)
 	})
@@ -139,9 +139,6 @@ func worstOfMasters[T any](ctx context.Context, c *Store, ask func(*Store, conte
 	}
 	return worst, err
 }
-
-// masterTimeout leaves the caller time for more when one master does not answer.
-const masterTimeout = time.Second
 
 // checkMasters runs a check on each master.
 func (c *Store) checkMasters(ctx context.Context, check func(*Store, context.Context) error) error {
