@@ -208,7 +208,7 @@ func (l *leastLife) usedAll() {
 		used[m[1]] = true
 	}
 	for _, command := range l.allowed {
-		if !used[command] {
+		if !used[command] && command != "wait" { // it needs a replica
 			l.t.Errorf("deploy/users.acl allows %s, and nobody used it of %v", command, slices.Sorted(maps.Keys(used)))
 		}
 	}

@@ -160,10 +160,10 @@ func (l *sender) sendAndWaitReplicas(ctx context.Context, f *batch, replicas int
 		return nil, err
 	}
 	if touch != nil && touch.Err() != nil {
-		return r, &store.UnconfirmedError{Have: 0}
+		return r, &store.UnconfirmedError{Why: touch.Err()}
 	}
 	if n, err := wait.Result(); err != nil || n < int64(replicas) {
-		return r, &store.UnconfirmedError{Have: int(n)}
+		return r, &store.UnconfirmedError{Have: int(n), Why: l.c.store.ExplainRefusal(err, "wait")}
 	}
 	return r, nil
 }

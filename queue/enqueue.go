@@ -195,6 +195,9 @@ func (m *command) result(i int, outcomes string, err error) Result {
 	case err != nil && !unconfirmed:
 	case err != nil && r.WaitReplicas > short.Have: // others of the batch may have wanted more
 		err = fmt.Errorf("%w: %d of %d replicas have it", ErrUnconfirmed, short.Have, r.WaitReplicas)
+		if short.Why != nil {
+			err = fmt.Errorf("%w: the replicas could not be counted with WAIT: %v", ErrUnconfirmed, short.Why)
+		}
 		if refusals[outcome] != nil { // a repeat must not look confirmed
 			err = fmt.Errorf("%w; %w", refusals[outcome], err)
 		}

@@ -63,6 +63,9 @@ func TestTheUserOfApplicationsMayOnlyEnqueue(t *testing.T) {
 	}
 	used := admin.Info(t.Context(), "commandstats").Val()
 	for _, w := range words {
+		if w == "+wait" || w == "+cluster|slots" { // the tests of internal/rediscluster use these
+			continue
+		}
 		if command, ok := strings.CutPrefix(w.(string), "+"); ok && !strings.Contains(used, "cmdstat_"+command+":") {
 			t.Errorf("deploy/users.acl allows the user enqueue %s, and no enqueue uses it", command)
 		}

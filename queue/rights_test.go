@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"github.com/kelpiehq/kelpie/internal/store"
 
 	"cmp"
@@ -106,7 +107,43 @@ func TestEachMissingRightIsNamed(t *testing.T) {
 	}
 }
 
-// The rights that a node asks for are those in the document, no more and no less.
+func TestARefusedWaitIsNamed(t *testing.T) {
+	t.Parallel()
+	r := restrict(t, redistest.Dedicated(t))
+	r.change("-wait")
+	got := r.c.EnqueueMany(t.Context(), []Request{{Kind: "k", JobOptions: JobOptions{WaitReplicas: 1}}, {Kind: "k"}})
+	if err := got[0].Err; !errors.Is(err, ErrUnconfirmed) || errors.Is(err, ErrRefused) || IsUnknown(err) || !strings.Contains(err.Error(), "ACL SETUSER u"+r.prefix+" +wait") {
+		t.Errorf("with WaitReplicas: %v", err)
+	}
+	if got[1].Err != nil {
+		t.Errorf("without it: %v", got[1].Err)
+	}
+}
+
+// noClock replaces TIME in scripts with a command that Redis does not allow there.
+type noClock struct{ dialHook }
+
+func (noClock) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		for _, cmd := range cmds {
+			if cmd.Name() == "eval" {
+				cmd.Args()[1] = strings.ReplaceAll(cmd.Args()[1].(string), "TIME", "MULTI")
+			}
+		}
+		return next(ctx, cmds)
+	}
+}
+
+func TestTheCheckOfRightsFindsARedisWithoutTimeInScripts(t *testing.T) {
+	t.Parallel()
+	r := restrict(t, redistest.Dedicated(t))
+	r.c.store.Redis.AddHook(noClock{func(next redis.DialHook) redis.DialHook { return next }})
+	if err := r.c.store.CheckRights(t.Context()); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "TIME in scripts") {
+		t.Errorf("got %v", err)
+	}
+}
+
+// The rights that a node asks for, and that for WaitReplicas, are those in the document.
 func TestTheDocumentAndTheProgramNameTheSameRights(t *testing.T) {
 	t.Parallel()
 	var listed []string
@@ -115,7 +152,7 @@ func TestTheDocumentAndTheProgramNameTheSameRights(t *testing.T) {
 			listed = append(listed, command)
 		}
 	}
-	want := slices.Sorted(slices.Values(append(store.Commands(), store.OptionalCommands()...)))
+	want := slices.Sorted(slices.Values(slices.Concat(store.Commands(), store.OptionalCommands(), []string{"wait"})))
 	if !slices.Equal(listed, want) {
 		t.Errorf("deploy/users.acl allows\n%v\nand nodes use\n%v", listed, want)
 	}

@@ -28,7 +28,8 @@ const (
 const (
 	NoSweeper        = "no node is the sweeper: jobs of dead nodes are not recovered"
 	AdviceSweeper    = `"kelpie sweeper" says why`
-	AdviceAppendOnly = "redis-cli CONFIG SET appendonly yes, then CONFIG REWRITE"
+	AdviceAppendOnly = "redis-cli CONFIG SET appendonly yes, then CONFIG REWRITE; " + AdviceNoAOF
+	AdviceNoAOF      = `on a managed service turn on persistence or replicas, and if it has no AOF run "kelpie silence persistence"`
 	AdviceNoEviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE; on a managed service in its parameter group or console"
 	AdviceMemory     = "raise maxmemory, wait until the nodes have run more jobs, or remove jobs"
 	AdviceUnserved   = "correct the name where these jobs are enqueued, or let a node serve it"

@@ -209,6 +209,11 @@ func TestManyQueuesWithTheLeastRights(t *testing.T) {
 func TestWaitAsksTheMasterThatWrote(t *testing.T) {
 	w := newWorld(t, redisserver.ClusterOptions{Replicas: true})
 	confirmed := queue.JobOptions{Queue: on[0], WaitReplicas: 1}
+	line := regexp.MustCompile(`(?m)^user enqueue off (.*)$`).FindSubmatch(must(os.ReadFile("../../deploy/users.acl")))[1]
+	for i := range on {
+		w.ok("make the user", w.admin(i).ACLSetUser(w.ctx, "enqueue", strings.Fields(string(line)+" on >pw")...).Err())
+	}
+	w.jobs = w.client(must(queue.Open("redis+cluster://enqueue:pw@" + w.Servers()[0].Addr())))
 	w.until("the replica confirms", func() bool { return w.try("quick", confirmed) == nil })
 	theirs := w.client(redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{w.Servers()[0].Addr()}}))
 	w.Servers()[redisserver.Masters].Kill()
@@ -277,6 +282,11 @@ func TestAFailoverStartsAReconciliation(t *testing.T) {
 func TestAnIdleClientFindsTheNewMaster(t *testing.T) {
 	w := newWorld(t, redisserver.ClusterOptions{Replicas: true})
 	w.enqueue("quick", queue.JobOptions{Queue: on[0]})
+	w.replaceFirstMaster()
+	w.enqueue("quick", queue.JobOptions{Queue: on[0]})
+}
+
+func (w *world) replaceFirstMaster() {
 	w.Servers()[0].Kill()
 	w.ok("take over", w.admin(redisserver.Masters).Do(w.ctx, "cluster", "failover", "takeover").Err())
 	for i := 1; i < len(w.Servers()); i++ {
@@ -286,7 +296,6 @@ func TestAnIdleClientFindsTheNewMaster(t *testing.T) {
 			return !strings.Contains(fmt.Sprint(admin.ClusterSlots(w.ctx).Val()), w.Servers()[0].Addr())
 		})
 	}
-	w.enqueue("quick", queue.JobOptions{Queue: on[0]})
 }
 
 func TestHandlersGoOnWithoutTheSharedKeys(t *testing.T) {

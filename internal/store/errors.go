@@ -44,6 +44,15 @@ var (
 	ErrCluster     = errors.New("Redis runs in cluster mode, which needs a redis+cluster:// address") // nothing was done
 )
 
+// AdviceShards says what to do about ErrShards.
+const AdviceShards = "use a redis+cluster:// address; if a managed service refuses that, choose its OSS cluster policy or a database without clustering"
+
+// ErrShards is an ErrCluster that also comes from a proxy which hides the cluster.
+var ErrShards = fmt.Errorf("Redis keeps the keys in several shards (%s)%w", AdviceShards, silent{ErrCluster})
+
+// ErrScriptTime is an ErrRefused that no right can correct.
+var ErrScriptTime = fmt.Errorf("this Redis does not allow TIME in scripts, which Kelpie needs%w", silent{ErrRefused})
+
 // Causes of a handler's context, found with context.Cause.
 var (
 	ErrShutdown    = errors.New("the node shuts down")
@@ -100,7 +109,7 @@ var faults = []struct {
 	{"LOADING", ErrBusy}, {"BUSY ", ErrBusy}, {"MASTERDOWN", ErrBusy}, {"TRYAGAIN", ErrBusy}, {"max number of clients", ErrBusy},
 	{"WRONGTYPE", ErrWrongType},
 	{"DB index is out of range", ErrBadInput}, {"cluster support disabled", ErrBadInput},
-	{"MOVED ", ErrCluster}, {"CROSSSLOT", ErrCluster}, {"CLUSTERDOWN", ErrCluster},
+	{"MOVED ", ErrCluster}, {"CROSSSLOT", ErrShards}, {"CLUSTERDOWN", ErrCluster},
 }
 
 // The texts for an ACL violation inside a script: up to Redis 7.0, and in later versions.
@@ -201,7 +210,10 @@ func EndOf(ctx context.Context) error {
 }
 
 // UnconfirmedError says that fewer replicas than wanted have stored a batch.
-type UnconfirmedError struct{ Have int }
+type UnconfirmedError struct {
+	Have int
+	Why  error // why the replicas could not be counted. It is not wrapped, since the batch is stored
+}
 
 func (e *UnconfirmedError) Error() string {
 	return fmt.Sprintf("%v: %d replicas have it", ErrUnconfirmed, e.Have)

@@ -158,6 +158,7 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	for i, r := range rights {
 		commands[i] = pipe.Do(ctx, r.words(text, absent)...)
 	}
+	clock := pipe.Eval(ctx, "return redis.call('TIME')", nil)
 	if _, err := pipe.Exec(ctx); err != nil && !isAnswer(err) {
 		return Wrap("check rights", "", "", err)
 	}
@@ -181,9 +182,17 @@ func (c *Store) CheckRights(ctx context.Context) error {
 		lacks = append(lacks, "~"+c.Keys.Prefix+":*")
 	}
 	if len(lacks) == 0 {
-		return nil
+		return Wrap("check rights", "", "", explainScriptTime(clock.Err()))
 	}
 	return Wrap("check rights", "", "", fmt.Errorf("%w: its user lacks permissions that nodes need: ACL SETUSER %s %s", ErrRefused, c.user(), strings.Join(lacks, " ")))
+}
+
+// explainScriptTime explains the error of a script that only reads the clock.
+func explainScriptTime(err error) error {
+	if kind, _ := Explain(err); isAnswer(err) && (kind == nil || kind == ErrRefused) {
+		return fmt.Errorf("%w: %v", ErrScriptTime, err)
+	}
+	return err
 }
 
 // words returns the command with real keys in place of the placeholders.

@@ -86,7 +86,7 @@ func (s Server) Warnings() []string {
 	switch {
 	case s.AOF:
 	case s.NoConfig:
-		w = append(w, "cannot see whether Redis takes snapshots, since CONFIG is not allowed: a restart of it may lose all jobs; set appendonly yes")
+		w = append(w, "cannot see whether Redis takes snapshots, since CONFIG is not allowed: a restart of it may lose all jobs; set appendonly yes, on a managed service persistence or replicas")
 	case s.RDB:
 		w = append(w, "Redis keeps snapshots only: a crash of it loses the jobs since the last one; set appendonly yes")
 	default:

@@ -124,3 +124,14 @@ func TestHintsNameTheUserOfTheAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestShardsBehindOneAddressGetAdviceForAManagedService(t *testing.T) {
+	t.Parallel()
+	s := Connection{}
+	s.AddFlags(&cobra.Command{})
+	plain := store.WrapError("read queues", redisAnswer("CROSSSLOT Keys in request don't hash to the same slot"))
+	err := s.Explain(plain)
+	if cli.CodeOf(err) != cli.ExitConfig || !strings.Contains(cli.HintOf(err), "OSS cluster policy") || !strings.Contains(plain.Error(), "OSS cluster policy") {
+		t.Errorf("%v; explained: %v, hint %q", plain, err, cli.HintOf(err))
+	}
+}

@@ -38,6 +38,8 @@ func (s *Connection) Explain(err error) error {
 		return unreachable(at, err)
 	case errors.Is(err, store.ErrUniqueNotAllowed):
 		return cli.Errorf(cli.ExitRefused, "the user enqueue in users.acl of this release has these rights", "%w", store.ErrUniqueNotAllowed)
+	case errors.Is(err, store.ErrScriptTime):
+		return cli.Errorf(cli.ExitRefused, `use another Redis; see "Managed services" in docs/redis.md`, "%s: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrRefused):
 		return refused(at, s.user(), err)
 	case errors.Is(err, queue.ErrReadOnly):
@@ -47,6 +49,8 @@ func (s *Connection) Explain(err error) error {
 			"Redis at %s is out of memory: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrWrongType):
 		return cli.WithHint("another program writes under this prefix; \"kelpie doctor\" says what to do", err)
+	case errors.Is(err, store.ErrShards):
+		return cli.Errorf(cli.ExitConfig, store.AdviceShards, "Redis at %s keeps the keys in several shards: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrCluster):
 		return cli.Errorf(cli.ExitConfig, "begin the address with redis+cluster://, or rediss+cluster:// for TLS", "Redis at %s runs in cluster mode", at)
 	}

@@ -66,6 +66,7 @@ func TestTheDoctorsJudgement(t *testing.T) {
 
 		"no replica":               {[]finding{judgeReplication(0, 0, nil)}, []string{"ok: without replicas"}},
 		"a replica that copies":    {[]finding{judgeReplication(1, 0, map[string]string{"slave0": "ip=10.0.0.2,state=send_bulk"})}, []string{"warning: online: 0 of 1"}},
+		"replicas without CONFIG":  {[]finding{judgeReplication(1, -1, map[string]string{"slave0": "state=online"})}, []string{"ok: cannot be seen"}},
 		"too few replicas":         {[]finding{judgeReplication(0, 1, nil)}, []string{"error: refuses writes"}},
 		"replicas that are waited": {[]finding{judgeReplication(1, 1, map[string]string{"slave0": "ip=10.0.0.2,state=online"})}, []string{"ok: min-replicas-to-write: 1"}},
 		"hardly a connection left": {judgeConnections(map[string]string{"connected_clients": "80", "maxclients": "100"}, 0), []string{"warning: 80 of 100"}},

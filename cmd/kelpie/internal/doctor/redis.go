@@ -95,7 +95,7 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	case s.Embedded():
 		return []finding{bad(cli.ExitFailed, "install redis-server or valkey-server", "an embedded store, which keeps nothing")}
 	case !s.AOF && s.NoConfig:
-		all = append(all, warn("set appendonly yes, on a managed service in its parameter group or console",
+		all = append(all, warn("set appendonly yes; "+overview.AdviceNoAOF,
 			"no AOF, and whether Redis takes snapshots cannot be seen without the right config|get: its restart may lose all jobs"))
 	case !s.AOF && !s.RDB:
 		all = append(all, bad(cli.ExitFailed, appendonly, "Redis keeps nothing on disk: its restart loses all jobs"))
@@ -175,7 +175,7 @@ func (d *doctor) checkReplication(ctx context.Context) []finding {
 	if d.server.Embedded() {
 		return nil
 	}
-	least := 0
+	least := -1 // not known
 	for _, name := range []string{"min-replicas-to-write", "min-slaves-to-write"} {
 		if v, err := d.RDB.ConfigGet(ctx, name).Result(); err == nil {
 			least = max(least, int(infoNumber(v[name])))
@@ -203,6 +203,8 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 		return warn("look at the log of the others; a long copy is normal after a restart", "replicas online: %d of %d", online, replicas)
 	case replicas == 0:
 		return fine("master without replicas")
+	case least < 0:
+		return fine("master, replicas: %d; min-replicas-to-write cannot be seen without the right config|get", replicas)
 	case least == 0:
 		return fine("master, replicas: %d; a failover may lose the last jobs, since min-replicas-to-write is 0", replicas)
 	}
