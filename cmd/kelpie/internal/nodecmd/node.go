@@ -198,7 +198,7 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 		f.Config.Revision = p.File.Revision
 	}
 	conflicts := f.build(&p, log)
-	p.Warnings = config.EnvWarnings(cmp.Or(f.root, f.Cmd.Root()), flags, os.Environ())
+	p.Warnings = append(config.EnvWarnings(cmp.Or(f.root, f.Cmd.Root()), flags, os.Environ()), f.command.warnings...)
 	if p.File != nil {
 		p.Warnings = append(p.Warnings, cli.Map(p.File.Warnings, config.Fault.String)...)
 	}

@@ -30,6 +30,8 @@ type programs struct {
 	all   []program
 	texts []string
 
+	warnings []string // about the command line; a file and a variable keep their own
+
 	logOutput bool // also of programs that succeed
 }
 
@@ -49,7 +51,8 @@ func (p *programs) TakesPairs() bool { return true }
 
 // Set refuses a quote without an end.
 func (p *programs) Set(s string) error {
-	_, err := p.add(s, false)
+	warnings, err := p.add(s, false)
+	p.warnings = append(p.warnings, warnings...)
 	return err
 }
 
@@ -84,16 +87,12 @@ func parseProgram(s string, lenient bool) (p program, warning string, err error)
 		return p, "", fmt.Errorf("kind %q %w", cli.Clip(kind), cli.Rule(err))
 	}
 	p.kind = kind
-	lost := false
 	if strings.HasPrefix(text, "[") {
 		err = json.Unmarshal([]byte(text), &p.line)
 	} else {
-		p.line, lost, err = splitWords(text)
+		p.line, warning, err = splitWords(text)
 	}
-	switch {
-	case lost:
-		warning = `a backslash outside quotes is dropped; write \\ to pass one on`
-	case lenient && errors.Is(err, errQuote):
+	if lenient && errors.Is(err, errQuote) {
 		p.line, warning, err = strings.Fields(text), err.Error()+": all quotes and backslashes are passed on as they are", nil
 	}
 	switch {
@@ -130,10 +129,18 @@ func (p *programs) kinds() []string {
 
 var errQuote = errors.New("a quote or a backslash at the end is not closed")
 
+// shellSyntax has the operators and expansions of a shell that lines of a crontab use.
+const shellSyntax = "|&;<>$`*"
+
+const (
+	warnShell     = `no shell runs it, so the program gets %s as text; for a shell write [sh, -c, '...'] in the file or sh -c '...', else put it in quotes`
+	warnBackslash = `a backslash outside quotes is dropped; write \\ to pass one on`
+)
+
 // splitWords splits a command line at spaces. Quotes and backslashes group words as in a
-// shell; nothing is expanded. lost reports that a backslash before a letter or a digit was
-// dropped, which is probably a mistake.
-func splitWords(s string) (words []string, lost bool, err error) {
+// shell; nothing is expanded. The warning names the first probable mistake outside quotes: syntax
+// of a shell, or a backslash before a letter or a digit.
+func splitWords(s string) (words []string, warning string, err error) {
 	var word strings.Builder
 	var quote rune
 	begun, escaped := false, false
@@ -146,7 +153,9 @@ func splitWords(s string) (words []string, lost bool, err error) {
 			if quote != 0 && !strings.ContainsRune("\"\\$`", r) {
 				word.WriteByte('\\')
 			}
-			lost = lost || quote == 0 && (unicode.IsLetter(r) || unicode.IsDigit(r))
+			if warning == "" && quote == 0 && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
+				warning = warnBackslash
+			}
 			word.WriteString(char)
 			escaped = false
 		case r == '\\' && quote != '\'':
@@ -162,15 +171,18 @@ func splitWords(s string) (words []string, lost bool, err error) {
 				begun = false
 			}
 		default:
+			if warning == "" && quote == 0 && (strings.ContainsRune(shellSyntax, r) || r == '~' && !begun) {
+				warning = fmt.Sprintf(warnShell, char)
+			}
 			begun = true
 			word.WriteString(char)
 		}
 	}
 	if quote != 0 || escaped {
-		return nil, false, errQuote
+		return nil, "", errQuote
 	}
 	if begun {
 		words = append(words, word.String())
 	}
-	return words, lost, nil
+	return words, warning, nil
 }

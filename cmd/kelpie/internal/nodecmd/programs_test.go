@@ -39,10 +39,19 @@ func TestAProgramOfAFileIsReadWithWarnings(t *testing.T) {
 		want []string
 		warn string
 	}{
-		"quotes group words":          {`a=touch "x y"`, []string{"touch", "x y"}, ""},
-		"a quote without an end":      {`a=echo it's late`, []string{"echo", "it's", "late"}, "not closed"},
-		"a backslash that is dropped": {`a=grep \d+`, []string{"grep", "d+"}, "backslash"},
-		"JSON":                        {`a=["touch","x y"]`, []string{"touch", "x y"}, ""},
+		"quotes group words":             {`a=touch "x y"`, []string{"touch", "x y"}, ""},
+		"a quote without an end":         {`a=echo it's late`, []string{"echo", "it's", "late"}, "not closed"},
+		"a backslash that is dropped":    {`a=grep \d+`, []string{"grep", "d+"}, "backslash"},
+		"a pipe":                         {`a=echo x | gzip > f`, []string{"echo", "x", "|", "gzip", ">", "f"}, "gets | as text; for a shell write [sh, -c, '...']"},
+		"a redirection without a space":  {`a=run >/dev/null 2>&1`, []string{"run", ">/dev/null", "2>&1"}, "gets >"},
+		"input from a file":              {`a=run <f`, []string{"run", "<f"}, "gets <"},
+		"two programs":                   {`a=run && b`, []string{"run", "&&", "b"}, "gets &"},
+		"a semicolon":                    {`a=run x; b`, []string{"run", "x;", "b"}, "gets ;"},
+		"a variable":                     {`a=run $HOME`, []string{"run", "$HOME"}, "gets $"},
+		"a pattern":                      {`a=rm -f /tmp/*.old`, []string{"rm", "-f", "/tmp/*.old"}, "gets *"},
+		"the home folder":                {`a=rm -f x~ ~/x`, []string{"rm", "-f", "x~", "~/x"}, "gets ~"},
+		"operators in quotes or escaped": {`a=sh -c 'a | b' ">" \; x~`, []string{"sh", "-c", "a | b", ">", ";", "x~"}, ""},
+		"JSON":                           {`a=["touch","x y"]`, []string{"touch", "x y"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
