@@ -21,7 +21,7 @@ var arrows = []arrow{
 	{"queue", []string{"internal/store", "internal/rediscluster", "internal/cron", "internal/plaintext", "internal/tracing"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
 	{"queue/queuetest", []string{"queue", "internal/store", "internal/scheduler"}, "a test kit for users shows them the namespace only"},
 	{"internal/input", []string{"internal/store", "internal/plaintext", "queue", "node/webhook"}, "the command line and the HTTP API share it, so it knows neither"},
-	{"internal/view", []string{"internal/store", "queue", "lock"}, "the command line and the HTTP API share it, so it knows neither"},
+	{"internal/view", []string{"internal/cron", "internal/store", "queue", "lock"}, "the command line and the HTTP API share it, so it knows neither"},
 	{"node/api", []string{"internal/store", "internal/pull", "internal/access", "internal/input", "internal/view", "internal/plaintext", "internal/overview", "node/dashboard", "queue", "cluster", "internal/tracing"}, "the node imports it, and gives it what it needs"},
 	{"node/dashboard", []string{"internal/store", "internal/access", "internal/input", "internal/view", "internal/overview", "queue"}, "it shows what Redis stores, so every node shows the same"},
 	{"internal/pull", []string{"internal/store", "internal/tracing"}, "it matches polls and jobs; the node and its HTTP API share it"},
@@ -48,7 +48,7 @@ var arrows = []arrow{
 	{"chaos/redistest", []string{"chaos/redisserver", "chaos/process"}, "the tests of every package use it: an arrow back would be a cycle"},
 	{"chaos/hookserver", nil, "it records what arrives, and must not know what nodes say of it"},
 	{"chaos/house", nil, "it reads source, and must work while the rest does not compile"},
-	{"cmd", []string{"internal/rediscluster", "internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/input", "internal/view", "internal/overview", "internal/access", "chaos", "internal/tracing"}, "the binary may use every part, and nothing imports it"},
+	{"cmd", []string{"internal/cron", "internal/rediscluster", "internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/input", "internal/view", "internal/overview", "internal/access", "chaos", "internal/tracing"}, "the binary may use every part, and nothing imports it"},
 	{"deploy", nil, "it runs the binary"},
 	{"deploy/prove", []string{"queue", "chaos/hookserver"}, "it enqueues and counts as any client does; all else it sees from outside, on hosts"},
 }

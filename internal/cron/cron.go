@@ -4,6 +4,8 @@ package cron
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -19,7 +21,7 @@ const (
 
 	// As in classic cron, a day matches if its day of the month or its weekday matches.
 	syntax = gocron.SecondOptional | gocron.Minute | gocron.Hour | gocron.Dom | gocron.Month | gocron.Dow |
-		gocron.Descriptor | gocron.DowOrDom | gocron.StepWildcard
+		gocron.Descriptor | gocron.DowOrDom | gocron.StepWildcard | gocron.Extended
 )
 
 // Expression is a parsed cron expression.
@@ -28,6 +30,7 @@ type Expression struct {
 	fields *gocron.SpecSchedule // nil for @every
 	every  int64                // seconds
 	start  int64                // Unix time from which @every counts
+	days   bool                 // @every has the unit d
 }
 
 // Parse reads an expression. An empty zone is UTC. @every counts from the whole second of start.
@@ -38,6 +41,9 @@ func Parse(text, zone string, start time.Time) (*Expression, error) {
 	}
 	e := &Expression{zone: location, start: start.Unix()}
 	if err := e.parse(text); err != nil {
+		if aws := fromAWS(strings.Fields(text)); aws != "" {
+			err = fmt.Errorf("%w; %s", err, aws)
+		}
 		return nil, fmt.Errorf("cron %.80q: %w", text, err)
 	}
 	return e, nil
@@ -51,21 +57,16 @@ func (e *Expression) parse(text string) error {
 	case strings.Contains(strings.ToUpper(text), "TZ="):
 		return errors.New("must not contain TZ=; set the zone of the schedule instead")
 	case len(words) > 0 && words[0] == "@every":
-		d, err := time.ParseDuration(strings.Join(words[1:], " "))
-		if err != nil || d < time.Second || d > maxEvery || d%time.Second != 0 {
-			return errors.New("@every needs whole seconds from 1s to 10 years, such as 15s, 5m or 36h")
-		}
-		e.every = int64(d / time.Second)
-		return nil
+		return e.parseEvery(strings.Join(words[1:], " "))
 	case len(words) > 0 && words[0][0] == '@':
-		if e.parseFields(words) != nil {
+		if e.parseFields(words, syntax) != nil {
 			return errors.New("the short forms are @hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually and @every DURATION")
 		}
 		return nil
 	case len(words) != 5 && len(words) != 6:
 		return fmt.Errorf("needs 5 fields (minute hour day month weekday), or 6 with seconds first, but has %d", len(words))
 	}
-	if err := e.parseFields(words); err != nil {
+	if err := e.parseFields(words, syntax); err != nil {
 		return nameField(words, err)
 	}
 	if e.Next(time.Unix(e.start, 0)).IsZero() {
@@ -74,15 +75,33 @@ func (e *Expression) parse(text string) error {
 	return nil
 }
 
-func (e *Expression) parseFields(words []string) error {
+var (
+	leadingDays = regexp.MustCompile(`^(\d{1,4})d(\d.*)?$`)
+	lastWeekday = regexp.MustCompile(`\b(\d|sun|mon|tue|wed|thu|fri|sat)l\b`) // the parser knows 5L only as 5#L
+)
+
+func (e *Expression) parseEvery(text string) error {
+	if m := leadingDays.FindStringSubmatch(text); m != nil {
+		days, _ := strconv.Atoi(m[1])
+		text, e.days = fmt.Sprintf("%dh%s", 24*days, m[2]), true
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < time.Second || d > maxEvery || d%time.Second != 0 {
+		return errors.New("@every needs whole seconds from 1s to 10 years, such as 15s, 5m, 36h or 2d")
+	}
+	e.every = int64(d / time.Second)
+	return nil
+}
+
+func (e *Expression) parseFields(words []string, options gocron.ParseOption) error {
 	if strings.Contains(","+strings.Join(words, ",")+",", ",,") { // the parser would ignore it
 		return errors.New("a list has an empty item")
 	}
-	parser, err := gocron.TryNewParser(syntax)
+	parser, err := gocron.TryNewParser(options)
 	if err != nil {
 		return err
 	}
-	parsed, err := parser.Parse(strings.Join(words, " "))
+	parsed, err := parser.Parse(lastWeekday.ReplaceAllString(strings.Join(words, " "), "${1}#l"))
 	if e.fields, _ = parsed.(*gocron.SpecSchedule); e.fields == nil && err == nil {
 		return errors.ErrUnsupported
 	}
@@ -92,13 +111,17 @@ func (e *Expression) parseFields(words []string) error {
 // nameField replaces an error of the parser with one that names the first invalid field.
 func nameField(words []string, err error) error {
 	fields := [][2]string{
-		{"second", "0 to 59"}, {"minute", "0 to 59"}, {"hour", "0 to 23"}, {"day", "1 to 31"},
-		{"month", "1 to 12 or JAN to DEC"}, {"weekday", "0 to 7 or SUN to SAT"},
+		{"second", "0 to 59"}, {"minute", "0 to 59"}, {"hour", "0 to 23"}, {"day", "1 to 31, L, 15W"},
+		{"month", "1 to 12 or JAN to DEC"}, {"weekday", "0 to 7 or SUN to SAT, FRI#3, FRI#L"},
 	}[6-len(words):]
 	for i, word := range words {
 		alone := strings.Fields(strings.Repeat("* ", len(words)))
 		alone[i] = word
-		if new(Expression).parseFields(alone) != nil {
+		switch {
+		case new(Expression).parseFields(alone, syntax) == nil:
+		case new(Expression).parseFields(alone, syntax|gocron.LenientSteps) == nil:
+			return fmt.Errorf("%s %.40q: the step is too large for its range; write a single value, or an interval such as @every 90m or @every 2d", fields[i][0], word)
+		default:
 			return fmt.Errorf("%s %.40q: must be *, %s, or a list (1,3), range (1-3) or step (*/2) within these", fields[i][0], word, fields[i][1])
 		}
 	}
@@ -117,6 +140,20 @@ func loadZone(name string) (*time.Location, error) {
 	}
 	zones.Store(name, zone)
 	return zone, nil
+}
+
+// ExtendedFormat is the first minor version of the data whose nodes read extended expressions.
+const ExtendedFormat = 4
+
+// IsExtended reports a valid expression with L, W or #, or with days in @every.
+func IsExtended(text string) bool {
+	e, err := Parse(text, "", time.Now())
+	return err == nil && e.IsExtended()
+}
+
+// IsExtended reports that the expression has L, W or #, or days in @every.
+func (e *Expression) IsExtended() bool {
+	return e.days || e.fields != nil && len(e.fields.DomConstraints)+len(e.fields.DowConstraints) > 0
 }
 
 // Zone returns the time zone of the expression.

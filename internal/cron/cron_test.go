@@ -62,6 +62,17 @@ func TestTicks(t *testing.T) {
 		"0 0 * * 7":         "26-03-08 00:00:00, 26-03-15 00:00:00",
 		"0 0 * * 5-1":       "26-03-02 00:00:00, 26-03-06 00:00:00",
 		"0 0 29 FEB ?":      "28-02-29 00:00:00, 32-02-29 00:00:00",
+		"0 0 0 L * ?":       "26-03-31 00:00:00, 26-04-30 00:00:00",
+		"0 0 L-2 * *":       "26-03-29 00:00:00, 26-04-28 00:00:00",
+		"0 0 LW 5,6 *":      "26-05-29 00:00:00, 26-06-30 00:00:00",
+		"0 0 15W * *":       "26-03-16 00:00:00, 26-04-15 00:00:00",
+		"0 0 15,L JUL *":    "26-07-15 00:00:00, 26-07-31 00:00:00",
+		"0 0 * * FRI#3":     "26-03-20 00:00:00, 26-04-17 00:00:00",
+		"0 0 * * FRI#L":     "26-03-27 00:00:00, 26-04-24 00:00:00",
+		"0 0 ? * 5L":        "26-03-27 00:00:00, 26-04-24 00:00:00",
+		"0 0 L * FRI#3":     "26-03-20 00:00:00, 26-03-31 00:00:00",
+		"@every 1d":         "26-03-02 12:00:00, 26-03-03 12:00:00",
+		"@every 1d12h":      "26-03-03 00:00:00, 26-03-04 12:00:00",
 		"@Daily":            "26-03-02 00:00:00, 26-03-03 00:00:00",
 		"@every 1s":         "26-03-01 12:00:01, 26-03-01 12:00:02",
 		"@every 8760h":      "27-03-01 12:00:00, 28-02-29 12:00:00",
@@ -76,17 +87,19 @@ func TestTicks(t *testing.T) {
 // C056, C058, C071
 func TestBadExpressions(t *testing.T) {
 	for want, texts := range map[string][]string{
-		"never fires":   {"0 0 31 4 *", "0 0 30 2 *", "0 0 31 2,4,6,9,11 *"},
+		"never fires":   {"0 0 31 4 *", "0 0 30 2 *", "0 0 31 2,4,6,9,11 *", "0 0 31W 2 *"},
 		"contain TZ=":   {"TZ=", "TZ=0", "CRON_TZ=UTC", "TZ= * * * * *", "TZ=Nope/City 0 2 * * *"},
 		"5 fields":      {"", " ", "* * * *", "* * * * * * *"},
 		"at most 500":   {strings.Repeat("*", 100_000)},
 		"short forms":   {"@", "@reboot", "@daily 5", "@triggered", "@every_aligned 5s"},
-		"whole seconds": {"@every", "@every 0s", "@every -5s", "@every 1ns", "@every 999ms", "@every 1.5s", "@every 300000h", "@every 1d", "@every 5", "@every 5 m"},
+		"whole seconds": {"@every", "@every 0s", "@every -5s", "@every 1ns", "@every 999ms", "@every 1.5s", "@every 300000h", "@every 0d", "@every 3651d", "@every 1d-1h", "@every 1d5", "@every 5", "@every 5 m"},
 		`second "`:      {"60 * * * * *"},
 		`minute "`:      {"60 * * * *", "0-70 * * * *", "*/0 * * * *", "1/0 * * * *", "*/90 * * * *", ", * * * *"},
 		`hour "`:        {"0 24 * * *"},
-		` day "`:        {"0 0 L * *", "0 0 1W * *", "0 0 0 * *"},
-		`weekday "`:     {"0 0 * * 5#3", "0 0 * * 8"},
+		` day "`:        {"0 0 L-31 * *", "0 0 32W * *", "0 0 0 * *", "0 0 5L * *"},
+		`weekday "`:     {"0 0 * * 5#6", "0 0 * * 8", "0 0 * * L"},
+		"too large for its range; write a single value, or an interval such as @every": {"*/60 * * * *", "0 */24 * * *", "0-5/10 * * * *"},
+		`write "0 18 * * MON-FRI"`: {"0 18 ? * MON-FRI *", "0 18 ? * 2-6 2027"},
 	} {
 		for _, text := range texts {
 			if _, err := Parse(text, "", start); err == nil || !strings.Contains(err.Error(), want) {
@@ -106,5 +119,41 @@ func TestLastTicksOfALongGap(t *testing.T) {
 	ticks, count := parse(t, "* * * * * *", "").Last(start, end, 100)
 	if count != MaxCount || len(ticks) != 100 || !ticks[99].Equal(end) {
 		t.Errorf("%d ticks, the last are %v", count, ticks)
+	}
+}
+
+func TestExpressionsOfOtherSchedulersGetAWarning(t *testing.T) {
+	for text, want := range map[string]string{
+		"0 2 * * ? *":      `write "0 2 * * *"`,
+		"0/15 * * * ? *":   `write "0/15 * * * *"`,
+		"0 8 1 * ? *":      `write "0 8 1 * *"`,
+		"0 18 ? * 2-6 *":   `write "0 18 * * MON-FRI"`,
+		"0 0 12 ? * 6":     "6 is SAT here, but FRI in Quartz",
+		"0 12 ? * 1,7":     "MON,SUN here, but SUN,SAT in Quartz",
+		"0 0 12 ? * 6#3":   "SAT#3 here, but FRI#3 in Quartz",
+		"? 2 * * *":        "? is read as *",
+		"0 0 2 * * ?":      "",
+		"0 2 * * ?":        "",
+		"0 0 12 ? * FRI#3": "",
+		"0 0 12 ? * */2":   "",
+		"0 0 12 ? * 0":     "",
+		"0 0 12 * * 6":     "",
+		"@daily":           "",
+	} {
+		parse(t, text, "")
+		if got := Warning(text); !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%q: %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestExtendedExpressionsAreRecognized(t *testing.T) {
+	for text, want := range map[string]bool{
+		"0 0 L * *": true, "0 0 1W * *": true, "0 0 * * 1#1": true, "0 0 * * 1L": true, "@every 1d": true,
+		"0 0 * JUL WED": false, "@every 24h": false, "@weekly": false, "L": false,
+	} {
+		if IsExtended(text) != want {
+			t.Errorf("%q: want %v", text, want)
+		}
 	}
 }

@@ -96,6 +96,7 @@ func (s *Scheduler) Step(ctx context.Context, epoch int64) (time.Duration, error
 	}
 	refresh := time.Since(s.refreshed) >= refreshEvery
 	if refresh {
+		s.warnOfOldNodes(ctx)
 		s.refresh(ctx)
 	}
 	// Apps come first: after an outage, a schedule that the new version has dropped must not fire.
@@ -139,6 +140,9 @@ func (s *Scheduler) load(ctx context.Context, version string) error {
 			s.warnOnce("schedule " + name + " does not fire: " + err.Error())
 		} else if !r.Paused {
 			s.entries = append(s.entries, &entry{ScheduleRecord: r, times: times})
+			if warning := cron.Warning(r.Cron); warning != "" {
+				s.warnOnce("schedule " + name + ": " + warning)
+			}
 		}
 	}
 	s.count.Active.Store(int64(len(s.entries)))
@@ -159,6 +163,20 @@ func (s *Scheduler) refresh(ctx context.Context) {
 		s.entries[i].setLast(f.Last)
 	}
 	s.refreshed, s.registered, s.failed = time.Now(), map[string]bool{}, map[string]time.Time{}
+}
+
+// warnOfOldNodes names the live nodes that could not fire a schedule as the sweeper.
+func (s *Scheduler) warnOfOldNodes(ctx context.Context) {
+	at := slices.IndexFunc(s.entries, func(e *entry) bool { return e.times.IsExtended() })
+	if at < 0 {
+		return
+	}
+	nodes, _ := s.client.Nodes(ctx) // the next refresh tries again
+	for _, n := range nodes {
+		if n.MinorFormat < cron.ExtendedFormat && (n.Workers > 0 || n.MinorFormat > 0) { // with neither, it has not described itself yet
+			s.warnOnce("node " + n.Name + " has an older release: while it is the sweeper, schedules with L, W, # or days in @every do not fire, such as " + s.entries[at].Name)
+		}
+	}
 }
 
 // mayBeRemoved is for a step that has read the last ticks after the version. A removal in between

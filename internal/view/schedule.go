@@ -6,6 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/cron"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -25,6 +26,7 @@ type Schedule struct {
 	MissedTicks  int64         `json:"missed_ticks"`
 	SkippedTicks int64         `json:"skipped_ticks"`
 	Runs         []ScheduleRun `json:"runs"`
+	Warning      string        `json:"warning,omitempty"` // why the expression looks mistaken
 
 	Why string `json:"-"` // follows State in text for people
 }
@@ -41,6 +43,7 @@ func ScheduleOf(s queue.ScheduleInfo) Schedule {
 	v := Schedule{
 		Name: s.Name, Cron: s.Cron, Zone: s.Zone, Kind: s.Job.Kind, Queue: s.Job.Queue, Missed: string(s.Missed), Overlap: string(s.Overlap),
 		App: s.App, Revision: s.Revision, State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
+		Warning: cron.Warning(s.Cron),
 		Runs: Map(s.Runs, func(r queue.ScheduleRun) ScheduleRun {
 			return ScheduleRun{FormatTick(r.Tick), r.JobID, cmp.Or(string(r.State), "deleted")}
 		}),

@@ -8,6 +8,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -51,7 +52,8 @@ func schedulePage(r *request, s queue.ScheduleInfo) error {
 	return r.render("schedule", s.Name, struct {
 		queue.ScheduleInfo
 		Payload string
-	}{s, string(firstOf(s.Job.Payload, 16<<10))})
+		Warning string
+	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s).Warning})
 }
 
 func scheduleAct(what string, s queue.ScheduleInfo) store.Act {

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/cron"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -97,6 +98,9 @@ func (c *File) scheduleList(list *yaml.Node, newFlags ScheduleFlags) (all []queu
 			c.fault(positionOf(item), schedulesKey, fmt.Sprintf("schedule %s: is named twice, first in line %d", s.Name, lines[s.Name]))
 		default:
 			lines[s.Name], all = item.Line, append(all, s)
+			if warning, at := cron.Warning(s.Cron), positionOf(item); warning != "" {
+				c.Warnings = append(c.Warnings, Fault{c.Path, at.line, at.column, schedulesKey, "schedule " + s.Name + ": " + warning})
+			}
 		}
 	}
 	return all

@@ -13,10 +13,15 @@ import (
 // WarnOfOldNodes names the live nodes of the first release, and says what they do with a newer
 // feature. It prints nothing if this user of Redis may not list nodes.
 func WarnOfOldNodes(ctx context.Context, w io.Writer, c *queue.Client, effect string) {
+	WarnOfNodesBefore(ctx, w, c, 1, effect)
+}
+
+// WarnOfNodesBefore is WarnOfOldNodes for the nodes that do not know a minor version of the data.
+func WarnOfNodesBefore(ctx context.Context, w io.Writer, c *queue.Client, minor int, effect string) {
 	nodes, _ := c.Nodes(ctx)
 	var old []string
 	for _, n := range nodes {
-		if n.Workers > 0 && n.MinorFormat == 0 { // without workers it has not described itself yet
+		if n.MinorFormat < minor && (n.Workers > 0 || n.MinorFormat > 0) { // with neither, it has not described itself yet
 			old = append(old, cli.OneLine(n.Name))
 		}
 	}

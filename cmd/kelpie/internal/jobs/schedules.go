@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/cron"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -111,7 +112,7 @@ func newScheduleList() *cobra.Command {
 
 The JSON is an array of {name, cron, zone, kind, queue, missed, overlap, app, revision, state
 (active, paused, overdue or broken), next[], missed_ticks, skipped_ticks, runs[{tick, id,
-state}]}. runs has only the last run.`,
+state}]}, and warning if the expression looks mistaken. runs has only the last run.`,
 		Example: "  kelpie schedules list\n  kelpie schedules list --json | jq -r '.[] | select(.runs[0].state == \"dead\") | .name'",
 		Args:    cli.ExactArgs(0, ""),
 	}, connect.Read, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, _ []string) error {
@@ -148,12 +149,15 @@ retention_ms, expires_ms (0 is never), and payload or payload_base64 unless it i
 	})
 }
 
-// warnAboutSchedules says why the jobs of these schedules may not run.
+// warnAboutSchedules says why the jobs of these schedules may not run, or run at other times.
 func warnAboutSchedules(cmd *cobra.Command, c *queue.Client, all ...queue.ScheduleInfo) {
 	var n notes
 	for _, s := range all {
 		if len(s.Upcoming) > 0 {
 			n.add(&s.Job, input.Place{})
+		}
+		if warning := cron.Warning(s.Cron); warning != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: schedule %s: %s\n", s.Name, warning)
 		}
 	}
 	switch nodes, err := c.Nodes(cmd.Context()); {
@@ -166,5 +170,9 @@ func warnAboutSchedules(cmd *cobra.Command, c *queue.Client, all ...queue.Schedu
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(text))
 		}
 		connect.WarnOfOldNodes(cmd.Context(), cmd.ErrOrStderr(), c, "fire no schedules while one of them is the sweeper")
+		if at := slices.IndexFunc(all, func(s queue.ScheduleInfo) bool { return cron.IsExtended(s.Cron) }); at >= 0 {
+			connect.WarnOfNodesBefore(cmd.Context(), cmd.ErrOrStderr(), c, cron.ExtendedFormat,
+				"fire no schedule with L, W, # or days in @every, such as "+all[at].Name+", while one of them is the sweeper")
+		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/cron"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -18,8 +19,8 @@ import (
 
 const cronHelp = `An expression has five fields: minute, hour, day, month and weekday. With six fields, seconds
 come first. A field is *, a number, a name (JAN, MON), a list (1,15), a range (MON-FRI) or a step
-(*/10). Short forms are @hourly, @daily, @weekly, @monthly, @yearly and "@every 15s". Put the
-expression in quotes.
+(*/10). The day L is the last of the month, and the weekday FRI#3 is its third Friday. Short forms
+are @hourly, @daily, @weekly, @monthly, @yearly and "@every 15s". Put the expression in quotes.
 
 When the clocks change, an expression with a fixed hour runs once on that day. One with * as
 its hour runs in every hour that the day has.`
@@ -164,6 +165,9 @@ func newScheduleNext() *cobra.Command {
 				return cli.WithHint(`"kelpie schedules show `+s.Cron+`" prints the next ticks of a stored schedule`, err)
 			} else if err != nil {
 				return err
+			}
+			if warning := cron.Warning(s.Cron); warning != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 			}
 			return printTicks(cli.NewOutput(cmd, asJSON), ticks)
 		}),

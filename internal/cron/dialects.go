@@ -1,0 +1,54 @@
+package cron
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Warning says why an expression probably means something else than its author wants, or returns
+// "". A ? shows that it comes from AWS or Quartz, which have other fields and weekdays.
+func Warning(text string) string {
+	words := strings.Fields(text)
+	if len(words) != 5 && len(words) != 6 || !strings.Contains(text, "?") {
+		return ""
+	}
+	day, weekday := len(words)-3, len(words)-1
+	here, quartz := nameWeekdays(words[weekday], 0), nameWeekdays(words[weekday], 1)
+	var why string
+	switch aws := fromAWS(words); {
+	case aws != "":
+		why = "its first field is read as seconds; " + aws
+	case strings.Contains(strings.Join(words[:day], "")+words[day+1], "?"):
+		why = "? is read as *, which means every value of its field"
+	case words[day] == "?" && here != quartz && !strings.HasPrefix(words[weekday], "0"): // Quartz has no 0
+		why = fmt.Sprintf("weekday %s is %s here, but %s in Quartz and AWS; write the name", words[weekday], here, quartz)
+	default:
+		return ""
+	}
+	return fmt.Sprintf("cron %.80q: %s", text, why)
+}
+
+// fromAWS translates an expression of AWS EventBridge, or returns "". Its fields are minute, hour,
+// day, month, weekday and year, and either the day or the weekday is a ?.
+func fromAWS(words []string) string {
+	if len(words) != 6 || (words[2] == "?") == (words[4] == "?") {
+		return ""
+	}
+	five := slices.Clone(words[:5])
+	five[4] = nameWeekdays(five[4], 1)
+	return fmt.Sprintf("if it comes from AWS, which has minutes first and the year last, write %.80q", strings.ReplaceAll(strings.Join(five, " "), "?", "*"))
+}
+
+// weekdayNumber does not match the numbers after # and /.
+var weekdayNumber = regexp.MustCompile(`(^|[,-])[0-7]`)
+
+// nameWeekdays replaces the numbers in a weekday field with names. sunday is the number of Sunday.
+func nameWeekdays(field string, sunday int) string {
+	names := []string{"SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"}
+	return weekdayNumber.ReplaceAllStringFunc(field, func(m string) string {
+		last := len(m) - 1
+		return m[:last] + names[(int(m[last]-'0')+7-sunday)%7]
+	})
+}
