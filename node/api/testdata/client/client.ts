@@ -1,6 +1,6 @@
 // Calls every route of the node n1 through the types that openapi-typescript generates.
 import createClient from "openapi-fetch";
-import type { components, paths } from "./api.js";
+import type { paths } from "./api.js";
 
 declare const process: { env: Record<string, string> };
 
@@ -9,9 +9,9 @@ const api = createClient<paths>({
   headers: { Authorization: `Bearer ${process.env.KELPIE_TOKEN}`, Accept: "application/json" },
 });
 
-async function ok<T>(call: Promise<{ data?: T; error?: components["schemas"]["Problem"]; response: Response }>) {
+async function ok<T>(call: Promise<{ data?: T; error?: unknown; response: Response }>) {
   const { data, error, response } = await call;
-  if (!response.ok) throw new Error(`${response.url}: ${response.status} ${error?.detail}`);
+  if (!response.ok) throw new Error(`${response.url}: ${response.status} ${JSON.stringify(error)}`);
   return data as NonNullable<T>;
 }
 
@@ -73,8 +73,8 @@ same((await ok(api.PATCH("/v1/queues/{queue}", { ...queue("pulled"), body: { lim
 same((await ok(api.GET("/v1/queues/{queue}/history", queue("pulled")))).step_ms, 60_000);
 same((await ok(api.GET("/v1/history", { params: { query: { range: "week" } } }))).step_ms, 3_600_000);
 same((await ok(api.GET("/v1/audit"))).entries.some((e) => e.action === "retry"), true);
-await ok(api.POST("/v1/queues/{queue}/jobs", { ...queue("empty"), body: { kind: "a", id: "e" } }));
-await ok(api.DELETE("/v1/queues/{queue}/jobs/{id}", job("empty", "e")));
+const last = await ok(api.POST("/v1/queues/{queue}/jobs", { ...queue("empty"), body: { kind: "a" } }));
+await ok(api.DELETE("/v1/queues/{queue}/jobs/{id}", job("empty", last.id)));
 await ok(api.DELETE("/v1/queues/{queue}", queue("empty")));
 
 // Schedules.
