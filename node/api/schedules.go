@@ -27,8 +27,8 @@ type scheduleState struct {
 }
 
 type newSchedule struct {
-	Cron          string              `json:"cron" doc:"When to run, such as 30 2 * * * or @every 15s."`
-	Zone          string              `json:"zone,omitempty" doc:"Such as Europe/Berlin. Default UTC."`
+	Cron          string              `json:"cron" maxLength:"10000" doc:"When to run, such as 30 2 * * * or @every 15s."`
+	Zone          string              `json:"zone,omitempty" maxLength:"10000" doc:"Such as Europe/Berlin. Default UTC."`
 	Missed        queue.MissedPolicy  `json:"missed,omitempty" enum:"once,skip,all" doc:"For ticks that are over 10s late. Default once."`
 	Overlap       queue.OverlapPolicy `json:"overlap,omitempty" enum:"allow,skip,replace" doc:"While the previous job has not ended. Default allow."`
 	Kind          string              `json:"kind"`
