@@ -268,6 +268,7 @@ func (s *session) applyDrain(drain bool) (news bool) {
 		s.log.Info().Int("jobs", s.activeJobs()).Msg("told to drain: accepting no jobs until restarted or resumed; handlers may finish")
 	} else {
 		s.log.Info().Msg("resumed: accepting jobs")
+		notify(s.resumed)
 	}
 	s.enter(s.phase()) // wakes the fetchers
 	return true

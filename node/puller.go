@@ -275,6 +275,8 @@ func (p *puller) watch(ctx context.Context, stopFetcher func()) {
 // serve waits for the queue's wake token while polls are open. It also announces their kinds, and
 // looks for settled jobs once a second.
 func (p *puller) serve(ctx context.Context, w *waiter) {
+	var expediting sync.WaitGroup
+	defer expediting.Wait()
 	defer w.close()
 	defer context.AfterFunc(ctx, w.close)()
 	var announced []string
@@ -284,6 +286,8 @@ func (p *puller) serve(ctx context.Context, w *waiter) {
 			announced, announceAt = kinds, time.Now().Add(announceEvery)
 			if w.Store().MarkPulled(ctx, p.queue, kinds) != nil {
 				announceAt = time.Now().Add(time.Second)
+			} else {
+				expediting.Go(func() { p.session.expedite(ctx, []string{p.queue}, kinds) })
 			}
 		}
 		if time.Since(checkedAt) >= time.Second {
@@ -329,7 +333,8 @@ type pulledKind struct {
 	until  time.Time
 }
 
-// has reports whether pull workers of any node take the kind of a claim.
+// has reports whether pull workers of any node take the kind of a claim. If not, it marks the
+// kind as unserved.
 func (k pulledKinds) has(s *store.Store, c *queue.Claim) bool {
 	if _, known := k[c.Kind]; !known && len(k) < manyKinds {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -337,6 +342,8 @@ func (k pulledKinds) has(s *store.Store, c *queue.Claim) bool {
 		k[c.Kind] = pulledKind{false, time.Now().Add(time.Second)}
 		if pulled, _ := s.IsPulled(ctx, c.Queue, c.Kind); pulled {
 			k[c.Kind] = pulledKind{true, time.Now().Add(announceEvery)}
+		} else {
+			_ = s.MarkUnserved(ctx, c.Queue, c.Kind) // without the mark the job waits for its whole delay
 		}
 	}
 	return k[c.Kind].pulled

@@ -58,6 +58,7 @@ type session struct {
 	sweeper     *sweeper.Sweeper
 
 	redisLostData chan struct{} // one slot: Redis lost what every node keeps there
+	resumed       chan struct{} // one slot: the node takes jobs again after a drain
 	onLockFree    func()        // called when a heartbeat shows that nobody holds the lock
 
 	wake, poke *waiter // block on the tokens of the queues
@@ -65,7 +66,7 @@ type session struct {
 
 func newSession(n *Node, id string) (*session, error) {
 	in := &session{node: n, id: id, born: time.Now(), lost: make(chan struct{}), redisLostData: make(chan struct{}, 1), watch: sweeper.NewWatch()}
-	in.pulls.open = make(chan struct{})
+	in.pulls.open, in.resumed = make(chan struct{}), make(chan struct{}, 1)
 	in.watch.Every(n.cfg.Heartbeat)
 	in.log = n.log.With().Str("session", in.id).Logger()
 	in.handlersCtx, in.endHandlers = context.WithCancelCause(context.Background())
@@ -201,6 +202,7 @@ func (s *session) run(ctx, life context.Context) error {
 	}
 	looping.Go(func() { s.activityLoop(loops) })
 	looping.Go(func() { s.reportLoop(loops) })
+	looping.Go(func() { s.expediteOwn(loops) })
 	s.acceptPolls(loops, hard, &looping, &fetching)
 	sweeping, stopSweeper := context.WithCancel(hard)
 	swept := make(chan struct{})

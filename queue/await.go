@@ -71,7 +71,7 @@ func (c *Client) Wait(ctx context.Context, queue, id string) (Record, error) {
 	if err == nil && !isFinal(r.State) {
 		r, err = c.waitForEnd(ctx, l, r.Await)
 	}
-	if err == nil && r.State == Completed && r.onlyID() { // a removed job looks the same
+	if err == nil && r.State == Completed && r.onlyID() { // a job that an older program has removed looks the same
 		return Record{}, store.Wrap("wait", queue, id, errNowhere)
 	}
 	return r, err

@@ -197,20 +197,15 @@ func TestPurgeTakesWhatWasThereAndRemembersChosenIDs(t *testing.T) {
 		}
 		s.wantWaiting("new newer")
 		s.wantState("later", Delayed)
-		for _, state := range []State{Waiting, Delayed} {
-			if r := s.record(all[state]); r.State != Completed || !r.Forgotten {
-				t.Errorf("the chosen id of a purged %s job is remembered as %+v", state, r)
-			}
-		}
+		s.wantReserved(all[Delayed], Delayed, noon) // in the first step
+		s.wantReserved(all[Waiting], Waiting, s.now)
 		last, _ = finish(t, s.c.Purge(s.ctx, q, Cancelled, Completed, Dead, Dead))
 		if last.Done != 3 {
 			t.Errorf("purged of the ended ones %+v, want 3 and no id twice", last)
 		}
 		s.wantState(all[Active], Active)
 		for _, state := range []State{Dead, Cancelled, Completed} {
-			if r := s.record(all[state]); r.State != Completed || !r.Forgotten || !r.FinishedAt.Equal(noon) {
-				t.Errorf("the chosen id of a purged %s job is remembered as %+v", state, r)
-			}
+			s.wantReserved(all[state], state, noon)
 		}
 		s.pass(store.KeepIDFor)
 		_, err := s.c.store.Trim(s.ctx, q, s.epoch("n-9"), store.TrimCursor{})

@@ -95,7 +95,7 @@ func TestAChosenIDIsRememberedAfterACancel(t *testing.T) {
 		if r := s.record("j"); !r.Forgotten || r.PayloadSize != 0 || !r.FinishedAt.Equal(noon) {
 			t.Errorf("what is left is %+v", r)
 		}
-		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "j"}}); !errors.Is(err, ErrExists) {
+		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "j"}}); !errors.Is(err, ErrReserved) {
 			t.Errorf("enqueued again at once: %v", err)
 		}
 		s.pass(store.KeepIDFor)

@@ -75,9 +75,9 @@ type jobSort struct {
 
 var jobSorts = []jobSort{
 	{"plain", JobOptions{}, "", "", ""},
-	{"chosen id", JobOptions{ID: "chosen"}, "completed 10m header", "cancelled 10m header tries", "completed 10m header"},
+	{"chosen id", JobOptions{ID: "chosen"}, "completed 10m header", "cancelled 10m header tries", "cancelled 10m header"},
 	{"retention", JobOptions{Retention: 5 * time.Minute}, "completed 5m body tries", "cancelled 5m body tries", ""},
-	{"chosen id and retention", JobOptions{ID: "chosen", Retention: 5 * time.Minute}, "completed 10m body tries", "cancelled 10m body tries", "completed 10m header"},
+	{"chosen id and retention", JobOptions{ID: "chosen", Retention: 5 * time.Minute}, "completed 10m body tries", "cancelled 10m body tries", "cancelled 10m header"},
 	{"await", JobOptions{Await: true}, "completed 60m header", "cancelled 60m header tries", ""},
 	{"await and retention", JobOptions{Await: true, Retention: 5 * time.Minute}, "completed 5m body tries", "cancelled 5m body tries", ""},
 	{"unique", JobOptions{Unique: "key"}, "", "", ""},

@@ -44,7 +44,10 @@ type Result struct {
 // stored if there is no error. The errors mean:
 //
 //   - ErrExists: a job with the chosen id exists already. Nothing was stored.
-//   - ErrDuplicate: the job with the returned id has the unique key. Nothing was stored.
+//   - ErrReserved: the job with the chosen id was cancelled or removed within the last 10
+//     minutes. Nothing was stored.
+//   - ErrDuplicate: the job with the returned id has the unique key. Nothing was stored. With
+//     ErrNotKept it is too late to await that job.
 //   - ErrUnknown: the job may be stored. If you chose its id, you can safely call Enqueue
 //     again until 10 minutes after the job's end.
 //   - ErrUnconfirmed: the job is stored, but on fewer replicas than wanted. After a repeat the
@@ -176,7 +179,7 @@ func (r *Request) prepare(maxPayload int) error {
 }
 
 // refusals are the errors of those outcomes of enqueue.lua that store nothing.
-var refusals = map[byte]error{'E': ErrExists, 'D': ErrDuplicate}
+var refusals = map[byte]error{'E': ErrExists, 'D': ErrDuplicate, 'L': fmt.Errorf("%w; %w", ErrDuplicate, ErrNotKept)}
 
 // result returns the result of job i, from what await has returned for its command. It ends
 // the span of the job.
@@ -186,13 +189,15 @@ func (m *command) result(i int, outcomes string, err error) Result {
 		outcome = outcomes[i]
 	}
 	result := Result{ID: r.ID, Replaced: outcome == 'R'}
-	if outcome == 'D' || outcome == 'R' {
+	if hasOwner(outcome) {
 		result.ID = m.owners[i]
 	}
 	switch short, unconfirmed := errors.AsType[*store.UnconfirmedError](err); {
 	case m.unique && err != nil && strings.Contains(err.Error(), "permissions to access"): // a key
 		err = fmt.Errorf("%w: %w", store.ErrUniqueNotAllowed, err)
 	case err != nil && !unconfirmed:
+	case outcome == 'C':
+		err = ErrReserved
 	case err != nil && r.WaitReplicas > short.Have: // others of the batch may have wanted more
 		err = fmt.Errorf("%w: %d of %d replicas have it", ErrUnconfirmed, short.Have, r.WaitReplicas)
 		if short.Why != nil {
@@ -201,7 +206,7 @@ func (m *command) result(i int, outcomes string, err error) Result {
 		if refusals[outcome] != nil { // a repeat must not look confirmed
 			err = fmt.Errorf("%w; %w", refusals[outcome], err)
 		}
-	case outcome == 'E', outcome == 'D':
+	case refusals[outcome] != nil:
 		err = refusals[outcome]
 	default:
 		r.endSpan(result)

@@ -153,7 +153,8 @@ func TestAShortRetentionDoesNotShortenTheMemoryOfAChosenID(t *testing.T) {
 		s.pass(10*time.Minute - time.Millisecond)
 		s.trim(epoch)
 		for _, job.ID = range []string{"completed", "cancelled", "reclaimed"} {
-			if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: job}); !errors.Is(err, ErrExists) {
+			want := map[bool]error{true: ErrExists, false: ErrReserved}[job.ID == "completed"]
+			if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: job}); !errors.Is(err, want) {
 				t.Errorf("%s again within ten minutes of its end: %v", job.ID, err)
 			}
 		}

@@ -9,6 +9,8 @@ var (
 	ErrTooLarge    = store.ErrTooLarge    // the payload is over Options.MaxPayload; nothing was sent
 	ErrExists      = store.ErrExists      // a job with this id exists; nothing was stored
 	ErrDuplicate   = store.ErrDuplicate   // another job has the key JobOptions.Unique; nothing was changed
+	ErrReserved    = store.ErrReserved    // the job with this id was cancelled or removed; nothing was stored
+	ErrNotKept     = store.ErrNotKept     // with ErrDuplicate: it is too late to await the job that has the key
 	ErrUnknown     = store.ErrUnknown     // no reply came: the command may have been applied
 	ErrUnconfirmed = store.ErrUnconfirmed // stored, but on fewer replicas than wanted
 	ErrNoJob       = store.ErrNoJob       // the job has completed, was removed or never existed

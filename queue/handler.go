@@ -63,6 +63,7 @@ const (
 	ReasonUndecodable = store.ReasonUndecodable // the payload cannot be decoded
 	ReasonStalled     = store.ReasonStalled     // the node died
 	ReasonExpired     = store.ReasonExpired     // JobOptions.Expires had passed; the job is cancelled
+	ReasonReplaced    = store.ReasonReplaced    // a newer job took its unique key; the job is cancelled
 )
 
 // Reasons lists all reasons of a Failure.

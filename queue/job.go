@@ -262,6 +262,9 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 			return Record{}, store.Wrap("read", queue, id, errNowhere)
 		}
 		r, h := newRecord(queue, id, []byte(body.Val()), tried.Val())
+		if h.Removed {
+			return Record{}, store.Wrap("read", queue, id, errRemoved)
+		}
 		r.place(where.State, where.Score, where.Token, h)
 		r.Progress, _ = store.ParseProgress(progress.Val(), where.Token)
 		if !r.onlyID() {

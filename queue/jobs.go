@@ -113,7 +113,7 @@ func (c *Client) activePages(ctx context.Context, queue string) iter.Seq2[idPage
 }
 
 // peek reads the headers of jobs, in several steps if the bodies are large. It drops ids that
-// have no body.
+// have no body, and the reserved ids of removed jobs.
 func (c *Client) peek(ctx context.Context, queue string, s State, batch []match) ([]match, error) {
 	ids := make([]any, len(batch))
 	for i, f := range batch {
@@ -130,6 +130,9 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 			continue
 		}
 		record, h := newRecord(queue, f.id, []byte(list.Str(3*i)+"\n"), list.Str(3*i+2))
+		if h.Removed {
+			continue
+		}
 		record.Payload, record.PayloadSize = nil, int(size)
 		record.place(s, f.score, f.token, h)
 		f.record = record
@@ -140,6 +143,8 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 
 // errNowhere is ErrNoJob with the possible reasons.
 var errNowhere = fmt.Errorf("%w: it has completed, was removed or never existed", ErrNoJob)
+
+var errRemoved = fmt.Errorf("%w: it was removed", ErrNoJob)
 
 // Find looks for a job in every queue. ErrNoJob: it has completed, was removed or never
 // existed. A completed job is found as long as its Retention keeps it. While a master of a

@@ -52,7 +52,8 @@ const RetryBatch = 100
 
 // Retry moves dead jobs back to waiting and gives them all their attempts again. It
 // returns a result for each job. ErrNoJob: the queue has no dead job with this id.
-// ErrDuplicate: a job that has not ended has its unique key. ErrWrongState: it has expired.
+// ErrDuplicate: a job that has not ended has its unique key. ErrWrongState: it has expired, or
+// a newer job has replaced it.
 func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result {
 	results := make([]Result, 0, len(ids))
 	err := CheckName("queue", queue)
@@ -72,7 +73,11 @@ func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result
 }
 
 // retryRefusals are the outcomes of revive.lua that leave a job dead.
-var retryRefusals = map[byte]error{'D': ErrDuplicate, 'X': fmt.Errorf("%w: the job has expired", ErrWrongState)}
+var retryRefusals = map[byte]error{
+	'D': ErrDuplicate,
+	'X': fmt.Errorf("%w: the job has expired", ErrWrongState),
+	'S': fmt.Errorf("%w: a newer job has replaced it", ErrWrongState),
+}
 
 // retryBatch may return results for the first ids only: large bodies take several steps.
 func (c *Client) retryBatch(ctx context.Context, queue string, ids []string) (results []Result) {

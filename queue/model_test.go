@@ -175,6 +175,19 @@ type modelItem struct {
 	delay, retention, expires int64
 }
 
+// share lets a job serve the caller of its duplicate, and returns the outcome for that caller.
+func (j *modelJob) share(i modelItem) string {
+	switch {
+	case j.place == Active && i.await && j.retention == 0:
+		return "L"
+	case j.place != Active && (i.await || i.retention > 0):
+		j.headerOnly = i.retention == 0 && (j.retention == 0 || j.headerOnly)
+		j.retention = max(j.retention, cmp.Or(i.retention, AwaitRetention.Milliseconds()))
+		j.await = j.await || i.await
+	}
+	return "D"
+}
+
 // turnOf says whether a sender's turn is new; else what it gets.
 func (m *model) turnOf(sender string, turn, age int64) (word, outcomes string, fresh bool) {
 	last := m.senders[sender]
@@ -197,11 +210,11 @@ func (m *model) enqueue(sender string, turn, age int64, items []modelItem) (stri
 	owners := ""
 	for _, i := range items {
 		if owner := m.owners[i.key]; m.lives(owner) {
-			out, owners = out+"D", owners+" "+owner
+			out, owners = out+m.jobs[owner].share(i), owners+" "+owner
 			continue
 		}
-		if m.jobs[i.id] != nil {
-			out += "E"
+		if j := m.jobs[i.id]; j != nil {
+			out += map[bool]string{true: "C", false: "E"}[j.place == Cancelled]
 			continue
 		}
 		out += "O"

@@ -66,9 +66,7 @@ func TestAJobIsRemovedInEachState(t *testing.T) {
 			if had, err := s.c.Remove(s.ctx, q, id, true); err != nil || had != state {
 				t.Errorf("%s: removed from %s, %v", state, had, err)
 			}
-			if r := s.record(id); r.State != Completed || !r.Forgotten || !r.FinishedAt.Equal(noon) {
-				t.Errorf("%s: its id is remembered as %+v", state, r)
-			}
+			s.wantReserved(id, state, noon)
 			if _, err := s.c.Remove(s.ctx, q, id, true); !errors.Is(err, ErrWrongState) {
 				t.Errorf("%s, when only the id is left: %v", state, err)
 			}

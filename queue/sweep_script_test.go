@@ -234,13 +234,11 @@ func TestADroppedJobLeavesItsChosenIDForTenMinutes(t *testing.T) {
 			t.Errorf("dropped %v, forgot %d", got.List(3), got.Int(2))
 		}
 		s.wantState("old", "")
-		if r := s.record("fresh"); r.State != Completed || !r.Forgotten || r.PayloadSize != 0 || r.ErrorCount != 0 || !r.FinishedAt.Equal(died) {
-			t.Errorf("dropped 8 minutes after its end: %+v, want its header", r)
-		}
+		s.wantReserved("fresh", Dead, died)
 		s.conserved()
 		s.pass(2*time.Minute - time.Millisecond)
 		s.trim(epoch)
-		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "fresh"}}); !errors.Is(err, ErrExists) {
+		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "fresh"}}); !errors.Is(err, ErrReserved) {
 			t.Errorf("its id again within ten minutes of its end: %v", err)
 		}
 		s.pass(time.Millisecond)

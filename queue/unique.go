@@ -15,7 +15,8 @@ type Duplicate string
 
 // Replace and update give the job that waits or is delayed the new payload and options, and all
 // its attempts. It keeps its id. They never change a running job: the new job is stored, and
-// takes the key. If UniqueFor holds the key and no job waits, they refuse the new job.
+// takes the key, and the running job starts no further attempt. If UniqueFor holds the key
+// and no job waits, they refuse the new job.
 const (
 	DuplicateRefuse  Duplicate = "refuse"  // nothing is stored; the error is ErrDuplicate
 	DuplicateReplace Duplicate = "replace" // the job gets the new due time too (debounce)
@@ -67,11 +68,14 @@ func (f *batch) hasUnique() bool {
 	return slices.ContainsFunc(f.commands, func(m *command) bool { return m.unique })
 }
 
+// hasOwner reports whether an outcome of enqueue.lua says that another job has the key.
+func hasOwner(outcome byte) bool { return outcome == 'D' || outcome == 'L' || outcome == 'R' }
+
 // takeOwners takes an id from the list for each duplicate of m, and returns the rest.
 func (m *command) takeOwners(ids string) string {
 	m.owners = make([]string, len(m.outcomes))
 	for i, outcome := range m.outcomes {
-		if outcome == 'D' || outcome == 'R' {
+		if hasOwner(byte(outcome)) {
 			m.owners[i], ids, _ = strings.Cut(ids, " ")
 		}
 	}

@@ -25,11 +25,12 @@ type keyModel struct {
 }
 
 type keyedJob struct {
-	Request           // as it was last given
-	state   State     // Waiting stands for Delayed too; "": it is over
-	due     time.Time // zero after a failure
-	started bool
-	claim   *Claim
+	Request            // as it was last given
+	state    State     // Waiting stands for Delayed too; "": it is over
+	due      time.Time // zero after a failure
+	started  bool
+	outdated bool // a newer job took its key while it ran
+	claim    *Claim
 }
 
 func (j *keyedJob) lives() bool { return j.state == Waiting || j.state == Active }
@@ -74,6 +75,9 @@ func (m *keyModel) enqueue(t *rapid.T) {
 		case j != nil && refuses, m.until[r.Unique].After(m.now):
 			want = Result{ID: m.owner[r.Unique].ID, Err: ErrDuplicate}
 		default:
+			if j != nil {
+				j.outdated = true
+			}
 			j = &keyedJob{Request: r, state: Waiting, due: m.now.Add(r.Delay)}
 			m.jobs, m.owner[r.Unique], m.until[r.Unique] = append(m.jobs, j), j, m.now.Add(r.UniqueFor)
 		}
@@ -97,6 +101,9 @@ func (m *keyModel) end(t *rapid.T) {
 	j := m.some(t, Active)
 	j.state = pick(t, "end", Waiting, Dead, "")
 	m.settle(m.node, j.claim.Settle("n", map[State]error{Waiting: RetryIn(time.Second, errBroke), Dead: Discard(errBroke)}[j.state]))
+	if j.outdated && j.state == Waiting {
+		j.state = ""
+	}
 }
 
 func (m *keyModel) kill(t *rapid.T) {
@@ -105,14 +112,16 @@ func (m *keyModel) kill(t *rapid.T) {
 	m.node = m.session(m.node.ID() + "x")
 	for _, j := range m.jobs {
 		if j.state == Active {
-			j.state = Waiting
+			j.state = map[bool]State{false: Waiting}[j.outdated]
 		}
 	}
 }
 
 func (m *keyModel) retry(t *rapid.T) {
 	j, want := m.some(t, Dead), ErrDuplicate
-	if m.holder(j.Unique) == nil {
+	if j.outdated {
+		want = ErrWrongState
+	} else if m.holder(j.Unique) == nil {
 		j.state, j.started, m.owner[j.Unique], want = Waiting, false, j, nil
 	}
 	if err := m.c.Retry(m.ctx, q, []string{j.ID})[0].Err; !errors.Is(err, want) {

@@ -248,6 +248,7 @@ const NoJob = "-"
 //	reclaim     gone, reclaim
 //	trim        forget, drop
 //	repair      orphan, stray
+//	expedite    expedite
 //	revive      revive, key
 //	reschedule  reschedule
 //	cancel      cancel, mark
@@ -284,6 +285,7 @@ const (
 	Pause      = "pause"      // the queue hands out no jobs
 	Resume     = "resume"     // it hands out jobs again
 	Limit      = "limit"      // at most Max are active at a time, 0: no limit
+	Expedite   = "expedite"   // a handler has come for a job that was postponed for lack of one
 	Retire     = "retire"     // the queue was removed, with its pause and its limit
 	Restore    = "restore"    // a job brought it back
 	Condemn    = "condemn"    // the session was declared dead

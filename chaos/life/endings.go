@@ -16,6 +16,7 @@ func (q *Queue) settle(m history.Move) {
 	j := q.from(m, Active)
 	q.checkToken(m, j)
 	q.checkMark(m, j, m.Verb == "X")
+	j.Unserved = m.Verb == "U" || m.Verb == "L" && j.Unserved
 	t := &q.counts.totals
 	switch m.Verb {
 	case "T", "K":
@@ -72,7 +73,7 @@ func (q *Queue) checkMark(m history.Move, j Job, cancelled bool) {
 	switch {
 	case j.Marked && !cancelled:
 		q.violated(Cancelling, m.ID, "it was to end as cancelled, but %s put it into %s", m.What, m.To)
-	case !j.Marked && cancelled && !q.blind:
+	case !j.Marked && !j.Replaced && cancelled && !q.blind:
 		q.violated(Cancelling, m.ID, "it ended as cancelled, and nobody had asked for it")
 	}
 }
@@ -223,8 +224,8 @@ func (q *Queue) forget(m history.Move) {
 	case m.What == history.Forget && j.Until > q.ms():
 		q.violated(Final, m.ID, "it was forgotten %d ms before its time", j.Until-q.ms())
 	}
-	if m.What == history.Drop && m.To == Completed {
-		j.Place, j.Until = Completed, m.Until
+	if m.What == history.Drop && m.To != Nowhere {
+		j.Place, j.Until = m.To, m.Until
 	} else {
 		j = Job{}
 	}

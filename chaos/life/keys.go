@@ -33,7 +33,8 @@ func (q *Queue) takeKey(m history.Move) {
 	switch last := q.jobs[o.id]; {
 	case o.id == m.ID || !q.holds(o):
 	case last.Place == Active && q.step.Script == "enqueue":
-		j.Beside = o.id
+		j.Beside, last.Replaced = o.id, true
+		q.put(o.id, last)
 	case o.until > q.ms():
 		q.violated(Unique, m.ID, "it took key %s, which %s held for %d ms more", m.Key, o.id, o.until-q.ms())
 	case !o.whileWaiting || last.Fence == 0:

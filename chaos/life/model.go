@@ -135,19 +135,21 @@ func (s *Space) Apply(step history.Step) []Violation {
 
 // Job is what the model knows of a job.
 type Job struct {
-	Place   string
-	Spent   int    // attempts
-	Stalls  int    // deaths of nodes that ran it, since it was enqueued or retried by an operator
-	Free    int    // of them, those that cost no attempt
-	Stalled bool   // it was taken from a dead session, and nobody has claimed it since
-	Max     int    // allowed attempts; 0: unknown
-	Due     int64  // ms; the earliest start; 0: any time
-	Until   int64  // ms; of a job that ended: how long Redis knows it; 0: forgotten at once, unless it is dead
-	Fence   int64  // of its last claim
-	Session string // of its last claim
-	Marked  bool   // active, and must end as cancelled
-	Key     string // hash of its unique key
-	Beside  string // the running job from which it took the key
+	Place    string
+	Spent    int    // attempts
+	Stalls   int    // deaths of nodes that ran it, since it was enqueued or retried by an operator
+	Free     int    // of them, those that cost no attempt
+	Stalled  bool   // it was taken from a dead session, and nobody has claimed it since
+	Max      int    // allowed attempts; 0: unknown
+	Due      int64  // ms; the earliest start; 0: any time
+	Until    int64  // ms; of a job that ended: how long Redis knows it; 0: forgotten at once, unless it is dead
+	Fence    int64  // of its last claim
+	Session  string // of its last claim
+	Marked   bool   // active, and must end as cancelled
+	Unserved bool   // its last attempt found no handler
+	Replaced bool   // it ran when a newer job took its unique key
+	Key      string // hash of its unique key
+	Beside   string // the running job from which it took the key
 }
 
 // Over reports whether the job has ended.

@@ -33,6 +33,12 @@ func (q *Queue) move(m history.Move) {
 		q.counts.paused = m.What == history.Pause
 	case history.Limit:
 		q.counts.limit = m.Max
+	case history.Expedite:
+		j := q.from(m, Delayed)
+		if !j.Unserved && !q.blind {
+			q.violated(Early, m.ID, "its delay was ended, but it did not wait for a handler")
+		}
+		q.wait(m, j, Waiting, 0)
 	case history.Retire:
 		q.retire()
 	default:
@@ -205,8 +211,8 @@ func (q *Queue) remove(m history.Move) {
 	q.counts.totals.Removed++
 	q.from(m, m.From)
 	var j Job
-	if m.To == Completed {
-		j = Job{Place: Completed, Until: m.Until}
+	if m.To == Cancelled || m.To == Completed {
+		j = Job{Place: m.To, Until: m.Until}
 	} else if m.To != Nowhere {
 		q.violated(Place, m.ID, "it was removed to %q", m.To)
 	}

@@ -31,7 +31,7 @@ type driver struct {
 
 func (d *driver) must(err error) {
 	d.t.Helper()
-	if err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrWrongState) && !errors.Is(err, queue.ErrNoJob) {
+	if err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) && !errors.Is(err, queue.ErrWrongState) && !errors.Is(err, queue.ErrNoJob) {
 		d.t.Fatal(err)
 	}
 }

@@ -20,7 +20,7 @@ type ending struct {
 }
 
 // permanentErrors are the errors that a retry cannot fix.
-var permanentErrors = []error{queue.ErrExists, queue.ErrDuplicate, queue.ErrBadInput, queue.ErrTooLarge, queue.ErrClosed}
+var permanentErrors = []error{queue.ErrExists, queue.ErrReserved, queue.ErrDuplicate, queue.ErrBadInput, queue.ErrTooLarge, queue.ErrClosed}
 
 // policies are the values of Item.OnDuplicate.
 var policies = map[string]queue.Duplicate{

@@ -189,7 +189,7 @@ func (r cliResult) ofMany(ops []history.Op) []history.Op {
 func endOf(op history.Op, phase, id, text string) history.Op {
 	op.T, op.Phase, op.ID = history.Now(), phase, cmp.Or(id, op.ID)
 	op.Error = strings.ToValidUTF8(text[:min(len(text), 500)], "")
-	if phase == history.Fail && strings.Contains(text, queue.ErrExists.Error()) {
+	if phase == history.Fail && (strings.Contains(text, queue.ErrExists.Error()) || strings.Contains(text, queue.ErrReserved.Error())) {
 		op.Error = Exists
 	}
 	return op

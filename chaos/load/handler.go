@@ -177,7 +177,7 @@ func (w *Worker) enqueueChildren(ctx context.Context, t Task, job *queue.Job[[]b
 func (w *Worker) enqueueChild(ctx context.Context, t Task, job *queue.Job[[]byte], id string) error {
 	for call := 1; ; call++ {
 		err := w.enqueue(ctx, t, job, id)
-		if err == nil || errors.Is(err, queue.ErrExists) {
+		if err == nil || errors.Is(err, queue.ErrExists) || errors.Is(err, queue.ErrReserved) {
 			return nil
 		}
 		if call == childCalls {
@@ -217,7 +217,7 @@ const Exists = "exists"
 func Ended(op history.Op, id string, err error) history.Op {
 	op.T, op.ID, op.Phase = history.Now(), id, history.OK
 	switch {
-	case errors.Is(err, queue.ErrExists):
+	case errors.Is(err, queue.ErrExists), errors.Is(err, queue.ErrReserved):
 		op.Phase, op.Error = history.Fail, Exists
 	case errors.Is(err, queue.ErrDuplicate):
 		op.Phase, op.Error = history.Fail, history.Duplicate

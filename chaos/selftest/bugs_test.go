@@ -109,8 +109,7 @@ func countingBugs() []Bug {
 	}, {
 		Name: "attempts-uncounted", Says: "a failure does not count",
 		Scenario: "retries", Invariants: []string{"attempts"},
-		Edits: []Edit{{"internal/store/attempts.go", "	t.Spent, t.NoHandler = t.Spent+1, 0\n	return t.String()",
-			"	t.NoHandler = 0\n	return t.String()"}},
+		Edits: []Edit{{"internal/store/attempts.go", "	t.Spent++\n	return t.String()", "	return t.String()"}},
 	}, {
 		Name: "crash-costs-all", Says: "the death of a node costs each job that it ran an attempt",
 		Scenario: "no-replies", Invariants: []string{"attempts"},

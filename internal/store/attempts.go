@@ -28,7 +28,7 @@ type Failure struct {
 	Attempt int
 	At      time.Time
 	Node    string
-	Reason  string // failed, timeout, panic, refused, undecodable, stalled or expired
+	Reason  string // failed, timeout, panic, refused, undecodable, stalled, expired or replaced
 	Error   string
 }
 
@@ -41,10 +41,11 @@ const (
 	ReasonUndecodable = "undecodable"
 	ReasonStalled     = "stalled"
 	ReasonExpired     = "expired"
+	ReasonReplaced    = "replaced" // lua/transitions.lua writes it
 )
 
 // Reasons lists all of them.
-var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled, ReasonExpired}
+var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, ReasonUndecodable, ReasonStalled, ReasonExpired, ReasonReplaced}
 
 // AttemptHistory is the parsed record of a job's earlier attempts.
 type AttemptHistory struct {
@@ -68,7 +69,7 @@ func ParseHistory(s string) (t AttemptHistory) {
 // failed returns the value after one more failure.
 func (t AttemptHistory) failed(node, reason, text string) string {
 	t = t.with(node, reason, text)
-	t.Spent, t.NoHandler = t.Spent+1, 0
+	t.Spent++
 	return t.String()
 }
 
@@ -80,11 +81,21 @@ func (t AttemptHistory) with(node, reason, text string) AttemptHistory {
 	}
 	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, node, reason, quoted)
 	t.lines, t.Errors = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...), t.Errors+1
+	t.NoHandler = 0
 	return t
 }
 
 // unservedOnce returns the value after a node without a handler had the job.
 func (t AttemptHistory) unservedOnce() string { t.NoHandler++; return t.String() }
+
+// served returns the value after a handler had the job, or "" if that changes nothing.
+func (t AttemptHistory) served() string {
+	if t.NoHandler == 0 {
+		return ""
+	}
+	t.NoHandler = 0
+	return t.String()
+}
 
 func (t AttemptHistory) String() string {
 	s := strings.Join([]string{strconv.Itoa(t.Spent), strconv.Itoa(t.Stalls), strconv.Itoa(t.NoHandler), strconv.Itoa(t.Errors)}, " ")

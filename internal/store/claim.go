@@ -120,9 +120,9 @@ func (s *Result) Again() { s.again = true }
 func (c *Claim) Released() *Result { return &Result{Verb: OutcomeRelease, claim: c} }
 
 // Unserved postpones a job that this node has no handler for, by 1, 2, 4 .. 60 s. It costs no
-// attempt.
+// attempt. Store.Expedite ends the delay.
 func (c *Claim) Unserved() *Result {
-	d := min(time.Second<<min(c.tries.NoHandler, 6), time.Minute)
+	d := min(time.Second<<min(c.tries.NoHandler, 6), maxUnservedDelay)
 	return &Result{Verb: OutcomeNoHandler, Delay: d, claim: c, tries: c.tries.unservedOnce()}
 }
 
@@ -148,7 +148,7 @@ func (c *Claim) Settle(node string, err error) *Result {
 	case err == errExpired && c.expired:
 		return c.Expired(node)
 	case o != nil && o.verb == OutcomeSnooze:
-		return &Result{Verb: OutcomeSnooze, Delay: min(o.delay, MaxDelay), claim: c}
+		return &Result{Verb: OutcomeSnooze, Delay: min(o.delay, MaxDelay), claim: c, tries: c.tries.served()}
 	case o != nil && o.verb == OutcomeDead:
 		reason = ReasonRefused
 	case c.broken != nil || errors.Is(err, errUndecodable):

@@ -43,7 +43,8 @@
 // Cancel and remove decide in one step where the job is, so no claim comes in between. An
 // active job gets a mark: whatever ends the attempt ends the job as cancelled. A removed job
 // loses its token, so a late result is stale. An id that a caller chose keeps its header in
-// completed until 10 minutes after the end or the removal, and cannot be enqueued again before.
+// completed or cancelled until 10 minutes after the end or the removal, and cannot be enqueued
+// again before.
 //
 // Bulk operations walk one place behind the last id that they have seen, in steps bounded by
 // count and bytes. After a stop or a lost reply the next call continues with what is left.

@@ -17,10 +17,12 @@ import (
 // The errors of a call. errors.Is finds each of them; the text around
 // it names the job, the queue or the field.
 var (
-	ErrBadInput    = errors.New("bad input")                                                          // a field is invalid; nothing was sent
-	ErrTooLarge    = errors.New("payload is over the limit")                                          // nothing was sent
-	ErrExists      = errors.New("a job with this id exists")                                          // nothing was stored
-	ErrDuplicate   = errors.New("another job has this unique key")                                    // nothing was changed
+	ErrBadInput    = errors.New("bad input")                       // a field is invalid; nothing was sent
+	ErrTooLarge    = errors.New("payload is over the limit")       // nothing was sent
+	ErrExists      = errors.New("a job with this id exists")       // nothing was stored
+	ErrDuplicate   = errors.New("another job has this unique key") // nothing was changed
+	ErrReserved    = errors.New("the job with this id was cancelled or removed, and its id stays reserved for 10 minutes; to replace a job, use a unique key with replace")
+	ErrNotKept     = errors.New("it has started without await, so its result is not kept")            // with ErrDuplicate
 	ErrUnknown     = errors.New("result unknown")                                                     // the command may have been applied
 	ErrUnconfirmed = errors.New("stored, not confirmed")                                              // by enough replicas; the job is stored
 	ErrNoJob       = errors.New("no such job")                                                        // it has completed (and its Retention is over), was removed, or never existed
@@ -158,7 +160,7 @@ func ConnectionLost(err error) bool {
 // decided reports whether err is one of this package's errors with a known outcome: the reply
 // was understood, or nothing was sent.
 func decided(err error) bool {
-	for _, own := range []error{ErrBadInput, ErrExists, ErrDuplicate, ErrUnconfirmed, ErrNoJob, ErrNoQueue, ErrWrongState, ErrLockLost,
+	for _, own := range []error{ErrBadInput, ErrExists, ErrReserved, ErrDuplicate, ErrUnconfirmed, ErrNoJob, ErrNoQueue, ErrWrongState, ErrLockLost,
 		ErrFormat, ErrClosed, ErrGone, ErrStale, ErrOvertaken, ErrReadOnly, ErrCluster, ErrRefused, ErrDead, ErrCancelled} {
 		if errors.Is(err, own) {
 			return true

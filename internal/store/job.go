@@ -48,12 +48,14 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ k<digest>][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>]
+//	  [ e[h]][ x<expiry ms>][ k<digest>][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
 // that older nodes keep it too. With h the caller gave none, and only the header is kept. p names
-// the span of the enqueue (format 1.3). k belongs to an idempotency key: see keyed.go (format 1.4).
+// the span of the enqueue (format 1.3). Format 1.4 has three more. k belongs to an idempotency key:
+// see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
+// reserved id of a removed job.
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -72,6 +74,7 @@ type Header struct {
 	Digest      string
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
+	Removed     bool // this is no job, but the reserved id of one
 }
 
 // ParseBody splits a body; the payload shares its memory.
@@ -138,6 +141,8 @@ func (h *Header) option(o string) (err error) {
 		h.Backoff, err = parseBackoff(value)
 	case 'x':
 		h.Expires, err = parseMillis(value)
+	case 'z':
+		h.Removed = true
 	case 'u':
 		if len(value) <= uniqueHashLength {
 			return strconv.ErrSyntax

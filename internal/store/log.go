@@ -63,18 +63,19 @@ var logForms = map[string]logForm{
 	"claim":      {"id fence session spent", Waiting, Active},
 	"spentout":   {"id spent", Waiting, Dead},  // found at a claim: no attempt is left
 	"later":      {"id due", Waiting, Delayed}, // a suspect was postponed until a slot is free
+	"expedite":   {"id", Delayed, Waiting},     // it was postponed for lack of a handler, and one has come
 	"orphan":     {fields: "id from"},          // an id without a body was removed
 	"stray":      {fields: "id", to: Waiting},  // a body without a state was requeued
 	"bye":        {fields: "id"},               // the session left cleanly
 	"gone":       {fields: "id"},               // the session may no longer claim from this queue
 	"reclaim":    {"id to fence session spent due until", Active, ""},
 	"forget":     {fields: "id from"},       // the retention expired
-	"drop":       {"id to until", Dead, ""}, // dead was full; a chosen id stays known as completed
+	"drop":       {"id to until", Dead, ""}, // dead was full; a chosen id stays reserved in "to"
 	"revive":     {"id spent", Dead, Waiting},
 	"reschedule": {fields: "id from to due"},
 	"cancel":     {"id from until", "", Cancelled},
 	"mark":       {fields: "id"},               // an active job will end as cancelled
-	"remove":     {fields: "id from to until"}, // by an operator; a chosen id stays known as completed
+	"remove":     {fields: "id from to until"}, // by an operator; a chosen id stays reserved in "to"
 	"pause":      {},                           // the queue was paused
 	"resume":     {},                           // the queue was resumed
 	"limit":      {fields: "max"},              // the maximum of active jobs; 0: no limit

@@ -47,6 +47,7 @@ var (
 	PeekScript       = load("peek")
 	KindsScript      = load("kinds")
 	FireScript       = load("fire")
+	ExpediteScript   = load("expedite")
 	ReportScript     = load("report")
 	DefineScript     = load("define")
 )

@@ -185,11 +185,12 @@ type Line struct {
 type KeyHeld struct {
 	Duplicate bool `json:"duplicate,omitempty"` // no new job was stored
 	Replaced  bool `json:"replaced,omitempty"`  // the job with the key got the new content
+	NotKept   bool `json:"not_kept,omitempty"`  // it has started without await, so it keeps no result
 }
 
 // KeyHeldOf says whether another job had the unique key.
 func KeyHeldOf(r queue.Result) KeyHeld {
-	return KeyHeld{r.Replaced || errors.Is(r.Err, queue.ErrDuplicate), r.Replaced}
+	return KeyHeld{r.Replaced || errors.Is(r.Err, queue.ErrDuplicate), r.Replaced, errors.Is(r.Err, queue.ErrNotKept)}
 }
 
 // Due is the JSON of a job with a new due time.

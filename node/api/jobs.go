@@ -101,8 +101,8 @@ func (c *call) findJob() (queue.Record, error) {
 	return queue.Record{}, noJob(id)
 }
 
-// readJob does not find a job of which only the reserved id is left: a removed job would look
-// like a completed one.
+// readJob does not find a job of which only the reserved id is left: a job that an older
+// program has removed looks like a completed one.
 func (c *call) readJob(name, id string) (queue.Record, error) {
 	r, err := c.client.Job(c.ctx, name, id)
 	if err == nil && r.State == queue.Completed && r.Forgotten && r.Retention == 0 {

@@ -96,7 +96,7 @@ var causes = []struct {
 	{badInput, []error{queue.ErrBadInput}},
 	{notFound, []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
 	{jobExists, []error{queue.ErrExists}},
-	{wrongState, []error{queue.ErrWrongState, queue.ErrDuplicate}},
+	{wrongState, []error{queue.ErrWrongState, queue.ErrReserved, queue.ErrDuplicate}},
 	{redisFull, []error{queue.ErrFull}},
 	{redisRefused, []error{queue.ErrRefused}},
 	{unavailable, []error{

@@ -197,7 +197,7 @@ var errorPages = []struct {
 	{http.StatusBadRequest, "The request is wrong", []error{queue.ErrBadInput, queue.ErrTooLarge}},
 	{http.StatusForbidden, "Not allowed", nil},
 	{http.StatusNotFound, "Not found", []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
-	{http.StatusConflict, "Not possible now", []error{queue.ErrWrongState, queue.ErrDuplicate, queue.ErrExists}},
+	{http.StatusConflict, "Not possible now", []error{queue.ErrWrongState, queue.ErrDuplicate, queue.ErrExists, queue.ErrReserved}},
 	{http.StatusGatewayTimeout, "The outcome is unknown", []error{queue.ErrUnknown}},
 	{http.StatusServiceUnavailable, "Redis is not available", []error{queue.ErrUnreachable, queue.ErrBusy, queue.ErrReadOnly, queue.ErrClosed, queue.ErrFull}},
 }

@@ -7,9 +7,10 @@
 --       then 2 per item: id  payload; before the first one, and where it changes, '' and what holds for those that follow:
 --       '<class> <delay_ms> <at_ms or nothing> <version kind max priority>', a newline, options (' c' first if ids were chosen)
 --       A unique job has the option ' o', and its payload begins with its option ' u' and a newline.
--- REPLY OK ms outcomes, one letter per item: O stored, E the id exists, D the key is held, R it replaced the content of the
---       job that holds the key; then ' <id>' of that job for each D and R | STALE ms | OLD ms | RETIRED ms (the queue was
---       removed: nothing is stored, the client brings it back with restore and sends the items with another turn)
+-- REPLY OK ms outcomes, one letter per item: O stored, E the id exists, C its job was cancelled or removed, D the key is
+--       held, L the same and it is too late to await that job, R it replaced the content of the job that holds the key;
+--       then ' <id>' of that job for each D, L and R | STALE ms | OLD ms | RETIRED ms (the queue was removed: nothing is
+--       stored, the client brings it back with restore and sends the items with another turn)
 -- AGAIN the outcomes of the first time
 -- WHY   A client without a reply repeats the turn, and nothing is stored twice. HSET jobs is the first write: if Redis
 --       is full it refuses this one, and nothing is stored.
@@ -71,10 +72,11 @@ call('ZCARD', cancelled)
 local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke)
 
 -- Unique jobs. hashes has the field in unique of each one, by its index in ARGV, and owners the
--- values of these fields. taken is what this call writes there.
-local hashes, owners, taken, added, others, replaced, policy, suffix
+-- values of these fields. taken is what this call writes there, and changes what it does to the
+-- jobs that hold the keys.
+local hashes, owners, taken, added, others, changes, policy, suffix
 if unique then
-  hashes, owners, taken, added, others, replaced = {}, {}, {}, {}, {}, {}
+  hashes, owners, taken, added, others, changes = {}, {}, {}, {}, {}, {}
   local fields, keyed = {}, false
   for i = 4, #ARGV, 2 do
     if ARGV[i] == '' then
@@ -96,7 +98,11 @@ end
 local function duplicate(i, text)
   local owner, place, timed = added[hashes[i]], waiting, false
   if not owner then owner, place, timed = keyholder(owners[hashes[i]]) end
-  if not owner or policy ~= 'n' and place == active and not timed then return end
+  if not owner then return end
+  if policy ~= 'n' and place == active and not timed then
+    changes[#changes + 1] = {id = owner, supersede = true}
+    return
+  end
   others[#others + 1] = owner
   local waits = place and place ~= active
   local stale = waits and not timed and not added[hashes[i]] and overdue(call('HGET', jobs, owner))
@@ -105,10 +111,17 @@ local function duplicate(i, text)
     added[hashes[i]], taken[n + 1], taken[n + 2] = owner, hashes[i], owner .. suffix
   end
   if stale or waits and policy ~= 'n' then
-    replaced[#replaced + 1] = {id = owner, text = text, content = ARGV[i + 1], update = policy == 'u' and not stale}
+    changes[#changes + 1] = {id = owner, text = text, content = ARGV[i + 1], update = policy == 'u' and not stale}
     return 'R'
   end
   if entry then note(entry, 'duplicate', owner, hashes[i]) end
+  local asked = match(text, '\n(.*)$')
+  if waits and string.find(asked, ' r', 1, true) then
+    changes[#changes + 1] = {id = owner, asked = asked}
+  elseif string.find(asked, ' e', 1, true) then -- a node that runs the job has read its header already
+    local retained = string.find(options(call('HGET', jobs, owner) or ''), ' r', 1, true)
+    if not retained and not call('ZSCORE', dead, owner) then return 'L' end
+  end
   return 'D'
 end
 
@@ -130,7 +143,8 @@ for i = 4, #ARGV, 2 do
   elseif outcome then
     outcomes[#outcomes + 1] = outcome
   elseif given_ids and (seen[id] or call('HEXISTS', jobs, id) == 1) then
-    outcomes[#outcomes + 1] = 'E'
+    local optional = redis.pcall -- a user who only enqueues may lack the right
+    outcomes[#outcomes + 1] = type(optional('ZSCORE', cancelled, id)) == 'string' and 'C' or 'E'
     if entry then note(entry, 'exists', id) end
   else
     stored = stored + 1
@@ -166,6 +180,19 @@ write_moves()
 local all = table.concat(outcomes)
 
 if unique then
+  -- shared returns a body that also serves a caller who has asked for other options. The longer
+  -- retention counts, and the job is awaited if either of them awaits it.
+  local function shared(body, asked)
+    local own, line = options(body), match(body, '^[^\n]*')
+    local own_ms, asked_ms = match(own, ' r(%d+)'), match(asked, ' r(%d+)')
+    if not asked_ms then return body end
+    local whole = own_ms and not match(own, ' eh') or not match(asked, ' eh')
+    local await = match(own .. asked, ' e') and (whole and ' e' or ' eh') or ''
+    local rest = string.gsub(string.gsub(own, ' r%d+', ''), ' eh?', '')
+    local retention = ' r' .. int(math.max(own_ms or 0, asked_ms))
+    return string.sub(line, 1, #line - #own) .. rest .. retention .. await .. string.sub(body, #line + 1)
+  end
+
   -- replace gives a waiting or delayed job new content and all its attempts. A waiting job that
   -- is still due keeps its place unless its priority changes.
   local function replace(id, r)
@@ -179,7 +206,7 @@ if unique then
       header = fixed .. string.gsub(rest, ' x(%d+)', function(after) return ' x' .. int(math.min(after + later, 4e12)) end)
       due = score and floor(score) or ms
     end
-    call('HSET', jobs, id, string.sub(header, 1, -2) .. r.content)
+    call('HSET', jobs, id, shared(string.sub(header, 1, -2) .. r.content, options(old)))
     if record then call('HSET', tries, id, (string.gsub(record, '^%d+ %d+ %d+', '0 0 0'))) end
     if due > ms then
       postpone(id, due, class_)
@@ -198,7 +225,15 @@ if unique then
   end
 
   many('HSET', unique, taken)
-  for i = 1, #replaced do replace(replaced[i].id, replaced[i]) end
+  for _, change in ipairs(changes) do
+    if change.content then
+      replace(change.id, change)
+    else
+      local old = call('HGET', jobs, change.id)
+      local new = change.supersede and string.gsub(old, '\n', ' s\n', 1) or shared(old, change.asked)
+      if new ~= old then call('HSET', jobs, change.id, new) end
+    end
+  end
   if #others > 0 then all = all .. ' ' .. table.concat(others, ' ') end
 end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. stamp .. ' ' .. all)

@@ -171,11 +171,11 @@ local function kept(body)
 end
 
 -- remembered returns how long (ms) the id of a removed job stays reserved, and what
--- replaces its body. It returns nothing if the id was generated, or if the job ended long
--- ago.
+-- replaces its body: the header with the option z. It returns nothing if the id was
+-- generated, or if the job ended long ago.
 local function remembered(body, ended)
   if not chosen(body) or ended + memory <= ms then return end
-  return ended + memory, string.gsub(match(body, '^[^\n]*'), ' r%d+', '', 1) .. '\n'
+  return ended + memory, string.gsub(match(body, '^[^\n]*'), ' r%d+', '', 1) .. ' z\n'
 end
 
 -- ended_at returns when a job with a score in a place has ended, or nothing if it has not.
@@ -222,6 +222,9 @@ end
 
 -- awaited says whether a caller waits for the end of a job.
 local function awaited(body) return string.find(options(body), ' e', 1, true) ~= nil end
+
+-- superseded says whether a newer job has taken the unique key while this one ran.
+local function superseded(body) return string.find(options(body), ' s', 1, true) ~= nil end
 
 -- has_listener reads the field ends of meta. Until that time somebody listens for the ends of
 -- all jobs.

@@ -7,7 +7,7 @@
 -- REPLY OK ms outcome: removed looked skip more from (what the next step is to be given; more is 0 at the end) | STALE ms | OLD ms
 -- AGAIN the outcome of the first time
 -- WHY   Needs no ids from the client. Limited by count and bytes. Reads each body to see whether a caller chose the id:
---       then the header stays in completed until 10 minutes after the end, and reserves the id.
+--       then the header stays until 10 minutes after the end, and reserves the id.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local place, from, to = ARGV[4], ARGV[5], ARGV[6]
@@ -43,15 +43,13 @@ local function stays(body, score)
 end
 
 local function take(id, body, score)
-  local reserved_until
+  local reserved = '- -'
   if final and living(id) then
     withdraw(id, set)
   else
-    reserved_until = remove_job(id, body, set, score)
+    reserved = remove_job(id, body, set, score)
   end
-  if entry then
-    note(entry, 'remove', id, set and place or 'waiting', reserved_until and 'completed' or '-', reserved_until and int(reserved_until) or '-')
-  end
+  if entry then note(entry, 'remove', id, set and place or 'waiting', reserved) end
 end
 
 local list, gap = candidates()

@@ -38,7 +38,7 @@ end
 -- stall returns whether the job is dead, how many nodes died with it, and its new record. The lines are newest first,
 -- ten at most: what a node writes with its settlement (internal/store/attempts.go).
 local function stall(id, record, allowed)
-  local before, stalls, unserved, count, lines = match(record, '^(%d+) (%d+) (%d+) (%d+)\n?(.*)$')
+  local before, stalls, count, lines = match(record, '^(%d+) (%d+) %d+ (%d+)\n?(.*)$')
   before, stalls, count = tonumber(before or 0), (stalls or 0) + 1, (count or 0) + 1
   local costs, last, text = verdict(id, stalls, allowed)
   local list, crashes, spent = {''}, 1, costs and before + 1 or before
@@ -53,7 +53,7 @@ local function stall(id, record, allowed)
   end
   list[1] = int(ms) .. ' ' .. int(costs and spent or before + 1) .. ' ' .. node .. ' stalled ' .. text
   return last or spent >= allowed, stalls,
-    int(spent) .. ' ' .. int(stalls) .. ' ' .. (unserved or '0') .. ' ' .. int(count) .. '\n' .. table.concat(list, '\n')
+    int(spent) .. ' ' .. int(stalls) .. ' 0 ' .. int(count) .. '\n' .. table.concat(list, '\n')
 end
 
 local n = {stalled = 0, dead = 0, cancelled = 0, postponed = 0}
@@ -71,6 +71,10 @@ local function move(id, body)
     marked[#marked + 1] = id
     n.cancelled = n.cancelled + 1
     return 'cancelled', nil, nil, finish(id, 'cancelled', body, listening)
+  end
+  if superseded(body) then
+    n.cancelled = n.cancelled + 1
+    return 'cancelled', nil, nil, finish_superseded(id, body, call('HGET', tries, id), listening)
   end
   local allowed = tonumber(match(body, '^%d+ %S+ (%d+) ') or 1)
   local over, stalls, record = stall(id, call('HGET', tries, id) or '', allowed)

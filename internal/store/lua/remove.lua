@@ -9,7 +9,7 @@
 --       bytes for one step) | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
 -- WHY   An active job loses its token, so the result of its handler is stale and restores nothing. If a caller chose the
---       id, the header stays in completed until 10 minutes after the end: another process may still repeat the enqueue.
+--       id, the header stays until 10 minutes after the end: another process may still repeat the enqueue.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local from, force = ARGV[4], ARGV[5] == '1'
@@ -48,11 +48,11 @@ local function remove(id)
   bytes = bytes + #body
   if (place == completed or place == cancelled) and placeholder(body) then return 'F' end
   removed = removed + 1
-  local reserved_until = remove_job(id, body, place, score)
+  local reserved = remove_job(id, body, place, score)
   if state == 'active' then stopped[#stopped + 1] = id end
   -- a broken promotion may have left it in delayed too
   if state == 'active' or place == waiting then withdraw(id, delayed) end
-  if entry then note(entry, 'remove', id, state, reserved_until and 'completed' or '-', reserved_until and int(reserved_until) or '-') end
+  if entry then note(entry, 'remove', id, state, reserved) end
   return letters[state]
 end
 

@@ -4,7 +4,7 @@
 --       16 unique HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: O revived, N not dead, D another job has its unique key, X it has expired,
---       L later (too many bytes for one step) | STALE ms | OLD ms
+--       S a newer job has replaced it, L later (too many bytes for one step) | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
 -- WHY   The counts start again, and the errors stay readable. Adding the job to waiting is the first write: if Redis is
 --       full it refuses this one, and nothing has moved.
@@ -35,7 +35,7 @@ for i = 4, #ARGV do
   local body = not later and not seen[id] and call('ZSCORE', dead, id) and call('HGET', jobs, id)
   local hash, value = retake(id, body or '')
   bytes = bytes + #(body or '')
-  outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or overdue(body) and 'X' or hash and not value and 'D' or 'O'
+  outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or overdue(body) and 'X' or superseded(body) and 'S' or hash and not value and 'D' or 'O'
   if outcomes[#outcomes] == 'O' then
     seen[id], ids[#ids + 1], classes[#classes + 1] = true, id, class(body)
     local record = call('HGET', tries, id)

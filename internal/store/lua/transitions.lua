@@ -240,6 +240,18 @@ local function finish(id, state, body, listening)
   return finish_with(id, state, listening or awaited(body), kept(body))
 end
 
+-- finish_superseded cancels a job that would run again after the job that has replaced it. It
+-- adds the reason to record, the job's value of tries, and returns until when the job is kept.
+local function finish_superseded(id, body, record, listening)
+  local counts, spent, errors, older = match(record or '', '^((%d+) %d+ %d+) (%d+)(.*)$')
+  local list = {int(ms) .. ' ' .. int((spent or 0) + 1) .. ' - replaced "a newer job has taken its unique key"'}
+  for line in string.gmatch(older or '', '[^\n]+') do
+    if #list < 10 then list[#list + 1] = line end
+  end
+  plan(new_place, 'HSET', tries, id, (counts or '0 0 0') .. ' ' .. int((errors or 0) + 1) .. '\n' .. table.concat(list, '\n'))
+  return finish(id, 'cancelled', body, listening)
+end
+
 -- finish_plain completes jobs that are neither kept nor announced. These are most jobs, so it
 -- takes a list. tried says whether tries has any entries.
 local function finish_plain(ids, tried)
@@ -248,20 +260,23 @@ local function finish_plain(ids, tried)
 end
 
 -- discard deletes a job that ended at a time (ms), and takes it out of place if that is given.
--- If a caller chose the id, the header stays in completed until 10 minutes after the end:
--- another process may still repeat the enqueue. discard then returns until when.
+-- If a caller chose the id, the header stays until 10 minutes after the end: another process may
+-- still repeat the enqueue. It stays in cancelled, unless the job has completed. discard then
+-- returns that state and the time, as the log has them.
 local function discard(id, body, place, ended)
   local reserved_until, header = remembered(body, ended)
+  local home = place == completed and completed or cancelled
   if header then
-    plan(new_place, 'ZADD', completed, reserved_until, id)
+    plan(new_place, 'ZADD', home, reserved_until, id)
     plan(new_place, 'HSET', jobs, id, header)
     plan(old_data, 'HDEL', tries, id)
   else
     erase(id)
   end
   erase_output(id)
-  if place and not (header and place == completed) then withdraw(id, place) end
-  return reserved_until
+  if place and not (header and place == home) then withdraw(id, place) end
+  if not header then return '- -' end
+  return (home == completed and 'completed ' or 'cancelled ') .. int(reserved_until)
 end
 
 -- remove_job is discard for an operator, in any state. score is that of the job in place. Only a

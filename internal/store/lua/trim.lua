@@ -32,16 +32,16 @@ end
 
 -- drop deletes a dead job, and returns how many bytes it has read.
 local function drop(id, ended)
-  local body, reserved_until = '', nil
+  local body, reserved = '', '- -'
   if living(id) then
     withdraw(id, dead)
   else
     body = ended + memory > ms and call('HGET', jobs, id) or ''
-    reserved_until = discard(id, body, dead, ended)
+    reserved = discard(id, body, dead, ended)
     forgotten = forgotten + 1
   end
   dropped[#dropped + 1] = id
-  if entry then note(entry, 'drop', id, reserved_until and 'completed' or '-', reserved_until and int(reserved_until) or '-') end
+  if entry then note(entry, 'drop', id, reserved) end
   return #body
 end
 

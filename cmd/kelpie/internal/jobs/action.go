@@ -235,5 +235,6 @@ func joinStates(states []queue.State) string { return cli.JoinWords(StateNames(s
 // concernsOneJob reports whether an error is about one job, so that the others can still
 // be changed.
 func concernsOneJob(err error) bool {
-	return errors.Is(err, queue.ErrNoJob) || errors.Is(err, queue.ErrWrongState) || errors.Is(err, queue.ErrExists) || errors.Is(err, queue.ErrDuplicate)
+	return errors.Is(err, queue.ErrNoJob) || errors.Is(err, queue.ErrWrongState) || errors.Is(err, queue.ErrExists) || errors.Is(err, queue.ErrReserved) ||
+		errors.Is(err, queue.ErrDuplicate)
 }

@@ -241,6 +241,10 @@ func (f *enqueueFlags) one(cmd *cobra.Command) error {
 	}
 	out := cli.NewOutput(cmd, f.json)
 	out.Strict = true
+	if f.wait && dup.NotKept {
+		hint := "a repeat after its end runs the work again; give --await to every enqueue with this key"
+		return cli.Errorf(cli.ExitFailed, hint, "job %s has the key %q: %w", id, cli.Clip(f.request.Unique), queue.ErrNotKept)
+	}
 	if f.wait {
 		f.remark(cmd, c, res, invalid)
 		return f.waitForEnd(cmd.Context(), c, out, id)

@@ -138,6 +138,8 @@ func (b *fileEnqueue) jobError(err error) error {
 	case errors.Is(err, queue.ErrUnconfirmed): // the replicas would miss the next jobs too
 	case errors.Is(err, queue.ErrExists):
 		return queue.ErrExists
+	case errors.Is(err, queue.ErrReserved):
+		return queue.ErrReserved
 	case errors.Is(err, queue.ErrBadInput):
 		return err
 	}
@@ -222,6 +224,9 @@ func (f *faults) flush() {
 func duplicateEffect(r queue.Result) string {
 	if r.Replaced {
 		return "it got the new payload and options"
+	}
+	if errors.Is(r.Err, queue.ErrNotKept) {
+		return "no new job was stored; " + queue.ErrNotKept.Error()
 	}
 	return "no new job was stored"
 }

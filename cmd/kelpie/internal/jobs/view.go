@@ -152,7 +152,7 @@ func stateText(r queue.Record) string {
 func payloadText(r queue.Record) string {
 	switch {
 	case r.Forgotten:
-		return "(gone: the job has ended or was removed)"
+		return "(gone: the job has ended)"
 	case len(r.Payload) == 0:
 		return "(empty)"
 	}

@@ -100,9 +100,10 @@ local function settle(q)
     else
       settled = settled + 1
       seen[id], verdicts[j], stopped[settled] = true, 'O', id
-      if value ~= '' then
+      local record = value ~= '' and string.gsub(value, '\n@', '\n' .. int(ms), 1)
+      if record then
         newtries[#newtries + 1] = id
-        newtries[#newtries + 1] = string.gsub(value, '\n@', '\n' .. int(ms), 1)
+        newtries[#newtries + 1] = record
       end
       local announced = listening or extra and match(extra, '^%a*e')
       local applied, place, time = verb, nil, nil
@@ -115,7 +116,15 @@ local function settle(q)
         plain[#plain + 1] = id
         place = 'completed'
       else
-        place, time = move(q, id, verb, announced, delay_ms, class_)
+        local body = hash and match(verb, '[RSLUTrslut]') and call('HGET', jobs, id) -- of a unique job that is to run again
+        if body and superseded(body) then
+          applied = verb == string.upper(verb) and 'X' or 'x'
+          verdicts[j] = 'X'
+          n.cancelled = n.cancelled + 1
+          place, time = 'cancelled', finish_superseded(id, body, record or call('HGET', tries, id), announced)
+        else
+          place, time = move(q, id, verb, announced, delay_ms, class_)
+        end
       end
       if hash and place ~= 'delayed' and place ~= 'waiting' then fields[#fields + 1], owners[#owners + 1] = hash, id end
       if extra then q.settled[#q.settled + 1] = {id = id, token = shown, state = place, time = time, extra = extra} end
@@ -130,6 +139,6 @@ local function settle(q)
   write(newtries)
   if unique and #fields > 0 then release(fields, owners, entry) end
   if holder_after then call('HSET', holders, session, holder_after) end
-  return settled == #ids and marks == 0 and string.rep('O', settled) or table.concat(verdicts)
+  return settled == #ids and n.cancelled == 0 and string.rep('O', settled) or table.concat(verdicts)
 end
 

@@ -15,7 +15,7 @@
 --       The act of a unique job begins with '#' and its field in unique
 --       Before all that, an attempt with output has '+<size> ' and so many bytes: '<flags> <enqueued ms> <total>', log lines
 --       (see appended in the prelude), a tab and the result. Flags: e announce the end, p delete the progress
--- REPLY OK|GONE ms verdicts (O settled, X settled, and a mark made it end as cancelled, S stale) claims (id body ...) paused ids-to-cancel backlog next-due
+-- REPLY OK|GONE ms verdicts (O settled, X settled, and it ended as cancelled since it was marked or replaced, S stale) claims (id body ...) paused ids-to-cancel backlog next-due
 --       passed (kinds that had no claim left, where nothing else was found for one that was wanted) fence (of the first
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
 --       (an empty part may be '', or missing at the end)

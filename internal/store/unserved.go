@@ -1,0 +1,52 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// maxUnservedDelay is the longest time for which a node postpones a job without a handler.
+const maxUnservedDelay = time.Minute
+
+func (c *Store) unservedKey(queue, kind string) string { return c.Keys.Of(queue, "unserved:"+kind) }
+
+// MarkUnserved notes that jobs of a kind are postponed for lack of a handler.
+func (c *Store) MarkUnserved(ctx context.Context, queue, kind string) error {
+	pipe := c.Redis.Pipeline()
+	for _, k := range []string{kind, AnyKind} {
+		pipe.Set(ctx, c.unservedKey(queue, k), "1", 2*maxUnservedDelay)
+	}
+	return Wrap("mark unserved", queue, "", PipelineError(pipe.Exec(ctx)))
+}
+
+// Unserved returns the queues in which jobs of these kinds may be postponed for lack of a handler.
+// It leaves out a queue that it cannot read.
+func (c *Store) Unserved(ctx context.Context, queues, kinds []string) []string {
+	for _, some := range [][]string{{AnyKind}, kinds} { // mostly the first round leaves no queue
+		pipe, found := c.Redis.Pipeline(), map[string]*redis.IntCmd{}
+		for _, q := range queues {
+			keys := make([]string, len(some))
+			for i, kind := range some {
+				keys[i] = c.unservedKey(q, kind)
+			}
+			found[q] = pipe.Exists(ctx, keys...)
+		}
+		SendPipeline(ctx, pipe)
+		queues = slices.DeleteFunc(slices.Clone(queues), func(q string) bool { return found[q].Val() == 0 })
+	}
+	return queues
+}
+
+// Expedite makes the jobs of these kinds wait that were postponed for lack of a handler.
+func (c *Store) Expedite(ctx context.Context, queue string, kinds []string) error {
+	now, err := c.NowOf(ctx, queue)
+	names, to := " "+strings.Join(kinds, " ")+" ", now.Add(maxUnservedDelay).UnixMilli()+1
+	for r := (Reply{"OK", "", "1", "-inf", "0"}); err == nil && r.Int(2) == 1; {
+		r, err = c.Run(ctx, ExpediteScript, queue, names, r.Str(3), to, r.Str(4))
+	}
+	return Wrap("expedite", queue, "", err)
+}
