@@ -54,11 +54,12 @@ fi
 # the command line run hundreds.
 export GORACE="${GORACE:-} atexit_sleep_ms=0"
 
-# compile PACKAGE...: compiles their tests without linking them, and shows progress.
-# It prints no compiler errors, since go test does.
+# compile FLAG... PACKAGE...: compiles their tests without linking them, and shows progress.
+# It prints no compiler errors, since go test does. With fewer garbage collections the compiler
+# is faster.
 compile() {
 	echo "Compiling the tests: the first time takes a few minutes."
-	go list $race -v -export -test -deps "$@" 2>&1 >/dev/null | {
+	GOGC=400 go list -v -export -test -deps "$@" 2>&1 >/dev/null | {
 		count=0
 		while read -r line; do
 			case $line in
@@ -76,11 +77,15 @@ if [ "${1:-}" = quick ]; then
 	. .ci/quick.sh
 	export KELPIE_TEST_SEEDS="${KELPIE_TEST_SEEDS:-30}" RAPID_SEED="${RAPID_SEED:-1}"
 	packages=$(quick_packages) || exit 1
+	# The first run spends most of its time in the compiler, so this one optimizes only the code
+	# that the tests keep busy. The last flag that matches a package counts.
+	set -- '-gcflags=all=-dwarf=false -l -N' '-gcflags=std=-dwarf=false -l' '-gcflags=runtime=-dwarf=false' '-gcflags=internal/...=-dwarf=false' \
+		'-gcflags=github.com/yuin/gopher-lua/...=-dwarf=false -l' "$@"
 	# shellcheck disable=SC2086 # a list of words
 	{
-		compile $packages
+		compile "$@" $packages
 		echo "Running the quick tests: about two minutes. make test-all runs all tests."
-		set -- -short -count=1 -p 2 -skip "$(slow_pattern)" "$@" $packages
+		set -- -short -count=1 -p 3 -skip "$(slow_pattern)" "$@" $packages
 	}
 fi
 
