@@ -18,6 +18,7 @@ const declareEvery = 5 * time.Second
 type app struct {
 	name, revision string
 	set            store.ScheduleSet
+	since          time.Time // when a reload last changed the set
 }
 
 // app returns the schedules of a Config, and adds their faults to e.
@@ -48,7 +49,7 @@ func (c Config) app(e *ConfigError) *app {
 	if c.Revision == "" {
 		c.Revision = buildRevision()
 	}
-	return &app{c.App, c.Revision, store.NewScheduleSet(c.App, all)}
+	return &app{name: c.App, revision: c.Revision, set: store.NewScheduleSet(c.App, all)}
 }
 
 // buildRevision returns the time of the program's commit, or else of its file.
@@ -72,6 +73,10 @@ func buildRevision() string {
 func (n *Node) ReloadSchedules(app, revision string, schedules []queue.Schedule) error {
 	e := &ConfigError{}
 	if a := (Config{App: app, Revision: revision, Schedules: schedules}).app(e); len(e.Faults) == 0 {
+		old := n.app.Load()
+		if a.since = old.since; a.set.ID != old.set.ID {
+			a.since = time.Now().UTC().Truncate(time.Millisecond)
+		}
 		n.app.Store(a)
 		notify(n.appChanged)
 	}

@@ -44,6 +44,7 @@ var (
 	scheduleNum = desc("schedules", "Schedules that are not paused, while this node is the sweeper.")
 	ticks       = desc("schedule_ticks_total", "Ticks of schedules that this node handled as sweeper, by outcome.", "outcome")
 	tickOverdue = desc("schedule_overdue_seconds", "Age of the oldest due tick that has not fired, while this node is the sweeper.")
+	badSchedule = desc("schedule_problems", "Schedules that need an operator, while this node is the sweeper.")
 	tickMissed  = desc("schedule_last_missed_timestamp_seconds", "When this node last gave up a missed tick, 0 if never.")
 	tenures     = desc("tenures_total", "Times that this node obtained the sweeper lock.")
 	tenuresEnd  = desc("tenures_ended_total", "Times that it gave the lock up or lost it, by reason.", "reason")
@@ -59,7 +60,7 @@ var (
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
-		openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed,
+		openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
 		ch <- d
 	}
@@ -105,6 +106,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 		s.gauge(unservedNum, float64(st.Unserved))
 		s.gauge(scheduleNum, float64(st.Schedules.Active))
 		s.gauge(tickOverdue, st.Schedules.Overdue.Seconds())
+		s.gauge(badSchedule, float64(st.Schedules.Problems))
 	}
 	if n.gossip != nil {
 		s.gossip(n.gossip.Health())

@@ -46,6 +46,9 @@ type NodeInfo struct {
 	Revision    string `json:"revision,omitempty"`
 	ScheduleSet string `json:"schedule_set,omitempty"`
 
+	// SchedulesSince is when a reload last changed ScheduleSet. Older releases do not report it.
+	SchedulesSince time.Time `json:"schedules_since,omitzero"`
+
 	// HeartbeatMS is the interval between its heartbeats. Older releases do not report it.
 	HeartbeatMS int64 `json:"heartbeat_ms,omitempty"`
 

@@ -30,7 +30,19 @@ type ScheduleInfo struct {
 	SkippedTicks  int64         // ticks that were skipped because of OverlapSkip
 	Runs          []ScheduleRun // newest first
 	Broken        string        // why it never fires
+
+	// Stuck is true if OverlapSkip has skipped the last three ticks, and the last run has still
+	// not ended.
+	Stuck bool
+	// Failed is the newest run that has ended, if it is dead or the third cancelled one in a row.
+	// Otherwise it is zero.
+	Failed ScheduleRun
 }
+
+const (
+	badStreak  = 3             // skipped ticks or cancelled runs in a row
+	judgedRuns = badStreak + 1 // the newest one may still run
+)
 
 // ScheduleRun is a job that a schedule has started: its Tick, its JobID and its State. State is
 // "" if the job was deleted before its outcome was recorded.
@@ -215,13 +227,15 @@ func (c *Client) describeSchedules(ctx context.Context, records []store.Schedule
 	}
 	var away store.AwayError
 	infos, byQueue := make([]ScheduleInfo, len(records)), map[string][]*ScheduleRun{}
-	for i, f := range c.store.ReadFired(ctx, records, runs) {
+	for i, f := range c.store.ReadFired(ctx, records, max(runs, judgedRuns)) {
 		if f.Err != nil && !c.store.SkipAway(&away, records[i].Queue, f.Err) {
 			return nil, f.Err
 		}
 		infos[i] = scheduleInfo(records[i], f, now)
-		for j := range f.Runs {
-			byQueue[records[i].Queue] = append(byQueue[records[i].Queue], &f.Runs[j])
+		for j, run := range f.Runs {
+			if j < runs || run.State == "" {
+				byQueue[records[i].Queue] = append(byQueue[records[i].Queue], &f.Runs[j])
+			}
 		}
 	}
 	for queue, all := range byQueue {
@@ -231,7 +245,26 @@ func (c *Client) describeSchedules(ctx context.Context, records []store.Schedule
 			}
 		}
 	}
+	for i := range infos {
+		s := &infos[i]
+		s.Stuck, s.Failed = s.Stuck && !hasEnded(s.Runs[0]), failedRun(s.Runs[:min(len(s.Runs), judgedRuns)])
+		s.Runs = s.Runs[:min(len(s.Runs), runs)]
+	}
 	return slices.DeleteFunc(infos, func(s ScheduleInfo) bool { return slices.Contains(away.Queues, s.Job.Queue) }), away.OrNil()
+}
+
+func hasEnded(r ScheduleRun) bool {
+	return r.State != Waiting && r.State != Delayed && r.State != Active
+}
+
+// failedRun returns ScheduleInfo.Failed.
+func failedRun(runs []ScheduleRun) ScheduleRun {
+	ended := slices.DeleteFunc(slices.Clone(runs), func(r ScheduleRun) bool { return !hasEnded(r) })
+	if len(ended) > 0 && ended[0].State == Dead ||
+		len(ended) >= badStreak && !slices.ContainsFunc(ended[:badStreak], func(r ScheduleRun) bool { return r.State != Cancelled }) {
+		return ended[0]
+	}
+	return ScheduleRun{}
 }
 
 // readStates sets the state of each run whose job still exists.
@@ -265,6 +298,10 @@ func scheduleInfo(r store.ScheduleRecord, f store.Fired, now time.Time) Schedule
 		info.Upcoming = e.Ticks(time.UnixMilli(max(handled, now.UnixMilli())), 5)
 		if next := e.Next(time.UnixMilli(handled)); !next.IsZero() && now.Sub(next) > MissedAfter {
 			info.Overdue = now.Sub(next)
+		}
+		if info.Overlap == OverlapSkip && f.Skipped >= badStreak && len(f.Runs) > 0 { // the caller checks that the run has not ended
+			ticks := e.Ticks(time.UnixMilli(max(f.Runs[0].Tick.UnixMilli(), r.From)), badStreak)
+			info.Stuck = len(ticks) == badStreak && ticks[badStreak-1].UnixMilli() <= f.Last
 		}
 	}
 	return info

@@ -34,6 +34,7 @@
 //   - awaitPokes waits for a message from Redis that a queue has an earlier due time.
 //     Such a message can get lost, so promote also checks each queue every 10 s.
 //   - fire starts the jobs of schedules, and sleeps until the next tick.
+//     Beside it, checkSchedules counts those that need an operator.
 //   - recover returns the jobs of dead sessions. It first marks a session as gone in
 //     each queue, so that it cannot claim more, and then moves its jobs in batches.
 //     Queues that the session has used come first.

@@ -2,9 +2,11 @@ package sweeper
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/scheduler"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // fire starts the jobs of schedules until ctx ends. Without schedules it makes no calls:
@@ -23,6 +25,31 @@ func (t *term) fire(ctx context.Context) {
 	}
 }
 
+// checkSchedules counts the schedules that need an operator, until ctx ends. Without schedules it
+// makes no calls. With very many it waits longer, up to five minutes.
+func (t *term) checkSchedules(ctx context.Context) {
+	const soon, every = 5 * time.Second, 30 * time.Second
+	var checker scheduler.Checker
+	count, client := &t.s.count, t.s.o.Space
+	defer count.scheduleProblems.Store(0)
+	for wait := soon; pause(ctx, wait, nil); {
+		if wait = soon; !count.schedules.InUse.Load() {
+			count.scheduleProblems.Store(0)
+			continue
+		}
+		began := time.Now()
+		all, err := client.Schedules(ctx)
+		var found []scheduler.Problem
+		if err == nil || store.AwayQueues(err) != nil {
+			found, err = checker.Check(ctx, client, all, err)
+		}
+		if t.s.record(ctx, "check schedules", err); err == nil {
+			count.scheduleProblems.Store(int64(len(slices.DeleteFunc(found, func(p scheduler.Problem) bool { return p.Early }))))
+			wait = min(max(every, 100*time.Since(began)), 10*every)
+		}
+	}
+}
+
 // setScheduleVersion wakes fire if the schedules have changed.
 func (t *term) setScheduleVersion(version string) {
 	if old := t.scheduleVersion.Swap(&version); old == nil || *old != version {
@@ -37,14 +64,15 @@ type ScheduleStats struct {
 	Skipped    int64 // ticks that were skipped because the previous job had not ended
 	LastMissed int64 // when a tick was last given up, in Unix seconds; 0 if never
 
-	Active  int64         // schedules that are not paused; 0 for a candidate
-	Overdue time.Duration // age of the oldest due tick that has not fired; 0 for a candidate
+	Active   int64         // schedules that are not paused; 0 for a candidate
+	Overdue  time.Duration // age of the oldest due tick that has not fired; 0 for a candidate
+	Problems int64         // schedules that need an operator, counted twice a minute; 0 for a candidate
 }
 
-func scheduleStats(c *scheduler.Counters, sweeping bool) ScheduleStats {
+func scheduleStats(c *scheduler.Counters, problems int64, sweeping bool) ScheduleStats {
 	out := ScheduleStats{Fired: c.Fired.Load(), Missed: c.Missed.Load(), Skipped: c.Skipped.Load(), LastMissed: c.LastMissed.Load()}
 	if sweeping {
-		out.Active, out.Overdue = c.Active.Load(), time.Duration(c.Overdue.Load())
+		out.Active, out.Overdue, out.Problems = c.Active.Load(), time.Duration(c.Overdue.Load()), problems
 	}
 	return out
 }

@@ -79,3 +79,17 @@ func TestScheduleContinuesAfterErrors(t *testing.T) {
 		w.wantTicks(8, time.Second, 3*time.Second)
 	})
 }
+
+func TestTheSweeperCountsSchedulesWithProblems(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n := w.node("a-1").start()
+		w.must(w.client.SetSchedule(w.ctx, queue.Schedule{Name: "s", Cron: "@every 1s", Overlap: queue.OverlapSkip, Job: queue.Request{Kind: "k"}}))
+		w.pass(7 * time.Second)
+		stuck := n.Stats().Schedules.Problems
+		w.must(w.client.RemoveSchedule(w.ctx, "s"))
+		w.pass(30 * time.Second)
+		if after := n.Stats().Schedules.Problems; stuck != 1 || after != 0 {
+			t.Errorf("%d problems, and %d without the schedule; want 1 and 0", stuck, after)
+		}
+	})
+}

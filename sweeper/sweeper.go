@@ -131,6 +131,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 	loops.Go(func() { t.recover(ctx) })
 	loops.Go(func() { t.audit(ctx) })
 	loops.Go(func() { t.fire(ctx) })
+	loops.Go(func() { t.checkSchedules(ctx) })
 	loops.Go(func() { t.fold(ctx) })
 	loops.Wait()
 }
@@ -164,7 +165,8 @@ type counters struct {
 
 	unserved atomic.Int64 // in the present term
 
-	schedules scheduler.Counters
+	schedules        scheduler.Counters
+	scheduleProblems atomic.Int64
 
 	swept atomic.Pointer[time.Time]
 }
@@ -182,7 +184,7 @@ func (s *Sweeper) Stats() Stats {
 		out.Sweeping, out.Epoch, out.LastSweep = true, t.epoch.Load(), t.began
 		out.Unserved = c.unserved.Load()
 	}
-	out.Schedules = scheduleStats(&c.schedules, out.Sweeping)
+	out.Schedules = scheduleStats(&c.schedules, c.scheduleProblems.Load(), out.Sweeping)
 	if at := c.swept.Load(); at != nil && at.After(out.LastSweep) {
 		out.LastSweep = *at
 	}

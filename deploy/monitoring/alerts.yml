@@ -206,6 +206,14 @@ groups:
           summary: The sweeper cannot start the job of a schedule.
           description: '"kelpie schedules list" marks the schedule as overdue. "kelpie doctor" finds the usual causes, such as a full Redis.'
 
+      - alert: KelpieScheduleProblem
+        expr: max by (job) (max_over_time(kelpie_schedule_problems[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} schedules need you.'
+          description: '"kelpie top" names each one and says what helps. For example, its last run is dead, it skips its ticks, or it is not in force.'
+
       - alert: KelpieUnservedJobs
         expr: sum by (job, queue) (increase(kelpie_unserved_total[10m])) > 0
         for: 15m

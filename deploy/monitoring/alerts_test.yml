@@ -540,6 +540,20 @@ tests:
           - {labels: 'ALERTS{alertname="KelpieScheduleOverdue",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m}
 
+  - name: the last run of a schedule is dead, and the sweeper changes meanwhile
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_schedule_problems{job="kelpie",instance="a"}', values: '0x19 1x40 stale'}
+      - {series: 'kelpie_schedule_problems{job="kelpie",instance="b"}', values: '_x61 0x2 1x40 0x95'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 17m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieScheduleProblem",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 40m}
+
   - name: no node has a handler for a kind
     interval: 15s
     input_series:

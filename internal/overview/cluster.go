@@ -20,6 +20,7 @@ import (
 type cluster struct {
 	parts          map[string]part
 	descriptions   map[string]queue.NodeInfo // by their JSON, which is slow to parse with many queues
+	live           []queue.NodeInfo
 	lost           []queue.LostNode
 	silences       map[string]store.Silence
 	noSweeperSince time.Time // by Redis's clock
@@ -67,6 +68,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 		r.readPart("silences", silenced.Val(), func() (err error) { r.silences, err = r.store.Silences(ctx, s.At); return err }),
 		r.readSweeper(ctx, live, lock.Val()),
 	)
+	r.live = live
 	s.Served, s.Nodes = queue.ServedBy(live), view.Map(live, func(n queue.NodeInfo) Node { return Node{n, stateOf(n)} })
 	for _, n := range r.lost {
 		s.Nodes = slices.DeleteFunc(s.Nodes, func(o Node) bool { return o.Session == n.Session }) // it died between the two reads

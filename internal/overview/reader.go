@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -26,6 +27,7 @@ type reader struct {
 	dead          []DeadGroup // of all queues; nil after a change
 	away          int         // queues whose master is away
 	schedulesAway []string    // queues whose schedules are missing
+	checker       scheduler.Checker
 	info          map[string]string
 
 	polledAt, serverDue, mastersDue, historyDue, schedulesDue time.Time
@@ -162,6 +164,7 @@ func (r *reader) readSchedules(ctx context.Context) (bool, error) {
 	r.schedulesDue = time.Now().Add(time.Duration(commands.Load()) * time.Second / 4)
 	if away := store.AwayQueues(err); err == nil || away != nil || errors.Is(err, queue.ErrWrongType) {
 		r.known.Schedules, r.known.Counting.Schedules, r.schedulesAway = all, false, away
+		err = cmp.Or(r.checker.Load(ctx, r.store, r.live, err), err)
 	}
 	return true, err
 }
@@ -195,7 +198,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 	slices.SortStableFunc(s.Queues, busiestFirst)
 	s.Masters = withLoad(s.Masters, s.Queues)
 	markHot(s.Masters, s.Queues)
-	s.judge(facts{r.info, r.noSweeperSince, r.silences})
+	s.judge(facts{r.info, r.noSweeperSince, r.silences, r.checker.Problems(s.Schedules, r.live, s.At)})
 	slices.SortStableFunc(s.Queues, func(a, b *Queue) int { return trueFirst(a.Trouble != "", b.Trouble != "") })
 	return &s
 }

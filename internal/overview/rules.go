@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -36,7 +37,7 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleMemory, RuleBroken, RuleUnserved, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleMemory, RuleBroken, RuleUnserved, RuleSchedule, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleDead: "jobs died", RuleBehind: "falls behind", RulePaused: "paused",
@@ -47,11 +48,12 @@ type facts struct {
 	info           map[string]string // of Redis
 	noSweeperSince time.Time
 	silences       map[string]store.Silence
+	schedules      []scheduler.Problem
 }
 
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), redisProblems(f.info))
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), redisProblems(f.info), scheduleProblems(f.schedules))
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -76,6 +77,11 @@ var ruleCases = map[string]struct {
 	"no node, no jobs": {func(s *scene) { clear(s.node.Queues); s.q.Waiting = 0 }, "", ""},
 	"no handler":       {func(s *scene) { s.q.Unserved = []string{"sned"} }, "unserved:mail", "kind sned"},
 	"broken":           {func(s *scene) { s.q.Broken = true }, "broken:mail", "wrong type"},
+
+	"a schedule": {func(s *scene) {
+		s.schedules = []scheduler.Problem{{Schedule: "backup", Queue: "mail", Title: "It hangs."}}
+	}, "schedule:backup", "It hangs."},
+	"a rollout": {func(s *scene) { s.schedules = []scheduler.Problem{{Schedule: "backup", Early: true}} }, "", ""},
 
 	"paused long":              {func(s *scene) { s.pause(61 * time.Minute) }, "paused:mail", "paused by ada"},
 	"paused briefly":           {func(s *scene) { s.pause(time.Hour) }, "", ""},

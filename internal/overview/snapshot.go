@@ -122,6 +122,7 @@ const (
 	RuleMemory      Rule = "memory"
 	RuleBroken      Rule = "broken"
 	RuleUnserved    Rule = "unserved"
+	RuleSchedule    Rule = "schedule"
 	RuleDead        Rule = "dead"
 	RuleBehind      Rule = "behind"
 	RulePaused      Rule = "paused"
@@ -135,15 +136,16 @@ type Action string
 
 // The actions. Without one, show Problem.Advice.
 const (
-	ActionRetry  Action = "retry"  // the dead jobs of Queue and Cause
-	ActionQueue  Action = "queue"  // open Queue
-	ActionNodes  Action = "nodes"  // open the nodes
-	ActionResume Action = "resume" // Queue
+	ActionRetry    Action = "retry"    // the dead jobs of Queue and Cause
+	ActionQueue    Action = "queue"    // open Queue
+	ActionNodes    Action = "nodes"    // open the nodes
+	ActionResume   Action = "resume"   // Queue
+	ActionSchedule Action = "schedule" // open Schedule
 )
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, schedule:NAME or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -152,6 +154,8 @@ type Problem struct {
 	Queue  string `json:"queue"`
 	Cause  string `json:"cause"`
 	Jobs   int64  `json:"jobs"` // that the action affects
+
+	Schedule string `json:"-"` // for ActionSchedule
 
 	Silence store.Silence `json:"-"` // in Snapshot.Silenced; its key can be shorter than Key
 }

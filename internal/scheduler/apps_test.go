@@ -22,7 +22,9 @@ func (w *world) startNode(name, app, revision string, schedules ...string) (stop
 	}
 	set := store.NewScheduleSet(app, all)
 	w.must(w.store.DeclareSet(w.t.Context(), set))
-	info, err := json.Marshal(queue.NodeInfo{App: app, Revision: revision, ScheduleSet: set.ID})
+	now, err := w.store.Now(w.t.Context())
+	w.must(err)
+	info, err := json.Marshal(queue.NodeInfo{App: app, Revision: revision, ScheduleSet: set.ID, Since: now})
 	w.must(err)
 	beat := func(bye bool) {
 		_, err := w.store.Heartbeat(w.t.Context(), store.Heartbeat{Session: name + "-1", Info: info, Bye: bye})

@@ -1,5 +1,5 @@
 // Package scheduler fires the ticks of schedules. The sweeper calls it in a loop, and queuetest
-// calls it when its clock moves.
+// calls it when its clock moves. A Checker says which schedules need an operator.
 //
 // Redis has the schedules, the last tick of each, and the clock. A Scheduler keeps a copy only
 // to plan its calls. lua/fire.lua accepts a tick only from a caller that knows the previous
@@ -42,6 +42,7 @@ type Counters struct {
 	LastMissed             atomic.Int64 // when a tick was last given up, in Unix seconds
 	Active                 atomic.Int64 // schedules that are neither paused nor broken
 	Overdue                atomic.Int64 // time.Duration since the oldest tick that is not handled
+	InUse                  atomic.Bool  // there are schedules, or nodes have declared some
 }
 
 // Scheduler fires the schedules of one namespace. It is not safe for concurrent use.
@@ -65,6 +66,7 @@ type Scheduler struct {
 func New(c *queue.Client, log zerolog.Logger, count *Counters) *Scheduler {
 	count.Active.Store(0)
 	count.Overdue.Store(0)
+	count.InUse.Store(false)
 	return &Scheduler{client: c, store: c.Store(), log: log, count: count, warned: map[string]bool{}}
 }
 
@@ -134,6 +136,7 @@ func (s *Scheduler) load(ctx context.Context, version string) error {
 	}
 	s.version, s.records, s.entries, s.refreshed = version, records, nil, time.Time{}
 	s.apps.reset(sets)
+	s.count.InUse.Store(len(records)+len(sets) > 0)
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		r := records[name]
 		if times, err := cron.Parse(r.Cron, r.Zone, time.UnixMilli(r.Start)); err != nil {

@@ -27,6 +27,7 @@ type Schedule struct {
 	SkippedTicks int64         `json:"skipped_ticks"`
 	Runs         []ScheduleRun `json:"runs"`
 	Warning      string        `json:"warning,omitempty"` // why the expression looks mistaken
+	Problem      string        `json:"problem,omitempty" doc:"Why the schedule needs an operator, for example because its last run is dead."`
 
 	Why string `json:"-"` // follows State in text for people
 }
@@ -38,12 +39,12 @@ type ScheduleRun struct {
 	State string `json:"state" enum:"waiting,delayed,active,completed,dead,cancelled,deleted"`
 }
 
-// ScheduleOf returns a schedule for a list.
-func ScheduleOf(s queue.ScheduleInfo) Schedule {
+// ScheduleOf returns a schedule for a list. problem may be "".
+func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 	v := Schedule{
 		Name: s.Name, Cron: s.Cron, Zone: s.Zone, Kind: s.Job.Kind, Queue: s.Job.Queue, Missed: string(s.Missed), Overlap: string(s.Overlap),
 		App: s.App, Revision: s.Revision, State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
-		Warning: cron.Warning(s.Cron),
+		Warning: cron.Warning(s.Cron), Problem: problem,
 		Runs: Map(s.Runs, func(r queue.ScheduleRun) ScheduleRun {
 			return ScheduleRun{FormatTick(r.Tick), r.JobID, cmp.Or(string(r.State), "deleted")}
 		}),
@@ -74,10 +75,10 @@ type ScheduleDetail struct {
 }
 
 // ScheduleDetailOf returns a complete schedule.
-func ScheduleDetailOf(s queue.ScheduleInfo) ScheduleDetail {
+func ScheduleDetailOf(s queue.ScheduleInfo, problem string) ScheduleDetail {
 	j := s.Job
 	d := ScheduleDetail{
-		Schedule: ScheduleOf(s), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
+		Schedule: ScheduleOf(s, problem), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
 		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(), ExpiresMS: j.Expires.Milliseconds(),
 		Await: j.Await, Backoff: BackoffOf(j.Backoff),
 	}

@@ -11,14 +11,16 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 type scheduleList struct {
-	Schedules []view.Schedule `json:"schedules"`
-	Error     string          `json:"error,omitempty" doc:"Names the queues whose schedules cannot be read."`
+	Schedules  []view.Schedule `json:"schedules"`
+	NotInForce []string        `json:"not_in_force,omitempty" doc:"One text for each schedule that a live node declares and that is not in this list."`
+	Error      string          `json:"error,omitempty" doc:"Names the queues whose schedules cannot be read."`
 }
 
 type scheduleState struct {
@@ -74,13 +76,25 @@ func scheduleRoutes() []route {
 
 func listSchedules(c *call) error {
 	all, err := c.client.Schedules(c.ctx)
+	listErr := err
 	err = store.OnlyAway(err, c.caller.MayUse)
 	away := store.AwayQueues(err)
 	if err != nil && away == nil {
 		return err
 	}
+	problems, err := new(scheduler.Checker).Check(c.ctx, c.client, all, listErr)
+	if err != nil {
+		return err
+	}
 	all = slices.DeleteFunc(all, func(s queue.ScheduleInfo) bool { return c.hidden(s.Job.Queue) })
-	return c.reply(http.StatusOK, scheduleList{view.Map(all, view.ScheduleOf), store.AwayText(away)})
+	list := scheduleList{Error: store.AwayText(away)}
+	list.Schedules = view.Map(all, func(s queue.ScheduleInfo) view.Schedule { return view.ScheduleOf(s, scheduler.Of(problems, s).Text()) })
+	for _, p := range problems {
+		if !p.Stored && !c.hidden(p.Queue) {
+			list.NotInForce = append(list.NotInForce, p.Text())
+		}
+	}
+	return c.reply(http.StatusOK, list)
 }
 
 // withSchedule reads the schedule of the path. One of a hidden queue does not exist.
@@ -98,13 +112,16 @@ func withSchedule(serve func(*call, queue.ScheduleInfo) error) func(*call) error
 }
 
 func showSchedule(c *call, s queue.ScheduleInfo) error {
+	problem := ""
+	if c.caller.Has(access.Read) {
+		problem = scheduler.CheckOne(c.ctx, c.client, s).Text()
+	} else {
+		s.Runs = nil
+	}
 	if !c.caller.Has(access.Payload) {
 		s.Job.Payload = nil
 	}
-	if !c.caller.Has(access.Read) {
-		s.Runs = nil
-	}
-	return c.reply(http.StatusOK, view.ScheduleDetailOf(s))
+	return c.reply(http.StatusOK, view.ScheduleDetailOf(s, problem))
 }
 
 func (in newSchedule) schedule(name string) (queue.Schedule, error) {

@@ -127,6 +127,26 @@ func TestActionsOnASchedule(t *testing.T) {
 	c.until("/audit", "ran schedule digest", "removed schedule digest")
 }
 
+func TestADeadRunShowsOnAllPagesOfItsSchedule(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	check(t, c.jobs.SetSchedule(t.Context(), queue.Schedule{Name: "backup", Cron: "@every 1000h", Job: queue.Request{Kind: "fail"}}))
+	must(c.jobs.RunSchedule(t.Context(), "backup"))
+	const title = "The last run of schedule backup is dead."
+	c.until("/", title, `href="/schedules/backup">Show schedule`)
+	c.until("/schedules", title, "backup needs you")
+	c.until("/schedules/backup", title, "kelpie schedules run backup")
+	for _, address := range []string{"/v1/schedules", "/v1/schedules/backup"} {
+		c.get(address).want(200, `"problem":"`+title)
+	}
+	for _, address := range []string{"/", "/schedules", "/v1/schedules"} {
+		c.as("mail").get(address).want(200).without("backup")
+	}
+	c.post("/silence?key=schedule:backup").confirm("for", "1h")
+	c.until("/needs", "Silenced by")
+	c.get("/schedules").without(title)
+}
+
 func TestNoPageShowsAHiddenQueue(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

@@ -25,7 +25,11 @@ func scheduleRoutes() []route {
 
 func schedulesPage(r *request) error {
 	all := where(r.snapshot().Schedules, func(s queue.ScheduleInfo) bool { return r.matchesSearch(s.Name, s.Job.Kind, s.Job.Queue) })
-	return r.render("schedules", "Schedules", paginate(r, all))
+	problems := where(r.snapshot().Problems, func(p overview.Problem) bool { return p.Rule == overview.RuleSchedule })
+	return r.render("schedules", "Schedules", struct {
+		List     any
+		Problems []overview.Problem
+	}{paginate(r, all), firstOf(problems, 5)})
 }
 
 // withSchedule reads the schedule of the path. One of a hidden queue does not exist.
@@ -53,7 +57,7 @@ func schedulePage(r *request, s queue.ScheduleInfo) error {
 		queue.ScheduleInfo
 		Payload string
 		Warning string
-	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s).Warning})
+	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, "").Warning})
 }
 
 func scheduleAct(what string, s queue.ScheduleInfo) store.Act {

@@ -247,7 +247,7 @@ func (d *doctor) checkProblems(ctx context.Context) []finding {
 
 func (d *doctor) judgeProblems(s *overview.Snapshot) (all []finding) {
 	const most = 20
-	rules := []overview.Rule{overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost}
+	rules := []overview.Rule{overview.RuleSchedule, overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost}
 	if len(d.nodes) == 0 { // checkQueues does not apply
 		rules = append(rules, overview.RuleUnserved)
 	}
@@ -264,7 +264,7 @@ func (d *doctor) judgeProblems(s *overview.Snapshot) (all []finding) {
 	case len(s.Silenced) > 0:
 		return append(all, fine(`%d silenced; "kelpie silence" lists the silences`, len(s.Silenced)))
 	case len(all) == 0:
-		return []finding{fine("no problems with dead jobs, backlogs, pauses or lost nodes")}
+		return []finding{fine("no problems with dead jobs, schedules, backlogs, pauses or lost nodes")}
 	}
 	return all
 }

@@ -114,6 +114,7 @@ func (d *doctor) checks() []doctorCheck {
 		{"redis host", d.needsInfo(d.checkRedisHost)},
 		{"nodes", d.checkNodes},
 		{"queues", d.checkQueues},
+		{"schedules", d.checkSchedules},
 		{"needs you", d.checkProblems},
 		{"gossip", d.checkPeers},
 	}, local)

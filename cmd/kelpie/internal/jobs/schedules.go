@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/cron"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -112,7 +113,9 @@ func newScheduleList() *cobra.Command {
 
 The JSON is an array of {name, cron, zone, kind, queue, missed, overlap, app, revision, state
 (active, paused, overdue or broken), next[], missed_ticks, skipped_ticks, runs[{tick, id,
-state}]}, and warning if the expression looks mistaken. runs has only the last run.`,
+state}]}, with warning if the expression looks mistaken, and problem if the schedule needs you.
+runs has only the last run. stderr has the problems too, and names the schedules of live nodes
+that are not in force.`,
 		Example: "  kelpie schedules list\n  kelpie schedules list --json | jq -r '.[] | select(.runs[0].state == \"dead\") | .name'",
 		Args:    cli.ExactArgs(0, ""),
 	}, connect.Read, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, _ []string) error {
@@ -120,11 +123,14 @@ state}]}, and warning if the expression looks mistaken. runs has only the last r
 		if err != nil && store.AwayQueues(err) == nil {
 			return err
 		}
+		problems, _ := new(scheduler.Checker).Check(cmd.Context(), c, all, err) // after an error it has some of them
 		l := out.Listing("NAME", "CRON", "ZONE", "KIND", "APP", "NEXT", "LAST RUN", "OUTCOME")
-		for _, v := range cli.Map(all, view.ScheduleOf) {
+		for _, s := range all {
+			v := view.ScheduleOf(s, scheduler.Of(problems, s).Text())
 			_ = l.Add(v, scheduleRow(v)...) // End returns the error
 		}
 		defer warnAboutSchedules(cmd, c, all...)
+		defer warnOfProblems(cmd, problems...)
 		return l.EndPartial(err, cmd.ErrOrStderr(), `no schedules; "kelpie schedules set" creates one`)
 	})
 }
@@ -145,8 +151,18 @@ retention_ms, expires_ms (0 is never), and payload or payload_base64 unless it i
 			return err
 		}
 		defer warnAboutSchedules(cmd, c, s)
-		return out.Result(view.ScheduleDetailOf(s), scheduleText(s))
+		problem := scheduler.CheckOne(cmd.Context(), c, s)
+		defer warnOfProblems(cmd, problem)
+		return out.Result(view.ScheduleDetailOf(s, problem.Text()), scheduleText(s))
 	})
+}
+
+func warnOfProblems(cmd *cobra.Command, problems ...scheduler.Problem) {
+	for _, p := range problems {
+		if p.Title != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n  > %s\n", cli.OneLine(p.Text()), cli.OneLine(p.Advice))
+		}
+	}
 }
 
 // warnAboutSchedules says why the jobs of these schedules may not run, or run at other times.

@@ -131,7 +131,7 @@ func (f *scheduleFlags) set(cmd *cobra.Command, c *queue.Client, _ []string) err
 	}
 	switch out := cli.NewOutput(cmd, f.json); {
 	case f.json:
-		err = out.Result(view.ScheduleDetailOf(s), "")
+		err = out.Result(view.ScheduleDetailOf(s, ""), "")
 	case s.Paused:
 		fmt.Fprintf(errOut, "schedule %s is set, and stays paused\n", s.Name)
 	default:

@@ -32,7 +32,7 @@ func scheduleText(s queue.ScheduleInfo) string {
 			lines, name = append(lines, fmt.Sprintf("%-14s%s", name, cli.OneLine(value))), ""
 		}
 	}
-	v := view.ScheduleOf(s)
+	v := view.ScheduleOf(s, "")
 	add("name", v.Name)
 	add("state", v.State+v.Why)
 	add("cron", v.Cron)

@@ -1,0 +1,80 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/scheduler"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// checkSchedules compares the schedules in force with those of the nodes and of the file. It
+// does not wait for the end of a rollout, as checkProblems does.
+func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
+	const most = 20
+	declares := func(n queue.NodeInfo) bool { return n.App != "" }
+	if d.Config.App == "" && !slices.ContainsFunc(d.nodes, declares) {
+		return nil
+	}
+	stored, err := d.client.Schedules(ctx)
+	var problems []scheduler.Problem
+	if err == nil {
+		problems, err = new(scheduler.Checker).Check(ctx, d.client, stored, nil)
+	}
+	if err != nil {
+		return []finding{warn("", "cannot be checked: %s", cli.OneLine(d.Explain(err).Error()))}
+	}
+	for _, p := range problems {
+		if p.Early && len(all) < most {
+			all = append(all, warn(p.Advice, "%s", p.Text()))
+		}
+	}
+	if d.Config.App != "" {
+		return append(all, judgeSchedules(d.Config.App, d.Config.Schedules, stored, d.nodes))
+	}
+	return all
+}
+
+// judgeSchedules compares the schedules of a file with the stored ones.
+func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInfo, nodes []queue.NodeInfo) finding {
+	rest := map[string]*queue.ScheduleInfo{}
+	for i, s := range stored {
+		rest[s.Name] = &stored[i]
+	}
+	var set []store.ScheduleDefinition
+	var different, taken []string
+	for _, s := range own {
+		def, _ := s.Definition() // the file has only valid ones
+		if found := rest[s.Name]; found != nil && found.App != app {
+			taken = append(taken, s.Name)
+		} else if !scheduler.InForce(def, app, found) {
+			different = append(different, s.Name)
+		}
+		set = append(set, def)
+		delete(rest, s.Name)
+	}
+	for _, s := range stored {
+		if rest[s.Name] != nil && s.App == app && !s.Paused {
+			different = append(different, s.Name)
+		}
+	}
+	const sameApp = `give nodes with different schedules different apps (the setting "app")`
+	id := store.NewScheduleSet(app, set).ID
+	lives := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.App == app })
+	loaded := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.ScheduleSet == id })
+	switch {
+	case len(taken) > 0:
+		return warn(`rename them, or "kelpie schedules remove" the others`, "another app or a client has taken these names of the file: %s", cli.FirstOf(taken))
+	case len(different) == 0 && lives && !loaded:
+		return warn("start or reload the node of this file", "the file and the nodes of app %s differ in options of their schedules", app)
+	case len(different) == 0:
+		return fine("those of the file are in force: %d", len(own))
+	case !lives:
+		return fine("the start of a node with this file sets or removes %s", cli.FirstOf(different))
+	case loaded:
+		return warn(sameApp, "a node has the schedules of the file, but those in force differ in %s", cli.FirstOf(different))
+	}
+	return warn("start or reload the node of this file; "+sameApp, "the file and the schedules in force of app %s differ in %s", app, cli.FirstOf(different))
+}

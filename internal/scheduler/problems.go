@@ -1,0 +1,215 @@
+package scheduler
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	rolloutTime = 10 * time.Minute // during which nodes may disagree about their schedules
+	restartTime = time.Minute      // during which an app may have no node
+	overdueFor  = time.Minute
+)
+
+// Problem says why a schedule needs an operator.
+type Problem struct {
+	Schedule, Queue string
+	Title, Detail   string // whole sentences
+	Advice          string // what to do on the command line
+	Stored          bool   // Redis has a schedule of this name in Queue
+	Early           bool   // nodes disagree, but that may still be a rollout
+}
+
+// Text returns title and detail. It is "" for the zero value.
+func (p Problem) Text() string { return strings.TrimSpace(p.Title + " " + p.Detail) }
+
+// Checker finds the problems of schedules. The zero value is ready. It is not safe for
+// concurrent use.
+type Checker struct {
+	sets map[string][]store.ScheduleDefinition // of the live nodes, by id; a set never changes
+	seen map[string]time.Time                  // when each app last had a live node
+}
+
+// Check reads what it needs, and returns the problems of all schedules. all and listErr are the
+// results of Client.Schedules.
+func (c *Checker) Check(ctx context.Context, client *queue.Client, all []queue.ScheduleInfo, listErr error) ([]Problem, error) {
+	nodes, err := client.Nodes(ctx)
+	if err == nil {
+		err = c.Load(ctx, client.Store(), nodes, listErr)
+	}
+	now := time.Now()
+	if len(nodes) > 0 {
+		now = nodes[0].Heartbeat.Add(nodes[0].HeartbeatAge) // by Redis's clock
+	}
+	return c.Problems(all, nodes, now), err
+}
+
+// CheckOne returns the problem of a stored schedule, or the zero value. It finds no other app
+// that wants the name, and calls Redis only for a schedule of an app.
+func CheckOne(ctx context.Context, client *queue.Client, s queue.ScheduleInfo) Problem {
+	var c Checker
+	all := []queue.ScheduleInfo{s}
+	problems := c.Problems(all, nil, time.Time{})
+	if s.App != "" {
+		problems, _ = c.Check(ctx, client, all, nil) // after an error it has those that need no nodes
+	}
+	return Of(problems, s)
+}
+
+// Of returns the problem of a stored schedule, or the zero value. problems is sorted by name.
+func Of(problems []Problem, s queue.ScheduleInfo) Problem {
+	i, found := slices.BinarySearchFunc(problems, s.Name, func(p Problem, name string) int { return cmp.Compare(p.Schedule, name) })
+	if !found || !problems[i].Stored {
+		return Problem{}
+	}
+	return problems[i]
+}
+
+// Load reads the sets of schedules that the nodes declare, each only once. listErr is the error
+// of Client.Schedules: with an incomplete list, nobody can tell which schedules are missing.
+func (c *Checker) Load(ctx context.Context, s *store.Store, nodes []queue.NodeInfo, listErr error) error {
+	known := c.sets
+	c.sets = map[string][]store.ScheduleDefinition{}
+	for _, n := range nodes {
+		if _, done := c.sets[n.ScheduleSet]; done || n.ScheduleSet == "" || listErr != nil {
+			continue
+		}
+		set, found := known[n.ScheduleSet]
+		if !found {
+			var err error
+			if set, err = s.ReadSet(ctx, n.ScheduleSet); store.IsNil(err) { // the node is about to declare it
+				continue
+			} else if err != nil {
+				return err
+			}
+		}
+		c.sets[n.ScheduleSet] = set
+	}
+	return nil
+}
+
+// Problems returns at most one problem for each name, sorted by name. It makes no calls. nodes
+// are the live ones.
+func (c *Checker) Problems(all []queue.ScheduleInfo, nodes []queue.NodeInfo, now time.Time) []Problem {
+	if len(all) == 0 && len(c.sets) == 0 {
+		return nil
+	}
+	c.noteApps(nodes, now)
+	stored := make(map[string]*queue.ScheduleInfo, len(all))
+	for i := range all {
+		stored[all[i].Name] = &all[i]
+	}
+	found := c.notInForce(stored, nodes, now)
+	sweeping := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.Sweeper && now.Sub(n.Since) > overdueFor })
+	for _, s := range stored {
+		p := failure(s, sweeping)
+		if _, lives := c.seen[s.App]; p.Title == "" && s.App != "" && !lives && len(nodes) > 0 {
+			p = Problem{
+				Title:  fmt.Sprintf("Schedule %s goes on, but its app %s has no live node.", s.Name, s.App),
+				Detail: "It stays until somebody removes it, also if no configuration has it any more or the app was renamed.",
+				Advice: "start a node of the app, or: kelpie schedules remove " + s.Name,
+			}
+		}
+		if p.Title != "" && !s.Paused {
+			p.Schedule, p.Queue, p.Stored = s.Name, s.Job.Queue, true
+			found[s.Name] = p
+		}
+	}
+	return slices.SortedFunc(maps.Values(found), func(a, b Problem) int { return cmp.Compare(a.Schedule, b.Schedule) })
+}
+
+// noteApps keeps the apps that have a live node, or had one a moment ago.
+func (c *Checker) noteApps(nodes []queue.NodeInfo, now time.Time) {
+	if c.seen == nil {
+		c.seen = map[string]time.Time{}
+	}
+	for _, n := range nodes {
+		c.seen[n.App] = now
+	}
+	maps.DeleteFunc(c.seen, func(_ string, at time.Time) bool { return now.Sub(at) > restartTime })
+}
+
+// failure says why a stored schedule does not get its work done. Without a sweeper, or
+// with one that has just started, all schedules are overdue: that is not their problem.
+func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
+	name, tick := s.Name, func(r queue.ScheduleRun) string { return r.Tick.Format("2006-01-02 15:04 MST") }
+	switch {
+	case s.Broken != "":
+		return Problem{Title: "Schedule " + name + " never fires.", Detail: "The reason is “" + s.Broken + "”.",
+			Advice: "set it again, or: kelpie schedules remove " + name}
+	case s.Overdue > overdueFor && sweeping:
+		return Problem{Title: "Schedule " + name + " is overdue.", Detail: "The sweeper does not start its job.",
+			Advice: `"kelpie doctor" finds the usual causes, such as a full Redis`}
+	case s.Stuck:
+		return Problem{Title: "Schedule " + name + " skips its ticks.",
+			Detail: fmt.Sprintf("Its job of %s has not ended, and its overlap policy is skip.", tick(s.Runs[0])),
+			Advice: fmt.Sprintf("kelpie jobs show %[1]s; if it hangs: kelpie jobs cancel %[1]s", s.Runs[0].JobID)}
+	case s.Failed.State == queue.Dead:
+		return Problem{Title: "The last run of schedule " + name + " is dead.", Detail: "It was due at " + tick(s.Failed) + ".",
+			Advice: fmt.Sprintf("kelpie jobs show %s; after a fix: kelpie schedules run %s", s.Failed.JobID, name)}
+	case s.Failed.State == queue.Cancelled:
+		return Problem{Title: "The last runs of schedule " + name + " were all cancelled.",
+			Detail: "Its jobs may expire, or the next tick may replace them before they end.", Advice: "kelpie jobs show " + s.Failed.JobID}
+	}
+	return Problem{}
+}
+
+// notInForce finds the schedules that a live node declares in vain.
+func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queue.NodeInfo, now time.Time) map[string]Problem {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return n.App == "" })
+	slices.SortStableFunc(nodes, func(a, b queue.NodeInfo) int {
+		return cmp.Or(newestFirst(a, b), declaredAt(a).Compare(declaredAt(b)))
+	})
+	found, newest, done := map[string]Problem{}, map[string]queue.NodeInfo{}, map[string]bool{}
+	for _, n := range nodes {
+		if _, known := newest[n.App]; !known {
+			newest[n.App] = n
+		}
+		if done[n.ScheduleSet] {
+			continue
+		}
+		done[n.ScheduleSet] = true
+		winner := newest[n.App]
+		early := min(now.Sub(declaredAt(n)), now.Sub(declaredAt(winner))) < rolloutTime
+		for _, d := range c.sets[n.ScheduleSet] {
+			s := stored[d.Name]
+			if InForce(d, n.App, s) || early && found[d.Name].Title != "" {
+				continue
+			}
+			p := Problem{Schedule: d.Name, Queue: d.Queue, Stored: s != nil && s.Job.Queue == d.Queue, Early: early,
+				Title: fmt.Sprintf("Schedule %s of node %s is not in force.", d.Name, n.Name)}
+			switch {
+			case s != nil && s.App != n.App:
+				p.Detail, p.Advice = "Another app or a client has set a schedule of that name.", "rename one of them, or: kelpie schedules remove "+d.Name
+			case winner.ScheduleSet != n.ScheduleSet:
+				p.Detail = fmt.Sprintf("Node %s decides the schedules of app %s, and it has others.", winner.Name, n.App)
+				p.Advice = `give nodes with different schedules different apps (the setting "app"), or finish the rollout`
+			case early: // the sweeper is about to store it
+				continue
+			default:
+				p.Detail, p.Advice = "The sweeper has not stored it.", `"kelpie doctor" finds the usual causes, such as a full Redis`
+			}
+			found[d.Name] = p
+		}
+	}
+	return found
+}
+
+// declaredAt returns since when a node has its schedules. Older releases report only their start.
+func declaredAt(n queue.NodeInfo) time.Time { return cmp.Or(n.SchedulesSince, n.Since) }
+
+// InForce reports whether s starts the jobs that an app declares with d, and at the same times.
+// s may be nil.
+func InForce(d store.ScheduleDefinition, app string, s *queue.ScheduleInfo) bool {
+	return s != nil && s.App == app && s.Cron == d.Cron && s.Zone == d.Zone &&
+		s.Job.Queue == d.Queue && s.Job.Kind == d.JobHeader().Kind && bytes.Equal(s.Job.Payload, d.Payload)
+}

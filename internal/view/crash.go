@@ -1,0 +1,66 @@
+package view
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are
+// its last ones, newest first. The texts are those of reclaim.lua and of silent pull workers.
+func Crashed(failures []queue.Failure) string {
+	var nodes []string
+	for _, f := range slices.Backward(failures) {
+		if f.Reason == queue.ReasonStalled {
+			nodes = append(nodes, f.Node)
+		}
+	}
+	switch {
+	case len(nodes) < 2 || failures[0].Reason != queue.ReasonStalled:
+		return ""
+	case strings.HasPrefix(failures[0].Error, "worker "): // Node is the one that it polled
+		return "its pull workers"
+	case !strings.HasPrefix(failures[0].Error, "the only suspect"):
+		return ""
+	}
+	var names []string
+	for _, name := range nodes {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return names[0]
+}
+
+// RetryWarning names the first dead job that matches f and has probably crashed nodes or workers.
+// It is "" if there is none. It ignores errors: the retry itself reports them.
+func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Filter) string {
+	warning := func(r *queue.Record) string {
+		if crashed := Crashed(r.Errors); crashed != "" && r.State == queue.Dead && f.Fits(r) {
+			return "Job " + r.ID + " probably crashed " + crashed + ". A retry can do that again."
+		}
+		return ""
+	}
+	for _, id := range f.IDs {
+		if r, _ := c.Job(ctx, name, id); warning(&r) != "" {
+			return warning(&r)
+		}
+	}
+	if len(f.IDs) > 0 {
+		return ""
+	}
+	if q, _ := c.Queue(ctx, name); q.Totals.Stalled == 0 { // no need to read all dead jobs
+		return ""
+	}
+	for r := range c.Jobs(ctx, name, queue.Dead) {
+		if text := warning(&r); text != "" {
+			return text
+		}
+	}
+	return ""
+}
