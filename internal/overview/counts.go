@@ -22,6 +22,7 @@ type queueState struct {
 	version      string // at the last count
 	changed      bool   // since the last count
 	shown        bool
+	oldestKind   string // of the oldest waiting job
 	countedAt    time.Time
 	historyUntil time.Time
 	dead         deadIndex
@@ -105,6 +106,7 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 	for i, q := range queues[:len(replies)] {
 		reply := replies.List(i)
 		q.QueueInfo, q.version, q.countedAt = parseCounts(q.Name, reply), reply.Str(0), now
+		q.oldestKind = reply.Str(10)
 		q.Broken, q.Counting, q.changed = reply == nil, false, false
 	}
 	return err
@@ -114,6 +116,6 @@ func parseCounts(name string, r store.Reply) store.QueueInfo {
 	q := store.QueueInfoOf(name, parseHash(r.List(1)))
 	q.Waiting, q.Delayed, q.Active, q.Completed, q.Dead, q.Cancelled = r.Int(2), r.Int(3), r.Int(4), r.Int(5), r.Int(6), r.Int(7)
 	q.OldestWaiting, q.NextDue = time.Duration(max(r.Int(8), 0))*time.Millisecond, time.Duration(r.Int(9))*time.Millisecond
-	q.LastMinute = store.Flow{In: r.Int(10), Out: r.Int(11)}
+	q.LastMinute = store.Flow{In: r.Int(11), Out: r.Int(12)}
 	return q
 }

@@ -30,7 +30,8 @@ type deadIndex struct {
 	earlier map[deadKey]*cause // the jobs before a removal, until the index is complete again
 	idsOnly bool               // the next jobs are probably in earlier
 	causes  map[string]*cause
-	readFor [2]int64 // deadVersion when the index was last complete
+	crashes map[deadKey]crash // the few jobs that have probably crashed nodes or workers
+	readFor [2]int64          // deadVersion when the index was last complete
 	partial bool
 	readAt  time.Time
 
@@ -51,6 +52,8 @@ type deadJob struct {
 }
 
 type cause struct{ code, kind, text, example string }
+
+type crash struct{ job, what string }
 
 var seed = maphash.MakeSeed()
 
@@ -115,7 +118,7 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 func (d *deadIndex) apply(r store.Reply) {
 	size, start, list, details := int(r.Int(0)), int(r.Int(1)), r.List(3), r.List(4)
 	if d.causes == nil {
-		d.causes = map[string]*cause{}
+		d.causes, d.crashes = map[string]*cause{}, map[deadKey]crash{}
 	}
 	switch gone := len(d.jobs) - start; {
 	case gone == 0:
@@ -133,7 +136,11 @@ func (d *deadIndex) apply(r store.Reply) {
 		if d.idsOnly = c != nil; c == nil && i >= len(details) {
 			break
 		} else if c == nil {
-			c = d.causeOf(details.Str(i), details.Str(i+1), byText)
+			failures := store.ParseHistory(details.Str(i + 1)).Failures()
+			c = d.causeOf(details.Str(i), failures, byText)
+			if what := view.Crashed(failures); what != "" {
+				d.crashes[key] = crash{list.Str(i), what}
+			}
 		}
 		d.jobs, d.lastID = append(d.jobs, deadJob{key, c}), list.Str(i)
 	}
@@ -151,9 +158,9 @@ func (d *deadIndex) restart() {
 }
 
 // causeOf returns the cause of a job. byText saves the slow search for numbers in equal errors.
-func (d *deadIndex) causeOf(kind, tries string, byText map[[2]string]*cause) *cause {
+func (d *deadIndex) causeOf(kind string, failures []store.Failure, byText map[[2]string]*cause) *cause {
 	key := [2]string{kind}
-	if failures := store.ParseHistory(tries).Failures(); len(failures) > 0 {
+	if len(failures) > 0 {
 		key[1] = failures[0].Error
 	}
 	if byText[key] == nil {
@@ -172,12 +179,13 @@ func exampleOf(text string) string {
 	return strings.Join(strings.Fields(strings.ToValidUTF8(line, "")), " ")
 }
 
-// group computes the groups of a queue from its index, and forgets causes without jobs.
+// group computes the groups of a queue from its index, and forgets causes and crashes without jobs.
 func (r *reader) group(q *queueState) {
 	d, hourAgo := &q.dead, r.known.At.Add(q.Ahead-time.Hour).UnixMilli()
 	var groups []DeadGroup
-	index := map[*cause]int{}
+	index, crashes := map[*cause]int{}, d.crashes
 	clear(d.causes)
+	d.crashes = map[deadKey]crash{}
 	for _, job := range d.jobs {
 		at := time.UnixMilli(job.ms).UTC()
 		i, ok := index[job.cause]
@@ -186,6 +194,9 @@ func (r *reader) group(q *queueState) {
 			groups = append(groups, DeadGroup{DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at}, Example: c.example})
 		}
 		g := &groups[i]
+		if c, ok := crashes[job.deadKey]; ok {
+			d.crashes[job.deadKey], g.Job, g.Crashed = c, c.job, c.what
+		}
 		if g.Jobs, g.Last = g.Jobs+1, at; job.ms > hourAgo {
 			g.LastHour++
 			g.Hour[min(int((job.ms-hourAgo)/180_000), len(g.Hour)-1)]++

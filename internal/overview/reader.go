@@ -180,7 +180,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 		if q.Away {
 			q.QueueInfo, q.OtherDead, s.Away = store.QueueInfo{Name: q.Name}, 0, append(s.Away, q.Name)
 		}
-		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), s.Served.UnservedKinds(q.Name)
+		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), s.unservedKinds(q.Name, state.oldestKind)
 		q.CountingDead = state.dead.counting(q.Dead) && !q.Away || q.Counting
 		if q.OldestWaiting > 0 && !state.changed {
 			q.OldestWaiting += max(r.polledAt.Sub(state.countedAt), 0)

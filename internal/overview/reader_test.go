@@ -104,6 +104,19 @@ func TestADeadGroupSaysThatOtherJobsHaveCompleted(t *testing.T) {
 	}
 }
 
+func TestAKindThatNoPullWorkerAsksForIsUnserved(t *testing.T) {
+	t.Parallel()
+	s := newSpace(t, redistest.Client(t))
+	s.enqueue(1, queue.JobOptions{Queue: "mail"})
+	for kind, unserved := range map[string]bool{"sned": true, "send": false, "*": false} {
+		must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(`{"queues":{},"pulled":{"mail":["` + kind + `"]}}`)}))
+		got := s.snapshot()
+		if why := got.WhyWaiting(got.Queue("mail")); has(got.Problems, "unserved:mail") != unserved || strings.Contains(why, "kind send") != unserved {
+			t.Errorf("workers ask for %s: %+v, %s", kind, got.Problems, why)
+		}
+	}
+}
+
 func TestAPollOfAThousandQueuesTakesFiveCommands(t *testing.T) {
 	t.Parallel()
 	s := newSpace(t, redistest.Client(t))

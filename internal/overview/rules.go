@@ -10,6 +10,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 const (
@@ -115,7 +117,7 @@ func (s *Snapshot) deadProblems(queues map[string]*Queue, silences map[string]st
 		}
 		key := "dead:" + g.Queue + ":" + g.Cause
 		l := list{g.Queue, s.silenceOf(key, silences).Key != ""}
-		if listed[l] == deadProblems || g.LastHour < manyDead && !isQuiet(queues[g.Queue]) {
+		if listed[l] == deadProblems || g.LastHour < manyDead && g.Crashed == "" && !isQuiet(queues[g.Queue]) {
 			continue
 		}
 		listed[l]++
@@ -125,7 +127,10 @@ func (s *Snapshot) deadProblems(queues map[string]*Queue, silences map[string]st
 			Detail: g.ErrorSentence(),
 			Advice: fmt.Sprintf("kelpie dead retry -q %s --cause %s", g.Queue, g.Cause),
 		}
-		if !g.WorksSince.IsZero() {
+		if g.Crashed != "" {
+			p.Action, p.Job, p.Detail = ActionJob, g.Job, g.CrashSentence()+" Find the reason before a retry."
+			p.Advice = fmt.Sprintf("kelpie dead list -q %s --cause %s", g.Queue, g.Cause)
+		} else if !g.WorksSince.IsZero() {
 			p.Detail += " Other jobs of this kind have completed since " + g.WorksSince.UTC().Format("15:04 MST") + "."
 		}
 		all = append(all, p)
@@ -174,13 +179,30 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 		if q.Waiting > 0 {
 			p.Detail += " " + backlog(q)
 		}
+		p.Advice = AdviceNoNode(q.QueueInfo, s.Served)
+		if lost := filter(s.Nodes, func(n Node) bool { return n.State == Dead }); len(lost) > 0 {
+			p.Detail += " Lost nodes: " + strings.Join(view.Map(first(lost, 5), func(n Node) string { return n.Name }), ", ") + "."
+			p.Advice = "start the lost node that served it; otherwise " + p.Advice
+		}
 	case q.Waiting+q.Delayed > 0 && len(q.Unserved) > 0:
 		p.Title = fmt.Sprintf("Nobody can run the jobs of kind %s in %s.", strings.Join(first(q.Unserved, 5), ", "), q.Name)
 		p.Detail = "No node of this queue has a handler for them."
+		if s.isPulled(q.Name) {
+			p.Detail += " No pull worker asks for them."
+		}
 	default:
 		return nil
 	}
 	return new(p)
+}
+
+// AdviceNoNode says what to do about a queue that no node serves. The name is hardly wrong if
+// jobs have run there.
+func AdviceNoNode(q queue.QueueInfo, served queue.Served) string {
+	if q.Totals.Claimed > 0 || served.Nodes() == 0 {
+		return "start a node or a pull worker for this queue"
+	}
+	return AdviceUnserved
 }
 
 func (s *Snapshot) nodeProblems(noSweeperSince time.Time) (all []Problem) {

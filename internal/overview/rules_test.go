@@ -56,6 +56,7 @@ var ruleCases = map[string]struct {
 	"nine died":                 {func(s *scene) { s.die(9) }, "", ""},
 	"one died in a quiet queue": {func(s *scene) { s.die(1); s.q.History.Hour.Slots[0].Completed = 99 }, "dead:mail:c", "“no”"},
 	"they died long ago":        {func(s *scene) { s.die(0); s.q.History.Hour.Slots[0].Completed = 0 }, "", ""},
+	"one crashed nodes":         {func(s *scene) { s.die(1); s.Dead[0].Crashed = "vm8" }, "dead:mail:c", "One of them probably crashed vm8."},
 	"others completed":          {func(s *scene) { s.die(10); s.Dead[0].WorksSince = noon }, "dead:mail:c", "Other jobs of this kind have completed since 12:00 UTC"},
 
 	"behind":                {(*scene).fallBehind, "behind:mail", "mail falls behind."},
@@ -73,10 +74,13 @@ var ruleCases = map[string]struct {
 	"long waits, no growth": {func(s *scene) { s.q.OldestWaiting = time.Hour }, "", ""},
 	"catching up":           {func(s *scene) { s.fallBehind(); s.q.LastMinute.Out = 50 }, "", ""},
 
-	"no node":          {func(s *scene) { s.fallBehind(); clear(s.node.Queues) }, "unserved:mail", "No node serves"},
-	"no node, no jobs": {func(s *scene) { clear(s.node.Queues); s.q.Waiting = 0 }, "", ""},
-	"no handler":       {func(s *scene) { s.q.Unserved = []string{"sned"} }, "unserved:mail", "kind sned"},
-	"broken":           {func(s *scene) { s.q.Broken = true }, "broken:mail", "wrong type"},
+	"no node":           {func(s *scene) { s.fallBehind(); clear(s.node.Queues) }, "unserved:mail", "No node serves"},
+	"a mistyped queue":  {func(s *scene) { clear(s.node.Queues) }, "unserved:mail", "correct the name"},
+	"its node is gone":  {func(s *scene) { clear(s.node.Queues); s.q.Totals.Claimed = 1 }, "unserved:mail", "start a node"},
+	"its node has died": {func(s *scene) { clear(s.node.Queues); s.lose(time.Minute) }, "unserved:mail", "Lost nodes: n2. start the lost node"},
+	"no node, no jobs":  {func(s *scene) { clear(s.node.Queues); s.q.Waiting = 0 }, "", ""},
+	"no handler":        {func(s *scene) { s.q.Unserved = []string{"sned"} }, "unserved:mail", "kind sned"},
+	"broken":            {func(s *scene) { s.q.Broken = true }, "broken:mail", "wrong type"},
 
 	"a schedule": {func(s *scene) {
 		s.schedules = []scheduler.Problem{{Schedule: "backup", Queue: "mail", Title: "It hangs."}}

@@ -68,10 +68,11 @@ func (q *Queue) View() view.Queue {
 // DeadGroup is the dead jobs of one queue and cause.
 type DeadGroup struct {
 	queue.DeadGroup
-	Example    string    // the error of one job with this cause, with its numbers
-	LastHour   int64     // how many died within the last hour
-	Hour       [20]int32 // the same in steps of 3 minutes, oldest first
-	WorksSince time.Time // a job of the kind completed then, after the last death; or zero
+	Example      string    // the error of one job with this cause, with its numbers
+	LastHour     int64     // how many died within the last hour
+	Hour         [20]int32 // the same in steps of 3 minutes, oldest first
+	WorksSince   time.Time // a job of the kind completed then, after the last death; or zero
+	Job, Crashed string    // the newest job that has probably crashed nodes or workers, and which; or ""
 }
 
 // ErrorSentence quotes a real error of the group.
@@ -80,6 +81,14 @@ func (g DeadGroup) ErrorSentence() string {
 		return "The error is “" + g.Error + "”."
 	}
 	return "An example of the error is “" + g.Example + "”."
+}
+
+// CrashSentence says what a job of the group has probably crashed.
+func (g DeadGroup) CrashSentence() string {
+	if g.Jobs == 1 {
+		return "This job probably crashed " + g.Crashed + "."
+	}
+	return "One of them probably crashed " + g.Crashed + "."
 }
 
 // NodeState is the state of a node in one word.
@@ -141,6 +150,7 @@ const (
 	ActionNodes    Action = "nodes"    // open the nodes
 	ActionResume   Action = "resume"   // Queue
 	ActionSchedule Action = "schedule" // open Schedule
+	ActionJob      Action = "job"      // open Job of Queue
 )
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
@@ -156,6 +166,7 @@ type Problem struct {
 	Jobs   int64  `json:"jobs"` // that the action affects
 
 	Schedule string `json:"-"` // for ActionSchedule
+	Job      string `json:"-"` // for ActionJob
 
 	Silence store.Silence `json:"-"` // in Snapshot.Silenced; its key can be shorter than Key
 }

@@ -32,17 +32,17 @@ end
 -- counts returns what parseCounts reads.
 function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes)
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
-  local since, cost = nil, 0
-  if waits > 0 then since, cost = waitingsince(jobs, waiting, fifo, gaps) end
+  local since, cost, kind = nil, 0, nil
+  if waits > 0 then since, cost, kind = waitingsince(jobs, waiting, fifo, gaps) end
   work = work + 25 + cost
   return {read.version(meta), call('HGETALL', meta), waits, due and call('ZCARD', delayed) or 0, call('HLEN', active),
     call('ZCARD', completed), call('ZCARD', dead), call('ZCARD', cancelled), since and ms - since or 0,
-    due and tonumber(due) - ms or 0, lastminute(minutes)}
+    due and tonumber(due) - ms or 0, kind or '', lastminute(minutes)}
 end
 
 -- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it
--- also returns kind and last failure of each. Reply: size, rank of the first one returned, oldest (id score), list (id
--- score ...), details (kind failure ...).
+-- also returns kind and last failure of each, or all failures after a crash. Reply: size, rank of the first one returned,
+-- oldest (id score), list (id score ...), details (kind failures ...).
 function read.dead(dead, jobs, tries)
   local id, score, detailed = nextarg(), tonumber(nextarg()), nextarg() == '1'
   local start = tonumber(call('ZSCORE', dead, id) or -1) == score and call('ZRANK', dead, id) + 1 or 0
@@ -52,7 +52,8 @@ function read.dead(dead, jobs, tries)
     details[i] = match(weighed(call('HGET', jobs, list[i])) or '', '^%d+ (%S+) ') or ''
     local record = weighed(call('HGET', tries, list[i])) or ''
     local second = string.find(record, '\n', (string.find(record, '\n', 1, true) or 0) + 1, true)
-    details[i + 1], work = second and string.sub(record, 1, second - 1) or record, work + 4
+    local crashed = string.find(record, '^[^\n]*\n%d+ %d+ %S+ stalled ')
+    details[i + 1], work = second and not crashed and string.sub(record, 1, second - 1) or record, work + 4
     if work >= maxwork then break end
   end
   return {call('ZCARD', dead), start, call('ZRANGE', dead, 0, 0, 'WITHSCORES'), list, details}

@@ -84,10 +84,26 @@ func (s *Snapshot) whyWaiting(q *Queue) (why, advice string) {
 		return "No node serves this queue.", ""
 	case q.Limit > 0 && q.Active >= q.Limit:
 		return "The queue is at its limit of " + count(q.Limit, "active job") + ".", ""
-	case slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Pulled[q.Name] != nil }):
+	case s.isPulled(q.Name) && len(q.Unserved) > 0:
+		return "No node or pull worker takes the kind " + strings.Join(first(q.Unserved, 5), ", ") + ".", ""
+	case s.isPulled(q.Name):
 		return "Its pull workers take too few jobs.", ""
 	}
 	return s.capacityOf(q.Name).explain(q.Active)
+}
+
+func (s *Snapshot) isPulled(queue string) bool {
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Pulled[queue] != nil })
+}
+
+// unservedKinds returns Queue.Unserved. Pull workers never claim a kind that they do not know, so
+// no node reports it. But such a job soon is the oldest one.
+func (s *Snapshot) unservedKinds(queue, oldest string) []string {
+	kinds := s.Served.UnservedKinds(queue)
+	if i, found := slices.BinarySearch(kinds, oldest); !found && oldest != "" && !s.Served.Kind(queue, oldest) && s.isPulled(queue) {
+		return slices.Insert(kinds, i, oldest)
+	}
+	return kinds
 }
 
 func (c capacity) explain(active int64) (why, advice string) {

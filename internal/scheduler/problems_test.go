@@ -89,9 +89,9 @@ func TestAScheduleThatIsNotInForceIsAProblem(t *testing.T) {
 	w.at(10)
 	w.want("early after 10 minutes", w.problems()[0].Early, false)
 	stop()
-	w.startNode("vm1", "vm1", "1", "backup", "both")
+	w.startNode("vm3", "vm3", "1", "backup", "both")
 	w.at(10)
-	w.wantProblem("with another app", "Schedule both of node vm1 is not in force. Detail:Another app")
+	w.wantProblem("with another app", "Schedule both of node vm3 is not in force. Detail:Another app")
 }
 
 func TestAReloadBeginsARollout(t *testing.T) {

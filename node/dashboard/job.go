@@ -59,6 +59,14 @@ func jobPage(r *request) error {
 	return r.renderStatus(status, "job", id, &v)
 }
 
+// Crashed says what a dead job has probably crashed, or "".
+func (v *jobView) Crashed() string {
+	if v.State != queue.Dead {
+		return ""
+	}
+	return view.Crashed(v.Errors)
+}
+
 // download sends the exact bytes of a payload or result as a file, which a browser never interprets.
 func download(what string, bytesOf func(queue.Record) []byte) func(*request) error {
 	return func(r *request) error {

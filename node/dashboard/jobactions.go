@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -63,14 +64,18 @@ func (a jobAction) serve(r *request) error {
 		total += p.Limit
 	}
 	expected := int(store.ParseInt(r.value("expect")))
+	asks, warning := !r.confirmed() || total-expected > expected/10, ""
+	for i := 0; asks && a.name == store.ActRetry && i < len(parts) && warning == ""; i++ {
+		warning = view.RetryWarning(r.ctx, r.client, parts[i].queue, parts[i].Filter)
+	}
 	switch {
 	case err != nil:
 		return err
 	case total == 0:
 		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note)
-	case a.name == store.ActRetry && total == 1: // it destroys nothing
-	case !r.confirmed() || total-expected > expected/10:
-		q := a.question(r, f, parts, total)
+	case a.name == store.ActRetry && total == 1 && warning == "": // it destroys nothing
+	case asks:
+		q := a.question(r, f, parts, total, warning)
 		now, err := r.client.Store().Now(r.ctx)
 		if err != nil {
 			return err
@@ -177,7 +182,7 @@ func (r *request) selectedIDs(f jobFilter) (ids map[string][]string, skipped []s
 	return ids, skipped, nil
 }
 
-func (a jobAction) question(r *request, f jobFilter, parts []jobFilter, total int) question {
+func (a jobAction) question(r *request, f jobFilter, parts []jobFilter, total int, warning string) question {
 	byState, queues := map[queue.State]int{}, map[string]bool{}
 	for _, p := range parts {
 		byState[p.state], queues[p.queue] = byState[p.state]+p.Limit, true
@@ -201,6 +206,9 @@ func (a jobAction) question(r *request, f jobFilter, parts []jobFilter, total in
 	}
 	if !q.Harm && r.value("all") != "" {
 		q.Button, q.Fields = a.verb, []field{{"At most", "limit", cmp.Or(r.value("limit"), strconv.Itoa(total)), "jobs. You can try a few first."}}
+	}
+	if warning != "" {
+		q.Text, q.Harm = warning+" "+q.Text, true
 	}
 	return q
 }

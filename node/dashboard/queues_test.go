@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -145,6 +146,23 @@ func TestADeadRunShowsOnAllPagesOfItsSchedule(t *testing.T) {
 	c.post("/silence?key=schedule:backup").confirm("for", "1h")
 	c.until("/needs", "Silenced by")
 	c.get("/schedules").without(title)
+}
+
+func TestAJobThatCrashedNodesIsShownAndItsRetryWarns(t *testing.T) {
+	t.Parallel()
+	c, ctx := newSite(t).start("n1"), t.Context()
+	id := must(c.jobs.Enqueue(ctx, queue.Request{Kind: "k", JobOptions: queue.JobOptions{Queue: "mail", MaxAttempts: 2}}))
+	for _, name := range []string{"vm8", "vm10"} {
+		s, held := c.jobs.Store(), map[string][]string{"mail": {id}}
+		must(must(s.Session(name+"-a")).Fetch(ctx, "mail", store.Fetch{Want: 1}))
+		must(s.ReclaimBlaming(ctx, s.Culprit(ctx, held), "mail", 1<<52, name+"-a", name, []string{id}))
+	}
+	const crashed = " probably crashed vm8 and vm10."
+	c.until("/", "This job"+crashed, `class="button main" href="/queues/mail/jobs/`+id+`">Show job`).without("Retry 1")
+	c.until("/dead", "This job"+crashed)
+	c.until("/queues/mail/jobs/"+id, "This job"+crashed)
+	c.post("/jobs/retry?queue=mail&all=1").want(200, "Job "+id+crashed)
+	c.post("/jobs/retry", "job", "mail/"+id).want(200, "Job "+id+crashed).confirm().want(200, "Retried 1 job")
 }
 
 func TestNoPageShowsAHiddenQueue(t *testing.T) {

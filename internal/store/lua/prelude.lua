@@ -105,16 +105,17 @@ end
 -- options returns what follows the fixed fields of a header: see job.go.
 local function options(body) return match(body, '^%d+ %S+ %d+ %d %d+([^\n]*)') or '' end
 
--- waitingsince returns when the oldest waiting job was enqueued or due, or nil, and about how
--- many microseconds that took. The head of each class is its oldest. It does not look
--- behind a hundred gaps: a claim drops them first.
+-- waitingsince returns when the oldest waiting job was enqueued or due, or nil; about how
+-- many microseconds that took; and the kind of that job. The head of each class is its oldest. It
+-- does not look behind a hundred gaps: a claim drops them first.
 local function waitingsince(jobs, waiting, fifo, gaps)
   local ids = call('LRANGE', fifo, 0, call('SCARD', gaps) > 0 and 99 or 0)
   local gap, from, cost, since = gapped(gaps, ids), '-inf', #ids / 2, nil
+  local kind
   local function look(id)
     local body = call('HGET', jobs, id) or ''
     local t = tonumber(match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)') or '')
-    if t and (not since or t < since) then since = t end
+    if t and (not since or t < since) then since, kind = t, match(body, '^%d+ (%S+) ') end
     cost = cost + #body / 400
   end
   for i = 1, #ids do
@@ -126,7 +127,7 @@ local function waitingsince(jobs, waiting, fifo, gaps)
     look(head[1])
     from, cost = int((floor(tonumber(head[2]) / 562949953421312) + 1) * 562949953421312), cost + 8
   end
-  return since, cost
+  return since, cost, kind
 end
 
 -- minutefields are the counters of this minute and of the one before.

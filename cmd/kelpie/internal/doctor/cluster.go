@@ -226,8 +226,23 @@ func (d *doctor) checkQueues(ctx context.Context) (all []finding) {
 	if err != nil {
 		return []finding{errorFinding(d.Explain(err))}
 	}
-	for _, warning := range clusterctl.UnservedWarnings(infos, queue.ServedBy(d.nodes)) {
-		all = append(all, warn(overview.AdviceUnserved, "%s", warning))
+	served, byAdvice := queue.ServedBy(d.nodes), map[string][]queue.QueueInfo{}
+	for _, q := range infos {
+		advice := overview.AdviceUnserved
+		if !served.Queue(q.Name) {
+			advice = overview.AdviceNoNode(q, served)
+		}
+		byAdvice[advice] = append(byAdvice[advice], q)
+	}
+	for _, advice := range slices.Sorted(maps.Keys(byAdvice)) {
+		for _, warning := range clusterctl.UnservedWarnings(byAdvice[advice], served) {
+			all = append(all, warn(advice, "%s", warning))
+		}
+	}
+	for _, q := range d.readOverview(ctx).Queues {
+		if len(q.Unserved) > 0 && len(served.UnservedKinds(q.Name)) == 0 {
+			all = append(all, warn(overview.AdviceUnserved, "no node or pull worker of queue %s takes these kinds, so their jobs wait: %s", q.Name, cli.FirstOf(q.Unserved)))
+		}
 	}
 	if len(all) == 0 {
 		all = append(all, fine("nodes serve all queues and kinds that have jobs"))
@@ -235,12 +250,17 @@ func (d *doctor) checkQueues(ctx context.Context) (all []finding) {
 	return all
 }
 
+func (d *doctor) readOverview(ctx context.Context) *overview.Snapshot {
+	d.overviewOnce.Do(func() { d.overview, _ = overview.Read(ctx, d.client, checkTimeout/2) }) // it has the error too
+	return d.overview
+}
+
 // checkProblems reports the problems of "kelpie top" that no other check finds, and the load of
 // the masters.
 func (d *doctor) checkProblems(ctx context.Context) []finding {
-	s, err := overview.Read(ctx, d.client, checkTimeout/2)
-	if err != nil {
-		return []finding{warn("", "cannot be checked: %s", connect.RedisMessage(err))}
+	s := d.readOverview(ctx)
+	if s.Err != nil {
+		return []finding{warn("", "cannot be checked: %s", connect.RedisMessage(s.Err))}
 	}
 	return append(of("load", judgeLoad(s.Masters)...), d.judgeProblems(s)...)
 }

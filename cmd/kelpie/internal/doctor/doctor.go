@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
+	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/rediscluster"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -68,6 +69,9 @@ type doctor struct {
 	info     map[string]string // INFO of Redis; nil: it refuses to say it
 	nodes    []queue.NodeInfo
 	nodesErr error // of reading them
+
+	overviewOnce sync.Once // two checks share it
+	overview     *overview.Snapshot
 
 	systemd map[string]string // properties of the unit; nil: there is none
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -190,6 +191,16 @@ type actionResult struct {
 
 // say writes a line to stderr.
 func (r *actionRun) say(parts ...any) { fmt.Fprintln(r.cmd.ErrOrStderr(), parts...) }
+
+// warnOfCrashes warns before the retry of a job that has probably crashed nodes or workers.
+func (r *actionRun) warnOfCrashes(ctx context.Context, q string, f queue.Filter) {
+	if r.verb != store.ActRetry {
+		return
+	}
+	if text := view.RetryWarning(ctx, r.client, q, f); text != "" {
+		r.say("warning:", cli.OneLine(text))
+	}
+}
 
 // print prints the id of a job that was changed, if ids are printed.
 func (r *actionRun) print(v jobResult) error {

@@ -66,6 +66,9 @@ func (m *bulkAction) run(ctx context.Context) (err error) {
 	if m.away = m.Explain(m.away); m.away != nil && len(m.queues) == 0 {
 		return m.away
 	}
+	for _, q := range m.queues {
+		m.warnOfCrashes(ctx, q, m.match)
+	}
 	m.total = -1
 	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) {
 		counts, err := m.count(ctx)

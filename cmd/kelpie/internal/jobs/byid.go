@@ -160,6 +160,7 @@ func (n *actionByID) try(ctx context.Context, queues []string, id string) (q str
 		return "", "", unknownJob("", id)
 	}
 	q = queues[0]
+	n.warnOfCrashes(ctx, q, queue.Filter{IDs: []string{id}})
 	if n.confirm.DryRun {
 		r, err := findJob(ctx, n.client, q, id)
 		if err != nil {
