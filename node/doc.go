@@ -61,7 +61,8 @@
 //
 // The result of an attempt is decided once: by the handler, or by the node if the handler
 // ignores the end of its context. If the node itself cancels a handler, the job returns to its
-// queue and no attempt is used. After a timeout ctx.Err() is DeadlineExceeded, but that of a derived context
+// queue and no attempt is used. A job with one attempt is dead instead, unless its handler returns
+// queue.Snooze. After a timeout ctx.Err() is DeadlineExceeded, but that of a derived context
 // is Canceled; context.Cause is ErrTimeout for both. A handler that ignores its context keeps
 // its slot, and Redis refuses its late result.
 //
@@ -86,7 +87,8 @@
 // If Redis answers no heartbeat for 2/3 of the lease, the node must assume that it was marked
 // dead: it cancels its handlers and claims nothing. There is one exception: while gossip says
 // that no other node reaches Redis, none can mark it dead, and the handlers continue. Peers that
-// disappear at the same time as Redis are no evidence for that.
+// disappear at the same time as Redis are no evidence for that. The handler of a job with one
+// attempt continues until the session is known to be lost, since no other node runs that job.
 //
 // If Redis has data of another major version of the format, a node does not start. A running
 // node then sends only heartbeats until that data is gone.

@@ -226,7 +226,8 @@ func (s *session) unreturnedJobs() *HandBackError {
 	for _, f := range s.allFetchers() {
 		f.jobs.mu.Lock()
 		for _, r := range f.jobs.results {
-			left.Jobs = append(left.Jobs, Unreturned{Queue: f.queue, ID: r.Claim().ID, Ended: r.Verb != store.OutcomeRelease})
+			ended := r.Verb != store.OutcomeRelease && r.Verb != store.OutcomeLastStall
+			left.Jobs = append(left.Jobs, Unreturned{Queue: f.queue, ID: r.Claim().ID, Ended: ended})
 		}
 		f.jobs.mu.Unlock()
 		if f.replyLost {

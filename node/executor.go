@@ -73,7 +73,7 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 func (x *executor) begin(a *attempt, at time.Time) {
 	x.attempts.add(a, a.began)
 	if x.session.leaseUncertain.Load() { // since a moment ago: this attempt was not yet in the list of those to cancel
-		a.cancel(queue.ErrSessionLost)
+		a.cancelIfRepeatable()
 	}
 	if x.session.handlersCtx.Err() != nil { // the same
 		a.cancel(context.Cause(x.session.handlersCtx))
@@ -126,13 +126,18 @@ func (x *executor) judge(a *attempt, err error) *store.Result {
 // finishWithoutHandler decides the result of an attempt whose handler still runs. The
 // slot stays taken until the handler returns.
 func (x *executor) finishWithoutHandler(a *attempt, result *store.Result) {
-	if !a.decided.CompareAndSwap(false, true) {
+	x.attempts.mu.Lock() // the attempt stays in the list until its result is queued, or reconcile would release the job
+	first := a.decided.CompareAndSwap(false, true)
+	if first {
+		endSpan(a.span, result)
+		x.add(result)
+	}
+	x.attempts.mu.Unlock()
+	if !first {
 		return
 	}
-	endSpan(a.span, result)
 	x.session.node.metrics.overrun(a.claim)
 	x.log.Warn().Str("job", a.claim.ID).Str("kind", a.claim.Kind).Msg("the handler ignores the end of its context; decided without it")
-	x.add(result)
 }
 
 // checkOverruns decides for handlers that have not returned in time after their context
@@ -155,11 +160,11 @@ func (x *executor) checkOverruns(now time.Time) {
 	}
 }
 
-// releaseAll hands back every job that still runs.
+// releaseAll gives up every job that still runs.
 func (x *executor) releaseAll() {
 	for _, a := range x.attempts.all() {
 		a.cancel(queue.ErrShutdown)
-		x.finishWithoutHandler(a, a.claim.Released())
+		x.finishWithoutHandler(a, a.claim.Interrupted(x.session.node.cfg.Name, queue.ErrShutdown))
 	}
 }
 
@@ -274,6 +279,14 @@ func (a *attempt) cause() error {
 		return nil
 	}
 	return context.Cause(a.Context)
+}
+
+// cancelIfRepeatable ends the context because another node may run the job now. No other node runs
+// a job with one attempt. Its handler goes on, and its result counts if the session survives.
+func (a *attempt) cancelIfRepeatable() {
+	if a.claim.MaxAttempts != 1 {
+		a.cancel(queue.ErrSessionLost)
+	}
 }
 
 // attempts are those that run, as a list. Neither a job's ID nor its token could be the

@@ -272,7 +272,9 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 		}
 	}
 	if f.schedule.nextPipelined(time.Now(), f.state()) <= 0 { // it travels while handlers start
-		f.send(ctx, f.buildRequest())
+		next := f.buildRequest()
+		next.pipelined = true // even if the state has just changed: a reconcile before startJobs would release these jobs
+		f.send(ctx, next)
 	}
 	f.startJobs(r)
 	if f.inFlight == 0 && !f.polling {

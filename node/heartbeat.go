@@ -199,7 +199,7 @@ func (s *session) redisUp(now time.Time) bool {
 	return s.heartbeatsAnswered(now) || s.lease.confirmed() && !s.node.redis.failures.isFailing("heartbeat")
 }
 
-// checkLease cancels all handlers after 2/3 of the lease without an answered heartbeat, since
+// checkLease cancels the handlers after 2/3 of the lease without an answered heartbeat, since
 // another node may run their jobs then. While no other node reaches Redis either, nobody can
 // mark this session dead, and the handlers go on. Once the lease is uncertain, only an
 // answered heartbeat helps.
@@ -224,7 +224,9 @@ func (s *session) checkLease(now time.Time) {
 	}
 	s.log.Warn().Int("handlers", s.active()).Msg("no heartbeat answered for 2/3 of the lease: handlers cancelled, nothing claimed")
 	for _, f := range s.allFetchers() {
-		f.jobs.attempts.cancel(queue.ErrSessionLost)
+		for _, a := range f.jobs.attempts.all() {
+			a.cancelIfRepeatable()
+		}
 	}
 }
 
@@ -240,7 +242,9 @@ func (s *session) checkQueueLeases(now time.Time, limit time.Duration) {
 			s.node.limiter.Do("lease of "+f.queue, func() {
 				f.log.Warn().Msg("neither heartbeats nor the master of this queue answer: handlers cancelled")
 			})
-			f.jobs.attempts.cancel(queue.ErrSessionLost)
+			for _, a := range f.jobs.attempts.all() {
+				a.cancelIfRepeatable()
+			}
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestTrustCountsFromTheStartOfTheLastAnsweredBeat(t *testing.T) {
@@ -91,6 +92,22 @@ func TestDoubtBeginsAfterTwoThirdsOfTheLeaseAndEndsWithAnAnswer(t *testing.T) {
 		if in.mayClaim() != step.claiming {
 			t.Errorf("after %v: claiming %v, want %v", step.after, in.mayClaim(), step.claiming)
 		}
+	}
+}
+
+func TestAnUncertainLeaseSparesAJobWithOneAttempt(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	s, now := h.lone(t, h.config("n1")), time.Now()
+	running := map[int]*attempt{}
+	for _, allowed := range []int{1, 2} {
+		running[allowed] = newAttempt(&queue.Claim{Info: queue.Info{MaxAttempts: allowed, Timeout: time.Hour}}, nil, now)
+		s.fetchers[0].jobs.attempts.add(running[allowed], now)
+	}
+	s.lease.extend(now)
+	s.checkLease(now.Add(time.Minute))
+	if running[1].cause() != nil || running[2].cause() != queue.ErrSessionLost {
+		t.Errorf("cause with one attempt: %v, with two: %v; want only the second cancelled", running[1].cause(), running[2].cause())
 	}
 }
 

@@ -70,7 +70,7 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 	claims, err := s.pulls.board.Poll(ctx, r, queues)
 	if ctx.Err() != nil { // the worker is gone
 		for _, c := range claims {
-			s.endLease(pull.LeaseOf(c), queue.ErrShutdown)
+			s.endLease(pull.LeaseOf(c), errUndelivered)
 		}
 		return nil, nil
 	}

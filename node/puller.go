@@ -24,6 +24,9 @@ const (
 // errSettled ends the attempt of a leased job whose claim is gone: some node has settled it.
 var errSettled = errors.New("the job was settled")
 
+// errUndelivered ends the attempt of a leased job that was not sent to its worker.
+var errUndelivered = errors.New("the worker has left")
+
 // pulls is the part of a session that serves pull workers.
 type pulls struct {
 	board  pull.Board
@@ -223,8 +226,11 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 			return c.Stalled(node.cfg.Name, fmt.Errorf("worker %s was silent for %v", r.Worker, r.Silence))
 		}
 	}
-	if a.cause() == errSettled {
+	switch a.cause() {
+	case errSettled:
 		return nil
+	case errUndelivered:
+		return c.Released()
 	}
 	return c.Judge(node.cfg.Name, a.cause(), fmt.Errorf("worker %s sent no result", r.Worker))
 }

@@ -170,6 +170,20 @@ func TestPullAStopEndsPollsAndHandsJobsBack(t *testing.T) {
 	}
 }
 
+func TestPullAJobWithOneAttemptReturnsIfNoWorkerBeganIt(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	id := h.enqueue("thumb", "1", queue.JobOptions{MaxAttempts: 1})
+	n.session.Load().endLease(pull.LeaseOf(n.lease(t, nil)[0]), errUndelivered)
+	if _, err := n.leases.Settle(t.Context(), []pull.Settlement{{Lease: pull.LeaseOf(n.lease(t, nil)[0]), Release: true}}); err != nil {
+		t.Fatal(err)
+	}
+	if r := h.job(id); r.State != queue.Waiting || r.Attempts != 0 {
+		t.Errorf("%+v, want it waiting with its attempt", r)
+	}
+}
+
 func TestPullWorkersShareAQueueWithHandlers(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)

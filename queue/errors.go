@@ -40,7 +40,7 @@ var (
 
 // Reasons why a handler's context ends. context.Cause returns them.
 var (
-	ErrShutdown    = store.ErrShutdown    // the node stops; the job goes back to its queue
+	ErrShutdown    = store.ErrShutdown    // the node stops; the job goes back to its queue, or is dead if it has one attempt
 	ErrSessionLost = store.ErrSessionLost // another node may run this job now
 	ErrTimeout     = store.ErrTimeout     // the attempt took longer than JobOptions.Timeout
 	ErrCancelled   = store.ErrCancelled   // Client.Cancel ended the job

@@ -61,7 +61,7 @@ const (
 	ReasonPanic       = store.ReasonPanic
 	ReasonRefused     = store.ReasonRefused     // the handler returned Discard
 	ReasonUndecodable = store.ReasonUndecodable // the payload cannot be decoded
-	ReasonStalled     = store.ReasonStalled     // the node died
+	ReasonStalled     = store.ReasonStalled     // the node died, or interrupted a job with one attempt
 	ReasonExpired     = store.ReasonExpired     // JobOptions.Expires had passed; the job is cancelled
 	ReasonReplaced    = store.ReasonReplaced    // a newer job took its unique key; the job is cancelled
 )

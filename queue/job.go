@@ -35,7 +35,7 @@ type JobOptions struct {
 	Delay        time.Duration // how long after it is stored the job is due; default 0
 	At           time.Time     // when the job is due, by Redis's clock; not with Delay
 	Priority     *int          // 0 to 9, 9 runs first; write queue.Priority(3); default 5
-	MaxAttempts  int           // default 3; with 1 the job is dead if its node dies
+	MaxAttempts  int           // default 3; with 1 the job is dead if its node dies or stops before the handler is done
 	Backoff      Backoff       // wait between attempts; default attempts² seconds
 	Timeout      time.Duration // of one attempt; default 30 min
 	Retention    time.Duration // how long a completed or cancelled job is kept, at least 10 min with an ID; default 0

@@ -41,7 +41,7 @@ type restarts struct {
 }
 
 // Nodes start under load, and each gets one or two signals at random moments. No job may be lost
-// or use up its only attempt. No goroutine, process, file or key may be left.
+// or use an attempt. No goroutine, process, file or key may be left.
 func TestStartsAndStopsAtRandomMoments(t *testing.T) {
 	t.Parallel()
 	times := 12
@@ -104,7 +104,7 @@ func (r *restarts) load(over <-chan struct{}) {
 		case <-tick.C:
 		}
 		_, err := r.client.Enqueue(context.Background(), queue.Request{
-			Kind: webhook.Kind.Name(), Payload: []byte(`{"url":"` + r.receiver.URL + `"}`), JobOptions: queue.JobOptions{MaxAttempts: 1},
+			Kind: webhook.Kind.Name(), Payload: []byte(`{"url":"` + r.receiver.URL + `"}`),
 		})
 		if err != nil {
 			r.t.Error(err)

@@ -24,7 +24,7 @@ const (
 	OutcomeNoHandler Outcome = 'U'
 	OutcomeExpire    Outcome = 'E'
 	OutcomeStall     Outcome = 'T' // a pull worker went silent
-	OutcomeLastStall Outcome = 'K' // the same, and the job has no attempt left
+	OutcomeLastStall Outcome = 'K' // the same or an interruption, and the job has no attempt left
 )
 
 // outcomes has the name of each Outcome, and where the job is after it.
@@ -118,6 +118,19 @@ func (s *Result) Again() { s.again = true }
 
 // Released hands the job back without spending the attempt.
 func (c *Claim) Released() *Result { return &Result{Verb: OutcomeRelease, claim: c} }
+
+// Interrupted returns the result of a started attempt that its node gives up. cause is ErrShutdown
+// or ErrSessionLost. The job is released, unless it has only one attempt: that job must not start
+// again, so it is dead as after a crash.
+func (c *Claim) Interrupted(node string, cause error) *Result {
+	switch {
+	case c.MaxAttempts != 1:
+		return c.Released()
+	case errors.Is(cause, ErrShutdown):
+		return c.Stalled(node, errors.New("may run only once, and the node was stopped"))
+	}
+	return c.Stalled(node, errors.New("may run only once, and the node was cut off"))
+}
 
 // Unserved postpones a job that this node has no handler for, by 1, 2, 4 .. 60 s. It costs no
 // attempt. Store.Expedite ends the delay.
@@ -263,9 +276,9 @@ func (c *Claim) handle(ctx context.Context, h Handler) error {
 }
 
 // Judge decides the result from the handler's error and from cause, the reason why its context
-// ended, or nil. If the node itself stopped the handler, the job returns to its queue and no
-// attempt is spent. node is the name in the failure record. A panic in a method of err counts
-// as a panic of the handler.
+// ended, or nil. If the node itself stopped the handler, the result is that of Interrupted; a
+// handler that snoozes then releases its job in any case. node is the name in the failure record.
+// A panic in a method of err counts as a panic of the handler.
 func (c *Claim) Judge(node string, cause, err error) (s *Result) {
 	if err == nil {
 		return &Result{Verb: OutcomeComplete, claim: c}
@@ -282,8 +295,13 @@ func (c *Claim) judge(node string, cause, err error) *Result {
 	switch {
 	case c.broken != nil:
 		return c.Settle(node, err) // no handler ran: its context says nothing
-	case errors.Is(cause, ErrShutdown), errors.Is(cause, ErrSessionLost), errors.Is(cause, ErrCancelled):
-		return c.Released()
+	case errors.Is(cause, ErrCancelled):
+		return c.Released() // Redis has the mark that ends the job
+	case errors.Is(cause, ErrShutdown), errors.Is(cause, ErrSessionLost):
+		if o, ok := errors.AsType[*handlerResult](err); ok && o.verb == OutcomeSnooze {
+			return c.Released()
+		}
+		return c.Interrupted(node, cause)
 	case errors.Is(cause, ErrTimeout):
 		return c.Settle(node, fmt.Errorf("%w: %w", ErrTimeout, err))
 	}
@@ -295,7 +313,7 @@ func (c *Claim) judge(node string, cause, err error) *Result {
 const Overrun = time.Second
 
 // JudgeOverrun decides the result of a handler that ignores the end of its context. It
-// returns nil if the job is returned to its queue anyway.
+// returns nil after a stop or a lost session: the node or the sweeper takes that job anyway.
 func (c *Claim) JudgeOverrun(node string, cause error) *Result {
 	switch {
 	case errors.Is(cause, ErrTimeout):

@@ -44,7 +44,8 @@
 // the answer.
 //
 // A receiver may close an idle connection just when a request arrives. The request is then sent
-// again on another connection, within the same attempt.
+// again on another connection, within the same attempt. A job with one attempt is never sent
+// again: it gets a new connection.
 //
 // # Addresses
 //
@@ -224,7 +225,7 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 		return answer{}, fmt.Errorf("request: %w", err)
 	}
 	h.sign(req, job, p)
-	resp, err := h.transport.RoundTrip(req)
+	resp, err := h.transportFor(job).RoundTrip(req)
 	if err != nil {
 		if ctx.Err() != nil {
 			return answer{}, &timeoutError{after: p.timeout, phase: at.get()}
@@ -244,6 +245,17 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 		got.excerpt = readExcerpt(resp)
 	}
 	return got, nil
+}
+
+// transportFor gives a job with one attempt a new connection. After a break of a used connection
+// the transport repeats the request, although the receiver may have handled it.
+func (h *Handler) transportFor(job *queue.Info) *http.Transport {
+	if job.MaxAttempts != 1 {
+		return h.transport
+	}
+	single := h.transport.Clone()
+	single.DisableKeepAlives = true
+	return single
 }
 
 // sign sets the headers that are made anew for each attempt.

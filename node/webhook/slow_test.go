@@ -286,6 +286,20 @@ func TestRequestOnAConnectionThatWasClosedIsSentAgain(t *testing.T) {
 	}
 }
 
+func TestJobWithOneAttemptIsSentOnce(t *testing.T) {
+	t.Parallel()
+	r := tired(t)
+	h := handler(t, Options{})
+	for _, attempts := range []int{3, 1, 1} { // the first one leaves an idle connection
+		if v := h.attempt(t.Context(), &queue.Info{ID: "job-1", Attempt: 1, MaxAttempts: attempts}, Request{URL: r.URL}); v.fate != delivered {
+			t.Fatalf("fate %v, %v", v.fate, v.err)
+		}
+	}
+	if got := len(r.requests()); got != 3 {
+		t.Errorf("%d requests arrived, want 3", got)
+	}
+}
+
 // It may have been handled, so only another attempt repeats it.
 func TestRequestOnANewConnectionIsSentOnce(t *testing.T) {
 	t.Parallel()

@@ -51,12 +51,12 @@ inspect and run jobs through it. "kelpie token new" makes a token, and /docs lis
 
 At the first SIGINT or SIGTERM the node drains: it takes no new jobs, and running jobs have
 --drain-timeout to finish. Then they are cancelled and, a second later, returned to their
-queues without using up an attempt; exit 0. The second signal returns them at once; exit 130
-or 143. A third ends the process immediately. Jobs that could not be returned are named on
-stderr; exit 1. SIGHUP reads the configuration file again and applies the settings that can
-change in a running node. SIGHUP, SIGUSR1 and SIGUSR2 do not end the node, but a node in a
-terminal drains when the terminal closes. SIGQUIT prints all stacks and ends the process with
-2; its jobs run on other nodes, as after a kill.
+queues without using up an attempt; exit 0. A job with one attempt is dead instead. The second
+signal returns them at once; exit 130 or 143. A third ends the process immediately. Jobs that
+could not be returned are named on stderr; exit 1. SIGHUP reads the configuration file again
+and applies the settings that can change in a running node. SIGHUP, SIGUSR1 and SIGUSR2 do not
+end the node, but a node in a terminal drains when the terminal closes. SIGQUIT prints all
+stacks and ends the process with 2; its jobs run on other nodes, as after a kill.
 
 Under systemd (Type=notify) the node reports when it is ready, what it does, and that its
 loops still run. Its state directory is that of the unit.
