@@ -31,6 +31,7 @@ type order struct {
 	Silence, Lease, Drain       time.Duration
 	Blocked                     bool // gossip, from the start; SIGUSR1 blocks it later
 	NoHandler                   bool
+	Runs                        runs // if set, it serves the ways of TestGuarantees and their API
 }
 
 // runChild is the main function of a child; it returns the exit code. The child
@@ -59,7 +60,7 @@ func runChild(text string) int {
 	n, err := New(Config{
 		Redis: o.Redis, Prefix: o.Prefix, Name: o.Name, Queues: o.Queues, Workers: o.Workers, StateDir: o.StateDir,
 		Gossip: cmp.Or(o.Gossip, "127.0.0.1:0"), HTTP: o.HTTP, Silence: o.Silence, Lease: o.Lease, DrainTimeout: o.Drain,
-		Log: zerolog.New(os.Stderr).With().Timestamp().Logger(), Abort: secondTerm(ctx), cluster: wall.around,
+		Log: zerolog.New(os.Stderr).With().Timestamp().Logger(), Abort: secondTerm(ctx), cluster: wall.around, HTTPOpen: o.Runs != "",
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -67,6 +68,9 @@ func runChild(text string) int {
 	}
 	if !o.NoHandler {
 		Handle(n, workKind, workHandler(o.Ledger, o.Name))
+	}
+	if o.Runs != "" {
+		o.Runs.serve(n)
 	}
 	if err := n.Run(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, err)
