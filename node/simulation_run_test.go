@@ -299,6 +299,11 @@ func (r *run) handle(ctx context.Context, p *process, c *queue.Claim) error {
 	if _, twice := r.claims[c.Fence]; twice {
 		r.violated("two handlers were started for fence %d of job %d", c.Fence, n)
 	}
+	for fence, task := range r.claims {
+		if task == n && c.MaxAttempts == 1 && r.ended[fence] != "snooze" {
+			r.violated("once: job %d has one attempt, and started with the fences %d and %d", n, fence, c.Fence)
+		}
+	}
 	r.claims[c.Fence] = n
 	a := act{takes: time.Millisecond, end: "ok"}
 	if k := r.begun[n]; k < len(r.plan.tasks[n].acts) {

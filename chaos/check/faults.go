@@ -202,6 +202,9 @@ func (j *judge) countCoverage() {
 		if slices.Contains(j.h.Run.OldNodes, one.Node) {
 			have[OldRuns]++
 		}
+		if a := one.claim; a != nil && a.max == 1 && a.end != nil && (a.end.verb == "K" || a.end.spends) {
+			have[OnceCut]++
+		}
 	}
 	for _, n := range r.backs {
 		have[Rollbacks] = max(have[Rollbacks], n)

@@ -34,6 +34,10 @@
 // back or was retried by an operator. All other second runs are duplicates and need
 // a cause.
 //
+// No fault of a node or a worker explains a second start of a job with one attempt.
+// That is right only if its handler snoozed, its pull worker released it, an operator
+// retried it, Redis lost writes, or a node of an earlier release handed it back.
+//
 // # Clocks
 //
 // The order in a queue comes from its log. Where the log is compared with faults or
@@ -76,7 +80,7 @@ func Judge(h *history.History) *Verdict {
 	for _, check := range []func(){
 		j.checkProducers, j.checkHandlers, j.checkFinalState, j.checkCounters, j.checkAllEnded,
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
-		j.checkDuplicates, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers,
+		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers,
 		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()

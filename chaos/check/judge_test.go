@@ -36,6 +36,11 @@ var broken = map[string]struct {
 	rule string
 	do   func(w *world)
 }{
+	"a job with one attempt starts again after a stop": {Once, func(w *world) {
+		w.startOnlyAttempt()
+		w.handBack()
+		w.complete("x")
+	}},
 	"a job that must be refused is stored beside a running one": {Unique, func(w *world) { w.beside(history.Refuse) }},
 	"a job is stored without its key": {Unique, func(w *world) {
 		w.keyed("x", history.Refuse)

@@ -42,10 +42,21 @@ func (j *judge) checkAnswers() {
 	}
 }
 
+// leaseExpired reports whether an attempt ended by the silence of a pull worker. Verb K also ends
+// the only attempt of a job whose node stops or loses its session.
+func (j *judge) leaseExpired(a *attempt) bool {
+	if a.end == nil || a.end.verb != "K" {
+		return a.end != nil && a.end.verb == "T"
+	}
+	onNode := slices.ContainsFunc(j.runs.byJob[a.key], func(r *run) bool { return r.claim == a && r.Worker == "" })
+	ended := j.at(history.Step{US: a.end.us, T: never - clockSlop})
+	return !onNode && (a.max != 1 || j.faults.causeOfDeath(a.session, j.bornAt(a.session), ended) == nil)
+}
+
 // checkSilentWorkers checks that a fault explains each lease that expired.
 func (j *judge) checkSilentWorkers() {
 	for _, a := range j.log.attempts {
-		if a.end == nil || a.end.verb != "T" && a.end.verb != "K" {
+		if !j.leaseExpired(a) {
 			continue
 		}
 		j.checked(Condemned, 1)
@@ -76,7 +87,11 @@ func (j *judge) causeOfSilence(a *attempt, worker string) (string, *fault) {
 
 // countPulls counts the coverage events of pull workers.
 func (j *judge) countPulls(have map[string]int) {
-	have[ExpiredLeases] = j.log.n["settle T"] + j.log.n["settle K"]
+	for _, a := range j.log.attempts {
+		if j.leaseExpired(a) {
+			have[ExpiredLeases]++
+		}
+	}
 	for _, m := range j.h.Marks {
 		switch {
 		case m.Status == "lost" && !m.Again && !j.log.removed[key{m.Queue, m.ID}]:

@@ -18,6 +18,7 @@ type attempt struct {
 	session string
 	us      int64
 	spent   int     // before it
+	max     int     // attempts allowed; 0 if the log lacks the enqueue
 	due     int64   // ms, if it was promoted before this claim
 	lost    bool    // Redis lost the claim
 	end     *ending // if Redis kept it
@@ -265,6 +266,7 @@ func (r *replay) store(s history.Step, k key) {
 
 func (r *replay) claim(s history.Step, m history.Move, k key) {
 	a := &attempt{key: k, n: len(r.attempts), fence: m.Fence, session: m.Session, us: s.US, spent: m.Spent, due: r.promoted[k]}
+	a.max = r.space.Queue(k.queue).Job(k.id).Max
 	delete(r.promoted, k)
 	r.attempts = append(r.attempts, a)
 	r.byToken[token{k, m.Fence, m.Session}] = a

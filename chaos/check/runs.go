@@ -312,7 +312,7 @@ func (j *judge) ended(r, next *run) bool {
 	switch {
 	case end == nil:
 		return false
-	case strings.Contains("RSLUD", end.verb) && end.verb != "": // of a dead one: it was revived
+	case strings.Contains("RSLUDK", end.verb) && end.verb != "": // of a dead one: it was revived
 		return true
 	case end.verb == "C" || end.verb == "X" || end.verb == removal:
 		return j.log.stored[a.key].us > end.us // its id was forgotten, and used again
@@ -338,7 +338,7 @@ func (j *judge) cause(a, b *run) (string, *fault) {
 		return "the handler kept running after its timeout", nil
 	case a.Worker != "" && !c.end.pulled:
 		return j.causeOfSilence(c, a.Worker)
-	case c.end.verb == "L":
+	case c.end.verb == "L", c.end.verb == "K":
 		return j.causeOfHandBack(a, until)
 	}
 	return "", nil

@@ -126,6 +126,7 @@ const (
 	Cancelling  = "cancelled"
 	Unique      = "unique"
 	Ticks       = "ticks"
+	Once        = "once"
 	Linearizing = "unknown"
 )
 
@@ -143,7 +144,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Turns, "the sequence numbers of each sender only rose"},
 	{Gone, "no session claimed anything after it was marked gone"},
 	{Condemned, "every session that was declared dead had been killed, stopped, cut off or replaced, so no Redis outage marked a node dead or spent an attempt"},
-	{Graceful, "graceful stops spent no attempt"},
+	{Graceful, "graceful stops spent no attempt of a job that may run again"},
 	{Payload, "every payload arrived at its handler as it was enqueued"},
 	{Counters, "the counters of each queue are equal to what its log shows"},
 	{Settled, "after the last fault all jobs ended within the time limit"},
@@ -154,6 +155,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Linearizing, "the replies to clients fit one order of events for each job"},
 	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
 	{Ticks, "every tick of a schedule made exactly one job, and none fired early"},
+	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
 }
 
 // Names of the events that a scenario can require, see Coverage.
@@ -194,6 +196,7 @@ const (
 	ExpiredLeases = "expired leases"         // jobs taken from silent pull workers
 	LostLeases    = "late worker results"    // results of pull workers that got "lost"
 	Elsewhere     = "results at other nodes" // than the one that leased the job
+	OnceCut       = "only attempts cut"      // started jobs with one attempt that a stop or a crash made dead
 )
 
 // Coverages lists these names in the order of a report.
@@ -201,7 +204,7 @@ var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
-	WorkerKills, ExpiredLeases, LostLeases, Elsewhere,
+	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, OnceCut,
 }
 
 // Names of the measures.

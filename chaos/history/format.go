@@ -97,6 +97,7 @@ type Work struct {
 	Expiring  int `json:"expiring,omitempty"`  // share that expires unless it starts at once
 	Schedules int `json:"schedules,omitempty"` // number of schedules; each fires every second
 	Long      int `json:"long,omitempty"`      // share that runs for twice Settings.PullLease
+	Once      int `json:"once,omitempty"`      // share with one attempt; half of their handlers ignore their context
 
 	WaitReplicas int `json:"wait_replicas,omitempty"` // of each enqueue; without their confirmation its outcome is unknown
 	InFlight     int `json:"in_flight,omitempty"`     // calls of a producer at a time; default 32
@@ -227,7 +228,7 @@ type Move struct {
 	Fence   int64  `json:"f,omitempty"`     // claim; settle, reclaim: of the job's token; stale: of the token that was sent
 	Session string `json:"s,omitempty"`     // of the same token
 	Shown   int64  `json:"shown,omitempty"` // settle: fence of the token that was sent, if it was not the job's
-	Verb    string `json:"v,omitempty"`     // settle, stale: C complete R retry D dead S snooze L release U unserved; E expired; T, K: its pull worker was silent (K: dead); X: ended as cancelled
+	Verb    string `json:"v,omitempty"`     // settle, stale: C complete R retry D dead S snooze L release U unserved; E expired; T, K: its pull worker was silent (K: dead; also if its node interrupted its only attempt); X: ended as cancelled
 	Again   bool   `json:"again,omitempty"` // settle, stale: sent again after an unknown result, or twice in one call; not counted as stale
 	Due     int64  `json:"due,omitempty"`   // ms; if To is delayed, in store with a due time, in promote and reschedule
 	Until   int64  `json:"until,omitempty"` // ms; settle, reclaim, drop: a job that ended stays known until then; 0: it was forgotten at once

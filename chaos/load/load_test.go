@@ -112,6 +112,7 @@ func TestEachShareIsThere(t *testing.T) {
 	t.Parallel()
 	const jobs = 20_000
 	s := usual(jobs, time.Minute)
+	s.Work.Once = 60
 	have := map[string]int{}
 	for _, it := range Plan(1, s) {
 		if it.Verb != Enqueue {
@@ -126,7 +127,7 @@ func TestEachShareIsThere(t *testing.T) {
 		}
 		for what, is := range map[string]bool{
 			"delayed": it.Delay > 0, "chosen": it.ID != "", "batched": it.Group > 0 && it.By == ByLibrary, "impatient": it.GiveUp > 0,
-			"kept": it.Retention > 0, "padded": it.Task.Pad != "",
+			"kept": it.Retention > 0, "padded": it.Task.Pad != "", "once": it.Max == 1,
 		} {
 			if is {
 				have[what]++
@@ -135,7 +136,7 @@ func TestEachShareIsThere(t *testing.T) {
 	}
 	for what, want := range map[string]int{
 		"delayed": 150 + 20, "chosen": 100, "batched": 200, "impatient": 20, ByCLI: 30, Reschedule: 20, Revive: 20, Cancel: 19, Remove: 19,
-		"fail": 60 + 20 + 20, "panic": 20, "snooze": 20, "discard": 20, "deaf": 20, "child": 20, "overrun": 20,
+		"fail": 60 + 20 + 20, "panic": 20, "snooze": 20, "discard": 20, "deaf": 20 + 30, "child": 20, "overrun": 20, "once": 60 + 10,
 		"kept": kept, "padded": padded, "mail": 500, "orders": 500, "priority 0": 100, "priority 9": 100,
 	} {
 		want := float64(want) * jobs / 1000

@@ -240,6 +240,10 @@ func (p *planner) drawOutcome(d *draft) (revived bool) {
 	case is(p.w.Revived):
 		t.Acts, d.Max = []Act{Fail}, 1+p.rand.IntN(2)
 		return true
+	case is(p.w.Once):
+		if d.Max = 1; r%2 == 0 {
+			t.Acts = []Act{IgnoreContext}
+		}
 	}
 	return false
 }

@@ -68,8 +68,8 @@ var judgeScenarios = []Scenario{
 		plan: nothing, needs: needs{"retries": 50, "dead jobs": 5, "refused twins": 1},
 	},
 	{
-		Name: "hand-over", Says: "nodes are asked to end while they run jobs that take longer than their drain: no attempt is spent",
-		Settings: cluster(3, 200, 8*sec, brief, handlers(500*ms, 2*sec), drain(300*ms)), Bars: bars(none("attempts_spent_graceful", "")),
+		Name: "hand-over", Says: "nodes are asked to end while they run jobs that take longer than their drain: these jobs return without spending an attempt, or are dead if they have only one",
+		Settings: cluster(3, 200, 8*sec, brief, handlers(500*ms, 2*sec), drain(300*ms), oneAttempt), Bars: bars(none("attempts_spent_graceful", "")),
 		plan:  repeat(sec, 1500*ms, lasts("term", "holder", 500*ms, 500*ms)),
 		needs: needs{"graceful stops mid-job": 1},
 	},

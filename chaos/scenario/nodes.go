@@ -60,8 +60,8 @@ var nodeScenarios = []Scenario{
 	},
 	{
 		Name: "drain", Cases: []string{"C021"},
-		Says:     "SIGTERM of nodes whose handlers take longer than the drain: unfinished jobs are handed back without spending an attempt",
-		Settings: cluster(4, 400, 30*sec, handlers(sec, 4*sec), drain(sec)), Bars: bars(none("attempts_spent_graceful", "")),
+		Says:     "SIGTERM of nodes whose handlers take longer than the drain: unfinished jobs are handed back without spending an attempt, or are dead if they have only one",
+		Settings: cluster(4, 400, 30*sec, handlers(sec, 4*sec), drain(sec), oneAttempt), Bars: bars(none("attempts_spent_graceful", "")),
 		plan:  repeat(2*sec, 4*sec, lasts("term", "holder", 2*sec, 2*sec)),
 		needs: needs{"graceful stops mid-job": half},
 	},

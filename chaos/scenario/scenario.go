@@ -128,7 +128,7 @@ func cluster(nodes, jobs int, d time.Duration, options ...option) history.Settin
 			Producers: 2, Shortest: 5 * ms, Longest: 150 * ms, Delayed: 150, Later: 5 * sec,
 			Failing: 60, Panicking: 10, Snoozing: 10, Dropping: 5, Doomed: 2, IgnoringContext: 10, Parents: 5, Overrun: 2,
 			Chosen: 100, CLI: 20, Batched: 200, Impatient: 5, Moved: 20, Revived: 2,
-			Cancelled: 20, Removed: 10,
+			Cancelled: 20, Removed: 10, Once: 50,
 		},
 	}
 	for _, set := range options {
@@ -182,6 +182,9 @@ func overloaded(s *history.Settings) {
 func failing(s *history.Settings) {
 	s.Work.Failing, s.Work.Doomed, s.Work.Panicking, s.Work.Twins = 600, 100, 50, 150
 }
+
+// oneAttempt gives many jobs only one attempt, so that each stop interrupts some.
+func oneAttempt(s *history.Settings) { s.Work.Once = 400 }
 
 // onePriority makes Redis hand out the same jobs in the same order each time.
 func onePriority(s *history.Settings) { s.Work.Even = true }

@@ -107,6 +107,11 @@ func countingBugs() []Bug {
 		Edits: []Edit{{"internal/store/claim.go", "return &Result{Verb: OutcomeRelease, claim: c} }",
 			"return &Result{Verb: OutcomeRelease, claim: c, tries: c.tries.failed(\"node\", ReasonFailed, \"handed back\")} }"}},
 	}, {
+		Name: "only-attempt-returns", Says: "a node that stops hands back a started job with one attempt",
+		Scenario: "hand-over", Invariants: []string{"once"},
+		Edits: []Edit{{"node/executor.go", "func (x *executor) add(result *store.Result) {\n",
+			"func (x *executor) add(result *store.Result) {\n	if result.Verb == store.OutcomeLastStall {\n		result = result.Claim().Released()\n	}\n"}},
+	}, {
 		Name: "attempts-uncounted", Says: "a failure does not count",
 		Scenario: "retries", Invariants: []string{"attempts"},
 		Edits: []Edit{{"internal/store/attempts.go", "	t.Spent++\n	return t.String()", "	return t.String()"}},

@@ -1,0 +1,48 @@
+package check
+
+import (
+	"slices"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
+)
+
+// checkOnce checks that a job with one attempt starts at most once.
+func (j *judge) checkOnce() {
+	for _, k := range sorted(j.runs.byJob) {
+		list := j.runs.byJob[k]
+		for _, first := range list {
+			if first.claim == nil || first.claim.max != 1 {
+				continue
+			}
+			j.checked(Once, 1)
+			again := slices.IndexFunc(list, func(r *run) bool {
+				return r != first && r.claim != nil && !claimedLater(first, r) && !j.mayStartAgain(first, r)
+			})
+			if again >= 0 {
+				j.violated(Once, "%s has one attempt, and started on %s with fence %d and on %s with fence %d",
+					k, first.Node, first.Fence, list[again].Node, list[again].Fence)
+				break
+			}
+		}
+	}
+}
+
+// mayStartAgain reports whether a job with one attempt may have the run next, whose claim is
+// not older than that of first.
+func (j *judge) mayStartAgain(first, next *run) bool {
+	a := first.claim
+	from := min(first.T, next.T, j.at(history.Step{US: a.us, T: first.T}))
+	switch end := a.end; {
+	case a.lost, a.undone != nil, j.faults.during(from, max(first.T, next.T), j.faults.loses) != nil:
+		return true // the log may lack what Redis lost
+	case end == nil || next.claim == a:
+		return false
+	case end.to != life.Waiting && end.to != life.Delayed:
+		return true // it had ended: rule final checks that a retry or a new enqueue came first
+	case end.verb == "L":
+		return end.pulled || first.outcome == "snooze" || slices.Contains(j.h.Run.OldNodes, first.Node)
+	default:
+		return end.verb == "S"
+	}
+}
