@@ -91,6 +91,8 @@ func TestAKeyCoversUniqueJobsAndRunsOfSchedules(t *testing.T) {
 		c.until("GET /v1/jobs/"+id, `"completed"`)
 		c.do(call, body, key, "1").want(200, id, `"existed":true`).without("differs")
 		c.do(call, body, key, "2").want(201).without(id)
+		c.do("DELETE /v1/queues/default/jobs/"+id, "").want(204)
+		c.problem(c.do(call, body, key, "1"), 409, "wrong-state", "removed")
 	}
 	c.do(enqueue, `{"kind":"echo","unique":"other"}`, key, "1").want(201)
 	c.do(enqueue, `{"kind":"echo","unique":"last","on_duplicate":"replace"}`, key, "1").want(201).without(`"k-`)
