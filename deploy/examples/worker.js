@@ -1,15 +1,18 @@
 #!/usr/bin/env node
 // A Kelpie worker for Node 18 or newer. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
 //   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... node worker.js
+const { inspect } = require("node:util");
 const { hostname } = require("node:os");
 const { setTimeout: sleep } = require("node:timers/promises");
 
 const nodes = (process.env.KELPIE_API ?? "http://127.0.0.1:9746").split(",");
 const token = process.env.KELPIE_TOKEN;
 const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
-const poll = { queues: ["texts"], kinds: ["words.count"], max: 1, wait: "5s", lease: "30s", worker: hostname() };
+const worker = `${hostname().slice(0, 80)}:${process.pid}`;
+const poll = { queues: ["texts"], kinds: ["words.count"], max: 1, wait: "5s", lease: "30s", worker };
 
 // Your code. It returns the result, or throws to fail the attempt. Heartbeats need the event loop: do not block it.
+// JSON.parse rounds integers above 2^53, so producers must send such ids as strings.
 async function handle({ payload: { pages } }, progress) {
   let words = 0;
   for (const [i, page] of pages.entries()) {
@@ -36,6 +39,12 @@ async function call(path, value, giveUp = () => false) {
   return [];
 }
 
+// Throws if a node would refuse the value.
+function checked(value) {
+  if (Buffer.byteLength(JSON.stringify(value) ?? "") > 65536) throw new RangeError("the value is over the limit of 64 KiB");
+  return value;
+}
+
 async function run(job) {
   const beat = { lease: job.lease };
   let over = false;
@@ -44,10 +53,18 @@ async function run(job) {
     if (answer?.status === "ok") setTimeout(heartbeat, 2000);
     else over = true;
   }, 2000);
-  const end = await handle(job, (percent, text) => {
+  const progress = (percent, text = "") => {
     if (over) throw new Error("the job is cancelled or lost");
-    beat.progress = { percent, text };
-  }).then((result) => ({ outcome: "completed", result }), (error) => ({ outcome: "failed", error: String(error) }));
+    beat.progress = { percent: Math.min(Math.max(Number(percent) || 0, 0), 100), text: String(text).slice(0, 1000) };
+  };
+  let end, onError = "failed";
+  try {
+    const result = await handle(job, progress);
+    onError = "dead"; // The work is done. Another attempt would repeat it, and fail in the same way.
+    end = { outcome: "completed", result: checked(result) };
+  } catch (error) {
+    end = { outcome: onError, error: inspect(error).slice(0, 100_000) };
+  }
   over = true;
   const [{ status }] = await call("/v1/lease/settle", [{ lease: job.lease, ...end }]);
   console.log(job.id, status === "ok" ? end.outcome : status);

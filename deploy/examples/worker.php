@@ -4,7 +4,8 @@
 //   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... php worker.php
 $nodes = explode(',', getenv('KELPIE_API') ?: 'http://127.0.0.1:9746');
 $headers = ['Content-Type: application/json', ...(getenv('KELPIE_TOKEN') ? ['Authorization: Bearer ' . getenv('KELPIE_TOKEN')] : [])];
-$poll = ['queues' => ['texts'], 'kinds' => ['words.count'], 'max' => 1, 'wait' => '5s', 'lease' => '30s', 'worker' => gethostname()];
+$name = substr(gethostname(), 0, 80) . ':' . getmypid();
+$poll = ['queues' => ['texts'], 'kinds' => ['words.count'], 'max' => 1, 'wait' => '5s', 'lease' => '30s', 'worker' => $name];
 
 // Your code. It returns the result, or throws to fail the attempt.
 // PHP has no threads, so $progress sends the heartbeats: call it several times within each lease.
@@ -19,11 +20,13 @@ function handle(array $job, callable $progress): mixed {
     return ['words' => $words];
 }
 
+const JSON = JSON_THROW_ON_ERROR | JSON_INVALID_UTF8_SUBSTITUTE;
+
 // Any node can answer, and each call is safe to repeat.
 function call(string $path, array $body, bool &$giveUp = false): array {
     global $nodes, $headers;
     $http = ['method' => 'POST', 'header' => $headers, 'timeout' => 10, 'ignore_errors' => true,
-        'content' => json_encode($body, JSON_THROW_ON_ERROR | JSON_INVALID_UTF8_SUBSTITUTE)];
+        'content' => json_encode($body, JSON, 1000)];
     while (!$giveUp) {
         $answer = @fopen($nodes[0] . $path, 'r', false, stream_context_create(['http' => $http]));
         $status = $answer ? (int) explode(' ', stream_get_meta_data($answer)['wrapper_data'][0])[1] : 503;
@@ -37,18 +40,26 @@ function call(string $path, array $body, bool &$giveUp = false): array {
     return [];
 }
 
+// Throws if a node would refuse the value.
+function checked(mixed $value): mixed {
+    return strlen(json_encode($value, JSON)) <= 65536 ? $value : throw new LengthException('the value is over the limit of 64 KiB');
+}
+
 function run(array $job): void {
     $last = hrtime(true);
     $progress = function (float $percent, string $text) use ($job, &$last) {
         if (hrtime(true) - $last < 2e9) return;
         $last = hrtime(true);
-        [$answer] = call('/v1/lease/heartbeat', [['lease' => $job['lease'], 'progress' => compact('percent', 'text')]]);
+        [$answer] = call('/v1/lease/heartbeat', [['lease' => $job['lease'], 'progress' => ['percent' => $percent, 'text' => substr($text, 0, 1000)]]]);
         if ($answer['status'] !== 'ok') throw new RuntimeException('the job is cancelled or lost');
     };
+    $onError = 'failed';
     try {
-        $end = ['outcome' => 'completed', 'result' => handle($job, $progress)];
+        $result = handle($job, $progress);
+        $onError = 'dead'; // The work is done. Another attempt would repeat it, and fail in the same way.
+        $end = ['outcome' => 'completed', 'result' => checked($result)];
     } catch (Throwable $error) {
-        $end = ['outcome' => 'failed', 'error' => $error::class . ': ' . $error->getMessage()];
+        $end = ['outcome' => $onError, 'error' => substr((string) $error, 0, 100_000)];
     }
     [$answer] = call('/v1/lease/settle', [['lease' => $job['lease']] + $end]);
     echo $job['id'], ' ', $answer['status'] === 'ok' ? $end['outcome'] : $answer['status'], "\n";

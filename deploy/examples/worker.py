@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 # A Kelpie worker. It runs one job at a time, and finishes it after SIGTERM. See docs/workers.md.
 #   KELPIE_API=https://a:9746,https://b:9746 KELPIE_TOKEN=klp_... python3 worker.py
-import http.client, json, os, signal, socket, sys, threading, time, urllib.error, urllib.request
+import http.client, json, os, signal, socket, sys, threading, time, traceback, urllib.error, urllib.request
 
 NODES = os.environ.get("KELPIE_API", "http://127.0.0.1:9746").split(",")
 TOKEN = os.environ.get("KELPIE_TOKEN")
 HEADERS = {"Content-Type": "application/json", **({"Authorization": f"Bearer {TOKEN}"} if TOKEN else {})}
-POLL = {"queues": ["texts"], "kinds": ["words.count"], "max": 1, "wait": "5s", "lease": "30s", "worker": socket.gethostname()}
+NAME = f"{socket.gethostname()[:80]}:{os.getpid()}"
+POLL = {"queues": ["texts"], "kinds": ["words.count"], "max": 1, "wait": "5s", "lease": "30s", "worker": NAME}
 
 def handle(job, progress):  # Your code. It returns the result, or raises to fail the attempt.
     pages, words = job["payload"]["pages"], 0
@@ -22,13 +23,18 @@ def call(path, body, give_up=lambda: False):  # Any node can answer, and each ca
         try:
             with urllib.request.urlopen(request, timeout=10) as answer:
                 return json.load(answer)
-        except (OSError, http.client.HTTPException) as error:
+        except (OSError, http.client.HTTPException, ValueError, RecursionError) as error:
             if isinstance(error, urllib.error.HTTPError) and error.code < 500 and error.code != 429:
                 return json.load(error) if error.code == 409 else sys.exit(error.read().decode())
             print(f"{NODES[0]}: {error}", file=sys.stderr)
         NODES[:] = NODES[1:] + NODES[:1]
         time.sleep(1)
     return []
+
+def checked(value):  # Raises if a node would refuse the value.
+    if len(json.dumps(value, allow_nan=False)) > 65536:
+        raise ValueError("the value is over the limit of 64 KiB")
+    return value
 
 def run(job):
     beat, over = {"lease": job["lease"]}, threading.Event()
@@ -41,13 +47,17 @@ def run(job):
     def progress(percent, text):
         if over.is_set():
             raise RuntimeError("the job is cancelled or lost")
-        beat["progress"] = {"percent": percent, "text": text}
+        beat["progress"] = checked({"percent": float(percent), "text": str(text)[:1000]})
 
     threading.Thread(target=heartbeats, daemon=True).start()
+    on_error = "failed"
     try:
-        end = {"outcome": "completed", "result": handle(job, progress)}
-    except Exception as error:
-        end = {"outcome": "failed", "error": repr(error)}
+        result = handle(job, progress)
+        on_error = "dead"  # The work is done. Another attempt would repeat it, and fail in the same way.
+        end = {"outcome": "completed", "result": checked(result)}
+    except BaseException:
+        error = traceback.format_exc()
+        end = {"outcome": on_error, "error": error[:50_000] + error[50_000:][-50_000:]}
     over.set()
     [answer] = call("/v1/lease/settle", [{"lease": job["lease"], **end}])
     print(job["id"], end["outcome"] if answer["status"] == "ok" else answer["status"], flush=True)

@@ -6,7 +6,8 @@
 NODES = ENV.fetch("KELPIE_API", "http://127.0.0.1:9746").split(",")
 HEADERS = { "Content-Type" => "application/json" }
 HEADERS["Authorization"] = "Bearer #{ENV["KELPIE_TOKEN"]}" if ENV["KELPIE_TOKEN"]
-POLL = { queues: ["texts"], kinds: ["words.count"], max: 1, wait: "5s", lease: "30s", worker: Socket.gethostname }
+NAME = "#{Socket.gethostname[0, 80]}:#{Process.pid}"
+POLL = { queues: ["texts"], kinds: ["words.count"], max: 1, wait: "5s", lease: "30s", worker: NAME }
 
 def handle(job, progress) # Your code. It returns the result, or raises to fail the attempt.
   pages = job["payload"].fetch("pages")
@@ -20,11 +21,11 @@ end
 
 def call(path, value, give_up = -> { false }) # Any node can answer, and each call is safe to repeat.
   until give_up.call
-    uri, body = URI(NODES.first + path), JSON.generate(value)
+    uri, body = URI(NODES.first + path), JSON.generate(value, max_nesting: false)
     begin
       options = { use_ssl: uri.scheme == "https", open_timeout: 5, read_timeout: 10 }
       answer = Net::HTTP.start(uri.hostname, uri.port, options) { |http| http.post(uri.path, body, HEADERS) }
-      return JSON.parse(answer.body) if %w[200 409].include?(answer.code)
+      return JSON.parse(answer.body, max_nesting: false) if %w[200 409].include?(answer.code)
       answer.code.to_i < 500 && answer.code != "429" ? abort(answer.body) : raise(answer.body)
     rescue => error
       warn "#{NODES.first}: #{error}"
@@ -35,6 +36,10 @@ def call(path, value, give_up = -> { false }) # Any node can answer, and each ca
   []
 end
 
+def checked(value) # Raises if a node would refuse the value.
+  JSON.generate(value).bytesize <= 65_536 ? value : raise("the value is over the limit of 64 KiB")
+end
+
 def run(job)
   beat = { lease: job["lease"], progress: { percent: 0 } }
   heartbeats = Thread.new do
@@ -42,12 +47,15 @@ def run(job)
   end
   progress = lambda do |percent, text|
     raise "the job is cancelled or lost" unless heartbeats.alive?
-    beat[:progress] = { percent: percent, text: text }
+    beat[:progress] = checked({ percent: Float(percent), text: text.to_s[0, 1000] })
   end
+  on_error = "failed"
   begin
-    ending = { outcome: "completed", result: handle(job, progress) }
-  rescue => error
-    ending = { outcome: "failed", error: error.inspect }
+    result = handle(job, progress)
+    on_error = "dead" # The work is done. Another attempt would repeat it, and fail in the same way.
+    ending = { outcome: "completed", result: checked(result) }
+  rescue Exception => error
+    ending = { outcome: on_error, error: "#{error.class}: #{error.message}\n#{error.backtrace.join("\n")}".force_encoding("UTF-8").scrub[0, 100_000] }
   end
   heartbeats.kill
   status = call("/v1/lease/settle", [{ lease: job["lease"], **ending }]).first["status"]

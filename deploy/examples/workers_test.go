@@ -167,6 +167,51 @@ func TestExampleWorkers(t *testing.T) {
 	}
 }
 
+// Each handler first returns what the code in the payload gives.
+func TestNoResultEndsAnExampleWorker(t *testing.T) {
+	t.Parallel()
+	const tooLarge = "over the limit of 64 KiB"
+	for _, tt := range []struct {
+		interpreter, file, before, insert string
+		errors                            map[string]string // by code
+	}{
+		{"python3", "worker.py", "    pages, words =", "    if 'code' in job['payload']: return eval(job['payload']['code'])\n", map[string]string{
+			`__import__("datetime").date.today()`: "not JSON serializable", `float("nan")`: "Out of range", `"x" * 3_000_000`: tooLarge,
+			`progress(float("nan"), "")`: "Out of range", `{}["x" * 3_000_000]`: "KeyError", `sys.exit(3)`: "SystemExit",
+		}},
+		{"node", "worker.js", "  let words = 0;", "  if (arguments[0].payload.code) return eval(arguments[0].payload.code);\n", map[string]string{
+			`({n: 1n})`: "BigInt", `"x".repeat(3e6)`: tooLarge, `throw new Error("x".repeat(3e6))`: "Error: xxx", `throw Object.create(null)`: "null prototype",
+		}},
+		{"php", "worker.php", "    $pages = ", "    if (isset($job['payload']['code'])) return eval($job['payload']['code']);\n", map[string]string{
+			`return NAN;`: "NaN", `return str_repeat("x", 3000000);`: tooLarge, `throw new Exception(str_repeat("\xff", 3000000));`: "Exception",
+		}},
+		{"ruby", "worker.rb", "  pages = job", "  return eval(job['payload']['code']) if job['payload']['code']\n", map[string]string{
+			`Float::NAN`: "NaN", `"x" * 3_000_000`: tooLarge, `raise "\xff" * 3_000_000`: "RuntimeError", `raise NotImplementedError`: "NotImplementedError",
+		}},
+	} {
+		t.Run(tt.interpreter, func(t *testing.T) {
+			t.Parallel()
+			if _, err := exec.LookPath(tt.interpreter); err != nil {
+				t.Skip(err)
+			}
+			s, changed := startNode(t, nil), filepath.Join(t.TempDir(), tt.file)
+			text, err := os.ReadFile(tt.file)
+			s.must(err)
+			s.must(os.WriteFile(changed, []byte(strings.Replace(string(text), tt.before, tt.insert+tt.before, 1)), 0o600))
+			s.startWorker(tt.interpreter, changed, s.token)
+			for code, want := range tt.errors {
+				id := rand.Text()
+				s.call("POST", "/v1/queues/texts/jobs", fmt.Sprintf(`{"id":%q,"kind":"words.count","max_attempts":1,"payload":{"code":%q}}`, id, code))
+				if r := s.awaitState("texts", id, queue.Dead); r.Stalls > 0 || !strings.Contains(r.Errors[0].Error, want) {
+					t.Errorf("%s: the error is %.300q, want %q", code, r.Errors[0].Error, want)
+				}
+			}
+			s.count("next", 1)
+			s.awaitState("texts", "next", queue.Completed)
+		})
+	}
+}
+
 func (s *site) checkFailure() {
 	s.call("POST", "/v1/queues/texts/jobs", `{"id":"bad","kind":"words.count","max_attempts":1,"payload":{}}`)
 	if r := s.awaitState("texts", "bad", queue.Dead); !regexp.MustCompile(`(Key|Type)Error|Exception`).MatchString(fmt.Sprint(r.Errors)) {
