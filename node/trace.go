@@ -39,7 +39,7 @@ func endSpan(span trace.Span, result *store.Result) {
 	if result != nil && span.IsRecording() {
 		span.SetAttributes(attribute.Stringer("kelpie.job.outcome", result.Verb))
 		if f, failed := result.Failure(); failed {
-			tracing.Fail(span, f.Reason, f.Error)
+			tracing.Fail(span, f.Reason, store.CutError(f.Error, tracing.MaxText))
 		}
 	}
 	span.End()

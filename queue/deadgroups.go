@@ -159,13 +159,10 @@ var numbers = regexp.MustCompile(`(?i)` + strings.Join([]string{
 	`[a-z]*[0-9][a-zµ0-9]*(?:[-.:,/+_ ]+[a-z]*[0-9][a-zµ0-9]*)*`, // number, time, IPv4 address, id
 }, "|"))
 
-// exception finds in a stack trace the line that says what happened.
-var exception = regexp.MustCompile(`(?m)^[\w.$]*(?:Error|Exception)\b.*`)
-
 // ErrorLine returns the first line of an error, and the exception of a stack trace.
 func ErrorLine(text string) string {
 	line, rest, _ := strings.Cut(strings.TrimSpace(text), "\n")
-	return strings.TrimSpace(line + " " + exception.FindString(rest))
+	return strings.TrimSpace(line + " " + store.Exception.FindString(rest))
 }
 
 // withoutNumbers returns ErrorLine with # for what differs from job to job.

@@ -42,6 +42,22 @@ func TestCausesStayTheSame(t *testing.T) {
 	}
 }
 
+func TestALongErrorKeepsItsCause(t *testing.T) {
+	t.Parallel()
+	const start, frame = "Traceback (most recent call last):\n", "  File \"/srv/shop/orders.py\", line 17, in größe\n    return size(order)\n"
+	for name, text := range map[string]string{
+		"Python names the exception last": start + strings.Repeat(frame, 100) + "ValueError: no address\n",
+		"its message is long":             start + strings.Repeat(frame, 100) + "ValueError: " + strings.Repeat("no address ", 1000),
+		"it causes another one":           start + strings.Repeat(frame, 100) + "KeyError: city\n\n" + start + strings.Repeat(frame, 100) + "ValueError: no address",
+		"Go names it first":               "panic: no address\n" + strings.Repeat("main.size()\n\t/srv/shop/orders.go:17\n", 200),
+	} {
+		stored := store.CutError(text, store.MaxErrorText)
+		if got, want := withoutNumbers(stored), withoutNumbers(text); got != want || len(stored) > store.MaxErrorText || !strings.HasSuffix(stored, text[len(text)-500:]) {
+			t.Errorf("%s: %d bytes with the cause %q, want %q and the end of the text", name, len(stored), got, want)
+		}
+	}
+}
+
 func TestDeadJobsAreGroupedByCause(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		n := s.session("n-1")

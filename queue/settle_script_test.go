@@ -70,7 +70,7 @@ func TestOnlyTheLastTenErrorsAreKeptAndEachIsBounded(t *testing.T) {
 			if want := fmt.Sprintf("error %d\n\x00", 13-i); !strings.HasPrefix(f.Error, want) || f.Attempt != 13-i {
 				t.Errorf("error %d begins %q, want %q", i, f.Error[:12], want)
 			}
-			if len(f.Error) > store.MaxErrorText || !utf8.ValidString(f.Error) || !strings.HasSuffix(f.Error, " [cut]") {
+			if len(f.Error) > store.MaxErrorText || !utf8.ValidString(f.Error) || !strings.Contains(f.Error, "é [cut] é") {
 				t.Errorf("error %d has %d bytes, valid %v, end %q", i, len(f.Error), utf8.ValidString(f.Error), f.Error[len(f.Error)-9:])
 			}
 		}

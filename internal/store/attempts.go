@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -129,24 +130,53 @@ func parseFailure(line string) Failure {
 	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: node, Reason: f[3], Error: text}
 }
 
-// clean returns s as valid UTF-8 of at most MaxErrorText bytes, and marks a truncation.
-func clean(s string) string { return cut(s, MaxErrorText) }
+// clean returns an error text as it is stored.
+func clean(s string) string { return CutError(s, MaxErrorText) }
 
-// cut is clean for any limit.
+// Exception finds in a stack trace the line that says what happened.
+var Exception = regexp.MustCompile(`(?m)^[\w.$]*(?:Error|Exception)\b.*`)
+
+// CutError returns s as valid UTF-8 of at most limit bytes. It cuts out the middle, because Go and
+// Java name the cause first and Python last. It also keeps the start of the line with the exception.
+func CutError(s string, limit int) string {
+	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= limit {
+		return s
+	}
+	first, rest, _ := strings.Cut(s, "\n")
+	if at := Exception.FindStringIndex(rest); at != nil {
+		start, end := len(first)+1+at[0], len(first)+1+at[1]
+		if end > limit/2-2*len(cutMark) && start <= len(s)-limit/2+1 { // neither half has it
+			head := cut(s[:start-1], limit/4) + "\n"
+			return head + cutMiddle(s[start:], limit-len(head))
+		}
+	}
+	return cutMiddle(s, limit)
+}
+
+// cutMiddle keeps both ends of a valid text.
+func cutMiddle(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+	return cut(s, limit/2) + " " + strings.ToValidUTF8(s[len(s)-limit/2+1:], "")
+}
+
+const cutMark = " [cut]"
+
+// cut returns the start of s as valid UTF-8 of at most limit bytes, and marks a truncation.
 func cut(s string, limit int) string {
-	const mark = " [cut]"
 	if len(s) > limit {
-		s = s[:limit] + mark // a bound on the work below
+		s = s[:limit] + cutMark // a bound on the work below
 	}
 	s = strings.ToValidUTF8(s, "\uFFFD")
 	if len(s) <= limit {
 		return s
 	}
-	end := limit - len(mark)
+	end := limit - len(cutMark)
 	for !utf8.RuneStart(s[end]) {
 		end--
 	}
-	return s[:end] + mark
+	return s[:end] + cutMark
 }
 
 // Room says how many suspects may run at a time on a node. A suspect is a job that was running

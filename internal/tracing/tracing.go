@@ -50,9 +50,12 @@ func Fail(span trace.Span, errorType, text string) {
 	span.SetStatus(codes.Error, valid(text))
 }
 
-// valid returns about 1 KiB of s at most, as UTF-8. One invalid string would fail the export of
+// MaxText is how many bytes of a text a span keeps.
+const MaxText = 1 << 10
+
+// valid returns about MaxText of s at most, as UTF-8. One invalid string would fail the export of
 // a whole batch.
-func valid(s string) string { return strings.ToValidUTF8(s[:min(len(s), 1024)], "\uFFFD") }
+func valid(s string) string { return strings.ToValidUTF8(s[:min(len(s), MaxText)], "\uFFFD") }
 
 // WithParent returns ctx with the span that a W3C traceparent names. It ignores an invalid one.
 func WithParent(ctx context.Context, traceparent string) context.Context {

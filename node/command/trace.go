@@ -7,6 +7,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 )
 
@@ -28,7 +29,7 @@ func endSpan(span trace.Span, p *process, err error) {
 		span.SetAttributes(attribute.Int("process.pid", p.cmd.ProcessState.Pid()), attribute.Int("process.exit.code", p.cmd.ProcessState.ExitCode()))
 	}
 	if err != nil {
-		tracing.Fail(span, "_OTHER", err.Error())
+		tracing.Fail(span, "_OTHER", store.CutError(err.Error(), tracing.MaxText))
 	}
 	span.End()
 }
