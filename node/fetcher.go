@@ -177,7 +177,7 @@ func (f *fetcher) buildRequest() *request {
 	r.exchange = store.Fetch{Settle: f.jobs.take(most), Bye: f.isGoodbye()}
 	if f.session.mayClaim() && !f.mustReconcile {
 		if r.offer = f.puller.Load().offer(); r.offer != nil {
-			r.exchange.Want, r.exchange.Kinds, r.exchange.Suspects = r.offer.Want, r.offer.Kinds, store.Room{Free: 1, All: 1}
+			r.exchange.Want, r.exchange.Kinds, r.exchange.Suspects = r.offer.Want, r.offer.Kinds, r.offer.Suspects
 			return r
 		}
 		r.reservation = pool.reserve(f.slots, most)

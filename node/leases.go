@@ -66,6 +66,7 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 			return nil, err
 		}
 		queues[i] = p.polls
+		p.notes.addPoll(r.Worker)
 	}
 	claims, err := s.pulls.board.Poll(ctx, r, queues)
 	if ctx.Err() != nil { // the worker is gone

@@ -46,6 +46,7 @@ type puller struct {
 	polls   *pull.Queue
 	changed chan struct{} // one slot
 	leased  atomic.Int64
+	notes   workerNotes
 	outage  atomic.Int64 // like pulls.outage, for this queue alone: on a cluster its master may be away
 	usedAt  time.Time    // of the last poll; under pulls.mu
 	wasLast bool         // the last request was for polls; only the fetcher's loop uses it
@@ -162,6 +163,8 @@ func (p *puller) deliver(o *pull.Offer, reply *store.FetchReply) {
 			p.jobs.add(expired)
 		case c.Broken() != nil:
 			p.jobs.add(c.Settle(node.cfg.Name, queue.Undecodable(c.Broken())))
+		case c.IsSuspect() && !p.assignSuspect(o.Taker, c):
+			p.jobs.add(c.Released())
 		default:
 			claims = append(claims, c)
 		}
@@ -185,10 +188,13 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	p.leased.Add(1)
 	s.pulls.leases.Store(pull.LeaseOf(c), a)
 	x.begin(a, at)
+	p.nameWorkers(namedLease{a, r.Worker})
+	end := sync.OnceValue(s.pulls.board.Track(r.Worker, c))
 	go func() {
 		defer p.polls.Hold(r.Kinds)()
 		p.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Str("worker", r.Worker).Msg("leased")
-		result := p.awaitEnd(a, r)
+		result := p.awaitEnd(a, r, end)
+		end()
 		a.meters.ended(a)
 		endSpan(a.span, result)
 		if a.decided.CompareAndSwap(false, true) && result != nil {
@@ -203,7 +209,8 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 }
 
 // awaitEnd waits until a lease is over. It returns the result if the worker has sent none.
-func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
+// shared is the end of pull.Board.Track.
+func (p *puller) awaitEnd(a *attempt, r pull.Request, shared func() bool) *store.Result {
 	node, c := p.session.node, a.claim
 	for wait := r.Silence; sleep(a, wait); {
 		var age time.Duration
@@ -223,7 +230,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 			wait = r.Silence - max(age, 0)
 		default:
 			node.metrics.silent.Inc()
-			return c.Stalled(node.cfg.Name, fmt.Errorf("worker %s was silent for %v", r.Worker, r.Silence))
+			return store.Stall(c, node.cfg.Name, shared(), fmt.Errorf("worker %s was silent for %v", r.Worker, r.Silence))
 		}
 	}
 	switch a.cause() {
@@ -278,8 +285,8 @@ func (p *puller) watch(ctx context.Context, stopFetcher func()) {
 	}
 }
 
-// serve waits for the queue's wake token while polls are open. It also announces their kinds, and
-// looks for settled jobs once a second.
+// serve waits for the queue's wake token while polls are open. It also announces their kinds and
+// workers, and looks for settled jobs once a second.
 func (p *puller) serve(ctx context.Context, w *waiter) {
 	var expediting sync.WaitGroup
 	defer expediting.Wait()
@@ -295,6 +302,9 @@ func (p *puller) serve(ctx context.Context, w *waiter) {
 			} else {
 				expediting.Go(func() { p.session.expedite(ctx, []string{p.queue}, kinds) })
 			}
+		}
+		if polled := p.notes.takePolls(); polled != nil {
+			_ = w.Store().MarkPolls(ctx, p.queue, polled) // further polls follow
 		}
 		if time.Since(checkedAt) >= time.Second {
 			checkedAt = time.Now()

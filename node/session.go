@@ -270,13 +270,13 @@ func (s *session) info() []byte {
 	workers, weights := n.pool.shape()
 	queueMax, kindMax := n.pool.reportedLimits()
 	members, more := n.members()
-	pulled, _ := s.pulled()
+	pulled, leased := s.pulled()
 	b, _ := json.Marshal(queue.NodeInfo{ // plain fields: cannot fail
 		Name: n.cfg.Name, Session: s.id, Version: n.cfg.Version, Gossip: n.gossipAddr(), HTTP: n.httpAddr(),
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
 		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
-		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since,
+		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since, Leased: leased,
 	})
 	return b
 }

@@ -173,6 +173,7 @@ type Record struct {
 	Errors          []Failure // newest first, at most 10
 	ErrorCount      int       // of all errors, also those that are not in Errors
 	Holder          string    // session that runs it, while active
+	Worker          string    // name of the pull worker that runs it, while active
 	Fence           int64     // of the current attempt
 	Broken          string    // why the stored body cannot be read
 	Unique          string    // the key that it was enqueued with
@@ -266,7 +267,7 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 			return Record{}, store.Wrap("read", queue, id, errRemoved)
 		}
 		r.place(where.State, where.Score, where.Token, h)
-		r.Progress, _ = store.ParseProgress(progress.Val(), where.Token)
+		r.Progress, r.Worker, _ = store.ParseProgress(progress.Val(), where.Token)
 		if !r.onlyID() {
 			r.Result, r.Log = h.ParseResult(result.Val()), h.ParseLog(log.Val())
 		}

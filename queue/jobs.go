@@ -138,7 +138,24 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 		f.record = record
 		out = append(out, f)
 	}
+	if s == Active && len(out) > 0 {
+		return out, c.addWorkers(ctx, queue, out)
+	}
 	return out, nil
+}
+
+// addWorkers reads which pull workers hold active jobs.
+func (c *Client) addWorkers(ctx context.Context, queue string, jobs []match) error {
+	ids := make([]string, len(jobs))
+	for i, j := range jobs {
+		ids[i] = j.id
+	}
+	values, err := c.store.Redis.HMGet(ctx, c.store.Keys.Of(queue, "progress"), ids...).Result()
+	for i, v := range values {
+		value, _ := v.(string)
+		_, jobs[i].record.Worker, _ = store.ParseProgress(value, jobs[i].token)
+	}
+	return err
 }
 
 // errNowhere is ErrNoJob with the possible reasons.

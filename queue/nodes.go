@@ -36,6 +36,9 @@ type NodeInfo struct {
 	// "*" stands for all kinds.
 	Pulled map[string][]string `json:"pulled,omitempty"`
 
+	// Leased is the part of Active that pull workers run. Older releases do not report it.
+	Leased int `json:"leased,omitempty"`
+
 	// MinorFormat is the newest minor version of the data that the node knows. With 0 it fires no
 	// schedules and ignores JobOptions.Expires.
 	MinorFormat int `json:"minor_format,omitempty"`

@@ -8,8 +8,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// reclaim.lua counts the crashes of nodes, and Claim.Stalled those of pull workers. Nobody
-// knows what else a pull worker ran, so it is compared with a node that ran other jobs too.
+// reclaim.lua counts the crashes of nodes, and Claim.Stalled those of pull workers. A pull
+// worker is compared with a node that ran other jobs too.
 func TestASilentWorkerCostsAJobTheSameAsADeadNode(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		epoch := s.epoch("n-z")

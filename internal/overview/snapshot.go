@@ -108,6 +108,9 @@ type Node struct {
 	State NodeState
 }
 
+// Busy counts the jobs that its own workers run.
+func (n Node) Busy() int { return max(n.Active-n.Leased, 0) }
+
 // View returns the JSON of the node.
 func (n Node) View() view.Node {
 	v := view.NodeOf(n.NodeInfo)

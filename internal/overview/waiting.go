@@ -53,7 +53,7 @@ func (s *Snapshot) capacityOf(queue string) capacity {
 		return serves && n.State == Running && n.Workers > 0
 	})
 	for _, n := range nodes {
-		c.nodes, c.workers, c.busy = c.nodes+1, c.workers+int64(n.Workers), c.busy+int64(n.Active)
+		c.nodes, c.workers, c.busy = c.nodes+1, c.workers+int64(n.Workers), c.busy+int64(n.Busy())
 		c.allowed, c.old = c.allowed+int64(cmp.Or(n.QueueMax[queue], n.Workers)), c.old || n.HeartbeatMS == 0
 		for kind := range n.KindMax {
 			c.kinds[kind] = 0

@@ -29,6 +29,10 @@ type Board struct {
 	mu     sync.Mutex
 	polls  map[*poll]bool
 	closed bool
+	barred map[string]int // workers that hold a suspect
+
+	crashedMu sync.Mutex // Deliver holds mu when a lease begins
+	crashed   map[string]crashed
 }
 
 // Queue has the polls for one queue.
@@ -261,6 +265,10 @@ type Offer struct {
 	Want  int
 	Kinds map[string]int // as store.Fetch takes them
 
+	Suspects store.Room // one at most
+	Taker    string     // the worker that gets it
+
+	taker *poll
 	queue *Queue
 	group *group
 	polls []*poll
@@ -282,6 +290,7 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 			p.reserved, o.polls, o.Want = true, append(o.polls, p), min(o.Want+p.Max, most)
 		}
 	}
+	o.chooseTaker()
 	if o.group.kinds[0] != store.AnyKind {
 		o.Kinds = map[string]int{store.AnyKind: 0}
 		for _, kind := range o.group.kinds {
@@ -293,22 +302,30 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 
 // Deliver spreads claims evenly over the polls. They are those of the reply that can run. It
 // calls start for each before the worker gets it, and returns those for which no poll is left.
-// A suspect goes to a poll of its own, so that the next crash shows whether it is the cause.
+// A suspect goes to the poll of Taker, which gets nothing else.
 func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start func(*store.Claim, Request)) (left []*store.Claim) {
 	q, b := o.queue, o.queue.board
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	free := slices.DeleteFunc(slices.Clone(o.polls), func(p *poll) bool { return !b.polls[p] })
+	if slices.ContainsFunc(claims, (*store.Claim).IsSuspect) {
+		free = slices.DeleteFunc(free, func(p *poll) bool { return p == o.taker })
+	}
 	for _, c := range claims {
-		if len(free) == 0 || c.IsSuspect() && len(free[0].claims) > 0 {
+		var p *poll
+		switch {
+		case c.IsSuspect() && b.polls[o.taker]:
+			p = o.taker
+		case c.IsSuspect() || len(free) == 0:
 			left = append(left, c)
 			continue
+		default:
+			if p, free = free[0], free[1:]; len(p.claims)+1 < p.Max {
+				free = append(free, p)
+			}
 		}
-		p := free[0]
 		start(c, p.Request)
-		if free, p.claims = free[1:], append(p.claims, c); len(p.claims) < p.Max && !c.IsSuspect() {
-			free = append(free, p)
-		}
+		p.claims = append(p.claims, c)
 	}
 	for _, p := range o.polls {
 		if b.polls[p] && p.look && len(reply.Claims) == 0 {

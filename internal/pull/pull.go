@@ -5,6 +5,10 @@
 // as many jobs as they ask for. The node's session holds these jobs, so they are recovered like
 // all others if the node dies. The worker gets a Lease for each. With it, any node can pass a
 // heartbeat or a result on to Redis.
+//
+// A worker may poll again while its jobs run, also for other queues and at other nodes. Only its
+// name connects these polls. A name holds one suspect at a time, so that the next crash shows
+// whether this job is the cause.
 package pull
 
 import (
@@ -47,7 +51,9 @@ type Request struct {
 	Max     int
 	Wait    time.Duration // for the first job
 	Silence time.Duration // after which the worker counts as crashed
-	Worker  string        // a name for the log
+	Worker  string        // the polls with one name are those of one worker
+
+	NoSuspects bool // only jobs that have seen fewer than two crashes
 }
 
 // Heartbeat says that a worker still runs a job.

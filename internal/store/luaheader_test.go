@@ -13,7 +13,7 @@ import (
 // to work when Redis is full; the writers among the others must not have one.
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
-	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true,
+	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true,
 	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false,
 }
 
@@ -288,7 +288,7 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 			t.Errorf("key %s is not read before the first write: a wrong type would fail in the middle", k)
 		}
 	}
-	if f.name != "define" && f.name != "report" { // they move no job and no session, so they have no log
+	if f.name != "define" && f.name != "report" && f.name != "assign" { // they move no job and no session, so they have no log
 		checkLast(t, f, first)
 	}
 	if m := aRing.FindAllStringIndex(f.body, -1); m != nil && m[0][0] < first {

@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +14,7 @@ import (
 // Three hashes have the output of jobs, by id:
 //
 //	results   <enqueued ms> <result>
-//	progress  <token> <ms of the last report> [<percent> <text>]
+//	progress  <token> <ms of the last report>[;<pull worker, URL-encoded>] [<percent> <text>]
 //	lines     <enqueued ms> <fence> <lines of this attempt>, then each log line: a newline and a JSON string
 //
 // Older releases delete a job and leave its output. So each value names its job or attempt, and
@@ -207,15 +208,17 @@ func (h Header) ParseLog(value string) (log []string) {
 
 // ParseProgress reads a value of progress. at is zero if the value is not that of this token,
 // and p is nil if no report had a progress.
-func ParseProgress(value, token string) (p *Progress, at time.Time) {
+func ParseProgress(value, token string) (p *Progress, worker string, at time.Time) {
 	rest, ok := strings.CutPrefix(value, token+" ")
 	if !ok {
-		return nil, at
+		return nil, "", at
 	}
 	ms, rest, _ := strings.Cut(rest, " ")
+	ms, worker, _ = strings.Cut(ms, ";")
+	worker, _ = url.QueryUnescape(worker) // "" if it is damaged
 	number, text, _ := strings.Cut(rest, " ")
 	if n, err := strconv.ParseFloat(number, 64); err == nil {
 		p = &Progress{percent(n), text}
 	}
-	return p, time.UnixMilli(ParseInt(ms))
+	return p, worker, time.UnixMilli(ParseInt(ms))
 }

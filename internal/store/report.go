@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"time"
 )
@@ -12,6 +13,7 @@ type Report struct {
 	ID, Token string
 	Progress  *Progress // nil keeps the last one
 	Log       []string  // lines to add
+	Worker    string    // the pull worker that holds the job; "" keeps the last one
 
 	logged, changes int // as in output; 0 for a report that does not come from a Claim
 }
@@ -27,11 +29,14 @@ func (c *Store) Report(ctx context.Context, queue string, reports []Report) ([]A
 	for rest := reports; len(rest) > 0; rest = reports[len(acks):] {
 		var args []any
 		for _, r := range rest[:min(len(rest), reportBatch)] {
-			progress := ""
+			progress, worker := "", ""
+			if r.Worker != "" {
+				worker = ";" + url.QueryEscape(r.Worker)
+			}
 			if p := r.Progress; p != nil {
 				progress = fmt.Sprintf("%g %s", percent(p.Percent), cut(p.Text, MaxLogLine))
 			}
-			args = append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log))
+			args = append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log), worker)
 		}
 		reply, err := c.Run(ctx, ReportScript, queue, args...)
 		if n := len(reply.Str(2)); err == nil && (n == 0 || n > len(rest)) {
@@ -56,7 +61,7 @@ func (c *Store) ReportClaims(ctx context.Context, queue string, claims []*Claim)
 		}
 		claim.change(func(o *output) {
 			if o.changes != o.sent.changes {
-				reports = append(reports, Report{claim.ID, claim.token, o.progress, slices.Clone(o.unsent()), o.logged, o.changes})
+				reports = append(reports, Report{claim.ID, claim.token, o.progress, slices.Clone(o.unsent()), "", o.logged, o.changes})
 				from = append(from, claim)
 			}
 		})
@@ -78,7 +83,7 @@ func (c *Store) SinceReport(ctx context.Context, queue, id, token string) (age t
 	if err := PipelineError(pipe.Exec(ctx)); err != nil {
 		return 0, false, Wrap("read progress", queue, id, err)
 	}
-	if _, at := ParseProgress(value.Val(), token); !at.IsZero() {
+	if _, _, at := ParseProgress(value.Val(), token); !at.IsZero() {
 		return max(now.Val().Sub(at), 0), true, nil
 	}
 	return 0, false, nil

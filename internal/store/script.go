@@ -50,6 +50,7 @@ var (
 	ExpediteScript   = load("expedite")
 	ReportScript     = load("report")
 	DefineScript     = load("define")
+	AssignScript     = load("assign")
 )
 
 // How many keys of EnqueueScript a single job with a generated id needs.

@@ -57,11 +57,12 @@ type Keys struct{ Prefix string }
 
 // Of returns a key of a queue. what is jobs, tries, waiting, fifo, gaps, delayed, active,
 // holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, unique, fired,
-// results, progress, lines, ends, rates, worked or log.
+// results, progress, lines, ends, rates, worked, workers or log.
 func (k Keys) Of(queue, what string) string { return k.Prefix + ":{" + queue + "}:" + what }
 
 // Shared returns a key of the whole namespace. what is sessions, condemned, lost, nodes,
-// sweeper, epoch, queues, format, gossip, meta, schedules, apps, rates, acts, deaths, silenced or log.
+// sweeper, epoch, queues, format, gossip, meta, schedules, apps, rates, acts, deaths, silenced, log
+// or suspect:WORKER.
 func (k Keys) Shared(what string) string { return k.Of(SharedName, what) }
 
 // List returns keys in the order that a script names them in its header.

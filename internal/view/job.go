@@ -27,6 +27,7 @@ type JobHead struct {
 	EnqueuedAt  Time        `json:"enqueued_at"`
 	DueAt       Time        `json:"due_at"`
 	Node        string      `json:"node"`
+	Worker      string      `json:"worker,omitempty" doc:"The pull worker that holds an active job."`
 	Session     string      `json:"session"`
 	Fence       int64       `json:"fence"`
 	StartedAt   Time        `json:"started_at"`
@@ -77,7 +78,7 @@ func headOf(r queue.Record) JobHead {
 		MaxAttempts: r.MaxAttempts, Priority: r.Priority,
 		Timeout: r.Timeout.String(), Retention: r.Retention.String(),
 		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
-		Node: r.Node(), Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
+		Node: r.Node(), Worker: r.Worker, Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
 		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff),
 	}
 }

@@ -22,6 +22,7 @@ type Node struct {
 	Queues         []string `json:"queues"`
 	Kinds          []string `json:"kinds"`
 	Active         int      `json:"active"`
+	Leased         int      `json:"leased,omitempty" doc:"The part of active that pull workers run."`
 	Workers        int      `json:"workers"`
 	Draining       bool     `json:"draining"`
 	Sweeper        bool     `json:"sweeper"`
@@ -37,7 +38,7 @@ func NodeOf(n queue.NodeInfo) Node {
 		Name: n.Name, Session: n.Session, Version: n.Version,
 		Queues: append([]string{}, slices.Sorted(maps.Keys(n.Queues))...),
 		Kinds:  append([]string{}, n.Kinds...),
-		Active: n.Active, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
+		Active: n.Active, Leased: n.Leased, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
 		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...),
 	}
 }

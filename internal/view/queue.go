@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -62,7 +63,18 @@ type Queue struct {
 	UnservedKinds   []string `json:"unserved_kinds"`
 	Bytes           *int64   `json:"bytes"`
 	Kinds           []Kind   `json:"kinds,omitempty"`
+	Workers         []Worker `json:"workers,omitempty" doc:"Its pull workers. Lists of queues leave them out."`
 }
+
+// Worker is the JSON of a pull worker of a queue.
+type Worker struct {
+	Name       string `json:"name"`
+	LastCallAt Time   `json:"last_call_at" doc:"Its last poll or heartbeat. Polls show after about 10 s."`
+	Jobs       int    `json:"jobs"`
+}
+
+// WorkerOf returns the JSON of a pull worker.
+func WorkerOf(w store.Worker) Worker { return Worker{w.Name, Time(w.LastCall), w.Jobs} }
 
 // Flow is how many jobs came and left.
 type Flow struct {

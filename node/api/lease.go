@@ -28,7 +28,9 @@ type leaseRequest struct {
 	Max    int      `json:"max,omitempty" minimum:"1" maximum:"100" doc:"At most so many jobs. Default 1."`
 	Wait   string   `json:"wait,omitempty" doc:"How long to wait for the first job, up to 1m. Default 0s."`
 	Lease  string   `json:"lease,omitempty" doc:"How long the worker may be silent, 1s to 1h. Default 30s."`
-	Worker string   `json:"worker,omitempty" maxLength:"100" doc:"A name for logs and errors. Default: that of the token."`
+	Worker string   `json:"worker,omitempty" maxLength:"100" doc:"The name of the process. A name holds one suspect at a time. Default: that of the token."`
+
+	Suspects *bool `json:"suspects,omitempty" doc:"With false the answer has no suspect. Default true."`
 }
 
 type leasedJob struct {
@@ -41,6 +43,7 @@ type leasedJob struct {
 	Deadline      time.Time       `json:"deadline" doc:"The timeout of the attempt. Heartbeats do not extend it."`
 	Lease         string          `json:"lease" doc:"Names this attempt at any node."`
 	Fence         int64           `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
+	Suspect       bool            `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
 	Traceparent   string          `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
@@ -132,8 +135,9 @@ func (c *call) readLeaseRequest() (r pull.Request, err error) {
 	}
 	r = pull.Request{
 		Queues: in.Queues, Kinds: in.Kinds, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name),
-		Wait:    parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
-		Silence: cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),
+		NoSuspects: in.Suspects != nil && !*in.Suspects,
+		Wait:       parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
+		Silence:    cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),
 	}
 	return r, wrong.err()
 }
@@ -167,6 +171,7 @@ func encodeLeased(c *queue.Claim) []byte {
 	job := leasedJob{
 		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
 		DueAt: c.DueAt, Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
+		Suspect: c.IsSuspect(),
 	}
 	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
 	if !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {

@@ -70,6 +70,16 @@ func TestLeaseOfASilentWorkerIsLost(t *testing.T) {
 	c.do("POST /v1/lease/heartbeat", fmt.Sprintf(`[{"lease":%q},{"lease":%q}]`, old, now)).want(200, `"lost"`, `"ok"`)
 }
 
+func TestLeaseNamesItsWorker(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).startGateway("a")
+	job := "GET /v1/jobs/" + c.do("POST /v1/queues/mail/jobs", `{"kind":"send"}`).field("id")
+	c.do("POST /v1/lease", `{"queues":["mail"],"lease":"1h","worker":"web-1:4711","suspects":false}`).want(200, `"lease"`).without("suspect")
+	c.until(job, `"worker":"web-1:4711"`)
+	c.do("GET /v1/queues/mail", "").want(200, `"workers":[{"name":"web-1:4711","last_call_at":"2`, `"jobs":1}`)
+	c.until("GET /v1/nodes", `"active":1,"leased":1`)
+}
+
 func TestLeaseCallsNameTheirFaults(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).startGateway("a")

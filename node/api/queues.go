@@ -142,7 +142,13 @@ func getQueue(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.reply(http.StatusOK, view.QueueOf(facts[0]))
+	workers, err := c.client.Store().Workers(c.ctx, q.Name)
+	if err != nil {
+		return err
+	}
+	out := view.QueueOf(facts[0])
+	out.Workers = view.Map(workers, view.WorkerOf)
+	return c.reply(http.StatusOK, out)
 }
 
 func changeQueue(c *call) error {

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,7 +128,7 @@ func timeline(j *queue.Record, now time.Time) (all []phase) {
 		add("wait", "delayed", "", j.DueAt)
 	case queue.Active:
 		add("wait", "waited", "", j.StartedAt())
-		add("active", fmt.Sprint(j.Attempts+1, ": active"), j.Node(), now)
+		add("active", fmt.Sprint(j.Attempts+1, ": active"), cmp.Or(j.Worker, j.Node()), now)
 	case queue.Completed:
 		add("completed", fmt.Sprint(j.Attempts+1, ": completed"), "", j.FinishedAt)
 	case queue.Cancelled:

@@ -192,7 +192,7 @@ func addProgress(ctx context.Context, s *store.Store, jobs []queue.Record) error
 		}
 		for i, j := range some {
 			value, _ := values[i].(string)
-			j.Progress, _ = store.ParseProgress(value, fmt.Sprint(j.Fence, " ", j.Holder))
+			j.Progress, _, _ = store.ParseProgress(value, fmt.Sprint(j.Fence, " ", j.Holder))
 		}
 	}
 	return nil

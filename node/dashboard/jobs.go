@@ -195,7 +195,7 @@ func (r *request) jobRow(j queue.Record, now time.Time) jobRow {
 func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	switch j.State {
 	case queue.Active:
-		return "for " + duration(now.Sub(j.StartedAt())) + " on " + j.Node()
+		return "for " + duration(now.Sub(j.StartedAt())) + " on " + cmp.Or(j.Worker, j.Node())
 	case queue.Delayed:
 		return "until " + r.zone.clock(j.DueAt) + ", " + cmp.Or(obstacle(r.snapshot(), j), "in "+duration(j.DueAt.Sub(now)))
 	case queue.Waiting:

@@ -31,7 +31,7 @@ type nodeCounts struct{ running, busy, workers int }
 func countNodes(nodes []overview.Node) (c nodeCounts) {
 	for _, n := range nodes {
 		if workers := max(n.Workers, 0); n.State == overview.Running {
-			c = nodeCounts{c.running + 1, c.busy + min(n.Active, workers), c.workers + workers}
+			c = nodeCounts{c.running + 1, c.busy + min(n.Busy(), workers), c.workers + workers}
 		}
 	}
 	return c
@@ -169,7 +169,7 @@ func drawCluster(nodes []nodeRow, class string, width, height, ringSize int) clu
 			d.X, d.Y = p.X+int(sin*float64(min(p.X-50, 200+28*n))), p.Y-int(cos*float64(p.Y-margin))
 		}
 		if node.State == overview.Running && node.Workers > 0 {
-			d.Busy, d.Below = min(100*node.Active/node.Workers, 100), fmt.Sprintf("%d of %d", node.Active, node.Workers)
+			d.Busy, d.Below = min(100*node.Busy()/node.Workers, 100), fmt.Sprintf("%d of %d", node.Busy(), node.Workers)
 		}
 		p.Discs = append(p.Discs, d)
 	}

@@ -108,6 +108,8 @@ type queueView struct {
 	Problems    []overview.Problem
 	History     historyView
 	Servers     []overview.Node
+	Workers     []store.Worker // the first of its pull workers
+	AllWorkers  int
 	Kinds       []kindRow
 	KindsKnown  bool
 }
@@ -129,7 +131,21 @@ func queuePage(r *request) error {
 	v.Servers = where(s.Nodes, func(n overview.Node) bool { return n.Queues[name] > 0 || n.Pulled[name] != nil })
 	v.Lead = queueLead(s, q, v.Problems)
 	v.Kinds, v.KindsKnown = r.kinds(name)
+	if slices.ContainsFunc(v.Servers, func(n overview.Node) bool { return n.Pulled[name] != nil }) {
+		workers := r.pullWorkers(name)
+		v.Workers, v.AllWorkers = firstOf(workers, 100), len(workers)
+	}
 	return r.render("queue", name, v)
+}
+
+// pullWorkers returns none if Redis is slow or fails. A refresh of the page then brings them.
+func (r *request) pullWorkers(name string) []store.Worker {
+	ctx, cancel := context.WithTimeout(r.ctx, 300*time.Millisecond)
+	defer cancel()
+	workers, _ := overview.Cached(ctx, r.monitor, "workers "+name, func(ctx context.Context, c *queue.Client) ([]store.Worker, error) {
+		return c.Store().Workers(ctx, name)
+	})
+	return workers
 }
 
 // queueLead says how jobs flow, and why they wait unless a problem says so.

@@ -2,6 +2,8 @@ package dashboard_test
 
 import (
 	"fmt"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -188,4 +190,19 @@ func TestPagesShowNoZerosBeforeTheFirstCount(t *testing.T) {
 	c.redis.Kill()
 	c.until("/", "Waiting now – still counting", "The numbers appear")
 	c.until("/queues", "still being counted").without("0 waiting")
+}
+
+func TestPagesNameThePullWorkers(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("vm1")
+	id := must(c.jobs.Enqueue(t.Context(), queue.Request{Kind: "thumb", JobOptions: queue.JobOptions{Queue: "thumbs"}}))
+	redistest.Eventually(t, "the worker has the job", func() bool {
+		poll := must(http.NewRequest("POST", c.url+"/v1/lease", strings.NewReader(`{"queues":["thumbs"],"lease":"1h","worker":"web-1:4711"}`)))
+		poll.Header.Set("Authorization", "Bearer "+c.token)
+		check(t, must(c.http.Do(poll)).Body.Close())
+		return must(c.jobs.Job(t.Context(), "thumbs", id)).Worker != ""
+	})
+	c.until("/queues/thumbs", "Pull workers", "web-1:4711", "1 leased")
+	c.until("/jobs?state=active", "on web-1:4711")
+	c.until("/queues/thumbs/jobs/"+id, "active on web-1:4711")
 }

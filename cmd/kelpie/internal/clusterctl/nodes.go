@@ -36,8 +36,12 @@ func nodeRow(n queue.NodeInfo) []string {
 		queues = append(queues, name)
 	}
 	members := cli.Plural(n.KnownMembers(), "member", "members")
+	active := fmt.Sprintf("%d/%d", max(n.Active-n.Leased, 0), n.Workers)
+	if n.Leased > 0 {
+		active += fmt.Sprintf(", %d leased", n.Leased)
+	}
 	return []string{
-		n.Name, n.Session, shortVersion(n.Version), strings.Join(queues, ","), strconv.Itoa(n.Active) + "/" + strconv.Itoa(n.Workers),
+		n.Name, n.Session, shortVersion(n.Version), strings.Join(queues, ","), active,
 		strings.Join(role, ", "), cli.FormatDuration(n.HeartbeatAge) + " ago", members,
 	}
 }
@@ -73,7 +77,8 @@ On time-out the exit code is 1, and stderr says what is missing.
 The JSON is an array of {name, session, version, queues (names), kinds (that it has
 handlers for), active, workers, draining, sweeper, epoch (of its term, 0 if it is not
 the sweeper), heartbeat_age_ms, gossip (members that it knows, itself included, 50 at
-most), lost (true only with --lost)}.
+most), lost (true only with --lost)}. leased is the part of active that pull workers run,
+if there is any.
 
 To list a node that has the name of a command write "kelpie nodes -- drain".`,
 		Example: `  kelpie nodes

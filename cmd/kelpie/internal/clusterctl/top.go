@@ -124,7 +124,7 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	}
 	names, busy, workers := map[overview.NodeState][]string{}, 0, 0
 	for _, n := range s.Nodes {
-		names[n.State], busy, workers = append(names[n.State], n.Name), busy+n.Active, workers+n.Workers
+		names[n.State], busy, workers = append(names[n.State], n.Name), busy+n.Busy(), workers+n.Workers
 	}
 	nodes := fmt.Sprintf("%d running, %d of %d workers busy, sweeper: %s", len(names[overview.Running]), busy, workers, cmp.Or(s.Sweeper.Node, "none"))
 	for _, state := range []overview.NodeState{overview.Draining, overview.Suspected, overview.Dead} {

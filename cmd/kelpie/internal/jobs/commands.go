@@ -123,7 +123,8 @@ max_attempts, priority, timeout, retention, enqueued_at, due_at, node, session, 
 started_at (these four while it is active), finished_at (RFC 3339 with milliseconds,
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
 payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
-If the job has them: result or result_base64, progress{percent, text} and log[].
+If the job has them: worker (the pull worker that runs it), result or result_base64,
+progress{percent, text} and log[].
 
 waits_for says why the job does not run yet: time (its due time), handler (no node of its
 queue has one for its kind), node (none serves its queue), resume (its queue is paused),

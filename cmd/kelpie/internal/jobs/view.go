@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -31,7 +32,11 @@ func activeRow(r queue.Record, now time.Time) []string {
 	if r.State == queue.Active {
 		running = cli.FormatDuration(max(now.Sub(r.StartedAt()), 0))
 	}
-	return slices.Insert(jobRow(r), 4, r.Node(), running)
+	node := r.Node()
+	if r.Worker != "" {
+		node += "[" + shorten(r.Worker, 40) + "]"
+	}
+	return slices.Insert(jobRow(r), 4, node, running)
 }
 
 func jobRow(r queue.Record) []string {
@@ -117,6 +122,7 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 	line("due at", cli.JSONTime(r.DueAt).String())
 	some("expires at", cli.JSONTime(r.ExpiresAt).String())
 	some("node", r.Node())
+	some("worker", r.Worker)
 	some("session", r.Holder)
 	if r.State == queue.Active {
 		line("fence", strconv.FormatInt(r.Fence, 10))
@@ -138,7 +144,7 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 		if i == 0 {
 			name = fmt.Sprintf("errors (%d)", r.ErrorCount)
 		}
-		line(name, fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, f.Reason, shorten(f.Error, 300)))
+		line(name, fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, f.Reason, store.CutError(f.Error, 500)))
 	}
 }
 

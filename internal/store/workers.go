@@ -1,0 +1,105 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// HeldJob names the attempt that a pull worker holds.
+type HeldJob struct{ Queue, ID, Token string }
+
+// IsHeld reports whether the attempt still has its job.
+func (c *Store) IsHeld(ctx context.Context, j HeldJob) (bool, error) {
+	token, err := c.Redis.HGet(ctx, c.Keys.Of(j.Queue, "active"), j.ID).Result()
+	if IsNil(err) {
+		return false, nil
+	}
+	return err == nil && token == j.Token, Wrap("read", j.Queue, j.ID, err)
+}
+
+// AssignSuspect makes a claim the suspect of a worker, unless the worker holds another one from
+// any queue and node. It returns the suspect that the worker has afterwards, and whether that is
+// the claim. The end of an attempt frees its worker, so nothing has to be released.
+func (c *Store) AssignSuspect(ctx context.Context, worker string, claim *Claim) (held HeldJob, assigned bool, err error) {
+	keys := []string{c.Keys.Shared("suspect:" + worker), c.Keys.Shared("sessions")}
+	lease, keep := claim.Queue+" "+claim.ID+" "+claim.token, Millis(claim.Timeout+time.Minute)
+	for ended := ""; ; {
+		r, err := AssignScript.Run(ctx, c.Redis, keys, []any{ended, lease, keep})
+		if err != nil {
+			return HeldJob{}, false, Wrap("assign", claim.Queue, claim.ID, err)
+		}
+		if r.Status() == "OK" {
+			return HeldJob{claim.Queue, claim.ID, claim.token}, true, nil
+		}
+		ended = r.Str(2)
+		if f := strings.SplitN(ended, " ", 3); len(f) == 3 {
+			held = HeldJob{f[0], f[1], f[2]}
+			if lasts, err := c.IsHeld(ctx, held); lasts || err != nil {
+				return held, false, err
+			}
+		}
+	}
+}
+
+// MarkPolls stores when workers last polled a queue. It forgets those that have not for pulledFor.
+func (c *Store) MarkPolls(ctx context.Context, queue string, polled map[string]time.Time) error {
+	now, err := c.NowOf(ctx, queue)
+	if err != nil {
+		return err
+	}
+	key, polls := c.Keys.Of(queue, "workers"), make([]redis.Z, 0, len(polled))
+	for name, at := range polled {
+		polls = append(polls, redis.Z{Member: name, Score: float64(now.Add(-time.Since(at)).UnixMilli())})
+	}
+	pipe := c.Redis.Pipeline()
+	pipe.ZAddGT(ctx, key, polls...)
+	pipe.Expire(ctx, key, pulledFor)
+	old := pipe.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Add(-pulledFor).UnixMilli(), 10)})
+	if err = PipelineError(pipe.Exec(ctx)); err == nil && len(old.Val()) > 0 {
+		err = c.Redis.ZRem(ctx, key, old.Val()).Err()
+	}
+	return Wrap("note workers", queue, "", err)
+}
+
+// Worker is a pull worker of a queue.
+type Worker struct {
+	Name     string
+	LastCall time.Time // its last poll, or the last heartbeat of a job that it holds
+	Jobs     int
+}
+
+// Workers returns, by name, the pull workers that hold jobs of a queue or have polled it lately.
+func (c *Store) Workers(ctx context.Context, queue string) ([]Worker, error) {
+	pipe := c.Redis.Pipeline()
+	polls := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, "workers"), 0, -1)
+	reports := pipe.HGetAll(ctx, c.Keys.Of(queue, "progress"))
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, Wrap("list workers", queue, "", err)
+	}
+	all := map[string]Worker{}
+	for _, z := range polls.Val() {
+		all[z.Member.(string)] = Worker{Name: z.Member.(string), LastCall: time.UnixMilli(int64(z.Score)).UTC()}
+	}
+	for ids := range slices.Chunk(slices.Collect(maps.Keys(reports.Val())), 1000) {
+		tokens, err := c.Redis.HMGet(ctx, c.Keys.Of(queue, "active"), ids...).Result()
+		if err != nil {
+			return nil, Wrap("list workers", queue, "", err)
+		}
+		for i, id := range ids {
+			token, _ := tokens[i].(string)
+			if _, name, at := ParseProgress(reports.Val()[id], token); name != "" {
+				if at.Before(all[name].LastCall) {
+					at = all[name].LastCall
+				}
+				all[name] = Worker{name, at.UTC(), all[name].Jobs + 1}
+			}
+		}
+	}
+	return slices.SortedFunc(maps.Values(all), func(a, b Worker) int { return strings.Compare(a.Name, b.Name) }), nil
+}

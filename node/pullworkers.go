@@ -1,0 +1,112 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	nameEvery  = 100 * time.Millisecond // between two writes of the workers of new leases
+	pollsEvery = 10 * time.Second       // between two writes of the last polls
+)
+
+// assignSuspect reports whether a worker may get a suspect. Redis decides, because the worker may
+// hold one from another node. Until its suspect has ended, this node claims no further one for it.
+func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
+	s := p.session
+	ctx, cancel := context.WithTimeout(s.handlersCtx, time.Second)
+	defer cancel()
+	held, assigned, err := s.node.redis.data.Store().AssignSuspect(ctx, worker, c)
+	lift := s.pulls.board.Bar(worker)
+	go func() {
+		defer lift()
+		if err != nil {
+			s.node.redis.warn("give a suspect to a pull worker", err)
+			sleep(s.handlersCtx, time.Second)
+			return
+		}
+		for began, lasts := time.Now(), true; lasts && sleep(s.handlersCtx, min(10*time.Millisecond+time.Since(began)/8, time.Second)); {
+			ctx, cancel := context.WithTimeout(s.handlersCtx, callTimeout)
+			lasts, _ = s.node.redis.data.Store().IsHeld(ctx, held) // after an error the next assignment decides
+			cancel()
+		}
+	}()
+	return assigned
+}
+
+// workerNotes is what a puller has yet to store about its workers. Only operators read it, so no
+// worker waits for these writes.
+type workerNotes struct {
+	mu      sync.Mutex
+	leases  []namedLease
+	naming  bool                 // a goroutine stores leases
+	polled  map[string]time.Time // by worker
+	savedAt time.Time            // of polled
+}
+
+type namedLease struct {
+	*attempt
+	worker string
+}
+
+// nameWorkers stores the workers of leases with their jobs. It leaves out leases that end first.
+func (p *puller) nameWorkers(leases ...namedLease) {
+	p.notes.mu.Lock()
+	defer p.notes.mu.Unlock()
+	p.notes.leases = append(p.notes.leases, leases...)
+	if p.notes.naming {
+		return
+	}
+	p.notes.naming = true
+	go func() {
+		for some := p.notes.takeLeases(); len(some) > 0; some = p.notes.takeLeases() {
+			reports := make([]store.Report, len(some))
+			for i, l := range some {
+				reports[i] = store.Report{ID: l.claim.ID, Token: l.claim.Token(), Worker: l.worker}
+			}
+			ctx, cancel := context.WithTimeout(p.session.handlersCtx, callTimeout)
+			if _, err := p.session.node.redis.data.Store().Report(ctx, p.queue, reports); err != nil && sleep(p.session.handlersCtx, time.Second) {
+				p.nameWorkers(some...)
+			}
+			cancel()
+			sleep(p.session.handlersCtx, nameEvery)
+		}
+	}()
+}
+
+// takeLeases returns the noted leases that are still open. If there are none, the caller must end.
+func (n *workerNotes) takeLeases() []namedLease {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	open := slices.DeleteFunc(n.leases, func(l namedLease) bool { return l.cause() != nil })
+	n.leases, n.naming = nil, len(open) > 0
+	return open
+}
+
+// addPoll notes that a worker polls now.
+func (n *workerNotes) addPoll(worker string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.polled == nil {
+		n.polled = map[string]time.Time{}
+	}
+	if len(n.polled) < pull.MaxPolls {
+		n.polled[worker] = time.Now()
+	}
+}
+
+// takePolls returns the noted polls if it is time to store them.
+func (n *workerNotes) takePolls() (polled map[string]time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.polled) > 0 && time.Since(n.savedAt) >= pollsEvery {
+		polled, n.polled, n.savedAt = n.polled, nil, time.Now()
+	}
+	return polled
+}
