@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,26 +33,27 @@ type poisonRun struct {
 	disturbed         atomic.Bool // a lease of a live worker expired: the machine stalled
 }
 
-// post returns false if the worker has crashed.
+// post repeats a call until it has an answer. It returns false if the worker has crashed.
 func (w *crashingWorker) post(node int, path, body string, answer any) bool {
-	c := w.nodes[node%len(w.nodes)]
-	res, err := c.http.Do(c.request("POST "+path, strings.NewReader(body)).WithContext(w.ctx))
-	if err == nil {
-		defer res.Body.Close()
-		err = json.NewDecoder(res.Body).Decode(answer)
+	for c := w.nodes[node%len(w.nodes)]; w.ctx.Err() == nil; <-time.After(100 * time.Millisecond) {
+		res, err := c.http.Do(c.request("POST "+path, strings.NewReader(body)).WithContext(w.ctx))
+		if err != nil {
+			continue
+		}
+		text, _ := io.ReadAll(res.Body)
+		if _ = res.Body.Close(); json.Unmarshal(text, answer) == nil {
+			return true
+		}
+		c.t.Logf("%s: %s", path, text)
 	}
-	if err != nil && w.ctx.Err() == nil {
-		w.disturbed.Store(true)
-		c.t.Logf("%s: %v", path, err)
-	}
-	return err == nil
+	return false
 }
 
 func (w *crashingWorker) loop(n int) {
 	var busy atomic.Int64
 	for call := n; w.ctx.Err() == nil; call++ {
 		if busy.Load() == 4 {
-			<-time.After(10 * time.Millisecond)
+			<-time.After(50 * time.Millisecond)
 			continue
 		}
 		fields := fmt.Sprintf(`"worker":%q`, w.name)
@@ -131,7 +133,7 @@ func (r *poisonRun) play(t *testing.T) {
 	switch {
 	case q.Completed == 20 && poison.State == queue.Dead:
 		t.Log(outcome)
-	case r.disturbed.Load():
+	case r.disturbed.Load() && ctx.Err() == nil:
 		t.Log(outcome, "(not judged: the machine stalled)")
 	default:
 		t.Error(outcome)
@@ -143,10 +145,12 @@ func TestAPoisonJobKillsNoOtherJobOfItsWorker(t *testing.T) {
 	s := newSite(t)
 	nodes := []client{s.startGateway("a"), s.startGateway("b")}
 	var runs sync.WaitGroup
+	atOnce := make(chan struct{}, 16)
 	for i := range 4 * 20 {
 		r := &poisonRun{nodes: nodes[:1+i%2], knowsFields: i%4 >= 2}
 		r.name = fmt.Sprintf("nodes%d-fields.%t-run%d", len(r.nodes), r.knowsFields, i/4)
-		runs.Go(func() { r.play(t) })
+		atOnce <- struct{}{}
+		runs.Go(func() { r.play(t); <-atOnce })
 	}
 	runs.Wait()
 }
