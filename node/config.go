@@ -86,6 +86,10 @@ type Config struct {
 	HTTPKey     string   // PEM file with the key of HTTPCert
 	HTTPOrigins []string // origins whose pages may call the API (CORS): "https://app.example.com", or "*"
 
+	// Notify gets a job when a problem of the overview appears or ends: a URL, which stays on
+	// this node, or a kind. See docs/notifications.md.
+	Notify string
+
 	StateDir string // directory that records the last session, so that a restart recovers its jobs at once; default none
 
 	Heartbeat    time.Duration // interval between heartbeats; default 0.5 s
@@ -201,6 +205,7 @@ func (c Config) Check() error {
 	c.checkAddresses(e)
 	c.checkAccess(e)
 	c.checkKeys(e)
+	c.checkNotify(e)
 	c.checkTimes(e)
 	c.app(e)
 	return e.orNil()

@@ -126,6 +126,11 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	n.markPredecessorDead(ctx)
 	n.restore(ctx)
 	defer n.keepDeclared(ctx)()
+	stopNotifier, err := n.startNotifier(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopNotifier()
 	return stopped(n.live(ctx))
 }
 

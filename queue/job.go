@@ -180,6 +180,10 @@ type Record struct {
 	ExpiresAt       time.Time // no attempt starts after it; zero: never
 	Await           bool      // as it was enqueued
 
+	// The last attempt of a job that has ended and is kept. See Node and StartedAt.
+	LastNode  string
+	LastStart time.Time
+
 	// The output of the handler; nil in lists.
 	Result   []byte       // of a completed job
 	Progress *JobProgress // of an active job
@@ -241,6 +245,13 @@ func (r *Record) place(s State, score float64, token string, h store.Header) {
 	}
 }
 
+// setLastAttempt reads a value of lines. It follows place.
+func (r *Record) setLastAttempt(lines string, h store.Header) {
+	if !r.FinishedAt.IsZero() && !r.onlyID() {
+		r.LastNode, r.LastStart = h.ParseLastAttempt(lines)
+	}
+}
+
 // read is Job without validation of the arguments.
 func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 	for look := 1; ; look++ {
@@ -267,6 +278,7 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 			return Record{}, store.Wrap("read", queue, id, errRemoved)
 		}
 		r.place(where.State, where.Score, where.Token, h)
+		r.setLastAttempt(log.Val(), h)
 		r.Progress, r.Worker, _ = store.ParseProgress(progress.Val(), where.Token)
 		if !r.onlyID() {
 			r.Result, r.Log = h.ParseResult(result.Val()), h.ParseLog(log.Val())
@@ -275,15 +287,16 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 	}
 }
 
-// Node returns the name of the node that runs an active job, else "".
-func (r *Record) Node() string { return store.NodeName(r.Holder) }
+// Node returns the name of the node that runs an active job, or that ran the last attempt of a
+// job that has ended; else "".
+func (r *Record) Node() string { return cmp.Or(store.NodeName(r.Holder), r.LastNode) }
 
-// StartedAt returns when the current attempt of an active job started, by Redis's clock,
+// StartedAt returns when that attempt started, by Redis's clock,
 // or the zero time. After that clock was set back, the result is too late until the clock
 // has caught up: it is read from the fence, which never decreases.
 func (r *Record) StartedAt() time.Time {
 	if r.State != Active || r.Fence == 0 {
-		return time.Time{}
+		return r.LastStart
 	}
 	return time.UnixMicro(r.Fence).UTC().Truncate(time.Millisecond)
 }

@@ -119,7 +119,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 	for i, f := range batch {
 		ids[i] = f.id
 	}
-	list, err := c.store.Peek(ctx, queue, ids)
+	list, heads, err := c.store.Peek(ctx, queue, ids)
 	if err != nil {
 		return nil, err
 	}
@@ -135,6 +135,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 		}
 		record.Payload, record.PayloadSize = nil, int(size)
 		record.place(s, f.score, f.token, h)
+		record.setLastAttempt(heads.Str(i), h)
 		f.record = record
 		out = append(out, f)
 	}

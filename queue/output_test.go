@@ -170,7 +170,7 @@ func TestOutputIsNotInheritedWithAnID(t *testing.T) {
 func TestOutputCostsOtherJobsNoKey(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		s.tap.keep = true
-		s.add(JobOptions{Retention: time.Hour})
+		s.add(JobOptions{ID: "chosen"})
 		s.add(JobOptions{})
 		n := s.session("n-1")
 		got := s.claim(n, 2)

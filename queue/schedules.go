@@ -45,7 +45,8 @@ const (
 )
 
 // ScheduleRun is a job that a schedule has started: its Tick, its JobID and its State. State is
-// "" if the job was deleted before its outcome was recorded.
+// "" if the job was deleted before its outcome was recorded. Client.Schedule also sets the Node and
+// the Duration of its last attempt, while the job is active or kept.
 type ScheduleRun = store.ScheduleRun
 
 // SetSchedule creates a schedule, or replaces the one of that name. A paused schedule stays
@@ -201,6 +202,9 @@ func (c *Client) Schedule(ctx context.Context, name string) (ScheduleInfo, error
 	if err == nil {
 		infos, err = c.describeSchedules(ctx, []store.ScheduleRecord{r}, 20)
 	}
+	if err == nil {
+		err = c.readAttempts(ctx, r.Queue, infos[0].Runs)
+	}
 	if err != nil {
 		return ScheduleInfo{}, store.WrapError("read schedule "+name, err)
 	}
@@ -276,6 +280,36 @@ func (c *Client) readStates(ctx context.Context, queue string, runs []*ScheduleR
 	places, err := c.store.Places(ctx, queue, ids)
 	for i, p := range places {
 		runs[i].State = cmp.Or(p.State, runs[i].State)
+	}
+	return err
+}
+
+// readAttempts sets the node and the duration of each run whose job still exists.
+func (c *Client) readAttempts(ctx context.Context, queue string, runs []ScheduleRun) error {
+	ids, byID := make([]string, len(runs)), map[string]*ScheduleRun{}
+	for i, run := range runs {
+		ids[i], byID[run.JobID] = run.JobID, &runs[i]
+	}
+	places, err := c.store.Places(ctx, queue, ids)
+	if err != nil {
+		return err
+	}
+	byState := map[State][]match{}
+	for i, p := range places {
+		byState[p.State] = append(byState[p.State], match{id: ids[i], token: p.Token, score: p.Score})
+	}
+	now, err := c.store.NowOf(ctx, queue)
+	for _, state := range []State{Active, Completed, Dead, Cancelled} {
+		var found []match
+		if err == nil {
+			found, err = c.peek(ctx, queue, state, byState[state])
+		}
+		for _, m := range found {
+			if run, job := byID[m.id], &m.record; job.Node() != "" {
+				run.State, run.Node = state, job.Node()
+				run.Duration = max(cmp.Or(job.FinishedAt, now).Sub(job.StartedAt()), 0).Truncate(time.Millisecond)
+			}
+		}
 	}
 	return err
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -140,11 +139,12 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 
 // exchange completes the command with the number n, and sends it.
 func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int64, command []any, x Fetch) (Reply, error) {
-	all := slices.ContainsFunc(x.Settle, (*Result).hasExtra)
-	if all {
-		command = ExchangeScript.AddOptional(command, s.c.Keys, queue, len(ExchangeScript.Optional))
-	} else if slices.ContainsFunc(x.Settle, func(r *Result) bool { return r.claim.header.Unique != "" }) {
-		command = ExchangeScript.AddOptional(command, s.c.Keys, queue, 1)
+	optional := 0
+	for _, one := range x.Settle {
+		optional = max(optional, one.optionalKeys())
+	}
+	if optional > 0 {
+		command = ExchangeScript.AddOptional(command, s.c.Keys, queue, optional)
 	}
 	command = append(command, &s.id, n, max(x.Want, 0), Flag(x.Bye), x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
 	for _, one := range x.Settle {
@@ -153,6 +153,19 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 	r, err := ExchangeScript.Call(s.c.Cluster.Insist(ctx), s.c.Redis, command)
 	t.recycle(command)
 	return r, err
+}
+
+// optionalKeys returns how many of the optional keys of the exchange script the result needs.
+func (s *Result) optionalKeys() int {
+	switch {
+	case s.hasExtra():
+		return len(ExchangeScript.Optional)
+	case s.claim.header.Retention > 0 || s.Verb == OutcomeDead || s.Verb == OutcomeLastStall:
+		return 2 // the job may be kept, with its last attempt
+	case s.claim.header.Unique != "":
+		return 1
+	}
+	return 0
 }
 
 // args appends the result as arguments of the exchange script. Pointers avoid a copy of the

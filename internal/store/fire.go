@@ -90,6 +90,11 @@ type ScheduleRun struct {
 	Tick  time.Time
 	JobID string
 	State State // "" if the job was deleted before its outcome was recorded
+
+	// Node and Duration are those of its last attempt, while the job is active or kept. Only
+	// Client.Schedule sets them.
+	Node     string
+	Duration time.Duration
 }
 
 // ReadFired returns the state of each schedule, with at most this many runs. A run has a State
@@ -112,7 +117,7 @@ func (c *Store) ReadFired(ctx context.Context, records []ScheduleRecord, runs in
 				if len(f.Runs) < runs {
 					tick, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 					id, state, _ := strings.Cut(rest, " ")
-					f.Runs = append(f.Runs, ScheduleRun{time.UnixMilli(ParseInt(tick)).UTC(), id, State(state)})
+					f.Runs = append(f.Runs, ScheduleRun{Tick: time.UnixMilli(ParseInt(tick)).UTC(), JobID: id, State: State(state)})
 				}
 			}
 			out = append(out, f)

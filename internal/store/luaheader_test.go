@@ -14,7 +14,7 @@ import (
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
 	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true,
-	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false,
+	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false, "notices": false,
 }
 
 var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true}
@@ -288,7 +288,7 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 			t.Errorf("key %s is not read before the first write: a wrong type would fail in the middle", k)
 		}
 	}
-	if f.name != "define" && f.name != "report" && f.name != "assign" { // they move no job and no session, so they have no log
+	if f.name != "define" && f.name != "report" && f.name != "assign" && f.name != "notices" { // they move no job and no session, so they have no log
 		checkLast(t, f, first)
 	}
 	if m := aRing.FindAllStringIndex(f.body, -1); m != nil && m[0][0] < first {

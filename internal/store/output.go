@@ -15,7 +15,11 @@ import (
 //
 //	results   <enqueued ms> <result>
 //	progress  <token> <ms of the last report>[;<pull worker, URL-encoded>] [<percent> <text>]
-//	lines     <enqueued ms> <fence> <lines of this attempt>, then each log line: a newline and a JSON string
+//	lines     <enqueued ms> <fence> <lines of this attempt>[ <token>], then each log line: a newline and a JSON string
+//
+// The token in lines is that of the last attempt of a job that has ended and is kept (format 1.4).
+// If the job has no log, the token is the whole value. Older releases ignore it in both forms,
+// and delete it like a log.
 //
 // Older releases delete a job and leave its output. So each value names its job or attempt, and
 // readers ignore the values of others. lua/trim.lua deletes them.
@@ -204,6 +208,21 @@ func (h Header) ParseLog(value string) (log []string) {
 		}
 	}
 	return log
+}
+
+// ParseLastAttempt returns the node and the start of the attempt whose token is in a value of
+// lines. They are zero if there is none, or if it is that of an earlier job with the same id.
+func (h Header) ParseLastAttempt(value string) (node string, start time.Time) {
+	head, _, _ := strings.Cut(value, "\n")
+	words := strings.Fields(head)
+	if len(words) != 2 && len(words) != 5 {
+		return "", start
+	}
+	token := words[len(words)-2:]
+	if ms := ParseInt(token[0]) / 1000; ms >= h.Enqueued { // a fence is a time in microseconds
+		return NodeName(token[1]), time.UnixMilli(ms).UTC()
+	}
+	return "", start
 }
 
 // ParseProgress reads a value of progress. at is zero if the value is not that of this token,

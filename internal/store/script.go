@@ -51,6 +51,7 @@ var (
 	ReportScript     = load("report")
 	DefineScript     = load("define")
 	AssignScript     = load("assign")
+	NoticesScript    = load("notices")
 )
 
 // How many keys of EnqueueScript a single job with a generated id needs.

@@ -61,8 +61,8 @@ type Keys struct{ Prefix string }
 func (k Keys) Of(queue, what string) string { return k.Prefix + ":{" + queue + "}:" + what }
 
 // Shared returns a key of the whole namespace. what is sessions, condemned, lost, nodes,
-// sweeper, epoch, queues, format, gossip, meta, schedules, apps, rates, acts, deaths, silenced, log
-// or suspect:WORKER.
+// sweeper, epoch, queues, format, gossip, meta, schedules, apps, rates, acts, deaths, silenced, log,
+// notices or suspect:WORKER.
 func (k Keys) Shared(what string) string { return k.Of(SharedName, what) }
 
 // List returns keys in the order that a script names them in its header.

@@ -37,6 +37,17 @@ type ScheduleRun struct {
 	Tick  string `json:"tick"`
 	ID    string `json:"id"`
 	State string `json:"state" enum:"waiting,delayed,active,completed,dead,cancelled,deleted"`
+
+	Node       string `json:"node,omitempty" doc:"Of the last attempt, while the job is active or kept. Not in lists of schedules."`
+	DurationMS *int64 `json:"duration_ms,omitempty" doc:"Of the same attempt; so far, if it is active."`
+}
+
+func runOf(r queue.ScheduleRun) ScheduleRun {
+	v := ScheduleRun{Tick: FormatTick(r.Tick), ID: r.JobID, State: cmp.Or(string(r.State), "deleted"), Node: r.Node}
+	if r.Node != "" {
+		v.DurationMS = new(r.Duration.Milliseconds())
+	}
+	return v
 }
 
 // ScheduleOf returns a schedule for a list. problem may be "".
@@ -45,9 +56,7 @@ func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 		Name: s.Name, Cron: s.Cron, Zone: s.Zone, Kind: s.Job.Kind, Queue: s.Job.Queue, Missed: string(s.Missed), Overlap: string(s.Overlap),
 		App: s.App, Revision: s.Revision, State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
 		Warning: cron.Warning(s.Cron), Problem: problem,
-		Runs: Map(s.Runs, func(r queue.ScheduleRun) ScheduleRun {
-			return ScheduleRun{FormatTick(r.Tick), r.JobID, cmp.Or(string(r.State), "deleted")}
-		}),
+		Runs: Map(s.Runs, runOf),
 	}
 	switch {
 	case s.Broken != "":

@@ -32,6 +32,7 @@
 //
 // A failure keeps the exit code or signal, and the first KB and last two of the output. After
 // exit 0 that output goes to the log, at level info with Options.LogOutput, else at level debug.
+// With Options.JobLog each line also goes to the log of the job, while the program runs.
 //
 // # How a program is stopped
 //
@@ -79,6 +80,7 @@ type Handler struct {
 
 	logger    *slog.Logger // behind log; may be nil
 	logOutput atomic.Bool
+	jobLog    atomic.Bool
 	noFiles   atomic.Bool // the last program got no report files
 }
 
@@ -94,6 +96,7 @@ func New(o Options) (*Handler, error) {
 		env: append(inherited(os.Environ()), o.Env...), logger: o.Logger,
 	}
 	h.LogOutput(o.LogOutput)
+	h.JobLog(o.JobLog)
 	return h, nil
 }
 
@@ -133,6 +136,9 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 
 // LogOutput changes Options.LogOutput while programs run.
 func (h *Handler) LogOutput(on bool) { h.logOutput.Store(on) }
+
+// JobLog changes Options.JobLog for the programs that start later.
+func (h *Handler) JobLog(on bool) { h.jobLog.Store(on) }
 
 // logSuccess logs the output of a program that exited with 0. After a failure the job's record has it.
 func (h *Handler) logSuccess(job *queue.Info, written *excerpt) {
@@ -188,6 +194,7 @@ type Options struct {
 	Log     zerolog.Logger // the same for programs that use zerolog; Logger takes precedence
 
 	LogOutput bool // log the output of successful programs at level info, not debug; see Handler.LogOutput
+	JobLog    bool // add each line of the output to the log of the job, which keeps the last 20
 }
 
 const (

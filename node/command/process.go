@@ -28,6 +28,7 @@ type process struct {
 	cmd        *exec.Cmd
 	in, out    *os.File // our ends of its standard input and output
 	output     excerpt
+	lines      lineWriter
 	readErr    error // from reading out; nil after EOF
 	copying    sync.WaitGroup
 	stopping   atomic.Bool   // set before SIGTERM is sent
@@ -55,6 +56,9 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 		handler: h, in: in, out: out,
 		outputDone: make(chan struct{}), graceOver: make(chan struct{}), ended: make(chan struct{}),
 	}
+	if h.jobLog.Load() {
+		p.lines.log = job.Log
+	}
 	started := make(chan error, 1)
 	go p.run(started)
 	err = <-started
@@ -69,7 +73,7 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	})
 	p.copying.Go(func() {
 		defer close(p.outputDone)
-		_, p.readErr = io.Copy(&p.output, out)
+		_, p.readErr = io.Copy(io.MultiWriter(&p.output, &p.lines), out)
 	})
 	return p, nil
 }
@@ -138,6 +142,7 @@ func (p *process) await(ctx context.Context, grace time.Duration) (cause error) 
 	if os.IsTimeout(p.readErr) {
 		p.readRest()
 	}
+	p.lines.flush()
 	_ = p.out.Close()
 	return cause
 }
@@ -160,7 +165,7 @@ func (p *process) readRest() {
 				p.readErr = nil
 				return
 			}
-			_, _ = p.output.Write(buf[:n])
+			_, _ = io.MultiWriter(&p.output, &p.lines).Write(buf[:n])
 		}
 	})
 }

@@ -93,7 +93,7 @@ type phase struct {
 	X, Width           float64 // percent
 }
 
-// timeline divides the life of a job. Redis keeps only the end of a past attempt, so its phase
+// timeline divides the life of a job. Redis keeps only the end of a failed attempt, so its phase
 // includes the wait before it.
 func timeline(j *queue.Record, now time.Time) (all []phase) {
 	if j.EnqueuedAt.IsZero() {
@@ -130,7 +130,10 @@ func timeline(j *queue.Record, now time.Time) (all []phase) {
 		add("wait", "waited", "", j.StartedAt())
 		add("active", fmt.Sprint(j.Attempts+1, ": active"), cmp.Or(j.Worker, j.Node()), now)
 	case queue.Completed:
-		add("completed", fmt.Sprint(j.Attempts+1, ": completed"), "", j.FinishedAt)
+		if j.LastNode != "" {
+			add("wait", "waited", "", j.LastStart)
+		}
+		add("completed", fmt.Sprint(j.Attempts+1, ": completed"), j.LastNode, j.FinishedAt)
 	case queue.Cancelled:
 		add("wait", "cancelled", "", j.FinishedAt)
 	}

@@ -1,18 +1,22 @@
 -- peek: headers and tries of some jobs; reads only
--- KEYS  1 jobs HASH  2 tries HASH
+-- KEYS  1 jobs HASH  2 tries HASH  3 lines HASH
 -- ARGV  per job: id
 -- REPLY OK ms records (header-or-empty size tries ...), one of each per id, from the first on as far as the bytes go
+--       heads (for each record the first line of its value in lines)
 -- AGAIN the same
 -- WHY   A list of jobs must not carry their payloads out of Redis.
-local out, bytes = {}, 0
+local out, heads, bytes = {}, {}, 0
+local any_lines = call('HLEN', lines) > 0
 for i = 1, #ARGV do
   if bytes >= most then break end
   local body = call('HGET', jobs, ARGV[i])
   local record = call('HGET', tries, ARGV[i]) or ''
-  bytes = bytes + (body and #body or 0) + #record
+  local logged = any_lines and call('HGET', lines, ARGV[i]) or ''
+  heads[i] = match(logged, '^[^\n]*')
+  bytes = bytes + (body and #body or 0) + #record + #logged
   local header = body and match(body, '^[^\n]*') or ''
   out[#out + 1] = string.sub(header, 1, 1100)
   out[#out + 1] = body and math.max(#body - #header - 1, 0) or -1
   out[#out + 1] = record
 end
-return {'OK', int(ms), out}
+return {'OK', int(ms), out, heads}

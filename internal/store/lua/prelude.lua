@@ -221,6 +221,22 @@ local function appended(old, enqueued, token, total, text)
   return enqueued .. ' ' .. fence .. ' ' .. int(math.max(total, count)) .. table.concat(all, '', math.max(#all - 19, 1))
 end
 
+-- keep_attempts stores the tokens of the last attempts of kept jobs in lines (see output.go),
+-- and leaves their logs. list is (id token ...), of at most 500 jobs.
+local function keep_attempts(list)
+  if #list == 0 then return end
+  local owners = {}
+  for i = 1, #list / 2 do owners[i] = list[2 * i - 1] end
+  local values = call('HMGET', lines, unpack(owners))
+  for i = 1, #owners do
+    if values[i] then
+      local head, logged = match(values[i], '^(%d+ %d+ %d+)[^\n]*(\n.*)$')
+      if head then list[2 * i] = head .. ' ' .. list[2 * i] .. logged end
+    end
+  end
+  call('HSET', lines, unpack(list))
+end
+
 -- awaited says whether a caller waits for the end of a job.
 local function awaited(body) return string.find(options(body), ' e', 1, true) ~= nil end
 

@@ -1,7 +1,7 @@
 -- reclaim: what a dead session holds -> waiting, delayed, dead or cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 delayed ZSET  6 active HASH  7 holders HASH  8 dead ZSET
 --       9 cancelled ZSET  10 cancels SET  11 meta HASH  12 minutes HASH  13 wake LIST  14 poke LIST  15 log LIST
---       16 ends STREAM  17 completed ZSET
+--       16 ends STREAM  17 completed ZSET  18 lines HASH
 -- ARGV  1 epoch  2 session  3 node  4 culprit (the job that killed the node, '' if that is not known)  then per job: id
 -- REPLY OK ms moved (id place ...) looked (ids, from the first on, that were looked at) known (1: the session was marked
 --       gone before) | FENCED ms epoch
@@ -15,7 +15,7 @@ local last_epoch, paused, limit, logged, listened_until = unpack(call('HMGET', m
 if tonumber(last_epoch or 0) > tonumber(epoch) then return {'FENCED', int(ms), last_epoch} end
 local holder = call('HGET', holders, session)
 local running, marks, poked = call('HLEN', active), call('SCARD', cancels), call('LLEN', poke)
-check_keys('HLEN', jobs, tries, minutes)
+check_keys('HLEN', jobs, tries, minutes, lines)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
 check_keys('LLEN', fifo, wake)
 local entry, listening = opened(logged), has_listener(listened_until)
@@ -102,7 +102,7 @@ local function note_reclaimed(id, token, state, record, due, kept_until)
   note(entry, 'reclaim', id, state == 'nowhere' and '-' or state, fence, whose, spent, due and int(due) or '-', kept_until and int(kept_until) or '-')
 end
 
-local moved, stopped, seen, bytes, looked = {}, {}, {}, 0, 0
+local moved, stopped, last_attempts, seen, bytes, looked = {}, {}, {}, {}, 0, 0
 for i = 5, #ARGV do
   if bytes >= most then break end
   local id = ARGV[i]
@@ -116,6 +116,10 @@ for i = 5, #ARGV do
     stopped[#stopped + 1] = id
     moved[#moved + 1] = id
     moved[#moved + 1] = state
+    if state == 'dead' or kept_until then
+      last_attempts[#last_attempts + 1] = id
+      last_attempts[#last_attempts + 1] = token
+    end
     if entry then note_reclaimed(id, token, state, record, due, kept_until) end
   end
 end
@@ -125,6 +129,7 @@ call('ZREM', waiting, '') -- opener
 if mark then call('HSET', holders, session, 'gone ' .. int(ms)) end
 many('HSET', tries, newtries)
 write_moves()
+keep_attempts(last_attempts)
 if last_epoch ~= epoch then call('HSET', meta, 'epoch', epoch) end
 add_count('stalled', n.stalled)
 add_count('dead', n.dead)

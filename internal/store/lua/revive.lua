@@ -1,7 +1,7 @@
 -- revive: dead -> waiting, with all attempts again
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 active HASH  7 dead ZSET  8 senders HASH
 --       9 meta HASH  10 minutes HASH  11 wake LIST  12 log LIST  13 delayed ZSET  14 completed ZSET  15 cancelled ZSET
---       16 unique HASH
+--       16 unique HASH  17 lines HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: O revived, N not dead, D another job has its unique key, X it has expired,
 --       S a newer job has replaced it, L later (too many bytes for one step) | STALE ms | OLD ms
@@ -12,7 +12,7 @@ local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
 local running = call('HLEN', active)
-check_keys('HLEN', jobs, tries, minutes, unique)
+check_keys('HLEN', jobs, tries, minutes, unique, lines)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
@@ -29,6 +29,7 @@ local function retake(id, body)
   return hash, id .. (timed or '') .. (mark ~= '' and ' w' or '')
 end
 
+local unlogged = {} -- jobs that have only the token of their last attempt in lines
 local seen, outcomes, ids, classes, records, bytes = {}, {}, {}, {}, {}, 0
 for i = 4, #ARGV do
   local id, later = ARGV[i], bytes >= most
@@ -44,6 +45,7 @@ for i = 4, #ARGV do
       record = string.gsub(record, '^%d+ %d+ %d+', '0 0 0')
       records[#records + 1] = record
     end
+    if match(call('HGET', lines, id) or '', '^%d+ %S+$') then unlogged[#unlogged + 1] = id end
     if entry then note(entry, 'revive', id, attempts(record)) end
     if hash then
       added[hash], taken[#taken + 1] = true, hash
@@ -59,6 +61,7 @@ local all = table.concat(outcomes)
 write_moves()
 many('HSET', unique, taken)
 many('HSET', tries, records)
+many('HDEL', lines, unlogged)
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 add_count('revived', #ids)
 ring(paused, limit, running)

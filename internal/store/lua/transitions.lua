@@ -215,6 +215,7 @@ end
 -- finish_with ends a job as completed, dead or cancelled, and returns until when it is kept. A
 -- dead job stays whole, without such a time. Others stay for keep_ms, and header replaces their
 -- body if it is given. The caller takes the job out of its old place.
+local scored_ms, score_text -- most jobs of a call are kept equally long, and Redis prints a number slowly
 local function finish_with(id, state, announced, keep_ms, header)
   if announced then announce(id, state) end
   if state == 'dead' then
@@ -225,7 +226,11 @@ local function finish_with(id, state, announced, keep_ms, header)
     erase(id)
     return
   end
-  plan(new_place, 'ZADD', state == 'completed' and completed or cancelled, ms + keep_ms, id)
+  if keep_ms ~= scored_ms then
+    scored_ms = keep_ms
+    score_text = int(ms + keep_ms)
+  end
+  plan(new_place, 'ZADD', state == 'completed' and completed or cancelled, score_text, id)
   if header then
     plan(new_place, 'HSET', jobs, id, header)
     -- a cancelled job keeps its attempts: they say whether it has expired

@@ -80,6 +80,7 @@ end) or {}
 local key_cursor = keys > 0 and table.remove(cursors) -- meta keeps it, so a new sweeper goes on
 
 -- Killed nodes and older releases leave output behind. A sample finds it: a scan would read the large values too.
+-- A call that has many jobs to delete leaves that to a later one.
 local function leftover(hash, owned)
   local out = {}
   for _, id in ipairs(call('HLEN', hash) > 0 and call('HRANDFIELD', hash, '200') or {}) do
@@ -88,7 +89,7 @@ local function leftover(hash, owned)
   swept = swept + #out
   return out
 end
-local output = call('EXISTS', results, progress, lines) > 0 and {
+local output = forgotten < 100 and call('EXISTS', results, progress, lines) > 0 and {
   results = leftover(results, function(id) return call('ZSCORE', completed, id) end),
   progress = leftover(progress, function(id) return call('HEXISTS', active, id) == 1 end),
   lines = leftover(lines, function(id) return call('HEXISTS', jobs, id) == 1 end),

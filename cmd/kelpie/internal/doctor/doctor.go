@@ -120,6 +120,7 @@ func (d *doctor) checks() []doctorCheck {
 		{"queues", d.checkQueues},
 		{"schedules", d.checkSchedules},
 		{"needs you", d.checkProblems},
+		{"notifications", d.checkNotify},
 		{"gossip", d.checkPeers},
 	}, local)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -56,6 +57,14 @@ func scheduleText(s queue.ScheduleInfo) string {
 	}
 	add("payload", payloadText(queue.Record{Payload: s.Job.Payload}))
 	add("next", v.Next...)
-	add("runs", cli.Map(v.Runs, func(r view.ScheduleRun) string { return r.Tick + "  " + r.ID + "  " + r.State })...)
+	add("runs", cli.Map(v.Runs, runText)...)
 	return strings.Join(lines, "\n")
+}
+
+func runText(r view.ScheduleRun) string {
+	text := r.Tick + "  " + r.ID + "  " + r.State
+	if r.DurationMS != nil {
+		text += "  " + cli.FormatDuration(time.Duration(*r.DurationMS)*time.Millisecond) + " on " + r.Node
+	}
+	return text
 }

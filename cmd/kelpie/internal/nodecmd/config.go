@@ -259,6 +259,7 @@ var configSections = []configSection{
 		{"http", "127.0.0.1:9746"}, {"http-tokens", "/etc/kelpie/tokens"}, {"http-open", ""},
 		{"http-cert", "/etc/kelpie/cert.pem"}, {"http-key", "/etc/kelpie/key.pem"}, {"http-origins", `["https://app.example.com"]`},
 	}},
+	{"Notifications", []sample{{"notify", "file:/etc/kelpie/notify.url"}}},
 	{"When a node counts as dead", []sample{{"heartbeat", ""}, {"silence", ""}, {"lease", ""}}},
 	{"Gossip between the nodes", []sample{
 		{"gossip", "eth1:7946"}, {"gossip-advertise", "203.0.113.7:7946"}, {"gossip-preset", ""}, {"join", "[10.0.0.5:7946]"},
@@ -272,8 +273,8 @@ const exampleHead = `# The configuration of a Kelpie node. A setting that is a c
 # "kelpie config check" finds mistakes, "kelpie config print" shows the settings in force.
 # "systemctl reload" applies the settings that say so.
 #
-# redis, webhook_secret and gossip_key can name another place: file:PATH, or cred:NAME for a
-# credential of the systemd unit, or else in /etc/credstore.
+# redis, webhook_secret, gossip_key and notify can name another place: file:PATH, or cred:NAME
+# for a credential of the systemd unit, or else in /etc/credstore.
 `
 
 // exampleConfig is a configuration file that explains every setting. instance is the name of

@@ -43,8 +43,8 @@ job. 65 moves it to dead at once. Any other code, and a signal, cause another at
 is used. End a shell script with "exec": otherwise its child processes continue
 when the node is killed.
 A program can write its result to $KELPIE_RESULT and its progress to $KELPIE_PROGRESS.
-"kelpie jobs show" has the output of a failed program. With --command-log all the log has the
-output of the others, too.
+"kelpie jobs show" has the output of a failed program. With --command-log job it has the last
+20 lines of every program, also while it runs. With --command-log all the log of the node has them.
 
 With --http and --http-tokens the node serves the HTTP API: programs in any language enqueue,
 inspect and run jobs through it. "kelpie token new" makes a token, and /docs lists the calls.
@@ -213,6 +213,7 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 	for _, w := range f.Config.Warnings() { // the node logs these itself when it starts
 		p.Warnings = append(p.Warnings, cli.PlaceOf(flags.Lookup(flagOf(w.Fields[0])))+": "+w.Text)
 	}
+	p.Warnings = append(p.Warnings, f.notifyWarnings(flags)...)
 	return p, p.File.Errors(flags, conflicts)
 }
 

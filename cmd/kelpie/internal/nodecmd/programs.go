@@ -32,15 +32,21 @@ type programs struct {
 
 	warnings []string // about the command line; a file and a variable keep their own
 
-	logOutput bool // also of programs that succeed
+	log outputs
 }
 
-// parseOutputs reads which programs have their output logged.
-func parseOutputs(s string) (all bool, err error) {
-	if s == "failed" || s == "all" {
-		return s == "all", nil
+// outputs says where the output of programs goes.
+type outputs struct {
+	all bool // to the log of the node, also of programs that succeed
+	job bool // to the log of the job
+}
+
+func parseOutputs(s string) (outputs, error) {
+	switch s {
+	case "failed", "all", "job", "all,job", "job,all":
+		return outputs{strings.Contains(s, "all"), strings.Contains(s, "job")}, nil
 	}
-	return false, errors.New("must be failed or all")
+	return outputs{}, errors.New("must be failed, all, job or all,job")
 }
 
 func (p *programs) String() string { return strings.Join(p.texts, "\n") }
@@ -107,7 +113,7 @@ func parseProgram(s string, lenient bool) (p program, warning string, err error)
 // serve makes the programs handlers of a node. Programs that cannot be found are conflicts.
 func (p *programs) serve(to *Parts, log zerolog.Logger) (wrong []config.Conflict) {
 	for _, one := range p.all {
-		h, err := command.New(command.Options{Program: one.line[0], Args: one.line[1:], Log: log, LogOutput: p.logOutput})
+		h, err := command.New(command.Options{Program: one.line[0], Args: one.line[1:], Log: log, LogOutput: p.log.all, JobLog: p.log.job})
 		if err != nil {
 			wrong = append(wrong, config.NewConflict(cli.Errorf(cli.ExitConfig, "", "kind %s: %w", one.kind, err), "command"))
 		} else {

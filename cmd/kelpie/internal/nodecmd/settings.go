@@ -53,8 +53,10 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.Var(cli.SecretsFlag(&f.webhook.Secrets, "SECRETS", parseHookSecret), "webhook-secret",
 		"secrets that sign webhooks, whsec_<base64>, the newest first; HOST=whsec_<base64> applies to one host only; repeatable; better in KELPIE_WEBHOOK_SECRET")
 	fs.Var(&f.command, "command", `program that runs the jobs of a kind: KIND=PROGRAM ARGUMENTS, or KIND=["PROGRAM","ARGUMENT"]; repeatable`)
-	fs.Var(cli.ValueFlag(&f.command.logOutput, "WHICH", "failed", parseOutputs), "command-log",
-		"program output to log: failed logs one line per failure; all also logs the output of successful programs, as level debug does")
+	fs.Var(cli.ValueFlag(&f.command.log, "WHICH", "failed", parseOutputs), "command-log",
+		"program output to log: failed logs one line per failure; all also logs the output of successful programs, as level debug does; job adds each line to the log of the job; all,job does both")
+	fs.Var(notifyFlag{&c.Notify}, "notify",
+		"URL that gets a JSON message when a problem appears or ends, or a kind that gets it as a job; the URL is a secret; better in KELPIE_NOTIFY")
 	f.level = zerolog.InfoLevel
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", ParseLevel), "log-level", "debug, info, warn or error")
 	cli.Annotate(cmd, reloadKey, "", "queue-max", "log-level", "command-log")

@@ -198,7 +198,8 @@ func (r *reloader) reload() error {
 	zerolog.SetGlobalLevel(f.level)
 	for _, h := range r.handlers {
 		if h, ok := h.(*command.Handler); ok {
-			h.LogOutput(f.command.logOutput)
+			h.LogOutput(f.command.log.all)
+			h.JobLog(f.command.log.job)
 		}
 	}
 	changed := []string{}

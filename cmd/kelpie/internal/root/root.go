@@ -210,7 +210,7 @@ var fixedWords = map[string][]string{
 	"overlap":       {"allow", "skip", "replace"},
 	"role":          cli.Map(access.Roles, access.Role.String),
 	"log-level":     {"debug", "info", "warn", "error"},
-	"command-log":   {"failed", "all"},
+	"command-log":   {"failed", "all", "job"},
 	"gossip-preset": {"fast", "lan", "wan"},
 }
 

@@ -1,6 +1,7 @@
 -- The steps of an exchange after open, in their order.
 local verdicts = settle(q)
 if results then output(q) end
+if lines then keep_attempts(q.last_attempts) end
 promote(q)
 local got = claim(q, k)
 -- Postponed suspects return to the head of the queue, so they could hide the other jobs for ever.

@@ -13,7 +13,8 @@ local function open()
     + call('ZCARD', dead) + call('ZCARD', completed) + call('ZCARD', cancelled)
   call('HLEN', minutes)
   if unique then call('HLEN', unique) end
-  if results then call('HLEN', results) call('HLEN', progress) call('HLEN', lines) end
+  if lines then call('HLEN', lines) end
+  if results then call('HLEN', results) call('HLEN', progress) end
   local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke) > 0
   local first = later > 0 and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   local late = first and tonumber(first) <= ms - 100
@@ -32,6 +33,7 @@ local function open()
     entry = entry,
     listening = has_listener(listened_until), -- somebody listens for the ends of all jobs
     settled = results and {}, -- the attempts with output that settle has ended
+    last_attempts = lines and {}, -- of the kept jobs that settle has ended (id token ...)
   }
 end
 local q = open()

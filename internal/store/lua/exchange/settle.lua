@@ -77,7 +77,7 @@ end
 local function settle(q)
   local marks, entry, verdicts, seen, settled = q.marks, q.entry, {}, {}, 0
   local stopped, plain, marked, newtries = {}, {}, {}, {}
-  local listening = q.listening
+  local listening, last_attempts = q.listening, q.last_attempts
   local last_act, verb, delay_ms, class_, value = 'C', 'C', '0', '', ''
   local fields, owners = unique and {}, unique and {}
   for j = 1, #ids do
@@ -87,7 +87,7 @@ local function settle(q)
       local size, from = match(act, '^.(%d+) ()')
       extra, act = string.sub(act, from, from + size - 1), string.sub(act, from + size)
     end
-    local hash = unique and string.byte(act, 1) == 35 and string.sub(act, 2, 23) -- after '#'
+    local hash = unique and act ~= last_act and string.byte(act, 1) == 35 and string.sub(act, 2, 23) -- after '#'
     if hash then act = string.sub(act, 24) end
     if act ~= last_act then -- most are the same as the one before
       last_act = act
@@ -125,6 +125,12 @@ local function settle(q)
         else
           place, time = move(q, id, verb, announced, delay_ms, class_)
         end
+      end
+      -- An expired job has not run, and a header without output only reserves the id.
+      if last_attempts and (place == 'dead' or time and place ~= 'delayed' and verb ~= 'E' and verb ~= 'e' and (class_ ~= 'h' or extra)) then
+        local length = #last_attempts
+        last_attempts[length + 1] = id
+        last_attempts[length + 2] = shown
       end
       if hash and place ~= 'delayed' and place ~= 'waiting' then fields[#fields + 1], owners[#owners + 1] = hash, id end
       if extra then q.settled[#q.settled + 1] = {id = id, token = shown, state = place, time = time, extra = extra} end

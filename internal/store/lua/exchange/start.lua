@@ -2,7 +2,7 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
 --       15 wake LIST  16 poke LIST  17 log LIST  18 ends STREAM  optional, for results of unique jobs: 19 unique HASH
---       and for output: 20 results HASH  21 progress HASH  22 lines HASH
+--       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH
 -- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 k (claims wanted, 1,000 at most are given)  4 sort (1: bye, the last turn; w: a long poll)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 bounds ('<kind> <n> ...': at most n claims of that kind; '' none;

@@ -1,0 +1,108 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+func TestKeptJobKeepsNodeAndStartOfItsLastAttempt(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		epoch, kept, nodes := s.epoch("s-1"), JobOptions{Retention: time.Hour}, 0
+		complete := func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", nil)) }
+		cancel := func(c *Claim) { _, err := s.c.Cancel(s.ctx, q, c.ID); s.ok(err) }
+		for name, tt := range map[string]struct {
+			options JobOptions
+			end     func(*store.Session, *Claim)
+			state   State
+		}{
+			"completed":         {kept, complete, Completed},
+			"awaited":           {JobOptions{Await: true}, complete, Completed},
+			"unique":            {JobOptions{Retention: time.Hour, Unique: "u"}, complete, Completed},
+			"dead":              {JobOptions{}, func(n *store.Session, c *Claim) { s.settle(n, c.Settle("n", Discard(errBroke))) }, Dead},
+			"dead of a crash":   {JobOptions{MaxAttempts: 1}, func(n *store.Session, _ *Claim) { s.reclaim(epoch, n.ID()) }, Dead},
+			"cancelled":         {kept, func(n *store.Session, c *Claim) { cancel(c); s.settle(n, c.Released()) }, Cancelled},
+			"cancelled, killed": {kept, func(n *store.Session, c *Claim) { cancel(c); s.reclaim(epoch, n.ID()) }, Cancelled},
+		} {
+			for _, log := range [][]string{nil, {"one line"}} {
+				nodes++
+				id, node := s.add(tt.options), fmt.Sprint("vm", nodes)
+				n := s.session(node + "-1")
+				s.pass(time.Second)
+				c := s.one(n)
+				if log != nil {
+					s.speak(c, log[0])
+				}
+				active := s.record(id)
+				s.pass(3 * time.Second)
+				tt.end(n, c)
+				records := []Record{s.record(id)}
+				for r, err := range s.c.Jobs(s.ctx, q, tt.state) {
+					if s.ok(err); r.ID == id {
+						records = append(records, r)
+					}
+				}
+				if len(records) != 2 || !slices.Equal(records[0].Log, log) {
+					t.Errorf("%s: want it in the list, and the log %q: %+v", name, log, records)
+				}
+				for _, r := range records {
+					if r.Node() != node || r.StartedAt().IsZero() || !r.StartedAt().Equal(active.StartedAt()) || r.Holder != "" {
+						t.Errorf("%s: %s on %q since %v, want %s since %v", name, r.State, r.Node(), r.StartedAt(), node, active.StartedAt())
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestJobThatIsNotKeptLeavesNoLastAttempt(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		kept := s.add(JobOptions{Retention: time.Hour})
+		s.add(JobOptions{})
+		s.add(JobOptions{ID: "chosen"})
+		var results []*store.Result
+		for _, c := range s.claim(n, 3) {
+			results = append(results, c.Settle("n", nil))
+		}
+		s.settle(n, results...)
+		if ids := s.rdb.HKeys(s.ctx, s.key("lines")).Val(); !slices.Equal(ids, []string{kept}) {
+			t.Errorf("lines has %q, want only %s", ids, kept)
+		}
+		s.pass(time.Hour)
+		s.trim(s.epoch("s-1"))
+		s.wantNoKeys("after the retention", "lines")
+
+		id := s.add(JobOptions{})
+		s.settle(n, s.one(n).Settle("n", Discard(errBroke)))
+		s.ok(s.c.Retry(s.ctx, q, []string{id})[0].Err)
+		s.wantNoKeys("after a retry", "lines")
+	})
+}
+
+func TestRunsOfAScheduleHaveNodeAndDuration(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.ok(s.c.SetSchedule(s.ctx, Schedule{Name: "backup", Cron: "@daily", Job: Request{Kind: "k", JobOptions: JobOptions{Queue: q}}}))
+		_, err := s.c.RunSchedule(s.ctx, "backup")
+		s.ok(err)
+		want := func(state State, node string, d time.Duration) {
+			t.Helper()
+			info, err := s.c.Schedule(s.ctx, "backup")
+			s.ok(err)
+			if run := info.Runs[0]; run.State != state || run.Node != node || run.Duration != d {
+				t.Errorf("run %+v, want %s on %q for %v", run, state, node, d)
+			}
+		}
+		want(Waiting, "", 0)
+		s.pass(time.Second)
+		n := s.session("vm1-1")
+		c := s.one(n)
+		s.pass(3 * time.Second)
+		s.settle(n, c.Settle("vm1", nil))
+		s.pass(time.Minute)
+		want(Completed, "vm1", 3*time.Second)
+	})
+}
