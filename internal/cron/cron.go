@@ -39,6 +39,9 @@ func Parse(text, zone string, start time.Time) (*Expression, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(text) > maxLength { // before it is split
+		return nil, fmt.Errorf("cron %.80q: must be at most %d characters", text, maxLength)
+	}
 	e := &Expression{zone: location, start: start.Unix()}
 	if err := e.parse(text); err != nil {
 		if aws := fromAWS(strings.Fields(text)); aws != "" {
@@ -52,8 +55,6 @@ func Parse(text, zone string, start time.Time) (*Expression, error) {
 func (e *Expression) parse(text string) error {
 	words := strings.Fields(strings.ToLower(text))
 	switch {
-	case len(text) > maxLength:
-		return fmt.Errorf("must be at most %d characters", maxLength)
 	case strings.Contains(strings.ToUpper(text), "TZ="):
 		return errors.New("must not contain TZ=; set the zone of the schedule instead")
 	case len(words) > 0 && words[0] == "@every":
