@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -215,32 +216,41 @@ func TestWhatTheScriptsDoIsALife(t *testing.T) {
 				d.join(i)
 			}
 			d.raise()
-			for range 500 {
-				d.act()
+			// The clock also decides what happens, so a rare move can need more steps.
+			for round := 0; round < 10 && len(d.missingMoves()) > 0; round++ {
+				for range 500 {
+					d.act()
+				}
 			}
 			d.judge()
 		})
 	}
 }
 
+// missingMoves returns the kinds of moves that the test must make and has not made yet.
+func (d *driver) missingMoves() []string {
+	missing := []string{"store", "exists", "claim", "settleC", "settleR", "settleD", "settleS", "settleL", "settleU", "promote", "reclaim", "revive", "reschedule",
+		"cancel", "mark", "settleX", "remove", "pause", "resume", "limit"}
+	for _, step := range d.log("q") {
+		for _, m := range step.Moves {
+			missing = slices.DeleteFunc(missing, func(what string) bool { return what == m.What+m.Verb })
+		}
+	}
+	return missing
+}
+
 // judge replays what Redis logged, and holds the model against what Redis has.
 func (d *driver) judge() {
-	s, seen := New(0), map[string]int{}
+	s := New(0)
 	for _, name := range []string{"q", Cluster} {
 		for _, step := range d.log(name) {
 			for _, v := range s.Apply(step) {
 				d.t.Errorf("%v: %+v", v, step)
 			}
-			for _, m := range step.Moves {
-				seen[m.What+m.Verb]++
-			}
 		}
 	}
-	for _, what := range []string{"store", "exists", "claim", "settleC", "settleR", "settleD", "settleS", "settleL", "settleU", "promote", "reclaim", "revive", "reschedule",
-		"cancel", "mark", "settleX", "remove", "pause", "resume", "limit"} {
-		if seen[what] == 0 {
-			d.t.Errorf("there was no %s; there were %v", what, seen)
-		}
+	if missing := d.missingMoves(); len(missing) > 0 {
+		d.t.Errorf("the log has no %v", missing)
 	}
 	info, err := d.space.Queue(d.t.Context(), "q")
 	d.must(err)
