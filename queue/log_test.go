@@ -143,11 +143,11 @@ func TestTheLogSaysWhatTheSweeperDoes(t *testing.T) {
 		s.ok(s.rdb.ZAdd(s.ctx, s.key("dead"), redisZ(1, "old")).Err())
 		_, err = s.c.store.RunAsSweeper(s.ctx, store.TrimScript, q, []any{epoch, 0, "0", "0", "0"})
 		s.ok(err)
-		s.wantTold(q, "dead is full", "trim - +0us | drop old - - | drop last completed +600000")
+		s.wantTold(q, "dead is full", "trim - +0us | drop old - - | drop last cancelled +600000")
 		s.pass(store.KeepIDFor)
 		_, err = s.c.store.Trim(s.ctx, q, epoch, store.TrimCursor{})
 		s.ok(err)
-		s.wantTold(q, "trim", "trim - +0us | forget last completed | forget marked cancelled")
+		s.wantTold(q, "trim", "trim - +0us | forget last cancelled | forget marked cancelled")
 	})
 }
 

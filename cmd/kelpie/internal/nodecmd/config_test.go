@@ -78,7 +78,8 @@ func TestTheExampleHasEverySetting(t *testing.T) {
 // Each setting that is a comment is valid if the # is removed.
 func TestEveryCommentOfTheExampleCouldCount(t *testing.T) {
 	t.Parallel()
-	places := strings.NewReplacer("file:/etc/kelpie/webhook.secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "cred:kelpie.gossip", "a-passphrase-of-ours")
+	places := strings.NewReplacer("file:/etc/kelpie/webhook.secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "cred:kelpie.gossip", "a-passphrase-of-ours",
+		"file:/etc/kelpie/notify.url", "https://chat.example/hook")
 	tried := 0
 	for line := range strings.Lines(exampleConfig("")) {
 		key, _, _ := strings.Cut(strings.TrimPrefix(line, "#"), ":")
