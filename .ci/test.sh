@@ -77,10 +77,9 @@ if [ "${1:-}" = quick ]; then
 	. .ci/quick.sh
 	export KELPIE_TEST_SEEDS="${KELPIE_TEST_SEEDS:-30}" RAPID_SEED="${RAPID_SEED:-1}"
 	packages=$(quick_packages) || exit 1
-	# The first run spends most of its time in the compiler, so this one optimizes only the code
-	# that the tests keep busy. The last flag that matches a package counts.
-	set -- '-gcflags=all=-dwarf=false -l -N' '-gcflags=std=-dwarf=false -l' '-gcflags=runtime=-dwarf=false' '-gcflags=internal/...=-dwarf=false' \
-		'-gcflags=github.com/yuin/gopher-lua/...=-dwarf=false -l' "$@"
+	# The first run spends most of its time in the compiler. Without inlining and debug data that
+	# is a quarter less. The standard library keeps its inlining, or the tests would be slower.
+	set -- '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false "$@"
 	# shellcheck disable=SC2086 # a list of words
 	{
 		compile "$@" $packages
