@@ -68,6 +68,19 @@ func TestAJobIsKeptForEachCallerThatSharesIt(t *testing.T) {
 	}
 }
 
+// Under the id of the expired job, a repeat would not find it and store it again.
+func TestAJobWithAnIdempotencyKeyDoesNotTakeTheIDOfAnExpiredOne(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.add(JobOptions{Unique: "K", Expires: time.Second})
+		s.pass(2 * time.Second)
+		r := keyed("K")
+		r.SetKeyed(&store.Keyed{ID: "k-1", Digest: "d"})
+		if id, err := s.c.Enqueue(s.ctx, r); id != "k-1" || err != nil {
+			t.Errorf("stored as %s, %v", id, err)
+		}
+	})
+}
+
 func TestAnEnqueueSaysThatItIsTooLateToAwait(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		r, n := keyed("K"), s.session("n-1")

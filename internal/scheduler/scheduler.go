@@ -176,7 +176,7 @@ func (s *Scheduler) warnOfOldNodes(ctx context.Context) {
 	}
 	nodes, _ := s.client.Nodes(ctx) // the next refresh tries again
 	for _, n := range nodes {
-		if n.MinorFormat < cron.ExtendedFormat && (n.Workers > 0 || n.MinorFormat > 0) { // with neither, it has not described itself yet
+		if store.IsOlderNode(n.MinorFormat, n.Workers, cron.ExtendedFormat) {
 			s.warnOnce("node " + n.Name + " has an older release: while it is the sweeper, schedules with L, W, # or days in @every do not fire, such as " + s.entries[at].Name)
 		}
 	}

@@ -204,6 +204,10 @@ const FormatVersion = "1"
 // MinorFormat is the newest minor version that this program writes. ARCHITECTURE.md lists them.
 const MinorFormat = 4
 
+// IsOlderNode reports whether a node's description names a minor version before than. With
+// neither a version nor workers, the node has not described itself yet.
+func IsOlderNode(minor, workers, than int) bool { return minor < than && (minor > 0 || workers > 0) }
+
 // CheckFormat returns ErrFormat if another major version wrote the data, which this program
 // must then leave unchanged. A client calls it before its first command to a queue, after each
 // broken connection and once a minute.

@@ -99,6 +99,15 @@ func TestAKeyCoversUniqueJobsAndRunsOfSchedules(t *testing.T) {
 	c.until("GET /v1/queues/default", `"enqueued":6`)
 }
 
+func TestARepeatGetsTheSameAnswerAfterACancel(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const call, body = "POST /v1/queues/mail/jobs", `{"kind":"a"}`
+	job := c.do(call, body, "Idempotency-Key", "1").want(201).header.Get("Location")
+	c.do("POST "+job+"/cancel", "").want(200)
+	c.do(call, body, "Idempotency-Key", "1").want(200, `"existed":true`)
+}
+
 func TestJobsAndSchedulesTakeABackoff(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

@@ -53,7 +53,8 @@ func (c *call) applyKey(r *queue.Request, n int) outcome {
 // set takes the result of the enqueue. A held unique key is a success. So is a used
 // Idempotency-Key, unless checkRepeats objects.
 func (o *outcome) set(res queue.Result) {
-	o.Stored = view.Stored{ID: res.ID, Existed: o.keyed != nil && errors.Is(res.Err, queue.ErrExists), KeyHeld: view.KeyHeldOf(res)}
+	used := errors.Is(res.Err, queue.ErrExists) || errors.Is(res.Err, queue.ErrReserved)
+	o.Stored = view.Stored{ID: res.ID, Existed: o.keyed != nil && used, KeyHeld: view.KeyHeldOf(res)}
 	if !o.Existed && !o.Duplicate || errors.Is(res.Err, queue.ErrUnconfirmed) {
 		o.err = res.Err
 	}

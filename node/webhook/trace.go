@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"strings"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
@@ -30,8 +31,9 @@ func (h *Handler) sendTraced(ctx context.Context, job *queue.Info, p plan) (answ
 	switch {
 	case isTimeout(err):
 		tracing.Fail(span, "timeout", err.Error())
-	case err != nil:
-		tracing.Fail(span, "_OTHER", err.Error())
+	case err != nil: // only the phase: the rest can quote an answer that repeats the path
+		phase, _, _ := strings.Cut(err.Error(), ":")
+		tracing.Fail(span, "_OTHER", phase)
 	default:
 		span.SetAttributes(attribute.Int("http.response.status_code", got.status))
 		if got.status/100 != 2 {

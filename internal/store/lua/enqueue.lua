@@ -103,9 +103,10 @@ local function duplicate(i, text)
     changes[#changes + 1] = {id = owner, supersede = true}
     return
   end
-  others[#others + 1] = owner
   local waits = place and place ~= active
   local stale = waits and not timed and not added[hashes[i]] and overdue(call('HGET', jobs, owner))
+  if stale and match(text, '\n c') then return end -- a job under an idempotency key must get its own id
+  others[#others + 1] = owner
   if stale then
     local n = #taken
     added[hashes[i]], taken[n + 1], taken[n + 2] = owner, hashes[i], owner .. suffix

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,7 +22,7 @@ func WarnOfNodesBefore(ctx context.Context, w io.Writer, c *queue.Client, minor 
 	nodes, _ := c.Nodes(ctx)
 	var old []string
 	for _, n := range nodes {
-		if n.MinorFormat < minor && (n.Workers > 0 || n.MinorFormat > 0) { // with neither, it has not described itself yet
+		if store.IsOlderNode(n.MinorFormat, n.Workers, minor) {
 			old = append(old, cli.OneLine(n.Name))
 		}
 	}

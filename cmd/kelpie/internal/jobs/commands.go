@@ -119,8 +119,8 @@ func newShow() *cobra.Command {
 		Long: `Show one job. Without --queue all queues are searched for it.
 
 The JSON is one object: id, kind, queue, state, attempts, failures, stalls,
-max_attempts, priority, timeout, retention, enqueued_at, due_at, node, session, fence,
-started_at (these four while it is active), finished_at (RFC 3339 with milliseconds,
+max_attempts, priority, timeout, retention, enqueued_at, due_at, session, fence (both while
+it is active), node, started_at (of the current or last attempt), finished_at (RFC 3339 with milliseconds,
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
 payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
 If the job has them: worker (the pull worker that runs it), result or result_base64,

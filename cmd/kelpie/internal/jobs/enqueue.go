@@ -110,7 +110,7 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	fs.Var(cli.TimeFlag(&r.At), "at", "due at that time, such as 2027-01-31T08:30:00.250Z; at once if it has passed")
 	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. For recurring work use --unique (default: a new id)")
 	fs.Var(cli.IntFlag(&r.Priority, input.CheckPriority), "priority", "0 to 9, higher runs first (default 5)")
-	fs.Var(cli.IntFlag(&f.attempts, input.CheckAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies")
+	fs.Var(cli.IntFlag(&f.attempts, input.CheckAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies or stops")
 	fs.Var(cli.ValueFlag(&r.Backoff.Growth, "GROWTH", "", input.Growth), "backoff", "how the wait between attempts grows: quadratic, exponential or constant (default quadratic)")
 	fs.Var(cli.ValueFlag(&r.Backoff.Base, "DURATION", "", input.BackoffDelay), "backoff-base", "first wait between attempts (default 1s)")
 	fs.Var(cli.ValueFlag(&r.Backoff.Max, "DURATION", "", input.BackoffDelay), "backoff-max", "longest wait between attempts (default 24h)")
