@@ -32,7 +32,7 @@ var MaxDue = time.Date(9999, 12, 31, 23, 59, 59, 999_000_000, time.UTC)
 type JobOptions struct {
 	Queue        string        // default "default"
 	ID           string        // must be unique: a second job with it is refused until 10 minutes after the first one ended. For recurring work use Unique. Default: a UUIDv7
-	Delay        time.Duration // how long after it is stored the job is due; default 0
+	Delay        time.Duration // how long after it is stored the job is due; a negative one counts as 0
 	At           time.Time     // when the job is due, by Redis's clock; not with Delay
 	Priority     *int          // 0 to 9, 9 runs first; write queue.Priority(3); default 5
 	MaxAttempts  int           // default 3; with 1 the job is dead if its node dies or stops before the handler is done
@@ -127,8 +127,6 @@ func (o *JobOptions) check() error {
 	switch {
 	case o.Delay != 0 && !o.At.IsZero():
 		return fmt.Errorf("delay %v and at %v: give one of them%w", o.Delay, o.At, store.BadInput)
-	case o.Delay < 0:
-		return fmt.Errorf("delay %v: must not be negative%w", o.Delay, store.BadInput)
 	case o.Delay > store.MaxDelay:
 		return fmt.Errorf("delay %v: must be at most 100 years%w", o.Delay, store.BadInput)
 	case !o.At.IsZero() && o.At.Before(time.UnixMilli(0)):
@@ -148,7 +146,7 @@ func (o *JobOptions) check() error {
 	case o.WaitReplicas < 0 || o.WaitReplicas > math.MaxInt16:
 		return fmt.Errorf("wait replicas %d: must be 0 to %d%w", o.WaitReplicas, math.MaxInt16, store.BadInput)
 	}
-	o.Priority = &priorities[*o.Priority]
+	o.Delay, o.Priority = max(o.Delay, 0), &priorities[*o.Priority]
 	return cmp.Or(o.checkUnique(), store.CheckBackoff(o.Backoff))
 }
 

@@ -17,8 +17,8 @@ type Kind[In any] struct {
 
 // Define names a kind of job with an input of type In. The input is encoded as JSON, but
 // a []byte is sent as it is. defaults are options for all jobs of this kind; an enqueue
-// can override them. An invalid name is reported at the first use, so that kinds can be
-// package variables.
+// can override them. A name has 1 to 100 of A-Z a-z 0-9 . _ -, such as "email.welcome". An
+// invalid name is reported at the first use, so that kinds can be package variables.
 func Define[In any](name string, defaults ...JobOptions) Kind[In] {
 	return Kind[In]{name: name, defaults: merge(defaults)}
 }

@@ -75,7 +75,7 @@ func TestResultsBelongToTheirRequests(t *testing.T) {
 			{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "a"}},
 			{Kind: "bad kind", JobOptions: JobOptions{Queue: q, ID: "b"}},
 			{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "there"}},
-			{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "c", Delay: -1}},
+			{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "c", Timeout: -1}},
 			{Kind: "k", Payload: make([]byte, DefaultMaxPayload+1), JobOptions: JobOptions{Queue: q, ID: "d"}},
 			{Kind: "k", JobOptions: JobOptions{Queue: "other", ID: "there"}},
 			{Kind: "k"},

@@ -30,7 +30,7 @@ func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Du
 	if !at.IsZero() {
 		when = fmt.Sprint(store.UnixMillis(at))
 	}
-	m := &command{script: store.RescheduleScript, args: []any{id, store.Millis(delay), when}}
+	m := &command{script: store.RescheduleScript, args: []any{id, store.Millis(o.Delay), when}}
 	outcome, err := c.sender(o.Queue).do(ctx, m)
 	if err == nil && outcome != "" {
 		switch outcome[0] {

@@ -154,11 +154,28 @@ func TestOddIDsLiveAsAnyOther(t *testing.T) {
 	})
 }
 
-// Cases C043, C044, C046.
+// time.Until gives such a delay for a moment that has just passed. Case C043.
+func TestANegativeDelayCountsAsNone(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.adds("first")
+		for i, d := range []time.Duration{-1, -time.Duration(noon.UnixNano()), math.MinInt64} {
+			id := s.add(JobOptions{ID: string(rune('a' + i)), Delay: d})
+			if r := s.record(id); !r.DueAt.Equal(noon) {
+				t.Errorf("delay %v: due %v, want %v", d, r.DueAt, noon)
+			}
+		}
+		s.wantWaiting("first a b c")
+		if due, err := s.c.Reschedule(s.ctx, q, "a", -time.Hour, time.Time{}); err != nil || !due.Equal(noon) {
+			t.Errorf("rescheduled to %v, %v: want %v", due, err, noon)
+		}
+	})
+}
+
+// Cases C044, C046.
 func TestDelaysAndDueTimes(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		day := 24 * time.Hour
-		for _, d := range []time.Duration{-1, -time.Millisecond, -time.Duration(noon.UnixNano()), math.MinInt64, store.MaxDelay + 1, math.MaxInt64} {
+		for _, d := range []time.Duration{store.MaxDelay + 1, math.MaxInt64} {
 			_, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, Delay: d}})
 			if !errors.Is(err, ErrBadInput) || !strings.Contains(err.Error(), "delay") {
 				t.Errorf("delay %v: %v", d, err)

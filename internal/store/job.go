@@ -55,7 +55,8 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // that older nodes keep it too. With h the caller gave none, and only the header is kept. p names
 // the span of the enqueue (format 1.3). Format 1.4 has three more. k belongs to an idempotency key:
 // see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
-// reserved id of a removed job.
+// reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
+// may write one.
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -102,7 +103,7 @@ func parseHeader(line string) (h Header, err error) {
 	h.Priority, e2 = strconv.Atoi(priority)
 	h.Enqueued, e3 = strconv.ParseInt(enqueued, 10, 64)
 	wrong := h.MaxAttempts < 1 || h.Priority < 0 || h.Priority > 9 || h.Enqueued < 0
-	if e1 != nil || e2 != nil || e3 != nil || wrong || CheckName("kind", h.Kind) != nil {
+	if e1 != nil || e2 != nil || e3 != nil || wrong || CheckName("kind", withDots(h.Kind)) != nil {
 		return h, fmt.Errorf("header %q: not understood", Shorten(line, 80))
 	}
 	for more {

@@ -93,12 +93,19 @@ const SharedName = "cluster"
 func CheckName(what, name string) error {
 	switch {
 	case !consists(name, ofName), name == ".", name == "..":
-		return fmt.Errorf("%s %q: must be 1 to 100 of A-Z a-z 0-9 . _ - and neither . nor ..%w", what, Shorten(name, 120), BadInput)
+		hint := ""
+		if dotted := withDots(name); dotted != name && CheckName(what, dotted) == nil {
+			hint = fmt.Sprintf("; use %q", dotted)
+		}
+		return fmt.Errorf("%s %q: must be 1 to 100 of A-Z a-z 0-9 . _ - and neither . nor ..%s%w", what, Shorten(name, 120), hint, BadInput)
 	case name == SharedName:
 		return fmt.Errorf("%s %q: this name is reserved%w", what, name, BadInput)
 	}
 	return nil
 }
+
+// withDots replaces the colons that other job queues have in their names.
+func withDots(name string) string { return strings.ReplaceAll(name, ":", ".") }
 
 // consists reports whether s has 1 to 100 bytes that all satisfy of. It runs for every claim,
 // so it avoids a regular expression.
