@@ -35,6 +35,7 @@ func TestCheckNamesEveryFaultAtOnce(t *testing.T) {
 		"a negative weight":            {with(func(c *Config) { c.Queues = []Queue{{Name: "a", Weight: -1}} }), []string{"queue a weight -1: must be 1 to 1000"}},
 		"too many workers":             {with(func(c *Config) { c.Workers = 100_001 }), []string{"workers 100001: must be 1 to 100000"}},
 		"negative workers":             {with(func(c *Config) { c.Workers = -2 }), []string{"workers -2"}},
+		"nil as middleware":            {with(func(c *Config) { c.Middleware = []queue.Middleware{nil} }), []string{"middleware at index 0"}},
 		"no workers":                   {with(func(c *Config) { c.Workers = NoWorkers }), nil},
 		"gossip without a port":        {with(func(c *Config) { c.Gossip = "127.0.0.1" }), []string{`gossip "127.0.0.1": must be HOST:PORT or off`}},
 		"gossip off":                   {with(func(c *Config) { c.Gossip = "off" }), nil},

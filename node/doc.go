@@ -66,12 +66,16 @@
 // is Canceled; context.Cause is ErrTimeout for both. A handler that ignores its context keeps
 // its slot, and Redis refuses its late result.
 //
+// Config.Middleware runs on the goroutine of the handler, and is part of the attempt.
+// Config.OnError runs on other goroutines, and no result waits for it.
+//
 // # Stop and drain
 //
 // A node stops in steps. Each has a time limit, and the log has its duration: stop claiming, let
 // handlers finish (Config.DrainTimeout), cancel handlers (1 s), return jobs to Redis, release the
-// sweeper lock, leave gossip, stop http. Returning jobs takes at most 10 s, or 2 s while Redis
-// does not answer. If jobs are left then, Run returns a HandBackError with their IDs.
+// sweeper lock, leave gossip, stop http, let Config.OnError finish (5 s). Returning jobs takes
+// at most 10 s, or 2 s while Redis does not answer. If jobs are left then, Run returns a
+// HandBackError with their IDs.
 //
 // queue.Client.DrainNodes drains a node from outside. The node takes no more jobs, cancels
 // none, and runs on until it is restarted or resumed. If it is the sweeper, it

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -61,7 +60,7 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 		x.releaseSlot(c)
 		return
 	}
-	a := newAttempt(c, x.metersOf(c), now)
+	a := newAttempt(node.values, c, x.metersOf(c), now)
 	a.startSpan(node.cfg.Name)
 	x.begin(a, at)
 	x.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Msg("started")
@@ -118,7 +117,7 @@ func (x *executor) finish(a *attempt, w worker, err error) {
 func (x *executor) judge(a *attempt, err error) *store.Result {
 	result := a.claim.Judge(x.session.node.cfg.Name, a.cause(), err)
 	if result.Err != nil {
-		result.Err = errors.New(errorLine(result.Err)) // for the log
+		result.Err = &handlerError{errorLine(result.Err), result.Err}
 	}
 	return result
 }
@@ -178,6 +177,7 @@ func (x *executor) releaseSlot(c *queue.Claim) {
 
 // add queues a result to be sent.
 func (x *executor) add(result *store.Result) {
+	x.session.node.onError.report(result)
 	x.mu.Lock()
 	x.results = append(x.results, result)
 	if !result.MayWait() {
@@ -232,7 +232,7 @@ func (x *executor) coalesce() {
 // attempt is a claim whose handler runs, and the context of that handler. Its result is
 // decided once: when the handler returns, or by the node if it does not return in time.
 //
-// The context has no parent. A node that ends many jobs a second would otherwise spend
+// The parent of the context never ends. A node that ends many jobs a second would otherwise spend
 // much of its time on the list of the parent's children.
 type attempt struct {
 	context.Context // ends with a cause
@@ -255,9 +255,9 @@ type attempt struct {
 // end long before, and never have one.
 const timerAhead = 4 * monitorEvery
 
-func newAttempt(c *queue.Claim, m *meters, now time.Time) *attempt {
+func newAttempt(values context.Context, c *queue.Claim, m *meters, now time.Time) *attempt {
 	a := &attempt{claim: c, meters: m, began: now, ends: now.Add(c.Timeout)}
-	a.Context, a.cancel = context.WithCancelCause(context.Background())
+	a.Context, a.cancel = context.WithCancelCause(values)
 	return a
 }
 

@@ -19,7 +19,7 @@ func TestAnAttemptThatEndsLeavesTheOthersOfItsToken(t *testing.T) {
 	t.Parallel()
 	var r attempts
 	now, claim := time.Now(), &queue.Claim{Info: queue.Info{Timeout: time.Hour}}
-	lost, current := newAttempt(claim, nil, now), newAttempt(claim, nil, now)
+	lost, current := newAttempt(t.Context(), claim, nil, now), newAttempt(t.Context(), claim, nil, now)
 	r.add(lost, now)
 	r.add(current, now)
 	r.remove(lost)
@@ -42,7 +42,7 @@ func TestAnAttemptEndsAtItsTimeoutAndSaysWhy(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var r attempts
 				began := time.Now()
-				a := newAttempt(&queue.Claim{Info: queue.Info{Timeout: timeout}}, nil, began)
+				a := newAttempt(t.Context(), &queue.Claim{Info: queue.Info{Timeout: timeout}}, nil, began)
 				r.add(a, began)
 				defer r.remove(a)
 				child, stop := context.WithCancel(a)
@@ -75,7 +75,7 @@ func TestAnAttemptKeepsTheFirstCauseOfItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r attempts
 		began := time.Now()
-		a := newAttempt(&queue.Claim{Info: queue.Info{Timeout: time.Second}}, nil, began)
+		a := newAttempt(t.Context(), &queue.Claim{Info: queue.Info{Timeout: time.Second}}, nil, began)
 		r.add(a, began)
 		r.cancel(queue.ErrShutdown)
 		timer := time.NewTimer(time.Minute)

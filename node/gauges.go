@@ -240,7 +240,10 @@ const scrapeTimeout = 2 * time.Second
 
 // redisGauges are read from Redis at each scrape, and absent while it fails. All nodes show
 // the same values: take the maximum.
-type redisGauges struct{ n *Node }
+type redisGauges struct {
+	n          *Node
+	deprecated bool // with oldMoves
+}
 
 var (
 	memoryUsed  = desc("redis_memory_bytes", "Memory that Redis uses.")
@@ -279,7 +282,7 @@ func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	defer memory.Wait()
 	infos, _ := g.n.redis.data.Store().Describe(ctx, names...) // the hook counts errors
 	for _, q := range infos {
-		sample(ch).queue(q)
+		sample(ch).queue(q, g.deprecated)
 	}
 }
 
@@ -295,7 +298,7 @@ func (s sample) memory(ctx context.Context, data *queue.Client) {
 	s.gauge(memoryFull, boolean(errors.Is(data.Store().CheckWrites(ctx), queue.ErrFull)))
 }
 
-func (s sample) queue(q queue.QueueInfo) {
+func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 	for state, n := range map[queue.State]int64{
 		queue.Waiting: q.Waiting, queue.Delayed: q.Delayed, queue.Active: q.Active, queue.Dead: q.Dead,
 		queue.Completed: q.Completed, queue.Cancelled: q.Cancelled,
@@ -311,6 +314,8 @@ func (s sample) queue(q queue.QueueInfo) {
 		"dropped": t.Dropped, "orphans": t.Orphans, "strays": t.Strays, "claimed": t.Claimed,
 	} {
 		s.counter(queueMoves, n, q.Name, move)
-		s.counter(oldMoves, n, q.Name, move)
+		if deprecated {
+			s.counter(oldMoves, n, q.Name, move)
+		}
 	}
 }

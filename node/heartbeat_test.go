@@ -101,7 +101,7 @@ func TestAnUncertainLeaseSparesAJobWithOneAttempt(t *testing.T) {
 	s, now := h.lone(t, h.config("n1")), time.Now()
 	running := map[int]*attempt{}
 	for _, allowed := range []int{1, 2} {
-		running[allowed] = newAttempt(&queue.Claim{Info: queue.Info{MaxAttempts: allowed, Timeout: time.Hour}}, nil, now)
+		running[allowed] = newAttempt(t.Context(), &queue.Claim{Info: queue.Info{MaxAttempts: allowed, Timeout: time.Hour}}, nil, now)
 		s.fetchers[0].jobs.attempts.add(running[allowed], now)
 	}
 	s.lease.extend(now)

@@ -171,6 +171,9 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 			l.answers.put(some[i].Lease, ack)
 			traceSettlement(some[i].Lease, results[i])
 		}
+		if ack == store.AckSettled { // a worker may repeat its call
+			n.onError.report(results[i])
+		}
 		n.session.Load().endLease(some[i].Lease, errSettled)
 		n.metrics.pulledMeters(claims[i]).settled(results[i], ack, time.UnixMilli(now))
 		logResult(&log, results[i], ack)

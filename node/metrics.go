@@ -24,7 +24,7 @@ import (
 type metrics struct {
 	n        *Node
 	registry *prometheus.Registry
-	own      []prometheus.Collector // without those of the Go runtime and the process
+	own      []prometheus.Collector // without those of the Go runtime and the process; redisGauges is the first
 	api      *api.Metrics
 
 	attempts *prometheus.CounterVec   // by queue, kind, outcome
@@ -34,7 +34,8 @@ type metrics struct {
 	run      *prometheus.HistogramVec
 	noKind   *prometheus.CounterVec
 	ignored  *prometheus.CounterVec
-	settles  prometheus.Histogram // results per fetch
+	hook     *prometheus.CounterVec // calls of Config.OnError that went wrong
+	settles  prometheus.Histogram   // results per fetch
 	claims   prometheus.Histogram
 	calls    *prometheus.HistogramVec // round trips to Redis
 	failures *prometheus.CounterVec   // failed round trips
@@ -74,6 +75,7 @@ func newMetrics(n *Node) *metrics {
 		run:      histogram("run_seconds", "Time that handlers took.", seconds, "queue", "kind"),
 		noKind:   counter("unserved_total", "Claims of kinds without a handler here.", "queue"),
 		ignored:  counter("overruns_total", "Handlers that ignored the end of their context.", "queue", "kind"),
+		hook:     counter("error_hook_failures_total", "Calls of the error hook that panicked or were dropped.", "cause"),
 		settles:  batch("exchange_settled", "Results sent in one successful request to Redis."),
 		claims:   batch("exchange_claimed", "Jobs claimed in one successful request to Redis."),
 		calls:    histogram("redis_call_seconds", "Round trips to Redis, by script; other calls have the label plain. Blocking calls are excluded.", trips, "call"),
@@ -81,8 +83,8 @@ func newMetrics(n *Node) *metrics {
 		silent:   prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "pull_leases_expired_total", Help: "Jobs that this node took back because their pull worker was silent."}),
 		sessions: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "sessions_total", Help: "Sessions that this node began: one at the start, and one each time that its session was lost."}),
 	}
-	m.own = []prometheus.Collector{m.attempts, m.stale, m.wait, m.late, m.run, m.noKind, m.ignored, m.settles, m.claims,
-		m.calls, m.failures, m.sessions, m.silent, &gauges{n}, &redisGauges{n}}
+	m.own = []prometheus.Collector{&redisGauges{n: n, deprecated: true}, m.attempts, m.stale, m.wait, m.late, m.run, m.noKind, m.ignored, m.settles, m.claims,
+		m.calls, m.failures, m.sessions, m.silent, m.hook, &gauges{n}}
 	m.api = api.NewMetrics()
 	m.own = append(m.own, m.api.Collectors()...)
 	m.registry.MustRegister(m.own...)
@@ -92,6 +94,23 @@ func newMetrics(n *Node) *metrics {
 		m.noKind.WithLabelValues(q.Name)
 	}
 	return m
+}
+
+// register adds the metrics to the application's registerer, which may be nil. It leaves out the
+// deprecated one, because the application may offer OpenMetrics.
+func (m *metrics) register(to prometheus.Registerer) (unregister func(), err error) {
+	if to == nil {
+		return func() {}, nil
+	}
+	all := prometheus.NewRegistry() // one collector, so that a conflict leaves nothing behind
+	all.MustRegister(m.own[1:]...)
+	all.MustRegister(&redisGauges{n: m.n})
+	if err := to.Register(all); err != nil {
+		e := &ConfigError{}
+		e.add("Registerer", "registerer: %v; if nodes share it, give each a label with prometheus.WrapRegistererWith", err)
+		return nil, e
+	}
+	return func() { to.Unregister(all) }, nil
 }
 
 // kind returns the label for a job. Unknown kinds share one, to bound the cardinality.

@@ -123,7 +123,7 @@ func TestNothingThatAProducerChoosesIsALabel(t *testing.T) {
 		c := &queue.Claim{Info: queue.Info{ID: id, Kind: kind, Queue: "mail", Attempt: 1, MaxAttempts: 3, Payload: []byte(text), DueAt: time.Unix(2, 0)}}
 		k := n.metrics.meters("mail", n.metrics.kind(c))
 		k.started(c, time.Unix(3, 0))
-		k.ended(newAttempt(c, k, time.Now()))
+		k.ended(newAttempt(t.Context(), c, k, time.Now()))
 		n.metrics.unserved(c)
 		n.metrics.overrun(c)
 		for _, err := range []error{nil, errors.New(text), queue.Discard(errors.New(text)), queue.Snooze(time.Second)} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/api"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/redis/go-redis/v9"
@@ -29,6 +30,8 @@ type Node struct {
 	goesTo   map[string]string // kind -> the queue that its definition names, or ""
 	faults   []Fault           // of handlers
 	client   ownClient
+	values   context.Context // of Run, without its end
+	onError  *errorHook      // nil without Config.OnError
 	since    time.Time
 	first    string // ID of the first session; gossip has it from the start
 	starting bool   // no session has registered yet, so a permanent error ends the node
@@ -68,7 +71,7 @@ func New(c Config) (*Node, error) {
 	n := &Node{
 		cfg: c, keyWords: c.GossipKeys, handlers: map[string]queue.Handler{}, goesTo: map[string]string{}, limiter: newLogLimiter(),
 		log: logbridge.Choose(c.Log, c.Logger).With().Str("node", c.Name).Logger(), pool: newPool(c),
-		first: newSessionID(c.Name), meta: cluster.Meta{Version: c.Version, RedisOK: true},
+		first: newSessionID(c.Name), meta: cluster.Meta{Version: c.Version, RedisOK: true}, values: context.Background(),
 	}
 	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
 	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls), beats: make(chan struct{}, leaseBeats)}
@@ -90,11 +93,20 @@ func (n *Node) Check() error {
 // become reachable. If it fails before ctx ends, ErrConfig, queue.ErrRefused and
 // queue.ErrWrongType need a fix by an operator. Other errors may be temporary, such as an
 // address in use. Call Run once.
+//
+// Handlers, middleware and Config.OnError see the values of ctx, but not its span or its end.
 func (n *Node) Run(ctx context.Context) (err error) {
 	defer n.client.close()
 	if err := n.Check(); err != nil {
 		return err
 	}
+	unregister, err := n.metrics.register(n.cfg.Registerer)
+	if err != nil {
+		return err
+	}
+	defer unregister()
+	n.values = withoutSpan(context.WithoutCancel(ctx))
+	defer n.startErrorHook()()
 	for _, w := range n.cfg.Warnings() {
 		n.log.Warn().Msg(w.Text)
 	}
@@ -234,7 +246,8 @@ type ownClient struct {
 }
 
 // Client returns a client for the same Redis and prefix. Use it before Run, and in handlers to
-// enqueue more jobs. It is closed when Run returns. It does no I/O. An error is about a file
+// enqueue more jobs. It is closed when Run returns, so a web server needs its own client from
+// queue.New: its requests may outlast the node. Client does no I/O. An error is about a file
 // that the address of Redis names, such as password_file.
 func (n *Node) Client() (*queue.Client, error) {
 	c := &n.client
@@ -289,6 +302,7 @@ func (n *Node) handle(kind string, h queue.Handler) {
 	if n.handlers[kind] != nil {
 		n.faults = append(n.faults, Fault{Text: fmt.Sprintf("kind %q: has two handlers", kind)})
 	}
+	h = store.Chain(h, n.cfg.Middleware)
 	n.handlers[kind] = func(ctx context.Context, c *queue.Claim) error {
 		c.SetClock(n.redis.data.Store())
 		return h(ctx, c)

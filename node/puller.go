@@ -182,7 +182,7 @@ func (p *puller) deliver(o *pull.Offer, reply *store.FetchReply) {
 func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	s, x := p.session, p.jobs
 	c.MarkReported()
-	a := newAttempt(c, s.node.metrics.pulledMeters(c), time.Now())
+	a := newAttempt(s.node.values, c, s.node.metrics.pulledMeters(c), time.Now())
 	a.leased = true
 	a.startSpan(s.node.cfg.Name)
 	p.leased.Add(1)

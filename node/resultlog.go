@@ -37,6 +37,15 @@ func logResult(log *zerolog.Logger, s *store.Result, ack store.Ack) {
 	}
 }
 
+// handlerError holds the error of a handler with its line for the log. It has no Unwrap, so that
+// the node's own goroutines call no method of that error.
+type handlerError struct {
+	line string
+	err  error
+}
+
+func (e *handlerError) Error() string { return e.line }
+
 // maxErrorLine bounds the error in a line of the log, in bytes.
 const maxErrorLine = 500
 

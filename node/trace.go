@@ -11,6 +11,14 @@ import (
 	"github.com/kelpiehq/kelpie/internal/tracing"
 )
 
+// withoutSpan hides the span of ctx. All jobs without a trace of their own would become its children.
+func withoutSpan(ctx context.Context) context.Context {
+	if trace.SpanContextFromContext(ctx).IsValid() {
+		return trace.ContextWithSpanContext(ctx, trace.SpanContext{})
+	}
+	return ctx
+}
+
 // startSpan puts the span of an attempt into its context. Call it before other goroutines
 // see the attempt.
 func (a *attempt) startSpan(node string) {

@@ -11,7 +11,7 @@ import (
 func TestTracesThatAreOffAllocateNothing(t *testing.T) {
 	c := new(queue.Claim)
 	c.SetSpan("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")
-	a, result := newAttempt(c, nil, time.Now()), c.Released()
+	a, result := newAttempt(t.Context(), c, nil, time.Now()), c.Released()
 	if n := testing.AllocsPerRun(10000, func() {
 		a.startSpan("n1")
 		traceSettlement(pull.LeaseOf(c), result)

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"context"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -46,6 +47,12 @@ type (
 	// Growth is how the wait between attempts grows.
 	Growth = store.Growth
 )
+
+// Middleware runs around each attempt: next decodes the input and calls the handler. It may pass
+// another context to next, change the error, or return without calling next. Its error counts
+// like that of a handler, and a panic of the handler passes through it. job is a copy, so the
+// handler sees no change of its fields. See node.Config and queuetest.Options.
+type Middleware = func(ctx context.Context, job *Info, next func(context.Context) error) error
 
 // Quadratic waits Base·attempts², Exponential Base·2^(attempts-1), Constant Base.
 const (

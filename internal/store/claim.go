@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -245,6 +246,18 @@ const (
 
 // Handler runs one attempt of a job of any kind. See Kind.Handler.
 type Handler func(ctx context.Context, c *Claim) error
+
+// Chain returns h inside the middleware, of which the first is the outermost.
+func Chain(h Handler, middleware []func(context.Context, *Info, func(context.Context) error) error) Handler {
+	for _, around := range slices.Backward(middleware) {
+		inner := h
+		h = func(ctx context.Context, c *Claim) error {
+			job := c.Info // the result needs the original
+			return around(ctx, &job, func(ctx context.Context) error { return inner(ctx, c) })
+		}
+	}
+	return h
+}
 
 // Run calls h, unless the stored body is unreadable, and turns a panic or runtime.Goexit into
 // an error. It always calls done on the same goroutine, which may exit afterwards.

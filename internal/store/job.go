@@ -41,6 +41,15 @@ func (i *Info) Now() time.Time {
 // SetClock gives the claim the store's last reading of Redis's clock, for Now.
 func (c *Claim) SetClock(of *Store) { c.clock = of.ClockOf(c.Queue).last.Load() }
 
+// Detached returns the description without the clock and the output, which belong to the
+// goroutine of the handler.
+func (c *Claim) Detached() Info {
+	return Info{
+		ID: c.ID, Kind: c.Kind, Queue: c.Queue, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Priority: c.Priority,
+		EnqueuedAt: c.EnqueuedAt, DueAt: c.DueAt, Timeout: c.Timeout, Payload: c.Payload, backoff: c.backoff,
+	}
+}
+
 // Backoff returns the wait between attempts that the job was enqueued with. It is the
 // zero value where none was given.
 func (i *Info) Backoff() Backoff { return i.backoff }

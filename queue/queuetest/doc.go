@@ -10,7 +10,7 @@
 //
 // It runs the same Lua scripts as production, so states, attempts, delays, priorities, custom
 // ids, pauses and limits behave the same. The return value of a handler is interpreted by the
-// same code as on a node.
+// same code as on a node. Options.Middleware takes the middleware of your nodes.
 //
 // # Nothing runs in the background
 //

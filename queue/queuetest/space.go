@@ -20,6 +20,8 @@ import (
 type Options struct {
 	// Now is the clock. By default, time is frozen at the call of New.
 	Now func() time.Time
+	// Middleware runs around the handlers of Work and Drain, as node.Config.Middleware does.
+	Middleware []queue.Middleware
 }
 
 // nodeName is the node name in failure records.
@@ -40,7 +42,8 @@ type Space struct {
 	picking sync.Mutex // held while searching for a job to claim
 	sending sync.Mutex // held during a fetch: a session may have at most two in flight per queue
 
-	reporting sync.Mutex // keeps reports in their order
+	reporting  sync.Mutex // keeps reports in their order
+	middleware []queue.Middleware
 
 	mu       sync.Mutex
 	now      func() time.Time
@@ -60,6 +63,7 @@ func New(t testing.TB, o ...Options) *Space {
 		if one.Now != nil {
 			s.now = one.Now
 		}
+		s.middleware = append(s.middleware, one.Middleware...)
 	}
 	t.Cleanup(s.close)
 	if err := s.open(); err != nil {

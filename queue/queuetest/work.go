@@ -23,7 +23,7 @@ type Outcome struct {
 	// refused.
 	State queue.State
 	Delay time.Duration // until the next run if State is Delayed; whole milliseconds
-	Err   error         // what the handler returned; a *queue.PanicError if it panicked
+	Err   error         // what the handler or its middleware returned; a *queue.PanicError if it panicked
 
 	// What the handler gave to Result, Progress (the last call) and Log, even if the job keeps none of it.
 	Result   []byte
@@ -116,7 +116,7 @@ func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome,
 			return nil, err
 		}
 		if c != nil {
-			return s.run(t, ctx, c, handlers[c.Kind])
+			return s.run(t, ctx, c, store.Chain(handlers[c.Kind], s.middleware))
 		}
 	}
 	return nil, nil

@@ -20,6 +20,31 @@ func returns(err error) func(context.Context, *queue.Job[mail]) error {
 	return func(context.Context, *queue.Job[mail]) error { return err }
 }
 
+func TestMiddlewareRunsAroundDecodingAndHandler(t *testing.T) {
+	t.Parallel()
+	var seen []error
+	note := func(ctx context.Context, _ *queue.Info, next func(context.Context) error) error {
+		err := next(ctx)
+		seen = append(seen, err)
+		return err
+	}
+	discard := func(ctx context.Context, _ *queue.Info, next func(context.Context) error) error {
+		return queue.Discard(next(ctx))
+	}
+	s := New(t, Options{Middleware: []queue.Middleware{discard, note}})
+	enqueue(t, s, send, mail{To: "ann"})
+	if o := Work(t, s, send, returns(errMail)); o.State != queue.Dead {
+		t.Errorf("%v, want the outcome that the middleware chose", o)
+	}
+	if _, err := s.Client().Enqueue(t.Context(), queue.Request{Kind: send.Name(), Payload: []byte("{")}); err != nil {
+		t.Fatal(err)
+	}
+	Drain(t, s, On(send, returns(nil)))
+	if len(seen) != 2 || seen[0] != errMail || !strings.Contains(seen[1].Error(), "cannot be decoded") {
+		t.Errorf("the inner middleware saw %v", seen)
+	}
+}
+
 func TestWhatBecomesOfAJob(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {

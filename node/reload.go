@@ -1,0 +1,91 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Settings are the fields of a Config that can change while the node runs.
+type Settings struct {
+	Workers    int
+	Queues     []Queue // must name exactly the queues that the node serves
+	KindMax    map[string]int
+	GossipKeys []string
+}
+
+// Settings returns the reloadable fields of c, with defaults filled in.
+func (c Config) Settings() Settings {
+	c = c.filled()
+	return Settings{c.Workers, c.Queues, c.KindMax, c.GossipKeys}
+}
+
+// Reload changes the settings of a running node. It checks all of them first, and changes none
+// after an error. It cancels no handler: if more run than the new limits allow, the node
+// claims nothing until enough have ended. See also ReloadSchedules. Other fields of a Config
+// need a new process.
+func (n *Node) Reload(s Settings) error {
+	n.reloading.Lock()
+	defer n.reloading.Unlock()
+	c := n.cfg
+	c.Workers, c.Queues, c.KindMax, c.GossipKeys = s.Workers, s.Queues, s.KindMax, s.GossipKeys
+	if err := c.Check(); err != nil {
+		return err
+	}
+	c = c.filled()
+	e := &ConfigError{}
+	if (c.Workers == NoWorkers) != (n.cfg.Workers == NoWorkers) {
+		e.add("Workers", "workers: turning them on or off needs a restart")
+		return e
+	}
+	n.changedQueues(e, c)
+	n.unservedLimits(e, c)
+	if len(e.Faults) > 0 {
+		return e
+	}
+	if err := n.reloadKeys(c.GossipKeys); err != nil {
+		return err
+	}
+	n.pool.resize(c)
+	n.log.Info().Int("workers", c.Workers).Msg("settings reloaded")
+	return nil
+}
+
+// changedQueues refuses added and removed queues: their fetchers start with the node.
+func (n *Node) changedQueues(e *ConfigError, c Config) {
+	wanted := make(map[string]bool, len(c.Queues))
+	for _, q := range c.Queues {
+		wanted[q.Name] = true
+	}
+	for _, s := range n.pool.queues {
+		if !wanted[s.queue] {
+			e.add("Queues", "queue %s: removing it needs a restart", s.queue)
+		}
+		delete(wanted, s.queue)
+	}
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		e.add("Queues", "queue %s: adding it needs a restart", name)
+	}
+}
+
+// reloadKeys changes the gossip keys, as watchKeys does from a file.
+func (n *Node) reloadKeys(words []string) error {
+	switch {
+	case slices.Equal(words, n.keyWords):
+		return nil
+	case slices.Contains(words, keyOff) != slices.Contains(n.keyWords, keyOff):
+		return fmt.Errorf("%w: gossip keys: encryption is turned on and off by a restart only", ErrConfig)
+	case n.session.Load() == nil:
+		return errors.New("gossip keys: this node has not joined the others yet; try again when it has")
+	}
+	if n.gossip != nil {
+		if err := n.changeKeys(words, n.sharedKeyNow); errors.Is(err, errStopped) {
+			return errors.New("gossip keys: one of them is stored in Redis, which does not answer")
+		} else if err != nil {
+			return err
+		}
+	}
+	n.keyWords = words
+	return nil
+}
