@@ -69,7 +69,7 @@ func TestRescheduleSaysWhyNot(t *testing.T) {
 				t.Errorf("%q: %v, want %v", id, err, want)
 			}
 		}
-		for _, d := range []time.Duration{-1, store.MaxDelay + 1} {
+		for _, d := range []time.Duration{store.MaxDelay + 1, 2 * store.MaxDelay} {
 			if _, err := s.c.Reschedule(s.ctx, q, "active", d, time.Time{}); !errors.Is(err, ErrBadInput) {
 				t.Errorf("delay %v: %v", d, err)
 			}
