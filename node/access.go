@@ -3,12 +3,17 @@ package node
 import (
 	"net/url"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
 // checkAccess checks the settings that say who may use the API. It reads no file.
 func (c Config) checkAccess(e *ConfigError) {
 	if (c.HTTPCert == "") != (c.HTTPKey == "") {
 		e.add("HTTPCert HTTPKey", "http cert and http key: TLS needs both")
+	}
+	if _, err := web.ParseBasePath(c.HTTPBasePath); err != nil {
+		e.add("HTTPBasePath", "http base path %q: %v", c.HTTPBasePath, err)
 	}
 	for _, origin := range c.HTTPOrigins {
 		switch {

@@ -95,6 +95,9 @@ type Config struct {
 	HTTPCert    string   // PEM file with the certificate chain, for TLS; read again when it changes
 	HTTPKey     string   // PEM file with the key of HTTPCert
 	HTTPOrigins []string // origins whose pages may call the API (CORS): "https://app.example.com", or "*"
+	// HTTPBasePath is where a proxy shows the API and the dashboard, such as "/admin/jobs".
+	// Health and metrics stay at the root.
+	HTTPBasePath string
 
 	// Notify gets a job when a problem of the overview appears or ends: a URL, which stays on
 	// this node, or a kind. See docs/notifications.md.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/node/api"
+	"github.com/kelpiehq/kelpie/node/dashboard"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,7 +39,7 @@ func (n *Node) serveHTTP() (stop func(), err error) {
 func (n *Node) apiSource(c *ownClient) (s api.Source, err error) {
 	s = api.Source{
 		Ready: n.ready, Metrics: n.metrics.registry, APIMetrics: n.metrics.api, Origins: n.cfg.HTTPOrigins,
-		Log: log.New(httpLog{n}, "", 0), Workers: n.leases,
+		Log: log.New(httpLog{n}, "", 0), Workers: n.leases, Dashboard: dashboard.New,
 		Client: func() (*queue.Client, error) {
 			c.once.Do(func() { c.rdb, c.client, c.err = n.redis.connect(maxConnections, callTimeout) })
 			return c.client, c.err
@@ -50,6 +52,7 @@ func (n *Node) apiSource(c *ownClient) (s api.Source, err error) {
 			n.limiter.Do(route, func() { n.log.Warn().Err(err).Str("route", route).Str("request_id", id).Msg("an API request failed") })
 		},
 	}
+	s.BasePath, _ = web.ParseBasePath(n.cfg.HTTPBasePath) // New has checked it
 	warn := func(text string) { n.log.Warn().Msg(text) }
 	s.Guard, err = access.New(access.Options{TokenFile: n.cfg.HTTPTokens, Open: n.cfg.HTTPOpen, Warn: warn})
 	if err == nil && n.cfg.HTTPCert != "" {

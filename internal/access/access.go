@@ -21,6 +21,7 @@ import (
 var (
 	ErrNoToken      = errors.New("the request has no token")
 	ErrUnknownToken = errors.New("the token is not in the token file of this node")
+	ErrNoRole       = errors.New("the application gives this request no role")
 )
 
 // OpenName is the name of a caller that needs no token, see Options.Open.
@@ -38,6 +39,7 @@ type Options struct {
 // Guard identifies the callers of the API. It is safe for concurrent use.
 type Guard struct {
 	open bool
+	user func(*http.Request) Caller // see ForApplication
 
 	mu     sync.Mutex
 	file   watchedFile
@@ -60,6 +62,13 @@ func New(o Options) (*Guard, error) {
 	}
 	return g, nil
 }
+
+// ForApplication returns a Guard without tokens. It asks the application for the name and the
+// roles of each caller, and allows all queues.
+func ForApplication(user func(*http.Request) Caller) *Guard { return &Guard{user: user} }
+
+// IsMounted reports whether the Guard is from ForApplication.
+func (g *Guard) IsMounted() bool { return g.user != nil }
 
 // current returns the tokens that are in the file now. It skips wrong lines instead of keeping
 // the old tokens, so that a typing error cannot keep a revoked token valid.
@@ -88,8 +97,8 @@ func (g *Guard) current() []token {
 	return g.tokens
 }
 
-// On reports whether the API is on now: it is open, or the file has a token.
-func (g *Guard) On() bool { return g.open || len(g.current()) > 0 }
+// On reports whether the API is on now: it is open or mounted, or the file has a token.
+func (g *Guard) On() bool { return g.open || g.IsMounted() || len(g.current()) > 0 }
 
 // HasTokens reports whether the file has a token now.
 func (g *Guard) HasTokens() bool { return len(g.current()) > 0 }
@@ -98,6 +107,14 @@ func (g *Guard) HasTokens() bool { return len(g.current()) > 0 }
 // token, even if it needed none. An open node without any tokens ignores the token, so that an
 // application runs unchanged against "kelpie dev".
 func (g *Guard) Identify(r *http.Request) (*Caller, error) {
+	if g.IsMounted() {
+		c := g.user(r)
+		if len(c.Roles) == 0 {
+			return nil, ErrNoRole
+		}
+		c.Queues, c.IsUser = []string{"*"}, true
+		return &c, nil
+	}
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if secret = strings.TrimSpace(secret); !strings.EqualFold(scheme, "Bearer") {
 		secret = ""

@@ -31,11 +31,21 @@ var Roles = []Role{Enqueue, Cancel, Work, Read, Payload, Operate}
 
 func (r Role) String() string { return string(r) }
 
-// Caller is the owner of a token. Requests share it, so they must not change it.
+// Caller is the owner of a token, or a user of an application. Requests share it, so they must
+// not change it.
 type Caller struct {
 	Name   string
 	Roles  []Role
 	Queues []string // names, in which * stands for any text
+	IsUser bool     // it has no token, see ForApplication
+}
+
+// Label names the caller in a message.
+func (c *Caller) Label() string {
+	if c.IsUser {
+		return "user " + c.Name
+	}
+	return "token " + c.Name
 }
 
 // Has reports whether the caller has a role.

@@ -20,6 +20,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/plaintext"
 	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -221,7 +222,7 @@ func (c *call) stream(media string, part []byte) bool {
 	c.w.Header().Set("X-Accel-Buffering", "no")
 	c.begin(http.StatusOK, media)
 	_, err := c.w.Write(part)
-	return err == nil && http.NewResponseController(c.w).Flush() == nil
+	return err == nil && (!web.CanFlush(c.w) || http.NewResponseController(c.w).Flush() == nil)
 }
 
 // begin prepares a write.
@@ -240,11 +241,7 @@ func renewDeadline(w http.ResponseWriter) {
 }
 
 // untilStop returns a context that ends when the client leaves or the server stops.
-func (c *call) untilStop() (context.Context, func()) {
-	ctx, cancel := context.WithCancel(c.ctx)
-	forget := context.AfterFunc(c.stopping, cancel)
-	return ctx, func() { forget(); cancel() }
-}
+func (c *call) untilStop() (context.Context, func()) { return web.UntilStop(c.stopping, c.w, c.r) }
 
 // statusLeft counts a request whose client left before the answer, as nginx does.
 const statusLeft = 499

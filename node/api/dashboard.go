@@ -7,28 +7,24 @@ import (
 	"sync"
 
 	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/node/dashboard"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
-// mountDashboard gives the dashboard all other paths. The first request builds it.
-func (s *Server) mountDashboard(mux *http.ServeMux) {
+// pages serves the dashboard. The first request builds it.
+func (s *Server) pages() http.HandlerFunc {
 	pages := sync.OnceValue(func() http.Handler {
-		return dashboard.New(dashboard.Source{
+		return s.source.Dashboard(web.Source{
 			Guard: s.source.Guard, Client: s.source.Client, Monitor: s.monitor, Stopping: s.stopping, Checked: s.metrics.countToken,
-			Failed: func(route string, err error) { s.source.Failed(route, "", err) },
+			Failed: func(route string, err error) { s.source.Failed(route, "", err) }, BasePath: s.source.BasePath,
 		})
 	})
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		switch path := r.URL.Path; {
-		case path == "/livez", path == "/readyz", path == "/metrics":
-			w.Header().Set("Allow", "GET, HEAD")
-			wrongMethod.errorf("%s takes GET, not %.20s", path, r.Method).write(w, r)
-		case s.source.Guard.On(), strings.Contains(r.Header.Get("Accept"), "text/html"), strings.HasPrefix(path, "/static/"):
+	return func(w http.ResponseWriter, r *http.Request) {
+		if s.source.Guard.On() || strings.Contains(r.Header.Get("Accept"), "text/html") || strings.HasPrefix(r.URL.Path, "/static/") {
 			pages().ServeHTTP(w, r)
-		default:
+		} else {
 			writeOff(w, r)
 		}
-	})
+	}
 }
 
 func writeOff(w http.ResponseWriter, r *http.Request) {
@@ -37,7 +33,7 @@ func writeOff(w http.ResponseWriter, r *http.Request) {
 
 // countToken records the result of the check of a token.
 func (m *Metrics) countToken(c *access.Caller, err error) {
-	if err == nil {
+	if err == nil && !c.IsUser {
 		m.lastUsed.WithLabelValues(c.Name).SetToCurrentTime()
 	} else if errors.Is(err, access.ErrUnknownToken) {
 		m.refused.Inc()

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -124,7 +125,7 @@ func (c *call) locate(queue, id string) {
 	if id = url.PathEscape(id); id == "." || id == ".." {
 		id = strings.ReplaceAll(id, ".", "%2E")
 	}
-	c.w.Header().Set("Location", "/v1/queues/"+queue+"/jobs/"+id)
+	c.w.Header().Set("Location", c.source.BasePath+"/v1/queues/"+queue+"/jobs/"+id)
 }
 
 const (
@@ -165,6 +166,7 @@ func (s *jobStream) Read(p []byte) (int, error) {
 		return 0, tooLarge.errorf("a line is %v", input.ErrLongLine)
 	}
 	_ = http.NewResponseController(s.w).SetReadDeadline(time.Now().Add(streamIdle)) // the read reports a closed connection
+	web.SuspendWriteTimeout(s.w)
 	n, err := 0, s.stopping.Err()
 	for err == nil && n < len(p) && (n == 0 || s.r.ContentLength > 0) {
 		var more int
@@ -187,7 +189,7 @@ func enqueueMany(c *call) error {
 		return err
 	}
 	s, control := &jobStream{call: c, streamMemory: streamMemories.Get().(*streamMemory)}, http.NewResponseController(c.w)
-	defer context.AfterFunc(c.stopping, func() { _ = control.SetReadDeadline(time.Now()) })()
+	defer web.OnStop(c.stopping, func() { _ = control.SetReadDeadline(time.Now()) })()
 	if s.media = mediaLines; c.wantsOneValue() {
 		s.media = mediaJSON
 		s.out.WriteString(`{"jobs":[`)
@@ -209,23 +211,22 @@ func enqueueMany(c *call) error {
 		if err := cmp.Or(s.store(chunk.Items), chunk.Err); err != nil {
 			return s.end(err)
 		}
-		if access.IsProxied(c.r) { // after an early answer, nginx stops sending and Caddy drops lines
-			if s.out.Len() > maxHeld {
-				return s.end(tooLarge.errorf("too many jobs for one request through a proxy; send at most 50,000 at a time"))
-			}
-		} else if c.r.ContentLength < 0 || s.out.Len() > maxHeld {
-			s.answerEarly()
+		// After an early answer, nginx stops sending and Caddy drops lines.
+		if full := s.out.Len() > maxHeld; (full || c.r.ContentLength < 0) && !access.IsProxied(c.r) && s.answerEarly() {
 			if !c.stream(s.media, s.out.Next(s.out.Len())) {
 				return nil
 			}
+		} else if full {
+			return s.end(tooLarge.errorf("too many jobs for one request through a proxy or a middleware; send at most 50,000 at a time"))
 		}
 	}
 }
 
-// answerEarly lets the answer begin before the body has ended.
-func (s *jobStream) answerEarly() {
-	_ = http.NewResponseController(s.w).EnableFullDuplex() // HTTP/1.1 supports it
+// answerEarly lets the answer begin before the body has ended. It reports false if a middleware
+// prevents that: the server would then drop the rest of the body.
+func (s *jobStream) answerEarly() bool {
 	s.w.Header().Set("Connection", "close")
+	return http.NewResponseController(s.w).EnableFullDuplex() == nil
 }
 
 // store sends the good jobs and writes a line for each job. It returns a failure of Redis.
@@ -324,8 +325,7 @@ func (s *jobStream) end(err error) error {
 // skipRest drops the rest of the body. A client that reads only after it has sent everything
 // would otherwise see a broken connection, and not which jobs are stored.
 func (s *jobStream) skipRest() {
-	s.answerEarly()
-	if (s.r.ContentLength > 0 || access.IsProxied(s.r)) && s.budget > 0 {
+	if (!s.answerEarly() || s.r.ContentLength > 0 || access.IsProxied(s.r)) && s.budget > 0 {
 		s.budget = math.MaxInt
 		_, _ = io.Copy(io.Discard, s) // the first error is in the answer
 	}

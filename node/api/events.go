@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -65,6 +66,9 @@ func serveEvents(c *call) error {
 	defer c.metrics.streams.Add(-1)
 	if c.metrics.streams.Add(1) > maxStreams {
 		return tooMany.errorf("this node has %d event streams; use another node", maxStreams)
+	}
+	if !web.CanFlush(c.w) {
+		return internal.errorf("%v", web.ErrNoFlush)
 	}
 	if _, err := c.queueNames(); err != nil {
 		return err

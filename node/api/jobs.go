@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -156,7 +157,9 @@ func (c *call) awaitEnd(r queue.Record, wait time.Duration) (queue.Record, error
 	if c.waiters.Add(1) > maxWaiters {
 		return queue.Record{}, tooMany.errorf("%d requests wait for jobs on this node; use another node", maxWaiters)
 	}
-	ctx, cancel := c.untilStop()
+	ctx, end := c.untilStop()
+	defer end()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(wait, cancel).Stop()
 	name, id := r.Queue, r.ID

@@ -14,6 +14,7 @@ import (
 type document struct {
 	OpenAPI    string                          `json:"openapi"`
 	Info       map[string]string               `json:"info"`
+	Servers    []map[string]string             `json:"servers,omitempty"`
 	Paths      map[string]map[string]operation `json:"paths"` // by path and method
 	Components struct {
 		Schemas         map[string]*jsonschema.Schema `json:"schemas"`

@@ -18,8 +18,13 @@ const conventions = `Every node answers for the whole cluster. Bodies are JSON. 
 strings such as "90s", "1h30m" or "2d". Unknown fields and parameters are refused. Answers may get
 new fields at any time. Errors are application/problem+json; "detail" says what is wrong.`
 
-const quickStart = `Unless the node runs with --http-open, as "kelpie dev" does, add this to each command:
--H 'Authorization: Bearer klp_...'. "kelpie token new" makes a token.
+const (
+	tokenHint = `Unless the node runs with --http-open, as "kelpie dev" does, add this to each command:
+-H 'Authorization: Bearer klp_...'. "kelpie token new" makes a token.`
+	loginHint = `This API is mounted in an application. Add its login to each command; tokens of Kelpie do not work.`
+)
+
+const quickStart = `
 
 Enqueue a job. The answer has its id:
   curl URL/v1/queues/default/jobs -d '{"kind":"echo","await":true,"payload":{"hello":"world"}}'
@@ -62,12 +67,16 @@ func problemPage(c *call) error {
 }
 
 func docsPage(c *call) error {
-	base := "http://" + c.r.Host
+	scheme, hint := "http://", tokenHint
 	if c.r.TLS != nil || c.r.Header.Get("X-Forwarded-Proto") == "https" {
-		base = "https://" + c.r.Host
+		scheme = "https://"
 	}
+	if c.source.Guard.IsMounted() {
+		hint = loginHint
+	}
+	base := scheme + c.r.Host + c.source.BasePath
 	named := c.spec.Components.Schemas
-	all := []section{{"Kelpie HTTP API", conventions}, {"Quick start", strings.ReplaceAll(quickStart, "URL", base)}}
+	all := []section{{"Kelpie HTTP API", conventions}, {"Quick start", hint + strings.ReplaceAll(quickStart, "URL", base)}}
 	for _, rt := range c.routes {
 		all = append(all, section{rt.pattern, rt.text(c.schemas)})
 	}
@@ -151,7 +160,7 @@ func (c *call) page(sections ...section) error {
 	for _, s := range sections {
 		title := html.EscapeString(s.title)
 		text = fmt.Appendf(text, "<h2 id=\"%s\">%s</h2><pre>%s</pre>\n", anchor.Replace(title), title, html.EscapeString(s.text))
-		links = fmt.Appendf(links, "<a href=\"/docs#%s\">%s</a>\n", anchor.Replace(title), title)
+		links = fmt.Appendf(links, "<a href=\"%s/docs#%s\">%s</a>\n", c.source.BasePath, anchor.Replace(title), title)
 	}
 	c.w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
 	return c.send(http.StatusOK, "text/html; charset=utf-8", fmt.Appendf(nil, "%s<main>%s</main><nav>%s</nav></html>", pageHead, text, links))

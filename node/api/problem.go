@@ -15,7 +15,7 @@ import (
 
 // problem is an error as RFC 9457 describes it.
 type problem struct {
-	Type      string      `json:"type" doc:"Path of a page on this node that explains the problem. Programs compare it."`
+	Type      string      `json:"type" doc:"Path of a page that explains the problem, without the base path. Programs compare it."`
 	Title     string      `json:"title"`
 	Status    int         `json:"status"`
 	Detail    string      `json:"detail" doc:"A sentence for people."`
@@ -62,6 +62,7 @@ var (
 	unauthorized   = problemType{401, "unauthorized", "No valid token", `Send "Authorization: Bearer klp_...". "kelpie token new" makes a token; its line must be in the token file of every node.`}
 	forbidden      = problemType{403, "forbidden", "Not allowed", "The token lacks a role or a queue. No role contains another one. Change its line in the token file; nodes need no restart."}
 	apiOff         = problemType{404, "api-off", "The API is off", `Make a token with "kelpie token new" and put its line into the file of --http-tokens. Or use --http-open, for this machine only.`}
+	noNode         = problemType{404, "no-node", "This call needs a node", "Send the calls of pull workers to the HTTP address of a node."}
 	notFound       = problemType{404, "not-found", "Not found", `Check the name. A completed job is kept only if it has "await": true or a retention. A queue exists from its first job on.`}
 	wrongMethod    = problemType{405, "wrong-method", "Wrong method", "The header Allow lists the methods of this path."}
 	jobExists      = problemType{409, "job-exists", "The job exists", "Nothing was stored. If you repeated a call, the first one succeeded. An id is taken until 10 minutes after the end of its job."}
@@ -80,7 +81,7 @@ var (
 	unconfirmed    = problemType{504, "unconfirmed", "Too few replicas have the job", "The job is stored, but a failover can lose it. A repeat with the same Idempotency-Key only asks the replicas again."}
 
 	problemTypes = []problemType{
-		unauthorized, forbidden, apiOff, notFound, wrongMethod, jobExists, wrongState, countChanged, tooLarge, badInput, tooMany,
+		unauthorized, forbidden, apiOff, noNode, notFound, wrongMethod, jobExists, wrongState, countChanged, tooLarge, badInput, tooMany,
 		internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed,
 	}
 )

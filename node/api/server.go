@@ -25,6 +25,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -37,10 +38,12 @@ type Source struct {
 
 	// The other fields are for the node, and may change with any release. Without a Guard the API is off.
 	Guard      *access.Guard
+	BasePath   string // of the API and the dashboard, without a slash at its end
+	Dashboard  func(web.Source) http.Handler
 	Origins    []string                      // whose pages may call the API
 	Client     func() (*queue.Client, error) // returns the same client each time
 	Draining   func() bool
-	Workers    pull.Service
+	Workers    pull.Service // nil: there is no node
 	APIMetrics *Metrics
 	Failed     func(route, requestID string, err error) // receives the cause of each 5xx answer
 }
@@ -71,12 +74,12 @@ func Listen(address string, s Source) (*Server, error) {
 		l = tls.NewListener(l, s.TLS) // without HTTP/2, which cannot renew a write deadline that has passed
 	}
 	stopping, stop := context.WithCancel(context.Background())
-	server := &Server{listener: l, source: s, metrics: s.APIMetrics, stopping: stopping}
-	server.monitor = sync.OnceValues(server.newMonitor)
-	mux := routes(s)
-	if s.Guard != nil {
-		server.mountAPI(mux)
-		server.mountDashboard(mux)
+	server, mux := newServer(stopping, s), routes(s)
+	if server.listener = l; s.Guard != nil {
+		mux.Handle("/", server.handler())
+		for _, path := range []string{"/livez", "/readyz", "/metrics"} {
+			mux.HandleFunc(path, onlyGet)
+		}
 	}
 	server.server = &http.Server{
 		Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
@@ -84,6 +87,26 @@ func Listen(address string, s Source) (*Server, error) {
 	}
 	server.server.RegisterOnShutdown(stop)
 	return server, nil
+}
+
+// NewHandler returns the API and the dashboard without health and metrics. It works until stopping
+// ends. It is a part of dashboard.Mount, and may change with any release.
+func NewHandler(stopping context.Context, s Source) http.Handler {
+	s.APIMetrics = NewMetrics()
+	next := newServer(stopping, s).handler()
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if stopping.Err() != nil {
+			draining.errorf("the server stops; send new requests to another one").write(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func newServer(stopping context.Context, s Source) *Server {
+	server := &Server{source: s, metrics: s.APIMetrics, stopping: stopping}
+	server.monitor = sync.OnceValues(server.newMonitor)
+	return server
 }
 
 func (s *Server) newMonitor() (*overview.Monitor, error) {
@@ -94,17 +117,26 @@ func (s *Server) newMonitor() (*overview.Monitor, error) {
 	return overview.New(s.stopping, c), nil
 }
 
-// mountAPI adds the paths of the API. They answer 404 while it is off.
-func (s *Server) mountAPI(mux *http.ServeMux) {
-	service := sync.OnceValue(func() *service { return newService(s) })
+// handler serves the API and the dashboard. Their routes get paths without the base path. This
+// mux sees whole paths, so that its redirects stay below the base path.
+func (s *Server) handler() http.Handler {
+	base, mux, calls := s.source.BasePath, http.NewServeMux(), s.calls()
 	for _, pattern := range []string{"/v1/", "/docs", "/openapi.json", "/problems/"} {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			if s.source.Guard.On() {
-				service().ServeHTTP(w, r)
-			} else {
-				writeOff(w, r)
-			}
-		})
+		mux.Handle(base+pattern, http.StripPrefix(base, calls))
+	}
+	mux.Handle(base+"/", http.StripPrefix(base, s.pages()))
+	return web.RestoreBasePath(base, mux)
+}
+
+// calls serves the API. It answers 404 while that is off.
+func (s *Server) calls() http.HandlerFunc {
+	service := sync.OnceValue(func() *service { return newService(s) })
+	return func(w http.ResponseWriter, r *http.Request) {
+		if s.source.Guard.On() {
+			service().ServeHTTP(w, r)
+		} else {
+			writeOff(w, r)
+		}
 	}
 }
 
@@ -144,6 +176,11 @@ func routes(s Source) *http.ServeMux {
 		MaxRequestsInFlight: 4, Timeout: 10 * time.Second,
 	}))
 	return mux
+}
+
+func onlyGet(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Allow", "GET, HEAD")
+	wrongMethod.errorf("%s takes GET, not %.20s", r.URL.Path, r.Method).write(w, r)
 }
 
 func answer(w http.ResponseWriter, code int, status, reason string) {

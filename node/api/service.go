@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -79,6 +80,9 @@ var requestsPerSecond = 1000
 func newService(server *Server) *service {
 	s := &service{Server: server, mux: http.NewServeMux(), routes: allRoutes(), schemas: schemas{}, origins: http.NewCrossOriginProtection()}
 	s.spec = describe(s.routes, s.schemas)
+	if base := s.source.BasePath; base != "" {
+		s.spec.Servers = []map[string]string{{"url": base}}
+	}
 	for _, rt := range slices.Concat(s.routes, pageRoutes()) {
 		s.mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, r *http.Request) {
 			c := &call{service: s, route: &rt, w: w, r: r, ctx: r.Context()}
@@ -108,7 +112,11 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	case s.origins.Check(r) != nil:
-		forbidden.errorf("a page of another origin sent this request; --http-origins allows origins").write(w, r)
+		p := forbidden.errorf("a page of another origin sent this request")
+		if !s.source.Guard.IsMounted() {
+			p.Detail += "; --http-origins allows origins"
+		}
+		p.write(w, r)
 		return
 	}
 	s.mux.ServeHTTP(w, r)
@@ -129,15 +137,16 @@ var methods = []string{"GET", "POST", "PUT", "PATCH", "DELETE"}
 
 // noRoute answers a request that no other route matches.
 func noRoute(c *call) error {
+	base := c.source.BasePath
 	allowed := strings.Join(slices.DeleteFunc(slices.Clone(methods), func(method string) bool {
 		_, pattern := c.mux.Handler(&http.Request{Method: method, URL: c.r.URL})
 		return pattern == c.route.pattern
 	}), ", ")
 	if allowed == "" {
-		return notFound.errorf("there is no route %.200s; /docs lists the routes", c.r.URL.Path)
+		return notFound.errorf("there is no route %.200s; %s/docs lists the routes", base+c.r.URL.Path, base)
 	}
 	c.w.Header().Set("Allow", allowed)
-	return wrongMethod.errorf("%.200s takes %s, not %.20s", c.r.URL.Path, allowed, c.r.Method)
+	return wrongMethod.errorf("%.200s takes %s, not %.20s", base+c.r.URL.Path, allowed, c.r.Method)
 }
 
 // run checks a request and serves it.
@@ -150,7 +159,7 @@ func (c *call) run() (err error) {
 		}
 		return c.route.serve(c)
 	}
-	for _, check := range []func() error{c.identify, c.limitRate, c.checkRole, c.checkParams} {
+	for _, check := range []func() error{c.identify, c.checkNode, c.limitRate, c.checkRole, c.checkParams} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -174,15 +183,26 @@ func (c *call) run() (err error) {
 func (c *call) identify() (err error) {
 	c.caller, err = c.source.Guard.Identify(c.r)
 	c.metrics.countToken(c.caller, err)
-	if err != nil {
+	if errors.Is(err, access.ErrNoRole) {
+		return forbidden.errorf("%v", err)
+	} else if err != nil {
 		return unauthorized.errorf(`%v; send the header "Authorization: Bearer klp_..." with a token from "kelpie token new"`, err)
 	}
 	return nil
 }
 
-// limitRate leaves out the calls of workers: a refused heartbeat or result would run a job twice.
+// checkNode refuses the calls of workers if there is no node, whose session would hold their jobs.
+func (c *call) checkNode() error {
+	if c.source.Workers == nil && c.route.roles[0] == access.Work {
+		return noNode.errorf("this API is mounted in an application and leases no jobs. %s", noNode.advice)
+	}
+	return nil
+}
+
+// limitRate limits tokens. It leaves out the calls of workers: a refused heartbeat or result would
+// run a job twice.
 func (c *call) limitRate() error {
-	if c.caller.Name == access.OpenName || c.route.roles[0] == access.Work {
+	if c.caller.Name == access.OpenName || c.caller.IsUser || c.route.roles[0] == access.Work {
 		return nil
 	}
 	l, ok := c.limiters.Load(c.caller.Name)
@@ -197,7 +217,7 @@ func (c *call) limitRate() error {
 
 func (c *call) checkRole() error {
 	if !slices.ContainsFunc(c.route.roles, c.caller.Has) {
-		return forbidden.errorf("token %s lacks the role %s", c.caller.Name, join(c.route.roles, " or "))
+		return forbidden.errorf("%s lacks the role %s", c.caller.Label(), join(c.route.roles, " or "))
 	}
 	return nil
 }

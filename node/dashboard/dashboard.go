@@ -1,5 +1,5 @@
-// Package dashboard serves the pages that operators see at a node's HTTP address; see
-// docs/dashboard.md. It is a part of the node, and its Go API may change with any release.
+// Package dashboard serves the pages that operators see; see docs/dashboard.md. Each node serves
+// them at its HTTP address. [Mount] serves them and the HTTP API in the server of an application.
 //
 // The server renders everything. A page is a route, a function and a file in templates. The
 // script only adds comfort:
@@ -8,28 +8,22 @@
 //     data-live. So a page reads the snapshot of the Monitor or its cache, and never Redis itself.
 //   - It sends each POST form itself, and shows a question or an error in a dialog. Without the
 //     script they are pages.
+//
+// Addresses in Go code have no base path. Templates add it with {{base}}, and so does redirect.
 package dashboard
 
 import (
-	"context"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/overview"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
-// Source provides the data of the dashboard. Its functions return the same value each time.
-type Source struct {
-	Guard    *access.Guard
-	Client   func() (*queue.Client, error)
-	Monitor  func() (*overview.Monitor, error)
-	Stopping context.Context               // ends when the server begins to stop
-	Failed   func(route string, err error) // receives the cause of each 5xx answer
-	Checked  func(*access.Caller, error)   // receives the result of each check of a token
-}
+// Source provides the data for New.
+type Source = web.Source
 
 // route is a page or an action.
 type route struct {
@@ -54,11 +48,10 @@ func allRoutes() []route {
 func frameRoutes() []route {
 	return []route{
 		{"GET /static/{file}", public, serveStatic},
-		{"GET /login", public, loginPage},
-		{"POST /login", public, login},
-		{"POST /logout", public, logout},
 		{"GET /events", access.Read, serveEvents},
-		{"/", public, func(r *request) error { return fail(http.StatusNotFound, "There is no page %.200s.", r.URL.Path) }},
+		{"/", public, func(r *request) error {
+			return fail(http.StatusNotFound, "There is no page %.200s.", r.source.BasePath+r.URL.Path)
+		}},
 	}
 }
 
@@ -69,12 +62,17 @@ type dashboard struct {
 	source  Source
 	origins http.CrossOriginProtection
 	streams atomic.Int64
+	noFlush sync.Once // logs that
 }
 
-// New returns the handler of all pages. It starts nothing.
+// New returns the handler of all pages. It starts nothing. It is a part of the node, and may change
+// with any release; applications use Mount.
 func New(s Source) http.Handler {
-	d, mux := &dashboard{source: s}, http.NewServeMux()
-	for _, rt := range allRoutes() {
+	d, mux, routes := &dashboard{source: s}, http.NewServeMux(), allRoutes()
+	if !s.Guard.IsMounted() {
+		routes = append(routes, loginRoutes()...)
+	}
+	for _, rt := range routes {
 		mux.HandleFunc(rt.pattern, func(w http.ResponseWriter, in *http.Request) {
 			h := w.Header()
 			h.Set("Content-Security-Policy", contentPolicy)

@@ -14,13 +14,14 @@ import (
 )
 
 // functions are those that templates may call.
-func functions(z zone) template.FuncMap {
+func functions(z zone, base string) template.FuncMap {
 	return template.FuncMap{
 		"number": number, "plural": plural, "duration": duration, "size": size, "text": visible, "sentence": sentence, "join": strings.Join,
 		"clock": z.clock, "seconds": z.seconds, "zone": z.String,
 		"link": link, "queueURL": queueURL, "jobURL": jobURL,
 		"icon": icon, "state": stateBadge, "list": func(values ...any) []any { return values },
-		"static": func(name string) string { return "/static/" + name + "?v=" + staticVersion() },
+		"base":   func() string { return base },
+		"static": func(name string) string { return base + "/static/" + name + "?v=" + staticVersion() },
 	}
 }
 

@@ -17,6 +17,8 @@ func TestFormats(t *testing.T) {
 		{link("/jobs?a=1&b=2", "a", "", "c", "x&y"), "/jobs?b=2&c=x%26y"},
 		{localAddress("/jobs?a=//"), "/jobs?a=//"}, {localAddress("//a.example"), "/"}, {localAddress(`/\a.example`), "/"},
 		{localAddress("/\t/a.example"), "/"}, {localAddress("https://a.example"), "/"},
+		{localAddress("/../app"), "/"}, {localAddress("/a/.%2E/%2e./app"), "/"}, {localAddress("/..#a"), "/"},
+		{localAddress(jobURL("a", "..")), "/queues/a/jobs/..%20"},
 	} {
 		if pair[0] != pair[1] {
 			t.Errorf("got %q, want %q", pair[0], pair[1])

@@ -1,7 +1,7 @@
 package dashboard
 
 import (
-	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
 const maxStreams = 200 // of one node
@@ -50,8 +51,11 @@ func serveEvents(r *request) error {
 	if r.streams.Add(1) > maxStreams {
 		return fail(http.StatusTooManyRequests, "This node updates %d pages already.", maxStreams)
 	}
-	ctx, cancel := context.WithCancel(r.ctx)
-	defer cancel()
+	if !web.CanFlush(r.w) { // the stream ends after one event, and the script opens it again
+		r.noFlush.Do(func() { r.source.Failed(r.Pattern, fmt.Errorf("pages update only every 2 s: %w", web.ErrNoFlush)) })
+	}
+	ctx, end := web.UntilStop(r.source.Stopping, r.w, r.Request)
+	defer end()
 	r.w.Header().Set("Content-Type", "text/event-stream")
 	r.w.Header().Set("X-Accel-Buffering", "no")
 	for snapshots := r.monitor.Listen(ctx); r.Method != http.MethodHead; {
@@ -59,8 +63,6 @@ func serveEvents(r *request) error {
 		case <-snapshots:
 		case <-time.After(5 * time.Second): // Redis hangs
 		case <-ctx.Done():
-			return nil
-		case <-r.source.Stopping.Done():
 			return nil
 		}
 		r.renewDeadline()

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"net/http"
 	"regexp"
 	"strings"
@@ -14,6 +15,14 @@ const (
 	deleteCookie = -time.Second
 )
 
+func loginRoutes() []route {
+	return []route{
+		{"GET /login", public, loginPage},
+		{"POST /login", public, login},
+		{"POST /logout", public, logout},
+	}
+}
+
 var forwardedTLS = regexp.MustCompile(`(?i)^[^,]*\bproto="?https\b`)
 
 // hasTLS reports whether the browser uses TLS, to this node or to a proxy.
@@ -25,6 +34,8 @@ func (r *request) hasTLS() bool {
 // network in plain text. The address in the browser counts, so a container's port on 127.0.0.1 works.
 func (r *request) tokenCookie() string {
 	switch {
+	case r.hasTLS() && r.source.BasePath != "": // browsers accept __Host- only for the path /
+		return "__Secure-kelpie"
 	case r.hasTLS():
 		return "__Host-kelpie"
 	case access.IsLoopback(r.Host) && !access.IsProxied(r.Request):
@@ -35,7 +46,8 @@ func (r *request) tokenCookie() string {
 
 func (r *request) setCookie(name, value string, lasts time.Duration) {
 	http.SetCookie(r.w, &http.Cookie{
-		Name: name, Value: value, Path: "/", MaxAge: int(lasts.Seconds()), HttpOnly: true, Secure: r.hasTLS(), SameSite: http.SameSiteStrictMode,
+		Name: name, Value: value, Path: cmp.Or(r.source.BasePath, "/"), MaxAge: int(lasts.Seconds()),
+		HttpOnly: true, Secure: r.hasTLS(), SameSite: http.SameSiteStrictMode,
 	})
 }
 
@@ -51,6 +63,9 @@ func (r *request) identify() (*access.Caller, error) {
 }
 
 func (r *request) askForLogin() error {
+	if r.source.Guard.IsMounted() {
+		return fail(http.StatusForbidden, "The application gives you no role here. Log in to it, or ask for the role read.")
+	}
 	if !r.source.Guard.HasTokens() {
 		return r.showLogin(http.StatusUnauthorized, "")
 	}

@@ -25,13 +25,13 @@ var files embed.FS
 
 // frame is the value of $ in the template "main" of a page. Data is the page's own value.
 type frame struct {
-	Data               any
-	Title, Tab, Notice string
-	User, Prefix       string
-	Operate, Payload   bool               // roles of the caller
-	AllQueues, HasUser bool               // it may use all queues; it has a token
-	Snapshot           *overview.Snapshot // nil before the login
-	r                  *request
+	Data                any
+	Title, Tab, Notice  string
+	User, Prefix        string
+	Operate, Payload    bool               // roles of the caller
+	AllQueues, HasToken bool               // it may use all queues; it can log out
+	Snapshot            *overview.Snapshot // nil before the login
+	r                   *request
 }
 
 // Here returns the address of this page with some parameters changed; "" removes one.
@@ -51,6 +51,9 @@ func (f frame) IsPartial() bool {
 	return f.QueueIsAway() || f.Value("queue") == "" && len(f.Snapshot.Away) > 0
 }
 
+// IsMounted reports whether an application serves the page.
+func (f frame) IsMounted() bool { return f.r.source.Guard.IsMounted() }
+
 // IsGet reports whether a reload of the page is harmless.
 func (f frame) IsGet() bool { return f.r.Method == http.MethodGet }
 
@@ -69,14 +72,14 @@ func (r *request) render(name, title string, data any) error {
 func (r *request) renderStatus(status int, name, title string, data any) error {
 	f := frame{Data: data, Title: title, Tab: cmp.Or(tabs[name], name), Notice: r.takeNotice(), r: r}
 	if c := r.caller; c != nil {
-		f.User, f.HasUser, f.Operate, f.Payload = c.Name, c.Name != access.OpenName, c.Has(access.Operate), c.Has(access.Payload)
+		f.User, f.HasToken, f.Operate, f.Payload = c.Name, !c.IsUser && c.Name != access.OpenName, c.Has(access.Operate), c.Has(access.Payload)
 		f.AllQueues = c.AllQueues()
 	}
 	if r.monitor != nil {
 		f.Prefix, f.Snapshot = r.client.Store().Prefix(), r.snapshot()
 	}
-	t, err := templates.get(name+" "+r.zone.String(), func() (*template.Template, error) {
-		return template.New("layout.html").Funcs(functions(r.zone)).ParseFS(files, "templates/layout.html", "templates/*.part.html", "templates/"+name+".html")
+	t, err := templates.get(name+" "+r.zone.String()+" "+r.source.BasePath, func() (*template.Template, error) {
+		return template.New("layout.html").Funcs(functions(r.zone, r.source.BasePath)).ParseFS(files, "templates/layout.html", "templates/*.part.html", "templates/"+name+".html")
 	})
 	if err != nil {
 		return err
@@ -89,7 +92,7 @@ func (r *request) renderStatus(status int, name, title string, data any) error {
 	return nil
 }
 
-// templates are parsed on first use, for each page and time zone.
+// templates are parsed on first use, for each page, time zone and base path.
 var templates memo[*template.Template]
 
 // memo keeps values that are slow to make. It forgets all when it is full.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 	"unicode"
@@ -72,7 +73,7 @@ func (r *request) run(rt route) (err error) {
 
 func (r *request) need(role access.Role) error {
 	if !r.caller.Has(role) {
-		return fail(http.StatusForbidden, "Token %s lacks the role %s.", r.caller.Name, role)
+		return fail(http.StatusForbidden, "%s", sentence(r.caller.Label()+" lacks the role "+string(role)))
 	}
 	return nil
 }
@@ -126,15 +127,21 @@ func (r *request) ask(q question) error {
 func (r *request) back() string {
 	address := r.PostForm.Get("back")
 	if from, err := url.Parse(r.Referer()); address == "" && err == nil {
-		address = from.RequestURI()
+		if rest, ok := strings.CutPrefix(from.RequestURI(), r.source.BasePath); ok {
+			address = rest
+		}
 	}
 	return localAddress(address)
 }
 
-// localAddress returns address if it is a path on this site, and else that of the overview.
+// parentFolder matches what browsers read as "..".
+var parentFolder = regexp.MustCompile(`(?i)/(\.|%2e){2}(/|#| *$)`)
+
+// localAddress returns address if it stays below the base path, and else that of the overview.
 func localAddress(address string) string {
 	path, _, _ := strings.Cut(address, "?")
-	if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") || strings.Contains(path, `\`) || strings.ContainsFunc(address, unicode.IsControl) {
+	if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") || strings.Contains(path, `\`) || strings.ContainsFunc(address, unicode.IsControl) ||
+		parentFolder.MatchString(path) {
 		return "/"
 	}
 	return address
@@ -167,7 +174,7 @@ func (r *request) redirect(address string) error {
 		status = http.StatusNoContent
 	}
 	r.renewDeadline()
-	r.w.Header().Set("Location", address)
+	r.w.Header().Set("Location", r.source.BasePath+address)
 	r.w.WriteHeader(status)
 	return nil
 }

@@ -10,21 +10,27 @@ import (
 )
 
 func TestWithJavaScript(t *testing.T) {
-	b := start(t, false)
-	b.run("keyboard", useKeyboard)
-	b.run("theme", switchTheme)
-	b.run("live", watchUpdates)
-	b.run("dialog", declineDialog)
-	b.run("hostile", lookAtHostileJob)
-	b.runActions()
+	everywhere(t, false, func(b browser) {
+		b.run("keyboard", useKeyboard)
+		b.run("theme", switchTheme)
+		b.run("live", watchUpdates)
+		b.run("dialog", declineDialog)
+		b.run("hostile", lookAtHostileJob)
+		b.run("cross-site", postFromAnotherOrigin)
+		if b.mounted {
+			b.run("session", endSession)
+		}
+		b.runActions()
+	})
 }
 
 func TestWithoutJavaScript(t *testing.T) {
-	b := start(t, false)
-	b.scripts(false)
-	b.login("ada")
-	b.until(`!document.documentElement.classList.contains("script")`)
-	b.runActions()
+	everywhere(t, false, func(b browser) {
+		b.scripts(false)
+		b.login("ada")
+		b.until(`!document.documentElement.classList.contains("script")`)
+		b.runActions()
+	})
 }
 
 func (b browser) runActions() {
@@ -176,13 +182,21 @@ func actOnSchedule(b browser) {
 }
 
 func changeUser(b browser) {
-	b.click("button", "Log out")
-	b.until(`location.pathname == "/login"`)
-	b.open("/dead")
-	b.fill("[name=token]", b.tokens["guest"])
-	b.press("\r")
-	b.see("unexpected EOF in JPEG", "Token guest")
-	b.until(`location.pathname == "/dead" && !document.querySelector("main [method=post] button")`)
+	if b.mounted {
+		b.login("guest")
+		b.openWith("/dead", ".group")
+		b.see("User guest")
+	} else {
+		b.click("button", "Log out")
+		b.at("/login")
+		b.open("/dead")
+		b.fill("[name=token]", b.tokens["guest"])
+		b.press("\r")
+		b.see("Token guest")
+	}
+	b.at("/dead")
+	b.see("unexpected EOF in JPEG")
+	b.until(`!document.querySelector("main [method=post] button")`)
 }
 
 func useKeyboard(b browser) {
@@ -195,7 +209,7 @@ func useKeyboard(b browser) {
 	b.until(`!document.querySelector("#keys").open`)
 	for _, page := range []string{"queues", "dead", "schedules", "nodes", "jobs"} {
 		b.press("g" + page[:1])
-		b.until(`location.pathname == %s`, "/"+page)
+		b.at("/" + page)
 	}
 	b.see(hangingID)
 	b.press("jjxk")
@@ -205,14 +219,17 @@ func useKeyboard(b browser) {
 	b.press("/")
 	b.fill(".find input:focus", "thumb-7714")
 	b.press("\r")
-	b.until(`location.pathname == "/queues/thumbnails/jobs/thumb-7714"`)
+	b.at("/queues/thumbnails/jobs/thumb-7714")
 }
 
 func switchTheme(b browser) {
 	b.click("[data-theme-next]", "")
 	b.open("/queues")
 	b.until(`getComputedStyle(document.documentElement).colorScheme == "dark"`)
-	eval[bool](b, `delete localStorage.theme`)
+	if shared := eval[bool](b, `"theme" in localStorage`); shared && b.mounted {
+		b.t.Error("the dashboard has changed the theme of the application")
+	}
+	eval[bool](b, `localStorage.clear(), true`)
 }
 
 func watchUpdates(b browser) {

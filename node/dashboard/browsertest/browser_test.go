@@ -54,12 +54,12 @@ type browser struct {
 }
 
 // start opens a shop and a browser, and logs in with all rights.
-func start(t *testing.T, withCrash bool) browser {
+func start(t *testing.T, p place, withCrash bool) browser {
 	path, err := exec.LookPath("chromium")
 	if testing.Short() || err != nil {
 		t.Skip("needs chromium on the PATH, and a run without -short")
 	}
-	b := browser{shop: openShop(t, withCrash), t: t, console: &sync.Map{}}
+	b := browser{shop: openShop(t, p, withCrash), t: t, console: &sync.Map{}}
 	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(path), chromedp.DisableGPU, chromedp.StartTimeout(2*patience),
 		chromedp.Flag("no-sandbox", os.Geteuid() == 0), chromedp.Flag("disable-quic", true),
@@ -146,7 +146,13 @@ func (b browser) until(condition string, texts ...any) {
 
 func (b browser) open(path string) {
 	b.t.Helper()
-	act(b, chromedp.Navigate(b.url+path))
+	act(b, chromedp.Navigate(b.url+b.base+path))
+}
+
+// at waits until the browser shows this page of the dashboard.
+func (b browser) at(path string) {
+	b.t.Helper()
+	b.until(`location.pathname == %s`, b.base+path)
 }
 
 func (b browser) see(texts ...string) {
@@ -179,10 +185,14 @@ func (b browser) fill(selector, text string) {
 
 func (b browser) login(name string) {
 	b.t.Helper()
-	b.open("/login")
+	if b.mounted {
+		act(b, chromedp.Navigate(b.url+"/login"))
+	} else {
+		b.open("/login")
+	}
 	b.fill("[name=token]", b.tokens[name])
 	b.press("\r")
-	b.until(`location.pathname == "/"`)
+	b.at("/")
 }
 
 func (b browser) resize(width, height int64) { act(b, chromedp.EmulateViewport(width, height)) }

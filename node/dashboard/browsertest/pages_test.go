@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // pages are all pages, each with a text that shows that its data have arrived.
@@ -20,12 +21,14 @@ var pages = []struct{ name, path, text string }{
 	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "1 line, newest last"},
 	{"queues", "/queues", "thumbnails"},
 	{"queue", "/queues/reports", "reports"},
+	{"queue-pulled", "/queues/exports", "web-1:4711"},
 	{"nodes", "/nodes", "vm4"},
 	{"schedules", "/schedules", "nightly-invoices"},
 	{"audit", "/audit", "queue imports"},
 	{"overview", "/", "too many connections"},
 	{"needs", "/needs", "too many connections"},
 	{"schedule", "/schedules/stock-sync", "shop.notify"},
+	{"schedule-runs", "/schedules/open-invoices", "vm1"},
 	{"find", "/find?q=port", "report.build"},
 	{"dead", "/dead", "Other jobs of this kind have completed since"},
 	{"error", "/queues/missing", "Not found"},
@@ -33,8 +36,17 @@ var pages = []struct{ name, path, text string }{
 }
 
 func TestPages(t *testing.T) {
-	b := start(t, true)
+	everywhere(t, true, lookAtPages)
+}
+
+func lookAtPages(b browser) {
+	b.addPullWorker(b.t)
+	job := queue.Request{Kind: "invoice.pdf", JobOptions: queue.JobOptions{Queue: "invoices"}}
+	check(b.t, b.jobs.SetSchedule(b.t.Context(), queue.Schedule{Name: "open-invoices", Cron: "@every 2s", Job: job}))
 	for _, p := range pages {
+		if p.name == "login" && b.mounted {
+			continue
+		}
 		b.run(p.name, func(b browser) {
 			b.open(p.path)
 			b.see(p.text)
@@ -44,7 +56,9 @@ func TestPages(t *testing.T) {
 			b.inspect(p.name)
 		})
 	}
-	b.run("planted", findPlantedFaults)
+	if !b.mounted {
+		b.run("planted", findPlantedFaults)
+	}
 }
 
 // findPlantedFaults shows that the checks can fail.
@@ -60,7 +74,8 @@ func findPlantedFaults(b browser) {
 	}
 }
 
-// inspect checks the open page in both themes at three widths.
+// inspect checks the open page in both themes at three widths. A mounted page differs only in
+// its footer, so two of these views are enough.
 func (b browser) inspect(name string) {
 	for _, v := range []struct {
 		screen, theme string
@@ -71,6 +86,9 @@ func (b browser) inspect(name string) {
 		{"tablet", "dark", 1024, false}, {"tablet", "light", 1024, false},
 		{"wide", "dark", 1280, false}, {"wide", "light", 1280, true},
 	} {
+		if b.mounted && !v.axe {
+			continue
+		}
 		b.run(v.screen+"-"+v.theme, func(b browser) {
 			b.theme(v.theme)
 			b.resize(v.width, 900)
@@ -78,6 +96,7 @@ func (b browser) inspect(name string) {
 				b.t.Error("wider than the screen:", wider)
 			}
 			if folder := os.Getenv("KELPIE_TEST_PICTURES"); folder != "" {
+				folder = filepath.Join(folder, b.name)
 				b.resize(v.width, min(eval[int64](b, `document.documentElement.scrollHeight`), 1800))
 				check(b.t, os.MkdirAll(folder, 0o755))
 				check(b.t, os.WriteFile(filepath.Join(folder, name+"-"+v.screen+"-"+v.theme+".png"), act(b, chromedp.CaptureScreenshot()), 0o644))

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -33,17 +34,19 @@ const (
 // shop is the cluster of a web shop on a bad morning. The mail server was down, reports fall
 // behind and one of them hangs, and imports are paused.
 type shop struct {
+	place
 	jobs   *queue.Client
 	store  *store.Store
 	redis  string
-	url    string            // of the dashboard
+	url    string            // of the server with the dashboard
+	api    string            // of a node, with the base path
 	tokens map[string]string // ada has all rights, and guest may read
 }
 
 // openShop fills a new Redis and starts nodes. With withCrash, one more node has been killed.
-func openShop(t *testing.T, withCrash bool) *shop {
+func openShop(t *testing.T, p place, withCrash bool) *shop {
 	server := redistest.Dedicated(t, redistest.WithAOF("everysec"))
-	s := &shop{redis: server.URL(), tokens: map[string]string{}}
+	s := &shop{place: p, redis: server.URL(), tokens: map[string]string{}}
 	s.jobs = must(queue.New(server.Client(t), queue.Options{Prefix: prefix}))
 	s.store = s.jobs.Store()
 	t.Cleanup(func() { _ = s.jobs.Close() })
@@ -65,13 +68,17 @@ func openShop(t *testing.T, withCrash bool) *shop {
 	s.startNode(t, "vm3", tokenFile, "reports")
 	s.startNode(t, "vm5", tokenFile, "reports", "thumbnails")
 	s.addWork(t)
+	if s.api = s.url + s.base; p.mounted {
+		s.url = s.startApplication(t)
+	}
 	return s
 }
 
-func newNode(redis, name, tokenFile string, queues ...string) *node.Node {
+func newNode(redis, name, tokenFile, base string, queues ...string) *node.Node {
 	cfg := node.Config{
 		Redis: redis, Prefix: prefix, Name: name, Version: "1.3.0", Workers: 8, Gossip: "127.0.0.1:0", Preset: "wan",
-		HTTP: "127.0.0.1:0", HTTPTokens: tokenFile, Lease: time.Minute, DrainTimeout: 50 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+		HTTP: "127.0.0.1:0", HTTPTokens: tokenFile, HTTPBasePath: base,
+		Lease: time.Minute, DrainTimeout: 50 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 	}
 	for _, q := range queues {
 		cfg.Queues = append(cfg.Queues, node.Queue{Name: q})
@@ -102,7 +109,7 @@ func newNode(redis, name, tokenFile string, queues ...string) *node.Node {
 }
 
 func (s *shop) startNode(t *testing.T, name, tokenFile string, queues ...string) (url string) {
-	n, ended := newNode(s.redis, name, tokenFile, queues...), make(chan error, 1)
+	n, ended := newNode(s.redis, name, tokenFile, s.base, queues...), make(chan error, 1)
 	go func() { ended <- n.Run(t.Context()) }()
 	t.Cleanup(func() { <-ended })
 	redistest.Eventually(t, name+" has an address", func() bool { return s.node(t, name).HTTP != "" })
@@ -120,7 +127,7 @@ func (s *shop) node(t *testing.T, name string) queue.NodeInfo {
 
 // runChild is a node in a process of its own. It ends with its parent at the latest.
 func runChild(redis, name string) {
-	go func() { panic(newNode(redis, name, "", "reports").Run(context.Background())) }()
+	go func() { panic(newNode(redis, name, "", "", "reports").Run(context.Background())) }()
 	_, _ = io.Copy(io.Discard, os.Stdin)
 	os.Exit(1)
 }
@@ -255,6 +262,16 @@ func (s *shop) addSchedules(t *testing.T) {
 		check(t, s.jobs.SetSchedule(t.Context(), queue.Schedule{Name: row[0], Cron: row[1], Zone: "Europe/Berlin", Job: job}))
 	}
 	check(t, s.jobs.PauseSchedule(t.Context(), "weekly-newsletter"))
+}
+
+// addPullWorker lets a pull worker hold two jobs of the queue exports.
+func (s *shop) addPullWorker(t *testing.T) {
+	s.add(t, 3, "export.xlsx", queue.JobOptions{Queue: "exports"})
+	body := strings.NewReader(`{"queues":["exports"],"max":2,"worker":"web-1:4711","wait":"30s","lease":"1h"}`)
+	r := must(http.NewRequestWithContext(t.Context(), "POST", s.api+"/v1/lease", body))
+	r.Header.Set("Authorization", "Bearer "+s.tokens["ada"])
+	r.Close = true
+	check(t, must(http.DefaultClient.Do(r)).Body.Close())
 }
 
 // addHistory writes the counters of the last four hours, which the sweeper then folds.

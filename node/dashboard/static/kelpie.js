@@ -2,13 +2,23 @@
 (() => {
   const $ = (s, from = document) => from?.querySelector(s), all = s => [...document.querySelectorAll(s)];
   const parse = async answer => new DOMParser().parseFromString(await answer.text(), "text/html");
-  const root = document.documentElement;
+  const root = document.documentElement, base = root.dataset.base;
+  // Below a base path the storage may belong to an application too.
+  const theme = base ? base + "/theme" : "theme", shortcuts = base ? base + "/shortcuts" : "shortcuts";
   let settings = {};
   try { settings = localStorage } catch { /* the browser forbids storage */ }
   root.classList.add("script");
-  if (settings.theme) root.dataset.theme = settings.theme;
-  document.cookie = `kelpie-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; max-age=31536000; samesite=lax`;
+  if (settings[theme]) root.dataset.theme = settings[theme];
+  document.cookie = `kelpie-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=${base || "/"}; max-age=31536000; samesite=lax`;
   const say = text => { if ($("#status").textContent !== text) $("#status").textContent = text; };
+
+  // leaves opens the page that an answer names. A real redirect comes from a login in front of Kelpie.
+  const leaves = answer => {
+    if (answer.type === "opaqueredirect") location.reload();
+    else if (answer.headers.has("Location")) location.assign(answer.headers.get("Location"));
+    else return false;
+    return true;
+  };
 
   // update changes only what differs, so that scroll positions and open details stay.
   const update = (old, next) => {
@@ -22,7 +32,7 @@
     olds.slice(nexts.length).forEach(child => child.remove());
   };
 
-  const offline = "The node does not answer. This page may be out of date.", paused = "Updates are paused. Esc resumes them.";
+  const offline = "The server does not answer. This page may be out of date.", paused = "Updates are paused. Esc resumes them.";
   let events, loading, again, pressed;
   const disturbs = () => document.hidden || pressed || $("dialog[open], form[aria-busy]") || getSelection().toString();
   const inUse = part => $(":focus-visible, .here, input:checked:not([checked])", part);
@@ -31,8 +41,8 @@
     if ((again = loading) || disturbs()) return;
     loading = true;
     try {
-      const answer = await fetch(location.href, { headers: { "Kelpie-Part": all("[data-live]").map(e => e.id).join(" ") }, signal: AbortSignal.timeout(15000) });
-      if (answer.headers.has("Location")) return location.assign(answer.headers.get("Location"));
+      const answer = await fetch(location.href, { headers: { "Kelpie-Part": all("[data-live]").map(e => e.id).join(" ") }, redirect: "manual", signal: AbortSignal.timeout(15000) });
+      if (leaves(answer)) return;
       const fresh = await parse(answer);
       if (!answer.ok) return say($("#ask p", fresh)?.textContent ?? offline);
       if (disturbs()) return;
@@ -55,7 +65,7 @@
   const listen = () => {
     events?.close();
     if (document.hidden || !$("main [data-live]")) return;
-    events = new EventSource("/events");
+    events = new EventSource(base + "/events");
     events.onmessage = refresh;
     events.onerror = () => { events.close(); setTimeout(() => { refresh(); listen(); }, 2000); };
   };
@@ -64,10 +74,10 @@
   for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, () => { pressed = false; });
   addEventListener("DOMContentLoaded", async () => {
     listen();
-    $("#use-keys").checked = settings.shortcuts !== "off";
+    $("#use-keys").checked = settings[shortcuts] !== "off";
     // A link from another site arrives without the cookie. A request of this page has it.
     const next = location.search && $("#login [name=next]")?.value;
-    if (next && (await fetch(next, { method: "HEAD", headers: { "Kelpie-Part": "" } })).status === 200) location.replace(next);
+    if (next && (await fetch(base + next, { method: "HEAD", headers: { "Kelpie-Part": "" } })).status === 200) location.replace(base + next);
   });
 
   // The answer to an action is the address of the next page, a question or an error.
@@ -80,9 +90,9 @@
     let content;
     try {
       const answer = await fetch(attribute("action") ?? location.href, {
-        method: "POST", headers: { "Kelpie-Dialog": "1" }, body: new URLSearchParams(new FormData(form, e.submitter)),
+        method: "POST", redirect: "manual", headers: { "Kelpie-Dialog": "1" }, body: new URLSearchParams(new FormData(form, e.submitter)),
       });
-      if (answer.headers.has("Location")) return location.assign(answer.headers.get("Location"));
+      if (leaves(answer)) return;
       content = $("#ask", await parse(answer));
     } catch { /* the dialog says that there was no answer */ } finally {
       form.removeAttribute("aria-busy");
@@ -116,7 +126,7 @@
       getSelection().removeAllRanges();
       return document.activeElement.blur();
     }
-    if (settings.shortcuts === "off" || e.target.matches("input:not([type=checkbox]), select, textarea")) return;
+    if (settings[shortcuts] === "off" || e.target.matches("input:not([type=checkbox]), select, textarea")) return;
     const tab = before === "g" && all(".top nav a").find(a => a.dataset.page[0] === e.key);
     before = e.key;
     if (tab) return tab.click();
@@ -127,11 +137,11 @@
     const on = s => e.target.closest(s);
     if (on("[data-theme-next]")) {
       const dark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
-      settings.theme = root.dataset.theme = dark ? "light" : "dark";
+      settings[theme] = root.dataset.theme = dark ? "light" : "dark";
     }
     if (on("dialog [data-close]")) { e.preventDefault(); on("dialog").close(); }
     if (on("[data-keys]")) keys["?"]();
-    if (on("#use-keys")) settings.shortcuts = e.target.checked ? "on" : "off";
+    if (on("#use-keys")) settings[shortcuts] = e.target.checked ? "on" : "off";
     const copy = on("[data-copy]");
     if (copy) navigator.clipboard.writeText(document.getElementById(copy.dataset.copy).textContent).then(() => say("Copied."), () => say("The browser refused to copy."));
   });

@@ -258,6 +258,7 @@ var configSections = []configSection{
 	{"Health, metrics and the HTTP API", []sample{
 		{"http", "127.0.0.1:9746"}, {"http-tokens", "/etc/kelpie/tokens"}, {"http-open", ""},
 		{"http-cert", "/etc/kelpie/cert.pem"}, {"http-key", "/etc/kelpie/key.pem"}, {"http-origins", `["https://app.example.com"]`},
+		{"http-base-path", "/admin/jobs"},
 	}},
 	{"Notifications", []sample{{"notify", "file:/etc/kelpie/notify.url"}}},
 	{"When a node counts as dead", []sample{{"heartbeat", ""}, {"silence", ""}, {"lease", ""}}},

@@ -74,6 +74,7 @@ func (f *Flags) AddHTTPFlags(cmd *cobra.Command) {
 	fs.StringVar(&c.HTTPCert, "http-cert", "", "`FILE` with a certificate chain as PEM, which turns on TLS for all routes; the node rereads it when it changes")
 	fs.StringVar(&c.HTTPKey, "http-key", "", "`FILE` with the key of --http-cert as PEM; the node rereads it when it changes")
 	AddOriginsFlag(cmd, c)
+	fs.StringVar(&c.HTTPBasePath, "http-base-path", "", "`PATH` of the API and the dashboard behind a proxy, such as /admin/jobs; health and metrics stay at the root")
 }
 
 // AddOriginsFlag adds --http-origins.
