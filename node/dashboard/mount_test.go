@@ -289,15 +289,15 @@ func TestStreamsOutlastTheWriteTimeout(t *testing.T) {
 			s := newSite(t)
 			id := s.addJobs(1, "echo", "", queue.JobOptions{Await: true})[0]
 			c := s.serve(wrapped[unwrapping](s.mount(base, userOfCookie)), func(s *httptest.Server) {
-				s.EnableHTTP2, s.Config.WriteTimeout, s.Config.ReadHeaderTimeout = http2, time.Second, patience
+				s.EnableHTTP2, s.Config.WriteTimeout = http2, 3*time.Second
 			})
 			events := bufio.NewScanner(c.open("GET", base+"/events", nil).Body)
 			start := time.Now()
-			c.get(base+"/v1/jobs/"+id+"?wait=1100ms").want(200, `"waiting"`)
-			if waited := time.Since(start); waited < time.Second {
+			c.get(base+"/v1/jobs/"+id+"?wait=3100ms").want(200, `"waiting"`)
+			if waited := time.Since(start); waited < 3*time.Second {
 				t.Errorf("the wait ended after %v", waited)
 			}
-			for range 2 * 5 { // an event has two lines, and two events come in a second
+			for range 2 * 9 { // an event has two lines, and two events come in a second
 				if !events.Scan() {
 					t.Fatal("the stream ended:", events.Err())
 				}

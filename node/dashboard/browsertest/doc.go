@@ -5,5 +5,5 @@
 //	KELPIE_TEST_PICTURES  folder for screenshots of each page, in both themes at three widths
 //	KELPIE_TEST_AXE       the file axe.min.js of axe-core, for the accessibility check
 //
-// For a few pictures: .ci/browser.sh -run 'Pages/(overview|nodes)/(wide-light|phone-dark)'
+// For a few pictures: .ci/browser.sh -run 'Pages/root/(overview|nodes)/(wide-light|phone-dark)'
 package browsertest

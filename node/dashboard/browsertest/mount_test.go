@@ -67,7 +67,7 @@ func (s *shop) startApplication(t *testing.T) string {
 	mux.HandleFunc("/favicon.ico", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("/", func(_ http.ResponseWriter, r *http.Request) { t.Error("a request left the base path:", r.URL) })
 	server := httptest.NewUnstartedServer(mux)
-	server.Config.WriteTimeout = 2 * time.Second
+	server.Config.WriteTimeout = 5 * time.Second
 	server.Start()
 	t.Cleanup(func() { jobs.Close(); server.Close() })
 	return server.URL
