@@ -9,6 +9,9 @@ help: ## list the targets
 build: need-go ## build bin/kelpie
 	CGO_ENABLED=0 go build -o bin/kelpie ./cmd/kelpie
 
+asynq-mover: need-go ## build bin/asynq-mover, which moves waiting tasks from asynq
+	CGO_ENABLED=0 go build -C tools/asynq-mover -o ../../bin/asynq-mover .
+
 demo: need-go ## three nodes, real webhooks, two kill -9, nothing lost (ARGS="--json")
 	@test -x bin/kelpie || echo "Building bin/kelpie: the first time takes a few minutes." >&2
 	@CGO_ENABLED=0 go build -o bin/kelpie ./cmd/kelpie
@@ -47,7 +50,10 @@ bench-peers: need-go ## asynq and River beside Kelpie, and the ratios, 20 minute
 	@sh .ci/peers.sh $(ARGS)
 
 bench-check: need-go ## vet, staticcheck and tests of chaos/bench, a module of its own: nothing else needs the peers
-	@sh .ci/peers.sh check
+	@sh .ci/peers.sh check chaos/bench
+
+mover-check: asynq-mover ## the same for tools/asynq-mover
+	@sh .ci/peers.sh check tools/asynq-mover
 
 bench-growth: need-go ## a table of speed by batch size, workers, nodes, RTT ..., 30 minutes (ARGS="workers rtt")
 	@sh .ci/growth.sh $(ARGS)
@@ -88,4 +94,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines need-go
+.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines need-go

@@ -1,7 +1,7 @@
 #!/bin/sh
-# make bench-peers and bench-check: finds or installs a redis-server, and
+# make bench-peers, bench-check and mover-check: finds or installs a redis-server, and
 #
-#   check       looks after chaos/bench: vet (macOS too), staticcheck, its tests
+#   check DIR   checks the module in DIR: vet (macOS too), staticcheck, its tests
 #   ARGS...     builds chaos/bench/peers and runs it
 #
 # PostgreSQL is used if it is there, and not installed. NO_INSTALL=1 installs
@@ -19,7 +19,7 @@ for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do unset "$na
 if [ "${1:-}" = check ]; then
 	staticcheck=$(sed -n 's/^STATICCHECK = //p' Makefile)
 	export CGO_ENABLED=0 # as kelpie is built: much is compiled then
-	cd chaos/bench && set -x && go vet ./... && GOOS=darwin GOARCH=arm64 go vet ./... &&
+	cd "$2" && set -x && go vet ./... && GOOS=darwin GOARCH=arm64 go vet ./... &&
 		go run "$staticcheck" -checks inherit,-ST1005 ./... && exec go test -p 1 ./...
 	exit 1
 fi

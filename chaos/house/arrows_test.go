@@ -51,6 +51,7 @@ var arrows = []arrow{
 	{"chaos/hookserver", nil, "it records what arrives, and must not know what nodes say of it"},
 	{"chaos/house", nil, "it reads source, and must work while the rest does not compile"},
 	{"cmd", []string{"internal/cron", "internal/rediscluster", "internal/scheduler", "internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/input", "internal/view", "internal/overview", "internal/notifier", "internal/access", "chaos", "internal/tracing"}, "the binary may use every part, and nothing imports it"},
+	{"tools/asynq-mover", []string{"queue", "internal/store"}, "it enqueues as any client does, and pauses queues under its own name"},
 	{"deploy", nil, "it runs the binary"},
 	{"deploy/prove", []string{"queue", "chaos/hookserver"}, "it enqueues and counts as any client does; all else it sees from outside, on hosts"},
 }
@@ -67,6 +68,7 @@ var testArrows = []arrow{
 	{"node/dashboard", []string{"node", "chaos/redisserver", "chaos/process"}, "the dashboard is tested on real nodes"},
 	{"chaos/redisserver", []string{"queue"}, "its failover is tested with the client that must follow one"},
 	{"node/dashboard/browsertest", []string{"node", "node/dashboard", "queue", "internal/store", "internal/access"}, "the browser looks at real nodes"},
+	{"tools/asynq-mover", []string{"node", "chaos/redisserver"}, "real nodes run the moved jobs, and it is tested on a real Redis Cluster"},
 	{"deploy/examples", []string{"queue", "node", "node/command", "node/webhook", "chaos/process"}, "the example workers run as processes against a real node"},
 	{"node", []string{"chaos/life", "chaos/history", "chaos/redisserver"}, "the simulation is judged by the model that judges chaos runs, and leases are tested on a real Redis Cluster"},
 }

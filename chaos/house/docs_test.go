@@ -34,6 +34,11 @@ func TestReadmeShowsTheExample(t *testing.T) {
 	}
 }
 
+func TestAsynqGuideShowsTestedCode(t *testing.T) {
+	t.Parallel()
+	showsTestedCode(t, "docs/asynq.md", "tools/asynq-mover/guide_test.go")
+}
+
 func TestSchedulesPageShowsTestedCode(t *testing.T) {
 	t.Parallel()
 	showsTestedCode(t, "docs/schedules.md", "node/nightly_test.go")

@@ -1,0 +1,182 @@
+// Command asynq-mover moves the waiting tasks of asynq to Kelpie. docs/asynq.md is its manual.
+//
+// The two systems may use different servers, so no script can move a task in one step. The mover
+// takes three steps for each page of tasks:
+//
+//  1. Take. A script removes the tasks from asynq's lists and notes them in a list of the mover.
+//     Their data stays. From now on asynq cannot run, change or delete them.
+//  2. Enqueue. Each job gets the id of its task, so Kelpie refuses a repeat.
+//  3. Settle. A script deletes the tasks that Kelpie has stored, and returns those that it has
+//     refused. A task with an unknown result stays taken.
+//
+// A run begins with the tasks that an earlier run has left taken. Kelpie forgets an id 10 minutes
+// after its job has ended, so a missing job alone does not prove that it was never stored. The
+// mover therefore pauses the queue in Kelpie, and notes the time of that pause with each taken
+// task. If the same pause still holds, the job has not run. Otherwise the task is in doubt, and
+// the operator decides.
+//
+// Each queue of asynq has one owner, the mover that began it last. The scripts refuse all others.
+// So a new run never waits for a lock of a dead one.
+//
+// The mover uses asynq's keys directly. asynq.Inspector cannot take a task, deletes a task that
+// was replaced since it was read, and scans the whole pending list for each deletion. The tests
+// use the real asynq.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const help = `asynq-mover moves pending, scheduled and retry tasks from asynq to Kelpie.
+Without --yes it only counts. Stop asynq's servers first. If a run is
+interrupted, run the same command again: no task is lost or moved twice.
+
+Usage:
+  asynq-mover --redis URL [--yes] [flags]
+
+Flags:
+  --redis URL             Redis of Kelpie (KELPIE_REDIS)
+  --prefix NAME           key prefix of Kelpie (KELPIE_PREFIX; default kelpie)
+  --asynq URL             Redis of asynq (ASYNQ_REDIS; default: that of Kelpie)
+  --yes                   move the tasks
+  --queue NAME            only this queue of asynq; can be repeated
+  --rename-queue OLD=NEW  name of a queue in Kelpie; can be repeated
+  --rename-type OLD=NEW   kind for a type of task; can be repeated
+  --drop-headers          move tasks that have headers, without them
+  --in-doubt move|drop    decide about tasks that are listed as in doubt
+  --json                  print the report as JSON
+
+A colon in a name becomes a dot. A URL is redis://[user:password@]host:port[/db],
+rediss://, unix://, redis+sentinel:// or redis+cluster://. Put a URL with a
+password into the environment, since other users can read the command line.
+
+Exit codes:
+  0  no task is left in asynq (without --yes: none would be left)
+  1  some tasks are left; the report lists them with the reason
+  2  wrong usage, or two names collide
+  3  the run failed, was interrupted, or an asynq server runs
+`
+
+const (
+	exitLeft   = 1
+	exitUsage  = 2
+	exitFailed = 3
+)
+
+// usageError is a mistake that other flags correct.
+type usageError struct{ error }
+
+type options struct {
+	redis, prefix, asynq   string
+	yes, dropHeaders, json bool
+	inDoubt                string
+	only                   []string
+	queues, kinds          *names
+}
+
+func main() { os.Exit(runProcess()) }
+
+func runProcess(hooks ...redis.Hook) int {
+	logging.Disable() // the errors are reported once
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	context.AfterFunc(ctx, stop) // the first signal lets the page finish, the second one does not
+	return run(ctx, os.Args[1:], os.Stdout, os.Stderr, hooks...)
+}
+
+// run returns the exit code. Tests use hooks to act between two commands.
+func run(ctx context.Context, args []string, stdout, stderr io.Writer, hooks ...redis.Hook) int {
+	o, err := parseFlags(args)
+	if errors.Is(err, flag.ErrHelp) {
+		fmt.Fprint(stdout, help)
+		return 0
+	} else if err != nil {
+		fmt.Fprintf(stderr, "asynq-mover: %v\nSee asynq-mover --help.\n", err)
+		return exitUsage
+	}
+	m := &mover{options: o, progress: stderr}
+	m.report = report{DryRun: !o.yes, Queues: []*queueReport{}, Kinds: o.kinds.given, Left: []leftTask{}, Notes: []string{}}
+	if err = m.connectAndRun(ctx, hooks); err != nil {
+		m.report.Error = err.Error()
+	}
+	switch err = errors.Join(err, m.report.print(stdout, o.json)); {
+	case errors.As(err, new(usageError)):
+		fmt.Fprintln(stderr, "asynq-mover:", err)
+		return exitUsage
+	case err != nil:
+		fmt.Fprintln(stderr, "asynq-mover:", err)
+		return exitFailed
+	case len(m.report.Left) > 0:
+		return exitLeft
+	}
+	return 0
+}
+
+func parseFlags(args []string) (options, error) {
+	o := options{queues: newNames("queue", "queue"), kinds: newNames("type", "kind")}
+	flags := flag.NewFlagSet("", flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	flags.StringVar(&o.redis, "redis", os.Getenv("KELPIE_REDIS"), "")
+	flags.StringVar(&o.prefix, "prefix", os.Getenv("KELPIE_PREFIX"), "")
+	flags.StringVar(&o.asynq, "asynq", os.Getenv("ASYNQ_REDIS"), "")
+	flags.BoolVar(&o.yes, "yes", false, "")
+	flags.Func("queue", "", func(name string) error { o.only = append(o.only, name); return nil })
+	flags.Func("rename-queue", "", o.queues.rename)
+	flags.Func("rename-type", "", o.kinds.rename)
+	flags.BoolVar(&o.dropHeaders, "drop-headers", false, "")
+	flags.StringVar(&o.inDoubt, "in-doubt", "", "")
+	flags.BoolVar(&o.json, "json", false, "")
+	switch err := flags.Parse(args); {
+	case errors.Is(err, flag.ErrHelp), flags.Arg(0) == "help":
+		return o, flag.ErrHelp
+	case err != nil:
+		return o, errors.New(strings.Replace(err.Error(), " -", " --", 1))
+	case flags.NArg() > 0: // it is not shown, since it may be a URL with a password
+		return o, errors.New("all arguments must be flags, such as --redis URL")
+	case o.redis == "":
+		return o, errors.New("the Redis of Kelpie is missing: give --redis URL, or set KELPIE_REDIS")
+	case o.inDoubt != "" && o.inDoubt != "move" && o.inDoubt != "drop":
+		return o, fmt.Errorf("--in-doubt %q: must be move or drop", o.inDoubt)
+	}
+	o.asynq = cmp.Or(o.asynq, o.redis)
+	return o, nil
+}
+
+func (m *mover) connectAndRun(ctx context.Context, hooks []redis.Hook) error {
+	to, err := queue.Open(m.redis)
+	if err != nil {
+		return usageError{fmt.Errorf("--redis: %w", err)}
+	}
+	defer to.Close()
+	// One reply has all ids of a queue.
+	from, err := queue.Open(m.asynq, func(o *redis.Options) { o.ReadTimeout = max(o.ReadTimeout, 30*time.Second) })
+	if err != nil {
+		return usageError{fmt.Errorf("--asynq: %w", err)}
+	}
+	defer from.Close()
+	for _, h := range hooks {
+		to.AddHook(h)
+		from.AddHook(h)
+	}
+	if m.to, err = queue.New(to, queue.Options{Prefix: m.prefix}); err != nil {
+		return usageError{err}
+	}
+	defer m.to.Close()
+	m.from = newSource(from)
+	return m.run(ctx)
+}
