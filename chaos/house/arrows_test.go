@@ -52,6 +52,8 @@ var arrows = []arrow{
 	{"chaos/house", nil, "it reads source, and must work while the rest does not compile"},
 	{"cmd", []string{"internal/cron", "internal/rediscluster", "internal/scheduler", "internal/store", "queue", "lock", "cluster", "sweeper", "node", "internal/precisetimer", "internal/measure", "internal/plaintext", "internal/input", "internal/view", "internal/overview", "internal/notifier", "internal/access", "chaos", "internal/tracing"}, "the binary may use every part, and nothing imports it"},
 	{"tools/asynq-mover", []string{"queue", "internal/store"}, "it enqueues as any client does, and pauses queues under its own name"},
+	{"examples/shop", []string{"queue", "node"}, "people copy it, so it uses only public packages"},
+	{"examples/shoptest", []string{"queue", "chaos/process"}, "it runs the shop as a process"},
 	{"deploy", nil, "it runs the binary"},
 	{"deploy/prove", []string{"queue", "chaos/hookserver"}, "it enqueues and counts as any client does; all else it sees from outside, on hosts"},
 }
@@ -91,8 +93,8 @@ var walls = []wall{
 	{"go.opentelemetry.io/otel/sdk", []string{"cmd"}, true, "a Go program brings its own SDK"},
 	{"go.opentelemetry.io/otel/exporters", []string{"cmd"}, false, "a Go program brings its own exporter"},
 	{"github.com/spf13/cobra", []string{"cmd"}, false, "flags are the binary's; packages take options"},
-	{"github.com/prometheus/client_golang", []string{"node"}, true, "who embeds queue chooses the metrics"},
-	{"net/http", []string{"node", "cmd", "chaos", "deploy/prove", "internal/access"}, true, "the namespace and the sweeper speak to Redis only"},
+	{"github.com/prometheus/client_golang", []string{"node", "examples"}, true, "who embeds queue chooses the metrics"},
+	{"net/http", []string{"node", "cmd", "chaos", "deploy/prove", "internal/access", "examples"}, true, "the namespace and the sweeper speak to Redis only"},
 }
 
 // broken says which rule e breaks, or nothing.
@@ -218,7 +220,7 @@ func TestTheArrowsCanBreak(t *testing.T) {
 		"no node links a Docker client":           {foreign("node", "github.com/testcontainers/testcontainers-go/wait"), "is for chaos/redistest only"},
 		"no node runs on miniredis":               {foreign("node", "github.com/alicebob/miniredis/v2"), "is for cmd/kelpie, chaos/redistest, queue/queuetest only"},
 		"its tests may":                           {inTest(foreign("node", "github.com/alicebob/miniredis/v2")), ""},
-		"queue speaks no HTTP":                    {foreign("queue", "net/http"), "is for node, cmd, chaos, deploy/prove, internal/access only"},
+		"queue speaks no HTTP":                    {foreign("queue", "net/http"), "is for node, cmd, chaos, deploy/prove, internal/access, examples only"},
 		"what has no wall is free":                {foreign("queue", "github.com/google/uuid"), ""},
 		"a library that begins alike has no wall": {foreign("queue", "net/httpish"), ""},
 	} {

@@ -46,17 +46,20 @@ func TestSchedulesPageShowsTestedCode(t *testing.T) {
 
 func TestGoGuideShowsTestedCode(t *testing.T) {
 	t.Parallel()
-	showsTestedCode(t, "docs/go.md", "node/guide_test.go")
+	showsTestedCode(t, "docs/go.md", "examples/shop/main.go", "examples/shop/jobs.go", "examples/shop/web.go", "examples/shop/shop_test.go")
 }
 
-// showsTestedCode checks that the Go blocks of a page are parts of a test.
-func showsTestedCode(t *testing.T, page, test string) {
+// showsTestedCode checks that the Go blocks of a page are parts of files that tests run.
+func showsTestedCode(t *testing.T, page string, files ...string) {
 	t.Helper()
 	compact := func(s string) string { return strings.Join(strings.Fields(s), " ") }
-	tested := compact(document(t, test))
+	tested := ""
+	for _, name := range files {
+		tested += compact(document(t, name)) + " "
+	}
 	for _, block := range strings.Split(document(t, page), "```go\n")[1:] {
 		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(tested, compact(code)) {
-			t.Errorf("%s does not have this block of %s:\n%s", test, page, code)
+			t.Errorf("this block of %s is not in %v:\n%s", page, files, code)
 		}
 	}
 }

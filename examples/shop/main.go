@@ -1,0 +1,109 @@
+// Shop is a web application with background jobs. An order enqueues an invoice, and a node in
+// the same process sends it. Copy this folder to start your own.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kelpiehq/kelpie/node"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type settings struct{ redis, listen, gossip, password string }
+
+func main() {
+	s := settings{password: os.Getenv("SHOP_PASSWORD")}
+	flag.StringVar(&s.redis, "redis", "redis://127.0.0.1:6379", "address of Redis")
+	flag.StringVar(&s.listen, "listen", "127.0.0.1:8080", "address of the web server")
+	flag.StringVar(&s.gossip, "gossip", "", "address for the gossip between nodes, or off")
+	flag.Parse()
+
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	if err := run(ctx, s); err != nil {
+		slog.Error("the shop has failed", "error", err)
+		os.Exit(1)
+	}
+}
+
+// run serves requests and runs jobs until ctx ends or one of the two fails. It lets both finish.
+func run(ctx context.Context, s settings) error {
+	if s.password == "" {
+		return errors.New("set SHOP_PASSWORD to the password of the user admin")
+	}
+
+	// The web server has its own client, because its last requests may outlast the node.
+	rdb, err := queue.Open(s.redis)
+	if err != nil {
+		return err
+	}
+	defer rdb.Close()
+	client, err := queue.New(rdb, queue.Options{})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	routes, err := newRoutes(client, s.password)
+	if err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	ended := make(chan error)
+	go func() { ended <- runNode(ctx, s, Biller{Send: printInvoice}) }()
+	go func() { ended <- serve(ctx, s.listen, routes) }()
+	err = <-ended
+	stop()
+	return errors.Join(err, <-ended)
+}
+
+// runNode runs jobs until ctx ends, and then lets the handlers finish.
+func runNode(ctx context.Context, s settings, b Biller) error {
+	n, err := node.New(node.Config{
+		Redis:      s.redis,
+		Gossip:     s.gossip,
+		Workers:    20,
+		Queues:     []node.Queue{{Name: "mail"}},
+		Middleware: []queue.Middleware{logAttempt},
+		OnError:    reportFailure,
+		Registerer: prometheus.DefaultRegisterer,
+	})
+	if err != nil {
+		return err
+	}
+	node.Handle(n, SendInvoice, b.Handle)
+	return n.Run(ctx)
+}
+
+// serve answers requests until ctx ends, and then lets the open ones finish.
+func serve(ctx context.Context, address string, routes http.Handler) error {
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	slog.Info("listening", "url", "http://"+listener.Addr().String())
+	server := &http.Server{Handler: routes, ReadHeaderTimeout: 10 * time.Second}
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
+	select {
+	case err = <-failed:
+	case <-ctx.Done():
+	}
+	grace, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+	defer cancel()
+	return cmp.Or(err, server.Shutdown(grace))
+}
