@@ -170,7 +170,7 @@ func TestTemplatesAddTheBasePath(t *testing.T) {
 	}
 }
 
-const addresses = `(?:href|action|src)="([^"]*)"`
+const addresses = `(?:href="|action="|src="|; url=)([^"]*)"`
 
 // stayBelow fails the test if an answer leads the browser, or a cookie, out of the base path.
 type stayBelow struct {
