@@ -134,7 +134,7 @@ func (w *world) bent(c *wireCall) []string {
 		}
 	case "eval":
 		text := edit(c.args[1])
-		if text == c.args[1] {
+		if text == c.args[1] && text != store.PushScript.Text { // it has the name enqueue too
 			panic("nothing of " + c.name + ".lua was changed")
 		}
 		w.shas[hash(c.args[1])] = hash(text)

@@ -26,6 +26,15 @@ const (
 type batch struct {
 	commands []*command
 	args     []any // of the whole call: EVALSHA, hash, number of keys, keys, client, sequence number, age, content
+	age      int64 // Redis's time (ms) of the last reply before the first try
+	pushes   bool  // the next try begins with push.lua
+}
+
+// reset makes a batch empty.
+func (f *batch) reset() {
+	clear(f.commands)
+	clear(f.args)
+	*f = batch{commands: f.commands[:0], args: f.args[:0]}
 }
 
 // batches has unused batches, so that an idle sender holds no memory.
@@ -36,6 +45,16 @@ var batches = sync.Pool{New: func() any { return new(batch) }}
 // not know that nothing was sent.
 func (c *Client) acquire() { c.slots <- struct{}{} }
 func (c *Client) release() { <-c.slots }
+
+// tryAcquire is acquire without waiting.
+func (c *Client) tryAcquire() bool {
+	select {
+	case c.slots <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
 
 // encode builds the command of a batch. A repeat sends the same command.
 func (l *sender) encode(ctx context.Context, f *batch) error {
@@ -50,48 +69,37 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 	if err != nil {
 		return store.NotSent(err)
 	}
+	if f.age = age; isSingle(f.commands...) {
+		f.pushes, l.keysChecked = l.keysChecked, true
+	}
+	l.build(f)
+	return nil
+}
+
+// build is the part of encode that needs no call to Redis.
+func (l *sender) build(f *batch) {
+	s := f.commands[0].script
 	if l.sent != s {
 		l.sent, l.head = s, s.Head(l.c.store.Keys, l.queue)
 	}
-	keys := l.keysNeeded(f)
-	f.args = append(f.args[:0], l.head[:3+keys]...)
-	f.args[2] = keys
+	f.args = append(f.args[:0], l.head...)
 	if f.hasUnique() {
 		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional))
 	}
-	f.args = append(f.args, l.c.id, l.seq, age)
+	f.args = append(f.args, l.c.id, l.seq, f.age)
 	if s == store.EnqueueScript {
 		f.args = appendJobs(f.args, f.commands)
-		return nil
+		return
 	}
 	for _, m := range f.commands {
 		f.args = append(f.args, m.args...)
 	}
-	return nil
-}
-
-// keysNeeded returns how many keys of its script a batch sends. With fewer than all,
-// enqueue.lua takes its short path, which checks only the keys that it writes. Once a minute
-// and after an error a job takes the long one, so that producers notice a broken queue.
-func (l *sender) keysNeeded(f *batch) int {
-	m := f.commands[0]
-	if len(f.commands) > 1 || len(m.jobs) != 1 || m.jobs[0].chosen || m.unique {
-		return len(m.script.Keys)
-	}
-	switch r := &m.jobs[0]; {
-	case !l.keysChecked:
-		l.keysChecked = true
-		return len(m.script.Keys)
-	case *r.Priority == DefaultPriority && r.Delay == 0 && r.At.IsZero():
-		return store.PlainJobKeys
-	}
-	return store.OneJobKeys
 }
 
 // prepare returns the age of the next command. Mostly that needs no call to Redis, and then
 // no timer either.
 func (l *sender) prepare(ctx context.Context, s *store.Script) (int64, error) {
-	if age, ok := l.c.store.ClockOf(l.queue).Recent(); ok && time.Since(l.checkedAt) < registeredFor && time.Since(l.registeredAt) < registeredFor {
+	if age, ok := l.prepared(); ok {
 		return age, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
@@ -101,6 +109,12 @@ func (l *sender) prepare(ctx context.Context, s *store.Script) (int64, error) {
 		age, err = l.ask(ctx, s)
 	}
 	return age, err
+}
+
+// prepared returns the age of the next command, if nothing must be asked before it.
+func (l *sender) prepared() (age int64, ok bool) {
+	age, ok = l.c.store.ClockOf(l.queue).Recent()
+	return age, ok && time.Since(l.checkedAt) < registeredFor && time.Since(l.registeredAt) < registeredFor
 }
 
 // ask sends what must be known before the command: that the queue is ready, and the
@@ -122,12 +136,22 @@ func (l *sender) ask(ctx context.Context, s *store.Script) (age int64, err error
 func (l *sender) roundTrip(ctx context.Context, f *batch, replicas int, again bool) (store.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
+	if f.pushes {
+		f.pushes = false
+		if r, err := l.push(ctx, &f.commands[0].jobs[0], f.age); err != nil || r.Status() == "OK" {
+			return r, err
+		}
+	}
 	s := f.commands[0].script
 	f.args[1] = s.Lua.Hash() // a hook may have put another in its place
 	if replicas > 0 {
 		return l.sendAndWaitReplicas(ctx, f, replicas, again)
 	}
-	return s.Call(ctx, l.c.store.Redis, f.args)
+	r, err := s.Call(ctx, l.c.store.Redis, f.args)
+	if r.Status() == "OK" {
+		l.pushCall.before = appendRecord(l.pushCall.before[:0], l.seq, r.Int(1), r.Str(2))
+	}
+	return r, err
 }
 
 // sendAndWaitReplicas is a round trip that also waits for replicas.
@@ -263,10 +287,19 @@ func (r *Request) terms() string {
 	if !r.At.IsZero() {
 		b = strconv.AppendInt(b, store.UnixMillis(r.At), 10)
 	}
-	b = append(append(b, " "+store.FormatVersion+" "...), r.Kind...)
+	b = append(r.appendHead(append(b, ' ')), '\n')
+	return string(r.appendOptions(b))
+}
+
+// appendHead appends the fields of the header that stand before the time.
+func (r *Request) appendHead(b []byte) []byte {
+	b = append(append(b, store.FormatVersion+" "...), r.Kind...)
 	b = strconv.AppendInt(append(b, ' '), int64(r.MaxAttempts), 10)
-	b = strconv.AppendInt(append(b, ' '), int64(*r.Priority), 10)
-	b = append(b, '\n')
+	return strconv.AppendInt(append(b, ' '), int64(*r.Priority), 10)
+}
+
+// appendOptions appends those that follow it.
+func (r *Request) appendOptions(b []byte) []byte {
 	if r.chosen {
 		b = append(b, " c"...)
 	}
@@ -296,7 +329,7 @@ func (r *Request) terms() string {
 	if r.Unique != "" {
 		b = r.appendPolicy(b)
 	}
-	return string(b)
+	return b
 }
 
 // sameTerms says whether the terms of two requests are the same.

@@ -35,6 +35,7 @@ type Client struct {
 	closed  chan struct{}
 	once    sync.Once
 
+	direct  bool      // the Redis client obeys the deadlines of contexts, so callers may send themselves
 	singles sync.Pool // finished commands of one job, for reuse
 	ends    endReader
 }
@@ -61,7 +62,7 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	}
 	return &Client{
 		store: store.New(rdb, o.Prefix), opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
-		ends: endReader{poll: pollEnds},
+		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
 	}, nil
 }
 
@@ -79,6 +80,15 @@ func (c *Client) Close() error {
 	})
 	c.running.Wait()
 	return nil
+}
+
+func (c *Client) isClosed() bool {
+	select {
+	case <-c.closed:
+		return true
+	default:
+		return false
+	}
 }
 
 // Store returns the protocol between nodes and Redis. It is for Kelpie's own packages

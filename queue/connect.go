@@ -220,13 +220,36 @@ type plainConn struct {
 	socket
 	answered  atomic.Bool
 	rejection atomic.Pointer[rejectionError] // why Redis closes it
+	readAt    atomic.Int64                   // of the last data, since started
 }
+
+var started = time.Now()
+
+// justAnswered is less than a round trip.
+const justAnswered = 50 * time.Microsecond
+
+// SyscallConn is what go-redis calls before each command, to see whether the connection is still
+// open. A connection that has just answered needs no system call for that.
+func (c *plainConn) SyscallConn() (syscall.RawConn, error) {
+	if age := time.Since(started) - time.Duration(c.readAt.Load()); age > 0 && age < justAnswered {
+		return unchecked{}, nil
+	}
+	return c.socket.SyscallConn()
+}
+
+// unchecked is a raw connection that finds nothing to read.
+type unchecked struct{ syscall.RawConn }
+
+func (unchecked) Read(func(uintptr) bool) error { return nil }
 
 // alert is the start of the TLS alert that a server sends to a client without TLS.
 const alert = "\x15\x03"
 
 func (c *plainConn) Read(p []byte) (int, error) {
 	n, err := c.socket.Read(p)
+	if err == nil {
+		c.readAt.Store(int64(time.Since(started)))
+	}
 	if c.answered.Load() {
 		return n, c.explain(err)
 	}

@@ -21,7 +21,7 @@ const registeredFor = time.Minute
 // sender sends the commands of this client to one queue. One command is in flight at a
 // time, and each has a higher sequence number. Calls that arrive in the meantime share
 // the next command. There is no timer: an idle sender sends at once, and a busy one sends
-// large batches.
+// large batches. A goroutine of the sender sends, or a lone caller: see direct.go.
 type sender struct {
 	c     *Client
 	queue string
@@ -29,6 +29,7 @@ type sender struct {
 	mu      sync.Mutex
 	waiting []*command
 	busy    bool // a goroutine sends
+	lone    bool // the last batch had one caller, Redis answered quickly, and nobody came meanwhile
 
 	// only the sending goroutine uses these
 	seq           int64
@@ -39,6 +40,8 @@ type sender struct {
 	uniqueAllowed bool          // Redis has accepted unique jobs; until then they share no batch, since its user may lack the rights
 	sent          *store.Script // the last one
 	head          []any         // the start of its commands
+	pushCall      pushCall
+	limit         directLimit
 }
 
 // command is the request of one caller. When done has a value, outcomes and err belong to
@@ -72,6 +75,9 @@ func (c *Client) sender(queue string) *sender {
 // do sends a command and waits for its outcomes. When ctx ends first, an unsent
 // command is dropped, and the outcome of a sent one is unknown.
 func (l *sender) do(ctx context.Context, m *command) (string, error) {
+	if age, ok := l.takeOver(ctx, m); ok {
+		return l.sendDirectly(ctx, m, age)
+	}
 	if err := l.begin(ctx, m); err != nil {
 		return "", err
 	}
@@ -112,10 +118,8 @@ func (l *sender) put(m *command) error {
 	defer l.c.gate.RUnlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	select {
-	case <-l.c.closed:
+	if l.c.isClosed() {
 		return ErrClosed
-	default:
 	}
 	l.waiting = append(l.waiting, m)
 	if !l.busy {
@@ -141,11 +145,12 @@ func (l *sender) run() {
 	defer l.c.running.Done()
 	growStack(0)
 	f := batches.Get().(*batch)
-	for l.fill(f) {
-		l.send(f)
-		clear(f.commands)
-		clear(f.args)
-		f.commands, f.args = f.commands[:0], f.args[:0]
+	for lone, first := false, true; l.fill(f, lone); first = false {
+		began := time.Now()
+		outcomes, err := l.decide(f)
+		lone = first && len(f.commands) == 1 && err == nil && time.Since(began) < nearRedis
+		l.deliver(f, outcomes, err)
+		f.reset()
 	}
 	batches.Put(f)
 }
@@ -159,8 +164,9 @@ func growStack(i int) byte {
 	return frame[i]
 }
 
-// fill fills a batch with commands of one script; false: nothing waits.
-func (l *sender) fill(f *batch) bool {
+// fill fills a batch with commands of one script; false: nothing waits. lone says that the
+// last batch was that of a lone caller.
+func (l *sender) fill(f *batch, lone bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n, items, bytes := 0, 0, 0
@@ -177,14 +183,12 @@ func (l *sender) fill(f *batch) bool {
 	}
 	f.commands = append(f.commands, l.waiting[:n]...)
 	l.waiting = slices.Delete(l.waiting, 0, n)
-	l.busy = n > 0
+	l.busy, l.lone = n > 0, lone
 	return l.busy
 }
 
-// send gives the batch one sequence number and repeats it, with the same content, until its
-// outcome is known, patience ends or every caller has left.
-func (l *sender) send(f *batch) {
-	outcomes, err := l.decide(f)
+// deliver gives each caller of a batch its outcomes.
+func (l *sender) deliver(f *batch, outcomes string, err error) {
 	owners := ""
 	if f.hasUnique() {
 		outcomes, owners, _ = strings.Cut(outcomes, " ")
@@ -209,6 +213,7 @@ func (l *sender) send(f *batch) {
 	}
 }
 
+// decide gives the batch a sequence number and sends it.
 func (l *sender) decide(f *batch) (string, error) {
 	ctx := context.Background() // each round trip has its own bound
 	l.seq++
@@ -218,11 +223,17 @@ func (l *sender) decide(f *batch) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return l.repeat(ctx, f, false)
+}
+
+// repeat sends an encoded batch until its outcome is known, patience ends or every caller has
+// left. unknown says that it may have arrived before.
+func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, error) {
 	replicas := 0
 	for _, m := range f.commands {
 		replicas = max(replicas, m.replicas)
 	}
-	until, unknown, back := time.Now().Add(l.c.opts.Patience), false, false
+	until, back := time.Now().Add(l.c.opts.Patience), false
 	for try := 0; ; try++ {
 		l.c.acquire()
 		r, err := l.roundTrip(ctx, f, replicas, unknown)

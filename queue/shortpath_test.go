@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -93,9 +94,12 @@ func drawCall(t *rapid.T) func(*twin) any {
 		}
 		return func(w *twin) any { return w.enqueue(kind, o) }
 	case "fetch":
-		x, ends := store.Fetch{Want: pick(t, "want", 1, 5, 0)}, make([]error, rapid.IntRange(0, 3).Draw(t, "results"))
+		x, ends := store.Fetch{Want: pick(t, "want", 1, 5, 0, 2, 17)}, make([]error, rapid.IntRange(0, 3).Draw(t, "results"))
 		if rarely("limits") {
 			x.Kinds = map[string]int{"a": pick(t, "of a", 0, 1)}
+		}
+		if rarely("bytes") {
+			x.Bytes = pick(t, "bytes", 1, 60)
 		}
 		if rarely("fails") {
 			ends = append([]error{pick(t, "error", RetryIn(0, errBroke), Discard(errBroke))}, ends...)
@@ -133,8 +137,11 @@ func TestShortPathsDoWhatTheLongOnesDo(t *testing.T) {
 				rt.Fatalf("wake is %s, want %s", got, want)
 			}
 		}
-		want := long.snapshot()
+		want, recordTime := long.snapshot(), regexp.MustCompile(` \d{13} `)
 		for key, got := range short.snapshot() {
+			if key == "senders" { // push.lua records the age of its command
+				got, want[key] = recordTime.ReplaceAllString(got, " "), recordTime.ReplaceAllString(want[key], " ")
+			}
 			if got != want[key] {
 				rt.Fatalf("%s is\n%s, want\n%s", key, got, want[key])
 			}
@@ -148,13 +155,23 @@ var shortCalls = map[string]struct {
 	prepare  func(s *space, n *store.Session) func() error
 }{
 	"enqueue":            {13, enqueueWith(JobOptions{Queue: q})},
-	"enqueue, priority":  {14, enqueueWith(JobOptions{Queue: q, Priority: Priority(9)})},
-	"enqueue with delay": {13, enqueueWith(JobOptions{Queue: q, Delay: time.Hour})},
+	"enqueue, priority":  {13, enqueueWith(JobOptions{Queue: q, Priority: Priority(9)})},
+	"enqueue with delay": {12, enqueueWith(JobOptions{Queue: q, Delay: time.Hour})},
 	"claim": {13, func(s *space, n *store.Session) func() error {
 		s.add(JobOptions{})
 		return func() error { _, err := n.Fetch(s.ctx, q, store.Fetch{Want: 5}); return err }
 	}},
-	"complete": {15, func(s *space, n *store.Session) func() error {
+	"complete and claim ten": {20, func(s *space, n *store.Session) func() error {
+		x := store.Fetch{Want: 10}
+		for range 21 {
+			s.add(JobOptions{})
+		}
+		for _, c := range s.claim(n, 10) {
+			x.Settle = append(x.Settle, c.Settle("n", nil))
+		}
+		return func() error { _, err := n.Fetch(s.ctx, q, x); return err }
+	}},
+	"complete": {14, func(s *space, n *store.Session) func() error {
 		s.add(JobOptions{})
 		x := store.Fetch{Want: 5, Settle: []*store.Result{s.one(n).Settle("n", nil)}}
 		return func() error { _, err := n.Fetch(s.ctx, q, x); return err }
@@ -181,6 +198,7 @@ func TestASingleJobNeedsFewCommands(t *testing.T) {
 	server := redistest.Dedicated(t)
 	for name, tt := range shortCalls {
 		s := newSpace(t, server.Client(t), "redis-server", nil)
+		s.ok(s.rdb.ScriptLoad(s.ctx, store.PushScript.Text).Err())
 		call := tt.prepare(s, s.afterOneJob())
 		count := func() int {
 			return int(store.ParseInt(s.rdb.InfoMap(s.ctx, "stats").Item("Stats", "total_commands_processed")))

@@ -55,7 +55,7 @@ func newTap(clock string, edit map[string]func(string) string) *tap {
 			}
 		}
 		timed := strings.Replace(text, "local now = call('TIME')", fmt.Sprintf(
-			"%s\nlocal now = set and {string.sub(set, 1, -7), match(set, '0*(%%d+)', -6)} or call('TIME')", p.readClock()), 1)
+			"%s\nlocal now = set and {string.sub(set, 1, -7), string.match(set, '0*(%%d+)', -6)} or call('TIME')", p.readClock()), 1)
 		if timed == text {
 			panic("the prelude reads TIME in another way than this test knows")
 		}

@@ -139,7 +139,7 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 		}
 		calls := s.callsWithAllKeys()
 		for _, script := range store.AllScripts() {
-			if len(script.Optional) == 0 {
+			if len(script.Optional) == 0 || script == store.PushScript { // see TestAShortPathFailsBeforeItsFirstWriteOrNotAtAll
 				continue
 			}
 			call := calls[script.Name]

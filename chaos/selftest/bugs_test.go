@@ -49,7 +49,7 @@ func settlementBugs() []Bug {
 		Scenario: "echoes", Invariants: []string{"phantom"},
 		Edits: []Edit{
 			{"queue/sender.go", "		r, err := l.roundTrip(ctx, f, replicas, unknown)\n",
-				"		if unknown && f.commands[0].script == store.EnqueueScript {\n			l.seq++\n			f.args[f.args[2].(int)+4] = l.seq\n			for i := f.args[2].(int) + 6; i < len(f.args); i += 2 {\n				if f.args[i] != \"\" {\n					f.args[i] = uuid.NewString()\n				}\n			}\n		}\n" +
+				"		if unknown && f.commands[0].script == store.EnqueueScript {\n			l.seq++\n			f.args[f.args[2].(int)+4] = l.seq\n			for i := range f.args {\n				if _, isID := f.args[i].(*string); isID {\n					f.args[i] = uuid.NewString()\n				}\n			}\n		}\n" +
 					"		r, err := l.roundTrip(ctx, f, replicas, unknown)\n"},
 			{"queue/sender.go", "	\"time\"\n\n", "	\"time\"\n\n	\"github.com/google/uuid\"\n"},
 		},
@@ -144,8 +144,9 @@ func claimBugs() []Bug {
 		inGo    = "	command = append(command, &s.id, n, max(x.Want, 0), Flag("
 		inGoNow = "	command = append(command, &s.id, n, \"0 \"+strings.Join(ids, \" \"), Flag("
 	)
+	noShortPath := Edit{"internal/store/lua/exchange/short.lua", "= short()", "= nil"}
 	fromGo := func(read string) []Edit {
-		return []Edit{{exchangeStart, asked, listed}, {exchangeClaim, wanted, given},
+		return []Edit{noShortPath, {exchangeStart, asked, listed}, {exchangeClaim, wanted, given},
 			{"internal/store/fetch.go", inGo, read + inGoNow}}
 	}
 	return []Bug{{
@@ -160,6 +161,7 @@ func claimBugs() []Bug {
 		Name: "no-active-set", Says: "a claim takes a job out of waiting and notes nowhere who runs it",
 		Scenario: "no-replies", Invariants: []string{"place", "lost"},
 		Edits: []Edit{
+			noShortPath,
 			{exchangeClaim, "  activate(tokens, running)\n", ""},
 			{exchangeSettle, "if held[j] ~= shown or seen[id] then", "if seen[id] then"},
 		},

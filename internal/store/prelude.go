@@ -29,11 +29,15 @@ func readPrelude() (string, map[string]*definition) {
 // WithPrelude returns the text that Redis runs for the source of a script. Each key of the
 // header becomes a variable, which the shared functions use too. Lua creates each function anew
 // in every call, so a script gets only the definitions that it uses, each right before the
-// paragraph that first uses it. A script that returns early does not pay for the rest.
+// paragraph that first uses it. A script that returns early does not pay for the rest. A
+// script that reads the time itself gets only its keys.
 func WithPrelude(source string) string {
 	parts := []string{preludeStart}
 	if keys, _, _ := keysOf(source); len(keys) > 0 {
 		parts = append(parts, "local "+strings.Join(keys, ", ")+" = unpack(KEYS)")
+	}
+	if strings.Contains(source, "\nlocal now = call('TIME')") {
+		return strings.Join(append(parts[1:], source), "\n\n")
 	}
 	var added []*definition
 	var add func(*definition)

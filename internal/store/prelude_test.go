@@ -23,6 +23,9 @@ func TestAScriptGetsDefinitionsWhereItFirstUsesThem(t *testing.T) {
 func TestScriptsDefineEachNameOfThePreludeOnceAndBeforeItsUse(t *testing.T) {
 	t.Parallel()
 	for _, s := range AllScripts() {
+		if s == PushScript { // it has no prelude
+			continue
+		}
 		own, code := declared(Source(s.Name)), comment.ReplaceAllString(s.Text, "")
 		for _, name := range declared(Source("prelude") + Source("transitions")) {
 			if slices.Contains(own, name) {

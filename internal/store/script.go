@@ -26,6 +26,7 @@ type Script struct {
 
 var (
 	EnqueueScript    = load("enqueue")
+	PushScript       = load("push")
 	ExchangeScript   = load("exchange")
 	BeatScript       = load("beat")
 	CondemnScript    = load("condemn")
@@ -54,12 +55,6 @@ var (
 	NoticesScript    = load("notices")
 )
 
-// How many keys of EnqueueScript a single job with a generated id needs.
-const (
-	PlainJobKeys = 8  // with the default priority and no due time
-	OneJobKeys   = 11 // with any options
-)
-
 // loaded has every script that load has read.
 var loaded []*Script
 
@@ -72,6 +67,7 @@ func Scripts() map[string]string {
 	for _, s := range AllScripts() {
 		names[s.Lua.Hash()] = s.Name
 	}
+	names[PushScript.Lua.Hash()] = EnqueueScript.Name // metrics and faults of chaos runs mean both
 	return names
 }
 
@@ -178,7 +174,13 @@ func IsNoScript(err error) bool { return err != nil && strings.Contains(err.Erro
 // Reply is a list that starts with a word.
 type Reply []any
 
+// pushReplies are those of push.lua, which answers with a number. They have no time.
+var pushReplies = map[int64]Reply{1: {"OK", "", "O"}, 0: {"DECLINED", ""}, -1: {"MORE", ""}}
+
 func ParseReply(name string, v any) (Reply, error) {
+	if n, ok := v.(int64); ok && name == PushScript.Name && pushReplies[n] != nil {
+		return pushReplies[n], nil
+	}
 	list, ok := v.([]any)
 	if !ok || len(list) < 2 {
 		return nil, fmt.Errorf("script %s: reply %T not understood", name, v)
@@ -201,7 +203,14 @@ func (r Reply) Str(i int) string {
 	return ""
 }
 
-func (r Reply) Int(i int) int64 { return ParseInt(r.Str(i)) }
+func (r Reply) Int(i int) int64 {
+	if i < len(r) {
+		if n, ok := r[i].(int64); ok {
+			return n
+		}
+	}
+	return ParseInt(r.Str(i))
+}
 
 func (r Reply) List(i int) Reply {
 	if i >= len(r) {

@@ -32,6 +32,10 @@ func TestOnlyTransitionsAndTheShortPathsMoveJobs(t *testing.T) {
 	var short []string
 	for _, s := range AllScripts() {
 		source := Source(s.Name)
+		if s == PushScript { // all of it is a short path
+			short = append(short, s.Name)
+			continue
+		}
 		for _, path := range aShortPath.FindAllString(source, -1) {
 			if moves(path) != nil {
 				short = append(short, s.Name)
@@ -44,7 +48,7 @@ func TestOnlyTransitionsAndTheShortPathsMoveJobs(t *testing.T) {
 			t.Errorf("%s plans moves and does not call write_moves", s.Name)
 		}
 	}
-	if want := []string{"enqueue", "exchange"}; !slices.Equal(short, want) {
+	if want := []string{"push", "exchange"}; !slices.Equal(short, want) {
 		t.Errorf("the short paths that move jobs are in %v, want %v", short, want)
 	}
 }

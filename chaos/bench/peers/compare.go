@@ -29,6 +29,7 @@ type comparison struct {
 var comparisons = []comparison{
 	{name: "drain", title: "drain, 1 process, 100 workers", measure: "drain", options: measure.Options{Processes: 1, Workers: 100}},
 	{name: "drain-json", title: "drain, 1 process, 100 workers, handlers decode JSON into a struct", measure: "drain-json", options: measure.Options{Processes: 1, Workers: 100}},
+	{name: "drain-json-10", title: "drain, 1 process, 10 workers, handlers decode JSON into a struct", measure: "drain-json", options: measure.Options{Processes: 1, Workers: 10}},
 	{name: "drain-3", title: "drain, 3 processes of 50 workers", measure: "drain", options: measure.Options{Processes: 3, Workers: 50}},
 	{name: "drain-2000", title: "drain, 1 process, 2,000 workers, as River measures itself", measure: "drain", options: measure.Options{Processes: 1, Workers: 2000}},
 	{
@@ -262,6 +263,7 @@ var bars = []bar{
 	{Measure: "drain-3", Figure: "store CPU s/100k", Against: "asynq", Bound: 6},
 	{Measure: "drain-retention", Figure: "jobs/s", Against: "asynq", Bound: 6},
 	{Measure: "drain-json", Figure: "jobs/s", Against: "asynq", Bound: 6.5},
+	{Measure: "drain-json-10", Figure: "jobs/s", Against: "asynq", Bound: 3},
 	{Measure: "trickle", Figure: "store CPU s/100k", Against: "asynq", Bound: 1},
 	{Measure: "trickle", Figure: "reads/job", Against: "asynq", Bound: 1},
 	{Measure: "enqueue-single", Figure: "jobs/s", Against: "asynq", Bound: 1},

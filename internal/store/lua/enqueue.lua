@@ -1,7 +1,6 @@
 -- enqueue: new jobs -> waiting or delayed
 -- KEYS  1 jobs HASH  2 fifo LIST  3 active HASH  4 senders HASH  5 meta HASH  6 minutes HASH  7 wake LIST  8 log LIST
 --       9 waiting ZSET  10 delayed ZSET  11 poke LIST  12 gaps SET  13 dead ZSET  14 completed ZSET  15 cancelled ZSET
---       One job with a generated id needs only the first 11, and without priority and due time only the first 8.
 --       optional, for unique jobs: 16 tries HASH  17 unique HASH
 -- ARGV  1 client  2 turn  3 age_ms (Redis time of the client's last answer before the turn was first sent)
 --       then 2 per item: id  payload; before the first one, and where it changes, '' and what holds for those that follow:
@@ -16,10 +15,10 @@
 --       is full it refuses this one, and nothing is stored.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local m = call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired', 'lined')
-if m[5] then return {'RETIRED', int(ms)} end
+local enqueued, paused, limit, logged, retired = unpack(call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired'))
+if retired then return {'RETIRED', int(ms)} end
 call('HLEN', minutes)
-local entry, stamp = opened(m[4]), int(ms)
+local entry, stamp = opened(logged), int(ms)
 
 -- terms returns class, due time, the due time as text if one was given, header, whether the
 -- ids were chosen, and the attempts for the log. times replaces the two times of the header.
@@ -32,37 +31,6 @@ local function terms(text, times)
   end
   return tonumber(class_), due, given, head .. ' ' .. (times or stamp .. (given and ' d' .. given or '')) .. tail .. '\n',
     tail ~= '' and string.sub(tail, 1, 2) == ' c', entry and match(head, '^%d+ %S+ (%d+)')
-end
-
--- Short path: one job with a generated id. No key can have that id, so only the keys that
--- this call writes are checked. The first write checks its own key.
-if not gaps then
-  local text, id, payload = unpack(ARGV, 5)
-  local in_fifo, signal = m[6] or '0', false
-  local class_, due, given, header, _, attempts_ = terms(text)
-  if due > ms then
-    local first = call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
-    signal = (not first or due < floor(tonumber(first))) and call('LLEN', poke) == 0
-  else
-    if class_ == usual then call('LLEN', fifo) else call('ZCARD', waiting) end
-    signal = not m[2] and call('LLEN', wake) == 0 and (not m[3] or call('HLEN', active) < tonumber(m[3]))
-  end
-  call('HSET', jobs, id, header .. payload)
-  if due > ms then
-    call('ZADD', delayed, delayed_score(due, class_), id)
-  elseif class_ == usual then
-    call('RPUSH', fifo, id)
-    in_fifo = int(in_fifo + 1)
-  else
-    call('ZADD', waiting, int(rank(class_, call('HINCRBY', meta, 'sequence', '1'))), id)
-  end
-  call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. stamp .. ' O')
-  call('HSET', meta, 'enqueued', int((m[1] or 0) + 1), 'lined', in_fifo)
-  call('HINCRBY', minutes, fmt('%d enqueued', floor(ms / 60000)), '1')
-  if signal and due > ms then call('LPUSH', poke, '1') elseif signal then call('LPUSH', wake, '1') end
-  if entry then note(entry, 'store', id, due <= ms and 'waiting' or 'delayed', given or '-', attempts_ or '-') end
-  tell(entry, 'enqueue', ARGV[1], ARGV[2])
-  return {'OK', stamp, 'O'}
 end
 
 local first = call('ZRANGE', delayed, '0', '0', 'WITHSCORES')
@@ -239,10 +207,10 @@ if unique then
 end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. stamp .. ' ' .. all)
 if stored > 0 then
-  call('HSET', meta, 'enqueued', int((m[1] or 0) + stored))
+  call('HSET', meta, 'enqueued', int((enqueued or 0) + stored))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', int(stored))
 end
-if not woken then ring(m[2], m[3], running) end
+if not woken then ring(paused, limit, running) end
 if earlier and poked == 0 then call('LPUSH', poke, '1') end
 tell(entry, 'enqueue', ARGV[1], ARGV[2])
 return {'OK', stamp, all}

@@ -1,0 +1,65 @@
+-- push: one new job with a generated id -> waiting or delayed. It is the short path of enqueue
+-- KEYS  1 jobs HASH  2 fifo LIST  3 senders HASH  4 meta HASH  5 minutes HASH  6 wake LIST
+--       optional, for a limit, the log, a priority or a due time: 7 active HASH  8 log LIST  9 waiting ZSET  10 delayed ZSET  11 poke LIST
+-- ARGV  1 client  2 before (its value in senders, as it knows it)  3 after (its next value)
+--       4 last_second (of the minute of the client's last answer)  5 counter (the field of that minute in minutes)
+--       6 id  7 head  8 tail (the body before and behind the time)
+--       where they are needed: 9 class  10 delay_ms  11 at_ms (or nothing)
+-- REPLY 1 (stored) | 0 (nothing is stored: the client sends the same turn to enqueue, which decides)
+--       | -1 (the same, since the queue needs the optional keys)
+-- AGAIN 0, since the value in senders has changed
+-- WHY   Each argument, function, table and conversion of a number would cost a few percent of the call. So this script has no
+--       prelude, and a plain job needs none of them. No key can have the id, so only the keys that are written are
+--       checked. The first write checks its own key, and a broken key minutes only loses a count. Only the first
+--       waiting job pushes a wake token, since a claim that leaves jobs behind pushes the next. A removed queue is empty.
+local call = redis.call
+local client, before, after, last_second, counter, id, head, tail, class_, delay_ms, at_ms = unpack(ARGV)
+if call('HGET', senders, client) ~= before then return 0 end
+local now = call('TIME')
+if now[1] > last_second then return 0 end
+local micro = #now[2] == 6 and now[2] or ('00000' .. now[2]):sub(-6)
+local milli = micro:sub(1, 3)
+local place, due = class_ and class_ ~= '4' and waiting or fifo, '-'
+if delay_ms then
+  local ms = tonumber(now[1] .. milli)
+  due = at_ms ~= '' and at_ms or string.format('%.0f', ms + delay_ms)
+  tail = ' d' .. due .. tail
+  if tonumber(due) > ms then place = delayed end
+end
+local logged, retired, paused, limit, signal
+if place == delayed then
+  local first = call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
+  logged, retired = unpack(call('HMGET', meta, 'log', 'retired'))
+  signal = (not first or tonumber(due) < math.floor(first)) and call('LLEN', poke) == 0
+elseif (place == fifo and call('LLEN', fifo) or call('ZCARD', waiting)) == 0 then
+  logged, retired, paused, limit = unpack(call('HMGET', meta, 'log', 'retired', 'paused', 'limit'))
+  signal = not paused and call('LLEN', wake) == 0 and not (limit and active and call('HLEN', active) >= tonumber(limit))
+else
+  logged = call('HGET', meta, 'log')
+end
+if retired then return 0 end
+if (logged or limit) and not log then return -1 end
+if logged == '1' then call('LLEN', log) end
+call('HSET', jobs, id, head .. now[1] .. milli .. tail)
+if place == fifo then
+  call('RPUSH', fifo, id)
+  call('HINCRBY', meta, 'lined', '1')
+elseif place == waiting then -- see rank in the prelude
+  call('ZADD', waiting, class_ * 562949953421312 + 281474976710656 + call('HINCRBY', meta, 'sequence', '1'), id)
+else -- see delayed_score in transitions.lua
+  call('ZADD', delayed, due + class_ / 16, id)
+end
+call('HSET', senders, client, after)
+call('HINCRBY', meta, 'enqueued', '1')
+redis.pcall('HINCRBY', minutes, counter, '1')
+if signal and place == delayed then
+  call('LPUSH', poke, '1')
+elseif signal then
+  call('LPUSH', wake, '1')
+end
+if logged == '1' then -- see note and tell in the prelude
+  local title = {'enqueue', now[1] .. micro, client, string.match(after, '^%d+')}
+  local move = {'store', id, place == delayed and 'delayed' or 'waiting', due, string.match(head, '^%d+ %S+ (%d+)')}
+  call('RPUSH', log, table.concat(title, ' ') .. '\n' .. table.concat(move, ' '))
+end
+return 1

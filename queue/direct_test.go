@@ -1,0 +1,169 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"io"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// directTry runs once in place of the call that a lone caller sends itself. copied is a copy of
+// that call.
+type directTry func(ctx context.Context, send func() error, copied []any) error
+
+// onDirectTry is the hook for a directTry.
+type onDirectTry struct {
+	dialHook
+	next atomic.Pointer[directTry]
+}
+
+func (h *onDirectTry) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if h.next.Load() == nil || !strings.Contains(string(debug.Stack()), "sendDirectly(") {
+			return next(ctx, cmd)
+		}
+		var copied []any
+		for _, arg := range cmd.Args() {
+			copied = append(copied, frozen(arg))
+		}
+		return (*h.next.Swap(nil))(ctx, func() error { return next(ctx, cmd) }, copied)
+	}
+}
+
+// loneCaller returns a client whose next enqueue makes try on the caller's goroutine. Its queue has
+// had two jobs, and is empty.
+func loneCaller(t *testing.T, rdb redis.UniversalClient, try directTry) *Client {
+	h := &onDirectTry{dialHook: func(next redis.DialHook) redis.DialHook { return next }}
+	rdb.AddHook(h)
+	c, err := New(rdb, Options{Prefix: senderID()})
+	for i := 0; i < 2 && err == nil; i++ {
+		_, err = c.Enqueue(t.Context(), Request{Kind: "k"})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	c.running.Wait()
+	rdb.Del(t.Context(), c.store.Keys.List(DefaultQueue, []string{"jobs", "fifo", "wake"})...)
+	c.sender(DefaultQueue).lone = true // also on a slow machine
+	h.next.Store(&try)
+	return c
+}
+
+func TestALoneCallerStoresItsJobOnce(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	faults := []string{"none", "lost reply", "lost request", "copy", "retired", "full", "stall", "next minute", "no script", "jobs", "fifo", "senders", "meta", "wake"}
+	for _, fault := range faults {
+		ctx, rdb := t.Context(), server.Client(t)
+		var c *Client
+		key := func(name string) string { return c.store.Keys.Of(DefaultQueue, name) }
+		var late []any
+		var want error
+		stored := int64(1)
+		c = loneCaller(t, rdb, func(limited context.Context, send func() error, copied []any) error {
+			switch late = copied; fault {
+			case "none":
+			case "lost reply": // and the job has ended before the repeat
+				rdb.Do(ctx, copied...)
+				rdb.Del(ctx, key("jobs"), key("fifo"), key("wake"))
+				stored = 0
+				return io.EOF
+			case "lost request":
+				return io.EOF
+			case "copy":
+				rdb.Do(ctx, copied...)
+			case "retired":
+				rdb.HSet(ctx, key("meta"), "retired", 1)
+			case "stall":
+				rdb.Do(ctx, copied...)
+				<-limited.Done()
+			case "next minute":
+				copied[3+len(store.PushScript.Keys)+3] = "1"
+				reply, err := store.PushScript.Call(ctx, rdb, copied)
+				if reply.Status() != "DECLINED" {
+					t.Errorf("a push of an earlier minute: %v, %v", reply, err)
+				}
+			case "no script":
+				rdb.ScriptFlush(ctx)
+			case "full":
+				server.Config("maxmemory", "1")
+				want, stored = ErrFull, 0
+			default:
+				rdb.Set(ctx, key(fault), "foreign", 0)
+				want, stored = ErrWrongType, 0
+			}
+			if want != nil { // without the limit, which a slow machine could reach
+				return rdb.Do(ctx, copied...).Err()
+			}
+			return send()
+		})
+		_, err := c.Enqueue(ctx, Request{Kind: "k"})
+		if late == nil || !errors.Is(err, want) {
+			t.Fatalf("%s: %v, want %v; the caller has sent %v", fault, err, want, late)
+		}
+		rdb.Do(ctx, late...)
+		server.Config("maxmemory", "0")
+		got := [3]int64{rdb.HLen(ctx, key("jobs")).Val(), rdb.LLen(ctx, key("fifo")).Val(), rdb.LLen(ctx, key("wake")).Val()}
+		if got != [3]int64{stored, stored, stored} {
+			t.Errorf("%s: jobs, fifo and wake have %v entries, want %d", fault, got, stored)
+		}
+		if counted := rdb.HGet(ctx, key("meta"), "enqueued").Val(); err == nil && counted != "3" {
+			t.Errorf("%s: %s jobs are counted, want 3", fault, counted)
+		}
+	}
+}
+
+func TestCallersThatMeetALoneCallerAreServed(t *testing.T) {
+	t.Parallel()
+	rdb := redistest.Dedicated(t).Client(t)
+	var c *Client
+	var others sync.WaitGroup
+	c = loneCaller(t, rdb, func(_ context.Context, send func() error, _ []any) error {
+		for range 10 {
+			r, l := Request{Kind: "k"}, c.sender(DefaultQueue)
+			err := r.prepare(DefaultMaxPayload)
+			m := c.enqueueOne(&r)
+			if err = errors.Join(err, l.begin(t.Context(), m)); err != nil {
+				return err
+			}
+			others.Go(func() { _, _ = l.await(t.Context(), m) })
+		}
+		return send()
+	})
+	if _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); err != nil {
+		t.Fatal(err)
+	}
+	others.Wait()
+	c.running.Wait()
+	if n := rdb.LLen(t.Context(), c.store.Keys.Of(DefaultQueue, "fifo")).Val(); n != 11 || c.sender(DefaultQueue).lone {
+		t.Errorf("%d jobs wait, want 11; the next caller counts as lone: %v", n, c.sender(DefaultQueue).lone)
+	}
+}
+
+func TestACancelledLoneCallerDoesNotWaitForRedis(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	admin := server.Client(t)
+	c := loneCaller(t, server.Client(t), func(_ context.Context, send func() error, _ []any) error {
+		admin.Do(ctx, "client", "pause", time.Hour.Milliseconds(), "write")
+		cancel()
+		return send()
+	})
+	_, err := c.Enqueue(ctx, Request{Kind: "k"})
+	admin.ClientUnpause(t.Context())
+	if !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
+		t.Errorf("%v, want an unknown outcome of a cancelled call", err)
+	}
+}
