@@ -1,63 +1,94 @@
--- Short path: the usual call of a node that keeps up with its queue. It completes a few jobs
--- that are not kept, and claims at most one job for its first attempt, from fifo. It checks
--- only the keys that it needs. In any other case it returns nothing before its first write,
--- and the steps below do the work. So a call without any work checks all keys.
+-- Short path: the usual call of a node that has few workers or keeps up with its queue. It
+-- completes up to 16 jobs that are not kept, and claims up to 16 for their first attempts, from
+-- fifo. It checks only the keys that it needs. In any other case it returns nothing before its
+-- first write, and the steps below do the work. So a call without any work checks all keys.
 local function short()
-  if not holder or gone or #ids > 16 or ARGV[4] == '1' then return end
-  local line = call('LRANGE', fifo, '0', '1')
-  local id, body = k > 0 and line[1], nil
-  if line[2] and k > 1 or not id and #ids == 0 then return end
+  local done, bounds = #ids, ARGV[7]
+  if not holder or gone or done > 16 or ARGV[4] == '1' then return end
   local seen = {}
-  for j = 1, #ids do
+  for j = 1, done do
     if ARGV[3 * j + 7] ~= 'C' or seen[ids[j]] or held[j] ~= ARGV[3 * j + 6] then return end
     seen[ids[j]] = true
   end
+  local line = call('LRANGE', fifo, '0', k > 16 and '16' or ARGV[3]) -- one more than is wanted
+  local count = math.min(#line, k)
+  if count > 16 or count + done == 0 or count > 1 and bounds ~= '' then return end
   local fresh = call('EXISTS', waiting, gaps, cancels, delayed, tries) == 0
   if not fresh and call('EXISTS', waiting, gaps, cancels) > 0 then return end
-  local first = not fresh and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
-  local m = call('HMGET', meta, 'paused', 'limit', 'log', 'fence', 'claimed', 'completed', 'ends')
-  if m[7] and tonumber(m[7]) > ms then return end
-  if m[1] or m[2] or first and tonumber(first) <= ms - 100 then return end
-  if id then
-    body = call('HGET', jobs, id)
-    if not body or call('HEXISTS', active, id) == 1 or first and call('ZSCORE', delayed, id) then return end
-    if not fresh and call('HEXISTS', tries, id) == 1 then return end
-    if ARGV[7] ~= '' then
-      local full = string.find(' ' .. ARGV[7], ' ' .. (match(body, '^%d+ (%S+)') or '') .. ' 0 ', 1, true)
-      if full or string.find(ARGV[7], '*', 1, true) then return end
+  local next_due = not fresh and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
+  if next_due and tonumber(next_due) <= ms - 100 then return end
+  local fields = call('HMGET', meta, 'paused', 'limit', 'log', 'fence', 'claimed', 'completed', 'ends')
+  local paused, limit, logged, fence, all_claimed, all_completed, listened_until = unpack(fields)
+  if paused or limit or listened_until and tonumber(listened_until) > ms then return end
+  local claims, tokens, first_fence = '', nil, ''
+  if count > 0 then
+    local budget = tonumber(ARGV[6])
+    local bodies = call('HMGET', jobs, line[1])
+    if not bodies[1] or count > 1 and count * #bodies[1] > budget then return end
+    local others = count > 1 and call('HMGET', jobs, unpack(line, 2, count))
+    local running = call('HMGET', active, unpack(line, 1, count))
+    local records = not fresh and call('HMGET', tries, unpack(line, 1, count))
+    fence = math.max(fence or 0, us - 1)
+    claims, tokens = {}, {}
+    for j = 1, count do
+      local id, body = line[j], bodies[j] or others[j - 1]
+      if not body or running[j] or records and records[j] or seen[id] then return end
+      budget = budget - #body
+      if budget < 0 and j > 1 then return end
+      seen[id] = true
+      claims[2 * j - 1], claims[2 * j] = id, body
+    end
+    if bounds ~= '' then
+      local full = string.find(' ' .. bounds, ' ' .. (match(bodies[1], '^%d+ (%S+)') or '') .. ' 0 ', 1, true)
+      if full or string.find(bounds, '*', 1, true) then return end
+    end
+    first_fence = int(fence + 1)
+    local before = fence
+    for j = 1, count do
+      fence = j == 1 and first_fence or int(before + j)
+      tokens[2 * j - 1], tokens[2 * j] = line[j], fence .. ' ' .. session
     end
   else
     call('HLEN', jobs)
   end
-  local records = #ids > 0 and not fresh and call('HMGET', tries, unpack(ids))
-  if #ids > 0 then call('HLEN', minutes) end
-  local left = (line[2] and call('LLEN', fifo) or #line) - (id and 1 or 0)
+  local tried = done > 0 and not fresh and call('HMGET', tries, unpack(ids))
+  if done > 0 then call('HLEN', minutes) end
+  local left = #line > count and call('LLEN', fifo) - count or 0
   local signal = left > 0 and call('LLEN', wake) == 0
-  local entry, fence = opened(m[3]), id and int(math.max((m[4] or 0) + 1, us)) or ''
+  local entry = logged and opened(logged)
 
-  call('ZREM', waiting, '') -- opener
-  if #ids > 0 then
+  if done == 0 then call('ZREM', waiting, '') end -- opener; else HDEL is one
+  if done > 0 then
     call('HDEL', jobs, unpack(ids))
-    if records then call('HDEL', tries, unpack(ids)) end
+    if tried then call('HDEL', tries, unpack(ids)) end
     call('HDEL', active, unpack(ids))
-    call('HSET', meta, 'completed', int((m[6] or 0) + #ids))
-    call('HINCRBY', minutes, fmt('%d completed', floor(ms / 60000)), int(#ids))
+    call('HINCRBY', minutes, fmt('%d completed', floor(ms / 60000)), int(done))
+    all_completed = int((all_completed or 0) + done)
   end
   if holder_after then call('HSET', holders, session, holder_after) end
-  if id then
-    call('HSET', active, id, fence .. ' ' .. session)
-    call('LTRIM', fifo, '1', '-1')
-    call('HSET', meta, 'fence', fence, 'claimed', int((m[5] or 0) + 1))
+  if count > 0 then
+    call('HSET', active, unpack(tokens))
+    if next_due then call('ZREM', delayed, unpack(line, 1, count)) end -- a broken promotion may have left them there
+    call('LTRIM', fifo, int(count), '-1')
+    all_claimed = int((all_claimed or 0) + count)
+  end
+  if count == 0 then
+    call('HSET', meta, 'completed', all_completed)
+  elseif done == 0 then
+    call('HSET', meta, 'fence', fence, 'claimed', all_claimed)
+  else
+    call('HSET', meta, 'fence', fence, 'claimed', all_claimed, 'completed', all_completed)
   end
   if signal then call('LPUSH', wake, '1') end
-  for j = 1, entry and #ids or 0 do
-    local f, whose = halves(held[j])
-    note(entry, 'settle', ids[j], 'completed', f, whose, 'C', attempts(records and records[j]), '-', '-', '-')
+  if entry then
+    for j = 1, done do
+      local number, whose = halves(held[j])
+      note(entry, 'settle', ids[j], 'completed', number, whose, 'C', attempts(tried and tried[j]), '-', '-', '-')
+    end
+    for j = 1, count do note(entry, 'claim', line[j], int(first_fence + j - 1), session, '0') end
+    tell(entry, 'exchange', session, poll and '0' or ARGV[2])
   end
-  if entry and id then note(entry, 'claim', id, fence, session, '0') end
-  tell(entry, 'exchange', session, poll and '0' or ARGV[2])
-  return {'OK', int(ms), string.rep('O', #ids), id and {id, body} or '', '', '', left, first or '', '', fence}
+  return {'OK', ms, string.rep('O', done), claims, '', '', left, next_due or '', '', first_fence}
 end
 local answered = short()
 if answered then return answered end
-
