@@ -224,24 +224,28 @@ func TestALimitHoldsBackAndSpendsNothing(t *testing.T) {
 	for i := range 3 {
 		h.start(h.config(fmt.Sprint("n", i)), c.serve("k"))
 	}
-	h.fill("k", "default", 100, 10*time.Millisecond)
-	eventually(t, patience, "40 have run", func() bool { return c.ran("all") >= 40 })
-	if most := c.peak("all"); most != 2 {
+	jobs := 0
+	peakOf := func(least int) int { // on a slow machine short jobs may not overlap at first
+		for length := 10 * time.Millisecond; c.peak("all") < least && length < 2*time.Second; length *= 2 {
+			h.fill("k", "default", 60, length)
+			jobs += 60
+			eventually(t, patience, "most have run", func() bool { return c.ran("all") >= jobs-20 })
+		}
+		return c.peak("all")
+	}
+	if most := peakOf(2); most != 2 {
 		t.Errorf("%d jobs ran at a time, want 2", most)
 	}
 	limit(5)
-	h.fill("k", "default", 100, 10*time.Millisecond)
-	eventually(t, patience, "140 have run", func() bool { return c.ran("all") >= 140 })
-	if most := c.peak("all"); most != 5 {
+	if most := peakOf(5); most != 5 {
 		t.Errorf("%d jobs ran at a time, want 5", most)
 	}
 	limit(0)
-	h.fill("k", "default", 60, 50*time.Millisecond)
-	eventually(t, patience, "all have run", func() bool { return h.completed() == 260 })
-	if most := c.peak("all"); most <= 5 {
+	if most := peakOf(6); most <= 5 {
 		t.Errorf("%d jobs ran at a time without a limit, want more than 5", most)
 	}
-	if q := h.queue("default"); q.Totals.Claimed != 260 || q.Totals.Failed+q.Totals.Retried != 0 || q.Active != 0 {
-		t.Errorf("%+v, want each of 260 claimed once and %s waiting for its time", q, id)
+	eventually(t, patience, "all have run", func() bool { return int(h.completed()) == jobs })
+	if q := h.queue("default"); int(q.Totals.Claimed) != jobs || q.Totals.Failed+q.Totals.Retried != 0 || q.Active != 0 {
+		t.Errorf("%+v, want each of %d claimed once and %s waiting for its time", q, jobs, id)
 	}
 }
