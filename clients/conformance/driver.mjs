@@ -1,0 +1,162 @@
+// Drives @kelpiehq/client for the conformance suite. README.md has the protocol.
+import { existsSync, readFileSync, writeSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Discard, defineJob, Kelpie, RetryIn, Snooze } from "@kelpiehq/client";
+import { Worker } from "@kelpiehq/client/worker";
+
+const settings = JSON.parse(process.env.DRIVER_SETTINGS ?? "{}");
+const { queue } = settings;
+const kelpie = new Kelpie({
+  ca: settings.ca ? readFileSync(settings.ca) : undefined,
+  requestTimeout: settings.request_ms,
+  retryFor: settings.retry_ms,
+});
+
+/** Writes one line at once, also before a handler blocks or crashes. A bigint keeps its digits. */
+function write(value) {
+  const text = JSON.stringify(value, (_, part) => (typeof part === "bigint" ? `bigint:${part}` : part));
+  let rest = Buffer.from(`${text.replace(/"bigint:(-?\d+)"/g, "$1")}\n`);
+  while (rest.length > 0) {
+    try {
+      rest = rest.subarray(writeSync(1, rest));
+    } catch (error) {
+      if (error.code !== "EAGAIN") throw error;
+    }
+  }
+}
+
+function requestOf(job) {
+  const options = {
+    queue,
+    id: job.id,
+    unique: job.unique,
+    delay: job.delay_ms,
+    maxAttempts: job.max_attempts,
+    timeout: job.timeout_ms,
+    keepResult: job.keep_result,
+  };
+  return { kind: job.kind, data: job.payload, options };
+}
+
+const handles = new Map();
+const handleOf = (id) => handles.get(id) ?? kelpie.job(queue, id);
+
+const commands = {
+  async enqueue({ job }) {
+    const { kind, data, options } = requestOf(job);
+    const handle = await kelpie.enqueue(kind, data, { ...options, traceparent: job.traceparent });
+    handles.set(handle.id, handle);
+    return { id: handle.id };
+  },
+  async enqueue_many({ jobs }) {
+    const all = await kelpie.enqueueMany(jobs.map(requestOf), { traceparent: jobs[0]?.traceparent });
+    return { ids: all.map(({ id }) => id) };
+  },
+  result: async ({ id, timeout_ms }) => ({ result: (await handleOf(id).result({ timeout: timeout_ms })) ?? null }),
+  cancel: async ({ id }) => void (await handleOf(id).cancel()),
+  set_schedule: async ({ name, cron, job }) => void (await kelpie.setSchedule(name, cron, requestOf(job))),
+  remove_schedule: ({ name }) => kelpie.removeSchedule(name),
+  request: async ({ method, path, body }) => ({ result: (await kelpie.request(method, path, body)) ?? null }),
+};
+
+async function client() {
+  for await (const line of createInterface({ input: process.stdin })) {
+    const command = JSON.parse(line);
+    try {
+      write((await commands[command.op](command)) ?? {});
+    } catch (error) {
+      const { name, message, status, detail, key } = error;
+      const outcomes = error.outcomes?.map((one) => (one instanceof Error ? { error: one.message } : { id: one.id }));
+      write({ error: name, message, status, detail, key, outcomes });
+    }
+  }
+}
+
+function emit(event, { id, fence }, more) {
+  write({ event, id, fence, pid: process.pid, ...more });
+}
+
+const results = {
+  nan: () => ({ n: Number.NaN }),
+  opaque: () => ({ n: 1n }),
+  date: () => ({ n: new Date("2030-01-02") }),
+  text: (size) => "x".repeat(size),
+  cycle() {
+    const list = [];
+    list.push(list);
+    return list;
+  },
+};
+
+const failures = {
+  error: () => new RangeError("boom"),
+  discard: () => new Discard("boom"),
+  retry: (ms) => new RetryIn(ms, "boom"),
+  snooze: (ms) => new Snooze(ms),
+};
+
+const handlers = {
+  echo: ({ value = null }) => value,
+  typed: ({ n }) => n,
+  async sleep({ ms = 0, until }, job) {
+    try {
+      job.progress(40, "sleeping");
+      job.log("sleeping");
+      if (ms > 0) await job.sleep(ms);
+      while (until && !existsSync(until)) await job.sleep(20);
+    } catch (error) {
+      emit("stop", job);
+      throw error;
+    }
+    return job.fence;
+  },
+  async ignore({ until }, job) {
+    job.signal.addEventListener("abort", () => emit("stop", job));
+    while (!existsSync(until)) await sleep(20);
+    return job.fence;
+  },
+  block({ ms = 0 }, job) {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+    return job.fence;
+  },
+  fail({ how = "error", ms = 0 }) {
+    throw failures[how](ms);
+  },
+  result: ({ what, size }) => results[what](size),
+  quiet: () => Number.NaN,
+  spawn: async () => (await kelpie.enqueue("echo", undefined, { queue, keepResult: true })).id,
+  crash: () => process.kill(process.pid, "SIGKILL"),
+};
+
+const integerN = {
+  "~standard": {
+    validate: (value) =>
+      Number.isInteger(value?.n) ? { value } : { issues: [{ path: ["n"], message: "must be an integer" }] },
+  },
+};
+
+async function work() {
+  const worker = new Worker(kelpie, {
+    concurrency: settings.concurrency,
+    lease: settings.lease_ms,
+    heartbeat: settings.heartbeat_ms,
+    shutdownTimeout: settings.grace_ms,
+    stuckTimeout: settings.stuck_ms,
+  }).use(async (job, next) => {
+    emit("start", job, { attempt: job.attempt, traceparent: job.traceparent });
+    try {
+      await next();
+    } finally {
+      emit("end", job);
+    }
+  });
+  for (const [kind, handler] of Object.entries(handlers)) {
+    const schema = kind === "typed" ? integerN : undefined;
+    const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" });
+    worker.handle(definition, (data, job) => handler(data ?? {}, job));
+  }
+  await worker.run();
+}
+
+await (process.argv[2] === "worker" ? work() : client());

@@ -1,0 +1,158 @@
+import { type ConnectionOptions, connectionOf } from "./connection.js";
+import type { Arguments, Definition, JobDefinition, JobRequest, Overrides } from "./definition.js";
+import { type Duration, millis } from "./duration.js";
+import { type Envelope, enqueueAll, enqueueOne } from "./enqueue.js";
+import { ApiError } from "./errors.js";
+import { type Api, JobHandle, segment } from "./handle.js";
+import { parseJson, toJson } from "./json.js";
+import { type Connection, Nodes } from "./nodes.js";
+import { checkNames, type JobOptions, queueOf } from "./options.js";
+import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
+import { handlerTrace, traceHeader } from "./trace.js";
+import { fetchTransport, nodeTransport } from "./transport.js";
+
+export interface KelpieOptions extends ConnectionOptions {
+  /** How long a call is repeated while no node answers. Default 10 s. */
+  retryFor?: Duration | undefined;
+  /** Returns the W3C trace context of the caller. Default: that of the job whose handler runs. */
+  traceparent?: (() => string | undefined) | undefined;
+  /** Replaces the global fetch. Workers do not use it. */
+  fetch?: typeof fetch | undefined;
+}
+
+/** Options of an enqueue that are not stored with the job. */
+export interface CallOptions {
+  /** A repeat with this key stores nothing. Default: a random one. */
+  idempotencyKey?: string | undefined;
+  /** The W3C trace context that the job continues. */
+  traceparent?: string | undefined;
+  signal?: AbortSignal | undefined;
+}
+
+export interface RequestOptions {
+  /** How long a node may take to answer. Default: `requestTimeout`. */
+  timeout?: Duration | undefined;
+  signal?: AbortSignal | undefined;
+}
+
+const optionNames: Record<keyof KelpieOptions, true> = {
+  url: true,
+  token: true,
+  ca: true,
+  requestTimeout: true,
+  retryFor: true,
+  traceparent: true,
+  fetch: true,
+};
+
+/** A client of the nodes. Its constructor does no I/O, and it needs no closing. */
+export class Kelpie {
+  readonly #connection: Connection;
+  readonly #api: Api;
+  readonly #traceparent: KelpieOptions["traceparent"];
+
+  constructor(options: KelpieOptions = {}) {
+    checkNames(options, optionNames);
+    const connection = connectionOf(options);
+    const transport = connection.ca && !options.fetch ? nodeTransport(connection.ca) : fetchTransport(options.fetch);
+    this.#connection = connection;
+    this.#api = { nodes: new Nodes(connection, transport), retryFor: millis("retryFor", options.retryFor ?? 10_000) };
+    this.#traceparent = options.traceparent;
+  }
+
+  /**
+   * Stores a job. Give its definition, or the kind of another program.
+   * @throws Unavailable if the job is not stored, OutcomeUnknown if it may be, an ApiError if a node refuses it
+   */
+  enqueue<Input, Result>(
+    job: JobDefinition<Input, Result, unknown>,
+    ...args: Arguments<NoInfer<Input>, Overrides & CallOptions>
+  ): Promise<JobHandle<Result>>;
+  enqueue<Result = unknown>(
+    kind: string,
+    data?: unknown,
+    options?: JobOptions & CallOptions,
+  ): Promise<JobHandle<Result>>;
+  async enqueue(
+    job: JobDefinition<unknown> | string,
+    data?: unknown,
+    { idempotencyKey, traceparent, signal, ...options }: JobOptions & CallOptions = {},
+  ): Promise<JobHandle> {
+    if (typeof job !== "string" && !job?.request) throw new TypeError("job: must come from defineJob, or be a kind");
+    const request = typeof job === "string" ? { kind: job, data, options } : job.request(data, options);
+    return enqueueOne(this.#api, request, this.#envelope({ idempotencyKey, traceparent, signal }));
+  }
+
+  /**
+   * Stores any number of jobs, each independently, and returns their handles in the same order.
+   * @throws EnqueueManyError with the outcome of each job
+   */
+  enqueueMany<Result = unknown>(
+    jobs: Iterable<JobRequest<Result>>,
+    options?: CallOptions,
+  ): Promise<JobHandle<Result>[]>;
+  async enqueueMany(jobs: Iterable<JobRequest>, options: CallOptions = {}): Promise<JobHandle[]> {
+    checkNames(options, { idempotencyKey: true, traceparent: true, signal: true });
+    return enqueueAll(this.#api, jobs, this.#envelope(options));
+  }
+
+  /** Returns the handle of a stored job, by its definition or its queue. It does no I/O. */
+  job<Result = unknown>(queue: Definition<Result> | string, id: string): JobHandle<Result> {
+    return new JobHandle(this.#api, typeof queue === "string" ? queue : queueOf(queue.options), id);
+  }
+
+  /** Creates or replaces a schedule. A repeat changes nothing, so call it at each start. */
+  async setSchedule(name: string, cron: string, job: JobRequest, options: ScheduleOptions = {}): Promise<Schedule> {
+    const body = await encodeSchedule(cron, job, options);
+    return this.#call("PUT", `/v1/schedules/${segment("name", name)}`, body);
+  }
+
+  /** Removes a schedule if it exists. Its jobs stay. */
+  async removeSchedule(name: string): Promise<void> {
+    try {
+      await this.#call("DELETE", `/v1/schedules/${segment("name", name)}`);
+    } catch (error) {
+      if (!(error instanceof ApiError && error.status === 404)) throw error;
+    }
+  }
+
+  async schedules(): Promise<Schedule[]> {
+    return (await this.#call<{ schedules: Schedule[] }>("GET", "/v1/schedules")).schedules;
+  }
+
+  /**
+   * Calls any route of the API, such as `request("GET", "/v1/queues")`, and returns the answer. A POST
+   * is repeated only if it has certainly not taken effect.
+   */
+  async request<T = unknown>(method: string, path: string, body?: unknown, options?: RequestOptions): Promise<T> {
+    if (!/^\/[!-~]*$/.test(path)) throw new TypeError(`path ${path}: must be percent-encoded and begin with /`);
+    return this.#call(method.toUpperCase(), path, toJson(body, { bigint: true }), options);
+  }
+
+  /** @internal For the thread of a worker. */
+  connection(): Connection {
+    return this.#connection;
+  }
+
+  #call<T>(method: string, path: string, body?: string, { timeout, signal }: RequestOptions = {}): Promise<T> {
+    const limit = timeout === undefined ? undefined : millis("timeout", timeout);
+    const headers = this.#trace();
+    const call = { method, path, body, headers, timeout: limit, signal, unsafe: method === "POST", read: readAny };
+    return this.#api.nodes.repeat(call, Math.max(this.#api.retryFor, limit ?? 0)) as Promise<T>;
+  }
+
+  #envelope({ idempotencyKey: key = crypto.randomUUID(), traceparent, signal }: CallOptions): Envelope {
+    if (!/^[!-~]+$/.test(key)) throw new TypeError("idempotencyKey: must be printable ASCII without spaces");
+    return { key, signal, headers: this.#trace(traceparent) };
+  }
+
+  #trace(traceparent?: string): Record<string, string> {
+    return traceHeader(traceparent ?? this.#traceparent?.() ?? handlerTrace.current());
+  }
+}
+
+function readAny(text: string, contentType: string): unknown {
+  if (contentType.startsWith("application/jsonl")) return text.trimEnd().split("\n").map(parseJson);
+  if (text === "") return undefined;
+  return contentType.includes("json") ? parseJson(text) : text;
+}

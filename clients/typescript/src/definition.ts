@@ -1,0 +1,110 @@
+import { parseJson, toJson } from "./json.js";
+import { type JobOptions, jobFields, keepsResult, mergeOptions } from "./options.js";
+
+/** The part of Standard Schema that Kelpie uses. Zod, Valibot and ArkType have it. */
+export interface StandardSchema<Input = unknown, Output = Input> {
+  readonly "~standard": {
+    readonly validate: (value: unknown) => Validated<Output> | Promise<Validated<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+type Validated<Output> =
+  { readonly value: Output; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
+
+interface Issue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/** The data, which is optional if its type allows undefined, and the options. */
+export type Arguments<Input, Options> = undefined extends Input
+  ? [data?: Input, options?: Options]
+  : [data: Input, options?: Options];
+
+/** Workers send a result only if the definition keeps it, so a single call cannot ask for one. */
+export type Overrides = Omit<JobOptions, "keepResult">;
+
+/** One job with its data, for `enqueueMany` and `setSchedule`. For a kind of another program, write it out. */
+export interface JobRequest<Result = unknown> {
+  readonly kind: string;
+  readonly data?: unknown;
+  readonly options?: JobOptions | undefined;
+  readonly definition?: Definition<Result> | undefined;
+}
+
+/** A JobDefinition with any input. */
+export interface Definition<Result = unknown, Data = unknown> {
+  readonly kind: string;
+  readonly options: JobOptions;
+  readonly schema: StandardSchema<unknown, Data> | undefined;
+  readonly keepsResult: boolean;
+  /** Only for the type checker. */
+  readonly types?: (input: never) => [Data, Result];
+}
+
+/** A kind of job. Producers send an Input, and the handler gets Data: they differ if a schema converts. */
+export class JobDefinition<Input, Result = unknown, Data = Input> implements Definition<Result, Data> {
+  declare readonly types?: (input: Input) => [Data, Result];
+  readonly keepsResult: boolean;
+
+  constructor(
+    readonly kind: string,
+    readonly options: JobOptions,
+    readonly schema: StandardSchema<unknown, Data> | undefined,
+  ) {
+    jobFields(options); // a mistake shows where the job is defined
+    this.keepsResult = keepsResult(options);
+  }
+
+  /** Describes one job. It stores nothing. */
+  request(...args: Arguments<Input, Overrides>): JobRequest<Result>;
+  request(data?: Input, options: JobOptions = {}): JobRequest<Result> {
+    if (options.keepResult && !this.keepsResult) throw new TypeError(`keepResult: set it in defineJob("${this.kind}")`);
+    return { kind: this.kind, data, options: mergeOptions(this.options, options), definition: this };
+  }
+}
+
+/**
+ * Defines a kind of job, with the defaults of its options. Producers and workers share the definition.
+ *
+ *     const resize = defineJob<{ file: string }, string>("image.resize", { keepResult: true });
+ *     const greet = defineJob("greet", { schema: z.object({ name: z.string() }) });
+ */
+export function defineJob<Input, Result = unknown, Data = Input>(
+  kind: string,
+  options: JobOptions & { schema: StandardSchema<Input, Data> },
+): JobDefinition<Input, Result, Data>;
+export function defineJob<Input = undefined, Result = unknown>(
+  kind: string,
+  options?: JobOptions,
+): JobDefinition<Input, Result>;
+export function defineJob(
+  kind: string,
+  { schema, ...options }: JobOptions & { schema?: StandardSchema } = {},
+): JobDefinition<unknown> {
+  if (typeof kind !== "string" || kind === "") throw new TypeError("kind: must be a text such as image.resize");
+  if (schema && !schema["~standard"]) throw new TypeError("schema: must be a Standard Schema, such as one of Zod");
+  return new JobDefinition(kind, options, schema);
+}
+
+/** Returns what the schema makes of a payload, or throws a TypeError that names the wrong fields. */
+export async function validate<Data>(schema: StandardSchema<unknown, Data>, payload: unknown): Promise<Data> {
+  let checked = await schema["~standard"].validate(payload);
+  if (checked.issues && payload === undefined) checked = await schema["~standard"].validate({}); // no arguments
+  if (!checked.issues) return checked.value;
+  const faults = checked.issues.map(({ path = [], message }) => {
+    const field = path.map((step) => String(typeof step === "object" ? step.key : step)).join(".");
+    return field ? `${field}: ${message}` : message;
+  });
+  throw new TypeError(`the payload does not fit its schema: ${faults.join("; ")}`);
+}
+
+/** @internal Returns the JSON of a job. The schema judges the payload as a worker will see it. */
+export async function encodeJob(request: JobRequest, more?: Record<string, unknown>): Promise<string> {
+  const head = JSON.stringify({ kind: request.kind ?? "", ...jobFields(request.options ?? {}), ...more });
+  const payload = toJson(request.data, { bigint: true });
+  const schema = request.definition?.schema;
+  if (schema) await validate(schema, payload && parseJson(payload));
+  return payload === undefined ? head : `${head.slice(0, -1)},"payload":${payload}}`;
+}

@@ -1,0 +1,48 @@
+/** Milliseconds, or a text such as "250ms", "90s", "1h30m" or "2d". */
+export type Duration = number | string;
+
+const units: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const part = /(\d+(?:\.\d+)?)(ms|[smhd])/g;
+const whole = new RegExp(`^-?(?:${part.source})+$`);
+const longestDelay = 100 * 365 * 86_400_000; // that a node accepts
+const longestTimer = 2 ** 31 - 1; // a longer one would fire at once
+
+/** Returns the milliseconds of a duration. A negative one counts as 0. */
+export function millis(name: string, duration: Duration): number {
+  let ms = typeof duration === "number" ? duration : Number.NaN;
+  if (typeof duration === "string" && whole.test(duration)) {
+    ms = 0;
+    for (const [, count, unit] of duration.matchAll(part)) ms += Number(count) * (units[unit as string] as number);
+    if (duration.startsWith("-")) ms = -ms;
+  }
+  if (Number.isNaN(ms)) {
+    throw new TypeError(`${name} ${String(duration)}: must be milliseconds, or a text such as "90s" or "1h30m"`);
+  }
+  return Math.max(ms, 0);
+}
+
+/** Returns a duration as the API takes it. */
+export function durationText(name: string, duration: Duration): string {
+  return `${Math.ceil(Math.min(millis(name, duration), longestDelay))}ms`;
+}
+
+/** Like setTimeout, but also for more than 24 days, which count as 24 days. */
+export function after(ms: number, f: () => void): ReturnType<typeof setTimeout> {
+  return setTimeout(f, Math.min(ms, longestTimer));
+}
+
+/** Waits, and throws the reason of the signal as soon as that aborts. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
+    const abort = (): void => {
+      clearTimeout(timer);
+      reject(signal?.reason);
+    };
+    const timer = after(ms, () => {
+      signal?.removeEventListener("abort", abort);
+      resolve();
+    });
+    signal?.addEventListener("abort", abort, { once: true });
+  });
+}

@@ -1,0 +1,159 @@
+// Stores jobs. Each call has an Idempotency-Key, so that a repeat after a lost answer stores no
+// second job. Nodes ignore the key for a job with an id: there "job-exists" on a repeat is success.
+
+import { encodeJob, type JobRequest } from "./definition.js";
+import {
+  ApiError,
+  BadInput,
+  EnqueueManyError,
+  JobExists,
+  KelpieError,
+  OutcomeUnknown,
+  TooLarge,
+  Unavailable,
+} from "./errors.js";
+import { type Api, JobHandle, segment } from "./handle.js";
+import { byteLength, takeBatch } from "./json.js";
+import { Tries } from "./nodes.js";
+import { keepsResult, queueOf } from "./options.js";
+
+/** What the requests of one call have in common. */
+export interface Envelope {
+  key: string;
+  headers: Record<string, string>;
+  signal: AbortSignal | undefined;
+}
+
+/** The answer for one job. */
+interface Stored {
+  id: string;
+  duplicate?: boolean;
+  not_kept?: boolean;
+  differs?: boolean;
+  error?: string;
+}
+
+interface Entry {
+  request: JobRequest;
+  text: string;
+  outcome?: JobHandle | Error;
+}
+
+const largestBody = 2 << 20; // a node may reset the connection for a larger one
+const batchJobs = 1000;
+
+export async function enqueueOne<Result>(
+  api: Api,
+  request: JobRequest<Result>,
+  envelope: Envelope,
+  tries = new Tries(),
+): Promise<JobHandle<Result>> {
+  const { options = {} } = request;
+  const call = {
+    method: "POST",
+    path: `/v1/queues/${segment("queue", queueOf(options))}/jobs`,
+    body: await encodeWithinLimit(request),
+    headers: { ...envelope.headers, "idempotency-key": envelope.key },
+    signal: envelope.signal,
+    read: (text: string): Stored => JSON.parse(text),
+  };
+  const stored = await api.nodes.repeat(call, api.retryFor, tries).catch((error: unknown): Stored => {
+    if (error instanceof JobExists && tries.uncertain && options.id) return { id: options.id };
+    throw error;
+  });
+  if (stored.differs) {
+    const detail = `the job is not stored: its idempotencyKey belongs to job ${stored.id}, which has another payload`;
+    throw new BadInput({ status: 422, type: "/problems/bad-input", detail });
+  }
+  return handleOf(api, request, stored);
+}
+
+export async function enqueueAll(api: Api, requests: Iterable<JobRequest>, envelope: Envelope): Promise<JobHandle[]> {
+  const entries: Entry[] = [];
+  for (const request of requests) {
+    try {
+      entries.push({ request, text: await encodeWithinLimit(request) });
+    } catch (error) {
+      entries.push({ request, text: "", outcome: error instanceof Error ? error : new Error(String(error)) });
+    }
+  }
+  const rest = entries.filter((entry) => !entry.outcome);
+  for (let n = 0; rest.length > 0; n++) {
+    const batch = takeBatch(rest, batchJobs, (entry) => entry.text);
+    try {
+      await enqueueBatch(api, batch, { ...envelope, key: `${envelope.key}:${n}` });
+    } catch (error) {
+      if (!(error instanceof KelpieError) || (n === 0 && error instanceof ApiError)) throw error;
+      const failure = error instanceof OutcomeUnknown ? new OutcomeUnknown(error.message, envelope.key) : error;
+      const unsent = new Unavailable("the job was not sent, because an earlier request failed");
+      for (const entry of batch) entry.outcome ??= failure;
+      for (const entry of rest.splice(0)) entry.outcome = unsent;
+    }
+  }
+  const outcomes = entries.map((entry) => entry.outcome as JobHandle | Error);
+  if (outcomes.some((outcome) => outcome instanceof Error)) throw new EnqueueManyError(outcomes, envelope.key);
+  return outcomes as JobHandle[];
+}
+
+async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope): Promise<void> {
+  const tries = new Tries();
+  const call = {
+    method: "POST",
+    path: "/v1/jobs",
+    body: `${batch.map((entry) => entry.text).join("\n")}\n`,
+    headers: {
+      ...envelope.headers,
+      "idempotency-key": envelope.key,
+      "content-type": "application/jsonl",
+      accept: "application/jsonl",
+    },
+    signal: envelope.signal,
+    read: (text: string) => readLines(text, batch.length),
+  };
+  const lines = await api.nodes.repeat(call, api.retryFor, tries).catch((error: unknown) => {
+    // If each job has failed, the answer is one problem that names the first 20.
+    if (!(error instanceof ApiError) || error.errors.length === 0) throw error;
+    const faults = new Map(error.errors.map(({ location, message }) => [location, message]));
+    return batch.map((_, i): Stored => ({ id: "", error: faults.get(`line ${i + 1}`) ?? error.detail }));
+  });
+  for (const [i, entry] of batch.entries()) {
+    const line = lines[i] as Stored;
+    if (!line.error) {
+      entry.outcome = handleOf(api, entry.request, line);
+    } else if (tries.uncertain && entry.request.options?.id) {
+      // A line has only the text of its error. The call for one job tells whether the job exists.
+      entry.outcome = await enqueueOne(api, entry.request, envelope, tries).catch((error: unknown) => {
+        if (error instanceof ApiError) return error;
+        throw error;
+      });
+    } else {
+      entry.outcome = new KelpieError(line.error);
+    }
+  }
+}
+
+/** Throws if the answer is cut, or the node has not read all jobs. The batch is then sent again. */
+function readLines(text: string, jobs: number): Stored[] {
+  const lines = text.trimEnd().split("\n");
+  const totals: { stored?: number; error?: string } = JSON.parse(lines.pop() as string);
+  if (totals.error) throw new Error(totals.error);
+  if (totals.stored === undefined || lines.length !== jobs) throw new Error("the answer is cut");
+  return lines.map((line) => JSON.parse(line));
+}
+
+async function encodeWithinLimit(request: JobRequest): Promise<string> {
+  const text = await encodeJob(request);
+  const bytes = byteLength(text);
+  if (bytes < largestBody) return text;
+  const detail = `the job has ${bytes} bytes, and a payload at most 1 MiB; store large data elsewhere and send its key`;
+  throw new TooLarge({ status: 413, type: "/problems/too-large", detail });
+}
+
+function handleOf<Result>(api: Api, request: JobRequest<Result>, stored: Stored): JobHandle<Result> {
+  const { options = {}, definition } = request;
+  let notKept: string | undefined;
+  if (definition?.keepsResult === false) notKept = `set keepResult in defineJob("${request.kind}")`;
+  else if (!keepsResult(options)) notKept = "enqueue it with keepResult";
+  else if (stored.not_kept) notKept = "it has the unique key, and had started without keepResult";
+  return new JobHandle(api, queueOf(options), stored.id, stored.duplicate, notKept);
+}

@@ -1,0 +1,121 @@
+import { type Duration, millis, sleep } from "./duration.js";
+import { ApiError, JobCancelled, JobDead, JobGone, ResultNotKept, TimeoutError, Unavailable } from "./errors.js";
+import { parseJson } from "./json.js";
+import { type Nodes, Tries } from "./nodes.js";
+
+export type JobState = "waiting" | "delayed" | "active" | "completed" | "dead" | "cancelled";
+
+interface StoredJob {
+  state: JobState;
+  reason?: string;
+  errors?: { reason: string; error: string }[];
+  result?: unknown;
+  result_base64?: string;
+}
+
+/** @internal What the calls of a client share. */
+export interface Api {
+  nodes: Nodes;
+  retryFor: number;
+}
+
+const longestWait = 10_000; // a node that hangs delays a result by this much
+const earlyAnswerPause = 50;
+
+/** Returns a name as one part of a path. URLs cannot have the parts "." and "..", and the API not "/". */
+export function segment(what: string, name: string): string {
+  if (typeof name !== "string" || ["", ".", "..", "/"].includes(name)) {
+    throw new TypeError(`${what} ${JSON.stringify(name)}: must be a text that a path can have`);
+  }
+  return encodeURIComponent(name);
+}
+
+/** A stored job. */
+export class JobHandle<Result = unknown> {
+  readonly queue: string;
+  readonly id: string;
+  /** Another job had the unique key. This is the handle of that job. */
+  readonly duplicate: boolean;
+  readonly #api: Api;
+  readonly #notKept: string | undefined;
+
+  /** @internal notKept says why the job has no result. */
+  constructor(api: Api, queue: string, id: string, duplicate = false, notKept?: string) {
+    this.queue = queue;
+    this.id = id;
+    this.duplicate = duplicate;
+    this.#api = api;
+    this.#notKept = notKept;
+  }
+
+  /**
+   * Waits for the end of the job, through restarts of nodes and Redis, and returns its result. A
+   * result that is not JSON comes as a Uint8Array.
+   * @throws JobDead, JobCancelled, JobGone, ResultNotKept, TimeoutError, or the reason of the signal
+   */
+  async result(options: { timeout?: Duration | undefined; signal?: AbortSignal | undefined } = {}): Promise<Result> {
+    if (this.#notKept) throw new ResultNotKept(`job ${this.id} keeps no result: ${this.#notKept}`);
+    const { timeout = Number.POSITIVE_INFINITY, signal } = options;
+    const deadline = performance.now() + millis("timeout", timeout);
+    const tooLate = `job ${this.id} has not ended in time`;
+    do {
+      const tries = new Tries();
+      const began = performance.now();
+      const wait = Math.ceil(Math.min(Math.max(deadline - began, 0), longestWait));
+      const job = await this.#read(wait, deadline - began, signal, tries).catch((error: unknown) => {
+        throw error instanceof Unavailable ? new TimeoutError(`${tooLate}; ${error.message}`, { cause: error }) : error;
+      });
+      if (job.state === "completed" || job.state === "dead" || job.state === "cancelled") return this.#resultOf(job);
+      if (performance.now() - began < wait / 2) {
+        this.#api.nodes.leave(tries.node); // it stops
+        await sleep(earlyAnswerPause, signal);
+      }
+    } while (performance.now() < deadline);
+    throw new TimeoutError(tooLate);
+  }
+
+  /** @throws JobGone, also for a completed job that is not kept */
+  async state({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<JobState> {
+    return (await this.#read(0, this.#api.retryFor, signal)).state;
+  }
+
+  /**
+   * Cancels the job. A handler that runs is stopped. It returns false if the job has completed or is dead.
+   * @throws JobGone
+   */
+  async cancel({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<boolean> {
+    const call = { method: "POST", path: `${this.#path()}/cancel`, signal, read: parseJson };
+    try {
+      await this.#api.nodes.repeat(call, this.#api.retryFor);
+      return true;
+    } catch (error) {
+      if (error instanceof ApiError && error.status === 409) return error.state === "cancelled";
+      return gone(error);
+    }
+  }
+
+  #path(): string {
+    return `/v1/queues/${segment("queue", this.queue)}/jobs/${segment("id", this.id)}`;
+  }
+
+  #read(wait: number, patience: number, signal: AbortSignal | undefined, tries?: Tries): Promise<StoredJob> {
+    const path = wait > 0 ? `${this.#path()}?wait=${wait}ms` : this.#path();
+    const read = (text: string): StoredJob => parseJson(text) as StoredJob;
+    return this.#api.nodes.repeat({ method: "GET", path, wait, signal, read }, patience, tries).catch(gone);
+  }
+
+  #resultOf({ state, reason, errors, result, result_base64 }: StoredJob): Result {
+    const last = errors?.[0];
+    if (state === "dead") throw new JobDead(this.id, reason ?? last?.reason, last?.error);
+    if (state === "cancelled") {
+      throw new JobCancelled(
+        `job ${this.id} ${(reason ?? last?.reason) === "expired" ? "has expired" : "was cancelled"}`,
+      );
+    }
+    return (result_base64 ? Uint8Array.from(atob(result_base64), (c) => c.charCodeAt(0)) : result) as Result;
+  }
+}
+
+function gone(error: unknown): never {
+  throw error instanceof ApiError && error.status === 404 ? new JobGone(error.detail) : error;
+}

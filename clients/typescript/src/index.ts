@@ -1,0 +1,24 @@
+export { type CallOptions, Kelpie, type KelpieOptions, type RequestOptions } from "./client.js";
+export { defineJob, type JobDefinition, type JobRequest, type StandardSchema } from "./definition.js";
+export type { Duration } from "./duration.js";
+export {
+  ApiError,
+  BadInput,
+  EnqueueManyError,
+  Forbidden,
+  JobCancelled,
+  JobDead,
+  JobExists,
+  JobGone,
+  KelpieError,
+  OutcomeUnknown,
+  ResultNotKept,
+  TimeoutError,
+  TooLarge,
+  Unauthorized,
+  Unavailable,
+} from "./errors.js";
+export type { JobHandle, JobState } from "./handle.js";
+export type { Backoff, JobOptions } from "./options.js";
+export { Discard, RetryIn, Snooze } from "./outcomes.js";
+export type { Schedule, ScheduleOptions } from "./schedule.js";

@@ -1,0 +1,82 @@
+// JSON that changes no number silently. JSON.parse rounds integers above 2^53, and JSON.stringify
+// writes NaN as null and a Map as {}. Node 20 has no access to the text of a number, so such a
+// number passes through both functions as a string that begins with a random mark.
+
+const longDigits = /(?<![\d."])(?:\d{17}|9\d{15})/;
+const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+const encoder = new TextEncoder();
+
+/** Like JSON.parse, but an integer that a number cannot hold becomes a bigint. */
+export function parseJson(text: string): unknown {
+  if (!longDigits.test(text)) return JSON.parse(text);
+  const mark = crypto.randomUUID();
+  const marked = text.replace(stringOrNumber, (token) =>
+    /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token,
+  );
+  const root: Record<string, unknown> = { value: JSON.parse(marked) };
+  // A reviver would overflow the stack on deeply nested data.
+  const open = [root];
+  for (let parent = open.pop(); parent; parent = open.pop()) {
+    for (const [key, value] of Object.entries(parent)) {
+      if (typeof value === "string" && value.startsWith(mark)) parent[key] = BigInt(value.slice(mark.length));
+      else if (typeof value === "object" && value !== null) open.push(value as Record<string, unknown>);
+    }
+  }
+  return root.value;
+}
+
+/**
+ * Like JSON.stringify, but throws a TypeError for a value that would be lost. A number above 2^53
+ * gets an exponent, so that no reader takes it for an exact integer.
+ */
+export function toJson(value: unknown, { bigint }: { bigint: boolean }): string | undefined {
+  let mark: string | undefined;
+  const verbatim = (token: string): string => {
+    mark ??= crypto.randomUUID();
+    return mark + token;
+  };
+  const text: string | undefined = JSON.stringify(value, (key, part: unknown) => {
+    if (typeof part === "bigint" && bigint) return verbatim(String(part));
+    const lost = lostInJson(part);
+    if (lost) throw new TypeError(`${lost}${key && ` in ${JSON.stringify(key)}`} is not JSON`);
+    return typeof part === "number" && Math.abs(part) > Number.MAX_SAFE_INTEGER ? verbatim(part.toExponential()) : part;
+  });
+  return mark ? text?.replace(new RegExp(`"${mark}([^"]*)"`, "g"), "$1") : text;
+}
+
+function lostInJson(value: unknown): string | undefined {
+  switch (typeof value) {
+    case "number":
+      return Number.isFinite(value) ? undefined : String(value);
+    case "bigint":
+      return "a BigInt";
+    case "function":
+    case "symbol":
+      return `a ${typeof value}`;
+    case "object":
+      return value instanceof Map || value instanceof Set || value instanceof Promise || value instanceof ArrayBuffer
+        ? `a ${value.constructor.name}`
+        : undefined;
+    default:
+      return undefined;
+  }
+}
+
+export function byteLength(text: string): number {
+  return typeof Buffer === "function" ? Buffer.byteLength(text) : encoder.encode(text).length;
+}
+
+/** Common proxies refuse a body over 1 MiB, and nodes one over 2 MiB. */
+const batchBytes = 1_000_000;
+
+/** Removes the first items from a list, as many as fit into one request, and at least one. */
+export function takeBatch<T>(items: T[], most: number, textOf: (item: T) => string): T[] {
+  let count = 0;
+  let bytes = 0;
+  for (const item of items) {
+    bytes += byteLength(textOf(item)) + 1;
+    if (count === most || (count > 0 && bytes > batchBytes)) break;
+    count++;
+  }
+  return items.splice(0, count);
+}

@@ -1,0 +1,168 @@
+// Failover. A call goes to the node that answered last, and after a failure to the next one at
+// once. After a round of failures the caller pauses.
+
+import { sleep } from "./duration.js";
+import { type ApiError, errorOf, OutcomeUnknown, type Problem, Unavailable } from "./errors.js";
+import type { HttpResponse, Transport } from "./transport.js";
+
+/** How to reach the nodes. It is plain data, because a worker passes it to its thread. */
+export interface Connection {
+  urls: string[];
+  token: string | undefined;
+  ca: string | undefined;
+  requestTimeout: number;
+}
+
+export interface Call<T> {
+  method: string;
+  path: string;
+  body?: string | ((node: string) => string) | undefined;
+  headers?: Record<string, string>;
+  /** Milliseconds that the node may take in addition to the request timeout. */
+  wait?: number;
+  /** Replaces the request timeout. */
+  timeout?: number | undefined;
+  signal?: AbortSignal | undefined;
+  /** Reads an answer of a node. If it throws, the answer counts as lost. */
+  read: (text: string, contentType: string) => T;
+  /** A repeat could apply the call twice. */
+  unsafe?: boolean;
+  /** Ask the other nodes before a refusal of the token counts: they may have a newer token file. */
+  askAll?: boolean;
+}
+
+/** What has happened to a call so far. */
+export class Tries {
+  /** A request may have taken effect, although it got no answer. */
+  uncertain = false;
+  /** A node has said that Redis is away. */
+  redisAway = false;
+  /** The node of the last request. */
+  node = "";
+  /** The last failure of each node. */
+  readonly failures: Record<string, string> = {};
+  retryAfter = 0;
+  /** No request begins after this time of performance.now(). */
+  deadline = Number.POSITIVE_INFINITY;
+
+  describe(): string {
+    return Object.entries(this.failures)
+      .map(([node, why]) => `${node}: ${why}`)
+      .join("; ");
+  }
+
+  /** Waits after a round of failures. The jitter keeps clients from returning together. */
+  pause(signal?: AbortSignal): Promise<void> {
+    const ms = (this.retryAfter || 1000) * (1 + Math.random() / 4);
+    return sleep(Math.min(ms, this.deadline - performance.now()), signal);
+  }
+}
+
+/** What a round returns if no node has answered. */
+export const failed = Symbol("failed");
+
+const lastChance = 500; // milliseconds for a request that would end after the deadline
+const longestRetryAfter = 30_000;
+const wrongAddress = ["/problems/api-off", "/problems/no-node"];
+const notSent = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|VERIFY/;
+
+export class Nodes {
+  readonly #connection: Connection;
+  readonly #transport: Transport;
+  readonly #headers: Record<string, string> = { accept: "application/json" };
+  #current: number;
+
+  constructor(connection: Connection, transport: Transport) {
+    this.#connection = connection;
+    this.#transport = transport;
+    this.#current = Math.floor(Math.random() * connection.urls.length);
+    if (connection.token) this.#headers.authorization = `Bearer ${connection.token}`;
+  }
+
+  /** Repeats a call until a node answers or `patience` is over. It throws an ApiError for a refusal. */
+  async repeat<T>(call: Call<T>, patience: number, tries = new Tries()): Promise<T> {
+    tries.deadline = performance.now() + patience;
+    for (;;) {
+      const answer = await this.round(call, tries);
+      if (answer !== failed) return answer;
+      call.signal?.throwIfAborted();
+      if (call.unsafe && tries.uncertain) break;
+      await tries.pause(call.signal);
+      if (performance.now() + 1 >= tries.deadline) break;
+    }
+    if (!tries.uncertain || call.method === "GET") throw new Unavailable(`no node is available: ${tries.describe()}`);
+    throw new OutcomeUnknown(`the call may have taken effect: ${tries.describe()}`, call.headers?.["idempotency-key"]);
+  }
+
+  /** Asks each node at most once. It throws an ApiError for a refusal. */
+  async round<T>(call: Call<T>, tries: Tries): Promise<T | typeof failed> {
+    const { urls } = this.#connection;
+    const first = this.#current;
+    const refusals: ApiError[] = [];
+    tries.retryAfter = 0;
+    for (let i = 0; i < urls.length && !call.signal?.aborted; i++) {
+      tries.node = urls[(first + i) % urls.length] as string;
+      try {
+        const answer = await this.#ask(call, tries);
+        if (answer !== failed) return answer;
+      } catch (error) {
+        const refusal = error as ApiError;
+        if (!call.askAll || (refusal.status !== 401 && refusal.status !== 403)) throw refusal;
+        tries.failures[tries.node] = refusal.detail;
+        if (refusals.push(refusal) === urls.length) throw refusal;
+      }
+      if (!call.signal?.aborted) this.leave(tries.node);
+      if ((call.unsafe && tries.uncertain) || performance.now() >= tries.deadline) break;
+    }
+    return failed;
+  }
+
+  /** Goes on to the next node, unless another call has done so. */
+  leave(node: string): void {
+    const { urls } = this.#connection;
+    if (urls[this.#current] === node) this.#current = (this.#current + 1) % urls.length;
+  }
+
+  async #ask<T>(call: Call<T>, tries: Tries): Promise<T | typeof failed> {
+    const { node } = tries;
+    const { method, path, signal, wait = 0, timeout: limit = this.#connection.requestTimeout } = call;
+    const body = typeof call.body === "function" ? call.body(node) : call.body;
+    const headers = { ...this.#headers, ...(body && { "content-type": "application/json" }), ...call.headers };
+    const timeout = Math.min(wait + limit, Math.max(tries.deadline - performance.now(), 0) + lastChance);
+    let response: HttpResponse;
+    let problem: Problem;
+    try {
+      response = await this.#transport({ node, method, path, headers, body, timeout, signal });
+      if (isAnswer(response)) return call.read(response.text, response.contentType);
+      problem = problemOf(response);
+    } catch (error) {
+      const cause = ((error as Error)?.cause ?? error ?? {}) as { code?: string; message?: string };
+      tries.uncertain ||= !notSent.test(cause.code ?? "");
+      // The message of a SyntaxError quotes the answer, which can have payloads.
+      tries.failures[node] = error instanceof SyntaxError ? "the answer is cut" : cause.message || String(cause.code);
+      return failed;
+    }
+    const { status, type } = problem;
+    if (status === 413 || (type && status < 500 && status !== 429 && !wrongAddress.includes(type))) {
+      throw errorOf(problem);
+    }
+    tries.uncertain ||= status < 300 || (status >= 500 && !(type && status === 503));
+    tries.redisAway ||= type === "/problems/unavailable";
+    tries.retryAfter = Math.min(Math.max(tries.retryAfter, Number(response.retryAfter) * 1000 || 0), longestRetryAfter);
+    tries.failures[node] = problem.detail;
+    return failed;
+  }
+}
+
+/** The calls for leases answer 409 with their usual body. Nodes never answer with HTML or plain text. */
+function isAnswer({ status, contentType }: HttpResponse): boolean {
+  if (status === 409) return contentType.startsWith("application/json");
+  return status === 204 || (status >= 200 && status < 300 && contentType.startsWith("application/"));
+}
+
+/** The problem of a proxy has no type. */
+function problemOf({ status, contentType, text }: HttpResponse): Problem {
+  const problem: Partial<Problem> = contentType.startsWith("application/problem+json") ? JSON.parse(text) : {};
+  if (problem.type?.startsWith("/problems/")) return { ...(problem as Problem), status };
+  return { status, type: "", detail: `status ${status} with ${contentType || "no content"}, not from Kelpie's API` };
+}

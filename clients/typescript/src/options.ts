@@ -1,0 +1,117 @@
+// The options of a job, and their fields in the API. A new option needs a line in JobOptions and
+// one in `fields`; enqueues, schedules and the test helper all use them.
+
+import { type Duration, durationText } from "./duration.js";
+
+/** The wait between attempts. */
+export interface Backoff {
+  /** Default "quadratic": 1 s, 4 s, 9 s. */
+  type?: "quadratic" | "exponential" | "constant" | undefined;
+  /** The first wait. Default 1 s. */
+  delay?: Duration | undefined;
+  /** The longest wait. Default 24 hours. */
+  max?: Duration | undefined;
+}
+
+export interface JobOptions {
+  /** Default "default". */
+  queue?: string | undefined;
+  /** The job is due after this time. */
+  delay?: Duration | undefined;
+  /** The job is due at this time. */
+  at?: Date | undefined;
+  /** A second job with this id is refused until 10 minutes after the end of the first. */
+  id?: string | undefined;
+  /** 0 to 9. Higher runs first. Default 5. */
+  priority?: number | undefined;
+  /** Default 3. */
+  maxAttempts?: number | undefined;
+  backoff?: Backoff | undefined;
+  /** Of one attempt. Default 30 minutes. */
+  timeout?: Duration | undefined;
+  /** Keep state and result for an hour after the end, for `result()`. */
+  keepResult?: boolean | undefined;
+  /** How long the completed job is kept, with its payload and result. Default: not at all. */
+  retention?: Duration | undefined;
+  /** Cancel the job if an attempt would start this long after it was due. */
+  expires?: Duration | undefined;
+  /** A key that only one job of this kind and queue has at a time. */
+  unique?: string | undefined;
+  /** Hold the key at least this long. */
+  uniqueFor?: Duration | undefined;
+  /** Hold the key only until the job starts. */
+  uniqueWhile?: "waiting" | undefined;
+  /** What happens if the key is held. Default "refuse". */
+  onDuplicate?: "refuse" | "replace" | "update" | undefined;
+  /** The enqueue fails unless this many replicas of Redis confirm the job. */
+  waitReplicas?: number | undefined;
+}
+
+type Fields = Record<string, unknown>;
+
+/** For each option, a function from its value to fields of the API. */
+export type FieldTable<Options> = { [Name in keyof Options]-?: (value: NonNullable<Options[Name]>) => Fields };
+
+const backoffFields: FieldTable<Backoff> = {
+  type: (backoff) => ({ backoff }),
+  delay: (delay) => ({ backoff_base: durationText("backoff.delay", delay) }),
+  max: (max) => ({ backoff_max: durationText("backoff.max", max) }),
+};
+
+const fields: FieldTable<JobOptions> = {
+  queue: (queue) => ({ queue }),
+  delay: (delay) => ({ delay: durationText("delay", delay) }),
+  at: (at) => ({ at: new Date(at).toISOString() }),
+  id: (id) => ({ id }),
+  priority: (priority) => ({ priority }),
+  maxAttempts: (attempts) => ({ max_attempts: attempts }),
+  backoff: (backoff) => translate(backoffFields, backoff),
+  timeout: (timeout) => ({ timeout: durationText("timeout", timeout) }),
+  keepResult: (keep) => (keep ? { await: true } : {}),
+  retention: (retention) => ({ retention: durationText("retention", retention) }),
+  expires: (expires) => ({ expires: durationText("expires", expires) }),
+  unique: (unique) => ({ unique }),
+  uniqueFor: (hold) => ({ unique_for: durationText("uniqueFor", hold) }),
+  uniqueWhile: (state) => ({ unique_while: state }),
+  onDuplicate: (policy) => ({ on_duplicate: policy }),
+  waitReplicas: (replicas) => ({ wait_replicas: replicas }),
+};
+
+/** Refuses unknown options, which plain JavaScript would drop without a word. */
+export function checkNames(options: object, known: object): void {
+  const names = (): string => Object.keys(known).join(", ");
+  if (typeof options !== "object") throw new TypeError(`options ${options}: must be an object with some of ${names()}`);
+  for (const name of Object.keys(options)) {
+    if (!Object.hasOwn(known, name)) throw new TypeError(`unknown option ${name}: must be one of ${names()}`);
+  }
+}
+
+export function translate<Options extends object>(table: FieldTable<Options>, options: Options): Fields {
+  checkNames(options, table);
+  const all: Fields = {};
+  for (const [name, value] of Object.entries(options)) {
+    if (Number.isNaN(value)) throw new TypeError(`${name} NaN: must be a number`);
+    if (value !== undefined && value !== null) Object.assign(all, table[name as keyof Options](value));
+  }
+  return all;
+}
+
+/** @internal */
+export function jobFields(options: JobOptions): Fields {
+  return translate(fields, options);
+}
+
+/** Lays the options of a call over those of a definition. */
+export function mergeOptions(base: JobOptions, call: JobOptions): JobOptions {
+  const given: JobOptions = Object.fromEntries(Object.entries(call).filter(([, value]) => value !== undefined));
+  const { delay, at, ...timeless } = base;
+  return { ...(given.delay !== undefined || given.at !== undefined ? timeless : base), ...given };
+}
+
+export function queueOf(options: JobOptions): string {
+  return options.queue ?? "default";
+}
+
+export function keepsResult({ keepResult, retention }: JobOptions): boolean {
+  return Boolean(keepResult) || (retention !== undefined && durationText("retention", retention) !== "0ms");
+}

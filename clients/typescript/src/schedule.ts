@@ -1,0 +1,36 @@
+import { encodeJob, type JobRequest } from "./definition.js";
+import { type FieldTable, translate } from "./options.js";
+
+export interface ScheduleOptions {
+  /** Such as "Europe/Berlin". Default UTC. */
+  zone?: string | undefined;
+  /** For ticks that are over 10 s late. Default "once". */
+  missed?: "once" | "skip" | "all" | undefined;
+  /** While the previous job has not ended. Default "allow". */
+  overlap?: "allow" | "skip" | "replace" | undefined;
+}
+
+export interface Schedule {
+  name: string;
+  cron: string;
+  zone: string;
+  kind: string;
+  queue: string;
+  state: "active" | "paused" | "overdue" | "broken";
+  /** The next ticks, in RFC 3339. */
+  next: string[];
+  /** Why the expression looks mistaken. */
+  warning?: string;
+  /** Why the schedule needs an operator. */
+  problem?: string;
+}
+
+const fields: FieldTable<ScheduleOptions> = {
+  zone: (zone) => ({ zone }),
+  missed: (missed) => ({ missed }),
+  overlap: (overlap) => ({ overlap }),
+};
+
+export function encodeSchedule(cron: string, job: JobRequest, options: ScheduleOptions): Promise<string> {
+  return encodeJob(job, { cron, ...translate(fields, options) });
+}

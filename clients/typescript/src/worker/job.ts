@@ -1,0 +1,143 @@
+import { type Duration, millis, sleep } from "../duration.js";
+import { KelpieError } from "../errors.js";
+import type { LeasedJob, Report } from "./protocol.js";
+
+const stopTexts = {
+  cancelled: "the job was cancelled",
+  lost: "the job has timed out, was removed, or belongs to another attempt",
+  unreachable: "no node has answered for a whole lease",
+  shutdown: "the worker was shut down",
+};
+
+export type StopReason = keyof typeof stopTexts;
+
+/** The reason of `job.signal`. Let it pass through your handler. */
+export class JobStopped extends KelpieError {
+  override name = "JobStopped";
+
+  constructor(readonly reason: StopReason) {
+    super(stopTexts[reason]);
+  }
+}
+
+/** One attempt of a job, as handlers and middleware see it. */
+export interface Job<Data = unknown> {
+  readonly id: string;
+  readonly queue: string;
+  readonly kind: string;
+  readonly data: Data;
+  /** From 1. */
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  /** Rises with each attempt. Use it to protect your side effects from an older attempt. */
+  readonly fence: number;
+  /** When the job was first due, such as the tick of its schedule. */
+  readonly dueAt: Date;
+  /** When this attempt times out. */
+  readonly deadline: Date;
+  /** The job has seen two crashes of workers. */
+  readonly suspect: boolean;
+  /** The parent for your spans. */
+  readonly traceparent: string | undefined;
+  /** Aborts with a JobStopped when the handler must stop. */
+  readonly signal: AbortSignal;
+  /** Reports a percentage, from 0 to 100. It throws if the handler must stop. */
+  progress(percent: number, text?: string): void;
+  /** Adds a line to the log of the job, which keeps the last 20. */
+  log(line: string): void;
+  /** Waits. It throws as soon as the handler must stop. */
+  sleep(duration: Duration): Promise<void>;
+  /** Throws if the handler must stop. */
+  check(): void;
+}
+
+const longestText = 1024; // that a node keeps
+
+/** @internal A Job. It makes its signal and its dates only on demand: most handlers use neither. */
+export class Attempt implements Job {
+  readonly id: string;
+  readonly queue: string;
+  readonly kind: string;
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  readonly fence: number;
+  readonly suspect: boolean;
+  readonly traceparent: string | undefined;
+  readonly #leased: LeasedJob;
+  readonly #report: (lease: string, report: Report) => void;
+  #data: unknown; // private, so that a logged job shows no payload
+  #stopped: JobStopped | undefined;
+  #abort: AbortController | undefined;
+
+  constructor(leased: LeasedJob, report: (lease: string, report: Report) => void) {
+    this.id = leased.id;
+    this.queue = leased.queue;
+    this.kind = leased.kind;
+    this.attempt = leased.attempt;
+    this.maxAttempts = leased.max_attempts;
+    this.fence = leased.fence;
+    this.suspect = leased.suspect === true;
+    this.traceparent = leased.traceparent;
+    this.#leased = leased;
+    this.#report = report;
+    this.#data = leased.payload;
+  }
+
+  get data(): unknown {
+    return this.#data;
+  }
+
+  set data(data: unknown) {
+    this.#data = data;
+  }
+
+  get lease(): string {
+    return this.#leased.lease;
+  }
+
+  get hasBinaryPayload(): boolean {
+    return this.#leased.payload === undefined && Boolean(this.#leased.payload_base64);
+  }
+
+  get dueAt(): Date {
+    return new Date(this.#leased.due_at);
+  }
+
+  get deadline(): Date {
+    return new Date(this.#leased.deadline);
+  }
+
+  get stopped(): JobStopped | undefined {
+    return this.#stopped;
+  }
+
+  get signal(): AbortSignal {
+    this.#abort ??= new AbortController();
+    if (this.#stopped) this.#abort.abort(this.#stopped);
+    return this.#abort.signal;
+  }
+
+  progress(percent: number, text = ""): void {
+    this.check();
+    if (typeof percent !== "number") throw new TypeError("percent: must be a number from 0 to 100");
+    const progress = { percent: Math.min(Math.max(percent || 0, 0), 100), text: String(text).slice(0, longestText) };
+    this.#report(this.lease, { progress });
+  }
+
+  log(line: string): void {
+    this.#report(this.lease, { log: String(line).slice(0, longestText) });
+  }
+
+  sleep(duration: Duration): Promise<void> {
+    return sleep(millis("duration", duration), this.signal);
+  }
+
+  check(): void {
+    if (this.#stopped) throw this.#stopped;
+  }
+
+  stop(reason: StopReason): void {
+    this.#stopped ??= new JobStopped(reason);
+    this.#abort?.abort(this.#stopped);
+  }
+}

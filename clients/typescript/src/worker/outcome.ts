@@ -1,0 +1,66 @@
+// Turns the end of a handler into an outcome that a node accepts. One wrong entry would make the
+// node refuse the results of 99 other jobs.
+
+import { durationText } from "../duration.js";
+import { byteLength, toJson } from "../json.js";
+import { Discard, RetryIn, Snooze } from "../outcomes.js";
+import type { Attempt } from "./job.js";
+import type { Outcome } from "./protocol.js";
+
+const largestResult = 64 << 10;
+const longestError = 4096; // that a node keeps
+const mostCauses = 3;
+
+export const released: Outcome = '"outcome":"released"';
+
+/** Throws a Discard for a result that cannot be stored: another attempt would fail in the same way. */
+export function completed(result: unknown): Outcome {
+  let text: string | undefined;
+  try {
+    if (result !== undefined) text = toJson(result, { bigint: false });
+  } catch (error) {
+    throw new Discard(`the result is not JSON: ${headline(error)}`);
+  }
+  if (text === undefined) return '"outcome":"completed"';
+  const bytes = byteLength(text);
+  if (bytes > largestResult) throw new Discard(`the result has ${bytes} bytes, over the limit of 64 KiB`);
+  return `"outcome":"completed","result":${text}`;
+}
+
+export function thrown(error: unknown): Outcome {
+  if (error instanceof Snooze) return outcome({ outcome: "snoozed", after: durationText("delay", error.delay) });
+  const after = error instanceof RetryIn ? durationText("delay", error.delay) : undefined;
+  return outcome({ outcome: error instanceof Discard ? "dead" : "failed", error: describe(error), after });
+}
+
+/** For a handler that the worker has stopped. A job that may run only once must not start again. */
+export function interrupted(job: Attempt): Outcome {
+  return job.maxAttempts === 1 ? outcome({ outcome: "failed", error: job.stopped?.message }) : released;
+}
+
+function outcome(fields: object): Outcome {
+  return JSON.stringify(fields).slice(1, -1);
+}
+
+/** Returns type and message. A handler can throw any value, even one without a text. */
+export function headline(error: unknown): string {
+  try {
+    if (typeof error !== "object" || error === null) return String(error);
+    const { name, message } = error as Partial<Error>;
+    const type = name && name !== "Error" ? name : (error.constructor?.name ?? "Object");
+    return message ? `${type}: ${message}` : String(type);
+  } catch {
+    return "an error that cannot be shown";
+  }
+}
+
+/** Type and message come first, because nodes group dead jobs by the start of their error. */
+function describe(error: unknown): string {
+  const parts: string[] = [];
+  for (let next = error; parts.length <= mostCauses; next = next.cause) {
+    const frames = next instanceof Error ? /\n\s+at .*/s.exec(String(next.stack))?.[0] : undefined;
+    parts.push(headline(next) + (frames ?? ""));
+    if (!(next instanceof Error) || next.cause === undefined) break;
+  }
+  return parts.join("\ncaused by ").slice(0, longestError);
+}

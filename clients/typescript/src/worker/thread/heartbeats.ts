@@ -1,0 +1,97 @@
+import type { ApiError } from "../../errors.js";
+import { takeBatch } from "../../json.js";
+import { failed, Tries } from "../../nodes.js";
+import type { StopReason } from "../job.js";
+import { maxLeases, type Report } from "../protocol.js";
+import { type Lease, type Leases, statuses } from "./leases.js";
+
+const keptLines = 20;
+const margin = 1.1; // a node takes 3 s to say that Redis hangs, as long as the default request timeout
+
+interface Beat {
+  lease: Lease;
+  progress: Lease["progress"];
+  log: string[] | undefined;
+  text: string;
+}
+
+/** Keeps all leases alive, sends progress and logs, and learns which handlers must stop. */
+export class Heartbeats {
+  readonly #leases: Leases;
+  #round: Promise<unknown> | undefined; // one at a time, so that log lines keep their order
+
+  constructor(leases: Leases) {
+    this.#leases = leases;
+  }
+
+  report(text: string, { progress, log }: Report): void {
+    const lease = this.#leases.held.get(text);
+    if (!lease) return;
+    if (progress) lease.progress = progress;
+    if (log !== undefined) lease.log = [...(lease.log ?? []), log].slice(-keptLines);
+  }
+
+  tick(): void {
+    const { held, data, redisAwayAt } = this.#leases;
+    const expired = performance.now() - data.lease;
+    for (const lease of held.values()) {
+      if (Math.max(lease.confirmedAt, redisAwayAt) < expired) this.#stop(lease, "unreachable");
+    }
+    if (!this.#round && held.size > 0) void this.#send([...held.values()]);
+  }
+
+  /** Sends the last log lines of jobs that have ended. A node refuses them after the result. */
+  async flushLogs(leases: Lease[]): Promise<void> {
+    const withLines = (): Lease[] => leases.filter((lease) => lease.log !== undefined);
+    while (this.#round && withLines().length > 0) await this.#round;
+    const rest = withLines().filter((lease) => lease.log?.length);
+    if (rest.length > 0) await this.#send(rest);
+  }
+
+  #send(leases: Lease[]): Promise<unknown> {
+    const beats = leases.map((lease): Beat => {
+      const { progress, log } = lease;
+      lease.log &&= []; // stays defined, so that flushLogs waits for these lines
+      const text = JSON.stringify({ lease: lease.text, progress, log: log?.length ? log : undefined });
+      return { lease, progress, log, text };
+    });
+    const calls: Promise<void>[] = [];
+    while (beats.length > 0) calls.push(this.#sendBatch(takeBatch(beats, maxLeases, (beat) => beat.text)));
+    this.#round = Promise.all(calls).then(() => {
+      this.#round = undefined;
+    });
+    return this.#round;
+  }
+
+  async #sendBatch(beats: Beat[]): Promise<void> {
+    const { data, held } = this.#leases;
+    const began = performance.now();
+    const call = {
+      path: "/v1/lease/heartbeat",
+      body: `[${beats.map((beat) => beat.text).join(",")}]`,
+      timeout: Math.min(data.connection.requestTimeout * margin, data.lease / 3), // leaves time for other nodes
+      read: statuses(beats.length),
+    };
+    const answer = await this.#leases.post(call, new Tries()).catch((refusal: ApiError): typeof failed => {
+      this.#leases.refuse(refusal);
+      return failed;
+    });
+    for (const [i, { lease, progress, log }] of beats.entries()) {
+      if (answer === failed) {
+        if (log) lease.log = [...log, ...(lease.log ?? [])].slice(-keptLines);
+        continue;
+      }
+      const status = answer[i]?.status;
+      lease.confirmedAt = began;
+      if (lease.progress === progress) lease.progress = undefined;
+      if (status === "cancelled" || status === "lost") this.#stop(lease, status);
+      if (status === "lost") held.delete(lease.text);
+    }
+  }
+
+  #stop(lease: Lease, reason: StopReason): void {
+    if (lease.stopped || lease.ended) return;
+    lease.stopped = true;
+    this.#leases.send({ type: "stop", lease: lease.text, reason });
+  }
+}

@@ -1,0 +1,72 @@
+import type { ApiError } from "../../errors.js";
+import { type Call, failed, type Nodes, type Tries } from "../../nodes.js";
+import type { FromThread, Report, ThreadData } from "../protocol.js";
+
+/** A job that this worker holds, from the answer to its poll until it is settled or lost. */
+export interface Lease {
+  readonly text: string;
+  /** When the last request began that a node has answered for this lease, by performance.now(). */
+  confirmedAt: number;
+  /** The main thread was told to stop the handler. */
+  stopped: boolean;
+  /** Its outcome waits to be settled. */
+  ended: boolean;
+  /** What no node has confirmed yet. */
+  progress: Report["progress"];
+  log: string[] | undefined;
+}
+
+/** An entry in the answer to heartbeats and results. */
+export interface Status {
+  status: "ok" | "cancelled" | "lost";
+}
+
+const warnEvery = 30_000;
+
+/** The leases of a worker, and what polls, heartbeats and results share. */
+export class Leases {
+  readonly held = new Map<string, Lease>();
+  /** When a node last said that Redis is away. Leases begin anew when it is back. */
+  redisAwayAt = 0;
+  #warnedAt = Number.NEGATIVE_INFINITY;
+
+  constructor(
+    readonly data: ThreadData,
+    readonly nodes: Nodes,
+  ) {}
+
+  add(text: string, confirmedAt: number): void {
+    this.held.set(text, { text, confirmedAt, stopped: false, ended: false, progress: undefined, log: undefined });
+  }
+
+  send(message: FromThread): void {
+    this.data.port.postMessage(message);
+  }
+
+  /** Asks each node at most once. It throws a refusal, that of the token only if all nodes agree. */
+  async post<T>(call: Omit<Call<T>, "method">, tries: Tries): Promise<T | typeof failed> {
+    const answer = await this.nodes.round({ method: "POST", askAll: true, ...call }, tries);
+    if (answer !== failed || call.signal?.aborted) return answer;
+    const now = performance.now();
+    if (tries.redisAway) this.redisAwayAt = now;
+    if (now - this.#warnedAt > warnEvery) {
+      this.#warnedAt = now;
+      this.send({ type: "warning", text: `no node is available; the worker keeps trying: ${tries.describe()}` });
+    }
+    return failed;
+  }
+
+  /** Makes the worker drain and end. */
+  refuse({ status, type, detail }: ApiError): void {
+    this.send({ type: "refused", problem: { status, type, detail } });
+  }
+}
+
+/** Reads the answer to a call with so many leases. */
+export function statuses(count: number): (text: string) => Status[] {
+  return (text) => {
+    const all: Status[] = JSON.parse(text);
+    if (all.length !== count) throw new Error("the answer lacks leases");
+    return all;
+  };
+}

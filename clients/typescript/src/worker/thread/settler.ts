@@ -1,0 +1,112 @@
+import type { ApiError } from "../../errors.js";
+import { takeBatch } from "../../json.js";
+import { failed, Tries } from "../../nodes.js";
+import { maxLeases, type Outcome } from "../protocol.js";
+import type { Heartbeats } from "./heartbeats.js";
+import { type Lease, type Leases, statuses } from "./leases.js";
+
+/** Milliseconds between two calls that are not full. A call costs as much CPU as ten results in it. */
+const spacing = 5;
+const mostCalls = 2;
+
+interface Entry {
+  lease: Lease;
+  text: string;
+  /** It stands for an outcome that a node has refused. */
+  substitute?: boolean;
+}
+
+/** Sends outcomes in batches, and repeats them until a node accepts them. */
+export class Settler {
+  readonly #leases: Leases;
+  readonly #heartbeats: Heartbeats;
+  readonly #queue: Entry[] = [];
+  #waiters: (() => void)[] = [];
+  #unsettled = 0;
+  #calls = 0;
+  #resting = false;
+
+  constructor(leases: Leases, heartbeats: Heartbeats) {
+    this.#leases = leases;
+    this.#heartbeats = heartbeats;
+  }
+
+  add(leases: string[], outcomes: Outcome[]): void {
+    for (const [i, text] of leases.entries()) {
+      const lease = this.#leases.held.get(text);
+      if (!lease) continue; // it is lost
+      lease.ended = true;
+      this.#unsettled++;
+      this.#queue.push(entry(lease, outcomes[i] as Outcome));
+    }
+    this.#pump();
+  }
+
+  /** Waits until fewer outcomes are unsettled. */
+  async fewerThan(count: number): Promise<void> {
+    while (this.#unsettled >= count) await new Promise<void>((wake) => this.#waiters.push(wake));
+  }
+
+  #pump(): void {
+    const queue = this.#queue;
+    while (queue.length >= maxLeases ? this.#calls < mostCalls : queue.length > 0 && !this.#calls && !this.#resting) {
+      this.#calls++;
+      this.#rest();
+      void this.#settle(takeBatch(queue, maxLeases, ({ text }) => text)).then(() => {
+        this.#calls--;
+        this.#pump();
+      });
+    }
+  }
+
+  #rest(): void {
+    if (this.#resting) return;
+    this.#resting = true;
+    setTimeout(() => {
+      this.#resting = false;
+      this.#pump();
+    }, spacing);
+  }
+
+  async #settle(batch: Entry[]): Promise<void> {
+    if (batch.some(({ lease }) => lease.log)) await this.#heartbeats.flushLogs(batch.map(({ lease }) => lease));
+    const tries = new Tries();
+    const body = `[${batch.map(({ text }) => text).join(",")}]`;
+    try {
+      const answer = await this.#leases.post({ path: "/v1/lease/settle", body, read: statuses(batch.length) }, tries);
+      if (answer !== failed) return this.#forget(batch);
+    } catch (refusal) {
+      return this.#refused(batch, refusal as ApiError);
+    }
+    await tries.pause();
+    this.#queue.push(...batch); // behind the others: on a Redis Cluster only some queues may be away
+  }
+
+  /** A node or a proxy refuses a whole call for one entry, or for its size. Smaller calls find the cause. */
+  async #refused(batch: Entry[], refusal: ApiError): Promise<void> {
+    const [{ lease, substitute }] = batch as [Entry];
+    if (refusal.status !== 413 && refusal.status !== 422) {
+      this.#leases.refuse(refusal);
+      this.#forget(batch);
+    } else if (batch.length > 1) {
+      await this.#settle(batch.slice(0, batch.length >> 1));
+      await this.#settle(batch.slice(batch.length >> 1));
+    } else if (substitute) {
+      this.#leases.send({ type: "warning", text: `a result was refused; its job will run again: ${refusal.detail}` });
+      this.#forget(batch);
+    } else {
+      const error = JSON.stringify(`the outcome was refused: ${refusal.detail}`);
+      await this.#settle([{ ...entry(lease, `"outcome":"dead","error":${error}`), substitute: true }]);
+    }
+  }
+
+  #forget(batch: Entry[]): void {
+    for (const { lease } of batch) this.#leases.held.delete(lease.text);
+    this.#unsettled -= batch.length;
+    for (const wake of this.#waiters.splice(0)) wake();
+  }
+}
+
+function entry(lease: Lease, outcome: Outcome): Entry {
+  return { lease, text: `{"lease":${JSON.stringify(lease.text)},${outcome}}` };
+}

@@ -1,0 +1,88 @@
+// Runs the examples of the README and of the guide against `kelpie dev`.
+
+import assert from "node:assert/strict";
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { type TestContext, test } from "node:test";
+import { promisify } from "node:util";
+import { Kelpie } from "@kelpiehq/client";
+import { build } from "esbuild";
+
+const binary = process.env.KELPIE_BIN;
+const skip = !binary && "set KELPIE_BIN to a built kelpie";
+const exec = promisify(execFile);
+const { NODE_TEST_CONTEXT, KELPIE_TOKEN, ...cleanEnv } = process.env;
+
+/** Checks the types of a page's blocks, and bundles each one into `folder`. The first line names its file. */
+async function compile(page: string, folder: string): Promise<void> {
+  mkdirSync(folder, { recursive: true });
+  const blocks = [...readFileSync(page, "utf8").matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)];
+  for (const [, name, code] of blocks) writeFileSync(`${folder}/${name}`, code as string);
+  const config = { extends: "../../tsconfig.json", compilerOptions: { rootDir: ".", noEmit: true }, include: ["*.ts"] };
+  writeFileSync(`${folder}/tsconfig.json`, JSON.stringify(config));
+  await exec("node_modules/.bin/tsc", ["-p", folder]).catch(({ stdout }) => assert.fail(stdout));
+  const entryPoints = blocks.map(([, name]) => `${folder}/${name}`);
+  await build({ entryPoints, outdir: folder, bundle: true, minify: true, platform: "node", format: "esm" });
+}
+
+function start(t: TestContext, file: string, args: string[], env?: object): ChildProcess {
+  const child = spawn(file, args, { env: { ...cleanEnv, ...env }, stdio: ["ignore", "pipe", "ignore"] });
+  t.after(() => void child.kill());
+  return child;
+}
+
+/** Waits until the output matches, and returns the first group. */
+function printed(child: ChildProcess, pattern: RegExp): Promise<string> {
+  return new Promise((resolve, reject) => {
+    let output = "";
+    child.on("error", reject).on("close", () => reject(new Error(`it has ended after this output: ${output}`)));
+    child.stdout?.on("data", (chunk) => {
+      output += chunk;
+      const found = pattern.exec(output)?.[1];
+      if (found) resolve(found);
+    });
+  });
+}
+
+function startNode(t: TestContext): Promise<string> {
+  return printed(start(t, binary as string, ["dev", "--http", "127.0.0.1:0"]), /(http:\/\/127\.0\.0\.1:\d+)\//);
+}
+
+test("the README enqueues, works and tests", { skip }, async (t) => {
+  const [KELPIE_API] = await Promise.all([startNode(t), compile("README.md", "build/readme")]);
+  const worker = start(t, process.execPath, ["build/readme/worker.js"], { KELPIE_API });
+  const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
+  assert.equal((await exec(process.execPath, ["build/readme/enqueue.js"], { env })).stdout, "3\n");
+  await exec(process.execPath, ["build/readme/words.test.js"], { env });
+
+  const kelpie = new Kelpie({ url: KELPIE_API });
+  assert.deepEqual(
+    (await kelpie.schedules()).map(({ name }) => name),
+    ["nightly"],
+  );
+  await kelpie.removeSchedule("nightly");
+  await kelpie.removeSchedule("nightly");
+  assert.deepEqual(await kelpie.schedules(), []);
+
+  worker.kill("SIGINT");
+  assert.deepEqual(await once(worker, "exit"), [0, null]);
+});
+
+test("the web server of the guide hands a job to its worker", { skip }, async (t) => {
+  const [KELPIE_API] = await Promise.all([startNode(t), compile("../../docs/typescript.md", "build/guide")]);
+  const worker = start(t, process.execPath, ["build/guide/worker.js"], { KELPIE_API });
+  const server = start(t, process.execPath, ["build/guide/server.js"], { KELPIE_API, PORT: "0", NO_COLOR: "1" });
+  const site = `http://127.0.0.1:${await printed(server, /port: (\d+) /)}`;
+  const signUp = (email: string): Promise<Response> =>
+    fetch(`${site}/signup`, { method: "POST", body: JSON.stringify({ email }) });
+
+  assert.equal((await signUp("nobody")).status, 400);
+  const { id } = (await (await signUp("a@example.org")).json()) as { id: string };
+  assert.equal(await new Kelpie({ url: KELPIE_API }).job("mail", id).result(), "sent to a@example.org");
+  assert.deepEqual(await (await fetch(`${site}/jobs/${id}`)).json(), { state: "completed" });
+  assert.equal((await fetch(`${site}/jobs/unknown`)).status, 404);
+
+  worker.kill("SIGTERM");
+  assert.deepEqual(await once(worker, "exit"), [0, null]);
+});

@@ -1,0 +1,46 @@
+// The type checker is the test: each marked line must fail it. Nothing here runs.
+
+import { defineJob, type Kelpie } from "@kelpiehq/client";
+import type { Worker } from "@kelpiehq/client/worker";
+import { z } from "zod";
+
+const resize = defineJob<{ file: string }, string>("resize");
+const greet = defineJob("greet", { schema: z.object({ name: z.string(), times: z.number().default(1) }) });
+const tick = defineJob("tick");
+
+export async function producer(kelpie: Kelpie): Promise<string[]> {
+  await kelpie.enqueue(tick);
+  await kelpie.enqueue(greet, { name: "Ada" });
+  await kelpie.enqueueMany([resize.request({ file: "a" }), tick.request(), { kind: "foreign", data: 1 }]);
+  // @ts-expect-error a wrong type
+  await kelpie.enqueue(resize, { file: 1 });
+  // @ts-expect-error an unknown field
+  await kelpie.enqueue(resize, { file: "a", width: 1 });
+  // @ts-expect-error no data
+  await kelpie.enqueue(resize);
+  // @ts-expect-error data for a job without any
+  await kelpie.enqueue(tick, 1);
+  // @ts-expect-error the schema wants a string
+  await kelpie.enqueue(greet, { name: 1 });
+  // @ts-expect-error an unknown option
+  await kelpie.enqueue(resize, { file: "a" }, { attempts: 1 });
+  // @ts-expect-error a wrong type in a request
+  resize.request({ file: 1 });
+  // @ts-expect-error the schema is for another type
+  defineJob<{ file: string }, string>("other", { schema: z.object({ file: z.number() }) });
+  // @ts-expect-error the result is a string
+  const _: number = await kelpie.job(resize, "1").result();
+
+  const one = await kelpie.enqueue(resize, { file: "a" });
+  const many = await kelpie.enqueueMany([resize.request({ file: "a" })]);
+  return Promise.all([one, ...many].map((job) => job.result()));
+}
+
+export function consumer(worker: Worker): void {
+  worker.handle(resize, async ({ file }, job) => file + job.data.file);
+  worker.handle(greet, ({ name, times }) => name.repeat(times));
+  // @ts-expect-error a wrong result
+  worker.handle(resize, () => 1);
+  // @ts-expect-error an unknown field
+  worker.handle(resize, ({ width }) => width);
+}
