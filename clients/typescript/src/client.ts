@@ -76,8 +76,10 @@ export class Kelpie {
   async enqueue(
     job: JobDefinition<unknown> | string,
     data?: unknown,
-    { idempotencyKey, traceparent, signal, ...options }: JobOptions & CallOptions = {},
+    all: JobOptions & CallOptions = {},
   ): Promise<JobHandle> {
+    if (typeof all !== "object") throw new TypeError("options: must be an object such as { delay: 5000 }");
+    const { idempotencyKey, traceparent, signal, ...options } = all;
     if (typeof job !== "string" && !job?.request) throw new TypeError("job: must come from defineJob, or be a kind");
     const request = typeof job === "string" ? { kind: job, data, options } : job.request(data, options);
     return enqueueOne(this.#api, request, this.#envelope({ idempotencyKey, traceparent, signal }));
@@ -126,6 +128,7 @@ export class Kelpie {
    */
   async request<T = unknown>(method: string, path: string, body?: unknown, options?: RequestOptions): Promise<T> {
     if (!/^\/[!-~]*$/.test(path)) throw new TypeError(`path ${path}: must be percent-encoded and begin with /`);
+    if (body !== undefined && /^(GET|HEAD)$/i.test(method)) throw new TypeError(`body: a ${method} has none`);
     return this.#call(method.toUpperCase(), path, toJson(body, { bigint: true }), options);
   }
 

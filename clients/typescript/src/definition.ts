@@ -1,5 +1,5 @@
 import { parseJson, toJson } from "./json.js";
-import { type JobOptions, jobFields, keepsResult, mergeOptions } from "./options.js";
+import { checkNames, type JobOptions, jobFields, keepsResult, mergeOptions } from "./options.js";
 
 /** The part of Standard Schema that Kelpie uses. Zod, Valibot and ArkType have it. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -31,6 +31,8 @@ export interface JobRequest<Result = unknown> {
   readonly data?: unknown;
   readonly options?: JobOptions | undefined;
   readonly definition?: Definition<Result> | undefined;
+  /** Keeps a definition from passing for a request. */
+  readonly request?: never;
 }
 
 /** A JobDefinition with any input. */
@@ -102,6 +104,8 @@ export async function validate<Data>(schema: StandardSchema<unknown, Data>, payl
 
 /** @internal Returns the JSON of a job. The schema judges the payload as a worker will see it. */
 export async function encodeJob(request: JobRequest, more?: Record<string, unknown>): Promise<string> {
+  if (request instanceof JobDefinition) throw new TypeError(`job ${request.kind}: call its request(data)`);
+  checkNames(request, { kind: true, data: true, options: true, definition: true });
   const head = JSON.stringify({ kind: request.kind ?? "", ...jobFields(request.options ?? {}), ...more });
   const payload = toJson(request.data, { bigint: true });
   const schema = request.definition?.schema;

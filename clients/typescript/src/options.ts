@@ -61,7 +61,7 @@ const backoffFields: FieldTable<Backoff> = {
 const fields: FieldTable<JobOptions> = {
   queue: (queue) => ({ queue }),
   delay: (delay) => ({ delay: durationText("delay", delay) }),
-  at: (at) => ({ at: new Date(at).toISOString() }),
+  at: (at) => ({ at: new Date(at).toJSON() ?? String(at) }), // the node refuses an invalid date
   id: (id) => ({ id }),
   priority: (priority) => ({ priority }),
   maxAttempts: (attempts) => ({ max_attempts: attempts }),
@@ -80,7 +80,8 @@ const fields: FieldTable<JobOptions> = {
 /** Refuses unknown options, which plain JavaScript would drop without a word. */
 export function checkNames(options: object, known: object): void {
   const names = (): string => Object.keys(known).join(", ");
-  if (typeof options !== "object") throw new TypeError(`options ${options}: must be an object with some of ${names()}`);
+  if (typeof options !== "object" || options === null)
+    throw new TypeError(`expected an object with some of ${names()}`);
   for (const name of Object.keys(options)) {
     if (!Object.hasOwn(known, name)) throw new TypeError(`unknown option ${name}: must be one of ${names()}`);
   }

@@ -210,6 +210,15 @@ test("a mistake names its option, and quotes no secret", () => {
   for (const [mistake, message] of mistakes) assert.throws(mistake, { name: "TypeError", message });
 });
 
+test("a wrong call is refused before it is sent", async () => {
+  const kelpie = new Kelpie({ retryFor: 0, fetch: () => assert.fail("it was sent") });
+  await assert.rejects(kelpie.enqueue(resize, cat, 5000 as never), /options: must be an object/);
+  await assert.rejects(kelpie.setSchedule("a", "@daily", resize as never), /call its request/);
+  await assert.rejects(kelpie.enqueueMany([{ kind: "a", payload: 1 } as never]), /unknown option payload/);
+  await assert.rejects(kelpie.request("GET", "/v1/queues", {}), /a GET has none/);
+  await assert.rejects(kelpie.job(resize, "..").cancel(), /^TypeError: id "\.\."/);
+});
+
 test("require returns the same classes as import", () => {
   const require = createRequire(import.meta.url);
   assert.equal(require("@kelpiehq/client").Kelpie, Kelpie);

@@ -9,8 +9,8 @@ import { promisify } from "node:util";
 import { Kelpie } from "@kelpiehq/client";
 import { build } from "esbuild";
 
-const binary = process.env.KELPIE_BIN;
-const skip = !binary && "set KELPIE_BIN to a built kelpie";
+const binary = process.env.KELPIE_TEST_BINARY;
+const skip = !binary && "set KELPIE_TEST_BINARY to a built kelpie";
 const exec = promisify(execFile);
 const { NODE_TEST_CONTEXT, KELPIE_TOKEN, ...cleanEnv } = process.env;
 

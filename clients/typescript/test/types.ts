@@ -26,6 +26,8 @@ export async function producer(kelpie: Kelpie): Promise<string[]> {
   await kelpie.enqueue(resize, { file: "a" }, { attempts: 1 });
   // @ts-expect-error a wrong type in a request
   resize.request({ file: 1 });
+  // @ts-expect-error a definition is no request
+  await kelpie.setSchedule("nightly", "@daily", resize);
   // @ts-expect-error the schema is for another type
   defineJob<{ file: string }, string>("other", { schema: z.object({ file: z.number() }) });
   // @ts-expect-error the result is a string

@@ -77,7 +77,7 @@ export class Poller {
     const known = this.#omitted(node);
     const fields = newFields.filter((f) => !known.includes(f) && errors.some((e) => e.location === `body.${f}`));
     if (fields.length === 0) return false;
-    if (!this.#refused.has(node)) {
+    if (!this.#refused.has(node) && fields.includes("durable")) {
       this.#leases.send({ type: "warning", text: `${node} is of an earlier release: its leases end when it stops` });
     }
     this.#refused.set(node, { fields: [...known, ...fields], until: performance.now() + askAgainAfter });
