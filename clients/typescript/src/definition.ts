@@ -104,7 +104,7 @@ export async function validate<Data>(schema: StandardSchema<unknown, Data>, payl
 
 /** @internal Returns the JSON of a job. The schema judges the payload as a worker will see it. */
 export async function encodeJob(request: JobRequest, more?: Record<string, unknown>): Promise<string> {
-  if (request instanceof JobDefinition) throw new TypeError(`job ${request.kind}: call its request(data)`);
+  if (request?.request) throw new TypeError(`job ${request.kind}: call its request(data)`);
   checkNames(request, { kind: true, data: true, options: true, definition: true });
   const head = JSON.stringify({ kind: request.kind ?? "", ...jobFields(request.options ?? {}), ...more });
   const payload = toJson(request.data, { bigint: true });

@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { type Definition, validate } from "../definition.js";
 import { queueOf } from "../options.js";
-import { Discard, RetryIn, Snooze } from "../outcomes.js";
+import { Discard, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
 import type { Attempt, Job } from "./job.js";
 import { completed, headline, interrupted, thrown } from "./outcome.js";
@@ -75,11 +75,11 @@ export class Handlers {
       if (job.hasBinaryPayload) throw new BadPayload("the payload is not JSON");
       if (definition.schema) job.data = await validate(definition.schema, job.data).catch(badPayload);
       const result = await (this.#middleware.length > 0 ? this.#chain(job, handler) : call(handler, job));
+      job.check(); // a stopped handler may have returned before its work was done
       return completed(definition.keepsResult ? result : undefined);
     } catch (error) {
-      if (error instanceof Snooze) return thrown(error);
-      if (job.stopped && !(error instanceof Discard || error instanceof RetryIn)) return interrupted(job);
-      void this.#report(error, job);
+      if (job.stopped) return interrupted(job);
+      if (!(error instanceof Snooze)) void this.#report(error, job);
       return thrown(error);
     }
   }
