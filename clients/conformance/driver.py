@@ -1,0 +1,263 @@
+"""The Python driver of the conformance suite. README.md has its protocol."""
+
+import asyncio
+import contextlib
+import ctypes
+import datetime
+import json
+import math
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Iterator
+from functools import wraps
+from typing import Any
+
+import kelpie
+
+SETTINGS: dict[str, Any] = json.loads(os.environ.get("DRIVER_SETTINGS", "{}"))
+QUEUE: str = SETTINGS.get("queue", "default")
+IS_ASYNC = SETTINGS.get("style") == "asyncio"
+
+
+def pick(source: dict[str, Any], **names: str) -> dict[str, Any]:
+    """Rename the given values, and convert milliseconds to seconds."""
+    return {
+        ours: source[theirs] / 1000 if theirs.endswith("_ms") else source[theirs]
+        for ours, theirs in names.items()
+        if theirs in source
+    }
+
+
+app = kelpie.App(**pick(SETTINGS, ca_file="ca", request_timeout="request_ms", retry_for="retry_ms"))
+
+
+def write(line: dict[str, Any]) -> None:
+    text = json.dumps(line).encode() + b"\n"
+    while text:
+        text = text[os.write(1, text) :]
+
+
+def emit(event: str, **more: Any) -> None:
+    job = kelpie.current_job()
+    write({"event": event, "id": job.id, "fence": job.fence, "pid": os.getpid(), **more})
+
+
+@contextlib.contextmanager
+def events() -> Iterator[kelpie.Job]:
+    job = kelpie.current_job()
+    emit("start", attempt=job.attempt, traceparent=job.traceparent)
+    try:
+        yield job
+    except (kelpie.Stopped, asyncio.CancelledError):
+        emit("stop")
+        raise
+    finally:
+        emit("end")
+
+
+def task(fn: Callable[..., Any]) -> None:
+    """Declare a function that does not wait as a handler of the chosen style."""
+
+    @wraps(fn)
+    def plain(**arguments: Any) -> Any:
+        with events():
+            return fn(**arguments)
+
+    @wraps(fn)
+    async def on_loop(**arguments: Any) -> Any:
+        return plain(**arguments)
+
+    keep = fn.__name__ != "quiet"
+    app.task(queue=QUEUE, keep_result=keep)(on_loop if IS_ASYNC else plain)
+
+
+@task
+def echo(value: Any = None) -> Any:
+    return value
+
+
+@task
+def typed(n: int) -> int:
+    return n
+
+
+@task
+def block(ms: int = 0) -> int:
+    end = time.monotonic() + ms / 1000
+    while (left := end - time.monotonic()) > 0:  # a signal ends usleep early
+        ctypes.PyDLL(None).usleep(int(left * 1e6))  # PyDLL keeps the GIL
+    return kelpie.current_job().fence
+
+
+@task
+def fail(how: str = "error", ms: int = 0) -> None:
+    raise {
+        "error": ValueError("boom"),
+        "discard": kelpie.Discard("boom"),
+        "retry": kelpie.RetryIn(ms / 1000),
+        "snooze": kelpie.Snooze(ms / 1000),
+    }[how]
+
+
+@task
+def result(what: str = "text", size: int = 0) -> Any:
+    cycle: list[Any] = []
+    cycle.append(cycle)
+    return {
+        "nan": {"n": math.nan},
+        "opaque": {"n": object()},
+        "cycle": cycle,
+        "date": {"n": datetime.date(2030, 1, 2)},
+        "text": "x" * size,
+    }[what]
+
+
+@task
+def quiet() -> float:
+    return math.nan
+
+
+@task
+def crash() -> None:
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def is_closed(gate: str | None) -> bool:
+    return gate is not None and not os.path.exists(gate)
+
+
+def sleep(ms: int = 0, until: str | None = None) -> int:
+    with events() as job:
+        job.progress(40, "sleeping")
+        job.log("sleeping")
+        job.sleep(ms / 1000)
+        while is_closed(until):
+            job.sleep(0.02)
+        return job.fence
+
+
+async def asleep(ms: int = 0, until: str | None = None) -> int:
+    with events() as job:
+        job.progress(40, "sleeping")
+        job.log("sleeping")
+        await asyncio.sleep(ms / 1000)
+        while is_closed(until):
+            await asyncio.sleep(0.02)
+        return job.fence
+
+
+def ignore(until: str | None = None) -> int:
+    with events() as job:
+        while is_closed(until) and not job.stopped:
+            time.sleep(0.02)
+        if job.stopped:
+            emit("stop")
+        while is_closed(until):
+            time.sleep(0.02)
+        return job.fence
+
+
+async def aignore(until: str | None = None) -> int:
+    with events() as job:
+        while is_closed(until):
+            try:
+                await asyncio.sleep(0.02)
+            except asyncio.CancelledError:
+                emit("stop")
+        return job.fence
+
+
+def spawn() -> str:
+    with events():
+        return app.enqueue("echo", queue=QUEUE, keep_result=True).id
+
+
+async def aspawn() -> str:
+    with events():
+        return (await app.aenqueue("echo", queue=QUEUE, keep_result=True)).id
+
+
+STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
+    (sleep, asleep),
+    (ignore, aignore),
+    (spawn, aspawn),
+]
+for plain, on_loop in STYLES:
+    app.task(plain.__name__, queue=QUEUE, keep_result=True)(on_loop if IS_ASYNC else plain)
+
+
+def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:
+    """Call a method, or its twin for asyncio."""
+    if IS_ASYNC:
+        return asyncio.run(getattr(target, "a" + method)(*args, **kwargs))
+    return getattr(target, method)(*args, **kwargs)
+
+
+def job_arguments(job: dict[str, Any]) -> dict[str, Any]:
+    same = ("kind", "payload", "id", "unique", "max_attempts", "keep_result", "traceparent")
+    names = {name: name for name in same}
+    return {"queue": QUEUE, **pick(job, delay="delay_ms", timeout="timeout_ms", **names)}
+
+
+handles: dict[str, kelpie.JobHandle[Any]] = {}
+
+
+def answer(command: dict[str, Any]) -> dict[str, Any]:
+    match command["op"]:
+        case "enqueue":
+            handle = call(app, "enqueue", **job_arguments(command["job"]))
+            handles[handle.id] = handle
+            return {"id": handle.id}
+        case "enqueue_many":
+            requests = (app.job_request(**job_arguments(job)) for job in command["jobs"])
+            return {"ids": [handle.id for handle in call(app, "enqueue_many", requests)]}
+        case "result":
+            handle = handles.get(command["id"]) or app.job(QUEUE, command["id"])
+            return {"result": call(handle, "result", **pick(command, timeout="timeout_ms"))}
+        case "cancel":
+            call(app.job(QUEUE, command["id"]), "cancel")
+        case "set_schedule":
+            request = app.job_request(**job_arguments(command["job"]))
+            app.set_schedule(command["name"], command["cron"], request)
+        case "remove_schedule":
+            app.remove_schedule(command["name"])
+        case "request":
+            body = command.get("body")
+            return {"result": call(app, "request", command["method"], command["path"], body)}
+        case other:
+            raise ValueError(f"unknown command {other}")
+    return {}
+
+
+def describe(error: Exception) -> dict[str, Any]:
+    line: dict[str, Any] = {"error": type(error).__name__, "message": str(error)}
+    if isinstance(error, kelpie.APIError):
+        line |= {"status": error.status, "detail": error.detail}
+    if isinstance(error, kelpie.OutcomeUnknown):
+        line["key"] = error.key
+    if isinstance(error, kelpie.BatchError):
+        line["outcomes"] = [
+            {"id": one.id} if isinstance(one, kelpie.JobHandle) else {"error": str(one)}
+            for one in error.outcomes
+        ]
+    return line
+
+
+def main() -> int:
+    if sys.argv[1] == "worker":
+        counts = pick(SETTINGS, concurrency="concurrency", processes="processes")
+        leases = pick(SETTINGS, lease="lease_ms", heartbeat="heartbeat_ms")
+        stops = pick(SETTINGS, grace="grace_ms", stuck_after="stuck_ms")
+        return kelpie.Worker("__main__:app", **counts, **leases, **stops).run()
+    for line in sys.stdin.buffer:
+        try:
+            write(answer(json.loads(line)))
+        except Exception as error:
+            write(describe(error))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

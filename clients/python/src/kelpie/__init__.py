@@ -1,0 +1,62 @@
+"""Typed background jobs on Kelpie. Start with `App`."""
+
+from ._app import App
+from ._errors import (
+    APIError,
+    BadInput,
+    BatchError,
+    Conflict,
+    DecodeError,
+    Forbidden,
+    JobCancelled,
+    JobDead,
+    JobExists,
+    JobGone,
+    KelpieError,
+    NotFound,
+    OutcomeUnknown,
+    ResultNotKept,
+    TooLarge,
+    Unauthorized,
+    Unavailable,
+)
+from ._handle import JobHandle
+from ._job import Discard, Job, RetryIn, Snooze, Stopped, current_job
+from ._request import Duration, JobOptions, Request
+from ._task import AsyncTask, Enqueuer, Task
+from ._worker.supervisor import Worker
+
+__all__ = [
+    "APIError",
+    "App",
+    "AsyncTask",
+    "BadInput",
+    "BatchError",
+    "Conflict",
+    "DecodeError",
+    "Discard",
+    "Duration",
+    "Enqueuer",
+    "Forbidden",
+    "Job",
+    "JobCancelled",
+    "JobDead",
+    "JobExists",
+    "JobGone",
+    "JobHandle",
+    "JobOptions",
+    "KelpieError",
+    "NotFound",
+    "OutcomeUnknown",
+    "Request",
+    "ResultNotKept",
+    "RetryIn",
+    "Snooze",
+    "Stopped",
+    "Task",
+    "TooLarge",
+    "Unauthorized",
+    "Unavailable",
+    "Worker",
+    "current_job",
+]

@@ -1,0 +1,211 @@
+"""App: the tasks and hooks of a program, and its calls to the nodes."""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
+
+from ._client import Backend, Client, segment
+from ._errors import BatchError, KelpieError, NotFound
+from ._handle import JobHandle, handle_of
+from ._hooks import ErrorHook, Hooks, Lifespan, Middleware
+from ._request import (
+    NO_PAYLOAD,
+    Duration,
+    JobOptions,
+    Request,
+    job_fields,
+    keeps_result,
+    new_request,
+    seconds,
+)
+from ._task import AsyncTask, Handler, Task
+from ._threads import in_thread
+from ._trace import current_traceparent
+from ._transport import Settings
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+P = ParamSpec("P")
+R = TypeVar("R")
+M = TypeVar("M", bound=Middleware)
+E = TypeVar("E", bound=ErrorHook)
+L = TypeVar("L", bound=Lifespan)
+
+
+class TaskDecorator(Protocol):
+    @overload
+    def __call__(  # type: ignore[overload-overlap]
+        self, fn: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> AsyncTask[P, R]: ...
+    @overload
+    def __call__(self, fn: Callable[P, R], /) -> Task[P, R]: ...
+
+
+class App:
+    """Declares tasks and enqueues jobs. It is safe to use from threads, and after a fork.
+
+    Args:
+        api: The addresses of nodes, as a list or between commas. The default is KELPIE_API, or
+            else http://127.0.0.1:9746.
+        token: The default is KELPIE_TOKEN.
+        ca_file: The certificate of a private CA, as PEM. The default is KELPIE_CA_FILE.
+        request_timeout: How long a node may take to answer before the next one is tried.
+        retry_for: How long a call is repeated.
+    """
+
+    def __init__(
+        self,
+        api: str | Sequence[str] | None = None,
+        *,
+        token: str | None = None,
+        ca_file: str | os.PathLike[str] | None = None,
+        request_timeout: Duration = 3,
+        retry_for: Duration = 10,
+    ) -> None:
+        if not seconds(request_timeout) > 0:
+            raise ValueError(f"request_timeout {request_timeout}: must be above 0")
+        self._settings = Settings(api, token, ca_file, seconds(request_timeout), seconds(retry_for))
+        self._client = Client(self._settings)
+        self._backend: Backend = self._client
+        self._handlers: dict[str, Handler] = {}
+        self._hooks = Hooks()
+
+    @overload
+    def task(  # type: ignore[overload-overlap]
+        self, fn: Callable[P, Coroutine[Any, Any, R]], /
+    ) -> AsyncTask[P, R]: ...
+    @overload
+    def task(self, fn: Callable[P, R], /) -> Task[P, R]: ...
+    @overload
+    def task(self, kind: str | None = None, /, **options: Unpack[JobOptions]) -> TaskDecorator: ...
+    def task(self, kind: Any = None, /, **options: Unpack[JobOptions]) -> Any:
+        """Declare a function as a task. Its kind is its name, unless you give one."""
+        if callable(kind):
+            return self.task(None, **options)(kind)
+
+        def declare(fn: Callable[..., Any]) -> Any:
+            handler = Handler(fn, fn.__name__ if kind is None else kind, options)
+            known = self._handlers.get(handler.kind, handler).fn
+            if (known.__module__, known.__qualname__) != (fn.__module__, fn.__qualname__):
+                owner = f"{known.__module__}.{known.__qualname__}"
+                raise ValueError(f"kind {handler.kind}: {owner} has it already")
+            self._handlers[handler.kind] = handler
+            task: Any = (AsyncTask if handler.is_async else Task)(self, handler, options)
+            return functools.update_wrapper(task, fn, updated=())
+
+        return declare
+
+    def middleware(self, fn: M) -> M:
+        """Run `fn(job)` around each job: a generator with one `yield`, or a context manager.
+
+        The first middleware is the outermost. For a `def` task, async middleware runs on the
+        event loop, outside of all other middleware.
+        """
+        self._hooks.add_middleware(fn)
+        return fn
+
+    def on_error(self, fn: E) -> E:
+        """Call `fn(job, error)` after each attempt whose handler, payload or result has failed."""
+        self._hooks.add_error_hook(fn)
+        return fn
+
+    def lifespan(self, fn: L) -> L:
+        """Run `fn()` around the life of each process that runs handlers, like a middleware."""
+        self._hooks.add_lifespan(fn)
+        return fn
+
+    def job_request(
+        self, kind: str, payload: Any = NO_PAYLOAD, **options: Unpack[JobOptions]
+    ) -> Request[Any]:
+        """Like `Task.request`, for a kind of another program. The payload is any JSON value."""
+        fields = job_fields(options)
+        return new_request(kind, payload, fields, current_traceparent(), keeps_result(fields))
+
+    def enqueue(
+        self, kind: str, payload: Any = NO_PAYLOAD, **options: Unpack[JobOptions]
+    ) -> JobHandle[Any]:
+        """Store a job of a kind of another program. The payload is any JSON value."""
+        return self._enqueue(self.job_request(kind, payload, **options))
+
+    async def aenqueue(
+        self, kind: str, payload: Any = NO_PAYLOAD, **options: Unpack[JobOptions]
+    ) -> JobHandle[Any]:
+        """Like `enqueue`, for asyncio."""
+        job = self.job_request(kind, payload, **options)
+        return await in_thread(lambda: self._enqueue(job))
+
+    def _enqueue(self, job: Request[R]) -> JobHandle[R]:
+        return handle_of(self._backend, job, self._backend.enqueue(job))
+
+    def enqueue_many(
+        self, requests: Iterable[Request[R]], *, idempotency_key: str | None = None
+    ) -> list[JobHandle[R]]:
+        """Store many jobs in few calls. If only some are stored, raise BatchError.
+
+        A repeat with an `idempotency_key` must have the same jobs in the same order.
+        """
+        jobs, backend = list(requests), self._backend
+        for job in jobs:
+            if not isinstance(job, Request):
+                raise TypeError(f"expected task.request(...), got {type(job).__name__}")
+            if job.idempotency_key:
+                raise ValueError("pass idempotency_key to enqueue_many, not to one of its jobs")
+        outcomes = [
+            stored if isinstance(stored, KelpieError) else handle_of(backend, job, stored)
+            for job, stored in zip(jobs, backend.enqueue_many(jobs, idempotency_key), strict=True)
+        ]
+        if errors := [outcome for outcome in outcomes if isinstance(outcome, KelpieError)]:
+            message = f"{len(errors)} of {len(jobs)} jobs failed, the first with: {errors[0]}"
+            raise BatchError(message, outcomes)
+        return [outcome for outcome in outcomes if isinstance(outcome, JobHandle)]
+
+    async def aenqueue_many(
+        self, requests: Iterable[Request[R]], *, idempotency_key: str | None = None
+    ) -> list[JobHandle[R]]:
+        """Like `enqueue_many`, for asyncio."""
+        jobs = list(requests)
+        return await in_thread(lambda: self.enqueue_many(jobs, idempotency_key=idempotency_key))
+
+    def job(self, queue: str, id: str) -> JobHandle[Any]:
+        """Return a handle for a stored job. Its result is plain JSON."""
+        return JobHandle(self._backend, queue, id)
+
+    def set_schedule(
+        self,
+        name: str,
+        cron: str,
+        request: Request[Any],
+        *,
+        zone: str | None = None,
+        missed: Literal["once", "skip", "all"] | None = None,
+        overlap: Literal["allow", "skip", "replace"] | None = None,
+    ) -> None:
+        """Create or replace a schedule that enqueues the job at each tick of `cron`."""
+        given = {"cron": cron, "zone": zone, "missed": missed, "overlap": overlap}
+        body = json.loads(request.body) | {k: v for k, v in given.items() if v is not None}
+        self.request("PUT", f"/v1/schedules/{segment(name)}", body)
+
+    def remove_schedule(self, name: str) -> None:
+        """Remove a schedule, if it exists. Its jobs stay."""
+        try:
+            self.request("DELETE", f"/v1/schedules/{segment(name)}")
+        except NotFound as error:
+            if error.problem.get("type") != "/problems/not-found":
+                raise
+
+    def request(self, method: str, path: str, body: Any = None) -> Any:
+        """Call any route of the HTTP API, with failover. Return its JSON, or else its bytes."""
+        return self._backend.request(method, path, body)
+
+    async def arequest(self, method: str, path: str, body: Any = None) -> Any:
+        """Like `request`, for asyncio."""
+        return await in_thread(lambda: self.request(method, path, body))
+
+    def close(self) -> None:
+        """Close idle connections. A later call opens new ones."""
+        self._client.transport.close()

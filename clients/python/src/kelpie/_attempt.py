@@ -1,0 +1,183 @@
+"""Runs one attempt of a job through middleware and handler, and decides its outcome.
+
+No error of a job leaves this module, and each outcome is one that a node accepts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import logging
+import traceback
+from typing import Any, NamedTuple
+
+from ._codec import encode
+from ._errors import DecodeError
+from ._hooks import Hooks
+from ._job import Discard, Job, RetryIn, Snooze, running
+from ._request import delay_text
+from ._task import Handler
+from ._trace import is_traced, parent_span
+
+log = logging.getLogger("kelpie")
+
+MAX_RESULT = 64 << 10
+
+
+class Outcome(NamedTuple):
+    settlement: bytes | None
+    """A JSON object without the lease. None if a stop has interrupted the handler."""
+    error: BaseException | None = None
+    """Why the attempt has failed."""
+
+
+COMPLETED = Outcome(b'{"outcome":"completed"}')
+RELEASED = b'{"outcome":"released"}'
+
+
+class _BadPayload(DecodeError):
+    """Unlike another DecodeError in a handler, it makes the job dead."""
+
+
+def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
+    """Run a plain handler in this thread. The hooks must not need a loop."""
+    token = running.set(job)
+    try:
+        return _call(hooks, handler, job)
+    except BaseException as error:
+        outcome = _judge(job, error)
+        for hook in hooks.on_error if outcome.error else ():
+            try:
+                hook(job, error)
+            except BaseException:
+                log.exception("on_error has failed for job %s", job.id)
+        return outcome
+    finally:
+        running.reset(token)
+
+
+async def arun(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
+    """Run any handler. A plain one runs in a thread, so this task must not be cancelled then."""
+    token = running.set(job)
+    try:
+        return await _acall(hooks, handler, job)
+    except BaseException as error:
+        outcome = _judge(job, error)
+        for hook in hooks.on_error if outcome.error else ():
+            try:
+                if inspect.isawaitable(pending := hook(job, error)):
+                    await pending
+            except BaseException:
+                log.exception("on_error has failed for job %s", job.id)
+        return outcome
+    finally:
+        running.reset(token)
+
+
+def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
+    parent = job.traceparent if is_traced() and not hooks.need_loop else None
+    if not parent and not hooks.middleware:
+        return _completed(handler, handler.fn(**_arguments(handler, job)))
+    with contextlib.ExitStack() as stack:
+        if parent:
+            stack.enter_context(parent_span(parent))
+        for make, is_async in hooks.middleware:
+            if not is_async:
+                stack.enter_context(make(job))
+        return _completed(handler, handler.fn(**_arguments(handler, job)))
+    return COMPLETED  # a middleware has swallowed the error
+
+
+async def _acall(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
+    parent = job.traceparent if is_traced() else None
+    if handler.is_async and not parent and not hooks.middleware:
+        return _completed(handler, await handler.fn(**_arguments(handler, job)))
+    async with contextlib.AsyncExitStack() as stack:
+        if parent:
+            stack.enter_context(parent_span(parent))
+        for make, is_async in hooks.middleware:
+            if is_async:
+                await stack.enter_async_context(make(job))
+            elif handler.is_async:
+                stack.enter_context(make(job))
+        if handler.is_async:
+            return _completed(handler, await handler.fn(**_arguments(handler, job)))
+        return await asyncio.to_thread(_call_for_future, hooks, handler, job)
+    return COMPLETED
+
+
+def _call_for_future(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
+    try:
+        return _call(hooks, handler, job)
+    except StopIteration as error:  # a future refuses it, and would never end
+        raise RuntimeError("the handler raised StopIteration") from error
+
+
+def _arguments(handler: Handler, job: Job) -> Any:
+    decode, payload = handler.decode_arguments, job.payload
+    try:
+        if payload is None and "payload" not in job._fields and job._fields.get("payload_base64"):
+            raise DecodeError("it is not JSON that Python can read")
+        return decode({} if payload is None else payload)
+    except Exception as error:  # also from the constructor of a dataclass
+        cause = error if isinstance(error, DecodeError) else _headline(error)
+        raise _BadPayload(f"the payload does not fit task {handler.kind}: {cause}") from None
+
+
+def _completed(handler: Handler, result: Any) -> Outcome:
+    if result is None:
+        return COMPLETED
+    if inspect.iscoroutine(result):
+        result.close()
+        raise Discard("the handler returned a coroutine: it and its decorators must be async def")
+    if not handler.keeps_result:
+        return COMPLETED
+    try:
+        text = encode(result)
+    except Exception as error:
+        raise Discard(f"the result is not JSON: {error}") from None
+    if len(text) > MAX_RESULT:
+        raise Discard(f"the result is too large: {len(text)} bytes, and the limit is 64 KiB")
+    return Outcome(b'{"outcome":"completed","result":%b}' % text)
+
+
+def _judge(job: Job, error: BaseException) -> Outcome:
+    if isinstance(error, Snooze):
+        return Outcome(encode({"outcome": "snoozed", "after": delay_text(error.delay)}))
+    is_final = isinstance(error, Discard | _BadPayload)
+    if job.stopped and not is_final:
+        return Outcome(None)
+    settlement = {"outcome": "dead" if is_final else "failed", "error": _describe(error)}
+    if isinstance(error, RetryIn):
+        settlement["after"] = delay_text(error.delay)
+    is_dead = is_final or job.attempt >= job.max_attempts
+    log.log(
+        logging.ERROR if is_dead else logging.WARNING,
+        "job %s (%s) %s in attempt %d of %d: %s",
+        *(job.id, job.kind, "is dead" if is_dead else "failed", job.attempt, job.max_attempts),
+        _headline(error),
+        exc_info=None if is_final or isinstance(error, RetryIn) else error,
+    )
+    return Outcome(encode(settlement), error)
+
+
+def _headline(error: BaseException) -> str:
+    name = "DecodeError" if isinstance(error, _BadPayload) else type(error).__name__
+    try:
+        message = str(error) or str(error.__cause__ or "")
+    except Exception:
+        message = ""
+    return f"{name}: {message:.1000}" if message else name
+
+
+def _describe(error: BaseException) -> str:
+    """Return type and message, then the end of the stack. A node keeps 4 KiB."""
+    if isinstance(error, _BadPayload):
+        return _headline(error)
+    frames = error.__traceback__
+    while frames and frames.tb_next and frames.tb_frame.f_globals.get("__name__") == __name__:
+        frames = frames.tb_next
+    stack = "".join(traceback.format_exception(type(error), error, frames))
+    lines = "\n".join(line[:300] for line in stack.splitlines())
+    return f"{_headline(error)}\n\n{lines[-3000:]}"

@@ -1,0 +1,258 @@
+"""The calls of a producer, over HTTP."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import time
+import uuid
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Protocol, TypeAlias, TypeVar
+from urllib.parse import quote
+
+from ._codec import encode
+from ._errors import (
+    APIError,
+    BadInput,
+    Conflict,
+    JobExists,
+    JobGone,
+    KelpieError,
+    NotFound,
+    OutcomeUnknown,
+    TooLarge,
+    Unavailable,
+)
+from ._request import Request, duration_text
+from ._transport import MAX_BODY, Interrupt, Node, NodeFailure, Settings, Transport
+
+T = TypeVar("T")
+Record: TypeAlias = dict[str, Any]
+"""What a node says about a job."""
+
+log = logging.getLogger("kelpie")
+
+ENDED = ("completed", "dead", "cancelled")
+_BATCH_JOBS = 1000
+_BATCH_BYTES = 1_000_000  # nginx accepts 1 MiB by default
+_WAIT = 10.0  # of one request; a node that hangs delays a result so long
+
+
+class Backend(Protocol):
+    """Where the calls of an App go: to the nodes, or to the test helper."""
+
+    def enqueue(self, job: Request[Any]) -> Record: ...
+
+    def enqueue_many(
+        self, jobs: Sequence[Request[Any]], key: str | None
+    ) -> list[Record | KelpieError]: ...
+
+    def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record: ...
+
+    def cancel(self, queue: str, id: str) -> bool: ...
+
+    def request(self, method: str, path: str, body: Any) -> Any: ...
+
+
+def segment(name: str) -> str:
+    """Quote a part of a path."""
+    return name.replace(".", "%2E") if name in (".", "..") else quote(name, safe="")
+
+
+class Client:
+    def __init__(self, settings: Settings) -> None:
+        self.transport = Transport(settings)
+        self._timeout = settings.request_timeout
+
+    def _call(
+        self, send: Callable[[Node], T], failures: list[NodeFailure], key: str | None = None
+    ) -> T:
+        deadline = time.monotonic() + self.transport.settings.retry_for
+        try:
+            return self.transport.call(send, deadline, failures)
+        except NodeFailure as last:
+            if not _applied(failures):
+                raise Unavailable(f"no node accepted the call: {last}") from None
+            hint = f"; a repeat with idempotency_key={key!r} is safe" if key else ""
+            raise OutcomeUnknown(f"the call may have been applied: {last}{hint}", key) from None
+
+    def enqueue(self, job: Request[Any], *, is_repeat: bool = False) -> Record:
+        if len(job.body) >= MAX_BODY:
+            raise _too_large(job)
+        path, key = f"/v1/queues/{segment(job.queue)}/jobs", job.idempotency_key or _new_key()
+        headers = _headers(key, job)
+        failures: list[NodeFailure] = []
+
+        def send(node: Node) -> Record:
+            return node.send("POST", path, job.body, self._timeout, headers=headers).json(dict)
+
+        try:
+            return self._call(send, failures, key)
+        except JobExists:
+            if job.id and (is_repeat or _applied(failures)):
+                return {"id": job.id}
+            raise
+
+    def enqueue_many(
+        self, jobs: Sequence[Request[Any]], key: str | None
+    ) -> list[Record | KelpieError]:
+        key = key or _new_key()
+        outcomes: list[Record | KelpieError] = []
+        for batch in _batches(jobs):
+            try:
+                outcomes += self._enqueue_batch(batch, key, len(outcomes))
+            except KelpieError as error:
+                if not outcomes:
+                    raise
+                unsent = Unavailable(f"the job was not sent: {error}")
+                outcomes += [error] * len(batch)
+                return outcomes + [unsent] * (len(jobs) - len(outcomes))
+        return outcomes
+
+    def _enqueue_batch(
+        self, jobs: list[Request[Any]], key: str, offset: int
+    ) -> list[Record | KelpieError]:
+        if len(jobs[0].body) >= MAX_BODY:  # such a job is alone in its batch
+            return [_too_large(jobs[0])]
+        body = b"".join(job.body + b"\n" for job in jobs)
+        headers = _headers(f"{key}/{offset}" if offset else key, jobs[0])
+        headers["Accept"] = headers["Content-Type"] = "application/jsonl"
+        failures: list[NodeFailure] = []
+
+        def send(node: Node) -> list[Record | KelpieError]:
+            lines = node.send("POST", "/v1/jobs", body, self._timeout, headers=headers).lines()
+            totals = lines.pop() if lines and isinstance(lines[-1], dict) else {}
+            if "stored" not in totals or "error" in totals or len(lines) != len(jobs):
+                cause = totals.get("error", "the answer was cut")
+                raise NodeFailure(f"{node.address}: {cause}", applied=True)
+            return [APIError(line["error"]) if "error" in line else line for line in lines]
+
+        try:
+            outcomes = self._call(send, failures, key)
+        except (BadInput, Conflict, TooLarge) as error:  # no job was stored
+            faults = {
+                f["location"]: APIError(f["message"]) for f in error.problem.get("errors", ())
+            }
+            outcomes = [faults.get(f"line {n + 1}", error) for n in range(len(jobs))]
+        if _applied(failures):
+            # Nodes ignore the key for a job with an id, and a line has no type of error. A call
+            # for the job alone tells whether it exists.
+            for n, job in enumerate(jobs):
+                if job.id and isinstance(outcomes[n], KelpieError):
+                    try:
+                        outcomes[n] = self.enqueue(job, is_repeat=True)
+                    except APIError as error:
+                        outcomes[n] = error
+        return outcomes
+
+    def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
+        """Return the job when it has ended. The wait outlasts failures of nodes and of Redis."""
+
+        def send(node: Node) -> Record:
+            began = time.monotonic()
+            wait = min(max(deadline - began, 0), _WAIT)
+            path = f"{_job_path(queue, id)}?wait={duration_text(wait)}"
+            answer = node.send("GET", path, None, self._timeout, wait=wait, interrupt=interrupt)
+            job: Record = answer.json(dict)
+            if job.get("state") not in ENDED and time.monotonic() - began < wait / 2:
+                raise NodeFailure(f"{node.address}: the node stops", applied=False)
+            return job
+
+        while True:
+            until = min(deadline, time.monotonic() + _WAIT)
+            try:
+                with _gone_if_not_found():
+                    job = self.transport.call(send, until, [], interrupt)
+                if job.get("state") in ENDED:
+                    return job
+                state = f"it is {job.get('state')}"
+            except NodeFailure as failure:
+                state = str(failure)
+                if not interrupt.event.is_set():
+                    log.warning("cannot read job %s: %s", id, failure)
+            if time.monotonic() >= deadline or interrupt.event.is_set():
+                raise TimeoutError(f"job {id} has not ended: {state}")
+
+    def cancel(self, queue: str, id: str) -> bool:
+        path = _job_path(queue, id) + "/cancel"
+        failures: list[NodeFailure] = []
+        try:
+            with _gone_if_not_found():
+                self._call(lambda n: n.send("POST", path, None, self._timeout).json(dict), failures)
+        except Conflict as error:
+            return error.problem.get("state") == "cancelled"
+        except JobGone:
+            if not _applied(failures):  # else the first call has probably deleted it
+                raise
+        return True
+
+    def request(self, method: str, path: str, body: Any) -> Any:
+        if not path.startswith("/"):
+            raise ValueError(f"path {path!r}: must begin with a slash, such as /v1/queues")
+        method, text = method.upper(), None if body is None else encode(body)
+        takes_key = method == "POST" and path.partition("?")[0].endswith(("/jobs", "/run"))
+        headers = {"Idempotency-Key": _new_key()} if takes_key else {}
+        wait = 60 if "wait=" in path else 0
+
+        def send(node: Node) -> Any:
+            answer = node.send(method, path, text, self._timeout, wait=wait, headers=headers)
+            if answer.media == "application/json":
+                return answer.json(object)
+            if answer.media == "application/jsonl":
+                return answer.lines()
+            return None if answer.status == 204 else answer.body
+
+        try:
+            return self._call(send, [])
+        except OutcomeUnknown as error:
+            if method != "GET":
+                raise
+            raise Unavailable(f"no node answered: {error.__context__}") from None
+
+
+@contextlib.contextmanager
+def _gone_if_not_found() -> Iterator[None]:
+    try:
+        yield
+    except NotFound as error:
+        if error.problem.get("type") != "/problems/not-found":
+            raise
+        raise JobGone(error.detail) from None
+
+
+def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
+    """Split jobs into requests. The same jobs give the same requests, so that keys match."""
+    batch: list[Request[Any]] = []
+    size = 0
+    for job in jobs:
+        size += len(job.body) + 1
+        is_full = len(batch) == _BATCH_JOBS or size > _BATCH_BYTES
+        if batch and (is_full or job.traceparent != batch[0].traceparent):
+            yield batch
+            batch, size = [], len(job.body) + 1
+        batch.append(job)
+    if batch:
+        yield batch
+
+
+def _applied(failures: list[NodeFailure]) -> bool:
+    return any(failure.applied for failure in failures)
+
+
+def _new_key() -> str:
+    return uuid.uuid4().hex
+
+
+def _headers(key: str, job: Request[Any]) -> dict[str, str]:
+    headers = {"Idempotency-Key": key}
+    if job.traceparent:
+        headers["traceparent"] = job.traceparent
+    return headers
+
+
+def _job_path(queue: str, id: str) -> str:
+    return f"/v1/queues/{segment(queue)}/jobs/{segment(id)}"
+
+
+def _too_large(job: Request[Any]) -> TooLarge:
+    return TooLarge(f"the job has {len(job.body)} bytes, and a payload may have 1 MiB", 413)

@@ -1,0 +1,258 @@
+"""Converts values to JSON, and back by their annotations. Errors never quote a value."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import inspect
+import json
+import re
+import types
+import typing
+from collections.abc import Callable, Collection, Iterable, Mapping
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import cache
+from pathlib import PurePath
+from typing import Any, Literal, TypeAlias, Union, get_args, get_origin
+from uuid import UUID
+
+from ._errors import DecodeError
+
+Decoder: TypeAlias = Callable[[Any], Any]
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, UUID | Decimal | PurePath):
+        return str(value)
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
+    if isinstance(value, set | frozenset):
+        return list(value)
+    if hasattr(type(value), "model_dump"):
+        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+    if dataclasses.is_dataclass(type(value)):
+        return {f.name: getattr(value, f.name) for f in dataclasses.fields(value) if f.init}
+    raise TypeError(f"a value of the type {type(value).__name__} is not JSON")
+
+
+_ENCODER = json.JSONEncoder(
+    ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain
+)
+
+
+def encode(value: Any) -> bytes:
+    # A lone surrogate is not UTF-8. Its backslash escape is valid JSON.
+    return _ENCODER.encode(value).encode("utf-8", "backslashreplace")
+
+
+def unchanged(value: Any) -> Any:
+    return value
+
+
+def decoder(hint: Any) -> Decoder:
+    """Return a function that converts parsed JSON to the type, or raises DecodeError."""
+    origin, args = get_origin(hint) or hint, get_args(hint)
+    if origin is Union or origin is types.UnionType:
+        return _union([decoder(arg) for arg in args], str(hint))
+    if origin is Literal:
+        return _union([_literal(arg) for arg in args], str(hint))
+    if hasattr(hint, "__supertype__"):  # NewType
+        return decoder(hint.__supertype__)
+    if hasattr(hint, "__value__"):  # the statement "type", which may refer to itself
+        return _lazy(lambda: decoder(hint.__value__))
+    if hint is Any or hint is object or not isinstance(origin, type):
+        return unchanged
+    return _class(origin, args)
+
+
+def _class(cls: Any, args: tuple[Any, ...]) -> Decoder:
+    if cls in _SCALARS:
+        return _SCALARS[cls]
+    if hasattr(cls, "model_validate_json"):
+        return _model(cls)
+    if issubclass(cls, Enum | PurePath):
+        return _scalar(cls.__name__, (str, int, float), cls)
+    if dataclasses.is_dataclass(cls):
+        return _lazy(lambda: _dataclass(cls))
+    if hasattr(cls, "__required_keys__"):
+        return _lazy(lambda: _typed_dict(cls))
+    if hasattr(cls, "_fields"):
+        return _lazy(lambda: _named_tuple(cls))
+    if cls is tuple and args and args[-1] is not ...:
+        return _tuple([decoder(arg) for arg in args])
+    if issubclass(cls, Mapping):
+        return _mapping(*(args if len(args) == 2 else (str, Any)))
+    if cls is Iterable or (issubclass(cls, Collection) and not issubclass(cls, str)):
+        return _collection(cls, decoder(args[0] if args else Any))
+    return _scalar(cls.__name__, (str, int, float), cls if issubclass(cls, str | int) else _refuse)
+
+
+def _refuse(value: Any) -> Any:
+    raise ValueError
+
+
+def _lazy(make: Callable[[], Decoder]) -> Decoder:
+    """Put off making a decoder, because its type may contain itself."""
+    made = cache(make)
+    return lambda value: made()(value)
+
+
+def _mismatch(expected: str, value: Any) -> DecodeError:
+    return DecodeError(f"expected {expected}, got {type(value).__name__}")
+
+
+def _exactly(cls: type) -> Decoder:
+    def decode(value: Any) -> Any:
+        if type(value) is not cls:
+            raise _mismatch(cls.__name__, value)
+        return value
+
+    return decode
+
+
+_list, _dict = _exactly(list), _exactly(dict)
+
+
+def _scalar(name: str, sources: tuple[type, ...], convert: Decoder) -> Decoder:
+    def decode(value: Any) -> Any:
+        if type(value) not in sources:
+            raise _mismatch(name, value)
+        try:
+            return convert(value)
+        except (ValueError, TypeError, ArithmeticError):
+            raise DecodeError(f"the {type(value).__name__} is no valid {name}") from None
+
+    return decode
+
+
+def _iso(text: str) -> str:
+    """Python 3.10 reads neither the Z nor the nanoseconds that Go and JavaScript write."""
+    text = re.sub(r"\.(\d+)", lambda digits: f".{digits[1]:0<6.6}", text)
+    return text.replace("Z", "+00:00")
+
+
+def parse_time(text: str) -> datetime:
+    return datetime.fromisoformat(_iso(text))
+
+
+_SCALARS: dict[Any, Decoder] = {
+    types.NoneType: _exactly(types.NoneType),
+    bool: _exactly(bool),
+    str: _exactly(str),
+    int: _scalar("int", (int, float), lambda n: int(n) if n == int(n) else _refuse(n)),
+    float: _scalar("float", (int, float), float),
+    bytes: _scalar("base64", (str,), lambda text: base64.b64decode(text, validate=True)),
+    datetime: _scalar("datetime", (str,), parse_time),
+    date: _scalar("date", (str,), date.fromisoformat),
+    time: _scalar("time", (str,), lambda text: time.fromisoformat(_iso(text))),
+    timedelta: _scalar("timedelta", (int, float), lambda n: timedelta(seconds=n)),
+    UUID: _scalar("UUID", (str,), UUID),
+    Decimal: _scalar("Decimal", (str, int, float), lambda n: Decimal(str(n))),
+}
+
+
+def _literal(literal: Any) -> Decoder:
+    plain = literal.value if isinstance(literal, Enum) else literal
+    return _scalar("literal", (type(plain),), lambda v: literal if v == plain else _refuse(v))
+
+
+def _union(choices: list[Decoder], name: str) -> Decoder:
+    def decode(value: Any) -> Any:
+        for choice in choices:
+            try:
+                return choice(value)
+            except DecodeError:
+                continue
+        raise _mismatch(name, value)
+
+    return decode
+
+
+def _collection(cls: Any, item: Decoder) -> Decoder:
+    if inspect.isabstract(cls):
+        cls = list if issubclass(list, cls) else set
+    return lambda value: cls(map(item, _list(value)))
+
+
+def _tuple(items: list[Decoder]) -> Decoder:
+    def decode(value: Any) -> Any:
+        if len(_list(value)) != len(items):
+            raise DecodeError(f"expected {len(items)} items, got {len(value)}")
+        return tuple(item(one) for item, one in zip(items, value, strict=True))
+
+    return decode
+
+
+def _named_tuple(cls: Any) -> Decoder:
+    hints = typing.get_type_hints(cls)
+    items = _tuple([decoder(hints.get(name, Any)) for name in cls._fields])
+    return lambda value: cls(*items(value))
+
+
+def _mapping(key_hint: Any, item_hint: Any) -> Decoder:
+    key, item = decoder(key_hint), decoder(item_hint)
+    # JSON has only strings as keys.
+    key = _union([key, _scalar("key", (str,), lambda text: key(json.loads(text)))], str(key_hint))
+    if key_hint in (str, Any):
+        if item is unchanged:
+            return _dict
+        key = unchanged
+    return lambda value: {key(k): item(v) for k, v in _dict(value).items()}
+
+
+def object_decoder(hints: Mapping[str, Any], required: Iterable[str], rest: Any = None) -> Decoder:
+    """Decode the fields of an object to a dict. `rest` decodes unknown ones; None drops them."""
+    decoders = {name: decoder(hint) for name, hint in hints.items()}
+    needed = frozenset(required)
+
+    def decode(value: Any) -> Any:
+        fields = {}
+        for name, one in _dict(value).items():
+            if convert := decoders.get(name, rest):
+                try:
+                    fields[name] = convert(one)
+                except DecodeError as error:
+                    raise DecodeError(f"{name:.100}: {error}") from None
+        if not needed <= fields.keys():
+            raise DecodeError(f"{', '.join(sorted(needed - fields.keys()))}: missing")
+        return fields
+
+    return decode
+
+
+def _typed_dict(cls: Any) -> Decoder:
+    # Under postponed annotations, __required_keys__ does not see NotRequired.
+    extras = typing.get_type_hints(cls, include_extras=True)
+    required = [name for name in cls.__required_keys__ if "NotRequired" not in str(extras[name])]
+    return object_decoder(typing.get_type_hints(cls), required, unchanged)
+
+
+def _dataclass(cls: Any) -> Decoder:
+    hints, parameters = typing.get_type_hints(cls), inspect.signature(cls).parameters
+    fields = object_decoder(
+        {name: hints.get(name, Any) for name in parameters},
+        [name for name, p in parameters.items() if p.default is p.empty],
+    )
+    return lambda value: cls(**fields(value))
+
+
+def _model(cls: Any) -> Decoder:
+    """Decode a model of Pydantic 2."""
+
+    def decode(value: Any) -> Any:
+        try:
+            return cls.model_validate_json(json.dumps(value))
+        except ValueError as error:
+            faults = error.errors()  # type: ignore[attr-defined]
+            texts = [f"{'.'.join(map(str, f['loc']))}: {f['msg']}" for f in faults]
+            raise DecodeError("; ".join(texts)) from None
+
+    return decode

@@ -1,0 +1,98 @@
+"""A stored job, as its producer sees it."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import math
+import time
+from typing import Any, Generic, TypeVar
+
+from ._client import Backend, Record
+from ._codec import Decoder, unchanged
+from ._errors import JobCancelled, JobDead, ResultNotKept
+from ._request import Duration, Request, seconds
+from ._threads import in_thread, in_wait_thread
+from ._transport import Interrupt
+
+R = TypeVar("R", covariant=True)
+
+_LATE = 3  # seconds after its timeout at which aresult gives up on its thread
+
+
+class JobHandle(Generic[R]):
+    """Waits for a job, or cancels it. `App.job(queue, id)` makes one in another process."""
+
+    __slots__ = ("_backend", "_decode", "_not_kept", "duplicate", "id", "queue")
+
+    def __init__(self, backend: Backend, queue: str, id: str) -> None:
+        self.queue = queue
+        self.id = id
+        self.duplicate = False
+        """Another job had the unique key, and this handle is that of the other job."""
+        self._backend = backend
+        self._decode: Decoder = unchanged
+        self._not_kept = ""
+
+    def __repr__(self) -> str:
+        return f"JobHandle(queue={self.queue!r}, id={self.id!r})"
+
+    def result(self, timeout: Duration | None = None) -> R:
+        """Wait for the end of the job, and return what its handler has returned.
+
+        Raises JobDead, JobCancelled, JobGone, ResultNotKept or TimeoutError.
+        """
+        return self._wait(_deadline(timeout), Interrupt())
+
+    async def aresult(self, timeout: Duration | None = None) -> R:
+        """Like `result`, for asyncio. Cancelling the wait does not cancel the job."""
+        deadline, interrupt = _deadline(timeout), Interrupt()
+        try:
+            waiting = in_wait_thread(lambda: self._wait(deadline, interrupt))
+            limit = None if timeout is None else max(seconds(timeout), 0) + _LATE
+            return await asyncio.wait_for(waiting, limit)
+        except asyncio.TimeoutError as error:  # before Python 3.11 this is no TimeoutError
+            raise TimeoutError(str(error) or f"job {self.id} has not ended") from None
+        finally:
+            interrupt.set()
+
+    def cancel(self) -> bool:
+        """Cancel the job, and stop its handler. Return False if it has completed or is dead.
+
+        Raises JobGone if the job has ended and is not kept.
+        """
+        return self._backend.cancel(self.queue, self.id)
+
+    async def acancel(self) -> bool:
+        """Like `cancel`, for asyncio."""
+        return await in_thread(self.cancel)
+
+    def _wait(self, deadline: float, interrupt: Interrupt) -> R:
+        if self._not_kept:
+            raise ResultNotKept(f"job {self.id} keeps no result: {self._not_kept}")
+        job = self._backend.wait(self.queue, self.id, deadline, interrupt)
+        last = (job.get("errors") or [job])[0]
+        reason, error = last.get("reason", ""), last.get("error", "")
+        if job["state"] == "dead":
+            raise JobDead(f"job {self.id} is dead: {error or reason}", reason, error)
+        if job["state"] == "cancelled":
+            how = "has expired" if reason == "expired" else "was cancelled"
+            raise JobCancelled(f"job {self.id} {how}")
+        raw = job.get("result_base64")
+        result: R = self._decode(base64.b64decode(raw) if raw else job.get("result"))
+        return result
+
+
+def handle_of(backend: Backend, job: Request[R], stored: Record) -> JobHandle[R]:
+    handle: JobHandle[Any] = JobHandle(backend, job.queue, stored["id"])
+    handle.duplicate = stored.get("duplicate", False)
+    handle._decode = job.decode_result
+    if not job.keeps_result:
+        handle._not_kept = "set keep_result=True for its task"
+    elif stored.get("not_kept"):
+        handle._not_kept = "it had the unique key, and has started without keep_result"
+    return handle
+
+
+def _deadline(timeout: Duration | None) -> float:
+    return math.inf if timeout is None else time.monotonic() + seconds(timeout)

@@ -1,0 +1,74 @@
+"""The middleware, error hooks and lifespans of an App."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any, NamedTuple, TypeAlias
+
+from ._job import Job
+
+Around: TypeAlias = (
+    Iterator[Any]
+    | AsyncIterator[Any]
+    | AbstractContextManager[Any]
+    | AbstractAsyncContextManager[Any]
+)
+Middleware: TypeAlias = Callable[[Job], Around]
+Lifespan: TypeAlias = Callable[[], Around]
+ErrorHook: TypeAlias = Callable[[Job, BaseException], object]
+
+
+class Manager(NamedTuple):
+    """Makes a context manager."""
+
+    make: Callable[..., Any]
+    is_async: bool
+
+
+def _manager(fn: Callable[..., Any]) -> Manager:
+    if inspect.iscoroutinefunction(fn):
+        raise TypeError(f"{fn.__name__} must have a yield, at which the work runs")
+    if inspect.isgeneratorfunction(fn):
+        return Manager(contextlib.contextmanager(fn), False)
+    if inspect.isasyncgenfunction(fn):
+        return Manager(contextlib.asynccontextmanager(fn), True)
+    return Manager(fn, inspect.isasyncgenfunction(inspect.unwrap(fn)) or hasattr(fn, "__aenter__"))
+
+
+class Hooks:
+    def __init__(self) -> None:
+        self.middleware: list[Manager] = []
+        self.on_error: list[ErrorHook] = []
+        self.need_loop = False  # a job has an async hook, even if its handler is a plain def
+        self._lifespans: list[Manager] = []
+
+    def add_middleware(self, fn: Middleware) -> None:
+        self.middleware.append(_manager(fn))
+        self.need_loop |= self.middleware[-1].is_async
+
+    def add_error_hook(self, fn: ErrorHook) -> None:
+        self.on_error.append(fn)
+        self.need_loop |= inspect.iscoroutinefunction(fn)
+
+    def add_lifespan(self, fn: Lifespan) -> None:
+        self._lifespans.append(_manager(fn))
+
+    @contextlib.contextmanager
+    def lifespan(self) -> Iterator[None]:
+        """Enter the plain lifespans. They come first, since they may not want a running loop."""
+        with contextlib.ExitStack() as stack:
+            for make, is_async in self._lifespans:
+                if not is_async:
+                    stack.enter_context(make())
+            yield
+
+    @contextlib.asynccontextmanager
+    async def async_lifespan(self) -> AsyncIterator[None]:
+        async with contextlib.AsyncExitStack() as stack:
+            for make, is_async in self._lifespans:
+                if is_async:
+                    await stack.enter_async_context(make())
+            yield

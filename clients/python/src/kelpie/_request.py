@@ -1,0 +1,164 @@
+"""The options of a job, and a job that is ready to be sent."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
+
+from ._codec import Decoder, encode, unchanged
+
+R = TypeVar("R", covariant=True)
+
+Duration: TypeAlias = float | timedelta
+"""Seconds, or a timedelta."""
+
+_MAX_DELAY = 100 * 365 * 24 * 3600
+
+
+class JobOptions(TypedDict, total=False):
+    """The options of a job. None means the default."""
+
+    queue: str | None
+    """The default is "default"."""
+    priority: int | None
+    """0 to 9, higher runs first. The default is 5."""
+    max_attempts: int | None
+    """The default is 3."""
+    timeout: Duration | None
+    """Of one attempt. The default is 30 minutes."""
+    backoff: Literal["quadratic", "exponential", "constant"] | None
+    """How the wait between attempts grows. The default is quadratic."""
+    backoff_base: Duration | None
+    """The first wait. The default is 1 s."""
+    backoff_max: Duration | None
+    """The longest wait. The default is 24 hours."""
+    keep_result: bool | None
+    """Keep state and result for an hour after the end, for `result()`."""
+    retention: Duration | None
+    """Keep the whole job so long after it has completed."""
+    delay: Duration | None
+    """The job is due after this time. A negative delay counts as 0."""
+    at: datetime | None
+    """The job is due at this time, which needs a time zone."""
+    expires: Duration | None
+    """Cancel the job if an attempt would start so long after it was due."""
+    id: str | None
+    """A second job with this id raises JobExists, until 10 minutes after the end of the first."""
+    unique: str | None
+    """A key that only one job of this kind and queue has at a time."""
+    unique_for: Duration | None
+    """Hold the key at least so long."""
+    unique_while: Literal["waiting"] | None
+    """Hold the key only until the job starts."""
+    on_duplicate: Literal["refuse", "replace", "update"] | None
+    """What happens if the key is held. The default is refuse."""
+    wait_replicas: int | None
+    """So many replicas of Redis must confirm the job."""
+    idempotency_key: str | None
+    """A repeat with this key stores nothing. The default is a new key for each call."""
+    traceparent: str | None
+    """W3C trace context. The default is the current span or job."""
+
+
+def seconds(duration: Duration) -> float:
+    if isinstance(duration, timedelta):
+        return duration.total_seconds()
+    if isinstance(duration, int | float):
+        return duration
+    raise TypeError(f"must be seconds or a timedelta, not {type(duration).__name__}")
+
+
+def duration_text(duration: Duration) -> str:
+    return f"{round(seconds(duration) * 1000)}ms"
+
+
+def delay_text(delay: Duration) -> str:
+    """Return the nearest delay that a node accepts. NaN becomes 0."""
+    return duration_text(min(max(0, seconds(delay)), _MAX_DELAY))
+
+
+def check_name(what: str, name: str) -> str:
+    if not re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,100}", name):
+        raise ValueError(f"{what} {name!r}: must be 1 to 100 of A-Z a-z 0-9 . _ -")
+    return name
+
+
+def _time_text(at: datetime) -> str:
+    if not isinstance(at, datetime) or at.utcoffset() is None:
+        raise ValueError("must be a datetime with a time zone")
+    return at.isoformat()
+
+
+_DURATIONS = ("timeout", "backoff_base", "backoff_max", "retention", "expires", "unique_for")
+_CONVERTERS: dict[str, Callable[[Any], Any]] = {
+    **dict.fromkeys(JobOptions.__annotations__, unchanged),
+    **dict.fromkeys(_DURATIONS, duration_text),
+    "delay": delay_text,
+    "at": _time_text,
+}
+
+
+def job_fields(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Translate options to the names and values of the HTTP API. The node checks their ranges."""
+    fields: dict[str, Any] = {"queue": "default"}
+    for name, value in options.items():
+        if name not in _CONVERTERS:
+            raise TypeError(f"unknown option {name!r}: must be one of {', '.join(_CONVERTERS)}")
+        if value is None:
+            continue
+        try:
+            fields[name] = _CONVERTERS[name](value)
+        except (TypeError, ValueError, OverflowError) as error:
+            raise ValueError(f"{name}={value!r}: {error}") from None
+    if fields.pop("keep_result", False):
+        fields["await"] = True
+    return fields
+
+
+def keeps_result(fields: Mapping[str, Any]) -> bool:
+    return "await" in fields or fields.get("retention", "0ms") != "0ms"
+
+
+@dataclass(frozen=True, slots=True)
+class Request(Generic[R]):
+    """An encoded job that is not stored yet, for `enqueue_many` and `set_schedule`."""
+
+    kind: str
+    queue: str
+    id: str | None
+    body: bytes = field(repr=False)
+    idempotency_key: str | None
+    traceparent: str | None
+    keeps_result: bool
+    decode_result: Decoder = field(repr=False)
+
+
+NO_PAYLOAD: Any = object()
+
+
+def new_request(
+    kind: str,
+    payload: Any,
+    fields: Mapping[str, Any],
+    traceparent: str | None,
+    keeps_result: bool,
+    decode_result: Decoder = unchanged,
+) -> Request[Any]:
+    job = {"kind": kind, **fields}
+    if payload is not NO_PAYLOAD:
+        job["payload"] = payload
+    key = job.pop("idempotency_key", None)
+    traceparent = job.pop("traceparent", traceparent)
+    return Request(
+        kind,
+        job["queue"],
+        job.get("id"),
+        encode(job),
+        key,
+        traceparent,
+        keeps_result,
+        decode_result,
+    )

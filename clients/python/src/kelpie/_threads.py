@@ -1,0 +1,27 @@
+"""Runs blocking calls for asyncio, in threads that the application does not share."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from typing import TypeVar
+
+T = TypeVar("T")
+
+
+@cache
+def _pool(name: str, size: int, pid: int) -> ThreadPoolExecutor:
+    """A pool starts its threads on demand. A forked process has none of them, and gets its own."""
+    return ThreadPoolExecutor(size, f"kelpie-{name}")
+
+
+async def in_thread(call: Callable[[], T]) -> T:
+    return await asyncio.wrap_future(_pool("call", 32, os.getpid()).submit(call))
+
+
+async def in_wait_thread(call: Callable[[], T]) -> T:
+    """Waits have their own pool, so that they never hold up an enqueue."""
+    return await asyncio.wrap_future(_pool("wait", 1000, os.getpid()).submit(call))

@@ -1,0 +1,288 @@
+"""Sends requests to the nodes over kept connections, and fails over between them."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import random
+import select
+import socket
+import ssl
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+from ._errors import APIError, DecodeError, TooLarge, refusal
+
+T = TypeVar("T")
+
+MAX_BODY = 2 << 20
+_MAX_IDLE = 32  # connections to one node
+
+
+@dataclass(frozen=True, repr=False)
+class Settings:
+    """The arguments of App. None stands for a variable of the environment."""
+
+    api: str | Sequence[str] | None
+    token: str | None
+    ca_file: str | os.PathLike[str] | None
+    request_timeout: float
+    retry_for: float
+
+
+class NodeFailure(Exception):
+    """A node gave no answer, or one that asks for a repeat."""
+
+    def __init__(self, message: str, *, applied: bool, pause: float = 0, problem: str = "") -> None:
+        super().__init__(message)
+        self.applied = applied  # the node may have applied the call
+        self.pause = pause  # from Retry-After
+        self.problem = problem  # the type, if the answer came from a node
+
+
+class Interrupt:
+    """Ends a long poll from another thread.
+
+    It closes only the sending side. The node then ends the poll, and an answer that is on its
+    way can still be read.
+    """
+
+    def __init__(self) -> None:
+        self.event = threading.Event()
+        self._lock = threading.Lock()
+        self._socket: socket.socket | None = None
+
+    def set(self) -> None:
+        with self._lock:
+            self.event.set()
+            if self._socket:
+                with contextlib.suppress(OSError):
+                    # SSLSocket.shutdown would also end the decryption.
+                    socket.socket.shutdown(self._socket, socket.SHUT_WR)
+
+    def watch(self, sock: socket.socket | None) -> None:
+        with self._lock:
+            if sock and self.event.is_set():
+                raise InterruptedError("the call was interrupted")
+            self._socket = sock
+
+
+@dataclass(slots=True)
+class Answer:
+    address: str
+    status: int
+    media: str
+    body: bytes
+
+    def json(self, expected: type[T]) -> T:
+        try:
+            value = json.loads(self.body)
+        except (json.JSONDecodeError, UnicodeDecodeError):
+            raise self.unexpected() from None
+        except (ValueError, RecursionError) as error:  # a huge number, or very deep nesting
+            raise DecodeError(f"Python cannot read the JSON of the answer: {error}") from None
+        if not isinstance(value, expected):
+            raise self.unexpected()
+        return value
+
+    def lines(self) -> list[Any]:
+        try:
+            return [json.loads(line) for line in self.body.splitlines()]
+        except ValueError:
+            raise self.unexpected() from None
+
+    def unexpected(self, pause: float = 0) -> NodeFailure:
+        message = f"{self.address}: unexpected answer with status {self.status} ({self.media})"
+        return NodeFailure(message, applied=self.status != 429, pause=pause)
+
+
+class Node:
+    """One address. Threads share it without a lock, so a fork cannot leave it locked."""
+
+    def __init__(self, address: str, token: str, ca_file: str | os.PathLike[str] | None) -> None:
+        url = urlsplit(address)
+        if "@" in address:
+            raise ValueError("api: an address cannot have a password; pass a token")
+        if url.scheme not in ("http", "https") or not url.hostname:
+            raise ValueError(f"api {address!r}: must be a URL such as http://127.0.0.1:9746")
+        self.address = address
+        self._tls = ssl.create_default_context(cafile=ca_file) if url.scheme == "https" else None
+        self._host, self._port = url.hostname, url.port or (443 if self._tls else 80)
+        self._base_path = url.path.rstrip("/")
+        self._headers = {"Accept": "application/json", "Content-Type": "application/json"}
+        if token:
+            self._headers["Authorization"] = f"Bearer {token}"
+        self._idle: deque[tuple[int, http.client.HTTPConnection]] = deque()
+
+    def send(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        timeout: float,
+        *,
+        wait: float = 0,
+        headers: Mapping[str, str] | None = None,
+        interrupt: Interrupt | None = None,
+    ) -> Answer:
+        """Send one request. Raise NodeFailure if a repeat can help, and else APIError."""
+        connection, sent, reusable = None, False, False
+        try:
+            connection = self._connection(timeout)
+            connection.sock.settimeout(timeout + wait)
+            if interrupt:
+                interrupt.watch(connection.sock)
+            sent = True
+            # A server may refuse a large body before it has read all of it.
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+                all_headers = {**self._headers, **(headers or {})}
+                connection.request(method, self._base_path + path, body, all_headers)
+            with connection.getresponse() as response:
+                media = response.getheader("Content-Type", "").partition(";")[0]
+                if media == "text/event-stream":
+                    raise ValueError(f"{path}: a stream of events has no end")
+                answer = Answer(self.address, response.status, media, response.read())
+            reusable = not response.will_close and response.status != 413
+        except http.client.InvalidURL as error:
+            raise ValueError(str(error)) from None
+        except (OSError, http.client.HTTPException) as error:
+            self.close()  # the other connections are probably broken too
+            raise NodeFailure(
+                f"{self.address}: {str(error) or repr(error)}", applied=sent
+            ) from None
+        finally:
+            if interrupt:
+                interrupt.watch(None)
+                reusable = reusable and not interrupt.event.is_set()
+            if connection and reusable and len(self._idle) < _MAX_IDLE:
+                self._idle.append((os.getpid(), connection))
+            elif connection:
+                connection.close()
+        return _checked(answer, response.getheader("Retry-After", ""))
+
+    def _connection(self, timeout: float) -> http.client.HTTPConnection:
+        for pid, connection in self._take_idle():
+            if pid == os.getpid() and not _is_readable(connection.sock):
+                return connection
+            connection.close()
+        if self._tls:
+            connection = http.client.HTTPSConnection(
+                self._host, self._port, timeout=timeout, context=self._tls
+            )
+        else:
+            connection = http.client.HTTPConnection(self._host, self._port, timeout=timeout)
+        connection.connect()
+        return connection
+
+    def _take_idle(self) -> Iterator[tuple[int, http.client.HTTPConnection]]:
+        with contextlib.suppress(IndexError):
+            while True:
+                yield self._idle.pop()
+
+    def close(self) -> None:
+        for _, connection in self._take_idle():
+            connection.close()
+
+
+def _is_readable(sock: socket.socket) -> bool:
+    """An idle connection is readable only if the other side has closed it."""
+    if not hasattr(select, "poll"):
+        return bool(select.select([sock], [], [], 0)[0])
+    poll = select.poll()
+    poll.register(sock, select.POLLIN)
+    return bool(poll.poll(0))
+
+
+def _checked(answer: Answer, retry_after: str) -> Answer:
+    status = answer.status
+    if status < 300 and answer.media != "text/html":
+        return answer
+    if status == 409 and answer.media == "application/json":  # all leases are lost
+        return answer
+    pause = min(int(retry_after), 60) if retry_after.isdecimal() else 0
+    if answer.media != "application/problem+json":
+        if status == 413:
+            raise TooLarge(f"a proxy at {answer.address} refuses a request of this size", status)
+        raise answer.unexpected(pause)
+    problem = answer.json(dict)
+    if status < 500 and status != 429:
+        raise refusal(status, problem)
+    raise NodeFailure(
+        f"{answer.address}: {problem.get('detail')}",
+        applied=status not in (429, 503),
+        pause=pause,
+        problem=problem.get("type", ""),
+    )
+
+
+class Transport:
+    """All nodes. It starts at a random one, and stays with a node until that fails."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self._current = random.randrange(1 << 30)
+
+    @cached_property
+    def nodes(self) -> list[Node]:
+        """Read the environment at the first call, so that a .env file may be loaded late."""
+        given = self.settings
+        api = given.api or os.environ.get("KELPIE_API") or "http://127.0.0.1:9746"
+        addresses = api.strip(", ").split(",") if isinstance(api, str) else api
+        token = (os.environ.get("KELPIE_TOKEN", "") if given.token is None else given.token).strip()
+        if not (token.isascii() and token.isprintable()):
+            raise ValueError("token: has a character that no token has")
+        ca_file = given.ca_file or os.environ.get("KELPIE_CA_FILE") or None
+        try:
+            return [Node(address.strip(), token, ca_file) for address in addresses]
+        except OSError as error:
+            raise ValueError(f"ca_file {ca_file}: {error}") from None
+
+    def round(self) -> Iterator[Node]:
+        """Yield each node once. A caller that asks for the next one has failed at the last."""
+        nodes, first = self.nodes, self._current
+        for index in range(first, first + len(nodes)):
+            yield nodes[index % len(nodes)]
+            self._current = index + 1
+
+    def call(
+        self,
+        send: Callable[[Node], T],
+        deadline: float,
+        failures: list[NodeFailure],
+        interrupt: Interrupt | None = None,
+    ) -> T:
+        """Repeat `send` until a node answers. After the deadline, raise the last NodeFailure.
+
+        Each node is tried at least once. `failures` collects what went wrong.
+        """
+        stopped = interrupt.event if interrupt else None
+        while True:
+            for node in self.round():
+                try:
+                    return send(node)
+                except NodeFailure as failure:
+                    failures.append(failure)
+                    late = len(failures) >= len(self.nodes) and time.monotonic() >= deadline
+                    if late or (stopped and stopped.is_set()):
+                        self._current += 1
+                        raise
+            pause = min(pause_after(failures[-len(self.nodes) :]), deadline - time.monotonic())
+            (stopped or threading.Event()).wait(pause)
+
+    def close(self) -> None:
+        for node in vars(self).get("nodes", ()):
+            node.close()
+
+
+def pause_after(failures: Sequence[NodeFailure | APIError]) -> float:
+    """Return how long to wait after a round in which all nodes have failed."""
+    asked = [f.pause for f in failures if isinstance(f, NodeFailure) and f.pause]
+    return min(asked, default=1) * random.uniform(1, 1.25)

@@ -1,0 +1,159 @@
+"""The three calls of a worker. Each tries every node once."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+import math
+import re
+import time
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, TypeVar
+
+from .._codec import encode
+from .._errors import APIError, BadInput, DecodeError
+from .._transport import MAX_BODY, Answer, Interrupt, Node, NodeFailure, Transport, pause_after
+from .ledger import MAX_BATCH
+
+T = TypeVar("T")
+
+log = logging.getLogger("kelpie")
+
+_NEWER_FIELDS = ("durable", "suspects")  # nodes of 8dbb807 refuse them
+_OMIT_FOR = 60  # seconds; the node may have been upgraded by then
+_WARN_EVERY = 10
+_REDIS_AWAY = ("/problems/unavailable", "/problems/outcome-unknown")
+_STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
+
+
+class NoNode(Exception):
+    """No node has accepted the call, but a repeat after `pause` can succeed."""
+
+    def __init__(self, pause: float) -> None:
+        super().__init__(pause)
+        self.pause = pause
+
+
+class LeaseAPI:
+    """Its calls raise NoNode, or an APIError if all nodes refuse."""
+
+    def __init__(self, transport: Transport, lease: float) -> None:
+        self._transport = transport
+        self._timeout = transport.settings.request_timeout
+        self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
+        self._omitted: dict[Node, tuple[list[str], float]] = {}  # only polls use it
+        self._warned_at = -math.inf
+        self.redis_away_at = -math.inf
+        """When a node last said that Redis is away. Each lease begins anew when it is back."""
+
+    def poll(self, request: dict[str, Any], wait: float, interrupt: Interrupt) -> list[Any]:
+        def send(node: Node) -> list[Any]:
+            if interrupt.event.is_set():
+                return []
+            omitted, until = self._omitted.get(node, ([], 0))
+            omitted = omitted if time.monotonic() < until else []
+            body = {name: value for name, value in request.items() if name not in omitted}
+            try:
+                answer = node.send(
+                    "POST", "/v1/lease", encode(body), self._timeout, wait=wait, interrupt=interrupt
+                )
+            except BadInput as error:
+                wrong = {fault.get("location") for fault in error.problem.get("errors", ())}
+                refused = [f for f in _NEWER_FIELDS if f in body and f"body.{f}" in wrong]
+                if not refused:
+                    raise
+                self._omitted[node] = omitted + refused, time.monotonic() + _OMIT_FOR
+                return send(node)
+            except NodeFailure:
+                if interrupt.event.is_set():
+                    return []
+                raise
+            return parse_jobs(answer)
+
+        return self._round(send)
+
+    def heartbeat(self, entries: list[bytes]) -> list[str]:
+        return self._statuses("/v1/lease/heartbeat", entries, self._heartbeat_timeout)
+
+    def settle(self, entries: list[bytes]) -> list[str]:
+        return self._statuses("/v1/lease/settle", entries, self._timeout)
+
+    def _statuses(self, path: str, entries: list[bytes], timeout: float) -> list[str]:
+        body = b"[%b]" % b",".join(entries)
+
+        def send(node: Node) -> list[str]:
+            answer = node.send("POST", path, body, timeout)
+            statuses = answer.json(list)
+            if len(statuses) != len(entries):
+                raise answer.unexpected()
+            return [status["status"] for status in statuses]
+
+        return self._round(send)
+
+    def _round(self, send: Callable[[Node], T]) -> T:
+        failures: list[NodeFailure | APIError] = []
+        for node in self._transport.round():
+            try:
+                result = send(node)
+            except APIError as error:  # another node may know the token
+                failures.append(error)
+            except NodeFailure as failure:
+                failures.append(failure)
+                if failure.problem in _REDIS_AWAY:
+                    self.redis_away_at = time.monotonic()
+            else:
+                if self._warned_at > -math.inf:
+                    self._warned_at = -math.inf
+                    log.info("%s answers", node.address)
+                return result
+        if all(isinstance(failure, APIError) for failure in failures):
+            raise failures[-1]
+        if time.monotonic() - self._warned_at > _WARN_EVERY:
+            self._warned_at = time.monotonic()
+            log.warning("no node is available, trying on: %s", "; ".join(map(str, failures)))
+        raise NoNode(pause_after(failures))
+
+
+def batches(entries: Iterable[tuple[T, bytes]]) -> Iterator[list[tuple[T, bytes]]]:
+    """Split entries into calls that a node accepts."""
+    batch: list[tuple[T, bytes]] = []
+    size = 1
+    for entry in entries:
+        if batch and (len(batch) == MAX_BATCH or size + len(entry[1]) + 1 > MAX_BODY):
+            yield batch
+            batch, size = [], 1
+        batch.append(entry)
+        size += len(entry[1]) + 1
+    if batch:
+        yield batch
+
+
+def parse_jobs(answer: Answer) -> list[Any]:
+    """Parse the answer of a poll, so that a payload that Python cannot read spoils only its job."""
+    with contextlib.suppress(DecodeError):
+        return answer.json(list)
+    jobs, depth, start, payload_at = [], 0, 0, 0
+    for token in _STRING_OR_BRACKET.finditer(answer.body):
+        if token[0] in (b"[", b"{"):
+            depth += 1
+            start = token.start() if depth == 2 else start
+        elif token[0] in (b"]", b"}"):
+            depth -= 1
+            if depth == 1:
+                jobs.append(_parse_job(answer, start, payload_at, token.end()))
+        elif depth == 2 and token[0] == b'"payload"' and answer.body[token.end()] == ord(":"):
+            payload_at = token.start()
+    if depth:
+        raise answer.unexpected()
+    return jobs
+
+
+def _parse_job(answer: Answer, start: int, payload_at: int, end: int) -> Any:
+    without_payload = answer.body[start:payload_at] + b'"payload_base64":"unreadable"}'
+    for text in answer.body[start:end], without_payload:  # a node writes the payload last
+        try:
+            return json.loads(text)
+        except (ValueError, RecursionError):
+            continue
+    raise answer.unexpected()

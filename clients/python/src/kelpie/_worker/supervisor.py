@@ -1,0 +1,262 @@
+"""Worker: starts and replaces the children, and stops in order."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+import os
+import signal
+import socket
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from queue import Empty, SimpleQueue
+from typing import Any
+
+from .._app import App
+from .._errors import APIError, Forbidden, Unauthorized
+from .._request import Duration, check_name, seconds
+from .._transport import Transport
+from .api import LeaseAPI
+from .child import STOP_SIGNALS
+from .ledger import MAX_BATCH, Ledger
+from .loops import Loops
+from .process import Process
+from .target import Target, TargetError
+
+log = logging.getLogger("kelpie")
+
+FAILED, REFUSED, BAD_SETTINGS = 1, 77, 78
+
+_TICK = 0.1
+_RESTART_PAUSE = 1.0  # after a child that ended before it was ready
+_LAST_HANDLERS = 1.0  # for handlers to return, after the grace
+_LAST_CALLS = 3.0  # for the last settlements and the ends of lifespans
+
+
+class Worker:
+    """Runs the tasks of an app, as `python -m kelpie worker` does.
+
+    Its children import the main module again, so call `run` below `if __name__ == "__main__":`.
+
+    Args:
+        app: Where the App is, such as "shop.jobs:app" or "__main__:app".
+        modules: Further modules that declare tasks or hooks.
+        queues: The default is the queues of all tasks. They have equal rank.
+        concurrency: Jobs at a time in each process.
+        processes: Child processes that run handlers.
+        burst: End when no job waits.
+        grace: How long handlers may run after a stop of the worker.
+        lease: How long a silent worker keeps its jobs.
+        heartbeat: The time between heartbeats.
+        stuck_after: How long a handler may ignore its stop before its process is replaced.
+        name: The default is HOST:PID. Each worker needs its own.
+        log_level: Log to stderr, unless the app has set up logging. None changes nothing.
+    """
+
+    def __init__(
+        self,
+        app: str,
+        modules: Sequence[str] = (),
+        *,
+        queues: Sequence[str] | None = None,
+        concurrency: int = 8,
+        processes: int = 1,
+        burst: bool = False,
+        grace: Duration = 25,
+        lease: Duration = 10,
+        heartbeat: Duration = 1,
+        stuck_after: Duration = 10,
+        name: str | None = None,
+        log_level: str | None = "info",
+    ) -> None:
+        if not isinstance(app, str):
+            raise TypeError('children import the app, so name it, as in Worker("shop.jobs:app")')
+        if isinstance(queues, str) or isinstance(modules, str):
+            raise TypeError("queues and modules must be lists")
+        self._target = Target(app, tuple(modules), log_level)
+        self._queues = [check_name("queue", queue) for queue in queues or ()]
+        self._concurrency, self._processes, self._burst = concurrency, processes, burst
+        self._grace, self._lease = seconds(grace), seconds(lease)
+        self._heartbeat, self._stuck_after = seconds(heartbeat), seconds(stuck_after)
+        self._name = name or f"{socket.gethostname():.90}:{os.getpid()}"
+        rules = {
+            f"concurrency {concurrency}: must be at least 1": concurrency >= 1,
+            f"processes {processes}: must be at least 1": processes >= 1,
+            f"grace {grace}: must not be negative": self._grace >= 0,
+            f"lease {lease}: must be 1 to 3600 seconds": 1 <= self._lease <= 3600,
+            f"heartbeat {heartbeat}: must be above 0, and at most half of the lease": (
+                0 < self._heartbeat <= self._lease / 2
+            ),
+            f"stuck_after {stuck_after}: must be above 0": self._stuck_after > 0,
+            f"name {name}: must have at most 100 characters": len(self._name) <= 100,
+        }
+        if broken := [rule for rule, holds in rules.items() if not holds]:
+            raise ValueError("; ".join(broken))
+        self._ledger = Ledger(concurrency, processes)
+        self._children: list[Process] = []
+        self._ending: dict[Process, float] = {}  # children that we end, with the time of the kill
+        self._start_at = 0.0
+        self._wake: SimpleQueue[None] = SimpleQueue()  # a signal handler may put, and not lock
+        self._stops = 0
+        self._exit_code: int | None = None
+        self._has_run = False
+
+    def stop(self) -> None:
+        """Stop as after SIGTERM, from any thread. A second call skips the grace."""
+        self._stops += 1
+        self._wake.put(None)
+
+    def run(self) -> int:
+        """Work until a stop, and return the exit code.
+
+        It is 0 after a stop or a burst, 77 if all nodes refuse the token, 78 if they refuse the
+        poll, and 1 if the children cannot start. In the main thread, SIGTERM and SIGINT stop it.
+        """
+        if self._has_run:
+            raise RuntimeError("a Worker runs only once")
+        self._has_run = True
+        app = self._target.load()
+        transport = Transport(app._settings)
+        self._api = LeaseAPI(transport, self._lease)
+        loops = Loops(
+            self._api,
+            self._ledger,
+            self._poll_request(app, transport),
+            lease=self._lease,
+            heartbeat=self._heartbeat,
+            burst=self._burst,
+            on_done=self._done,
+        )
+        with self._signals():
+            try:
+                loops.start()
+                while not self._stops and self._exit_code is None:
+                    self._replace_children()
+                    self._supervise(_TICK)
+                self._shut_down(loops)
+            finally:
+                loops.close()
+                for child in self._children:
+                    child.kill()
+                    child.close()
+                transport.close()
+        return self._exit_code or 0
+
+    def _poll_request(self, app: App, transport: Transport) -> dict[str, Any]:
+        handlers = app._handlers.values()
+        if not handlers:
+            raise TargetError(f"{self._target.app} has no tasks: name their modules after it")
+        try:
+            addresses = ",".join(node.address for node in transport.nodes)
+            for handler in handlers:
+                handler.decode_arguments  # noqa: B018 - a bad annotation must fail now
+        except (TypeError, ValueError) as error:
+            raise TargetError(str(error)) from None
+        queues = self._queues or sorted({handler.queue for handler in handlers})
+        request = {"queues": queues, "worker": self._name}
+        if len(handlers) <= MAX_BATCH:
+            request["kinds"] = sorted(app._handlers)
+        else:
+            log.warning("a poll names at most 100 kinds, so this worker takes jobs of all kinds")
+        log.info(
+            "worker %s: queues %s, tasks %d, processes %d, concurrency %d, nodes %s",
+            *(self._name, ",".join(queues), len(handlers)),
+            *(self._processes, self._concurrency, addresses),
+        )
+        return request
+
+    @contextlib.contextmanager
+    def _signals(self) -> Iterator[None]:
+        numbers = STOP_SIGNALS if threading.current_thread() is threading.main_thread() else ()
+        before = {number: signal.signal(number, lambda *_: self.stop()) for number in numbers}
+        try:
+            yield
+        finally:
+            for number, handler in before.items():
+                signal.signal(number, handler)
+
+    def _done(self, error: Exception | None) -> None:
+        if self._exit_code:
+            return
+        if error is None:
+            self._exit_code = 0
+        elif isinstance(error, APIError):
+            is_token = isinstance(error, Unauthorized | Forbidden)
+            log.error("all nodes refuse the %s: %s", "token" if is_token else "worker", error)
+            self._exit_code = REFUSED if is_token else BAD_SETTINGS
+        else:
+            log.error("the worker has failed", exc_info=error)
+            self._exit_code = FAILED
+        self._wake.put(None)
+
+    def _replace_children(self) -> None:
+        if time.monotonic() < self._start_at:
+            return
+        for _ in range(self._processes - self._ledger.count_active_children()):
+            child = Process(
+                self._target, self._concurrency, self._ledger.receive, lambda: self._wake.put(None)
+            )
+            self._children.append(child)
+            self._ledger.add_child(child)
+            child.connect()
+
+    def _supervise(self, pause: float) -> None:
+        with contextlib.suppress(Empty):
+            self._wake.get(timeout=pause)
+        now = time.monotonic()
+        if now - self._api.redis_away_at > self._lease:
+            self._ledger.stop_renewed_before(now - self._lease, "no node has answered", now)
+        drained = self._ledger.retire_stuck(now - self._stuck_after)
+        for child in list(self._children):
+            if child in drained:
+                self._end(child)
+            if now >= self._ending.get(child, math.inf):
+                child.kill()
+            if child.exit_code() is not None:
+                self._remove(child)
+
+    def _end(self, child: Process) -> None:
+        """Let an idle child leave its lifespans. Kill any other."""
+        if child not in self._ending:
+            child.send("exit")
+            patience = _LAST_CALLS if self._ledger.is_idle(child) else 0
+            self._ending[child] = time.monotonic() + patience
+
+    def _remove(self, child: Process) -> None:
+        child.close()
+        self._children.remove(child)
+        crashed = self._ending.pop(child, None) is None
+        if crashed and self._ledger.is_ready(child):
+            code = child.exit_code()
+            log.error("process %s ended with %s: the leases of its jobs expire", child.pid, code)
+        elif crashed:
+            log.error("process %s ended with %s before it was ready", child.pid, child.exit_code())
+            self._start_at = time.monotonic() + _RESTART_PAUSE
+            if not self._ledger.was_ready:
+                self._exit_code = FAILED
+        self._ledger.remove_child(child, crashed=crashed)
+
+    def _shut_down(self, loops: Loops) -> None:
+        ledger = self._ledger
+        ledger.drain()
+        loops.stop_polling()
+        if ledger.has_running():
+            log.info("stopping: jobs have %g s to end; a second signal ends them now", self._grace)
+        self._await(lambda: ledger.is_empty() or self._stops > 1, self._grace)
+        ledger.stop_renewed_before(math.inf, "the worker stops", time.monotonic())
+        self._await(lambda: not ledger.has_running(), _LAST_HANDLERS)
+        for child in self._children:
+            self._end(child)
+        self._await(
+            lambda: not loops.is_polling() and ledger.is_empty() and not self._children, _LAST_CALLS
+        )
+        if not ledger.is_empty():
+            log.warning("some jobs are not settled: they return when their leases expire")
+        log.info("worker %s has stopped", self._name)
+
+    def _await(self, condition: Callable[[], bool], limit: float) -> None:
+        deadline = time.monotonic() + limit
+        while not condition() and time.monotonic() < deadline:
+            self._supervise(0.01)

@@ -1,0 +1,49 @@
+"""Finds the App of a worker. The parent and each child import it by themselves."""
+
+from __future__ import annotations
+
+import importlib
+import logging
+from dataclasses import dataclass
+from types import ModuleType
+
+from .._app import App
+
+
+class TargetError(ValueError):
+    """The app cannot be found, or cannot be run with its settings."""
+
+
+@dataclass(frozen=True)
+class Target:
+    app: str
+    modules: tuple[str, ...]
+    log_level: str | None
+
+    def load(self) -> App:
+        name, _, attribute = self.app.partition(":")
+        app = getattr(_import(name), attribute or "app", None)
+        if not isinstance(app, App):
+            raise TargetError(f"module {name} has no kelpie.App named {attribute or 'app'}")
+        for module in self.modules:
+            _import(module)
+        if self.log_level:
+            logger = logging.getLogger("kelpie")
+            logger.setLevel(self.log_level.upper())
+            logger.disabled = False  # dictConfig disables the loggers that it does not name
+            if not logger.hasHandlers():
+                layout = "%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"
+                logging.basicConfig(level=self.log_level.upper(), format=layout)
+        return app
+
+
+def _import(name: str) -> ModuleType:
+    hint = "write it as for import, such as shop.jobs:app"
+    if not all(name.split(".")):
+        raise TargetError(f"{name!r} is no module: {hint}")
+    try:
+        return importlib.import_module(name)
+    except ModuleNotFoundError as error:
+        if not f"{name}.".startswith(f"{error.name}."):
+            raise  # the module exists, and one of its imports fails
+        raise TargetError(f"there is no module {name}: {hint}") from None

@@ -1,0 +1,199 @@
+"""Records the jobs of an App and runs them, without a server.
+
+Jobs pass the real encoding, middleware and hooks. Unique keys, ids, priorities, timeouts and
+schedules are not imitated: test those against `kelpie dev`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import json
+import uuid
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta, timezone
+from typing import Any
+from urllib.parse import unquote
+
+from ._app import App
+from ._attempt import Outcome, arun, run
+from ._client import ENDED, Record
+from ._errors import JobGone, KelpieError
+from ._job import Job, Progress
+from ._request import Request
+from ._task import Handler
+from ._transport import Interrupt
+
+__all__ = ["RecordedJob", "Recorder"]
+
+
+@dataclass
+class RecordedJob:
+    id: str
+    kind: str
+    queue: str
+    payload: Any
+    """The parsed JSON."""
+    options: dict[str, Any]
+    """The other fields as a node would get them, such as {"delay": "60000ms"}."""
+    traceparent: str | None = None
+    state: str = "waiting"
+    """waiting, delayed, completed, dead or cancelled."""
+    result: Any = None
+    errors: list[BaseException] = field(default_factory=list)
+    progress: tuple[float, str] | None = None
+    log: list[str] = field(default_factory=list)
+
+
+class Recorder:
+    """Within `with Recorder(app) as recorder:`, the app stores its jobs in `recorder.jobs`."""
+
+    def __init__(self, app: App) -> None:
+        self.jobs: list[RecordedJob] = []
+        self.schedules: dict[str, dict[str, Any]] = {}
+        self._app = app
+        self._fences = itertools.count(1)
+
+    def __enter__(self) -> Recorder:
+        self._previous, self._app._backend = self._app._backend, _Memory(self)
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self._app._backend = self._previous
+
+    def drain(self, *, raise_errors: bool = True) -> None:
+        """Run all jobs of the app's tasks, and those that they enqueue, within its lifespans.
+
+        Plain handlers run in this thread, unless the app has async middleware or error hooks.
+        Delays are skipped and retries follow at once. Jobs that are snoozed or enqueued with a
+        delay meanwhile wait for the next drain. The error of a dead job is raised.
+        """
+        hooks = self._app._hooks
+        with hooks.lifespan(), contextlib.closing(asyncio.new_event_loop()) as loop:
+            lifespan = hooks.async_lifespan()
+            loop.run_until_complete(lifespan.__aenter__())
+            try:
+                for recorded, handler, job in self._attempts():
+                    if handler.is_async or hooks.need_loop:
+                        outcome = loop.run_until_complete(arun(hooks, handler, job))
+                    else:
+                        outcome = run(hooks, handler, job)
+                    _settle(recorded, job, outcome, raise_errors)
+            finally:
+                loop.run_until_complete(lifespan.__aexit__(None, None, None))
+
+    async def adrain(self, *, raise_errors: bool = True) -> None:
+        """Like `drain`, on the running event loop. Plain handlers run in a thread."""
+        hooks = self._app._hooks
+        with hooks.lifespan():
+            async with hooks.async_lifespan():
+                for recorded, handler, job in self._attempts():
+                    _settle(recorded, job, await arun(hooks, handler, job), raise_errors)
+
+    def _attempts(self) -> Iterator[tuple[RecordedJob, Handler, Job]]:
+        handlers = self._app._handlers
+        for recorded in self.jobs:
+            if recorded.state == "delayed" and recorded.kind in handlers:
+                recorded.state = "waiting"
+        for recorded in self.jobs:  # handlers add to it
+            while recorded.state == "waiting" and recorded.kind in handlers:
+                yield recorded, handlers[recorded.kind], _lease(recorded, next(self._fences))
+
+
+def _lease(recorded: RecordedJob, fence: int) -> Job:
+    def report(lease: str, progress: Progress | None, line: str | None) -> None:
+        if progress:
+            recorded.progress = progress["percent"], progress["text"]
+        if line is not None:
+            recorded.log.append(line)
+
+    now = datetime.now(timezone.utc)
+    timeout = timedelta(milliseconds=int(recorded.options.get("timeout", "1800000ms")[:-2]))
+    fields = {
+        "id": recorded.id,
+        "kind": recorded.kind,
+        "queue": recorded.queue,
+        "attempt": len(recorded.errors) + 1,
+        "max_attempts": recorded.options.get("max_attempts", 3),
+        "due_at": now.isoformat(),
+        "deadline": (now + timeout).isoformat(),
+        "lease": str(fence),
+        "fence": fence,
+        "traceparent": recorded.traceparent,
+        "payload": json.loads(json.dumps(recorded.payload)),  # a handler may change it
+    }
+    return Job(fields, report)
+
+
+def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: bool) -> None:
+    settlement = json.loads(outcome.settlement or b"{}")
+    if isinstance(outcome.error, KeyboardInterrupt | asyncio.CancelledError):
+        raise outcome.error
+    if recorded.state == "cancelled":
+        return
+    if outcome.error:
+        recorded.errors.append(outcome.error)
+        if settlement["outcome"] == "dead" or job.attempt >= job.max_attempts:
+            recorded.state = "dead"
+            if raise_errors:
+                raise outcome.error
+    elif settlement["outcome"] == "snoozed":
+        recorded.state = "delayed"
+    else:
+        recorded.state, recorded.result = "completed", settlement.get("result")
+
+
+class _Memory:
+    """The Backend of an app while it has a Recorder."""
+
+    def __init__(self, recorder: Recorder) -> None:
+        self._recorder = recorder
+
+    def enqueue(self, job: Request[Any]) -> Record:
+        options = json.loads(job.body)
+        recorded = RecordedJob(
+            id=job.id or str(uuid.uuid4()),
+            kind=options.pop("kind"),
+            queue=options.pop("queue"),
+            payload=options.pop("payload", None),
+            options=options,
+            traceparent=job.traceparent,
+            state="delayed" if "delay" in options or "at" in options else "waiting",
+        )
+        self._recorder.jobs.append(recorded)
+        return {"id": recorded.id}
+
+    def enqueue_many(
+        self, jobs: Sequence[Request[Any]], key: str | None
+    ) -> list[Record | KelpieError]:
+        return [self.enqueue(job) for job in jobs]
+
+    def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
+        job = self._find(queue, id)
+        if job.state not in ENDED:
+            raise TimeoutError(f"job {id} is {job.state}: call drain() first")
+        errors = [{"error": f"{type(error).__name__}: {error}"} for error in reversed(job.errors)]
+        return {"state": job.state, "result": job.result, "errors": errors}
+
+    def cancel(self, queue: str, id: str) -> bool:
+        job = self._find(queue, id)
+        if job.state not in ENDED:
+            job.state = "cancelled"
+        return job.state == "cancelled"
+
+    def request(self, method: str, path: str, body: Any) -> Any:
+        route, _, name = path.rpartition("/")
+        if route == "/v1/schedules" and method == "PUT":
+            self._recorder.schedules[unquote(name)] = body
+        elif route == "/v1/schedules" and method == "DELETE":
+            self._recorder.schedules.pop(unquote(name), None)
+        else:
+            raise KelpieError(f"{method} {path} needs a node: test it against kelpie dev")
+
+    def _find(self, queue: str, id: str) -> RecordedJob:
+        for job in self._recorder.jobs:
+            if (job.queue, job.id) == (queue, id):
+                return job
+        raise JobGone(f"no such job: {id}")

@@ -1,0 +1,42 @@
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import kelpie
+
+
+@pytest.fixture
+def app() -> kelpie.App:
+    return kelpie.App()
+
+
+@pytest.fixture(scope="session")
+def node() -> Iterator[str]:
+    """The address of a `kelpie dev`."""
+    binary = os.environ.get("KELPIE_TEST_BINARY")
+    if not binary:
+        pytest.skip("KELPIE_TEST_BINARY names no built kelpie")
+    command = [binary, "dev", "--http", "127.0.0.1:0", "--log-level", "error"]
+    environment = {k: v for k, v in os.environ.items() if not k.startswith("KELPIE_")}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment) as dev:
+        try:
+            assert dev.stdout
+            addresses = (re.search(r"Dashboard: (http://[\d.:]+)", line) for line in dev.stdout)
+            yield next(filter(None, addresses))[1]
+        finally:
+            dev.terminate()
+
+
+@pytest.fixture
+def project(node: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """An empty working directory, whose programs reach the node."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("KELPIE_API", node)
+    monkeypatch.delenv("KELPIE_TOKEN", raising=False)
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    return tmp_path

@@ -1,0 +1,174 @@
+"""Connections and failover, against a server that answers from a script."""
+
+import json
+import os
+import socket
+import threading
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+
+import pytest
+
+import kelpie
+from kelpie._transport import Interrupt, NodeFailure, Transport, pause_after
+from kelpie._worker.api import LeaseAPI
+from kelpie._worker.ledger import Ledger
+from kelpie._worker.loops import Loops
+
+Reply = tuple[int, str, Any]
+STORED: Reply = 201, "application/json", {"id": "1"}
+HTML: Reply = 200, "text/html", "welcome"
+DROP: Reply = 0, "", None
+
+
+def problem(status: int, name: str, **more: Any) -> Reply:
+    return status, "application/problem+json", {"type": f"/problems/{name}", "detail": name, **more}
+
+
+@dataclass
+class Server:
+    address: str = ""
+    replies: list[Reply] = field(default_factory=list)
+    calls: list[dict[str, Any]] = field(default_factory=list)
+
+    def app(self, *replies: Reply) -> kelpie.App:
+        """Return an app with a node for each reply, which tries them only once."""
+        self.replies += replies
+        nodes = [f"{self.address}/{n}" for n in range(len(replies))]
+        return kelpie.App(nodes, request_timeout=120, retry_for=0)
+
+    def distinct(self, name: str) -> int:
+        return len({call[name] for call in self.calls})
+
+
+@pytest.fixture
+def server() -> Iterator[Server]:
+    script = Server()
+
+    class Handler(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+        wbufsize = -1
+
+        def do_POST(self) -> None:
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            key, port = self.headers["Idempotency-Key"], self.client_address[1]
+            script.calls.append({"path": self.path, "key": key, "port": port, "body": body})
+            status, media, value = script.replies.pop(0)
+            self.close_connection = not status
+            if status:
+                text = json.dumps(value).encode()
+                self.send_response(status)
+                self.send_header("Content-Type", media)
+                self.send_header("Content-Length", str(len(text)))
+                self.end_headers()
+                self.wfile.write(text)
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as http:
+        script.address = f"http://127.0.0.1:{http.server_port}"
+        threading.Thread(target=http.serve_forever, args=(0.01,)).start()
+        yield script
+        http.shutdown()
+
+
+def test_an_enqueue_tries_each_node_with_one_key(server: Server) -> None:
+    app = server.app(DROP, HTML, problem(429, "too-many-requests"), STORED)
+    assert app.enqueue("a").id == "1"
+    assert (server.distinct("path"), server.distinct("key")) == (4, 1)
+    server.replies.append(STORED)
+    app.enqueue("a")
+    assert server.calls[-1]["port"] == server.calls[-2]["port"]
+
+
+@pytest.mark.parametrize(
+    ("replies", "error"),
+    [
+        ([problem(503, "unavailable")] * 2, kelpie.Unavailable),
+        ([DROP, problem(503, "unavailable")], kelpie.OutcomeUnknown),
+        ([problem(504, "outcome-unknown")], kelpie.OutcomeUnknown),
+        ([problem(401, "unauthorized")], kelpie.Unauthorized),
+        ([problem(503, "draining"), problem(409, "job-exists")], kelpie.JobExists),
+        ([(413, "text/html", "nginx")], kelpie.TooLarge),
+    ],
+)
+def test_the_error_says_what_is_known(
+    server: Server, replies: list[Reply], error: type[Exception]
+) -> None:
+    with pytest.raises(error):
+        server.app(*replies).enqueue("a", id="x")
+
+
+def test_a_repeated_batch_asks_again_for_jobs_with_an_id(server: Server) -> None:
+    app = server.app(DROP, problem(409, "job-exists"), problem(409, "job-exists"))
+    assert app.enqueue_many([app.job_request("a", id="x")])[0].id == "x"
+
+
+def test_the_pause_follows_retry_after() -> None:
+    silent, busy = NodeFailure("", applied=False), NodeFailure("", applied=False, pause=4)
+    assert 1 <= pause_after([silent]) <= 1.25
+    assert 4 <= pause_after([silent, busy]) <= 5
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_process_has_its_own_connection(server: Server) -> None:
+    app = server.app(STORED)
+    server.replies += [STORED] * 2
+    app.enqueue("a")
+    if not (pid := os.fork()):
+        try:
+            app.enqueue("a")
+        finally:
+            os._exit(0)
+    os.waitpid(pid, 0)
+    app.enqueue("a")
+    first, forked, last = (call["port"] for call in server.calls)
+    assert first == last != forked
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [{"api": "http://a:secret@127.0.0.1"}, {"token": "secret\nmore"}, {"api": "127.0.0.1:9746"}],
+)
+def test_a_wrong_setting_is_named_without_its_secret(settings: dict[str, Any]) -> None:
+    with pytest.raises(ValueError, match=f"^{next(iter(settings))}") as raised:
+        Transport(kelpie.App(**settings)._settings).nodes  # noqa: B018
+    assert "secret" not in str(raised.value)
+
+
+def test_an_interrupted_poll_still_reads_its_jobs() -> None:
+    interrupt = Interrupt()
+
+    def answer_late() -> None:
+        with listener.accept()[0] as connection, connection.makefile("rb") as request:
+            while request.read(1) != b"}":
+                pass
+            interrupt.set()
+            request.read()
+            connection.sendall(b'HTTP/1.1 200 OK\r\nContent-Length: 12\r\n\r\n[{"id":"1"}]')
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=answer_late).start()
+        app = kelpie.App(f"http://127.0.0.1:{listener.getsockname()[1]}")
+        assert LeaseAPI(Transport(app._settings), 10).poll({}, 120, interrupt) == [{"id": "1"}]
+
+
+def test_an_old_node_gets_polls_without_the_fields_that_it_refuses(server: Server) -> None:
+    app = server.app(problem(422, "bad-input", errors=[{"location": "body.durable"}]))
+    server.replies += [(200, "application/json", [])] * 2
+    api = LeaseAPI(Transport(app._settings), 10)
+    for _ in range(2):
+        api.poll({"max": 1, "durable": True}, 0, Interrupt())
+    assert [b"durable" in call["body"] for call in server.calls] == [True, False, False]
+
+
+def test_an_outcome_that_is_refused_spoils_no_other(server: Server) -> None:
+    refused, accepted = (413, "text/html", ""), (200, "application/json", [{"status": "ok"}])
+    api, ledger = LeaseAPI(Transport(server.app(refused)._settings), 3600), Ledger(1, 1)
+    server.replies += [refused, accepted, accepted]
+    ledger.drain()
+    ledger.add([{"lease": n, "id": n, "queue": "q", "max_attempts": 3} for n in "ab"], 0)
+    loops = Loops(api, ledger, {}, lease=10, heartbeat=1, burst=False, on_done=print)
+    loops._settle_queue(ledger.take_ended())
+    sent = [(e["lease"], e["outcome"]) for c in server.calls[2:] for e in json.loads(c["body"])]
+    assert (sent, ledger.is_empty()) == ([("a", "dead"), ("b", "released")], True)
