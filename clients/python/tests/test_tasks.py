@@ -91,6 +91,12 @@ def test_mistakes_fail_where_they_are_made() -> None:
         resize.options(at=datetime(2030, 1, 2))
     with pytest.raises(ValueError, match=r"set keep_result in @app\.task"):
         ping.options(keep_result=True)
+    with pytest.raises(ValueError, match="queue '': must be"):
+        resize.options(queue="")
+    with pytest.raises(ValueError, match="printable ASCII"):
+        resize.options(idempotency_key="é")
+    with pytest.raises(ValueError, match="must not be empty"):
+        app.job("images", "").cancel()
     with pytest.raises(ValueError, match="resize has it already"):
         app.task("image.resize")(lambda: None)
     with pytest.raises(ValueError, match="kind 'a:b': must be"):

@@ -87,6 +87,7 @@ def test_an_enqueue_tries_each_node_with_one_key(server: Server) -> None:
         ([problem(503, "unavailable")] * 2, kelpie.Unavailable),
         ([DROP, problem(503, "unavailable")], kelpie.OutcomeUnknown),
         ([problem(504, "outcome-unknown")], kelpie.OutcomeUnknown),
+        ([(308, "text/html", "use https")], kelpie.Unavailable),
         ([problem(401, "unauthorized")], kelpie.Unauthorized),
         ([problem(503, "draining"), problem(409, "job-exists")], kelpie.JobExists),
         ([(413, "text/html", "nginx")], kelpie.TooLarge),

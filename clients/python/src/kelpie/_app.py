@@ -17,6 +17,7 @@ from ._request import (
     Duration,
     JobOptions,
     Request,
+    check_request,
     job_fields,
     keeps_result,
     new_request,
@@ -123,6 +124,8 @@ class App:
         self, kind: str, payload: Any = NO_PAYLOAD, **options: Unpack[JobOptions]
     ) -> Request[Any]:
         """Like `Task.request`, for a kind of another program. The payload is any JSON value."""
+        if not isinstance(kind, str):
+            raise TypeError(f"kind {kind!r}: must be a string; a task has its own enqueue")
         fields = job_fields(options)
         return new_request(kind, payload, fields, current_traceparent(), keeps_result(fields))
 
@@ -151,8 +154,7 @@ class App:
         """
         jobs, backend = list(requests), self._backend
         for job in jobs:
-            if not isinstance(job, Request):
-                raise TypeError(f"expected task.request(...), got {type(job).__name__}")
+            check_request(job)
             if job.idempotency_key:
                 raise ValueError("pass idempotency_key to enqueue_many, not to one of its jobs")
         outcomes = [
@@ -186,6 +188,7 @@ class App:
         overlap: Literal["allow", "skip", "replace"] | None = None,
     ) -> None:
         """Create or replace a schedule that enqueues the job at each tick of `cron`."""
+        check_request(request)
         given = {"cron": cron, "zone": zone, "missed": missed, "overlap": overlap}
         body = json.loads(request.body) | {k: v for k, v in given.items() if v is not None}
         self.request("PUT", f"/v1/schedules/{segment(name)}", body)

@@ -56,6 +56,8 @@ class Backend(Protocol):
 
 def segment(name: str) -> str:
     """Quote a part of a path."""
+    if not name:
+        raise ValueError("an id or a name must not be empty")
     return name.replace(".", "%2E") if name in (".", "..") else quote(name, safe="")
 
 

@@ -81,7 +81,7 @@ def delay_text(delay: Duration) -> str:
 
 
 def check_name(what: str, name: str) -> str:
-    if not re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,100}", name):
+    if not isinstance(name, str) or not re.fullmatch(r"(?!\.\.?$)[A-Za-z0-9._-]{1,100}", name):
         raise ValueError(f"{what} {name!r}: must be 1 to 100 of A-Z a-z 0-9 . _ -")
     return name
 
@@ -92,12 +92,20 @@ def _time_text(at: datetime) -> str:
     return at.isoformat()
 
 
+def _header_text(text: str) -> str:
+    if not re.fullmatch(r"[ -~]*", text):
+        raise ValueError("must be printable ASCII")
+    return text
+
+
 _DURATIONS = ("timeout", "backoff_base", "backoff_max", "retention", "expires", "unique_for")
 _CONVERTERS: dict[str, Callable[[Any], Any]] = {
     **dict.fromkeys(JobOptions.__annotations__, unchanged),
     **dict.fromkeys(_DURATIONS, duration_text),
     "delay": delay_text,
     "at": _time_text,
+    "idempotency_key": _header_text,
+    "traceparent": _header_text,
 }
 
 
@@ -113,6 +121,7 @@ def job_fields(options: Mapping[str, Any]) -> dict[str, Any]:
             fields[name] = _CONVERTERS[name](value)
         except (TypeError, ValueError, OverflowError) as error:
             raise ValueError(f"{name}={value!r}: {error}") from None
+    check_name("queue", fields["queue"])  # it is a part of the path
     if fields.pop("keep_result", False):
         fields["await"] = True
     return fields
@@ -134,6 +143,11 @@ class Request(Generic[R]):
     traceparent: str | None
     keeps_result: bool
     decode_result: Decoder = field(repr=False)
+
+
+def check_request(job: object) -> None:
+    if not isinstance(job, Request):
+        raise TypeError(f"expected task.request(...), got {type(job).__name__}")
 
 
 NO_PAYLOAD: Any = object()

@@ -33,7 +33,7 @@ class Handler:
         fields = job_fields(options)
         self.fn = fn
         self.kind = check_name("kind", kind)
-        self.queue = check_name("queue", fields["queue"])
+        self.queue: str = fields["queue"]
         self.keeps_result = keeps_result(fields)
         self.is_async = inspect.iscoroutinefunction(fn)
         self._signature = _signature(fn)

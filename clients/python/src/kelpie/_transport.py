@@ -101,7 +101,7 @@ class Answer:
 
     def unexpected(self, pause: float = 0) -> NodeFailure:
         message = f"{self.address}: unexpected answer with status {self.status} ({self.media})"
-        return NodeFailure(message, applied=self.status != 429, pause=pause)
+        return NodeFailure(message, applied=not 300 <= self.status < 500, pause=pause)
 
 
 class Node:
