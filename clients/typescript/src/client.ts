@@ -8,8 +8,9 @@ import { parseJson, toJson } from "./json.js";
 import { type Connection, Nodes } from "./nodes.js";
 import { checkNames, type JobOptions, queueOf } from "./options.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
+import { socketTransport } from "./socket-transport.js";
 import { handlerTrace, traceHeader } from "./trace.js";
-import { fetchTransport, nodeTransport } from "./transport.js";
+import { fetchTransport } from "./transport.js";
 
 export interface KelpieOptions extends ConnectionOptions {
   /** How long a call is repeated while no node answers. Default 10 s. */
@@ -54,7 +55,7 @@ export class Kelpie {
   constructor(options: KelpieOptions = {}) {
     checkNames(options, optionNames);
     const connection = connectionOf(options);
-    const transport = connection.ca && !options.fetch ? nodeTransport(connection.ca) : fetchTransport(options.fetch);
+    const transport = connection.ca && !options.fetch ? socketTransport(connection.ca) : fetchTransport(options.fetch);
     this.#connection = connection;
     this.#api = { nodes: new Nodes(connection, transport), retryFor: millis("retryFor", options.retryFor ?? 10_000) };
     this.#traceparent = options.traceparent;
@@ -128,6 +129,7 @@ export class Kelpie {
    */
   async request<T = unknown>(method: string, path: string, body?: unknown, options?: RequestOptions): Promise<T> {
     if (!/^\/[!-~]*$/.test(path)) throw new TypeError(`path ${path}: must be percent-encoded and begin with /`);
+    if (!/^[a-z]+$/i.test(method)) throw new TypeError(`method ${method}: must be a word such as GET`);
     if (body !== undefined && /^(GET|HEAD)$/i.test(method)) throw new TypeError(`body: a ${method} has none`);
     return this.#call(method.toUpperCase(), path, toJson(body, { bigint: true }), options);
   }

@@ -24,14 +24,14 @@ export class Poller {
 
   /** Always answers the main thread, which then counts its free slots again. */
   async poll(poll: Poll): Promise<void> {
-    const { data } = this.#leases;
+    const mostUnsettled = this.#leases.data.concurrency + 2 * maxLeases;
     const { signal } = this.#closed;
     const tries = new Tries();
     const wait = poll.suspects ? usualWait : waitWithoutSuspects;
     const body = (node: string): string => this.#body(node, poll, wait);
     let text = "[]";
     try {
-      await this.#settler.fewerThan(data.concurrency + 2 * maxLeases); // results must not pile up
+      if (this.#settler.unsettled >= mostUnsettled) await this.#settler.fewerThan(mostUnsettled);
       const answer = await this.#leases.post({ path: "/v1/lease", body, wait, signal, read: this.#read }, tries);
       if (answer === failed) await tries.pause(signal);
       else text = answer;

@@ -6,7 +6,7 @@ import type { Heartbeats } from "./heartbeats.js";
 import { type Lease, type Leases, statuses } from "./leases.js";
 
 /** Milliseconds between two calls that are not full. A call costs as much CPU as ten results in it. */
-const spacing = 5;
+const spacing = 10;
 const mostCalls = 2;
 
 interface Entry {
@@ -29,6 +29,10 @@ export class Settler {
   constructor(leases: Leases, heartbeats: Heartbeats) {
     this.#leases = leases;
     this.#heartbeats = heartbeats;
+  }
+
+  get unsettled(): number {
+    return this.#unsettled;
   }
 
   add(leases: string[], outcomes: Outcome[]): void {
