@@ -30,7 +30,7 @@ type order struct {
 	StateDir, Gossip, HTTP      string
 	Silence, Lease, Drain       time.Duration
 	Blocked                     bool // gossip, from the start; SIGUSR1 blocks it later
-	NoHandler                   bool
+	NoHandler, Open             bool // Open: it serves its API without tokens
 	Runs                        runs // if set, it serves the ways of TestGuarantees and their API
 }
 
@@ -60,7 +60,7 @@ func runChild(text string) int {
 	n, err := New(Config{
 		Redis: o.Redis, Prefix: o.Prefix, Name: o.Name, Queues: o.Queues, Workers: o.Workers, StateDir: o.StateDir,
 		Gossip: cmp.Or(o.Gossip, "127.0.0.1:0"), HTTP: o.HTTP, Silence: o.Silence, Lease: o.Lease, DrainTimeout: o.Drain,
-		Log: zerolog.New(os.Stderr).With().Timestamp().Logger(), Abort: secondTerm(ctx), cluster: wall.around, HTTPOpen: o.Runs != "",
+		Log: zerolog.New(os.Stderr).With().Timestamp().Logger(), Abort: secondTerm(ctx), cluster: wall.around, HTTPOpen: o.Open || o.Runs != "",
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -75,7 +75,8 @@
 // handlers finish (Config.DrainTimeout), cancel handlers (1 s), return jobs to Redis, release the
 // sweeper lock, leave gossip, stop http, let Config.OnError finish (5 s). Returning jobs takes
 // at most 10 s, or 2 s while Redis does not answer. If jobs are left then, Run returns a
-// HandBackError with their IDs.
+// HandBackError with their IDs. The node neither waits for durable leases of pull workers nor returns
+// them: the node of the sweeper takes them over.
 //
 // queue.Client.DrainNodes drains a node from outside. The node takes no more jobs, cancels
 // none, and runs on until it is restarted or resumed. If it is the sweeper, it

@@ -30,18 +30,19 @@ func (s *session) drain(fetching *sync.WaitGroup, stopSweeper, stopHard func()) 
 		n.announceDraining()
 		n.stalls.reset()
 	})
-	s.log.Info().Int("jobs", s.active()).Dur("drain_timeout_ms", n.cfg.DrainTimeout).Msg("draining")
+	awaited := s.awaitedJobs()
+	s.log.Info().Int("jobs", awaited()).Dur("drain_timeout_ms", n.cfg.DrainTimeout).Msg("draining")
 	aborted := false
-	n.step("let handlers finish", func() { aborted = s.awaitHandlers(n.cfg.DrainTimeout, n.cfg.Abort, s.lost) })
-	if left := s.active(); left > 0 {
+	n.step("let handlers finish", func() { aborted = s.awaitHandlers(awaited, n.cfg.DrainTimeout, n.cfg.Abort, s.lost) })
+	if left := awaited(); left > 0 {
 		s.log.Info().Int("jobs", left).Msg("cancelling the handlers that still run")
 		n.step("cancel handlers", func() {
 			s.cancelAll(queue.ErrShutdown)
 			if !aborted {
-				aborted = s.awaitHandlers(cancelGrace, n.cfg.Abort, nil)
+				aborted = s.awaitHandlers(awaited, cancelGrace, n.cfg.Abort, nil)
 			}
 			if aborted {
-				s.awaitHandlers(abortGrace, nil, nil)
+				s.awaitHandlers(awaited, abortGrace, nil, nil)
 			}
 		})
 	}
@@ -66,14 +67,14 @@ func (s *session) drain(fetching *sync.WaitGroup, stopSweeper, stopHard func()) 
 
 // awaitHandlers waits until no handler runs, the session is lost or the time is over. It
 // returns true if abort cut it short.
-func (s *session) awaitHandlers(limit time.Duration, abort, lost <-chan struct{}) bool {
+func (s *session) awaitHandlers(running func() int, limit time.Duration, abort, lost <-chan struct{}) bool {
 	deadline := time.After(limit)
 	poll, report := time.Tick(10*time.Millisecond), time.Tick(drainLogEvery)
-	for s.active() > 0 {
+	for running() > 0 {
 		select {
 		case <-poll:
 		case <-report:
-			s.log.Info().Int("jobs", s.active()).Msg("waiting for handlers to finish")
+			s.log.Info().Int("jobs", running()).Msg("waiting for handlers to finish")
 		case <-lost:
 			return false
 		case <-deadline:

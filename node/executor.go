@@ -159,11 +159,13 @@ func (x *executor) checkOverruns(now time.Time) {
 	}
 }
 
-// releaseAll gives up every job that still runs.
+// releaseAll gives up every job that still runs, but for durable leases.
 func (x *executor) releaseAll() {
 	for _, a := range x.attempts.all() {
 		a.cancel(queue.ErrShutdown)
-		x.finishWithoutHandler(a, a.claim.Interrupted(x.session.node.cfg.Name, queue.ErrShutdown))
+		if !a.durable.Load() {
+			x.finishWithoutHandler(a, a.claim.Interrupted(x.session.node.cfg.Name, queue.ErrShutdown))
+		}
 	}
 }
 
@@ -243,8 +245,10 @@ type attempt struct {
 	began           time.Time
 	ends            time.Time // the attempt's timeout
 	decided         atomic.Bool
-	leased          bool      // a pull worker runs the job
-	endSeen         time.Time // when the monitor first saw that the context had ended; only it uses this
+	leased          bool        // a pull worker runs the job
+	durable         atomic.Bool // Redis has the terms of its lease, so it outlives the session
+	claimedAt       time.Time   // of a leased job, by Redis's clock
+	endSeen         time.Time   // when the monitor first saw that the context had ended; only it uses this
 
 	// of attempts, under its lock
 	timer      *time.Timer // of the timeout; nil while that is far
@@ -283,8 +287,9 @@ func (a *attempt) cause() error {
 
 // cancelIfRepeatable ends the context because another node may run the job now. No other node runs
 // a job with one attempt. Its handler goes on, and its result counts if the session survives.
+// A durable lease does not depend on the session.
 func (a *attempt) cancelIfRepeatable() {
-	if a.claim.MaxAttempts != 1 {
+	if a.claim.MaxAttempts != 1 && !a.durable.Load() {
 		a.cancel(queue.ErrSessionLost)
 	}
 }

@@ -75,6 +75,9 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 		}
 		return nil, nil
 	}
+	if r.Durable && len(claims) > 0 {
+		return l.makeDurable(ctx, s, r, claims)
+	}
 	return claims, err
 }
 

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -31,6 +30,8 @@ var errUndelivered = errors.New("the worker has left")
 type pulls struct {
 	board  pull.Board
 	leases sync.Map     // pull.Lease -> *attempt
+	left   sync.Map     // claimed -> true: durable leases that go on after this session
+	taken  sync.Map     // claimed -> true: those of dead sessions that this one watches
 	outage atomic.Int64 // when Redis last failed or was slow, since the start of the session
 
 	mu    sync.Mutex                 // held while a queue is added, and while the phase changes
@@ -183,12 +184,14 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	s, x := p.session, p.jobs
 	c.MarkReported()
 	a := newAttempt(s.node.values, c, s.node.metrics.pulledMeters(c), time.Now())
-	a.leased = true
+	a.leased, a.claimedAt = true, at
 	a.startSpan(s.node.cfg.Name)
 	p.leased.Add(1)
 	s.pulls.leases.Store(pull.LeaseOf(c), a)
 	x.begin(a, at)
-	p.nameWorkers(namedLease{a, r.Worker})
+	if !r.Durable { // else the name is stored with the terms
+		p.nameWorkers(namedLease{a, r.Worker})
+	}
 	end := sync.OnceValue(s.pulls.board.Track(r.Worker, c))
 	go func() {
 		defer p.polls.Hold(r.Kinds)()
@@ -230,16 +233,16 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request, shared func() bool) *store
 			wait = r.Silence - max(age, 0)
 		default:
 			node.metrics.silent.Inc()
-			return store.Stall(c, node.cfg.Name, shared(), fmt.Errorf("worker %s was silent for %v", r.Worker, r.Silence))
+			return store.Stall(c, node.cfg.Name, shared(), silenceOf(r.Worker, r.Silence))
 		}
 	}
-	switch a.cause() {
-	case errSettled:
+	switch cause := a.cause(); {
+	case cause == errSettled, p.session.leaves(a):
 		return nil
-	case errUndelivered:
+	case cause == errUndelivered:
 		return c.Released()
 	}
-	return c.Judge(node.cfg.Name, a.cause(), fmt.Errorf("worker %s sent no result", r.Worker))
+	return c.Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))
 }
 
 // dropSettled ends the attempts whose jobs were settled at other nodes.

@@ -166,7 +166,7 @@ func (f *fetcher) reconcile(ctx context.Context) {
 	}
 	f.jobs.mu.Unlock()
 	for id, token := range held {
-		if known[claimed{id, token}] {
+		if _, left := f.session.pulls.left.Load(claimed{id, token}); left || known[claimed{id, token}] {
 			continue
 		}
 		result, err := f.session.store.HandBack(call, f.queue, id, token)

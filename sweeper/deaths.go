@@ -134,7 +134,7 @@ func (a *auditor) survey(ctx context.Context, queues []string) {
 		for _, name := range names {
 			_, lives := sessions[name]
 			_, dead := condemned[name]
-			if a.mustWait(name, lives, dead, now) {
+			if !a.dead.recheck(name, q) && a.mustWait(name, lives, dead, now) {
 				c.again = now.Add(a.s.o.Silence)
 			}
 		}

@@ -37,7 +37,8 @@
 //     Beside it, checkSchedules counts those that need an operator.
 //   - recover returns the jobs of dead sessions. It first marks a session as gone in
 //     each queue, so that it cannot claim more, and then moves its jobs in batches.
-//     Queues that the session has used come first.
+//     Queues that the session has used come first. Jobs that Options.TakeOver takes
+//     stay active under their tokens.
 //   - audit checks each queue every 10 s (10 queues at a time, 5 a second): it looks
 //     for jobs of unknown sessions, repairs inconsistent entries, and deletes jobs
 //     whose retention is over.

@@ -37,6 +37,9 @@ func (t *term) recover(ctx context.Context) {
 			}
 			t.recoverSession(ctx, session, queues, &backlog)
 		}
+		for _, one := range t.dead.takeRechecks() {
+			backlog.add(one.session, one.queues)
+		}
 		t.recoverBacklog(ctx, &backlog, listed.Add(registryEvery))
 		pause(ctx, min(registryEvery, backlog.wait(time.Now())), t.dead.wake)
 	}
@@ -180,6 +183,9 @@ func (t *term) markAndList(ctx context.Context, session string, queues []string)
 		if err == nil {
 			ids, err = t.heldBy(ctx, q, session)
 		}
+		if len(ids) > 0 && t.s.o.TakeOver != nil {
+			ids, err = t.takeOver(ctx, q, session, ids)
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		held[q], untouched = ids, untouched && err == nil && !marked.Known
@@ -198,6 +204,18 @@ func (t *term) heldBy(ctx context.Context, q, session string) (ids []string, err
 	}
 	t.s.failures.clear("list held jobs")
 	return ids, nil
+}
+
+// takeOver returns the jobs that Options.TakeOver leaves to the sweeper.
+func (t *term) takeOver(ctx context.Context, q, session string, ids []string) ([]string, error) {
+	rest, err := t.s.o.TakeOver(ctx, q, ids)
+	if t.s.record(ctx, "take over leases", err); err != nil {
+		return nil, err
+	}
+	if len(rest) < len(ids) {
+		t.dead.noteTakeover(session)
+	}
+	return rest, nil
 }
 
 // moveJobs moves the jobs that markAndList found, and returns the queues where
@@ -279,11 +297,43 @@ func (t *term) logRecovered(session string, sum store.Reclaimed) {
 type deadSessions struct {
 	wake chan struct{}
 
-	mu       sync.Mutex
-	sessions []string
+	mu        sync.Mutex
+	sessions  []string
+	takenOver map[string]time.Time // sessions that still hold jobs, and when that was last seen
+	rechecks  []backlogItem
 }
 
-func newDeadSessions() *deadSessions { return &deadSessions{wake: make(chan struct{}, 1)} }
+func newDeadSessions() *deadSessions {
+	return &deadSessions{wake: make(chan struct{}, 1), takenOver: map[string]time.Time{}}
+}
+
+// noteTakeover notes that jobs of a session were taken over. Surveys will find it again.
+func (d *deadSessions) noteTakeover(session string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.takenOver, func(_ string, seen time.Time) bool { return time.Since(seen) > time.Hour })
+	d.takenOver[session] = time.Now()
+}
+
+// recheck reports whether jobs of a session were taken over. It then plans a look at this one
+// queue. A whole recovery would visit all queues, and note the death again.
+func (d *deadSessions) recheck(session, q string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_, known := d.takenOver[session]
+	if known {
+		d.rechecks = append(d.rechecks, backlogItem{session, []string{q}})
+		notify(d.wake)
+	}
+	return known
+}
+
+func (d *deadSessions) takeRechecks() (all []backlogItem) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	all, d.rechecks = d.rechecks, nil
+	return all
+}
 
 func (d *deadSessions) add(session string) {
 	d.mu.Lock()

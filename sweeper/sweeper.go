@@ -36,6 +36,11 @@ type Options struct {
 	Lease   time.Duration // a session is dead after this time without a witness; default 15 s
 	Held    func() string // last known holder of the lock, or ""; called from any goroutine, must not block
 
+	// TakeOver gets the jobs that a dead session holds in a queue. It takes over those that pull
+	// workers still run, and returns the rest, which the Sweeper recovers. It is called from several
+	// goroutines, and again with each survey while the session holds jobs. Default: it takes none.
+	TakeOver func(ctx context.Context, queue string, ids []string) (rest []string, err error)
+
 	Log zerolog.Logger // default: silent
 }
 

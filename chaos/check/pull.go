@@ -50,7 +50,7 @@ func (j *judge) leaseExpired(a *attempt) bool {
 	}
 	onNode := slices.ContainsFunc(j.runs.byJob[a.key], func(r *run) bool { return r.claim == a && r.Worker == "" })
 	ended := j.at(history.Step{US: a.end.us, T: never - clockSlop})
-	return !onNode && (a.max != 1 || j.faults.causeOfDeath(a.session, j.bornAt(a.session), ended) == nil)
+	return !onNode && (a.max != 1 || j.h.Run.Settings.PullDurable || j.faults.causeOfDeath(a.session, j.bornAt(a.session), ended) == nil)
 }
 
 // checkSilentWorkers checks that a fault explains each lease that expired.
@@ -66,8 +66,29 @@ func (j *judge) checkSilentWorkers() {
 				worker = r.Worker
 			}
 		}
-		if _, culprit := j.causeOfSilence(a, worker); culprit == nil {
+		_, culprit := j.causeOfSilence(a, worker)
+		if culprit == nil && worker == "" && j.h.Run.Settings.PullDurable { // the answer may have died with its node
+			culprit = j.faults.causeOfDeath(a.session, j.bornAt(a.session), j.at(history.Step{US: a.end.us, T: never - clockSlop}))
+		}
+		if culprit == nil {
 			j.violated(Condemned, "the lease of %s with fence %d expired, but no fault had killed or stopped its worker", a.key, a.fence)
+		}
+	}
+}
+
+// checkDurable checks that the end of a node took no durable lease from a worker.
+func (j *judge) checkDurable() {
+	if !j.h.Run.Settings.PullDurable || len(j.h.Run.OldNodes) > 0 {
+		return
+	}
+	for _, r := range j.runs.all {
+		a := r.claim
+		if a == nil || a.end == nil {
+			continue
+		}
+		j.checked(Condemned, 1)
+		if taken := a.end.verb == "" || a.end.verb == "L" && !a.end.pulled; taken && !j.faults.lossBefore(j.at(history.Step{US: a.end.us, T: never})) {
+			j.violated(Condemned, "%s had a durable lease of %s with fence %d, and lost it with its node %s", r.Worker, a.key, a.fence, r.Node)
 		}
 	}
 }
@@ -90,6 +111,13 @@ func (j *judge) countPulls(have map[string]int) {
 	for _, a := range j.log.attempts {
 		if j.leaseExpired(a) {
 			have[ExpiredLeases]++
+		}
+		switch us, over := j.log.over[a.session]; {
+		case !over || a.end == nil || !j.later(a.end.us, us):
+		case j.leaseExpired(a):
+			have[OrphansExpired]++
+		case a.end.pulled && a.end.verb == "C":
+			have[OrphansDone]++
 		}
 	}
 	for _, m := range j.h.Marks {

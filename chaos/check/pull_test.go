@@ -63,6 +63,8 @@ func TestPullWorkersAreJudged(t *testing.T) {
 		"a failure completes the job":       {func(s pullStory) { s.counted.Outcome = "failed" }, "has verb C"},
 		"an old lease settles the job":      {func(s pullStory) { s.result.Shown = s.late.Fence }, "of a pull worker settled it"},
 		"a healthy worker loses its lease":  {func(s pullStory) { s.stop.Target = "w2" }, "no fault had killed or stopped its worker"},
+		"a durable lease expires":           {func(s pullStory) { s.Run.Settings.PullDurable = true }, ""},
+		"a node hands a durable lease back": {func(s pullStory) { s.Run.Settings.PullDurable, s.expiry.Verb = true, "L" }, "lost it with its node"},
 		"a first silence spends an attempt": {func(s pullStory) { s.expiry.Spent = 1 }, "a silent worker cost it an attempt"},
 	} {
 		s := newPullStory()

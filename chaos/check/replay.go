@@ -279,6 +279,9 @@ func (r *replay) claim(s history.Step, m history.Move, k key) {
 
 func (r *replay) ended(s history.Step, m history.Move, k key) {
 	e := &ending{verb: m.Verb, to: m.To, us: s.US, pulled: m.What == history.Settle && s.Who == ""}
+	if m.Verb == "T" || m.Verb == "K" { // a node that has taken over a lease also ends it without a session
+		e.pulled = false
+	}
 	e.spends = m.What == history.Reclaim && (m.To == life.Waiting || m.To == life.Delayed || m.To == life.Dead)
 	if m.What == history.Settle {
 		r.n["settle "+m.Verb]++

@@ -197,6 +197,10 @@ const (
 	LostLeases    = "late worker results"    // results of pull workers that got "lost"
 	Elsewhere     = "results at other nodes" // than the one that leased the job
 	OnceCut       = "only attempts cut"      // started jobs with one attempt that a stop or a crash made dead
+
+	// Of durable leases whose session had ended.
+	OrphansDone    = "completions after a takeover"
+	OrphansExpired = "expiries after a takeover"
 )
 
 // Coverages lists these names in the order of a report.
@@ -204,7 +208,7 @@ var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
-	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, OnceCut,
+	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, OnceCut, OrphansDone, OrphansExpired,
 }
 
 // Names of the measures.

@@ -61,7 +61,8 @@ type Settings struct {
 	// With PullWorkers the nodes run no handlers. So many processes lease the jobs over HTTP,
 	// each up to Workers at a time.
 	PullWorkers int           `json:"pull_workers,omitempty"`
-	PullLease   time.Duration `json:"pull_lease,omitempty"` // how long one of them may be silent
+	PullLease   time.Duration `json:"pull_lease,omitempty"`   // how long one of them may be silent
+	PullDurable bool          `json:"pull_durable,omitempty"` // their leases outlive their nodes
 }
 
 // Work describes the jobs of a run. Shares are per thousand jobs; the remaining jobs are

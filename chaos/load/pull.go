@@ -69,9 +69,13 @@ func Pull(ctx context.Context, dir, name string, nodes []string) error {
 			continue
 		}
 		var jobs []leased
-		node, _ := p.call(ctx, "/v1/lease", map[string]any{
+		poll := map[string]any{
 			"queues": s.Queues, "kinds": []string{Kind.Name()}, "max": free, "wait": "2s", "lease": s.PullLease.String(), "worker": name,
-		}, &jobs)
+		}
+		if s.PullDurable { // older nodes refuse the field
+			poll["durable"] = true
+		}
+		node, _ := p.call(ctx, "/v1/lease", poll, &jobs)
 		busy.Add(int64(len(jobs)))
 		for _, l := range jobs {
 			running.Go(func() { p.run(ctx, l, node); busy.Add(-1) })

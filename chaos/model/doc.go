@@ -1,4 +1,4 @@
-// Package model holds two Promela models of the protocol and the searches that
+// Package model holds three Promela models of the protocol and the searches that
 // spin makes in them; there is no Go in it but the test that keeps them in step
 // with the code.
 //
@@ -6,6 +6,8 @@
 //	            reclaim, audit, epochs, reconciliation, a rollback of Redis
 //	calls.pml   the clients' side: senders and turns, kept outcomes, ages, chosen
 //	            ids, unique keys, cancel, revive, purge, promotion
+//	leases.pml  durable leases of pull workers: their terms, the end of their node, the
+//	            takeover by each sweeper, an outage of Redis, nodes of an earlier release
 //
 // Each script is one step, since Redis runs one at a time. Commands and replies
 // get lost, late or copied, nodes and clients crash and pause at any step, the

@@ -24,6 +24,17 @@ var places = map[string]map[string][][2]string{
 		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= shown"}},
 		"ABOVE":    {{"internal/store/fetch.go", "t.skip(n)"}},
 	},
+	"leases": {
+		"FIRST":  {{"node/leases.go", "l.makeDurable(ctx, s, r, claims)"}},
+		"REFUSE": {{"internal/store/lua/report.lua", "or too_late(token, worker)"}},
+		"LEAVE":  {{"node/puller.go", "p.session.leaves(a)"}, {"node/executor.go", "if !a.durable.Load() {"}, {"node/reconcile.go", "pulls.left.Load"}},
+		"SPARE":  {{"sweeper/recover.go", "ids, err = t.takeOver(ctx, q, session, ids)"}},
+		"WATCH":  {{"node/durable.go", "go s.watchTaken(name, leases)"}},
+		"BEATS":  {{"node/durable.go", "now.Sub(cmp.Or(last.At, l.At))"}},
+		"ANEW":   {{"node/durable.go", "back := min(time.Since(outage)"}, {"node/puller.go", "case back < r.Silence:"}},
+		"AGAIN":  {{"sweeper/audit.go", "soon := !c.surveyed"}},
+		"TOKEN":  {{"internal/store/lua/exchange/settle.lua", "held[j] ~= shown"}},
+	},
 	"calls": {
 		"TURN":     {{"internal/store/lua/prelude.lua", "tonumber(turn) < tonumber(n)"}},
 		"KEPT":     {{"internal/store/lua/prelude.lua", "return {'OK', int(ms), outcomes}"}},

@@ -50,6 +50,21 @@ var featureScenarios = []Scenario{
 		},
 		needs: needs{"worker kills mid-job": 1, "expired leases": 1, "late worker results": 1, "results at other nodes": 100, "reclaimed jobs": 1},
 	},
+	{
+		Name: "pull-restarts", Says: "jobs of a minute with one attempt run under durable leases, while a node is killed, all are restarted in turn and the sweeper is killed: each starts once and completes",
+		Settings: cluster(3, 60, 50*sec, pulled(3, 0), durable, func(s *history.Settings) {
+			s.PullLease, s.Drain = 10*sec, 25*sec
+			s.Work = history.Work{Producers: 1, Shortest: time.Minute, Longest: time.Minute, Once: 1000, Delayed: 1000, Later: sec, Together: true}
+		}),
+		Bars: bars(none("reclaimed", "the leases are durable"), none("duplicates", "no worker was hit")),
+		plan: func(p *planner) {
+			once(5*sec, 7*sec, lasts("kill", "holder", 3*sec, 3*sec))(p)
+			once(3*sec, 5*sec, lasts("rolling", "all", 0, 0))(p)
+			once(20*sec, 25*sec, lasts("kill", "sweeper", 3*sec, 3*sec))(p)
+			p.needs["completions after a takeover"] = p.settings.Jobs
+		},
+		needs: needs{"faults": every, "kills mid-job": 1, "sweeper kills": 1},
+	},
 }
 
 // pulled lets n pull workers run the jobs. The share long of the jobs outlasts a lease, and
@@ -60,6 +75,10 @@ func pulled(n, long int) option {
 		s.Work.Long, s.Work.Parents, s.Work.Panicking = long, 0, 0
 	}
 }
+
+// durable lets pull workers ask for durable leases. No job times out: the log does not say whether
+// a worker has failed a job, or the node that took over its lease.
+func durable(s *history.Settings) { s.PullDurable, s.Work.Overrun = true, 0 }
 
 // stopWorker stops a pull worker for longer than its lease.
 var stopWorker = lasts("stop", "worker", 4*sec, 5*sec)

@@ -34,6 +34,19 @@ var judgeScenarios = []Scenario{
 		needs: needs{"expired leases": 1, "late worker results": 1},
 	},
 	{
+		Name: "pull-takeover", Says: "nodes with durable leases are killed and stopped, each with a pull worker: the other workers keep their jobs, and those of the silent one return",
+		Settings: cluster(3, 600, 12*sec, pulled(3, 300), durable, func(s *history.Settings) { s.Settle = 30 * sec }), Bars: bars(),
+		plan: func(p *planner) {
+			p.next(3*sec, 3500*ms)
+			p.add(history.Fault{Kind: "kill", Aim: "holder", For: sec})
+			p.addAndWait(stopWorker(p, 0))
+			p.next(200*ms, 500*ms)
+			p.add(history.Fault{Kind: "term", Aim: "holder"})
+			p.add(history.Fault{Kind: "kill", Aim: "worker", For: sec})
+		},
+		needs: needs{"completions after a takeover": 1, "expiries after a takeover": 1, "late worker results": 1},
+	},
+	{
 		Name: "echoes", Says: "replies to exchanges and enqueues are lost, and copies of exchanges arrive late: each command counts once",
 		Settings: cluster(3, 0, 9*sec, brief, overloaded), Bars: bars(),
 		plan: func(p *planner) {

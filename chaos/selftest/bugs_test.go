@@ -32,6 +32,14 @@ func settlementBugs() []Bug {
 		Scenario: "pull-zombies", Invariants: []string{"settlement"},
 		Edits: []Edit{{exchangeSettle, judge, "if not held[j] or held[j] ~= shown and session ~= '-' or seen[id] then"}},
 	}, {
+		Name: "takeover-ignores-heartbeats", Says: "a node that takes over a durable lease counts the silence from the claim",
+		Scenario: "pull-takeover", Invariants: []string{"condemned"},
+		Edits: []Edit{{"node/durable.go", "cmp.Or(last.At, l.At)", "cmp.Or(time.UnixMicro(c.Fence))"}},
+	}, {
+		Name: "takeover-unwatched", Says: "the sweeper leaves a durable lease alone, and no node watches it",
+		Scenario: "pull-takeover", Invariants: []string{"settled"},
+		Edits: []Edit{{"node/durable.go", "go s.watchTaken(name, leases)", ""}},
+	}, {
 		Name: "exchange-without-turn", Says: "Redis takes any turn of a session",
 		Scenario: "echoes", Invariants: []string{"turns"},
 		Edits: []Edit{{exchangeStart, "if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[2] and '1' or ''} end\n", ""}},

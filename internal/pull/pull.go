@@ -6,6 +6,10 @@
 // all others if the node dies. The worker gets a Lease for each. With it, any node can pass a
 // heartbeat or a result on to Redis.
 //
+// A durable lease outlives that session. Redis has its terms before the worker gets the job. When
+// the session ends, the sweeper leaves the job active under its token, and the sweeper's node
+// watches the heartbeats from then on. chaos/model/leases.pml has this protocol.
+//
 // A worker may poll again while its jobs run, also for other queues and at other nodes. Only its
 // name connects these polls. A name holds one suspect at a time, so that the next crash shows
 // whether this job is the cause.
@@ -54,6 +58,7 @@ type Request struct {
 	Worker  string        // the polls with one name are those of one worker
 
 	NoSuspects bool // only jobs that have seen fewer than two crashes
+	Durable    bool // the leases outlive the session of this node
 }
 
 // Heartbeat says that a worker still runs a job.

@@ -14,7 +14,7 @@ import (
 // Three hashes have the output of jobs, by id:
 //
 //	results   <enqueued ms> <result>
-//	progress  <token> <ms of the last report>[;<pull worker, URL-encoded>] [<percent> <text>]
+//	progress  <token> <ms of the last report>[;<pull worker, URL-encoded>[;<lease ms>;<deadline ms>]] [<percent> <text>]
 //	lines     <enqueued ms> <fence> <lines of this attempt>[ <token>], then each log line: a newline and a JSON string
 //
 // The token in lines is that of the last attempt of a job that has ended and is kept (format 1.4).
@@ -234,6 +234,7 @@ func ParseProgress(value, token string) (p *Progress, worker string, at time.Tim
 	}
 	ms, rest, _ := strings.Cut(rest, " ")
 	ms, worker, _ = strings.Cut(ms, ";")
+	worker, _, _ = strings.Cut(worker, ";")
 	worker, _ = url.QueryUnescape(worker) // "" if it is damaged
 	number, text, _ := strings.Cut(rest, " ")
 	if n, err := strconv.ParseFloat(number, 64); err == nil {

@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"slices"
 	"time"
 )
@@ -11,9 +10,10 @@ import (
 // Report is the news of a running attempt.
 type Report struct {
 	ID, Token string
-	Progress  *Progress // nil keeps the last one
-	Log       []string  // lines to add
-	Worker    string    // the pull worker that holds the job; "" keeps the last one
+	Progress  *Progress   // nil keeps the last one
+	Log       []string    // lines to add
+	Worker    string      // the pull worker that holds the job; "" keeps the last one
+	Terms     *LeaseTerms // with Worker: they make its lease durable
 
 	logged, changes int // as in output; 0 for a report that does not come from a Claim
 }
@@ -29,14 +29,11 @@ func (c *Store) Report(ctx context.Context, queue string, reports []Report) ([]A
 	for rest := reports; len(rest) > 0; rest = reports[len(acks):] {
 		var args []any
 		for _, r := range rest[:min(len(rest), reportBatch)] {
-			progress, worker := "", ""
-			if r.Worker != "" {
-				worker = ";" + url.QueryEscape(r.Worker)
-			}
+			progress := ""
 			if p := r.Progress; p != nil {
 				progress = fmt.Sprintf("%g %s", percent(p.Percent), cut(p.Text, MaxLogLine))
 			}
-			args = append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log), worker)
+			args = append(args, r.ID, r.Token, progress, r.logged, encodeLog(r.Log), r.holder())
 		}
 		reply, err := c.Run(ctx, ReportScript, queue, args...)
 		if n := len(reply.Str(2)); err == nil && (n == 0 || n > len(rest)) {
@@ -61,7 +58,7 @@ func (c *Store) ReportClaims(ctx context.Context, queue string, claims []*Claim)
 		}
 		claim.change(func(o *output) {
 			if o.changes != o.sent.changes {
-				reports = append(reports, Report{claim.ID, claim.token, o.progress, slices.Clone(o.unsent()), "", o.logged, o.changes})
+				reports = append(reports, Report{claim.ID, claim.token, o.progress, slices.Clone(o.unsent()), "", nil, o.logged, o.changes})
 				from = append(from, claim)
 			}
 		})

@@ -31,6 +31,7 @@ type leaseRequest struct {
 	Worker string   `json:"worker,omitempty" maxLength:"100" doc:"The name of the process. A name holds one suspect at a time. Default: that of the token."`
 
 	Suspects *bool `json:"suspects,omitempty" doc:"With false the answer has no suspect. Default true."`
+	Durable  bool  `json:"durable,omitempty" doc:"The jobs stay with the worker if this node stops or dies, as long as it sends heartbeats to any node."`
 }
 
 type leasedJob struct {
@@ -134,7 +135,7 @@ func (c *call) readLeaseRequest() (r pull.Request, err error) {
 		wrong.check("body", "kinds", kind, named("kind")(kind))
 	}
 	r = pull.Request{
-		Queues: in.Queues, Kinds: in.Kinds, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name),
+		Queues: in.Queues, Kinds: in.Kinds, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name), Durable: in.Durable,
 		NoSuspects: in.Suspects != nil && !*in.Suspects,
 		Wait:       parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
 		Silence:    cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),

@@ -1,19 +1,29 @@
 -- report: stores progress and log lines of active jobs, and the time of this report
--- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH  4 cancels SET  5 progress HASH  6 lines HASH
+-- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH  4 cancels SET  5 progress HASH  6 lines HASH  7 holders HASH
 -- ARGV  then 6 per job: id, token, progress ('<percent> <text>'; '' leaves it), total and new lines (see appended in the prelude),
---       worker (';<name>'; '' leaves it)
+--       worker (';<name>', or with the terms of a durable lease ';<name>;<lease ms>;<deadline ms>'; '' leaves it)
 -- REPLY OK ms verdicts, from the first job on as far as the bytes go: O stored, X stored and marked to be cancelled, S stale
 -- AGAIN the same; lines without a total are added again
 -- WHY   Only the token of the current attempt may write, so a worker that was replaced changes nothing. This is also the
---       heartbeat of pull workers, so it must work when Redis is full.
-call('HLEN', jobs) call('HLEN', active) call('HLEN', progress) call('HLEN', lines)
+--       heartbeat of pull workers, so it must work when Redis is full. Terms are stale once their session is marked gone:
+--       the sweeper may have found the job without them, and will reclaim it.
+call('HLEN', jobs) call('HLEN', active) call('HLEN', progress) call('HLEN', lines) call('HLEN', holders)
 local marks, verdicts, bytes = call('SCARD', cancels), {}, 0
+
+-- too_late says whether worker has terms, and the session of the token is gone.
+local gone = {}
+local function too_late(token, worker)
+  if not string.find(worker, ';', 2, true) then return false end
+  local session = match(token, ' (.*)$')
+  if gone[session] == nil then gone[session] = string.sub(call('HGET', holders, session) or '', 1, 4) == 'gone' end
+  return gone[session]
+end
 
 call('ZREM', waiting, '') -- opener
 for i = 1, #ARGV, 6 do
   if bytes >= most then break end
   local id, token, value, total, text, worker = unpack(ARGV, i, i + 5)
-  if call('HGET', active, id) ~= token then
+  if call('HGET', active, id) ~= token or too_late(token, worker) then
     verdicts[#verdicts + 1] = 'S'
   else
     verdicts[#verdicts + 1] = marks > 0 and call('SISMEMBER', cancels, id) == 1 and 'X' or 'O'

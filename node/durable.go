@@ -1,0 +1,212 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// durableSince is the first minor format whose nodes know durable leases.
+const durableSince = 4
+
+// makeDurable stores the terms of new leases of one queue, and returns the claims that the worker
+// may get. It hands the others back. The worker must not get a job before Redis has its terms:
+// this node may die at any moment.
+func (l *leaseService) makeDurable(ctx context.Context, s *session, r pull.Request, claims []*queue.Claim) (kept []*queue.Claim, err error) {
+	var attempts []*attempt
+	var reports []store.Report
+	for _, c := range claims {
+		if found, ok := s.pulls.leases.Load(pull.LeaseOf(c)); ok {
+			a := found.(*attempt)
+			terms := &store.LeaseTerms{Silence: r.Silence, Deadline: a.claimedAt.Add(c.Timeout)}
+			attempts, reports = append(attempts, a), append(reports, store.Report{ID: c.ID, Token: c.Token(), Worker: r.Worker, Terms: terms})
+		}
+	}
+	var acks []store.Ack
+	err = l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) (err error) {
+		acks, err = s.Report(ctx, claims[0].Queue, reports)
+		return err
+	})
+	for i, a := range attempts {
+		if err != nil || ctx.Err() != nil || acks[i] == store.AckStale || a.cause() != nil {
+			a.cancel(errUndelivered)
+			continue
+		}
+		a.durable.Store(true)
+		kept = append(kept, a.claim)
+	}
+	return kept, err
+}
+
+// leaves reports whether an attempt ends here while its worker goes on. It then notes the claim,
+// so that reconcile does not hand it back.
+func (s *session) leaves(a *attempt) bool {
+	if cause := a.cause(); !a.durable.Load() || !errors.Is(cause, queue.ErrShutdown) && !errors.Is(cause, queue.ErrSessionLost) {
+		return false
+	}
+	s.pulls.left.Store(claimOf(a.claim), true)
+	return true
+}
+
+// awaitedJobs returns a function that counts the jobs for which a stopping node waits. Durable
+// leases count only beside an older node, which as the sweeper would recover them as after a crash.
+func (s *session) awaitedJobs() func() int {
+	if _, leased := s.pulled(); leased > 0 && s.hasOlderPeer() {
+		return s.active
+	}
+	return func() (n int) {
+		for _, f := range s.allFetchers() {
+			n += len(slices.DeleteFunc(f.jobs.attempts.all(), func(a *attempt) bool { return a.durable.Load() }))
+		}
+		return n
+	}
+}
+
+// hasOlderPeer reports whether a live node is known to lack durable leases.
+func (s *session) hasOlderPeer() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	nodes, _ := s.node.redis.data.Nodes(ctx)
+	return slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return store.IsOlderNode(n.MinorFormat, n.Workers, durableSince) })
+}
+
+// takenLease is a durable lease of a session that has ended.
+type takenLease struct {
+	store.Reported
+	claim  *queue.Claim
+	shared func() bool // the end of pull.Board.Track
+}
+
+// takeOver watches the durable leases among the jobs of a dead session, and returns the other
+// jobs. It implements sweeper.Options.TakeOver, and writes nothing: tokens stay as they are.
+func (s *session) takeOver(ctx context.Context, name string, ids []string) (rest []string, _ error) {
+	data := s.node.redis.data.Store()
+	reports, _, err := data.LastReports(ctx, name, ids)
+	if err != nil && !errors.Is(err, store.ErrWrongType) { // such a key has no terms, and must not stop the recovery
+		return nil, err
+	}
+	var durable, tokens []string
+	for _, id := range ids {
+		r := reports[id]
+		switch _, watched := s.pulls.taken.Load(claimed{id, r.Token}); {
+		case watched:
+		case r.Terms == nil:
+			rest = append(rest, id)
+		default:
+			durable, tokens = append(durable, id), append(tokens, r.Token)
+		}
+	}
+	claims, err := data.Resume(ctx, name, durable, tokens)
+	if err != nil || len(claims) == 0 {
+		return rest, err
+	}
+	var leases []*takenLease
+	for _, c := range claims {
+		if _, twice := s.pulls.taken.LoadOrStore(claimOf(c), true); !twice {
+			c.MarkReported()
+			leases = append(leases, &takenLease{reports[c.ID], c, s.pulls.board.Track(reports[c.ID].Worker, c)})
+		}
+	}
+	_, holder := store.SplitToken(tokens[0])
+	s.log.Info().Str("queue", name).Str("of", store.NodeName(holder)).Int("jobs", len(leases)).Msg("took over the durable leases of a node")
+	go s.watchTaken(name, leases)
+	return rest, nil
+}
+
+// watchTaken watches leases of one queue until they or the session have ended. The next sweeper
+// takes over those that are left. Two nodes may watch a lease: only one result counts.
+func (s *session) watchTaken(name string, leases []*takenLease) {
+	var outage time.Time
+	if s.node.redis.isCluster() { // the heartbeats of this node do not tell whether that master was away
+		outage = time.Now()
+	}
+	// The first pause lets the sweeper take over the worker's jobs in other queues. They decide
+	// whether a suspect is blamed.
+	for wait := monitorEvery; len(leases) > 0 && sleep(s.handlersCtx, wait); {
+		ctx, cancel := context.WithTimeout(s.handlersCtx, callTimeout)
+		ids := make([]string, len(leases))
+		for i, l := range leases {
+			ids[i] = l.claim.ID
+		}
+		asked := time.Now()
+		reports, now, err := s.node.redis.data.Store().LastReports(ctx, name, ids)
+		if wait = time.Second; err != nil || time.Since(asked) > redisSilent {
+			outage = time.Now()
+		}
+		back := min(time.Since(outage), time.Since(s.born)-time.Duration(s.pulls.outage.Load()))
+		var results []*store.Result
+		leases = slices.DeleteFunc(leases, func(l *takenLease) bool {
+			if err != nil {
+				return false
+			}
+			result, left := s.checkTaken(l, reports[l.claim.ID], now, back)
+			if result != nil {
+				results = append(results, result)
+			}
+			if left > 0 {
+				wait = min(wait, max(left, nameEvery))
+			}
+			return left == 0
+		})
+		s.endTaken(ctx, name, results)
+		cancel()
+	}
+}
+
+// checkTaken returns how long a lease has left, or 0 and the result if the worker has sent none.
+// now is the time of Redis, which has been reachable for back.
+func (s *session) checkTaken(l *takenLease, last store.Reported, now time.Time, back time.Duration) (_ *store.Result, left time.Duration) {
+	c, node := l.claim, s.node.cfg.Name
+	untilSilent := l.Terms.Silence - min(now.Sub(cmp.Or(last.At, l.At)), back)
+	untilTimeout := l.Terms.Deadline.Sub(now)
+	if left = min(untilSilent, untilTimeout); left > 0 && last.Token == l.Token {
+		return nil, left
+	}
+	s.pulls.taken.Delete(claimOf(c))
+	switch shared := l.shared(); {
+	case last.Token != l.Token:
+		return nil, 0
+	case untilSilent < untilTimeout:
+		return store.Stall(c, node, shared, silenceOf(l.Worker, l.Terms.Silence)), 0
+	}
+	return c.Judge(node, queue.ErrTimeout, noResultOf(l.Worker)), 0
+}
+
+// endTaken sends the results of leases that are over. After an error the next survey of the
+// sweeper finds these jobs again.
+func (s *session) endTaken(ctx context.Context, name string, results []*store.Result) {
+	for _, result := range results {
+		result.Again() // the worker may have settled the job a moment ago
+	}
+	n, log := s.node, s.log.With().Str("queue", name).Logger()
+	acks, err := n.redis.data.Store().SettleResumed(ctx, name, results)
+	if err != nil {
+		n.redis.warn("end the leases of a dead node", err)
+	}
+	for i, ack := range acks {
+		result := results[i]
+		if ack == store.AckStale {
+			continue
+		}
+		if result.Verb == store.OutcomeStall || result.Verb == store.OutcomeLastStall {
+			n.metrics.silent.Inc()
+		}
+		n.onError.report(result)
+		now, _ := n.redis.data.Store().ClockOf(name).Recent() // from this reply
+		n.metrics.pulledMeters(result.Claim()).settled(result, ack, time.UnixMilli(now))
+		logResult(&log, result, ack)
+	}
+}
+
+func silenceOf(worker string, d time.Duration) error {
+	return fmt.Errorf("worker %s was silent for %v", worker, d)
+}
+
+func noResultOf(worker string) error { return fmt.Errorf("worker %s sent no result", worker) }
