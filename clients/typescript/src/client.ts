@@ -46,7 +46,7 @@ const optionNames: Record<keyof KelpieOptions, true> = {
   fetch: true,
 };
 
-/** A client of the nodes. Its constructor does no I/O, and it needs no closing. */
+/** A client of the nodes. It connects at its first call, and needs no closing. */
 export class Kelpie {
   readonly #connection: Connection;
   readonly #api: Api;

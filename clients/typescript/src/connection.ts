@@ -6,7 +6,7 @@ export interface ConnectionOptions {
   url?: string | readonly string[] | undefined;
   /** Default: KELPIE_TOKEN. */
   token?: string | undefined;
-  /** The certificate of a private CA, as PEM. It replaces the usual authorities. */
+  /** The certificate of a private CA, as PEM. It replaces the usual authorities. Default: the file KELPIE_CA. */
   ca?: string | Uint8Array | undefined;
   /** How long a node may take to answer. Default 3 s. */
   requestTimeout?: Duration | undefined;
@@ -22,8 +22,11 @@ export function connectionOf(options: ConnectionOptions): Connection {
   }
   const token = (options.token ?? env.KELPIE_TOKEN)?.trim();
   if (token && !/^[!-~]+$/.test(token)) throw new TypeError("token or KELPIE_TOKEN: must be one word such as klp_...");
-  const ca = options.ca instanceof Uint8Array ? new TextDecoder().decode(options.ca) : options.ca;
-  if (ca !== undefined && !ca.includes("-----BEGIN")) throw new TypeError("ca: must be the content of a PEM file");
+  const pem =
+    options.ca ?? (env.KELPIE_CA ? process.getBuiltinModule("node:fs").readFileSync(env.KELPIE_CA) : undefined);
+  const ca = typeof pem === "object" ? new TextDecoder().decode(pem) : pem;
+  if (ca !== undefined && !ca.includes("-----BEGIN"))
+    throw new TypeError("ca: must be the content of a PEM file, and KELPIE_CA its name");
   const requestTimeout = millis("requestTimeout", options.requestTimeout ?? 3000);
   if (requestTimeout === 0) throw new TypeError("requestTimeout 0: must be positive");
   return { urls: [...new Set(urls.map((one) => one.replace(/(\/v1)?\/*$/, "")))], token, ca, requestTimeout };

@@ -219,6 +219,13 @@ test("a wrong call is refused before it is sent", async () => {
   await assert.rejects(kelpie.job(resize, "..").cancel(), /^TypeError: id "\.\."/);
 });
 
+test("KELPIE_CA names a file with a certificate", (t) => {
+  t.after(() => delete process.env.KELPIE_CA);
+  process.env.KELPIE_CA = "package.json";
+  assert.throws(() => new Kelpie(), /PEM file/);
+  assert.ok(new Kelpie({ ca: "-----BEGIN CERTIFICATE-----" }));
+});
+
 test("require returns the same classes as import", () => {
   const require = createRequire(import.meta.url);
   assert.equal(require("@kelpiehq/client").Kelpie, Kelpie);
