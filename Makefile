@@ -29,6 +29,9 @@ race: need-go ## the same, and insists on the race detector
 test-engines: need-go ## the script suite and a short chaos run on Redis 8.0 and Valkey 8.1, fetched beside (Debian; ARGS=redis-8 or valkey-8: one of them)
 	@sh .ci/engines-test.sh $(ARGS)
 
+test-clients: need-go ## the clients for Python and TypeScript: linters, types, tests, the installed packages (ARGS="lint python": these steps)
+	@sh .ci/clients.sh test $(ARGS)
+
 # Without cgo, as kelpie is built: what is compiled here is then compiled for all.
 lint: need-go ## vet, staticcheck, gofmt, the house rules
 	CGO_ENABLED=0 go vet ./...
@@ -48,6 +51,9 @@ bench: need-go ## the benchmarks, each beside its reference (ARGS="-benchtime 5s
 
 bench-peers: need-go ## asynq and River beside Kelpie, and the ratios, 20 minutes (ARGS="-quick" or "-runs 5 drain enqueue")
 	@sh .ci/peers.sh $(ARGS)
+
+bench-clients: need-go ## Celery and BullMQ beside the clients, 4 minutes (Linux; ARGS=--memory: is a worker's memory flat?)
+	@sh .ci/clients.sh bench $(ARGS)
 
 bench-check: need-go ## vet, staticcheck and tests of chaos/bench, a module of its own: nothing else needs the peers
 	@sh .ci/peers.sh check chaos/bench
@@ -76,6 +82,9 @@ model: ## search the Promela models with spin (ARGS="--short", or a name)
 packages: need-go ## .deb, .rpm and tarballs in dist/, the same bytes for the same commit (ARGS='--only "deb amd64"')
 	@sh .ci/packages.sh build $(ARGS)
 
+clients: ## the wheel and the npm tarball in dist/
+	@sh .ci/clients.sh build
+
 test-packages: need-go ## build them twice, compare them, install, upgrade and remove one (root on Debian, or Docker, rpm and lintian)
 	@.ci/packages-check.sh
 
@@ -94,4 +103,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines need-go
+.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients bench-clients need-go

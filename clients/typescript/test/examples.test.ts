@@ -1,9 +1,11 @@
-// Runs the examples of the README and of the guide against `kelpie dev`.
+// Runs the examples of the README and of the guide against `kelpie dev`. They use the installed
+// tarball if KELPIE_TEST_TYPESCRIPT names a project with it, as in make test-clients.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import path from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
 import { Kelpie } from "@kelpiehq/client";
@@ -14,16 +16,25 @@ const skip = !binary && "set KELPIE_TEST_BINARY to a built kelpie";
 const exec = promisify(execFile);
 const { NODE_TEST_CONTEXT, KELPIE_TOKEN, ...cleanEnv } = process.env;
 
-/** Checks the types of a page's blocks, and bundles each one into `folder`. The first line names its file. */
-async function compile(page: string, folder: string): Promise<void> {
-  mkdirSync(folder, { recursive: true });
-  const blocks = [...readFileSync(page, "utf8").matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)];
-  for (const [, name, code] of blocks) writeFileSync(`${folder}/${name}`, code as string);
-  const config = { extends: "../../tsconfig.json", compilerOptions: { rootDir: ".", noEmit: true }, include: ["*.ts"] };
+/** Writes files into a new folder of the project, which has the tools of this package, and checks their types. */
+async function checkTypes(files: [name: string, code: string][]): Promise<string> {
+  const folder = mkdtempSync(path.resolve(process.env.KELPIE_TEST_TYPESCRIPT ?? "build", "example-"));
+  symlinkSync(path.resolve("node_modules"), `${folder}/node_modules`);
+  for (const [name, code] of files) writeFileSync(`${folder}/${name}`, code);
+  const compilerOptions = { rootDir: ".", noEmit: true };
+  const config = { extends: path.resolve("tsconfig.json"), compilerOptions, include: ["*.ts"] };
   writeFileSync(`${folder}/tsconfig.json`, JSON.stringify(config));
   await exec("node_modules/.bin/tsc", ["-p", folder]).catch(({ stdout }) => assert.fail(stdout));
+  return folder;
+}
+
+/** Checks the types of a page's blocks, bundles each one, and returns their folder. The first line names its file. */
+async function compile(page: string): Promise<string> {
+  const blocks = [...readFileSync(page, "utf8").matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)];
+  const folder = await checkTypes(blocks.map(([, name, code]) => [name as string, code as string]));
   const entryPoints = blocks.map(([, name]) => `${folder}/${name}`);
   await build({ entryPoints, outdir: folder, bundle: true, minify: true, platform: "node", format: "esm" });
+  return folder;
 }
 
 function start(t: TestContext, file: string, args: string[], env?: object): ChildProcess {
@@ -50,11 +61,11 @@ function startNode(t: TestContext): Promise<string> {
 }
 
 test("the README enqueues, works and tests", { skip }, async (t) => {
-  const [KELPIE_API] = await Promise.all([startNode(t), compile("README.md", "build/readme")]);
-  const worker = start(t, process.execPath, ["build/readme/worker.js"], { KELPIE_API });
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("README.md")]);
+  const worker = start(t, process.execPath, [`${folder}/worker.js`], { KELPIE_API });
   const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
-  assert.equal((await exec(process.execPath, ["build/readme/enqueue.js"], { env })).stdout, "3\n");
-  await exec(process.execPath, ["build/readme/words.test.js"], { env });
+  assert.equal((await exec(process.execPath, [`${folder}/enqueue.js`], { env })).stdout, "3\n");
+  await exec(process.execPath, [`${folder}/words.test.js`], { env });
 
   const kelpie = new Kelpie({ url: KELPIE_API });
   assert.deepEqual(
@@ -70,9 +81,9 @@ test("the README enqueues, works and tests", { skip }, async (t) => {
 });
 
 test("the web server of the guide hands a job to its worker", { skip }, async (t) => {
-  const [KELPIE_API] = await Promise.all([startNode(t), compile("../../docs/typescript.md", "build/guide")]);
-  const worker = start(t, process.execPath, ["build/guide/worker.js"], { KELPIE_API });
-  const server = start(t, process.execPath, ["build/guide/server.js"], { KELPIE_API, PORT: "0", NO_COLOR: "1" });
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("../../docs/typescript.md")]);
+  const worker = start(t, process.execPath, [`${folder}/worker.js`], { KELPIE_API });
+  const server = start(t, process.execPath, [`${folder}/server.js`], { KELPIE_API, PORT: "0", NO_COLOR: "1" });
   const site = `http://127.0.0.1:${await printed(server, /port: (\d+) /)}`;
   const signUp = (email: string): Promise<Response> =>
     fetch(`${site}/signup`, { method: "POST", body: JSON.stringify({ email }) });
@@ -85,4 +96,10 @@ test("the web server of the guide hands a job to its worker", { skip }, async (t
 
   worker.kill("SIGTERM");
   assert.deepEqual(await once(worker, "exit"), [0, null]);
+});
+
+test("a wrong argument fails tsc", async () => {
+  const marked = readFileSync("test/types.ts", "utf8");
+  await checkTypes([["types.ts", marked]]);
+  await assert.rejects(checkTypes([["types.ts", marked.replace("@ts-expect-error", "")]]), /error TS/);
 });

@@ -1,0 +1,151 @@
+#!/bin/sh
+# Builds, tests and measures the clients for Python and TypeScript.
+#
+#   build           make clients: the wheel and the tarball in dist/
+#   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them
+#   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
+#
+# The tools go into .cache, in the versions of clients/requirements.txt and the lock files.
+# All else happens in a temporary folder outside of the checkout.
+set -eu
+cd "$(dirname "$0")/.."
+root=$PWD
+
+# The outcome must not hang on the caller's settings.
+for name in $(env | sed -nE 's/^((KELPIE_|OTEL_|TRACEPARENT|PYTHON|MYPY|NODE_PATH)[A-Za-z0-9_]*)=.*/\1/p'); do
+	case $name in KELPIE_TEST_*) ;; *) unset "$name" ;; esac
+done
+export KELPIE_CONFIG=off PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore
+export npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false npm_config_loglevel=error
+
+fail() { echo "clients: $*" >&2; exit 1; }
+has() { command -v "$1" >/dev/null; }
+
+# cached NAME FILE... prints a folder in .cache whose name changes with these files.
+cached() {
+	name=$1 && shift
+	echo "$root/.cache/clients/$name-$(cat "$@" | cksum | cut -d' ' -f1)"
+}
+
+by_pip() {
+	python3 -c 'import sys; sys.exit(sys.version_info < (3, 10) and "python3 is older than 3.10")' &&
+		python3 -m venv "$1" && "$1/bin/pip" install --quiet --retries 1 --requirement clients/requirements.txt
+}
+
+by_micromamba() {
+	# shellcheck disable=SC2046 # a list of words
+	micromamba create --yes --prefix "$1" --override-channels --channel conda-forge python=3.10 \
+		$(sed -E -e '/^(#|$)/d' -e 's/^.*(==[^ ]*) # (.*)/\2\1/' clients/requirements.txt)
+}
+
+# python_tools sets $tools to the folder with python, ruff and the others.
+python_tools() {
+	folder=$(cached python clients/requirements.txt)
+	tools=$folder/bin
+	[ ! -e "$folder/ready" ] || return 0
+	echo "Installing the Python tools into $folder"
+	for way in by_pip by_micromamba; do
+		rm -rf "$folder"
+		if "$way" "$folder" >>"$work/tools.log" 2>&1; then
+			touch "$folder/ready"
+			return
+		fi
+	done
+	cat "$work/tools.log" >&2
+	fail "cannot install clients/requirements.txt. This needs Python 3.10 or later with venv and a package index for pip, or micromamba with conda-forge."
+}
+
+# node_tools PROJECT gives the copy of clients/PROJECT its node_modules.
+node_tools() {
+	has node && has npm || fail "Node.js 20.19 or later and npm are needed"
+	folder=$(cached "$1" "clients/$1/package-lock.json")
+	if [ ! -e "$folder/ready" ]; then
+		echo "Installing the npm packages of clients/$1 into $folder"
+		mkdir -p "$folder"
+		cp "clients/$1/package.json" "clients/$1/package-lock.json" "$folder"
+		(cd "$folder" && npm ci --ignore-scripts --include=dev) || fail "npm cannot install clients/$1/package-lock.json"
+		touch "$folder/ready"
+	fi
+	ln -s "$folder/node_modules" "$src/clients/$1/node_modules"
+}
+
+# build copies the source without the files of earlier builds, and puts both packages into $work/dist.
+build() {
+	mkdir -p "$src" "$work/dist" .cache/clients
+	tar -cf - --exclude node_modules --exclude dist --exclude __pycache__ --exclude '.*_cache' --exclude .venv clients docs LICENSE README.md | tar -xf - -C "$src"
+	python_tools
+	node_tools typescript
+	"$tools/python" -m build --no-isolation --wheel --outdir "$work/dist" "$src/clients/python" >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
+	(cd "$src/clients/typescript" && npm run build && npm pack --ignore-scripts --pack-destination "$work/dist") >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
+}
+
+# install puts the packages into empty projects, builds kelpie and finds a Redis.
+install() {
+	export KELPIE_TEST_PYTHON="$work/venv/bin/python" KELPIE_TEST_TYPESCRIPT="$work/npm"
+	"$tools/python" -m venv --without-pip "$work/venv"
+	"$tools/pip" --python "$KELPIE_TEST_PYTHON" install --quiet --no-index "$work"/dist/*.whl
+	mkdir "$KELPIE_TEST_TYPESCRIPT"
+	(cd "$KELPIE_TEST_TYPESCRIPT" && echo '{"type":"module"}' >package.json && npm install --silent --offline "$work"/dist/*.tgz)
+
+	if [ -z "${KELPIE_TEST_BINARY:-}" ]; then
+		export KELPIE_TEST_BINARY="$root/bin/kelpie"
+		CGO_ENABLED=0 go build -o "$KELPIE_TEST_BINARY" ./cmd/kelpie
+	fi
+	export KELPIE_TEST_BACKEND=process
+	found=$(KELPIE_TEST_FOR=clients sh chaos/redistest/find.sh)
+	export KELPIE_TEST_REDIS="${found#process }"
+	PATH=$(dirname "$KELPIE_TEST_REDIS"):$PATH
+}
+
+# The settings of each package also hold for the drivers and the benchmark.
+step_lint() {
+	cd "$src/clients/python"
+	"$tools/ruff" check --config pyproject.toml ..
+	"$tools/ruff" format --config pyproject.toml --diff ..
+	"$tools/mypy" --cache-dir "$root/.cache/clients/mypy" src tests ../conformance/driver.py ../bench/compare.py ../bench/with_kelpie.py
+	cd ../typescript
+	node_modules/.bin/biome ci --error-on-warnings --config-path . ../conformance/*.mjs ../bench/*.mjs
+	npm run --silent lint
+}
+
+# The tests of the packages also run the examples, with the installed wheel and tarball.
+step_python() {
+	cd "$src/clients/python"
+	PYTHONPATH=$(echo "$work"/venv/lib/python3*/site-packages) "$tools/pytest" --quiet -ra
+}
+step_typescript() { cd "$src/clients/typescript" && npm test --silent; }
+
+step_conformance() { RACE=0 sh .ci/test.sh -count=1 ./clients/conformance; }
+
+work=$(mktemp -d)
+src=$work/src
+trap 'rm -rf "$work"' EXIT
+trap 'exit 130' INT TERM
+command=${1:-}
+[ $# -eq 0 ] || shift
+
+case $command in
+build)
+	build
+	mkdir -p dist
+	rm -f dist/kelpie_jobs-*.whl dist/kelpiehq-client-*.tgz
+	cp "$work"/dist/* dist
+	(cd "$work" && ls dist/*) ;;
+test)
+	[ $# -gt 0 ] || set -- lint python typescript conformance
+	for step; do has "step_$step" || fail "there is no step \"$step\": choose from lint, python, typescript and conformance"; done
+	build
+	install
+	for step; do
+		echo "--- clients: $step"
+		began=$(date +%s)
+		("step_$step")
+		echo "--- clients: $step took $(($(date +%s) - began)) s"
+	done ;;
+bench)
+	build
+	install
+	node_tools bench
+	"$tools/python" "$src/clients/bench/compare.py" "$@" ;;
+*) fail "what to do: build, test [STEP...] or bench [ARGS...]" ;;
+esac
