@@ -89,6 +89,12 @@ def test_a_stop_wakes_the_handler_and_is_no_failure() -> None:
         with pytest.raises(kelpie.Stopped, match="cancelled"):
             call(3600)
     assert attempt(OSError("caused by the stop"), job) == Outcome(None)
+    assert attempt("an early return", job) == Outcome(None)
+
+
+def test_a_handler_that_never_saw_its_stop_has_done_its_work() -> None:
+    job = new_job()
+    stop(job, "the worker stops")
     assert attempt(1, job).settlement == b'{"outcome":"completed","result":1}'
 
 

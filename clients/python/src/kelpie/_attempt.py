@@ -33,6 +33,7 @@ class Outcome(NamedTuple):
 
 
 COMPLETED = Outcome(b'{"outcome":"completed"}')
+INTERRUPTED = Outcome(None)
 RELEASED = b'{"outcome":"released"}'
 
 
@@ -44,7 +45,8 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     """Run a plain handler in this thread. The hooks must not need a loop."""
     token = running.set(job)
     try:
-        return _call(hooks, handler, job)
+        outcome = _call(hooks, handler, job)
+        return INTERRUPTED if job._knows_stop else outcome
     except BaseException as error:
         outcome = _judge(job, error)
         for hook in hooks.on_error if outcome.error else ():
@@ -61,7 +63,8 @@ async def arun(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     """Run any handler. A plain one runs in a thread, so this task must not be cancelled then."""
     token = running.set(job)
     try:
-        return await _acall(hooks, handler, job)
+        outcome = await _acall(hooks, handler, job)
+        return INTERRUPTED if job._knows_stop else outcome
     except BaseException as error:
         outcome = _judge(job, error)
         for hook in hooks.on_error if outcome.error else ():
@@ -147,7 +150,7 @@ def _judge(job: Job, error: BaseException) -> Outcome:
         return Outcome(encode({"outcome": "snoozed", "after": delay_text(error.delay)}))
     is_final = isinstance(error, Discard | _BadPayload)
     if job.stopped and not is_final:
-        return Outcome(None)
+        return INTERRUPTED
     settlement = {"outcome": "dead" if is_final else "failed", "error": _describe(error)}
     if isinstance(error, RetryIn):
         settlement["after"] = delay_text(error.delay)

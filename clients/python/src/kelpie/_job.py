@@ -56,12 +56,13 @@ class Stopped(BaseException):
 class Job:
     """One attempt of a job."""
 
-    __slots__ = ("_fields", "_report", "_stop")
+    __slots__ = ("_fields", "_knows_stop", "_report", "_stop")
 
     def __init__(self, fields: dict[str, Any], report: Report) -> None:
         self._fields = fields
         self._report = report
         self._stop = ""
+        self._knows_stop = False  # then a return does not mean that the work is done
 
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, kind={self.kind!r}, attempt={self.attempt})"
@@ -115,12 +116,14 @@ class Job:
 
     @property
     def stopped(self) -> bool:
-        """Whether the handler must end."""
-        return bool(self._stop)
+        """Whether the handler must end. If it then returns, the job does not complete."""
+        if self._stop:
+            self._knows_stop = True
+        return self._knows_stop
 
     def check(self) -> None:
         """Raise Stopped if the handler must end."""
-        if self._stop:
+        if self.stopped:
             raise Stopped(self._stop)
 
     def sleep(self, duration: Duration) -> None:

@@ -155,6 +155,7 @@ class _Child:
 
     def _cancel(self, lease: str) -> None:
         if lease in self._cancellable:
+            self._jobs[lease]._knows_stop = True
             self._tasks[lease].cancel()
 
     def _finish(self, job: Job, settlement: bytes | None) -> None:
