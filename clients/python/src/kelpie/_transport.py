@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 import json
 import os
 import random
-import select
 import socket
 import ssl
 import threading
@@ -20,6 +18,7 @@ from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from ._errors import APIError, DecodeError, TooLarge, refusal
+from ._http import Connection, encode_request
 
 T = TypeVar("T")
 
@@ -117,10 +116,15 @@ class Node:
         self._tls = ssl.create_default_context(cafile=ca_file) if url.scheme == "https" else None
         self._host, self._port = url.hostname, url.port or (443 if self._tls else 80)
         self._base_path = url.path.rstrip("/")
-        self._headers = {"Accept": "application/json", "Content-Type": "application/json"}
+        self._headers = {
+            "Host": url.netloc,
+            "User-Agent": "kelpie-python",
+            "Accept": "application/json",
+            "Content-Type": "application/json",
+        }
         if token:
             self._headers["Authorization"] = f"Bearer {token}"
-        self._idle: deque[tuple[int, http.client.HTTPConnection]] = deque()
+        self._idle: deque[Connection] = deque()
 
     def send(
         self,
@@ -134,71 +138,51 @@ class Node:
         interrupt: Interrupt | None = None,
     ) -> Answer:
         """Send one request. Raise NodeFailure if a repeat can help, and else APIError."""
-        connection, sent, reusable = None, False, False
+        all_headers = {**self._headers, **headers} if headers else self._headers
+        request = encode_request(method, self._base_path + path, all_headers, body or b"")
+        connection, sent = None, False
         try:
             connection = self._connection(timeout)
-            connection.sock.settimeout(timeout + wait)
             if interrupt:
-                interrupt.watch(connection.sock)
+                interrupt.watch(connection.socket)
             sent = True
-            # A server may refuse a large body before it has read all of it.
-            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-                all_headers = {**self._headers, **(headers or {})}
-                connection.request(method, self._base_path + path, body, all_headers)
-            with connection.getresponse() as response:
-                media = response.getheader("Content-Type", "").partition(";")[0]
-                if media == "text/event-stream":
-                    raise ValueError(f"{path}: a stream of events has no end")
-                answer = Answer(self.address, response.status, media, response.read())
-            reusable = not response.will_close and response.status != 413
-        except http.client.InvalidURL as error:
-            raise ValueError(str(error)) from None
-        except (OSError, http.client.HTTPException) as error:
+            response = connection.exchange(request, timeout + wait)
+        except OSError as error:
             self.close()  # the other connections are probably broken too
-            raise NodeFailure(
-                f"{self.address}: {str(error) or repr(error)}", applied=sent
-            ) from None
+            raise NodeFailure(f"{self.address}: {error}", applied=sent) from None
         finally:
             if interrupt:
                 interrupt.watch(None)
-                reusable = reusable and not interrupt.event.is_set()
-            if connection and reusable and len(self._idle) < _MAX_IDLE:
-                self._idle.append((os.getpid(), connection))
-            elif connection:
-                connection.close()
-        return _checked(answer, response.getheader("Retry-After", ""))
+            if connection:
+                self._put_back(
+                    connection, is_interrupted=bool(interrupt and interrupt.event.is_set())
+                )
+        media = response.headers.get("content-type", "").partition(";")[0]
+        answer = Answer(self.address, response.status, media, response.body)
+        return _checked(answer, response.headers.get("retry-after", ""))
 
-    def _connection(self, timeout: float) -> http.client.HTTPConnection:
-        for pid, connection in self._take_idle():
-            if pid == os.getpid() and not _is_readable(connection.sock):
+    def _connection(self, timeout: float) -> Connection:
+        while connection := self._take_idle():
+            if connection.is_usable():
                 return connection
             connection.close()
-        if self._tls:
-            connection = http.client.HTTPSConnection(
-                self._host, self._port, timeout=timeout, context=self._tls
-            )
+        return Connection(self._host, self._port, self._tls, timeout)
+
+    def _take_idle(self) -> Connection | None:
+        try:
+            return self._idle.pop()
+        except IndexError:
+            return None
+
+    def _put_back(self, connection: Connection, *, is_interrupted: bool) -> None:
+        if connection.keeps_alive and not is_interrupted and len(self._idle) < _MAX_IDLE:
+            self._idle.append(connection)
         else:
-            connection = http.client.HTTPConnection(self._host, self._port, timeout=timeout)
-        connection.connect()
-        return connection
-
-    def _take_idle(self) -> Iterator[tuple[int, http.client.HTTPConnection]]:
-        with contextlib.suppress(IndexError):
-            while True:
-                yield self._idle.pop()
-
-    def close(self) -> None:
-        for _, connection in self._take_idle():
             connection.close()
 
-
-def _is_readable(sock: socket.socket) -> bool:
-    """An idle connection is readable only if the other side has closed it."""
-    if not hasattr(select, "poll"):
-        return bool(select.select([sock], [], [], 0)[0])
-    poll = select.poll()
-    poll.register(sock, select.POLLIN)
-    return bool(poll.poll(0))
+    def close(self) -> None:
+        while connection := self._take_idle():
+            connection.close()
 
 
 def _checked(answer: Answer, retry_after: str) -> Answer:
