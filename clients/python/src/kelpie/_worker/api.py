@@ -42,6 +42,7 @@ class LeaseAPI:
         self._transport = transport
         self._timeout = transport.settings.request_timeout
         self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
+        self._heartbeat_failed = False
         self._omitted: dict[Node, tuple[list[str], float]] = {}  # only polls use it
         self._warned_at = -math.inf
         self.redis_away_at = -math.inf
@@ -74,22 +75,22 @@ class LeaseAPI:
         return self._round(send)
 
     def heartbeat(self, entries: list[bytes]) -> list[str]:
-        return self._statuses("/v1/lease/heartbeat", entries, self._heartbeat_timeout)
-
-    def settle(self, entries: list[bytes]) -> list[str]:
-        return self._statuses("/v1/lease/settle", entries, self._timeout)
-
-    def _statuses(self, path: str, entries: list[bytes], timeout: float) -> list[str]:
-        body = b"[%b]" % b",".join(entries)
-
         def send(node: Node) -> list[str]:
-            answer = node.send("POST", path, body, timeout)
-            statuses = answer.json(list)
-            if len(statuses) != len(entries):
-                raise answer.unexpected()
-            return [status["status"] for status in statuses]
+            # If Redis hangs, a node says so just after the usual time. So wait longer after a
+            # failure, or the worker would take all nodes for dead and stop its handlers.
+            timeout = self._heartbeat_timeout * (4 / 3 if self._heartbeat_failed else 1)
+            try:
+                statuses = _statuses(node, "/v1/lease/heartbeat", entries, timeout)
+            except NodeFailure:
+                self._heartbeat_failed = True
+                raise
+            self._heartbeat_failed = False
+            return statuses
 
         return self._round(send)
+
+    def settle(self, entries: list[bytes]) -> list[str]:
+        return self._round(lambda node: _statuses(node, "/v1/lease/settle", entries, self._timeout))
 
     def _round(self, send: Callable[[Node], T]) -> T:
         failures: list[NodeFailure | APIError] = []
@@ -113,6 +114,14 @@ class LeaseAPI:
             self._warned_at = time.monotonic()
             log.warning("no node is available, trying on: %s", "; ".join(map(str, failures)))
         raise NoNode(pause_after(failures))
+
+
+def _statuses(node: Node, path: str, entries: list[bytes], timeout: float) -> list[str]:
+    answer = node.send("POST", path, b"[%b]" % b",".join(entries), timeout)
+    statuses = answer.json(list)
+    if len(statuses) != len(entries):
+        raise answer.unexpected()
+    return [status["status"] for status in statuses]
 
 
 def batches(entries: Iterable[tuple[T, bytes]]) -> Iterator[list[tuple[T, bytes]]]:

@@ -105,15 +105,13 @@ class Loops:
             with self._logs_in_flight:
                 self._send_heartbeats(self._ledger.alive())
 
-    def _send_heartbeats(self, leases: list[Lease]) -> float:
-        """Return 0 if nodes have accepted all of them, and else the pause before a repeat."""
-        beats, pause = {lease: self._ledger.heartbeat_of(lease) for lease in leases}, 0.0
+    def _send_heartbeats(self, leases: list[Lease]) -> None:
+        beats = {lease: self._ledger.heartbeat_of(lease) for lease in leases}
         for batch in batches((lease, encode(beat)) for lease, beat in beats.items()):
             sent_at = time.monotonic()
             try:
                 statuses = self._api.heartbeat([text for _, text in batch])
-            except NoNode as failure:
-                pause = failure.pause
+            except NoNode:
                 for lease, _ in batch:
                     self._ledger.put_back(lease, beats[lease])
             except (BadInput, TooLarge) as error:  # the next heartbeat lacks these reports
@@ -123,7 +121,6 @@ class Loops:
             else:
                 answers = zip((lease for lease, _ in batch), statuses, strict=True)
                 self._ledger.renew(answers, sent_at, time.monotonic())
-        return pause
 
     def _settle_forever(self) -> None:
         left: list[Lease] = []
@@ -149,8 +146,7 @@ class Loops:
     def _settle_queue(self, leases: list[Lease]) -> None:
         if any(lease.has_log for lease in leases):
             with self._logs_in_flight:
-                if pause := self._send_heartbeats([lease for lease in leases if lease.log]):
-                    raise NoNode(pause)
+                self._send_heartbeats([lease for lease in leases if lease.log])
         for batch in batches((lease, _entry(lease)) for lease in leases):
             self._settle(batch)
 
