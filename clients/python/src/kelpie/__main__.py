@@ -27,7 +27,7 @@ def _parser() -> argparse.ArgumentParser:
         "worker",
         help="run the tasks of an app",
         description="Run the tasks of an app until SIGTERM or SIGINT.",
-        epilog="KELPIE_API, KELPIE_TOKEN and KELPIE_CA_FILE say how to reach the nodes.",
+        epilog="KELPIE_API, KELPIE_TOKEN and KELPIE_CA say how to reach the nodes.",
     )
     add, defaults = worker.add_argument, inspect.signature(Worker).parameters
     add("app", metavar="MODULE:APP", help="such as shop.jobs:app")

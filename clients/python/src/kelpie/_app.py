@@ -54,7 +54,7 @@ class App:
         api: The addresses of nodes, as a list or between commas. The default is KELPIE_API, or
             else http://127.0.0.1:9746.
         token: The default is KELPIE_TOKEN.
-        ca_file: The certificate of a private CA, as PEM. The default is KELPIE_CA_FILE.
+        ca_file: The certificate of a private CA, as PEM. The default is KELPIE_CA.
         request_timeout: How long a node may take to answer before the next one is tried.
         retry_for: How long a call is repeated.
     """

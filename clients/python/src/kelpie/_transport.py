@@ -223,7 +223,7 @@ class Transport:
         token = (os.environ.get("KELPIE_TOKEN", "") if given.token is None else given.token).strip()
         if not (token.isascii() and token.isprintable()):
             raise ValueError("token: has a character that no token has")
-        ca_file = given.ca_file or os.environ.get("KELPIE_CA_FILE") or None
+        ca_file = given.ca_file or os.environ.get("KELPIE_CA") or None
         try:
             return [Node(address.strip(), token, ca_file) for address in addresses]
         except OSError as error:
