@@ -2,7 +2,7 @@
 # shellcheck shell=sh
 
 # The packages that it leaves out: tools that test or measure Kelpie. A new package is in.
-left_out='/kelpie/(chaos|deploy|examples/shoptest|internal/measure|node/dashboard/browsertest|cmd/kelpie/internal/(demo|labs|bench))(/|$)'
+left_out='/kelpie/(chaos|clients|deploy|examples/shoptest|internal/measure|node/dashboard/browsertest|cmd/kelpie/internal/(demo|labs|bench))(/|$)'
 
 # quick_packages prints the packages that it tests. go test starts them in this order and
 # ignores a second mention, so the slowest come first.

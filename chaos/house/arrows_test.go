@@ -55,6 +55,7 @@ var arrows = []arrow{
 	{"examples/shop", []string{"queue", "node"}, "people copy it, so it uses only public packages"},
 	{"examples/shoptest", []string{"queue", "chaos/process"}, "it runs the shop as a process"},
 	{"deploy", nil, "it runs the binary"},
+	{"clients/conformance", []string{"queue", "node", "chaos/process", "chaos/redisserver"}, "it runs the clients and the binary as processes, and Go as a user does"},
 	{"deploy/prove", []string{"queue", "chaos/hookserver"}, "it enqueues and counts as any client does; all else it sees from outside, on hosts"},
 }
 
