@@ -118,8 +118,8 @@ func TestRow02ALostEnqueueIsRepeatedWithItsKey(t *testing.T) {
 func TestRow02AClientGivesUpAndSaysWhatItKnows(t *testing.T) {
 	each(t, func(s *site) {
 		command := object{"job": anyJob}
-		c := s.client(object{"retry_ms": 2000})
-		s.proxy.handle(problem(503, "unavailable", 0))
+		c := s.client(object{"retry_ms": 3000})
+		s.proxy.handle(problem(503, "unavailable", time.Hour))
 		c.wantError("Unavailable", "enqueue", command)
 
 		// A later refusal says nothing about the first call.
@@ -134,7 +134,7 @@ func TestRow02AClientGivesUpAndSaysWhatItKnows(t *testing.T) {
 		if key := s.proxy.calls(routeEnqueue, from)[0].key; a.Key != key || key == "" {
 			s.Errorf("the error has the key %q, want %q", a.Key, key)
 		}
-		s.client(object{"retry_ms": 1000, "api": s.refusingURL()}).wantError("Unavailable", "enqueue", command)
+		s.client(object{"retry_ms": 3000, "api": s.refusingURL()}).wantError("Unavailable", "enqueue", command)
 	})
 }
 
