@@ -118,7 +118,7 @@ func TestCallsKeepTheLimitsOfTheNode(t *testing.T) {
 }
 
 // No result may end or block a worker, and the job has the true error.
-func TestI3AResultEndsNoWorker(t *testing.T) {
+func TestNoResultEndsAWorker(t *testing.T) {
 	each(t, func(s *site) {
 		w := s.worker(nil)
 		pid := w.await("start", s.wantWorking()).PID
