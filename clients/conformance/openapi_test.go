@@ -32,6 +32,9 @@ func loadDocument(t *testing.T, c *cluster) *document {
 		check(t, err)
 		for _, s := range api.Components.Schemas {
 			s.Value.AdditionalProperties.Has = new(false) // nodes refuse unknown fields
+			for _, field := range s.Value.Properties {
+				field.Value.Nullable = field.Value.Type == nil // as in OpenAPI 3.1, which the checker does not follow here
+			}
 		}
 		d := &document{http.NewServeMux(), map[string]*openapi3.Operation{}}
 		for path, item := range api.Paths.Map() {
@@ -101,6 +104,7 @@ func TestTheCheckOfRequestsCanFail(t *testing.T) {
 		{"/v1/lease", "xml", `{"queues":["a"]}`, false},
 		{"/v1/lease?colour=red", "json", `{"queues":["a"]}`, false},
 		{"/v1/leases", "json", `{"queues":["a"]}`, false},
+		{"/v1/lease/settle", "json", `[{"lease":"a","outcome":"completed","result":null}]`, true},
 		{"/v1/lease/settle", "json", `[{"lease":"a","outcome":"done"}]`, false},
 		{"/v1/lease/settle", "json", `[{"lease":"a","outcome":"completed","result":NaN}]`, false},
 		{"/v1/jobs", "jsonl", `{"kind":"a"}` + "\n" + `{"kind":"a"}`, true},
