@@ -300,6 +300,6 @@ func (w *World) waitReady(ctx context.Context, node, old string) bool {
 		n, ok := seen[node]
 		alone := n.Gossip == "" || len(w.Nodes) == 1 || !w.claims.free(nil, []string{string(gossip)})
 		return err == nil && ok && n.Session != old && n.HeartbeatAge <= missedBeats*w.heartbeat() &&
-			len(n.Queues) > 0 && !n.Draining && (alone || len(n.Members) > 1)
+			(len(n.Queues) > 0 || n.HTTP != "") && !n.Draining && (alone || len(n.Members) > 1)
 	})
 }
