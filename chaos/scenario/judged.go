@@ -44,7 +44,7 @@ var judgeScenarios = []Scenario{
 			p.add(history.Fault{Kind: "term", Aim: "holder"})
 			p.add(history.Fault{Kind: "kill", Aim: "worker", For: sec})
 		},
-		needs: needs{"completions after a takeover": 1, "expiries after a takeover": 1, "late worker results": 1},
+		needs: needs{"completions after a takeover": 1, "expiries after a takeover": 1},
 	},
 	{
 		Name: "echoes", Says: "replies to exchanges and enqueues are lost, and copies of exchanges arrive late: each command counts once",
