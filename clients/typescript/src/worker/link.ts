@@ -15,6 +15,7 @@ export class Link {
     this.#thread = new Thread(threadSource, {
       eval: true,
       execArgv: [],
+      resourceLimits: { maxYoungGenerationSizeMb: 6 }, // V8 would let it grow to 48 MB
       env,
       workerData: { ...data, port } satisfies ThreadData,
       transferList: [port],

@@ -24,8 +24,8 @@ export interface SlotEvents {
 
 /** The attempts of a worker. Each takes a slot from its arrival until its handler returns. */
 export class Slots {
-  readonly #byLease = new Map<string, Slot>();
-  readonly #running = new Map<string, Slot>(); // by key
+  #byLease = new Map<string, Slot>();
+  #running = new Map<string, Slot>(); // by key
   readonly #handlers: Handlers;
   readonly #settings: Settings;
   readonly #events: SlotEvents;
@@ -105,6 +105,11 @@ export class Slots {
 
   #free(slot: Slot, outcome: Outcome): void {
     if (!this.#byLease.delete(slot.job.lease)) return;
+    if (this.#byLease.size === 0) {
+      // In V8 the discarded tables of an old Map keep its later entries alive until a full collection.
+      this.#byLease = new Map();
+      this.#running = new Map();
+    }
     if (slot.job.suspect) this.#suspects--;
     clearTimeout(slot.stuckTimer);
     this.#events.ended(slot.job.lease, outcome);
