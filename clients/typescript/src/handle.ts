@@ -85,11 +85,13 @@ export class JobHandle<Result = unknown> {
    */
   async cancel({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<boolean> {
     const call = { method: "POST", path: `${this.#path()}/cancel`, signal, read: parseJson };
+    const tries = new Tries();
     try {
-      await this.#api.nodes.repeat(call, this.#api.retryFor);
+      await this.#api.nodes.repeat(call, this.#api.retryFor, tries);
       return true;
     } catch (error) {
       if (error instanceof ApiError && error.status === 409) return error.state === "cancelled";
+      if (error instanceof ApiError && error.status === 404 && tries.uncertain) return true; // the lost call deleted it
       return gone(error);
     }
   }

@@ -35,8 +35,6 @@ export interface Call<T> {
 export class Tries {
   /** A request may have taken effect, although it got no answer. */
   uncertain = false;
-  /** A node has said that Redis is away. */
-  redisAway = false;
   /** The node of the last request. */
   node = "";
   /** The last failure of each node. */
@@ -67,6 +65,8 @@ const wrongAddress = ["/problems/api-off", "/problems/no-node"];
 const notSent = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|VERIFY/;
 
 export class Nodes {
+  /** When a node last said that Redis is away, by performance.now(). Leases begin anew when it is back. */
+  redisAwayAt = 0;
   readonly #connection: Connection;
   readonly #transport: Transport;
   readonly #headers: Record<string, string> = { accept: "application/json" };
@@ -147,7 +147,7 @@ export class Nodes {
       throw errorOf(problem);
     }
     tries.uncertain ||= status < 300 || (status >= 500 && !(type && status === 503));
-    tries.redisAway ||= type === "/problems/unavailable";
+    if (type === "/problems/unavailable") this.redisAwayAt = performance.now();
     tries.retryAfter = Math.min(Math.max(tries.retryAfter, Number(response.retryAfter) * 1000 || 0), longestRetryAfter);
     tries.failures[node] = problem.detail;
     return failed;

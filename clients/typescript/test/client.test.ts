@@ -184,6 +184,14 @@ test("result fails at once if the job keeps none", async (t) => {
   await assert.rejects((await kelpie.enqueue(resize, cat, { unique: "cat" })).result(), { name: "ResultNotKept" });
 });
 
+test("a job that is gone after a lost cancel counts as cancelled", async (t) => {
+  const { kelpie, calls } = await setUp(t);
+  const gone = (call: Exchange): void => call.refuse(404, "not-found");
+  void answer(calls, drop, gone, gone);
+  assert.equal(await kelpie.job(resize, "a").cancel(), true);
+  await assert.rejects(kelpie.job(resize, "a").cancel(), { name: "JobGone" });
+});
+
 test("request repeats a POST only if it has not taken effect", async (t) => {
   const { kelpie, calls } = await setUp(t);
   void answer(

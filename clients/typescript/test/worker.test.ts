@@ -228,6 +228,17 @@ test("after the shutdown timeout jobs return, unless they may run only once", as
   );
 });
 
+test("a stopped handler that has not used its signal completes", async (t) => {
+  const site = await Site.start(t, { concurrency: 3, stuckTimeout: 1 });
+  await site.lease(leased("a"));
+  const { resolve } = await site.started.take();
+  await site.lease(leased("b", { id: "a" }));
+  assert.match(await site.logged.take(), /stuck/);
+  resolve(7);
+  assert.deepEqual(await site.settled.take(), { lease: "a", outcome: "completed", result: 7 });
+  (await site.started.take()).resolve();
+});
+
 test("it asks for no second suspect", async (t) => {
   const site = await Site.start(t);
   await site.lease(leased("a", { suspect: true }));

@@ -75,7 +75,7 @@ export class Handlers {
       if (job.hasBinaryPayload) throw new BadPayload("the payload is not JSON");
       if (definition.schema) job.data = await validate(definition.schema, job.data).catch(badPayload);
       const result = await (this.#middleware.length > 0 ? this.#chain(job, handler) : call(handler, job));
-      job.check(); // a stopped handler may have returned before its work was done
+      if (job.knowsStop) return interrupted(job);
       return completed(definition.keepsResult ? result : undefined);
     } catch (error) {
       if (job.stopped) return interrupted(job);

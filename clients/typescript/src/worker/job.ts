@@ -68,6 +68,7 @@ export class Attempt implements Job {
   #data: unknown; // private, so that a logged job shows no payload
   #stopped: JobStopped | undefined;
   #abort: AbortController | undefined;
+  #checked = false; // check() has thrown
 
   constructor(leased: LeasedJob, report: (lease: string, report: Report) => void) {
     this.id = leased.id;
@@ -111,6 +112,11 @@ export class Attempt implements Job {
     return this.#stopped;
   }
 
+  /** The handler can know that it was stopped, so it may have returned before its work was done. */
+  get knowsStop(): boolean {
+    return this.#stopped !== undefined && (this.#abort !== undefined || this.#checked);
+  }
+
   get signal(): AbortSignal {
     this.#abort ??= new AbortController();
     if (this.#stopped) this.#abort.abort(this.#stopped);
@@ -133,7 +139,9 @@ export class Attempt implements Job {
   }
 
   check(): void {
-    if (this.#stopped) throw this.#stopped;
+    if (!this.#stopped) return;
+    this.#checked = true;
+    throw this.#stopped;
   }
 
   stop(reason: StopReason): void {

@@ -18,7 +18,8 @@ interface Beat {
 /** Keeps all leases alive, sends progress and logs, and learns which handlers must stop. */
 export class Heartbeats {
   readonly #leases: Leases;
-  #round: Promise<unknown> | undefined; // one at a time, so that log lines keep their order
+  #round: Promise<unknown> | undefined; // the open calls; log lines keep their order by waiting for them
+  #due = false; // a tick has found a round open, which may have been for a few leases only
 
   constructor(leases: Leases) {
     this.#leases = leases;
@@ -32,19 +33,27 @@ export class Heartbeats {
   }
 
   tick(): void {
-    const { held, data, redisAwayAt } = this.#leases;
+    const { held, data, nodes } = this.#leases;
     const expired = performance.now() - data.lease;
     for (const lease of held.values()) {
-      if (Math.max(lease.confirmedAt, redisAwayAt) < expired) this.#stop(lease, "unreachable");
+      if (Math.max(lease.confirmedAt, nodes.redisAwayAt) < expired) this.#stop(lease, "unreachable");
     }
-    if (!this.#round && held.size > 0) void this.#send([...held.values()]);
+    this.#due = true;
+    this.#sendDue();
+  }
+
+  #sendDue(): void {
+    const { held } = this.#leases;
+    if (!this.#due || this.#round) return;
+    this.#due = false;
+    if (held.size > 0) void this.#send([...held.values()]);
   }
 
   /** Sends the last log lines of jobs that have ended. A node refuses them after the result. */
   async flushLogs(leases: Lease[]): Promise<void> {
-    const withLines = (): Lease[] => leases.filter((lease) => lease.log !== undefined);
-    while (this.#round && withLines().length > 0) await this.#round;
-    const rest = withLines().filter((lease) => lease.log?.length);
+    await this.#round; // it may carry some of the lines
+    await this.#round; // so may the one that was due meanwhile
+    const rest = leases.filter((lease) => lease.log?.length);
     if (rest.length > 0) await this.#send(rest);
   }
 
@@ -57,10 +66,13 @@ export class Heartbeats {
     });
     const calls: Promise<void>[] = [];
     while (beats.length > 0) calls.push(this.#sendBatch(takeBatch(beats, maxLeases, (beat) => beat.text)));
-    this.#round = Promise.all(calls).then(() => {
+    const round = Promise.all([this.#round, ...calls]).then(() => {
+      if (this.#round !== round) return;
       this.#round = undefined;
+      this.#sendDue();
     });
-    return this.#round;
+    this.#round = round;
+    return round;
   }
 
   async #sendBatch(beats: Beat[]): Promise<void> {

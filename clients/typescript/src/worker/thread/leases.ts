@@ -26,8 +26,6 @@ const warnEvery = 30_000;
 /** The leases of a worker, and what polls, heartbeats and results share. */
 export class Leases {
   readonly held = new Map<string, Lease>();
-  /** When a node last said that Redis is away. Leases begin anew when it is back. */
-  redisAwayAt = 0;
   #warnedAt = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -48,7 +46,6 @@ export class Leases {
     const answer = await this.nodes.round({ method: "POST", askAll: true, ...call }, tries);
     if (answer !== failed || call.signal?.aborted) return answer;
     const now = performance.now();
-    if (tries.redisAway) this.redisAwayAt = now;
     if (now - this.#warnedAt > warnEvery) {
       this.#warnedAt = now;
       this.send({ type: "warning", text: `no node is available; the worker keeps trying: ${tries.describe()}` });
