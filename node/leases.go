@@ -181,6 +181,11 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		n.metrics.pulledMeters(claims[i]).settled(results[i], ack, time.UnixMilli(now))
 		logResult(&log, results[i], ack)
 	}
+	if queue.IsUnknown(err) { // if Redis has them, the worker's repeat is stale
+		for _, result := range results[len(acks):] {
+			n.onError.report(result)
+		}
+	}
 	return err
 }
 

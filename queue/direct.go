@@ -53,8 +53,7 @@ func (l *sender) takeOver(ctx context.Context, m *command) (age int64, ok bool) 
 func (l *sender) sendDirectly(ctx context.Context, m *command, age int64) (string, error) {
 	l.seq++
 	began := time.Now()
-	r, err := l.push(l.limit.from(began), &m.jobs[0], age)
-	l.c.release()
+	r, err := l.tryDirectly(m, age, began)
 	if r.Status() != "OK" {
 		go l.resume(&batch{commands: []*command{m}, age: age}, err)
 		return l.await(ctx, m)
@@ -68,6 +67,21 @@ func (l *sender) sendDirectly(ctx context.Context, m *command, age int64) (strin
 		l.c.running.Done()
 	}
 	return r.Str(2), nil
+}
+
+// tryDirectly makes the call. A hook of the application may panic in it, and a web server recovers
+// from that. The sender must then go on.
+func (l *sender) tryDirectly(m *command, age int64, now time.Time) (store.Reply, error) {
+	returned := false
+	defer func() {
+		l.c.release()
+		if !returned {
+			go l.run()
+		}
+	}()
+	r, err := l.push(l.limit.from(now), &m.jobs[0], age)
+	returned = true
+	return r, err
 }
 
 // directLimit is the context of direct tries. Many share one, since a new timer wakes a thread.

@@ -167,3 +167,19 @@ func TestACancelledLoneCallerDoesNotWaitForRedis(t *testing.T) {
 		t.Errorf("%v, want an unknown outcome of a cancelled call", err)
 	}
 }
+
+func TestASenderOutlivesAPanicOfAHook(t *testing.T) {
+	t.Parallel()
+	c := loneCaller(t, redistest.Dedicated(t).Client(t), func(context.Context, func() error, []any) error { panic("in a hook") })
+	func() {
+		defer func() {
+			if recover() == nil {
+				t.Error("the panic has not reached the caller")
+			}
+		}()
+		_, _ = c.Enqueue(t.Context(), Request{Kind: "k"})
+	}()
+	if _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); err != nil {
+		t.Error(err)
+	}
+}

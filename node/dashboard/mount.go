@@ -34,7 +34,7 @@ const (
 
 // User is the sender of a request. A user without roles may do nothing.
 type User struct {
-	Name  string // for the audit log; default "unknown"
+	Name  string // for the audit log; users of one name share their idempotency keys; default "unknown"
 	Roles []Role
 }
 
