@@ -32,7 +32,7 @@ FAILED, REFUSED, BAD_SETTINGS = 1, 77, 78
 _TICK = 0.1
 _RESTART_PAUSE = 1.0  # after a child that ended before it was ready
 _LAST_HANDLERS = 1.0  # for handlers to return, after the grace
-_LAST_CALLS = 3.0  # for the last settlements and the ends of lifespans
+_LAST_LIFESPANS = 3.0
 
 
 class Worker:
@@ -135,7 +135,7 @@ class Worker:
                 while not self._stops and self._exit_code is None:
                     self._replace_children()
                     self._supervise(_TICK)
-                self._shut_down(loops)
+                self._shut_down(loops, transport.settings.request_timeout)
             finally:
                 loops.close()
                 for child in self._children:
@@ -221,7 +221,7 @@ class Worker:
         """Let an idle child leave its lifespans. Kill any other."""
         if child not in self._ending:
             child.send("exit")
-            patience = _LAST_CALLS if self._ledger.is_idle(child) else 0
+            patience = _LAST_LIFESPANS if self._ledger.is_idle(child) else 0
             self._ending[child] = time.monotonic() + patience
 
     def _remove(self, child: Process) -> None:
@@ -238,7 +238,7 @@ class Worker:
                 self._exit_code = FAILED
         self._ledger.remove_child(child, crashed=crashed)
 
-    def _shut_down(self, loops: Loops) -> None:
+    def _shut_down(self, loops: Loops, request_timeout: float) -> None:
         ledger = self._ledger
         ledger.drain()
         loops.stop_polling()
@@ -250,7 +250,8 @@ class Worker:
         for child in self._children:
             self._end(child)
         self._await(
-            lambda: not loops.is_polling() and ledger.is_empty() and not self._children, _LAST_CALLS
+            lambda: not loops.is_polling() and ledger.is_empty() and not self._children,
+            max(request_timeout + 1, _LAST_LIFESPANS),  # enough to leave one silent node
         )
         if not ledger.is_empty():
             log.warning("some jobs are not settled: they return when their leases expire")
