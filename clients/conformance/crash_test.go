@@ -133,7 +133,11 @@ func TestTenThousandJobsSurviveFaults(t *testing.T) {
 	for _, strike := range []func(){
 		killNode,
 		func() { c.killWorker(0) },
-		func() { c.check(c.cluster.redis.Reload(c.Context(), time.Second)) },
+		func() {
+			c.cluster.redis.Kill()
+			time.Sleep(2 * time.Second)
+			c.check(c.cluster.redis.Restart(c.Context()))
+		},
 		func() { c.killWorker(1) },
 		func() {
 			n := c.cluster.nodes[c.busyNode()].Child

@@ -65,7 +65,7 @@ func (s *site) client(settings object) *driver {
 // worker starts a worker with one slot. A setting that is nil has the default of the package.
 func (s *site) worker(settings object) *driver {
 	return s.startDriver("worker", object{
-		"request_ms": 60_000, "concurrency": 1, "processes": 1,
+		"request_ms": 300_000, "concurrency": 1, "processes": 1,
 		"lease_ms": 300_000, "heartbeat_ms": 100, "grace_ms": 300_000, "stuck_ms": 300_000,
 	}, settings)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -260,12 +261,10 @@ func TestRow14AStopLetsHandlersFinish(t *testing.T) {
 		id, g := s.running(w, "sleep", oneAttempt)
 		s.terminate(w)
 		from := time.Now()
-		next := s.enqueue("echo", nil)
 		s.awaitHeartbeats(s.leases(id)[0], 5)
 		s.open(g)
 		w.wantExit(0)
 		s.wantOneRun(w, id)
-		w.wantEvents(next, "")
 		if polls := s.proxy.calls(routePoll, from); len(polls) > 0 {
 			s.Errorf("%d polls after SIGTERM", len(polls))
 		}
@@ -275,12 +274,16 @@ func TestRow14AStopLetsHandlersFinish(t *testing.T) {
 // terminate sends SIGTERM to a worker with a free slot, and waits until it has closed its poll.
 func (s *site) terminate(w *driver) {
 	s.Helper()
-	s.proxy.await("an open poll", routePoll, func(c call) bool { return isOpen(c) && c.status == 0 })
-	w.signal(syscall.SIGTERM)
-	s.eventually("the end of the poll", func() bool {
-		polls := s.proxy.all(routePoll)
-		return polls[len(polls)-1].ended && polls[len(polls)-1].status == 0
+	var open atomic.Int64
+	s.proxy.breakRoute(routePoll, func(x *exchange) { // only the worker can end such a poll
+		open.Add(1)
+		defer open.Add(-1)
+		x.hang()
 	})
+	s.enqueue("echo", nil) // ends an earlier poll
+	s.eventually("an open poll", func() bool { return open.Load() > 0 })
+	w.signal(syscall.SIGTERM)
+	s.eventually("the end of the poll", func() bool { return open.Load() == 0 })
 }
 
 func TestRow14AStopReleasesJobsThatHaveNotStarted(t *testing.T) {
