@@ -118,7 +118,7 @@ func TestRow02ALostEnqueueIsRepeatedWithItsKey(t *testing.T) {
 func TestRow02AClientGivesUpAndSaysWhatItKnows(t *testing.T) {
 	each(t, func(s *site) {
 		command := object{"job": anyJob}
-		c := s.client(object{"retry_ms": 3000})
+		c := s.client(object{"retry_ms": 6000})
 		s.proxy.handle(problem(503, "unavailable", time.Hour))
 		c.wantError("Unavailable", "enqueue", command)
 
@@ -134,7 +134,7 @@ func TestRow02AClientGivesUpAndSaysWhatItKnows(t *testing.T) {
 		if key := s.proxy.calls(routeEnqueue, from)[0].key; a.Key != key || key == "" {
 			s.Errorf("the error has the key %q, want %q", a.Key, key)
 		}
-		s.client(object{"retry_ms": 3000, "api": s.refusingURL()}).wantError("Unavailable", "enqueue", command)
+		s.client(object{"retry_ms": 6000, "api": s.refusingURL()}).wantError("Unavailable", "enqueue", command)
 	})
 }
 

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/queue"
@@ -81,7 +83,7 @@ func startCluster(t *testing.T, group *process.Group) *cluster {
 	// With this fsync a killed Redis has every write that it has acknowledged.
 	c.redis, err = redisserver.Start(context.Background(), group, redisserver.Options{Program: os.Getenv("KELPIE_TEST_REDIS"), Fsync: "no"})
 	check(t, err)
-	rdb, err := queue.Connect(c.redis.URL())
+	rdb, err := queue.Connect(c.redis.URL(), func(o *redis.Options) { o.ReadTimeout = patience })
 	check(t, err)
 	c.client, err = queue.New(rdb, queue.Options{})
 	check(t, err)

@@ -52,7 +52,9 @@ func TestRow01AWorkerLeavesASilentNode(t *testing.T) {
 			if route == routeSettle {
 				s.open(g)
 			}
-			s.proxy.await("an answer of another node", route, func(c call) bool { return c.at.After(from) && c.status == 200 })
+			s.proxy.await("an answer of another node", route, func(c call) bool {
+				return c.at.After(from) && (c.status == 200 || c.status == 409) // a slow node has taken an earlier try
+			})
 		}
 		s.wantOneRun(w, id)
 	})
