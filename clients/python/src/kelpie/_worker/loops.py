@@ -100,7 +100,8 @@ class Loops:
 
     def _heartbeat_forever(self) -> None:
         began = time.monotonic()
-        while not self._closed.wait(began + self._interval - time.monotonic()):
+        # The least pause lets a settlement take the lock between slow heartbeats.
+        while not self._closed.wait(max(began + self._interval - time.monotonic(), _LINGER)):
             began = time.monotonic()
             with self._logs_in_flight:
                 self._send_heartbeats(self._ledger.alive())
