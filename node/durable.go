@@ -23,8 +23,7 @@ func (l *leaseService) makeDurable(ctx context.Context, s *session, r pull.Reque
 	var attempts []*attempt
 	var reports []store.Report
 	for _, c := range claims {
-		if found, ok := s.pulls.leases.Load(pull.LeaseOf(c)); ok {
-			a := found.(*attempt)
+		if a := s.attemptOf(pull.LeaseOf(c)); a != nil {
 			terms := &store.LeaseTerms{Silence: r.Silence, Deadline: a.claimedAt.Add(c.Timeout)}
 			attempts, reports = append(attempts, a), append(reports, store.Report{ID: c.ID, Token: c.Token(), Worker: r.Worker, Terms: terms})
 		}

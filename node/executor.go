@@ -250,6 +250,8 @@ type attempt struct {
 	claimedAt       time.Time   // of a leased job, by Redis's clock
 	endSeen         time.Time   // when the monitor first saw that the context had ended; only it uses this
 
+	endLease atomic.Pointer[func(cause error)] // see watchLease
+
 	// of attempts, under its lock
 	timer      *time.Timer // of the timeout; nil while that is far
 	prev, next *attempt

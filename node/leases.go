@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/pull"
@@ -75,19 +76,54 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 		}
 		return nil, nil
 	}
+	for _, c := range claims {
+		s.log.Info().Str("queue", c.Queue).Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Str("worker", r.Worker).Msg("leased")
+	}
 	if r.Durable && len(claims) > 0 {
 		return l.makeDurable(ctx, s, r, claims)
 	}
 	return claims, err
 }
 
+// watchLease runs watch once: when the attempt has ended, or after a delay. Most leases are
+// settled sooner. endLease then calls it, and they need no goroutine.
+func watchLease(a *attempt, delay time.Duration, watch func()) {
+	var begun atomic.Bool
+	once := func() {
+		if !begun.Swap(true) {
+			watch()
+		}
+	}
+	timer, stop := time.AfterFunc(delay, once), context.AfterFunc(a.Context, once)
+	end := func(cause error) {
+		timer.Stop()
+		stop()
+		a.cancel(cause)
+		once()
+	}
+	a.endLease.Store(&end)
+}
+
+// attemptOf returns the attempt of a lease if this session has it. s may be nil.
+func (s *session) attemptOf(l pull.Lease) *attempt {
+	if s == nil {
+		return nil
+	}
+	found, _ := s.pulls.leases.Load(l)
+	a, _ := found.(*attempt)
+	return a
+}
+
 // endLease ends an attempt if this session has it. s may be nil.
 func (s *session) endLease(l pull.Lease, cause error) {
-	if s == nil {
+	a := s.attemptOf(l)
+	if a == nil {
 		return
 	}
-	if a, ok := s.pulls.leases.Load(l); ok {
-		a.(*attempt).cancel(cause)
+	if end := a.endLease.Load(); end != nil {
+		(*end)(cause)
+	} else {
+		a.cancel(cause)
 	}
 }
 
@@ -146,14 +182,11 @@ func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]sto
 // settle sends settlements of one queue, and adds what Redis said to answers.
 func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.Settlement, answers map[pull.Lease]store.Ack) error {
 	n, name := l.node, some[0].Queue
-	ids, tokens, results := make([]string, len(some)), make([]string, len(some)), make([]*store.Result, len(some))
-	for i, one := range some {
-		ids[i], tokens[i] = one.ID, one.Token
-	}
-	claims, err := s.Resume(ctx, name, ids, tokens)
+	claims, err := l.claimsOf(ctx, s, some)
 	if err != nil {
 		return err
 	}
+	results := make([]*store.Result, len(some))
 	for i, c := range claims {
 		c.MarkReported()
 		c.SetSpan(some[i].Span)
@@ -187,6 +220,30 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		}
 	}
 	return err
+}
+
+// claimsOf returns the claims of settlements of one queue. It asks Redis only for those that
+// this node has not leased.
+func (l *leaseService) claimsOf(ctx context.Context, s *store.Store, some []pull.Settlement) ([]*queue.Claim, error) {
+	session, claims := l.node.session.Load(), make([]*queue.Claim, len(some))
+	var ids, tokens []string
+	for i, one := range some {
+		if a := session.attemptOf(one.Lease); a != nil {
+			claims[i] = store.Resumed(a.claim)
+		} else {
+			ids, tokens = append(ids, one.ID), append(tokens, one.Token)
+		}
+	}
+	others, err := s.Resume(ctx, some[0].Queue, ids, tokens)
+	if err != nil {
+		return nil, err
+	}
+	for i := range claims {
+		if claims[i] == nil {
+			claims[i], others = others[0], others[1:]
+		}
+	}
+	return claims, nil
 }
 
 // answerCache keeps the answers to settlements for at least a minute, so that a repeat gets the

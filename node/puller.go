@@ -17,6 +17,7 @@ import (
 const (
 	pullWait      = 2 * time.Second // for a wake token; shorter than callTimeout
 	announceEvery = time.Minute
+	watchAfter    = time.Second      // a younger lease needs neither heartbeats nor pull.Queue.Hold
 	retireAfter   = 15 * time.Minute // without a poll or a lease
 )
 
@@ -193,9 +194,7 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 		p.nameWorkers(namedLease{a, r.Worker})
 	}
 	end := sync.OnceValue(s.pulls.board.Track(r.Worker, c))
-	go func() {
-		defer p.polls.Hold(r.Kinds)()
-		p.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Str("worker", r.Worker).Msg("leased")
+	watchLease(a, min(r.Silence, watchAfter), func() {
 		result := p.awaitEnd(a, r, end)
 		end()
 		a.meters.ended(a)
@@ -208,14 +207,17 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 		p.leased.Add(-1)
 		x.attempts.remove(a)
 		notify(x.changed)
-	}()
+	})
 }
 
 // awaitEnd waits until a lease is over. It returns the result if the worker has sent none.
 // shared is the end of pull.Board.Track.
 func (p *puller) awaitEnd(a *attempt, r pull.Request, shared func() bool) *store.Result {
 	node, c := p.session.node, a.claim
-	for wait := r.Silence; sleep(a, wait); {
+	if a.cause() == nil {
+		defer p.polls.Hold(r.Kinds)()
+	}
+	for wait := r.Silence - time.Since(a.began); a.cause() == nil && sleep(a, wait); {
 		var age time.Duration
 		var reported bool
 		err := node.leases.call(a, node.leases.calls, func(ctx context.Context, s *store.Store) (err error) {

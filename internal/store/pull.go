@@ -54,6 +54,13 @@ func (c *Store) Resume(ctx context.Context, queue string, ids, tokens []string) 
 	return claims, nil
 }
 
+// Resumed returns what Resume would read for a claim of this node. The copy has its own output.
+func Resumed(c *Claim) *Claim {
+	again := &Claim{Info: c.Info, token: c.token, header: c.header, tries: c.tries, broken: c.broken}
+	again.Payload, again.claim = nil, again
+	return again
+}
+
 // SettleResumed sends results outside of any session. They need no sequence number, since
 // a token is accepted only once. After an error it returns the answers so far.
 func (c *Store) SettleResumed(ctx context.Context, queue string, results []*Result) (acks []Ack, err error) {

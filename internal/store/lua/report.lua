@@ -19,18 +19,23 @@ local function too_late(token, worker)
   return gone[session]
 end
 
+local ids, stamp, stored, writes = {}, ' ' .. int(ms), {}, {}
+for i = 1, #ARGV, 6 do ids[#ids + 1] = ARGV[i] end
+local held, before = call('HMGET', active, unpack(ids)), call('HMGET', progress, unpack(ids))
+
 call('ZREM', waiting, '') -- opener
-for i = 1, #ARGV, 6 do
+for j = 1, #ids do
   if bytes >= most then break end
-  local id, token, value, total, text, worker = unpack(ARGV, i, i + 5)
-  if call('HGET', active, id) ~= token or too_late(token, worker) then
+  local id, token, value, total, text, worker = unpack(ARGV, 6 * j - 5, 6 * j)
+  if held[j] ~= token or too_late(token, worker) then
     verdicts[#verdicts + 1] = 'S'
   else
     verdicts[#verdicts + 1] = marks > 0 and call('SISMEMBER', cancels, id) == 1 and 'X' or 'O'
-    local owner, last_worker, last_value = match(call('HGET', progress, id) or '', '^(%S+ %S+) %d+(%S*) (.*)$')
+    local owner, last_worker, last_value = match(stored[id] or before[j] or '', '^(%S+ %S+) %d+(%S*) (.*)$')
     if owner == token and value == '' then value = last_value end
     if owner == token and worker == '' then worker = last_worker end
-    call('HSET', progress, id, token .. ' ' .. int(ms) .. worker .. ' ' .. value)
+    stored[id] = token .. stamp .. worker .. ' ' .. value -- a call may name a job twice
+    writes[#writes + 1], writes[#writes + 2] = id, stored[id]
     if text ~= '' then
       local body = call('HGET', jobs, id) or ''
       local all = appended(call('HGET', lines, id), match(body, '^%d+ %S+ %d+ %d (%d+)') or '0', token, total, text)
@@ -39,4 +44,5 @@ for i = 1, #ARGV, 6 do
     end
   end
 end
+many('HSET', progress, writes)
 return {'OK', int(ms), table.concat(verdicts)}
