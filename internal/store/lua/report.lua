@@ -13,7 +13,7 @@ local marks, verdicts, bytes = call('SCARD', cancels), {}, 0
 -- too_late says whether worker has terms, and the session of the token is gone.
 local gone = {}
 local function too_late(token, worker)
-  if not string.find(worker, ';', 2, true) then return false end
+  if not string.find(worker, '.;') then return false end
   local session = match(token, ' (.*)$')
   if gone[session] == nil then gone[session] = string.sub(call('HGET', holders, session) or '', 1, 4) == 'gone' end
   return gone[session]
