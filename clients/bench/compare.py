@@ -33,7 +33,7 @@ class System:
     """A worker, and the way its jobs get into Redis."""
 
     name: str
-    jobs: int  # of one run: about three seconds
+    jobs: int  # of one run, a multiple of 2,500: about four seconds
     worker: list[str]
     enqueue: list[str]  # reads a line for each job
     keys: list[str]  # the lists and hashes that have a job until it is acknowledged
@@ -57,31 +57,31 @@ def typescript(concurrency: int, jobs: int) -> System:
 
 def celery(pool: str, concurrency: int, prefetch: int) -> System:
     worker = (
-        "-m celery --app with_celery --quiet worker"
+        "-W ignore -m celery --app with_celery --quiet worker"
         " --without-gossip --without-mingle --without-heartbeat"
         f" --pool {pool} --concurrency {concurrency} --prefetch-multiplier {prefetch}"
     )
     enqueue = [sys.executable, "with_celery.py"]
     return System(
-        f"celery-{pool}", 4000, [sys.executable, *worker.split()], enqueue, ["bench", "unacked"]
+        f"celery-{pool}", 2500, [sys.executable, *worker.split()], enqueue, ["bench", "unacked"]
     )
 
 
 def bullmq(concurrency: int) -> System:
     program = ["node", "with_bullmq.mjs"]
     keys = ["bull:bench:wait", "bull:bench:active"]
-    return System(f"bullmq-{concurrency}", 25_000, [*program, str(concurrency)], program, keys)
+    return System(f"bullmq-{concurrency}", 20_000, [*program, str(concurrency)], program, keys)
 
 
 SYSTEMS = [
     celery("prefork", 2, 50),
     celery("solo", 1, 100),
-    python(10, 15_000),
-    python(100, 40_000),
+    python(10, 7500),
+    python(100, 20_000),
     bullmq(10),
-    typescript(10, 25_000),
+    typescript(10, 12_500),
     bullmq(100),
-    typescript(100, 75_000),
+    typescript(100, 30_000),
 ]
 
 # Kelpie's worker, its peer, and the ratio that it should reach.
@@ -160,6 +160,7 @@ def drain(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
         ask: Callable[..., bytes] = redis.execute_command
         return sum(int(ask(sizes.get(ask("TYPE", key), "EXISTS"), key)) for key in system.keys)
 
+    assert jobs // 5 % 500 == 0, "the clock starts at a line of tally"
     redis.flushall()
     Path("seen").write_bytes(bytes(jobs))
     with ExitStack() as stack:
@@ -251,7 +252,7 @@ def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="make bench-clients", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5, help="runs of each system (default 5)")
+    parser.add_argument("--rounds", type=int, default=3, help="runs of each system (default 3)")
     parser.add_argument(
         "--memory", action="store_true", help="fail if the memory of a worker grows"
     )
@@ -275,7 +276,6 @@ def main() -> None:
         Path(os.environ["KELPIE_TEST_TYPESCRIPT"], name).write_text(Path(name).read_text())
     port = free_port()
     os.environ["BENCH_REDIS"] = os.environ["KELPIE_REDIS"] = f"redis://127.0.0.1:{port}"
-    os.environ["C_FORCE_ROOT"] = "1"  # Celery warns root otherwise
     flags = ["--bind", "127.0.0.1", "--port", str(port), "--save", "", "--loglevel", "warning"]
     with (
         running(os.environ["KELPIE_TEST_REDIS"], *flags) as server,
