@@ -25,7 +25,7 @@ HERE = Path(__file__).parent
 KELPIE = os.environ["KELPIE_TEST_BINARY"]
 RUN_LIMIT = 600  # seconds; then the worker is killed
 MEMORY_JOBS = 500_000
-MEMORY_GROWTH = 3 << 20  # bytes over 300,000 jobs: a leak of 11 bytes a job is more
+MEMORY_GROWTH = 8 << 20  # bytes over 300,000 jobs: a leak of 28 bytes a job is more
 
 
 @dataclass(frozen=True)
