@@ -108,14 +108,21 @@ step_lint() {
 	npm run --silent lint
 }
 
+# no_skips COMMAND... fails if a test skips itself: install has provided all that they need.
+no_skips() {
+	"$@" >"$work/tests.log" 2>&1 || fail "$(cat "$work/tests.log")"
+	! grep -E '^ *--- SKIP|^SKIPPED|# SKIP' "$work/tests.log" || fail "a test was skipped"
+	tail -n 1 "$work/tests.log"
+}
+
 # The tests of the packages also run the examples, with the installed wheel and tarball.
 step_python() {
 	cd "$src/clients/python"
-	PYTHONPATH=$(echo "$work"/venv/lib/python3*/site-packages) "$tools/pytest" --quiet -ra
+	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$tools/pytest" --quiet -ra
 }
-step_typescript() { cd "$src/clients/typescript" && npm test --silent; }
+step_typescript() { cd "$src/clients/typescript" && no_skips npm test --silent; }
 
-step_conformance() { RACE=0 sh .ci/test.sh -count=1 ./clients/conformance; }
+step_conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v ./clients/conformance; }
 
 work=$(mktemp -d)
 src=$work/src

@@ -151,6 +151,7 @@ func (n *Node) logUnreturned(e *HandBackError) {
 // handBack returns the jobs that still run to their queues, and waits until all fetchers have
 // said goodbye. It returns what Redis did not take in time, or nil.
 func (s *session) handBack(fetching *sync.WaitGroup, stopHard func()) *HandBackError {
+	s.restoreTerms()
 	for _, f := range s.allFetchers() {
 		f.jobs.releaseAll()
 	}

@@ -38,16 +38,39 @@ func (l *leaseService) makeDurable(ctx context.Context, s *session, r pull.Reque
 			a.cancel(errUndelivered)
 			continue
 		}
-		a.durable.Store(true)
+		a.terms.Store(&reports[i])
 		kept = append(kept, a.claim)
 	}
 	return kept, err
 }
 
+func (a *attempt) isDurable() bool { return a.terms.Load() != nil }
+
+// restoreTerms stores the terms of this session's durable leases again, before the session ends.
+// An older node deletes them when it passes on a heartbeat.
+func (s *session) restoreTerms() {
+	ctx, cancel := context.WithTimeout(context.Background(), handBackCall)
+	defer cancel()
+	for _, f := range s.allFetchers() {
+		var reports []store.Report
+		for _, a := range f.jobs.attempts.all() {
+			if r := a.terms.Load(); r != nil {
+				reports = append(reports, *r)
+			}
+		}
+		if len(reports) == 0 {
+			continue
+		}
+		if _, err := s.node.redis.data.Store().Report(ctx, f.queue, reports); err != nil {
+			s.node.redis.warn("store the terms of durable leases", err)
+		}
+	}
+}
+
 // leaves reports whether an attempt ends here while its worker goes on. It then notes the claim,
 // so that reconcile does not hand it back.
 func (s *session) leaves(a *attempt) bool {
-	if cause := a.cause(); !a.durable.Load() || !errors.Is(cause, queue.ErrShutdown) && !errors.Is(cause, queue.ErrSessionLost) {
+	if cause := a.cause(); !a.isDurable() || !errors.Is(cause, queue.ErrShutdown) && !errors.Is(cause, queue.ErrSessionLost) {
 		return false
 	}
 	s.pulls.left.Store(claimOf(a.claim), true)
@@ -62,7 +85,7 @@ func (s *session) awaitedJobs() func() int {
 	}
 	return func() (n int) {
 		for _, f := range s.allFetchers() {
-			n += len(slices.DeleteFunc(f.jobs.attempts.all(), func(a *attempt) bool { return a.durable.Load() }))
+			n += len(slices.DeleteFunc(f.jobs.attempts.all(), func(a *attempt) bool { return a.isDurable() }))
 		}
 		return n
 	}

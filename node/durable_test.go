@@ -36,7 +36,7 @@ func (h *testCluster) orphan(session, name string, silence time.Duration) *queue
 	ctx, s := h.t.Context(), h.client.Store()
 	own, _ := s.Session(session)
 	own.Sequence(name).N = time.Now().UnixMicro()
-	reply, err := own.Fetch(ctx, name, store.Fetch{Want: 1, Risky: true})
+	reply, err := own.Fetch(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}})
 	if err != nil || len(reply.Claims) != 1 {
 		h.t.Fatalf("claim: %+v, %v", reply, err)
 	}
@@ -168,6 +168,25 @@ func TestDurableLeasesWorkWithoutTheirNode(t *testing.T) {
 	})
 	if left := h.traces(kept.ID); len(left) > 0 {
 		t.Errorf("the job left %v", left)
+	}
+}
+
+func TestAStopRestoresTheTermsThatAnOlderNodeHasDeleted(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	a := h.gateway("a")
+	c := h.leaseDurable(a, time.Hour, queue.JobOptions{MaxAttempts: 1})
+	older := fmt.Sprintf("%s %d ", c.Token(), time.Now().UnixMilli()) // a heartbeat as 8dbb807 stores it
+	if err := h.rdb.HSet(t.Context(), h.client.Store().Keys.Of("default", "progress"), c.ID, older).Err(); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.stop(); err != nil {
+		t.Fatal(err)
+	}
+	b := h.gateway("b")
+	b.awaitTakeover(t, c)
+	if ack := b.settle(t, c, nil); ack != store.AckSettled {
+		t.Errorf("the result got %c, want O", ack)
 	}
 }
 

@@ -163,7 +163,7 @@ func (x *executor) checkOverruns(now time.Time) {
 func (x *executor) releaseAll() {
 	for _, a := range x.attempts.all() {
 		a.cancel(queue.ErrShutdown)
-		if !a.durable.Load() {
+		if !a.isDurable() {
 			x.finishWithoutHandler(a, a.claim.Interrupted(x.session.node.cfg.Name, queue.ErrShutdown))
 		}
 	}
@@ -245,10 +245,10 @@ type attempt struct {
 	began           time.Time
 	ends            time.Time // the attempt's timeout
 	decided         atomic.Bool
-	leased          bool        // a pull worker runs the job
-	durable         atomic.Bool // Redis has the terms of its lease, so it outlives the session
-	claimedAt       time.Time   // of a leased job, by Redis's clock
-	endSeen         time.Time   // when the monitor first saw that the context had ended; only it uses this
+	leased          bool                         // a pull worker runs the job
+	terms           atomic.Pointer[store.Report] // nil unless Redis has them: the lease then outlives the session
+	claimedAt       time.Time                    // of a leased job, by Redis's clock
+	endSeen         time.Time                    // when the monitor first saw that the context had ended; only it uses this
 
 	endLease atomic.Pointer[func(cause error)] // see watchLease
 
@@ -291,7 +291,7 @@ func (a *attempt) cause() error {
 // a job with one attempt. Its handler goes on, and its result counts if the session survives.
 // A durable lease does not depend on the session.
 func (a *attempt) cancelIfRepeatable() {
-	if a.claim.MaxAttempts != 1 && !a.durable.Load() {
+	if a.claim.MaxAttempts != 1 && !a.isDurable() {
 		a.cancel(queue.ErrSessionLost)
 	}
 }

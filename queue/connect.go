@@ -220,10 +220,10 @@ type plainConn struct {
 	socket
 	answered  atomic.Bool
 	rejection atomic.Pointer[rejectionError] // why Redis closes it
-	readAt    atomic.Int64                   // of the last data, since started
+	readAt    atomic.Int64                   // of the last data, since clockStart
 }
 
-var started = time.Now()
+var clockStart = time.Now()
 
 // justAnswered is less than a round trip.
 const justAnswered = 50 * time.Microsecond
@@ -231,7 +231,7 @@ const justAnswered = 50 * time.Microsecond
 // SyscallConn is what go-redis calls before each command, to see whether the connection is still
 // open. A connection that has just answered needs no system call for that.
 func (c *plainConn) SyscallConn() (syscall.RawConn, error) {
-	if age := time.Since(started) - time.Duration(c.readAt.Load()); age > 0 && age < justAnswered {
+	if age := time.Since(clockStart) - time.Duration(c.readAt.Load()); age > 0 && age < justAnswered {
 		return unchecked{}, nil
 	}
 	return c.socket.SyscallConn()
@@ -248,7 +248,7 @@ const alert = "\x15\x03"
 func (c *plainConn) Read(p []byte) (int, error) {
 	n, err := c.socket.Read(p)
 	if err == nil {
-		c.readAt.Store(int64(time.Since(started)))
+		c.readAt.Store(int64(time.Since(clockStart)))
 	}
 	if c.answered.Load() {
 		return n, c.explain(err)

@@ -9,9 +9,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// A lone caller makes the first try of its job on its own goroutine. That saves two hand-offs,
-// which cost as much as the call. Callers that meet others leave the sending to a goroutine,
-// which makes larger batches.
+// A lone caller makes the first try of its job on its own goroutine. That saves two hand-offs
+// between goroutines. Concurrent callers leave the sending to one goroutine, which makes larger
+// batches.
 const (
 	// go-redis does not end a read when a context is cancelled. So a caller waits only so
 	// long, and then leaves the repeats to a goroutine.

@@ -40,8 +40,8 @@ type Result struct {
 }
 
 // Enqueue adds one job and returns its id once Redis has stored it. If Redis does not
-// answer, Enqueue repeats the command for Options.Patience, or until ctx ends. The job is
-// stored if there is no error. The errors mean:
+// answer, Enqueue repeats the command for Options.Patience, or until ctx ends. It may
+// notice a cancellation up to 100 ms late. The job is stored if there is no error. The errors mean:
 //
 //   - ErrExists: a job with the chosen id exists already. Nothing was stored.
 //   - ErrReserved: the job with the chosen id was cancelled or removed within the last 10

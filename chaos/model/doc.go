@@ -6,8 +6,8 @@
 //	            reclaim, audit, epochs, reconciliation, a rollback of Redis
 //	calls.pml   the clients' side: senders and turns, kept outcomes, ages, chosen
 //	            ids, unique keys, cancel, revive, purge, promotion
-//	leases.pml  durable leases of pull workers: their terms, the end of their node, the
-//	            takeover by each sweeper, an outage of Redis, nodes of an earlier release
+//	leases.pml  durable leases of pull workers. Their node ends, and each sweeper takes
+//	            them over. Redis may be away, and older nodes may run
 //
 // Each script is one step, since Redis runs one at a time. Commands and replies
 // get lost, late or copied, nodes and clients crash and pause at any step, the

@@ -123,8 +123,8 @@ func TestTenThousandJobsSurviveFaults(t *testing.T) {
 	t.Parallel()
 	all := installed(t)
 	c := &crowd{site: newSite(t, ownCluster(t), all[0])}
-	c.check(c.cluster.client.Register(c.Context(), c.queue))
-	c.check(c.cluster.client.KeepLog(c.Context(), c.queue, true))
+	c.check(c.cluster.client.Store().Register(c.Context(), c.queue))
+	c.check(c.cluster.client.Store().KeepLog(c.Context(), c.queue, true))
 	for _, l := range all {
 		c.clients = append(c.clients, c.in(l).client(object{"request_ms": nil}))
 		c.workers = append(c.workers, c.in(l).defaultWorker(crowdSlots))
@@ -195,7 +195,7 @@ func (c *crowd) judge() {
 
 // completions reads from the log of the queue under which fences each job was completed.
 func (c *crowd) completions() map[string][]int64 {
-	log, err := c.cluster.client.ReadLog(c.Context(), c.queue, 0, 1<<20)
+	log, err := c.cluster.client.Store().ReadLog(c.Context(), c.queue, 0, 1<<20)
 	c.check(err)
 	fences := map[string][]int64{}
 	for _, entry := range log {

@@ -8,7 +8,7 @@
 -- REPLY 1 (stored) | 0 (nothing is stored: the client sends the same turn to enqueue, which decides)
 --       | -1 (the same, since the queue needs the optional keys)
 -- AGAIN 0, since the value in senders has changed
--- WHY   Each argument, function, table and conversion of a number would cost a few percent of the call. So this script has no
+-- WHY   Each argument, function, table and conversion of a number costs about 1 % of the call. So this script has no
 --       prelude, and a plain job needs none of them. No key can have the id, so only the keys that are written are
 --       checked. The first write checks its own key, and a broken key minutes only loses a count. Only the first
 --       waiting job pushes a wake token, since a claim that leaves jobs behind pushes the next. A removed queue is empty.
