@@ -192,7 +192,7 @@ func (f *fetcher) buildRequest() *request {
 // send sends a request. Unless it is pipelined, it also applies the reply.
 func (f *fetcher) send(ctx context.Context, r *request) {
 	f.contacted = true
-	f.inFlight, f.schedule.sent = f.inFlight+1, time.Now()
+	f.inFlight, f.schedule.sent, f.schedule.againAt = f.inFlight+1, time.Now(), time.Time{}
 	call := func() {
 		ctx, cancel := context.WithTimeout(ctx, f.session.callLimit())
 		defer cancel()
@@ -246,6 +246,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	}
 	node, reply := f.session.node, r.reply
 	f.schedule.succeeded(time.Now(), r.isPoll)
+	f.schedule.callAgain(f.schedule.answered, reply.Again)
 	f.answeredAt.Store(int64(f.schedule.answered.Sub(f.session.born)))
 	f.failing.Store(false)
 	node.redis.answered("exchange in queue " + f.queue)

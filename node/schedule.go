@@ -41,6 +41,7 @@ type schedule struct {
 	pollRetryAt time.Time // no long poll before; polls have a connection that may fail alone
 	askAgainAt  time.Time // for a queue that had jobs and gave none
 	dueAt       time.Time // when the next delayed job can be promoted; zero if there is none
+	againAt     time.Time // a grouped queue needs a request then, also without free slots; zero if it does not
 
 	keepsUp bool // the last reply had no backlog, and the queue has no limit
 
@@ -99,6 +100,9 @@ func (s *schedule) nextAttempt(now time.Time, st fetchState) time.Duration {
 	if st.running > 0 {
 		wait = min(wait, s.answered.Add(keepInTouch).Sub(now))
 	}
+	if !s.againAt.IsZero() {
+		wait = min(wait, s.againAt.Sub(now))
+	}
 	room, hasBacklog, unwatched := st.available()
 	switch {
 	case room == 0 || !st.mayClaim:
@@ -150,6 +154,14 @@ func (s *schedule) succeeded(now time.Time, poll bool) {
 	s.answered, s.failures = now, 0
 	if poll {
 		s.pollFailures = 0
+	}
+}
+
+// callAgain plans the request that a grouped queue asks for. Replies can arrive out of order, so
+// the earliest time counts until a request is sent.
+func (s *schedule) callAgain(now time.Time, within time.Duration) {
+	if at := now.Add(within); within > 0 && (s.againAt.IsZero() || at.Before(s.againAt)) {
+		s.againAt = at
 	}
 }
 

@@ -323,6 +323,9 @@ func (r *Request) appendOptions(b []byte) []byte {
 	if r.keyed != nil {
 		b = append(append(b, " k"...), r.keyed.Digest...)
 	}
+	if r.Group != "" {
+		b = r.appendGroup(b)
+	}
 	if r.span != nil {
 		b = tracing.AppendTraceparent(append(b, " p"...), r.span.SpanContext())
 	}
@@ -337,5 +340,6 @@ func (r *Request) sameTerms(o *Request) bool {
 	return r.Kind == o.Kind && r.MaxAttempts == o.MaxAttempts && *r.Priority == *o.Priority && r.chosen == o.chosen &&
 		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff && r.keyed == o.keyed &&
 		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires && r.Await == o.Await && r.sameSpan(o) &&
+		r.Group == o.Group && r.Order == o.Order &&
 		(r.Unique == "") == (o.Unique == "") && r.UniqueFor == o.UniqueFor && r.UniqueWhile == o.UniqueWhile && r.OnDuplicate == o.OnDuplicate
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -189,6 +190,7 @@ func (b bulk) step(ctx context.Context, p *Progress, part filtered) error {
 // kind, error or time.
 type Filter struct {
 	Kinds        []string  // any of these
+	Group        string    // NoGroup: the jobs without one
 	Reasons      []string  // of the last error, as Failure.Reason has it
 	Error        string    // part of the last error's text; case does not matter
 	Cause        string    // of the last error: a code that DeadGroups returned
@@ -203,7 +205,7 @@ type Filter struct {
 
 // reads reports whether the filter needs the record of each job.
 func (f *Filter) reads() bool {
-	return len(f.Kinds) > 0 || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || !f.Since.IsZero() || !f.Until.IsZero()
+	return len(f.Kinds) > 0 || f.Group != "" || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || !f.Since.IsZero() || !f.Until.IsZero()
 }
 
 // check returns an error for the first invalid field.
@@ -216,6 +218,11 @@ func (f *Filter) check() error {
 	for _, reason := range f.Reasons {
 		if !slices.Contains(Reasons, reason) {
 			return fmt.Errorf("reason %q: must be one of %s%w", store.Shorten(reason, 40), strings.Join(Reasons, ", "), store.BadInput)
+		}
+	}
+	if f.Group != "" {
+		if err := store.CheckGroup(f.Group); err != nil {
+			return err
 		}
 	}
 	if f.Cause != "" {
@@ -245,6 +252,7 @@ func (f *Filter) Fits(r *Record) bool {
 		since, until = f.Shift(r.Queue)
 	}
 	return !r.onlyID() && (len(f.Kinds) == 0 || slices.Contains(f.Kinds, r.Kind)) &&
+		(f.Group == "" || f.Group == cmp.Or(r.Group, NoGroup)) &&
 		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
 		(f.Error == "" || containsFold(last.Error, f.Error)) &&
 		(f.Cause == "" || f.Cause == causeOf(r)) &&

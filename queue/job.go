@@ -49,6 +49,11 @@ type JobOptions struct {
 	// due time. It does not stop a handler that runs. Default: never.
 	Expires time.Duration
 
+	// Group is a key such as a tenant: 1 to 100 printable ASCII characters without space. The groups
+	// of a queue share its workers fairly, and each can have a limit and a rate: see Client.Groups.
+	Group string
+	Order Order // needs a Group; default: its jobs run side by side
+
 	// Unique is a key of up to 512 bytes. One job of a kind and queue holds it, until that job
 	// completes, is dead or is cancelled. OnDuplicate says what happens to the next job with
 	// this key. A unique job cannot have an ID.
@@ -85,6 +90,8 @@ func (o *JobOptions) apply(over *JobOptions) {
 	override(&o.WaitReplicas, over.WaitReplicas)
 	override(&o.Await, over.Await)
 	override(&o.Expires, over.Expires)
+	override(&o.Group, over.Group)
+	override(&o.Order, over.Order)
 	override(&o.Unique, over.Unique)
 	override(&o.UniqueFor, over.UniqueFor)
 	override(&o.UniqueWhile, over.UniqueWhile)
@@ -147,7 +154,7 @@ func (o *JobOptions) check() error {
 		return fmt.Errorf("wait replicas %d: must be 0 to %d%w", o.WaitReplicas, math.MaxInt16, store.BadInput)
 	}
 	o.Delay, o.Priority = max(o.Delay, 0), &priorities[*o.Priority]
-	return cmp.Or(o.checkUnique(), store.CheckBackoff(o.Backoff))
+	return cmp.Or(o.checkUnique(), o.checkGroup(), store.CheckBackoff(o.Backoff))
 }
 
 // Record is all that Redis knows about a job.
@@ -177,6 +184,8 @@ type Record struct {
 	Unique          string    // the key that it was enqueued with
 	ExpiresAt       time.Time // no attempt starts after it; zero: never
 	Await           bool      // as it was enqueued
+	Group           string    // "" if it has none
+	Order           Order
 
 	// The last attempt of a job that has ended and is kept. See Node and StartedAt.
 	LastNode  string
@@ -208,7 +217,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 	r := Record{
 		ID: id, Queue: queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		Timeout: h.Timeout, Retention: h.Retention, Backoff: h.Backoff,
-		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(), Await: h.Await,
+		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(), Await: h.Await, Group: h.Group, Order: h.Order,
 	}
 	if err != nil {
 		r.Broken, r.Payload, r.PayloadSize = err.Error(), body, len(body)

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"reflect"
 	"strings"
@@ -22,6 +23,8 @@ var optionSamples = JobOptions{
 	WaitReplicas: 1,
 	Await:        true,
 	Expires:      4 * time.Minute,
+	Group:        "tenant-17",
+	Order:        OrderSkipDead,
 	Unique:       "customer:17",
 	UniqueFor:    5 * time.Minute,
 	UniqueWhile:  Waiting,
@@ -50,6 +53,9 @@ func TestNoJobOptionGetsLost(t *testing.T) {
 			if field.Name == "OnDuplicate" || strings.HasPrefix(field.Name, "Unique") && field.Name != "Unique" {
 				without.Unique = optionSamples.Unique // the option needs a key
 			}
+			if field.Name == "Order" {
+				without.Group = optionSamples.Group
+			}
 			with := without
 			option(&with.JobOptions).Set(sample)
 			if err := errors.Join(without.prepare(0), with.prepare(0)); err != nil {
@@ -62,6 +68,7 @@ func TestNoJobOptionGetsLost(t *testing.T) {
 				t.Error("a job gets the option of its neighbour in a batch: add it to sameTerms")
 			}
 
+			only.Group = cmp.Or(only.Group, without.Group)
 			d, err := Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "a", JobOptions: only}}.Definition()
 			if errors.Is(err, ErrBadInput) {
 				return // a schedule refuses the option

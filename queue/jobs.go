@@ -18,7 +18,7 @@ import (
 const page = 100
 
 // Jobs lists the jobs of a queue in one state, without their payloads. Waiting jobs come
-// in the order in which they will run, delayed jobs by due time, active jobs by the start
+// in the order in which they will run, or group by group, delayed jobs by due time, active jobs by the start
 // of their attempt, dead jobs by the time of their end, and completed and cancelled jobs
 // by the time when they will be deleted.
 //
@@ -69,6 +69,9 @@ func (c *Client) pages(ctx context.Context, queue string, s State, spans []store
 	}
 	return func(yield func(idPage, error) bool) {
 		for _, part := range spans {
+			if from, _ := strconv.ParseFloat(part.From, 64); after.score < from {
+				after = position{}
+			}
 			for score, id, more := strconv.FormatFloat(after.score, 'f', -1, 64), after.id, true; more; {
 				r, err := c.store.Run(ctx, store.PageScript, queue, part.Place, part.From, part.To, score, id, page)
 				if err != nil {
@@ -87,6 +90,29 @@ func (c *Client) pages(ctx context.Context, queue string, s State, spans []store
 				}
 			}
 		}
+	}
+}
+
+// groupPages is pages for a filter. Of the jobs that are sorted into groups it lists only those
+// of the filter's group, if it has one.
+func (c *Client) groupPages(ctx context.Context, queue string, s State, spans []store.Span, after position, group string) iter.Seq2[idPage, error] {
+	last := spans[len(spans)-1]
+	if group == "" || last.Place != store.AllLanes.Place || last.To != store.AllLanes.To {
+		return c.pages(ctx, queue, s, spans, after)
+	}
+	inbox := append(slices.Clone(spans[:len(spans)-1]), store.Span{Place: last.Place, From: last.From, To: fmt.Sprint(int64(store.LanesStart - 1))})
+	return func(yield func(idPage, error) bool) {
+		for p, err := range c.pages(ctx, queue, s, inbox, after) {
+			if !yield(p, err) || err != nil {
+				return
+			}
+		}
+		lane, err := c.store.Lane(ctx, queue, group) // only now: the group may have got it meanwhile
+		if err != nil {
+			yield(idPage{}, err)
+			return
+		}
+		c.pages(ctx, queue, s, lane, after)(yield)
 	}
 }
 
@@ -181,9 +207,11 @@ func (c *Client) Find(ctx context.Context, id string) (Record, error) {
 }
 
 // predates reports whether a job is older than the snapshot, in states whose scores do not show it.
-func predates(r *Record, b store.Snapshot) bool {
-	end := time.UnixMilli(b.Millis)
+func predates(m *match, b store.Snapshot) bool {
+	r, end := &m.record, time.UnixMilli(b.Millis)
 	switch r.State {
+	case Waiting:
+		return m.score < store.LanesStart || !r.EnqueuedAt.After(end)
 	case Delayed:
 		return !r.EnqueuedAt.After(end)
 	case Completed, Cancelled:
@@ -208,7 +236,7 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 			yield(filtered{}, err)
 			return
 		}
-		pages := c.pages(ctx, queue, s, start.Spans(s), position{})
+		pages := c.groupPages(ctx, queue, s, start.Spans(s), position{}, f.Group)
 		if len(f.IDs) > 0 {
 			pages = c.named(ctx, queue, s, f.IDs)
 		}
@@ -228,12 +256,13 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter, b store.Snapshot, p idPage) (filtered, error) {
 	out := filtered{looked: int64(len(p.ids) + len(p.failed)), failed: p.failed}
 	list := p.ids
-	if f.reads() || s != Waiting && s != Dead && s != Active {
+	inLane := len(list) > 0 && list[0].score >= store.LanesStart
+	if f.reads() || inLane || s != Waiting && s != Dead && s != Active {
 		var err error
 		if list, err = c.peek(ctx, queue, s, list); err != nil {
 			return out, err
 		}
-		list = slices.DeleteFunc(list, func(one match) bool { return !f.Fits(&one.record) || !predates(&one.record, b) })
+		list = slices.DeleteFunc(list, func(one match) bool { return !f.Fits(&one.record) || !predates(&one, b) })
 	}
 	for _, one := range list {
 		out.fit = append(out.fit, one.id)

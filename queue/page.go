@@ -70,9 +70,9 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 			switch order := cmp.Or(cmp.Compare(i, at.state), cmp.Compare(j, at.span)); {
 			case err != nil, next != "", order < 0, len(states) > 0 && !slices.Contains(states, s):
 			case order == 0:
-				err = c.readSpan(ctx, queue, at, take)
+				err = c.readSpan(ctx, queue, at, f.Group, take)
 			default:
-				err = c.readSpan(ctx, queue, position{state: i, span: j}, take)
+				err = c.readSpan(ctx, queue, position{state: i, span: j}, f.Group, take)
 			}
 		}
 	}
@@ -80,9 +80,9 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 }
 
 // readSpan passes the jobs of a span after a position to take, until that returns false.
-func (c *Client) readSpan(ctx context.Context, queue string, from position, take func(position, *Record) bool) error {
+func (c *Client) readSpan(ctx context.Context, queue string, from position, group string, take func(position, *Record) bool) error {
 	s := States[from.state]
-	for p, err := range c.pages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from) {
+	for p, err := range c.groupPages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from, group) {
 		if s == Active { // its pages always start with the first job
 			p.ids = slices.DeleteFunc(p.ids, func(m match) bool { return m.score < from.score || m.score == from.score && m.id <= from.id })
 		}

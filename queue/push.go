@@ -46,7 +46,7 @@ func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, 
 		schedule = []any{class, 0, store.UnixMillis(r.At)}
 	case r.Delay != 0:
 		schedule = []any{class, store.Millis(r.Delay), ""}
-	case *r.Priority != DefaultPriority:
+	case *r.Priority != DefaultPriority, r.Group != "":
 		schedule = []any{class}
 	}
 	if p.start == nil {

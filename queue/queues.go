@@ -52,7 +52,7 @@ func (c *Client) Resume(ctx context.Context, queue string) error {
 }
 
 // MaxLimit is the largest limit that Client.Limit accepts.
-const MaxLimit = 1_000_000_000
+const MaxLimit = store.MaxActive
 
 // Limit sets how many jobs of a queue may be active at a time, over all nodes; 0 removes
 // the limit. Jobs that are active already continue. Redis compares the limit with the
@@ -66,17 +66,22 @@ func (c *Client) Limit(ctx context.Context, queue string, most int) error {
 }
 
 func (c *Client) setPause(ctx context.Context, op, queue, paused, most string) error {
+	return c.change(ctx, op, queue, &command{script: store.PauseScript, args: []any{paused, most, store.Actor(ctx)}})
+}
+
+// change sends a command that changes the settings of a queue, which must exist.
+func (c *Client) change(ctx context.Context, op, queue string, m *command) error {
 	if err := CheckName("queue", queue); err != nil {
 		return err
 	}
 	err := c.requireQueue(ctx, queue)
 	if err == nil {
-		_, err = c.sender(queue).do(ctx, &command{script: store.PauseScript, args: []any{paused, most, store.Actor(ctx)}})
+		_, err = c.sender(queue).do(ctx, m)
 	}
 	return store.Wrap(op, queue, "", err)
 }
 
-// RemoveQueue deletes an empty queue with its pause, limit and history. Its counters are deleted
+// RemoveQueue deletes an empty queue with its pause, limits, groups and history. Its counters are deleted
 // an hour later. A job that is enqueued at the same time or later is not lost: it creates
 // the queue again, without pause and limit.
 //
@@ -179,7 +184,7 @@ func (c *Client) requireQueue(ctx context.Context, queue string) error {
 
 // sized are the keys of a queue that may become large.
 var sized = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "active", "senders", "dead", "completed", "cancelled", "meta", "minutes",
-	"results", "progress", "lines", "rates"}
+	"results", "progress", "lines", "rates", "groups", "turns", "timers", "slots"}
 
 // usageSamples is how many entries of a key Redis looks at to estimate its size.
 const usageSamples = 50
@@ -255,7 +260,8 @@ func (c *Client) Kinds(ctx context.Context, queue string) ([]KindInfo, error) {
 
 type (
 	// QueueInfo is a queue at one moment: Name, the number of jobs in each state, Paused,
-	// Limit, OldestWaiting, NextDue, Totals, LastMinute, PausedAt and PausedBy.
+	// Limit, OldestWaiting, NextDue, Totals, LastMinute, PausedAt and PausedBy. For groups it has
+	// Grouped, Rate, GroupActive, GroupRate, Throttled, BlockedGroups and PausedGroups.
 	QueueInfo = store.QueueInfo
 
 	// Totals count what happened in a queue. They only rise, as long as Redis keeps its data.

@@ -14,7 +14,7 @@ import (
 type Duplicate string
 
 // Replace and update give the job that waits or is delayed the new payload and options, and all
-// its attempts. It keeps its id. They never change a running job: the new job is stored, and
+// its attempts. It keeps its id, group and order. They never change a running job: the new job is stored, and
 // takes the key, and the running job starts no further attempt. If UniqueFor holds the key
 // and no job waits, they refuse the new job.
 const (

@@ -24,16 +24,17 @@ end
 
 -- version returns a text that changes with nearly every change of the counts.
 function read.version(meta)
-  local m = call('HMGET', meta, 'paused', 'limit', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'lined')
-  for i = 1, 9 do m[i] = m[i] or '' end
+  local m = call('HMGET', meta, 'paused', 'limit', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'lined',
+    'throttled', 'rate', 'group_active', 'group_rate')
+  for i = 1, #m do m[i] = m[i] or '' end
   return table.concat(m, ' ')
 end
 
 -- counts returns what parseCounts reads.
-function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes)
+function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes, groups, turns)
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
   local since, cost, kind = nil, 0, nil
-  if waits > 0 then since, cost, kind = waitingsince(jobs, waiting, fifo, gaps) end
+  if waits > 0 then since, cost, kind = waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns) end
   work = work + 25 + cost
   return {read.version(meta), call('HGETALL', meta), waits, due and call('ZCARD', delayed) or 0, call('HLEN', active),
     call('ZCARD', completed), call('ZCARD', dead), call('ZCARD', cancelled), since and ms - since or 0,

@@ -78,7 +78,7 @@ func newClaim(queue, session, id string, fence int64, body []byte, record string
 		ID: id, Kind: h.Kind, Queue: queue, Fence: fence,
 		Attempt: c.tries.Spent + 1, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		EnqueuedAt: time.UnixMilli(h.Enqueued).UTC(), DueAt: time.UnixMilli(h.DueAt()).UTC(),
-		Timeout: h.Timeout, Payload: payload, backoff: h.Backoff, claim: c,
+		Timeout: h.Timeout, Payload: payload, Group: h.Group, Order: h.Order, backoff: h.Backoff, claim: c,
 	}
 	return c
 }
@@ -96,8 +96,9 @@ type Result struct {
 	Err   error         // the cause of a failure
 
 	claim *Claim
-	tries string // the new attempt history; "" keeps the old one
-	again bool   // sent before, with an unknown result
+	tries string        // the new attempt history; "" keeps the old one
+	again bool          // sent before, with an unknown result
+	hold  time.Duration // of its group, as it was when the result was sent
 }
 
 // Claim returns the attempt that ends.

@@ -101,11 +101,12 @@ type FetchReply struct {
 	Claims   []*Claim
 	Gone     bool          // the session was declared dead: nothing was claimed
 	Paused   bool          // the queue is paused: nothing was claimed
-	Limited  bool          // the queue has a limit of active jobs
+	Limited  bool          // the queue has a limit of active jobs, or groups
 	Cancel   []string      // ids of jobs that this session runs and must cancel
-	Backlog  int           // jobs that wait
+	Backlog  int           // jobs that wait; 0 if all of them are throttled
 	Next     time.Duration // until the next delayed job is due; negative if none is
 	Passed   []string      // kinds at their limit with waiting jobs, if fewer jobs were claimed than wanted
+	Again    time.Duration // the session must send a Fetch within this time, also if it wants no job; 0: no need
 	At       time.Time     // by Redis's clock
 }
 
@@ -139,8 +140,9 @@ func (s *Session) Fetch(ctx context.Context, queue string, x Fetch) (*FetchReply
 
 // exchange completes the command with the number n, and sends it.
 func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int64, command []any, x Fetch) (Reply, error) {
-	optional := 0
+	optional := s.c.optionalKeys(queue)
 	for _, one := range x.Settle {
+		one.hold = HoldOf(one.claim)
 		optional = max(optional, one.optionalKeys())
 	}
 	if optional > 0 {
@@ -151,15 +153,35 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 		command = one.args(command)
 	}
 	r, err := ExchangeScript.Call(s.c.Cluster.Insist(ctx), s.c.Redis, command)
+	if r.Status() == "MORE" {
+		r, err = s.c.withGroupKeys(ctx, queue, command)
+	}
 	t.recycle(command)
 	return r, err
+}
+
+// optionalKeys returns how many of the optional keys of the exchange script a queue needs.
+func (c *Store) optionalKeys(queue string) int {
+	if _, grouped := c.grouped.Load(queue); grouped {
+		return len(ExchangeScript.Optional)
+	}
+	return 0
+}
+
+// withGroupKeys repeats an exchange with all keys, since its queue has become a grouped one.
+func (c *Store) withGroupKeys(ctx context.Context, queue string, command []any) (Reply, error) {
+	c.grouped.Store(queue, true)
+	all := ExchangeScript.AddOptional(ExchangeScript.Head(c.Keys, queue), c.Keys, queue, len(ExchangeScript.Optional))
+	return ExchangeScript.Call(c.Cluster.Insist(ctx), c.Redis, append(all, command[3+command[2].(int):]...))
 }
 
 // optionalKeys returns how many of the optional keys of the exchange script the result needs.
 func (s *Result) optionalKeys() int {
 	switch {
-	case s.hasExtra():
+	case s.hold > 0:
 		return len(ExchangeScript.Optional)
+	case s.hasExtra():
+		return 4
 	case s.claim.header.Retention > 0 || s.Verb == OutcomeDead || s.Verb == OutcomeLastStall:
 		return 2 // the job may be kept, with its last attempt
 	case s.claim.header.Unique != "":
@@ -177,6 +199,9 @@ func (s *Result) args(to []any) []any {
 	}
 	if s.hasExtra() {
 		act = s.extra() + act.(string)
+	}
+	if s.hold > 0 {
+		act = "!" + strconv.FormatInt(Millis(s.hold), 10) + " " + act.(string)
 	}
 	return append(to, &s.claim.ID, &s.claim.token, act)
 }
@@ -233,6 +258,7 @@ const (
 	replyFence
 	replyTries
 	replyLimit
+	replyAgain
 )
 
 // parseReply reads the reply to a request with settled results. op is the call that sent them.
@@ -261,6 +287,11 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 		c := newClaim(queue, s.id, claims.Str(i), fence+int64(i/2), []byte(claims.Str(i+1)), record)
 		c.expired = c.header.Expires > 0 && out.At.After(c.DueAt.Add(c.header.Expires))
 		out.Claims = append(out.Claims, c)
+	}
+	if again := r.Str(replyAgain); again != "" {
+		out.Limited, out.Again = true, max(time.Duration(ParseInt(again))*time.Millisecond, 1)
+	} else if s.c.optionalKeys(queue) > 0 {
+		s.c.grouped.Delete(queue)
 	}
 	if next := r.Str(replyNextDue); next != "" {
 		out.Next = max(time.Duration(ParseInt(next)-r.Int(replyTime))*time.Millisecond, 0)
@@ -321,66 +352,3 @@ func (s *Session) Lookup(ctx context.Context, queue string, claims []*Claim) ([]
 
 // Token returns the token of a claim, as Held has it.
 func (c *Claim) Token() string { return c.token }
-
-// PollAhead is how far the sequence number of a long poll is above the last one: more than a
-// session can take while the poll lasts.
-const PollAhead = 1 << 20
-
-// Poll is a long poll: a Fetch without results that waits in Redis until the queue has a
-// job or wait is over. So an idle node gets its next job after one trip; WaitForJobs and
-// Fetch take two.
-//
-// Poll uses a connection of the client on. To cancel it, close that client; its outcome
-// is then unknown. wait is in whole seconds, at least one, and must be shorter than the
-// read time-out of that client. A queue may have one poll at a time, in addition to its
-// other requests.
-//
-// The errors are those of Fetch. ErrOvertaken can also mean that Redis does not know this
-// session in the queue: the caller then sends a Fetch.
-func (s *Session) Poll(ctx context.Context, on *Store, queue string, x Fetch, wait time.Duration) (*FetchReply, error) {
-	t := s.Sequence(queue)
-	n, command := t.ahead()
-	command = append(command, &s.id, n, max(x.Want, 0), "w", x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
-	r, err := on.afterWake(ctx, queue, command, wait)
-	t.recycle(command)
-	if err != nil {
-		t.skip(n)
-		return nil, Wrap("poll", queue, "", err)
-	}
-	return s.parseReply("poll", queue, r, 0)
-}
-
-// afterWake sends a wait for the queue's wake token and an exchange in one pipeline. Redis
-// runs the exchange when the wait ends.
-func (c *Store) afterWake(ctx context.Context, queue string, exchange []any, wait time.Duration) (Reply, error) {
-	pipe := c.Redis.Pipeline()
-	token := pipe.BLPop(ctx, max(wait, time.Second), c.Keys.Of(queue, "wake"))
-	made := pipe.Do(ctx, exchange...)
-	SendPipeline(ctx, pipe)
-	if err := token.Err(); err != nil && !IsNil(err) {
-		return nil, err // it did not wait; trying again at once would never end
-	}
-	if IsNoScript(made.Err()) {
-		return ExchangeScript.Call(ctx, c.Redis, exchange)
-	}
-	if made.Err() != nil {
-		return nil, made.Err()
-	}
-	return ParseReply(ExchangeScript.Name, made.Val())
-}
-
-// ahead returns the sequence number and the start of a long poll. Redis does not store
-// that number, so requests with lower ones still work during the poll.
-func (t *Sequence) ahead() (n int64, command []any) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.N + 1 + PollAhead, t.begin()
-}
-
-// skip gives later requests sequence numbers above n. Once Redis has seen one of them, the
-// abandoned long poll with number n can claim nothing.
-func (t *Sequence) skip(n int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.N = max(t.N, n)
-}

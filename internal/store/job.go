@@ -22,6 +22,8 @@ type Info struct {
 	DueAt           time.Time     // first due time; EnqueuedAt where none was given
 	Timeout         time.Duration // of this attempt
 	Payload         []byte        // exactly as enqueued
+	Group           string        // "" if it has none
+	Order           Order
 
 	backoff Backoff  // zero: the default
 	clock   *reading // the last reading of Redis's clock; nil in tests of handlers
@@ -46,7 +48,7 @@ func (c *Claim) SetClock(of *Store) { c.clock = of.ClockOf(c.Queue).last.Load() 
 func (c *Claim) Detached() Info {
 	return Info{
 		ID: c.ID, Kind: c.Kind, Queue: c.Queue, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Priority: c.Priority,
-		EnqueuedAt: c.EnqueuedAt, DueAt: c.DueAt, Timeout: c.Timeout, Payload: c.Payload, backoff: c.backoff,
+		EnqueuedAt: c.EnqueuedAt, DueAt: c.DueAt, Timeout: c.Timeout, Payload: c.Payload, Group: c.Group, Order: c.Order, backoff: c.backoff,
 	}
 }
 
@@ -57,12 +59,13 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ k<digest>][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
+//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
 // that older nodes keep it too. With h the caller gave none, and only the header is kept. p names
-// the span of the enqueue (format 1.3). Format 1.4 has three more. k belongs to an idempotency key:
+// the span of the enqueue (format 1.3). Format 1.4 has five more. g and q are the group and
+// its order: see groups.go. k belongs to an idempotency key:
 // see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
 // reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
 // may write one.
@@ -82,6 +85,8 @@ type Header struct {
 	Unique      UniqueKey
 	Traceparent string
 	Digest      string
+	Group       string
+	Order       Order
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
 	Removed     bool // this is no job, but the reserved id of one
@@ -139,6 +144,12 @@ func (h *Header) option(o string) (err error) {
 		h.Due, err = strconv.ParseInt(value, 10, 64)
 	case 'e':
 		h.Await, h.HeaderOnly = true, value == "h"
+	case 'g':
+		h.Group = value
+	case 'q':
+		if h.Order = OrderSkipDead; value == OrderLetters[OrderStrict] {
+			h.Order = OrderStrict
+		}
 	case 'k':
 		h.Digest = value
 	case 'p':

@@ -37,7 +37,7 @@ type LogMove struct {
 	Due     int64  // Redis ms; set if To is delayed, and by store, promote and reschedule
 	Until   int64  // Redis ms until which a finished job is kept; 0: deleted at once
 	Spent   int    // attempts spent after the move: claim, settle, spentout, reclaim, revive
-	Key     string // key, duplicate, release: the hash of a unique key; tick: the name of the schedule
+	Key     string // key, duplicate, release: the hash of a unique key; tick: the name of the schedule; else see logForms
 	Max     int    // store: attempts allowed; limit: active jobs allowed
 }
 
@@ -79,6 +79,10 @@ var logForms = map[string]logForm{
 	"pause":      {},                           // the queue was paused
 	"resume":     {},                           // the queue was resumed
 	"limit":      {fields: "max"},              // the maximum of active jobs; 0: no limit
+	"group":      {fields: "id key verb"},      // the job of the last move has left this group's lane; verb S or K: as its head
+	"hold":       {fields: "id key until"},     // the result of the job holds this group
+	"rates":      {fields: "key"},              // rate of the queue, and default limit and rate of its groups, with commas
+	"settings":   {fields: "id key verb"},      // limit, rate, weight and pause of the group id, with commas; verb R: its hold ends
 	"retire":     {},                           // the queue was removed, with its pause and its limit
 	"restore":    {},                           // an enqueue recreated the queue
 	"condemn":    {fields: "id"},               // the session was declared dead

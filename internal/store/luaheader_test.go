@@ -13,11 +13,11 @@ import (
 // to work when Redis is full; the writers among the others must not have one.
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
-	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true,
+	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true, "configure": true,
 	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false, "notices": false,
 }
 
-var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true}
+var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true, "groups": true}
 
 var (
 	writers = []string{"ZADD", "ZREM", "HSET", "HDEL", "HINCRBY", "SADD", "SREM", "LPUSH", "RPUSH", "SET", "SETNX", "DEL", "EXPIRE", "PERSIST", "LTRIM", "LSET", "UNLINK"}
@@ -26,7 +26,7 @@ var (
 	aWrite  = regexp.MustCompile(`\b(write_moves|add_count)\(`) // shared functions that write, besides ring and tell
 	aCheck  = regexp.MustCompile(`\bcheck_keys\('[A-Z]+', (.*)\)`)
 	anArg   = regexp.MustCompile(`(?m)(?:^-- ARGV|\s\s)\s*(\d+)(?:\.\.(\d+))? [a-z_]+`)
-	perItem = regexp.MustCompile(`(?:then|per job).*(?:per (?:item|settlement|job|suspect)|id)`)
+	perItem = regexp.MustCompile(`(?:then|per job).*(?:per (?:item|settlement|job|suspect)|id)|per item`)
 	sixEach = regexp.MustCompile(`then (\d) per`)
 	usesArg = regexp.MustCompile(`ARGV\[(\d+)\]`)
 	answers = regexp.MustCompile(`return \{(?:gone and '(\w+)' or )?'(\w+)'`)
@@ -43,6 +43,9 @@ type luaFile struct {
 func readLua(t *testing.T, name string) luaFile {
 	t.Helper()
 	text := Source(name)
+	if name == "exchange" { // the steps of groups stand last, but run before the reply
+		text = strings.Replace(text, read("exchange/reply"), "", 1) + read("exchange/reply")
+	}
 	f := luaFile{name: name, part: map[string]string{}}
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, "--") && f.body == "" {
@@ -70,8 +73,8 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(files)-2 != len(AllScripts())-1 {
-		t.Errorf("%d files in lua/ and %d scripts: each file but prelude and transitions is one script, and exchange has a directory", len(files), len(AllScripts()))
+	if len(files)-3 != len(AllScripts())-1 {
+		t.Errorf("%d files in lua/ and %d scripts: each file but prelude, transitions and lanes is one script, and exchange has a directory", len(files), len(AllScripts()))
 	}
 	for _, s := range AllScripts() {
 		t.Run(s.Name, func(t *testing.T) {
@@ -88,7 +91,7 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 		})
 	}
 	t.Run("prelude", func(t *testing.T) {
-		body := comment.ReplaceAllString(Source("prelude")+Source("transitions"), "")
+		body := comment.ReplaceAllString(Source("prelude")+Source("transitions")+Source("lanes"), "")
 		if n := strings.Count(body, "'TIME'"); n != 1 {
 			t.Errorf("TIME is read %d times, want once", n)
 		}

@@ -42,11 +42,12 @@ type output struct {
 	mu       sync.Mutex
 	result   []byte
 	progress *Progress
-	log      []string // the last lines
-	logged   int      // counts all lines
-	changes  int      // counts the calls of Progress and Log
-	sent     Report   // the last one that Redis has answered
-	reported bool     // Redis may have progress of this attempt
+	log      []string      // the last lines
+	logged   int           // counts all lines
+	changes  int           // counts the calls of Progress and Log
+	sent     Report        // the last one that Redis has answered
+	reported bool          // Redis may have progress of this attempt
+	hold     time.Duration // of the job's group
 }
 
 // change calls f with the locked output. It does nothing for an Info without a claim.

@@ -143,6 +143,10 @@ func WholeState(s State) []Span {
 	return []Span{{"waiting", "-inf", fmt.Sprint(behind - 1)}, {FIFO, "0", "+inf"}, {"waiting", fmt.Sprint(behind), "+inf"}}
 }
 
+// AllLanes is the span of the jobs that are sorted into groups. Jobs move there from the other
+// spans of waiting, so it comes last. Its scores do not show when a job came.
+var AllLanes = Span{"waiting", fmt.Sprint(int64(LanesStart)), "+inf"}
+
 // Spans returns the ranges that held jobs at the time of the snapshot, as far as scores show
 // that. Each priority class of waiting has its own range; see rank in lua/prelude.lua.
 func (b Snapshot) Spans(s State) []Span {
@@ -156,7 +160,7 @@ func (b Snapshot) Spans(s State) []Span {
 				out = append(out, Span{FIFO, "0", fmt.Sprint(b.lined)})
 			}
 		}
-		return out
+		return append(out, AllLanes)
 	case Dead:
 		return []Span{{"dead", "-inf", strconv.FormatInt(b.Millis, 10)}}
 	}

@@ -27,7 +27,7 @@ func TestScriptsDefineEachNameOfThePreludeOnceAndBeforeItsUse(t *testing.T) {
 			continue
 		}
 		own, code := declared(Source(s.Name)), comment.ReplaceAllString(s.Text, "")
-		for _, name := range declared(Source("prelude") + Source("transitions")) {
+		for _, name := range declared(Source("prelude") + Source("transitions") + Source("lanes")) {
 			if slices.Contains(own, name) {
 				t.Errorf("%s declares %s, which is a name of the prelude", s.Name, name)
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -23,12 +24,20 @@ type QueueInfo struct {
 	Waiting, Delayed, Active, Dead, Completed, Cancelled int64
 	Paused                                               bool
 	Limit                                                int64         // active jobs at a time, over all nodes; 0: none
-	OldestWaiting                                        time.Duration // since it was enqueued or due
+	OldestWaiting                                        time.Duration // since it was enqueued, due or last throttled; without throttled jobs
 	NextDue                                              time.Duration // until the first delayed job is due, negative if overdue; 0 without any
 	Totals                                               Totals
 	LastMinute                                           Flow
 	PausedAt                                             time.Time // zero if an older release paused it
 	PausedBy                                             string    // as in the audit log; "" if a Go program or an older release paused it
+
+	Grouped       bool  // it has jobs with a group, settings of groups, or a rate
+	Rate          Rate  // of all its attempts
+	GroupActive   int64 // default limit of each group; 0: none
+	GroupRate     Rate  // default rate of each group
+	Throttled     int64 // waiting jobs that their group or the rate holds back. Nodes count 100 groups a second
+	BlockedGroups int64 // whose head is dead
+	PausedGroups  int64
 }
 
 // Flow is how many jobs came into a queue and left it within some time.
@@ -155,12 +164,17 @@ func QueueInfoOf(name string, m map[string]string) QueueInfo {
 		},
 	}
 	q.PausedAt, q.PausedBy = ParsePause(m["paused"])
+	q.Grouped, q.Rate, q.GroupActive, q.GroupRate = m["grouped"] != "", DecodeRate(m["rate"]), get("group_active"), DecodeRate(m["group_rate"])
+	if counts := strings.Fields(m["throttled"]); len(counts) == 3 {
+		q.Throttled, q.BlockedGroups, q.PausedGroups = ParseInt(counts[0]), ParseInt(counts[1]), ParseInt(counts[2])
+	}
 	return q
 }
 
 func (n queueCounts) info(name string) QueueInfo {
 	q := QueueInfoOf(name, n.meta.Val())
 	q.Waiting, q.Delayed, q.Active = n.waits.Size(), n.sizes[Delayed].Val(), n.sizes[Active].Val()
+	q.Throttled = min(q.Throttled, q.Waiting)
 	q.Dead, q.Completed, q.Cancelled = n.sizes[Dead].Val(), n.sizes[Completed].Val(), n.sizes[Cancelled].Val()
 	if r, err := ParseReply("oldest", n.oldest.Val()); err == nil {
 		if r.Str(2) != "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-//go:embed lua/*.lua lua/exchange/*.lua
+//go:embed lua/*.lua lua/exchange/*.lua lua/exchange/groups/*.lua
 var sources embed.FS
 
 // Script is a file in lua/, with the parts of the prelude that it uses.
@@ -41,6 +41,8 @@ var (
 	RemoveScript     = load("remove")
 	PurgeScript      = load("purge")
 	PauseScript      = load("pause")
+	ConfigureScript  = load("configure")
+	GroupsScript     = load("groups")
 	RetireScript     = load("retire")
 	RestoreScript    = load("restore")
 	PageScript       = load("page")
@@ -100,8 +102,9 @@ func keysOf(body string) (keys, types []string, firstOptional int) {
 }
 
 // exchangeParts are the files of the exchange script, in their order: a function for each
-// step, and main, which calls them.
-var exchangeParts = []string{"start", "short", "open", "settle", "output", "promote", "claim", "reply", "main"}
+// step, and main, which calls them. A queue without groups returns there, and pays nothing for the rest.
+var exchangeParts = strings.Fields("start short open settle output promote claim reply main " +
+	"groups/slots groups/check groups/sort groups/pick groups/store")
 
 // Source returns the text of a script without the prelude.
 func Source(name string) string {

@@ -22,6 +22,7 @@ type Store struct {
 	Cluster  *rediscluster.Client // the same as Redis if that is a Redis Cluster, else nil
 	clocks   sync.Map             // address of a master -> *ServerClock
 	waits    sync.Map             // wake or poke -> *tokenWaits
+	grouped  sync.Map             // the queues whose exchanges need the keys of groups
 	isMaster bool                 // Redis is one master of a cluster: see OnMasters
 }
 
@@ -57,7 +58,7 @@ type Keys struct{ Prefix string }
 
 // Of returns a key of a queue. what is jobs, tries, waiting, fifo, gaps, delayed, active,
 // holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, unique, fired,
-// results, progress, lines, ends, rates, worked, workers or log.
+// results, progress, lines, ends, rates, worked, workers, groups, turns, timers, slots or log.
 func (k Keys) Of(queue, what string) string { return k.Prefix + ":{" + queue + "}:" + what }
 
 // Shared returns a key of the whole namespace. what is sessions, condemned, lost, nodes,

@@ -1,7 +1,7 @@
 -- cancel: waiting or delayed -> cancelled; active: a mark, and the attempt ends as cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 log LIST
---       16 ends STREAM
+--       16 ends STREAM  17 timers ZSET  18 wake LIST
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the place where a job must be, '' for any)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W or D ended, it was waiting or delayed; A marked, it is active; E it has
 --       ended; M it is elsewhere than asked; N no such job; L later (too many bytes for one step) | STALE ms | OLD ms
@@ -11,14 +11,14 @@
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local from = ARGV[4]
-local logged, listened_until = unpack(call('HMGET', meta, 'log', 'ends'))
+local logged, listened_until, paused = unpack(call('HMGET', meta, 'log', 'ends', 'paused'))
 check_keys('HLEN', jobs, tries, active, minutes)
-check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, timers)
 check_keys('SCARD', gaps, cancels)
-check_keys('LLEN', fifo)
+check_keys('LLEN', fifo, wake)
 local entry = opened(logged)
 
-local seen, marks, bytes, count = {}, {}, 0, 0
+local seen, marks, bytes, count, unblocked = {}, {}, 0, 0, false
 
 local function mark(id)
   if from ~= '' and from ~= 'active' then return 'M' end
@@ -51,6 +51,7 @@ local function cancel(id)
   count = count + 1
   local kept_until = finish(id, 'cancelled', body, has_listener(listened_until))
   withdraw(id, place)
+  if unblock_group(body) then unblocked = true end
   if place == waiting then withdraw(id, delayed) end -- a broken promotion may have left it in both
   if entry then note(entry, 'cancel', id, state, kept_until and int(kept_until) or '-') end
   return state == 'waiting' and 'W' or 'D'
@@ -65,5 +66,6 @@ many('SADD', cancels, marks)
 write_moves()
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 add_count('cancelled', count)
+if unblocked then ring(paused, false, 0) end
 tell(entry, 'cancel', ARGV[1], ARGV[2])
 return {'OK', int(ms), all}

@@ -18,13 +18,14 @@ if refusal then return refusal end
 local enqueued, paused, limit, logged, retired = unpack(call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired'))
 if retired then return {'RETIRED', int(ms)} end
 call('HLEN', minutes)
-local entry, stamp = opened(logged), int(ms)
+local entry, stamp, grouped = opened(logged), int(ms), false
 
 -- terms returns class, due time, the due time as text if one was given, header, whether the
 -- ids were chosen, and the attempts for the log. times replaces the two times of the header.
 local function terms(text, times)
   local class_, delay_ms, at_ms, head, tail = match(text, '^(%d) (%S+) (%S*) ([^\n]*)\n(.*)$')
   local due, given = ms, false
+  grouped = grouped or tail ~= '' and string.find(tail, ' g', 1, true)
   if at_ms ~= '' or delay_ms ~= '0' then
     due = tonumber(at_ms) or ms + delay_ms
     given = int(due)
@@ -162,13 +163,22 @@ if unique then
     return string.sub(line, 1, #line - #own) .. rest .. retention .. await .. string.sub(body, #line + 1)
   end
 
+  -- with_group_of returns the header of a unique job with the group and order of another body.
+  local function with_group_of(body, new_header)
+    local fixed, rest, policy_option = match(new_header, '^(%d+ %S+)(.*)( o%S+\n)$')
+    local own = options(body)
+    rest = string.gsub(rest, ' [gq]%S+', '')
+    return fixed .. rest .. (match(own, ' g%S+') or '') .. (match(own, ' q%a') or '') .. policy_option
+  end
+
   -- replace gives a waiting or delayed job new content and all its attempts. A waiting job that
-  -- is still due keeps its place unless its priority changes.
+  -- is still due keeps its place unless its priority changes. The job keeps its group and order.
   local function replace(id, r)
     local old, record = call('HGET', jobs, id), call('HGET', tries, id)
     local place, score = whereabouts(id)
     local times = r.update and (match(old, '^%d+ %S+ %d+ %d (%d+ d%d+)') or match(old, '^%d+ %S+ %d+ %d (%d+)'))
     class_, due, given, header, given_ids, attempts_ = terms(r.text, times)
+    header = with_group_of(old, header)
     if r.update then -- it keeps its due time; the expiry counts from that or from the new one, whichever is later
       local later = math.max(math.max(due, floor(score or 0)) - match(times or stamp, '%d+$'), 0)
       local fixed, rest = match(header, '^(%d+ %S+)(.*)$')
@@ -206,6 +216,7 @@ if unique then
   if #others > 0 then all = all .. ' ' .. table.concat(others, ' ') end
 end
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. stamp .. ' ' .. all)
+if grouped then call('HSET', meta, 'grouped', '1') end
 if stored > 0 then
   call('HSET', meta, 'enqueued', int((enqueued or 0) + stored))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', int(stored))

@@ -57,6 +57,7 @@ local function decide(s, after, tick, overlap, id)
   return overlap == 'skip' and not expired and 'S' or 'B'
 end
 
+local grouped = false
 local results, bodies, ids, classes, records, blocked = {}, {}, {}, {}, {}, false
 for i = 2, #ARGV, 8 do
   local name, after, tick, missed, overlap, id, header, payload = unpack(ARGV, i, i + 7)
@@ -68,6 +69,7 @@ for i = 2, #ARGV, 8 do
     local n, body = #ids + 1, head .. ' ' .. int(ms) .. ' d' .. tick .. tail .. '\n' .. payload
     ids[n], classes[n] = id, class(body)
     bodies[2 * n - 1], bodies[2 * n] = id, body
+    grouped = grouped or string.find(tail, ' g', 1, true)
     addrun(s, tick, id)
     if entry then note(entry, 'store', id, 'waiting', tick, match(head, '^%d+ %S+ (%d+)')) end
   end
@@ -92,6 +94,7 @@ if #ids > 0 or blocked then -- a full Redis must refuse B too: nothing could rep
   call('HSET', meta, 'enqueued', int((m[2] or 0) + #ids))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', #ids)
 end
+if grouped then call('HSET', meta, 'grouped', '1') end
 local newer = not manual and m[1] ~= ARGV[1]
 if newer then call('HSET', meta, 'epoch', ARGV[1]) end
 ring(m[3], m[4], running)

@@ -1,6 +1,6 @@
 -- What the scripts share. Each script begins with this paragraph, which reads the time of
 -- Redis, and with the keys of its header. It gets the other paragraphs, and those of
--- transitions.lua, where it first uses them: see prelude.go. A function takes keys as arguments
+-- transitions.lua and lanes.lua, where it first uses them: see prelude.go. A function takes keys as arguments
 -- only if a script may call it for several queues.
 local call, fmt, match, floor = redis.call, string.format, string.match, math.floor
 local now = call('TIME')
@@ -105,25 +105,34 @@ end
 -- options returns what follows the fixed fields of a header: see job.go.
 local function options(body) return match(body, '^%d+ %S+ %d+ %d %d+([^\n]*)') or '' end
 
+-- due_at returns when (ms) a job was first due, or nil if its body cannot be read.
+local function due_at(body) return tonumber(match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)') or '') end
+
 -- waitingsince returns when the oldest waiting job was enqueued or due, or nil; about how
 -- many microseconds that took; and the kind of that job. The head of each class is its oldest. It
--- does not look behind a hundred gaps: a claim drops them first.
-local function waitingsince(jobs, waiting, fifo, gaps)
+-- does not look behind a hundred gaps: a claim drops them first. It leaves throttled jobs out, and
+-- the time for which a job was throttled.
+local function waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns)
   local ids = call('LRANGE', fifo, 0, call('SCARD', gaps) > 0 and 99 or 0)
   local gap, from, cost, since = gapped(gaps, ids), '-inf', #ids / 2, nil
   local kind
-  local function look(id)
+  local function look(id, freed)
     local body = call('HGET', jobs, id) or ''
-    local t = tonumber(match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)') or '')
+    local t = due_at(body)
+    if t and freed then t = math.max(t, freed) end
     if t and (not since or t < since) then since, kind = t, match(body, '^%d+ (%S+) ') end
     cost = cost + #body / 400
   end
   for i = 1, #ids do
     if not gap[ids[i]] then look(ids[i]) break end
   end
-  for _ = 0, 9 do
+  for _ = 0, 10 do
     local head = call('ZRANGEBYSCORE', waiting, from, '+inf', 'WITHSCORES', 'LIMIT', 0, 1)
     if #head == 0 then break end
+    if tonumber(head[2]) >= lanes_start then
+      local more = ready_since(meta, waiting, groups, turns, look)
+      return since, cost + more, kind
+    end
     look(head[1])
     from, cost = int((floor(tonumber(head[2]) / 562949953421312) + 1) * 562949953421312), cost + 8
   end

@@ -1,7 +1,7 @@
 -- purge: deletes the jobs of one place, from its head on
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 senders HASH  12 meta HASH  13 minutes HASH  14 log LIST
---       15 results HASH  16 lines HASH  17 ends STREAM
+--       15 results HASH  16 lines HASH  17 ends STREAM  18 timers ZSET
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 place (or fifo)  5 from  6 to (scores; in fifo: numbers)  7 skip (jobs
 --       with the score from that stay)  8 began (ms: what came or ended later stays)  9 count (jobs at a time, at most 1000)
 -- REPLY OK ms outcome: removed looked skip more from (what the next step is to be given; more is 0 at the end) | STALE ms | OLD ms
@@ -15,7 +15,7 @@ local skip, began, count = tonumber(ARGV[7]), tonumber(ARGV[8]), math.min(ARGV[9
 local logged, ever_in_fifo = unpack(call('HMGET', meta, 'log', 'lined'))
 local length = call('LLEN', fifo)
 check_keys('HLEN', jobs, tries, active, minutes, results, lines)
-check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, timers)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
 local sets = {waiting = waiting, delayed = delayed, dead = dead, completed = completed, cancelled = cancelled}
@@ -38,7 +38,9 @@ end
 
 local function stays(body, score)
   if not body then return true end -- the audit repairs it
-  if set == delayed then return (tonumber(match(body, '^%d+ %S+ %d+ %d (%d+)')) or 0) > began end
+  if set == delayed or set == waiting and score >= lanes_start then -- the score does not tell
+    return (tonumber(match(body, '^%d+ %S+ %d+ %d (%d+)')) or 0) > began
+  end
   return final and set ~= dead and (placeholder(body) or ended_at(set, score, body) > began)
 end
 
@@ -48,6 +50,7 @@ local function take(id, body, score)
     withdraw(id, set)
   else
     reserved = remove_job(id, body, set, score)
+    unblock_group(body)
   end
   if entry then note(entry, 'remove', id, set and place or 'waiting', reserved) end
 end

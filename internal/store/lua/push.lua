@@ -1,10 +1,10 @@
 -- push: one new job with a generated id -> waiting or delayed. It is the short path of enqueue
 -- KEYS  1 jobs HASH  2 fifo LIST  3 senders HASH  4 meta HASH  5 minutes HASH  6 wake LIST
---       optional, for a limit, the log, a priority or a due time: 7 active HASH  8 log LIST  9 waiting ZSET  10 delayed ZSET  11 poke LIST
+--       optional, for a limit, the log, a group, a priority or a due time: 7 active HASH  8 log LIST  9 waiting ZSET  10 delayed ZSET  11 poke LIST
 -- ARGV  1 client  2 before (its value in senders, as it knows it)  3 after (its next value)
 --       4 last_second (of the minute of the client's last answer)  5 counter (the field of that minute in minutes)
 --       6 id  7 head  8 tail (the body before and behind the time)
---       where they are needed: 9 class  10 delay_ms  11 at_ms (or nothing)
+--       where they are needed: 9 class (also for a job with a group)  10 delay_ms  11 at_ms (or nothing)
 -- REPLY 1 (stored) | 0 (nothing is stored: the client sends the same turn to enqueue, which decides)
 --       | -1 (the same, since the queue needs the optional keys)
 -- AGAIN 0, since the value in senders has changed
@@ -34,8 +34,12 @@ if place == delayed then
 elseif (place == fifo and call('LLEN', fifo) or call('ZCARD', waiting)) == 0 then
   logged, retired, paused, limit = unpack(call('HMGET', meta, 'log', 'retired', 'paused', 'limit'))
   signal = not paused and call('LLEN', wake) == 0 and not (limit and active and call('HLEN', active) >= tonumber(limit))
-else
+elseif place == fifo then
   logged = call('HGET', meta, 'log')
+else -- the jobs that wait in a grouped queue may all be throttled
+  local grouped
+  logged, grouped, paused = unpack(call('HMGET', meta, 'log', 'grouped', 'paused'))
+  signal = grouped and not paused and call('LLEN', wake) == 0
 end
 if retired then return 0 end
 if (logged or limit) and not log then return -1 end
@@ -49,6 +53,7 @@ elseif place == waiting then -- see rank in the prelude
 else -- see delayed_score in transitions.lua
   call('ZADD', delayed, due + class_ / 16, id)
 end
+if class_ and tail:find('^[^\n]* g') then call('HSET', meta, 'grouped', '1') end
 call('HSET', senders, client, after)
 call('HINCRBY', meta, 'enqueued', '1')
 redis.pcall('HINCRBY', minutes, counter, '1')

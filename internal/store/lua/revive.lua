@@ -30,6 +30,7 @@ local function retake(id, body)
 end
 
 local unlogged = {} -- jobs that have only the token of their last attempt in lines
+local grouped = false
 local seen, outcomes, ids, classes, records, bytes = {}, {}, {}, {}, {}, 0
 for i = 4, #ARGV do
   local id, later = ARGV[i], bytes >= most
@@ -39,6 +40,7 @@ for i = 4, #ARGV do
   outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or overdue(body) and 'X' or superseded(body) and 'S' or hash and not value and 'D' or 'O'
   if outcomes[#outcomes] == 'O' then
     seen[id], ids[#ids + 1], classes[#classes + 1] = true, id, class(body)
+    grouped = grouped or group_of(body) ~= '-'
     local record = call('HGET', tries, id)
     if record then
       records[#records + 1] = id
@@ -63,6 +65,7 @@ many('HSET', unique, taken)
 many('HSET', tries, records)
 many('HDEL', lines, unlogged)
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
+if grouped then call('HSET', meta, 'grouped', '1') end
 add_count('revived', #ids)
 ring(paused, limit, running)
 tell(entry, 'revive', ARGV[1], ARGV[2])

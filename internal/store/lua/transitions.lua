@@ -92,6 +92,18 @@ local function admit_first(id, class_)
   plan(new_place, 'HSET', meta, 'head', int(head_count))
 end
 
+-- enter_lanes moves waiting jobs to the lanes of their groups. list is (score id ...). The caller
+-- takes those of fifo out of it.
+local function enter_lanes(list) plan_all(new_place, 'ZADD', waiting, list) end
+
+-- unblock_group has the next exchange judge the group of an ordered job that an operator ends. It
+-- says whether the job is ordered.
+local function unblock_group(body)
+  local name, order = group_of(body)
+  if order then plan(announcements, 'ZADD', timers, '0', name) end
+  return order
+end
+
 -- delayed_score returns the score of a job in delayed. It contains the class, so that a
 -- promotion reads no body.
 local function delayed_score(due, class_) return due + class_ / 16 end

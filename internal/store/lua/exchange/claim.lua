@@ -1,6 +1,64 @@
 -- hundred has all numbers of two digits.
 local hundred = '00010203040506070809101112131415161718192021222324252627282930313233343536373839404142434445464748495051525354555657585960616263646566676869707172737475767778798081828384858687888990919293949596979899'
 
+-- fence_text is int for one number after the other.
+local stem, stemmed = '', -1
+local function fence_text(f)
+  local low = f % 100
+  if f - low ~= stemmed then stem, stemmed = int((f - low) / 100), f - low end
+  return stem .. string.sub(hundred, 2 * low + 1, 2 * low + 2)
+end
+
+-- may_claim returns how many of k jobs the session may claim.
+local function may_claim(q, k)
+  if gone or q.paused or ARGV[4] == '1' then return 0 end
+  return q.limit and math.min(k, q.limit - q.running) or k
+end
+
+-- kind_limits returns how many claims are left for some kinds, and whether there are any.
+local function kind_limits()
+  local left = {}
+  for kind, count in string.gmatch(ARGV[7], '(%S+) (%d+)') do left[kind] = tonumber(count) end
+  return left, next(left) ~= nil
+end
+
+-- drop_orphan deletes a waiting id that has no body.
+local function drop_orphan(q, id)
+  n.orphans = n.orphans + 1
+  erase(id)
+  if q.entry then note(q.entry, 'orphan', id, 'waiting') end
+end
+
+-- spent makes a waiting job dead if it has no attempt left, and says so.
+local function spent(q, id, body, record)
+  if tonumber(attempts(record)) < tonumber(match(body, '^%d+ %S+ (%d+)') or math.huge) then return false end
+  n.dead = n.dead + 1
+  finish(id, 'dead', body, q.listening)
+  if q.entry then note(q.entry, 'spentout', id, attempts(record)) end
+  return true
+end
+
+-- aside postpones a suspect for which the node has no place, and says so. A suspect takes one place, and twice as many
+-- after each further death: so the job that kills its nodes is soon the only one. Without a place it comes back soon,
+-- before others. With more of them each waits a little longer, and so does one that has waited for long: this bounds
+-- how many are looked at in vain.
+local suspects, suspect_count, room, places = {}, 0, nil, nil
+local function aside(q, id, record)
+  local stalls = tonumber(match(record, '^%d+ (%d+)') or 0)
+  if stalls < 2 then return false end
+  if not room then room, places = match(ARGV[5], '^(%d+) (%d+)$') end
+  local takes = math.min(2 ^ (stalls - 2), tonumber(places))
+  if takes > 0 and takes <= tonumber(room) then room = room - takes return false end
+  local waited = ms - (match(record, '\n(%d+) ') or ms)
+  local again = ms + math.min(math.max(floor(waited / 128), 25) + 2 * suspect_count, 5000)
+  suspects[id] = true
+  suspect_count = suspect_count + 1
+  q.postponed = q.postponed + 1
+  postpone(id, again, 0)
+  if q.entry then note(q.entry, 'later', id, int(again)) end
+  return true
+end
+
 -- candidates returns the next ids in their order, and which part of them stands in fifo.
 local function candidates(most_)
   if not q.ranked then
@@ -25,52 +83,19 @@ end
 local function claim(q, k, far)
   local claims, claimed, passed, tries_ = {}, 0, {}, {}
   local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
-  if gone then return got end
-  local paused, limit, running, entry = q.paused, q.limit, q.running, q.entry
+  local running, entry = q.running, q.entry
   local tried, gappy, sound, any_delayed = q.tried, q.gappy, q.sound, q.delayed or q.postponed > 0
-  if paused or ARGV[4] == '1' then k = 0 elseif limit then k = math.min(k, limit - running) end
+  k = may_claim(q, k)
   if k <= 0 then return got end
   local fence = math.max(q.fence, us - 1)
   got.since = int(fence + 1)
-  local left, ahead, looked = {}, (gappy or far) and 500 or 0, 0
-  for kind, n in string.gmatch(ARGV[7], '(%S+) (%d+)') do left[kind], ahead = tonumber(n), 500 end
-  local bounded = next(left) ~= nil
+  local left, bounded = kind_limits()
+  local ahead, looked = (gappy or far or bounded) and 500 or 0, 0
   local wanted, before, stop = candidates(k + ahead)
   local budget = tonumber(ARGV[6])
   local tokens, out, unranked, closed, stay, given = {}, {}, {}, {}, {}, {}
-  local suspects, postponed = {}, 0
+  suspect_count = 0
   local from, slice, full, upto = 1, 4, false, 0
-  local stem, stemmed = '', -1
-  local function text(f) -- int(f), for one number after the other
-    local low = f % 100
-    if f - low ~= stemmed then stem, stemmed = int((f - low) / 100), f - low end
-    return stem .. string.sub(hundred, 2 * low + 1, 2 * low + 2)
-  end
-  local function spent(id, body, record)
-    if tonumber(attempts(record)) < tonumber(match(body, '^%d+ %S+ (%d+)') or math.huge) then return false end
-    n.dead = n.dead + 1
-    finish(id, 'dead', body, q.listening)
-    if entry then note(entry, 'spentout', id, attempts(record)) end
-    return true
-  end
-  -- A suspect takes one place, and twice as many after each further death: so the job that kills its nodes is soon the
-  -- only one. Without a place it comes back soon, before others. With more of them each waits a little longer, and so
-  -- does one that has waited for long: this bounds how many are looked at in vain.
-  local room, places
-  local function aside(id, record)
-    local stalls = tonumber(match(record, '^%d+ (%d+)') or 0)
-    if stalls < 2 then return false end
-    if not room then room, places = match(ARGV[5], '^(%d+) (%d+)$') end
-    local takes = math.min(2 ^ (stalls - 2), tonumber(places))
-    if takes > 0 and takes <= tonumber(room) then room = room - takes return false end
-    local waited = ms - (match(record, '\n(%d+) ') or ms)
-    local again = ms + math.min(math.max(floor(waited / 128), 25) + 2 * postponed, 5000)
-    suspects[id] = true
-    postponed = postponed + 1
-    postpone(id, again, 0)
-    if entry then note(entry, 'later', id, int(again)) end
-    return true
-  end
   while from <= #wanted and not full do
     local to = math.min(from + slice - 1, #wanted)
     local bodies, records = call('HMGET', jobs, unpack(wanted, from, to)), tried and call('HMGET', tries, unpack(wanted, from, to)) or {}
@@ -94,16 +119,14 @@ local function claim(q, k, far)
         if looked > most then upto, full = at, true break end
       else
         if not body then
-          n.orphans = n.orphans + 1
-          erase(id)
-          if entry then note(entry, 'orphan', id, 'waiting') end
-        elseif not record or not spent(id, body, record) and not aside(id, record) then
+          drop_orphan(q, id)
+        elseif not record or not spent(q, id, body, record) and not aside(q, id, record) then
           local size = #body + (record and #record or 0)
           if claimed > 0 and size > budget then full = true break end
           budget, fence, claimed = budget - size, fence + 1, claimed + 1
           if left[kind] then left[kind] = left[kind] - 1 end
           if not sound then given[id] = true end
-          local f = text(fence)
+          local f = fence_text(fence)
           tokens[2 * claimed - 1], tokens[2 * claimed] = id, f .. ' ' .. session
           claims[2 * claimed - 1], claims[2 * claimed] = id, body
           if record then tries_[#tries_ + 1] = claimed; tries_[#tries_ + 1] = record end
@@ -128,8 +151,8 @@ local function claim(q, k, far)
     clear_fifo()
     write_moves()
   end
-  got.count, got.fence, got.passed, got.suspects = claimed, fence, passed, postponed > 0
-  q.running, q.postponed = running + claimed, q.postponed + postponed
+  got.count, got.fence, got.passed = claimed, fence, passed
+  q.running = running + claimed
   return got
 end
 

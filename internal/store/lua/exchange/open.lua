@@ -4,8 +4,8 @@ local counters = {'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale'
 -- open checks all keys and returns what the steps need to know of the queue. The steps keep
 -- its fields running, ranked, tried and postponed up to date.
 local function open()
-  local fields = call('HMGET', meta, 'fence', 'paused', 'limit', 'log', 'ends', 'claimed', unpack(counters))
-  local fence, paused, limit, logged, listened_until, claimed = unpack(fields)
+  local fields = call('HMGET', meta, 'fence', 'paused', 'limit', 'log', 'ends', 'claimed', 'grouped', unpack(counters))
+  local fence, paused, limit, logged, listened_until, claimed, grouped = unpack(fields)
   local running, marks, later = call('HLEN', active), call('SCARD', cancels), call('ZCARD', delayed)
   local tried, gap_count = call('HLEN', tries) > 0, call('SCARD', gaps)
   local ranked = call('ZCARD', waiting)
@@ -15,6 +15,7 @@ local function open()
   if unique then call('HLEN', unique) end
   if lines then call('HLEN', lines) end
   if results then call('HLEN', results) call('HLEN', progress) end
+  if groups then call('HLEN', groups) call('HLEN', slots) call('ZCARD', turns) end
   local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke) > 0
   local first = later > 0 and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   local late = first and tonumber(first) <= ms - 100
@@ -34,7 +35,10 @@ local function open()
     listening = has_listener(listened_until), -- somebody listens for the ends of all jobs
     settled = results and {}, -- the attempts with output that settle has ended
     last_attempts = lines and {}, -- of the kept jobs that settle has ended (id token ...)
+    grouped = grouped, timed = groups and call('ZCARD', timers) > 0,
+    holds = groups and {}, -- by id: for how many ms a settled attempt holds its group
   }
 end
 local q = open()
+if q.grouped and not groups then return {'MORE', int(ms)} end
 

@@ -15,6 +15,7 @@ local function reply(q, verdicts, got)
   add_count('stalled', n.stalled or 0)
   if #set > 0 then call('HSET', meta, unpack(set)) end
   local queued = (q.ranked and call('ZCARD', waiting) or 0) + call('LLEN', fifo) -- with gaps
+  if got.throttled then queued, q.gappy = 0, false end -- or the nodes would ask without a pause
   if queued > 0 and not q.woken then ring(q.paused, q.limit, q.running) end
   local earliest = (q.delayed or q.postponed > 0) and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   if earliest and q.postponed > 0 and not q.poked and (not q.first or tonumber(earliest) < tonumber(q.first)) then call('LPUSH', poke, '1') end
@@ -29,6 +30,6 @@ local function reply(q, verdicts, got)
     end
   end
   return {gone and 'GONE' or 'OK', int(ms), verdicts, got.jobs, q.paused or '', mine,
-    q.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, q.limit or ''}
+    q.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, q.limit or '', got.again}
 end
 

@@ -73,7 +73,7 @@ local function release(fields, owners, entry)
   many('HDEL', unique, free)
 end
 
--- settle ends the attempts that the session reports, and returns a letter for each.
+-- settle ends the attempts that the session reports, and returns a letter for each, and their ids.
 local function settle(q)
   local marks, entry, verdicts, seen, settled = q.marks, q.entry, {}, {}, 0
   local stopped, plain, marked, newtries = {}, {}, {}, {}
@@ -82,7 +82,8 @@ local function settle(q)
   local fields, owners = unique and {}, unique and {}
   for j = 1, #ids do
     local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
-    local extra
+    local extra, hold_ms
+    if groups and string.byte(act, 1) == 33 then hold_ms, act = match(act, '^!(%d+) (.*)$') end
     if results and string.byte(act, 1) == 43 then -- '+'
       local size, from = match(act, '^.(%d+) ()')
       extra, act = string.sub(act, from, from + size - 1), string.sub(act, from + size)
@@ -100,6 +101,7 @@ local function settle(q)
     else
       settled = settled + 1
       seen[id], verdicts[j], stopped[settled] = true, 'O', id
+      if hold_ms then q.holds[id] = hold_ms end
       local record = value ~= '' and string.gsub(value, '\n@', '\n' .. int(ms), 1)
       if record then
         newtries[#newtries + 1] = id
@@ -145,6 +147,6 @@ local function settle(q)
   write(newtries)
   if unique and #fields > 0 then release(fields, owners, entry) end
   if holder_after then call('HSET', holders, session, holder_after) end
-  return settled == #ids and n.cancelled == 0 and string.rep('O', settled) or table.concat(verdicts)
+  return settled == #ids and n.cancelled == 0 and string.rep('O', settled) or table.concat(verdicts), stopped
 end
 

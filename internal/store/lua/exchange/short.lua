@@ -17,9 +17,9 @@ local function short()
   if not fresh and call('EXISTS', waiting, gaps, cancels) > 0 then return end
   local next_due = not fresh and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   if next_due and tonumber(next_due) <= ms - 100 then return end
-  local fields = call('HMGET', meta, 'paused', 'limit', 'log', 'fence', 'claimed', 'completed', 'ends')
-  local paused, limit, logged, fence, all_claimed, all_completed, listened_until = unpack(fields)
-  if paused or limit or listened_until and tonumber(listened_until) > ms then return end
+  local fields = call('HMGET', meta, 'paused', 'limit', 'log', 'fence', 'claimed', 'completed', 'ends', 'grouped')
+  local paused, limit, logged, fence, all_claimed, all_completed, listened_until, grouped = unpack(fields)
+  if paused or limit or grouped or listened_until and tonumber(listened_until) > ms then return end
   local claims, tokens, first_fence = '', nil, ''
   if count > 0 then
     local budget = tonumber(ARGV[6])

@@ -3,6 +3,7 @@
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
 --       15 wake LIST  16 poke LIST  17 log LIST  18 ends STREAM  optional, for results of unique jobs: 19 unique HASH
 --       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH
+--       for a grouped queue, or a result with a hold: 23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH
 -- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 k (claims wanted, 1,000 at most are given)  4 sort (1: bye, the last turn; w: a long poll)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 bounds ('<kind> <n> ...': at most n claims of that kind; '' none;
@@ -15,10 +16,13 @@
 --       The act of a unique job begins with '#' and its field in unique
 --       Before all that, an attempt with output has '+<size> ' and so many bytes: '<flags> <enqueued ms> <total>', log lines
 --       (see appended in the prelude), a tab and the result. Flags: e announce the end, p delete the progress
+--       Before that, an attempt that holds its group has '!<ms> '
 -- REPLY OK|GONE ms verdicts (O settled, X settled, and it ended as cancelled since it was marked or replaced, S stale) claims (id body ...) paused ids-to-cancel backlog next-due
 --       passed (kinds that had no claim left, where nothing else was found for one that was wanted) fence (of the first
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
+--       again (only of a grouped queue: the session must call within so many ms, also if it wants no job)
 --       (an empty part may be '', or missing at the end)
+--       | MORE ms (nothing was done: the queue is grouped, so the same turn must come with all keys)
 --       | STALE ms never (1: nor was this turn ever carried out; '' that is not known)
 -- AGAIN STALE: a turn (sequence number) that is not higher than the last one does nothing. A session has at most two
 --       turns in flight. If the second one arrives first, holders records that the first one was never applied.

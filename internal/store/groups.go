@@ -1,0 +1,262 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// lua/lanes.lua describes the data of groups.
+
+// NoGroup is the group of the jobs that name none.
+const NoGroup = "-"
+
+// Limits of groups.
+const (
+	MaxHold   = 24 * time.Hour
+	MaxWeight = 1000
+	MaxActive = 1_000_000_000
+)
+
+// Order says whether the jobs of a group run one after the other.
+type Order string
+
+// The orders. They differ only in what follows a dead job.
+const (
+	OrderStrict   Order = "strict"
+	OrderSkipDead Order = "skip-dead"
+)
+
+// OrderLetters are the orders as a job's header has them.
+var OrderLetters = map[Order]string{OrderStrict: "s", OrderSkipDead: "k"}
+
+// CheckGroup validates the name of a group.
+func CheckGroup(name string) error {
+	if !consists(name, ofID) {
+		return fmt.Errorf("group %q: must be 1 to 100 printable ASCII characters without space%w", Shorten(name, 120), BadInput)
+	}
+	return nil
+}
+
+// GroupLimit has new values for a group. A nil field leaves its value as it is.
+type GroupLimit struct {
+	Active *int  // jobs at a time, over all nodes; 0: no limit
+	Rate   *Rate // of attempts; the zero value: no limit
+	Weight *int  // its share of the workers, 1 to 1000; default 1
+}
+
+// CheckGroupLimit names the first invalid field.
+func CheckGroupLimit(l GroupLimit) error {
+	switch {
+	case l.Active != nil && (*l.Active < 0 || *l.Active > MaxActive):
+		return fmt.Errorf("limit of active jobs %d: must be 0 to %d%w", *l.Active, MaxActive, BadInput)
+	case l.Weight != nil && (*l.Weight < 1 || *l.Weight > MaxWeight):
+		return fmt.Errorf("weight %d: must be 1 to %d%w", *l.Weight, MaxWeight, BadInput)
+	case l.Rate != nil:
+		return CheckRate("rate", *l.Rate)
+	}
+	return nil
+}
+
+// GroupState says whether a group can start a job, or what keeps it from that.
+type GroupState string
+
+// The states of a group. It has the first one that applies.
+const (
+	GroupBlocked GroupState = "blocked"
+	GroupPaused  GroupState = "paused"
+	GroupInOrder GroupState = "order"
+	GroupAtLimit GroupState = "limit"
+	GroupHeld    GroupState = "held"
+	GroupAtRate  GroupState = "rate"
+	GroupReady   GroupState = "ready"
+	GroupIdle    GroupState = "idle"
+)
+
+// GroupInfo is a group at one moment.
+type GroupInfo struct {
+	Name            string
+	State           GroupState
+	Waiting, Active int64         // a new job counts when a node has sorted it into its group
+	OldestWaiting   time.Duration // since it was enqueued or due
+	Until           time.Time     // no job starts before it, because of a hold or the rate; else zero
+	Head            string        // id of the ordered job that the others wait for
+	Limit           int           // of active jobs: its own, or the default; 0: none
+	Rate            Rate          // the same
+	Weight          int
+	PausedAt        time.Time // zero unless it is paused
+}
+
+// groupsAtOnce is how many groups one call reads.
+const groupsAtOnce = 100
+
+// Groups describes the named groups of a queue, in their order. An unknown group is idle.
+func (c *Store) Groups(ctx context.Context, queue string, names ...string) ([]GroupInfo, error) {
+	all := make([]GroupInfo, 0, len(names))
+	for len(all) < len(names) {
+		var args []any
+		for _, name := range names[len(all):min(len(all)+groupsAtOnce, len(names))] {
+			args = append(args, name)
+		}
+		r, err := c.Run(ctx, GroupsScript, queue, args...)
+		if err == nil && len(r.List(2)) == 0 {
+			err = fmt.Errorf("script groups: no records for %d groups", len(args))
+		}
+		if err != nil {
+			return nil, Wrap("read groups", queue, "", err)
+		}
+		for i := range r.List(2) {
+			all = append(all, parseGroup(names[len(all)], r.List(2).List(i), r))
+		}
+	}
+	return all, nil
+}
+
+// parseGroup reads one group of a reply of groups.lua.
+func parseGroup(name string, one, r Reply) GroupInfo {
+	now := time.UnixMilli(r.Int(1)).UTC()
+	g := GroupInfo{Name: name, State: GroupState(one.Str(0)), Waiting: one.Int(1), Active: one.Int(2), Head: one.Str(5), Weight: 1}
+	if since := one.Int(3); since > 0 {
+		g.OldestWaiting = max(now.Sub(time.UnixMilli(since)), 0)
+	}
+	if until := time.UnixMilli(UnixMillis(time.UnixMicro(one.Int(4)))).UTC(); until.After(now) {
+		g.Until = until
+	}
+	if name != NoGroup {
+		g.Limit, g.Rate = int(r.Int(3)), DecodeRate(r.Str(4))
+	}
+	for i, value := range strings.Fields(one.Str(6)) {
+		switch {
+		case value == "-":
+		case i == 0:
+			g.Limit = int(ParseInt(value))
+		case i == 1:
+			g.Rate = DecodeRate(value)
+		case i == 2:
+			g.Weight = int(ParseInt(value))
+		case i == 3:
+			g.PausedAt = time.UnixMilli(ParseInt(value)).UTC()
+		}
+	}
+	return g
+}
+
+// GroupPage returns about 100 of the groups that have jobs or settings, sorted by name, and the
+// cursor of the next page. The first cursor and the one after the last page are "". Pages have no
+// order among each other, one may be empty before the end, and a group may be in two.
+func (c *Store) GroupPage(ctx context.Context, queue, cursor string) (page []GroupInfo, next string, err error) {
+	at, err := strconv.ParseUint(cmp.Or(cursor, "0"), 10, 64)
+	if err != nil {
+		return nil, "", fmt.Errorf("cursor %.40q: must come from the previous page%w", cursor, BadInput)
+	}
+	key := c.Keys.Of(queue, "groups")
+	fields, at, err := c.Redis.HScan(ctx, key, at, "", 2*groupsAtOnce).Result()
+	var names, configured []string
+	for pair := range slices.Chunk(fields, 2) {
+		if name, ok := strings.CutPrefix(pair[0], "set "); ok {
+			configured = append(configured, name)
+		} else if !strings.Contains(name, " ") {
+			names = append(names, name)
+		}
+	}
+	if len(configured) > 0 { // a group that has a record is listed with that
+		var records []any
+		records, err = c.Redis.HMGet(ctx, key, configured...).Result()
+		for i, record := range records {
+			if record == nil {
+				names = append(names, configured[i])
+			}
+		}
+	}
+	if err != nil {
+		return nil, "", Wrap("list groups", queue, "", err)
+	}
+	if at != 0 {
+		next = strconv.FormatUint(at, 10)
+	}
+	slices.Sort(names)
+	page, err = c.Groups(ctx, queue, slices.Compact(names)...)
+	return page, next, err
+}
+
+// StoppedGroups returns up to most of the groups that are GroupBlocked, or GroupPaused.
+func (c *Store) StoppedGroups(ctx context.Context, queue string, s GroupState, most int) ([]GroupInfo, error) {
+	score := fmt.Sprint(map[GroupState]int64{GroupPaused: 1 << 51, GroupBlocked: 1 << 52}[s])
+	names, err := c.Redis.ZRangeByScore(ctx, c.Keys.Of(queue, "timers"), &redis.ZRangeBy{Min: score, Max: score, Count: int64(most)}).Result()
+	if err != nil {
+		return nil, Wrap("list groups", queue, "", err)
+	}
+	all, err := c.Groups(ctx, queue, names...)
+	return slices.DeleteFunc(all, func(g GroupInfo) bool { return g.State != s }), err
+}
+
+// BusiestGroup returns the group that has most of a sample of the active jobs, and the number of
+// all its active jobs. The name is "" if no group has any.
+func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, active int64, err error) {
+	key := c.Keys.Of(queue, "slots")
+	sample, err := c.Redis.HRandFieldWithValues(ctx, key, 50).Result()
+	seen := map[string]int{}
+	for _, slot := range sample {
+		if !strings.Contains(slot.Key, " ") {
+			if seen[slot.Value]++; seen[slot.Value] > seen[name] {
+				name = slot.Value
+			}
+		}
+	}
+	if name != "" {
+		if active, err = c.Redis.HGet(ctx, key, "active "+name).Int64(); IsNil(err) {
+			return "", 0, nil
+		}
+	}
+	return name, active, Wrap("read groups", queue, "", err)
+}
+
+// The scores of lanes in waiting.
+const (
+	LanesStart = 10 << 49
+	laneSize   = 1 << 34
+)
+
+// Unsorted returns how many waiting jobs of a queue no node has sorted into a group.
+func (c *Store) Unsorted(ctx context.Context, queue string) (int64, error) {
+	pipe := c.Redis.Pipeline()
+	n := c.CountWaiting(ctx, pipe, queue)
+	sorted := pipe.ZCount(ctx, c.Keys.Of(queue, "waiting"), fmt.Sprint(int64(LanesStart)), "+inf")
+	err := PipelineError(pipe.Exec(ctx))
+	return max(n.Size()-sorted.Val(), 0), Wrap("count", queue, "", err)
+}
+
+// Lane returns the span of waiting that has the sorted jobs of a group, if it has one.
+func (c *Store) Lane(ctx context.Context, queue, group string) ([]Span, error) {
+	record, err := c.Redis.HGet(ctx, c.Keys.Of(queue, "groups"), group).Result()
+	if IsNil(err) {
+		return nil, nil
+	}
+	lane, _, _ := strings.Cut(record, " ")
+	low := LanesStart + ParseInt(lane)*laneSize
+	return []Span{{"waiting", fmt.Sprint(low), fmt.Sprint(low + laneSize - 1)}}, err
+}
+
+// HoldGroup keeps the jobs of this job's group from starting, for d after the end of this
+// attempt and at most 24 hours. It suits a third party that answers "too many requests". The
+// return value of the handler still decides about its own job. Of several holds the later end
+// counts. It does nothing for a job without a group.
+func (i *Info) HoldGroup(d time.Duration) {
+	if d > 0 && i.claim != nil && i.claim.header.Group != "" {
+		i.change(func(o *output) { o.hold = max(o.hold, min(d, MaxHold)) })
+	}
+}
+
+// HoldOf returns for how long the handler of c holds its group.
+func HoldOf(c *Claim) (d time.Duration) {
+	if c.output.Load() != nil {
+		c.change(func(o *output) { d = o.hold })
+	}
+	return d
+}

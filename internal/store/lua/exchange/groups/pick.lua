@@ -1,0 +1,185 @@
+
+-- The token bucket of the queue has the fields of that of a group.
+local queue_every, queue_span = read_rate(queue_rate)
+local queue_bucket = {every = queue_every, span = queue_span, full = math.min(tonumber(queue_full or 0), us + queue_span)}
+
+local function spend_token(bucket)
+  if bucket.every > 0 then bucket.full = math.max(bucket.full, us) + bucket.every end
+end
+
+local function queue_has_token() return queue_every == 0 or token_at(queue_bucket) <= us end
+
+-- turn_score returns the place of a ready group in turns: by the class of its next job, then by
+-- its active jobs for its weight, then by its last turn. score is that of the next job.
+local function turn_score(g, score)
+  local load = floor(g.running / g.weight)
+  if load > 1023 then load = 1023 end
+  return class_in_lane(score) * 562949953421312 + load * 549755813888 + g.turn % 549755813888
+end
+
+-- ready is a heap of groups by their field place. Each has its next job in id and score.
+local ready = {}
+
+-- consider adds a group to the heap if it is ready, and says whether it is.
+local function consider(g)
+  local state, id, score = judge_group(g)
+  if state ~= 'ready' then return false end
+  local place, at = turn_score(g, score), #ready + 1
+  g.place, g.id, g.score = place, id, score
+  while at > 1 do
+    local parent = (at - at % 2) / 2
+    if ready[parent].place <= place then break end
+    ready[at] = ready[parent]
+    at = parent
+  end
+  ready[at] = g
+  return true
+end
+
+-- reconsider moves the best group to its new place in the heap. It leaves if it is not ready, or
+-- if the claim has passed over too many of its jobs. No job overtakes an ordered job, and an
+-- ordered job overtakes none.
+local function reconsider(g)
+  local was_ordered, size = g.score % 2 == 1, #ready
+  local state, id, score = judge_group(g)
+  local stops = g.passed and score and (was_ordered or score % 2 == 1 or g.passed >= (g.name == '-' and 500 or 20))
+  if state == 'ready' and not stops then
+    g.place, g.id, g.score = turn_score(g, score), id, score
+  else
+    g = ready[size]
+    ready[size] = nil
+    size = size - 1
+    if size == 0 then return end
+  end
+  local place, at, child = g.place, 1, 2
+  while child <= size do
+    local better = ready[child]
+    if child < size and ready[child + 1].place < better.place then
+      child = child + 1
+      better = ready[child]
+    end
+    if place <= better.place then break end
+    ready[at] = better
+    at = child
+    child = 2 * at
+  end
+  ready[at] = g
+end
+
+-- read_turns considers the next groups of turns. No other group there has a better place than
+-- turns_bound. It returns how many groups it has read in vain.
+local turns_read, turns_bound = 0, -1
+local function read_turns(wanted)
+  local count = math.min(wanted + floor(turns_read / 4), 500)
+  local names, vain = call('ZRANGE', turns, int(turns_read), int(turns_read + count - 1)), 0
+  turns_read = turns_read + count
+  turns_bound = #names == count and tonumber(call('ZSCORE', turns, names[count])) or math.huge
+  load_groups(names, group_active, group_rate)
+  for i = 1, #names do
+    local g = known_groups[names[i]]
+    if not g.touched then
+      touch(g)
+      if not consider(g) then vain = vain + 1 end
+    end
+  end
+  return vain
+end
+
+-- read_job returns body and tries of the next job of a group. It reads those that follow with it,
+-- until the call has read too many bytes. The last job of a page often stays.
+local bytes_read = 0
+local function read_job(g)
+  local at = (g.at + 1) / 2
+  if not g.bodies or at > g.bodies_to then
+    local some = {}
+    g.bodies_from, g.bodies_to = at, bytes_read > most and at or math.max(math.min(#g.page / 2, g.asked - 1, at + 15), at)
+    for i = at, g.bodies_to do some[i - at + 1] = g.page[2 * i - 1] end
+    g.bodies = call('HMGET', jobs, unpack(some))
+    g.records = q.tried and call('HMGET', tries, unpack(some))
+    for i = 1, #some do bytes_read = bytes_read + #(g.bodies[i] or '') end
+  end
+  at = at - g.bodies_from + 1
+  return g.bodies[at], g.records and g.records[at]
+end
+
+-- advance moves a group on to its next job. A turn is as many jobs as its weight.
+local function advance(g)
+  g.at = g.at + 2
+  g.starts = g.starts + 1
+  if g.starts >= g.weight then
+    last_turn = last_turn + 1
+    g.turn, g.starts = last_turn, 0
+  end
+end
+
+-- pick is claim for a grouped queue. It takes each job from the best group that is ready.
+local function pick(k)
+  local claims, claimed, passed, tries_ = {}, 0, {}, {}
+  local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
+  k = may_claim(q, k)
+  if k <= 0 or not queue_has_token() then return got end
+  local fence, budget, entry = math.max(q.fence, us - 1), tonumber(ARGV[6]), q.entry
+  got.since = int(fence + 1)
+  local left, bounded = kind_limits()
+  local tokens, new_slots, claimed_ids, taken, not_postponed = {}, {}, {}, {}, {}
+  local vain, looked, full = 0, 0, false
+  for i = 1, #touched do consider(touched[i]) end
+  while claimed < k and vain < 1000 and looked <= most and (queue_every == 0 or queue_has_token()) do
+    local g = ready[1]
+    if turns_bound < math.huge and (not g or g.place > turns_bound) then
+      vain = vain + read_turns(k - claimed)
+    elseif not g then
+      break
+    else
+      local id, body, record = g.id, read_job(g)
+      local kind, before = bounded and body and match(body, '^%d+ (%S+)'), claimed
+      if kind and (left[kind] or left['*']) == 0 then -- it keeps its place
+        if not passed[kind] then passed[kind], passed[#passed + 1] = true, kind end
+        g.passed = (g.passed or 0) + 1
+      else
+        if not body then
+          drop_orphan(q, id)
+        elseif not q.sound and call('HEXISTS', active, id) == 1 then
+          body = nil -- a broken promotion left it twice: it runs once
+        elseif not record or not spent(q, id, body, record) and not aside(q, id, record) then
+          local size = #body + (record and #record or 0)
+          full = claimed > 0 and size > budget
+          if full then break end
+          budget, fence, claimed = budget - size, fence + 1, claimed + 1
+          if left[kind] then left[kind] = left[kind] - 1 end
+          local f = fence_text(fence)
+          tokens[2 * claimed - 1], tokens[2 * claimed] = id, f .. ' ' .. session
+          claims[2 * claimed - 1], claims[2 * claimed] = id, body
+          new_slots[2 * claimed - 1], new_slots[2 * claimed] = id, g.name
+          claimed_ids[claimed] = id
+          if record then tries_[#tries_ + 1], tries_[#tries_ + 2] = claimed, record end
+          if entry then note(entry, 'claim', id, f, session, attempts(record)) end
+          g.running = g.running + 1
+          if g.every + queue_every > 0 and not overdue(body) then
+            spend_token(g)
+            spend_token(queue_bucket)
+          end
+        end
+        if body and g.score % 2 == 1 then
+          local _, order = group_of(body)
+          g.head, g.order = id, order or 'k'
+        end
+        if entry and body then note(entry, 'group', id, g.name, g.head == id and string.upper(g.order) or '-') end
+        taken[#taken + 1] = id
+        if not suspects[id] then not_postponed[#not_postponed + 1] = id end
+      end
+      if claimed == before then vain, looked = vain + 1, looked + #(body or '') end
+      advance(g)
+      reconsider(g)
+    end
+  end
+  activate(tokens, q.running)
+  if not q.sound then withdraw_all(not_postponed, delayed) end -- a broken promotion may have left them there
+  withdraw_all(taken, waiting)
+  write_moves()
+  take_slots(claimed_ids, new_slots)
+  got.count, got.fence = claimed, fence
+  if full or claimed == k then got.passed = {} end -- the next exchange may find more
+  q.running = q.running + claimed
+  return got
+end

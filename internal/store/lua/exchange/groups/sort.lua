@@ -1,0 +1,125 @@
+
+-- give_lane gives a group without a record a lane, and a turn behind all others. It returns false
+-- if it finds no free lane.
+local lane_count, probes = 196608, 2000 -- all scores stay below 2^53
+local function give_lane(g)
+  while probes > 0 do
+    probes = probes - 1
+    last_lane = (last_lane + 1) % lane_count
+    local lane = int(last_lane)
+    if call('HEXISTS', groups, 'lane ' .. lane) == 0 then
+      call('HSET', groups, 'lane ' .. lane, g.name)
+      last_turn = last_turn + 1
+      g.lane, g.low, g.turn = lane, lanes_start + last_lane * lane_size, last_turn
+      return true
+    end
+  end
+  if call('HLEN', groups) < 2 * lane_count then unfinished = true end
+  return false
+end
+
+-- lane_score returns the score of a job at the front or at the back of its class in a lane, or
+-- nothing if there is no room. The group is judged again only if its next job may change.
+local fronts, backs = {}, {} -- by the start of a part
+local function lane_score(g, class_, front, ordered)
+  local low = g.low + (class_ + 1) * lane_part
+  local edges = front and fronts or backs
+  local edge = edges[low]
+  if not edge then
+    local from, to = int(low), int(low + lane_part - 1)
+    if g.record and front then
+      edge = call('ZRANGEBYSCORE', waiting, from, to, 'WITHSCORES', 'LIMIT', '0', '1')[2]
+    elseif g.record then
+      edge = call('ZRANGE', waiting, to, from, 'BYSCORE', 'REV', 'LIMIT', '0', '1', 'WITHSCORES')[2]
+    end
+    if front or not edge then touch(g) end
+    edge = edge and tonumber(edge) or low + 4194304 -- an empty part leaves room for 2^21 jobs in front
+    edge = edge - edge % 2
+  end
+  edge = edge + (front and -2 or 2)
+  if edge < low or edge >= low + lane_part then return end
+  edges[low] = edge
+  return ordered and edge + 1 or edge
+end
+
+-- inbox returns the first jobs of the inbox in the order in which a plain queue would run them,
+-- which part of them stands in fifo, and the ranks of the others.
+local function inbox(count)
+  local ranked = call('ZRANGEBYSCORE', waiting, '-inf', int(lanes_start - 1), 'WITHSCORES', 'LIMIT', '0', int(count))
+  local line = call('LRANGE', fifo, '0', int(count - 1))
+  local list, ranks, before = {}, {}, 0
+  if #ranked == 0 then return line, 0, #line, ranks end
+  for i = 1, #ranked / 2 do
+    ranks[ranked[2 * i - 1]] = tonumber(ranked[2 * i])
+    if tonumber(ranked[2 * i]) < tonumber(behind) then before = i end
+  end
+  for i = 1, before do list[i] = ranked[2 * i - 1] end
+  for i = 1, #line do list[before + i] = line[i] end
+  for i = before + 1, #ranked / 2 do list[#line + i] = ranked[2 * i - 1] end
+  return list, before, before + #line, ranks
+end
+
+-- sort_inbox moves up to 500 jobs or 1 MiB from the inbox to their lanes. Released and reclaimed
+-- jobs go to the front. It stops at a job that finds no room, so that no other overtakes it.
+local function sort_inbox()
+  local list, before, stop, ranks = inbox(500)
+  local count = math.min(#list, 500)
+  local gap = q.gappy and gapped(gaps, list) or {}
+  local scores, length, closed = {}, 0, {}
+  local sorted, bytes, slice, stuck = 0, 0, 4, false
+  while sorted < count and bytes <= most and not stuck do
+    local from = sorted
+    local bodies = call('HMGET', jobs, unpack(list, from + 1, math.min(from + slice, count)))
+    local names, orders = {}, {}
+    for j = 1, #bodies do
+      local body = bodies[j] or ''
+      names[j], orders[j] = group_of(body)
+      bytes = bytes + #body
+    end
+    load_groups(names, group_active, group_rate)
+    for j = 1, #bodies do
+      local at = from + j
+      local id, g, inline = list[at], known_groups[names[j]], at > before and at <= stop
+      if inline and gap[id] then
+        closed[#closed + 1] = id
+      else
+        local class_, front = usual, false
+        if not inline then class_, front = floor(ranks[id] / 562949953421312), ranks[id] % 562949953421312 < 281474976710656 end
+        local score
+        if id == g.head then
+          score = g.low + 2 * class_ + 1
+          touch(g)
+        elseif g.lane or give_lane(g) then
+          score = lane_score(g, class_, front, orders[j])
+        end
+        stuck = not score
+        if stuck then break end
+        scores[length + 1] = int(score)
+        scores[length + 2] = id
+        length = length + 2
+      end
+      sorted = at
+    end
+    slice = math.min(slice * 4, 64)
+  end
+  if not stuck and (sorted < #list or sorted == 500) then unfinished = true end
+  enter_lanes(scores)
+  shorten(math.min(sorted, stop) - before, closed, {})
+  write_moves()
+  return sorted == #list and not unfinished
+end
+
+-- fetch_heads takes the heads of touched groups out of an inbox that is not sorted yet. Otherwise
+-- a job that waits for a free lane would keep them, and so their lanes, for ever.
+local function fetch_heads()
+  for _, g in ipairs(touched) do
+    local place = g.head and g.running == 0 and whereabouts(g.head)
+    local body = (place == waiting or place == fifo) and call('HGET', jobs, g.head)
+    if body and (place == waiting or lined(g.head, body)) then
+      enter_lanes({int(g.low + 2 * class(body) + 1), g.head})
+      if place == fifo then withdraw(g.head, fifo) end
+      q.gappy = true
+    end
+  end
+  write_moves()
+end

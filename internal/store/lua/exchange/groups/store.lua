@@ -1,0 +1,139 @@
+
+local function append(list, first, second)
+  local length = #list
+  list[length + 1] = first
+  list[length + 2] = second
+end
+
+-- text_of is int for a value that may be text already.
+local function text_of(value)
+  if value == 0 then return '0' end
+  return type(value) == 'string' and value or int(value)
+end
+
+-- timer_of returns the score in timers of a group that is not ready, or nothing if only a job
+-- can change its state. An idle group comes back when its record can go.
+local function timer_of(g, state)
+  if state == 'blocked' then return blocked_score end
+  if state == 'paused' then return paused_score end
+  if state == 'held' or state == 'rate' then return int(math.max(g.hold, token_at(g))) end
+  if state == 'idle' and g.full > us then return int(g.full) end
+end
+
+-- record_of returns the record of a group, or nothing if it needs none. waits says whether it has a job that waits.
+local function record_of(g, state, waits)
+  if g.full <= us then g.full = 0 end
+  if g.hold <= us then g.hold = 0 end
+  if not (waits or g.head or g.running > 0 or g.full > 0 or g.hold > 0) then return end
+  if state ~= 'ready' and state ~= 'idle' then
+    g.freed = '1'
+  elseif g.freed == '1' then
+    g.freed = int(ms)
+  end
+  return g.lane .. ' ' .. text_of(g.turn) .. ' ' .. text_of(g.starts) .. ' ' .. text_of(g.full) .. ' ' .. text_of(g.hold) .. ' ' .. g.freed
+    .. (g.head and ' ' .. g.order .. ' ' .. g.head or '')
+end
+
+-- store_groups judges the touched groups once more, and writes what has changed.
+local function store_groups()
+  local records, unused, places, not_ready, times, untimed, counts, uncounted = {}, {}, {}, {}, {}, {}, {}, {}
+  for i = 1, #touched do
+    local g = touched[i]
+    local name = g.name
+    if g.passed then g.page = nil end
+    local state, id, score = judge_group(g)
+    local timer = state ~= 'ready' and timer_of(g, state)
+    if state == 'ready' then append(places, int(turn_score(g, score)), name) else append(not_ready, name) end
+    if timer then append(times, timer, name) elseif q.timed then append(untimed, name) end
+    if g.running ~= g.ran then
+      if g.running > 0 then append(counts, 'active ' .. name, int(g.running)) else append(uncounted, 'active ' .. name) end
+    end
+    local record = g.lane and record_of(g, state, id)
+    if g.lane and not record then
+      append(unused, name, 'lane ' .. g.lane)
+    elseif record and record ~= g.record then
+      append(records, name, record)
+    end
+    if g.counted and id and state ~= 'ready' then
+      throttled_so_far = throttled_so_far + call('ZCOUNT', waiting, int(g.low), int(g.low + lane_size - 1))
+    end
+  end
+  if slot_count > 0 and slot_count ~= stored_slots then append(counts, slot_counter, int(slot_count)) end
+  many('HSET', groups, records)
+  many('HDEL', groups, unused)
+  many('ZADD', turns, places)
+  many('ZREM', turns, not_ready)
+  many('ZADD', timers, times)
+  many('ZREM', timers, untimed)
+  many('HSET', slots, counts)
+  many('HDEL', slots, uncounted)
+  if slot_count <= 0 and stored_slots > 0 then call('UNLINK', slots) end
+end
+
+-- keep_alarm returns in how many ms this session must call again. Only the session in the field
+-- alarm of meta calls for the next timer, at a time (µs). All others call once a second, in case it dies.
+local function keep_alarm(at, fields)
+  local alarm_at, keeper = match(alarm or '0 -', '^(%d+) (%S+)$')
+  local mine = keeper == session and session ~= '-'
+  local needed = at < us + 1000000 and (mine or at < tonumber(alarm_at) or tonumber(alarm_at) < us - 100000)
+  if needed and session ~= '-' and not gone and ARGV[4] ~= '1' then
+    append(fields, 'alarm', int(math.max(at, us)) .. ' ' .. session)
+    return unfinished and 0 or math.max(math.ceil((at - us) / 1000), 5)
+  end
+  if mine then append(fields, 'alarm', '0 -') end
+  if needed then ring(false, false, 0) end -- another session takes the alarm
+  return 1000
+end
+
+-- count_throttled adds the figures for operators to fields: throttled jobs, blocked and paused groups.
+local function count_throttled(fields)
+  if group_cursor == '0' then throttled, throttled_so_far = throttled_so_far, 0 end
+  local rated = tonumber(queue_freed or 0) > ms - 100 -- a token that has just come counts as used
+  local held_back = rated and backlog(waiting, fifo, gaps) or throttled
+  local blocked_count = call('ZCOUNT', timers, blocked_score, blocked_score)
+  local paused_count = call('ZCOUNT', timers, paused_score, paused_score)
+  append(fields, 'throttled', text_of(held_back) .. ' ' .. int(blocked_count) .. ' ' .. int(paused_count))
+end
+
+-- store_queue writes the fields of meta. It returns whether a job can be claimed, and in how
+-- many ms the session must call again. A queue that no longer needs groups becomes a plain one.
+local function store_queue()
+  if check_due and not queue_rate and q.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
+    call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled')
+    call('UNLINK', turns, timers, slots)
+    return false, 1000
+  end
+  local fields = {}
+  local any, at = call('ZCARD', turns) > 0, tonumber(call('ZRANGE', timers, '0', '0', 'WITHSCORES')[2] or paused_score)
+  if #touched > 0 then
+    append(fields, 'turn', int(last_turn))
+    append(fields, 'lane', int(last_lane))
+  end
+  if queue_every > 0 then append(fields, 'full', int(queue_bucket.full)) end
+  if not queue_has_token() then
+    queue_freed = math.ceil(token_at(queue_bucket) / 1000)
+    append(fields, 'freed', int(queue_freed))
+    at = any and token_at(queue_bucket) or at
+    any = false
+  end
+  if check_due then count_throttled(fields) end
+  if check_due or slot_cursor ~= match(last_check, '^%d+ (%d+)') then
+    append(fields, 'check', table.concat({checked_at, slot_cursor, group_cursor, lane_cursor, text_of(throttled_so_far), text_of(throttled)}, ' '))
+  end
+  local again = keep_alarm(unfinished and us or at, fields)
+  many('HSET', meta, fields)
+  return any, again
+end
+
+-- The steps of a grouped queue, in their order.
+free_slots(stopped_ids, q.holds)
+check_all()
+local all_sorted = sort_inbox()
+if q.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT', '0', '200')) end
+if not all_sorted then fetch_heads() end
+local picked = pick(k)
+store_groups()
+local any_ready, again_ms = store_queue()
+q.ranked = true
+picked.throttled, picked.again = not any_ready, int(again_ms)
+return reply(q, verdicts, picked)

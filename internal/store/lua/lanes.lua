@@ -1,0 +1,147 @@
+-- How groups are stored, and the rules that say whether a group can start a job. Scripts get
+-- these paragraphs like those of the prelude. Nothing here writes.
+--
+-- In a grouped queue, fifo and the ranks of waiting are the inbox. The exchange sorts it into
+-- lanes. A lane is the range of scores in waiting that belongs to one group. Its first part is
+-- for a head that returns, and then each class has a part. Scores of ordered jobs are odd:
+--
+--   lanes_start + lane * lane_size + 2 * class + 1                                    a head
+--   lanes_start + lane * lane_size + (class + 1) * lane_part + 2 * n + (1 if ordered)
+--
+-- The other keys:
+--
+--   groups  <name>         <lane> <turn> <starts in it> <full µs> <hold µs> <freed ms>[ <order> <head>]
+--           lane <lane>    <name>
+--           set <name>     <limit> <rate> <weight> <paused ms>, each '-' if it is not set
+--   slots   <id>           the name of the group of an active job
+--           active <name>  how many slots the group has. It is in this key, so that both get lost together
+--   turns   the groups that are ready, in the order in which they start jobs
+--   timers  groups by when (µs) to judge them again, or by paused_score and blocked_score
+--
+-- full is when the token bucket is full again. freed is when the group was last throttled, and 1
+-- while it is. turns and timers are only hints: a claim judges the group again.
+local lanes_start, lane_size, lane_part = 5629499534213120, 17179869184, 1073741824 -- 10 * 2^49, 2^34, 2^30
+local paused_score, blocked_score = '2251799813685248', '4503599627370496' -- 2^51, 2^52
+
+-- group_of returns the group of a body, and its order: s (strict), k (skip-dead) or nothing.
+local order_letters = {[' qs'] = 's', [' qk'] = 'k'}
+local function group_of(body)
+  local at = string.find(body, ' g', 3, true) -- behind the start of the kind
+  if not at or at > (string.find(body, '\n', 1, true) or 0) then return '-' end
+  local name, order = match(body, '^(%S+)( ?q?%a?)', at + 2)
+  return name or '-', order_letters[order]
+end
+
+-- read_rate reads '<jobs>/<ms>/<burst>'. It returns the µs between two tokens, 0 without a
+-- rate, and for how many µs of tokens the bucket has room.
+local function read_rate(text)
+  if not text or #text == 1 then return 0, 0 end
+  local count, period, burst = match(text, '^(%d+)/(%d+)/(%d+)$')
+  local every = count and math.ceil(period * 1000 / count) or 0
+  return every, (burst or 0) * every
+end
+
+-- token_at returns when (µs) a token bucket has its next token.
+local function token_at(bucket) return bucket.full - bucket.span + bucket.every end
+
+-- load_groups reads the groups that are not in known_groups yet. A group without a record has no
+-- lane. default_limit and default_rate are the fields group_active and group_rate of meta.
+local known_groups = {}
+local function load_groups(names, default_limit, default_rate)
+  local new, fields, counters = {}, {}, {}
+  for i = 1, #names do
+    local name = names[i]
+    if known_groups[name] == nil then
+      local count = #new + 1
+      known_groups[name] = false
+      new[count] = name
+      counters[count] = 'active ' .. name
+      fields[2 * count - 1] = name
+      fields[2 * count] = 'set ' .. name
+    end
+  end
+  if #new == 0 then return end
+  local values, counts = call('HMGET', groups, unpack(fields)), call('HMGET', slots, unpack(counters))
+  for i = 1, #new do
+    local name, record, settings = new[i], values[2 * i - 1], values[2 * i]
+    local limit, rate, weight, paused
+    if name ~= '-' then limit, rate = default_limit, default_rate end
+    if settings then
+      local own_limit, own_rate, own_weight, paused_at = match(settings, '^(%S+) (%S+) (%S+) (%S+)')
+      if own_limit and own_limit ~= '-' then limit = own_limit end
+      if own_rate and own_rate ~= '-' then rate = own_rate end
+      weight, paused = tonumber(own_weight or 1), tonumber(paused_at or '')
+    end
+    local every, span = read_rate(rate)
+    local lane, turn, starts, full, hold, freed, order, head = match(record or '', '^(%d+) (%d+) (%d+) (%d+) (%d+) (%d+) ?(%a?) ?(%S*)$')
+    local running = counts[i] and tonumber(counts[i]) or 0
+    known_groups[name] = {
+      name = name, record = record, lane = lane, low = lane and lanes_start + lane * lane_size,
+      limit = limit and tonumber(limit) or 0, weight = weight or 1, paused = paused, every = every, span = span,
+      turn = turn, starts = starts or 0, freed = freed or '0', order = order, head = head ~= '' and head,
+      full = every > 0 and math.min(tonumber(full or 0), us + span) or 0, -- the rate may have been raised
+      hold = hold and hold ~= '0' and tonumber(hold) or 0,
+      running = running, ran = running, -- its slots now, and as Redis has them
+    }
+  end
+end
+
+-- next_in_lane returns id and score of the next job of a group. It reads ahead: g.page has jobs
+-- (id score ...), and the next one is at g.at.
+local function next_in_lane(g)
+  local page = g.page
+  if not page or g.at > #page and #page == 2 * g.asked then
+    if not g.lane then return end
+    -- A group mostly starts as many jobs as have just ended. One more shows what follows.
+    g.asked = math.min(page and 2 * g.asked or math.max(g.ran - g.running, 1) + 1, 64)
+    page = call('ZRANGEBYSCORE', waiting, page and '(' .. page[#page] or int(g.low), int(g.low + lane_size - 1),
+      'WITHSCORES', 'LIMIT', '0', int(g.asked))
+    g.page, g.at, g.bodies = page, 1, nil
+  end
+  local score = page[g.at + 1]
+  return page[g.at], score and tonumber(score)
+end
+
+-- class_in_lane returns the class of a job by its score in a lane.
+local function class_in_lane(score)
+  local offset = score % lane_size
+  if offset < lane_part then return floor(offset / 2) end
+  return floor(offset / lane_part) - 1
+end
+
+-- judge_group is the only place that decides about a group. It returns its state, and id and
+-- score of its next job. It forgets a head that has ended.
+local function judge_group(g)
+  local id, score = next_in_lane(g)
+  local waits_for_head = g.head and g.head ~= id
+  if waits_for_head and g.running == 0 and not whereabouts(g.head) then
+    if g.order == 's' and call('ZSCORE', dead, g.head) then return 'blocked', id end
+    g.head, waits_for_head = false, false
+  end
+  if g.paused then return 'paused', id end
+  if waits_for_head or id and g.running > 0 and score % 2 == 1 then return 'order', id end
+  if g.limit > 0 and g.running >= g.limit then return 'limit', id end
+  if g.hold > us then return 'held', id end
+  if g.every > 0 and token_at(g) > us then return 'rate', id end
+  return id and 'ready' or 'idle', id, score
+end
+
+-- ready_since calls look for the next job of the first and of the last ready group of each
+-- class, with the time (ms) before which that job was throttled. It returns its cost in µs.
+local function ready_since(meta, waiting, groups, turns, look)
+  local queue_freed, from, cost = tonumber(call('HGET', meta, 'freed') or 0), '-inf', 5
+  while queue_freed <= ms do
+    local best = call('ZRANGEBYSCORE', turns, from, '+inf', 'WITHSCORES', 'LIMIT', '0', '1')
+    if #best == 0 then break end
+    from = int((floor(tonumber(best[2]) / 562949953421312) + 1) * 562949953421312)
+    local worst = call('ZRANGE', turns, '(' .. from, '-inf', 'BYSCORE', 'REV', 'LIMIT', '0', '1')
+    for _, record in ipairs(call('HMGET', groups, best[1], worst[1])) do
+      local lane, freed = match(record or '', '^(%d+) %d+ %d+ %d+ %d+ (%d+)')
+      local low = lane and lanes_start + lane * lane_size
+      local id = low and call('ZRANGEBYSCORE', waiting, int(low), int(low + lane_size - 1), 'LIMIT', '0', '1')[1]
+      if id then look(id, math.max(queue_freed, tonumber(freed))) end
+    end
+    cost = cost + 25
+  end
+  return cost
+end
