@@ -20,15 +20,12 @@ func drain(ctx context.Context, r *round) ([]outcome, error) {
 	if err := r.forEach(ctx, queues, r.ops.Pause); err != nil {
 		return nil, err
 	}
-	if err := r.fill(ctx, l, 0, len(l.starts), spread(queues, queue.JobOptions{Retention: r.o.Retention})); err != nil {
+	options := inGroups(r.o.Groups, len(queues), spread(queues, queue.JobOptions{Retention: r.o.Retention}))
+	if err := r.fill(ctx, l, 0, len(l.starts), options); err != nil {
 		return nil, err
 	}
-	w, err := r.drainWorkers(ctx, l, queues)
+	took, cost, err := r.drain(ctx, l, queues, jobs)
 	if err != nil {
-		return nil, err
-	}
-	took, cost, err := r.drain(ctx, l, w, queues, jobs)
-	if err = errors.Join(err, w.stop()); err != nil {
 		return nil, err
 	}
 	return []outcome{{
@@ -84,13 +81,32 @@ func (r *round) drainWorkers(ctx context.Context, l *ledger, queues []string) (w
 	return all, nil
 }
 
-// drain lets the workers run all jobs, and measures the first ones of them.
-func (r *round) drain(ctx context.Context, l *ledger, w workers, queues []string, jobs int) (took time.Duration, cost Cost, err error) {
-	if err := r.waitForNodes(ctx, r.o.Nodes*max(r.o.Processes, 1), false); err != nil {
-		return 0, Cost{}, err
+// inGroups gives the jobs of each queue to so many groups in turn.
+func inGroups(groups, queues int, options func(int) queue.JobOptions) func(int) queue.JobOptions {
+	return func(n int) queue.JobOptions {
+		o := options(n)
+		if groups > 0 {
+			o.Group = fmt.Sprint("tenant-", n/queues%groups)
+		}
+		return o
 	}
-	if err := pause(ctx, startTime); err != nil {
-		return 0, Cost{}, err
+}
+
+// drain starts workers, lets them run all jobs, and measures the first ones of them. Nodes sort
+// jobs into groups also while the queue is paused, so with groups they start after the clock.
+func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int) (took time.Duration, cost Cost, err error) {
+	var w workers
+	if r.o.Groups == 0 {
+		if w, err = r.drainWorkers(ctx, l, queues); err != nil {
+			return 0, Cost{}, err
+		}
+		defer func() { err = errors.Join(err, w.stop()) }()
+		if err := r.waitForNodes(ctx, r.o.Nodes*max(r.o.Processes, 1), false); err != nil {
+			return 0, Cost{}, err
+		}
+		if err := pause(ctx, startTime); err != nil {
+			return 0, Cost{}, err
+		}
 	}
 	defer r.progress.step("drain", len(l.starts), func() int { return int(l.handled.Load()) })()
 	before, err := r.read(ctx)
@@ -99,7 +115,16 @@ func (r *round) drain(ctx context.Context, l *ledger, w workers, queues []string
 	}
 	reached := l.reach(jobs)
 	start := time.Now()
-	if err := errors.Join(w.begin(), r.forEach(ctx, queues, r.ops.Resume)); err != nil {
+	if err := r.forEach(ctx, queues, r.ops.Resume); err != nil {
+		return 0, Cost{}, err
+	}
+	if r.o.Groups > 0 {
+		if w, err = r.drainWorkers(ctx, l, queues); err != nil {
+			return 0, Cost{}, err
+		}
+		defer func() { err = errors.Join(err, w.stop()) }()
+	}
+	if err := w.begin(); err != nil {
 		return 0, Cost{}, err
 	}
 	if err := r.await(ctx, l, reached); err != nil {
@@ -136,6 +161,9 @@ func (r *round) drainLabel() string {
 	}
 	if r.o.Queues > 1 {
 		label += fmt.Sprintf(", %d queues", r.o.Queues)
+	}
+	if r.o.Groups > 0 {
+		label += fmt.Sprintf(", %d groups", r.o.Groups)
 	}
 	if r.o.Retention > 0 {
 		label += fmt.Sprintf(", kept for %v", r.o.Retention)

@@ -30,6 +30,7 @@ type Options struct {
 	Processes int `json:"processes"` // that drain; 0: the nodes run in this process
 	Nodes     int `json:"nodes"`     // in each process that drains; default 1
 	Queues    int `json:"queues"`    // over which the jobs of drain, pickup, lateness and idle are spread; default 1
+	Groups    int `json:"groups"`    // of each queue, over which the jobs of drain are spread; default 0: jobs have none
 	Batch     int `json:"batch"`     // jobs of one EnqueueMany in enqueue-bulk; default 1,000
 	Callers   int `json:"callers"`   // goroutines of enqueue, and connections of limit; default 50
 	Samples   int `json:"samples"`   // jobs of pickup and lateness; default 1,000
@@ -81,6 +82,7 @@ func (o *Options) sizes() []size {
 		{"workers", &o.Workers, 100, 1, 100_000}, {"processes", &o.Processes, 0, 0, 1000}, {"nodes", &o.Nodes, 1, 1, 1000},
 		{"queues", &o.Queues, 1, 1, 10_000}, {"batch", &o.Batch, 1000, 1, 100_000}, {"callers", &o.Callers, 50, 1, 10_000},
 		{"samples", &o.Samples, 1000, 1, 1_000_000}, {"held", &o.Held, 20, 1, 10_000}, {"backlog", &o.Backlog, 0, 0, 50_000_000}, {"far", &o.Far, 500_000, 0, 50_000_000},
+		{"groups", &o.Groups, 0, 0, 1_000_000},
 	}
 }
 

@@ -42,9 +42,9 @@ func TestTheCommandLineBecomesTheOptionsOfABench(t *testing.T) {
 			[]string{"pickup", "drain"}, measure.Options{Measures: []string{"pickup", "drain"}}},
 		"each size has its place": {
 			[]string{"--runs", "1", "--jobs", "2", "--payload", "9", "--workers", "4", "--processes", "5", "--nodes", "6", "--queues", "7", "--batch", "8",
-				"--callers", "10", "--samples", "11", "--held", "12", "--backlog", "13", "--far", "14", "--spread", "15s", "--watch", "16s", "--retention", "17s", "--rtt", "18ms"},
+				"--callers", "10", "--samples", "11", "--held", "12", "--backlog", "13", "--far", "14", "--spread", "15s", "--watch", "16s", "--retention", "17s", "--rtt", "18ms", "--groups", "19"},
 			measure.Options{Measures: []string{}, Runs: 1, Jobs: 2, Payload: 9, Workers: 4, Processes: 5, Nodes: 6, Queues: 7, Batch: 8, Callers: 10, Samples: 11, Held: 12,
-				Backlog: 13, Far: 14, Spread: 15 * time.Second, Watch: 16 * time.Second, Retention: 17 * time.Second, RTT: 18 * time.Millisecond}},
+				Backlog: 13, Far: 14, Spread: 15 * time.Second, Watch: 16 * time.Second, Retention: 17 * time.Second, RTT: 18 * time.Millisecond, Groups: 19}},
 		"no far jobs are said by 0": {
 			[]string{"--far", "0"}, measure.Options{Measures: []string{}, Far: -1}},
 		"quick is small, but for what is said": {
