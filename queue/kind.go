@@ -69,6 +69,11 @@ func (k Kind[In]) Request(in In, o ...JobOptions) (Request, error) {
 	for i := range o {
 		r.apply(&o[i])
 	}
+	if r.Group == store.HostGroup {
+		if webhook, ok := any(in).(interface{ HostGroup() string }); ok {
+			r.Group = webhook.HostGroup()
+		}
+	}
 	return r, nil
 }
 

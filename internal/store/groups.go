@@ -17,6 +17,9 @@ import (
 // NoGroup is the group of the jobs that name none.
 const NoGroup = "-"
 
+// HostGroup stands for the group of a webhook's receiver, and begins the name of that group.
+const HostGroup = "host:"
+
 // Limits of groups.
 const (
 	MaxHold   = 24 * time.Hour

@@ -62,6 +62,12 @@
 // and each answer raises it by one. Other deliveries to that host wait without a slot and without
 // spending an attempt. So a slow receiver soon costs only one slot.
 //
+// # Groups
+//
+// A job of Kind with the group "host:" gets the group of its receiver, see Request.HostGroup. The
+// answer 429, or 503 with Retry-After, holds the group of the job for that time: by default 5 s,
+// at most 1 h. The group of a host is held only if Options.Hold names the host.
+//
 // # Not promised
 //
 // A receiver may see a job twice, or jobs in another order. Revoked certificates are not noticed.
@@ -81,6 +87,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/logbridge"
@@ -107,6 +114,7 @@ type Handler struct {
 	transport     *http.Transport
 	hosts         *hosts
 	signer        signer
+	hold          []string
 	userAgent     string
 	maxRetryAfter time.Duration
 	bodyTimeout   time.Duration
@@ -149,6 +157,7 @@ func New(o Options) (*Handler, error) {
 		},
 		hosts:         newHosts(o.PerHost),
 		signer:        keys,
+		hold:          slices.Clone(o.Hold),
 		userAgent:     "kelpie/" + o.Version,
 		maxRetryAfter: o.MaxRetryAfter,
 		bodyTimeout:   bodyTimeout,
@@ -191,6 +200,9 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 	got, err := h.sendTraced(ctx, job, p)
 	if err == nil {
 		speed = answered
+		if d := got.hold(); d > 0 && h.mayHold(job.Group, p.url) {
+			job.HoldGroup(d)
+		}
 		return got.verdict(h.maxRetryAfter)
 	}
 	v := h.unanswered(ctx, job.ID, p, err)
@@ -292,6 +304,10 @@ type Options struct {
 	// signature from the secrets without a prefix.
 	Secrets []string
 
+	// Hold names the hosts whose answer 429 or 503 holds their "host:" group, without a port.
+	// "*" is all hosts. Other groups are held in any case.
+	Hold []string
+
 	Version string         // in User-Agent: kelpie/<version>; default "devel"
 	Logger  *slog.Logger   // gets refused addresses; default Log
 	Log     zerolog.Logger // the same for users of zerolog; default warnings and errors to stderr
@@ -329,6 +345,9 @@ func (o *Options) check() error {
 	rule(o.PerHost >= 0, "deliveries per host %d: must be at least 1", o.PerHost)
 	for i, network := range o.Allow {
 		rule(network.IsValid(), "allowed network %d: is not a network", i+1)
+	}
+	for _, host := range o.Hold {
+		rule(host == "*" || isHost(host), "hold %q: must be * or a host without a port, such as api.shop.example", clip(host, 120))
 	}
 	rule(httpguts.ValidHeaderFieldName("v"+o.Version), "version %q: must fit into a User-Agent header", o.Version)
 	return errors.Join(faults...)

@@ -168,8 +168,10 @@ func isNumber(host string) bool {
 	return label != "" && strings.Trim(label, "0123456789") == ""
 }
 
+var defaultPorts = map[string]string{"http": "80", "https": "443"}
+
 func hostPort(u *url.URL) string {
-	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	port := cmp.Or(u.Port(), defaultPorts[u.Scheme])
 	return net.JoinHostPort(strings.ToLower(strings.TrimSuffix(u.Hostname(), ".")), port)
 }
 

@@ -21,7 +21,7 @@ const DefaultMaxAttempts = 10
 // Kind is the kind of job that a Handler serves.
 //
 // Kind.Enqueue encodes Body anew (compact, with <, > and & escaped). Where its
-// bytes matter, enqueue Request.Payload.
+// bytes matter, enqueue Request.Payload, with Request.HostGroup in place of the group "host:".
 var Kind = queue.Define[Request]("webhook", queue.JobOptions{MaxAttempts: DefaultMaxAttempts})
 
 // Limits of timeout_ms.
