@@ -131,6 +131,7 @@ var fieldList = strings.Join(JobFields, ", ")
 var JobFields = []string{
 	"kind", "queue", "payload", "payload_base64", "delay", "at", "id", "priority", "max_attempts", "timeout", "retention",
 	"expires", "unique", "unique_for", "unique_while", "on_duplicate", "await", "backoff", "backoff_base", "backoff_max", "wait_replicas",
+	"group", "order",
 }
 
 // fill puts the fields of a job into a request. Their rules are those of the flags.
@@ -168,6 +169,7 @@ var examples = map[string]string{
 	"delay": ` such as "90s"`, "timeout": ` such as "90s"`, "retention": ` such as "90s"`, "at": ` such as "2027-01-31T08:30:00Z"`,
 	"expires": ` such as "90s"`, "unique_for": ` such as "90s"`, "unique": ` such as "17"`,
 	"backoff": ` such as "exponential"`, "backoff_base": ` such as "90s"`, "backoff_max": ` such as "90s"`,
+	"group": ` such as "17"`, "order": ` such as "strict"`,
 }
 
 func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
@@ -217,6 +219,10 @@ func fillText(r *queue.Request, name, s string) (err error) {
 		r.Timeout, err = Positive(s)
 	case "expires":
 		r.Expires, err = Positive(s)
+	case "group":
+		r.Group, err = Group(s)
+	case "order":
+		r.Order, err = Order(s)
 	case "unique":
 		r.Unique, err = Unique(s)
 	case "unique_for":

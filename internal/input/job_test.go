@@ -21,6 +21,8 @@ func TestEachJobOptionCanBeGivenInJSON(t *testing.T) {
 		"Retention":    `"retention":"1m"`,
 		"Await":        `"await":true`,
 		"Expires":      `"expires":"1m"`,
+		"Group":        `"group":"tenant-17"`,
+		"Order":        `"order":"strict"`,
 		"Unique":       `"unique":"customer:17"`,
 		"UniqueFor":    `"unique_for":"1m"`,
 		"UniqueWhile":  `"unique_while":"waiting"`,

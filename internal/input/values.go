@@ -158,3 +158,23 @@ func Duplicate(s string) (queue.Duplicate, error) {
 	}
 	return queue.Duplicate(s), nil
 }
+
+// Group reads the name of a group. It refuses an empty one, like Unique.
+func Group(s string) (string, error) { return s, Rule(store.CheckGroup(s)) }
+
+// Orders are the values of --order.
+var Orders = []string{string(queue.OrderStrict), string(queue.OrderSkipDead)}
+
+// Order reads one of Orders.
+func Order(s string) (queue.Order, error) {
+	if !slices.Contains(Orders, s) {
+		return "", errors.New("must be strict or skip-dead")
+	}
+	return queue.Order(s), nil
+}
+
+// Rate reads a rate such as 50/s, or 0 for none.
+func Rate(s string) (queue.Rate, error) {
+	r, err := store.ParseRate("rate", s)
+	return r, Rule(err)
+}

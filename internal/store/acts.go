@@ -15,7 +15,7 @@ type Act struct {
 	Who    string    `json:"who"`  // the name of a token, cli:USER@HOST or http-open
 	What   string    `json:"what"` // one of the constants below
 	Queue  string    `json:"queue,omitempty"`
-	Target string    `json:"target,omitempty"` // a job id, node, schedule or rule
+	Target string    `json:"target,omitempty"` // a job id, group, node, schedule or rule
 	Count  int       `json:"count,omitempty"`  // jobs that it changed
 	Detail string    `json:"detail,omitempty"` // such as the filter or the new limit; never a payload
 }
@@ -30,6 +30,10 @@ const (
 	ActResume         = "resume"
 	ActLimit          = "limit"
 	ActRemoveQueue    = "remove queue"
+	ActLimitGroup     = "limit group"
+	ActResetGroup     = "reset group"
+	ActPauseGroup     = "pause group"
+	ActResumeGroup    = "resume group"
 	ActDrain          = "drain node"
 	ActResumeNode     = "resume node"
 	ActUnlock         = "remove sweeper lock"

@@ -12,7 +12,7 @@ type Act struct {
 	Who    string `json:"who" doc:"The name of a token, cli:USER@HOST or http-open."`
 	Action string `json:"action" doc:"Such as retry, pause, drain node or set schedule."`
 	Queue  string `json:"queue"`
-	Target string `json:"target" doc:"A job id, node, schedule or rule."`
+	Target string `json:"target" doc:"A job id, group, node, schedule or rule."`
 	Jobs   int    `json:"jobs" doc:"How many jobs it changed."`
 	Detail string `json:"detail" doc:"Such as the filter or the new limit."`
 }

@@ -35,6 +35,7 @@ type JobHead struct {
 	Unique      string      `json:"unique,omitempty"`
 	ExpiresAt   Time        `json:"expires_at,omitzero"`
 	Backoff
+	Grouping
 }
 
 // Backoff is the wait between attempts, as users write it. It is empty for the default.
@@ -79,7 +80,7 @@ func headOf(r queue.Record) JobHead {
 		Timeout: r.Timeout.String(), Retention: r.Retention.String(),
 		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
 		Node: r.Node(), Worker: r.Worker, Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
-		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff),
+		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff), Grouping: Grouping{r.Group, r.Order},
 	}
 }
 
@@ -95,6 +96,7 @@ func failuresOf(r queue.Record) []Failure {
 type Job struct {
 	JobHead
 	WaitsFor      queue.Wait      `json:"waits_for" doc:"What a waiting or delayed job waits for: time, handler, node, resume, limit, suspect or worker."`
+	HeldBack      string          `json:"held_back,omitempty" doc:"Says for people how its group or the rate of its queue holds a waiting job back."`
 	ErrorCount    int             `json:"error_count"`
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON. Only with the role payload."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"Any other payload."`

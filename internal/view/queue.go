@@ -62,8 +62,30 @@ type Queue struct {
 	Nodes           int      `json:"nodes"`
 	UnservedKinds   []string `json:"unserved_kinds"`
 	Bytes           *int64   `json:"bytes"`
-	Kinds           []Kind   `json:"kinds,omitempty"`
-	Workers         []Worker `json:"workers,omitempty" doc:"Its pull workers. Lists of queues leave them out."`
+	Rates
+	Throttled int64    `json:"throttled,omitempty" doc:"The waiting jobs that a group or the rate holds back. oldest_waiting_ms leaves them out."`
+	Kinds     []Kind   `json:"kinds,omitempty"`
+	Workers   []Worker `json:"workers,omitempty" doc:"Its pull workers. Lists of queues leave them out."`
+}
+
+// Rates are the rate of a queue and the defaults of its groups. Those that are not set are left out.
+type Rates struct {
+	Rate        string `json:"rate,omitempty" doc:"How many attempts may start, such as 50/s."`
+	GroupActive int64  `json:"group_active,omitempty" doc:"The default limit of active jobs of each group."`
+	GroupRate   string `json:"group_rate,omitempty" doc:"The default rate of each group."`
+}
+
+// RatesOf returns the rates of a queue.
+func RatesOf(q queue.QueueInfo) Rates {
+	return Rates{FormatRate(q.Rate), q.GroupActive, FormatRate(q.GroupRate)}
+}
+
+// FormatRate is a rate as users write it, or "" for no limit.
+func FormatRate(r queue.Rate) string {
+	if r.Jobs == 0 {
+		return ""
+	}
+	return r.String()
 }
 
 // Worker is the JSON of a pull worker of a queue.
@@ -104,7 +126,7 @@ func QueueOf(q QueueFacts) Queue {
 		Paused: q.Paused, Limit: q.Limit, OldestWaitingMS: q.OldestWaiting.Milliseconds(),
 		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired},
 		LastMinute: Flow(q.LastMinute), Nodes: q.Nodes, UnservedKinds: append([]string{}, q.Unserved...),
-		Bytes: q.Bytes, Kinds: q.Kinds,
+		Bytes: q.Bytes, Kinds: q.Kinds, Rates: RatesOf(q.QueueInfo), Throttled: q.Throttled,
 	}
 	if !q.PausedAt.IsZero() {
 		v.PausedAt, v.PausedBy = new(Time(q.PausedAt)), q.PausedBy

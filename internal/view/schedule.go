@@ -81,6 +81,7 @@ type ScheduleDetail struct {
 	PayloadBase64 []byte          `json:"payload_base64,omitempty"`
 	Await         bool            `json:"await,omitempty"`
 	Backoff
+	Grouping
 }
 
 // ScheduleDetailOf returns a complete schedule.
@@ -89,7 +90,7 @@ func ScheduleDetailOf(s queue.ScheduleInfo, problem string) ScheduleDetail {
 	d := ScheduleDetail{
 		Schedule: ScheduleOf(s, problem), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
 		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(), ExpiresMS: j.Expires.Milliseconds(),
-		Await: j.Await, Backoff: BackoffOf(j.Backoff),
+		Await: j.Await, Backoff: BackoffOf(j.Backoff), Grouping: Grouping{j.Group, j.Order},
 	}
 	if utf8.Valid(j.Payload) && json.Valid(j.Payload) {
 		d.Payload = j.Payload

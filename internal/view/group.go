@@ -1,0 +1,99 @@
+package view
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Grouping is the group of a job and its order. It is empty for a job without a group.
+type Grouping struct {
+	Group string      `json:"group,omitempty" doc:"A key such as a tenant. The groups of a queue share its workers fairly."`
+	Order queue.Order `json:"order,omitempty" enum:"strict,skip-dead" doc:"The job runs alone in its group. If it is dead, strict blocks the group and skip-dead goes on."`
+}
+
+// Group is the JSON of a group.
+type Group struct {
+	Group           string           `json:"group" doc:"The jobs without a group form the group -."`
+	State           queue.GroupState `json:"state" enum:"blocked,paused,order,limit,held,rate,ready,idle" doc:"The first that applies."`
+	Waiting         int64            `json:"waiting" doc:"A new job counts when a node has sorted it into its group."`
+	Active          int64            `json:"active"`
+	OldestWaitingMS int64            `json:"oldest_waiting_ms"`
+	Until           Time             `json:"until" doc:"No job starts before this time, because of a hold or the rate."`
+	Head            string           `json:"head" doc:"The id of the ordered job that the others wait for, or empty."`
+	Limit           int              `json:"limit" doc:"Of active jobs: its own or the default. 0 is none."`
+	Rate            string           `json:"rate" doc:"Its own or the default, such as 50/s. 0 is none."`
+	Weight          int              `json:"weight"`
+	Paused          bool             `json:"paused"`
+}
+
+// NewGroup returns the JSON of a group.
+func NewGroup(g queue.GroupInfo) Group {
+	return Group{
+		Group: g.Name, State: g.State, Waiting: g.Waiting, Active: g.Active, OldestWaitingMS: g.OldestWaiting.Milliseconds(),
+		Until: Time(g.Until), Head: g.Head, Limit: g.Limit, Rate: g.Rate.String(), Weight: g.Weight, Paused: !g.PausedAt.IsZero(),
+	}
+}
+
+// LimitDetail describes new values for the audit log: "active 5, rate 50/s". prefix is "group " for
+// the defaults of a queue.
+func LimitDetail(prefix string, l queue.GroupLimit) string {
+	var parts []string
+	if l.Active != nil {
+		parts = append(parts, fmt.Sprint(prefix, "active ", *l.Active))
+	}
+	if l.Rate != nil {
+		parts = append(parts, fmt.Sprint(prefix, "rate ", *l.Rate))
+	}
+	if l.Weight != nil {
+		parts = append(parts, fmt.Sprint(prefix, "weight ", *l.Weight))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// HeldBack says how its group or the rate of its queue holds a waiting job back, or returns "".
+// queue.Wait has the other reasons.
+func HeldBack(q queue.QueueInfo, g queue.GroupInfo, jobID string) string {
+	group := "Group " + g.Name
+	if g.Name == queue.NoGroup {
+		group += " (the jobs without a group)"
+	}
+	switch {
+	case g.State == queue.GroupBlocked:
+		return fmt.Sprintf("%s is blocked: job %s is dead. Retry or remove that job.", group, g.Head)
+	case g.State == queue.GroupPaused:
+		return group + " is paused."
+	case g.Head != "" && g.Head != jobID:
+		return fmt.Sprintf("%s runs in order, and job %s has not ended yet.", group, g.Head)
+	case g.State == queue.GroupInOrder:
+		return group + " runs in order, and its active jobs have not ended yet."
+	case g.State == queue.GroupAtLimit:
+		return fmt.Sprintf("%s has reached its limit of active jobs (%d).", group, g.Limit)
+	case g.State == queue.GroupHeld:
+		return fmt.Sprintf("%s is on hold until %s, because a handler asked for that.", group, Time(g.Until))
+	case g.State == queue.GroupAtRate:
+		return fmt.Sprintf("%s has reached its rate of %s.", group, g.Rate)
+	case q.Rate.Jobs > 0 && q.Throttled > 0:
+		return fmt.Sprintf("Queue %s starts its jobs at a rate of %s.", q.Name, q.Rate)
+	}
+	return ""
+}
+
+// ReadHeldBack reads queue and group of a job for HeldBack. It returns "" unless the job is waiting.
+func ReadHeldBack(ctx context.Context, c *queue.Client, r queue.Record) (string, error) {
+	if r.State != queue.Waiting {
+		return "", nil
+	}
+	queues, err := c.Store().Describe(ctx, r.Queue)
+	if err != nil || !queues[0].Grouped {
+		return "", err
+	}
+	groups, err := c.Store().Groups(ctx, r.Queue, cmp.Or(r.Group, queue.NoGroup))
+	if err != nil {
+		return "", err
+	}
+	return HeldBack(queues[0], groups[0], r.ID), nil
+}
