@@ -256,8 +256,9 @@ func whole(raw json.RawMessage, check func(int64) error) (int, error) {
 	return int(n), check(n)
 }
 
-// PrepareWebhook sets the default attempts of a webhook, and returns the error of its payload.
-// The job is stored all the same: the kind can have another handler in a program.
+// PrepareWebhook sets the default attempts of a webhook, replaces the group "host:" with that of
+// its receiver, and returns the error of its payload. The job is stored all the same: the kind
+// can have another handler in a program.
 func PrepareWebhook(r *queue.Request) error {
 	if r.Kind != webhook.Kind.Name() {
 		return nil
@@ -266,6 +267,9 @@ func PrepareWebhook(r *queue.Request) error {
 	var request webhook.Request
 	if err := request.UnmarshalJSON(r.Payload); err != nil {
 		return err
+	}
+	if r.Group == store.HostGroup {
+		r.Group = request.HostGroup()
 	}
 	return request.Check()
 }
