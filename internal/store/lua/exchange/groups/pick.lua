@@ -17,107 +17,108 @@ local function turn_score(g, score)
   return class_in_lane(score) * 562949953421312 + load * 549755813888 + g.turn % 549755813888
 end
 
--- ready is a heap of groups by their field place. Each has its next job in id and score.
-local ready = {}
-
--- consider adds a group to the heap if it is ready, and says whether it is.
-local function consider(g)
-  local state, id, score = judge_group(g)
-  if state ~= 'ready' then return false end
-  local place, at = turn_score(g, score), #ready + 1
-  g.place, g.id, g.score = place, id, score
-  while at > 1 do
-    local parent = (at - at % 2) / 2
-    if ready[parent].place <= place then break end
-    ready[at] = ready[parent]
-    at = parent
-  end
-  ready[at] = g
-  return true
-end
-
--- reconsider moves the best group to its new place in the heap. It leaves if it is not ready, or
--- if the claim has passed over too many of its jobs. No job overtakes an ordered job, and an
--- ordered job overtakes none.
-local function reconsider(g)
-  local was_ordered, size = g.score % 2 == 1, #ready
-  local state, id, score = judge_group(g)
-  local stops = g.passed and score and (was_ordered or score % 2 == 1 or g.passed >= (g.name == '-' and 500 or 20))
-  if state == 'ready' and not stops then
-    g.place, g.id, g.score = turn_score(g, score), id, score
-  else
-    g = ready[size]
-    ready[size] = nil
-    size = size - 1
-    if size == 0 then return end
-  end
-  local place, at, child = g.place, 1, 2
-  while child <= size do
-    local better = ready[child]
-    if child < size and ready[child + 1].place < better.place then
-      child = child + 1
-      better = ready[child]
-    end
-    if place <= better.place then break end
-    ready[at] = better
-    at = child
-    child = 2 * at
-  end
-  ready[at] = g
-end
-
--- read_turns considers the next groups of turns. No other group there has a better place than
--- turns_bound. It returns how many groups it has read in vain.
-local turns_read, turns_bound = 0, -1
-local function read_turns(wanted)
-  local count = math.min(wanted + floor(turns_read / 4), 500)
-  local names, vain = call('ZRANGE', turns, int(turns_read), int(turns_read + count - 1)), 0
-  turns_read = turns_read + count
-  turns_bound = #names == count and tonumber(call('ZSCORE', turns, names[count])) or math.huge
-  load_groups(names, group_active, group_rate)
-  for i = 1, #names do
-    local g = known_groups[names[i]]
-    if not g.touched then
-      touch(g)
-      if not consider(g) then vain = vain + 1 end
-    end
-  end
-  return vain
-end
-
--- read_job returns body and tries of the next job of a group. It reads those that follow with it,
--- until the call has read too many bytes. The last job of a page often stays.
-local bytes_read = 0
-local function read_job(g)
-  local at = (g.at + 1) / 2
-  if not g.bodies or at > g.bodies_to then
-    local some = {}
-    g.bodies_from, g.bodies_to = at, bytes_read > most and at or math.max(math.min(#g.page / 2, g.asked - 1, at + 15), at)
-    for i = at, g.bodies_to do some[i - at + 1] = g.page[2 * i - 1] end
-    g.bodies = call('HMGET', jobs, unpack(some))
-    g.records = q.tried and call('HMGET', tries, unpack(some))
-    for i = 1, #some do bytes_read = bytes_read + #(g.bodies[i] or '') end
-  end
-  at = at - g.bodies_from + 1
-  return g.bodies[at], g.records and g.records[at]
-end
-
--- advance moves a group on to its next job. A turn is as many jobs as its weight.
-local function advance(g)
-  g.at = g.at + 2
-  g.starts = g.starts + 1
-  if g.starts >= g.weight then
-    last_turn = last_turn + 1
-    g.turn, g.starts = last_turn, 0
-  end
-end
-
 -- pick is claim for a grouped queue. It takes each job from the best group that is ready.
 local function pick(k)
   local claims, claimed, passed, tries_ = {}, 0, {}, {}
   local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
   k = may_claim(q, k)
   if k <= 0 or not queue_has_token() then return got end
+
+  -- ready is a heap of groups by their field place. Each has its next job in id and score.
+  local ready = {}
+
+  -- consider adds a group to the heap if it is ready, and says whether it is.
+  local function consider(g)
+    local state, id, score = judge_group(g)
+    if state ~= 'ready' then return false end
+    local place, at = turn_score(g, score), #ready + 1
+    g.place, g.id, g.score = place, id, score
+    while at > 1 do
+      local parent = (at - at % 2) / 2
+      if ready[parent].place <= place then break end
+      ready[at] = ready[parent]
+      at = parent
+    end
+    ready[at] = g
+    return true
+  end
+
+  -- reconsider moves the best group to its new place in the heap. It leaves if it is not ready, or
+  -- if the claim has passed over too many of its jobs. No job overtakes an ordered job, and an
+  -- ordered job overtakes none.
+  local function reconsider(g)
+    local was_ordered, size = g.score % 2 == 1, #ready
+    local state, id, score = judge_group(g)
+    local stops = g.passed and score and (was_ordered or score % 2 == 1 or g.passed >= (g.name == '-' and 500 or 20))
+    if state == 'ready' and not stops then
+      g.place, g.id, g.score = turn_score(g, score), id, score
+    else
+      g = ready[size]
+      ready[size] = nil
+      size = size - 1
+      if size == 0 then return end
+    end
+    local place, at, child = g.place, 1, 2
+    while child <= size do
+      local better = ready[child]
+      if child < size and ready[child + 1].place < better.place then
+        child = child + 1
+        better = ready[child]
+      end
+      if place <= better.place then break end
+      ready[at] = better
+      at = child
+      child = 2 * at
+    end
+    ready[at] = g
+  end
+
+  -- read_turns considers the next groups of turns. No other group there has a better place than
+  -- turns_bound. It returns how many groups it has read in vain.
+  local turns_read, turns_bound = 0, -1
+  local function read_turns(wanted)
+    local count = math.min(wanted + floor(turns_read / 4), 500)
+    local names, vain = call('ZRANGE', turns, int(turns_read), int(turns_read + count - 1)), 0
+    turns_read = turns_read + count
+    turns_bound = #names == count and tonumber(call('ZSCORE', turns, names[count])) or math.huge
+    load_groups(names, group_active, group_rate)
+    for i = 1, #names do
+      local g = known_groups[names[i]]
+      if not g.touched then
+        touch(g)
+        if not consider(g) then vain = vain + 1 end
+      end
+    end
+    return vain
+  end
+
+  -- read_job returns body and tries of the next job of a group. It reads those that follow with it,
+  -- until the call has read too many bytes. The last job of a page often stays.
+  local bytes_read = 0
+  local function read_job(g)
+    local at = (g.at + 1) / 2
+    if not g.bodies or at > g.bodies_to then
+      local some = {}
+      g.bodies_from, g.bodies_to = at, bytes_read > most and at or math.max(math.min(#g.page / 2, g.asked - 1, at + 15), at)
+      for i = at, g.bodies_to do some[i - at + 1] = g.page[2 * i - 1] end
+      g.bodies = call('HMGET', jobs, unpack(some))
+      g.records = q.tried and call('HMGET', tries, unpack(some))
+      for i = 1, #some do bytes_read = bytes_read + #(g.bodies[i] or '') end
+    end
+    at = at - g.bodies_from + 1
+    return g.bodies[at], g.records and g.records[at]
+  end
+
+  -- advance moves a group on to its next job. A turn is as many jobs as its weight.
+  local function advance(g)
+    g.at = g.at + 2
+    g.starts = g.starts + 1
+    if g.starts >= g.weight then
+      last_turn = last_turn + 1
+      g.turn, g.starts = last_turn, 0
+    end
+  end
+
   local fence, budget, entry = math.max(q.fence, us - 1), tonumber(ARGV[6]), q.entry
   got.since = int(fence + 1)
   local left, bounded = kind_limits()

@@ -1,47 +1,4 @@
 
--- give_lane gives a group without a record a lane, and a turn behind all others. It returns false
--- if it finds no free lane.
-local lane_count, probes = 196608, 2000 -- all scores stay below 2^53
-local function give_lane(g)
-  while probes > 0 do
-    probes = probes - 1
-    last_lane = (last_lane + 1) % lane_count
-    local lane = int(last_lane)
-    if call('HEXISTS', groups, 'lane ' .. lane) == 0 then
-      call('HSET', groups, 'lane ' .. lane, g.name)
-      last_turn = last_turn + 1
-      g.lane, g.low, g.turn = lane, lanes_start + last_lane * lane_size, last_turn
-      return true
-    end
-  end
-  if call('HLEN', groups) < 2 * lane_count then unfinished = true end
-  return false
-end
-
--- lane_score returns the score of a job at the front or at the back of its class in a lane, or
--- nothing if there is no room. The group is judged again only if its next job may change.
-local fronts, backs = {}, {} -- by the start of a part
-local function lane_score(g, class_, front, ordered)
-  local low = g.low + (class_ + 1) * lane_part
-  local edges = front and fronts or backs
-  local edge = edges[low]
-  if not edge then
-    local from, to = int(low), int(low + lane_part - 1)
-    if g.record and front then
-      edge = call('ZRANGEBYSCORE', waiting, from, to, 'WITHSCORES', 'LIMIT', '0', '1')[2]
-    elseif g.record then
-      edge = call('ZRANGE', waiting, to, from, 'BYSCORE', 'REV', 'LIMIT', '0', '1', 'WITHSCORES')[2]
-    end
-    if front or not edge then touch(g) end
-    edge = edge and tonumber(edge) or low + 4194304 -- an empty part leaves room for 2^21 jobs in front
-    edge = edge - edge % 2
-  end
-  edge = edge + (front and -2 or 2)
-  if edge < low or edge >= low + lane_part then return end
-  edges[low] = edge
-  return ordered and edge + 1 or edge
-end
-
 -- inbox returns the first jobs of the inbox in the order in which a plain queue would run them,
 -- which part of them stands in fifo, and the ranks of the others.
 local function inbox(count)
@@ -61,8 +18,54 @@ end
 
 -- sort_inbox moves up to 500 jobs or 1 MiB from the inbox to their lanes. Released and reclaimed
 -- jobs go to the front. It stops at a job that finds no room, so that no other overtakes it.
+-- It says whether the inbox is empty now.
 local function sort_inbox()
   local list, before, stop, ranks = inbox(500)
+  if #list == 0 then return true end
+
+  -- give_lane gives a group without a record a lane, and a turn behind all others. It returns false
+  -- if it finds no free lane.
+  local lane_count, probes = 196608, 2000 -- all scores stay below 2^53
+  local function give_lane(g)
+    while probes > 0 do
+      probes = probes - 1
+      last_lane = (last_lane + 1) % lane_count
+      local lane = int(last_lane)
+      if call('HEXISTS', groups, 'lane ' .. lane) == 0 then
+        call('HSET', groups, 'lane ' .. lane, g.name)
+        last_turn = last_turn + 1
+        g.lane, g.low, g.turn = lane, lanes_start + last_lane * lane_size, last_turn
+        return true
+      end
+    end
+    if call('HLEN', groups) < 2 * lane_count then unfinished = true end
+    return false
+  end
+
+  -- lane_score returns the score of a job at the front or at the back of its class in a lane, or
+  -- nothing if there is no room. The group is judged again only if its next job may change.
+  local fronts, backs = {}, {} -- by the start of a part
+  local function lane_score(g, class_, front, ordered)
+    local low = g.low + (class_ + 1) * lane_part
+    local edges = front and fronts or backs
+    local edge = edges[low]
+    if not edge then
+      local from, to = int(low), int(low + lane_part - 1)
+      if g.record and front then
+        edge = call('ZRANGEBYSCORE', waiting, from, to, 'WITHSCORES', 'LIMIT', '0', '1')[2]
+      elseif g.record then
+        edge = call('ZRANGE', waiting, to, from, 'BYSCORE', 'REV', 'LIMIT', '0', '1', 'WITHSCORES')[2]
+      end
+      if front or not edge then touch(g) end
+      edge = edge and tonumber(edge) or low + 4194304 -- an empty part leaves room for 2^21 jobs in front
+      edge = edge - edge % 2
+    end
+    edge = edge + (front and -2 or 2)
+    if edge < low or edge >= low + lane_part then return end
+    edges[low] = edge
+    return ordered and edge + 1 or edge
+  end
+
   local count = math.min(#list, 500)
   local gap = q.gappy and gapped(gaps, list) or {}
   local scores, length, closed = {}, 0, {}

@@ -11,31 +11,31 @@ local function text_of(value)
   return type(value) == 'string' and value or int(value)
 end
 
--- timer_of returns the score in timers of a group that is not ready, or nothing if only a job
--- can change its state. An idle group comes back when its record can go.
-local function timer_of(g, state)
-  if state == 'blocked' then return blocked_score end
-  if state == 'paused' then return paused_score end
-  if state == 'held' or state == 'rate' then return int(math.max(g.hold, token_at(g))) end
-  if state == 'idle' and g.full > us then return int(g.full) end
-end
-
--- record_of returns the record of a group, or nothing if it needs none. waits says whether it has a job that waits.
-local function record_of(g, state, waits)
-  if g.full <= us then g.full = 0 end
-  if g.hold <= us then g.hold = 0 end
-  if not (waits or g.head or g.running > 0 or g.full > 0 or g.hold > 0) then return end
-  if state ~= 'ready' and state ~= 'idle' then
-    g.freed = '1'
-  elseif g.freed == '1' then
-    g.freed = int(ms)
-  end
-  return g.lane .. ' ' .. text_of(g.turn) .. ' ' .. text_of(g.starts) .. ' ' .. text_of(g.full) .. ' ' .. text_of(g.hold) .. ' ' .. g.freed
-    .. (g.head and ' ' .. g.order .. ' ' .. g.head or '')
-end
-
 -- store_groups judges the touched groups once more, and writes what has changed.
 local function store_groups()
+  -- timer_of returns the score in timers of a group that is not ready, or nothing if only a job
+  -- can change its state. An idle group comes back when its record can go.
+  local function timer_of(g, state)
+    if state == 'blocked' then return blocked_score end
+    if state == 'paused' then return paused_score end
+    if state == 'held' or state == 'rate' then return int(math.max(g.hold, token_at(g))) end
+    if state == 'idle' and g.full > us then return int(g.full) end
+  end
+
+  -- record_of returns the record of a group, or nothing if it needs none. waits says whether it has a job that waits.
+  local function record_of(g, state, waits)
+    if g.full <= us then g.full = 0 end
+    if g.hold <= us then g.hold = 0 end
+    if not (waits or g.head or g.running > 0 or g.full > 0 or g.hold > 0) then return end
+    if state ~= 'ready' and state ~= 'idle' then
+      g.freed = '1'
+    elseif g.freed == '1' then
+      g.freed = int(ms)
+    end
+    return g.lane .. ' ' .. text_of(g.turn) .. ' ' .. text_of(g.starts) .. ' ' .. text_of(g.full) .. ' ' .. text_of(g.hold) .. ' ' .. g.freed
+      .. (g.head and ' ' .. g.order .. ' ' .. g.head or '')
+  end
+
   local records, unused, places, not_ready, times, untimed, counts, uncounted = {}, {}, {}, {}, {}, {}, {}, {}
   for i = 1, #touched do
     local g = touched[i]
