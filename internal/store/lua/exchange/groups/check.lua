@@ -2,17 +2,18 @@
 -- The check finds what other scripts and older releases have changed. Once a second it looks at
 -- the next slots, groups and lanes. meta keeps its cursors, and the throttled jobs that it has
 -- counted in this pass through the groups and in the last one.
-local checked_at, slot_cursor, group_cursor, lane_cursor, throttled_so_far, throttled =
-  match(last_check or '0 0 0 0 0 0', '^(%d+) (%d+) (%d+) (%d+) (%d+) (%d+)$')
-local check_due = math.abs(ms - checked_at) >= 1000
+local check = {}
+check.at, check.slot_cursor, check.group_cursor, check.lane_cursor, check.counting, check.throttled =
+  match(stored.check or '0 0 0 0 0 0', '^(%d+) (%d+) (%d+) (%d+) (%d+) (%d+)$')
+check.due = math.abs(ms - check.at) >= 1000
 
 -- check_all does what is due. A difference of the sizes shows at once that slots are stale.
 local function check_all()
-  if not check_due and slot_count <= q.running then return end
+  if not check.due and slot_count <= q.running then return end
 
   -- check_slots frees the slots of jobs that are no longer active.
   local function check_slots()
-    local page = call('HSCAN', slots, slot_cursor, 'COUNT', '500')
+    local page = call('HSCAN', slots, check.slot_cursor, 'COUNT', '500')
     local some, lost = {}, {}
     for i = 1, #page[2], 2 do
       if not string.find(page[2][i], ' ', 1, true) then some[#some + 1] = page[2][i] end
@@ -21,24 +22,24 @@ local function check_all()
       if not token then lost[#lost + 1] = some[i] end
     end
     free_slots(lost)
-    slot_cursor = page[1]
-    if slot_count > q.running and (slot_cursor ~= '0' or #lost > 0) then unfinished = true end
+    check.slot_cursor = page[1]
+    if slot_count > q.running and (check.slot_cursor ~= '0' or #lost > 0) then unfinished = true end
   end
 
   -- check_groups has about 100 groups judged, and their throttled jobs counted.
   local function check_groups()
-    local page, names = call('HSCAN', groups, group_cursor, 'COUNT', '200'), {}
+    local page, names = call('HSCAN', groups, check.group_cursor, 'COUNT', '200'), {}
     for i = 1, #page[2], 2 do
       if not string.find(page[2][i], ' ', 1, true) then names[#names + 1] = page[2][i] end
     end
     touch_all(names)
     for i = 1, #names do known_groups[names[i]].counted = true end
-    group_cursor = page[1]
+    check.group_cursor = page[1]
   end
 
   -- check_lanes looks at 20 lanes. It returns the jobs of a lane that has no group to the inbox.
   local function check_lanes()
-    local lane, lost, classes = tonumber(lane_cursor), {}, {}
+    local lane, lost, classes = tonumber(check.lane_cursor), {}, {}
     for _ = 1, 20 do
       local score = call('ZRANGEBYSCORE', waiting, int(lanes_start + lane * lane_size), '+inf', 'WITHSCORES', 'LIMIT', '0', '1')[2]
       if not score then
@@ -57,18 +58,18 @@ local function check_all()
       end
       lane = lane + 1
     end
-    lane_cursor = int(lane)
+    check.lane_cursor = int(lane)
     if #lost == 0 then return end
     withdraw_all(lost, waiting)
     write_moves() -- the old and the new place can be the same key
     admit(lost, classes)
     write_moves()
-    checked_at, unfinished = '0', true
+    check.at, unfinished = '0', true
   end
 
   check_slots()
-  if not check_due then return end
-  checked_at = int(ms)
+  if not check.due then return end
+  check.at = int(ms)
   check_groups()
   check_lanes()
 end

@@ -1,13 +1,10 @@
 
 -- The token bucket of the queue has the fields of that of a group.
-local queue_every, queue_span = read_rate(queue_rate)
-local queue_bucket = {every = queue_every, span = queue_span, full = math.min(tonumber(queue_full or 0), us + queue_span)}
+local queue_bucket = {}
+queue_bucket.every, queue_bucket.span = read_rate(stored.rate)
+queue_bucket.full = math.min(tonumber(stored.full or 0), us + queue_bucket.span)
 
-local function spend_token(bucket)
-  if bucket.every > 0 then bucket.full = math.max(bucket.full, us) + bucket.every end
-end
-
-local function queue_has_token() return queue_every == 0 or token_at(queue_bucket) <= us end
+local function queue_has_token() return queue_bucket.every == 0 or token_at(queue_bucket) <= us end
 
 -- turn_score returns the place of a ready group in turns: by the class of its next job, then by
 -- its active jobs for its weight, then by its last turn. score is that of the next job.
@@ -81,7 +78,7 @@ local function pick(k)
     local names, vain = call('ZRANGE', turns, int(turns_read), int(turns_read + count - 1)), 0
     turns_read = turns_read + count
     turns_bound = #names == count and tonumber(call('ZSCORE', turns, names[count])) or math.huge
-    load_groups(names, group_active, group_rate)
+    load_groups(names, stored.group_active, stored.group_rate)
     for i = 1, #names do
       local g = known_groups[names[i]]
       if not g.touched then
@@ -109,6 +106,10 @@ local function pick(k)
     return g.bodies[at], g.records and g.records[at]
   end
 
+  local function spend_token(bucket)
+    if bucket.every > 0 then bucket.full = math.max(bucket.full, us) + bucket.every end
+  end
+
   -- advance moves a group on to its next job. A turn is as many jobs as its weight.
   local function advance(g)
     g.at = g.at + 2
@@ -123,9 +124,9 @@ local function pick(k)
   got.since = int(fence + 1)
   local left, bounded = kind_limits()
   local tokens, new_slots, claimed_ids, taken, not_postponed = {}, {}, {}, {}, {}
-  local vain, looked, full = 0, 0, false
+  local vain, looked, full, rated = 0, 0, false, queue_bucket.every > 0
   for i = 1, #touched do consider(touched[i]) end
-  while claimed < k and vain < 1000 and looked <= most and (queue_every == 0 or queue_has_token()) do
+  while claimed < k and vain < 1000 and looked <= most and (not rated or queue_has_token()) do
     local g = ready[1]
     if turns_bound < math.huge and (not g or g.place > turns_bound) then
       vain = vain + read_turns(k - claimed)
@@ -156,7 +157,7 @@ local function pick(k)
           if record then tries_[#tries_ + 1], tries_[#tries_ + 2] = claimed, record end
           if entry then note(entry, 'claim', id, f, session, attempts(record)) end
           g.running = g.running + 1
-          if g.every + queue_every > 0 and not overdue(body) then
+          if (rated or g.every > 0) and not overdue(body) then
             spend_token(g)
             spend_token(queue_bucket)
           end

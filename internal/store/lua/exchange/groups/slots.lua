@@ -1,9 +1,11 @@
 
 -- The rest is for grouped queues; lanes.lua describes their data. Only the exchange applies the
 -- rules of groups. All other scripts put jobs into the inbox, as they do in a plain queue.
-local group_active, group_rate, queue_rate, queue_full, queue_freed, last_turn, last_lane, last_check, alarm =
+-- Lua allows 200 local variables, so the steps keep their helpers to themselves.
+local stored = {} -- fields of meta
+stored.group_active, stored.group_rate, stored.rate, stored.full, stored.freed, stored.turn, stored.lane, stored.check, stored.alarm =
   unpack(call('HMGET', meta, 'group_active', 'group_rate', 'rate', 'full', 'freed', 'turn', 'lane', 'check', 'alarm'))
-last_turn, last_lane = tonumber(last_turn or 0), tonumber(last_lane or 0)
+local last_turn, last_lane = tonumber(stored.turn or 0), tonumber(stored.lane or 0)
 local unfinished = false -- sorting or checking must go on at once
 
 -- touch has a group judged and stored at the end of this call.
@@ -16,14 +18,14 @@ end
 
 -- touch_all loads groups and touches them.
 local function touch_all(names)
-  load_groups(names, group_active, group_rate)
+  load_groups(names, stored.group_active, stored.group_rate)
   for i = 1, #names do touch(known_groups[names[i]]) end
 end
 
 -- This field of slots counts them. Its name is so long that Redis builds an index for the hash.
 local slot_counter = 'number of slots                                                  '
-local stored_slots = tonumber(call('HGET', slots, slot_counter) or 0)
-local slot_count = stored_slots
+local slot_count = tonumber(call('HGET', slots, slot_counter) or 0)
+stored.slot_count = slot_count
 
 -- free_slots takes the slots of jobs back, if they have any. holds has the ms for which some of
 -- them hold their groups.
@@ -37,7 +39,7 @@ local function free_slots(list, holds)
       owners[count] = names[i]
     end
   end
-  load_groups(owners, group_active, group_rate)
+  load_groups(owners, stored.group_active, stored.group_rate)
   for i = 1, #found do
     local g, hold_ms = known_groups[owners[i]], holds and holds[found[i]]
     if not g.touched then touch(g) end

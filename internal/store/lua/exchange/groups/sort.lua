@@ -79,7 +79,7 @@ local function sort_inbox()
       names[j], orders[j] = group_of(body)
       bytes = bytes + #body
     end
-    load_groups(names, group_active, group_rate)
+    load_groups(names, stored.group_active, stored.group_rate)
     for j = 1, #bodies do
       local at = from + j
       local id, g, inline = list[at], known_groups[names[j]], at > before and at <= stop

@@ -55,10 +55,10 @@ local function store_groups()
       append(records, name, record)
     end
     if g.counted and id and state ~= 'ready' then
-      throttled_so_far = throttled_so_far + call('ZCOUNT', waiting, int(g.low), int(g.low + lane_size - 1))
+      check.counting = check.counting + call('ZCOUNT', waiting, int(g.low), int(g.low + lane_size - 1))
     end
   end
-  if slot_count > 0 and slot_count ~= stored_slots then append(counts, slot_counter, int(slot_count)) end
+  if slot_count > 0 and slot_count ~= stored.slot_count then append(counts, slot_counter, int(slot_count)) end
   many('HSET', groups, records)
   many('HDEL', groups, unused)
   many('ZADD', turns, places)
@@ -67,41 +67,41 @@ local function store_groups()
   many('ZREM', timers, untimed)
   many('HSET', slots, counts)
   many('HDEL', slots, uncounted)
-  if slot_count <= 0 and stored_slots > 0 then call('UNLINK', slots) end
+  if slot_count <= 0 and stored.slot_count > 0 then call('UNLINK', slots) end
 end
 
--- keep_alarm returns in how many ms this session must call again. Only the session in the field
--- alarm of meta calls for the next timer, at a time (µs). All others call once a second, in case it dies.
-local function keep_alarm(at, fields)
-  local alarm_at, keeper = match(alarm or '0 -', '^(%d+) (%S+)$')
-  local mine = keeper == session and session ~= '-'
-  local needed = at < us + 1000000 and (mine or at < tonumber(alarm_at) or tonumber(alarm_at) < us - 100000)
-  if needed and session ~= '-' and not gone and ARGV[4] ~= '1' then
-    append(fields, 'alarm', int(math.max(at, us)) .. ' ' .. session)
-    return unfinished and 0 or math.max(math.ceil((at - us) / 1000), 5)
-  end
-  if mine then append(fields, 'alarm', '0 -') end
-  if needed then ring(false, false, 0) end -- another session takes the alarm
-  return 1000
-end
-
--- count_throttled adds the figures for operators to fields: throttled jobs, blocked and paused groups.
-local function count_throttled(fields)
-  if group_cursor == '0' then throttled, throttled_so_far = throttled_so_far, 0 end
-  local rated = tonumber(queue_freed or 0) > ms - 100 -- a token that has just come counts as used
-  local held_back = rated and backlog(waiting, fifo, gaps) or throttled
-  local blocked_count = call('ZCOUNT', timers, blocked_score, blocked_score)
-  local paused_count = call('ZCOUNT', timers, paused_score, paused_score)
-  append(fields, 'throttled', text_of(held_back) .. ' ' .. int(blocked_count) .. ' ' .. int(paused_count))
-end
-
--- store_queue writes the fields of meta. It returns whether a job can be claimed, and in how
+-- store_queue writes the fields of meta. It returns whether all jobs are throttled, and in how
 -- many ms the session must call again. A queue that no longer needs groups becomes a plain one.
 local function store_queue()
-  if check_due and not queue_rate and q.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
+  -- keep_alarm returns in how many ms this session must call again. Only the session in the field
+  -- alarm of meta calls for the next timer, at a time (µs). All others call once a second, in case it dies.
+  local function keep_alarm(at, fields)
+    local alarm_at, keeper = match(stored.alarm or '0 -', '^(%d+) (%S+)$')
+    local mine = keeper == session and session ~= '-'
+    local needed = at < us + 1000000 and (mine or at < tonumber(alarm_at) or tonumber(alarm_at) < us - 100000)
+    if needed and session ~= '-' and not gone and ARGV[4] ~= '1' then
+      append(fields, 'alarm', int(math.max(at, us)) .. ' ' .. session)
+      return unfinished and 0 or math.max(math.ceil((at - us) / 1000), 5)
+    end
+    if mine then append(fields, 'alarm', '0 -') end
+    if needed then ring(false, false, 0) end -- another session takes the alarm
+    return 1000
+  end
+
+  -- count_throttled adds the figures for operators to fields: throttled jobs, blocked and paused groups.
+  local function count_throttled(fields)
+    if check.group_cursor == '0' then check.throttled, check.counting = check.counting, 0 end
+    local rated = tonumber(stored.freed or 0) > ms - 100 -- a token that has just come counts as used
+    local held_back = rated and backlog(waiting, fifo, gaps) or check.throttled
+    local blocked_count = call('ZCOUNT', timers, blocked_score, blocked_score)
+    local paused_count = call('ZCOUNT', timers, paused_score, paused_score)
+    append(fields, 'throttled', text_of(held_back) .. ' ' .. int(blocked_count) .. ' ' .. int(paused_count))
+  end
+
+  if check.due and not stored.rate and q.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
     call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled')
     call('UNLINK', turns, timers, slots)
-    return false, 1000
+    return true, '1000'
   end
   local fields = {}
   local any, at = call('ZCARD', turns) > 0, tonumber(call('ZRANGE', timers, '0', '0', 'WITHSCORES')[2] or paused_score)
@@ -109,20 +109,21 @@ local function store_queue()
     append(fields, 'turn', int(last_turn))
     append(fields, 'lane', int(last_lane))
   end
-  if queue_every > 0 then append(fields, 'full', int(queue_bucket.full)) end
+  if queue_bucket.every > 0 then append(fields, 'full', int(queue_bucket.full)) end
   if not queue_has_token() then
-    queue_freed = math.ceil(token_at(queue_bucket) / 1000)
-    append(fields, 'freed', int(queue_freed))
+    stored.freed = math.ceil(token_at(queue_bucket) / 1000)
+    append(fields, 'freed', int(stored.freed))
     at = any and token_at(queue_bucket) or at
     any = false
   end
-  if check_due then count_throttled(fields) end
-  if check_due or slot_cursor ~= match(last_check, '^%d+ (%d+)') then
-    append(fields, 'check', table.concat({checked_at, slot_cursor, group_cursor, lane_cursor, text_of(throttled_so_far), text_of(throttled)}, ' '))
+  if check.due then count_throttled(fields) end
+  if check.due or check.slot_cursor ~= match(stored.check, '^%d+ (%d+)') then
+    local cursors = check.slot_cursor .. ' ' .. check.group_cursor .. ' ' .. check.lane_cursor
+    append(fields, 'check', table.concat({check.at, cursors, text_of(check.counting), text_of(check.throttled)}, ' '))
   end
   local again = keep_alarm(unfinished and us or at, fields)
   many('HSET', meta, fields)
-  return any, again
+  return not any, int(again)
 end
 
 -- The steps of a grouped queue, in their order.
@@ -133,7 +134,6 @@ if q.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT'
 if not all_sorted then fetch_heads() end
 local picked = pick(k)
 store_groups()
-local any_ready, again_ms = store_queue()
+picked.throttled, picked.again = store_queue()
 q.ranked = true
-picked.throttled, picked.again = not any_ready, int(again_ms)
 return reply(q, verdicts, picked)
