@@ -27,7 +27,7 @@ var places = map[string]map[string][][2]string{
 	"leases": {
 		"FIRST":  {{"node/leases.go", "l.makeDurable(ctx, s, r, claims)"}},
 		"REFUSE": {{"internal/store/lua/report.lua", "or too_late(token, worker)"}},
-		"LEAVE":  {{"node/puller.go", "p.session.leaves(a)"}, {"node/executor.go", "if !a.durable.Load() {"}, {"node/reconcile.go", "pulls.left.Load"}},
+		"LEAVE":  {{"node/puller.go", "p.session.leaves(a)"}, {"node/executor.go", "if !a.isDurable() {"}, {"node/reconcile.go", "pulls.left.Load"}},
 		"SPARE":  {{"sweeper/recover.go", "ids, err = t.takeOver(ctx, q, session, ids)"}},
 		"WATCH":  {{"node/durable.go", "go s.watchTaken(name, leases)"}},
 		"BEATS":  {{"node/durable.go", "now.Sub(cmp.Or(last.At, l.At))"}},
