@@ -213,9 +213,12 @@ func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, ac
 		}
 	}
 	if name != "" {
-		if active, err = c.Redis.HGet(ctx, key, "active "+name).Int64(); IsNil(err) {
+		var counter string
+		if counter, err = c.Redis.HGet(ctx, key, "active "+name).Result(); IsNil(err) {
 			return "", 0, nil
 		}
+		count, _, _ := strings.Cut(counter, " ")
+		active = ParseInt(count)
 	}
 	return name, active, Wrap("read groups", queue, "", err)
 }

@@ -14,7 +14,7 @@
 --           lane <lane>    <name>
 --           set <name>     <limit> <rate> <weight> <paused ms>, each '-' if it is not set
 --   slots   <id>           the name of the group of an active job
---           active <name>  how many slots the group has. It is in this key, so that both get lost together
+--           active <name>  <its slots>[ <weight> <score in turns>]. It is in this key, so that both get lost together
 --   turns   the groups that are ready, in the order in which they start jobs
 --   timers  groups by when (µs) to judge them again, or by paused_score and blocked_score
 --
@@ -74,39 +74,39 @@ local function load_groups(names, default_limit, default_rate)
     end
     local every, span = read_rate(rate)
     local lane, turn, starts, full, hold, freed, order, head = match(record or '', '^(%d+) (%d+) (%d+) (%d+) (%d+) (%d+) ?(%a?) ?(%S*)$')
-    local running = counts[i] and tonumber(counts[i]) or 0
     known_groups[name] = {
       name = name, record = record, lane = lane, low = lane and lanes_start + lane * lane_size,
       limit = limit and tonumber(limit) or 0, weight = weight or 1, paused = paused, every = every, span = span,
       turn = turn, starts = starts or 0, freed = freed or '0', order = order, head = head ~= '' and head,
       full = every > 0 and math.min(tonumber(full or 0), us + span) or 0, -- the rate may have been raised
       hold = hold and hold ~= '0' and tonumber(hold) or 0,
-      running = running, ran = running, -- its slots now, and as Redis has them
+      running = counts[i] and tonumber(match(counts[i], '^%d+')) or 0, counter = counts[i],
     }
   end
 end
 
 -- next_in_lane returns id and score of the next job of a group. It reads ahead: g.page has jobs
--- (id score ...), and the next one is at g.at.
+-- (id score ...), and the next one is at g.at. A group mostly starts as many jobs as have just
+-- ended, which expected_jobs has by its name. One more shows what follows.
+local expected_jobs = {}
 local function next_in_lane(g)
   local page = g.page
   if not page or g.at > #page and #page == 2 * g.asked then
     if not g.lane then return end
-    -- A group mostly starts as many jobs as have just ended. One more shows what follows.
-    g.asked = math.min(page and 2 * g.asked or math.max(g.ran - g.running, 1) + 1, 64)
-    page = call('ZRANGEBYSCORE', waiting, page and '(' .. page[#page] or int(g.low), int(g.low + lane_size - 1),
-      'WITHSCORES', 'LIMIT', '0', int(g.asked))
+    g.asked = math.min(page and 2 * g.asked or (expected_jobs[g.name] or 1) + 1, 64)
+    page = call('ZRANGEBYSCORE', waiting, page and int(page[#page] + 1) or int(g.low), int(g.low + lane_size - 1),
+      'WITHSCORES', 'LIMIT', '0', g.asked == 2 and '2' or int(g.asked))
+    for i = 2, #page, 2 do page[i] = page[i] + 0 end
     g.page, g.at, g.bodies = page, 1, nil
   end
-  local score = page[g.at + 1]
-  return page[g.at], score and tonumber(score)
+  return page[g.at], page[g.at + 1]
 end
 
 -- class_in_lane returns the class of a job by its score in a lane.
 local function class_in_lane(score)
   local offset = score % lane_size
   if offset < lane_part then return floor(offset / 2) end
-  return floor(offset / lane_part) - 1
+  return (offset - offset % lane_part) / lane_part - 1
 end
 
 -- judge_group is the only place that decides about a group. It returns its state, and id and

@@ -9,9 +9,7 @@ local function queue_has_token() return queue_bucket.every == 0 or token_at(queu
 -- turn_score returns the place of a ready group in turns: by the class of its next job, then by
 -- its active jobs for its weight, then by its last turn. score is that of the next job.
 local function turn_score(g, score)
-  local load = floor(g.running / g.weight)
-  if load > 1023 then load = 1023 end
-  return class_in_lane(score) * 562949953421312 + load * 549755813888 + g.turn % 549755813888
+  return class_in_lane(score) * 562949953421312 + load_score(g.running, g.weight) + g.turn % 549755813888
 end
 
 -- pick is claim for a grouped queue. It takes each job from the best group that is ready.
@@ -93,6 +91,7 @@ local function pick(k)
   -- until the call has read too many bytes. The last job of a page often stays.
   local bytes_read = 0
   local function read_job(g)
+    if g.asked == 2 then return call('HGET', jobs, g.id), q.tried and call('HGET', tries, g.id) end
     local at = (g.at + 1) / 2
     if not g.bodies or at > g.bodies_to then
       local some = {}

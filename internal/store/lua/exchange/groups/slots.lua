@@ -8,6 +8,12 @@ stored.group_active, stored.group_rate, stored.rate, stored.full, stored.freed, 
 local last_turn, last_lane = tonumber(stored.turn or 0), tonumber(stored.lane or 0)
 local unfinished = false -- sorting or checking must go on at once
 
+local function append(list, first, second)
+  local length = #list
+  list[length + 1] = first
+  list[length + 2] = second
+end
+
 -- touch has a group judged and stored at the end of this call.
 local touched = {}
 local function touch(g)
@@ -27,30 +33,65 @@ local slot_counter = 'number of slots                                           
 local slot_count = tonumber(call('HGET', slots, slot_counter) or 0)
 stored.slot_count = slot_count
 
+-- load_score returns the part of a score in turns that stands for the active jobs of a group.
+local function load_score(running, weight)
+  local load = (running - running % weight) / weight
+  return (load < 1023 and load or 1023) * 549755813888
+end
+
+-- still_ready counts the ended jobs of groups that are ready. Such a group stays ready, so it only
+-- moves up in turns and need not be loaded. It returns the other groups.
+local function still_ready(names, ended)
+  local fields, others, places, counters, emptied = {}, {}, {}, {}, {}
+  for i = 1, #names do fields[i] = 'active ' .. names[i] end
+  for i, counter in ipairs(call('HMGET', slots, unpack(fields))) do
+    local name = names[i]
+    local before, weight, place = match(counter or '', '^(%d+) (%d+) (%d+)$')
+    if place and not known_groups[name] then
+      before, weight = before + 0, weight + 0
+      local running = before - ended[name]
+      place = int(place - load_score(before, weight) + load_score(running, weight))
+      append(places, place, name)
+      if running > 0 then append(counters, fields[i], int(running) .. ' ' .. weight .. ' ' .. place) else append(emptied, fields[i]) end
+    else
+      others[#others + 1] = name
+    end
+  end
+  many('ZADD', turns, places)
+  many('HSET', slots, counters)
+  many('HDEL', slots, emptied)
+  return others
+end
+
 -- free_slots takes the slots of jobs back, if they have any. holds has the ms for which some of
 -- them hold their groups.
 local function free_slots(list, holds)
   if #list == 0 or slot_count == 0 then return end
-  local names, found, owners = call('HMGET', slots, unpack(list)), {}, {}
+  local owners, found, names, ended = call('HMGET', slots, unpack(list)), {}, {}, {}
   for i = 1, #list do
-    if names[i] then
-      local count = #found + 1
-      found[count] = list[i]
-      owners[count] = names[i]
+    local name = owners[i]
+    if name then
+      found[#found + 1] = list[i]
+      if not ended[name] then names[#names + 1] = name end
+      ended[name] = (ended[name] or 0) + 1
+      if holds and holds[list[i]] then
+        touch_all({name})
+        local g, hold_ms = known_groups[name], holds[list[i]]
+        g.hold = math.max(g.hold, us + hold_ms * 1000)
+        if q.entry then note(q.entry, 'hold', list[i], name, int(ms + hold_ms)) end
+      end
     end
   end
-  load_groups(owners, stored.group_active, stored.group_rate)
-  for i = 1, #found do
-    local g, hold_ms = known_groups[owners[i]], holds and holds[found[i]]
-    if not g.touched then touch(g) end
-    g.running = g.running - 1
-    if hold_ms then
-      g.hold = math.max(g.hold, us + hold_ms * 1000)
-      if q.entry then note(q.entry, 'hold', found[i], g.name, int(ms + hold_ms)) end
-    end
-  end
+  if #found == 0 then return end
   slot_count = slot_count - #found
   many('HDEL', slots, found)
+  for i = 1, #names do expected_jobs[names[i]] = ended[names[i]] end
+  names = still_ready(names, ended)
+  touch_all(names)
+  for i = 1, #names do
+    local g = known_groups[names[i]]
+    g.running = g.running - ended[g.name]
+  end
 end
 
 -- take_slots gives slots to jobs. list is (id group ...). A job that another script has returned

@@ -42,28 +42,41 @@ local function sort_inbox()
     return false
   end
 
-  -- lane_score returns the score of a job at the front or at the back of its class in a lane, or
-  -- nothing if there is no room. The group is judged again only if its next job may change.
-  local fronts, backs = {}, {} -- by the start of a part
-  local function lane_score(g, class_, front, ordered)
-    local low = g.low + (class_ + 1) * lane_part
+  -- find_lanes puts the lanes of groups without a head into lows, and loads only the other groups.
+  local lows = {}
+  local function find_lanes(names)
+    local new, others = {}, {}
+    for i = 1, #names do
+      if lows[names[i]] == nil then lows[names[i]], new[#new + 1] = false, names[i] end
+    end
+    for i, record in ipairs(#new > 0 and call('HMGET', groups, unpack(new)) or new) do
+      local lane = record and match(record, '^(%d+) [%d ]*$')
+      if lane then lows[new[i]] = lanes_start + lane * lane_size else others[#others + 1] = new[i] end
+    end
+    load_groups(others, stored.group_active, stored.group_rate)
+  end
+
+  -- lane_score returns the score of a job at the front or at the back of the part that begins at
+  -- low, or nothing if there is no room. changed gets the groups whose next job may be another now.
+  local fronts, backs, changed = {}, {}, {}
+  local function lane_score(name, low, front, is_new)
     local edges = front and fronts or backs
     local edge = edges[low]
     if not edge then
-      local from, to = int(low), int(low + lane_part - 1)
-      if g.record and front then
-        edge = call('ZRANGEBYSCORE', waiting, from, to, 'WITHSCORES', 'LIMIT', '0', '1')[2]
-      elseif g.record then
-        edge = call('ZRANGE', waiting, to, from, 'BYSCORE', 'REV', 'LIMIT', '0', '1', 'WITHSCORES')[2]
+      if front and not is_new then
+        edge = call('ZRANGEBYSCORE', waiting, int(low), '+inf', 'WITHSCORES', 'LIMIT', '0', '1')[2]
+      elseif not is_new then
+        edge = call('ZRANGE', waiting, int(low + lane_part - 1), '-inf', 'BYSCORE', 'REV', 'LIMIT', '0', '1', 'WITHSCORES')[2]
       end
-      if front or not edge then touch(g) end
-      edge = edge and tonumber(edge) or low + 4194304 -- an empty part leaves room for 2^21 jobs in front
-      edge = edge - edge % 2
+      edge = edge and tonumber(edge) or 0
+      local empty = edge < low or edge >= low + lane_part
+      if front or empty then changed[#changed + 1] = name end
+      edge = empty and low + 4194304 or edge - edge % 2 -- an empty part leaves room for 2^21 jobs in front
     end
     edge = edge + (front and -2 or 2)
     if edge < low or edge >= low + lane_part then return end
     edges[low] = edge
-    return ordered and edge + 1 or edge
+    return edge
   end
 
   local count = math.min(#list, 500)
@@ -79,21 +92,22 @@ local function sort_inbox()
       names[j], orders[j] = group_of(body)
       bytes = bytes + #body
     end
-    load_groups(names, stored.group_active, stored.group_rate)
+    find_lanes(names)
     for j = 1, #bodies do
       local at = from + j
-      local id, g, inline = list[at], known_groups[names[j]], at > before and at <= stop
+      local id, name, inline = list[at], names[j], at > before and at <= stop
       if inline and gap[id] then
         closed[#closed + 1] = id
       else
         local class_, front = usual, false
         if not inline then class_, front = floor(ranks[id] / 562949953421312), ranks[id] % 562949953421312 < 281474976710656 end
-        local score
-        if id == g.head then
+        local g, score = not lows[name] and known_groups[name], nil
+        if g and id == g.head then
           score = g.low + 2 * class_ + 1
           touch(g)
-        elseif g.lane or give_lane(g) then
-          score = lane_score(g, class_, front, orders[j])
+        elseif not g or g.lane or give_lane(g) then
+          score = lane_score(name, (lows[name] or g.low) + (class_ + 1) * lane_part, front, g and not g.record)
+          if score and orders[j] then score = score + 1 end
         end
         stuck = not score
         if stuck then break end
@@ -106,6 +120,7 @@ local function sort_inbox()
     slice = math.min(slice * 4, 64)
   end
   if not stuck and (sorted < #list or sorted == 500) then unfinished = true end
+  touch_all(changed)
   enter_lanes(scores)
   shorten(math.min(sorted, stop) - before, closed, {})
   write_moves()

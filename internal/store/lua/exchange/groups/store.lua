@@ -1,13 +1,7 @@
 
-local function append(list, first, second)
-  local length = #list
-  list[length + 1] = first
-  list[length + 2] = second
-end
-
 -- text_of is int for a value that may be text already.
 local function text_of(value)
-  if value == 0 then return '0' end
+  if value == 0 then return '0' elseif value == 1 then return '1' end
   return type(value) == 'string' and value or int(value)
 end
 
@@ -43,10 +37,13 @@ local function store_groups()
     if g.passed then g.page = nil end
     local state, id, score = judge_group(g)
     local timer = state ~= 'ready' and timer_of(g, state)
-    if state == 'ready' then append(places, int(turn_score(g, score)), name) else append(not_ready, name) end
+    local place = state == 'ready' and int(turn_score(g, score))
+    if place then append(places, place, name) else append(not_ready, name) end
     if timer then append(times, timer, name) elseif q.timed then append(untimed, name) end
-    if g.running ~= g.ran then
-      if g.running > 0 then append(counts, 'active ' .. name, int(g.running)) else append(uncounted, 'active ' .. name) end
+    if g.running > 0 then
+      append(counts, 'active ' .. name, place and text_of(g.running) .. ' ' .. text_of(g.weight) .. ' ' .. place or text_of(g.running))
+    elseif g.counter then
+      append(uncounted, 'active ' .. name)
     end
     local record = g.lane and record_of(g, state, id)
     if g.lane and not record then
