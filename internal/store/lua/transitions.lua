@@ -97,11 +97,12 @@ end
 local function enter_lanes(list) plan_all(new_place, 'ZADD', waiting, list) end
 
 -- unblock_group has the next exchange judge the group of an ordered job that an operator ends. It
--- says whether the job is ordered.
+-- says whether it does. A job that has ended may be in a queue that is no longer grouped.
 local function unblock_group(body)
   local name, order = group_of(body)
-  if order then plan(announcements, 'ZADD', timers, '0', name) end
-  return order
+  if not order or call('HEXISTS', meta, 'grouped') == 0 then return false end
+  plan(announcements, 'ZADD', timers, '0', name)
+  return true
 end
 
 -- delayed_score returns the score of a job in delayed. It contains the class, so that a
