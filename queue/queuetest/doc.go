@@ -29,6 +29,12 @@
 // a running handler at once. queue.Await returns after Work or Drain has run the job, so code that
 // enqueues and waits needs its own goroutine.
 //
+// # Groups
+//
+// Group and Order match the options of a job, and Outcome.Hold is the hold that its handler asked
+// for. Turns, limits, rates, order and holds apply as in Redis. Work and Drain leave a throttled
+// job waiting, and Advance lets the time of a rate or a hold pass.
+//
 // # The clock
 //
 // The clock is frozen at New, and only Advance moves it. Set Options.Now to follow another

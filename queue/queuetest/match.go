@@ -73,6 +73,16 @@ func Unique(key string) Match {
 	return field("unique key", key, func(j job) string { return j.Unique })
 }
 
+// Group matches jobs of this group. With "" it matches jobs without one.
+func Group(name string) Match {
+	return field("group", name, func(j job) string { return j.Group })
+}
+
+// Order matches jobs with this order.
+func Order(o queue.Order) Match {
+	return field("order", o, func(j job) queue.Order { return j.Order })
+}
+
 // Priority matches jobs with this priority.
 func Priority(p int) Match {
 	return field("priority", p, func(j job) int { return j.Priority })

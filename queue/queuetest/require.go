@@ -108,6 +108,9 @@ func (s *Space) list(ctx context.Context, kind string, match []Match) (all []job
 // line formats a job for a failure message.
 func (j job) line() string {
 	s := fmt.Sprintf("%s %s in queue %s", j.ID, j.State, j.Queue)
+	if j.Group != "" {
+		s += ", group " + j.Group
+	}
 	if j.State == queue.Delayed {
 		s += fmt.Sprintf(", due in %v", j.dueIn())
 	}
@@ -173,9 +176,25 @@ func (s *Space) contents(t testing.TB, kind string) string {
 		if q.Limit > 0 && q.Active >= q.Limit {
 			fmt.Fprintf(&b, "\n  queue %s has as many active jobs as its limit allows, %d", q.Name, q.Limit)
 		}
+		b.WriteString(s.throttling(ctx, q))
 	}
 	if shown == 0 {
 		return fmt.Sprintf("there is none of this kind, and %d jobs of other kinds%s", others, b.String())
 	}
 	return fmt.Sprintf("there are %d jobs of other kinds, and of this one:%s", others, b.String())
+}
+
+// throttling names the rate of a queue, and its first groups whose jobs cannot start.
+func (s *Space) throttling(ctx context.Context, q queue.QueueInfo) (text string) {
+	if q.Rate.Jobs > 0 {
+		text = fmt.Sprintf("\n  queue %s has the rate %v", q.Name, q.Rate)
+	}
+	shown := 0
+	for g, err := range s.jobs.Groups(q.Name).All(ctx) {
+		if err == nil && g.Waiting > 0 && g.State != queue.GroupReady && shown < showJobs {
+			text += fmt.Sprintf("\n  group %s of queue %s has the state %s", g.Name, q.Name, g.State)
+			shown++
+		}
+	}
+	return text
 }

@@ -23,6 +23,7 @@ type Outcome struct {
 	// refused.
 	State queue.State
 	Delay time.Duration // until the next run if State is Delayed; whole milliseconds
+	Hold  time.Duration // the longest that the handler gave to HoldGroup; 0 for a job without a group
 	Err   error         // what the handler or its middleware returned; a *queue.PanicError if it panicked
 
 	// What the handler gave to Result, Progress (the last call) and Log, even if the job keeps none of it.
@@ -122,32 +123,48 @@ func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome,
 	return nil, nil
 }
 
-// claim claims the first waiting job of these kinds; jobs ahead of it keep their position. It
-// returns nil if there is none, or if the queue is paused or at its limit.
+// claim claims the next waiting job of these kinds; jobs ahead of it keep their position. It
+// returns nil if there is none, if it is throttled, or if the queue is paused or at its limit.
 func (s *Space) claim(ctx context.Context, name string, handlers map[string]queue.Handler) (*queue.Claim, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
-	for {
-		if err := s.promote(ctx, name); err != nil {
-			return nil, err
+	if err := s.promote(ctx, name); err != nil {
+		return nil, err
+	}
+	if found, err := s.waits(ctx, name, handlers); err != nil || !found {
+		return nil, err
+	}
+	if err := s.sort(ctx, name); err != nil {
+		return nil, err
+	}
+	kinds := map[string]int{store.AnyKind: 0}
+	for kind := range handlers {
+		kinds[kind] = 1
+	}
+	x, err := s.fetch(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}, Kinds: kinds})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(x.Claims) == 0:
+		return nil, s.whyNone(ctx, name)
+	}
+	return x.Claims[0], nil
+}
+
+// sort moves the new jobs of a grouped queue into their groups. One fetch sorts only some.
+func (s *Space) sort(ctx context.Context, name string) error {
+	if grouped, err := s.own.HExists(ctx, s.jobs.Store().Keys.Of(name, "meta"), "grouped").Result(); err != nil || !grouped {
+		return err
+	}
+	for before := int64(-1); ; {
+		left, err := s.jobs.Store().Unsorted(ctx, name)
+		if err != nil || left == 0 || left == before {
+			return err
 		}
-		others, found, err := s.kindsAhead(ctx, name, handlers)
-		if err != nil || !found {
-			return nil, err
+		if _, err := s.fetch(ctx, name, store.Fetch{}); err != nil {
+			return err
 		}
-		x, err := s.fetch(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}, Kinds: others})
-		switch {
-		case err != nil:
-			return nil, err
-		case len(x.Claims) == 0:
-			return nil, s.whyNone(ctx, name)
-		case handlers[x.Claims[0].Kind] != nil:
-			return x.Claims[0], nil
-		}
-		back := []*store.Result{x.Claims[0].Released()} // a job of another kind arrived meanwhile
-		if _, err := s.fetch(ctx, name, store.Fetch{Settle: back}); err != nil {
-			return nil, err
-		}
+		before = left
 	}
 }
 
@@ -159,26 +176,21 @@ func (s *Space) fetch(ctx context.Context, name string, x store.Fetch) (*store.F
 	return s.session.Fetch(ctx, name, x)
 }
 
-// kindsAhead reports whether a job with a handler is waiting. It returns the kinds of the jobs
-// ahead of it, each with a limit of 0, so that a fetch skips them.
-func (s *Space) kindsAhead(ctx context.Context, name string, handlers map[string]queue.Handler) (others map[string]int, found bool, err error) {
-	others = map[string]int{}
+// waits reports whether a job with a handler is waiting.
+func (s *Space) waits(ctx context.Context, name string, handlers map[string]queue.Handler) (bool, error) {
 	for r, err := range s.jobs.Jobs(ctx, name, queue.Waiting) {
-		if err != nil {
-			return nil, false, err
+		if err != nil || handlers[r.Kind] != nil {
+			return err == nil, err
 		}
-		if handlers[r.Kind] != nil {
-			return others, true, nil
-		}
-		others[r.Kind] = 0
 	}
-	return nil, false, nil
+	return false, nil
 }
 
-// whyNone explains an empty fetch. It returns nil if the queue is paused or at its limit.
+// whyNone explains an empty fetch. It returns nil if the queue is paused or at its limit, or if
+// groups or a rate may hold the job back.
 func (s *Space) whyNone(ctx context.Context, name string) error {
 	q, err := s.jobs.Queue(ctx, name)
-	if err != nil || q.Paused || q.Limit > 0 && q.Active >= q.Limit {
+	if err != nil || q.Paused || q.Grouped || q.Limit > 0 && q.Active >= q.Limit {
 		return err
 	}
 	return fmt.Errorf("queue %s: too many jobs of other kinds are ahead of the first one with a handler", name)
@@ -198,7 +210,7 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 	if err != nil {
 		return nil, err
 	}
-	o := &Outcome{Info: c.Info, Ended: result.Verb, Err: returned}
+	o := &Outcome{Info: c.Info, Ended: result.Verb, Hold: store.HoldOf(c), Err: returned}
 	o.Result, o.Progress, o.Log = store.OutputOf(c)
 	switch x.Verdicts[0] {
 	case store.AckSettled:
