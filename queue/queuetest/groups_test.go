@@ -1,4 +1,4 @@
-package queuetest_test
+package queuetest
 
 import (
 	"context"
@@ -8,13 +8,12 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/queue"
-	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
 var charge = queue.Define[string]("charge")
 
 // chargeAll enqueues one job for each word. Its first letter is its group.
-func chargeAll(t *testing.T, s *queuetest.Space, words string, o queue.Order) {
+func chargeAll(t *testing.T, s *Space, words string, o queue.Order) {
 	t.Helper()
 	for word := range strings.FieldsSeq(words) {
 		if _, err := charge.Enqueue(t.Context(), s.Client(), word, queue.JobOptions{ID: word, Group: word[:1], Order: o}); err != nil {
@@ -24,10 +23,10 @@ func chargeAll(t *testing.T, s *queuetest.Space, words string, o queue.Order) {
 }
 
 // requireCharged runs all jobs that can start. The job a2 fails for good.
-func requireCharged(t *testing.T, s *queuetest.Space, want string) {
+func requireCharged(t *testing.T, s *Space, want string) {
 	t.Helper()
 	var ran []string
-	queuetest.Drain(t, s, queuetest.On(charge, func(_ context.Context, j *queue.Job[string]) error {
+	Drain(t, s, On(charge, func(_ context.Context, j *queue.Job[string]) error {
 		if ran = append(ran, j.In); j.In == "a2" {
 			return queue.Discard(errors.New("declined"))
 		}
@@ -40,13 +39,13 @@ func requireCharged(t *testing.T, s *queuetest.Space, want string) {
 
 func TestGroupsTakeTurnsAndKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	s := queuetest.New(t)
+	s := New(t)
 	if _, err := queue.Define[int]("other").Enqueue(t.Context(), s.Client(), 1, queue.JobOptions{Group: "c"}); err != nil {
 		t.Fatal(err)
 	}
 	chargeAll(t, s, "a1 a2 a3 b1 b2", queue.OrderStrict)
-	queuetest.RequireEnqueued(t, s, charge, queuetest.Group("a"), queuetest.Order(queue.OrderStrict), queuetest.Times(3))
-	queuetest.RequireNotEnqueued(t, s, charge, queuetest.Order(queue.OrderSkipDead))
+	RequireEnqueued(t, s, charge, Group("a"), Order(queue.OrderStrict), Times(3))
+	RequireNotEnqueued(t, s, charge, Order(queue.OrderSkipDead))
 	requireCharged(t, s, "a1 b1 a2 b2")
 	if g, err := s.Client().Groups("default").Get(t.Context(), "a"); err != nil || g.State != queue.GroupBlocked || g.Head != "a2" {
 		t.Fatalf("group a: %+v, %v", g, err)
@@ -59,9 +58,9 @@ func TestGroupsTakeTurnsAndKeepTheirOrder(t *testing.T) {
 
 func TestAdvanceEndsAHoldAndRefillsARate(t *testing.T) {
 	t.Parallel()
-	s := queuetest.New(t)
+	s := New(t)
 	chargeAll(t, s, "b1 b2 b3", "")
-	o := queuetest.Work(t, s, charge, func(_ context.Context, j *queue.Job[string]) error {
+	o := Work(t, s, charge, func(_ context.Context, j *queue.Job[string]) error {
 		j.HoldGroup(time.Minute)
 		return nil
 	})

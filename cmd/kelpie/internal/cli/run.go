@@ -223,17 +223,18 @@ func KnownCommand(cmd *cobra.Command, args []string) error {
 }
 
 // ExactArgs requires n arguments. The error for too few names what as missing.
-func ExactArgs(n int, what string) cobra.PositionalArgs { return argsBetween(n, n, what) }
+func ExactArgs(n int, what string) cobra.PositionalArgs { return ArgsBetween(n, n, what) }
 
 // MaxArgs allows up to n arguments.
-func MaxArgs(n int) cobra.PositionalArgs { return argsBetween(0, n, "") }
+func MaxArgs(n int) cobra.PositionalArgs { return ArgsBetween(0, n, "") }
 
 // NamesNeeded requires at least one queue or node name.
 func NamesNeeded(what string) cobra.PositionalArgs {
-	return argsBetween(1, math.MaxInt, "the name of a "+what)
+	return ArgsBetween(1, math.MaxInt, "the name of a "+what)
 }
 
-func argsBetween(least, most int, what string) cobra.PositionalArgs {
+// ArgsBetween requires least to most arguments. what names a missing one.
+func ArgsBetween(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -30,11 +30,12 @@ type queueActionView struct {
 	Paused bool   `json:"paused"`
 	Limit  int64  `json:"limit"`
 	Active int64  `json:"active"`
+	view.Rates
 }
 
 // command adds the help text, the flags and the default body that all queue actions share.
 func (a *queueAction) command(cmd *cobra.Command) *cobra.Command {
-	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}."
+	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}, with rate, group_active and group_rate\nif they are set."
 	if cmd.RunE == nil {
 		cmd.Args, cmd.RunE = cli.NamesNeeded("queue"), a.Run(connect.Write, checkQueueNames, a.run)
 	}
@@ -61,7 +62,7 @@ func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) e
 			_ = l.End(errOut, "") // closes the JSON array of the queues changed so far
 			return a.Explain(err)
 		case a.json:
-			_ = l.Add(queueActionView{q.Name, q.Paused, q.Limit, q.Active}) // End returns the error
+			_ = l.Add(queueActionView{q.Name, q.Paused, q.Limit, q.Active, view.RatesOf(q)}) // End returns the error
 		default:
 			fmt.Fprintln(errOut, a.describe(q))
 		}
@@ -118,38 +119,6 @@ func newQueuesResume() *cobra.Command {
 		Short:   "Start jobs of a paused queue again",
 		Long:    `Start jobs of a paused queue again. Resuming a queue that is not paused is not an error.`,
 		Example: "  kelpie queues resume mail",
-	})
-}
-
-func newQueuesLimit() *cobra.Command {
-	var limit int
-	parse := func(_ *cobra.Command, args []string) (err error) {
-		if limit, err = strconv.Atoi(args[1]); err != nil || limit < 0 || limit > queue.MaxLimit {
-			return cli.Usagef("limit %q: must be 0 to %d; 0 is none", cli.Clip(args[1]), queue.MaxLimit)
-		}
-		return cli.CheckNames("queue", args[:1])
-	}
-	a := &queueAction{
-		do: func(c *queue.Client, ctx context.Context, name string) error { return c.Limit(ctx, name, limit) },
-		describe: func(q queue.QueueInfo) string {
-			if q.Limit == 0 {
-				return "queue " + q.Name + " has no limit: " + cli.CountJobs(q.Active, "") + " active now"
-			}
-			return "queue " + q.Name + " has at most " + cli.CountJobs(q.Limit, "active") + " at a time: " + cli.FormatCount(q.Active) + " now"
-		},
-	}
-	return a.command(&cobra.Command{
-		Use:   "limit QUEUE N",
-		Short: "Limit how many jobs of a queue run at a time, over all nodes",
-		Long: `Limit how many jobs of a queue run at a time, over all nodes together; 0 removes the
-limit. Jobs that run already continue. For the limit of one node see its --queue-max.`,
-		Example: `  kelpie queues limit mail 5
-  kelpie queues limit mail 0`,
-		Args: cli.ExactArgs(2, "a queue or its limit"),
-		RunE: a.Run(connect.Write, parse, func(cmd *cobra.Command, c *queue.Client, args []string) error {
-			a.act = store.Act{What: store.ActLimit, Detail: strconv.Itoa(limit)}
-			return a.run(cmd, c, args[:1])
-		}),
 	})
 }
 

@@ -4,6 +4,7 @@ package clusterctl
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -28,6 +29,10 @@ empty at that rate, how many nodes serve it, and its memory in Redis. --wide add
 since the queue exists. A warning names queues with jobs that no node serves, and kinds
 that no node has a handler for.
 
+If a queue has groups or a rate, the list also shows the rate, the jobs that are throttled
+(OLDEST leaves them out), and the groups that a dead job blocks. --wide adds the defaults of
+the groups.
+
 With --kinds it lists the kinds of their jobs instead, with the ended jobs that Redis still
 keeps. For queues of more than 1000 jobs these numbers are estimates, and rare kinds may be
 missing.
@@ -39,7 +44,8 @@ known), oldest_waiting_ms (0 if nothing waits), totals{enqueued,
 completed, failed, retried, stalled, dead, cancelled, stale, removed, expired}, last_minute{in,
 out}, empty_in_ms (null if as many jobs come as leave, or more), nodes, unserved_kinds,
 bytes (null if the user of Redis may not ask: +memory|usage), kinds (only with
---kinds)[{kind, jobs, bytes, served (by a node)}]}.
+--kinds)[{kind, jobs, bytes, served (by a node)}]}. If they are set or not 0 it also has rate,
+group_active, group_rate and throttled.
 
 To list a queue that has the name of a command write "kelpie queues -- pause".`,
 		Example: `  kelpie queues
@@ -75,15 +81,13 @@ func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, name
 	if err != nil {
 		return s.Explain(err)
 	}
-	l := out.Listing(queueColumns...)
-	switch {
-	case kinds:
+	grouped := slices.ContainsFunc(infos, UsesGroups)
+	l := out.Listing(chooseColumns(queueColumns, wide, grouped)...)
+	if kinds {
 		l.Header = kindColumns
-	case !wide:
-		l.Header = queueColumns[:narrowColumns]
 	}
 	for _, q := range shown {
-		if err := addQueue(l, q, kinds); err != nil {
+		if err := addQueue(l, q, chooseColumns(queueRow(q), wide, grouped), kinds); err != nil {
 			return err
 		}
 	}
@@ -128,27 +132,38 @@ func suggestCommand(cmd *cobra.Command, name string, missing error) error {
 }
 
 var queueColumns = []string{"QUEUE", "PAUSED", "WAITING", "DELAYED", "ACTIVE", "LIMIT", "DEAD", "OLDEST", "IN/MIN", "OUT/MIN", "EMPTY", "NODES", "MEMORY",
-	"ENQUEUED", "COMPLETED", "FAILED", "RETRIED", "STALLED"}
+	"ENQUEUED", "COMPLETED", "FAILED", "RETRIED", "STALLED", "RATE", "THROTTLED", "BLOCKED", "GROUP-ACTIVE", "GROUP-RATE"}
 
-// narrowColumns is how many columns fit into a usual terminal.
-const narrowColumns = 13
+// chooseColumns returns those cells of queueColumns that a list shows. Without wide they fit into
+// a usual terminal.
+func chooseColumns(cells []string, wide, grouped bool) []string {
+	plain, groups := cells[:18], cells[18:]
+	if !wide {
+		plain, groups = plain[:13], groups[:3]
+	}
+	if !grouped {
+		return plain
+	}
+	return slices.Concat(plain, groups)
+}
+
+// UsesGroups reports whether a queue has groups, defaults for them, or a rate.
+func UsesGroups(q queue.QueueInfo) bool { return q.Grouped || view.RatesOf(q) != view.Rates{} }
 
 func queueRow(q view.QueueFacts) []string {
 	n := func(v int64) string { return strconv.FormatInt(v, 10) }
-	paused, limit, oldest := "", "", ""
+	paused, oldest := "", ""
 	if q.Paused {
 		paused = "yes"
-	}
-	if q.Limit > 0 {
-		limit = n(q.Limit)
 	}
 	if q.Waiting > 0 {
 		oldest = cli.FormatDuration(q.OldestWaiting)
 	}
 	return []string{
-		q.Name, paused, n(q.Waiting), n(q.Delayed), n(q.Active), limit, n(q.Dead), oldest,
+		q.Name, paused, n(q.Waiting), n(q.Delayed), n(q.Active), limitCell(q.Limit), n(q.Dead), oldest,
 		n(q.LastMinute.In), n(q.LastMinute.Out), emptyText(q.QueueInfo), strconv.Itoa(q.Nodes), bytesText(q.Bytes),
 		n(q.Totals.Enqueued), n(q.Totals.Completed), n(q.Totals.Failed), n(q.Totals.Retried), n(q.Totals.Stalled),
+		view.FormatRate(q.Rate), n(q.Throttled), n(q.BlockedGroups), limitCell(q.GroupActive), view.FormatRate(q.GroupRate),
 	}
 }
 
@@ -169,9 +184,9 @@ func emptyText(q queue.QueueInfo) string {
 var kindColumns = []string{"QUEUE", "KIND", "JOBS", "MEMORY", "SERVED"}
 
 // addQueue puts a queue into the list, or its kinds into a table of kinds.
-func addQueue(l *cli.Listing, q view.QueueFacts, kinds bool) error {
+func addQueue(l *cli.Listing, q view.QueueFacts, row []string, kinds bool) error {
 	if !kinds || l.Out.JSON {
-		return l.Add(view.QueueOf(q), queueRow(q)[:len(l.Header)]...)
+		return l.Add(view.QueueOf(q), row...)
 	}
 	for _, k := range q.Kinds {
 		served := "no"

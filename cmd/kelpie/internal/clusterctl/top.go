@@ -167,7 +167,14 @@ func queueLines(s *overview.Snapshot, rows int) []string {
 	}
 	var text strings.Builder
 	w, n := tabwriter.NewWriter(&text, 2, 0, 2, ' ', 0), cli.FormatCount
-	fmt.Fprint(w, "\nQUEUE\tWAITING\tOLDEST\tACTIVE\tDEAD\tIN/MIN\tOUT/MIN\tTROUBLE")
+	grouped := slices.ContainsFunc(s.Queues, func(q *overview.Queue) bool { return q.Grouped })
+	row := func(cells ...string) {
+		if !grouped {
+			cells = slices.Delete(cells, 2, 3)
+		}
+		fmt.Fprint(w, "\n", strings.Join(cli.Map(cells, cli.OneLine), "\t"))
+	}
+	row("QUEUE", "WAITING", "THROTTLED", "OLDEST", "ACTIVE", "DEAD", "IN/MIN", "OUT/MIN", "TROUBLE")
 	for _, q := range s.Queues[:min(len(s.Queues), rows)] {
 		oldest, trouble := "", q.Trouble
 		if q.Waiting > 0 {
@@ -176,11 +183,11 @@ func queueLines(s *overview.Snapshot, rows int) []string {
 		if q.Paused {
 			trouble = "paused"
 		}
-		cells := []string{q.Name, n(q.Waiting), oldest, n(q.Active), n(q.Dead), n(q.LastMinute.In), n(q.LastMinute.Out), trouble}
+		cells := []string{q.Name, n(q.Waiting), n(q.Throttled), oldest, n(q.Active), n(q.Dead), n(q.LastMinute.In), n(q.LastMinute.Out), trouble}
 		if q.Counting || q.Broken {
-			clear(cells[1:7])
+			clear(cells[1:8])
 		}
-		fmt.Fprint(w, "\n", strings.Join(cli.Map(cells, cli.OneLine), "\t"))
+		row(cells...)
 	}
 	if more := len(s.Queues) - rows; more > 0 {
 		fmt.Fprintf(w, "\nand %d more; \"kelpie queues\" lists all", more)

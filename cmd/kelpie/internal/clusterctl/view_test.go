@@ -46,7 +46,7 @@ func TestQueueAndNodeViews(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	queues := func(l *cli.Listing) { _ = l.Add(view.QueueOf(someQueue), queueRow(someQueue)...) }
+	queues := func(l *cli.Listing) { _ = l.Add(view.QueueOf(someQueue), chooseColumns(queueRow(someQueue), true, false)...) }
 	nodes := func(l *cli.Listing) {
 		alone := queue.NodeInfo{Name: "n3", Session: "n3-ghi", Members: []string{"n3"}}
 		bare := queue.NodeInfo{Name: "n2", Session: "n2-def"} // it has not described itself yet
@@ -54,7 +54,7 @@ func TestQueueAndNodeViews(t *testing.T) {
 			_ = l.Add(view.NodeOf(n), nodeRow(n)...)
 		}
 	}
-	golden(t, "queues.txt", list(false, queueColumns, queues))
+	golden(t, "queues.txt", list(false, chooseColumns(queueColumns, true, false), queues))
 	golden(t, "queues.json", list(true, queueColumns, queues))
 	golden(t, "nodes.txt", list(false, nodeColumns, nodes))
 	golden(t, "nodes.json", list(true, nodeColumns, nodes))

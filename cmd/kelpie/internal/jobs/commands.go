@@ -47,14 +47,15 @@ func newList() *cobra.Command {
 		Use:   "list",
 		Short: "List jobs by queue and state, without their payloads",
 		Long: `List the jobs of all queues and states, or only some of them. Waiting jobs are in the
-order in which they run, delayed ones are sorted by due time, active ones by how long they
-run, and ended ones by when they ended. Completed and cancelled jobs are known only for
-their retention time.
+order in which they run, or group by group. Delayed ones are sorted by due time, active ones
+by how long they run, and ended ones by when they ended. Completed and cancelled jobs are
+known only for their retention time.
 
 The JSON is an array of what "jobs show" prints, without waits_for and error_count and
 with payload_size in place of the payload. A list of any length is written as it is read.`,
 		Example: `  kelpie jobs list --queue mail --state waiting,delayed
   kelpie jobs list --state active
+  kelpie jobs list --queue images --group tenant-17
   kelpie jobs list --kind email.send --since 1h
   kelpie jobs list --state dead --json | jq -r '.[].id'`,
 		Args: cli.ExactArgs(0, ""),
@@ -123,8 +124,8 @@ max_attempts, priority, timeout, retention, enqueued_at, due_at, session, fence 
 it is active), node, started_at (of the current or last attempt), finished_at (RFC 3339 with milliseconds,
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
 payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
-If the job has them: worker (the pull worker that runs it), result or result_base64,
-progress{percent, text} and log[].
+If the job has them: group, order, held_back (how its group or a rate holds it back), worker
+(the pull worker that runs it), result or result_base64, progress{percent, text} and log[].
 
 waits_for says why the job does not run yet: time (its due time), handler (no node of its
 queue has one for its kind), node (none serves its queue), resume (its queue is paused),

@@ -31,12 +31,17 @@ Unique jobs: one job of a kind and queue holds the key of --unique, until it has
 key is held, the command prints the id of that job, says so on stderr, and exits with 0; --json
 has "duplicate": true. So the same cron line can run on several hosts.
 
+Groups: the groups of a queue share its workers fairly, see "kelpie groups --help". A webhook
+with --group host: gets the group of its receiver. With --order the jobs of a group run one
+after the other, also through retries. After a dead job, strict blocks the group until you
+retry or remove that job, and skip-dead goes on.
+
 Many jobs: --file reads one JSON object a line (- is stdin), with the fields kind, queue,
 payload (any JSON value, stored byte for byte) or payload_base64, delay ("90s") or at (RFC
 3339), id, priority, max_attempts, backoff, backoff_base, backoff_max, timeout, retention,
-await, expires, unique, unique_for, unique_while, on_duplicate and wait_replicas. A JSON array
-of such objects, and objects over several lines, are accepted, too. The other flags are
-defaults for fields that are missing or null. An unknown, duplicate or misspelt field is an error.
+await, expires, group, order, unique, unique_for, unique_while, on_duplicate and wait_replicas.
+A JSON array of such objects, and objects over several lines, are accepted, too. The other flags
+are defaults for fields that are missing or null. An unknown, duplicate or misspelt field is an error.
 
 Jobs are stored while the file is read, each one independently. A bad job is named on
 stderr with its line, and all good ones are stored. An error of Redis or of stdout stops the
@@ -60,6 +65,7 @@ const enqueueExample = `  kelpie enqueue --kind email.send --queue mail '{"to":"
   kelpie enqueue -k report --at 2027-01-31T08:30:00Z --id report-2027-01 --exists-ok
   kelpie enqueue -k recalculate --unique customer:17 --on-duplicate replace --delay 5s '{"id":17}'
   kelpie enqueue -k digest --unique ada --unique-for 1d --expires 6h
+  kelpie enqueue -k book --group account:9 --order strict '{"cents":500}'
   kelpie enqueue -k resize --payload-file cat.jpg --delay 90s --max-attempts 5
   echo '{"kind":"email.send","payload":{"to":"b@example.com"},"delay":"5m"}' | kelpie enqueue --file -
   kelpie enqueue --file jobs.jsonl --queue bulk > ids.txt`
@@ -119,6 +125,8 @@ func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
 	fs.Var(cli.DurationFlag(&r.Retention, ""), "retention", "how long the completed job is kept (default: not at all)")
 	fs.BoolVar(&r.Await, "await", false, "announce the end of the job, and keep its state and result for --retention or 1h")
 	fs.Var(cli.PositiveFlag(&r.Expires, ""), "expires", "cancel the job if an attempt would start that long after it was due (default: no expiry)")
+	fs.Var(cli.ValueFlag(&r.Group, "KEY", "", input.Group), "group", "group of the job, such as a tenant; for a webhook, host: is the group of its receiver")
+	fs.Var(cli.ValueFlag(&r.Order, "ORDER", "", input.Order), "order", "run the jobs of the group one after the other: strict stops at a dead job, skip-dead goes on")
 	fs.Var(cli.ValueFlag(&r.Unique, "KEY", "", input.Unique), "unique", "key that only one job of this kind and queue has at a time")
 	fs.Var(cli.ValueFlag(&r.UniqueFor, "DURATION", "", input.UniqueFor), "unique-for", "hold the key at least that long, even after the job has ended")
 	fs.Var(cli.ValueFlag(&r.UniqueWhile, "STATE", "", input.UniqueWhile), "unique-while", "waiting: hold the key only until the job starts")
@@ -176,6 +184,8 @@ func (f *enqueueFlags) check(cmd *cobra.Command, args []string) error {
 		return cli.Usagef("--unique and --file: each line has its own key")
 	case f.file == "" && f.request.Unique == "" && (f.request.UniqueFor != 0 || f.request.UniqueWhile != "" || f.request.OnDuplicate != ""):
 		return cli.Usagef("--unique is missing: --unique-for, --unique-while and --on-duplicate need a key")
+	case f.file == "" && f.request.Order != "" && cmp.Or(f.request.Group, queue.NoGroup) == queue.NoGroup:
+		return cli.Usagef("--group is missing: --order needs a group")
 	case f.file == "" && f.request.Kind == "":
 		return cli.Usagef("--kind is missing: it says which handler runs the job")
 	case f.file == "" && f.request.ID == "" && cmd.Flags().Changed("exists-ok"):
@@ -284,6 +294,7 @@ func warn(cmd *cobra.Command, c *queue.Client, n *notes) {
 	if n.expires {
 		connect.WarnOfOldNodes(cmd.Context(), cmd.ErrOrStderr(), c, "run jobs that have expired")
 	}
+	connect.WarnOfNodesWithoutGroups(cmd, c, n.ordered...)
 }
 
 func (f *enqueueFlags) notStored(id string, err error) error {

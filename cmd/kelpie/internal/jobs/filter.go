@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -21,6 +22,7 @@ import (
 type filter struct {
 	kinds, reasons []string
 	text, cause    string
+	group          string
 	since, until   timeFlagValue
 	limit          *int
 }
@@ -28,6 +30,7 @@ type filter struct {
 func (f *filter) flags(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.VarP(cli.ListFlag(&f.kinds, "KINDS", "", cli.ParseName("kind")), "kind", "k", "only these kinds; repeatable")
+	fs.Var(cli.ValueFlag(&f.group, "KEY", "", input.Group), "group", "only this group; - is the jobs without a group")
 	fs.Var(cli.ListFlag(&f.reasons, "REASONS", "", parseReason), "reason",
 		"only jobs whose last error has one of these reasons: "+strings.Join(queue.Reasons, ", "))
 	fs.Var(cli.ValueFlag(&f.text, "TEXT", "", cli.ParseText("a part of the error")), "error",
@@ -87,7 +90,7 @@ func (i timeFlagValue) by(now time.Time) time.Time {
 
 // given reports whether the command line has a filter.
 func (*filter) given(cmd *cobra.Command) bool {
-	return slices.ContainsFunc([]string{"kind", "reason", "error", "cause", "since", "until"}, cmd.Flags().Changed)
+	return slices.ContainsFunc([]string{"kind", "group", "reason", "error", "cause", "since", "until"}, cmd.Flags().Changed)
 }
 
 // check refuses times in the wrong order, if they can be compared without a clock.
@@ -118,7 +121,7 @@ func (f *filter) resolve(ctx context.Context, s *connect.Connection) (queue.Filt
 	if err := f.order(now); err != nil {
 		return queue.Filter{}, err
 	}
-	q := queue.Filter{Kinds: f.kinds, Reasons: f.reasons, Error: f.text, Cause: f.cause, Since: f.since.by(now), Until: f.until.by(now)}
+	q := queue.Filter{Kinds: f.kinds, Group: f.group, Reasons: f.reasons, Error: f.text, Cause: f.cause, Since: f.since.by(now), Until: f.until.by(now)}
 	q.Shift = ahead.Shift(f.since.relative(), f.until.relative())
 	if f.limit != nil {
 		q.Limit = *f.limit
@@ -135,6 +138,7 @@ func (f *filter) words() string {
 		}
 	}
 	add("kind", strings.Join(f.kinds, " or "))
+	add("group", f.group)
 	add("reason", strings.Join(f.reasons, " or "))
 	if f.text != "" {
 		add("error", strconv.Quote(f.text))

@@ -100,7 +100,7 @@ func (l *listFlags) jobs(ctx context.Context, c *queue.Client, queues []string, 
 		onlyActive := slices.Equal(l.states, []queue.State{queue.Active})
 		for _, q := range queues {
 			for _, state := range l.states {
-				for r, err := range c.Jobs(ctx, q, state) {
+				for r, err := range jobsOfGroup(ctx, c, q, state, f.Group) {
 					switch {
 					case err == nil && !f.Fits(&r):
 					case err == nil && onlyActive:
@@ -116,6 +116,28 @@ func (l *listFlags) jobs(ctx context.Context, c *queue.Client, queues []string, 
 			if !yield(r, nil) {
 				return
 			}
+		}
+	}
+}
+
+// jobsOfGroup is Client.Jobs. With a group it does not read the waiting jobs of other groups.
+func jobsOfGroup(ctx context.Context, c *queue.Client, q string, s queue.State, group string) iter.Seq2[queue.Record, error] {
+	if group == "" || s != queue.Waiting {
+		return c.Jobs(ctx, q, s)
+	}
+	return func(yield func(queue.Record, error) bool) {
+		for cursor, more := "", true; more; more = cursor != "" {
+			page, next, err := c.JobPage(ctx, q, queue.Filter{Group: group, Limit: 1000}, cursor, s)
+			if err != nil {
+				yield(queue.Record{}, err)
+				return
+			}
+			for _, r := range page {
+				if !yield(r, nil) {
+					return
+				}
+			}
+			cursor = next
 		}
 	}
 }
@@ -176,6 +198,9 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 // retryCommand is the command that retries the jobs of a group which match the filter.
 func retryCommand(g queue.DeadGroup, f queue.Filter) string {
 	words := []string{"kelpie dead retry --queue", g.Queue, "--cause", g.Cause}
+	if f.Group != "" {
+		words = append(words, "--group", cli.ShellQuote(f.Group))
+	}
 	if len(f.Reasons) > 0 {
 		words = append(words, "--reason", strings.Join(f.Reasons, ","))
 	}
@@ -218,18 +243,22 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 		return j.Explain(err)
 	}
 	waits, err := c.WaitsFor(cmd.Context(), &r)
+	held := ""
+	if err == nil {
+		held, err = view.ReadHeldBack(cmd.Context(), c, r)
+	}
 	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
 		return j.Explain(err)
 	}
 	out := cli.NewOutput(cmd, j.json)
 	if j.json {
-		b, err := jobJSON(r, waits)
+		b, err := jobJSON(r, waits, held)
 		if err != nil {
 			return err
 		}
 		return out.PrintJSON(b)
 	}
-	jobText(out.W, r, waits)
+	jobText(out.W, r, waits, held)
 	return out.Flush()
 }
 

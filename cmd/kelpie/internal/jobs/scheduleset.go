@@ -50,7 +50,7 @@ func (f *scheduleFlags) flags() *pflag.FlagSet {
 	fs.Var(cli.PositiveFlag(&f.request.Expires, ""), "expires", "cancel a job that has not started this long after its tick (default: no expiry)")
 	fs.BoolVar(&f.request.Await, "await", false, "announce the end of each job to those who wait for it")
 	f.jobFlags(job)
-	for _, name := range []string{"kind", "queue", "priority", "max-attempts", "backoff", "backoff-base", "backoff-max", "timeout"} {
+	for _, name := range []string{"kind", "queue", "priority", "max-attempts", "backoff", "backoff-base", "backoff-max", "timeout", "group", "order"} {
 		fs.AddFlag(job.Flags().Lookup(name))
 	}
 	return fs

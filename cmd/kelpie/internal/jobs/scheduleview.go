@@ -45,6 +45,12 @@ func scheduleText(s queue.ScheduleInfo) string {
 	add("overlap", v.Overlap+" ("+cli.Plural(int(v.SkippedTicks), "tick", "ticks")+" skipped)")
 	add("kind", v.Kind)
 	add("queue", v.Queue)
+	if s.Job.Group != "" {
+		add("group", s.Job.Group)
+	}
+	if s.Job.Order != "" {
+		add("order", string(s.Job.Order))
+	}
 	add("priority", fmt.Sprint(*s.Job.Priority))
 	add("max attempts", fmt.Sprint(s.Job.MaxAttempts))
 	if text := view.BackoffOf(s.Job.Backoff).Text(); text != "" {

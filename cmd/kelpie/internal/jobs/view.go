@@ -18,8 +18,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-func jobJSON(r queue.Record, waits queue.Wait) (json.RawMessage, error) {
-	return view.JobOf(r, waits).JSON(cli.EncodeJSON)
+func jobJSON(r queue.Record, waits queue.Wait, held string) (json.RawMessage, error) {
+	v := view.JobOf(r, waits)
+	v.HeldBack = held
+	return v.JSON(cli.EncodeJSON)
 }
 
 var jobColumns = []string{"ID", "QUEUE", "KIND", "STATE", "PRIO", "ATTEMPTS", "WHEN", "SIZE", "LAST ERROR"}
@@ -100,7 +102,7 @@ var waitWords = map[queue.Wait]string{
 
 // jobText prints one job for people. Its lines have the names of the JSON fields. Lines that
 // concern only a waiting or an active job are left out for others.
-func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
+func jobText(w io.Writer, r queue.Record, waits queue.Wait, held string) {
 	line := func(name, value string) { fmt.Fprintf(w, "%-13s%s\n", name, cli.OneLine(value)) }
 	some := func(name, value string) {
 		if value != "" {
@@ -110,9 +112,14 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait) {
 	line("id", r.ID)
 	line("kind", r.Kind)
 	line("queue", r.Queue)
+	some("group", r.Group)
+	some("order", string(r.Order))
 	some("unique", r.Unique)
 	line("state", stateText(r))
-	some("waits for", waitWords[waits])
+	if held == "" || waits != queue.WaitsForWorker { // a free worker would not help
+		some("waits for", waitWords[waits])
+	}
+	some("held back", held)
 	line("attempts", attemptsText(r))
 	some("backoff", view.BackoffOf(r.Backoff).Text())
 	line("priority", strconv.Itoa(r.Priority))

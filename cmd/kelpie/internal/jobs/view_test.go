@@ -28,7 +28,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 	active := someRecord
 	active.State, active.Holder, active.Fence, active.FinishedAt = queue.Active, "n1-abc", 1800000005000000, time.Time{}
 	for _, r := range []queue.Record{someRecord, active} {
-		b, err := jobJSON(r, queue.WaitsForWorker)
+		b, err := jobJSON(r, queue.WaitsForWorker, "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +43,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 			fields[name] = true
 		}
 		var text bytes.Buffer
-		jobText(&text, r, queue.WaitsForWorker)
+		jobText(&text, r, queue.WaitsForWorker, "")
 		for _, found := range regexp.MustCompile(`(?m)^(\w+(?: \w+)*) [ (]`).FindAllStringSubmatch(text.String(), -1) {
 			lines[strings.ReplaceAll(found[1], " ", "_")] = true
 		}
@@ -58,7 +58,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 func TestAPayloadDoesNotControlATerminal(t *testing.T) {
 	const hostile, escapes = "a\u202eb\u2028c\u009bd\x7fe\u2066ü", `"a\u202eb\u2028c\u009bd\u007fe\u2066ü"`
 	r := queue.Record{Payload: []byte(`"` + hostile + `"`)}
-	b, err := jobJSON(r, "")
+	b, err := jobJSON(r, "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,12 +100,12 @@ func TestJobViews(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	job, err := jobJSON(someRecord, "")
+	job, err := jobJSON(someRecord, "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var text bytes.Buffer
-	jobText(&text, someRecord, "")
+	jobText(&text, someRecord, "", "")
 	golden(t, "jobs.txt", list(false))
 	golden(t, "jobs.json", list(true))
 	golden(t, "job.txt", text.Bytes())

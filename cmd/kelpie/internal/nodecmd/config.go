@@ -249,7 +249,7 @@ var configSections = []configSection{
 		{"queues", "[mail=3, web]"}, {"strict", ""}, {"workers", ""}, {"queue-max", "{mail: 8}"}, {"kind-max", "{webhook: 5}"},
 	}},
 	{"Webhooks and programs", []sample{
-		{"webhook-allow", "[10.0.0.0/8]"}, {"webhook-secret", "[file:/etc/kelpie/webhook.secret]"},
+		{"webhook-allow", "[10.0.0.0/8]"}, {"webhook-secret", "[file:/etc/kelpie/webhook.secret]"}, {"webhook-hold", "[api.shop.example]"},
 		{"command", `{report.build: [/usr/local/bin/report, "--quiet"]}`}, {"command-log", ""},
 	}},
 	{"This node", []sample{

@@ -52,6 +52,8 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 		"networks that webhooks may reach although they are not public, such as 10.0.0.0/8; repeatable")
 	fs.Var(cli.SecretsFlag(&f.webhook.Secrets, "SECRETS", parseHookSecret), "webhook-secret",
 		"secrets that sign webhooks, whsec_<base64>, the newest first; HOST=whsec_<base64> applies to one host only; repeatable; better in KELPIE_WEBHOOK_SECRET")
+	fs.Var(cli.ListFlag(&f.webhook.Hold, "HOSTS", "", parseHoldHost), "webhook-hold",
+		`hosts whose answer 429, or 503 with Retry-After, holds all webhooks of their group "host:"; * is all hosts; repeatable`)
 	fs.Var(&f.command, "command", `program that runs the jobs of a kind: KIND=PROGRAM ARGUMENTS, or KIND=["PROGRAM","ARGUMENT"]; repeatable`)
 	fs.Var(cli.ValueFlag(&f.command.log, "WHICH", "failed", parseOutputs), "command-log",
 		"program output to log: failed logs one line per failure; all also logs the output of successful programs, as level debug does; job adds each line to the log of the job; all,job does both")
@@ -177,6 +179,11 @@ func parseHookSecret(s string) (string, error) {
 	}
 	secret, err := parse(secret)
 	return host + "=" + secret, err
+}
+
+func parseHoldHost(s string) (string, error) {
+	_, err := webhook.New(webhook.Options{Hold: []string{s}, Log: zerolog.Nop()})
+	return s, cli.Rule(err)
 }
 
 // limit is NAME=N: how many jobs of a queue or a kind the node runs at a time.

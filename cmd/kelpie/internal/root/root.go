@@ -61,7 +61,7 @@ func New() *cobra.Command {
 		SilenceUsage:      true,
 		PersistentPreRunE: cli.ApplyEnv,
 	})
-	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), jobs.NewSchedules(), clusterctl.NewAudit())
+	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), clusterctl.NewGroups(), jobs.NewSchedules(), clusterctl.NewAudit())
 	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor(),
 		clusterctl.NewTop(), clusterctl.NewSilence())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
@@ -151,6 +151,7 @@ var (
 	knownArgs  = map[string]connect.NameLookup{
 		"kelpie queues": queueNames, "kelpie queues pause": queueNames, "kelpie queues resume": queueNames,
 		"kelpie queues limit": queueNames, "kelpie queues purge": queueNames, "kelpie queues remove": queueNames,
+		"kelpie groups list": queueNames, "kelpie groups limit": queueNames, "kelpie groups pause": queueNames, "kelpie groups resume": queueNames,
 		"kelpie nodes": nodeNames, "kelpie nodes drain": nodeNames, "kelpie nodes resume": nodeNames,
 		"kelpie schedules show": scheduleNames, "kelpie schedules set": scheduleNames, "kelpie schedules remove": scheduleNames,
 		"kelpie schedules pause": scheduleNames, "kelpie schedules resume": scheduleNames, "kelpie schedules run": scheduleNames,
@@ -166,7 +167,7 @@ func completeAll(cmd *cobra.Command) {
 		}
 	})
 	if from := knownArgs[cmd.CommandPath()]; from != nil {
-		single := strings.HasSuffix(cmd.Use, " N") || strings.HasSuffix(cmd.Use, " QUEUE") || cmd.Parent().Name() == "schedules"
+		single := strings.Contains(cmd.Use+" ", " QUEUE ") || cmd.Parent().Name() == "schedules"
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			if single && len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
@@ -205,6 +206,7 @@ var fixedWords = map[string][]string{
 	"reason":        queue.Reasons,
 	"on-duplicate":  input.Duplicates,
 	"backoff":       store.GrowthNames,
+	"order":         input.Orders,
 	"unique-while":  {"waiting"},
 	"missed":        {"once", "skip", "all"},
 	"overlap":       {"allow", "skip", "replace"},
