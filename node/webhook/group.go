@@ -10,9 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/kelpiehq/kelpie/internal/store"
 )
+
+// hostGroup stands for the group of the receiver, and begins the name of that group.
+const hostGroup = "host:"
 
 // Lengths of a hold.
 const (
@@ -26,13 +27,13 @@ const (
 func (r Request) HostGroup() string {
 	u, err := parseTarget(r.URL)
 	if err != nil {
-		return store.HostGroup
+		return hostGroup
 	}
 	host := plainHost(u.Hostname())
 	if port, _ := strconv.Atoi(u.Port()); port != 0 && strconv.Itoa(port) != defaultPorts[u.Scheme] {
 		host = net.JoinHostPort(host, strconv.Itoa(port))
 	}
-	return clip(store.HostGroup+escapeQuery(host), 100)
+	return clip(hostGroup+escapeQuery(host), 100)
 }
 
 // hold returns for how long the answer asks for no more requests, or 0.
@@ -51,7 +52,7 @@ func (a answer) hold() time.Duration {
 // the group of a host needs Options.Hold.
 func (h *Handler) mayHold(group string, u *url.URL) bool {
 	host := plainHost(u.Hostname())
-	return !strings.HasPrefix(group, store.HostGroup) ||
+	return !strings.HasPrefix(group, hostGroup) ||
 		slices.ContainsFunc(h.hold, func(named string) bool { return named == "*" || plainHost(named) == host })
 }
 

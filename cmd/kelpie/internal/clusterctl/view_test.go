@@ -46,7 +46,9 @@ func TestQueueAndNodeViews(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	queues := func(l *cli.Listing) { _ = l.Add(view.QueueOf(someQueue), chooseColumns(queueRow(someQueue), true, false)...) }
+	queues := func(l *cli.Listing) {
+		_ = l.Add(view.QueueOf(someQueue), chooseColumns(queueRow(someQueue), true, false)...)
+	}
 	nodes := func(l *cli.Listing) {
 		alone := queue.NodeInfo{Name: "n3", Session: "n3-ghi", Members: []string{"n3"}}
 		bare := queue.NodeInfo{Name: "n2", Session: "n2-def"} // it has not described itself yet
