@@ -246,13 +246,15 @@ type redisGauges struct {
 }
 
 var (
-	memoryUsed  = desc("redis_memory_bytes", "Memory that Redis uses.")
-	memoryMax   = desc("redis_memory_max_bytes", "Memory that Redis may use (maxmemory), 0 without a limit.")
-	memoryFull  = desc("redis_full", "1 while Redis refuses writes, since its memory is full.")
-	queueJobs   = desc("queue_jobs", "Jobs in Redis by queue and state.", "queue", "state")
-	queueAge    = desc("queue_oldest_waiting_seconds", "How long the oldest waiting job has waited.", "queue")
-	queuePaused = desc("queue_paused", "1 if the queue is paused.", "queue")
-	queueMoves  = desc("queue_moves_total", "Moves of jobs since Redis has this queue.", "queue", "move")
+	memoryUsed   = desc("redis_memory_bytes", "Memory that Redis uses.")
+	memoryMax    = desc("redis_memory_max_bytes", "Memory that Redis may use (maxmemory), 0 without a limit.")
+	memoryFull   = desc("redis_full", "1 while Redis refuses writes, since its memory is full.")
+	queueJobs    = desc("queue_jobs", "Jobs in Redis by queue and state.", "queue", "state")
+	queueAge     = desc("queue_oldest_waiting_seconds", "How long the oldest waiting job has waited, without throttled jobs.", "queue")
+	throttledNum = desc("queue_throttled_jobs", "Waiting jobs that their group or the rate of the queue holds back.", "queue")
+	blockedNum   = desc("queue_blocked_groups", "Groups that wait for a dead job, because their order is strict.", "queue")
+	queuePaused  = desc("queue_paused", "1 if the queue is paused.", "queue")
+	queueMoves   = desc("queue_moves_total", "Moves of jobs since Redis has this queue.", "queue", "move")
 	// oldMoves has the same values. OpenMetrics would give it the family of queueJobs, so
 	// /metrics must not offer that format as long as oldMoves exists.
 	oldMoves = desc("queue_jobs_total", "Deprecated: the same as kelpie_queue_moves_total.", "queue", "move")
@@ -260,7 +262,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, queueJobs, queueAge, queuePaused, queueMoves, oldMoves} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, queueMoves, oldMoves} {
 		ch <- d
 	}
 }
@@ -306,6 +308,8 @@ func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 		s.gauge(queueJobs, float64(n), q.Name, string(state))
 	}
 	s.gauge(queueAge, q.OldestWaiting.Seconds(), q.Name)
+	s.gauge(throttledNum, float64(q.Throttled), q.Name)
+	s.gauge(blockedNum, float64(q.BlockedGroups), q.Name)
 	s.gauge(queuePaused, boolean(q.Paused), q.Name)
 	t := q.Totals
 	for move, n := range map[string]int64{

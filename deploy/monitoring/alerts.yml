@@ -151,6 +151,14 @@ groups:
           summary: Queue {{ $labels.queue }} has been paused for an hour, and {{ $value }} jobs wait in it.
           description: '"kelpie queues resume {{ $labels.queue }}" lets the jobs run.'
 
+      - alert: KelpieGroupsBlocked
+        expr: max by (job, queue) (kelpie_queue_blocked_groups) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} groups of queue {{ $labels.queue }} run no jobs, because a job with strict order is dead.'
+          description: '"kelpie groups list {{ $labels.queue }}" shows the dead job of each blocked group. Run it again with "kelpie jobs retry", or go on without it with "kelpie jobs remove".'
+
       - alert: KelpieSlotsTaken
         expr: kelpie_unclaimed_seconds > 600 and kelpie_active >= (kelpie_workers > 0)
         for: 5m

@@ -409,6 +409,25 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieQueuePaused",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
 
+  - name: a group stays blocked, another one is mended soon, and throttled jobs pile up
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x280'}
+      - {series: 'kelpie_queue_blocked_groups{job="kelpie",instance="a",queue="book"}', values: '2x280'}
+      - {series: 'kelpie_queue_blocked_groups{job="kelpie",instance="b",queue="book"}', values: '2x280'}
+      - {series: 'kelpie_queue_blocked_groups{job="kelpie",instance="a",queue="mail"}', values: '1x40 0x239'}
+      - {series: 'kelpie_queue_throttled_jobs{job="kelpie",instance="a",queue="mail"}', values: '0+100x280'}
+      - {series: 'kelpie_queue_jobs{job="kelpie",instance="a",queue="mail",state="waiting"}', values: '0+100x280'}
+      - {series: 'kelpie_queue_oldest_waiting_seconds{job="kelpie",instance="a",queue="mail"}', values: '0x280'}
+      - {series: 'kelpie_queue_paused{job="kelpie",instance="a",queue="mail"}', values: '0x280'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 16m
+        exp_samples: &blocked
+          - {labels: 'ALERTS{alertname="KelpieGroupsBlocked",alertstate="firing",severity="warning",job="kelpie",queue="book"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 65m, exp_samples: *blocked}
+
   - name: all handlers of a node hang
     interval: 15s
     input_series:
