@@ -128,7 +128,7 @@ func isJudged(p overview.Problem, s *overview.Snapshot) bool {
 	case s.Counting.Nodes || s.Counting.History || s.Counting.Schedules || slices.Contains(s.Away, p.Queue):
 		return false
 	case q != nil:
-		return !q.Counting && !q.Broken && !(p.Rule == overview.RuleDead && q.CountingDead)
+		return !q.Counting && !q.Broken && !q.CountingGroups && !(p.Rule == overview.RuleDead && q.CountingDead)
 	case p.Rule == overview.RuleMemory || p.Rule == overview.RuleEviction || p.Rule == overview.RulePersistence:
 		return s.Redis.Version != ""
 	}

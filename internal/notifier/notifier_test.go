@@ -25,7 +25,8 @@ func TestMain(m *testing.M) { redistest.Main(m) }
 var noon = time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
 
 // snapshotOf shows a problem as a letter says: x present, s silenced, n in the queue of the
-// notifications, c while its queue is counted, a while its master is away, e unreadable.
+// notifications, c or g while its queue or its groups are counted, a while its master is away,
+// e unreadable.
 func snapshotOf(letter rune, at time.Time) *overview.Snapshot {
 	p := overview.Problem{Key: "dead:mail:abc", Rule: overview.RuleDead, Queue: "mail", Title: "1 job died.", Advice: "retry it"}
 	s := &overview.Snapshot{At: at}
@@ -39,6 +40,8 @@ func snapshotOf(letter rune, at time.Time) *overview.Snapshot {
 		s.Problems = []overview.Problem{p}
 	case 'c':
 		s.Queues = []*overview.Queue{{QueueInfo: queue.QueueInfo{Name: "mail"}, CountingDead: true}}
+	case 'g':
+		s.Queues = []*overview.Queue{{QueueInfo: queue.QueueInfo{Name: "mail"}, CountingGroups: true}}
 	case 'a':
 		s.Away = []string{"mail"}
 	case 'e':
@@ -58,6 +61,7 @@ func TestWhenMessagesAreSent(t *testing.T) {
 		"a silenced problem that was not known": {"ssss........", ""},
 		"notifications cause none":              {"nnnn........", ""},
 		"jobs that are still counted":           {"xxcccccccccx", "appeared@1"},
+		"groups that are still read":            {"xxgggggggggx", "appeared@1"},
 		"a master that is away":                 {"xxaaaaaaaaax", "appeared@1"},
 		"an outage of Redis":                    {"xx.eeeeeeee.x", "appeared@1"},
 		"flapping is throttled":                 {strings.Repeat("xx........", 30) + strings.Repeat(".", 180), "appeared@1 ended@8 appeared@11 ended@472"},

@@ -26,6 +26,8 @@ type queueState struct {
 	countedAt    time.Time
 	historyUntil time.Time
 	dead         deadIndex
+	groupsFor    groupVersion // at the last read of its groups
+	groupsAt     time.Time
 }
 
 func (r *reader) readNames(ctx context.Context) error {
@@ -116,6 +118,6 @@ func parseCounts(name string, r store.Reply) store.QueueInfo {
 	q := store.QueueInfoOf(name, parseHash(r.List(1)))
 	q.Waiting, q.Delayed, q.Active, q.Completed, q.Dead, q.Cancelled = r.Int(2), r.Int(3), r.Int(4), r.Int(5), r.Int(6), r.Int(7)
 	q.OldestWaiting, q.NextDue = time.Duration(max(r.Int(8), 0))*time.Millisecond, time.Duration(r.Int(9))*time.Millisecond
-	q.LastMinute = store.Flow{In: r.Int(11), Out: r.Int(12)}
+	q.LastMinute, q.Throttled = store.Flow{In: r.Int(11), Out: r.Int(12)}, min(q.Throttled, q.Waiting)
 	return q
 }

@@ -4,7 +4,8 @@
 // A Monitor polls Redis twice a second while somebody looks, and publishes a Snapshot each time.
 // Readers never call Redis, so their number does not matter. One poll sends one command for the
 // nodes, up to three that find changed queues, and one that counts them. The rest of 20 commands
-// a second goes to Cached and to the background tasks: dead groups, history and schedules.
+// a second goes to Cached and to the background tasks: dead jobs, stopped groups, history and
+// schedules.
 package overview
 
 import (

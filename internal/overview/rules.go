@@ -18,6 +18,7 @@ const (
 	noSweeperFor  = 10 * time.Second
 	lostFor       = 5 * time.Minute
 	pausedFor     = time.Hour
+	behindAfter   = time.Minute // of waiting
 	behindMinutes = 5
 	manyDead      = 10  // of one cause within an hour
 	quietQueue    = 100 // jobs an hour, below which each dead job counts
@@ -39,10 +40,11 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleMemory, RuleBroken, RuleUnserved, RuleSchedule, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleMemory, RuleBroken, RuleUnserved, RuleSchedule, RuleBlocked, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
-	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleDead: "jobs died", RuleBehind: "falls behind", RulePaused: "paused",
+	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died",
+	RuleBehind: "falls behind", RulePaused: "paused",
 }
 
 // facts are what the rules need beside a snapshot.
@@ -61,9 +63,14 @@ func (s *Snapshot) judge(f facts) {
 		byName[q.Name] = q
 		if q.Away {
 			q.Trouble = "master is away"
-		} else if p := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)); p != nil { // one reason for waiting jobs is enough
-			p.Queue = q.Name
-			all = append(all, *p)
+			continue
+		}
+		reason := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)) // one for the whole queue is enough
+		for _, p := range []*Problem{reason, blocked(q), s.pausedGroups(q)} {
+			if p != nil {
+				p.Queue = q.Name
+				all = append(all, *p)
+			}
 		}
 	}
 	all = append(all, s.deadProblems(byName, f.silences)...)
@@ -75,7 +82,9 @@ func (s *Snapshot) judge(f facts) {
 			continue
 		}
 		s.Problems = append(s.Problems, p)
-		if q := byName[p.Queue]; q != nil {
+		if q := byName[p.Queue]; q != nil && p.Action == ActionGroups {
+			q.Trouble = cmp.Or(q.Trouble, "group paused")
+		} else if q != nil {
 			q.Trouble = cmp.Or(q.Trouble, troubles[p.Rule])
 		}
 	}
@@ -246,7 +255,12 @@ func redisProblems(info map[string]string) (all []Problem) {
 }
 
 func backlog(q *Queue) string {
-	if q.Waiting == 1 {
+	switch {
+	case q.Throttled > 0 && q.OldestWaiting < time.Second:
+		return "It has " + count(q.Waiting, "waiting job") + "."
+	case q.Throttled > 0:
+		return fmt.Sprintf("It has %s. The oldest one that is not throttled has waited for %s.", count(q.Waiting, "waiting job"), span(q.OldestWaiting))
+	case q.Waiting == 1:
 		return "1 job has waited for " + span(q.OldestWaiting) + "."
 	}
 	return fmt.Sprintf("%s wait, the oldest for %s.", count(q.Waiting, "job"), span(q.OldestWaiting))

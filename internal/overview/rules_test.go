@@ -43,6 +43,25 @@ func (s *scene) pause(d time.Duration) {
 	s.q.Paused, s.q.PausedAt, s.q.PausedBy = true, noon.Add(-d), "ada"
 }
 
+func (s *scene) hog(group string, active int64) {
+	s.fallBehind()
+	s.q.Active, s.q.groups = 20, groupFacts{busiest: group, busiestActive: active}
+}
+
+func (s *scene) pauseGroups(d time.Duration, waiting ...int64) {
+	for i, n := range waiting {
+		s.q.groups.paused = append(s.q.groups.paused, queue.GroupInfo{Name: fmt.Sprint("-g", i), Waiting: n, PausedAt: noon.Add(-d)})
+		s.q.PausedGroups++
+	}
+}
+
+func (s *scene) block(waiting ...int64) {
+	for i, n := range waiting {
+		s.q.groups.blocked = append(s.q.groups.blocked, queue.GroupInfo{Name: fmt.Sprint("g", i), Waiting: n, Head: fmt.Sprint("job$", i)})
+		s.q.BlockedGroups++
+	}
+}
+
 func (s *scene) lose(d time.Duration) {
 	s.Nodes = []Node{{queue.NodeInfo{Name: "n2", HeartbeatAge: d}, Dead}}
 }
@@ -73,6 +92,19 @@ var ruleCases = map[string]struct {
 	"growing, short waits":  {func(s *scene) { s.fallBehind(); s.q.OldestWaiting = time.Minute }, "", ""},
 	"long waits, no growth": {func(s *scene) { s.q.OldestWaiting = time.Hour }, "", ""},
 	"catching up":           {func(s *scene) { s.fallBehind(); s.q.LastMinute.Out = 50 }, "", ""},
+
+	"throttled jobs pile up":    {func(s *scene) { s.fallBehind(); s.q.Throttled, s.q.OldestWaiting = 5, 0 }, "", ""},
+	"behind, some throttled":    {func(s *scene) { s.fallBehind(); s.q.History.Hour.Slots[58].Enqueued, s.q.Throttled = 30, 2 }, "behind:mail", "behind. It has 5 waiting jobs. The oldest one that"},
+	"behind, one busy group":    {func(s *scene) { s.hog("big", 18) }, "behind:mail", "big has 90 % of the active jobs. if other groups wait: kelpie queues limit mail --group-active N"},
+	"behind, several groups":    {func(s *scene) { s.hog("big", 17) }, "behind:mail", "1 node. add nodes"},
+	"behind, without a group":   {func(s *scene) { s.hog("-", 20) }, "behind:mail", "1 node. add nodes"},
+	"throttled without a node":  {func(s *scene) { clear(s.node.Queues); s.q.Throttled = 5 }, "unserved:mail", "It has 5 waiting jobs."},
+	"a group is paused long":    {func(s *scene) { s.pauseGroups(3*time.Hour, 0, 4) }, "paused:mail:groups", "3 hours. The pause holds back 4 jobs. kelpie groups resume mail -- -g1"},
+	"groups are paused long":    {func(s *scene) { s.pauseGroups(3*time.Hour, 1, 2, 3, 4) }, "paused:mail:groups", "4 groups in mail have been paused for over an hour: -g3, -g2, -g1 and others."},
+	"a group is paused briefly": {func(s *scene) { s.pauseGroups(time.Hour, 4) }, "", ""},
+	"a paused group, no jobs":   {func(s *scene) { s.pauseGroups(3*time.Hour, 0) }, "", ""},
+	"a group is blocked":        {func(s *scene) { s.block(0) }, "blocked:mail", "kelpie jobs retry -q mail 'job$0'; to go on without it: kelpie jobs remove -q mail 'job$0'"},
+	"groups are blocked":        {func(s *scene) { s.block(1, 7) }, "blocked:mail", "2 groups in mail are blocked: g1, g0. Job job$1 of group g1 is dead"},
 
 	"no node":           {func(s *scene) { s.fallBehind(); clear(s.node.Queues) }, "unserved:mail", "No node serves"},
 	"a mistyped queue":  {func(s *scene) { clear(s.node.Queues) }, "unserved:mail", "correct the name"},

@@ -58,6 +58,9 @@ type Queue struct {
 
 	CountingDead bool  // its groups in Snapshot.Dead are not complete
 	OtherDead    int64 // dead jobs beyond its 200 largest groups
+
+	CountingGroups bool // its blocked and paused groups are not read yet
+	groups         groupFacts
 }
 
 // View returns the JSON of the queue.
@@ -135,6 +138,7 @@ const (
 	RuleBroken      Rule = "broken"
 	RuleUnserved    Rule = "unserved"
 	RuleSchedule    Rule = "schedule"
+	RuleBlocked     Rule = "blocked"
 	RuleDead        Rule = "dead"
 	RuleBehind      Rule = "behind"
 	RulePaused      Rule = "paused"
@@ -150,6 +154,7 @@ type Action string
 const (
 	ActionRetry    Action = "retry"    // the dead jobs of Queue and Cause
 	ActionQueue    Action = "queue"    // open Queue
+	ActionGroups   Action = "groups"   // open the groups of Queue
 	ActionNodes    Action = "nodes"    // open the nodes
 	ActionResume   Action = "resume"   // Queue
 	ActionSchedule Action = "schedule" // open Schedule
@@ -158,7 +163,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, schedule:NAME or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""

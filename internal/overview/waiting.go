@@ -15,11 +15,12 @@ func (s *Snapshot) behind(q *Queue) *Problem {
 		return recent.Enqueued - recent.Ended()
 	}
 	stale := s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute
-	if q.OldestWaiting <= time.Minute || growth(behindMinutes) <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
+	if q.OldestWaiting <= behindAfter || growth(behindMinutes) <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
 		return nil
 	}
 	p := &Problem{Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting, Title: "Queue " + q.Name + " falls behind."}
-	if rate := growth(1); rate > 0 && growth(2) > rate { // the minute in which the growth began shows only a part of the rate
+	// The minute in which the growth began shows only a part of the rate, and throttled jobs add to it.
+	if rate := growth(1); rate > 0 && growth(2) > rate && q.Throttled == 0 {
 		p.Title = fmt.Sprintf("Queue %s falls behind by %s a minute.", q.Name, count(rate, "job"))
 	}
 	s.explainBehind(p, q)
@@ -36,6 +37,7 @@ func (s *Snapshot) explainBehind(p *Problem, q *Queue) {
 	case q.Limit > 0 && q.Active >= q.Limit:
 		p.Advice = "raise the limit: kelpie queues limit " + q.Name + " N"
 	}
+	blameGroup(p, q)
 }
 
 // capacity describes the running nodes of a queue.

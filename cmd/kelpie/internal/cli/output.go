@@ -266,12 +266,7 @@ func Clip(s string) string {
 }
 
 // ShellQuote quotes a text for a shell if it is necessary.
-func ShellQuote(s string) string {
-	if strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=,+@") == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-}
+func ShellQuote(s string) string { return view.ShellQuote(s) }
 
 // RoughDuration is a duration in minutes, hours or days.
 func RoughDuration(d time.Duration) string {
