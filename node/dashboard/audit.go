@@ -58,6 +58,8 @@ func actText(a store.Act) string {
 		}
 	case store.ActPause, store.ActResume, store.ActLimit, store.ActRemoveQueue:
 		object = "queue " + a.Queue
+	case store.ActPauseGroup, store.ActResumeGroup, store.ActLimitGroup, store.ActResetGroup:
+		object += " in " + a.Queue
 	}
 	return verb + " " + object
 }

@@ -38,6 +38,7 @@ func allRoutes() []route {
 	return slices.Concat(
 		overviewRoutes(),
 		queueRoutes(),
+		groupRoutes(),
 		jobRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),

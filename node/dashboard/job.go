@@ -18,6 +18,7 @@ import (
 type jobView struct {
 	jobRow
 	Gone          bool
+	HeldBack      string
 	Input, Output content
 	Timeline      []phase
 	Start, End    time.Time // of the timeline
@@ -31,6 +32,7 @@ func (r *request) jobOfPath() (name, id string) {
 
 func jobPage(r *request) error {
 	name, id := r.jobOfPath()
+	q := r.snapshot().Queue(name)
 	v, err := overview.Cached(r.ctx, r.monitor, jobURL(name, id), func(ctx context.Context, c *queue.Client) (jobView, error) {
 		j, err := c.Job(ctx, name, id)
 		v := jobView{Input: contentOf(j.Payload), Output: contentOf(j.Result)}
@@ -38,7 +40,9 @@ func jobPage(r *request) error {
 		for i := range j.Errors {
 			j.Errors[i].Error = excerpt(j.Errors[i].Error, 8<<10)
 		}
-		v.Record = j
+		if v.Record = j; err == nil && (q == nil || q.Counting || q.Grouped) {
+			v.HeldBack, err = view.ReadHeldBack(ctx, c, j)
+		}
 		return v, err
 	})
 	status := http.StatusOK

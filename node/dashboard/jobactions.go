@@ -215,7 +215,10 @@ func (a jobAction) question(r *request, f jobFilter, parts []jobFilter, total in
 
 // conditions describes a filter in words, without its queue and state.
 func (r *request) conditions(f jobFilter) (words []string) {
-	for _, c := range [][2]string{{"kind", "of kind %s"}, {"node", "on node %.100s"}, {"error", "with “%.100s” in the error"}, {"since", "enqueued, due or ended later than %.40s ago"}} {
+	for _, c := range [][2]string{
+		{"kind", "of kind %s"}, {"group", "in group %s"}, {"node", "on node %.100s"}, {"error", "with “%.100s” in the error"},
+		{"since", "enqueued, due or ended later than %.40s ago"},
+	} {
 		if value := r.value(c[0]); value != "" {
 			words = append(words, fmt.Sprintf(c[1], value))
 		}

@@ -35,7 +35,7 @@ type jobFilter struct {
 
 // filterAddress returns path with the filter of the request.
 func (r *request) filterAddress(path string) string {
-	for _, name := range []string{"state", "queue", "node", "kind", "error", "cause", "since"} {
+	for _, name := range []string{"state", "queue", "node", "kind", "group", "error", "cause", "since"} {
 		path = link(path, name, r.value(name))
 	}
 	return path
@@ -49,6 +49,9 @@ func (r *request) jobFilter() (f jobFilter, err error) {
 	}
 	if kind := r.value("kind"); kind != "" {
 		f.Kinds, err = []string{kind}, cmp.Or(err, queue.CheckName("kind", kind))
+	}
+	if f.Group = r.value("group"); f.Group != "" {
+		err = cmp.Or(err, store.CheckGroup(f.Group))
 	}
 	if since := r.value("since"); since != "" {
 		ago, wrong := input.Duration(since)
@@ -71,7 +74,7 @@ func (r *request) redisTime() time.Time { return cmp.Or(r.snapshot().At, time.No
 
 // searches reports whether the filter looks at each job, so that the counts of queues do not apply.
 func (f jobFilter) searches() bool {
-	return f.node != "" || f.Kinds != nil || f.Error != "" || f.Cause != "" || !f.Since.IsZero()
+	return f.node != "" || f.Kinds != nil || f.Group != "" || f.Error != "" || f.Cause != "" || !f.Since.IsZero()
 }
 
 func (f jobFilter) allows(s queue.State) bool {

@@ -69,6 +69,7 @@ func TestActionsNeedTheRoleAndThisOrigin(t *testing.T) {
 	c := newSite(t).start("n1")
 	for _, address := range strings.Fields(`/silence /unsilence /nodes/n1/drain /nodes/n1/resume
 		/queues/default/pause /queues/default/resume /queues/default/limit /queues/default/remove
+		/queues/default/groups/pause /queues/default/groups/resume /queues/default/groups/limit /queues/default/groups/reset
 		/schedules/s/run /schedules/s/pause /schedules/s/resume /schedules/s/remove`) {
 		c.as("payload").post(address, "confirmed", "yes").want(403, "lacks the role operate")
 		c.do("POST", address, url.Values{"confirmed": {"yes"}}, "Sec-Fetch-Site", "cross-site").want(403, "another site")

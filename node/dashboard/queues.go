@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,6 +14,9 @@ import (
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
+
+// partWait is how long a page waits for a part that a refresh can bring later.
+const partWait = 300 * time.Millisecond
 
 func queueRoutes() []route {
 	return []route{
@@ -55,7 +56,9 @@ func (r *request) queueRows(queues []*overview.Queue) []queueRow {
 		}
 		count := func(label string, n int64) queueCell { return cell(label, number(n), n == 0, false, "") }
 		failed, late, oldest := failedShare(q.History.Hour.Sum()), q.OldestWaiting > time.Minute && !q.Paused, "–"
-		if q.Waiting > 0 {
+		if q.Throttled > 0 && q.OldestWaiting < time.Second {
+			oldest = "throttled"
+		} else if q.Waiting > 0 {
 			oldest = duration(q.OldestWaiting)
 		}
 		return queueRow{q, queueURL(q.Name), r.pauseText(q), sparkline(q.History.Hour), []queueCell{
@@ -112,6 +115,8 @@ type queueView struct {
 	AllWorkers  int
 	Kinds       []kindRow
 	KindsKnown  bool
+	Limits      string
+	Groups      groupsView
 }
 
 func queuePage(r *request) error {
@@ -131,6 +136,9 @@ func queuePage(r *request) error {
 	v.Servers = where(s.Nodes, func(n overview.Node) bool { return n.Queues[name] > 0 || n.Pulled[name] != nil })
 	v.Lead = queueLead(s, q, v.Problems)
 	v.Kinds, v.KindsKnown = r.kinds(name)
+	if v.Limits = queueLimits(q); q.Grouped {
+		v.Groups = r.groups(q)
+	}
 	if slices.ContainsFunc(v.Servers, func(n overview.Node) bool { return n.Pulled[name] != nil }) {
 		workers := r.pullWorkers(name)
 		v.Workers, v.AllWorkers = firstOf(workers, 100), len(workers)
@@ -138,9 +146,20 @@ func queuePage(r *request) error {
 	return r.render("queue", name, v)
 }
 
+// queueLimits describes the rate of a queue and the defaults of its groups, or is "".
+func queueLimits(q *overview.Queue) (text string) {
+	if q.Rate.Jobs > 0 {
+		text = "Rate: " + q.Rate.String() + ". "
+	}
+	if defaults := limitsText(q.GroupActive, q.GroupRate, 0); defaults != "" {
+		text += "Default of each group: " + defaults + "."
+	}
+	return text
+}
+
 // pullWorkers returns none if Redis is slow or fails. A refresh of the page then brings them.
 func (r *request) pullWorkers(name string) []store.Worker {
-	ctx, cancel := context.WithTimeout(r.ctx, 300*time.Millisecond)
+	ctx, cancel := context.WithTimeout(r.ctx, partWait)
 	defer cancel()
 	workers, _ := overview.Cached(ctx, r.monitor, "workers "+name, func(ctx context.Context, c *queue.Client) ([]store.Worker, error) {
 		return c.Store().Workers(ctx, name)
@@ -161,11 +180,14 @@ func queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem
 	if q.Waiting == 0 || q.Paused {
 		return text
 	}
+	if q.Throttled > 0 {
+		text += " " + plural(q.Throttled, "waiting job is", "waiting jobs are") + " throttled."
+	}
 	why := s.WhyWaiting(q)
 	if q.OldestWaiting > time.Second && !slices.ContainsFunc(shown, func(p overview.Problem) bool { return strings.Contains(p.Detail, why) }) {
 		text += " " + why
 	}
-	if d, ok := q.EmptyIn(); ok && d > time.Second {
+	if d, ok := q.EmptyIn(); ok && d > time.Second && q.BlockedGroups+q.PausedGroups == 0 { // their jobs stay
 		text += " At this rate the backlog is gone in " + duration(d) + "."
 	}
 	return text
@@ -180,7 +202,7 @@ type kindRow struct {
 func (r *request) kinds(name string) (rows []kindRow, ok bool) {
 	limit := 15 * time.Millisecond
 	if r.isRefresh() {
-		if limit = 300 * time.Millisecond; !strings.Contains(r.Header.Get("Kelpie-Part"), "kinds") {
+		if limit = partWait; !strings.Contains(r.Header.Get("Kelpie-Part"), "kinds") {
 			return nil, false
 		}
 	}
@@ -229,20 +251,6 @@ func resumeQueue(r *request, q queue.QueueInfo) error {
 		return r.ask(question{Title: "Resume " + q.Name + "?", Text: "Nodes start its jobs again. " + plural(q.Waiting, "job waits.", "jobs wait."), Button: "Resume"})
 	}
 	return r.finishAct(r.client.Resume(r.ctx, q.Name), store.Act{What: store.ActResume, Queue: q.Name}, r.back())
-}
-
-func limitQueue(r *request, q queue.QueueInfo) error {
-	if !r.confirmed() {
-		return r.ask(question{
-			Title: "Limit " + q.Name, Text: "The limit counts active jobs over all nodes. 0 means no limit.", Button: "Set the limit",
-			Fields: []field{{"At most", "limit", fmt.Sprint(q.Limit), "active jobs"}},
-		})
-	}
-	n, err := strconv.Atoi(r.value("limit"))
-	if err != nil || n < 0 || n > 1e9 {
-		return fail(http.StatusBadRequest, "Limit %.40q: must be a number from 0 to 1000000000.", r.value("limit"))
-	}
-	return r.finishAct(r.client.Limit(r.ctx, q.Name, n), store.Act{What: store.ActLimit, Queue: q.Name, Detail: strconv.Itoa(n)}, r.back())
 }
 
 func removeQueue(r *request, q queue.QueueInfo) error {
