@@ -203,12 +203,12 @@ func (c *Store) StoppedGroups(ctx context.Context, queue string, s GroupState, m
 // all its active jobs. The name is "" if no group has any.
 func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, active int64, err error) {
 	key := c.Keys.Of(queue, "slots")
-	sample, err := c.Redis.HRandFieldWithValues(ctx, key, 50).Result()
+	sample, _, err := c.Redis.HScan(ctx, key, 0, "", 100).Result() // the embedded store answers HRANDFIELD in another form
 	seen := map[string]int{}
-	for _, slot := range sample {
-		if !strings.Contains(slot.Key, " ") {
-			if seen[slot.Value]++; seen[slot.Value] > seen[name] {
-				name = slot.Value
+	for slot := range slices.Chunk(sample, 2) {
+		if id, group := slot[0], slot[1]; !strings.Contains(id, " ") {
+			if seen[group]++; seen[group] > seen[name] {
+				name = group
 			}
 		}
 	}
