@@ -88,6 +88,49 @@ func TestAMissingLineOfTheLogIsFound(t *testing.T) {
 	}
 }
 
+// TestAMissingRuleOfGroupsIsFound plants one bug at a time, and shows that the model of groups
+// then finds a broken rule.
+func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
+	t.Parallel()
+	const x = "exchange"
+	for name, bug := range map[string][]scriptEdit{
+		"slot not taken":                      {{x, "take_slots(claimed_ids, new_slots)", ""}},
+		"slot of a killed node kept":          {{x, "free_slots(lost)", ""}},
+		"token of a group not spent":          {{x, "spend_token(g)", ""}},
+		"token of the queue not spent":        {{x, "spend_token(queue_bucket)", ""}},
+		"record with an empty bucket deleted": {{x, " or g.full > 0", ""}},
+		"retry overtaken":                     {{x, "if waits_for_head or", "if"}},
+		"dead head skipped":                   {{x, "g.order == 's'", "false"}},
+		"head goes to the back":               {{x, "id == g.head", "false"}},
+		"other kind overtakes":                {{x, "was_ordered or score % 2 == 1", "false"}},
+		"hold ignored":                        {{x, "if g.hold > us", "if false"}},
+		"active jobs ignored for the turn":    {{x, "load < 1023 and load or 1023", "0"}},
+		"wake token for throttled jobs":       {{x, "if got.throttled", "if false"}},
+		"short path in a grouped queue":       {{x, "or grouped or", "or"}},
+		"heads stuck in the inbox":            {{x, "then fetch_heads()", "then"}},
+		"throttled jobs count as oldest":      {{"oldest", ">= lanes_start", "< 0"}},
+		"purge skips lanes":                   {{"purge", "if not body", "if not body or score >= lanes_start"}},
+		"a stale result holds":                {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then q.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, q.holds)"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			mode := modeExact
+			if strings.HasSuffix(name, "inbox") {
+				mode = modeTight
+			}
+			for seed := range 100 {
+				rdb := sharedRedis(t)
+				broken := runGroupModel(t, rdb, mode, seed, bug...)
+				if _ = rdb.Close(); broken != "" {
+					t.Log(broken)
+					return
+				}
+			}
+			t.Error("the model finds nothing wrong")
+		})
+	}
+}
+
 // checkFails runs the state machine with changed scripts, which must fail.
 func checkFails(t *testing.T, edit map[string]func(string) string) {
 	t.Helper()

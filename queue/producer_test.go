@@ -115,8 +115,11 @@ func enqueuesInEveryWay(t *testing.T, c, all *Client) {
 		t.Fatal(err)
 	}
 	enqueue(JobOptions{}, "another")
+	for _, priority := range []int{DefaultPriority, 9} {
+		enqueue(JobOptions{Group: "g", Order: OrderStrict, Priority: &priority}, "")
+	}
 	for _, delay := range []time.Duration{0, time.Hour, 0} {
-		enqueue(JobOptions{Unique: "key", UniqueWhile: Waiting, OnDuplicate: DuplicateReplace, Delay: delay}, "")
+		enqueue(JobOptions{Unique: "key", UniqueWhile: Waiting, OnDuplicate: DuplicateReplace, Delay: delay, Group: "g"}, "")
 	}
 	for _, r := range c.EnqueueMany(ctx, []Request{{Kind: "k", JobOptions: JobOptions{Queue: q}}, {Kind: "k", JobOptions: JobOptions{Queue: "other"}}}) {
 		if r.Err != nil {

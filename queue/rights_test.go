@@ -6,6 +6,7 @@ import (
 
 	"cmp"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -120,6 +121,27 @@ func TestARefusedWaitIsNamed(t *testing.T) {
 	}
 }
 
+// Groups need no right that the released users.acl lacks.
+func TestGroupsWorkWithTheReleasedRights(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	admin, user := server.Client(t), append(leastUser(t, "pw", "*"), "-wait")
+	if err := admin.Do(t.Context(), user...).Err(); err != nil {
+		t.Fatal(err)
+	}
+	rdb, err := Connect("redis://kelpie:pw@" + server.Addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = rdb.Close() })
+	if broken := runGroupModel(t, rdb, modeMixed, 0); broken != "" {
+		t.Error(broken)
+	}
+	if refused := admin.Do(t.Context(), "acl", "log").Val(); fmt.Sprint(refused) != "[]" {
+		t.Errorf("Redis refused %v", refused)
+	}
+}
+
 // noClock replaces TIME in scripts with a command that Redis does not allow there.
 type noClock struct{ dialHook }
 
@@ -173,7 +195,7 @@ func TestTheScriptsUseNothingElse(t *testing.T) {
 // those that the document has apart.
 func TestTheProgramSendsNothingElse(t *testing.T) {
 	t.Parallel()
-	alias := map[string]string{"zrangewithscores": "zrange", "zaddlt": "zadd", "zaddgt": "zadd", "memoryusage": "memory|usage"}
+	alias := map[string]string{"zrangewithscores": "zrange", "zaddlt": "zadd", "zaddgt": "zadd", "memoryusage": "memory|usage", "hrandfieldwithvalues": "hrandfield"}
 	notSent := []string{"do", "process", "exec"}
 	apart := []string{"configget", "scan"} // kelpie bench alone scans, see docs/bench.md
 	const commands = "../cmd/kelpie/internal/"

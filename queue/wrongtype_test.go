@@ -59,7 +59,8 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.sender(q).do(s.ctx, m)
 			return store.Wrap("purge", q, "", err)
 		},
-		"pause": func() error { return s.c.setPause(s.ctx, "pause", q, "1", "7") },
+		"pause":     func() error { return s.c.setPause(s.ctx, "pause", q, "1", "7") },
+		"configure": func() error { return s.c.Groups(q).Pause(s.ctx, "a") },
 		"retire": func() error {
 			_, err := s.c.sender(q).do(s.ctx, &command{script: store.RetireScript})
 			return store.Wrap("retire", q, "", err)
@@ -83,7 +84,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 
 // callOrder is an order in which each of the calls finds something to do.
 var callOrder = []string{"report", "enqueue", "revive", "reschedule", "repair", "cancel", "exchange", "beat", "promote", "reclaim", "trim", "raise", "condemn",
-	"purge", "remove", "pause", "retire", "restore"}
+	"purge", "remove", "pause", "configure", "retire", "restore"}
 
 // furnish fills every key of the space, so that each script has something to do.
 func (s *space) furnish() (epoch int64, lock string, got []*Claim) {
@@ -104,7 +105,7 @@ func (s *space) furnish() (epoch int64, lock string, got []*Claim) {
 	s.settle(n, got[5].Settle("n", Discard(errBroke)), got[6].Settle("n", nil), got[3].Settle("n", errBroke))
 	s.add(JobOptions{ID: "due", Delay: time.Second})
 	s.ok(s.rdb.LRem(s.ctx, s.key("fifo"), 1, "stray").Err())
-	s.ok(s.rdb.ZAdd(s.ctx, s.key("waiting"), redisZ(1e15, "gone")).Err())
+	s.ok(s.rdb.ZAdd(s.ctx, s.key("waiting"), redisZ(1e15+1, "gone")).Err())
 	s.ok(s.rdb.ZAdd(s.ctx, s.key("cancelled"), redisZ(1, "x")).Err())
 	s.ok(s.rdb.SAdd(s.ctx, s.key("cancels"), "a4").Err())
 	s.pass(time.Minute)
@@ -162,8 +163,9 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 // callsWithAllKeys has a call of each script with optional keys. It would write to all of them.
 func (s *space) callsWithAllKeys() map[string]func() error {
 	n := s.session("n-4")
-	s.add(JobOptions{Unique: "runs", Await: true, Priority: Priority(9)})
+	s.add(JobOptions{Unique: "runs", Await: true, Priority: Priority(9), Group: "b"})
 	result := s.speak(s.one(n), "output").Settle("n", nil)
+	result.Claim().HoldGroup(time.Second)
 	return map[string]func() error{
 		"enqueue": enqueueWith(JobOptions{Queue: q, Unique: "new"})(s, nil),
 		"exchange": func() error {
@@ -240,6 +242,16 @@ func TestReadsOfAWrongTypeSaySo(t *testing.T) {
 				t.Errorf("Job with a foreign %s: %v", name, err)
 			}
 			s.ok(s.rdb.Del(s.ctx, key).Err())
+		}
+	})
+}
+
+func TestReadsOfGroupsWithAWrongTypeSaySo(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.add(JobOptions{Group: "a"})
+		s.exchange(s.session("n-1"), store.Fetch{})
+		for _, name := range []string{"jobs", "waiting", "meta", "groups", "slots"} {
+			s.broken("groups", name, s.key(name), func() error { _, err := s.c.Groups(q).Get(s.ctx, "a"); return err })
 		}
 	})
 }
