@@ -304,7 +304,7 @@ var clusterKeys = []string{"sessions", "condemned", "lost", "nodes", "sweeper", 
 func (s *space) snapshot() map[string]string {
 	s.t.Helper()
 	out := map[string]string{}
-	for _, k := range queueKeys {
+	for _, k := range slices.Concat(queueKeys, groupKeys) {
 		out[k] = s.dump(s.key(k))
 	}
 	for _, k := range clusterKeys {
