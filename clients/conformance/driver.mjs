@@ -31,6 +31,8 @@ function requestOf(job) {
     queue,
     id: job.id,
     unique: job.unique,
+    group: job.group,
+    order: job.order,
     delay: job.delay_ms,
     maxAttempts: job.max_attempts,
     timeout: job.timeout_ms,
@@ -122,6 +124,10 @@ const handlers = {
   },
   fail({ how = "error", ms = 0 }) {
     throw failures[how](ms);
+  },
+  hold({ ms = 0 }, job) {
+    job.holdGroup(ms);
+    return [job.group ?? null, job.order ?? null];
   },
   result: ({ what, size }) => results[what](size),
   quiet: () => Number.NaN,

@@ -120,6 +120,13 @@ def quiet() -> float:
 
 
 @task
+def hold(ms: int = 0) -> list[str | None]:
+    job = kelpie.current_job()
+    job.hold_group(ms / 1000)
+    return [job.group, job.order]
+
+
+@task
 def crash() -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
@@ -197,7 +204,7 @@ def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:
 
 def job_arguments(job: dict[str, Any]) -> dict[str, Any]:
     same = ("kind", "payload", "id", "unique", "max_attempts", "keep_result", "traceparent")
-    names = {name: name for name in same}
+    names = {name: name for name in (*same, "group", "order")}
     return {"queue": QUEUE, **pick(job, delay="delay_ms", timeout="timeout_ms", **names)}
 
 

@@ -12,7 +12,7 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 
 import kelpie
-from kelpie._attempt import Outcome, run
+from kelpie._attempt import Outcome, run, without_hold
 from kelpie._job import stop
 from kelpie.testing import Recorder
 
@@ -233,3 +233,43 @@ def test_a_trace_goes_through_a_job(app: kelpie.App) -> None:
         recorder.drain()
     trace = outer.get_span_context().trace_id
     assert f"-{trace:032x}-{handle.result():016x}-" in str(recorder.jobs[1].traceparent)
+
+
+@pytest.mark.parametrize("value", [None, {"n": 1, "hold_group": "1ms"}, kelpie.Snooze(5)])
+@pytest.mark.parametrize(
+    ("group", "holds", "sent"),
+    [
+        ("t1", [30, 1.5], "30000ms"),
+        ("t1", [float("inf")], "86400000ms"),
+        ("t1", [0, -1, float("nan")], None),
+        (None, [30], None),
+    ],
+)
+def test_a_hold_goes_with_any_outcome(
+    value: object, group: str | None, holds: list[float], sent: str | None
+) -> None:
+    job = new_job(group=group)
+    for hold in holds:
+        job.hold_group(hold)
+    settlement = attempt(value, job).settlement or b""
+    assert json.loads(settlement).get("hold_group") == sent
+    assert without_hold(settlement) == attempt(value).settlement
+
+
+def test_the_recorder_has_group_order_and_hold() -> None:
+    app = kelpie.App()
+
+    @app.task(group="t1", order="strict", keep_result=True)
+    async def book() -> list[str | None]:
+        job = kelpie.current_job()
+        job.hold_group(30)
+        return [job.group, job.order]
+
+    with Recorder(app) as recorder:
+        book.enqueue()
+        book.options(group=None, order=None).enqueue()
+        recorder.drain()
+    first, second = recorder.jobs
+    assert first.options == {"group": "t1", "order": "strict", "await": True}
+    assert (first.result, first.hold) == (["t1", "strict"], 30)
+    assert (second.result, second.hold) == ([None, None], 0)

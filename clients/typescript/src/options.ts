@@ -43,6 +43,10 @@ export interface JobOptions {
   uniqueWhile?: "waiting" | undefined;
   /** What happens if the key is held. Default "refuse". */
   onDuplicate?: "refuse" | "replace" | "update" | undefined;
+  /** A key such as a tenant. The groups of a queue share its workers fairly. */
+  group?: string | undefined;
+  /** The jobs of the group run one after the other. With "strict", a dead job blocks the group. */
+  order?: "strict" | "skip-dead" | undefined;
   /** The enqueue fails unless this many replicas of Redis confirm the job. */
   waitReplicas?: number | undefined;
 }
@@ -74,6 +78,8 @@ const fields: FieldTable<JobOptions> = {
   uniqueFor: (hold) => ({ unique_for: durationText("uniqueFor", hold) }),
   uniqueWhile: (state) => ({ unique_while: state }),
   onDuplicate: (policy) => ({ on_duplicate: policy }),
+  group: (group) => ({ group }),
+  order: (order) => ({ order }),
   waitReplicas: (replicas) => ({ wait_replicas: replicas }),
 };
 

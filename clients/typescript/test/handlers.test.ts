@@ -150,3 +150,23 @@ test("the helper records, cancels, and refuses what it does not imitate", async 
   await assert.rejects(kelpie.setSchedule("a", "@daily", anything.request()), /use kelpie dev/);
   await assert.rejects(worker.run(), /drain/);
 });
+
+test("a handler sees its group, and the longest hold counts", async () => {
+  for (const [options, holds, hold] of [
+    [{ group: "t1", order: "strict" }, ["30s", 5], 30_000],
+    [{ group: "t1" }, ["2d"], 86_400_000],
+    [{ group: "t1" }, [-1], 0],
+    [{}, ["30s"], 0],
+  ] as const) {
+    const kelpie = new TestKelpie();
+    await kelpie.enqueue(anything, null, options);
+    await kelpie.drain(
+      new Worker(kelpie).handle(anything, (_, job) => {
+        for (const duration of holds) job.holdGroup(duration);
+        return { group: job.group, order: job.order };
+      }),
+    );
+    const [job] = kelpie.jobs();
+    assert.deepEqual([job?.fields, job?.result, job?.hold], [{ ...options, await: true }, options, hold]);
+  }
+});

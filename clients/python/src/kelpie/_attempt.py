@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import inspect
 import logging
+import re
 import traceback
 from typing import Any, NamedTuple
 
@@ -46,7 +47,7 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     token = running.set(job)
     try:
         outcome = _call(hooks, handler, job)
-        return INTERRUPTED if job._knows_stop else outcome
+        return INTERRUPTED if job._knows_stop else _with_hold(job, outcome)
     except BaseException as error:
         outcome = _judge(job, error)
         for hook in hooks.on_error if outcome.error else ():
@@ -54,7 +55,7 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
                 hook(job, error)
             except BaseException:
                 log.exception("on_error has failed for job %s", job.id)
-        return outcome
+        return _with_hold(job, outcome)
     finally:
         running.reset(token)
 
@@ -64,7 +65,7 @@ async def arun(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     token = running.set(job)
     try:
         outcome = await _acall(hooks, handler, job)
-        return INTERRUPTED if job._knows_stop else outcome
+        return INTERRUPTED if job._knows_stop else _with_hold(job, outcome)
     except BaseException as error:
         outcome = _judge(job, error)
         for hook in hooks.on_error if outcome.error else ():
@@ -73,9 +74,21 @@ async def arun(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
                     await pending
             except BaseException:
                 log.exception("on_error has failed for job %s", job.id)
-        return outcome
+        return _with_hold(job, outcome)
     finally:
         running.reset(token)
+
+
+def _with_hold(job: Job, outcome: Outcome) -> Outcome:
+    if not job._hold or not outcome.settlement:
+        return outcome
+    hold = b',"hold_group":"%b"}' % delay_text(job._hold).encode()
+    return Outcome(outcome.settlement[:-1] + hold, outcome.error)
+
+
+def without_hold(settlement: bytes) -> bytes:
+    """Return the settlement for a node of 8dbb807, which refuses a hold."""
+    return re.sub(rb',"hold_group":"\d+ms"}$', b"}", settlement)
 
 
 def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:

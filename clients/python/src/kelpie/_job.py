@@ -17,6 +17,7 @@ Report: TypeAlias = Callable[[str, Progress | None, str | None], None]
 
 MAX_LOG_LINES = 20
 _MAX_TEXT = 1024
+_MAX_HOLD = 24 * 3600
 
 # Stops are rare, so all sleeping handlers share one condition.
 _stops = threading.Condition()
@@ -56,11 +57,12 @@ class Stopped(BaseException):
 class Job:
     """One attempt of a job."""
 
-    __slots__ = ("_fields", "_knows_stop", "_report", "_stop")
+    __slots__ = ("_fields", "_hold", "_knows_stop", "_report", "_stop")
 
     def __init__(self, fields: dict[str, Any], report: Report) -> None:
         self._fields = fields
         self._report = report
+        self._hold = 0.0  # seconds
         self._stop = ""
         self._knows_stop = False  # then a return does not mean that the work is done
 
@@ -79,6 +81,15 @@ class Job:
     @property
     def queue(self) -> str:
         return str(self._fields["queue"])
+
+    @property
+    def group(self) -> str | None:
+        return self._fields.get("group")
+
+    @property
+    def order(self) -> str | None:
+        """strict, skip-dead or None."""
+        return self._fields.get("order")
 
     @property
     def attempt(self) -> int:
@@ -141,6 +152,16 @@ class Job:
     def log(self, line: str) -> None:
         """Add a line to the log of the job, without waiting. A job keeps its last 20 lines."""
         self._report(self._fields["lease"], None, str(line)[:_MAX_TEXT])
+
+    def hold_group(self, duration: Duration) -> None:
+        """Let no job of this group start for so long after this attempt, at most for 24 hours.
+
+        The handler still decides about its own job. The longest of several holds counts. Without
+        a group it does nothing.
+        """
+        hold = seconds(duration)
+        if self.group and hold > self._hold:
+            self._hold = min(hold, _MAX_HOLD)
 
 
 def stop(job: Job, reason: str) -> None:

@@ -55,6 +55,10 @@ class JobOptions(TypedDict, total=False):
     """Hold the key only until the job starts."""
     on_duplicate: Literal["refuse", "replace", "update"] | None
     """What happens if the key is held. The default is refuse."""
+    group: str | None
+    """A key such as a tenant. The groups of a queue share its workers fairly."""
+    order: Literal["strict", "skip-dead"] | None
+    """The jobs of the group run one after the other. With strict, a dead job blocks the group."""
     wait_replicas: int | None
     """So many replicas of Redis must confirm the job."""
     idempotency_key: str | None

@@ -1,7 +1,7 @@
 """Records the jobs of an App and runs them, without a server.
 
-Jobs pass the real encoding, middleware and hooks. Unique keys, ids, priorities, timeouts and
-schedules are not imitated: test those against `kelpie dev`.
+Jobs pass the real encoding, middleware and hooks. Unique keys, ids, priorities, timeouts, schedules
+and the rules of groups are not imitated: test those against `kelpie dev`.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class RecordedJob:
     payload: Any
     """The parsed JSON."""
     options: dict[str, Any]
-    """The other fields as a node would get them, such as {"delay": "60000ms"}."""
+    """The other fields as a node would get them, such as {"delay": "60000ms", "group": "a"}."""
     traceparent: str | None = None
     state: str = "waiting"
     """waiting, delayed, completed, dead or cancelled."""
@@ -45,6 +45,8 @@ class RecordedJob:
     errors: list[BaseException] = field(default_factory=list)
     progress: tuple[float, str] | None = None
     log: list[str] = field(default_factory=list)
+    hold: float = 0
+    """For how many seconds its last attempt has held its group. No job waits for that."""
 
 
 class Recorder:
@@ -109,12 +111,14 @@ def _lease(recorded: RecordedJob, fence: int) -> Job:
         if line is not None:
             recorded.log.append(line)
 
-    now = datetime.now(timezone.utc)
+    now, group = datetime.now(timezone.utc), recorded.options.get("group")
     timeout = timedelta(milliseconds=int(recorded.options.get("timeout", "1800000ms")[:-2]))
     fields = {
         "id": recorded.id,
         "kind": recorded.kind,
         "queue": recorded.queue,
+        "group": None if group == "-" else group,
+        "order": recorded.options.get("order"),
         "attempt": len(recorded.errors) + 1,
         "max_attempts": recorded.options.get("max_attempts", 3),
         "due_at": now.isoformat(),
@@ -129,6 +133,7 @@ def _lease(recorded: RecordedJob, fence: int) -> Job:
 
 def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: bool) -> None:
     settlement = json.loads(outcome.settlement or b"{}")
+    recorded.hold = job._hold
     if isinstance(outcome.error, KeyboardInterrupt | asyncio.CancelledError):
         raise outcome.error
     if recorded.state == "cancelled":

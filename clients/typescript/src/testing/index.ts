@@ -8,8 +8,8 @@ export type { RecordedJob };
 
 /**
  * A Kelpie for tests, without a server. It records jobs, and runs them through the real encoding,
- * schema and middleware. It has no unique keys, schedules or timeouts, and checks fewer options than a
- * node: use `kelpie dev` for those.
+ * schema and middleware. It has no unique keys, schedules, timeouts or rules of groups, and checks fewer
+ * options than a node: use `kelpie dev` for those.
  */
 export class TestKelpie extends Kelpie {
   readonly #memory: Memory;

@@ -2,7 +2,7 @@ import type { JobState } from "../handle.js";
 import { parseJson, toJson } from "../json.js";
 import type { Handlers } from "../worker/handlers.js";
 import { Attempt } from "../worker/job.js";
-import type { Report } from "../worker/protocol.js";
+import type { LeasedJob, Report } from "../worker/protocol.js";
 
 /** A job in a TestKelpie. */
 export interface RecordedJob<Data = unknown, Result = unknown> {
@@ -11,7 +11,7 @@ export interface RecordedJob<Data = unknown, Result = unknown> {
   readonly kind: string;
   /** The payload, after its way through JSON. */
   readonly data: Data;
-  /** The options by their names in the HTTP API, such as `{ delay: "60000ms", max_attempts: 5 }`. */
+  /** The options by their names in the HTTP API, such as `{ delay: "60000ms", group: "t1" }`. */
   readonly fields: Record<string, unknown>;
   state: JobState;
   /** How often a handler has started. */
@@ -21,6 +21,8 @@ export interface RecordedJob<Data = unknown, Result = unknown> {
   readonly errors: string[];
   progress?: { percent: number; text: string };
   readonly log: string[];
+  /** For how many milliseconds its last attempt has held its group. No job waits for that. */
+  hold: number;
 }
 
 interface Entry {
@@ -98,7 +100,7 @@ export class Memory {
     const { kind, queue = "default", id = crypto.randomUUID(), payload, ...fields } = parseJson(text) as Fields;
     if (this.#entries.has(`${queue} ${id}`)) return { id, error: `job ${id} exists` };
     const state = fields.delay || fields.at ? "delayed" : "waiting";
-    const job: RecordedJob = { id, queue, kind, data: payload, fields, state, runs: 0, errors: [], log: [] };
+    const job: RecordedJob = { id, queue, kind, data: payload, fields, state, runs: 0, errors: [], log: [], hold: 0 };
     this.#entries.set(`${queue} ${id}`, { job, text, traceparent });
     return { id };
   }
@@ -118,7 +120,9 @@ export class Memory {
       fence: ++this.#fence,
       payload: (parseJson(text) as Fields).payload,
       traceparent,
-    };
+      group: job.fields.group === "-" ? undefined : job.fields.group,
+      order: job.fields.order,
+    } as LeasedJob;
     entry.attempt = new Attempt(leased, (_, { progress, log }: Report) => {
       if (progress) job.progress = progress;
       if (log !== undefined) job.log.push(log);
@@ -126,6 +130,7 @@ export class Memory {
     job.state = "active";
     job.runs++;
     const settled = parseJson(`{${await handlers.run(entry.attempt)}}`);
+    job.hold = entry.attempt.hold;
     if (entry.attempt.stopped) return;
     const { outcome, result, error } = settled as { outcome: string; result?: unknown; error?: string };
     if (error !== undefined) job.errors.push(error);

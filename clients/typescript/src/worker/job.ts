@@ -26,6 +26,8 @@ export interface Job<Data = unknown> {
   readonly queue: string;
   readonly kind: string;
   readonly data: Data;
+  readonly group: string | undefined;
+  readonly order: "strict" | "skip-dead" | undefined;
   /** From 1. */
   readonly attempt: number;
   readonly maxAttempts: number;
@@ -45,6 +47,11 @@ export interface Job<Data = unknown> {
   progress(percent: number, text?: string): void;
   /** Adds a line to the log of the job, which keeps the last 20. */
   log(line: string): void;
+  /**
+   * Lets no job of this group start for so long after this attempt, at most for 24 hours. The handler still
+   * decides about its own job. The longest of several holds counts. Without a group it does nothing.
+   */
+  holdGroup(duration: Duration): void;
   /** Waits. It throws as soon as the handler must stop. */
   sleep(duration: Duration): Promise<void>;
   /** Throws if the handler must stop. */
@@ -52,12 +59,15 @@ export interface Job<Data = unknown> {
 }
 
 const longestText = 1024; // that a node keeps
+const longestHold = 86_400_000;
 
 /** @internal A Job. It makes its signal and its dates only on demand: most handlers use neither. */
 export class Attempt implements Job {
   readonly id: string;
   readonly queue: string;
   readonly kind: string;
+  readonly group: string | undefined;
+  readonly order: Job["order"];
   readonly attempt: number;
   readonly maxAttempts: number;
   readonly fence: number;
@@ -69,11 +79,14 @@ export class Attempt implements Job {
   #stopped: JobStopped | undefined;
   #abort: AbortController | undefined;
   #checked = false; // check() has thrown
+  #hold = 0;
 
   constructor(leased: LeasedJob, report: (lease: string, report: Report) => void) {
     this.id = leased.id;
     this.queue = leased.queue;
     this.kind = leased.kind;
+    this.group = leased.group;
+    this.order = leased.order;
     this.attempt = leased.attempt;
     this.maxAttempts = leased.max_attempts;
     this.fence = leased.fence;
@@ -94,6 +107,11 @@ export class Attempt implements Job {
 
   get lease(): string {
     return this.#leased.lease;
+  }
+
+  /** Of its group, in whole milliseconds. */
+  get hold(): number {
+    return this.#hold;
   }
 
   get hasBinaryPayload(): boolean {
@@ -132,6 +150,11 @@ export class Attempt implements Job {
 
   log(line: string): void {
     this.#report(this.lease, { log: String(line).slice(0, longestText) });
+  }
+
+  holdGroup(duration: Duration): void {
+    const ms = Math.ceil(Math.min(millis("duration", duration), longestHold));
+    if (this.group) this.#hold = Math.max(this.#hold, ms);
   }
 
   sleep(duration: Duration): Promise<void> {

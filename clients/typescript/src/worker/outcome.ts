@@ -38,6 +38,11 @@ export function interrupted(job: Attempt): Outcome {
   return job.maxAttempts === 1 ? outcome({ outcome: "failed", error: job.stopped?.message }) : released;
 }
 
+/** The hold is the last field, where the settler looks for it. */
+export function withHold({ hold }: Attempt, fields: Outcome): Outcome {
+  return hold > 0 ? `${fields},"hold_group":"${hold}ms"` : fields;
+}
+
 function outcome(fields: object): Outcome {
   return JSON.stringify(fields).slice(1, -1);
 }

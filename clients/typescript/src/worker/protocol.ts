@@ -32,6 +32,8 @@ export interface LeasedJob {
   fence: number;
   suspect?: boolean;
   traceparent?: string;
+  group?: string;
+  order?: "strict" | "skip-dead";
   payload?: unknown;
   payload_base64?: string;
 }

@@ -1,7 +1,7 @@
 import { after } from "../duration.js";
 import type { Handlers } from "./handlers.js";
 import type { Attempt, StopReason } from "./job.js";
-import { interrupted, released } from "./outcome.js";
+import { interrupted, released, withHold } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import type { Settings } from "./settings.js";
 
@@ -112,7 +112,7 @@ export class Slots {
     }
     if (slot.job.suspect) this.#suspects--;
     clearTimeout(slot.stuckTimer);
-    this.#events.ended(slot.job.lease, outcome);
+    this.#events.ended(slot.job.lease, withHold(slot.job, outcome));
   }
 
   /** A slot that waits behind a stuck handler is stuck too. */

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from json.encoder import encode_basestring_ascii
 from typing import Any
 
+from .._attempt import without_hold
 from .._codec import encode
 from .._errors import APIError, BadInput, TooLarge
 from .._request import duration_text
@@ -159,7 +160,10 @@ class Loops:
                 self._settle(batch[: len(batch) // 2])
                 self._settle(batch[len(batch) // 2 :])
                 return
-            lease = batch[0][0]
+            lease, text = batch[0]
+            if (plain := without_hold(text)) != text:
+                self._settle([(lease, plain)])
+                return
             log.error("the nodes refuse the outcome of job %s: %s", lease.key[1], error)
             if not is_last_try:
                 lease.settlement = encode({"outcome": "dead", "error": f"refused: {error}"})

@@ -8,6 +8,7 @@ import { type Lease, type Leases, statuses } from "./leases.js";
 /** Milliseconds between two calls that are not full. A call costs as much CPU as ten results in it. */
 const spacing = 10;
 const mostCalls = 2;
+const hold = /,"hold_group":"\d+ms"}$/; // the release 8dbb807 refuses it
 
 interface Entry {
   lease: Lease;
@@ -88,13 +89,15 @@ export class Settler {
 
   /** A node or a proxy refuses a whole call for one entry, or for its size. Smaller calls find the cause. */
   async #refused(batch: Entry[], refusal: ApiError): Promise<void> {
-    const [{ lease, substitute }] = batch as [Entry];
+    const [{ lease, text, substitute }] = batch as [Entry];
     if (refusal.status !== 413 && refusal.status !== 422) {
       this.#leases.refuse(refusal);
       this.#forget(batch);
     } else if (batch.length > 1) {
       await this.#settle(batch.slice(0, batch.length >> 1));
       await this.#settle(batch.slice(batch.length >> 1));
+    } else if (hold.test(text)) {
+      await this.#settle([{ lease, text: text.replace(hold, "}") }]);
     } else if (substitute) {
       this.#leases.send({ type: "warning", text: `a result was refused; its job will run again: ${refusal.detail}` });
       this.#forget(batch);
