@@ -190,6 +190,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 	for i, c := range claims {
 		c.MarkReported()
 		c.SetSpan(some[i].Span)
+		c.HoldGroup(some[i].HoldGroup)
 		if len(some[i].Result) > 0 {
 			if err := c.SetResult(some[i].Result); err != nil {
 				some[i].Err = queue.Discard(err) // another attempt would fail in the same way

@@ -74,6 +74,8 @@ type Settlement struct {
 	Release bool   // hand the job back
 	Err     error  // else what a Go handler would return
 	Result  []byte // of a completed job
+
+	HoldGroup time.Duration // as in Info.HoldGroup
 }
 
 // Lease names one attempt of a job. It is not signed: Redis compares the token.

@@ -59,6 +59,11 @@ func named(what string) func(string) error {
 	return func(s string) error { return input.Rule(queue.CheckName(what, s)) }
 }
 
+func checkGroup(s string) error {
+	_, err := input.Group(s)
+	return err
+}
+
 func oneOf[T ~string](values ...T) func(string) error {
 	return func(s string) error {
 		if !slices.Contains(values, T(s)) {
@@ -71,6 +76,7 @@ func oneOf[T ~string](values ...T) func(string) error {
 var pathParams = []param{
 	{in: "path", name: "queue", doc: "Name of the queue.", check: named("queue")},
 	{in: "path", name: "id", doc: "Id of the job, percent-encoded.", check: func(s string) error { return input.Rule(queue.CheckID(s)) }},
+	{in: "path", name: "group", doc: "Name of the group, percent-encoded. The jobs without a group form the group -.", check: checkGroup},
 	{in: "path", name: "node", doc: "Name of the node.", check: named("node")},
 	{in: "path", name: "name", doc: "Name of the schedule.", check: named("schedule")},
 }

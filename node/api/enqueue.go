@@ -44,11 +44,12 @@ type newJob struct {
 	OnDuplicate   string          `json:"on_duplicate,omitempty" enum:"refuse,replace,update" doc:"What happens if the key is held. Default refuse."`
 	WaitReplicas  int             `json:"wait_replicas,omitempty" minimum:"0" maximum:"32767" doc:"The call fails with 504 unless this many replicas of Redis confirm the job."`
 	view.Backoff
+	view.Grouping
 }
 
 type enqueued struct {
 	view.Stored
-	Differs bool   `json:"differs,omitempty" doc:"The Idempotency-Key belongs to a job with another payload. The new payload is not stored."`
+	Differs bool   `json:"differs,omitempty" doc:"The Idempotency-Key belongs to a job with another payload, group or order. The new job is not stored."`
 	Warning string `json:"warning,omitempty" doc:"Why the job will probably fail."`
 }
 

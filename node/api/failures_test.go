@@ -68,7 +68,7 @@ func (c client) prepare(s *sample, pattern string) {
 	case s.id == "removeQueue":
 		name = "empty"
 	}
-	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{node}", "n1").Replace(pattern)
+	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{group}", s.id, "{node}", "n1").Replace(pattern)
 }
 
 // problem checks that an answer is a problem with a page, and that its sentence has some parts.

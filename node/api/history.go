@@ -95,7 +95,7 @@ func (c *call) recordUnless(err error, a store.Act) error {
 // words describes the selected jobs for the audit log.
 func (s selection) words(state queue.State) string {
 	text := string(state)
-	for _, f := range [][2]string{{"kind", s.Kind}, {"reason", s.Reason}, {"cause", s.Cause}, {"since", s.Since}, {"until", s.Until}, {"error", s.Error}} {
+	for _, f := range [][2]string{{"kind", s.Kind}, {"group", s.Group}, {"reason", s.Reason}, {"cause", s.Cause}, {"since", s.Since}, {"until", s.Until}, {"error", s.Error}} {
 		if f[1] != "" {
 			text += ", " + f[0] + " " + f[1]
 		}

@@ -22,7 +22,7 @@ type outcome struct {
 	keyed       *store.Keyed // nil: no Idempotency-Key applies
 
 	view.Stored
-	differs bool // the job under the key has another payload
+	differs bool // the job under the key has another payload, group or order
 	err     error
 }
 
@@ -39,8 +39,11 @@ func (c *call) keyed(r *queue.Request, place any) *store.Keyed {
 	if r.Unique != "" {
 		text = append(text, "\n"+r.Unique...)
 	}
-	sum := sha256.Sum256(text)
-	return &store.Keyed{ID: "k-" + hex.EncodeToString(sum[:16]), Digest: store.DigestOf(r.Kind, r.Payload)}
+	sum, head := sha256.Sum256(text), r.Kind
+	if r.Group != "" && r.Group != queue.NoGroup { // the jobs of two tenants may have the same payload
+		head += " " + r.Group + " " + string(r.Order)
+	}
+	return &store.Keyed{ID: "k-" + hex.EncodeToString(sum[:16]), Digest: store.DigestOf(head, r.Payload)}
 }
 
 // applyKey prepares job number n of the request for its enqueue.

@@ -130,10 +130,13 @@ func getJob(c *call) error {
 		return c.reply(http.StatusOK, jobOutcome{r.ID, r.Queue, r.State, endReason(r), o.Result, o.ResultBase64})
 	}
 	waits, err := c.client.WaitsFor(c.ctx, &r)
+	job := view.JobOf(r, waits)
+	if err == nil {
+		job.HeldBack, err = view.ReadHeldBack(c.ctx, c.client, r)
+	}
 	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
 		return err
 	}
-	job := view.JobOf(r, waits)
 	if job.Session = c.session(job.Session); !c.caller.Has(access.Payload) || r.Forgotten {
 		job.Payload, job.PayloadBase64 = nil, nil
 	}
@@ -226,6 +229,7 @@ func listDeadGroups(c *call) error {
 // selection is a filter as the caller writes it, in a body or without Expect in a query.
 type selection struct {
 	Kind   string `json:"kind,omitempty" doc:"Only these kinds, between commas."`
+	Group  string `json:"group,omitempty" doc:"Only the jobs of this group; - selects those without one."`
 	Reason string `json:"reason,omitempty" doc:"Only jobs whose last error has one of these reasons, between commas."`
 	Error  string `json:"error,omitempty" doc:"Only jobs whose last error contains this text, ignoring case."`
 	Cause  string `json:"cause,omitempty" doc:"Only the jobs of one group of /v1/dead/groups."`
@@ -245,7 +249,9 @@ func filterParams() (all []param) {
 
 func (c *call) queryFilter() (queue.Filter, error) {
 	get := c.query.Get
-	return c.filter("query", selection{Kind: get("kind"), Reason: get("reason"), Error: get("error"), Cause: get("cause"), Since: get("since"), Until: get("until")})
+	return c.filter("query", selection{
+		Kind: get("kind"), Group: get("group"), Reason: get("reason"), Error: get("error"), Cause: get("cause"), Since: get("since"), Until: get("until"),
+	})
 }
 
 // filter checks a selection. Ages count back from the time of Redis.
@@ -256,9 +262,12 @@ func (c *call) filter(in string, s selection) (queue.Filter, error) {
 			return queue.Filter{}, badField(in+"."+list[0], "%s: %d values; a filter takes at most %d", list[0], n, maxFilterValues)
 		}
 	}
-	f := queue.Filter{Kinds: split(s.Kind), Reasons: split(s.Reason), Error: s.Error, Cause: strings.ToLower(s.Cause)}
+	f := queue.Filter{Kinds: split(s.Kind), Group: s.Group, Reasons: split(s.Reason), Error: s.Error, Cause: strings.ToLower(s.Cause)}
 	for _, kind := range f.Kinds {
 		all.check(in, "kind", kind, named("kind")(kind))
+	}
+	if f.Group != "" {
+		all.check(in, "group", f.Group, checkGroup(f.Group))
 	}
 	for _, reason := range f.Reasons {
 		all.check(in, "reason", reason, oneOf(queue.Reasons...)(reason))

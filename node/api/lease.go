@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -48,6 +49,7 @@ type leasedJob struct {
 	Traceparent   string          `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
+	view.Grouping
 }
 
 type leaseHeartbeat struct {
@@ -82,6 +84,8 @@ type leaseSettlement struct {
 	Result  json.RawMessage `json:"result,omitempty" doc:"With completed: any JSON. If it is over 64 KiB, the job is dead."`
 	Error   string          `json:"error,omitempty" doc:"With failed and dead: the cause."`
 	After   string          `json:"after,omitempty" doc:"With snoozed, or with failed instead of the backoff: when the job runs again."`
+
+	HoldGroup string `json:"hold_group,omitempty" doc:"With any outcome: no job of this job's group starts for so long. More than 24h counts as 24h."`
 }
 
 type leaseStatus struct {
@@ -172,7 +176,7 @@ func encodeLeased(c *queue.Claim) []byte {
 	job := leasedJob{
 		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
 		DueAt: c.DueAt, Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
-		Suspect: c.IsSuspect(),
+		Suspect: c.IsSuspect(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
 	}
 	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
 	if !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {
@@ -249,6 +253,10 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	after, err := durationIn(0, store.MaxDelay)(s.After)
 	if s.After != "" && s.Outcome == "failed" || s.Outcome == "snoozed" {
 		wrong.check(at, "after", s.After, err)
+	}
+	if s.HoldGroup != "" {
+		out.HoldGroup, err = input.Duration(s.HoldGroup)
+		wrong.check(at, "hold_group", s.HoldGroup, err)
 	}
 	switch s.Outcome {
 	case "completed":

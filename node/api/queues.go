@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -26,6 +27,10 @@ type queueList struct {
 type queueChange struct {
 	Paused *bool `json:"paused,omitempty" doc:"Nodes start no jobs of a paused queue."`
 	Limit  *int  `json:"limit,omitempty" minimum:"0" maximum:"1000000000" doc:"Of active jobs over all nodes; 0 is none."`
+
+	Rate        *string `json:"rate,omitempty" doc:"How many attempts may start over all nodes, such as 50/s or 100/m,burst=20; 0 is none."`
+	GroupActive *int    `json:"group_active,omitempty" minimum:"0" maximum:"1000000000" doc:"The default limit of active jobs of each group; 0 is none."`
+	GroupRate   *string `json:"group_rate,omitempty" doc:"The default rate of each group; 0 is none."`
 }
 
 type queueSettings struct {
@@ -33,6 +38,7 @@ type queueSettings struct {
 	Paused bool   `json:"paused"`
 	Limit  int64  `json:"limit"`
 	Active int64  `json:"active"`
+	view.Rates
 }
 
 func queueRoutes() []route {
@@ -77,11 +83,15 @@ func partly(err error) (string, error) {
 
 var queueCursor = regexp.MustCompile(`^(\d-.+)?$`)
 
+func badCursor(cursor string) error {
+	return badField("query.cursor", "cursor %.40q: must be the field next of the previous page", cursor)
+}
+
 // listQueues sorts by keys of the form RANK-NAME. The cursor is the last key of a page.
 func listQueues(c *call) error {
 	cursor := c.query.Get("cursor")
 	if !queueCursor.MatchString(cursor) {
-		return badField("query.cursor", "cursor %.40q: must be the field next of the previous page", cursor)
+		return badCursor(cursor)
 	}
 	names, err := c.queueNames()
 	var ranks map[string]int
@@ -151,16 +161,45 @@ func getQueue(c *call) error {
 	return c.reply(http.StatusOK, out)
 }
 
+// parseRate reads an optional rate of the body, and adds its fault. It refuses an empty text, which
+// would remove the limit.
+func parseRate(f *faults, name string, text *string) *queue.Rate {
+	if text == nil {
+		return nil
+	}
+	r, err := input.Rate(*text)
+	f.check("body", name, *text, err)
+	return &r
+}
+
+// limitQueue checks all limits of a change, and then stores them.
+func (c *call) limitQueue(in queueChange) error {
+	var all faults
+	rate := parseRate(&all, "rate", in.Rate)
+	defaults := queue.GroupLimit{Active: in.GroupActive, Rate: parseRate(&all, "group_rate", in.GroupRate)}
+	err := all.err()
+	if err == nil && in.Limit != nil {
+		err = c.recordUnless(c.client.Limit(c.ctx, c.queue(), *in.Limit), store.Act{What: store.ActLimit, Detail: strconv.Itoa(*in.Limit)})
+	}
+	if err == nil && rate != nil {
+		err = c.recordUnless(c.client.LimitRate(c.ctx, c.queue(), *rate), store.Act{What: store.ActLimit, Detail: "rate " + rate.String()})
+	}
+	if err == nil && defaults != (queue.GroupLimit{}) {
+		err = c.recordUnless(c.client.Groups(c.queue()).SetDefault(c.ctx, defaults), store.Act{What: store.ActLimit, Detail: view.LimitDetail("group ", defaults)})
+	}
+	return err
+}
+
 func changeQueue(c *call) error {
 	var in queueChange
 	err := c.decode(&in)
-	if err == nil && in.Limit != nil { // before a resume, which starts jobs
-		err = c.recordUnless(c.client.Limit(c.ctx, c.queue(), *in.Limit), store.Act{What: store.ActLimit, Detail: strconv.Itoa(*in.Limit)})
+	if err == nil { // before a resume, which starts jobs
+		err = c.limitQueue(in)
 	}
 	switch {
 	case err != nil:
 	case in == queueChange{}:
-		err = badField("body", "give paused, limit or both")
+		err = badField("body", "give paused, limit, rate, group_active or group_rate")
 	case in.Paused == nil:
 	case *in.Paused:
 		err = c.recordUnless(c.client.Pause(store.WithActor(c.ctx, c.caller.Name), c.queue()), store.Act{What: store.ActPause})
@@ -174,7 +213,7 @@ func changeQueue(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.reply(http.StatusOK, queueSettings{q.Name, q.Paused, q.Limit, q.Active})
+	return c.reply(http.StatusOK, queueSettings{q.Name, q.Paused, q.Limit, q.Active, view.RatesOf(q)})
 }
 
 func removeQueue(c *call) error {

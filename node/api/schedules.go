@@ -44,6 +44,7 @@ type newSchedule struct {
 	Expires       string              `json:"expires,omitempty" doc:"Cancel a job that has not started this long after its tick."`
 	Await         bool                `json:"await,omitempty" doc:"Announce the end of each job, for ?wait=."`
 	view.Backoff
+	view.Grouping
 }
 
 func scheduleRoutes() []route {
@@ -132,6 +133,8 @@ func (in newSchedule) schedule(name string) (queue.Schedule, error) {
 		Timeout:   parseField(&all, "timeout", in.Timeout, input.Positive),
 		Retention: parseField(&all, "retention", in.Retention, input.Positive),
 		Expires:   parseField(&all, "expires", in.Expires, input.Positive),
+		Group:     parseField(&all, "group", in.Group, input.Group),
+		Order:     in.Order,
 		Backoff: queue.Backoff{
 			Growth: parseField(&all, "backoff", in.Growth, input.Growth),
 			Base:   parseField(&all, "backoff_base", in.Base, input.BackoffDelay),

@@ -52,6 +52,7 @@ func allRoutes() []route {
 		jobRoutes(),
 		actionRoutes(),
 		queueRoutes(),
+		groupRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),
 		historyRoutes(),

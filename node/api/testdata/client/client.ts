@@ -77,6 +77,12 @@ const last = await ok(api.POST("/v1/queues/{queue}/jobs", { ...queue("empty"), b
 await ok(api.DELETE("/v1/queues/{queue}/jobs/{id}", job("empty", last.id)));
 await ok(api.DELETE("/v1/queues/{queue}", queue("empty")));
 
+// Groups.
+const tenant = { params: { path: { queue: "pulled", group: "tenant/17" } } };
+same((await ok(api.PATCH("/v1/queues/{queue}/groups/{group}", { ...tenant, body: { rate: "5/s", paused: true } }))).rate, "5/s");
+same((await ok(api.GET("/v1/queues/{queue}/groups/{group}", tenant))).state, "paused");
+same((await ok(api.GET("/v1/queues/{queue}/groups", queue("pulled")))).groups.some((g) => g.group === "tenant/17"), true);
+
 // Schedules.
 const digest = { params: { path: { name: "digest" } } };
 await ok(api.PUT("/v1/schedules/{name}", { ...digest, body: { cron: "@yearly", kind: "a", queue: "mail", overlap: "skip" } }));

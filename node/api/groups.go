@@ -1,0 +1,107 @@
+package api
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type groupList struct {
+	Groups   []view.Group `json:"groups" doc:"Those with waiting or active jobs, or with settings."`
+	Unsorted int64        `json:"unsorted" doc:"Waiting jobs that no node has sorted into a group. No group counts them."`
+	Next     *string      `json:"next" doc:"The cursor of the next page; null at the end. A page before the end can be empty, and a group can be in two pages."`
+}
+
+type groupChange struct {
+	Limit  *int    `json:"limit,omitempty" minimum:"0" maximum:"1000000000" doc:"Of active jobs over all nodes; 0 is none."`
+	Rate   *string `json:"rate,omitempty" doc:"How many attempts may start, such as 50/s or 100/m,burst=20; 0 is none."`
+	Weight *int    `json:"weight,omitempty" minimum:"1" maximum:"1000" doc:"Its share of the workers. Default 1."`
+	Paused *bool   `json:"paused,omitempty" doc:"Nodes start no jobs of a paused group. false also ends a hold."`
+	Reset  bool    `json:"reset,omitempty" doc:"Remove limit, rate and weight, so that the defaults of the queue apply. A pause stays."`
+}
+
+func groupRoutes() []route {
+	const all = " /v1/queues/{queue}/groups"
+	return []route{{
+		pattern: "GET" + all, id: "listGroups", summary: "List the groups of a queue, about 100 at a time",
+		roles: needs(access.Read), params: []param{cursorParam}, answers: answers{200: groupList{}}, serve: listGroups,
+	}, {
+		pattern: "GET" + all + "/{group}", id: "getGroup", summary: "Read a group", doc: "A group without jobs and settings is idle.",
+		roles: needs(access.Read), answers: answers{200: view.Group{}}, serve: getGroup,
+	}, {
+		pattern: "PATCH" + all + "/{group}", id: "changeGroup", summary: "Pause, resume or limit a group",
+		doc:   "Its values replace the defaults of the queue. A group can get them before its first job.",
+		roles: needs(access.Operate), body: groupChange{}, example: `{"limit":5,"rate":"50/s"}`, answers: answers{200: view.Group{}}, serve: changeGroup,
+	}}
+}
+
+func listGroups(c *call) error {
+	if _, err := c.client.Queue(c.ctx, c.queue()); err != nil {
+		return err
+	}
+	cursor := c.query.Get("cursor")
+	page, next, err := c.client.Store().GroupPage(c.ctx, c.queue(), cursor)
+	if errors.Is(err, queue.ErrBadInput) {
+		return badCursor(cursor)
+	} else if err != nil {
+		return err
+	}
+	out := groupList{Groups: view.Map(page, view.NewGroup)}
+	if out.Unsorted, err = c.client.Store().Unsorted(c.ctx, c.queue()); err != nil {
+		return err
+	}
+	if next != "" {
+		out.Next = &next
+	}
+	return c.reply(http.StatusOK, out)
+}
+
+func getGroup(c *call) error {
+	g, err := c.client.Groups(c.queue()).Get(c.ctx, c.r.PathValue("group"))
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, view.NewGroup(g))
+}
+
+// parse checks the whole change, and returns its new values.
+func (in groupChange) parse() (queue.GroupLimit, error) {
+	var all faults
+	l := queue.GroupLimit{Active: in.Limit, Rate: parseRate(&all, "rate", in.Rate), Weight: in.Weight}
+	switch {
+	case in == groupChange{}:
+		all.add("body", "give limit, rate, weight, paused or reset")
+	case in.Reset && l != queue.GroupLimit{}: // the group would have no limit between the two steps
+		all.add("body.reset", "reset: give it without limit, rate and weight")
+	}
+	return l, all.err()
+}
+
+func changeGroup(c *call) error {
+	var in groupChange
+	if err := c.decode(&in); err != nil {
+		return err
+	}
+	l, err := in.parse()
+	groups, name := c.client.Groups(c.queue()), c.r.PathValue("group")
+	if err == nil && in.Paused != nil && *in.Paused { // before higher limits, which start jobs
+		err = c.recordUnless(groups.Pause(c.ctx, name), store.Act{What: store.ActPauseGroup, Target: name})
+	}
+	if err == nil && in.Reset {
+		err = c.recordUnless(groups.Reset(c.ctx, name), store.Act{What: store.ActResetGroup, Target: name})
+	}
+	if err == nil && l != (queue.GroupLimit{}) {
+		err = c.recordUnless(groups.Limit(c.ctx, name, l), store.Act{What: store.ActLimitGroup, Target: name, Detail: view.LimitDetail("", l)})
+	}
+	if err == nil && in.Paused != nil && !*in.Paused {
+		err = c.recordUnless(groups.Resume(c.ctx, name), store.Act{What: store.ActResumeGroup, Target: name})
+	}
+	if err != nil {
+		return err
+	}
+	return getGroup(c)
+}
