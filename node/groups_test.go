@@ -1,0 +1,62 @@
+package node
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// No job arrives and no job ends when a token comes, so a node must keep the time.
+func TestARateTimesTheStartsOfAllNodes(t *testing.T) {
+	t.Parallel()
+	const jobs, every = 10, 50 * time.Millisecond
+	rate := queue.Rate{Jobs: 1, Per: every}
+	for name, limit := range map[string]func(*testCluster) error{
+		"queue": func(h *testCluster) error { return h.client.LimitRate(t.Context(), queue.DefaultQueue, rate) },
+		"group": func(h *testCluster) error {
+			return h.client.Groups(queue.DefaultQueue).SetDefault(t.Context(), queue.GroupLimit{Rate: &rate})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			timed(t, func(t *testing.T, quick quickCheck) {
+				h := newTestCluster(t)
+				h.startWorking(h.config("n1"))
+				h.startWorking(h.config("n2"))
+				h.awaitNodes(2)
+				h.do(work{}, queue.JobOptions{Delay: time.Hour}) // so that the queue is there
+				if err := limit(h); err != nil {
+					t.Fatal(err)
+				}
+				ids := h.doMany(jobs, work{}, queue.JobOptions{Group: "tenant", Retention: time.Hour})
+				eventually(t, patience, "all have completed", func() bool { return h.completed() == jobs })
+				var starts []time.Time
+				for _, id := range ids {
+					job := h.job(id)
+					starts = append(starts, job.StartedAt())
+				}
+				slices.SortFunc(starts, time.Time.Compare)
+				for i := 1; i < jobs; i++ {
+					if gap := starts[i].Sub(starts[i-1]); gap < every {
+						t.Errorf("start %d came %v after the last one, want at least %v", i, gap, every)
+					}
+				}
+				took := starts[jobs-1].Sub(starts[0])
+				quick(took < (jobs+3)*every, "%d starts took %v", jobs, took)
+			})
+		})
+	}
+}
+
+func TestTheEarliestWishOfAGroupedQueueCounts(t *testing.T) {
+	t.Parallel()
+	now, s := time.Now(), newSchedule()
+	for _, within := range []time.Duration{0, time.Second, 5 * time.Millisecond, time.Second, 0} {
+		s.callAgain(now, within)
+	}
+	full := fetchState{mayClaim: true, available: func() (int, bool, int) { return 0, false, 0 }}
+	if got := s.nextAttempt(now, full); got != 5*time.Millisecond {
+		t.Errorf("a node without a free slot waits %v, want 5ms", got)
+	}
+}
