@@ -35,8 +35,9 @@ var judgeScenarios = []Scenario{
 	},
 	{
 		Name: "pull-takeover", Says: "nodes with durable leases are killed and stopped, each with a pull worker: the other workers keep their jobs, and those of the silent one return",
-		// Jobs of 6 s can see both crashes. Each worker then runs only one of them at a time.
-		Settings: cluster(3, 600, 12*sec, pulled(3, 300), durable, func(s *history.Settings) { s.Settle = 90 * sec }), Bars: bars(),
+		// Jobs of 6 s can see both crashes. Each worker then runs only one of them at a time, so
+		// there are five. A run with a job that never ends must still fail within a minute.
+		Settings: cluster(3, 600, 12*sec, pulled(5, 300), durable, func(s *history.Settings) { s.Settle = 40 * sec }), Bars: bars(),
 		plan: func(p *planner) {
 			p.next(3*sec, 3500*ms)
 			p.add(history.Fault{Kind: "kill", Aim: "holder", For: sec})
