@@ -8,7 +8,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// No job arrives and no job ends when a token comes, so a node must keep the time.
+// No job arrives and no job ends when a token comes, so a node must keep the time. Case C104.
 func TestARateTimesTheStartsOfAllNodes(t *testing.T) {
 	t.Parallel()
 	const jobs, every = 10, 50 * time.Millisecond
@@ -59,4 +59,25 @@ func TestTheEarliestWishOfAGroupedQueueCounts(t *testing.T) {
 	if got := s.nextAttempt(now, full); got != 5*time.Millisecond {
 		t.Errorf("a node without a free slot waits %v, want 5ms", got)
 	}
+}
+
+func TestAJobOfAPausedGroupWaitsForItAndNotForAWorker(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	h.startWorking(h.config("n1"))
+	h.do(work{})
+	eventually(t, patience, "the node serves the queue", func() bool { return h.completed() == 1 })
+	h.awaitNodes(1)
+	groups := h.client.Groups(queue.DefaultQueue)
+	if err := groups.Pause(t.Context(), "tenant"); err != nil {
+		t.Fatal(err)
+	}
+	job := h.job(h.do(work{}, queue.JobOptions{Group: "tenant"}))
+	if waits, err := h.client.WaitsFor(t.Context(), &job); waits != queue.WaitsForGroup || err != nil {
+		t.Errorf("it waits for %q, %v; want its group", waits, err)
+	}
+	if err := groups.Resume(t.Context(), "tenant"); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, patience, "the job runs", func() bool { return h.completed() == 2 })
 }

@@ -253,6 +253,7 @@ const (
 	WaitsForNode    Wait = "node"    // a live node that serves its queue
 	WaitsForResume  Wait = "resume"  // its queue is paused
 	WaitsForLimit   Wait = "limit"   // its queue runs as many jobs as its limit allows
+	WaitsForGroup   Wait = "group"   // its group, or the rate of its queue, holds it back
 	WaitsForSuspect Wait = "suspect" // one of the few slots for jobs that were running during two node crashes
 	WaitsForWorker  Wait = "worker"  // a free worker
 )
@@ -261,7 +262,7 @@ const (
 const soon = 5 * time.Second
 
 // WaitsFor says what a job waits for. The record should be fresh. It takes three round
-// trips.
+// trips, and four in a grouped queue.
 func (c *Client) WaitsFor(ctx context.Context, r *Record) (Wait, error) {
 	if r.State != Waiting && r.State != Delayed {
 		return WaitsForNothing, nil
@@ -278,7 +279,19 @@ func (c *Client) WaitsFor(ctx context.Context, r *Record) (Wait, error) {
 	if err != nil {
 		return "", err
 	}
-	return r.waitsFor(now, ServedBy(nodes), queues[0]), nil
+	q := queues[0]
+	if waits := r.waitsFor(now, ServedBy(nodes), q); waits != WaitsForWorker || !q.Grouped {
+		return waits, nil
+	}
+	groups, err := c.store.Groups(ctx, r.Queue, cmp.Or(r.Group, NoGroup))
+	if err != nil {
+		return "", err
+	}
+	g := groups[0]
+	if g.State != GroupReady && g.State != GroupIdle || g.Head != "" && g.Head != r.ID || q.Rate.Jobs > 0 && q.Throttled > 0 {
+		return WaitsForGroup, nil
+	}
+	return WaitsForWorker, nil
 }
 
 func (r *Record) waitsFor(now time.Time, served Served, q QueueInfo) Wait {

@@ -116,9 +116,7 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait, held string) {
 	some("order", string(r.Order))
 	some("unique", r.Unique)
 	line("state", stateText(r))
-	if held == "" || waits != queue.WaitsForWorker { // a free worker would not help
-		some("waits for", waitWords[waits])
-	}
+	some("waits for", waitWords[waits]) // nothing for a group: the next line says more
 	some("held back", held)
 	line("attempts", attemptsText(r))
 	some("backoff", view.BackoffOf(r.Backoff).Text())
