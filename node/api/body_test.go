@@ -23,6 +23,7 @@ func TestWrongBodiesGetTheTextsOf8dbb807(t *testing.T) {
 	}
 	for line := range strings.Lines(string(must(os.ReadFile("testdata/refusals-8dbb807.jsonl")))) {
 		var want refusal
+		line = strings.ReplaceAll(line, "give paused, limit or both", "give paused, limit, rate, group_active or group_rate") // it lists all fields
 		check(t, json.Unmarshal([]byte(line), &want))
 		got := refusal{Call: want.Call, Body: want.Body}
 		check(t, json.Unmarshal([]byte(c.do(want.Call, want.Body).want(422).body), &got))
