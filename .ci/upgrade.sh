@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # make test-upgrade: replaces nodes of the last release by nodes of this tree, one
-# by one and under load, takes one step back, and kills nodes of both in the middle
+# by one and under load, rolls them back once, and kills nodes of both in the middle
 # of jobs. Redis has the users and the nodes have the configuration of that
-# release. Nothing may be lost, and no node may refuse to start. Then a chaos run
-# tests unique jobs and schedules beside nodes of that release.
+# release. Each job must complete once, no key of groups may stay, and no node may
+# refuse to start. Then a chaos run tests unique jobs, schedules and groups beside
+# nodes of that release.
 #
 #   .ci/upgrade.sh COMMIT    starts from an earlier release
 set -euo pipefail
@@ -100,14 +101,38 @@ strike() {
 # sweeper prints the name of the node that sweeps.
 sweeper() { "$dir/new" sweeper --json | sed -n 's/.*"node": *"\([^"]*\)".*/\1/p' | head -n 1; }
 
-# load enqueues jobs until the file "stop" is there, by the commands of both versions.
+# group_keys prints how many keys of groups exist.
+group_keys() {
+	python3 - "$dir/redis.sock" kelpie:\{{mail,web}\}:{groups,turns,timers,slots} <<-'END'
+		import socket, sys
+		s = socket.socket(socket.AF_UNIX)
+		s.connect(sys.argv[1])
+		s.sendall(f"AUTH kelpie secret\r\nEXISTS {' '.join(sys.argv[2:])}\r\n".encode())
+		replies = s.makefile()
+		replies.readline()
+		print(int(replies.readline().lstrip(":")))
+	END
+}
+
+# completed prints how many completions the queues have counted.
+completed() {
+	"$dir/new" queues --json | grep -o '"totals": *{[^}]*' | sed 's/.*"completed": *//; s/,.*//' | awk '{ n += $1 } END { print n }'
+}
+
+# load enqueues jobs until the file "stop" is there, by the commands of both versions. The
+# jobs of the new one have groups, and some an order.
 load() {
-	local n=0 with=old
+	local n=0 with=old group
 	while [ ! -e "$dir/stop" ]; do
 		for queue in mail web mail; do
 			for _ in $(seq 10); do
-				n=$((n + 1))
-				printf '{"kind":"work","queue":"%s","payload":%d,"delay":"%dms","max_attempts":10}\n' "$queue" "$n" $((n % 3 * 400))
+				n=$((n + 1)) group=
+				if [ "$with" = new ] && [ $((n % 10)) -eq 0 ]; then
+					group='"group":"account:'$((n % 7))'","order":"strict",'
+				elif [ "$with" = new ]; then
+					group='"group":"tenant:'$((n % 7))'",'
+				fi
+				printf '{"kind":"work","queue":"%s",%s"payload":%d,"delay":"%dms","max_attempts":10}\n' "$queue" "$group" "$n" $((n % 3 * 400))
 			done
 		done | "$dir/$with" enqueue --file - >>"$dir/accepted"
 		[ "$with" = old ] && with=new || with=old
@@ -126,8 +151,11 @@ replace a new
 strike a
 strike b
 replace b new
-replace b old # the step back
+replace b old # the rollback
+replace a old
+[ "$(group_keys)" -gt 0 ] || fail "the new nodes have sorted no jobs into groups"
 strike "$(sweeper)"
+replace a new
 replace b new
 replace c new
 strike "$(sweeper)"
@@ -145,6 +173,14 @@ dead=$("$dir/new" dead list | wc -l)
 say "accepted $(wc -l <"$dir/want"), lost $lost, dead $dead, run twice $(($(wc -l <"$dir/done") - $(wc -l <"$dir/got")))"
 for name in a b c; do kill -0 "${pid[$name]}" || fail "node $name has ended"; done
 [ "$lost" -eq 0 ] || fail "lost: $(comm -23 "$dir/want" "$dir/got" | head -n 3)"
+for _ in $(seq 200); do
+	left=$(group_keys)
+	[ "$left" -gt 0 ] || break
+	sleep 0.1
+done
+[ "$left" -eq 0 ] || fail "$left keys of groups are left"
+[ "$(completed)" -eq "$(wc -l <"$dir/want")" ] || fail "the queues count $(completed) completions"
+say "each job completed once, and no key of groups is left"
 "$dir/new" doctor --config off >"$dir/doctor" 2>&1 || { cat "$dir/doctor" >&2; fail "kelpie doctor finds faults"; }
 
 # The chaos run starts its own nodes and its own Redis.
@@ -154,4 +190,4 @@ pid=()
 unset KELPIE_REDIS
 PATH=$(dirname "$redis"):$PATH "$dir/new" chaos run --scenario upgrade --old-kelpie "$old" --report "$dir/chaos" >"$dir/verdict" 2>&1 ||
 	{ cat "$dir/verdict" >&2; fail "the chaos run beside nodes of $release does not pass"; }
-say "unique jobs and schedules beside nodes of $release: nothing lost, nothing doubled"
+say "unique jobs, schedules and groups beside nodes of $release: nothing lost, nothing doubled"

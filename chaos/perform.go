@@ -51,9 +51,7 @@ func (r *run) perform(ctx context.Context) (err error) {
 			r.fail(recorded)
 		}
 	})
-	if err = r.runFaults(ctx); err == nil {
-		err = r.waitForEnd(ctx)
-	}
+	err = r.work(ctx)
 	r.step("stopping")
 	if err == nil {
 		err = r.cluster.End(ctx)
@@ -96,12 +94,33 @@ func (r *run) startNodes(ctx context.Context) error {
 	return nil
 }
 
-// runFaults starts the producers and does the planned faults. It returns when the
-// duration of the run is over and the last fault is repaired.
-func (r *run) runFaults(ctx context.Context) error {
+// work does steps 5 and 6 of the package comment.
+func (r *run) work(ctx context.Context) error {
+	var operators sync.WaitGroup
+	defer operators.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 	if err := r.setSchedules(ctx); err != nil {
 		return err
 	}
+	for i := range r.plan.Settings.Queues {
+		if r.plan.Settings.Work.Grouped > 0 {
+			operators.Go(func() {
+				if err := r.operateGroups(ctx, i); err != nil {
+					r.fail(err)
+				}
+			})
+		}
+	}
+	if err := r.runFaults(ctx); err != nil {
+		return err
+	}
+	return r.waitForEnd(ctx)
+}
+
+// runFaults starts the producers and does the planned faults. It returns when the
+// duration of the run is over and the last fault is repaired.
+func (r *run) runFaults(ctx context.Context) error {
 	r.plan.Begin = history.Now()
 	if err := r.save(); err != nil { // the producers read it
 		return err

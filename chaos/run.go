@@ -18,7 +18,8 @@
 //  4. Start the nodes, and wait until they see each other and there is a sweeper.
 //  5. Set the schedules. Start pull workers, producers, operator and faults, each at its time.
 //  6. Repair everything, and stop old nodes and schedules. Wait until all jobs have ended
-//     and their unique keys are gone, at most Settings.Settle each. Write final.json.
+//     and the keys of unique jobs and groups are gone, at most Settings.Settle each.
+//     Write final.json.
 //  7. Let the nodes drain and leave, and read the rest of the log.
 //  8. Judge the history and write the report.
 //

@@ -189,14 +189,16 @@ func waitUntilIdle(ctx context.Context, space *queue.Client) {
 	}
 }
 
-// waitForKeys waits until the sweeper has deleted the unique keys that no result released, at
-// most Settings.Settle.
+// waitForKeys waits until the sweeper has deleted the unique keys that no result released, and
+// until no queue is grouped, at most Settings.Settle.
 func (r *run) waitForKeys(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.plan.Settings.Settle)
 	defer cancel()
 	for _, q := range r.plan.Settings.Queues {
 		for ctx.Err() == nil {
-			if n, err := r.rdb.HLen(ctx, r.space.Store().Key(q, "unique")).Result(); err == nil && n == 0 {
+			grouped, err1 := r.rdb.HExists(ctx, r.space.Store().Key(q, "meta"), "grouped").Result()
+			n, err2 := r.rdb.HLen(ctx, r.space.Store().Key(q, "unique")).Result()
+			if errors.Join(err1, err2) == nil && !grouped && n == 0 {
 				break
 			}
 			_ = history.Sleep(ctx, 50*time.Millisecond)

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -190,6 +191,7 @@ func harmsLinks(b *fault) bool {
 // countCoverage counts the events for Coverage, and records the measures that are counts.
 func (j *judge) countCoverage() {
 	have := j.ofFaults()
+	maps.Copy(have, j.events)
 	r := j.log
 	have[Refused], have[Reclaimed] = r.n[refused], len(r.reclaims)
 	have[Promotions], have[Retries], have[DeadJobs] = r.n[history.Promote], r.n["settle R"], r.n["dead"]+r.n[history.SpentOut]

@@ -47,7 +47,8 @@
 //
 // # Not judged
 //
-// The order within a priority, and lateness and recovery beyond Run.Bars. The number
+// The order within a priority, unless the queue has groups. The share of the workers that a
+// group gets. Lateness and recovery beyond Run.Bars. The number
 // of jobs that a session holds in Redis has no limit, because a slot is free before
 // Redis knows it. The limit is checked for handlers that run at once in a process,
 // and for claims in one call.
@@ -65,7 +66,7 @@ import (
 // safe for concurrent use.
 func Judge(h *history.History) *Verdict {
 	begun := time.Now()
-	j := &judge{h: h, v: &Verdict{Measures: map[string]float64{}}, rules: map[string]*Invariant{}}
+	j := &judge{h: h, v: &Verdict{Measures: map[string]float64{}}, rules: map[string]*Invariant{}, events: map[string]int{}}
 	j.v.Invariants = make([]Invariant, len(Rules))
 	for i, r := range Rules {
 		j.v.Invariants[i] = Invariant{Name: r.Name, Sentence: r.Sentence, Verdict: Pass}
@@ -82,6 +83,7 @@ func Judge(h *history.History) *Verdict {
 		j.checkProducers, j.checkHandlers, j.checkFinalState, j.checkCounters, j.checkAllEnded,
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers, j.checkDurable,
+		j.checkGroups,
 		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()
@@ -102,6 +104,7 @@ type judge struct {
 	calls  *calls
 	runs   *runs
 	slots  *slotUse
+	events map[string]int // for Coverage, as far as the checks count them
 }
 
 // checked counts how often a rule was checked.

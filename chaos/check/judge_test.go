@@ -325,6 +325,17 @@ var broken = map[string]struct {
 		w.step("q", "pause", "c", history.Move{What: history.Pause})
 		w.once("x", "n1-a")
 	}},
+	"a claim from a paused group": {Groups, func(w *world) {
+		w.configure("-,-,-,1")
+		w.member("x", "")
+		w.complete("x")
+	}},
+	"a job that overtakes an older one of its group": {Order, func(w *world) {
+		w.member("x", "")
+		w.member("y", "")
+		w.complete("y")
+		w.complete("x")
+	}},
 	"a cancelled job that is tried again": {Cancelling, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")

@@ -14,8 +14,11 @@ func (j *judge) onOneClock(s history.Step) history.Step {
 	}
 	s.US, s.Moves = s.US-ahead*1000, slices.Clone(s.Moves)
 	for i, m := range s.Moves {
-		if m.What == history.Promote {
+		switch m.What {
+		case history.Promote:
 			s.Moves[i].Due -= ahead
+		case history.HoldGroup:
+			s.Moves[i].Until -= ahead
 		}
 	}
 	return s

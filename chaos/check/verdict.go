@@ -128,6 +128,8 @@ const (
 	Ticks       = "ticks"
 	Once        = "once"
 	Linearizing = "unknown"
+	Groups      = "groups"
+	Order       = "order"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -156,6 +158,8 @@ var Rules = []struct{ Name, Sentence string }{
 	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
 	{Ticks, "every tick of a schedule made exactly one job, and none fired early"},
 	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
+	{Groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
+	{Order, "the jobs of a group started by priority and arrival, and an ordered job had its group to itself until it had ended"},
 }
 
 // Names of the events that a scenario can require, see Coverage.
@@ -201,6 +205,13 @@ const (
 	// Of durable leases whose session had ended.
 	OrphansDone    = "completions after a takeover"
 	OrphansExpired = "expiries after a takeover"
+
+	// Of groups.
+	GroupsFull    = "groups at their limit" // starts that took the last slot of a group
+	RatesUsed     = "rates used up"         // starts that took the last token of a group or a queue
+	GroupHolds    = "group holds"
+	HeadsAgain    = "heads started again"
+	GroupsBlocked = "blocked groups" // by a dead head
 )
 
 // Coverages lists these names in the order of a report.
@@ -209,6 +220,7 @@ var Coverages = []string{
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, OnceCut, OrphansDone, OrphansExpired,
+	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 }
 
 // Names of the measures.
@@ -238,4 +250,8 @@ const (
 	// Of the queues of other shards, during the fault of a shard.
 	OthersPause     = "other_shards_pause_ms"  // the longest time in which one of them started no job
 	OthersCancelled = "other_shards_cancelled" // handlers that their node cancelled for a lost session
+
+	// Of groups, while workers were free.
+	GroupIdle     = "group_idle_max_ms"     // the longest time in which a group had a job that could start
+	GroupRecovery = "group_recovery_max_ms" // from a kill until the groups of the node's jobs had started all that they could
 )

@@ -108,6 +108,15 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 	if err := r.pairs(ctx, "unique", idPage, r.rdb.HScan, into(held.Keys)); err != nil {
 		return held, err
 	}
+	for _, key := range []string{"groups", "turns", "timers", "slots"} {
+		n, err := r.rdb.Exists(ctx, r.space.Store().Key(r.queue, key)).Result()
+		if err != nil {
+			return held, err
+		}
+		if n > 0 {
+			held.GroupKeys = append(held.GroupKeys, key)
+		}
+	}
 	if held.Cancels, err = r.set(ctx, "cancels"); err != nil {
 		return held, err
 	}

@@ -99,6 +99,7 @@ type Work struct {
 	Schedules int `json:"schedules,omitempty"` // number of schedules; each fires every second
 	Long      int `json:"long,omitempty"`      // share that runs for twice Settings.PullLease
 	Once      int `json:"once,omitempty"`      // share with one attempt; half of their handlers ignore their context
+	Grouped   int `json:"grouped,omitempty"`   // share with a group; the run also changes limits and rates
 
 	WaitReplicas int `json:"wait_replicas,omitempty"` // of each enqueue; without their confirmation its outcome is unknown
 	InFlight     int `json:"in_flight,omitempty"`     // calls of a producer at a time; default 32
@@ -163,6 +164,8 @@ type Op struct {
 	Unique      string `json:"unique,omitempty"`       // enqueue: the unique key
 	OnDuplicate string `json:"on_duplicate,omitempty"` // refuse, replace or update
 	Schedule    string `json:"schedule,omitempty"`     // verb schedule: the name of the schedule that is set
+	Group       string `json:"group,omitempty"`        // enqueue: of the job
+	Order       string `json:"order,omitempty"`        // enqueue: strict or skip-dead
 }
 
 // Values in an Op with a unique key. If the key refused the job, Error is Duplicate and ID is
@@ -195,6 +198,8 @@ type Mark struct {
 	Sum     string `json:"sum,omitempty"`     // start: of the payload as it arrived; "bad: ..." if it does not match
 	Outcome string `json:"outcome,omitempty"` // end: ok, fail, panic, snooze, discard, cut (its context ended)
 	Cause   string `json:"cause,omitempty"`   // end: why its context ended, if it did: shutdown, session lost, timeout, cancelled, or the text
+
+	Hold time.Duration `json:"hold,omitempty"` // start: the handler holds its group so long, ns
 
 	Worker string `json:"worker,omitempty"` // the pull worker that ran it; Node leased the job
 	Via    string `json:"via,omitempty"`    // answer: the node that answered
@@ -235,7 +240,7 @@ type Move struct {
 	Until   int64  `json:"until,omitempty"` // ms; settle, reclaim, drop: a job that ended stays known until then; 0: it was forgotten at once
 	Spent   int    `json:"spent"`           // attempts spent after the move: claim, settle, reclaim, spentout, revive
 	Max     int    `json:"max,omitempty"`   // store: attempts allowed; limit: active jobs
-	Key     string `json:"key,omitempty"`   // key, duplicate, release: hash of the unique key; tick: name of the schedule
+	Key     string `json:"key,omitempty"`   // key, duplicate, release: hash of the unique key; tick: name of the schedule; group, hold: name of the group; rates, settings: the values
 }
 
 // NoJob is the ID of a tick that made no job.
@@ -245,7 +250,7 @@ const NoJob = "-"
 //
 //	enqueue     store, exists, key, duplicate, replace
 //	fire        store, tick
-//	exchange    join, settle, release, stale, promote, claim, spentout, later, orphan, bye
+//	exchange    join, settle, release, stale, promote, claim, spentout, later, orphan, bye, group, hold
 //	promote     promote
 //	reclaim     gone, reclaim
 //	trim        forget, drop
@@ -257,6 +262,7 @@ const NoJob = "-"
 //	remove      remove
 //	purge       remove
 //	pause       pause, resume, limit
+//	configure   rates, settings
 //	retire      retire
 //	restore     restore
 //	beat        bye (cluster)
@@ -297,6 +303,10 @@ const (
 	Rewrite    = "replace"    // a waiting or delayed job got new content and all its attempts
 	Release    = "release"    // a result deleted the key of its job
 	Fire       = "tick"       // a schedule fired its tick Due
+	InGroup    = "group"      // the job of the last move is in group Key; Verb S or K: it is the head, strict or skip-dead
+	HoldGroup  = "hold"       // the result of a job holds group Key until Until
+	Rates      = "rates"      // Key: the rate of the queue, and the default limit and rate of its groups
+	Configure  = "settings"   // Key: limit, rate, weight and pause of group ID; Verb R: its hold ends
 )
 
 // FaultEvent is a line of faults.jsonl.
@@ -370,6 +380,8 @@ type QueueFinal struct {
 	Totals  map[string]int64    `json:"totals"` // counters of meta that only grow
 	Cancels []string            `json:"cancels,omitempty"`
 	Keys    map[string]string   `json:"keys,omitempty"` // hash of a unique key -> its value
+
+	GroupKeys []string `json:"group_keys,omitempty"` // the keys of groups that exist
 }
 
 // SumSize is the length of a checksum: 16 hexadecimal digits.

@@ -71,6 +71,7 @@ func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queu
 		op.ID, op.Chosen, op.Delay = it.ID, it.ID != "", it.Delay.Milliseconds()
 		op.Priority, op.Max, op.Sum = it.Priority, it.Max, history.Sum(payload)
 		op.Unique, op.OnDuplicate = it.Unique, it.OnDuplicate
+		op.Group, op.Order = it.InGroup, string(it.Order)
 		if err := p.calls.Write(op); err != nil {
 			return nil, nil, err
 		}
@@ -79,6 +80,7 @@ func (p *producer) writeInvoked(items []Item) (ops []history.Op, requests []queu
 			Queue: it.Queue, ID: it.ID, Delay: it.Delay, Priority: queue.Priority(it.Priority), MaxAttempts: it.Max,
 			Backoff: it.Backoff, Timeout: it.Timeout, Retention: it.Retention, Expires: it.Expires, WaitReplicas: p.replicas,
 			Unique: it.Unique, UniqueFor: it.UniqueFor, UniqueWhile: it.UniqueWhile, OnDuplicate: policies[it.OnDuplicate],
+			Group: it.InGroup, Order: it.Order,
 		}})
 	}
 	return ops, requests, nil

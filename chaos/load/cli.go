@@ -76,8 +76,10 @@ func jobOptions(r queue.Request) map[string]any {
 			options[name] = d.String()
 		}
 	}
-	if r.ID != "" {
-		options["id"] = r.ID
+	for name, text := range map[string]string{"id": r.ID, "group": r.Group, "order": string(r.Order)} {
+		if text != "" {
+			options[name] = text
+		}
 	}
 	return options
 }

@@ -63,6 +63,8 @@ func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.M
 	m.Op = task.Op
 	start, end := m, m
 	start.T, start.E, start.Sum = history.Now(), "start", history.Sum(job.In)
+	start.Hold = task.Hold
+	job.HoldGroup(task.Hold)
 	if bad != nil {
 		start.Sum = "bad: " + bad.Error()
 	}

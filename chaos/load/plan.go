@@ -57,6 +57,9 @@ type Item struct {
 	UniqueWhile queue.State
 	OnDuplicate string // a key of policies
 	Expires     time.Duration
+
+	InGroup string // JobOptions.Group
+	Order   queue.Order
 }
 
 // shortBackoff lets failing jobs end within the run.
@@ -159,6 +162,7 @@ func (p *planner) job(i int) {
 	} else {
 		p.drawCall(d)
 		p.drawKey(d)
+		p.drawGroup(d)
 	}
 	p.items = append(p.items, d)
 	if moved && d.Due == 0 {

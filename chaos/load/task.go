@@ -68,6 +68,7 @@ type Task struct {
 	Run      time.Duration `json:"run"`                // how long an attempt runs, ns
 	Acts     []Act         `json:"acts,omitempty"`     // by attempt from 1, the last one for all later ones; none: OK
 	Nap      time.Duration `json:"nap,omitempty"`      // of Snooze, ns
+	Hold     time.Duration `json:"hold,omitempty"`     // each attempt holds the job's group so long, ns
 	Children int           `json:"children,omitempty"` // number of jobs that Child enqueues
 	Pad      string        `json:"pad,omitempty"`      // a filler
 }

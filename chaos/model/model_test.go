@@ -16,7 +16,7 @@ import (
 var places = map[string]map[string][][2]string{
 	"claims": {
 		"TURN":     {{"internal/store/lua/exchange/start.lua", "turn <= tonumber(last)"}, {"node/fetcher.go", "f.mustReconcile = true"}},
-		"TOMB":     {{"internal/store/lua/reclaim.lua", "call('HSET', holders, session, 'gone ' .. int(ms))"}, {"internal/store/lua/exchange/claim.lua", "if gone then return got end"}},
+		"TOMB":     {{"internal/store/lua/reclaim.lua", "call('HSET', holders, session, 'gone ' .. int(ms))"}, {"internal/store/lua/exchange/claim.lua", "if gone or q.paused or ARGV[4] == '1' then return 0 end"}},
 		"ONE":      {{"internal/store/lua/exchange/claim.lua", "activate(tokens, running)"}},
 		"ORDER":    {{"sweeper/deaths.go", "holders := a.holders(ctx, queues)"}},
 		"REPOCH":   {{"sweeper/term.go", "t.newEpoch(ctx, fenced.Seen)"}, {"internal/store/lua/raise.lua", "math.max(us, last + 1, ARGV[2] + 1)"}},

@@ -122,6 +122,8 @@ var meanings = []page.Fact{
 	{Name: check.LossWindow, Value: "age of the oldest job that Redis lost"},
 	{Name: check.OthersPause, Value: "longest pause of a queue on a healthy shard"},
 	{Name: check.OthersCancelled, Value: "handlers cancelled on healthy shards"},
+	{Name: check.GroupIdle, Value: "longest wait of a group that could start a job"},
+	{Name: check.GroupRecovery, Value: "from a kill until its groups had their slots back, max"},
 }
 
 // meaning returns what a measure is, or its name.

@@ -6,7 +6,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// featureScenarios test unique jobs, schedules and pull workers.
+// featureScenarios test unique jobs, schedules, groups and pull workers.
 var featureScenarios = []Scenario{
 	{
 		Name: "unique", Says: "jobs with unique keys fail and are retried, nodes are killed and Redis is set back: a key has one owner, refuses jobs only while it is held, and is gone at the end",
@@ -34,10 +34,26 @@ var featureScenarios = []Scenario{
 		plan: nothing, needs: needs{"ticks": 50},
 	},
 	{
-		Name: "upgrade", Says: "unique jobs and schedules run while nodes are killed, with --old-kelpie beside nodes of another release: no job is lost or doubled",
-		Settings: cluster(4, 1_000, 15*sec, unique, schedules(10)), Bars: bars(),
+		Name: "upgrade", Says: "unique jobs, schedules and groups run while nodes are killed, with --old-kelpie beside nodes of another release: no job is lost or doubled",
+		Settings: cluster(4, 1_000, 15*sec, unique, schedules(10), func(s *history.Settings) { s.Work.Grouped = 300 }), Bars: bars(),
 		plan:  repeat(2*sec, 3*sec, inTurn(lasts("kill", "sweeper", sec, sec), lasts("kill", "holder", sec, sec))),
 		needs: needs{"sweeper kills": 1, "refused duplicates": 10, "ticks": 10},
+	},
+	{
+		Name: "groups", Says: "groups get random limits, rates, pauses and holds, while nodes are killed and replies are lost: no group exceeds a limit or breaks its order, and none waits without a reason",
+		Settings: cluster(4, 1_500, 25*sec, grouped), Bars: groupsGoOn,
+		plan: func(p *planner) {
+			repeat(500*ms, sec, func(_ *planner, i int) history.Fault {
+				if i%4 == 3 {
+					return history.Fault{Kind: "drop-reply", Aim: "producer", Script: "enqueue", Nth: 1, Times: 1}
+				}
+				return history.Fault{Kind: "drop-reply", Aim: "holder", Script: "exchange", Nth: 1, Times: 1}
+			})(p)
+			p.cursor = 0
+			killsInTurn(p)
+			p.needs["lost replies"] = 5
+		},
+		needs: groupNeeds,
 	},
 	{
 		Name: "pull", Says: "nodes and pull workers are killed, and workers are stopped beyond their lease: no job is lost, each result counts once, and the jobs of a killed node soon run again",
@@ -88,6 +104,26 @@ var stopWorker = lasts("stop", "worker", 4*sec, 5*sec)
 func unique(s *history.Settings) {
 	w := &s.Work
 	w.Unique, w.Expiring, w.Failing, w.Doomed, w.Revived, w.Later = 500, 30, 200, 30, 30, 2*sec
+}
+
+// grouped puts most jobs into groups. Some are unique, expire, or die and block their group.
+// Workers are plenty, so that only the rules of groups make a job wait.
+func grouped(s *history.Settings) {
+	unique(s)
+	handlers(50*ms, 400*ms)(s)
+	s.Workers, s.Settle = 20, 25*sec
+	s.Work.Grouped, s.Work.Unique, s.Work.Impatient, s.Work.Failing, s.Work.Doomed, s.Work.Revived = 900, 150, 0, 100, 15, 15
+}
+
+// groupsGoOn limits how long a group waits without a reason.
+var groupsGoOn = bars(
+	history.Bar{Measure: "group_idle_max_ms", Most: 2000, Why: "each node asks a grouped queue once a second"},
+	history.Bar{Measure: "group_recovery_max_ms", Most: 3000, Why: "kill -9 until the groups of the node's jobs had their slots back"},
+)
+
+var groupNeeds = needs{
+	"kills mid-job": 2, "sweeper kills": 1, "expired jobs": 5, "replaced jobs": 1,
+	"groups at their limit": 50, "rates used up": 50, "group holds": 10, "heads started again": 10, "blocked groups": 1,
 }
 
 // schedules adds schedules that fire each second.

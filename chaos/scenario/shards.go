@@ -14,6 +14,11 @@ var shardScenarios = []Scenario{
 		plan: killsInTurn, needs: needs{"kills mid-job": half, "sweeper kills": 1},
 	},
 	{
+		Name: "cluster-groups", Says: "groups get random limits, rates, pauses and holds on a Redis Cluster, while nodes are killed: no group exceeds a limit or breaks its order",
+		Settings: cluster(4, 1_800, 25*sec, sharded, grouped), Server: Server{Cluster: true}, Bars: groupsGoOn,
+		plan: killsInTurn, needs: groupNeeds,
+	},
+	{
 		Name: "cluster-clocks", Says: "the clocks of the masters are 10 minutes apart, and nodes are killed: each queue follows the clock of its own master",
 		Settings: cluster(4, 1_200, 35*sec, sharded), Server: Server{Cluster: true, ClocksApart: 10 * time.Minute},
 		Bars: append([]history.Bar{{Measure: "late_p50_ms", Most: 100, Why: "the sweeper knows each clock"}}, soonElsewhere...),

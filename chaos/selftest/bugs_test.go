@@ -4,7 +4,7 @@ import "slices"
 
 // Bugs returns all of them, in a fixed order.
 func Bugs() []Bug {
-	return slices.Concat(settlementBugs(), sessionBugs(), countingBugs(), claimBugs(), operatorBugs(), keyAndTickBugs())
+	return slices.Concat(settlementBugs(), sessionBugs(), countingBugs(), claimBugs(), operatorBugs(), keyAndTickBugs(), groupBugs())
 }
 
 const (
@@ -189,11 +189,11 @@ func operatorBugs() []Bug {
 	}, {
 		Name: "pause-unread", Says: "a claim does not look whether its queue is paused",
 		Scenario: "operators", Invariants: []string{"hold"},
-		Edits: []Edit{{exchangeClaim, "if paused or ARGV[4] == '1' then k = 0 elseif", "if ARGV[4] == '1' then k = 0 elseif"}},
+		Edits: []Edit{{exchangeClaim, "if gone or q.paused or", "if gone or"}},
 	}, {
 		Name: "limit-by-node", Says: "each claim takes the limit of its queue for its own",
 		Scenario: "operators", Invariants: []string{"hold"},
-		Edits: []Edit{{exchangeClaim, "k = math.min(k, limit - running) end", "k = math.min(k, tonumber(limit)) end"}},
+		Edits: []Edit{{exchangeClaim, "q.limit - q.running", "tonumber(q.limit)"}},
 	}, {
 		Name: "removed-by-half", Says: "the removal of a running job leaves its token behind",
 		Scenario: "operators", Invariants: []string{"settlement", "place"},
@@ -222,5 +222,23 @@ func keyAndTickBugs() []Bug {
 			{fire, "if s.moved then", "if false then"},
 			{"internal/store/fire.go", result, result + "c.Redis.HSet(ctx, c.Keys.Of(queue, \"fired\"), ticks[i].Name, one.Str(1)+\" 0 0\")\n"},
 		},
+	}}
+}
+
+// groupBugs start a job that its group must hold back.
+func groupBugs() []Bug {
+	const pick = "internal/store/lua/exchange/groups/pick.lua"
+	return []Bug{{
+		Name: "group-slot-not-taken", Says: "a claim does not count its job for the limit of its group",
+		Scenario: "groups", Invariants: []string{"groups"},
+		Edits: []Edit{{pick, "g.running = g.running + 1", ""}},
+	}, {
+		Name: "group-token-not-spent", Says: "a claim takes no token of its group",
+		Scenario: "groups", Invariants: []string{"groups"},
+		Edits: []Edit{{pick, "spend_token(g)", ""}},
+	}, {
+		Name: "group-retry-overtaken", Says: "a group does not wait for the retry of its head",
+		Scenario: "groups", Invariants: []string{"order"},
+		Edits: []Edit{{"internal/store/lua/lanes.lua", " and not whereabouts(g.head)", ""}},
 	}}
 }

@@ -1,0 +1,356 @@
+package check
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// groupQueue replays the log of one queue by the rules of groups. Its times are µs of Redis.
+type groupQueue struct {
+	*judge
+	name     string
+	us       int64 // of the current step
+	groups   map[string]*group
+	jobs     map[string]*member
+	bucket   bucket
+	limit    string // the default of groups, as in the log
+	rate     string // the same
+	arrivals int
+	ran      map[*attempt]*run
+	killed   map[string]int64 // by session
+}
+
+// group is the state of a group.
+type group struct {
+	name        string
+	limit, rate string // its own, as in the log; "-": the default
+	paused      bool
+	hold        int64
+	bucket      bucket
+	active      int
+	waiting     []*member
+	head        *member
+	since       int64 // it has had a job that only a hold or a rate keeps from starting; 0: it has none
+	killed      int64 // the kill of a node whose slots it has not used again
+}
+
+// member is a job in a group.
+type member struct {
+	id       string
+	group    *group
+	order    store.Order
+	priority int
+	arrival  int  // when it became waiting, counted from 1; 0: its place in the group is not judged
+	unplaced bool // the same for all later arrivals: its priority is unknown, or it was moved
+	place    string
+}
+
+// bucket is a token bucket. The log does not show whether each claim took a token, or how many
+// tokens a new rate began with. So it has two bounds of the time at which it is full again.
+type bucket struct {
+	every, span      int64 // between two tokens, and from empty to full
+	earliest, latest int64
+}
+
+func (b *bucket) setRate(text string) {
+	var every, span int64
+	if r := store.DecodeRate(text); r.Jobs > 0 {
+		every = (r.Per.Microseconds() + int64(r.Jobs) - 1) / int64(r.Jobs)
+		span = every * int64(r.Burst)
+	}
+	if every != b.every || span != b.span {
+		b.every, b.span, b.earliest = every, span, 0
+	}
+}
+
+// tokenAt returns when the bucket has a token, if it is full at that time.
+func (b *bucket) tokenAt(full int64) int64 {
+	if b.every == 0 {
+		return 0
+	}
+	return full - b.span + b.every
+}
+
+// checkGroups checks the rules of groups, and looks for their keys at the end. Nodes of an earlier
+// release ignore the rules, and the replay cannot follow a Redis that was set back.
+func (j *judge) checkGroups() {
+	if f := j.h.Final; f != nil && f.Settled {
+		for _, name := range slices.Sorted(maps.Keys(f.Queues)) {
+			if left := f.Queues[name].GroupKeys; len(left) > 0 {
+				j.violated(Groups, "queue %s still has the keys %s after all jobs have ended", name, strings.Join(left, ", "))
+			}
+		}
+	}
+	if j.h.Run.Settings.Work.Grouped == 0 || len(j.h.Run.OldNodes) > 0 || len(j.log.backs) > 0 {
+		return
+	}
+	ran, killed := map[*attempt]*run{}, map[string]int64{}
+	for _, r := range j.runs.all {
+		ran[r.claim] = r
+	}
+	for _, e := range j.h.FaultEvents {
+		if us, _, known := j.h.Clock.Redis(e.T); known && e.Signal == "KILL" {
+			killed[e.Session] = us
+		}
+	}
+	for _, name := range j.h.Run.Settings.Queues {
+		q := &groupQueue{judge: j, name: name, groups: map[string]*group{}, jobs: map[string]*member{}, ran: ran, killed: killed}
+		q.replaySteps(slices.DeleteFunc(slices.Clone(j.h.Steps), func(s history.Step) bool { return s.Queue != name }))
+	}
+}
+
+func (q *groupQueue) replaySteps(steps []history.Step) {
+	for _, s := range steps {
+		for _, m := range s.Moves {
+			if m.What == history.InGroup {
+				q.identify(m)
+			}
+		}
+	}
+	for _, s := range steps {
+		s = q.onOneClock(s)
+		q.us = s.US
+		for _, g := range q.groups {
+			q.measureIdle(g)
+		}
+		for _, m := range s.Moves {
+			q.apply(m)
+		}
+		for _, g := range q.groups {
+			q.noteReady(g)
+		}
+	}
+}
+
+func (q *groupQueue) group(name string) *group {
+	if q.groups[name] == nil {
+		q.groups[name] = &group{name: name, limit: "-", rate: "-"}
+		q.setRates()
+	}
+	return q.groups[name]
+}
+
+// job returns a job with the group, order and priority of the call that made it. If no single
+// call did, identify takes group and order from the log.
+func (q *groupQueue) job(id string) *member {
+	if q.jobs[id] == nil {
+		x := &member{id: id, group: q.group(store.NoGroup), unplaced: true}
+		if made := q.calls.made[key{q.name, id}]; len(made) == 1 {
+			c := made[0]
+			x = &member{id: id, group: q.group(cmp.Or(c.Group, store.NoGroup)), order: store.Order(c.Order), priority: c.Priority}
+		}
+		q.jobs[id] = x
+	}
+	return q.jobs[id]
+}
+
+// identify compares the group and order that the log has for a job with those of its call.
+func (q *groupQueue) identify(m history.Move) {
+	x, g := q.job(m.ID), q.group(cmp.Or(m.Key, store.NoGroup))
+	order := map[string]store.Order{"S": store.OrderStrict, "K": store.OrderSkipDead}[m.Verb]
+	if !x.unplaced && (x.group != g || x.order != order) {
+		q.violated(Groups, "%s/%s was enqueued in group %s with order %q, and claimed in group %s with order %q",
+			q.name, m.ID, x.group.name, x.order, g.name, order)
+	}
+	x.group, x.order = g, order
+}
+
+// setting returns a group's own value, or the default.
+func (g *group) setting(own, byDefault string) string {
+	if own != "-" || g.name == store.NoGroup {
+		return own
+	}
+	return byDefault
+}
+
+func (q *groupQueue) limitOf(g *group) int {
+	n, _ := strconv.Atoi(g.setting(g.limit, q.limit)) // 0 if it is not set
+	return n
+}
+
+func (q *groupQueue) setRates() {
+	for _, g := range q.groups {
+		g.bucket.setRate(g.setting(g.rate, q.rate))
+	}
+}
+
+func (q *groupQueue) apply(m history.Move) {
+	switch values := append(strings.Split(m.Key, ","), "", "", ""); m.What {
+	case history.Rates:
+		q.bucket.setRate(values[0])
+		q.limit, q.rate = values[1], values[2]
+		q.setRates()
+	case history.Configure:
+		g := q.group(m.ID)
+		g.limit, g.rate, g.paused = values[0], values[1], values[3] != "-"
+		if m.Verb == "R" {
+			g.hold = 0
+		}
+		q.setRates()
+	case history.HoldGroup:
+		g := q.group(m.Key)
+		g.hold = max(g.hold, m.Until*1000)
+		q.events[GroupHolds]++
+	case history.Claim, history.Later, history.SpentOut:
+		q.take(q.job(m.ID), m)
+		q.move(q.job(m.ID), m)
+	case history.Settle, history.Reclaim:
+		q.endAttempt(q.job(m.ID), m)
+		q.move(q.job(m.ID), m)
+	case history.Store, history.Promote, history.Expedite, history.Revive, history.Reschedule, history.Rewrite,
+		history.Cancel, history.Remove, history.Forget, history.Drop:
+		q.move(q.job(m.ID), m)
+	}
+}
+
+// endAttempt applies the hold that the ledger has for an attempt, and notes the kill of its node.
+func (q *groupQueue) endAttempt(x *member, m history.Move) {
+	g, r := x.group, q.ran[q.attemptOf(m)]
+	switch {
+	case m.What == history.Reclaim:
+		g.killed = cmp.Or(g.killed, q.killed[m.Session])
+	case r != nil && r.Hold > 0 && g.name != store.NoGroup && strings.Contains("CRDS", m.Verb):
+		g.hold = max(g.hold, (q.us/1000+r.Hold.Milliseconds())*1000)
+	}
+}
+
+func (q *groupQueue) attemptOf(m history.Move) *attempt {
+	return q.log.byToken[token{key{q.name, m.ID}, m.Fence, m.Session}]
+}
+
+// move puts a job into its new place.
+func (q *groupQueue) move(x *member, m history.Move) {
+	g := x.group
+	if x.place == life.Active {
+		g.active--
+	}
+	g.waiting = slices.DeleteFunc(g.waiting, func(y *member) bool { return y == x })
+	x.place, x.arrival = m.To, 0
+	x.unplaced = x.unplaced || m.What == history.Rewrite || m.What == history.Reschedule
+	switch {
+	case m.To == life.Active:
+		g.active++
+	case m.To == life.Waiting:
+		g.waiting = append(g.waiting, x)
+		if q.arrivals++; !x.unplaced && (m.What == history.Store || m.What == history.Promote) {
+			x.arrival = q.arrivals
+		}
+	case m.To == life.Delayed, g.head != x:
+	case m.To == life.Dead && x.order == store.OrderStrict:
+		q.events[GroupsBlocked]++
+	default:
+		g.head = nil
+	}
+}
+
+// take checks that a job was the next one of a group that could start a job.
+func (q *groupQueue) take(x *member, m history.Move) {
+	g := x.group
+	q.checked(Groups, 1)
+	q.checked(Order, 1)
+	tell := func(rule, text string, args ...any) {
+		q.violated(rule, "%s/%s of group %s was taken "+text, append([]any{q.name, x.id, g.name}, args...)...)
+	}
+	switch limit := q.limitOf(g); {
+	case g.paused:
+		tell(Groups, "while the group was paused")
+	case g.hold > q.us:
+		tell(Groups, "%d ms before the end of a hold", (g.hold-q.us)/1000)
+	case limit > 0 && g.active >= limit:
+		tell(Groups, "beside %d active jobs, with a limit of %d", g.active, limit)
+	case g.active+1 == limit:
+		q.events[GroupsFull]++
+	}
+	before := slices.IndexFunc(g.waiting, func(y *member) bool {
+		return x.arrival > 0 && y.arrival > 0 && cmp.Or(x.priority-y.priority, y.arrival-x.arrival) < 0
+	})
+	switch {
+	case g.head == x:
+		q.events[HeadsAgain]++
+	case g.head != nil:
+		tell(Order, "while the head %s was %s", g.head.id, g.head.place)
+	case x.order != "" && g.active > 0:
+		tell(Order, "as the head, beside %d active jobs", g.active)
+	case before >= 0:
+		tell(Order, "before %s", g.waiting[before].id)
+	}
+	if x.order != "" {
+		g.head = x
+	}
+	if m.What != history.Claim {
+		return
+	}
+	for _, b := range []*bucket{&g.bucket, &q.bucket} {
+		if early := q.spend(b, q.attemptOf(m)); early > 0 {
+			tell(Groups, "%d µs before a token, at one token in %d µs", early, b.every)
+		}
+	}
+}
+
+// spend takes a token for an attempt, and returns how much too early that was. An attempt has
+// taken one if its handler started, and none if its job had expired.
+func (q *groupQueue) spend(b *bucket, a *attempt) (early int64) {
+	if b.every == 0 {
+		return 0
+	}
+	if a.end == nil || a.end.verb != "E" {
+		b.latest = max(b.latest, q.us) + b.every
+	}
+	if early = b.tokenAt(b.earliest) - q.us; early <= 0 && q.ran[a] != nil {
+		if b.earliest = max(b.earliest, q.us) + b.every; b.tokenAt(b.earliest) > q.us {
+			q.events[RatesUsed]++
+		}
+	}
+	return early
+}
+
+// mayStart reports whether a group certainly has a job that only a hold or a rate can keep from starting.
+func (q *groupQueue) mayStart(g *group) bool {
+	switch limit := q.limitOf(g); {
+	case len(g.waiting) == 0, g.paused, limit > 0 && g.active >= limit:
+		return false
+	case g.head != nil:
+		return g.head.place == life.Waiting
+	}
+	return g.active == 0 || !slices.ContainsFunc(g.waiting, func(x *member) bool { return x.order != "" })
+}
+
+// readyAt returns from when neither a hold nor a rate keeps a group's jobs from starting.
+func (q *groupQueue) readyAt(g *group) int64 {
+	return max(g.hold, g.bucket.tokenAt(g.bucket.latest), q.bucket.tokenAt(q.bucket.latest))
+}
+
+// measureIdle measures, before a step, for how long a group has had a job that could start. A
+// start does not end that time if a further job could start: the group may have lost slots.
+func (q *groupQueue) measureIdle(g *group) {
+	if g.since == 0 {
+		return
+	}
+	g.since = min(max(g.since, q.readyAt(g)), q.us) // this step may end a hold or a rate
+	if q.slots.free(g.since, q.us) {
+		q.v.Measures[GroupIdle] = max(q.v.Measures[GroupIdle], float64(q.us-g.since)/1000)
+	}
+}
+
+// noteReady notes, after a step, whether a group can start a job. If it cannot, no slot of a
+// killed node holds it back.
+func (q *groupQueue) noteReady(g *group) {
+	if q.mayStart(g) && q.readyAt(g) <= q.us {
+		g.since = cmp.Or(g.since, q.us)
+		return
+	}
+	if g.killed > 0 && q.slots.free(cmp.Or(g.since, q.us), q.us) {
+		q.v.Measures[GroupRecovery] = max(q.v.Measures[GroupRecovery], float64(q.us-g.killed)/1000)
+	}
+	g.since, g.killed = 0, 0
+	if q.mayStart(g) {
+		g.since = q.us
+	}
+}
