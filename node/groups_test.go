@@ -12,7 +12,7 @@ import (
 func TestARateTimesTheStartsOfAllNodes(t *testing.T) {
 	t.Parallel()
 	const jobs, every = 10, 50 * time.Millisecond
-	rate := queue.Rate{Jobs: 1, Per: every}
+	rate := queue.Rate{Jobs: 1, Per: every, Burst: 1}
 	for name, limit := range map[string]func(*testCluster) error{
 		"queue": func(h *testCluster) error { return h.client.LimitRate(t.Context(), queue.DefaultQueue, rate) },
 		"group": func(h *testCluster) error {

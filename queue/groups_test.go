@@ -279,3 +279,33 @@ func TestGroupsGoOnInAFullRedis(t *testing.T) {
 		t.Errorf("the group is %+v, want it held", g)
 	}
 }
+
+func TestReleasedJobsOfAGroupKeepTheirOrder(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		all, n := s.addMany(5, JobOptions{Group: "a"}), s.session("n-1")
+		got := s.claim(n, 3)
+		s.settle(n, got[2].Released(), got[1].Released(), got[0].Released()) // each goes before the last one
+		if got := ids(s.claim(n, 5)); got != strings.Join(all, " ") {
+			t.Errorf("the jobs come as %s, want %v", got, all)
+		}
+	})
+}
+
+// The embedded Redis returns all groups in one page of a scan, and its Lua has a small stack.
+func TestThousandsOfGroupsPassTheCheck(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		requests, n := make([]Request, 2600), s.session("n-1")
+		for i := range requests {
+			requests[i] = Request{Kind: "k", JobOptions: JobOptions{Queue: q, Group: fmt.Sprint("g", i)}}
+		}
+		for _, r := range s.c.EnqueueMany(s.ctx, requests) {
+			s.ok(r.Err)
+		}
+		for s.exchange(n, store.Fetch{}).Again < time.Second {
+		}
+		s.pass(2 * time.Second)
+		if got := s.claim(n, 3); len(got) != 3 {
+			t.Errorf("%d claims, want 3", len(got))
+		}
+	})
+}

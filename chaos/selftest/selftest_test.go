@@ -52,7 +52,7 @@ func init() {
 	flag.IntVar(&flags.some, "some", 0, "how many bugs, those that the seed points at; 0: all")
 	flag.IntVar(&flags.together, "together", 2, "how many runs at once")
 	flag.Uint64Var(&flags.seed, "seed", uint64(time.Now().Unix()/86400), "seed of the plans, and which bugs -some takes (default: the number of the day)")
-	flag.StringVar(&flags.only, "only", "", "only bugs whose name has this text")
+	flag.StringVar(&flags.only, "only", "", "only bugs whose name has this text, or one of these between commas")
 	flag.StringVar(&flags.keep, "keep", "", "folder for binaries and reports (default: a temporary one; only what went wrong is kept)")
 }
 
@@ -76,7 +76,9 @@ func TestTheJudgeFindsEachBug(t *testing.T) {
 // changes, and the seed says where to begin. So the next seed takes the next ones,
 // until all had their turn.
 func draw(o options) []Bug {
-	all := slices.DeleteFunc(Bugs(), func(b Bug) bool { return !strings.Contains(b.Name, o.only) })
+	all := slices.DeleteFunc(Bugs(), func(b Bug) bool {
+		return !slices.ContainsFunc(strings.Split(o.only, ","), func(part string) bool { return strings.Contains(b.Name, part) })
+	})
 	if o.some == 0 || o.some >= len(all) {
 		return all
 	}

@@ -44,6 +44,15 @@ end
 -- token_at returns when (µs) a token bucket has its next token.
 local function token_at(bucket) return bucket.full - bucket.span + bucket.every end
 
+-- read_fields is HMGET for any number of fields: unpack has a limit.
+local function read_fields(key, fields)
+  local values = #fields > 0 and call('HMGET', key, unpack(fields, 1, math.min(#fields, 1000))) or {}
+  for from = 1001, #fields, 1000 do
+    for i, value in ipairs(call('HMGET', key, unpack(fields, from, math.min(from + 999, #fields)))) do values[from + i - 1] = value end
+  end
+  return values
+end
+
 -- load_groups reads the groups that are not in known_groups yet. A group without a record has no
 -- lane. default_limit and default_rate are the fields group_active and group_rate of meta.
 local known_groups = {}
@@ -61,7 +70,7 @@ local function load_groups(names, default_limit, default_rate)
     end
   end
   if #new == 0 then return end
-  local values, counts = call('HMGET', groups, unpack(fields)), call('HMGET', slots, unpack(counters))
+  local values, counts = read_fields(groups, fields), read_fields(slots, counters)
   for i = 1, #new do
     local name, record, settings = new[i], values[2 * i - 1], values[2 * i]
     local limit, rate, weight, paused

@@ -18,7 +18,7 @@ local function check_all()
     for i = 1, #page[2], 2 do
       if not string.find(page[2][i], ' ', 1, true) then some[#some + 1] = page[2][i] end
     end
-    for i, token in ipairs(#some > 0 and call('HMGET', active, unpack(some)) or {}) do
+    for i, token in ipairs(read_fields(active, some)) do
       if not token then lost[#lost + 1] = some[i] end
     end
     free_slots(lost)

@@ -44,7 +44,7 @@ end
 local function still_ready(names, ended)
   local fields, others, places, counters, emptied = {}, {}, {}, {}, {}
   for i = 1, #names do fields[i] = 'active ' .. names[i] end
-  for i, counter in ipairs(call('HMGET', slots, unpack(fields))) do
+  for i, counter in ipairs(read_fields(slots, fields)) do
     local name = names[i]
     local before, weight, place = match(counter or '', '^(%d+) (%d+) (%d+)$')
     if place and not known_groups[name] then
@@ -67,7 +67,7 @@ end
 -- them hold their groups.
 local function free_slots(list, holds)
   if #list == 0 or slot_count == 0 then return end
-  local owners, found, names, ended = call('HMGET', slots, unpack(list)), {}, {}, {}
+  local owners, found, names, ended = read_fields(slots, list), {}, {}, {}
   for i = 1, #list do
     local name = owners[i]
     if name then

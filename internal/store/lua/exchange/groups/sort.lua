@@ -1,18 +1,24 @@
 
 -- inbox returns the first jobs of the inbox in the order in which a plain queue would run them,
--- which part of them stands in fifo, and the ranks of the others.
+-- which part of them stands in fifo, and the ranks of the others. Jobs that go to the front of
+-- their lanes come last to first, so that they keep their order there.
 local function inbox(count)
   local ranked = call('ZRANGEBYSCORE', waiting, '-inf', int(lanes_start - 1), 'WITHSCORES', 'LIMIT', '0', int(count))
   local line = call('LRANGE', fifo, '0', int(count - 1))
   local list, ranks, before = {}, {}, 0
   if #ranked == 0 then return line, 0, #line, ranks end
+  local order, run_start = {}, 1
   for i = 1, #ranked / 2 do
-    ranks[ranked[2 * i - 1]] = tonumber(ranked[2 * i])
-    if tonumber(ranked[2 * i]) < tonumber(behind) then before = i end
+    local id, score = ranked[2 * i - 1], tonumber(ranked[2 * i])
+    local front = score % 562949953421312 < 281474976710656
+    table.insert(order, front and run_start or i, id)
+    if not front then run_start = i + 1 end
+    if score < tonumber(behind) then before = i end
+    ranks[id] = score
   end
-  for i = 1, before do list[i] = ranked[2 * i - 1] end
+  for i = 1, before do list[i] = order[i] end
   for i = 1, #line do list[before + i] = line[i] end
-  for i = before + 1, #ranked / 2 do list[#line + i] = ranked[2 * i - 1] end
+  for i = before + 1, #order do list[#line + i] = order[i] end
   return list, before, before + #line, ranks
 end
 
@@ -49,7 +55,7 @@ local function sort_inbox()
     for i = 1, #names do
       if lows[names[i]] == nil then lows[names[i]], new[#new + 1] = false, names[i] end
     end
-    for i, record in ipairs(#new > 0 and call('HMGET', groups, unpack(new)) or new) do
+    for i, record in ipairs(read_fields(groups, new)) do
       local lane = record and match(record, '^(%d+) [%d ]*$')
       if lane then lows[new[i]] = lanes_start + lane * lane_size else others[#others + 1] = new[i] end
     end

@@ -102,7 +102,7 @@ local function store_queue()
   end
   local fields = {}
   local any, at = call('ZCARD', turns) > 0, tonumber(call('ZRANGE', timers, '0', '0', 'WITHSCORES')[2] or paused_score)
-  if #touched > 0 then
+  if #touched > 0 or last_lane ~= tonumber(stored.lane or 0) then
     append(fields, 'turn', int(last_turn))
     append(fields, 'lane', int(last_lane))
   end
