@@ -134,7 +134,7 @@ load() {
 				fi
 				printf '{"kind":"work","queue":"%s",%s"payload":%d,"delay":"%dms","max_attempts":10}\n' "$queue" "$group" "$n" $((n % 3 * 400))
 			done
-		done | "$dir/$with" enqueue --file - >>"$dir/accepted"
+		done | "$dir/$with" enqueue --file - >>"$dir/accepted" 2>>"$dir/enqueue.log" # it warns of old nodes
 		[ "$with" = old ] && with=new || with=old
 		sleep 0.2
 	done

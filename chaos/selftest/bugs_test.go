@@ -227,18 +227,18 @@ func keyAndTickBugs() []Bug {
 
 // groupBugs start a job that its group must hold back.
 func groupBugs() []Bug {
-	const pick = "internal/store/lua/exchange/groups/pick.lua"
+	const lanes = "internal/store/lua/lanes.lua"
 	return []Bug{{
-		Name: "group-slot-not-taken", Says: "a claim does not count its job for the limit of its group",
+		Name: "group-slot-too-many", Says: "a group at its limit starts one more job",
 		Scenario: "groups", Invariants: []string{"groups"},
-		Edits: []Edit{{pick, "g.running = g.running + 1", ""}},
+		Edits: []Edit{{lanes, "g.running >= g.limit", "g.running > g.limit"}},
 	}, {
 		Name: "group-token-not-spent", Says: "a claim takes no token of its group",
 		Scenario: "groups", Invariants: []string{"groups"},
-		Edits: []Edit{{pick, "spend_token(g)", ""}},
+		Edits: []Edit{{"internal/store/lua/exchange/groups/pick.lua", "spend_token(g)", ""}},
 	}, {
 		Name: "group-retry-overtaken", Says: "a group does not wait for the retry of its head",
 		Scenario: "groups", Invariants: []string{"order"},
-		Edits: []Edit{{"internal/store/lua/lanes.lua", " and not whereabouts(g.head)", ""}},
+		Edits: []Edit{{lanes, " and not whereabouts(g.head)", ""}},
 	}}
 }
