@@ -291,21 +291,19 @@ func TestReleasedJobsOfAGroupKeepTheirOrder(t *testing.T) {
 	})
 }
 
-// The embedded Redis returns all groups in one page of a scan, and its Lua has a small stack.
-func TestThousandsOfGroupsPassTheCheck(t *testing.T) {
-	both(t, func(t *testing.T, s *space) {
-		requests, n := make([]Request, 2600), s.session("n-1")
-		for i := range requests {
-			requests[i] = Request{Kind: "k", JobOptions: JobOptions{Queue: q, Group: fmt.Sprint("g", i)}}
+// A page of a scan can have any size, and the stack of Lua has a limit.
+func TestThousandsOfGroupsAreReadInOneCall(t *testing.T) {
+	onRedis(t, func(t *testing.T, s *space) {
+		s.add(JobOptions{Group: "g4099"})
+		s.exchange(s.session("n-1"), store.Fetch{})
+		names := make([]any, 4100)
+		for i := range names {
+			names[i] = fmt.Sprint("g", i)
 		}
-		for _, r := range s.c.EnqueueMany(s.ctx, requests) {
-			s.ok(r.Err)
-		}
-		for s.exchange(n, store.Fetch{}).Again < time.Second {
-		}
-		s.pass(2 * time.Second)
-		if got := s.claim(n, 3); len(got) != 3 {
-			t.Errorf("%d claims, want 3", len(got))
+		r, err := s.c.store.Run(s.ctx, store.GroupsScript, q, names...)
+		s.ok(err)
+		if all := r.List(2); len(all) != len(names) || all.List(4098).Str(0) != "idle" || all.List(4099).Str(0) != "ready" {
+			t.Errorf("%d groups, and the last ones are %v", len(all), all[max(len(all)-2, 0):])
 		}
 	})
 }
