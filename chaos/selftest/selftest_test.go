@@ -9,7 +9,8 @@
 //
 // A bug is a few edits of source files, applied by "go build -overlay". So the product
 // has no switch for it, and neither the judge nor the runner knows which build it sees:
-// both come from a good build, and only nodes and producers from the other one.
+// both come from a good build, and only nodes and producers from the other one. Bugs in
+// Lua share one build, which reads the changed scripts from its folder.
 //
 // Each trial runs once. The plans create the moment for which a protection exists
 // (scenario, judged.go), so nothing depends on luck. A trial with a wrong outcome keeps
@@ -235,6 +236,12 @@ func (b *builder) build(ctx context.Context, bug Bug, skew bool) (string, error)
 	if path, ok := b.made[name]; ok {
 		return path, nil
 	}
+	dir := filepath.Join(b.dir, "build-"+name)
+	path := filepath.Join(dir, "kelpie")
+	outsideLua := func(e Edit) bool { return !strings.HasPrefix(e.File, luaFolder) }
+	if len(bug.Edits) > 0 && !skew && !slices.ContainsFunc(bug.Edits, outsideLua) {
+		return path, b.withScripts(ctx, bug, dir, path)
+	}
 	if skew {
 		file, text, err := cluster.SkewedTime(ctx)
 		if err != nil {
@@ -242,11 +249,44 @@ func (b *builder) build(ctx context.Context, bug Bug, skew bool) (string, error)
 		}
 		files[file] = text
 	}
-	dir := filepath.Join(b.dir, "build-"+name)
-	path := filepath.Join(dir, "kelpie")
 	if err := bug.Build(ctx, b.source, dir, path, files); err != nil {
 		return "", err
 	}
 	b.made[name] = path
 	return path, nil
+}
+
+const luaFolder = "internal/store/lua/"
+
+// readsScripts makes a build prefer the scripts in its folder to the embedded ones. A changed
+// script would otherwise have nearly all packages compiled again.
+var readsScripts = Bug{Name: "reads-scripts", Edits: []Edit{
+	{"internal/store/script.go", "\t\"fmt\"\n", "\t\"fmt\"\n\t\"os\"\n\t\"path/filepath\"\n"},
+	{"internal/store/script.go", "func read(file string) string {", `func read(file string) string {
+	self, _ := os.Executable()
+	if b, err := os.ReadFile(filepath.Join(filepath.Dir(self), file+".lua")); err == nil {
+		return string(b)
+	}`},
+}}
+
+// withScripts puts that build at path, and the scripts of a bug beside it.
+func (b *builder) withScripts(ctx context.Context, bug Bug, dir, path string) error {
+	shared, err := b.build(ctx, readsScripts, false)
+	if err != nil {
+		return err
+	}
+	changed, err := bug.Apply(b.source)
+	if err != nil {
+		return err
+	}
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
+	for file, text := range changed {
+		to := filepath.Join(dir, strings.TrimPrefix(file, filepath.Join(b.source, luaFolder)))
+		if err := cmp.Or(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, text, 0o644)); err != nil {
+			return err
+		}
+	}
+	return os.Link(shared, path)
 }
