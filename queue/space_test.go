@@ -296,7 +296,8 @@ func ids(claims []*Claim) string {
 
 // queueKeys lists every key of the queue that there can be.
 var queueKeys = []string{"jobs", "tries", "waiting", "fifo", "gaps", "delayed", "active", "holders", "senders", "dead", "completed", "cancelled",
-	"unique", "cancels", "fired", "meta", "minutes", "wake", "poke", "log", "results", "progress", "lines", "ends"}
+	"unique", "cancels", "fired", "meta", "minutes", "wake", "poke", "log", "results", "progress", "lines", "ends",
+	"groups", "turns", "timers", "slots"}
 
 var clusterKeys = []string{"sessions", "condemned", "lost", "nodes", "sweeper", "epoch", "queues", "schedules", "format", "gossip", "meta", "log"}
 
@@ -304,7 +305,7 @@ var clusterKeys = []string{"sessions", "condemned", "lost", "nodes", "sweeper", 
 func (s *space) snapshot() map[string]string {
 	s.t.Helper()
 	out := map[string]string{}
-	for _, k := range slices.Concat(queueKeys, groupKeys) {
+	for _, k := range queueKeys {
 		out[k] = s.dump(s.key(k))
 	}
 	for _, k := range clusterKeys {
