@@ -92,21 +92,36 @@ func inGroups(groups, queues int, options func(int) queue.JobOptions) func(int) 
 	}
 }
 
-// drain starts workers, lets them run all jobs, and measures the first ones of them. Nodes sort
-// jobs into groups also while the queue is paused, so with groups they start after the clock.
-func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int) (took time.Duration, cost Cost, err error) {
-	var w workers
+// setGrouped changes whether nodes treat the queues as grouped. They sort jobs into groups also while
+// a queue is paused, and that work belongs into the measured time.
+func (r *round) setGrouped(ctx context.Context, queues []string, on bool) error {
 	if r.o.Groups == 0 {
-		if w, err = r.drainWorkers(ctx, l, queues); err != nil {
-			return 0, Cost{}, err
+		return nil
+	}
+	return r.forEach(ctx, queues, func(ctx context.Context, q string) error {
+		s := r.ops.Store()
+		if on {
+			return s.Redis.HSet(ctx, s.Key(q, "meta"), "grouped", "1").Err()
 		}
-		defer func() { err = errors.Join(err, w.stop()) }()
-		if err := r.waitForNodes(ctx, r.o.Nodes*max(r.o.Processes, 1), false); err != nil {
-			return 0, Cost{}, err
-		}
-		if err := pause(ctx, startTime); err != nil {
-			return 0, Cost{}, err
-		}
+		return s.Redis.HDel(ctx, s.Key(q, "meta"), "grouped").Err()
+	})
+}
+
+// drain starts workers, lets them run all jobs, and measures the first ones of them.
+func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int) (took time.Duration, cost Cost, err error) {
+	if err := r.setGrouped(ctx, queues, false); err != nil {
+		return 0, Cost{}, err
+	}
+	w, err := r.drainWorkers(ctx, l, queues)
+	if err != nil {
+		return 0, Cost{}, err
+	}
+	defer func() { err = errors.Join(err, w.stop()) }()
+	if err := r.waitForNodes(ctx, r.o.Nodes*max(r.o.Processes, 1), false); err != nil {
+		return 0, Cost{}, err
+	}
+	if err := pause(ctx, startTime); err != nil {
+		return 0, Cost{}, err
 	}
 	defer r.progress.step("drain", len(l.starts), func() int { return int(l.handled.Load()) })()
 	before, err := r.read(ctx)
@@ -115,14 +130,11 @@ func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int)
 	}
 	reached := l.reach(jobs)
 	start := time.Now()
-	if err := r.forEach(ctx, queues, r.ops.Resume); err != nil {
+	if err := r.setGrouped(ctx, queues, true); err != nil {
 		return 0, Cost{}, err
 	}
-	if r.o.Groups > 0 {
-		if w, err = r.drainWorkers(ctx, l, queues); err != nil {
-			return 0, Cost{}, err
-		}
-		defer func() { err = errors.Join(err, w.stop()) }()
+	if err := r.forEach(ctx, queues, r.ops.Resume); err != nil {
+		return 0, Cost{}, err
 	}
 	if err := w.begin(); err != nil {
 		return 0, Cost{}, err

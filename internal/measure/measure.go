@@ -25,8 +25,8 @@
 //     time runs from the call that resumes the first queue until Redis has counted
 //     the last job as completed. Gossip is off. The nodes are in this process or in
 //     child processes (see Work), which report every 5 ms how many handlers they
-//     started. With Options.Groups the nodes start inside that time, so that it
-//     includes the sorting of the jobs into their groups.
+//     started. With Options.Groups that time includes the sorting of the jobs into
+//     their groups.
 //   - enqueue: from the first call to the return of the last.
 //   - trickle: each producer is a child process that sends one job at a random moment
 //     of every 50 ms. The cost includes the periodic work of the node.

@@ -66,7 +66,7 @@ var benchSizes = []benchSize{
 	{"processes", 0, 64, func(o *measure.Options) *int { return &o.Processes }, "processes that drain; 0: this one does (default 0)"},
 	{"nodes", 1, 100, func(o *measure.Options) *int { return &o.Nodes }, "nodes in each process that drains (default 1)"},
 	{"queues", 1, 10_000, func(o *measure.Options) *int { return &o.Queues }, "queues that the jobs of drain, pickup, lateness and idle are spread over (default 1)"},
-	{"groups", 0, 1_000_000, func(o *measure.Options) *int { return &o.Groups }, "groups of each queue that the jobs of drain are spread over; the time then includes the start of the nodes (default 0)"},
+	{"groups", 0, 1_000_000, func(o *measure.Options) *int { return &o.Groups }, "groups of each queue that the jobs of drain are spread over (default 0)"},
 	{"batch", 1, 100_000, func(o *measure.Options) *int { return &o.Batch }, "jobs that enqueue-bulk hands over at a time (default 1000)"},
 	{"callers", 1, 10_000, func(o *measure.Options) *int { return &o.Callers }, "goroutines of enqueue, and connections of limit (default 50)"},
 	{"samples", 1, 1_000_000, func(o *measure.Options) *int { return &o.Samples }, "jobs of a run of pickup and lateness (default 1000)"},
