@@ -78,6 +78,7 @@ func (t *leaseTracker) confirmed() bool {
 // outlives many of them. While a fetcher is stalled it sends none, so that other nodes take
 // over.
 func (s *session) heartbeatLoop(ctx context.Context, r *loopWatchdog) {
+	s.measureRTT(ctx)
 	for {
 		wait := s.node.cfg.Heartbeat
 		if s.watch.Suspicious(time.Now()) {
@@ -262,6 +263,22 @@ func (w *rttTracker) observe(d time.Duration) {
 	for {
 		least := w.shortest.Load()
 		if least != 0 && least <= int64(d) || w.shortest.CompareAndSwap(least, int64(d)) {
+			return
+		}
+	}
+}
+
+// measureRTT times a few commands that cost Redis nothing. The time of a script includes its
+// work, so a Redis with a backlog would seem to be far away.
+func (s *session) measureRTT(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, beatTimeout)
+	defer cancel()
+	for start, tries := time.Now(), 0; tries < 10 && time.Since(start) < 20*time.Millisecond; tries++ {
+		sent := time.Now()
+		if s.node.redis.control.Store().Redis.Time(ctx).Err() != nil {
+			return
+		}
+		if s.rtt.observe(time.Since(sent)); !s.rtt.isRemote() {
 			return
 		}
 	}

@@ -144,10 +144,10 @@ func TestExchangesTellTheWayToo(t *testing.T) {
 	h.awaitNodes(1)
 	in := n.session.Load()
 	in.rtt.shortest.Store(int64(time.Hour)) // no quick beat so far
-	eventually(t, patience, "an exchange was quick", func() bool {
+	eventually(t, patience, "an exchange was timed", func() bool {
 		id := h.do(work{})
 		eventually(t, patience, "the job ran", func() bool { return len(h.ledger.ends(id)) == 1 })
-		return !in.rtt.isRemote()
+		return in.rtt.shortest.Load() < int64(time.Hour)
 	})
 }
 
