@@ -95,14 +95,15 @@ local function load_groups(names, default_limit, default_rate)
 end
 
 -- next_in_lane returns id and score of the next job of a group. It reads ahead: g.page has jobs
--- (id score ...), and the next one is at g.at. A group mostly starts as many jobs as have just
--- ended, which expected_jobs has by its name. One more shows what follows.
+-- (id score ...), and the next one is at g.at. A group mostly gets the share of a claim that it had
+-- of the jobs that have just ended. expected_jobs has that by its name. One more shows what follows.
 local expected_jobs = {}
 local function next_in_lane(g)
   local page = g.page
   if not page or g.at > #page and #page == 2 * g.asked then
     if not g.lane then return end
-    g.asked = math.min(page and 2 * g.asked or (expected_jobs[g.name] or 1) + 1, 64)
+    g.asked = math.min(page and (g.extra or 3) or (expected_jobs[g.name] or 1) + 1, 64)
+    if page then g.extra = 2 * g.asked end -- a guess is mostly wrong by little
     page = call('ZRANGEBYSCORE', waiting, page and int(page[#page] + 1) or int(g.low), int(g.low + lane_size - 1),
       'WITHSCORES', 'LIMIT', '0', g.asked == 2 and '2' or int(g.asked))
     for i = 2, #page, 2 do page[i] = page[i] + 0 end

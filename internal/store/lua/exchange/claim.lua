@@ -1,12 +1,16 @@
 -- hundred has all numbers of two digits.
 local hundred = '00010203040506070809101112131415161718192021222324252627282930313233343536373839404142434445464748495051525354555657585960616263646566676869707172737475767778798081828384858687888990919293949596979899'
 
--- fence_text is int for one number after the other.
-local stem, stemmed = '', -1
-local function fence_text(f)
-  local low = f % 100
-  if f - low ~= stemmed then stem, stemmed = int((f - low) / 100), f - low end
-  return stem .. string.sub(hundred, 2 * low + 1, 2 * low + 2)
+-- serial_text is int for large numbers that follow each other, such as fences.
+local stems, sub = {}, string.sub
+local function serial_text(number)
+  local low = number % 100
+  local stem = stems[number - low]
+  if not stem then
+    stem = int((number - low) / 100)
+    stems[number - low] = stem
+  end
+  return stem .. sub(hundred, 2 * low + 1, 2 * low + 2)
 end
 
 -- may_claim returns how many of k jobs the session may claim.
@@ -126,7 +130,7 @@ local function claim(q, k, far)
           budget, fence, claimed = budget - size, fence + 1, claimed + 1
           if left[kind] then left[kind] = left[kind] - 1 end
           if not sound then given[id] = true end
-          local f = fence_text(fence)
+          local f = serial_text(fence)
           tokens[2 * claimed - 1], tokens[2 * claimed] = id, f .. ' ' .. session
           claims[2 * claimed - 1], claims[2 * claimed] = id, body
           if record then tries_[#tries_ + 1] = claimed; tries_[#tries_ + 1] = record end

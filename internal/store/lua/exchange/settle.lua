@@ -83,8 +83,8 @@ local function settle(q)
   for j = 1, #ids do
     local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
     local extra, hold_ms
-    if groups and string.byte(act, 1) == 33 then hold_ms, act = match(act, '^!(%d+) (.*)$') end
-    if results and string.byte(act, 1) == 43 then -- '+'
+    if groups and act ~= last_act and string.byte(act, 1) == 33 then hold_ms, act = match(act, '^!(%d+) (.*)$') end
+    if results and act ~= last_act and string.byte(act, 1) == 43 then -- '+'
       local size, from = match(act, '^.(%d+) ()')
       extra, act = string.sub(act, from, from + size - 1), string.sub(act, from + size)
     end

@@ -22,12 +22,20 @@ local function pick(k)
   -- ready is a heap of groups by their field place. Each has its next job in id and score.
   local ready = {}
 
+  -- set_next notes the next job of a ready group. Without a rate and an order, only its limit can
+  -- stop the group: it stays ready while it has fewer active jobs than ready_below.
+  local function set_next(g, id, score)
+    local place = turn_score(g, score)
+    g.place, g.class_score, g.id, g.score = place, place - place % 562949953421312, id, score
+    g.ready_below = (g.every > 0 or g.passed or score % 2 == 1) and 0 or g.limit > 0 and g.limit or math.huge
+  end
+
   -- consider adds a group to the heap if it is ready, and says whether it is.
   local function consider(g)
     local state, id, score = judge_group(g)
     if state ~= 'ready' then return false end
-    local place, at = turn_score(g, score), #ready + 1
-    g.place, g.id, g.score = place, id, score
+    set_next(g, id, score)
+    local place, at = g.place, #ready + 1
     while at > 1 do
       local parent = (at - at % 2) / 2
       if ready[parent].place <= place then break end
@@ -38,22 +46,36 @@ local function pick(k)
     return true
   end
 
-  -- reconsider moves the best group to its new place in the heap. It leaves if it is not ready, or
-  -- if the claim has passed over too many of its jobs. No job overtakes an ordered job, and an
-  -- ordered job overtakes none.
-  local function reconsider(g)
-    local was_ordered, size = g.score % 2 == 1, #ready
-    local state, id, score = judge_group(g)
-    local stops = g.passed and score and (was_ordered or score % 2 == 1 or g.passed >= (g.name == '-' and 500 or 20))
-    if state == 'ready' and not stops then
-      g.place, g.id, g.score = turn_score(g, score), id, score
-    else
-      g = ready[size]
-      ready[size] = nil
-      size = size - 1
-      if size == 0 then return end
+  -- advance moves the best group on to its next job, and to its new place in the heap. A turn is as
+  -- many jobs as its weight. The group leaves the heap if it is not ready, or if the claim has
+  -- passed over too many of its jobs. No job overtakes an ordered job, and an ordered job
+  -- overtakes none.
+  local function advance(g)
+    local index, starts, weight, size = g.at + 2, g.starts + 1, g.weight, #ready
+    if starts >= weight then
+      last_turn = last_turn + 1
+      g.turn, starts = last_turn, 0
     end
-    local place, at, child = g.place, 1, 2
+    g.at, g.starts = index, starts
+    local page, last_score, running = g.page, g.score, g.running
+    local place
+    if page[index + 1] == last_score + 2 and running < g.ready_below then -- the usual case: same class, still ready
+      place = g.class_score + load_score(running, weight) + g.turn % 549755813888
+      g.place, g.id, g.score = place, page[index], last_score + 2
+    else
+      local was_ordered, state, id, score = last_score % 2 == 1, judge_group(g)
+      local stops = g.passed and score and (was_ordered or score % 2 == 1 or g.passed >= (g.name == '-' and 500 or 20))
+      if state == 'ready' and not stops then
+        set_next(g, id, score)
+      else
+        g = ready[size]
+        ready[size] = nil
+        size = size - 1
+        if size == 0 then return end
+      end
+      place = g.place
+    end
+    local at, child = 1, 2
     while child <= size do
       local better = ready[child]
       if child < size and ready[child + 1].place < better.place then
@@ -92,42 +114,33 @@ local function pick(k)
   local bytes_read = 0
   local function read_job(g)
     if g.asked == 2 then return call('HGET', jobs, g.id), q.tried and call('HGET', tries, g.id) end
-    local at = (g.at + 1) / 2
-    if not g.bodies or at > g.bodies_to then
-      local some = {}
-      g.bodies_from, g.bodies_to = at, bytes_read > most and at or math.max(math.min(#g.page / 2, g.asked - 1, at + 15), at)
-      for i = at, g.bodies_to do some[i - at + 1] = g.page[2 * i - 1] end
-      g.bodies = call('HMGET', jobs, unpack(some))
-      g.records = q.tried and call('HMGET', tries, unpack(some))
-      for i = 1, #some do bytes_read = bytes_read + #(g.bodies[i] or '') end
+    local at, bodies = (g.at + 1) / 2, g.bodies
+    if not bodies or at > g.bodies_to then
+      local some, page = {}, g.page
+      g.bodies_from, g.bodies_to = at, bytes_read > most and at or math.max(math.min(#page / 2, g.asked - 1, at + 15), at)
+      for i = at, g.bodies_to do some[i - at + 1] = page[2 * i - 1] end
+      bodies = call('HMGET', jobs, unpack(some))
+      g.bodies, g.records = bodies, q.tried and call('HMGET', tries, unpack(some))
+      for i = 1, #some do bytes_read = bytes_read + #(bodies[i] or '') end
     end
-    at = at - g.bodies_from + 1
-    return g.bodies[at], g.records and g.records[at]
+    local records, index = g.records, at - g.bodies_from + 1
+    return bodies[index], records and records[index]
   end
 
   local function spend_token(bucket)
     if bucket.every > 0 then bucket.full = math.max(bucket.full, us) + bucket.every end
   end
 
-  -- advance moves a group on to its next job. A turn is as many jobs as its weight.
-  local function advance(g)
-    g.at = g.at + 2
-    g.starts = g.starts + 1
-    if g.starts >= g.weight then
-      last_turn = last_turn + 1
-      g.turn, g.starts = last_turn, 0
-    end
-  end
-
   local fence, budget, entry = math.max(q.fence, us - 1), tonumber(ARGV[6]), q.entry
   got.since = int(fence + 1)
   local left, bounded = kind_limits()
-  local tokens, new_slots, claimed_ids, taken, not_postponed = {}, {}, {}, {}, {}
+  local tokens, new_slots, claimed_ids, dropped, not_postponed = {}, {}, {}, {}, {}
+  local sound, huge = q.sound, math.huge
   local vain, looked, full, rated = 0, 0, false, queue_bucket.every > 0
   for i = 1, #touched do consider(touched[i]) end
   while claimed < k and vain < 1000 and looked <= most and (not rated or queue_has_token()) do
     local g = ready[1]
-    if turns_bound < math.huge and (not g or g.place > turns_bound) then
+    if turns_bound < huge and (not g or g.place > turns_bound) then
       vain = vain + read_turns(k - claimed)
     elseif not g then
       break
@@ -136,22 +149,25 @@ local function pick(k)
       local kind, before = bounded and body and match(body, '^%d+ (%S+)'), claimed
       if kind and (left[kind] or left['*']) == 0 then -- it keeps its place
         if not passed[kind] then passed[kind], passed[#passed + 1] = true, kind end
-        g.passed = (g.passed or 0) + 1
+        g.passed, g.ready_below = (g.passed or 0) + 1, 0
       else
         if not body then
           drop_orphan(q, id)
-        elseif not q.sound and call('HEXISTS', active, id) == 1 then
+        elseif not sound and call('HEXISTS', active, id) == 1 then
           body = nil -- a broken promotion left it twice: it runs once
         elseif not record or not spent(q, id, body, record) and not aside(q, id, record) then
           local size = #body + (record and #record or 0)
           full = claimed > 0 and size > budget
           if full then break end
           budget, fence, claimed = budget - size, fence + 1, claimed + 1
-          if left[kind] then left[kind] = left[kind] - 1 end
-          local f = fence_text(fence)
-          tokens[2 * claimed - 1], tokens[2 * claimed] = id, f .. ' ' .. session
-          claims[2 * claimed - 1], claims[2 * claimed] = id, body
-          new_slots[2 * claimed - 1], new_slots[2 * claimed] = id, g.name
+          if kind and left[kind] then left[kind] = left[kind] - 1 end
+          local f, odd, even = serial_text(fence), 2 * claimed - 1, 2 * claimed
+          tokens[odd] = id
+          tokens[even] = f .. ' ' .. session
+          claims[odd] = id
+          claims[even] = body
+          new_slots[odd] = id
+          new_slots[even] = g.name
           claimed_ids[claimed] = id
           if record then tries_[#tries_ + 1], tries_[#tries_ + 2] = claimed, record end
           if entry then note(entry, 'claim', id, f, session, attempts(record)) end
@@ -166,17 +182,17 @@ local function pick(k)
           g.head, g.order = id, order or 'k'
         end
         if entry and body then note(entry, 'group', id, g.name, g.head == id and string.upper(g.order) or '-') end
-        taken[#taken + 1] = id
-        if not suspects[id] then not_postponed[#not_postponed + 1] = id end
+        if claimed == before then dropped[#dropped + 1] = id end
+        if not sound and not suspects[id] then not_postponed[#not_postponed + 1] = id end
       end
       if claimed == before then vain, looked = vain + 1, looked + #(body or '') end
       advance(g)
-      reconsider(g)
     end
   end
   activate(tokens, q.running)
-  if not q.sound then withdraw_all(not_postponed, delayed) end -- a broken promotion may have left them there
-  withdraw_all(taken, waiting)
+  withdraw_all(not_postponed, delayed) -- a broken promotion may have left them there
+  withdraw_all(claimed_ids, waiting)
+  withdraw_all(dropped, waiting)
   write_moves()
   take_slots(claimed_ids, new_slots)
   got.count, got.fence = claimed, fence

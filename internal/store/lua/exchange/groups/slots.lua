@@ -85,8 +85,9 @@ local function free_slots(list, holds)
   if #found == 0 then return end
   slot_count = slot_count - #found
   many('HDEL', slots, found)
-  for i = 1, #names do expected_jobs[names[i]] = ended[names[i]] end
-  names = still_ready(names, ended)
+  local share = math.min(k / #found, 2)
+  for i = 1, #names do expected_jobs[names[i]] = math.ceil(ended[names[i]] * share) end
+  if #found <= 2 * #names then names = still_ready(names, ended) end -- the claim loads a few busy groups anyway
   touch_all(names)
   for i = 1, #names do
     local g = known_groups[names[i]]

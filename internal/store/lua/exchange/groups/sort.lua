@@ -117,7 +117,7 @@ local function sort_inbox()
         end
         stuck = not score
         if stuck then break end
-        scores[length + 1] = int(score)
+        scores[length + 1] = serial_text(score)
         scores[length + 2] = id
         length = length + 2
       end
