@@ -1,0 +1,147 @@
+// Package databases opens the SQL database of an outbox by its URL. It is the only package of
+// the command that imports SQL drivers.
+//
+// No error and no name has a password. In a malformed URL any part can be one, so errors
+// state the rule and do not repeat the URL.
+package databases
+
+import (
+	"cmp"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+	_ "modernc.org/sqlite" // registers the driver "sqlite"
+
+	"github.com/kelpiehq/kelpie/queue/outbox"
+)
+
+const (
+	connectTimeout = 5 * time.Second
+	busyTimeout    = 5 * time.Second // for the write lock of SQLite
+	maxConnections = 4
+	// maxLifetime makes a relay follow a name that points to a new primary, or a replaced file.
+	maxLifetime = time.Minute
+)
+
+// Database is a pool of connections. The caller closes DB.
+type Database struct {
+	DB      *sql.DB
+	Dialect outbox.Dialect
+	Name    string // a URL without user, password and parameters
+}
+
+// Open returns the database at one of these URLs. It reads files that the URL names, such as
+// certificates, and does not connect.
+//
+//	postgres://user:password@host:port/database   or postgresql://, with the parameters of libpq
+//	mysql://user:password@host:port/database      or mariadb://
+//	sqlite:///path
+func Open(address string) (d *Database, err error) {
+	switch scheme, rest, _ := strings.Cut(address, "://"); scheme {
+	case "postgres", "postgresql":
+		d, err = openPostgres(rest)
+	case "mysql", "mariadb":
+		d, err = openMySQL(rest)
+	case "sqlite":
+		d, err = openSQLite(rest)
+	default:
+		err = errors.New("must be a URL that begins with postgres://, mysql://, mariadb:// or sqlite:///")
+	}
+	if err != nil {
+		return nil, err
+	}
+	d.DB.SetMaxOpenConns(maxConnections)
+	d.DB.SetConnMaxLifetime(maxLifetime)
+	return d, nil
+}
+
+var errEncoding = errors.New("special characters in user, password and parameters must be percent-encoded: @ as %40, / as %2F, ? as %3F, # as %23, & as %26, % as %25, a space as %20")
+
+// checkSecrets refuses a URL, given without its scheme, in which a part of the password could
+// be taken for a host, a database or another parameter. Errors of drivers repeat those.
+func checkSecrets(rest string) error {
+	if login, after, found := strings.Cut(rest, "@"); found {
+		if strings.ContainsAny(login, "/?# ") || strings.Contains(after, "@") {
+			return errEncoding
+		}
+		if _, err := url.PathUnescape(login); err != nil {
+			return errEncoding
+		}
+		rest = after
+	}
+	if _, err := url.PathUnescape(rest); err != nil || strings.ContainsAny(rest, "# \t\r\n") {
+		return errEncoding
+	}
+	place, query, _ := strings.Cut(rest, "?")
+	misplaced := strings.ContainsAny(place, "=&;")
+	for parameter := range strings.SplitSeq(query, "&") {
+		name, value, found := strings.Cut(parameter, "=")
+		if parameter != "" && !found {
+			return errEncoding
+		}
+		misplaced = misplaced || !strings.HasSuffix(name, "password") && strings.Contains(strings.ToLower(value), "password=")
+	}
+	if misplaced {
+		return errors.New("parameters must follow a ?, with & between them")
+	}
+	return nil
+}
+
+func openPostgres(rest string) (*Database, error) {
+	if err := checkSecrets(rest); err != nil {
+		return nil, err
+	}
+	c, err := pgx.ParseConfig("postgres://" + rest)
+	if err != nil {
+		return nil, postgresFault(err)
+	}
+	c.DefaultQueryExecMode = pgx.QueryExecModeExec // PgBouncer may give each statement another session
+	if c.ConnectTimeout == 0 {
+		c.ConnectTimeout = connectTimeout
+	}
+	if c.RuntimeParams["application_name"] == "" {
+		c.RuntimeParams["application_name"] = "kelpie"
+	}
+	name := "postgres://" + net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))) + "/" + cmp.Or(c.Database, c.User)
+	return &Database{DB: stdlib.OpenDB(*c), Dialect: outbox.Postgres, Name: name}, nil
+}
+
+// postgresFault keeps the fixed words of an error of pgx, such as "invalid port". The rest
+// quotes the URL.
+func postgresFault(err error) error {
+	if file, ok := errors.AsType[*fs.PathError](err); ok {
+		return file
+	}
+	parse, ok := errors.AsType[*pgconn.ParseConfigError](err)
+	if !ok {
+		return errors.New("is not a URL of PostgreSQL")
+	}
+	parse.ConnString = ""
+	_, why, _ := strings.Cut(parse.Error(), ": ")
+	if i := strings.IndexAny(why, `(:"`); i >= 0 {
+		why = why[:i]
+	}
+	return fmt.Errorf("is not a URL of PostgreSQL: %s", strings.TrimSpace(why))
+}
+
+// openSQLite neither creates the file nor changes its journal mode: both belong to the application.
+func openSQLite(rest string) (*Database, error) {
+	file, err := url.PathUnescape(rest)
+	if err != nil || !strings.HasPrefix(file, "/") || strings.HasSuffix(file, "/") || strings.ContainsAny(rest, "?#") || strings.Contains(file, "\x00") {
+		return nil, errors.New("must be sqlite:///path, with the absolute path of a file and no parameters")
+	}
+	u := url.URL{Scheme: "file", Path: path.Clean(file), RawQuery: fmt.Sprintf("mode=rw&_pragma=busy_timeout(%d)", busyTimeout.Milliseconds())}
+	db, err := sql.Open("sqlite", u.String())
+	return &Database{DB: db, Dialect: outbox.SQLite, Name: "sqlite://" + u.Path}, err
+}

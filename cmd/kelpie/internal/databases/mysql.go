@@ -1,0 +1,117 @@
+package databases
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/kelpiehq/kelpie/queue/outbox"
+)
+
+// mysqlParameters are all that a URL may have. The driver would send any other one to the
+// server as a variable. The names for TLS are those of a Redis URL.
+var mysqlParameters = []string{"user", "password", "socket", "tls", "ca", "cert", "key", "server_name"}
+
+func openMySQL(rest string) (*Database, error) {
+	c, err := mysqlConfig(rest)
+	if err != nil {
+		return nil, err
+	}
+	connector, err := mysql.NewConnector(c)
+	if err != nil {
+		return nil, err
+	}
+	return &Database{DB: sql.OpenDB(connector), Dialect: outbox.MySQL, Name: "mysql://" + c.Addr + "/" + c.DBName}, nil
+}
+
+// mysqlConfig fills the fields of the driver. Its own format, the DSN, cannot hold every name.
+func mysqlConfig(rest string) (*mysql.Config, error) {
+	if err := checkSecrets(rest); err != nil {
+		return nil, err
+	}
+	login, place, found := strings.Cut(rest, "@")
+	if !found {
+		login, place = "", rest
+	}
+	u, err := url.Parse("mysql://" + place)
+	if err != nil || strings.ContainsAny(u.Host, "(),") || len(u.Path) < 2 {
+		return nil, errors.New("must be mysql://user:password@host:port/database")
+	}
+	port := cmp.Or(u.Port(), "3306")
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return nil, errors.New("the port must be a number from 1 to 65535")
+	}
+	q, err := url.ParseQuery(strings.NewReplacer("+", "%2B", ";", "%3B").Replace(u.RawQuery)) // as libpq reads them
+	if err != nil {
+		return nil, errEncoding
+	}
+	for name := range q {
+		if !slices.Contains(mysqlParameters, name) {
+			return nil, errors.New("a URL of MySQL can have only the parameters " + strings.Join(mysqlParameters, ", "))
+		}
+	}
+	user, password, _ := strings.Cut(login, ":")
+	user, _ = url.PathUnescape(user) // checkSecrets has tried it
+	password, _ = url.PathUnescape(password)
+
+	c := mysql.NewConfig()
+	c.User, c.Passwd, c.DBName = cmp.Or(q.Get("user"), user), cmp.Or(q.Get("password"), password), u.Path[1:]
+	c.Net, c.Addr = "tcp", net.JoinHostPort(cmp.Or(u.Hostname(), "localhost"), port)
+	if socket := q.Get("socket"); socket != "" {
+		c.Net, c.Addr = "unix", socket
+	}
+	c.Timeout = connectTimeout
+	c.InterpolateParams = true    // one round trip for a statement
+	c.Logger = &mysql.NopLogger{} // it would write lines of another format to stderr
+	return c, mysqlTLS(c, q)
+}
+
+// mysqlTLS applies the parameters for TLS. Without any, a connection over TCP is encrypted if
+// the server offers that, as with the clients of MySQL and PostgreSQL.
+func mysqlTLS(c *mysql.Config, q url.Values) error {
+	mode, ca, cert, key := q.Get("tls"), q.Get("ca"), q.Get("cert"), q.Get("key")
+	if !slices.Contains([]string{"", "true", "skip-verify", "preferred", "false"}, mode) {
+		return errors.New("the parameter tls must be true, skip-verify, preferred or false")
+	}
+	if ca+cert+key+q.Get("server_name") == "" {
+		if c.TLSConfig = mode; mode == "" && c.Net == "tcp" {
+			c.TLSConfig = "preferred"
+		}
+		return nil
+	}
+	if mode == "false" || mode == "preferred" || mode == "skip-verify" && ca != "" {
+		return errors.New("the parameter tls contradicts ca, cert, key or server_name: leave it out")
+	}
+	c.TLS = &tls.Config{ServerName: q.Get("server_name"), InsecureSkipVerify: mode == "skip-verify"}
+	if ca != "" {
+		pem, err := os.ReadFile(ca)
+		if err != nil {
+			return fmt.Errorf("the parameter ca: %w", err)
+		}
+		if c.TLS.RootCAs = x509.NewCertPool(); !c.TLS.RootCAs.AppendCertsFromPEM(pem) {
+			return fmt.Errorf("the parameter ca: %s has no certificate as PEM", ca)
+		}
+	}
+	if cert+key == "" {
+		return nil
+	}
+	if _, err := tls.LoadX509KeyPair(cert, key); err != nil {
+		return fmt.Errorf("the parameters cert and key: %w", err)
+	}
+	c.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(cert, key) // for each connection, so that they can be renewed
+		return &pair, err
+	}
+	return nil
+}
