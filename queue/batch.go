@@ -83,8 +83,10 @@ func (l *sender) build(f *batch) {
 		l.sent, l.head = s, s.Head(l.c.store.Keys, l.queue)
 	}
 	f.args = append(f.args[:0], l.head...)
-	if f.hasUnique() {
-		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional))
+	if rows := f.commands[0].rows; rows != nil {
+		f.args, f.age = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional)), rows.readAt
+	} else if f.hasUnique() {
+		f.args = s.AddOptional(f.args, l.c.store.Keys, l.queue, len(s.Optional)-1) // the last one is for rows
 	}
 	f.args = append(f.args, l.c.id, l.seq, f.age)
 	if s == store.EnqueueScript {
@@ -264,7 +266,11 @@ func appendJobs(args []any, batch []*command) []any {
 			if before == nil || !r.sameTerms(before) {
 				args = append(args, "", r.terms())
 			}
-			args = append(args, &r.ID, (*opaque)(&r.Payload))
+			id := &r.ID
+			if m.rows != nil {
+				id = &m.rows.ids[i]
+			}
+			args = append(args, id, (*opaque)(&r.Payload))
 			before = r
 		}
 	}

@@ -153,8 +153,14 @@ func (k *chunk) finish(ctx context.Context, results []Result) {
 	}
 }
 
-// prepare checks a request and fills in its defaults and its id.
-func (r *Request) prepare(maxPayload int) error {
+// Check returns the error with which a client with this Options.MaxPayload would refuse the
+// request. It does no I/O.
+func (r Request) Check(maxPayload int) error {
+	return r.validate(cmp.Or(maxPayload, DefaultMaxPayload))
+}
+
+// validate checks a request and fills in its defaults.
+func (r *Request) validate(maxPayload int) error {
 	if err := CheckName("kind", r.Kind); err != nil {
 		return err
 	}
@@ -163,6 +169,14 @@ func (r *Request) prepare(maxPayload int) error {
 	}
 	if len(r.Payload) > maxPayload {
 		return fmt.Errorf("payload of %d bytes: %w of %d bytes%w", len(r.Payload), ErrTooLarge, maxPayload, store.BadInput)
+	}
+	return nil
+}
+
+// prepare validates a request and gives it its id.
+func (r *Request) prepare(maxPayload int) error {
+	if err := r.validate(maxPayload); err != nil {
+		return err
 	}
 	if r.keyed != nil { // after the check, so that a unique job can have it too
 		r.ID = r.keyed.ID
@@ -179,7 +193,7 @@ func (r *Request) prepare(maxPayload int) error {
 }
 
 // refusals are the errors of those outcomes of enqueue.lua that store nothing.
-var refusals = map[byte]error{'E': ErrExists, 'D': ErrDuplicate, 'L': fmt.Errorf("%w; %w", ErrDuplicate, ErrNotKept)}
+var refusals = map[byte]error{'E': ErrExists, 'P': ErrExists, 'D': ErrDuplicate, 'L': fmt.Errorf("%w; %w", ErrDuplicate, ErrNotKept)}
 
 // result returns the result of job i, from what await has returned for its command. It ends
 // the span of the job.

@@ -60,6 +60,9 @@ type NodeInfo struct {
 	QueueMax map[string]int `json:"queue_max,omitempty"`
 	KindMax  map[string]int `json:"kind_max,omitempty"`
 
+	// Outboxes are those that the node relays.
+	Outboxes []OutboxInfo `json:"outboxes,omitempty"`
+
 	Sweeper      bool          `json:"-"` // it holds the lock
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock

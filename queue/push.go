@@ -12,7 +12,7 @@ import (
 // that producers notice a broken queue.
 func isSingle(commands ...*command) bool {
 	m := commands[0]
-	return len(commands) == 1 && len(m.jobs) == 1 && !m.jobs[0].chosen && !m.unique && m.replicas == 0
+	return len(commands) == 1 && len(m.jobs) == 1 && !m.jobs[0].chosen && !m.unique && m.replicas == 0 && m.rows == nil
 }
 
 // pushCall is what a sender keeps between its calls of push.lua. go-redis gets pointers into it,

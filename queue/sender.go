@@ -56,6 +56,7 @@ type command struct {
 	jobs     []Request // that it stores, if it does
 	payloads []byte    // of jobs, one behind the other
 	unique   bool      // one of jobs has a unique key
+	rows     *rowBatch // nil unless the jobs come from an outbox; such a command shares no batch
 
 	gone     atomic.Bool // the caller has left
 	done     chan struct{}
@@ -176,7 +177,7 @@ func (l *sender) fill(f *batch, lone bool) bool {
 		if n > 0 && (m.script != first.script || m.items == 0 || first.items == 0 || items > batchItems || bytes > store.MaxBatchBytes) {
 			break
 		}
-		if m.unique != first.unique && !l.uniqueAllowed {
+		if m.unique != first.unique && !l.uniqueAllowed || n > 0 && (m.rows != nil || first.rows != nil) {
 			break
 		}
 		n++
@@ -240,7 +241,7 @@ func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, er
 		l.c.release()
 		if r != nil {
 			l.c.store.ClockOf(l.queue).Saw(r.Int(1))
-			if r.Status() == "OLD" && l.c.store.Cluster != nil && !unknown && time.Now().Before(until) { // its age was by the clock of another master
+			if r.Status() == "OLD" && l.c.store.Cluster != nil && !unknown && f.commands[0].rows == nil && time.Now().Before(until) { // its age was by the clock of another master
 				if err = l.encode(ctx, f); err != nil {
 					return "", err
 				}

@@ -77,6 +77,7 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: got[0].ID, Token: got[0].Token(), Log: []string{"line"}}})
 			return err
 		},
+		"receipts": func() error { return s.c.store.ShortenReceipts(s.ctx, q, []string{"row"}) },
 		"expedite": func() error { return s.c.store.Expedite(s.ctx, q, []string{"k"}) },
 		"restore":  func() error { return store.Wrap("restore", q, "", s.c.restore(s.ctx, q)) },
 	}

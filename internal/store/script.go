@@ -55,6 +55,7 @@ var (
 	DefineScript     = load("define")
 	AssignScript     = load("assign")
 	NoticesScript    = load("notices")
+	ReceiptsScript   = load("receipts")
 )
 
 // loaded has every script that load has read.

@@ -1,13 +1,15 @@
 -- enqueue: new jobs -> waiting or delayed
 -- KEYS  1 jobs HASH  2 fifo LIST  3 active HASH  4 senders HASH  5 meta HASH  6 minutes HASH  7 wake LIST  8 log LIST
 --       9 waiting ZSET  10 delayed ZSET  11 poke LIST  12 gaps SET  13 dead ZSET  14 completed ZSET  15 cancelled ZSET
---       optional, for unique jobs: 16 tries HASH  17 unique HASH
+--       optional, for unique jobs: 16 tries HASH  17 unique HASH, and for rows of an outbox: 18 relayed ZSET
 -- ARGV  1 client  2 turn  3 age_ms (Redis time of the client's last answer before the turn was first sent)
 --       then 2 per item: id  payload; before the first one, and where it changes, '' and what holds for those that follow:
 --       '<class> <delay_ms> <at_ms or nothing> <version kind max priority>', a newline, options (' c' first if ids were chosen)
 --       A unique job has the option ' o', and its payload begins with its option ' u' and a newline.
+--       With the key relayed, each id is followed by a space and the uuid of its row.
 -- REPLY OK ms outcomes, one letter per item: O stored, E the id exists, C its job was cancelled or removed, D the key is
---       held, L the same and it is too late to await that job, R it replaced the content of the job that holds the key;
+--       held, L the same and it is too late to await that job, R it replaced the content of the job that holds the key,
+--       P its row was relayed before;
 --       then ' <id>' of that job for each D, L and R | STALE ms | OLD ms | RETIRED ms (the queue was removed: nothing is
 --       stored, the client brings it back with restore and sends the items with another turn)
 -- AGAIN the outcomes of the first time
@@ -40,6 +42,24 @@ call('HLEN', jobs) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps)
 call('ZCARD', cancelled)
 local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke)
 
+-- Rows of an outbox. Each gets a receipt for 30 days, whatever its outcome is. repeats has those
+-- that have one already, or whose job exists, by their index in ARGV.
+local receipts, repeats
+if relayed then
+  receipts, repeats = {}, {}
+  local expiry, known = int(ms + 30 * 86400000), {}
+  for i = 4, #ARGV, 2 do
+    local id, uuid = match(ARGV[i], '^(%S+) (%S+)$')
+    if id then
+      ARGV[i] = id
+      repeats[i] = known[uuid] or call('ZSCORE', relayed, uuid) or id == uuid and call('HEXISTS', jobs, id) == 1
+      known[uuid] = true
+      receipts[#receipts + 1] = expiry
+      receipts[#receipts + 1] = uuid
+    end
+  end
+end
+
 -- Unique jobs. hashes has the field in unique of each one, by its index in ARGV, and owners the
 -- values of these fields. taken is what this call writes there, and changes what it does to the
 -- jobs that hold the keys.
@@ -55,7 +75,7 @@ if unique then
       fields[#fields + 1] = hashes[i]
     end
   end
-  local values = call('HMGET', unique, unpack(fields))
+  local values = #fields > 0 and call('HMGET', unique, unpack(fields)) or fields
   for i = 1, #values do
     if values[i] then owners[fields[i]] = values[i] end
   end
@@ -101,7 +121,7 @@ local stored, earlier = 0, false
 local text, class_, due, given, header, given_ids, attempts_
 for i = 4, #ARGV, 2 do
   local id, hash = ARGV[i], unique and hashes[i]
-  local outcome = hash and (added[hash] or owners[hash]) and duplicate(i, text)
+  local outcome = repeats and repeats[i] and 'P' or hash and (added[hash] or owners[hash]) and duplicate(i, text)
   if id == '' then
     text = ARGV[i + 1]
     class_, due, given, header, given_ids, attempts_ = terms(text)
@@ -147,6 +167,7 @@ end
 
 many('HSET', jobs, bodies)
 write_moves()
+if relayed then many('ZADD', relayed, receipts) end
 local all = table.concat(outcomes)
 
 if unique then

@@ -1,6 +1,6 @@
 -- restore: undoes retire, for a queue that gets jobs again
 -- KEYS  1 tries HASH  2 holders HASH  3 senders HASH  4 cancels SET  5 meta HASH  6 minutes HASH  7 wake LIST  8 poke LIST
---       9 log LIST
+--       9 log LIST  10 relayed ZSET
 -- ARGV  1 client
 -- REPLY OK ms was (1: it was marked)
 -- AGAIN nothing more to do
@@ -8,9 +8,9 @@
 --       must not expire.
 local m = call('HMGET', meta, 'retired', 'log')
 call('HLEN', tries) call('HLEN', holders) call('HLEN', senders) call('SCARD', cancels) call('HLEN', minutes)
-call('LLEN', wake) call('LLEN', poke)
+call('LLEN', wake) call('LLEN', poke) call('ZCARD', relayed)
 local entry = opened(m[2])
-local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke}
+local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke, relayed}
 
 call('HDEL', meta, 'retired')
 for i = 1, #sets do call('PERSIST', sets[i]) end

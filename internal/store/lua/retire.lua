@@ -2,13 +2,13 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 cancels SET  14 meta HASH  15 minutes HASH
 --       16 wake LIST  17 poke LIST  18 log LIST  19 unique HASH  20 results HASH  21 progress HASH  22 lines HASH
---       23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH
+--       23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH  27 relayed ZSET
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)
 -- REPLY OK ms outcome: O marked, H it holds jobs | STALE ms | OLD ms
 -- AGAIN the outcome of the first time
 -- WHY   The registry is in another hash slot, so this script cannot change it. While the mark exists an enqueue stores
 --       nothing, so no job arrives before the queue has left the registry. The keys expire after an hour, which is
---       longer than anything in them is needed: turns for 20 minutes, gone sessions and the mark.
+--       longer than anything in them is needed: turns for 20 minutes, receipts for 10, gone sessions and the mark.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local m = call('HMGET', meta, 'retired', 'log')
@@ -17,9 +17,9 @@ local holds = call('HLEN', jobs) + call('HLEN', active) + backlog(waiting, fifo,
 call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', waiting) call('HLEN', tries) call('HLEN', holders) call('SCARD', cancels) call('HLEN', minutes) call('LLEN', wake) call('LLEN', poke)
 call('HLEN', unique) call('HLEN', results) call('HLEN', progress) call('HLEN', lines)
 check_keys('HLEN', groups, slots)
-check_keys('ZCARD', turns, timers)
+check_keys('ZCARD', turns, timers, relayed)
 local entry, outcome = opened(m[2]), holds > 0 and 'H' or 'O'
-local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke}
+local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke, relayed}
 
 call('ZREM', waiting, '') -- opener
 if outcome == 'O' then

@@ -1,7 +1,7 @@
 -- trim: deletes expired jobs and old entries
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
---       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH
+--       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET
 -- ARGV  1 epoch  2 most_dead (jobs that dead may keep)  3..5 cursors of holders, senders, minutes
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs that dead has too many still)
 --       keys (fields in unique) | FENCED ms epoch
@@ -79,6 +79,9 @@ local oldkeys = keys > 0 and step(unique, last_cursor or '0', function(_, v)
 end) or {}
 local key_cursor = keys > 0 and table.remove(cursors) -- meta keeps it, so a new sweeper goes on
 
+local oldreceipts = call('ZRANGEBYSCORE', relayed, '-inf', ms, 'LIMIT', 0, 200)
+swept = swept + #oldreceipts
+
 -- Killed nodes and older releases leave output behind. A sample finds it: a scan would read the large values too.
 -- A call that has many jobs to delete leaves that to a later one.
 local function leftover(hash, owned)
@@ -101,6 +104,7 @@ many('HDEL', holders, oldholders)
 many('HDEL', senders, oldsenders)
 many('HDEL', minutes, oldminutes)
 many('HDEL', unique, oldkeys)
+many('ZREM', relayed, oldreceipts)
 if output then
   many('HDEL', results, output.results)
   many('HDEL', progress, output.progress)

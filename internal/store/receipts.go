@@ -1,0 +1,23 @@
+package store
+
+import "context"
+
+// Row is what the job of an outbox row needs besides its request, and what became of it.
+type Row struct {
+	UUID        string // names its receipt, and the job unless that has an id
+	Traceparent string
+
+	Done   bool  // Redis has a receipt, on enough replicas: the row can be deleted
+	Repeat bool  // it had one before
+	Bad    error // the row can never make a job
+}
+
+// ShortenReceipts lets the receipts of deleted rows expire in 10 minutes.
+func (c *Store) ShortenReceipts(ctx context.Context, queue string, uuids []string) error {
+	args := make([]any, len(uuids))
+	for i := range uuids {
+		args[i] = &uuids[i]
+	}
+	_, err := c.Run(ctx, ReceiptsScript, queue, args...)
+	return Wrap("shorten receipts", queue, "", err)
+}

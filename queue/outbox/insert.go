@@ -1,0 +1,142 @@
+package outbox
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/tracing"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Limits of one statement. MariaDB takes 16 MiB by default.
+const (
+	maxInsertRows  = 1000
+	maxInsertBytes = 4 << 20
+)
+
+// Execer is a transaction, such as *sql.Tx.
+type Execer interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+}
+
+// Statement is an INSERT that the application runs in its transaction.
+type Statement struct {
+	SQL  string
+	Args []any
+	IDs  []string // that the jobs will have. A duplicate of a unique job makes no job, so its id stays unused
+}
+
+// Enqueue inserts a row for each request, and returns the ids that the jobs will have. The jobs
+// join the trace of ctx. Their Delay, Expires and unique keys count from when a relay enqueues them.
+//
+// queue.ErrBadInput: a request is invalid or has WaitReplicas. No SQL has run then, so the
+// transaction stays usable. After any other error, roll it back.
+func (t Table) Enqueue(ctx context.Context, tx Execer, requests ...queue.Request) (ids []string, err error) {
+	v, rows, err := t.encodeAll(ctx, requests)
+	if err != nil {
+		return nil, err
+	}
+	for len(rows) > 0 {
+		n := 0
+		for size := 0; n < min(len(rows), maxInsertRows) && size < maxInsertBytes; n++ {
+			size += rows[n].size
+		}
+		s := v.insert(rows[:n])
+		if _, err := tx.ExecContext(ctx, s.SQL, s.Args...); err != nil {
+			return nil, fmt.Errorf("insert into %s: %w", v.Name, err)
+		}
+		ids, rows = append(ids, s.IDs...), rows[n:]
+	}
+	return ids, nil
+}
+
+// Insert returns the statement that Enqueue would run, for a transaction without ExecContext, such
+// as one of pgx. It takes up to 1,000 requests. Without any, the statement does nothing.
+func (t Table) Insert(requests ...queue.Request) (Statement, error) {
+	return t.InsertContext(context.Background(), requests...)
+}
+
+// InsertContext is Insert for jobs that join the trace of ctx.
+func (t Table) InsertContext(ctx context.Context, requests ...queue.Request) (Statement, error) {
+	if len(requests) > maxInsertRows {
+		return Statement{}, fmt.Errorf("%d jobs in one statement: must be at most %d%w", len(requests), maxInsertRows, store.BadInput)
+	}
+	v, rows, err := t.encodeAll(ctx, requests)
+	if err != nil {
+		return Statement{}, err
+	}
+	return v.insert(rows), nil
+}
+
+// newRow is a row to insert.
+type newRow struct {
+	id     string
+	values []any
+	size   int
+}
+
+func (t table) insert(rows []newRow) Statement {
+	if len(rows) == 0 {
+		return Statement{SQL: "SELECT 1"}
+	}
+	q, tuples, ids := t.query(), make([]string, len(rows)), make([]string, len(rows))
+	for i, row := range rows {
+		tuples[i], ids[i] = q.add(row.values...), row.id
+	}
+	text := "INSERT INTO " + t.quoted + " (uuid, kind, queue, payload, options) VALUES (" + strings.Join(tuples, "), (") + ")"
+	return Statement{text, q.args, ids}
+}
+
+func (t Table) encodeAll(ctx context.Context, requests []queue.Request) (table, []newRow, error) {
+	v, err := t.resolve()
+	if err != nil {
+		return v, nil, err
+	}
+	rows, traceparent := make([]newRow, len(requests)), tracing.Traceparent(ctx)
+	for i, r := range requests {
+		if rows[i], err = v.encode(r, traceparent); err != nil {
+			if len(requests) > 1 {
+				err = fmt.Errorf("job %d: %w", i+1, err)
+			}
+			return v, nil, err
+		}
+	}
+	return v, rows, nil
+}
+
+func (t table) encode(r queue.Request, traceparent string) (newRow, error) {
+	switch err := r.Check(t.MaxPayload); {
+	case err != nil:
+		return newRow{}, err
+	case r.WaitReplicas != 0:
+		return newRow{}, fmt.Errorf("wait replicas %d: %w%w", r.WaitReplicas, errWaitReplicas, store.BadInput)
+	case !utf8.ValidString(r.Unique):
+		return newRow{}, fmt.Errorf("unique key %q: must be UTF-8 in an outbox%w", store.Shorten(r.Unique, 120), store.BadInput)
+	}
+	id, err := uuid.NewV7()
+	if err != nil {
+		return newRow{}, err
+	}
+	var payload, optionsJSON any // NULL
+	o := optionsOf(r.JobOptions)
+	o.Traceparent = traceparent
+	if !utf8.Valid(r.Payload) || bytes.IndexByte(r.Payload, 0) >= 0 { // a text column cannot hold it
+		o.PayloadBase64 = r.Payload
+	} else if len(r.Payload) > 0 {
+		payload = string(r.Payload)
+	}
+	text, err := o.text()
+	if text != "" {
+		optionsJSON = text
+	}
+	values := []any{id.String(), r.Kind, cmp.Or(r.Queue, queue.DefaultQueue), payload, optionsJSON}
+	return newRow{cmp.Or(r.ID, id.String()), values, len(r.Payload) + len(text)}, err
+}

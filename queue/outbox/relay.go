@@ -1,0 +1,199 @@
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	defaultPoll  = 50 * time.Millisecond
+	standbyPause = time.Second // while another relay does the work
+	firstPause   = 100 * time.Millisecond
+	longestPause = 5 * time.Second // after failures in a row
+	passTimeout  = 30 * time.Second
+	countEvery   = 10 * time.Second
+	checkEvery   = time.Minute
+	warnEvery    = time.Minute
+)
+
+// RelayOptions tunes a Relay. The zero value suits production.
+type RelayOptions struct {
+	Name     string        // in logs, metrics and problems; give all relays of a table the same. Default: the name of the table
+	Poll     time.Duration // between two reads of an empty table; default 50 ms
+	Replicas int           // of Redis that must have a job before its row is deleted; default none
+
+	Logger *slog.Logger   // default: warnings and errors to stderr
+	Log    zerolog.Logger // the same for users of zerolog
+}
+
+// Relay moves the committed rows of a table to Redis. Several relays can share a table, so that
+// another goes on if one dies. They must use the same Redis and prefix. Its methods are safe for
+// concurrent use.
+type Relay struct {
+	db     *sql.DB
+	table  table
+	client *queue.Client
+	opts   RelayOptions
+	log    zerolog.Logger
+	wake   chan struct{}
+
+	passing   sync.Mutex // held during a pass, and guards the next fields
+	queues    map[string]*queueState
+	limit     int // rows of the next read
+	checkedAt time.Time
+	countedAt time.Time
+	warnedAt  time.Time
+
+	mu   sync.Mutex
+	info queue.OutboxInfo
+}
+
+// NewRelay returns a relay from a table in db to the namespace of client. It does no I/O and starts
+// no goroutine. db must lead to the primary, with the rights SELECT, UPDATE and DELETE.
+//
+// queue.ErrBadInput: an argument is invalid.
+func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay, error) {
+	v, err := t.resolve()
+	switch {
+	case err != nil:
+		return nil, err
+	case db == nil || client == nil:
+		return nil, fmt.Errorf("database and client: must not be nil%w", store.BadInput)
+	case o.Poll != 0 && (o.Poll < time.Millisecond || o.Poll > time.Minute):
+		return nil, fmt.Errorf("poll %v: must be 1ms to 1m%w", o.Poll, store.BadInput)
+	case o.Replicas < 0 || o.Replicas > math.MaxInt16:
+		return nil, fmt.Errorf("replicas %d: must be 0 to %d%w", o.Replicas, math.MaxInt16, store.BadInput)
+	}
+	o.Name, o.Poll = cmp.Or(o.Name, v.Name), cmp.Or(o.Poll, defaultPoll)
+	return &Relay{
+		db: db, table: v, client: client, opts: o, log: logbridge.Choose(o.Log, o.Logger).With().Str("outbox", o.Name).Logger(),
+		wake: make(chan struct{}, 1), queues: map[string]*queueState{}, limit: maxReadRows, info: queue.OutboxInfo{Name: o.Name},
+	}, nil
+}
+
+// Run relays rows until ctx ends, and then returns nil. It logs each failure of the database or of
+// Redis and tries again. It returns an error only if the client is closed.
+func (r *Relay) Run(ctx context.Context) error {
+	defer r.waitForSends()
+	for failures := 0; ; {
+		began := time.Now()
+		result, err := r.pass(ctx, false)
+		pause, wake := r.opts.Poll-time.Since(began), r.wake
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(result.redisErr, queue.ErrClosed):
+			return result.redisErr
+		case err != nil:
+			pause, wake = pauseAfter(failures), nil
+			failures++
+		default:
+			failures, pause = 0, result.pause(pause)
+		}
+		if pause <= 0 {
+			continue
+		}
+		timer := time.NewTimer(pause)
+		select {
+		case <-ctx.Done():
+		case <-wake:
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+}
+
+func pauseAfter(failures int) time.Duration { return min(firstPause<<min(failures, 8), longestPause) }
+
+// Wake makes Run read the table now. Call it after a commit, to save the wait for the next poll.
+// It never blocks.
+func (r *Relay) Wake() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Flush relays rows until none is pending, for example in a test. It stops at the first failure of
+// the database or of Redis. If it has found a bad row, it relays all others and returns the error of
+// that row, which is queue.ErrBadInput.
+func (r *Relay) Flush(ctx context.Context) error {
+	var bad error
+	for {
+		result, err := r.pass(ctx, true)
+		if err = cmp.Or(err, result.redisErr); err != nil {
+			return err
+		}
+		if bad = cmp.Or(bad, result.bad); result.read == 0 {
+			return bad
+		}
+	}
+}
+
+// Info returns the state of the relay without any I/O. While Run works, its numbers of rows are at
+// most 10 s old.
+func (r *Relay) Info() queue.OutboxInfo {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.info
+}
+
+func (r *Relay) update(change func(*queue.OutboxInfo)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change(&r.info)
+}
+
+// report shows how a pass has ended in Info and in the log. err is that of the database.
+func (r *Relay) report(result passResult, err error) {
+	failed := cmp.Or(err, result.redisErr)
+	lasting, text := failed, ""
+	for _, q := range r.queues {
+		lasting = cmp.Or(lasting, q.err)
+	}
+	if lasting != nil {
+		text = store.Shorten(lasting.Error(), 300)
+	}
+	recovered := false
+	r.update(func(info *queue.OutboxInfo) {
+		recovered = info.Error != "" && text == ""
+		if info.Error = text; failed != nil {
+			info.Errors++
+		}
+	})
+	switch {
+	case recovered && !r.warnedAt.IsZero():
+		r.warnedAt = time.Time{}
+		r.log.Info().Msg("outbox is relayed again")
+	case failed != nil && time.Since(r.warnedAt) >= warnEvery:
+		r.warnedAt = time.Now()
+		r.log.Warn().Err(failed).Msg("cannot relay the outbox; its rows wait")
+	}
+}
+
+// count refreshes the numbers of Info, if they are old.
+func (r *Relay) count(ctx context.Context) error {
+	if time.Since(r.countedAt) < countEvery {
+		return nil
+	}
+	s, err := r.table.count(ctx, r.db)
+	if err != nil {
+		return fmt.Errorf("count the rows of %s: %w", r.table.Name, err)
+	}
+	r.countedAt = time.Now()
+	r.update(func(info *queue.OutboxInfo) { info.Pending, info.OldestMS, info.Bad = s.Pending, s.OldestMS, s.Bad })
+	return nil
+}

@@ -1,0 +1,141 @@
+package outbox
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Dialect is the SQL of a database.
+type Dialect string
+
+// The databases that can have an outbox.
+const (
+	Postgres Dialect = "postgres"
+	MySQL    Dialect = "mysql" // also MariaDB
+	SQLite   Dialect = "sqlite"
+)
+
+// DefaultTable is the name of a Table that has none.
+const DefaultTable = "kelpie_outbox"
+
+// Table is an outbox in a database. It has no state and can be shared.
+type Table struct {
+	Dialect    Dialect
+	Name       string // such as "outbox" or "shop.outbox"; default DefaultTable
+	MaxPayload int    // bytes; Insert refuses larger ones. The client of the relay must allow as many. Default 1 MiB
+}
+
+// dialect is what differs between the databases.
+type dialect struct {
+	quote   string
+	columns string // of CREATE TABLE
+	ageMS   string // of a row
+	delete  string // begins a DELETE; %s is the table
+}
+
+// The payload is text: a JSON column would change its bytes.
+var dialects = map[Dialect]*dialect{
+	Postgres: {
+		quote: `"`,
+		columns: `(
+  seq        bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+  uuid       uuid NOT NULL DEFAULT gen_random_uuid(),
+  kind       text NOT NULL,
+  queue      text NOT NULL DEFAULT 'default',
+  payload    text,
+  options    text,
+  created_at timestamptz NOT NULL DEFAULT clock_timestamp(),
+  error      text
+)`,
+		ageMS:  "CAST(extract(epoch FROM clock_timestamp() - created_at) * 1000 AS double precision)",
+		delete: "DELETE FROM %s",
+	},
+	MySQL: {
+		quote: "`",
+		columns: `(
+  seq        bigint NOT NULL AUTO_INCREMENT PRIMARY KEY,
+  uuid       varchar(100) NOT NULL DEFAULT (uuid()),
+  kind       varchar(255) NOT NULL,
+  queue      varchar(255) NOT NULL DEFAULT 'default',
+  payload    longtext,
+  options    longtext,
+  created_at datetime(3) NOT NULL DEFAULT (utc_timestamp(3)),
+  error      text
+) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin`,
+		ageMS:  "timestampdiff(MICROSECOND, created_at, utc_timestamp(3)) / 1000",
+		delete: "DELETE o FROM %s o FORCE INDEX (PRIMARY)", // a scan would wait for inserts that are not committed
+	},
+	SQLite: {
+		quote: `"`,
+		columns: `(
+  seq        INTEGER PRIMARY KEY,
+  uuid       TEXT NOT NULL DEFAULT (lower(hex(randomblob(16)))),
+  kind       TEXT NOT NULL,
+  queue      TEXT NOT NULL DEFAULT 'default',
+  payload    TEXT,
+  options    TEXT,
+  created_at TEXT NOT NULL DEFAULT (strftime('%Y-%m-%d %H:%M:%f', 'now')),
+  error      TEXT
+)`,
+		ageMS:  "(julianday('now') - julianday(created_at)) * 86400000",
+		delete: "DELETE FROM %s",
+	},
+}
+
+var tableName = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
+
+// table is a valid Table.
+type table struct {
+	Table
+	*dialect
+	quoted string
+}
+
+func (t Table) resolve() (table, error) {
+	d, name := dialects[t.Dialect], cmp.Or(t.Name, DefaultTable)
+	switch {
+	case d == nil:
+		return table{}, fmt.Errorf("dialect %q: must be postgres, mysql or sqlite%w", store.Shorten(string(t.Dialect), 20), store.BadInput)
+	case !tableName.MatchString(name):
+		return table{}, fmt.Errorf("table %q: must be NAME or SCHEMA.NAME, each 1 to 63 of A-Z a-z 0-9 _ without a digit first%w",
+			store.Shorten(name, 130), store.BadInput)
+	case t.MaxPayload < 0:
+		return table{}, fmt.Errorf("max payload %d: must not be negative%w", t.MaxPayload, store.BadInput)
+	}
+	t.Name = name
+	return table{t, d, d.quote + strings.ReplaceAll(name, ".", d.quote+"."+d.quote) + d.quote}, nil
+}
+
+// Schema returns the statement that creates the table. Kelpie never runs it itself.
+func (t Table) Schema() (string, error) {
+	v, err := t.resolve()
+	if err != nil {
+		return "", err
+	}
+	return "CREATE TABLE IF NOT EXISTS " + v.quoted + " " + v.columns + ";\n", nil
+}
+
+// query collects the arguments of a statement.
+type query struct {
+	numbered bool
+	args     []any
+}
+
+func (t table) query() *query { return &query{numbered: t.Dialect == Postgres} }
+
+// add adds arguments, and returns their placeholders with commas between them.
+func (q *query) add(values ...any) string {
+	marks := make([]string, len(values))
+	for i, v := range values {
+		q.args, marks[i] = append(q.args, v), "?"
+		if q.numbered {
+			marks[i] = "$" + strconv.Itoa(len(q.args))
+		}
+	}
+	return strings.Join(marks, ", ")
+}

@@ -1,0 +1,71 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/tracing"
+)
+
+// OutboxInfo describes the relay of an outbox: see package queue/outbox.
+type OutboxInfo struct {
+	Name     string `json:"name"`
+	Pending  int64  `json:"pending,omitempty"`   // rows that wait for a relay
+	OldestMS int64  `json:"oldest_ms,omitempty"` // the age of the first of them
+	Bad      int64  `json:"bad,omitempty"`       // rows with an error
+	Error    string `json:"error,omitempty"`     // why the relay fails at present
+
+	Relayed int64 `json:"relayed,omitempty"` // rows, since the relay was made; repeats do not count
+	Errors  int64 `json:"errors,omitempty"`  // failures of the database or of Redis, since then
+}
+
+// rowBatch is what a command needs whose jobs come from an outbox.
+type rowBatch struct {
+	readAt int64    // a time (ms) of Redis before the rows were read; it is the age of the command
+	ids    []string // by job: its id, a space and the uuid of its row
+}
+
+// EnqueueRows adds the jobs of outbox rows to one queue, and writes the outcomes into rows. It
+// sends one command at a time and stops at the first error, so no job overtakes another. readAt is
+// a time (ms) of the queue's Redis before the rows were read. It is for Kelpie's own packages and
+// may change with any release.
+func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []store.Row, readAt int64) error {
+	for next := 0; next < len(requests); {
+		var jobs []Request
+		var sent []*store.Row
+		batch := &rowBatch{readAt: readAt}
+		for bytes := 0; next < len(requests) && len(jobs) < batchItems && bytes < store.MaxBatchBytes; next++ {
+			r, row := requests[next], &rows[next]
+			if row.Bad = r.validate(c.opts.MaxPayload); row.Bad != nil {
+				continue
+			}
+			if r.chosen = r.ID != ""; !r.chosen {
+				r.ID = row.UUID
+			}
+			r.startSpan(tracing.WithParent(context.Background(), row.Traceparent))
+			jobs, sent, batch.ids = append(jobs, r), append(sent, row), append(batch.ids, r.ID+" "+row.UUID)
+			bytes += len(r.Payload)
+		}
+		if len(jobs) == 0 {
+			break
+		}
+		m := enqueueCommand(jobs)
+		m.rows = batch
+		outcomes, err := c.sender(jobs[0].Queue).do(ctx, m)
+		for i, row := range sent {
+			m.result(i, outcomes, err) // ends the span
+			if err == nil {
+				row.Done, row.Repeat = true, outcomes[i] == 'P'
+			}
+		}
+		if short, ok := errors.AsType[*store.UnconfirmedError](err); ok {
+			err = errors.Join(fmt.Errorf("%w: %d of %d replicas have the jobs", ErrUnconfirmed, short.Have, m.replicas), short.Why)
+		}
+		if err != nil {
+			return store.Wrap("enqueue", jobs[0].Queue, "", err)
+		}
+	}
+	return nil
+}
