@@ -6,6 +6,11 @@ import (
 	"testing"
 )
 
+func TestTheOutboxPageShowsCompiledCode(t *testing.T) {
+	t.Parallel()
+	showsTestedCode(t, "docs/outbox.md", "queue/outbox/example_test.go")
+}
+
 func TestTheExamplesOfUniqueJobsAreTested(t *testing.T) {
 	t.Parallel()
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(document(t, "docs/unique.md"), -1)

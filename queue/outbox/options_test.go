@@ -1,0 +1,63 @@
+package outbox
+
+import (
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func TestEachJobOptionSurvivesARow(t *testing.T) {
+	samples := []queue.JobOptions{
+		{ID: "invoice-17", Delay: time.Minute, Priority: queue.Priority(0), MaxAttempts: 7, Timeout: 2 * time.Minute, Retention: 3 * time.Minute,
+			Backoff: queue.Backoff{Growth: queue.Exponential, Base: 2 * time.Second, Max: time.Hour}, Await: true, Expires: 1500 * time.Millisecond},
+		{At: time.Date(2036, 1, 1, 0, 0, 0, 5e6, time.UTC), Group: "tenant-17", Order: queue.OrderSkipDead,
+			Unique: "ü<\x00", UniqueFor: 5 * time.Minute, UniqueWhile: queue.Waiting, OnDuplicate: queue.DuplicateReplace},
+	}
+	covered := map[string]bool{"Queue": true, "WaitReplicas": true} // a column, and refused
+	for _, want := range samples {
+		s, err := Table{Dialect: SQLite}.Insert(queue.Request{Kind: "k", JobOptions: want})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := queue.Request{Kind: "k"}
+		if _, err := readOptions([]byte(s.Args[4].(string)), &got); err != nil || !reflect.DeepEqual(got.JobOptions, want) {
+			t.Errorf("%s is read as %+v, %v", s.Args[4], got.JobOptions, err)
+		}
+		for field, value := range reflect.ValueOf(want).Fields() {
+			covered[field.Name] = covered[field.Name] || !value.IsZero()
+		}
+	}
+	for name, ok := range covered {
+		if !ok {
+			t.Errorf("no sample has the option %s: add it here and to the type options", name)
+		}
+	}
+}
+
+func TestInsertRefusesWhatARelayWouldRefuse(t *testing.T) {
+	good := queue.Request{Kind: "k"}
+	with := func(o queue.JobOptions) []queue.Request { return []queue.Request{good, {Kind: "k", JobOptions: o}} }
+	for want, tt := range map[string]struct {
+		table    Table
+		requests []queue.Request
+	}{
+		`dialect ""`:                 {Table{}, nil},
+		`table "a;b"`:                {Table{Dialect: MySQL, Name: "a;b"}, nil},
+		`table "a.b.c"`:              {Table{Dialect: MySQL, Name: "a.b.c"}, nil},
+		`table "a\n"`:                {Table{Dialect: MySQL, Name: "a\n"}, nil},
+		`kind ""`:                    {Table{Dialect: MySQL}, []queue.Request{{}}},
+		"payload of 3 bytes":         {Table{Dialect: MySQL, MaxPayload: 2}, []queue.Request{{Kind: "k", Payload: []byte("abc")}}},
+		"job 2: priority 10":         {Table{Dialect: MySQL}, with(queue.JobOptions{Priority: queue.Priority(10)})},
+		"job 2: wait replicas 1":     {Table{Dialect: MySQL}, with(queue.JobOptions{WaitReplicas: 1})},
+		"must be UTF-8":              {Table{Dialect: MySQL}, with(queue.JobOptions{Unique: "\xff"})},
+		"1001 jobs in one statement": {Table{Dialect: MySQL}, make([]queue.Request, 1001)},
+	} {
+		if _, err := tt.table.Insert(tt.requests...); !errors.Is(err, queue.ErrBadInput) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want bad input with %s", err, want)
+		}
+	}
+}
