@@ -1,7 +1,8 @@
 -- enqueue: new jobs -> waiting or delayed
 -- KEYS  1 jobs HASH  2 fifo LIST  3 active HASH  4 senders HASH  5 meta HASH  6 minutes HASH  7 wake LIST  8 log LIST
 --       9 waiting ZSET  10 delayed ZSET  11 poke LIST  12 gaps SET  13 dead ZSET  14 completed ZSET  15 cancelled ZSET
---       optional, for unique jobs: 16 tries HASH  17 unique HASH, and for rows of an outbox: 18 relayed ZSET
+--       optional, for unique jobs: 16 tries HASH  17 unique HASH
+--       and for rows of an outbox: 18 relayed ZSET
 -- ARGV  1 client  2 turn  3 age_ms (Redis time of the client's last answer before the turn was first sent)
 --       then 2 per item: id  payload; before the first one, and where it changes, '' and what holds for those that follow:
 --       '<class> <delay_ms> <at_ms or nothing> <version kind max priority>', a newline, options (' c' first if ids were chosen)
