@@ -73,8 +73,8 @@
 //
 // A node stops in steps. Each has a time limit, and the log has its duration: stop claiming, let
 // handlers finish (Config.DrainTimeout), cancel handlers (1 s), return jobs to Redis, release the
-// sweeper lock, leave gossip, stop http, let Config.OnError finish (5 s). Returning jobs takes
-// at most 10 s, or 2 s while Redis does not answer. If jobs are left then, Run returns a
+// sweeper lock, stop relays, leave gossip, stop http, let Config.OnError finish (5 s). Returning jobs
+// takes at most 10 s, or 2 s while Redis does not answer. If jobs are left then, Run returns a
 // HandBackError with their IDs. The node neither waits for durable leases of pull workers nor returns
 // them: the node of the sweeper takes them over.
 //

@@ -60,7 +60,7 @@ var (
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
-		openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule,
+		openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule, outboxRelayed, outboxErrors, outboxOldest, outboxBad,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
 		ch <- d
 	}
@@ -82,6 +82,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s, now, n := sample(ch), time.Now(), g.n
 	s.gauge(buildInfo, 1, n.cfg.Version)
 	s.gauge(slots, float64(n.pool.workers()))
+	s.relays(n.relays)
 	in, all := n.metrics.terms()
 	s.terms(all)
 	if in == nil { // gossip may not be there yet, either

@@ -28,7 +28,8 @@ type Node struct {
 	log      zerolog.Logger
 	handlers map[string]queue.Handler
 	goesTo   map[string]string // kind -> the queue that its definition names, or ""
-	faults   []Fault           // of handlers
+	faults   []Fault           // of handlers and relays
+	relays   []Relay
 	client   ownClient
 	values   context.Context // of Run, without its end
 	onError  *errorHook      // nil without Config.OnError
@@ -143,6 +144,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer stopNotifier()
+	defer n.startRelays()()
 	return stopped(n.live(ctx))
 }
 

@@ -276,7 +276,7 @@ func (s *session) info() []byte {
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
 		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
-		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since, Leased: leased,
+		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since, Leased: leased, Outboxes: n.outboxes(),
 	})
 	return b
 }

@@ -238,6 +238,32 @@ groups:
           summary: Many results of the node at {{ $labels.instance }} are refused, because its jobs also run on other nodes.
           description: The node was declared dead while it was working. Look for pauses of its host (CPU, memory, snapshots of the machine), and check its network with "kelpie doctor" there.
 
+  - name: kelpie-outbox
+    rules:
+      - alert: KelpieOutboxFails
+        expr: increase(kelpie_outbox_errors_total[2m]) > 0 unless on (job, instance) (kelpie_redis_up == 0 or kelpie_redis_full == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The node at {{ $labels.instance }} cannot relay outbox {{ $labels.outbox }}.
+          description: '"kelpie top" shows the error, and whether other nodes relay it. "kelpie doctor" on its host checks the database, the table and the rights. The rows wait, and none is lost.'
+
+      - alert: KelpieOutboxBehind
+        expr: max by (job, outbox) (kelpie_outbox_oldest_seconds) > 300 unless on (job) (max by (job) (kelpie_redis_up) == 0 or max by (job) (kelpie_redis_full) == 1) unless on (job, outbox) increase(kelpie_outbox_errors_total[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The oldest row of outbox {{ $labels.outbox }} has waited for {{ $value | humanizeDuration }}.
+          description: '"kelpie outbox status" shows whether the rows get fewer. If not, they come faster than a relay moves them, or the database is slow. In PostgreSQL, look for a long transaction.'
+
+      - alert: KelpieOutboxBadRows
+        expr: max by (job, outbox) (kelpie_outbox_bad_rows) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} rows of outbox {{ $labels.outbox }} cannot become jobs.'
+          description: '"kelpie outbox status" shows their errors. Correct each row and set its error to NULL, or delete it.'
+
   - name: kelpie-gossip
     rules:
       - alert: KelpieNodeDeclaredDead

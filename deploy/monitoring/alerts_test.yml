@@ -711,3 +711,55 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieManyPolls",alertstate="firing",severity="warning",job="kelpie",instance="a"}', value: 1}
+
+  - name: a relay fails for a minute, and later for good
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_outbox_errors_total{job="kelpie",instance="a",outbox="shop"}', values: '0+3x4 12x34 12+3x160'}
+      - {series: 'kelpie_outbox_oldest_seconds{job="kelpie",instance="a",outbox="shop"}', values: '0x39 0+15x160'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieOutboxFails",alertstate="firing",severity="warning",job="kelpie",instance="a",outbox="shop"}', value: 1}
+
+  - name: a relay is too slow
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_outbox_errors_total{job="kelpie",instance="a",outbox="shop"}', values: '0x200'}
+      - {series: 'kelpie_outbox_oldest_seconds{job="kelpie",instance="a",outbox="shop"}', values: '0x39 0+15x160'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieOutboxBehind",alertstate="firing",severity="warning",job="kelpie",outbox="shop"}', value: 1}
+
+  - name: rows wait because Redis is full
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_redis_full{job="kelpie",instance="a"}', values: '0x39 1x160'}
+      - {series: 'kelpie_outbox_errors_total{job="kelpie",instance="a",outbox="shop"}', values: '0x39 0+3x160'}
+      - {series: 'kelpie_outbox_oldest_seconds{job="kelpie",instance="a",outbox="shop"}', values: '0x39 0+15x160'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieRedisFull",alertstate="firing",severity="critical",job="kelpie"}', value: 1}
+
+  - name: an outbox has a bad row
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_outbox_bad_rows{job="kelpie",instance="a",outbox="shop"}', values: '0x39 1x160'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieOutboxBadRows",alertstate="firing",severity="warning",job="kelpie",outbox="shop"}', value: 1}

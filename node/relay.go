@@ -1,0 +1,93 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Relay moves the rows of an outbox to Redis. *outbox.Relay of package queue/outbox is one.
+type Relay interface {
+	// Run works until ctx ends. It retries failures itself.
+	Run(ctx context.Context) error
+	// Info does no I/O, and is safe for concurrent use. The name in it never changes.
+	Info() queue.OutboxInfo
+}
+
+// AddRelay lets the node run r, and report it in its metrics and to the dashboard. Call it
+// before Run, which reports a nil relay or two relays with the same name.
+//
+// The relay starts when Redis has answered, and stops after the drain. It can use Node.Client.
+// Its failures neither stop the node nor make it unready.
+func (n *Node) AddRelay(r Relay) {
+	switch {
+	case r == nil:
+		n.faults = append(n.faults, Fault{Text: "a relay is nil"})
+	case slices.ContainsFunc(n.relays, func(other Relay) bool { return relayInfo(other).Name == relayInfo(r).Name }):
+		n.faults = append(n.faults, Fault{Text: fmt.Sprintf("outbox %q: has two relays; give each its own name", r.Info().Name)})
+	default:
+		n.relays = append(n.relays, r)
+	}
+}
+
+// relayInfo returns the Info of r with a name that can be a label.
+func relayInfo(r Relay) queue.OutboxInfo {
+	info := r.Info()
+	info.Name = strings.ToValidUTF8(info.Name, "?")
+	return info
+}
+
+// startRelays runs the relays until stop, since handlers can add rows during the drain.
+func (n *Node) startRelays() (stop func()) {
+	if len(n.relays) == 0 {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(n.values)
+	var running sync.WaitGroup
+	for _, r := range n.relays {
+		running.Go(func() {
+			if err := r.Run(ctx); err != nil && ctx.Err() == nil {
+				n.log.Error().Err(err).Str("outbox", r.Info().Name).Msg("relay ended")
+			}
+		})
+	}
+	return func() { n.step("stop relays", func() { cancel(); running.Wait() }) }
+}
+
+// outboxes returns the relays for the description of the node. A description is sent again when
+// it changes. So it has no counters, the wait is in whole minutes, and rows that have waited
+// for less are left out.
+func (n *Node) outboxes() (all []queue.OutboxInfo) {
+	for _, r := range n.relays {
+		info := relayInfo(r)
+		o := queue.OutboxInfo{Name: info.Name, Bad: info.Bad, Error: store.Shorten(info.Error, 300)}
+		if o.OldestMS = info.OldestMS - info.OldestMS%time.Minute.Milliseconds(); o.OldestMS > 0 {
+			o.Pending = info.Pending
+		}
+		all = append(all, o)
+	}
+	return all
+}
+
+var (
+	outboxRelayed = desc("outbox_relayed_total", "Rows that this node moved from an outbox to Redis.", "outbox")
+	outboxErrors  = desc("outbox_errors_total", "Failures of the relay of this node, in the database or in Redis.", "outbox")
+	outboxOldest  = desc("outbox_oldest_seconds", "How long the oldest row has waited for a relay, without bad rows.", "outbox")
+	outboxBad     = desc("outbox_bad_rows", "Rows that cannot become jobs until somebody corrects them.", "outbox")
+)
+
+func (s sample) relays(all []Relay) {
+	for _, r := range all {
+		o := relayInfo(r)
+		s.counter(outboxRelayed, o.Relayed, o.Name)
+		s.counter(outboxErrors, o.Errors, o.Name)
+		s.gauge(outboxOldest, float64(o.OldestMS)/1000, o.Name)
+		s.gauge(outboxBad, float64(o.Bad), o.Name)
+	}
+}
