@@ -66,6 +66,14 @@ func (s *scene) lose(d time.Duration) {
 	s.Nodes = []Node{{queue.NodeInfo{Name: "n2", HeartbeatAge: d}, Dead}}
 }
 
+// relay adds a node for each report about one outbox.
+func (s *scene) relay(reports ...queue.OutboxInfo) {
+	for i, o := range reports {
+		o.Name = "postgres://db:5432/shop"
+		s.Nodes = append(s.Nodes, Node{queue.NodeInfo{Name: fmt.Sprint("r", i), Outboxes: []queue.OutboxInfo{o}}, Running})
+	}
+}
+
 var ruleCases = map[string]struct {
 	change    func(*scene)
 	key, text string // of the only problem; "" for none
@@ -119,6 +127,15 @@ var ruleCases = map[string]struct {
 	}, "schedule:backup", "It hangs."},
 	"a rollout": {func(s *scene) { s.schedules = []scheduler.Problem{{Schedule: "backup", Early: true}} }, "", ""},
 
+	"an outbox is relayed": {func(s *scene) { s.relay(queue.OutboxInfo{Pending: 9, OldestMS: 59_000}) }, "", ""},
+	"two nodes see old rows": {func(s *scene) {
+		s.relay(queue.OutboxInfo{Pending: 1200, OldestMS: 180_000}, queue.OutboxInfo{Pending: 1100, OldestMS: 120_000})
+	}, "outbox:db-5432-shop", "1,200 pending rows, and the oldest has waited for 3 minutes"},
+	"two nodes see bad rows": {func(s *scene) { s.relay(queue.OutboxInfo{Bad: 2}, queue.OutboxInfo{Bad: 2}) }, "outbox:db-5432-shop:bad", "has 2 bad rows"},
+	"failing relays have old counts": {func(s *scene) {
+		s.relay(queue.OutboxInfo{Error: "no", Bad: 1}, queue.OutboxInfo{}, queue.OutboxInfo{Error: "no", Bad: 1})
+	}, "outbox:db-5432-shop", "fails on r0, r2. The error is “no”. It works on r1."},
+
 	"paused long":              {func(s *scene) { s.pause(61 * time.Minute) }, "paused:mail", "paused by ada"},
 	"paused briefly":           {func(s *scene) { s.pause(time.Hour) }, "", ""},
 	"paused, no jobs":          {func(s *scene) { s.pause(2 * time.Hour); s.q.Waiting = 0 }, "", ""},
@@ -166,6 +183,21 @@ func TestEachRuleAndItsSilence(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestOutboxesAreHiddenFromViewersOfSomeQueues(t *testing.T) {
+	s := judged(func(s *scene) { s.relay(queue.OutboxInfo{Error: "queue payroll", Bad: 1}) }, store.Silence{})
+	if some := s.For(onlyQueue("mail")); len(s.Problems) != 2 || len(some.Problems) > 0 || some.Nodes[0].Outboxes != nil {
+		t.Errorf("a viewer of mail sees %+v and %+v, and others see %+v", some.Problems, some.Nodes, s.Problems)
+	}
+}
+
+func TestEachOutboxCanBeSilenced(t *testing.T) {
+	for _, name := range []string{"", "..", "cluster", "sqlite:///var/lib/größe 1.db#jobs", strings.Repeat("long/", 50)} {
+		if err := CheckKey(outboxKey(name) + ":bad"); err != nil {
+			t.Errorf("outbox %q: %v", name, err)
+		}
 	}
 }
 

@@ -136,6 +136,7 @@ const (
 	RuleSweeper     Rule = "sweeper"
 	RuleMemory      Rule = "memory"
 	RuleBroken      Rule = "broken"
+	RuleOutbox      Rule = "outbox"
 	RuleUnserved    Rule = "unserved"
 	RuleSchedule    Rule = "schedule"
 	RuleBlocked     Rule = "blocked"
@@ -163,7 +164,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, outbox:NAME, outbox:NAME:bad or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -217,7 +218,9 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 		return s
 	}
 	out := *s
-	visible := func(p Problem) bool { return p.Queue == "" || v.MayUse(p.Queue) }
+	visible := func(p Problem) bool { // the error of a relay can name any queue
+		return p.Rule != RuleOutbox && (p.Queue == "" || v.MayUse(p.Queue))
+	}
 	out.Problems, out.Silenced = filter(s.Problems, visible), filter(s.Silenced, visible)
 	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
 	out.Total, out.Masters = sum(out.Queues), withLoad(s.Masters, out.Queues)
@@ -228,6 +231,7 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	out.Acts = filter(s.Acts, func(a store.Act) bool { return a.Queue != "" && v.MayUse(a.Queue) })
 	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
 		all := len(n.Queues)
+		n.Outboxes = nil
 		n.Queues, n.Unserved, n.Pulled = onlyVisible(n.Queues, v), onlyVisible(n.Unserved, v), onlyVisible(n.Pulled, v)
 		if n.QueueMax = onlyVisible(n.QueueMax, v); len(n.Queues) < all {
 			n.Kinds, n.KindMax = nil, nil
