@@ -20,6 +20,7 @@ var arrows = []arrow{
 	{"internal/store", []string{"internal/rediscluster"}, "the protocol in Redis must be readable without knowing of nodes, locks or gossip"},
 	{"queue", []string{"internal/store", "internal/rediscluster", "internal/cron", "internal/plaintext", "internal/tracing"}, "the namespace must be usable, and readable, without knowing of nodes, locks or gossip"},
 	{"queue/queuetest", []string{"queue", "internal/store", "internal/scheduler"}, "a test kit for users shows them the namespace only"},
+	{"queue/outbox", []string{"queue", "internal/store", "internal/input", "internal/tracing", "internal/logbridge"}, "a row is a job file in a table, and a relay is a client: it knows no node"},
 	{"internal/input", []string{"internal/store", "internal/plaintext", "queue", "node/webhook"}, "the command line and the HTTP API share it, so it knows neither"},
 	{"internal/view", []string{"internal/cron", "internal/store", "queue", "lock"}, "the command line and the HTTP API share it, so it knows neither"},
 	{"node/api", []string{"internal/store", "internal/scheduler", "internal/pull", "internal/access", "internal/input", "internal/view", "internal/plaintext", "internal/overview", "node/internal/web", "queue", "cluster", "internal/tracing"}, "the node imports it, and gives it what it needs"},
@@ -84,7 +85,18 @@ type wall struct {
 	why    string
 }
 
+// drivers are the SQL drivers that go.mod requires, and withDrivers the packages that may import them.
+var (
+	drivers     = []string{"github.com/jackc/pgx/v5", "github.com/go-sql-driver/mysql", "modernc.org/sqlite"}
+	withDrivers = []string{"cmd/kelpie/internal/databases", "examples", "chaos/bench"}
+)
+
+const ownDriver = "a Go program brings its own SQL driver"
+
 var walls = []wall{
+	{drivers[0], withDrivers, false, ownDriver},
+	{drivers[1], withDrivers, false, ownDriver},
+	{drivers[2], withDrivers, false, ownDriver},
 	{"github.com/hashicorp/memberlist", []string{"cluster"}, true, "its callbacks run under its own lock and may not block: one package knows how to live with that"},
 	{"github.com/bsm/redislock", []string{"lock"}, false, "a lock without epoch and deadline is not enough to act by"},
 	{"github.com/testcontainers/testcontainers-go", []string{"chaos/redistest"}, false, "tests see one interface; and no binary links a Docker client"},
@@ -168,6 +180,43 @@ func TestEveryPackageHasAnArrow(t *testing.T) {
 		if arrowOf(f.dir) == nil {
 			t.Errorf("%s: package %s has no arrow; give it one in chaos/house, with the reason", f.path, f.dir)
 		}
+	}
+}
+
+// dependencies returns all that a package and its tests import, also through other packages of ours.
+func dependencies(all []edge, pkg string) map[string]bool {
+	found := map[string]bool{}
+	var visit func(from string)
+	visit = func(from string) {
+		for _, e := range all {
+			if e.from == from && (!e.test || from == pkg) && !found[e.to] {
+				if found[e.to] = true; e.ours {
+					visit(e.to)
+				}
+			}
+		}
+	}
+	visit(pkg)
+	return found
+}
+
+// Even a driver that only the tests of these packages import would reach the go.sum of users.
+func TestTheLibrariesDependOnNoSQLDriver(t *testing.T) {
+	t.Parallel()
+	all := edges(source(t))
+	for pkg, want := range map[string]bool{"queue": false, "node": false, "queue/outbox": false, "queue/queuetest": false, "cmd/kelpie": true} {
+		var found []string
+		for to := range dependencies(all, pkg) {
+			if slices.ContainsFunc(drivers, func(driver string) bool { return below(to, driver) }) {
+				found = append(found, to)
+			}
+		}
+		if len(found) > 0 != want {
+			t.Errorf("%s depends on the SQL drivers %v", pkg, found)
+		}
+	}
+	if dependencies(all, "node")["queue/outbox"] {
+		t.Error("node depends on queue/outbox: a program without an outbox would link it")
 	}
 }
 
