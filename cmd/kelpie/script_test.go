@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 )
 
 // TestScripts runs testdata/*.txtar. Each script has its own namespace in one Redis
@@ -35,6 +36,7 @@ import (
 //	repeat N FILE TEXT          write TEXT N times, %d in it is the number
 //	eventually COMMAND ARGS...  until the last line of its stdout is the word true
 //	users NAME                  give a server of this script the users of deploy/users.acl
+//	sqlite DATABASE FILE        run the SQL in a file
 //	examples PAGE               write the code blocks of a page in docs into files
 func TestScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txtar")
@@ -56,7 +58,7 @@ func TestScripts(t *testing.T) {
 				Files: []string{file}, Setup: w.setup, RequireExplicitExec: true, RequireUniqueNames: true,
 				Cmds: map[string]func(*testscript.TestScript, bool, []string){
 					"exits": w.exits, "server": w.server, "pause": w.pause, "redis": w.redis, "repeat": w.repeat, "eventually": w.eventually,
-					"users": w.users, "cluster": w.cluster, "examples": w.examples,
+					"users": w.users, "cluster": w.cluster, "examples": w.examples, "sqlite": w.sqlite,
 				},
 			})
 		})
@@ -153,6 +155,17 @@ func (w *world) redis(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("redis %v: %v", args, err)
 	}
 	fmt.Fprintln(ts.Stdout(), v)
+}
+
+func (w *world) sqlite(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: sqlite DATABASE FILE")
+	}
+	d, err := databases.Open("sqlite://" + ts.MkAbs(args[0]))
+	ts.Check(err)
+	defer d.DB.Close()
+	_, err = d.DB.ExecContext(w.t.Context(), ts.ReadFile(args[1]))
+	ts.Check(err)
 }
 
 func (w *world) repeat(ts *testscript.TestScript, neg bool, args []string) {

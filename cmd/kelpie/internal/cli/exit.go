@@ -35,8 +35,8 @@ const ExitHelp = `Exit codes:
   3    a chaos run without a clear result
   65   the input is bad: no valid line of JSONL, or a payload over the limit
   66   no such job, queue, schedule or node
-  69   Redis is not reachable, or still loading
-  77   Redis refused the login or a command
+  69   Redis is not reachable, or still loading; the same for the database of an outbox
+  77   Redis or that database refused the login or a command
   78   the configuration is bad: an invalid value in a file or an environment variable,
        settings that contradict each other, a Redis that is too old, a Redis Cluster
        without redis+cluster://, data of another format

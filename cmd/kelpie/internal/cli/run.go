@@ -25,6 +25,7 @@ import (
 	"os/signal"
 	"runtime"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -214,7 +215,7 @@ func KnownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	err := Usagef("unknown command %q for %q", args[0], cmd.CommandPath())
+	err := Usagef("unknown command %s for %q", QuoteArg(args[0]), cmd.CommandPath())
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		return WithHint("did you mean "+strings.Join(near, " or ")+"?", err)
@@ -240,10 +241,18 @@ func ArgsBetween(least, most int, what string) cobra.PositionalArgs {
 		case len(args) < least:
 			return Usagef("%s: %s is missing", cmd.CommandPath(), what)
 		case len(args) > most:
-			return Usagef("%s: unexpected argument %q", cmd.CommandPath(), args[most])
+			return Usagef("%s: unexpected argument %s", cmd.CommandPath(), QuoteArg(args[most]))
 		}
 		return nil
 	}
+}
+
+// QuoteArg quotes an argument for an error. Of a URL that may have a password it keeps the scheme.
+func QuoteArg(arg string) string {
+	if scheme, rest, ok := strings.Cut(arg, "://"); ok && strings.ContainsAny(rest, "@=") {
+		arg = scheme + "://..."
+	}
+	return strconv.Quote(arg)
 }
 
 // CheckNames checks arguments that are names of queues or nodes.

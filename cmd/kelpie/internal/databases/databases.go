@@ -14,10 +14,12 @@ import (
 	"net"
 	"net/url"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -64,6 +66,15 @@ func Open(address string) (d *Database, err error) {
 	d.DB.SetMaxOpenConns(maxConnections)
 	d.DB.SetConnMaxLifetime(maxLifetime)
 	return d, nil
+}
+
+// IsRefused reports whether a server has refused the login, or a statement for lack of a right.
+func IsRefused(err error) bool {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return strings.HasPrefix(e.Code, "28") || e.Code == "42501"
+	}
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && slices.Contains([]uint16{1044, 1045, 1130, 1142, 1143, 1698}, e.Number)
 }
 
 var errEncoding = errors.New("special characters in user, password and parameters must be percent-encoded: @ as %40, / as %2F, ? as %3F, # as %23, & as %26, % as %25, a space as %20")

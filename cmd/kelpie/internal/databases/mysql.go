@@ -21,7 +21,7 @@ import (
 
 // mysqlParameters are all that a URL may have. The driver would send any other one to the
 // server as a variable. The names for TLS are those of a Redis URL.
-var mysqlParameters = []string{"user", "password", "socket", "tls", "ca", "cert", "key", "server_name"}
+var mysqlParameters = []string{"user", "password", "socket", "tls", "ca", "cert", "key", "server_name", "autocommit"}
 
 func openMySQL(rest string) (*Database, error) {
 	c, err := mysqlConfig(rest)
@@ -70,6 +70,13 @@ func mysqlConfig(rest string) (*mysql.Config, error) {
 	c.Net, c.Addr = "tcp", net.JoinHostPort(cmp.Or(u.Hostname(), "localhost"), port)
 	if socket := q.Get("socket"); socket != "" {
 		c.Net, c.Addr = "unix", socket
+	}
+	if q.Has("autocommit") { // for a server that has it off
+		on, err := strconv.ParseBool(q.Get("autocommit"))
+		if err != nil {
+			return nil, errors.New("the parameter autocommit must be 1 or 0")
+		}
+		c.Params = map[string]string{"autocommit": strconv.FormatBool(on)}
 	}
 	c.Timeout = connectTimeout
 	c.InterpolateParams = true    // one round trip for a statement

@@ -127,7 +127,8 @@ func (d *doctor) checks() []doctorCheck {
 
 const doctorHelp = `Look for problems of a deployment, from this machine: the settings of its node, Redis (version,
 persistence, memory, replication, latency, clock, rights), gossip by TCP and UDP to each node,
-tokens and certificate of the HTTP API, the problems of "kelpie top", and the machine itself.
+tokens and certificate of the HTTP API, the problems of "kelpie top", the table, rights and rows
+of each outbox, and the machine itself.
 Each line says ok, warning or error, what was found and, if necessary, what to do. On a Redis
 Cluster it checks each master, and says which queues share one and which one is hot.
 
@@ -175,7 +176,7 @@ func (d *doctor) examine(ctx context.Context, flags *pflag.FlagSet) []finding {
 	all = append(all, of("redis", reached)...)
 	d.systemd = d.askSystemd(ctx)
 
-	checks := d.checks()
+	checks := append(d.checks(), d.outboxChecks()...)
 	found := make([][]finding, len(checks))
 	var running sync.WaitGroup
 	for i, c := range checks {

@@ -260,6 +260,7 @@ var configSections = []configSection{
 		{"http-cert", "/etc/kelpie/cert.pem"}, {"http-key", "/etc/kelpie/key.pem"}, {"http-origins", `["https://app.example.com"]`},
 		{"http-base-path", "/admin/jobs"},
 	}},
+	{"Outbox", []sample{{"outbox", "[cred:kelpie.outbox]"}, {"outbox-table", ""}, {"outbox-poll", ""}, {"outbox-replicas", "1"}}},
 	{"Notifications", []sample{{"notify", "file:/etc/kelpie/notify.url"}}},
 	{"When a node counts as dead", []sample{{"heartbeat", ""}, {"silence", ""}, {"lease", ""}}},
 	{"Gossip between the nodes", []sample{
@@ -274,8 +275,8 @@ const exampleHead = `# The configuration of a Kelpie node. A setting that is a c
 # "kelpie config check" finds mistakes, "kelpie config print" shows the settings in force.
 # "systemctl reload" applies the settings that say so.
 #
-# redis, webhook_secret, gossip_key and notify can name another place: file:PATH, or cred:NAME
-# for a credential of the systemd unit, or else in /etc/credstore.
+# redis, webhook_secret, gossip_key, outbox and notify can name another place: file:PATH, or
+# cred:NAME for a credential of the systemd unit, or else in /etc/credstore.
 `
 
 // exampleConfig is a configuration file that explains every setting. instance is the name of

@@ -49,6 +49,9 @@ A program can write its result to $KELPIE_RESULT and its progress to $KELPIE_PRO
 With --http and --http-tokens the node serves the HTTP API: programs in any language enqueue,
 inspect and run jobs through it. "kelpie token new" makes a token, and /docs lists the calls.
 
+With --outbox the node moves the committed rows of a database table to Redis as jobs, also with
+--workers off. It does not need the database to start or to run jobs. See "kelpie outbox --help".
+
 At the first SIGINT or SIGTERM the node drains: it takes no new jobs, and running jobs have
 --drain-timeout to finish. Then they are cancelled and, a second later, returned to their
 queues without using up an attempt; exit 0. A job with one attempt is dead instead. The second
@@ -71,6 +74,7 @@ const nodeExample = `  kelpie node
   kelpie node --workers off --http 127.0.0.1:9746 --http-tokens /etc/kelpie/tokens
   kelpie node --config /etc/kelpie/kelpie.yaml
   kelpie node --command 'report.build=/usr/local/bin/report --quiet'
+  kelpie node --outbox postgres://relay@db/shop
   KELPIE_REDIS=rediss://user:secret@redis.example.com:6380 kelpie node --name eu-1`
 
 // New returns "kelpie node".
@@ -131,6 +135,11 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		}
 		defer end()
 	}
+	closeOutboxes, err := f.addRelays(p.node, log)
+	if err != nil {
+		return err
+	}
+	defer closeOutboxes()
 	unsupervised := f.supervise(ctx, supervisor, p.node)
 	err = p.node.Run(ctx)
 	unsupervised()

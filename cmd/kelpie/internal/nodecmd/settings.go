@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
@@ -23,6 +24,7 @@ import (
 type Flags struct {
 	connect.Connection
 	Config   node.Config
+	Outboxes outboxcmd.Settings
 	webhook  webhook.Options
 	command  programs
 	queueMax []limit
@@ -59,6 +61,7 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 		"program output to log: failed logs one line per failure; all also logs the output of successful programs, as level debug does; job adds each line to the log of the job; all,job does both")
 	fs.Var(notifyFlag{&c.Notify}, "notify",
 		"URL that gets a JSON message when a problem appears or ends, or a kind that gets it as a job; the URL is a secret; better in KELPIE_NOTIFY")
+	f.Outboxes.AddFlags(cmd)
 	f.level = zerolog.InfoLevel
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", ParseLevel), "log-level", "debug, info, warn or error")
 	cli.Annotate(cmd, reloadKey, "", "queue-max", "log-level", "command-log")

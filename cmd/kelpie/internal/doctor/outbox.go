@@ -1,0 +1,73 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/queue/outbox"
+)
+
+// outboxChecks returns one check for each outbox, so that a silent database delays no other.
+func (d *doctor) outboxChecks() (all []doctorCheck) {
+	boxes, _, err := d.Outboxes.Open() // each check closes its own
+	if err != nil {
+		return []doctorCheck{{"outbox", func(context.Context) []finding { return []finding{errorFinding(err)} }}}
+	}
+	for _, o := range boxes {
+		all = append(all, doctorCheck{"outbox", func(ctx context.Context) []finding {
+			defer o.DB.Close()
+			return append(checkOutbox(ctx, o), judgeRelays(o.Name, d.nodes)...)
+		}})
+	}
+	return all
+}
+
+func checkOutbox(ctx context.Context, o outboxcmd.Outbox) (all []finding) {
+	if err := o.Connect(ctx); err != nil {
+		return []finding{errorFinding(err)}
+	}
+	if err := o.Table.Check(ctx, o.DB); err != nil {
+		return []finding{errorFinding(o.Explain(err))}
+	}
+	var mode string
+	if o.Dialect == outbox.SQLite && o.DB.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode) == nil && mode != "wal" {
+		all = append(all, warn("run PRAGMA journal_mode=WAL on it once", "%s is not in WAL mode, so the polls of a relay block the commits of the application", o.Name))
+	}
+	s, err := o.Table.Status(ctx, o.DB)
+	if err != nil {
+		return append(all, errorFinding(o.Explain(err)))
+	}
+	if oldest := time.Duration(s.OldestMS) * time.Millisecond; oldest >= overview.OutboxAfter {
+		all = append(all, warn("start a node with this outbox, or look at its log", "%s has %s, and the oldest has waited for %s",
+			o.Name, cli.Plural(int(s.Pending), "pending row", "pending rows"), cli.RoughDuration(oldest)))
+	}
+	if s.Bad > 0 {
+		all = append(all, warn(overview.AdviceBadRows, "%s has %s", o.Name, cli.Plural(int(s.Bad), "bad row", "bad rows")))
+	}
+	if len(all) == 0 {
+		all = append(all, fine("%s has the table and the rights, and no old or bad rows", o.Name))
+	}
+	return all
+}
+
+// judgeRelays looks for the nodes that relay an outbox of this machine's settings.
+func judgeRelays(name string, nodes []queue.NodeInfo) []finding {
+	var names []string
+	for _, n := range nodes {
+		if slices.ContainsFunc(n.Outboxes, func(o queue.OutboxInfo) bool { return o.Name == name }) {
+			names = append(names, n.Name)
+		}
+	}
+	switch {
+	case len(names) > 0:
+		return []finding{fine("%s is relayed by %s", name, cli.FirstOf(names))}
+	case len(nodes) > 0:
+		return []finding{warn("restart two or three nodes with the setting outbox", "no node relays %s", name)}
+	}
+	return nil
+}

@@ -1,0 +1,206 @@
+package outboxcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/queue/outbox"
+)
+
+// New returns "kelpie outbox".
+func New() *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "outbox",
+		Short: "Write the table of an outbox, or show its rows",
+		Long: `An outbox is a table in the database of an application. The application adds a job with an
+INSERT in its own transaction, and "kelpie node --outbox URL" moves the committed rows to Redis.
+So a job exists only if its transaction commits. See docs/outbox.md.
+
+These commands need no Redis.`,
+		Example: `  kelpie outbox schema postgres | psql shop
+  kelpie node --outbox postgres://relay@db/shop
+  kelpie outbox status --outbox postgres://relay@db/shop`,
+	}, newSchema(), newStatus())
+}
+
+// command has the flags of a command below "kelpie outbox".
+type command struct {
+	Settings
+	file string
+	json bool
+}
+
+// fromFile reads flags from the configuration of this machine's node.
+func (c *command) fromFile(cmd *cobra.Command, flags ...string) (unreadable string, err error) {
+	trial := &cobra.Command{}
+	new(Settings).addPlaceFlags(trial)
+	return config.ReadSettings(cmd.Flags(), trial.Flags(), c.file, flags...)
+}
+
+var dialects = []string{"postgres", "mysql", "mariadb", "sqlite"}
+
+func newSchema() *cobra.Command {
+	var c command
+	cmd := &cobra.Command{
+		Use:   "schema DIALECT",
+		Short: "Print the SQL that creates the table of an outbox",
+		Long: `Print the SQL that creates the table of an outbox, for postgres, mysql, mariadb or sqlite.
+Run it yourself, or add it to the migrations of your application: Kelpie creates no table.
+It changes nothing if the table exists.`,
+		Example: `  kelpie outbox schema postgres | psql shop
+  kelpie outbox schema mysql | mysql shop
+  kelpie outbox schema sqlite --outbox-table jobs_outbox > migrations/0042_outbox.sql`,
+		Args:      cli.ExactArgs(1, "the dialect ("+cli.JoinWords(dialects, "or")+")"),
+		ValidArgs: dialects,
+		RunE:      cli.Run(c.schema),
+	}
+	c.addTableFlag(cmd)
+	config.AddFlag(cmd, &c.file)
+	return cmd
+}
+
+func (c *command) schema(cmd *cobra.Command, args []string) error {
+	name := cmp.Or(map[string]string{"postgresql": "postgres", "mariadb": "mysql"}[args[0]], args[0])
+	if !slices.Contains(dialects, name) {
+		return cli.Usagef("dialect %s: must be %s", cli.QuoteArg(name), cli.JoinWords(dialects, "or"))
+	}
+	if _, err := c.fromFile(cmd, "outbox-table"); err != nil {
+		return err
+	}
+	text, err := outbox.Table{Dialect: outbox.Dialect(name), Name: c.table}.Schema()
+	if err != nil {
+		return err
+	}
+	return cli.NewOutput(cmd, false).PrintAll(strings.TrimSpace(text) + "\n")
+}
+
+func newStatus() *cobra.Command {
+	var c command
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the pending and the bad rows of outboxes",
+		Long: `Show how many rows wait for a relay, how long the oldest has waited, and the errors of the
+first bad rows. A bad row makes no job: correct it and set its error to NULL, or delete it.
+
+The databases are those of --outbox, else of KELPIE_OUTBOX, else of the configuration file.
+
+The exit code is 0 also with pending or bad rows. It is 69 if a database is not reachable, 77
+if it refuses the login or a right, 1 if the table cannot be read, and 78 without any outbox.
+
+The JSON is {pending, oldest_ms, bad, errors: [{seq, error, outbox}]}, over all outboxes.
+It is missing if one of them cannot be read.`,
+		Example: `  kelpie outbox status
+  kelpie outbox status --outbox sqlite:///var/lib/shop/shop.db
+  kelpie outbox status --json | jq -e '.bad == 0 and .oldest_ms < 60000'`,
+		Args: cli.ExactArgs(0, ""),
+		RunE: cli.Run(c.status),
+	}
+	c.addPlaceFlags(cmd)
+	config.AddFlag(cmd, &c.file)
+	cli.JSONFlag(cmd, &c.json, "a JSON object")
+	return cmd
+}
+
+// statusView is the JSON of "kelpie outbox status".
+type statusView struct {
+	Pending  int64    `json:"pending"`
+	OldestMS int64    `json:"oldest_ms"`
+	Bad      int64    `json:"bad"`
+	Errors   []badRow `json:"errors"`
+}
+
+type badRow struct {
+	Seq    int64  `json:"seq"`
+	Error  string `json:"error"`
+	Outbox string `json:"outbox"`
+}
+
+func (c *command) status(cmd *cobra.Command, _ []string) error {
+	unreadable, err := c.fromFile(cmd, "outbox", "outbox-table")
+	switch {
+	case err != nil:
+		return err
+	case len(c.urls.urls) == 0 && unreadable != "":
+		return cli.Errorf(cli.ExitConfig, "sudo, or --outbox URL", "%s: permission denied; this file names the outboxes of this machine", unreadable)
+	case len(c.urls.urls) == 0:
+		return cli.Errorf(cli.ExitConfig, "name its database in --outbox, KELPIE_OUTBOX or the configuration file", "there is no outbox")
+	}
+	boxes, closeAll, err := c.Open()
+	if err != nil {
+		return err
+	}
+	defer closeAll()
+	total := statusView{Errors: []badRow{}}
+	var rows [][]string
+	var failed []error
+	for _, o := range boxes {
+		s, err := o.status(cmd.Context())
+		if err != nil {
+			failed = append(failed, err)
+			continue
+		}
+		total.Pending, total.OldestMS, total.Bad = total.Pending+s.Pending, max(total.OldestMS, s.OldestMS), total.Bad+s.Bad
+		for _, e := range s.Errors {
+			total.Errors = append(total.Errors, badRow{e.Seq, e.Error, o.Name})
+		}
+		oldest := ""
+		if s.Pending > 0 {
+			oldest = cli.FormatDuration(time.Duration(s.OldestMS) * time.Millisecond)
+		}
+		rows = append(rows, []string{o.Name, cli.FormatCount(s.Pending), oldest, cli.FormatCount(s.Bad)})
+	}
+	switch err := errors.Join(failed...); { // it has the code and the hint of the first
+	case !c.json:
+		return cmp.Or(printStatus(cmd, rows, total), err)
+	case err != nil:
+		return err
+	}
+	return cli.NewOutput(cmd, true).PrintJSON(total)
+}
+
+// statusTimeout leaves time to count millions of rows.
+const statusTimeout = time.Minute
+
+func (o Outbox) status(ctx context.Context) (outbox.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	if err := o.Connect(ctx); err != nil {
+		return outbox.Status{}, err
+	}
+	s, err := o.Table.Status(ctx, o.DB)
+	if err != nil {
+		err = o.Explain(err)
+	}
+	return s, err
+}
+
+// printStatus prints a table of the outboxes, and one of their bad rows.
+func printStatus(cmd *cobra.Command, rows [][]string, total statusView) error {
+	out := cli.NewOutput(cmd, false)
+	l := out.Listing("OUTBOX", "PENDING", "OLDEST", "BAD")
+	for _, row := range rows {
+		_ = l.Add(nil, row...) // End returns the errors
+	}
+	if err := l.End(nil, ""); err != nil || len(total.Errors) == 0 {
+		return err
+	}
+	_ = out.Print("\n")
+	l = out.Listing("OUTBOX", "SEQ", "ERROR")
+	for _, row := range total.Errors {
+		_ = l.Add(nil, row.Outbox, strconv.FormatInt(row.Seq, 10), row.Error)
+	}
+	if more := total.Bad - int64(len(total.Errors)); more > 0 {
+		defer fmt.Fprintf(cmd.ErrOrStderr(), "and %s more; the column error has the reason of each\n", cli.FormatCount(more))
+	}
+	return l.End(nil, "")
+}
