@@ -32,6 +32,9 @@ test-engines: need-go ## the script suite and a short chaos run on Redis 8.0 and
 test-clients: need-go ## the clients for Python and TypeScript: linters, types, tests, the installed packages (ARGS="lint python": these steps)
 	@sh .ci/clients.sh test $(ARGS)
 
+test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, MariaDB and PgBouncer: suite, planted bugs, crashes (Linux; KELPIE_TEST_LONG=1: full size)
+	@KELPIE_TEST_OUTBOX=1 RACE=$${RACE:-0} sh .ci/test.sh -count=1 -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest
+
 # Without cgo, as kelpie is built: what is compiled here is then compiled for all.
 lint: need-go ## vet, staticcheck, gofmt, the house rules
 	CGO_ENABLED=0 go vet ./...
@@ -103,4 +106,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients bench-clients need-go
+.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go

@@ -60,6 +60,20 @@ jobs:
           KELPIE_TEST_LONG: "1"
           KELPIE_TEST_BACKEND: process # installs a Redis, although Docker answers
 
+  # the crash runs of the outbox in their full size
+  outbox:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: .ci/run tools outbox
+        env:
+          KELPIE_TEST_LONG: "1"
+
   # every planted bug, every search of the models, the big kill run and a longer
   # mixed one; the report is kept
   chaos:

@@ -1,0 +1,113 @@
+package outboxtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
+)
+
+// bug is code that is put before a line of queue/outbox. It runs only if KELPIE_TEST_BUG has its
+// name, so one build has all bugs.
+type bug struct {
+	name, foundBy      string
+	file, before, code string
+}
+
+var bugs = []bug{
+	{"delete before the enqueue", "redis-full", "pass.go", "go r.send(",
+		"if q.readAt != 0 { r.table.remove(ctx, r.db, s.keys) }"},
+	{"receipts shortened before the delete", "failed-delete", "pass.go", "deleted := int64(0)",
+		"for name, uuids := range receipts { r.client.Store().ShortenReceipts(ctx, name, uuids) }"},
+	{"a cursor", "late-commit", "rows.go", "if len(skipped) > 0 {",
+		`where += fmt.Sprint(" AND seq > ", lastSeq)`},
+	{"delete by seq alone", "reused-seq", "rows.go", "result, err := db.ExecContext(",
+		`text, _, _ = strings.Cut(text, " AND uuid"); q.args = nil`},
+	{"delete after an unknown outcome", "lost-command", "pass.go", "if row.Bad != nil {",
+		"row.Done = row.Done || queue.IsUnknown(s.err)"},
+	{"no receipt for a refused unique job", "refused-unique", "relay.go", "o.Name, o.Poll = ",
+		"dropRefusedReceipts()"},
+	{"age taken after the read", "paused-relay", "pass.go", "go r.send(",
+		"q.readAt, _ = r.client.Store().ClockOf(name).Recent()"},
+	{"a bad row blocks", "many-bad-rows", "pass.go", "bad[why.Error()] = ",
+		"return why"},
+	{"a failing queue blocks", "failing-queue", "rows.go", "if len(skipped) > 0 {",
+		"skipped = nil"},
+}
+
+// plantedFile is added to the package.
+const plantedFile = `package outbox
+
+import (
+	"os"
+	"strings"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+var planted, lastSeq = os.Getenv("KELPIE_TEST_BUG"), int64(0)
+
+var dropRefusedReceipts = sync.OnceFunc(func() {
+	const line = "local all = table.concat(outcomes)"
+	s := store.EnqueueScript
+	s.Text = strings.Replace(s.Text, line, "for i, o in ipairs(outcomes) do if o == 'D' then call('ZREM', relayed, receipts[2 * i]) end end "+line, 1)
+	s.Lua = redis.NewScript(s.Text)
+})
+`
+
+// plant returns the changed files by their paths.
+func plant(t *testing.T) map[string][]byte {
+	dir := must(filepath.Abs("../../../../../queue/outbox"))
+	files := map[string][]byte{filepath.Join(dir, "planted.go"): []byte(plantedFile)}
+	cursor := bug{name: "a cursor", file: "rows.go", before: "return result.RowsAffected()", code: "lastSeq = keys[len(keys)-1].seq"}
+	for _, b := range append(bugs, cursor) {
+		path := filepath.Join(dir, b.file)
+		if files[path] == nil {
+			files[path] = must(os.ReadFile(path))
+		}
+		text := string(files[path])
+		if n := strings.Count(text, b.before); n != 1 {
+			t.Fatalf("%s: %s has %q %d times: fit the bug to the code", b.name, b.file, b.before, n)
+		}
+		files[path] = []byte(strings.Replace(text, b.before, `if planted == "`+b.name+`" { `+b.code+" }\n"+b.before, 1))
+	}
+	return files
+}
+
+func TestTheOutboxSuiteFindsPlantedBugs(t *testing.T) {
+	files := plant(t)
+	if !everything {
+		return // each bug fits the code
+	}
+	dir := t.TempDir()
+	program := filepath.Join(dir, "planted.test")
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", must(cluster.Overlay(dir, files)), "-o", program)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for _, b := range bugs {
+		t.Run(b.name, func(t *testing.T) {
+			run := func(planted string) (string, error) {
+				cmd := exec.CommandContext(t.Context(), program, "-test.run", "^TestOutbox$/^sqlite$/^"+b.foundBy+"$")
+				cmd.Env = append(os.Environ(), "KELPIE_TEST_BUG="+planted)
+				out, err := cmd.CombinedOutput()
+				return string(out), err
+			}
+			if out, err := run(""); err != nil {
+				t.Fatalf("without the bug: %v\n%s", err, out)
+			}
+			out, _ := run(b.name)
+			_, finding, found := strings.Cut(out, "--- FAIL: TestOutbox/sqlite/"+b.foundBy)
+			if !found || strings.Contains(out, "panic:") {
+				t.Fatalf("%s does not find the bug:\n%s", b.foundBy, out)
+			}
+			t.Log(b.foundBy, strings.Join(strings.Fields(strings.TrimSuffix(finding, "FAIL\n")), " "))
+		})
+	}
+}
