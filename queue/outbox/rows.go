@@ -69,6 +69,9 @@ func (t table) read(ctx context.Context, db *sql.DB, limit int, skipped []any) (
 
 // parse completes the request of a row, and returns why the row is bad.
 func (r *row) parse(options []byte) (err error) {
+	if b, ok := r.key.uuid.([]byte); ok && b == nil { // an empty blob of SQLite; nil would be sent as NULL, and match no row
+		r.key.uuid = []byte{}
+	}
 	if r.key.uuid != nil {
 		r.outcome.UUID = fmt.Sprintf("%s", r.key.uuid)
 	}
