@@ -86,6 +86,7 @@ install() {
 	"$tools/pip" --python "$KELPIE_TEST_PYTHON" install --quiet --no-index "$work"/dist/*.whl
 	mkdir "$KELPIE_TEST_TYPESCRIPT"
 	(cd "$KELPIE_TEST_TYPESCRIPT" && echo '{"type":"module"}' >package.json && npm install --silent --offline "$work"/dist/*.tgz)
+	ln -s "$src/clients/typescript/node_modules/node-sqlite3-wasm" "$KELPIE_TEST_TYPESCRIPT/node_modules" # for the driver
 
 	if [ -z "${KELPIE_TEST_BINARY:-}" ]; then
 		export KELPIE_TEST_BINARY="$root/bin/kelpie"

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Discard, defineJob, Kelpie, RetryIn, Snooze } from "@kelpiehq/client";
+import { Discard, defineJob, Kelpie, Outbox, RetryIn, Snooze } from "@kelpiehq/client";
 import { Worker } from "@kelpiehq/client/worker";
 
 const settings = JSON.parse(process.env.DRIVER_SETTINGS ?? "{}");
@@ -37,12 +37,31 @@ function requestOf(job) {
     maxAttempts: job.max_attempts,
     timeout: job.timeout_ms,
     keepResult: job.keep_result,
+    at: job.at && new Date(job.at),
+    priority: job.priority,
+    backoff: { type: job.backoff, delay: job.backoff_base_ms, max: job.backoff_max_ms },
+    retention: job.retention_ms,
+    expires: job.expires_ms,
+    uniqueFor: job.unique_for_ms,
+    uniqueWhile: job.unique_while,
+    onDuplicate: job.on_duplicate,
   };
   return { kind: job.kind, data: job.payload, options };
 }
 
 const handles = new Map();
 const handleOf = (id) => handles.get(id) ?? kelpie.job(queue, id);
+
+async function withSqlite(file, use) {
+  const { default: sqlite } = await import("node-sqlite3-wasm"); // Node 20 has no node:sqlite
+  const db = new sqlite.Database(file);
+  try {
+    db.exec("PRAGMA locking_mode = EXCLUSIVE"); // this build has WAL only so
+    use(db);
+  } finally {
+    db.close();
+  }
+}
 
 const commands = {
   async enqueue({ job }) {
@@ -60,6 +79,16 @@ const commands = {
   set_schedule: async ({ name, cron, job }) => void (await kelpie.setSchedule(name, cron, requestOf(job))),
   remove_schedule: ({ name }) => kelpie.removeSchedule(name),
   request: async ({ method, path, body }) => ({ result: (await kelpie.request(method, path, body)) ?? null }),
+  sql: ({ file, script }) => withSqlite(file, (db) => db.exec(script)),
+  async outbox({ file, jobs, end }) {
+    const { sql, args, ids } = new Outbox("sqlite").insert(jobs.map(requestOf), { traceparent: jobs[0].traceparent });
+    await withSqlite(file, (db) => {
+      db.exec("BEGIN");
+      db.run(sql, args);
+      db.exec(end);
+    });
+    return { ids };
+  },
 };
 
 async function client() {

@@ -8,6 +8,7 @@ import json
 import math
 import os
 import signal
+import sqlite3
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -204,8 +205,11 @@ def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:
 
 def job_arguments(job: dict[str, Any]) -> dict[str, Any]:
     same = ("kind", "payload", "id", "unique", "max_attempts", "keep_result", "traceparent")
-    names = {name: name for name in (*same, "group", "order")}
-    return {"queue": QUEUE, **pick(job, delay="delay_ms", timeout="timeout_ms", **names)}
+    more = ("group", "order", "priority", "backoff", "unique_while", "on_duplicate")
+    times = "delay", "timeout", "retention", "expires", "unique_for", "backoff_base", "backoff_max"
+    names = {name: name for name in same + more} | {name: name + "_ms" for name in times}
+    at = datetime.datetime.fromisoformat(job["at"]) if "at" in job else None
+    return {"queue": QUEUE, "at": at, **pick(job, **names)}
 
 
 handles: dict[str, kelpie.JobHandle[Any]] = {}
@@ -233,6 +237,17 @@ def answer(command: dict[str, Any]) -> dict[str, Any]:
         case "request":
             body = command.get("body")
             return {"result": call(app, "request", command["method"], command["path"], body)}
+        case "sql":
+            with contextlib.closing(sqlite3.connect(command["file"])) as db:
+                db.executescript(command["script"])
+        case "outbox":
+            requests = (app.job_request(**job_arguments(job)) for job in command["jobs"])
+            statement = kelpie.Outbox("sqlite").insert(requests)
+            with contextlib.closing(sqlite3.connect(command["file"])) as db:
+                db.execute("BEGIN")
+                db.execute(statement.sql, statement.args)
+                db.execute(command["end"])
+            return {"ids": statement.ids}
         case other:
             raise ValueError(f"unknown command {other}")
     return {}

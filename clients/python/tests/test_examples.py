@@ -1,6 +1,8 @@
 """Runs the examples of the README and of the guide as they stand."""
 
+import os
 import re
+import subprocess
 from pathlib import Path
 
 from programs import python, worker
@@ -41,6 +43,24 @@ def test_hooks(project: Path) -> None:
     python("-c", "import tasks; tasks.divide.enqueue(0)")
     log = python("-m", "kelpie", "worker", "hooks:app", "tasks", "--burst")
     assert re.search("open pools.*divide took.*attempt 1 of .*ZeroDiv.*close them", log, re.DOTALL)
+
+
+PLACE_ORDER = """
+import sqlite3, sys, orders
+
+db = sqlite3.connect("shop.db")
+db.executescript(sys.argv[1] + "; CREATE TABLE orders (id integer)")
+orders.place_order(db, 17)
+db.rollback()
+print(db.execute("SELECT id, kind, payload, options FROM orders, kelpie_outbox").fetchall())
+"""
+
+
+def test_outbox(project: Path) -> None:
+    extract(GUIDE, project)
+    command = [os.environ["KELPIE_TEST_BINARY"], "outbox", "schema", "sqlite"]
+    rows = python("-c", PLACE_ORDER, subprocess.check_output(command, text=True))
+    assert rows.strip() == str([(17, "invoice", '{"order":17}', '{"delay":"60000ms"}')])
 
 
 SETTINGS = """

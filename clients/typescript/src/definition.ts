@@ -25,7 +25,7 @@ export type Arguments<Input, Options> = undefined extends Input
 /** Workers send a result only if the definition keeps it, so a single call cannot ask for one. */
 export type Overrides = Omit<JobOptions, "keepResult">;
 
-/** One job with its data, for `enqueueMany` and `setSchedule`. For a kind of another program, write it out. */
+/** One job with its data, for `enqueueMany`, `setSchedule` and `Outbox`. For a foreign kind, write it out. */
 export interface JobRequest<Result = unknown> {
   readonly kind: string;
   readonly data?: unknown;
@@ -94,6 +94,22 @@ export function defineJob(
 export async function validate<Data>(schema: StandardSchema<unknown, Data>, payload: unknown): Promise<Data> {
   let checked = await schema["~standard"].validate(payload);
   if (checked.issues && payload === undefined) checked = await schema["~standard"].validate({}); // no arguments
+  return dataOf(checked);
+}
+
+/** @internal Like validate, for callers that cannot wait. */
+export function validateNow(schema: StandardSchema, payload: unknown): void {
+  const judge = (value: unknown): Validated<unknown> => {
+    const checked = schema["~standard"].validate(value);
+    if (!("then" in checked)) return checked;
+    checked.catch(() => {}); // nobody waits for it
+    throw new TypeError("the schema is asynchronous: check the data yourself, and pass { kind, data, options }");
+  };
+  const checked = judge(payload);
+  dataOf(checked.issues && payload === undefined ? judge({}) : checked);
+}
+
+function dataOf<Data>(checked: Validated<Data>): Data {
   if (!checked.issues) return checked.value;
   const faults = checked.issues.map(({ path = [], message }) => {
     const field = path.map((step) => String(typeof step === "object" ? step.key : step)).join(".");
@@ -102,12 +118,18 @@ export async function validate<Data>(schema: StandardSchema<unknown, Data>, payl
   throw new TypeError(`the payload does not fit its schema: ${faults.join("; ")}`);
 }
 
-/** @internal Returns the JSON of a job. The schema judges the payload as a worker will see it. */
-export async function encodeJob(request: JobRequest, more?: Record<string, unknown>): Promise<string> {
+/** @internal Returns the fields of a job as the API names them, and the JSON of its payload. */
+export function encodeParts(request: JobRequest): { fields: Record<string, unknown>; payload: string | undefined } {
   if (request?.request) throw new TypeError(`job ${request.kind}: call its request(data)`);
   checkNames(request, { kind: true, data: true, options: true, definition: true });
-  const head = JSON.stringify({ kind: request.kind ?? "", ...jobFields(request.options ?? {}), ...more });
-  const payload = toJson(request.data, { bigint: true });
+  const fields = { kind: request.kind ?? "", ...jobFields(request.options ?? {}) };
+  return { fields, payload: toJson(request.data, { bigint: true }) };
+}
+
+/** @internal Returns the JSON of a job. The schema judges the payload as a worker will see it. */
+export async function encodeJob(request: JobRequest, more?: Record<string, unknown>): Promise<string> {
+  const { fields, payload } = encodeParts(request);
+  const head = JSON.stringify({ ...fields, ...more });
   const schema = request.definition?.schema;
   if (schema) await validate(schema, payload && parseJson(payload));
   return payload === undefined ? head : `${head.slice(0, -1)},"payload":${payload}}`;

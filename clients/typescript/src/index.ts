@@ -20,5 +20,6 @@ export {
 } from "./errors.js";
 export type { JobHandle, JobState } from "./handle.js";
 export type { Backoff, JobOptions } from "./options.js";
+export { Outbox, type OutboxOptions, type Statement } from "./outbox.js";
 export { Discard, RetryIn, Snooze } from "./outcomes.js";
 export type { Schedule, ScheduleOptions } from "./schedule.js";

@@ -22,6 +22,7 @@ from ._errors import (
 )
 from ._handle import JobHandle
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, current_job
+from ._outbox import Outbox, Statement
 from ._request import Duration, JobOptions, Request
 from ._task import AsyncTask, Enqueuer, Task
 from ._worker.supervisor import Worker
@@ -47,11 +48,13 @@ __all__ = [
     "JobOptions",
     "KelpieError",
     "NotFound",
+    "Outbox",
     "OutcomeUnknown",
     "Request",
     "ResultNotKept",
     "RetryIn",
     "Snooze",
+    "Statement",
     "Stopped",
     "Task",
     "TooLarge",

@@ -137,7 +137,7 @@ def keeps_result(fields: Mapping[str, Any]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Request(Generic[R]):
-    """An encoded job that is not stored yet, for `enqueue_many` and `set_schedule`."""
+    """An encoded job that is not stored yet, for `enqueue_many`, `set_schedule` and `Outbox`."""
 
     kind: str
     queue: str

@@ -125,7 +125,7 @@ class Enqueuer(Generic[P, R]):
         return Enqueuer(self._app, self._handler, {**self._options, **options})
 
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> Request[R]:
-        """Encode a job without sending it, for `App.enqueue_many` and `App.set_schedule`."""
+        """Encode a job without sending it, for `enqueue_many`, `set_schedule` and `Outbox`."""
         handler = self._handler
         return new_request(
             self.kind,

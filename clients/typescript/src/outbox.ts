@@ -1,0 +1,140 @@
+// Makes the statement that adds jobs to an outbox table.
+
+import { encodeParts, type JobRequest, validateNow } from "./definition.js";
+import { byteLength, parseJson } from "./json.js";
+import { checkNames } from "./options.js";
+import { handlerTrace, traceHeader } from "./trace.js";
+
+export interface OutboxOptions {
+  /** Its name, or schema.name. Default "kelpie_outbox". */
+  table?: string | undefined;
+  /** Returns the W3C trace context of the caller. Default: that of the job whose handler runs. */
+  traceparent?: (() => string | undefined) | undefined;
+}
+
+/** An INSERT for `connection.query(sql, args)`. */
+export interface Statement {
+  sql: string;
+  args: (string | null)[];
+  /** Of the jobs, in their order. A duplicate of a unique job never gets its id. */
+  ids: string[];
+}
+
+const mostJobs = 1000;
+const largestPayload = 1 << 20;
+
+/** A table whose committed rows become jobs. It needs no node and no database driver. */
+export class Outbox {
+  readonly #table: string;
+  readonly #numbered: boolean;
+  readonly #traceparent: OutboxOptions["traceparent"];
+
+  /** MariaDB is "mysql". The placeholders are $1 for PostgreSQL, and else question marks. */
+  constructor(dialect: "postgres" | "mysql" | "sqlite", options: OutboxOptions = {}) {
+    checkNames(options, { table: true, traceparent: true });
+    const { table = "kelpie_outbox" } = options;
+    if (!["postgres", "mysql", "sqlite"].includes(dialect)) {
+      throw new TypeError(`dialect ${dialect}: must be postgres, mysql or sqlite`);
+    }
+    if (!/^([a-z_]\w{0,62}\.)?[a-z_]\w{0,62}$/i.test(table)) {
+      const rule = "must be name or schema.name, each 1 to 63 of A-Z a-z 0-9 _ and no digit first";
+      throw new TypeError(`table ${JSON.stringify(table)}: ${rule}`);
+    }
+    this.#table = table.replace(/\w+/g, dialect === "mysql" ? "`$&`" : '"$&"');
+    this.#numbered = dialect === "postgres";
+    this.#traceparent = options.traceparent;
+  }
+
+  /**
+   * Returns the statement for one `job.request(data)`, or for up to 1,000. Execute it once, in your transaction.
+   * @throws TypeError if a job is invalid, or if its schema is asynchronous
+   */
+  insert(jobs: JobRequest | Iterable<JobRequest>, options: { traceparent?: string | undefined } = {}): Statement {
+    checkNames(options, { traceparent: true });
+    const requests = Symbol.iterator in jobs ? [...jobs] : [jobs];
+    if (requests.length < 1 || requests.length > mostJobs) {
+      throw new TypeError(`${requests.length} jobs: one statement takes 1 to ${mostJobs}`);
+    }
+    const trace = traceHeader(options.traceparent ?? this.#traceparent?.() ?? handlerTrace.current());
+    const args: Statement["args"] = [];
+    const ids: string[] = [];
+    const rows = requests.map((request) => {
+      const uuid = crypto.randomUUID();
+      ids.push(request.options?.id ?? uuid);
+      const marks = [uuid, ...columnsOf(request, trace)].map((value) => {
+        args.push(value);
+        return this.#numbered ? `$${args.length}` : "?";
+      });
+      return `(${marks.join(", ")})`;
+    });
+    const sql = `INSERT INTO ${this.#table} (uuid, kind, queue, payload, options) VALUES ${rows.join(", ")}`;
+    return { sql, args, ids };
+  }
+}
+
+/** Returns kind, queue, payload and options. */
+function columnsOf(request: JobRequest, trace: object): (string | null)[] {
+  const { fields, payload } = encodeParts(request);
+  check(fields);
+  const bytes = byteLength(payload ?? "");
+  if (bytes > largestPayload) throw new TypeError(`payload of ${bytes} bytes: must be at most 1 MiB`);
+  const schema = request.definition?.schema;
+  if (schema) validateNow(schema, payload && parseJson(payload));
+  const { kind, queue = "default", ...rest } = fields;
+  const options = JSON.stringify({ ...rest, ...trace });
+  return [String(kind), String(queue), payload ?? null, options === "{}" ? null : options];
+}
+
+type Rule = [isValid: (value: unknown) => boolean, rule: string];
+
+const ms = (text: unknown): number => Number.parseInt(String(text), 10);
+const matches = (pattern: RegExp, rule: string): Rule => [(s) => typeof s === "string" && pattern.test(s), rule];
+const oneOf = (...words: unknown[]): Rule => [(word) => words.includes(word), `one of ${words.join(", ")}`];
+const between = (least: number, most: number): Rule => [
+  (n) => Number.isInteger(n) && Number(n) >= least && Number(n) <= most,
+  `${least} to ${most}`,
+];
+const lasts = (days: number): Rule => [
+  (text) => ms(text) >= 1 && ms(text) <= days * 86_400_000,
+  `1 ms to ${days * 24} hours`,
+];
+const name = matches(/^(?!(\.\.?|cluster)$)[\w.-]{1,100}$/, '1 to 100 of A-Z a-z 0-9 . _ -, and not "cluster"');
+const key = matches(/^[!-~]{1,100}$/, "1 to 100 printable ASCII characters without space");
+
+// The rules of a node. A row that breaks one fails only in the relay, after the commit.
+const rules: Record<string, Rule> = {
+  kind: name,
+  queue: name,
+  id: key,
+  group: key,
+  priority: between(0, 9),
+  max_attempts: between(1, 1_000_000),
+  unique: [(s) => typeof s === "string" && s !== "" && byteLength(s) <= 512, "1 to 512 bytes"],
+  at: matches(/^(19[7-9]\d|[2-9]\d{3})-/, "a date from 1970 to 9999"),
+  timeout: lasts(36500),
+  expires: lasts(36500),
+  unique_for: lasts(366),
+  backoff_base: lasts(1),
+  backoff_max: lasts(1),
+  backoff: oneOf("quadratic", "exponential", "constant"),
+  unique_while: oneOf("waiting"),
+  on_duplicate: oneOf("refuse", "replace", "update"),
+  order: oneOf("strict", "skip-dead"),
+  wait_replicas: [() => false, "left out; the relay has the setting outbox_replicas"],
+};
+
+function check(fields: Record<string, unknown>): void {
+  for (const [field, [isValid, rule]] of Object.entries(rules)) {
+    if (field in fields && !isValid(fields[field])) {
+      throw new TypeError(`${field} ${JSON.stringify(fields[field])}: must be ${rule}`);
+    }
+  }
+  const { id, unique, delay, at, order, group = "-", backoff_base: base = "1000ms", backoff_max: max = base } = fields;
+  if (delay && at) throw new TypeError("delay and at: give one of them");
+  if (id && unique) throw new TypeError("id and unique: give one of them");
+  if (!unique && (fields.unique_for || fields.unique_while || fields.on_duplicate)) {
+    throw new TypeError("uniqueFor, uniqueWhile and onDuplicate: the job needs unique");
+  }
+  if (order && group === "-") throw new TypeError("order: the job needs a group");
+  if (ms(max) < ms(base)) throw new TypeError(`backoff.max: must be at least backoff.delay, which is ${base}`);
+}
