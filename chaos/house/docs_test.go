@@ -46,7 +46,7 @@ func TestSchedulesPageShowsTestedCode(t *testing.T) {
 
 func TestGoGuideShowsTestedCode(t *testing.T) {
 	t.Parallel()
-	showsTestedCode(t, "docs/go.md", "examples/shop/main.go", "examples/shop/jobs.go", "examples/shop/web.go", "examples/shop/shop_test.go")
+	showsTestedCode(t, "docs/go.md", "examples/shop/main.go", "examples/shop/jobs.go", "examples/shop/orders.go", "examples/shop/web.go", "examples/shop/shop_test.go")
 }
 
 // showsTestedCode checks that the Go blocks of a page are parts of files that tests run.

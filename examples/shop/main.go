@@ -1,5 +1,6 @@
-// Shop is a web application with background jobs. An order enqueues an invoice, and a node in
-// the same process sends it. Copy this folder to start your own.
+// Shop is a web application with background jobs. It stores an order and the job for its invoice in
+// one transaction, and a node in the same process sends the invoice. Copy this folder to start
+// your own.
 package main
 
 import (
@@ -19,13 +20,15 @@ import (
 
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
-type settings struct{ redis, listen, gossip, password string }
+type settings struct{ redis, db, listen, gossip, password string }
 
 func main() {
 	s := settings{password: os.Getenv("SHOP_PASSWORD")}
 	flag.StringVar(&s.redis, "redis", "redis://127.0.0.1:6379", "address of Redis")
+	flag.StringVar(&s.db, "db", "shop.db", "SQLite file of the orders")
 	flag.StringVar(&s.listen, "listen", "127.0.0.1:8080", "address of the web server")
 	flag.StringVar(&s.gossip, "gossip", "", "address for the gossip between nodes, or off")
 	flag.Parse()
@@ -57,22 +60,28 @@ func run(ctx context.Context, s settings) error {
 	}
 	defer client.Close()
 
-	routes, err := newRoutes(client, s.password)
+	orders, err := openOrders(ctx, s.db, client)
+	if err != nil {
+		return err
+	}
+	defer orders.Close()
+
+	routes, err := newRoutes(client, orders, s.password)
 	if err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error)
-	go func() { ended <- runNode(ctx, s, Biller{Send: printInvoice}) }()
+	go func() { ended <- runNode(ctx, s, orders.relay, Biller{Send: printInvoice}) }()
 	go func() { ended <- serve(ctx, s.listen, routes) }()
 	err = <-ended
 	stop()
 	return errors.Join(err, <-ended)
 }
 
-// runNode runs jobs until ctx ends, and then lets the handlers finish.
-func runNode(ctx context.Context, s settings, b Biller) error {
+// runNode relays and runs jobs until ctx ends, and then lets the handlers finish.
+func runNode(ctx context.Context, s settings, relay *outbox.Relay, b Biller) error {
 	n, err := node.New(node.Config{
 		Redis:      s.redis,
 		Gossip:     s.gossip,
@@ -85,6 +94,7 @@ func runNode(ctx context.Context, s settings, b Biller) error {
 	if err != nil {
 		return err
 	}
+	n.AddRelay(relay)
 	node.Handle(n, SendInvoice, b.Handle)
 	return n.Run(ctx)
 }

@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,26 +16,38 @@ import (
 
 // These tests need no Redis.
 
-// order posts an order, and expects that the shop accepts it.
-func order(t *testing.T, s *queuetest.Space, body string) {
-	t.Helper()
-	w := httptest.NewRecorder()
-	placeOrder(s.Client())(w, httptest.NewRequest(http.MethodPost, "/orders", strings.NewReader(body)))
-	if w.Code != http.StatusAccepted {
-		t.Fatalf("status %d: %s", w.Code, w.Body)
-	}
-}
-
 func TestARepeatedOrderHasOneInvoice(t *testing.T) {
 	s := queuetest.New(t)
-	order(t, s, `{"order":17,"to":"ada@example.org"}`)
-	order(t, s, `{"order":17,"to":"ada@example.org"}`)
+	orders, err := openOrders(t.Context(), filepath.Join(t.TempDir(), "shop.db"), s.Client())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer orders.Close()
+	for range 2 {
+		w := httptest.NewRecorder()
+		placeOrder(orders)(w, httptest.NewRequest(http.MethodPost, "/orders", strings.NewReader(`{"order":17,"to":"ada@example.org"}`)))
+		if w.Code != http.StatusAccepted {
+			t.Fatalf("status %d: %s", w.Code, w.Body)
+		}
+	}
+	if err := orders.relay.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	queuetest.RequireEnqueued(t, s, SendInvoice, queuetest.Input(Invoice{17, "ada@example.org"}), queuetest.Times(1))
+}
+
+// enqueue adds a job without a transaction.
+func enqueue(t *testing.T, client *queue.Client, in Invoice) {
+	t.Helper()
+	_, err := SendInvoice.Enqueue(t.Context(), client, in, queue.JobOptions{ID: fmt.Sprint("invoice-", in.Order)})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func TestAFullMailboxDelaysTheInvoice(t *testing.T) {
 	s := queuetest.New(t, queuetest.Options{Middleware: []queue.Middleware{logAttempt}})
-	order(t, s, `{"order":17,"to":"ada@example.org"}`)
+	enqueue(t, s.Client(), Invoice{17, "ada@example.org"})
 
 	full := Biller{Send: func(context.Context, Invoice) error { return ErrMailboxFull }}
 	queuetest.Work(t, s, SendInvoice, full.Handle)
@@ -48,7 +62,7 @@ func TestAFullMailboxDelaysTheInvoice(t *testing.T) {
 
 func TestAnInvoiceWithoutAnAddressIsDead(t *testing.T) {
 	s := queuetest.New(t)
-	order(t, s, `{"order":17,"to":"ada"}`)
+	enqueue(t, s.Client(), Invoice{17, "ada"})
 	queuetest.Work(t, s, SendInvoice, Biller{}.Handle)
 	reasons, err := whyDead(t.Context(), s.Client())
 	if err != nil || len(reasons) != 1 || !strings.Contains(reasons[0], `"ada" is no address`) {

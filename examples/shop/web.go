@@ -3,8 +3,6 @@ package main
 import (
 	"crypto/subtle"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 
@@ -15,7 +13,7 @@ import (
 )
 
 // newRoutes returns all pages of the shop.
-func newRoutes(client *queue.Client, password string) (http.Handler, error) {
+func newRoutes(client *queue.Client, orders *Orders, password string) (http.Handler, error) {
 	admin := login{password}
 	jobs, err := dashboard.Mount(client, dashboard.MountOptions{BasePath: "/admin/jobs", Authorize: admin.user})
 	if err != nil {
@@ -24,28 +22,24 @@ func newRoutes(client *queue.Client, password string) (http.Handler, error) {
 	mux := http.NewServeMux()
 	mux.Handle("/admin/jobs/", admin.require(jobs))
 	mux.Handle("GET /admin/metrics", admin.require(promhttp.Handler()))
-	mux.Handle("POST /orders", placeOrder(client))
+	mux.Handle("POST /orders", placeOrder(orders))
 	return mux, nil
 }
 
-// placeOrder enqueues the invoice of an order. A repeated request enqueues no second one.
-func placeOrder(client *queue.Client) http.HandlerFunc {
+// placeOrder takes an order. A repeated request changes nothing.
+func placeOrder(orders *Orders) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in Invoice
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&in); err != nil || in.Order < 1 {
 			http.Error(w, `send JSON such as {"order":17,"to":"ada@example.org"}`, http.StatusBadRequest)
 			return
 		}
-		_, err := SendInvoice.Enqueue(r.Context(), client, in, queue.JobOptions{ID: fmt.Sprint("invoice-", in.Order)})
-		switch {
-		case err == nil, errors.Is(err, queue.ErrExists):
-			w.WriteHeader(http.StatusAccepted)
-		case errors.Is(err, queue.ErrReserved):
-			http.Error(w, "the invoice of this order was cancelled", http.StatusConflict)
-		default:
-			slog.ErrorContext(r.Context(), "enqueue failed", "order", in.Order, "error", err)
+		if err := orders.Place(r.Context(), in); err != nil {
+			slog.ErrorContext(r.Context(), "order failed", "order", in.Order, "error", err)
 			http.Error(w, "please try again", http.StatusServiceUnavailable)
+			return
 		}
+		w.WriteHeader(http.StatusAccepted)
 	}
 }
 

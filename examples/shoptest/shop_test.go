@@ -37,7 +37,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func startShop(t *testing.T, redis string) *shop {
+func buildShop(t *testing.T) string {
 	program := os.Getenv("KELPIE_TEST_SHOP")
 	if program == "" {
 		program = filepath.Join(t.TempDir(), "shop")
@@ -45,6 +45,10 @@ func startShop(t *testing.T, redis string) *shop {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}
+	return program
+}
+
+func startShop(t *testing.T, program, redis, db string) *shop {
 	group := must(process.Open(process.Options{}))
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -54,7 +58,7 @@ func startShop(t *testing.T, redis string) *shop {
 	})
 	s := &shop{t: t, Child: must(group.Start(process.Command{
 		Name: "shop", Program: program, Env: []string{"SHOP_PASSWORD=secret"},
-		Args: []string{"-redis", redis, "-listen", "127.0.0.1:0", "-gossip", "127.0.0.1:0"},
+		Args: []string{"-redis", redis, "-db", db, "-listen", "127.0.0.1:0", "-gossip", "127.0.0.1:0"},
 	}))}
 	s.address = s.awaitLog(`listening url=http://(\S+)\n`)[1]
 	return s
@@ -95,7 +99,8 @@ func TestTheShopOnARealRedis(t *testing.T) {
 	redis := redistest.Dedicated(t)
 	client := must(queue.New(redis.Client(t), queue.Options{}))
 	defer client.Close()
-	s := startShop(t, redis.URL())
+	program, db := buildShop(t), filepath.Join(t.TempDir(), "shop.db")
+	s := startShop(t, program, redis.URL(), db)
 
 	text(s.send("", "/orders", `{"order":17,"to":"ada@example.org"}`, http.StatusAccepted))
 	text(s.send("", "/orders", `{"order":18,"to":"nobody"}`, http.StatusAccepted))
@@ -113,7 +118,7 @@ func TestTheShopOnARealRedis(t *testing.T) {
 		redistest.Eventually(t, path+" has "+want, func() bool { return strings.Contains(text(s.send("secret", path, "", http.StatusOK)), want) })
 	}
 
-	// An open stream does not delay the stop, and a request that outlasts the node still enqueues.
+	// An open stream does not delay the stop, and an order that outlasts the node gets its invoice at the next start.
 	defer s.send("secret", "/admin/jobs/v1/events", "", http.StatusOK).Body.Close()
 	const late = `{"order":19,"to":"ada@example.org"}`
 	conn := must(net.Dial("tcp", s.address))
@@ -129,7 +134,8 @@ func TestTheShopOnARealRedis(t *testing.T) {
 		t.Errorf("the last order: %s: %s", r.Status, text(r))
 	}
 	redistest.Eventually(t, "the shop has ended", s.HasEnded)
-	if job := must(client.Job(t.Context(), "mail", "invoice-19")); s.Err() != nil || job.State != queue.Waiting {
-		t.Errorf("the shop ended with %v, and the last invoice is %s", s.Err(), job.State)
+	if s.Err() != nil {
+		t.Errorf("the shop ended with %v", s.Err())
 	}
+	startShop(t, program, redis.URL(), db).awaitLog("invoice for order 19")
 }
