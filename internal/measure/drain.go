@@ -128,7 +128,6 @@ func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int)
 	if err != nil {
 		return 0, Cost{}, err
 	}
-	reached := l.reach(jobs)
 	start := time.Now()
 	if err := r.setGrouped(ctx, queues, true); err != nil {
 		return 0, Cost{}, err
@@ -139,13 +138,8 @@ func (r *round) drain(ctx context.Context, l *ledger, queues []string, jobs int)
 	if err := w.begin(); err != nil {
 		return 0, Cost{}, err
 	}
-	if err := r.await(ctx, l, reached); err != nil {
+	if err := r.awaitEnds(ctx, l, queues, jobs); err != nil {
 		return 0, Cost{}, err
-	}
-	if int(l.handled.Load()) >= jobs { // else some are lost, and the ledger says so
-		if err := r.settled(ctx, queues, jobs); err != nil {
-			return 0, Cost{}, err
-		}
 	}
 	took = time.Since(start)
 	after, err := r.read(ctx)

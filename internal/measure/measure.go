@@ -28,6 +28,7 @@
 //     started. With Options.Groups that time includes the sorting of the jobs into
 //     their groups.
 //   - enqueue: from the first call to the return of the last.
+//   - flow: from the first call until the last job is completed. The workers run all the time.
 //   - trickle: each producer is a child process that sends one job at a random moment
 //     of every 50 ms. The cost includes the periodic work of the node.
 //   - pickup: from the call of Enqueue to the first line of the handler, both in
@@ -105,6 +106,9 @@ var catalogue = []definition{
 	{About{"recovery", "from kill -9 of a process to the start of the last job that it held, elsewhere"}, false, recovery},
 	{About{"idle", "what a node without work asks of Redis"}, false, idle},
 }
+
+// known has one more measure, which only chaos/bench/peers asks for.
+var known = append(slices.Clip(catalogue), definition{About{Name: "flow"}, true, flow})
 
 // Catalogue lists every measure in the order in which they run.
 func Catalogue() []About {
@@ -222,7 +226,7 @@ func (b *bench) startProxy(ctx context.Context) (stop func(), err error) {
 
 // measure runs one of the catalogue as often as asked for.
 func (b *bench) measure(ctx context.Context, name string) ([]Measure, error) {
-	m := catalogue[slices.IndexFunc(catalogue, func(d definition) bool { return d.Name == name })]
+	m := known[slices.IndexFunc(known, func(d definition) bool { return d.Name == name })]
 	first := 1
 	if m.warmup {
 		first = 0

@@ -115,7 +115,7 @@ func (o Options) check() error {
 	faults := []error{queue.CheckURL(o.Redis), queue.CheckName("prefix", o.Prefix)}
 	add := func(err error) { faults = append(faults, err) }
 	for _, m := range o.Measures {
-		if !slices.ContainsFunc(catalogue, func(one definition) bool { return one.Name == m }) {
+		if !slices.ContainsFunc(known, func(one definition) bool { return one.Name == m }) {
 			add(fmt.Errorf("measure %q: there is none of this name", m))
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // System is another job system. The measures enqueue-single, enqueue, enqueue-bulk,
-// drain, drain-json, trickle, pickup, lateness and memory (of waiting and delayed jobs)
-// run on it in the same way as on Kelpie. It must be safe for concurrent use.
+// drain, drain-json, flow, trickle, pickup, lateness and memory (of waiting and delayed
+// jobs) run on it in the same way as on Kelpie. It must be safe for concurrent use.
 type System interface {
 	// Enqueue stores the jobs with one call, if the system has a call for many.
 	Enqueue(ctx context.Context, jobs []Job) error

@@ -78,18 +78,29 @@ func (r *round) scripts(ctx context.Context, from, n int) error {
 // sender sends n items from number from on with one call.
 type sender func(ctx context.Context, from, n int) error
 
-// throughput lets so many callers send all items, each some at a time, and measures
-// how many a second they are. Each caller gets a sender of its own.
+// throughput measures how many items a second sendAll sends, and what they cost.
 func (r *round) throughput(ctx context.Context, step string, items, callers, each int, newSender func() sender) (outcome, error) {
-	var next atomic.Int64
-	calls := newTimer()
 	before, err := r.read(ctx)
 	if err != nil {
 		return outcome{}, err
 	}
-	end := r.progress.step(step, items, func() int { return int(next.Load()) })
+	took, calls, err := r.sendAll(ctx, step, items, callers, each, newSender)
+	if err != nil {
+		return outcome{}, err
+	}
+	after, err := r.read(ctx)
+	cost := before.cost(after, items)
+	return outcome{unit: "jobs/s", better: Higher, value: float64(items) / took.Seconds(), times: calls.h, cost: &cost}, err
+}
+
+// sendAll lets so many callers send all items, each some at a time. It returns the time of
+// the whole and those of the calls. Each caller gets a sender of its own.
+func (r *round) sendAll(ctx context.Context, step string, items, callers, each int, newSender func() sender) (time.Duration, *timer, error) {
+	var next atomic.Int64
+	calls := newTimer()
+	defer r.progress.step(step, items, func() int { return int(next.Load()) })()
 	start := time.Now()
-	err = concurrently(ctx, callers, func(ctx context.Context) error {
+	err := concurrently(ctx, callers, func(ctx context.Context) error {
 		send := newSender()
 		for {
 			from := int(next.Add(int64(each))) - each
@@ -103,14 +114,7 @@ func (r *round) throughput(ctx context.Context, step string, items, callers, eac
 			calls.since(sent)
 		}
 	})
-	took := time.Since(start)
-	end()
-	if err != nil {
-		return outcome{}, err
-	}
-	after, err := r.read(ctx)
-	cost := before.cost(after, items)
-	return outcome{unit: "jobs/s", better: Higher, value: float64(items) / took.Seconds(), times: calls.h, cost: &cost}, err
+	return time.Since(start), calls, err
 }
 
 func enqueueSingle(ctx context.Context, r *round) ([]outcome, error) {

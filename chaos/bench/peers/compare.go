@@ -41,10 +41,21 @@ var comparisons = []comparison{
 	{name: "enqueue-single", title: "enqueue, one caller, one by one", measure: "enqueue-single", variants: []string{"kelpie, bare"}},
 	{name: "enqueue", title: "enqueue, 50 goroutines one by one", measure: "enqueue"},
 	{name: "bulk", title: "enqueue, 1,000 a call, one caller", measure: "enqueue-bulk", without: "asynq", why: "it has no call for many", variants: []string{"river, blind"}},
+	{
+		name: "outbox", title: "from 20 callers with 1 job in a transaction to completed jobs", measure: "flow",
+		options: measure.Options{Processes: 1, Workers: 2000, Callers: 20, Batch: 1}, without: "asynq", why: "it has no transactions",
+	},
+	{
+		name: "outbox-100", title: "from 4 callers with 100 jobs in a transaction to completed jobs", measure: "flow", variants: []string{"river, blind"},
+		options: measure.Options{Processes: 1, Workers: 2000, Callers: 4, Batch: 100}, without: "asynq", why: "it has no transactions",
+	},
 	{name: "pickup", title: "pickup by an idle process, from the call of enqueue to the handler", measure: "pickup", variants: []string{"asynq, eager"}},
 	{name: "lateness", title: "start of delayed jobs after their due time, with far ones beside them", measure: "lateness", variants: []string{"asynq, eager"}},
 	{name: "memory", title: "memory of the store for each job", measure: "memory"},
 }
+
+// inTransactions reports whether the jobs are inserted in transactions of PostgreSQL.
+func (c comparison) inTransactions() bool { return c.measure == "flow" }
 
 // contender is a system with its settings. Child processes get it as JSON.
 type contender struct {
@@ -55,9 +66,12 @@ type contender struct {
 	Blind     bool   // river does not return what became of each job of a bulk
 	PID       int    // of PostgreSQL
 	Profile   string // folder for CPU profiles of child processes
+
+	Transactions bool   // jobs are inserted beside a row of the application
+	Redis        string // behind the outbox of Kelpie
 }
 
-// open connects to the system. It returns nil for Kelpie, which the measures know.
+// open connects to the system. It returns nil for Kelpie without an outbox, which the measures know.
 func (c contender) open(ctx context.Context) (measure.System, func() error, error) {
 	switch c.Name {
 	case "asynq":
@@ -66,6 +80,10 @@ func (c contender) open(ctx context.Context) (measure.System, func() error, erro
 		return openBare(c)
 	case "river":
 		return openRiver(ctx, c)
+	case "kelpie":
+		if c.Transactions {
+			return openOutbox(ctx, c)
+		}
 	}
 	return nil, func() error { return nil }, nil
 }
@@ -92,7 +110,7 @@ type peer struct {
 
 func describePeers(names []string) (all []peer) {
 	modules := map[string]string{"asynq": "github.com/hibiken/asynq", "river": "github.com/riverqueue/river"}
-	settings := map[string][]string{"kelpie": {"as in kelpie bench", "bare: only the commands that its promises need, as a lower bound"}, "asynq": asynqSettings, "river": riverSettings}
+	settings := map[string][]string{"kelpie": {"as in kelpie bench", "bare: only the commands that its promises need, as a lower bound", "outbox: one relay with its defaults, on River's PostgreSQL and pool"}, "asynq": asynqSettings, "river": riverSettings}
 	for _, name := range names {
 		p := peer{Name: name, Version: "this tree", Settings: settings[name]}
 		if info, ok := debug.ReadBuildInfo(); ok && name != "kelpie" {
@@ -163,6 +181,10 @@ func (r *report) measure(ctx context.Context, o options, redis string, stores ma
 func (c comparison) run(ctx context.Context, o options, redis, label string, stores map[string]contender) (*measure.Report, error) {
 	name, variant, _ := strings.Cut(label, ", ")
 	who := stores[name]
+	if c.inTransactions() {
+		who = stores["river"]
+		who.Transactions, who.Redis = true, redis
+	}
 	who.Name, who.Retention, who.Eager, who.Blind, who.Profile = name, c.options.Retention, variant == "eager", variant == "blind", o.profile
 	if variant == "bare" {
 		who.Name, c.options.Prefix = variant, variant
@@ -272,6 +294,8 @@ var bars = []bar{
 	{Measure: "enqueue-single", Figure: "store CPU s/100k", Against: "asynq", Bound: 1},
 	{Measure: "enqueue", Figure: "jobs/s", Against: "asynq", Bound: 2},
 	{Measure: "bulk", Figure: "jobs/s", Against: "river", Bound: 4},
+	{Measure: "outbox", Figure: "jobs/s", Against: "river", Bound: 1},
+	{Measure: "outbox-100", Figure: "jobs/s", Against: "river", Bound: 1},
 	{Measure: "pickup", Figure: "p99 ms", Bound: 2},
 	{Measure: "lateness", Figure: "p99 ms", Bound: 3},
 	{Measure: "lateness", Figure: "early jobs", Bound: 0},

@@ -94,7 +94,7 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	f.SetOutput(usage)
 	names := f.String("peers", "kelpie,asynq,river", "systems to compare")
 	quick := f.Bool("quick", false, "a tenth of the jobs and one run: whether it works, not how fast")
-	f.IntVar(&o.sizes.Jobs, "jobs", 100_000, "jobs of a run of drain, enqueue, bulk and memory")
+	f.IntVar(&o.sizes.Jobs, "jobs", 100_000, "jobs of a run of drain, enqueue, bulk, outbox and memory")
 	f.IntVar(&o.sizes.Samples, "samples", 1000, "jobs of a run of pickup and lateness")
 	f.IntVar(&o.sizes.Far, "far", 500_000, "jobs that are due in a year, beside those of lateness")
 	f.DurationVar(&o.sizes.Watch, "watch", 10*time.Second, "length of a run of trickle")
@@ -164,14 +164,15 @@ func run(ctx context.Context, args []string, out, progress io.Writer) (err error
 	r := report{Redis: redis.Name() + ", without AOF and snapshots", Sizes: o.sizes, Runs: o.runs}
 	defer redis.Close()
 	stores := map[string]contender{"kelpie": {Address: redis.URL()}, "asynq": {Address: redis.URL()}}
-	if slices.Contains(o.peers, "river") {
+	if slices.Contains(o.peers, "river") || slices.ContainsFunc(o.comparisons, comparison.inTransactions) {
 		postgres, stop, err := startPostgres(ctx, g)
 		if stop != nil {
 			defer stop()
 		}
 		switch {
 		case errors.Is(err, errNoPostgres):
-			fmt.Fprintf(progress, "without river: %v\n", err)
+			fmt.Fprintf(progress, "without river and the outbox: %v\n", err)
+			o.comparisons = slices.DeleteFunc(slices.Clone(o.comparisons), comparison.inTransactions)
 			o.peers = slices.DeleteFunc(o.peers, func(name string) bool { return name == "river" })
 		case err != nil:
 			return err

@@ -122,7 +122,12 @@ func TestRiverIsMeasuredWherePostgresIs(t *testing.T) {
 	if _, err := findPostgres(); err != nil {
 		t.Skip(err)
 	}
-	r := runJSON(t, "-peers", "kelpie,river", "drain", "bulk", "lateness", "memory")
+	r := runJSON(t, "-peers", "kelpie,river", "drain", "bulk", "outbox", "outbox-100", "lateness", "memory")
+	for _, run := range [][2]string{{"outbox", "kelpie"}, {"outbox", "river"}, {"outbox-100", "kelpie"}, {"outbox-100", "river"}, {"outbox-100", "river, blind"}} {
+		if whole, inserts := r.only(run[0], "jobs/s", run[1]), r.only(run[0], "jobs/s inserted", run[1]); whole <= 0 || whole > inserts {
+			t.Errorf("%v completed %v jobs/s, and inserted %v", run, whole, inserts)
+		}
+	}
 	for figure, measure := range map[string]string{"jobs/s": "drain", "store CPU s/100k": "bulk", "p99 ms": "lateness"} {
 		if got := r.only(measure, figure, "river"); got < 0 {
 			t.Errorf("%s of river has no %s", measure, figure)
@@ -144,8 +149,8 @@ func TestWithoutPostgresRiverIsLeftOut(t *testing.T) {
 	}
 	t.Setenv("PATH", dir+":/usr/bin:/bin")
 	var out, progress bytes.Buffer
-	err := run(t.Context(), []string{"-peers", "kelpie,river", "-runs", "1", "-jobs", "300", "memory"}, &out, &progress)
-	if err != nil || !strings.Contains(progress.String(), "without river: no PostgreSQL") {
+	err := run(t.Context(), []string{"-peers", "kelpie,river", "-runs", "1", "-jobs", "300", "outbox", "memory"}, &out, &progress)
+	if err != nil || !strings.Contains(progress.String(), "without river and the outbox: no PostgreSQL") {
 		t.Errorf("%v, and it says %s", err, progress.String())
 	}
 }

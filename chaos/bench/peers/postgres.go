@@ -32,7 +32,7 @@ var postgresSettings = []string{
 }
 
 // startPostgres makes a database in a temporary folder and starts a server on it that
-// only 127.0.0.1 reaches, with the tables of River. It runs as the user postgres or
+// only 127.0.0.1 reaches, with the tables of all systems. It runs as the user postgres or
 // nobody if this process runs as root, which PostgreSQL refuses to do.
 func startPostgres(ctx context.Context, g *process.Group) (_ contender, stop func(), err error) {
 	none := contender{}
@@ -88,7 +88,17 @@ func startPostgres(ctx context.Context, g *process.Group) (_ contender, stop fun
 	return c, stop, makeTables(ctx, c.Address, child)
 }
 
-// makeTables waits until the server answers, and makes the tables of River.
+// openPool returns the pool of one process. It is the same for all systems.
+func openPool(ctx context.Context, address string) (*pgxpool.Pool, error) {
+	config, err := pgxpool.ParseConfig(address)
+	if err != nil {
+		return nil, err
+	}
+	config.MaxConns = 30
+	return pgxpool.NewWithConfig(ctx, config)
+}
+
+// makeTables waits until the server answers, and makes the tables.
 func makeTables(ctx context.Context, address string, child *process.Child) error {
 	pool, err := pgxpool.New(ctx, address)
 	if err != nil {
@@ -101,6 +111,13 @@ func makeTables(ctx context.Context, address string, child *process.Child) error
 			return fmt.Errorf("postgres does not answer: %w: %s", err, child.LogTail(5))
 		}
 		time.Sleep(50 * time.Millisecond)
+	}
+	schema, err := box.Schema()
+	if err != nil {
+		return err
+	}
+	if _, err := pool.Exec(ctx, ordersTable+schema); err != nil {
+		return err
 	}
 	m, err := rivermigrate.New(riverpgxv5.New(pool), nil)
 	if err != nil {

@@ -45,12 +45,7 @@ type riverSystem struct {
 }
 
 func openRiver(ctx context.Context, c contender) (measure.System, func() error, error) {
-	config, err := pgxpool.ParseConfig(c.Address)
-	if err != nil {
-		return nil, nil, err
-	}
-	config.MaxConns = 30
-	pool, err := pgxpool.NewWithConfig(ctx, config)
+	pool, err := openPool(ctx, c.Address)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,6 +74,11 @@ func (r *riverSystem) Enqueue(ctx context.Context, jobs []measure.Job) error {
 	n := 1
 	var err error
 	switch {
+	case r.Transactions:
+		err = placeOrder(ctx, r.pool, func(tx pgx.Tx) (err error) {
+			n, err = r.insertTx(ctx, tx, params)
+			return err
+		})
 	case len(jobs) == 1:
 		_, err = r.client.Insert(ctx, params[0].Args, params[0].InsertOpts)
 	case r.Blind:
@@ -91,6 +91,18 @@ func (r *riverSystem) Enqueue(ctx context.Context, jobs []measure.Job) error {
 		err = fmt.Errorf("it stored %d of %d jobs", n, len(jobs))
 	}
 	return err
+}
+
+func (r *riverSystem) insertTx(ctx context.Context, tx pgx.Tx, params []river.InsertManyParams) (int, error) {
+	switch {
+	case len(params) == 1:
+		_, err := r.client.InsertTx(ctx, tx, params[0].Args, params[0].InsertOpts)
+		return 1, err
+	case r.Blind:
+		return r.client.InsertManyFastTx(ctx, tx, params)
+	}
+	rows, err := r.client.InsertManyTx(ctx, tx, params)
+	return len(rows), err
 }
 
 func (r *riverSystem) Work(ctx context.Context, workers int, handle func([]byte)) error {
@@ -115,9 +127,9 @@ func (r *riverSystem) Unfinished(ctx context.Context) (n int, err error) {
 	return n, err
 }
 
-// Clear empties the table of jobs and updates its statistics.
+// Clear empties the tables and updates the statistics of the jobs.
 func (r *riverSystem) Clear(ctx context.Context) error {
-	_, err := r.pool.Exec(ctx, "TRUNCATE river_job; ANALYZE river_job")
+	_, err := r.pool.Exec(ctx, "TRUNCATE river_job, orders; ANALYZE river_job")
 	return err
 }
 
