@@ -166,9 +166,13 @@ func (s *jobStream) Read(p []byte) (int, error) {
 	if s.budget <= 0 {
 		return 0, tooLarge.errorf("a line is %v", input.ErrLongLine)
 	}
-	_ = http.NewResponseController(s.w).SetReadDeadline(time.Now().Add(streamIdle)) // the read reports a closed connection
+	control := http.NewResponseController(s.w)
+	_ = control.SetReadDeadline(time.Now().Add(streamIdle)) // the read reports a closed connection
 	web.SuspendWriteTimeout(s.w)
 	n, err := 0, s.stopping.Err()
+	if err != nil { // the stop came between two reads, and the server must not wait for the rest of the body
+		_ = control.SetReadDeadline(time.Now())
+	}
 	for err == nil && n < len(p) && (n == 0 || s.r.ContentLength > 0) {
 		var more int
 		more, err = s.r.Body.Read(p[n:])
