@@ -294,7 +294,7 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 			t.Errorf("key %s is not read before the first write: a wrong type would fail in the middle", k)
 		}
 	}
-	if f.name != "define" && f.name != "report" && f.name != "assign" && f.name != "notices" { // they move no job and no session, so they have no log
+	if f.name != "define" && f.name != "report" && f.name != "assign" && f.name != "notices" && f.name != "receipts" { // they move no job and no session, so they have no log
 		checkLast(t, f, first)
 	}
 	if m := aRing.FindAllStringIndex(f.body, -1); m != nil && m[0][0] < first {
