@@ -104,7 +104,7 @@ func TestEachCommittedRowMakesOneJobThroughCrashes(t *testing.T) {
 		if s.name == "pgbouncer" {
 			rounds /= 2
 		}
-		began, redis := time.Now(), redistest.Dedicated(t, redistest.WithAOF("always"))
+		redis := redistest.Dedicated(t, redistest.WithAOF("always"))
 		r := &crashRun{fixture: newFixture(t, s), program: program, group: newGroup(t), runs: make([]atomic.Int32, rounds*txPerRound*rowsPerTx)}
 		r.client = r.connect(redis.URL(), queue.Options{})
 		r.exec("CREATE TABLE orders (tx int PRIMARY KEY)")
@@ -120,7 +120,6 @@ func TestEachCommittedRowMakesOneJobThroughCrashes(t *testing.T) {
 			r.round(round, map[int]func(){rounds / 3: s.restart, 2 * rounds / 3: redis.Restart}[round])
 		}
 		r.judge(rounds)
-		t.Logf("%v", time.Since(began).Round(time.Second))
 	})
 }
 
@@ -281,8 +280,8 @@ func (r *crashRun) judge(kills int) {
 		lost += 1 - min(runs, 1)
 		ranAgain += max(runs-1, 0)
 	}
-	r.Logf("%d rows, %d committed, %d late commits; %d kills, %d between enqueue and DELETE, %d after it; %d jobs, %d lost, %d of rolled back rows, %d ran again",
-		len(r.runs), committed, r.lateCommits.Load(), kills, r.beforeDelete, r.afterDelete, r.stored(), lost, uncommitted, ranAgain)
+	r.Logf("%s: %d rows, %d committed, %d late commits; %d kills, %d between enqueue and DELETE, %d after it; %d jobs, %d lost, %d of rolled back rows, %d ran again",
+		r.server.name, len(r.runs), committed, r.lateCommits.Load(), kills, r.beforeDelete, r.afterDelete, r.stored(), lost, uncommitted, ranAgain)
 	r.equal("committed rows", r.count("SELECT count(*) FROM orders")*rowsPerTx, committed)
 	r.equal("lost jobs, jobs of rolled back rows, and bad rows", []int{lost, uncommitted, int(r.status().Bad)}, []int{0, 0, 0})
 	r.want(0, committed)

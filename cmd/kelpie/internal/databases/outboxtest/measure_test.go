@@ -54,7 +54,7 @@ func measureStarts(f *fixture, relays int, wake bool, limit time.Duration) {
 	}
 	slices.Sort(took)
 	p99 := took[jobs*99/100]
-	f.Logf("%d jobs: p50 %v, p99 %v, max %v", jobs, took[jobs/2], p99, took[jobs-1])
+	f.Logf("%s, %d jobs: p50 %v, p99 %v, max %v", f.Name(), jobs, took[jobs/2], p99, took[jobs-1])
 	f.equal("jobs", f.stored(), jobs)
 	if judged && p99 > limit {
 		f.Errorf("p99 is %v, want at most %v", p99, limit)
@@ -94,6 +94,6 @@ func peakMemory(f *fixture, program string, rows int) float64 {
 	_, peak, _ := strings.Cut(string(must(os.ReadFile(fmt.Sprintf("/proc/%d/status", relay.PID())))), "VmHWM:")
 	var kib float64
 	must(fmt.Sscan(peak, &kib))
-	f.Logf("%d rows: peak memory %.1f MiB, relayed in %v", rows, kib/1024, took.Round(100*time.Millisecond))
+	f.Logf("%s, %d rows: peak memory %.1f MiB, relayed in %v", f.server.name, rows, kib/1024, took.Round(100*time.Millisecond))
 	return kib / 1024
 }
