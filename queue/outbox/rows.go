@@ -39,10 +39,14 @@ func cut(column string, most int) string {
 
 var readColumns = strings.Join([]string{"seq", "uuid", cut("kind", 200), cut("queue", 200), cut("payload", maxColumn), cut("options", maxColumn)}, ", ")
 
+// isPending means "error IS NULL". Until PostgreSQL has statistics of a backlog, it expects few rows
+// for that form, and each read would scan and sort the whole table.
+const isPending = "CASE WHEN error IS NULL THEN 1 ELSE 0 END <> 0"
+
 // read returns the first rows that have no error and belong to none of the skipped queues. It says
 // whether it has stopped at a limit.
 func (t table) read(ctx context.Context, db *sql.DB, limit int, skipped []any) (rows []row, full bool, err error) {
-	q, where := t.query(), "error IS NULL"
+	q, where := t.query(), isPending
 	if len(skipped) > 0 {
 		where += " AND queue NOT IN (" + q.add(skipped...) + ")"
 	}

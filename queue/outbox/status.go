@@ -48,7 +48,7 @@ func (t table) count(ctx context.Context, db *sql.DB) (Status, error) {
 	s := Status{Errors: []RowError{}}
 	var age sql.NullFloat64
 	err := db.QueryRowContext(ctx, "SELECT count(*) - count(error), count(error), "+
-		"(SELECT "+t.ageMS+" FROM "+t.quoted+" WHERE error IS NULL ORDER BY seq LIMIT 1) FROM "+t.quoted).Scan(&s.Pending, &s.Bad, &age)
+		"(SELECT "+t.ageMS+" FROM "+t.quoted+" WHERE "+isPending+" ORDER BY seq LIMIT 1) FROM "+t.quoted).Scan(&s.Pending, &s.Bad, &age)
 	s.OldestMS = max(int64(age.Float64), 0)
 	return s, err
 }

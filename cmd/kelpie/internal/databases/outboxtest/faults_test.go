@@ -29,7 +29,7 @@ func aFailingQueueBlocksNoOther(f *fixture) {
 	f.insertMany("ping", "broken")
 	f.commit(job("good"))
 	var reads atomic.Int64
-	f.intercept(steps{afterRead: func() { reads.Add(1) }})
+	f.intercept(steps{afterRead: func(string) { reads.Add(1) }})
 	f.background(f.relay.Run)
 	relayed := func() bool { return f.relay.Info().Relayed == 1 }
 	redistest.Eventually(f, "the other queue has its job", func() bool { return relayed() || reads.Load() > 50 })
@@ -138,7 +138,7 @@ func aNewRowWithAnOldSeqIsNotDeleted(f *fixture) {
 func aPausedRelayMakesNoSecondJob(f *fixture) {
 	s, work := f.inMemory()
 	other, pause := f.relay, func() {}
-	f.intercept(steps{afterRead: func() { pause() }})
+	f.intercept(steps{afterRead: func(string) { pause() }})
 	f.commit(must(count.Request(1))) // now the relay knows the clock of Redis
 	f.flush()
 	f.commit(must(count.Request(2)))

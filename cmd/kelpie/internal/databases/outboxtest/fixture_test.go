@@ -246,7 +246,7 @@ func (f *fixture) key(what string) string { return f.client.Store().Key(queue.De
 type steps struct {
 	driver.Conn  // nil: a relay uses no transaction and no prepared statement
 	db           *sql.DB
-	afterRead    func()
+	afterRead    func(query string)
 	beforeDelete func() error // an error fails the statement
 }
 
@@ -280,10 +280,10 @@ func (s steps) ExecContext(ctx context.Context, query string, args []driver.Name
 
 func (s steps) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
 	rows, err := s.db.QueryContext(ctx, query, values(args)...)
-	if !strings.HasPrefix(query, "SELECT seq, uuid") || !strings.Contains(query, "LIMIT") {
-		return stepRows{rows, nil}, err
+	if s.afterRead == nil || !strings.HasPrefix(query, "SELECT seq, uuid") || !strings.Contains(query, "LIMIT") {
+		return stepRows{rows, func() {}}, err
 	}
-	return stepRows{rows, s.afterRead}, err
+	return stepRows{rows, func() { s.afterRead(query) }}, err
 }
 
 type stepRows struct {
@@ -308,9 +308,6 @@ func (r stepRows) Next(row []driver.Value) error {
 }
 
 func (r stepRows) Close() error {
-	err := r.rows.Close()
-	if r.closed != nil {
-		r.closed()
-	}
-	return err
+	defer r.closed()
+	return r.rows.Close()
 }

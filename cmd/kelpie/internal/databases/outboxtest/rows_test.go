@@ -29,6 +29,7 @@ var suite = map[string]func(*fixture){
 	"late-commit":    aLateCommitIsFoundAndBlocksNothing,
 	"order":          jobsKeepTheirOrder,
 	"large-rows":     largeRowsTakeSeveralReads,
+	"backlog":        aReadDoesNotSortTheBacklog,
 	"bad-rows":       badRowsStayAndRunAfterCorrection,
 	"many-bad-rows":  aFullReadOfBadRowsBlocksNothing,
 	"empty-options":  optionsCanBeEmptyInManyWays,
@@ -223,6 +224,29 @@ func largeRowsTakeSeveralReads(f *fixture) {
 	f.equal("jobs", f.waiting("default"), ids)
 	f.equal("text", f.record(ids[0]).Payload, text.Payload)
 	f.equal("bytes", f.record(ids[3]).Payload, binary.Payload)
+}
+
+// The database has no statistics of these rows yet.
+func aReadDoesNotSortTheBacklog(f *fixture) {
+	var read, plan string
+	f.intercept(steps{afterRead: func(query string) { read = query }})
+	f.flush()
+	for range 10 {
+		f.insertMany("ping", "default")
+	}
+	explain := map[outbox.Dialect][2]string{
+		outbox.Postgres: {"EXPLAIN (FORMAT JSON) ", "Sort"}, outbox.MySQL: {"EXPLAIN FORMAT=JSON ", "filesort"}, outbox.SQLite: {"EXPLAIN QUERY PLAN ", "B-TREE"},
+	}[f.table.Dialect]
+	rows := must(f.db.Query(explain[0] + read))
+	defer rows.Close()
+	for rows.Next() {
+		var line string
+		f.ok(rows.Scan(append(slices.Repeat([]any{new(any)}, len(must(rows.Columns()))-1), &line)...))
+		plan += line
+	}
+	if !strings.Contains(plan, f.table.Name) || strings.Contains(plan, explain[1]) {
+		f.Errorf("the read has this plan: %s", plan)
+	}
 }
 
 func badRowsStayAndRunAfterCorrection(f *fixture) {
