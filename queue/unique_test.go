@@ -119,7 +119,7 @@ func TestUniqueJobsChangeNothingInASickRedis(t *testing.T) {
 		_, err := n.Fetch(s.ctx, q, store.Fetch{Settle: []*store.Result{running.Settle("n", nil)}})
 		return err
 	}
-	for _, key := range slices.Concat(store.EnqueueScript.Keys, store.EnqueueScript.Optional) {
+	for _, key := range slices.Concat(store.EnqueueScript.Keys, store.EnqueueScript.Optional[:2]) { // the last one is for outboxes
 		s.broken("enqueue", key, s.key(key), replace)
 	}
 	s.broken("exchange", "unique", s.key("unique"), complete)

@@ -168,7 +168,10 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 	result := s.speak(s.one(n), "output").Settle("n", nil)
 	result.Claim().HoldGroup(time.Second)
 	return map[string]func() error{
-		"enqueue": enqueueWith(JobOptions{Queue: q, Unique: "new"})(s, nil),
+		"enqueue": func() error {
+			requests := []Request{{Kind: "k", JobOptions: JobOptions{Queue: q, Unique: "new"}}}
+			return s.c.EnqueueRows(s.ctx, requests, []store.Row{{UUID: "row"}}, s.now.UnixMilli())
+		},
 		"exchange": func() error {
 			_, err := n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{result}})
 			return err

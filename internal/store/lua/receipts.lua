@@ -7,9 +7,9 @@
 --       read, so the receipts outlive it. A call deletes more receipts than it keeps, so the key cannot grow.
 local expired = call('ZRANGEBYSCORE', relayed, '-inf', int(ms), 'LIMIT', '0', int(2 * #ARGV))
 local expiry, kept_receipts = int(ms + memory), {}
-for i, uuid in ipairs(ARGV) do
+for i = 1, #ARGV do
   kept_receipts[2 * i - 1] = expiry
-  kept_receipts[2 * i] = uuid
+  kept_receipts[2 * i] = ARGV[i]
 end
 
 call('ZREM', relayed, '') -- opener
