@@ -8,7 +8,7 @@ left_out='/kelpie/(chaos|clients|deploy|examples/shoptest|internal/measure|node/
 # ignores a second mention, so the slowest come first.
 quick_packages() {
 	all=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...) || return
-	echo ./chaos/house ./node ./queue ./cmd/kelpie
+	echo ./chaos/house ./node ./queue ./cmd/kelpie ./cluster ./sweeper ./lock ./node/api ./node/dashboard
 	echo "$all" | grep -vE "$left_out"
 }
 

@@ -76,10 +76,12 @@ if [ "${1:-}" = quick ]; then
 	shift
 	. .ci/quick.sh
 	export KELPIE_TEST_SEEDS="${KELPIE_TEST_SEEDS:-30}" RAPID_SEED="${RAPID_SEED:-1}"
+	# The first run spends most of its time in the compiler. Without optimization and debug data that
+	# is a third less. The standard library and the Lua interpreter stay optimized, or the tests would be slower.
+	set -- '-gcflags=all=-dwarf=false -N -l' -gcflags=std=-dwarf=false -gcflags=github.com/yuin/gopher-lua/...=-dwarf=false "$@"
+	GOGC=400 go list -export "$@" net/http testing >/dev/null 2>&1 & # compiles while the modules are downloaded
 	packages=$(quick_packages) || exit 1
-	# The first run spends most of its time in the compiler. Without inlining and debug data that
-	# is a quarter less. The standard library keeps its inlining, or the tests would be slower.
-	set -- '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false "$@"
+	wait
 	# shellcheck disable=SC2086 # a list of words
 	{
 		compile "$@" $packages
