@@ -1,8 +1,9 @@
 # Selects the tests of plain "make test". Scripts read it with ".", at the top of the repository.
 # shellcheck shell=sh
 
-# The packages that it leaves out: tools that test or measure Kelpie. A new package is in.
-left_out='/kelpie/(chaos|clients|deploy|examples/shoptest|internal/measure|node/dashboard/browsertest|cmd/kelpie/internal/(demo|labs|bench))(/|$)'
+# The packages that it leaves out: tools that test or measure Kelpie, examples, and some that take far
+# longer to link than to test. A new package is in.
+left_out='/kelpie/(chaos|clients|deploy|examples|internal/(compat|measure)|node/dashboard/browsertest|cmd/kelpie/internal/(demo|labs|bench|doctor|nodecmd|otlp|store))(/|$)'
 
 # quick_packages prints the packages that it tests. go test starts them in this order and
 # ignores a second mention, so the slowest come first.

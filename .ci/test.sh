@@ -79,9 +79,7 @@ if [ "${1:-}" = quick ]; then
 	# The first run spends most of its time in the compiler. Without optimization and debug data that
 	# is a third less. The standard library and the Lua interpreter stay optimized, or the tests would be slower.
 	set -- '-gcflags=all=-dwarf=false -N -l' -gcflags=std=-dwarf=false -gcflags=github.com/yuin/gopher-lua/...=-dwarf=false "$@"
-	GOGC=400 go list -export "$@" net/http testing >/dev/null 2>&1 & # compiles while the modules are downloaded
 	packages=$(quick_packages) || exit 1
-	wait
 	# shellcheck disable=SC2086 # a list of words
 	{
 		compile "$@" $packages
