@@ -160,6 +160,7 @@ func (a *machine) enqueue(t *rapid.T) {
 		requests[i] = Request{Kind: "k", Payload: []byte("x"), JobOptions: o}
 	}
 	var items []modelItem
+	a.s.c.sender(q).keysChecked = false // so that no job takes the short path, which the model does not know
 	for i, r := range a.s.c.EnqueueMany(a.s.ctx, requests) {
 		o := requests[i].JobOptions
 		items = append(items, modelItem{id: r.ID, class: 9 - *o.Priority, max: o.MaxAttempts, chosen: o.ID != "",
