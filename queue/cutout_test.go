@@ -37,7 +37,7 @@ func TestAMissingProtectionIsFound(t *testing.T) {
 		"the fence check":             cut("if held[j] ~= shown or seen[id] then", "if not held[j] or seen[id] then"),
 		"the holder check, gone":      cut("string.sub(holder, 1, 4) == 'gone'", "false"),
 		"the holder check, its turns": cut("turn <= tonumber(last)", "false"),
-		"the seen table":              cut("or seen[id] then", "then"),
+		"the seen table":              cut("~= shown or seen[id] then", "~= shown then"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
