@@ -15,7 +15,7 @@ type Act struct {
 	Who    string    `json:"who"`  // the name of a token, cli:USER@HOST or http-open
 	What   string    `json:"what"` // one of the constants below
 	Queue  string    `json:"queue,omitempty"`
-	Target string    `json:"target,omitempty"` // a job id, group, node, schedule or rule
+	Target string    `json:"target,omitempty"` // a job id, flow, group, node, schedule or rule
 	Count  int       `json:"count,omitempty"`  // jobs that it changed
 	Detail string    `json:"detail,omitempty"` // such as the filter or the new limit; never a payload
 }
@@ -42,6 +42,9 @@ const (
 	ActPauseSchedule  = "pause schedule"
 	ActResumeSchedule = "resume schedule"
 	ActRunSchedule    = "run schedule"
+	ActRetryFlow      = "retry flow"
+	ActCancelFlow     = "cancel flow"
+	ActRemoveFlow     = "remove flow"
 	ActSilence        = "silence"
 	ActUnsilence      = "unsilence"
 )
