@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -46,7 +47,7 @@ func connectRedis(c Config, log zerolog.Logger, limiter *logLimiter) (r *redisCo
 	// An idle connection that broke is replaced without an error. Only the new connection tells
 	// that Redis may have come back without its last writes.
 	r.controlClient.AddHook(hook{dialed: func(net.Conn) { r.dials.Add(1) }})
-	size := min(len(c.Queues), maxConnections) + 8
+	size := min(len(c.Queues), maxConnections) + 8 + flows.Connections
 	if c.HTTPTokens != "" || c.HTTPOpen {
 		size += leaseCalls + leaseBeats
 	}

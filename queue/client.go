@@ -60,8 +60,10 @@ func New(rdb redis.UniversalClient, o Options) (*Client, error) {
 	case o.Patience < 0:
 		return nil, fmt.Errorf("patience %v: must not be negative%w", o.Patience, store.BadInput)
 	}
+	s := store.New(rdb, o.Prefix)
+	s.MaxPayload, s.Patience = o.MaxPayload, o.Patience
 	return &Client{
-		store: store.New(rdb, o.Prefix), opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
+		store: s, opts: o, id: senderID(), slots: make(chan struct{}, maxRoundTrips), closed: make(chan struct{}),
 		direct: obeysDeadlines(rdb), ends: endReader{poll: pollEnds},
 	}, nil
 }

@@ -159,6 +159,16 @@ func (r Request) Check(maxPayload int) error {
 	return r.validate(cmp.Or(maxPayload, DefaultMaxPayload))
 }
 
+// Terms returns the queue of a job with a chosen id, and its options as enqueue.lua takes them. It
+// is for Kelpie's own packages and may change with any release.
+func (r Request) Terms() (queue, terms string, err error) {
+	if err := r.validate(len(r.Payload)); err != nil {
+		return "", "", err
+	}
+	r.chosen = true
+	return r.Queue, r.terms(), nil
+}
+
 // validate checks a request and fills in its defaults.
 func (r *Request) validate(maxPayload int) error {
 	if err := CheckName("kind", r.Kind); err != nil {

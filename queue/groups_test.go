@@ -222,7 +222,7 @@ func TestAQueueWithoutGroupsBecomesPlainAgain(t *testing.T) {
 		s.pass(time.Second)
 		s.exchange(n, store.Fetch{})
 		s.tap.keep = true
-		for _, keys := range []int{len(store.ExchangeScript.Optional), 0} {
+		for _, keys := range []int{len(store.ExchangeScript.Optional) - 1, 0} {
 			reply := s.exchange(n, store.Fetch{})
 			if sent := len(s.tap.last(t, "exchange").keys) - len(store.ExchangeScript.Keys); reply.Limited || reply.Again != 0 || sent != keys {
 				t.Errorf("%+v with %d optional keys, want a plain reply and %d", reply, sent, keys)

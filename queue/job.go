@@ -186,6 +186,7 @@ type Record struct {
 	Await           bool      // as it was enqueued
 	Group           string    // "" if it has none
 	Order           Order
+	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
 
 	// The last attempt of a job that has ended and is kept. See Node and StartedAt.
 	LastNode  string
@@ -223,6 +224,9 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 		r.Broken, r.Payload, r.PayloadSize = err.Error(), body, len(body)
 	} else {
 		r.EnqueuedAt, r.DueAt = time.UnixMilli(h.Enqueued).UTC(), time.UnixMilli(h.DueAt()).UTC()
+	}
+	if h.Flow != nil {
+		r.Flow, r.Step = h.Flow.Flow, h.Flow.Step
 	}
 	if err == nil && h.Expires > 0 {
 		r.ExpiresAt = r.DueAt.Add(h.Expires)

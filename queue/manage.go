@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -104,7 +105,11 @@ func (c *Client) sendRetry(ctx context.Context, queue string, ids []string) (str
 	for _, id := range ids {
 		m.bytes += len(id)
 	}
-	return c.sender(queue).do(ctx, m)
+	outcomes, err := c.sender(queue).do(ctx, m)
+	if strings.Contains(outcomes, "O") {
+		c.store.ResumeFlows(ctx, ids)
+	}
+	return outcomes, err
 }
 
 // Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns

@@ -152,13 +152,16 @@ func (t *term) recoverBacklog(ctx context.Context, backlog *recoveryBacklog, due
 // handled one by one: the first survey of each queue finds the jobs that they
 // still hold.
 func (t *term) readRegistry(ctx context.Context, taken map[string]bool) map[string]bool {
-	queues, condemned, version, err := t.s.o.Space.Store().RegistryAndVersion(ctx)
+	queues, condemned, features, err := t.s.o.Space.Store().RegistryAndFeatures(ctx)
 	t.s.record(ctx, "read the registry", err)
 	if err != nil {
 		return taken
 	}
 	t.schedule.set(queues, time.Now())
-	t.setScheduleVersion(version)
+	t.setScheduleVersion(features.Schedules)
+	if features.Flows {
+		t.noteFlows()
+	}
 	known := make(map[string]bool, len(condemned)) // a new map, since Redis forgets old sessions too
 	for session := range condemned {
 		switch {

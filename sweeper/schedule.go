@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -149,13 +150,16 @@ const (
 	registryWait = 50 * time.Millisecond // between two looks for the first list of queues
 )
 
-// awaitPokes waits for pokes: messages that a queue has an earlier due time.
+// awaitPokes waits for pokes: messages that a queue has an earlier due time, or a flow has work.
 // The call to Redis blocks and cannot be cancelled, so it can outlive the term
 // by a second. A poke that arrives then goes to the next term of this node.
 func (t *term) awaitPokes(ctx context.Context) {
 	failures := 0
 	for turn := 0; ctx.Err() == nil; turn++ {
 		queues := t.schedule.queues()
+		if t.hasFlows.Load() {
+			queues = append(slices.Clip(queues), store.FlowsName)
+		}
 		if len(queues) == 0 {
 			pause(ctx, registryWait, nil)
 			continue
@@ -189,7 +193,9 @@ func (t *term) awaitPoke(ctx context.Context, queues []string) error {
 	q, err := t.s.o.Poke.Store().WaitForDue(call, queues, pokeWait)
 	t.s.record(ctx, "wait for a poke", err)
 	if current := t.s.term.Load(); err == nil && q != "" && current != nil {
-		current.schedule.poke(q, time.Now())
+		if current.schedule.poke(q, time.Now()); q == store.FlowsName {
+			current.flows.Poke()
+		}
 	}
 	return err
 }

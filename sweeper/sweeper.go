@@ -11,6 +11,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
@@ -80,7 +81,7 @@ type Sweeper struct {
 	failures *failureTracker
 	running  sync.Mutex           // held by Run
 	term     atomic.Pointer[term] // the present term, or nil
-	waiters  sync.WaitGroup       // goroutines that may outlive their term: checkDeaths, awaitPokes
+	waiters  sync.WaitGroup       // goroutines that may outlive their term: checkDeaths, awaitPokes, runFlows
 }
 
 // New returns a Sweeper. It makes no calls and starts no goroutine. The caller
@@ -128,6 +129,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 	if !t.begin(ctx) {
 		return
 	}
+	t.flows = flows.NewRunner(s.o.Space, func(err error) { s.record(ctx, "run flows", err) })
 	s.term.Store(t)
 	defer s.term.CompareAndSwap(t, nil)
 	s.waiters.Go(func() { t.awaitPokes(ctx) })
@@ -138,6 +140,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 	loops.Go(func() { t.fire(ctx) })
 	loops.Go(func() { t.checkSchedules(ctx) })
 	loops.Go(func() { t.fold(ctx) })
+	s.waiters.Go(func() { t.runFlows(ctx) }) // it needs no lock, so the next sweeper need not wait for it
 	loops.Wait()
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -52,11 +53,15 @@ type term struct {
 
 	scheduleVersion  atomic.Pointer[string] // nil until the registry was read
 	schedulesChanged chan struct{}          // one slot
+
+	flows      *flows.Runner
+	hasFlows   atomic.Bool
+	flowsFound chan struct{} // one slot
 }
 
 func newTerm(s *Sweeper, held tenure) *term {
 	t := &term{tenure: held, s: s, began: time.Now(), schedule: newDueSchedule(), dead: newDeadSessions(), newEpochSlot: make(chan struct{}, 1)}
-	t.schedulesChanged = make(chan struct{}, 1)
+	t.schedulesChanged, t.flowsFound = make(chan struct{}, 1), make(chan struct{}, 1)
 	for i := range t.lastRun {
 		t.lastRun[i].Store(int64(time.Since(s.born)))
 	}

@@ -104,22 +104,29 @@ func (c *Store) Sessions(ctx context.Context) (live, condemned map[string]int64,
 // Registry returns, in one round trip, the registered queues in alphabetical order and the
 // dead sessions with the time of their death (Redis ms).
 func (c *Store) Registry(ctx context.Context) (queues []string, condemned map[string]int64, err error) {
-	queues, condemned, _, err = c.RegistryAndVersion(ctx)
+	queues, condemned, _, err = c.RegistryAndFeatures(ctx)
 	return queues, condemned, err
 }
 
-// RegistryAndVersion is Registry, and reads the version of the schedules in the same round trip.
-func (c *Store) RegistryAndVersion(ctx context.Context) (queues []string, condemned map[string]int64, version string, err error) {
+// Features tell the sweeper which optional work it has.
+type Features struct {
+	Schedules string // their version
+	Flows     bool   // a flow was started at some time
+}
+
+// RegistryAndFeatures is Registry, and reads the features in the same round trip.
+func (c *Store) RegistryAndFeatures(ctx context.Context) (queues []string, condemned map[string]int64, f Features, err error) {
 	pipe := c.Redis.Pipeline()
 	names := pipe.SMembers(ctx, c.Keys.Shared("queues"))
 	dead := pipe.ZRangeWithScores(ctx, c.Keys.Shared("condemned"), 0, -1)
-	schedules := pipe.HMGet(ctx, c.Keys.Shared("meta"), "schedules")
+	features := pipe.HMGet(ctx, c.Keys.Shared("meta"), "schedules", "flows")
 	if err := PipelineError(pipe.Exec(ctx)); err != nil {
-		return nil, nil, "", Wrap("read", "", "", err)
+		return nil, nil, f, Wrap("read", "", "", err)
 	}
 	queues = names.Val()
 	slices.Sort(queues)
-	return queues, scores(dead.Val()), Reply(schedules.Val()).Str(0), nil
+	fields := Reply(features.Val())
+	return queues, scores(dead.Val()), Features{fields.Str(0), fields.Str(1) != ""}, nil
 }
 
 func scores(list []redis.Z) map[string]int64 {

@@ -52,6 +52,7 @@ func (v Outcome) State() State { return outcomes[v].state }
 // Claim is one attempt of a job that this session has claimed. It ends with one Result.
 type Claim struct {
 	Info
+	store   *Store // from which a job of a flow reads its inputs
 	token   string
 	header  Header
 	tries   AttemptHistory
@@ -67,8 +68,8 @@ func (c *Claim) Stalls() int { return c.tries.Stalls }
 func (c *Claim) Broken() error { return c.broken }
 
 // newClaim parses a job from a reply of the exchange script.
-func newClaim(queue, session, id string, fence int64, body []byte, record string) *Claim {
-	c := &Claim{token: token(fence, session)}
+func newClaim(from *Store, queue, session, id string, fence int64, body []byte, record string) *Claim {
+	c := &Claim{store: from, token: token(fence, session)}
 	h, payload, err := ParseBody(body)
 	c.header, c.broken = h, err
 	if record != "" {
@@ -79,6 +80,9 @@ func newClaim(queue, session, id string, fence int64, body []byte, record string
 		Attempt: c.tries.Spent + 1, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		EnqueuedAt: time.UnixMilli(h.Enqueued).UTC(), DueAt: time.UnixMilli(h.DueAt()).UTC(),
 		Timeout: h.Timeout, Payload: payload, Group: h.Group, Order: h.Order, backoff: h.Backoff, claim: c,
+	}
+	if h.Flow != nil {
+		c.Flow, c.Step = h.Flow.Flow, h.Flow.Step
 	}
 	return c
 }

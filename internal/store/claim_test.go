@@ -46,7 +46,7 @@ func TestSettlementsOfOneExchangeAreBoundedByCountAndBytes(t *testing.T) {
 func TestOnlyACompletionThatNobodyMissesMayWait(t *testing.T) {
 	t.Parallel()
 	for header, want := range map[string]bool{"1 k 3 5 1": true, "1 k 1 5 1": false, "1 k 3 5 1 r1000": false, "1 k 3 5 1 c": false} {
-		c := newClaim("q", "n-1", "id", 1, []byte(header+"\n"), "")
+		c := newClaim(nil, "q", "n-1", "id", 1, []byte(header+"\n"), "")
 		if got := c.Settle("n", nil).MayWait(); got != want || c.Released().MayWait() {
 			t.Errorf("%s: %v, want %v", header, got, want)
 		}

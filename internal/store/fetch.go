@@ -160,10 +160,13 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 	return r, err
 }
 
+// groupKeys is how many of the optional keys of the exchange script groups need: all but adds.
+var groupKeys = len(ExchangeScript.Optional) - 1
+
 // optionalKeys returns how many of the optional keys of the exchange script a queue needs.
 func (c *Store) optionalKeys(queue string) int {
 	if _, grouped := c.grouped.Load(queue); grouped {
-		return len(ExchangeScript.Optional)
+		return groupKeys
 	}
 	return 0
 }
@@ -178,8 +181,10 @@ func (c *Store) withGroupKeys(ctx context.Context, queue string, command []any) 
 // optionalKeys returns how many of the optional keys of the exchange script the result needs.
 func (s *Result) optionalKeys() int {
 	switch {
-	case s.hold > 0:
+	case s.writesAdds():
 		return len(ExchangeScript.Optional)
+	case s.hold > 0:
+		return groupKeys
 	case s.hasExtra():
 		return 4
 	case s.claim.header.Retention > 0 || s.Verb == OutcomeDead || s.Verb == OutcomeLastStall:
@@ -284,7 +289,7 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 		if len(records) > 0 && records.Int(0) == int64(i/2+1) {
 			record, records = records.Str(1), records[2:]
 		}
-		c := newClaim(queue, s.id, claims.Str(i), fence+int64(i/2), []byte(claims.Str(i+1)), record)
+		c := newClaim(s.c, queue, s.id, claims.Str(i), fence+int64(i/2), []byte(claims.Str(i+1)), record)
 		c.expired = c.header.Expires > 0 && out.At.After(c.DueAt.Add(c.header.Expires))
 		out.Claims = append(out.Claims, c)
 	}
@@ -323,7 +328,7 @@ func (s *Session) HandBack(ctx context.Context, queue, id, token string) (*Resul
 		return nil, Wrap("roll call", queue, id, err)
 	}
 	fence, _ := SplitToken(token)
-	claim := newClaim(queue, s.id, id, ParseInt(fence), body, "")
+	claim := newClaim(s.c, queue, s.id, id, ParseInt(fence), body, "")
 	if claim.broken != nil {
 		claim.Priority = DefaultPriority
 	}

@@ -24,6 +24,7 @@ type Info struct {
 	Payload         []byte        // exactly as enqueued
 	Group           string        // "" if it has none
 	Order           Order
+	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
 
 	backoff Backoff  // zero: the default
 	clock   *reading // the last reading of Redis's clock; nil in tests of handlers
@@ -49,6 +50,7 @@ func (c *Claim) Detached() Info {
 	return Info{
 		ID: c.ID, Kind: c.Kind, Queue: c.Queue, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Priority: c.Priority,
 		EnqueuedAt: c.EnqueuedAt, DueAt: c.DueAt, Timeout: c.Timeout, Payload: c.Payload, Group: c.Group, Order: c.Order, backoff: c.backoff,
+		Flow: c.Flow, Step: c.Step,
 	}
 }
 
@@ -59,13 +61,13 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
+//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
 // that older nodes keep it too. With h the caller gave none, and only the header is kept. p names
-// the span of the enqueue (format 1.3). Format 1.4 has five more. g and q are the group and
-// its order: see groups.go. k belongs to an idempotency key:
+// the span of the enqueue (format 1.3). Format 1.4 has six more. g and q are the group and
+// its order: see groups.go. f belongs to a job of a flow: see flow.go. k belongs to an idempotency key:
 // see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
 // reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
 // may write one.
@@ -87,6 +89,7 @@ type Header struct {
 	Digest      string
 	Group       string
 	Order       Order
+	Flow        *FlowMark // nil unless the job belongs to a flow
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
 	Removed     bool // this is no job, but the reserved id of one
@@ -144,6 +147,8 @@ func (h *Header) option(o string) (err error) {
 		h.Due, err = strconv.ParseInt(value, 10, 64)
 	case 'e':
 		h.Await, h.HeaderOnly = true, value == "h"
+	case 'f':
+		h.Flow = parseFlowMark(value)
 	case 'g':
 		h.Group = value
 	case 'q':

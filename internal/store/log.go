@@ -69,8 +69,10 @@ var logForms = map[string]logForm{
 	"bye":        {fields: "id"},               // the session left cleanly
 	"gone":       {fields: "id"},               // the session may no longer claim from this queue
 	"reclaim":    {"id to fence session spent due until", Active, ""},
-	"forget":     {fields: "id from"},       // the retention expired
-	"drop":       {"id to until", Dead, ""}, // dead was full; a chosen id stays reserved in "to"
+	"forget":     {fields: "id from"},         // the retention expired
+	"drop":       {"id to until", Dead, ""},   // dead was full; a chosen id stays reserved in "to"
+	"redo":       {fields: "id from"},         // a failed job of a flow was deleted, to be enqueued again
+	"reserve":    {"id until", "", Cancelled}, // a cancelled flow has reserved the id of a missing job
 	"revive":     {"id spent", Dead, Waiting},
 	"reschedule": {fields: "id from to due"},
 	"cancel":     {"id from until", "", Cancelled},

@@ -14,10 +14,14 @@ import (
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
 	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true, "configure": true, "receipts": true,
+	"flowsave": true, "flowmark": true, "flowlook": true, "flowstart": false,
 	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false, "notices": false,
 }
 
-var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true, "groups": true}
+// withoutLog move no job and no session.
+var withoutLog = strings.Fields("define report assign notices receipts flowstart flowsave flowmark")
+
+var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true, "groups": true, "flowread": true}
 
 var (
 	writers = []string{"ZADD", "ZREM", "HSET", "HDEL", "HINCRBY", "SADD", "SREM", "LPUSH", "RPUSH", "SET", "SETNX", "DEL", "EXPIRE", "PERSIST", "LTRIM", "LSET", "UNLINK"}
@@ -294,7 +298,7 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 			t.Errorf("key %s is not read before the first write: a wrong type would fail in the middle", k)
 		}
 	}
-	if f.name != "define" && f.name != "report" && f.name != "assign" && f.name != "notices" && f.name != "receipts" { // they move no job and no session, so they have no log
+	if !slices.Contains(withoutLog, f.name) {
 		checkLast(t, f, first)
 	}
 	if m := aRing.FindAllStringIndex(f.body, -1); m != nil && m[0][0] < first {

@@ -48,6 +48,9 @@ type output struct {
 	sent     Report        // the last one that Redis has answered
 	reported bool          // Redis may have progress of this attempt
 	hold     time.Duration // of the job's group
+
+	added      []AddedJob // to the job's flow
+	addedBytes int        // of their payloads
 }
 
 // change calls f with the locked output. It does nothing for an Info without a claim.
@@ -132,6 +135,7 @@ func (s *Result) outputSize() (n int) {
 		if n = len(s.value(o)); o.reported {
 			n += 1 + len(o.unsent())*MaxLogLine
 		}
+		n += o.addedBytes + 32*len(o.added)
 	})
 	return n
 }
@@ -159,7 +163,11 @@ func (s *Result) extra() (text string) {
 		if o.reported {
 			text += "p"
 		}
-		text = fmt.Sprintf("%s %d %d%s\t%s", text, s.claim.header.Enqueued, o.logged, encodeLog(o.unsent()), s.value(o))
+		adds := ""
+		if s.writesAdds() {
+			text, adds = text+"a", encodeAdds(s.claim.Fence, o.added)
+		}
+		text = fmt.Sprintf("%s %d %d%s\t%s%s", text, s.claim.header.Enqueued, o.logged, encodeLog(o.unsent()), adds, s.value(o))
 	})
 	return "+" + strconv.Itoa(len(text)) + " " + text
 }

@@ -48,7 +48,7 @@ func (c *Store) Resume(ctx context.Context, queue string, ids, tokens []string) 
 		}
 		for record := range slices.Chunk(r.List(2), 3) {
 			fence, session := SplitToken(tokens[len(claims)])
-			claims = append(claims, newClaim(queue, session, ids[len(claims)], ParseInt(fence), []byte(record.Str(0)+"\n"), record.Str(2)))
+			claims = append(claims, newClaim(c, queue, session, ids[len(claims)], ParseInt(fence), []byte(record.Str(0)+"\n"), record.Str(2)))
 		}
 	}
 	return claims, nil
@@ -56,7 +56,7 @@ func (c *Store) Resume(ctx context.Context, queue string, ids, tokens []string) 
 
 // Resumed returns what Resume would read for a claim of this node. The copy has its own output.
 func Resumed(c *Claim) *Claim {
-	again := &Claim{Info: c.Info, token: c.token, header: c.header, tries: c.tries, broken: c.broken}
+	again := &Claim{Info: c.Info, store: c.store, token: c.token, header: c.header, tries: c.tries, broken: c.broken}
 	again.Payload, again.claim = nil, again
 	return again
 }

@@ -56,6 +56,11 @@ var (
 	AssignScript     = load("assign")
 	NoticesScript    = load("notices")
 	ReceiptsScript   = load("receipts")
+	FlowStartScript  = load("flowstart")
+	FlowReadScript   = load("flowread")
+	FlowSaveScript   = load("flowsave")
+	FlowMarkScript   = load("flowmark")
+	FlowLookScript   = load("flowlook")
 )
 
 // loaded has every script that load has read.

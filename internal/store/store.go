@@ -19,6 +19,9 @@ type Store struct {
 	Keys  Keys
 	Clock ServerClock // without a cluster; see ClockOf
 
+	MaxPayload int           // as in queue.Options, for the packages that write without queue.Client
+	Patience   time.Duration // the same
+
 	Cluster  *rediscluster.Client // the same as Redis if that is a Redis Cluster, else nil
 	clocks   sync.Map             // address of a master -> *ServerClock
 	waits    sync.Map             // wake or poke -> *tokenWaits
@@ -58,7 +61,7 @@ type Keys struct{ Prefix string }
 
 // Of returns a key of a queue. what is jobs, tries, waiting, fifo, gaps, delayed, active,
 // holders, senders, dead, completed, cancelled, cancels, meta, minutes, wake, poke, unique, fired,
-// results, progress, lines, ends, rates, worked, workers, groups, turns, timers, slots, relayed or log.
+// results, progress, lines, ends, rates, worked, workers, groups, turns, timers, slots, relayed, adds or log.
 func (k Keys) Of(queue, what string) string { return k.Prefix + ":{" + queue + "}:" + what }
 
 // Shared returns a key of the whole namespace. what is sessions, condemned, lost, nodes,

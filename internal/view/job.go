@@ -34,6 +34,8 @@ type JobHead struct {
 	FinishedAt  Time        `json:"finished_at"`
 	Unique      string      `json:"unique,omitempty"`
 	ExpiresAt   Time        `json:"expires_at,omitzero"`
+	Flow        string      `json:"flow,omitempty" doc:"The id of its flow."`
+	Step        string      `json:"step,omitempty" doc:"Its step in that flow."`
 	Backoff
 	Grouping
 }
@@ -81,6 +83,7 @@ func headOf(r queue.Record) JobHead {
 		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
 		Node: r.Node(), Worker: r.Worker, Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
 		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff), Grouping: Grouping{r.Group, r.Order},
+		Flow: r.Flow, Step: r.Step,
 	}
 }
 

@@ -214,13 +214,15 @@ local function erase(id)
   plan(old_data, 'HDEL', jobs, id)
 end
 
--- erase_output deletes the result and the log lines of a job.
-local has_results, has_lines
+-- erase_output deletes the result, the log lines and the added jobs of a job.
+local has_results, has_lines, has_adds
 local function erase_output(id)
   if has_results == nil then
     has_results = call('HLEN', results) > 0
     has_lines = call('HLEN', lines) > 0
+    has_adds = call('HLEN', adds) > 0
   end
+  if has_adds then plan(old_data, 'HDEL', adds, id) end
   if has_results then plan(old_data, 'HDEL', results, id) end
   if has_lines then plan(old_data, 'HDEL', lines, id) end
 end
@@ -303,4 +305,18 @@ local function remove_job(id, body, place, score)
   local ended = ended_at(place, score, body)
   if not ended and awaited(body) then announce(id, 'removed') end
   return discard(id, body, place, ended or ms)
+end
+
+-- forget_failed deletes an ended job of a flow and frees its id, so that the job can run again.
+local function forget_failed(id, place)
+  erase(id)
+  erase_output(id)
+  withdraw(id, place)
+end
+
+-- reserve stores an id as that of a removed job, and returns until when it stays reserved.
+local function reserve(id, header)
+  plan(new_place, 'ZADD', cancelled, int(ms + memory), id)
+  plan(new_place, 'HSET', jobs, id, header .. ' z\n')
+  return ms + memory
 end

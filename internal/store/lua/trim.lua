@@ -1,7 +1,7 @@
 -- trim: deletes expired jobs and old entries
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
---       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET
+--       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH
 -- ARGV  1 epoch  2 most_dead (jobs that dead may keep)  3..5 cursors of holders, senders, minutes
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs that dead has too many still)
 --       keys (fields in unique) | FENCED ms epoch
@@ -92,8 +92,9 @@ local function leftover(hash, owned)
   swept = swept + #out
   return out
 end
-local output = forgotten < 100 and call('EXISTS', results, progress, lines) > 0 and {
+local output = forgotten < 100 and call('EXISTS', results, progress, lines, adds) > 0 and {
   results = leftover(results, function(id) return call('ZSCORE', completed, id) end),
+  adds = leftover(adds, function(id) return call('ZSCORE', completed, id) end),
   progress = leftover(progress, function(id) return call('HEXISTS', active, id) == 1 end),
   lines = leftover(lines, function(id) return call('HEXISTS', jobs, id) == 1 end),
 }
@@ -107,6 +108,7 @@ many('HDEL', unique, oldkeys)
 many('ZREM', relayed, oldreceipts)
 if output then
   many('HDEL', results, output.results)
+  many('HDEL', adds, output.adds)
   many('HDEL', progress, output.progress)
   many('HDEL', lines, output.lines)
 end

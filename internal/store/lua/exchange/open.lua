@@ -16,6 +16,7 @@ local function open()
   if lines then call('HLEN', lines) end
   if results then call('HLEN', results) call('HLEN', progress) end
   if groups then call('HLEN', groups) call('HLEN', slots) call('ZCARD', turns) end
+  if adds then call('HLEN', adds) end
   local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke) > 0
   local first = later > 0 and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
   local late = first and tonumber(first) <= ms - 100

@@ -1,4 +1,4 @@
--- output stores results and last log lines of the settled attempts, and deletes their progress.
+-- output stores results, added jobs and last log lines of the settled attempts, and deletes their progress.
 -- Stale attempts are not in q.settled.
 local function output(q)
   local reported, unkept = {}, {}
@@ -9,6 +9,11 @@ local function output(q)
     if (state == 'completed' or state == 'cancelled') and not job.time then -- the job is deleted
       unkept[#unkept + 1] = id
     else
+      if state == 'completed' and match(flags, 'a') then
+        local space = string.find(job.extra, ' ', from, true)
+        from = space + string.sub(job.extra, from, space - 1) + 1
+        call('HSET', adds, id, enqueued .. string.sub(job.extra, space, from - 1))
+      end
       if state == 'completed' and from <= #job.extra then call('HSET', results, id, enqueued .. ' ' .. string.sub(job.extra, from)) end
       if text ~= '' then call('HSET', lines, id, appended(call('HGET', lines, id), enqueued, job.token, total, text)) end
     end

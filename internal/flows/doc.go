@@ -1,0 +1,47 @@
+// Package flows stores flows and runs them. Package queue/flow is its public part, and package
+// rules makes its decisions.
+//
+// The record of a flow says what should be in the queues, and the sweeper makes it so. A job is
+// enqueued only when its step starts, so queues need no new state and a flow can span shards.
+//
+// # Keys
+//
+// All keys have the hash tag {:flows}. A uid is random, and new for each start. A number names a
+// job: see rules.Number.
+//
+//	ids HASH              id -> uid
+//	all, running, completed, failed, cancelled ZSET   uids, in the order of their start
+//	due ZSET              uid -> time of its next pass or of its deletion
+//	poke LIST             wakes the sweeper
+//	queues SET            the queues of all flows
+//	meta HASH             counts the starts
+//	<uid>:record HASH     id, plan, status, state, order and revision; the marks of flowmark.lua
+//	<uid>:entries HASH    number -> o or c, the hash of an added job, a newline, and the payload (o) or result (c)
+//	<uid>:open ZSET       the hash or number of each job that has not completed, scored by number
+//	<uid>:errors HASH     number -> round and error of the last failure
+//	<uid>:failures ZSET   the numbers of the jobs that have failed in this round
+//
+// The id of a job is flow:<uid>:<step>:<index or hash>.
+//
+// # A pass
+//
+//  1. Read the record, and some jobs: new ones, those whose end was announced, and a page of the scan.
+//  2. Ask their queues with flowlook.lua.
+//  3. Decide, and start the steps that are ready.
+//  4. Save with flowsave.lua, if the revision is still the same.
+//  5. Enqueue the missing jobs, or cancel the open ones.
+//
+// Any step may fail or be repeated, and two sweepers may work at once. These rules make that safe:
+//
+//   - A save comes before each enqueue, also if nothing has changed. It proves that the record
+//     was current after the look.
+//   - Each call of step 5 has the time of the look as its age. Redis refuses it 5 minutes later.
+//   - Jobs stay in their queues until the flow is deleted, at least 10 minutes after its end. So a
+//     late or repeated enqueue finds the id taken.
+//   - A cancel reserves the id of each missing job, and the flow ends only after a complete scan.
+//   - The streams of ends are only hints. The scan finds every end.
+//   - A completion is recorded for ever, in one save with its result and the jobs that it added.
+//
+// If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.
+// If the Redis of the flows loses writes, the ends are read again and no job repeats.
+package flows

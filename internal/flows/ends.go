@@ -1,0 +1,168 @@
+package flows
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const (
+	maxHints = 20_000 // in memory; further ones wait in their streams
+	// readFor bounds a blocking read, which cannot be interrupted. The end of a term and the first
+	// flow of another queue wait for it.
+	readFor = 200 * time.Millisecond
+)
+
+// endReader collects the announced ends of the jobs of flows, as hints for passes. It reads each
+// stream from its start, which is at most about 10 minutes back.
+type endReader struct {
+	store     *store.Store
+	wake      chan struct{} // of the runner
+	poked     chan struct{} // one slot: a flow has started, or runs again
+	taken     chan struct{} // one slot: there is room for hints
+	positions map[string]string
+	listed    time.Time // when the queues were read
+	busy      bool      // a flow was running then
+
+	mu        sync.Mutex // guards all below
+	hints     map[string][]string
+	order     []string // the keys of hints, in the order of their turns
+	count     int
+	postponed map[string][]string // the hints of failed passes
+	resumeAt  time.Time
+}
+
+func newEndReader(s *store.Store, wake chan struct{}) *endReader {
+	return &endReader{
+		store: s, wake: wake, poked: make(chan struct{}, 1), taken: make(chan struct{}, 1),
+		hints: map[string][]string{}, postponed: map[string][]string{},
+	}
+}
+
+// run reads until ctx ends. While no flow runs it reads once a second.
+func (e *endReader) run(ctx context.Context, report func(error)) {
+	for ctx.Err() == nil {
+		wait := readFor
+		if !e.busy {
+			wait = -1
+		}
+		n, err := e.read(ctx, wait)
+		switch {
+		case err != nil && store.Cause(err) == "refused": // the rights to streams are optional, and scans find all ends
+			sleep(ctx, time.Minute, nil)
+		case err != nil:
+			report(err)
+			sleep(ctx, retryEvery, nil)
+		case n == 0 && !e.busy:
+			sleep(ctx, time.Second, e.poked)
+			e.listed = time.Time{}
+		}
+		for e.isFull() && sleep(ctx, retryEvery, e.taken) {
+		}
+	}
+}
+
+// read reads the streams once, and returns how many ends they had. With a negative wait it does not block.
+func (e *endReader) read(ctx context.Context, wait time.Duration) (int, error) {
+	select {
+	case <-e.poked:
+		e.listed = time.Time{}
+	default:
+	}
+	if wait < 0 || time.Since(e.listed) > time.Second {
+		if err := e.list(ctx); err != nil {
+			return 0, err
+		}
+	}
+	if len(e.positions) == 0 {
+		return 0, nil
+	}
+	ends, err := e.store.ReadEnds(ctx, e.positions, wait)
+	for _, end := range ends {
+		if uid, _, ok := store.FlowOfJob(end.ID); ok {
+			e.add(uid, end.ID)
+		}
+	}
+	return len(ends), err
+}
+
+// list reads the queues of all flows.
+func (e *endReader) list(ctx context.Context) error {
+	pipe := e.store.Redis.Pipeline()
+	names, running := pipe.SMembers(ctx, e.store.Keys.Flow("", "queues")), pipe.ZCard(ctx, e.store.Keys.Flow("", "running"))
+	if _, err := pipe.Exec(ctx); err != nil {
+		return store.WrapError("list the queues of flows", err)
+	}
+	positions := make(map[string]string, len(names.Val()))
+	for _, name := range names.Val() {
+		if positions[name] = e.positions[name]; positions[name] == "" {
+			positions[name] = "0"
+		}
+	}
+	e.positions, e.listed, e.busy = positions, time.Now(), running.Val() > 0 && len(positions) > 0
+	return nil
+}
+
+// add gives a flow a turn, with or without hints.
+func (e *endReader) add(uid string, ids ...string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.addLocked(uid, ids)
+	notify(e.wake)
+}
+
+func (e *endReader) addLocked(uid string, ids []string) {
+	if _, known := e.hints[uid]; !known {
+		e.order = append(e.order, uid)
+	}
+	e.hints[uid], e.count = append(e.hints[uid], ids...), e.count+len(ids)
+}
+
+// postpone keeps the hints of a failed pass for a later one. It drops those over a page, so that a
+// flow which always fails does not take the room of others.
+func (e *endReader) postpone(uid string, ids []string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.postponed) == 0 {
+		e.resumeAt = time.Now().Add(retryEvery)
+	}
+	if ids = append(e.postponed[uid], ids...); len(ids) > 0 && len(e.postponed) < maxHints {
+		e.postponed[uid] = ids[:min(len(ids), rules.PageJobs)]
+	}
+}
+
+// take returns a page of hints for each of the next flows, and the due flows with or without hints.
+func (e *endReader) take(flows int, due []string) map[string][]string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if len(e.postponed) > 0 && time.Now().After(e.resumeAt) {
+		for uid, ids := range e.postponed {
+			e.addLocked(uid, ids)
+		}
+		clear(e.postponed)
+	}
+	turn := map[string][]string{}
+	for _, uid := range due {
+		turn[uid] = nil
+	}
+	for range min(flows, len(e.order)) {
+		uid := e.order[0]
+		ids := e.hints[uid]
+		n := min(len(ids), rules.PageJobs)
+		turn[uid], e.order, e.count = ids[:n:n], e.order[1:], e.count-len(ids)
+		if delete(e.hints, uid); n < len(ids) {
+			e.addLocked(uid, ids[n:])
+		}
+	}
+	notify(e.taken)
+	return turn
+}
+
+func (e *endReader) isFull() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.count >= maxHints
+}

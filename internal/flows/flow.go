@@ -1,0 +1,278 @@
+package flows
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type (
+	// State is that of a flow, a step or a job.
+	State = rules.State
+	// When says how the steps before a step must have ended: Completed, Ended or Failed.
+	When = rules.State
+)
+
+// The states: see package rules.
+const (
+	Running   = rules.Running
+	Completed = rules.Completed
+	Failed    = rules.Failed
+	Cancelled = rules.Cancelled
+	Blocked   = rules.Blocked
+	Skipped   = rules.Skipped
+	Open      = rules.Open
+	Ended     = rules.Ended
+)
+
+// States lists those of a flow.
+var States = []State{Running, Completed, Failed, Cancelled}
+
+// Format is the minor version of the data that has flows.
+const Format = 4
+
+// Info is a flow at one moment.
+type Info struct {
+	ID         string
+	State      State
+	StartedAt  time.Time // by Redis's clock
+	FinishedAt time.Time // zero while it runs
+	Cancelling bool      // it was cancelled, and some jobs have not ended yet
+	Steps      []StepInfo
+}
+
+// StepInfo is a step at one moment.
+type StepInfo struct {
+	Name, Kind, Queue       string
+	After                   []string // includes Inputs
+	Inputs, AddsTo          []string
+	When                    When
+	Batch                   bool
+	State                   State
+	Jobs, Completed, Failed int
+	WaitsFor                string // names the nodes of an older release that keep it from running; else ""
+}
+
+// Flow is one start of a flow. Its methods never affect a later flow with the same id.
+type Flow struct {
+	Info
+	client *queue.Client
+	record *record
+}
+
+// newFlow describes a flow, with the older nodes that it waits for.
+func newFlow(ctx context.Context, c *queue.Client, r *record) *Flow {
+	f := &Flow{Info: r.info(), client: c, record: r}
+	f.noteOldNodes(ctx)
+	return f
+}
+
+func (r *record) info() Info {
+	info := Info{ID: r.ID, State: r.State, StartedAt: time.UnixMilli(r.StartedAt).UTC(), Cancelling: r.Cancelling && r.State == Running}
+	if r.FinishedAt != 0 {
+		info.FinishedAt = time.UnixMilli(r.FinishedAt).UTC()
+	}
+	for i, state := range r.States() {
+		if state == rules.Ready {
+			state = Blocked
+		}
+		s, p := &r.Plan.Steps[i], r.Status.Steps[i]
+		info.Steps = append(info.Steps, StepInfo{
+			Name: s.Name, Kind: s.Kind, Queue: s.Queue, After: r.names(s.After), Inputs: r.names(s.Inputs), AddsTo: r.names(s.AddsTo),
+			When: s.When, Batch: s.Batch, State: state, Jobs: p.Jobs, Completed: p.Completed, Failed: p.Failed,
+		})
+	}
+	return info
+}
+
+func (r *record) names(steps []int) (names []string) {
+	for _, i := range steps {
+		names = append(names, r.Plan.Steps[i].Name)
+	}
+	return names
+}
+
+// oldNodes returns the live nodes that do not know flows, and the sweeper if it is one of them.
+func oldNodes(ctx context.Context, c *queue.Client) (names []string, sweeper string, err error) {
+	nodes, err := c.Nodes(ctx)
+	for _, n := range nodes {
+		if store.IsOlderNode(n.MinorFormat, n.Workers, Format) {
+			if names = append(names, n.Name); n.Sweeper {
+				sweeper = n.Name
+			}
+		}
+	}
+	return names, sweeper, err
+}
+
+// noteOldNodes sets WaitsFor, unless this user of Redis may not list nodes.
+func (f *Flow) noteOldNodes(ctx context.Context) {
+	if f.State != Running {
+		return
+	}
+	names, sweeper, _ := oldNodes(ctx, f.client)
+	for i := range f.Steps {
+		switch p := f.record.Status.Steps[i]; {
+		case f.Steps[i].State != Running:
+		case sweeper != "":
+			f.Steps[i].WaitsFor = "the upgrade of the sweeper, which has an older release: " + sweeper
+		case len(names) > 0 && p.Sent < p.Jobs && f.record.Plan.Steps[i].NeedsNewNodes() && !f.Cancelling:
+			f.Steps[i].WaitsFor = "the upgrade of the nodes that have an older release: " + strings.Join(names, ", ")
+		}
+	}
+}
+
+// Get returns the flow with an id, or ErrNoFlow.
+func Get(ctx context.Context, c *queue.Client, id string) (*Flow, error) {
+	if err := CheckID(id); err != nil {
+		return nil, err
+	}
+	s := c.Store()
+	uid, err := s.Redis.HGet(ctx, s.Keys.Flow("", "ids"), id).Result()
+	var r *record
+	if store.IsNil(err) {
+		err = store.ErrNoFlow
+	} else if err == nil {
+		r, err = readRecord(ctx, s, uid)
+	}
+	if err != nil {
+		return nil, store.WrapError("read flow "+id, err)
+	}
+	return newFlow(ctx, c, r), nil
+}
+
+// List returns flows in a state, or in any for "", the newest first. before is 0 or the next of
+// the page before. next is 0 on the last page. The steps have no WaitsFor.
+func List(ctx context.Context, c *queue.Client, state State, before int64, limit int) (page []*Flow, next int64, err error) {
+	s, key, from := c.Store(), "all", "+inf"
+	if state != "" {
+		if key = string(state); !slices.Contains(States, state) {
+			return nil, 0, badInput("state %q: must be running, completed, failed or cancelled", store.Shorten(key, 20))
+		}
+	}
+	if before > 0 {
+		from = "(" + strconv.FormatInt(before, 10)
+	}
+	limit = max(limit, 1)
+	reply, err := s.Redis.ZRangeArgsWithScores(ctx, redis.ZRangeArgs{Key: s.Keys.Flow("", key), Start: from, Stop: "-inf", ByScore: true, Rev: true, Count: int64(limit) + 1}).Result()
+	if err != nil {
+		return nil, 0, store.WrapError("list flows", err)
+	}
+	if len(reply) > limit {
+		reply, next = reply[:limit], int64(reply[limit-1].Score)
+	}
+	pipe, reads := s.Redis.Pipeline(), make([]*redis.SliceCmd, len(reply))
+	for i, z := range reply {
+		reads[i] = askRecord(ctx, s, pipe, z.Member.(string))
+	}
+	store.SendPipeline(ctx, pipe)
+	for i, z := range reply {
+		r, err := parseRecord(s, z.Member.(string), reads[i])
+		if err != nil {
+			return nil, 0, err
+		}
+		if r.exists() && (state == "" || r.State == state) {
+			page = append(page, &Flow{Info: r.info(), client: c, record: r})
+		}
+	}
+	return page, next, nil
+}
+
+// Queues returns the queues of all steps.
+func (f *Flow) Queues() []string { return f.record.queues() }
+
+// Refresh reads the flow again.
+func (f *Flow) Refresh(ctx context.Context) error {
+	err := f.read(ctx)
+	if err == nil {
+		f.noteOldNodes(ctx)
+	}
+	return err
+}
+
+func (f *Flow) read(ctx context.Context) error {
+	r, err := readRecord(ctx, f.record.store, f.record.UID)
+	if err == nil {
+		f.Info, f.record = r.info(), r
+	}
+	return store.WrapError("read flow "+f.ID, err)
+}
+
+// Wait waits until the flow has ended, also through outages of Redis.
+func (f *Flow) Wait(ctx context.Context) error {
+	for began := time.Now(); f.State == Running; {
+		if !sleep(ctx, min(max(time.Since(began)/20, 5*time.Millisecond), 500*time.Millisecond), nil) {
+			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 250*time.Millisecond)
+			defer cancel()
+			f.noteOldNodes(last)
+			return store.WrapError("wait for flow "+f.ID, &store.EndedError{Why: store.EndOf(ctx)})
+		}
+		err := f.read(ctx)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, store.ErrUnreachable) && !errors.Is(err, store.ErrBusy) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Retry runs the failed jobs of a running or failed flow again.
+func (f *Flow) Retry(ctx context.Context) error { return f.mark(ctx, "retry") }
+
+// Cancel cancels the jobs, and starts no more steps.
+func (f *Flow) Cancel(ctx context.Context) error { return f.mark(ctx, "cancel") }
+
+// Remove hides an ended flow and frees its id. The sweeper deletes it 10 minutes later.
+func (f *Flow) Remove(ctx context.Context) error { return f.mark(ctx, "remove") }
+
+func (f *Flow) mark(ctx context.Context, act string) error {
+	reply, err := request(ctx, f.record.store, store.FlowMarkScript, f.record.UID, act, rand.Text())
+	switch state := reply.Str(2); reply.Status() {
+	case "GONE":
+		err = store.ErrNoFlow
+	case "WRONG":
+		if state == "cancelling" {
+			state = "being cancelled"
+		}
+		err = fmt.Errorf("%w: the flow is %s", store.ErrWrongState, state)
+	case "OK":
+		_ = f.Refresh(ctx) // the act is done, whatever this says
+	}
+	return store.WrapError(act+" flow "+f.ID, err)
+}
+
+// Totals describe all flows.
+type Totals struct {
+	Flows map[State]int64
+	Lag   time.Duration // of the most overdue pass
+}
+
+// Survey counts the flows in one round trip.
+func Survey(ctx context.Context, s *store.Store) (Totals, error) {
+	pipe, counts := s.Redis.Pipeline(), map[State]*redis.IntCmd{}
+	for _, state := range States {
+		counts[state] = pipe.ZCard(ctx, s.Keys.Flow("", string(state)))
+	}
+	first, now := pipe.ZRangeWithScores(ctx, s.Keys.Flow("", "due"), 0, 0), pipe.Time(ctx)
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+		return Totals{}, store.WrapError("count flows", err)
+	}
+	t := Totals{Flows: map[State]int64{}}
+	for state, count := range counts {
+		t.Flows[state] = count.Val()
+	}
+	for _, z := range first.Val() {
+		t.Lag = max(now.Val().Sub(time.UnixMilli(int64(z.Score))), 0)
+	}
+	return t, nil
+}

@@ -1,0 +1,291 @@
+package flows
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// pass is one round of the sweeper's work on a flow. The package comment has its steps.
+type pass struct {
+	*record
+	runner *Runner
+	sender *sender
+	now    int64 // by the clock of the flows
+	due    bool  // the flow has asked for this pass
+
+	hinted  map[rules.Number]string // the jobs whose end was announced, with their ids
+	unsent  []rules.Number
+	scanned []rules.Number
+	scans   bool         // the pass takes a page of the scan
+	scanTo  rules.Number // where the next page begins; 0 if this is the last one
+
+	decided map[rules.Number]bool // false: its queue could not be asked
+	ages    map[string]int64      // by queue: the time of the look
+	rules.Decisions
+	failure error // of a queue
+}
+
+// Outcome is what a pass has left to do.
+type Outcome struct {
+	Again bool     // the flow needs another pass at once
+	Hints []string // the ids that the pass has not handled
+}
+
+// run makes one pass. hints are ids of jobs that may have ended. If a queue fails, the pass goes on
+// without it and reports the error to the runner.
+func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, error) {
+	if err := p.read(ctx, uid, hints); err != nil {
+		return Outcome{Hints: hints}, err
+	}
+	if !p.exists() || p.State != Running && p.now >= p.ExpiresAt() {
+		return p.delete(ctx)
+	}
+	var jobs []rules.Job
+	if !p.IsFinal() {
+		numbers, err := p.choose(ctx)
+		current := false
+		if err == nil {
+			jobs, current, err = p.readJobs(ctx, numbers)
+		}
+		if !current {
+			return Outcome{Again: err == nil, Hints: hints}, err
+		}
+	}
+	if len(jobs) == 0 && !p.due {
+		return Outcome{}, nil
+	}
+	p.decide(ctx, jobs)
+	p.advance(ctx)
+	next := p.NextPass(p.now, p.holds(ctx))
+	if saved, err := p.save(ctx, p.Writes, next); !saved {
+		return Outcome{Again: err == nil, Hints: hints}, err
+	}
+	p.send(ctx)
+	p.runner.report(p.failure)
+	out := Outcome{Again: next <= p.now}
+	for n, id := range p.hinted {
+		if _, handled := p.decided[n]; !handled && !p.IsFinal() {
+			out.Hints = append(out.Hints, id)
+		}
+	}
+	return out, nil
+}
+
+// read reads the record, and finds the numbers of the hinted jobs.
+func (p *pass) read(ctx context.Context, uid string, hints []string) (err error) {
+	s := p.sender.store
+	pipe, added := s.Redis.Pipeline(), map[string]*redis.FloatCmd{}
+	fields, due, now := askRecord(ctx, s, pipe, uid), pipe.ZScore(ctx, s.Keys.Flow(uid, "due"), uid), pipe.Time(ctx)
+	p.hinted = map[rules.Number]string{}
+	for _, id := range hints {
+		_, name, _ := store.FlowOfJob(id)
+		if n, hash, ok := parseName(name); ok && hash == "" {
+			p.hinted[n] = id
+		} else if ok {
+			added[id] = pipe.ZScore(ctx, s.Keys.Flow(uid, "open"), hash)
+		}
+	}
+	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
+		return store.WrapError("read flow", err)
+	}
+	for id, number := range added {
+		if number.Err() == nil {
+			p.hinted[rules.Number(number.Val())] = id
+		}
+	}
+	p.now = now.Val().UnixMilli()
+	p.due = due.Err() == nil && int64(due.Val()) <= p.now
+	p.record, err = parseRecord(s, uid, fields)
+	return err
+}
+
+// holds returns the test whether a step must wait for older nodes to leave.
+func (p *pass) holds(ctx context.Context) func(*rules.Step) bool {
+	return func(s *rules.Step) bool { return s.NeedsNewNodes() && !p.Cancelling && p.runner.hasOldNodes(ctx) }
+}
+
+// choose returns the jobs of this pass.
+func (p *pass) choose(ctx context.Context) (numbers []rules.Number, err error) {
+	p.unsent = p.Unsent(p.holds(ctx))
+	if p.scans = p.now >= p.Scan.At && len(p.unsent) < rules.PageJobs; p.scans {
+		if err := p.scan(ctx); err != nil {
+			return nil, err
+		}
+	}
+	taken := map[rules.Number]bool{}
+	numbers = slices.Concat(p.unsent, p.scanned)
+	for _, n := range numbers {
+		taken[n] = true
+	}
+	first := len(numbers)
+	for n := range p.hinted {
+		if n.Step() >= len(p.Status.Steps) || n.Index() >= p.Status.Steps[n.Step()].Sent {
+			delete(p.hinted, n) // a later pass takes it as unsent
+		} else if !taken[n] {
+			numbers = append(numbers, n)
+		}
+	}
+	slices.Sort(numbers[first:])
+	return numbers, nil
+}
+
+// scan finds the open jobs of the next page.
+func (p *pass) scan(ctx context.Context) error {
+	spans, last := p.ToScan()
+	pipe, pages := p.store.Redis.Pipeline(), make([]*redis.ZSliceCmd, len(spans))
+	for i, s := range spans {
+		pages[i] = pipe.ZRangeByScoreWithScores(ctx, p.store.Keys.Flow(p.UID, "open"), &redis.ZRangeBy{Min: s.From.String(), Max: "(" + s.To.String(), Count: rules.PageJobs + 1})
+	}
+	if _, err := pipe.Exec(ctx); err != nil {
+		return store.WrapError("read flow", err)
+	}
+	for _, page := range pages {
+		for _, z := range page.Val() {
+			p.scanned = append(p.scanned, rules.Number(z.Score))
+		}
+	}
+	if len(p.scanned) > rules.PageJobs {
+		p.scanned, p.scanTo = p.scanned[:rules.PageJobs], p.scanned[rules.PageJobs]
+	} else if !last {
+		p.scanTo = spans[len(spans)-1].To
+	}
+	return nil
+}
+
+// decide asks the queues and applies the rules. It stops when the writes are large enough for one save.
+func (p *pass) decide(ctx context.Context, jobs []rules.Job) {
+	p.decided, p.ages = make(map[rules.Number]bool, len(jobs)), map[string]int64{}
+	jobs = slices.DeleteFunc(jobs, func(j rules.Job) bool {
+		if j.Completed {
+			p.decided[j.Number] = true
+		}
+		return j.Completed
+	})
+	queues, split := p.byQueue(jobs)
+	bytes := 0
+	for _, name := range queues {
+		if bytes >= store.MaxBatchBytes || len(p.Writes) >= store.MaxAdded {
+			return
+		}
+		var found []rules.Found
+		asked := p.onQueue(ctx, name, func(ctx context.Context) (err error) {
+			found, p.ages[name], err = p.sender.look(ctx, p.record, name, split[name])
+			return err
+		})
+		for i, j := range split[name] {
+			if asked && (i >= len(found) || len(p.Writes) >= store.MaxAdded) {
+				break
+			}
+			if p.decided[j.Number] = asked; asked {
+				before := p.Bytes
+				p.Decide(j, found[i], &p.Decisions)
+				bytes += len(found[i].Result) + p.Bytes - before
+			}
+		}
+	}
+}
+
+// onQueue makes a call to a queue, unless that is away. It reports whether the call has succeeded.
+func (p *pass) onQueue(ctx context.Context, name string, call func(context.Context) error) bool {
+	err := p.runner.onQueue(ctx, name, call)
+	p.failure = cmp.Or(p.failure, err)
+	return err == nil
+}
+
+// advance moves the cursors behind the handled jobs, plans the next scan and starts steps.
+func (p *pass) advance(ctx context.Context) {
+	if p.IsFinal() {
+		return
+	}
+	for _, n := range p.unsent {
+		if _, handled := p.decided[n]; handled && p.Status.Steps[n.Step()].Sent == n.Index() {
+			p.Status.Steps[n.Step()].Sent++
+		}
+	}
+	held, wanted := p.holds(ctx), len(p.Enqueue)
+	p.Enqueue = slices.DeleteFunc(p.Enqueue, func(j rules.Job) bool { return held(&p.Plan.Steps[j.Number.Step()]) })
+	if wanted+len(p.Cancel)+len(p.Remove) > 0 || p.failure != nil {
+		p.ScanSoon(p.now)
+	}
+	if p.scans {
+		more := p.scanTo != 0
+		for _, n := range slices.Backward(p.scanned) {
+			if asked, handled := p.decided[n]; !handled {
+				p.scanTo, more = n, true
+			} else if !asked {
+				p.Scan.Missed = true
+			}
+		}
+		delay := p.runner.pace(len(p.scanned) - len(p.Writes) - len(p.Enqueue) - len(p.Cancel))
+		if p.Scan.Next, p.Scan.At = p.scanTo, p.now+delay; !more {
+			p.EndScan(p.now)
+		}
+	}
+	p.Advance(p.now)
+}
+
+// send changes the queues. If a call fails, the next scan finds what is left.
+func (p *pass) send(ctx context.Context) {
+	for _, work := range []struct {
+		jobs []rules.Job
+		call func(context.Context, *record, string, int64, []rules.Job) error
+	}{{p.Enqueue, p.sender.enqueue}, {p.Cancel, p.sender.cancel}, {p.Remove, p.sender.remove}} {
+		queues, split := p.byQueue(work.jobs)
+		for _, name := range queues {
+			p.onQueue(ctx, name, func(ctx context.Context) error { return work.call(ctx, p.record, name, p.ages[name], split[name]) })
+		}
+	}
+}
+
+// delete hides a flow whose retention is over. Later passes remove a page of its jobs each, and then
+// the record. Sent counts the jobs that are left.
+func (p *pass) delete(ctx context.Context) (Outcome, error) {
+	if !p.due {
+		return Outcome{}, nil
+	}
+	next := p.now
+	if p.exists() {
+		p.State = rules.Removed
+	} else {
+		removed, err := p.removeJobs(ctx)
+		if err != nil {
+			return Outcome{}, err
+		}
+		if next += p.runner.pace(removed); !slices.ContainsFunc(p.Status.Steps, func(s rules.Progress) bool { return s.Sent > 0 }) {
+			p.State = deleted
+		}
+	}
+	_, err := p.save(ctx, nil, next)
+	return Outcome{Again: err == nil && p.State != deleted && next <= p.now}, err
+}
+
+func (p *pass) removeJobs(ctx context.Context) (int, error) {
+	var numbers []rules.Number
+	for step, progress := range p.Status.Steps {
+		for i := progress.Sent - 1; i >= 0 && len(numbers) < rules.PageJobs; i-- {
+			numbers = append(numbers, rules.NumberOf(step, i))
+		}
+	}
+	jobs, _, err := p.readJobs(ctx, numbers)
+	queues, split := p.byQueue(jobs)
+	for _, name := range queues {
+		err = cmp.Or(err, p.runner.onQueue(ctx, name, func(ctx context.Context) error {
+			pipe := p.store.Redis.Pipeline()
+			size, now := pipe.HLen(ctx, p.store.Keys.Of(name, "jobs")), pipe.Time(ctx)
+			if _, err := pipe.Exec(ctx); err != nil || size.Val() == 0 { // a call would leave a key in a removed queue
+				return store.Wrap("remove", name, "", err)
+			}
+			return p.sender.remove(ctx, p.record, name, now.Val().UnixMilli(), split[name])
+		}))
+	}
+	for _, j := range jobs {
+		p.Status.Steps[j.Number.Step()].Sent--
+	}
+	return len(jobs), err
+}

@@ -1,0 +1,168 @@
+package flows
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// sender makes the calls of passes to queues, one at a time. Redis refuses a call that arrives
+// after a later one of the same sender.
+type sender struct {
+	store *store.Store
+	id    string
+	turn  int64
+}
+
+// maxError is how many bytes of a job's error the record keeps.
+const maxError = 1 << 10
+
+// look returns what a queue says of the first of some jobs, and the time of that queue.
+func (s *sender) look(ctx context.Context, r *record, queue string, jobs []rules.Job) (found []rules.Found, now int64, err error) {
+	args := append(make([]any, 0, 2+2*len(jobs)), r.Round, store.Flag(r.Cancelling))
+	for i := range jobs {
+		args = append(args, r.jobID(&jobs[i]), store.Flag(jobs[i].Error != "" && jobs[i].Round != r.Round))
+	}
+	reply, err := s.store.Run(ctx, store.FlowLookScript, queue, args...)
+	if err != nil {
+		return nil, 0, store.Wrap("look at the jobs of a flow", queue, "", err)
+	}
+	details := reply.List(3)
+	for _, letter := range reply.Str(2) {
+		one := rules.Found{State: Failed}
+		switch letter {
+		case 'M':
+			one.State = ""
+		case 'O':
+			one.State = Open
+		case 'C':
+			one, details = completion(details.Str(0), details.Str(1)), details[2:]
+		case 'D', 'K':
+			one.Error, details = failure(letter == 'D', details.Str(0)), details[1:]
+		case 'N':
+			one.Error = "a node of an older release ran the job, without its inputs and added jobs"
+		default:
+			if one.Error = "the job was removed"; r.Cancelling {
+				one.Error = failure(false, "")
+			}
+		}
+		found = append(found, one)
+	}
+	return found, reply.Int(1), nil
+}
+
+func completion(result, adds string) rules.Found {
+	fence, added, ok := store.ParseAdds(adds)
+	if !ok {
+		return rules.Found{State: Failed, Error: "the jobs that it added cannot be read"}
+	}
+	found := rules.Found{State: Completed, Result: result, Fence: fence}
+	for _, job := range added {
+		found.Added = append(found.Added, rules.Added{Step: job.Step, Payload: string(job.Payload)})
+	}
+	return found
+}
+
+// failure returns the error of a dead or cancelled job.
+func failure(dead bool, tries string) string {
+	if all := store.ParseHistory(tries).Failures(); len(all) > 0 && (dead || all[0].Reason == store.ReasonExpired) {
+		return cmp.Or(store.CutError(all[0].Error, maxError), all[0].Reason, "the job is dead")
+	}
+	if dead {
+		return "the job is dead"
+	}
+	return "the job was cancelled"
+}
+
+// call runs a script that takes a sender, a turn and an age.
+func (s *sender) call(ctx context.Context, script *store.Script, queue string, age int64, args []any) (store.Reply, error) {
+	s.turn++
+	reply, err := s.store.Run(ctx, script, queue, append([]any{s.id, s.turn, age}, args...)...)
+	if status := reply.Status(); status == "OLD" || status == "STALE" {
+		err = fmt.Errorf("%w: %w", store.ErrUnknown, store.ErrStale)
+	}
+	return reply, store.Wrap(script.Name, queue, "", err)
+}
+
+// enqueue stores the jobs that the queue does not have. It creates a queue that was removed.
+func (s *sender) enqueue(ctx context.Context, r *record, queue string, age int64, jobs []rules.Job) error {
+	args, last := make([]any, 0, 2+2*len(jobs)), -1
+	for i := range jobs {
+		if at := jobs[i].Number.Step(); at != last {
+			step := &r.Plan.Steps[at]
+			mark := store.FlowMark{Flow: r.ID, Step: step.Name, Round: r.Round, Inputs: len(step.Inputs) > 0, AddsTo: r.names(step.AddsTo)}
+			args, last = append(args, "", step.Terms+mark.Options()), at
+		}
+		args = append(args, r.jobID(&jobs[i]), jobs[i].Data)
+	}
+	if err := s.store.AddQueues(ctx, queue); err != nil {
+		return err
+	}
+	reply, err := s.call(ctx, store.EnqueueScript, queue, age, args)
+	if reply.Status() == "RETIRED" {
+		if _, err = s.store.Run(ctx, store.RestoreScript, queue, s.id); err == nil {
+			_, err = s.call(ctx, store.EnqueueScript, queue, age, args)
+		}
+		err = cmp.Or(err, s.store.AddQueues(ctx, queue))
+	}
+	return store.Wrap("enqueue", queue, "", err)
+}
+
+// cancel cancels jobs in any state.
+func (s *sender) cancel(ctx context.Context, r *record, queue string, age int64, jobs []rules.Job) error {
+	return s.each(ctx, store.CancelScript, r, queue, age, []any{""}, jobs)
+}
+
+// remove removes jobs that are not active.
+func (s *sender) remove(ctx context.Context, r *record, queue string, age int64, jobs []rules.Job) error {
+	return s.each(ctx, store.RemoveScript, r, queue, age, []any{"", "0"}, jobs)
+}
+
+// each runs a script until it has handled all jobs: large ones take several calls.
+func (s *sender) each(ctx context.Context, script *store.Script, r *record, queue string, age int64, fixed []any, jobs []rules.Job) error {
+	for len(jobs) > 0 {
+		args := slices.Clone(fixed)
+		for i := range jobs {
+			args = append(args, r.jobID(&jobs[i]))
+		}
+		reply, err := s.call(ctx, script, queue, age, args)
+		later := strings.IndexByte(reply.Str(2), 'L')
+		if err != nil || later <= 0 {
+			return err
+		}
+		jobs = jobs[later:]
+	}
+	return nil
+}
+
+// byQueue splits jobs by their queues. Queues and jobs keep their order.
+func (r *record) byQueue(jobs []rules.Job) (queues []string, split map[string][]rules.Job) {
+	split = map[string][]rules.Job{}
+	for _, j := range jobs {
+		name := r.Plan.Steps[j.Number.Step()].Queue
+		if split[name] == nil {
+			queues = append(queues, name)
+		}
+		split[name] = append(split[name], j)
+	}
+	return queues, split
+}
+
+// parseName reads the end of a job's id. It returns the number of the job, or the hash of an added job.
+func parseName(name string) (n rules.Number, hash string, ok bool) {
+	first, second, _ := strings.Cut(name, ":")
+	step, err := strconv.Atoi(first)
+	if err != nil || step < 0 || step >= rules.MaxSteps || second == "" {
+		return 0, "", false
+	}
+	if index, err := strconv.Atoi(second); err == nil && len(second) < 8 {
+		return rules.NumberOf(step, index), "", index >= 0 && index < rules.MaxJobs
+	}
+	return 0, second, true
+}

@@ -1,0 +1,167 @@
+package flows
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// record is a flow as one read has found it.
+type record struct {
+	rules.Flow
+	store    *store.Store
+	revision string // "" if the flow has not started, or is deleted
+}
+
+// askRecord adds the read of a record to a pipeline.
+func askRecord(ctx context.Context, s *store.Store, pipe redis.Cmdable, uid string) *redis.SliceCmd {
+	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), "revision", "state", "plan", "status", "mark", "round", "cancel")
+}
+
+func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, error) {
+	if reply.Err() != nil {
+		return nil, store.WrapError("read flow", reply.Err())
+	}
+	fields := store.Reply(reply.Val())
+	r := &record{store: s, revision: fields.Str(0)}
+	r.UID, r.State, r.Cancelling = uid, State(fields.Str(1)), fields.Str(6) != ""
+	if r.revision == "" {
+		return r, nil
+	}
+	if json.Unmarshal([]byte(fields.Str(2)), &r.Plan) != nil || json.Unmarshal([]byte(fields.Str(3)), &r.Status) != nil || len(r.Plan.Steps) != len(r.Status.Steps) {
+		return nil, r.damaged()
+	}
+	r.Note(fields.Str(4), fields.Int(5))
+	return r, nil
+}
+
+func (r *record) damaged() error {
+	return store.WrapError("read flow", fmt.Errorf("%w: the keys %s are damaged", store.ErrFormat, r.store.Keys.Of(store.FlowsName, r.UID+":*")))
+}
+
+// exists reports whether users can see the flow.
+func (r *record) exists() bool { return r.revision != "" && r.State != rules.Removed }
+
+// readRecord returns a flow that exists.
+func readRecord(ctx context.Context, s *store.Store, uid string) (*record, error) {
+	r, err := parseRecord(s, uid, askRecord(ctx, s, s.Redis, uid))
+	if err == nil && !r.exists() {
+		return nil, store.ErrNoFlow
+	}
+	return r, err
+}
+
+// readJobs returns the first of some jobs, about 1 MiB of them. current says that the record has
+// not changed since it was read. Otherwise jobs may be missing.
+func (r *record) readJobs(ctx context.Context, numbers []rules.Number) (jobs []rules.Job, current bool, err error) {
+	if len(numbers) == 0 {
+		return nil, true, nil
+	}
+	args := make([]any, len(numbers))
+	for i, n := range numbers {
+		args[i] = int(n)
+	}
+	reply, err := r.store.RunOnFlow(ctx, store.FlowReadScript, r.UID, args...)
+	if err != nil {
+		return nil, false, store.WrapError("read flow", err)
+	}
+	values, current := reply.List(3), reply.Str(2) == r.revision
+	jobs = make([]rules.Job, 0, len(values)/2)
+	for i := range len(values) / 2 {
+		head, data, _ := strings.Cut(values.Str(2*i), "\n")
+		if head == "" && current {
+			return nil, false, r.damaged()
+		} else if head == "" {
+			break
+		}
+		round, text, _ := strings.Cut(values.Str(2*i+1), " ")
+		j := rules.Job{Number: numbers[i], Hash: head[1:], Completed: head[0] == 'c', Data: data, Error: text}
+		if text != "" {
+			j.Round = store.ParseInt(round)
+		}
+		jobs = append(jobs, j)
+	}
+	return jobs, current, nil
+}
+
+func encodeEntry(j *rules.Job) string {
+	if j.Completed {
+		return "c" + j.Hash + "\n" + j.Data
+	}
+	return "o" + j.Hash + "\n" + j.Data
+}
+
+func (r *record) jobID(j *rules.Job) string { return store.FlowJobPrefix + r.UID + ":" + j.Name() }
+
+// deleted is the state with which save deletes a flow.
+const deleted State = "deleted"
+
+// save writes the status and changes of jobs. It returns false if the record has changed since it was read.
+func (r *record) save(ctx context.Context, writes []rules.Write, nextPass int64) (bool, error) {
+	status, _ := json.Marshal(r.Status) // cannot fail for numbers and strings
+	args := append(make([]any, 0, 6+4*len(writes)), r.UID, r.revision, rand.Text(), string(r.State), status, nextPass)
+	for i := range writes {
+		w := &writes[i]
+		number, value := w.Number.String(), ""
+		switch w.Verb {
+		case rules.Add, rules.Complete:
+			value = encodeEntry(&w.Job)
+		case rules.Fail:
+			value = strconv.FormatInt(w.Round, 10) + " " + w.Error
+		}
+		member := w.Hash
+		if member == "" {
+			member = number
+		}
+		args = append(args, string(w.Verb), number, member, value)
+	}
+	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, args...)
+	return reply.Status() == "OK", store.WrapError("save flow", err)
+}
+
+// request runs a script of a client, whose first argument is its age. It repeats a call with an
+// unknown result for as long as an enqueue would.
+func request(ctx context.Context, s *store.Store, script *store.Script, uid string, args ...any) (store.Reply, error) {
+	age, err := s.ServerTime(ctx, store.FlowsName)
+	if err != nil {
+		return nil, store.NotSent(err)
+	}
+	args = append([]any{age, uid}, args...)
+	until, unknown := time.Now().Add(s.Patience), false
+	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		reply, err := s.RunOnFlow(ctx, script, uid, args...)
+		if reply.Status() == "OLD" {
+			return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", store.ErrUnknown)
+		}
+		unknown = unknown || store.IsUnknown(err)
+		if err == nil || !unknown && !store.IsMoving(err) {
+			return reply, err
+		}
+		if time.Now().Before(until) && sleep(ctx, pause, nil) {
+			continue
+		}
+		if unknown {
+			err = fmt.Errorf("%w: %w", store.ErrUnknown, err)
+		}
+		return nil, err
+	}
+}
+
+// sleep waits for d or for wake, which may be nil. It returns false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) bool {
+	select {
+	case <-ctx.Done():
+	case <-wake:
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}

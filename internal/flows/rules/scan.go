@@ -1,0 +1,99 @@
+package rules
+
+import (
+	"cmp"
+	"slices"
+)
+
+// PageJobs is how many new jobs one pass takes, and how many it scans.
+const PageJobs = 500
+
+// The pauses between two scans, in ms. They double while a flow sends nothing.
+const (
+	firstPause      = 1000
+	maxPause        = 60 * 1000
+	maxPauseIfEnded = 3600 * 1000
+)
+
+// Scan is the check of all open jobs of a flow against their queues. It finds the ends that
+// nobody has announced, and the jobs that are missing.
+type Scan struct {
+	At       int64  `json:"at"`                 // of the next page
+	Next     Number `json:"next,omitempty"`     // the first job of that page
+	Pause    int64  `json:"pause"`              // before the scan after this one
+	Required bool   `json:"required,omitempty"` // the flow cannot end before a complete scan
+	Missed   bool   `json:"missed,omitempty"`   // this scan could not ask a queue
+}
+
+// Span is the jobs from one number up to another, without the last.
+type Span struct{ From, To Number }
+
+// Unsent returns a page of the jobs that no pass has taken yet. Small steps come first, so that a
+// large batch does not delay them. It leaves out the steps that are held.
+func (f *Flow) Unsent(held func(*Step) bool) (page []Number) {
+	var spans []Span
+	for i, p := range f.Status.Steps {
+		if p.StartedAt != 0 && p.Sent < p.Jobs && !held(&f.Plan.Steps[i]) {
+			spans = append(spans, Span{NumberOf(i, p.Sent), NumberOf(i, p.Jobs)})
+		}
+	}
+	slices.SortStableFunc(spans, func(a, b Span) int { return cmp.Compare(a.To-a.From, b.To-b.From) })
+	for _, s := range spans {
+		for n := s.From; n < s.To && len(page) < PageJobs; n++ {
+			page = append(page, n)
+		}
+	}
+	return page
+}
+
+// ToScan returns the spans that have the next page of the scan, and whether they are the last ones.
+func (f *Flow) ToScan() (spans []Span, last bool) {
+	open := 0
+	for i, p := range f.Status.Steps {
+		s := Span{max(NumberOf(i, 0), f.Scan.Next), NumberOf(i, p.Sent)}
+		if s.From >= s.To || p.Completed == p.Jobs {
+			continue
+		}
+		most := min(int(s.To-s.From), p.Jobs-p.Completed)
+		if open > 0 && open+most > PageJobs {
+			return spans, false
+		}
+		spans, open = append(spans, s), open+most
+	}
+	return spans, true
+}
+
+// ScanSoon plans a scan, since a call to a queue may get lost.
+func (f *Flow) ScanSoon(now int64) {
+	f.Scan.Pause, f.Scan.At = firstPause, min(f.Scan.At, now+firstPause)
+}
+
+// EndScan plans the next scan.
+func (f *Flow) EndScan(now int64) {
+	longest := int64(maxPause)
+	if f.State != Running {
+		longest = maxPauseIfEnded
+	}
+	pause := min(max(f.Scan.Pause, firstPause), longest)
+	f.Scan = Scan{At: now + pause, Pause: 2 * pause, Required: f.Scan.Required && f.Scan.Missed}
+}
+
+// NextPass returns when the flow needs a pass, even if none of its jobs ends.
+func (f *Flow) NextPass(now int64, held func(*Step) bool) int64 {
+	if f.IsFinal() {
+		return f.ExpiresAt()
+	}
+	next := f.Scan.At
+	if f.State == Failed {
+		return min(next, f.ExpiresAt())
+	}
+	for i, p := range f.Status.Steps {
+		if p.StartedAt != 0 && p.Sent < p.Jobs {
+			if !held(&f.Plan.Steps[i]) {
+				return now
+			}
+			next = min(next, now+firstPause)
+		}
+	}
+	return next
+}

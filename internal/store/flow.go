@@ -1,0 +1,210 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file has what jobs and queues know of flows. Package internal/flows has the rest.
+
+// FlowsName is the hash tag of the keys of all flows. No queue can have this name.
+const FlowsName = ":flows"
+
+// FlowJobPrefix begins the id of each job of a flow. The uid of the flow and a colon follow.
+const FlowJobPrefix = "flow:"
+
+// Errors about flows. They are also ErrNoJob and ErrExists.
+var (
+	ErrNoFlow     = fmt.Errorf("no such flow%w", silent{ErrNoJob})
+	ErrFlowExists = fmt.Errorf("a flow with this id exists%w", silent{ErrExists})
+)
+
+// keysOfOneFlow exist for each flow. The other keys under FlowsName are shared by all flows.
+var keysOfOneFlow = []string{"record", "entries", "open", "errors", "failures"}
+
+// Flow returns a key under FlowsName.
+func (k Keys) Flow(uid, what string) string {
+	if slices.Contains(keysOfOneFlow, what) {
+		what = uid + ":" + what
+	}
+	return k.Of(FlowsName, what)
+}
+
+// RunOnFlow runs a script on the keys of a flow.
+func (c *Store) RunOnFlow(ctx context.Context, s *Script, uid string, args ...any) (Reply, error) {
+	keys := make([]string, len(s.Keys))
+	for i, name := range s.Keys {
+		keys[i] = c.Keys.Flow(uid, name)
+	}
+	r, err := s.Run(ctx, c.Redis, keys, args)
+	c.ClockOf(FlowsName).Saw(r.Int(1))
+	return r, err
+}
+
+// FlowOfJob returns the uid of a job's flow, and the rest of the job's id.
+func FlowOfJob(id string) (uid, rest string, ok bool) {
+	if rest, ok = strings.CutPrefix(id, FlowJobPrefix); !ok {
+		return "", "", false
+	}
+	return strings.Cut(rest, ":")
+}
+
+// ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also
+// notices these jobs by itself, but later.
+func (c *Store) ResumeFlows(ctx context.Context, ids []string) {
+	done := map[string]bool{}
+	for _, id := range ids {
+		if uid, _, ok := FlowOfJob(id); ok && !done[uid] {
+			done[uid] = true
+			age, err := c.ServerTime(ctx, FlowsName)
+			if err == nil {
+				_, err = c.RunOnFlow(ctx, FlowMarkScript, uid, age, uid, "check", rand.Text())
+			}
+			if err != nil {
+				return
+			}
+		}
+	}
+}
+
+// FlowMark is the header option f of a job of a flow:
+//
+//	f<round>/<step>/[i]/<steps to which it may add, with commas>/<flow id>
+//
+// A job with i or with such steps needs a node that knows flows. That node writes the hash adds
+// with the completion, also if the job has added nothing:
+//
+//	adds  <enqueued ms> <fence>, then for each added job: a newline, <step> <size>, a newline and the payload
+type FlowMark struct {
+	Flow, Step string
+	Round      int64 // the last retry of the flow before this job was enqueued
+	Inputs     bool
+	AddsTo     []string
+}
+
+// keepFlowJobs is how long a queue keeps a job of a flow, unless the flow is deleted earlier.
+const keepFlowJobs = 30 * 24 * time.Hour
+
+// Options returns the header options of a job with this mark. Its retention and e make older nodes
+// keep its result and announce its end.
+func (m FlowMark) Options() string {
+	inputs := ""
+	if m.Inputs {
+		inputs = "i"
+	}
+	return fmt.Sprintf(" r%d eh f%d/%s/%s/%s/%s", keepFlowJobs.Milliseconds(), m.Round, m.Step, inputs, strings.Join(m.AddsTo, ","), m.Flow)
+}
+
+func parseFlowMark(value string) *FlowMark {
+	parts := strings.SplitN(value, "/", 5)
+	if len(parts) < 5 {
+		return nil
+	}
+	m := &FlowMark{Round: ParseInt(parts[0]), Step: parts[1], Inputs: parts[2] != "", Flow: parts[4]}
+	if parts[3] != "" {
+		m.AddsTo = strings.Split(parts[3], ",")
+	}
+	return m
+}
+
+// Attempt is a job as a handler gets it: an Info, or a struct that embeds one.
+type Attempt interface{ info() *Info }
+
+func (i *Info) info() *Info { return i }
+
+// MarkOf returns the mark of a job, or the zero value if it belongs to no flow.
+func MarkOf(a Attempt) FlowMark {
+	if c := a.info().claim; c != nil && c.header.Flow != nil {
+		return *c.header.Flow
+	}
+	return FlowMark{}
+}
+
+// SourceOf returns the namespace of a job and the uid of its flow. The namespace is nil if the job
+// belongs to no flow.
+func SourceOf(a Attempt) (*Store, string) {
+	c := a.info().claim
+	if c == nil || c.header.Flow == nil {
+		return nil, ""
+	}
+	uid, _, _ := FlowOfJob(c.ID)
+	return c.store, uid
+}
+
+// Limits of the jobs that one attempt adds.
+const (
+	MaxAdded      = 10_000
+	MaxAddedBytes = 1 << 20
+)
+
+// AddedJob is a job that an attempt adds to a step of its flow.
+type AddedJob struct {
+	Step    string
+	Payload []byte
+}
+
+// AddJob adds a job, which counts if this attempt completes. An error is a Discard.
+func AddJob(a Attempt, step string, payload []byte) (err error) {
+	mark := MarkOf(a)
+	switch {
+	case mark.Flow == "":
+		err = errors.New("this job belongs to no flow")
+	case !slices.Contains(mark.AddsTo, step):
+		err = fmt.Errorf("step %s does not have it in adds_to", mark.Step)
+	default:
+		a.info().change(func(o *output) {
+			if len(o.added) == MaxAdded || o.addedBytes+len(payload) > MaxAddedBytes {
+				err = fmt.Errorf("one attempt can add %d jobs and %d MiB; add a job for the rest to its own step%w", MaxAdded, MaxAddedBytes>>20, silent{ErrTooLarge})
+				return
+			}
+			o.added, o.addedBytes = append(o.added, AddedJob{step, slices.Clone(payload)}), o.addedBytes+len(payload)
+		})
+	}
+	if err != nil {
+		return Discard(fmt.Errorf("add a job to step %q: %w%w", Shorten(step, 120), err, BadInput))
+	}
+	return nil
+}
+
+// AddedBy returns the jobs that an attempt has added.
+func AddedBy(a Attempt) (added []AddedJob) {
+	a.info().change(func(o *output) { added = slices.Clone(o.added) })
+	return added
+}
+
+// writesAdds reports whether the result must write the hash adds.
+func (s *Result) writesAdds() bool {
+	m := s.claim.header.Flow
+	return m != nil && s.Verb == OutcomeComplete && (m.Inputs || m.AddsTo != nil)
+}
+
+// encodeAdds returns a value of adds without its first word, behind its size and a space.
+func encodeAdds(fence int64, added []AddedJob) string {
+	b := strconv.AppendInt(nil, fence, 10)
+	for _, job := range added {
+		b = append(fmt.Appendf(b, "\n%s %d\n", job.Step, len(job.Payload)), job.Payload...)
+	}
+	return strconv.Itoa(len(b)) + " " + string(b)
+}
+
+// ParseAdds reads a value of adds without its first word.
+func ParseAdds(value string) (fence string, added []AddedJob, ok bool) {
+	fence, rest, more := strings.Cut(value, "\n")
+	for more {
+		head, tail, _ := strings.Cut(rest, "\n")
+		step, digits, _ := strings.Cut(head, " ")
+		size, err := strconv.Atoi(digits)
+		if err != nil || size < 0 || size > len(tail) {
+			return "", nil, false
+		}
+		added = append(added, AddedJob{step, []byte(tail[:size])})
+		rest, more = strings.CutPrefix(tail[size:], "\n")
+	}
+	return fence, added, true
+}

@@ -1,0 +1,60 @@
+-- flowsave: applies the decisions of a pass to a flow
+-- KEYS  1 record HASH  2 entries HASH  3 open ZSET  4 errors HASH  5 failures ZSET  6 ids HASH  7 due ZSET  8 all ZSET
+--       9 running ZSET  10 completed ZSET  11 failed ZSET  12 cancelled ZSET  13 queues SET
+-- ARGV  1 uid  2 revision (that the pass has read; '' for a flow that never started)  3 new_revision
+--       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
+--       then 4 per job: verb number member (in open) value
+--       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
+-- REPLY OK ms | CHANGED ms
+-- AGAIN CHANGED
+-- WHY   Two sweepers and lost replies are harmless, since each save needs the last revision. Revisions are random: after a
+--       failover a counter would give the same number to another content.
+local uid, state = ARGV[1], ARGV[4]
+local revision, old_state, id, order = unpack(call('HMGET', record, 'revision', 'state', 'id', 'order'))
+if (revision or '') ~= ARGV[2] then return {'CHANGED', int(ms)} end
+local any_failed = call('HLEN', errors) > 0
+check_keys('HLEN', entries)
+check_keys('ZCARD', open, failures)
+if state ~= old_state then
+  check_keys('HLEN', ids)
+  check_keys('ZCARD', all, running, completed, failed, cancelled)
+  check_keys('SCARD', queues)
+end
+
+local values, added, done, new_errors, ranks, cleared = {}, {}, {}, {}, {}, {}
+local function push(list, first, second)
+  local length = #list
+  list[length + 1] = first
+  list[length + 2] = second
+end
+for i = 7, #ARGV, 4 do
+  local verb, number, member, value = ARGV[i], ARGV[i + 1], ARGV[i + 2], ARGV[i + 3]
+  if verb == 'A' or verb == 'C' then push(values, number, value) end
+  if verb == 'A' then push(added, number, member) end
+  if verb == 'C' then push(done, member) end
+  if verb == 'F' then
+    push(new_errors, number, value)
+    push(ranks, number, number)
+  elseif any_failed and verb ~= 'A' then
+    push(cleared, number)
+  end
+end
+
+call('ZREM', due, '') -- opener
+if state == 'deleted' then
+  call('UNLINK', record, entries, open, errors, failures)
+  call('ZREM', due, uid)
+  if call('ZCARD', due) == 0 then call('DEL', queues) end
+else
+  many('HSET', entries, values)
+  many('ZADD', open, added)
+  many('ZREM', open, done)
+  many('HSET', errors, new_errors)
+  many('ZADD', failures, ranks)
+  many('HDEL', errors, cleared)
+  many('ZREM', failures, cleared)
+  call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
+  call('ZADD', due, ARGV[6], uid)
+  move_flow(uid, id, order, old_state, state)
+end
+return {'OK', int(ms)}

@@ -1,0 +1,59 @@
+package view
+
+import (
+	"encoding/json"
+
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// FlowInfo is a flow with its steps.
+type FlowInfo struct {
+	ID         string      `json:"id"`
+	State      flows.State `json:"state" enum:"running,completed,failed,cancelled"`
+	Cancelling bool        `json:"cancelling,omitempty" doc:"It was cancelled, and some jobs have not ended yet."`
+	StartedAt  Time        `json:"started_at"`
+	FinishedAt Time        `json:"finished_at"`
+	Steps      []FlowStep  `json:"steps"`
+}
+
+// FlowStep is a step of a flow.
+type FlowStep struct {
+	Step      string      `json:"step"`
+	Kind      string      `json:"kind"`
+	Queue     string      `json:"queue"`
+	After     []string    `json:"after" doc:"The steps that it waits for, its inputs included."`
+	Inputs    []string    `json:"inputs,omitempty"`
+	AddsTo    []string    `json:"adds_to,omitempty"`
+	When      flows.When  `json:"when" enum:"completed,ended,failed"`
+	Batch     bool        `json:"batch,omitempty"`
+	State     flows.State `json:"state" enum:"blocked,running,completed,failed,skipped"`
+	Jobs      int         `json:"jobs"`
+	Completed int         `json:"completed"`
+	Failed    int         `json:"failed"`
+	WaitsFor  string      `json:"waits_for" doc:"Names the nodes of an older release that keep it from running. Otherwise empty."`
+}
+
+// FlowOf returns the JSON of a flow.
+func FlowOf(f flows.Info) FlowInfo {
+	return FlowInfo{f.ID, f.State, f.Cancelling, Time(f.StartedAt), Time(f.FinishedAt), Map(f.Steps, func(s flows.StepInfo) FlowStep {
+		return FlowStep{s.Name, s.Kind, s.Queue, append([]string{}, s.After...), s.Inputs, s.AddsTo, s.When, s.Batch, s.State, s.Jobs, s.Completed, s.Failed, s.WaitsFor}
+	})}
+}
+
+// FlowJob is a job of a flow, also as the input of another job.
+type FlowJob struct {
+	Step         string          `json:"step"`
+	Index        int             `json:"index" doc:"Its place in the step, from 0."`
+	ID           string          `json:"id"`
+	State        flows.State     `json:"state" enum:"open,completed,failed"`
+	Result       json.RawMessage `json:"result,omitempty" doc:"The result of a completed job, if it is JSON."`
+	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"Any other result."`
+	Error        string          `json:"error,omitempty" doc:"Why it has failed."`
+}
+
+// FlowJobOf returns the JSON of a job of a flow.
+func FlowJobOf(j flows.Job) FlowJob {
+	o := OutputOf(queue.Record{Result: j.Result})
+	return FlowJob{j.Step, j.Index, j.ID, j.State, o.Result, o.ResultBase64, j.Error}
+}

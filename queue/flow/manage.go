@@ -1,0 +1,127 @@
+package flow
+
+import (
+	"context"
+	"iter"
+
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type (
+	// State is that of a flow, a step or a job.
+	State = flows.State
+
+	// Info is a flow at one moment: ID, State, StartedAt, FinishedAt, Cancelling and Steps.
+	Info = flows.Info
+
+	// StepInfo is a step at one moment: its definition (Name, Kind, Queue, After, Inputs, AddsTo, When,
+	// Batch), its State, and the counts Jobs, Completed and Failed. WaitsFor names nodes of an older release
+	// that keep it from running.
+	StepInfo = flows.StepInfo
+
+	// JobInfo is a job of a flow: Step, Index, ID, State, and its Result or Error.
+	JobInfo = flows.Job
+)
+
+// The states. A job has failed if it is dead, cancelled, expired or removed.
+const (
+	Running   = flows.Running   // a flow or step
+	Completed = flows.Completed // a flow, step or job
+	Failed    = flows.Failed    // a job; or a step or flow that has ended, and in which a job has failed
+	Cancelled = flows.Cancelled // a flow
+	Blocked   = flows.Blocked   // a step that waits for others
+	Skipped   = flows.Skipped   // a step whose When is not met
+	Open      = flows.Open      // a job that has not ended
+	Ended     = flows.Ended     // only for Step.When
+)
+
+// Get returns a flow, or ErrNoFlow.
+func Get(ctx context.Context, c *queue.Client, id string) (Info, error) {
+	f, err := flows.Get(ctx, c, id)
+	if err != nil {
+		return Info{}, err
+	}
+	return f.Info, nil
+}
+
+// Wait waits until a flow is completed, failed or cancelled, and returns it. A failed flow is no
+// error. Wait continues through outages of Redis. If ctx ends, it returns the last state, and an error
+// that wraps that of ctx.
+func Wait(ctx context.Context, c *queue.Client, id string) (Info, error) {
+	f, err := flows.Get(ctx, c, id)
+	if err != nil {
+		return Info{}, err
+	}
+	err = f.Wait(ctx)
+	return f.Info, err
+}
+
+// List yields the flows in a state, or all flows for "". The newest comes first. An error is the last value.
+func List(ctx context.Context, c *queue.Client, state State) iter.Seq2[Info, error] {
+	return pages(func(before int64) (infos []Info, next int64, err error) {
+		page, next, err := flows.List(ctx, c, state, before, 100)
+		for _, f := range page {
+			infos = append(infos, f.Info)
+		}
+		return infos, next, err
+	})
+}
+
+// Jobs yields the jobs of a step in the order of their indexes. An error is the last value.
+func Jobs(ctx context.Context, c *queue.Client, id, step string) iter.Seq2[JobInfo, error] {
+	return pages(func(from int) ([]JobInfo, int, error) {
+		f, err := flows.Get(ctx, c, id)
+		if err != nil {
+			return nil, 0, err
+		}
+		return f.Jobs(ctx, step, false, from)
+	})
+}
+
+// pages yields the items of all pages. The first page has the cursor 0, and the last one returns 0.
+func pages[T any, Cursor int | int64](read func(Cursor) ([]T, Cursor, error)) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for cursor := Cursor(0); ; {
+			page, next, err := read(cursor)
+			if err != nil {
+				yield(*new(T), err)
+				return
+			}
+			for _, item := range page {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			if cursor = next; next == 0 {
+				return
+			}
+		}
+	}
+}
+
+// Retry runs the failed jobs of a running or failed flow again, and decides again about the skipped
+// steps. Completed jobs do not run again. queue.ErrWrongState: the flow has completed or was cancelled.
+func Retry(ctx context.Context, c *queue.Client, id string) error {
+	return change(ctx, c, id, (*flows.Flow).Retry)
+}
+
+// Cancel cancels the jobs of a flow, and starts no more steps. The flow is Cancelled when its jobs
+// have ended. queue.ErrWrongState: the flow has completed.
+func Cancel(ctx context.Context, c *queue.Client, id string) error {
+	return change(ctx, c, id, (*flows.Flow).Cancel)
+}
+
+// Remove frees the id of an ended flow and hides the flow at once. It is deleted with its jobs 10
+// minutes later. queue.ErrWrongState: the flow is running.
+func Remove(ctx context.Context, c *queue.Client, id string) error {
+	return change(ctx, c, id, (*flows.Flow).Remove)
+}
+
+func change(ctx context.Context, c *queue.Client, id string, act func(*flows.Flow, context.Context) error) error {
+	f, err := flows.Get(ctx, c, id)
+	if err != nil {
+		return err
+	}
+	return act(f, ctx)
+}

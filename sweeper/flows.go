@@ -1,0 +1,32 @@
+package sweeper
+
+import (
+	"context"
+	"time"
+)
+
+// lookForFlowsEvery is how often a sweeper without flows checks that there are none. It matters only
+// if a failover has lost the sign of the first flow.
+const lookForFlowsEvery = time.Minute
+
+// runFlows advances the flows until ctx ends. It has goroutines and connections of its own, so a large
+// flow delays no other loop. It begins when the registry says that a flow was started.
+func (t *term) runFlows(ctx context.Context) {
+	for !t.hasFlows.Load() {
+		if pause(ctx, lookForFlowsEvery, t.flowsFound) && t.flows.Needed(ctx) {
+			space := t.s.o.Space.Store()
+			t.s.record(ctx, "run flows", space.Redis.HSet(ctx, space.Keys.Shared("meta"), "flows", "1").Err())
+			t.noteFlows()
+		}
+		if ctx.Err() != nil {
+			return
+		}
+	}
+	t.flows.Run(ctx)
+}
+
+// noteFlows starts the work on flows.
+func (t *term) noteFlows() {
+	t.hasFlows.Store(true)
+	notify(t.flowsFound)
+}
