@@ -54,48 +54,53 @@ func Job(text []byte, base queue.Request) (queue.Request, error) {
 	if err := checkText(text); err != nil {
 		return base, err
 	}
-	if !json.Valid(text) {
-		return base, broken(text)
+	fields, faults := make(fieldValues, 0, 8).read(text, JobFields, fieldList)
+	if fill(&base, fields, &faults); base.Kind == "" && fields.get("kind") == nil {
+		faults.add("kind", "kind is missing")
 	}
-	var faults FieldErrors
-	fields := make(fieldValues, 0, 8)
-	for name, raw := range Fields(bytes.TrimSpace(text)) {
-		switch rank := slices.Index(JobFields, name); {
-		case slices.ContainsFunc(fields, func(f fieldValue) bool { return f.rank == rank }):
-			faults.add(name, "duplicate field %q", name)
-		case rank < 0:
-			faults.add(clip(name), "unknown field %q: must be one of %s", clip(name), fieldList)
-		case string(raw) == "null" && name != "payload":
-			fields = append(fields, fieldValue{rank, nil}) // like a missing field
-		default:
-			fields = append(fields, fieldValue{rank, raw})
-		}
-	}
-	slices.SortFunc(fields, func(a, b fieldValue) int { return a.rank - b.rank })
-	if fill(&base, fields, &faults); faults != nil {
+	if faults != nil {
 		return base, faults
 	}
 	return base, nil
 }
 
 type fieldValue struct {
-	rank int // in JobFields
+	rank int // in allFields
 	raw  json.RawMessage
 }
 
 // fieldValues are the few fields that a job has. A map is slower.
 type fieldValues []fieldValue
 
+// read appends the fields of an object and sorts them. known is a prefix of allFields, and list
+// names them for the user.
+func (all fieldValues) read(object []byte, known []string, list string) (_ fieldValues, faults FieldErrors) {
+	for name, raw := range Fields(bytes.TrimSpace(object)) {
+		switch rank := slices.Index(known, name); {
+		case slices.ContainsFunc(all, func(f fieldValue) bool { return f.rank == rank }):
+			faults.add(name, "duplicate field %q", name)
+		case rank < 0:
+			faults.add(clip(name), "unknown field %q: must be one of %s", clip(name), list)
+		case string(raw) == "null" && name != "payload":
+			all = append(all, fieldValue{rank, nil}) // like a missing field
+		default:
+			all = append(all, fieldValue{rank, raw})
+		}
+	}
+	slices.SortFunc(all, func(a, b fieldValue) int { return a.rank - b.rank })
+	return all, faults
+}
+
 func (all fieldValues) get(name string) json.RawMessage {
 	for _, f := range all {
-		if JobFields[f.rank] == name {
+		if allFields[f.rank] == name {
 			return f.raw
 		}
 	}
 	return nil
 }
 
-// checkText refuses a text that cannot be a job, before its JSON is read.
+// checkText refuses a text that is no valid JSON object.
 func checkText(text []byte) error {
 	if bytes.IndexByte(text[:min(2, len(text))], 0) >= 0 {
 		return errors.New("is UTF-16 without a byte-order mark; save the file as UTF-8")
@@ -105,6 +110,9 @@ func checkText(text []byte) error {
 	}
 	if i := plaintext.Invalid(text); i >= 0 {
 		return newByteError(i, "", fmt.Sprintf(" (0x%02X) %v", text[i], plaintext.ErrNotUTF8))
+	}
+	if !json.Valid(text) {
+		return broken(text)
 	}
 	return nil
 }
@@ -137,7 +145,7 @@ var JobFields = []string{
 // fill puts the fields of a job into a request. Their rules are those of the flags.
 func fill(r *queue.Request, fields fieldValues, faults *FieldErrors) {
 	if fields.get("payload_base64") != nil && string(fields.get("payload")) == "null" {
-		fields = slices.DeleteFunc(fields, func(f fieldValue) bool { return JobFields[f.rank] == "payload" })
+		fields[slices.IndexFunc(fields, func(f fieldValue) bool { return allFields[f.rank] == "payload" })].raw = nil
 	}
 	for _, pair := range [][2]string{{"payload", "payload_base64"}, {"delay", "at"}, {"id", "unique"}} {
 		if fields.get(pair[0]) != nil && fields.get(pair[1]) != nil {
@@ -151,16 +159,13 @@ func fill(r *queue.Request, fields fieldValues, faults *FieldErrors) {
 		r.UniqueFor, r.UniqueWhile, r.OnDuplicate = 0, "", ""
 	}
 	for _, f := range fields {
-		name, raw := JobFields[f.rank], f.raw
-		if raw == nil {
+		name, raw := allFields[f.rank], f.raw
+		if raw == nil || f.rank >= len(JobFields) {
 			continue
 		}
 		if err := fillOne(r, name, raw); err != nil {
 			faults.add(name, "%s %s: %v", name, clip(string(raw)), err)
 		}
-	}
-	if r.Kind == "" && fields.get("kind") == nil {
-		faults.add("kind", "kind is missing")
 	}
 }
 
@@ -178,10 +183,8 @@ func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
 		r.Payload = bytes.Clone(raw)
 		return nil
 	case "await":
-		if json.Unmarshal(raw, &r.Await) != nil {
-			return errors.New("must be true or false")
-		}
-		return nil
+		r.Await, err = boolean(raw)
+		return err
 	case "priority":
 		n, err := whole(raw, CheckPriority)
 		r.Priority = queue.Priority(n)
@@ -241,6 +244,13 @@ func fillText(r *queue.Request, name, s string) (err error) {
 		r.Backoff.Max, err = BackoffDelay(s)
 	}
 	return err
+}
+
+func boolean(raw json.RawMessage) (bool, error) {
+	if string(raw) != "true" && string(raw) != "false" {
+		return false, errors.New("must be true or false")
+	}
+	return raw[0] == 't', nil
 }
 
 // whole reads a JSON number without a fraction. Some programs write 7 as 7.0.

@@ -1,5 +1,5 @@
-// Package input reads what users write: durations, times and jobs as JSON. The command line and
-// the HTTP API share it, so both accept the same and give the same messages.
+// Package input reads what users write: durations, times, and jobs and flows as JSON. The command
+// line and the HTTP API share it, so both accept the same and give the same messages.
 package input
 
 import (
