@@ -34,7 +34,7 @@ const ExitHelp = `Exit codes:
   2    the command line is wrong: unknown command or flag, or an invalid value
   3    a chaos run without a clear result
   65   the input is bad: no valid line of JSONL, or a payload over the limit
-  66   no such job, queue, schedule or node
+  66   no such job, queue, flow, schedule or node
   69   Redis is not reachable, or still loading; the same for the database of an outbox
   77   Redis or that database refused the login or a command
   78   the configuration is bad: an invalid value in a file or an environment variable,

@@ -14,6 +14,7 @@ import (
 	"text/tabwriter"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -286,4 +287,29 @@ func FirstOf(names []string) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 	}
 	return strings.Join(names, ", ")
+}
+
+// previewBytes is how much of a payload is shown to people.
+const previewBytes = 1 << 10
+
+// Preview shows the start of a payload or a result.
+func Preview(data []byte) string {
+	if !utf8.Valid(data) || bytes.ContainsFunc(data, isBinary) {
+		return fmt.Sprintf("(%d bytes of binary data; --json prints them)", len(data))
+	}
+	text := strings.ToValidUTF8(string(data[:min(len(data), previewBytes)]), "")
+	if len(text) < len(data) {
+		text += fmt.Sprintf("… (%d bytes in all; --json prints them)", len(data))
+	}
+	return text
+}
+
+func isBinary(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRune("\t\r\n", r) }
+
+// Shorten cuts a text to a number of characters.
+func Shorten(s string, runes int) string {
+	if utf8.RuneCountInString(s) > runes {
+		return fmt.Sprintf("%.*s…", runes, s)
+	}
+	return s
 }

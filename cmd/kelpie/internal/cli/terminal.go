@@ -21,6 +21,12 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
+// CanDraw reports whether w is a terminal that can replace a line.
+func CanDraw(w io.Writer) bool {
+	kind := os.Getenv("TERM")
+	return IsTerminal(w) && kind != "" && kind != "dumb"
+}
+
 // Confirmation holds the flags --yes and --dry-run.
 type Confirmation struct {
 	Yes    bool

@@ -24,7 +24,7 @@ func NewAudit() *cobra.Command {
 	var f auditFlags
 	cmd := &cobra.Command{
 		Use:   "audit",
-		Short: "Show who changed jobs, queues, groups, nodes and schedules",
+		Short: "Show who changed jobs, queues, groups, flows, nodes and schedules",
 		Long: `Show the audit log, the newest entry first. It has the last 1000 actions of the command
 line, the HTTP API and the dashboard. Enqueues are not in it, nor are actions of Go programs
 and of older releases.

@@ -124,7 +124,7 @@ max_attempts, priority, timeout, retention, enqueued_at, due_at, session, fence 
 it is active), node, started_at (of the current or last attempt), finished_at (RFC 3339 with milliseconds,
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
 payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
-If the job has them: group, order, held_back (how its group or a rate holds it back), worker
+If the job has them: flow, step, group, order, held_back (how its group or a rate holds it back), worker
 (the pull worker that runs it), result or result_base64, progress{percent, text} and log[].
 
 waits_for says why the job does not run yet: time (its due time), handler (no node of its

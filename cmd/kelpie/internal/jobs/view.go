@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -9,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -36,7 +33,7 @@ func activeRow(r queue.Record, now time.Time) []string {
 	}
 	node := r.Node()
 	if r.Worker != "" {
-		node += "[" + shorten(r.Worker, 40) + "]"
+		node += "[" + cli.Shorten(r.Worker, 40) + "]"
 	}
 	return slices.Insert(jobRow(r), 4, node, running)
 }
@@ -44,11 +41,11 @@ func activeRow(r queue.Record, now time.Time) []string {
 func jobRow(r queue.Record) []string {
 	last := ""
 	if len(r.Errors) > 0 {
-		last = shorten(r.Errors[0].Reason+": "+queue.ErrorLine(r.Errors[0].Error), 80)
+		last = cli.Shorten(r.Errors[0].Reason+": "+queue.ErrorLine(r.Errors[0].Error), 80)
 	}
 	kind := r.Kind
 	if r.Unique != "" {
-		kind += "[" + shorten(r.Unique, 40) + "]"
+		kind += "[" + cli.Shorten(r.Unique, 40) + "]"
 	}
 	return []string{
 		r.ID, r.Queue, kind, string(r.State), strconv.Itoa(r.Priority),
@@ -86,9 +83,6 @@ func whenOf(r queue.Record) time.Time {
 	return r.EnqueuedAt
 }
 
-// previewBytes is how much of a payload is shown to people.
-const previewBytes = 1 << 10
-
 // waitWords say what a job waits for.
 var waitWords = map[queue.Wait]string{
 	queue.WaitsForTime:    "its due time",
@@ -112,6 +106,8 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait, held string) {
 	line("id", r.ID)
 	line("kind", r.Kind)
 	line("queue", r.Queue)
+	some("flow", r.Flow)
+	some("step", r.Step)
 	some("group", r.Group)
 	some("order", string(r.Order))
 	some("unique", r.Unique)
@@ -138,7 +134,7 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait, held string) {
 	if p := r.Progress; p != nil {
 		line("progress", strings.TrimSpace(fmt.Sprintf("%.4g%% %s", p.Percent, p.Text)))
 	}
-	some("result", strings.TrimSpace(preview(r.Result)))
+	some("result", strings.TrimSpace(cli.Preview(r.Result)))
 	label := "log"
 	for _, text := range r.Log {
 		line(label, text)
@@ -167,27 +163,5 @@ func payloadText(r queue.Record) string {
 	case len(r.Payload) == 0:
 		return "(empty)"
 	}
-	return preview(r.Payload)
-}
-
-// preview shows the start of a payload or a result.
-func preview(data []byte) string {
-	if !utf8.Valid(data) || bytes.ContainsFunc(data, isBinary) {
-		return fmt.Sprintf("(%d bytes of binary data; --json prints them)", len(data))
-	}
-	text := strings.ToValidUTF8(string(data[:min(len(data), previewBytes)]), "")
-	if len(text) < len(data) {
-		text += fmt.Sprintf("… (%d bytes in all; --json prints them)", len(data))
-	}
-	return text
-}
-
-func isBinary(r rune) bool { return unicode.IsControl(r) && !strings.ContainsRune("\t\r\n", r) }
-
-// shorten cuts a text to a number of characters.
-func shorten(s string, runes int) string {
-	if utf8.RuneCountInString(s) > runes {
-		return fmt.Sprintf("%.*s…", runes, s)
-	}
-	return s
+	return cli.Preview(r.Payload)
 }

@@ -96,10 +96,10 @@ func waitFor(ctx, limit context.Context, c *queue.Client, name, id string) waite
 	w.State, w.Output, w.err, w.line = r.State, view.OutputOf(r), err, id+" "+string(r.State)
 	switch {
 	case len(r.Result) > 0:
-		w.line += " " + cli.OneLine(strings.TrimSpace(preview(r.Result)))
+		w.line += " " + cli.OneLine(strings.TrimSpace(cli.Preview(r.Result)))
 	case r.State != queue.Completed && len(r.Errors) > 0:
 		w.Error = r.Errors[0].Error
-		w.line += " " + cli.OneLine(shorten(queue.ErrorLine(w.Error), 300))
+		w.line += " " + cli.OneLine(cli.Shorten(queue.ErrorLine(w.Error), 300))
 	}
 	return w
 }

@@ -77,6 +77,15 @@ func (n *notes) write(ctx context.Context, w io.Writer, nodes func(context.Conte
 	}
 }
 
+// WarnOfUnserved names the queues and kinds of jobs that no live node can run.
+func WarnOfUnserved(ctx context.Context, w io.Writer, c *queue.Client, jobs []queue.Request) {
+	var n notes
+	for i := range jobs {
+		n.add(&jobs[i], input.Place{})
+	}
+	n.write(ctx, w, c.Nodes)
+}
+
 // unserved lists the queues and kinds without a live node.
 func (n *notes) unserved(by queue.Served) []string {
 	if by.Nodes() == 0 {

@@ -33,8 +33,9 @@ inside this process, which keeps nothing. It listens on 127.0.0.1. The jobs are 
 the command ends, unless --keep names a folder for them; that needs a server.
 
 Kinds: "echo" logs its payload; "sleep" waits, {"ms": 1000}; "fail" fails always, or so many
-times, {"times": 2, "error": "why"}; "webhook" delivers HTTP, also to this machine. stdout
-says what to type in another terminal; the log of the node, with every job, goes to stderr.
+times, {"times": 2, "error": "why"}; "split" adds jobs to a batch of its flow, {"jobs": 50};
+"webhook" delivers HTTP, also to this machine. stdout says what to type in another terminal,
+also for a sample flow; the log of the node, with every job, goes to stderr.
 
 On this machine the dashboard and the HTTP API need no token. Other callers, such as those in a
 container, need --http with an address that they reach, and --http-tokens.
@@ -241,7 +242,7 @@ func (g devGuide) print(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "Dashboard: %s/\n", cmp.Or(g.api, "http://"+g.http))
 	fmt.Fprintf(&b, "Store: %s at %s, %s.\n%s\n", g.store, g.redis, g.detail, jobs)
-	fmt.Fprintf(&b, "Node: kinds echo, sleep, fail and webhook (also to this machine), metrics at http://%s/metrics.\n", g.http)
+	fmt.Fprintf(&b, "Node: kinds echo, sleep, fail, split and webhook (also to this machine), metrics at http://%s/metrics.\n", g.http)
 	fmt.Fprintf(&b, "\nIn another terminal:\n\n  export KELPIE_REDIS=%s\n", g.redis)
 	if g.prefix != "" {
 		fmt.Fprintf(&b, "  export KELPIE_PREFIX=%s\n", g.prefix)
@@ -257,6 +258,8 @@ func (g devGuide) print(w io.Writer) error {
 	} {
 		b.WriteString("  kelpie " + line + "\n")
 	}
+	fmt.Fprintf(&b, "\nRun a flow, and watch it in the dashboard:\n\n  echo '%s' |\n", strings.Join(sampleFlow(g.served), "\n  "))
+	b.WriteString("  kelpie flows start --file - | xargs kelpie flows wait\n")
 	if g.api != "" {
 		fmt.Fprintf(&b, "\nOr use the HTTP API, which %s/docs describes:\n\n", g.api)
 		fmt.Fprintf(&b, `  curl %s/v1/queues/%s/jobs -H 'Content-Type: application/json' -d '{"kind":"echo","payload":"by HTTP","await":true}'`+"\n", g.api, g.served)

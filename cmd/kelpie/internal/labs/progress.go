@@ -15,12 +15,6 @@ import (
 	"github.com/kelpiehq/kelpie/internal/measure"
 )
 
-// canDraw reports whether w is a terminal that can replace a line.
-func canDraw(w io.Writer) bool {
-	kind := os.Getenv("TERM")
-	return cli.IsTerminal(w) && kind != "" && kind != "dumb"
-}
-
 // benchProgress shows on stderr what a bench does: a bar on a terminal, else a line for each
 // measure. Its methods are called one at a time.
 type benchProgress struct {
@@ -34,7 +28,7 @@ const barSteps = 1000
 
 func newBenchProgress(w io.Writer) *benchProgress {
 	s := &benchProgress{w: w, begun: time.Now()}
-	if canDraw(w) {
+	if cli.CanDraw(w) {
 		// Without a forecast: a run of one measure takes a second, of another ten.
 		s.bar = cli.NewProgressBar(w, "", barSteps, progressbar.OptionSetPredictTime(false))
 	}
@@ -88,7 +82,7 @@ type chaosProgress struct {
 
 func newChaosProgress(w io.Writer) *chaosProgress {
 	s := &chaosProgress{w: w, begun: time.Now()}
-	if f, ok := w.(*os.File); ok && canDraw(w) {
+	if f, ok := w.(*os.File); ok && cli.CanDraw(w) {
 		s.columns = func() int {
 			columns, _, err := term.GetSize(int(f.Fd()))
 			if err != nil || columns < 20 {

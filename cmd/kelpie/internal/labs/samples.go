@@ -8,11 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -21,12 +23,14 @@ var (
 	echoKind  = queue.Define[[]byte]("echo")
 	sleepKind = queue.Define[[]byte]("sleep")
 	failKind  = queue.Define[[]byte]("fail")
+	splitKind = queue.Define[[]byte]("split")
 )
 
 const (
 	maxEcho      = 1000 // bytes that are logged
 	defaultMS    = 1000
 	maxMS        = 3_600_000
+	defaultJobs  = 50
 	defaultError = "failed, as it was told to"
 )
 
@@ -37,6 +41,7 @@ func serveSamples(n *node.Node, log zerolog.Logger) {
 	node.Handle(n, echoKind, s.echo)
 	node.Handle(n, sleepKind, s.sleep)
 	node.Handle(n, failKind, s.fail)
+	node.Handle(n, splitKind, s.split)
 }
 
 type samples struct{ log zerolog.Logger }
@@ -85,6 +90,46 @@ func (s samples) fail(_ context.Context, j *queue.Job[[]byte]) error {
 		return nil
 	}
 	return errors.New(cmp.Or(in.Error, defaultError))
+}
+
+// split adds {"jobs": N} jobs without a payload to each step that its own step adds to.
+func (s samples) split(_ context.Context, j *queue.Job[[]byte]) error {
+	in := struct{ Jobs int }{defaultJobs}
+	if err := readSample(j.In, &in); err != nil {
+		return err
+	}
+	steps := store.MarkOf(j).AddsTo
+	switch {
+	case len(steps) == 0 || slices.Contains(steps, j.Step):
+		return queue.Discard(errors.New("split needs a step of a flow whose adds_to names other steps"))
+	case in.Jobs < 0:
+		return queue.Discard(fmt.Errorf("jobs %d: must be 0 or more", in.Jobs))
+	}
+	for _, step := range steps {
+		for range in.Jobs {
+			if err := store.AddJob(j, step, nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// sampleFlow returns the lines of a flow file for the sample kinds in a queue.
+func sampleFlow(name string) []string {
+	lines := []string{
+		`{"step":"scan","kind":"split","payload":{"jobs":50},"adds_to":["resize"]}`,
+		`{"step":"resize","kind":"sleep","batch":true,"after":["scan"]}`,
+		`{"step":"cover","kind":"fail","payload":{"times":1},"after":["scan"]}`,
+		`{"step":"publish","kind":"echo","payload":"published","after":["resize","cover"]}`,
+		`{"step":"alarm","kind":"echo","payload":"it failed","after":["publish"],"when":"failed"}`,
+	}
+	if name != queue.DefaultQueue {
+		for i, line := range lines {
+			lines[i] = strings.Replace(line, `"kind"`, `"queue":"`+name+`","kind"`, 1)
+		}
+	}
+	return lines
 }
 
 // readSample decodes one JSON object. An unknown field fails the job for good, since it is

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/demo"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/doctor"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/flowcmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/labs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
@@ -62,7 +63,8 @@ func New() *cobra.Command {
 		SilenceUsage:      true,
 		PersistentPreRunE: cli.ApplyEnv,
 	})
-	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), clusterctl.NewGroups(), jobs.NewSchedules(), outboxcmd.New(), clusterctl.NewAudit())
+	addGroup(root, "Jobs and queues:", jobs.NewEnqueue(), jobs.NewJobs(), jobs.NewDead(), clusterctl.NewQueues(), clusterctl.NewGroups(), jobs.NewSchedules(), flowcmd.New(),
+		outboxcmd.New(), clusterctl.NewAudit())
 	addGroup(root, "Nodes:", nodecmd.New(), clusterctl.NewNodes(), clusterctl.NewHealth(), clusterctl.NewSweeper(), nodecmd.NewConfig(), nodecmd.NewToken(), doctor.NewDoctor(),
 		clusterctl.NewTop(), clusterctl.NewSilence())
 	addGroup(root, "Try and test Kelpie:", demo.New(), labs.NewDev(), labs.NewBench(), labs.NewBenchWorker(), labs.NewChaos())
@@ -156,6 +158,8 @@ var (
 		"kelpie nodes": nodeNames, "kelpie nodes drain": nodeNames, "kelpie nodes resume": nodeNames,
 		"kelpie schedules show": scheduleNames, "kelpie schedules set": scheduleNames, "kelpie schedules remove": scheduleNames,
 		"kelpie schedules pause": scheduleNames, "kelpie schedules resume": scheduleNames, "kelpie schedules run": scheduleNames,
+		"kelpie flows show": flowcmd.IDs, "kelpie flows jobs": flowcmd.IDs, "kelpie flows wait": flowcmd.IDs,
+		"kelpie flows retry": flowcmd.IDs, "kelpie flows cancel": flowcmd.IDs, "kelpie flows remove": flowcmd.IDs,
 	}
 )
 
@@ -164,11 +168,11 @@ var (
 func completeAll(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if offer := completionOf(f); offer != nil {
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer) // it exists, and is visited once
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, offer) // fails if the command has its own
 		}
 	})
 	if from := knownArgs[cmd.CommandPath()]; from != nil {
-		single := strings.Contains(cmd.Use+" ", " QUEUE ") || cmd.Parent().Name() == "schedules"
+		single := strings.Contains(cmd.Use+" ", " QUEUE ") || cmd.Parent().Name() == "schedules" || cmd.Parent().Name() == "flows"
 		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 			if single && len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp

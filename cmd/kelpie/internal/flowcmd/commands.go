@@ -1,0 +1,152 @@
+// Package flowcmd has "kelpie flows": it starts flows from files, shows them and acts on them.
+package flowcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// New returns "kelpie flows".
+func New() *cobra.Command {
+	return cli.Group(&cobra.Command{
+		Use:   "flows",
+		Short: "Run chains, batches and graphs of jobs",
+		Long: `A flow is a graph of steps. A step is one job or a batch of jobs, and starts when the steps
+before it have completed. "kelpie help flows start" describes the file of a flow, and
+docs/flows.md has the details.`,
+		Example: `  kelpie flows start --file album.jsonl --id album-17
+  kelpie flows wait album-17
+  kelpie flows jobs album-17 resize --failed
+  kelpie flows retry album-17`,
+	}, newStart(), newList(), newShow(), newJobs(), newWait(), newRetry(), newCancel(), newRemove())
+}
+
+// IDs returns the ids of the newest flows, for the completion of a shell.
+func IDs(ctx context.Context, c *queue.Client) ([]string, error) {
+	page, _, err := flows.List(ctx, c, "", 0, listPage)
+	return cli.Map(page, func(f *flows.Flow) string { return f.ID }), err
+}
+
+// call is one run of a command on a flow.
+type call struct {
+	cmd    *cobra.Command
+	ctx    context.Context
+	client *queue.Client
+	out    *cli.Output
+	flow   *flows.Flow
+	args   []string
+}
+
+// onFlow completes a command whose first argument is the id of a flow.
+func onFlow(cmd *cobra.Command, access connect.Access, do func(call) error) *cobra.Command {
+	var s connect.Connection
+	var asJSON bool
+	if cmd.Args == nil {
+		cmd.Args = cli.ExactArgs(1, "the id of a flow")
+	}
+	check := func(_ *cobra.Command, args []string) error { return queue.CheckID(args[0]) }
+	cmd.RunE = s.Run(access, check, func(cmd *cobra.Command, c *queue.Client, args []string) error {
+		out := cli.NewOutput(cmd, asJSON)
+		out.Strict = access == connect.Write
+		f, err := flows.Get(cmd.Context(), c, args[0])
+		if err == nil {
+			err = do(call{cmd, cmd.Context(), c, out, f, args})
+		}
+		if errors.Is(err, store.ErrNoFlow) {
+			return cli.NotFoundf(`"kelpie flows list" shows all flows; an ended flow is deleted after its retention`, "there is no flow %s", args[0])
+		}
+		return s.Explain(err)
+	})
+	s.AddFlags(cmd)
+	cli.JSONFlag(cmd, &asJSON, "JSON")
+	return cmd
+}
+
+// commandFor returns a command on a flow in quotes, for a hint.
+func commandFor(verb, id string, more ...string) string {
+	text := "kelpie flows " + verb + " " + cli.ShellQuote(id)
+	for _, word := range more {
+		text += " " + word
+	}
+	return `"` + text + `"`
+}
+
+const actionHelp = "\n\nThe command asks nothing, and is in the audit log. The JSON is "
+
+func newRetry() *cobra.Command {
+	return onFlow(&cobra.Command{
+		Use:   "retry ID",
+		Short: "Run the failed jobs of a flow again",
+		Long: `Run the failed jobs of a running or failed flow again, with the same ids. Skipped steps are
+decided again. Completed jobs do not run again.` + actionHelp + `that of "kelpie flows show".`,
+		Example: "  kelpie flows retry album-17 && kelpie flows wait album-17",
+	}, connect.Write, func(c call) error {
+		if err := c.act(store.ActRetryFlow, c.flow.Retry, "only a running or failed flow can be retried"); err != nil {
+			return err
+		}
+		defer warn(c.cmd, c.client, c.flow)
+		return c.report(view.FlowOf(c.flow.Info), stateText(c.flow.Info))
+	})
+}
+
+func newCancel() *cobra.Command {
+	return onFlow(&cobra.Command{
+		Use:   "cancel ID",
+		Short: "Cancel the jobs of a flow, and start no more steps",
+		Long: `Cancel the jobs of a flow. No further step starts, whatever its "when". The flow is cancelled
+when its jobs have ended, and cannot be retried.` + actionHelp + `that of "kelpie flows show".`,
+		Example: "  kelpie flows cancel album-17",
+	}, connect.Write, func(c call) error {
+		if err := c.act(store.ActCancelFlow, c.flow.Cancel, ""); err != nil {
+			return err
+		}
+		return c.report(view.FlowOf(c.flow.Info), stateText(c.flow.Info))
+	})
+}
+
+func newRemove() *cobra.Command {
+	return onFlow(&cobra.Command{
+		Use:   "remove ID",
+		Short: "Delete a flow that has ended",
+		Long: `Delete a flow that has ended. Its id is free at once, and its jobs are deleted 10 minutes
+later.` + actionHelp + `{id, state}.`,
+		Example: "  kelpie flows remove album-17",
+	}, connect.Write, func(c call) error {
+		hint := "only an ended flow can be removed; " + commandFor("cancel", c.flow.ID) + " ends it"
+		if err := c.act(store.ActRemoveFlow, c.flow.Remove, hint); err != nil {
+			return err
+		}
+		return c.report(map[string]string{"id": c.flow.ID, "state": "removed"}, "removed")
+	})
+}
+
+// act changes the flow and writes the audit log. hint is for a flow in the wrong state.
+func (c call) act(what string, do func(context.Context) error, hint string) error {
+	err := do(c.ctx)
+	if errors.Is(err, queue.ErrWrongState) {
+		return cli.Errorf(cli.ExitFailed, hint, "cannot %s %s: it is %s", what, c.flow.ID, stateText(c.flow.Info))
+	}
+	if err == nil {
+		connect.Record(c.cmd, c.client, store.Act{What: what, Target: c.flow.ID})
+	}
+	return err
+}
+
+// report prints the result of an action: v with --json, else the new state on stderr.
+func (c call) report(v any, state string) error {
+	if c.out.JSON {
+		return c.out.PrintJSON(v)
+	}
+	fmt.Fprintf(c.cmd.ErrOrStderr(), "flow %s is %s\n", cli.OneLine(c.flow.ID), state)
+	return nil
+}

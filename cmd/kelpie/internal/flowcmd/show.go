@@ -1,0 +1,194 @@
+package flowcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// listPage is how many flows are read at a time.
+const listPage = 100
+
+type listFlags struct {
+	connect.Connection
+	state flows.State
+	limit int
+	json  bool
+}
+
+func newList() *cobra.Command {
+	var f listFlags
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List flows, the newest first",
+		Long: `List flows, the newest first. STEPS and JOBS say how many have completed, of all so far.
+
+The JSON is an array of what "kelpie flows show" prints.`,
+		Example: "  kelpie flows list\n  kelpie flows list --state failed --json | jq -r '.[].id'",
+		Args:    cli.ExactArgs(0, ""),
+		RunE:    f.Run(connect.Read, f.check, f.list),
+	}
+	f.AddFlags(cmd)
+	states := cli.Map(flows.States, func(s flows.State) string { return string(s) })
+	cmd.Flags().Var(cli.ValueFlag(&f.state, "STATE", "", func(s string) (flows.State, error) {
+		if !slices.Contains(states, s) {
+			return "", errors.New("must be " + cli.JoinWords(states, "or"))
+		}
+		return flows.State(s), nil
+	}), "state", "only flows in this state: "+cli.JoinWords(states, "or"))
+	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(states, cobra.ShellCompDirectiveNoFileComp)) // it exists
+	cli.CommandLineOnly(cmd, "state")                                                                               // KELPIE_STATE has the states of jobs
+	cmd.Flags().IntVar(&f.limit, "limit", 0, "at most `N` flows; 0 is all")
+	cli.JSONFlag(cmd, &f.json, "a JSON array")
+	return cmd
+}
+
+func (f *listFlags) check(*cobra.Command, []string) error {
+	if f.limit < 0 {
+		return cli.Usagef("--limit %d: must be 0 or more", f.limit)
+	}
+	return nil
+}
+
+func (f *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error {
+	l := cli.NewOutput(cmd, f.json).Listing("ID", "STATE", "STEPS", "JOBS", "FAILED", "STARTED", "FINISHED")
+	empty := `no flows; "kelpie flows start" starts one`
+	if f.state != "" {
+		empty = "no " + string(f.state) + " flows"
+	}
+	for before := int64(0); ; {
+		page, next, err := flows.List(cmd.Context(), c, f.state, before, listPage)
+		if f.limit > 0 && l.N+len(page) >= f.limit {
+			page, next = page[:f.limit-l.N], 0
+		}
+		for _, flow := range page {
+			n := countsOf(flow.Info)
+			if err := l.Add(view.FlowOf(flow.Info), flow.ID, stateText(flow.Info), part(n.completedSteps, len(flow.Steps)), part(n.completed, n.jobs),
+				strconv.Itoa(n.failed), cli.JSONTime(flow.StartedAt).String(), cli.JSONTime(flow.FinishedAt).String()); err != nil {
+				return err
+			}
+		}
+		if before = next; err != nil || next == 0 {
+			return l.EndPartial(f.Explain(err), cmd.ErrOrStderr(), empty)
+		}
+	}
+}
+
+// counts are the sums over the steps of a flow.
+type counts struct{ completedSteps, jobs, completed, failed int }
+
+func countsOf(f flows.Info) (n counts) {
+	for _, s := range f.Steps {
+		n.jobs, n.completed, n.failed = n.jobs+s.Jobs, n.completed+s.Completed, n.failed+s.Failed
+		if s.State == flows.Completed {
+			n.completedSteps++
+		}
+	}
+	return n
+}
+
+func part(n, all int) string { return fmt.Sprintf("%d/%d", n, all) }
+
+// stepsWhere returns the names of the steps that fit.
+func stepsWhere(f flows.Info, fits func(flows.StepInfo) bool) (names []string) {
+	for _, s := range f.Steps {
+		if fits(s) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+func stateText(f flows.Info) string {
+	if f.Cancelling && f.State == flows.Running {
+		return "being cancelled"
+	}
+	return string(f.State)
+}
+
+func newShow() *cobra.Command {
+	return onFlow(&cobra.Command{
+		Use:   "show ID",
+		Short: "Show a flow with its steps",
+		Long: `Show a flow with its steps. A flow is running, completed, failed or cancelled. A step is blocked
+(it waits for other steps), running, completed, failed, or skipped (its "when" is not met).
+
+The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, state, jobs,
+completed, failed, waits_for}]}. waits_for names the nodes of an older release that hold a step back.`,
+		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
+	}, connect.Read, show)
+}
+
+func show(c call) error {
+	f := c.flow.Info
+	if c.out.JSON {
+		return c.out.PrintJSON(view.FlowOf(f))
+	}
+	defer warn(c.cmd, c.client, c.flow)
+	line := func(name, value string) { _ = c.out.Print(fmt.Sprintf("%-13s%s\n", name, cli.OneLine(value))) } // End returns the error
+	line("id", f.ID)
+	line("state", stateText(f))
+	line("started at", cli.JSONTime(f.StartedAt).String())
+	line("finished at", cli.JSONTime(f.FinishedAt).String())
+	_ = c.out.Print("\n")
+	l := c.out.Listing("STEP", "KIND", "QUEUE", "STATE", "JOBS", "COMPLETED", "FAILED", "AFTER")
+	for _, s := range f.Steps {
+		after := cli.FirstOf(s.After)
+		if s.When != "" && s.When != flows.Completed {
+			after += " (when " + string(s.When) + ")"
+		}
+		_ = l.Add(nil, s.Name, s.Kind, s.Queue, string(s.State), strconv.Itoa(s.Jobs), strconv.Itoa(s.Completed), strconv.Itoa(s.Failed), after)
+	}
+	return l.End(c.cmd.ErrOrStderr(), "")
+}
+
+func newJobs() *cobra.Command {
+	var onlyFailed bool
+	cmd := onFlow(&cobra.Command{
+		Use:   "jobs ID STEP",
+		Short: "List the jobs of a step with their results",
+		Long: `List the jobs of a step in their order, with the start of their result or error. A job is open,
+completed or failed. It is in its queue, for "kelpie jobs show", from the start of its step.
+
+The JSON is an array of {step, index, id, state, result or result_base64, error}. A list of any
+length is written as it is read.`,
+		Example: "  kelpie flows jobs album-17 resize --failed\n  kelpie flows jobs album-17 resize --json | jq '.[].result'",
+		Args:    cli.ExactArgs(2, "the id of a flow or the name of its step"),
+	}, connect.Read, func(c call) error { return listJobs(c, c.args[1], onlyFailed) })
+	cmd.Flags().BoolVar(&onlyFailed, "failed", false, "only the jobs that have failed")
+	return cmd
+}
+
+func listJobs(c call, step string, onlyFailed bool) error {
+	if steps := cli.Map(c.flow.Steps, func(s flows.StepInfo) string { return s.Name }); !slices.Contains(steps, step) {
+		return cli.NotFoundf("its steps are "+cli.FirstOf(steps), "flow %s has no step %q", c.flow.ID, cli.Clip(step))
+	}
+	empty := "step " + step + " has no jobs"
+	if onlyFailed {
+		empty = "step " + step + " has no failed jobs"
+	}
+	l := c.out.Listing("INDEX", "ID", "STATE", "RESULT OR ERROR")
+	for from := 0; ; {
+		page, next, err := c.flow.Jobs(c.ctx, step, onlyFailed, from)
+		for _, j := range page {
+			outcome := cmp.Or(queue.ErrorLine(j.Error), strings.TrimSpace(cli.Preview(j.Result)))
+			if err := l.Add(view.FlowJobOf(j), strconv.Itoa(j.Index), j.ID, string(j.State), cli.Shorten(outcome, 100)); err != nil {
+				return err
+			}
+		}
+		if from = next; err != nil || next == 0 {
+			return l.EndPartial(err, c.cmd.ErrOrStderr(), empty)
+		}
+	}
+}
