@@ -22,7 +22,7 @@ var (
 	allFields  = slices.Concat(JobFields, stepFields)
 
 	// notInFlows are the fields of a job that a step cannot have.
-	notInFlows    = []string{"id", "retention", "await", "unique", "unique_for", "unique_while", "on_duplicate"}
+	notInFlows    = []string{"id", "retention", "await", "unique", "unique_for", "unique_while", "on_duplicate", "wait_replicas"}
 	flowFieldList = strings.Join(slices.DeleteFunc(slices.Concat(stepFields, JobFields), func(name string) bool {
 		return slices.Contains(notInFlows, name)
 	}), ", ")

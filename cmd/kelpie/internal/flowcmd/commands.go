@@ -54,7 +54,7 @@ func onFlow(cmd *cobra.Command, access connect.Access, do func(call) error) *cob
 	if cmd.Args == nil {
 		cmd.Args = cli.ExactArgs(1, "the id of a flow")
 	}
-	check := func(_ *cobra.Command, args []string) error { return queue.CheckID(args[0]) }
+	check := func(_ *cobra.Command, args []string) error { return flows.CheckID(args[0]) }
 	cmd.RunE = s.Run(access, check, func(cmd *cobra.Command, c *queue.Client, args []string) error {
 		out := cli.NewOutput(cmd, asJSON)
 		out.Strict = access == connect.Write
@@ -134,7 +134,7 @@ later.` + actionHelp + `{id, state}.`,
 func (c call) act(what string, do func(context.Context) error, hint string) error {
 	err := do(c.ctx)
 	if errors.Is(err, queue.ErrWrongState) {
-		return cli.Errorf(cli.ExitFailed, hint, "cannot %s %s: it is %s", what, c.flow.ID, stateText(c.flow.Info))
+		return cli.WithHint(hint, err)
 	}
 	if err == nil {
 		connect.Record(c.cmd, c.client, store.Act{What: what, Target: c.flow.ID})

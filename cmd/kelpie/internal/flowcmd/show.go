@@ -111,7 +111,7 @@ func stepsWhere(f flows.Info, fits func(flows.StepInfo) bool) (names []string) {
 }
 
 func stateText(f flows.Info) string {
-	if f.Cancelling && f.State == flows.Running {
+	if f.Cancelling {
 		return "being cancelled"
 	}
 	return string(f.State)
@@ -124,8 +124,9 @@ func newShow() *cobra.Command {
 		Long: `Show a flow with its steps. A flow is running, completed, failed or cancelled. A step is blocked
 (it waits for other steps), running, completed, failed, or skipped (its "when" is not met).
 
-The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, state, jobs,
-completed, failed, waits_for}]}. waits_for names the nodes of an older release that hold a step back.`,
+The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
+jobs, completed, failed, waits_for}]}, and cancelling, inputs, adds_to and batch where they apply.
+waits_for names the nodes of an older release that hold a step back.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
 	}, connect.Read, show)
 }
@@ -141,6 +142,12 @@ func show(c call) error {
 	line("state", stateText(f))
 	line("started at", cli.JSONTime(f.StartedAt).String())
 	line("finished at", cli.JSONTime(f.FinishedAt).String())
+	for _, s := range f.Steps {
+		if s.WaitsFor != "" {
+			line("waits for", s.WaitsFor)
+			break // the other steps wait for the same
+		}
+	}
 	_ = c.out.Print("\n")
 	l := c.out.Listing("STEP", "KIND", "QUEUE", "STATE", "JOBS", "COMPLETED", "FAILED", "AFTER")
 	for _, s := range f.Steps {

@@ -31,7 +31,7 @@ The file has one JSON object a line, or a JSON array of them:
   {"step":"alarm","kind":"mail","after":["publish"],"when":"failed"}
 
 The first line with a name defines that step. It has the fields of "kelpie enqueue --file",
-except id, retention, await and those of unique jobs, and these:
+except id, retention, await, wait_replicas and those of unique jobs, and these:
 
   after    steps to wait for; they must be defined earlier
   inputs   like after, and the jobs get the results of these steps
@@ -69,7 +69,7 @@ func newStart() *cobra.Command {
 	fs := cmd.Flags()
 	fs.StringVar(&f.file, "file", "", "`PATH` of the flow; - is stdin")
 	fs.Var(cli.ValueFlag(&f.id, "ID", "", cli.ParseID), "id", "id of the flow; it is taken until the flow is deleted (default: a new id)")
-	fs.Var(cli.PositiveFlag(&f.retention, ""), "retention", "how long the flow is kept after its end: at least 10m, and at least 7d if it failed (default 1h)")
+	fs.Var(cli.PositiveFlag(&f.retention, ""), "retention", "how long the flow is kept after its end; it is always kept for 10m, and for 7d if it failed (default 1h)")
 	fs.BoolVar(&f.existsOK, "exists-ok", false, "if the id is taken, start nothing, print the id and exit with 0")
 	cli.CommandLineOnly(cmd, "file", "id", "retention") // their variables are for jobs
 	cli.JSONFlag(cmd, &f.json, "a JSON object")
@@ -96,7 +96,7 @@ func (f *startFlags) start(cmd *cobra.Command, c *queue.Client, _ []string) erro
 	if err != nil {
 		return err
 	}
-	defer draft.Abandon(context.WithoutCancel(ctx))
+	defer draft.Abandon(ctx)
 	src, err := cli.Interruptible(ctx, notStarted, func() (cli.Input, error) { return cli.OpenInput(cmd, f.file) })
 	if err != nil {
 		return err
@@ -157,7 +157,7 @@ func warn(cmd *cobra.Command, c *queue.Client, f *flows.Flow) {
 	}
 	if len(open) > 0 {
 		jobs.WarnOfUnserved(cmd.Context(), cmd.ErrOrStderr(), c, open)
-		connect.WarnOfNodesBefore(cmd.Context(), cmd.ErrOrStderr(), c, store.MinorFormat,
+		connect.WarnOfNodesBefore(cmd.Context(), cmd.ErrOrStderr(), c, flows.Format,
 			"hold back steps with inputs or adds_to, and all flows while one of them is the sweeper")
 	}
 }
