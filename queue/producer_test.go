@@ -154,7 +154,7 @@ func TestTheUserOfApplicationsHasTheKeysOfAnEnqueue(t *testing.T) {
 		}
 	}
 	keys := store.Keys{Prefix: "p"}
-	want := append(keys.List("*", slices.Concat(store.EnqueueScript.Keys, store.EnqueueScript.Optional[:2])), keys.Shared("format"), keys.Shared("queues"))
+	want := append(keys.List("*", slices.Concat(store.EnqueueScript.Keys, store.EnqueueScript.Optional[:2])), keys.Shared("format"), keys.Shared("queues"), keys.Of(store.FlowsName, "*"))
 	if !slices.Equal(have, want) {
 		t.Errorf("deploy/users.acl has the keys\n%v\nfor the user enqueue, who needs\n%v", have, want)
 	}

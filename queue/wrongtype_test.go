@@ -77,6 +77,10 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: got[0].ID, Token: got[0].Token(), Log: []string{"line"}}})
 			return err
 		},
+		"flowlook": func() error {
+			_, err := s.c.store.Run(s.ctx, store.FlowLookScript, q, 1, 1, "dead", 1, "missing", 0)
+			return store.Wrap("look", q, "", err)
+		},
 		"receipts": func() error { return s.c.store.ShortenReceipts(s.ctx, q, []string{"row"}) },
 		"expedite": func() error { return s.c.store.Expedite(s.ctx, q, []string{"k"}) },
 		"restore":  func() error { return store.Wrap("restore", q, "", s.c.restore(s.ctx, q)) },
@@ -166,6 +170,10 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 	n := s.session("n-4")
 	s.add(JobOptions{Unique: "runs", Await: true, Priority: Priority(9), Group: "b"})
 	result := s.speak(s.one(n), "output").Settle("n", nil)
+	mark := store.FlowMark{Flow: "f", Step: "s", Inputs: true}
+	_, err := s.c.store.Run(s.ctx, store.EnqueueScript, q, "flows", 1, s.now.UnixMilli(), "", "0 0  1 k 3 9\n c"+mark.Options(), "flow:f:0:0", "")
+	s.ok(err)
+	ofFlow := s.one(n).Settle("n", nil)
 	result.Claim().HoldGroup(time.Second)
 	return map[string]func() error{
 		"enqueue": func() error {
@@ -173,7 +181,7 @@ func (s *space) callsWithAllKeys() map[string]func() error {
 			return s.c.EnqueueRows(s.ctx, requests, []store.Row{{UUID: "row"}}, s.now.UnixMilli())
 		},
 		"exchange": func() error {
-			_, err := n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{result}})
+			_, err := n.Fetch(s.ctx, q, store.Fetch{Want: 1, Settle: []*store.Result{result, ofFlow}})
 			return err
 		},
 	}
