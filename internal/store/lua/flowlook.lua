@@ -1,6 +1,6 @@
 -- flowlook: says what has become of jobs of a flow
 -- KEYS  1 jobs HASH  2 tries HASH  3 dead ZSET  4 completed ZSET  5 cancelled ZSET  6 results HASH  7 lines HASH
---       8 adds HASH  9 meta HASH  10 log LIST
+--       8 adds HASH  9 meta HASH  10 log LIST  11 waiting ZSET
 -- ARGV  1 round  2 cancel (1: the flow has the cancel mark)  then 2 per job: id redo (1: it failed in an earlier round)
 -- REPLY OK ms outcomes details. One letter for each of the first jobs: M missing, O open, C completed, D dead,
 --       K cancelled, R removed, N completed by an older node. details has the result and the value of adds for each C,
@@ -60,7 +60,7 @@ for i = 3, #ARGV, 2 do
   bytes = bytes + #(first or '') + #(second or '')
 end
 
-call('ZREM', dead, '') -- opener
+call('ZREM', waiting, '') -- opener
 write_moves()
 for _, id in ipairs(missing) do
   local reserved_until = reserve(id, '1 - 1 5 ' .. int(ms) .. ' c f' .. ARGV[1] .. '/-///-')

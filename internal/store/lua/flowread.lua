@@ -1,6 +1,6 @@
 -- flowread: returns jobs of a flow
 -- KEYS  1 record HASH  2 entries HASH  3 errors HASH
--- ARGV  per job: number
+-- ARGV  one per item: the number of a job
 -- REPLY OK ms revision values (entry error ... of the first jobs; '' for what is missing)
 -- AGAIN the same: it only reads
 -- WHY   It stops after 1 MiB, which no command can do.

@@ -280,20 +280,6 @@ local function longdead()
   return call('ZRANGEBYSCORE', condemned, '-inf', ms - 86400000, 'LIMIT', 0, 100)
 end
 
--- move_flow gives a flow another state, and lists it there. A removed flow is in no list, and its id is free.
-local function move_flow(uid, id, order, from, to)
-  if from == to then return end
-  local lists = {running = running, completed = completed, failed = failed, cancelled = cancelled}
-  call('HSET', record, 'state', to)
-  call('ZREM', lists[from], uid)
-  if to == 'removed' then
-    call('ZREM', all, uid)
-    call('HDEL', ids, id)
-  else
-    call('ZADD', lists[to], order, uid)
-  end
-end
-
 -- refused returns the reply to a client's command that must not be applied: OLD if it is
 -- too old to know whether it was applied, OK with the first outcomes if it is a repeat,
 -- STALE if a later turn of its sender was applied. It returns nothing if the command must

@@ -311,7 +311,7 @@ end
 local function forget_failed(id, place)
   erase(id)
   erase_output(id)
-  withdraw(id, place)
+  plan(old_place, 'ZREM', place, id)
 end
 
 -- reserve stores an id as that of a removed job, and returns until when it stays reserved.
@@ -319,4 +319,18 @@ local function reserve(id, header)
   plan(new_place, 'ZADD', cancelled, int(ms + memory), id)
   plan(new_place, 'HSET', jobs, id, header .. ' z\n')
   return ms + memory
+end
+
+-- move_flow gives a flow another state, and lists it there. A removed flow is in no list, and its id is free.
+local function move_flow(uid, id, order, from, to)
+  if from == to then return end
+  local lists = {running = running, completed = completed, failed = failed, cancelled = cancelled}
+  call('HSET', record, 'state', to)
+  call('ZREM', lists[from], uid)
+  if to == 'removed' then
+    call('ZREM', all, uid)
+    call('HDEL', ids, id)
+  else
+    call('ZADD', lists[to], order, uid)
+  end
 end
