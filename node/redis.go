@@ -23,13 +23,14 @@ import (
 // maxConnections bounds the connections for the requests of the queues.
 const maxConnections = 64
 
-// redisConns holds the connections to Redis. Heartbeats, requests of the queues and blocking
+// redisConns holds the connections to Redis. Heartbeats, requests of the queues, flows and blocking
 // calls have their own pools, so that none has to wait for another.
 type redisConns struct {
 	controlClient redis.UniversalClient
 	clients       []redis.UniversalClient
 	control       *queue.Client // heartbeats, lock
 	data          *queue.Client // requests of the queues, sweeps, reads
+	flows         *queue.Client // the sweeper's work on flows
 
 	cfg      Config
 	log      zerolog.Logger
@@ -47,7 +48,7 @@ func connectRedis(c Config, log zerolog.Logger, limiter *logLimiter) (r *redisCo
 	// An idle connection that broke is replaced without an error. Only the new connection tells
 	// that Redis may have come back without its last writes.
 	r.controlClient.AddHook(hook{dialed: func(net.Conn) { r.dials.Add(1) }})
-	size := min(len(c.Queues), maxConnections) + 8 + flows.Connections
+	size := min(len(c.Queues), maxConnections) + 8
 	if c.HTTPTokens != "" || c.HTTPOpen {
 		size += leaseCalls + leaseBeats
 	}
@@ -59,7 +60,12 @@ func connectRedis(c Config, log zerolog.Logger, limiter *logLimiter) (r *redisCo
 	if data.Store().Cluster != nil { // heartbeats reach only one of the masters
 		client.AddHook(hook{dialed: func(net.Conn) { r.dials.Add(1) }})
 	}
-	r.data, r.clients = data, []redis.UniversalClient{r.controlClient, client}
+	flowClient, flowSpace, err := r.connect(flows.Connections, callTimeout)
+	if err != nil {
+		return nil, err
+	}
+	flowClient.AddHook(hook{call: r.guard.call})
+	r.data, r.flows, r.clients = data, flowSpace, []redis.UniversalClient{r.controlClient, client, flowClient}
 	return r, nil
 }
 

@@ -95,7 +95,7 @@ func newSession(n *Node, id string) (*session, error) {
 	}
 	in.onLockFree = in.lock.Nudge
 	in.sweeper, err = sweeper.New(sweeper.Options{
-		Space: n.redis.data, Poke: in.poke.Client, Lock: in.lock, Session: in.id, Watch: in.watch,
+		Space: n.redis.data, Flows: n.redis.flows, Poke: in.poke.Client, Lock: in.lock, Session: in.id, Watch: in.watch,
 		Witness: n.witness(in), Silence: n.cfg.Silence, Lease: n.cfg.Lease, Held: in.lockHolder, TakeOver: in.takeOver, Log: n.log,
 	})
 	return in, err

@@ -37,6 +37,10 @@ type Options struct {
 	Lease   time.Duration // a session is dead after this time without a witness; default 15 s
 	Held    func() string // last known holder of the lock, or ""; called from any goroutine, must not block
 
+	// Flows is for the work on flows, which uses up to nine connections. With a pool of its own, a
+	// large flow delays no other work. Default: Space.
+	Flows *queue.Client
+
 	// TakeOver gets the jobs that a dead session holds in a queue. It takes over those that pull
 	// workers still run, and returns the rest, which the Sweeper recovers. It is called from several
 	// goroutines, and again with each survey while the session holds jobs. Default: it takes none.
@@ -129,7 +133,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 	if !t.begin(ctx) {
 		return
 	}
-	t.flows = flows.NewRunner(s.o.Space, func(err error) { s.record(ctx, "run flows", err) })
+	t.flows = flows.NewRunner(cmp.Or(s.o.Flows, s.o.Space), func(err error) { s.record(ctx, "run flows", err) })
 	s.term.Store(t)
 	defer s.term.CompareAndSwap(t, nil)
 	s.waiters.Go(func() { t.awaitPokes(ctx) })

@@ -11,6 +11,11 @@ func TestTheOutboxPageShowsCompiledCode(t *testing.T) {
 	showsTestedCode(t, "docs/outbox.md", "queue/outbox/example_test.go")
 }
 
+func TestTheFlowsPageShowsTestedCode(t *testing.T) {
+	t.Parallel()
+	showsTestedCode(t, "docs/flows.md", "queue/flow/example_test.go")
+}
+
 func TestTheExamplesOfUniqueJobsAreTested(t *testing.T) {
 	t.Parallel()
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(document(t, "docs/unique.md"), -1)

@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
+// C112
 func TestAJobThatIsGoneFailsItsFlowAndIsNamed(t *testing.T) {
 	t.Parallel()
 	for want, end := range map[string]func(s *space, job string) error{
@@ -36,6 +37,7 @@ func TestAJobThatIsGoneFailsItsFlowAndIsNamed(t *testing.T) {
 	}
 }
 
+// C301
 func TestADiamondSpansThreeMasters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a cluster")
@@ -59,6 +61,7 @@ func TestADiamondSpansThreeMasters(t *testing.T) {
 	s.wantResult(id, "join", sumOfSquares(600)+4)
 }
 
+// C302
 func TestAddedJobsAddJobs(t *testing.T) {
 	s := newSpace(t)
 	s.on("page", func(_ context.Context, j *queue.Job[int]) (err error) {
@@ -77,6 +80,7 @@ func TestAddedJobsAddJobs(t *testing.T) {
 	s.wantResult(id, "sum", sumOfSquares(700))
 }
 
+// C303
 func TestACallbackGetsTheResultsOfABatchOfAnySizeInOrder(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{0, 1, 501, 100_000} {
@@ -94,6 +98,7 @@ func TestACallbackGetsTheResultsOfABatchOfAnySizeInOrder(t *testing.T) {
 	}
 }
 
+// C304
 func TestResultsOutliveAPurgeAndFortyDays(t *testing.T) {
 	t.Parallel()
 	s, read := queuetest.New(t), queue.Define[int]("read")
@@ -126,6 +131,7 @@ func TestResultsOutliveAPurgeAndFortyDays(t *testing.T) {
 	}
 }
 
+// C305
 func TestARepeatOfTheLastJobCountsOnce(t *testing.T) {
 	s := newSpace(t)
 	var repeat atomic.Bool
@@ -148,6 +154,7 @@ func TestARepeatOfTheLastJobCountsOnce(t *testing.T) {
 	s.wantRuns(map[string]int{"batch": 4, "callback": 1})
 }
 
+// C306
 func TestAFlowGoesOnThroughARollingRestart(t *testing.T) {
 	s := newSpace(t)
 	steps, gate := []flow.Step{flow.Batch("s0", work, upTo(20))}, make(chan struct{})
