@@ -234,10 +234,13 @@ func (m *metrics) called(name string, took time.Duration, cause string) {
 	m.calls.WithLabelValues(name).Observe(took.Seconds())
 }
 
-// measure times the calls of all clients but those for blocking calls. A pipeline is one call.
+// measure times the calls of all clients, but no blocking ones. A pipeline is one call.
 func (r *redisConns) measure(m *metrics) {
 	for _, c := range r.clients {
 		c.AddHook(hook{call: func(ctx context.Context, cmd redis.Cmder, next func() error) error {
+			if cmd != nil && cmd.Name() == "xread" {
+				return next()
+			}
 			began := time.Now()
 			err := next()
 			m.called(callName(cmd), time.Since(began), store.CauseIn(ctx, err))

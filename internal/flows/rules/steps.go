@@ -26,8 +26,8 @@ const (
 // Limits of a flow.
 const (
 	MaxSteps = 200
-	MaxJobs  = 1_000_000
-	MaxBytes = 256 << 20 // of all payloads
+	MaxJobs  = 1_000_000 + MaxSteps // a batch of a million fits beside the other steps
+	MaxBytes = 256 << 20            // of all payloads
 
 	DefaultRetention = time.Hour
 	MinRetention     = 10 * time.Minute // longer than Redis accepts a late call
