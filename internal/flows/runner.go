@@ -20,11 +20,12 @@ const (
 	// Connections is how many connections to Redis a Runner uses at most: those of the passes, and one for the ends.
 	Connections = passesAtOnce + 1
 
-	scanRate    = 20_000 // jobs a second that all scans check without effect
-	callTimeout = 3 * time.Second
-	retryEvery  = time.Second // after a failed pass
-	probeEvery  = 250 * time.Millisecond
-	never       = time.Duration(math.MaxInt64)
+	scanRate     = 20_000 // jobs a second that all scans check without effect
+	callTimeout  = 3 * time.Second
+	retryEvery   = time.Second      // after a failed pass
+	retryAtLeast = 10 * time.Second // the same, if other flows are due all the time
+	probeEvery   = 250 * time.Millisecond
+	never        = time.Duration(math.MaxInt64)
 )
 
 // Runner is the sweeper's work on flows. It keeps nothing about a flow between two passes but hints.
@@ -95,7 +96,7 @@ func (r *Runner) Run(ctx context.Context) {
 			sleep(ctx, retryEvery/4, nil)
 			continue
 		}
-		if len(due) == 0 && failed > 0 && time.Since(failedAt) >= retryEvery {
+		if since := time.Since(failedAt); failed > 0 && (len(due) == 0 && since >= retryEvery || since >= retryAtLeast) {
 			failed = 0
 			continue
 		}
