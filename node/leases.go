@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -191,12 +192,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		c.MarkReported()
 		c.SetSpan(some[i].Span)
 		c.HoldGroup(some[i].HoldGroup)
-		if len(some[i].Result) > 0 {
-			if err := c.SetResult(some[i].Result); err != nil {
-				some[i].Err = queue.Discard(err) // another attempt would fail in the same way
-			}
-		}
-		if results[i] = c.Settle(n.cfg.Name, some[i].Err); some[i].Release {
+		if results[i] = c.Settle(n.cfg.Name, cmp.Or(setOutput(c, some[i]), some[i].Err)); some[i].Release {
 			results[i] = c.Released()
 		}
 	}
@@ -221,6 +217,39 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		}
 	}
 	return err
+}
+
+// setOutput gives a claim the added jobs and the result of its settlement. Its error makes the job
+// dead: another attempt would fail in the same way.
+func setOutput(c *queue.Claim, s pull.Settlement) error {
+	for _, job := range s.Add {
+		if err := store.AddJob(c, job.Step, job.Payload); err != nil {
+			return err
+		}
+	}
+	if len(s.Result) > 0 {
+		if err := c.SetResult(s.Result); err != nil {
+			return queue.Discard(err)
+		}
+	}
+	return nil
+}
+
+// Inputs asks Redis for the token, because a lease is not signed.
+func (l *leaseService) Inputs(ctx context.Context, lease pull.Lease, step, cursor string) (page []flows.Job, next string, err error) {
+	err = l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error {
+		claims, err := l.claimsOf(ctx, s, []pull.Settlement{{Lease: lease}})
+		if err != nil {
+			return err
+		}
+		active, _, err := s.LastReports(ctx, lease.Queue, []string{lease.ID})
+		if err != nil || active[lease.ID].Token != lease.Token {
+			return cmp.Or(err, pull.ErrLost)
+		}
+		page, next, err = flows.Inputs(ctx, claims[0], step, cursor)
+		return err
+	})
+	return page, next, err
 }
 
 // claimsOf returns the claims of settlements of one queue. It asks Redis only for those that

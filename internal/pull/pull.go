@@ -23,6 +23,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 )
@@ -41,11 +42,16 @@ var (
 	ErrTooManyQueues = fmt.Errorf("workers have asked this node for %d queues in the last 15 minutes: ask another node", MaxQueues)
 )
 
+// ErrLost is the error of Service.Inputs for an attempt that has ended.
+var ErrLost = errors.New("the lease is lost: stop working on the job")
+
 // Service is what a node does for pull workers. Heartbeat and Settle answer for each entry.
+// Inputs is flows.Inputs for a lease of any node.
 type Service interface {
 	Lease(context.Context, Request) ([]*store.Claim, error)
 	Heartbeat(context.Context, []Heartbeat) ([]store.Ack, error)
 	Settle(context.Context, []Settlement) ([]store.Ack, error)
+	Inputs(ctx context.Context, l Lease, step, cursor string) (page []flows.Job, next string, err error)
 }
 
 // Request asks for jobs.
@@ -71,9 +77,10 @@ type Heartbeat struct {
 // Settlement ends an attempt.
 type Settlement struct {
 	Lease
-	Release bool   // hand the job back
-	Err     error  // else what a Go handler would return
-	Result  []byte // of a completed job
+	Release bool             // hand the job back
+	Err     error            // else what a Go handler would return
+	Result  []byte           // of a completed job
+	Add     []store.AddedJob // to the flow of a completed job
 
 	HoldGroup time.Duration // as in Info.HoldGroup
 }

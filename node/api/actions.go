@@ -142,7 +142,7 @@ func bulkRoute(verb string, states ...queue.State) route {
 		pattern: "POST /v1/queues/{queue}/{state}/" + action, id: action + "Jobs", summary: verb + " all jobs that match a filter",
 		doc: "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match. " +
 			`With "Accept: application/json" the answer is one value, with the fields of the last line.`,
-		params: []param{{in: "path", name: "state", doc: join(states, ", "), values: view.Map(states, func(s queue.State) string { return string(s) })}},
+		params: []param{{in: "path", name: "state", doc: join(states, ", "), values: texts(states)}},
 		roles:  needs(access.Operate), body: selection{}, example: `{"kind":"mail.send","expect":4210}`,
 		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},
 		serve:   func(c *call) error { return actOnMany(c, action) },

@@ -70,7 +70,7 @@ func TestABrokenUploadCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
 	const chunked = "Transfer-Encoding: chunked\r\n\r\n"
-	for _, call := range []string{"POST /v1/lease/settle", "POST /v1/queues/mail/jobs", "POST /v1/jobs", "POST /v1/nodes/n1/drain"} {
+	for _, call := range []string{"POST /v1/lease/settle", "POST /v1/queues/mail/jobs", "POST /v1/jobs", "POST /v1/flows", "POST /v1/nodes/n1/drain"} {
 		c.problem(c.upload(call, partOfABody, true), 503, "interrupted", "did not arrive")
 		c.problem(c.upload(call, chunked+"9\r\n{\"k", true), 503, "interrupted", "did not arrive")
 		c.problem(c.upload(call, chunked+"no length\r\n", true), 422, "bad-input", "cannot be read")

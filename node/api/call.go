@@ -59,6 +59,8 @@ func named(what string) func(string) error {
 	return func(s string) error { return input.Rule(queue.CheckName(what, s)) }
 }
 
+func checkID(s string) error { return input.Rule(queue.CheckID(s)) }
+
 func checkGroup(s string) error {
 	_, err := input.Group(s)
 	return err
@@ -73,9 +75,14 @@ func oneOf[T ~string](values ...T) func(string) error {
 	}
 }
 
+func texts[T ~string](values []T) []string {
+	return view.Map(values, func(v T) string { return string(v) })
+}
+
 var pathParams = []param{
 	{in: "path", name: "queue", doc: "Name of the queue.", check: named("queue")},
-	{in: "path", name: "id", doc: "Id of the job, percent-encoded.", check: func(s string) error { return input.Rule(queue.CheckID(s)) }},
+	{in: "path", name: "id", doc: "Id of the job or flow, percent-encoded.", check: checkID},
+	{in: "path", name: "step", doc: "Name of the step.", check: named("step")},
 	{in: "path", name: "group", doc: "Name of the group, percent-encoded. The jobs without a group form the group -.", check: checkGroup},
 	{in: "path", name: "node", doc: "Name of the node.", check: named("node")},
 	{in: "path", name: "name", doc: "Name of the schedule.", check: named("schedule")},

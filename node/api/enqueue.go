@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"math"
 	"net/http"
 	"net/url"
 	"strings"
@@ -19,30 +18,34 @@ import (
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/internal/view"
-	"github.com/kelpiehq/kelpie/node/internal/web"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // newJob describes what input.Job reads.
 type newJob struct {
-	Kind          string          `json:"kind" doc:"Says which handler runs the job."`
-	Queue         string          `json:"queue,omitempty" doc:"Default: the queue of the path or the query, else default."`
+	Kind         string `json:"kind" doc:"Says which handler runs the job."`
+	Queue        string `json:"queue,omitempty" doc:"Default: the queue of the path or the query, else default."`
+	Await        bool   `json:"await,omitempty" doc:"Keep state and result for an hour after the end, for ?wait=."`
+	ID           string `json:"id,omitempty" doc:"A second job with this id is refused until 10 minutes after the end of the first."`
+	Retention    string `json:"retention,omitempty" doc:"How long the completed job is kept. Default: not at all."`
+	Unique       string `json:"unique,omitempty" doc:"A key that only one job of this kind and queue has at a time."`
+	UniqueFor    string `json:"unique_for,omitempty" doc:"Hold the key at least this long."`
+	UniqueWhile  string `json:"unique_while,omitempty" enum:"waiting" doc:"Hold the key only until the job starts."`
+	OnDuplicate  string `json:"on_duplicate,omitempty" enum:"refuse,replace,update" doc:"What happens if the key is held. Default refuse."`
+	WaitReplicas int    `json:"wait_replicas,omitempty" minimum:"0" maximum:"32767" doc:"The call fails with 504 unless this many replicas of Redis confirm the job."`
+	jobFields
+}
+
+// jobFields are the fields that a step of a flow has too.
+type jobFields struct {
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"Up to 1 MiB. Its bytes are kept."`
 	PayloadBase64 []byte          `json:"payload_base64,omitempty" doc:"A payload that is not JSON."`
-	Await         bool            `json:"await,omitempty" doc:"Keep state and result for an hour after the end, for ?wait=."`
 	Delay         string          `json:"delay,omitempty" doc:"The job is due after this duration, such as 90s."`
 	At            time.Time       `json:"at,omitempty" doc:"The job is due at this time."`
-	ID            string          `json:"id,omitempty" doc:"A second job with this id is refused until 10 minutes after the end of the first."`
 	Priority      int             `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"0 to 9, higher runs first. Default 5."`
 	MaxAttempts   int             `json:"max_attempts,omitempty" minimum:"1" doc:"Default 3, for webhooks 10."`
 	Timeout       string          `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
-	Retention     string          `json:"retention,omitempty" doc:"How long the completed job is kept. Default: not at all."`
 	Expires       string          `json:"expires,omitempty" doc:"Cancel the job if an attempt would start this long after it was due."`
-	Unique        string          `json:"unique,omitempty" doc:"A key that only one job of this kind and queue has at a time."`
-	UniqueFor     string          `json:"unique_for,omitempty" doc:"Hold the key at least this long."`
-	UniqueWhile   string          `json:"unique_while,omitempty" enum:"waiting" doc:"Hold the key only until the job starts."`
-	OnDuplicate   string          `json:"on_duplicate,omitempty" enum:"refuse,replace,update" doc:"What happens if the key is held. Default refuse."`
-	WaitReplicas  int             `json:"wait_replicas,omitempty" minimum:"0" maximum:"32767" doc:"The call fails with 504 unless this many replicas of Redis confirm the job."`
 	view.Backoff
 	view.Grouping
 }
@@ -65,18 +68,19 @@ type enqueueReport struct {
 	enqueueTotals
 }
 
+var traceParam = param{in: "header", name: "traceparent", doc: "W3C trace context. The spans of the job join this trace. An invalid value is ignored."}
+
 func enqueueRoutes() []route {
-	parent := param{in: "header", name: "traceparent", doc: "W3C trace context. The spans of the job join this trace. An invalid value is ignored."}
 	return []route{{
 		pattern: "POST /v1/queues/{queue}/jobs", id: "enqueue", summary: "Enqueue a job", roles: needs(access.Enqueue), serve: enqueueOne,
 		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id. 422: the Idempotency-Key belongs to a job of another kind.",
-		params: []param{keyParam, parent}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
+		params: []param{keyParam, traceParam}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: enqueued{}, 201: enqueued{}},
 	}, {
 		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
 		doc: "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. " +
 			`With "Accept: application/json" it is one value. Check that failed is 0.`,
-		params: []param{keyParam, parent, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
+		params: []param{keyParam, traceParam, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
 		body:   either{[]newJob{}, media{mediaLines, newJob{}}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: either{enqueueReport{}, media{mediaLines, either{view.Line{}, enqueueTotals{}}}}},
 	}}
@@ -121,16 +125,15 @@ func enqueueOne(c *call) error {
 	return c.replyStored(o, warning)
 }
 
-// locate sets the header Location to a job.
-func (c *call) locate(queue, id string) {
+// locate sets the header Location to the job or flow with this id below a path.
+func (c *call) locate(path, id string) {
 	if id = url.PathEscape(id); id == "." || id == ".." {
 		id = strings.ReplaceAll(id, ".", "%2E")
 	}
-	c.w.Header().Set("Location", c.source.BasePath+"/v1/queues/"+queue+"/jobs/"+id)
+	c.w.Header().Set("Location", c.source.BasePath+path+id)
 }
 
 const (
-	streamIdle  = 5 * time.Minute   // between two reads of a stream of jobs
 	chunkBudget = 4 * input.MaxLine // bytes of the body for one chunk; only a line far over the limit needs more
 
 	// maxHeld is how much of the answer waits for the end of a body of known length. Most clients
@@ -150,9 +153,8 @@ var streamMemories = sync.Pool{New: func() any { return &streamMemory{body: bufi
 
 // jobStream is one request with many jobs.
 type jobStream struct {
-	*call
+	upload // its budget is for one chunk
 	*streamMemory
-	budget int          // bytes that the current chunk may still read
 	out    bytes.Buffer // lines of the answer that are not sent yet
 	media  string       // of the answer
 	totals enqueueTotals
@@ -161,40 +163,16 @@ type jobStream struct {
 	unknown bool // a job that failed may be stored
 }
 
-// Read reads the body. One of known length fills p, so that its jobs share a call to Redis.
-func (s *jobStream) Read(p []byte) (int, error) {
-	if s.budget <= 0 {
-		return 0, tooLarge.errorf("a line is %v", input.ErrLongLine)
-	}
-	control := http.NewResponseController(s.w)
-	_ = control.SetReadDeadline(time.Now().Add(streamIdle)) // the read reports a closed connection
-	web.SuspendWriteTimeout(s.w)
-	n, err := 0, s.stopping.Err()
-	if err != nil { // the stop came between two reads, and the server must not wait for the rest of the body
-		_ = control.SetReadDeadline(time.Now())
-	}
-	for err == nil && n < len(p) && (n == 0 || s.r.ContentLength > 0) {
-		var more int
-		more, err = s.r.Body.Read(p[n:])
-		n += more
-	}
-	switch s.budget -= n; {
-	case err == nil, err == io.EOF:
-		return n, err
-	case s.stopping.Err() != nil && s.r.Header.Get(keyHeader) != "": // the key counts by the place in the request
-		return n, draining.errorf("the node stops; send the whole request again to another node")
-	case s.stopping.Err() != nil:
-		return n, draining.errorf("the node stops; send the rest to another node")
-	}
-	return n, unreadable(err)
-}
-
 func enqueueMany(c *call) error {
 	if err := c.checkEncoding(); err != nil {
 		return err
 	}
-	s, control := &jobStream{call: c, streamMemory: streamMemories.Get().(*streamMemory)}, http.NewResponseController(c.w)
-	defer web.OnStop(c.stopping, func() { _ = control.SetReadDeadline(time.Now()) })()
+	s := &jobStream{upload: upload{call: c, resend: "the rest"}, streamMemory: streamMemories.Get().(*streamMemory)}
+	s.tooLong = tooLarge.errorf("a line is %v", input.ErrLongLine)
+	if c.r.Header.Get(keyHeader) != "" { // the key counts by the place in the request
+		s.resend = "the whole request again"
+	}
+	defer s.interruptOnStop()()
 	if s.media = mediaLines; c.wantsOneValue() {
 		s.media = mediaJSON
 		s.out.WriteString(`{"jobs":[`)
@@ -206,11 +184,9 @@ func enqueueMany(c *call) error {
 		s.budget = chunkBudget
 		chunk := jobs.Chunk(base, s.items)
 		if s.budget <= 0 {
-			chunk.Err = tooLarge.errorf("a line is %v", input.ErrLongLine)
+			chunk.Err = s.tooLong
 		}
-		if err := c.identify(); err != nil { // the token may have been revoked
-			return s.end(err)
-		} else if err := c.checkRole(); err != nil {
+		if err := s.checkToken(); err != nil {
 			return s.end(err)
 		}
 		if err := cmp.Or(s.store(chunk.Items), chunk.Err); err != nil {
@@ -225,13 +201,6 @@ func enqueueMany(c *call) error {
 			return s.end(tooLarge.errorf("too many jobs for one request through a proxy or a middleware; send at most 50,000 at a time"))
 		}
 	}
-}
-
-// answerEarly lets the answer begin before the body has ended. It reports false if a middleware
-// prevents that: the server would then drop the rest of the body.
-func (s *jobStream) answerEarly() bool {
-	s.w.Header().Set("Connection", "close")
-	return http.NewResponseController(s.w).EnableFullDuplex() == nil
 }
 
 // store sends the good jobs and writes a line for each job. It returns a failure of Redis.
@@ -325,13 +294,4 @@ func (s *jobStream) end(err error) error {
 	}
 	s.stream(s.media, s.out.Bytes())
 	return nil
-}
-
-// skipRest drops the rest of the body. A client that reads only after it has sent everything
-// would otherwise see a broken connection, and not which jobs are stored.
-func (s *jobStream) skipRest() {
-	if (!s.answerEarly() || s.r.ContentLength > 0 || access.IsProxied(s.r)) && s.budget > 0 {
-		s.budget = math.MaxInt
-		_, _ = io.Copy(io.Discard, s) // the first error is in the answer
-	}
 }

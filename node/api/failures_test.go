@@ -46,6 +46,8 @@ func (c client) samples() (all []sample) {
 func (c client) prepare(s *sample, pattern string) {
 	name, state := "default", "delayed"
 	switch {
+	case strings.Contains(pattern, "/flows/"):
+		c.prepareFlow(s.id)
 	case strings.HasSuffix(pattern, "/retry"):
 		c.do("POST /v1/jobs", `{"kind":"fail","id":"`+s.id+`","payload":"`+s.id+`"}`).want(200)
 		c.until("GET /v1/jobs/"+s.id, `"dead"`)
@@ -62,13 +64,27 @@ func (c client) prepare(s *sample, pattern string) {
 	case s.id == "lease":
 		s.body = `{"queues":["pulled"]}`
 	case strings.Contains(pattern, "/lease/"):
-		c.do("POST /v1/queues/pulled/jobs", `{"kind":"a"}`).want(201)
+		if s.id == "leaseInputs" {
+			c.do("POST /v1/flows", `{"step":"a","kind":"echo"}`+"\n"+`{"step":"b","kind":"a","queue":"pulled","inputs":["a"]}`).want(201)
+		} else {
+			c.do("POST /v1/queues/pulled/jobs", `{"kind":"a"}`).want(201)
+		}
 		lease := c.do("POST /v1/lease", `{"queues":["pulled"],"wait":"30s","lease":"1h"}`).field("lease")
 		s.body = strings.Replace(s.body, answer{body: s.body}.field("lease"), lease, 1)
 	case s.id == "removeQueue":
 		name = "empty"
 	}
-	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{group}", s.id, "{node}", "n1").Replace(pattern)
+	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{group}", s.id, "{node}", "n1", "{step}", "a").Replace(pattern)
+}
+
+// prepareFlow starts a flow that has failed, or for cancelFlow one that stays running.
+func (c client) prepareFlow(id string) {
+	if id == "cancelFlow" {
+		c.do("POST /v1/flows?id="+id, `{"step":"a","kind":"a","delay":"1h"}`).want(201)
+		return
+	}
+	c.do("POST /v1/flows?id="+id, `{"step":"a","kind":"fail"}`).want(201)
+	c.do("GET /v1/flows/"+id+"?wait=30s", "").want(200, `"state":"failed"`)
 }
 
 // problem checks that an answer is a problem with a page, and that its sentence has some parts.
@@ -94,7 +110,7 @@ func (c client) works(s sample) {
 
 // needsMemory are the operations that a full Redis refuses. All others work, so that an
 // operator can look and make room.
-var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "drainNode", "rescheduleJob", "retryJob", "retryJobs"}
+var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "drainNode", "rescheduleJob", "retryJob", "retryJobs", "startFlow", "retryFlow"}
 
 var failures = map[string]struct {
 	cause func(client)
@@ -187,8 +203,11 @@ func missingRights(c client, s sample) {
 			c.problem(c.as(string(role)).do(s.call, s.body), 403, "forbidden", "lacks the role "+s.roles[0])
 		}
 	}
-	if strings.Contains(s.call, "/queues/") || strings.Contains(s.call, "/nodes/") || s.roles[0] == "work" {
+	if strings.Contains(s.call, "/queues/") || strings.Contains(s.call, "/nodes/") || s.roles[0] == "work" || s.id == "startFlow" {
 		c.problem(c.as("mail").do(s.call, s.body), 403, "forbidden", "token mail may", "queue")
+	}
+	if strings.Contains(s.call, "/flows/") {
+		c.problem(c.as("mail").do(s.call, s.body), 404, "not-found", "no such flow")
 	}
 	c.as(s.roles[0]).works(s)
 }

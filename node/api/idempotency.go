@@ -110,7 +110,7 @@ func (c *call) replyStored(o outcome, warning string) error {
 	if o = all[0]; o.err != nil {
 		return o.err
 	}
-	c.locate(o.queue, o.ID)
+	c.locate("/v1/queues/"+o.queue+"/jobs/", o.ID)
 	if o.Existed {
 		c.w.Header().Set("Idempotency-Replayed", "true")
 	}

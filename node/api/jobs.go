@@ -52,13 +52,17 @@ var (
 	queuesParam = param{in: "query", name: "queues", doc: "Only these queues, between commas.", check: named("queue"), list: true}
 )
 
-func jobRoutes() []route {
-	wait := []param{{in: "query", name: "wait", doc: "Answer when the job has ended, or after this duration: up to 60s. Check state.", check: func(s string) error {
+func waitParam(what string) param {
+	return param{in: "query", name: "wait", doc: "Answer when the " + what + " has ended, or after this duration: up to 60s. Check state.", check: func(s string) error {
 		if d, err := input.Duration(s); err != nil || d > maxJobWait {
 			return errors.New("must be a duration such as 30s, at most 60s")
 		}
 		return nil
-	}}}
+	}}
+}
+
+func jobRoutes() []route {
+	wait := []param{waitParam("job")}
 	const doc = `A completed job is found only if it has "await": true or a retention. The role enqueue sees only state, reason and result.`
 	job := answers{200: either{view.Job{}, jobOutcome{}}}
 	return []route{{
@@ -154,22 +158,34 @@ func endReason(r queue.Record) string {
 	return ""
 }
 
-// awaitEnd returns the job when it has ended, the time is over, or the server stops.
-func (c *call) awaitEnd(r queue.Record, wait time.Duration) (queue.Record, error) {
+// await runs wait until it returns, the time is over, or the server stops. In the last two cases
+// it calls read for the present state.
+func (c *call) await(limit time.Duration, wait func(context.Context) error, read func() error) error {
 	defer c.waiters.Add(-1)
 	if c.waiters.Add(1) > maxWaiters {
-		return queue.Record{}, tooMany.errorf("%d requests wait for jobs on this node; use another node", maxWaiters)
+		return tooMany.errorf("%d requests wait for jobs or flows on this node; use another node", maxWaiters)
 	}
 	ctx, end := c.untilStop()
 	defer end()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer time.AfterFunc(wait, cancel).Stop()
-	name, id := r.Queue, r.ID
-	r, err := c.client.Wait(ctx, name, id)
-	if err != nil && ctx.Err() != nil {
-		r, err = c.readJob(name, id)
+	defer time.AfterFunc(limit, cancel).Stop()
+	if err := wait(ctx); err == nil || ctx.Err() == nil {
+		return err
 	}
+	return read()
+}
+
+// awaitEnd returns the job when it has ended, the time is over, or the server stops.
+func (c *call) awaitEnd(r queue.Record, limit time.Duration) (queue.Record, error) {
+	name, id := r.Queue, r.ID
+	err := c.await(limit, func(ctx context.Context) (err error) {
+		r, err = c.client.Wait(ctx, name, id)
+		return err
+	}, func() (err error) {
+		r, err = c.readJob(name, id)
+		return err
+	})
 	if errors.Is(err, queue.ErrNoJob) {
 		err = noJob(id)
 	}

@@ -50,6 +50,7 @@ type leasedJob struct {
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
 	view.Grouping
+	leasedStep
 }
 
 type leaseHeartbeat struct {
@@ -85,6 +86,8 @@ type leaseSettlement struct {
 	Error   string          `json:"error,omitempty" doc:"With failed and dead: the cause."`
 	After   string          `json:"after,omitempty" doc:"With snoozed, or with failed instead of the backoff: when the job runs again."`
 
+	Add addedJobs `json:"add,omitzero" doc:"With completed: jobs to add to the flow, at most 10,000 and 1 MiB. If one is wrong, the job is dead."`
+
 	HoldGroup string `json:"hold_group,omitempty" doc:"With any outcome: no job of this job's group starts for so long. More than 24h counts as 24h."`
 }
 
@@ -108,6 +111,11 @@ func leaseRoutes() []route {
 		pattern: "POST /v1/lease/settle", id: "settle", summary: "End up to 100 leases",
 		doc:   "The status is 409 if all leases are lost. A repeat is safe. At another node it gets lost if the first call has counted.",
 		roles: needs(access.Work), body: []leaseSettlement{}, example: `[{"lease":"` + example + `","outcome":"completed"}]`, answers: statuses, serve: settle,
+		maxBody: 3 << 20, // enough for the most that one attempt can add, as base64
+	}, {
+		pattern: "POST /v1/lease/inputs", id: "leaseInputs", summary: "Read the inputs of a leased job of a flow, up to 500 at a time",
+		doc:   "After 503, snooze the job. After flow-gone it is dead. 409 says that the lease is lost.",
+		roles: needs(access.Work), body: inputsRequest{}, example: `{"lease":"` + example + `"}`, answers: answers{200: inputList{}}, serve: leaseInputs,
 	}}
 }
 
@@ -173,10 +181,12 @@ func lease(c *call) error {
 
 // encodeLeased keeps the bytes of the payload, which an encoder would compact.
 func encodeLeased(c *queue.Claim) []byte {
+	mark := store.MarkOf(c)
 	job := leasedJob{
 		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
 		DueAt: c.DueAt, Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
 		Suspect: c.IsSuspect(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
+		leasedStep: leasedStep{mark.Flow, mark.Step, mark.Inputs, mark.AddsTo},
 	}
 	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
 	if !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {
@@ -260,7 +270,9 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	}
 	switch s.Outcome {
 	case "completed":
-		out.Result = s.Result
+		if out.Add, out.Err = s.Add.parse(); out.Err == nil {
+			out.Result = s.Result
+		}
 	case "failed":
 		if out.Err = cause; s.After != "" {
 			out.Err = queue.RetryIn(after, cause)

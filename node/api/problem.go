@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -20,7 +21,7 @@ type problem struct {
 	Status    int         `json:"status"`
 	Detail    string      `json:"detail" doc:"A sentence for people."`
 	Errors    faults      `json:"errors,omitempty" doc:"The fields that are wrong, 20 at most."`
-	ID        string      `json:"id,omitempty" doc:"The job that exists, or that may have been stored."`
+	ID        string      `json:"id,omitempty" doc:"The job or flow that exists, or that may have been stored."`
 	State     queue.State `json:"state,omitempty" doc:"The present state of that job."`
 	RequestID string      `json:"request_id" doc:"From the header X-Request-Id, or random."`
 }
@@ -64,9 +65,11 @@ var (
 	apiOff         = problemType{404, "api-off", "The API is off", `Make a token with "kelpie token new" and put its line into the file of --http-tokens. Or use --http-open, for this machine only.`}
 	noNode         = problemType{404, "no-node", "This call needs a node", "Send the calls of pull workers to the HTTP address of a node."}
 	notFound       = problemType{404, "not-found", "Not found", `Check the name. A completed job is kept only if it has "await": true or a retention. A queue exists from its first job on.`}
+	flowGone       = problemType{404, "flow-gone", "The flow is gone", "The flow of the leased job was deleted, so the job has no inputs. Settle it as dead."}
 	wrongMethod    = problemType{405, "wrong-method", "Wrong method", "The header Allow lists the methods of this path."}
 	jobExists      = problemType{409, "job-exists", "The job exists", "Nothing was stored. If you repeated a call, the first one succeeded. An id is taken until 10 minutes after the end of its job."}
-	wrongState     = problemType{409, "wrong-state", "Not possible in this state", "Nothing was changed. Read the job, queue or schedule again."}
+	flowExists     = problemType{409, "flow-exists", "The flow exists", "Nothing was started. If you repeated a call, the first one succeeded. An id is taken until its flow is deleted."}
+	wrongState     = problemType{409, "wrong-state", "Not possible in this state", "Nothing was changed. Read the job, flow, queue or schedule again."}
 	countChanged   = problemType{409, "count-changed", "More jobs match than expected", `Nothing was changed. Count again without "expect", and send the new number if it is right.`}
 	tooLarge       = problemType{413, "too-large", "Too large", "Store large data elsewhere and send its key. POST /v1/jobs takes any number of jobs."}
 	badInput       = problemType{422, "bad-input", "The request is wrong", `Nothing was changed. "errors" names the wrong fields, and /docs lists the right ones.`}
@@ -81,7 +84,7 @@ var (
 	unconfirmed    = problemType{504, "unconfirmed", "Too few replicas have the job", "The job is stored, but a failover can lose it. A repeat with the same Idempotency-Key only asks the replicas again."}
 
 	problemTypes = []problemType{
-		unauthorized, forbidden, apiOff, noNode, notFound, wrongMethod, jobExists, wrongState, countChanged, tooLarge, badInput, tooMany,
+		unauthorized, forbidden, apiOff, noNode, notFound, flowGone, wrongMethod, jobExists, flowExists, wrongState, countChanged, tooLarge, badInput, tooMany,
 		internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed,
 	}
 )
@@ -96,6 +99,7 @@ var causes = []struct {
 	{tooLarge, []error{queue.ErrTooLarge, input.ErrLongLine}},
 	{badInput, []error{queue.ErrBadInput}},
 	{notFound, []error{queue.ErrNoJob, queue.ErrNoQueue, queue.ErrNoSchedule}},
+	{flowExists, []error{store.ErrFlowExists}},
 	{jobExists, []error{queue.ErrExists}},
 	{wrongState, []error{queue.ErrWrongState, queue.ErrReserved, queue.ErrDuplicate}},
 	{redisFull, []error{queue.ErrFull}},

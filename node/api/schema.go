@@ -54,6 +54,8 @@ func (all schemas) ofType(t reflect.Type) *jsonschema.Schema {
 		return &jsonschema.Schema{Description: "Any JSON value."} // an empty schema is written as true, which many tools refuse
 	case reflect.TypeFor[[]byte]():
 		return &jsonschema.Schema{Type: "string", ContentEncoding: "base64"}
+	case reflect.TypeFor[addedJobs]():
+		return all.of([]addedJob{})
 	case reflect.TypeFor[queue.State]():
 		return &jsonschema.Schema{Type: "string", Enum: enumOf(queue.States)}
 	}

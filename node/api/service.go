@@ -55,6 +55,7 @@ func allRoutes() []route {
 		groupRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),
+		flowRoutes(),
 		historyRoutes(),
 		leaseRoutes(),
 		eventRoutes(),

@@ -93,6 +93,31 @@ same((await ok(api.POST("/v1/schedules/{name}/resume", digest))).state, "active"
 same((await ok(api.GET("/v1/schedules"))).schedules.map((s) => s.name), ["digest"]);
 await ok(api.DELETE("/v1/schedules/{name}", digest));
 
+// Flows.
+const album = { params: { path: { id: "album" } } };
+const started = await ok(api.POST("/v1/flows", {
+  params: { query: { id: "album" } },
+  body: [
+    { step: "scan", kind: "a", queue: "album", adds_to: ["resize"] },
+    { step: "resize", kind: "a", queue: "album", batch: true, inputs: ["scan"] },
+  ],
+}));
+same(started.state, "running");
+const leaseStep = async () => (await ok(api.POST("/v1/lease", { body: { queues: ["album"], wait: "30s", lease: "1h" } })))[0];
+const endOfAlbum = async () => (await ok(api.GET("/v1/flows/{id}", { params: { ...album.params, query: { wait: "30s" } } }))).state;
+const scan = await leaseStep();
+await ok(api.POST("/v1/lease/settle", { body: [{ lease: scan.lease, outcome: "completed", result: 7, add: [{ step: "resize", payload: 1 }] }] }));
+const resize = await leaseStep();
+same((await ok(api.POST("/v1/lease/inputs", { body: { lease: resize.lease } }))).inputs.map((i) => i.result), [7]);
+await ok(api.POST("/v1/lease/settle", { body: [{ lease: resize.lease, outcome: "dead", error: "no" }] }));
+same(await endOfAlbum(), "failed");
+same((await ok(api.GET("/v1/flows/{id}/steps/{step}", { params: { path: { id: "album", step: "resize" } } }))).jobs[0].state, "failed");
+same((await ok(api.GET("/v1/flows", { params: { query: { state: "failed" } } }))).flows.map((f) => f.id), ["album"]);
+same((await ok(api.POST("/v1/flows/{id}/retry", album))).state, "running");
+await ok(api.POST("/v1/flows/{id}/cancel", album));
+same(await endOfAlbum(), "cancelled");
+await ok(api.DELETE("/v1/flows/{id}", album));
+
 // Events and nodes.
 const events = (await ok(api.GET("/v1/events", { parseAs: "stream" }))).getReader();
 same(new TextDecoder().decode((await events.read()).value).startsWith("retry:"), true);

@@ -1,0 +1,147 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+)
+
+const flowsPerPage = 50
+
+type flowList struct {
+	Flows []view.FlowInfo `json:"flows" doc:"The newest first."`
+	Next  *string     `json:"next" doc:"The cursor of the next page; null at the end. A page before the end can be empty."`
+}
+
+type flowJobList struct {
+	Jobs []view.FlowJob `json:"jobs" doc:"In the order of index."`
+	Next *string        `json:"next" doc:"The cursor of the next page; null at the end. With failed, a page before the end can be empty."`
+}
+
+func flowRoutes() []route {
+	const flow = " /v1/flows/{id}"
+	read, operate, one := needs(access.Read), needs(access.Operate), answers{200: view.FlowInfo{}}
+	return []route{startFlowRoute(), {
+		pattern: "GET /v1/flows", id: "listFlows", summary: "List flows, 50 at a time", doc: "A token sees a flow only if it has all its queues.",
+		params: []param{cursorParam, {in: "query", name: "state", doc: "One of " + join(flows.States, ", ") + ". Default: all.", values: texts(flows.States)}},
+		roles:  read, answers: answers{200: flowList{}}, serve: listFlows,
+	}, {
+		pattern: "GET" + flow, id: "getFlow", summary: "Read a flow, or wait for its end",
+		roles: needs(access.Read, access.Enqueue), params: []param{waitParam("flow")}, answers: one, serve: getFlow,
+	}, {
+		pattern: "GET" + flow + "/steps/{step}", id: "listFlowJobs", summary: "List the jobs of a step, up to 500 at a time", doc: "Results need the role payload too.",
+		params: []param{cursorParam, {in: "query", name: "failed", doc: "true lists only failed jobs.", values: []string{"true", "false"}}},
+		roles:  read, answers: answers{200: flowJobList{}}, serve: listFlowJobs,
+	}, {
+		pattern: "POST" + flow + "/retry", id: "retryFlow", summary: "Run the failed jobs of a flow again", doc: "The flow must be running or failed.",
+		roles: operate, answers: one, serve: actOnFlow(store.ActRetryFlow, (*flows.Flow).Retry),
+	}, {
+		pattern: "POST" + flow + "/cancel", id: "cancelFlow", summary: "Cancel a flow", doc: "This is final. The flow stays running until its jobs have ended.",
+		roles: needs(access.Operate, access.Cancel), answers: one, serve: actOnFlow(store.ActCancelFlow, (*flows.Flow).Cancel),
+	}, {
+		pattern: "DELETE" + flow, id: "removeFlow", summary: "Remove a flow that has ended", doc: "Its id is free at once, and its jobs are deleted later.",
+		roles: operate, answers: answers{204: nil}, serve: actOnFlow(store.ActRemoveFlow, (*flows.Flow).Remove),
+	}}
+}
+
+func (c *call) hiddenFlow(f *flows.Flow) bool { return slices.ContainsFunc(f.Queues(), c.hidden) }
+
+// findFlow reads the flow of the path. A hidden flow looks like a missing one.
+func (c *call) findFlow() (*flows.Flow, error) {
+	id := c.r.PathValue("id")
+	f, err := flows.Get(c.ctx, c.client, id)
+	switch {
+	case errors.Is(err, store.ErrNoFlow), err == nil && c.hiddenFlow(f):
+		return nil, notFound.errorf("no such flow: %s was deleted, never existed, or has a queue that the token lacks", id)
+	case err != nil:
+		return nil, problemOf(err, false)
+	}
+	return f, nil
+}
+
+// numberCursor reads a cursor that is a number. Without one it returns 0.
+func (c *call) numberCursor() (int64, error) {
+	cursor := c.query.Get("cursor")
+	n, err := strconv.ParseInt(cursor, 10, 64)
+	if cursor != "" && (err != nil || n <= 0) {
+		return 0, badCursor(cursor)
+	}
+	return n, nil
+}
+
+// nextCursor returns nil for 0, the end of a list.
+func nextCursor(n int64) *string {
+	if n == 0 {
+		return nil
+	}
+	return new(strconv.FormatInt(n, 10))
+}
+
+func listFlows(c *call) error {
+	before, err := c.numberCursor()
+	if err != nil {
+		return err
+	}
+	page, next, err := flows.List(c.ctx, c.client, flows.State(c.query.Get("state")), before, flowsPerPage)
+	if err != nil {
+		return err
+	}
+	visible := view.Map(slices.DeleteFunc(page, c.hiddenFlow), func(f *flows.Flow) view.FlowInfo { return view.FlowOf(f.Info) })
+	return c.reply(http.StatusOK, flowList{visible, nextCursor(next)})
+}
+
+func getFlow(c *call) error {
+	f, err := c.findFlow()
+	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 {
+		err = c.await(wait, f.Wait, func() error { return f.Refresh(c.ctx) })
+	}
+	if err != nil {
+		return err
+	}
+	return c.reply(http.StatusOK, view.FlowOf(f.Info))
+}
+
+func listFlowJobs(c *call) error {
+	from, err := c.numberCursor()
+	if err != nil {
+		return err
+	}
+	f, err := c.findFlow()
+	if err != nil {
+		return err
+	}
+	page, next, err := f.Jobs(c.ctx, c.r.PathValue("step"), c.query.Get("failed") == "true", int(from))
+	if err != nil {
+		return err
+	}
+	if !c.caller.Has(access.Payload) { // a result is the input of later jobs
+		for i := range page {
+			page[i].Result = nil
+		}
+	}
+	return c.reply(http.StatusOK, flowJobList{view.Map(page, view.FlowJobOf), nextCursor(int64(next))})
+}
+
+func actOnFlow(what string, act func(*flows.Flow, context.Context) error) func(*call) error {
+	return func(c *call) error {
+		f, err := c.findFlow()
+		if err != nil {
+			return err
+		}
+		if err := c.recordUnless(act(f, c.ctx), store.Act{What: what, Target: f.ID}); err != nil {
+			return err
+		}
+		if what == store.ActRemoveFlow {
+			return c.send(http.StatusNoContent, mediaJSON, nil)
+		}
+		return c.reply(http.StatusOK, view.FlowOf(f.Info))
+	}
+}

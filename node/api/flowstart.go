@@ -1,0 +1,121 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+)
+
+// maxFlowBody is enough for the largest flow with its payloads as base64.
+const maxFlowBody = 1 << 30
+
+// flowLine describes what input.ReadFlow reads.
+type flowLine struct {
+	Step   string   `json:"step" doc:"The first line with a name defines the step. A later one adds a job to a batch, and has only a payload."`
+	Kind   string   `json:"kind,omitempty" doc:"Says which handler runs the jobs. The first line of a step needs it."`
+	Queue  string   `json:"queue,omitempty" doc:"Default: default."`
+	Batch  bool     `json:"batch,omitempty" doc:"The step has any number of jobs, and this line is none of them."`
+	After  []string `json:"after,omitempty" doc:"Earlier steps to wait for."`
+	Inputs []string `json:"inputs,omitempty" doc:"Like after, and the jobs get the results of these steps."`
+	When   string   `json:"when,omitempty" enum:"completed,ended,failed" doc:"How those steps must have ended. Default completed."`
+	AddsTo []string `json:"adds_to,omitempty" doc:"Steps to which its jobs may add jobs: its own, or batches that wait for it."`
+	jobFields
+}
+
+func startFlowRoute() route {
+	return route{
+		pattern: "POST /v1/flows", id: "startFlow", summary: "Start a flow", roles: needs(access.Enqueue), serve: startFlow,
+		doc: "Send the lines of a flow file (curl --data-binary @FILE), or a JSON array. If one line is wrong, nothing starts.",
+		params: []param{
+			{in: "query", name: "id", doc: "Makes a repeat safe: a second flow with this id gets 409 until the first is deleted. Default: random.", check: checkID},
+			{in: "query", name: "retention", doc: "How long the flow is kept after its end. Default 1h, at least 10m, and at least 7d if it failed.", check: func(s string) error {
+				_, err := input.Positive(s)
+				return err
+			}},
+			traceParam,
+		},
+		body: either{[]flowLine{}, media{mediaLines, flowLine{}}}, example: `{"step":"publish","kind":"publish","payload":17}`,
+		answers: answers{201: view.FlowInfo{}},
+	}
+}
+
+// flowUpload is the body of a flow.
+type flowUpload struct {
+	upload
+	queues []string // of the steps so far
+	err    error    // that ended the reading
+}
+
+func (u *flowUpload) allow(queue string) error {
+	u.queues = append(u.queues, queue)
+	return u.mayUse(queue)
+}
+
+// Read reports the end of the body, which starts the flow, only if the caller still has its
+// rights. It repeats its first error, so that a part of a body never looks like a whole one.
+func (u *flowUpload) Read(p []byte) (n int, _ error) {
+	if u.err != nil {
+		return 0, u.err
+	}
+	if n, u.err = u.upload.Read(p); u.err == io.EOF {
+		u.err = cmp.Or(u.checkRights(), io.EOF)
+	}
+	return n, u.err
+}
+
+func (u *flowUpload) checkRights() error {
+	err := u.checkToken()
+	for i := 0; err == nil && i < len(u.queues); i++ {
+		err = u.mayUse(u.queues[i])
+	}
+	return err
+}
+
+func startFlow(c *call) error {
+	if err := c.checkEncoding(); err != nil {
+		return err
+	}
+	retention, _ := input.Duration(c.query.Get("retention")) // it was checked
+	draft, err := flows.NewDraft(c.client, c.query.Get("id"), retention)
+	if err != nil {
+		return err
+	}
+	ctx := context.WithoutCancel(c.traced())
+	defer draft.Abandon(ctx)
+	body := &flowUpload{upload: upload{
+		call: c, budget: maxFlowBody, resend: "the whole request again",
+		tooLong: tooLarge.errorf("the body is over the limit of %d bytes", maxFlowBody),
+	}}
+	defer body.interruptOnStop()()
+	f, err := input.ReadFlow(ctx, body, draft, body.allow)
+	if err != nil {
+		if body.err == nil {
+			body.skipRest()
+		}
+		return startProblem(draft.ID(), err)
+	}
+	c.locate("/v1/flows/", f.ID)
+	return c.reply(http.StatusCreated, view.FlowOf(f.Info))
+}
+
+func startProblem(id string, err error) error {
+	p := problemOf(err, true)
+	switch line, bad := errors.AsType[*input.LineError](err); {
+	case bad:
+		p.Errors.add(line.Place.To(line.Place), "%v", line.Err)
+	case errors.Is(err, store.ErrFlowExists):
+		p.ID = id
+	case p.Status == outcomeUnknown.status:
+		p = outcomeUnknown.errorf("%v. The flow may have started: repeat the call with the id of this answer as ?id=.", err)
+		p.ID = id
+	}
+	return p
+}
