@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/sweeper"
@@ -256,6 +257,8 @@ var (
 	blockedNum   = desc("queue_blocked_groups", "Groups that wait for a dead job, because their order is strict.", "queue")
 	queuePaused  = desc("queue_paused", "1 if the queue is paused.", "queue")
 	queueMoves   = desc("queue_moves_total", "Moves of jobs since Redis has this queue.", "queue", "move")
+	flowNum      = desc("flows", "Flows by state, while this node is the sweeper.", "state")
+	flowLag      = desc("flow_lag_seconds", "How long the most overdue work on a flow has waited, while this node is the sweeper.")
 	// oldMoves has the same values. OpenMetrics would give it the family of queueJobs, so
 	// /metrics must not offer that format as long as oldMoves exists.
 	oldMoves = desc("queue_jobs_total", "Deprecated: the same as kelpie_queue_moves_total.", "queue", "move")
@@ -263,7 +266,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, queueMoves, oldMoves} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, queueMoves, oldMoves, flowNum, flowLag} {
 		ch <- d
 	}
 }
@@ -280,9 +283,12 @@ func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
-	var memory sync.WaitGroup
-	memory.Go(func() { sample(ch).memory(ctx, g.n.redis.data) })
-	defer memory.Wait()
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	reads.Go(func() { sample(ch).memory(ctx, g.n.redis.data) })
+	if in.sweeper.Stats().HasFlows { // another node would need a command to find that there are none
+		reads.Go(func() { sample(ch).flows(ctx, g.n.redis.data) })
+	}
 	infos, _ := g.n.redis.data.Store().Describe(ctx, names...) // the hook counts errors
 	for _, q := range infos {
 		sample(ch).queue(q, g.deprecated)
@@ -299,6 +305,17 @@ func (s sample) memory(ctx context.Context, data *queue.Client) {
 	s.gauge(memoryUsed, used)
 	s.gauge(memoryMax, most)
 	s.gauge(memoryFull, boolean(errors.Is(data.Store().CheckWrites(ctx), queue.ErrFull)))
+}
+
+func (s sample) flows(ctx context.Context, data *queue.Client) {
+	totals, err := flows.Survey(ctx, data.Store())
+	if err != nil {
+		return
+	}
+	for state, n := range totals.Flows {
+		s.gauge(flowNum, float64(n), string(state))
+	}
+	s.gauge(flowLag, totals.Lag.Seconds())
 }
 
 func (s sample) queue(q queue.QueueInfo, deprecated bool) {

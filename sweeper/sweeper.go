@@ -152,6 +152,7 @@ func (s *Sweeper) runTerm(ctx context.Context, held tenure) {
 type Stats struct {
 	Sweeping bool  // this node is the sweeper
 	Epoch    int64 // of that term; 0 without one
+	HasFlows bool  // the term runs flows, since one was started in this namespace
 
 	Tenures   int64 // times that the lock was held
 	Fenced    int64 // calls refused because the queue had seen a higher epoch
@@ -194,7 +195,7 @@ func (s *Sweeper) Stats() Stats {
 	}
 	if t := s.term.Load(); t != nil && t.Valid() {
 		out.Sweeping, out.Epoch, out.LastSweep = true, t.epoch.Load(), t.began
-		out.Unserved = c.unserved.Load()
+		out.Unserved, out.HasFlows = c.unserved.Load(), t.hasFlows.Load()
 	}
 	out.Schedules = scheduleStats(&c.schedules, c.scheduleProblems.Load(), out.Sweeping)
 	if at := c.swept.Load(); at != nil && at.After(out.LastSweep) {

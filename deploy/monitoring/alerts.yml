@@ -264,6 +264,24 @@ groups:
           summary: '{{ $value }} rows of outbox {{ $labels.outbox }} cannot become jobs.'
           description: '"kelpie outbox status" shows their errors. Correct each row and set its error to NULL, or delete it.'
 
+  - name: kelpie-flows
+    rules:
+      - alert: KelpieFlowsLate
+        expr: max by (job) (kelpie_flow_lag_seconds) > 60 unless on (job) max by (job) (kelpie_redis_full) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Flows do not advance. The sweeper's work on one is overdue by {{ $value | humanizeDuration }}.
+          description: '"kelpie sweeper" names the node, and its log has the errors. "kelpie doctor" finds the usual causes.'
+
+      - alert: KelpieFlowsFailed
+        expr: max by (job) (kelpie_flows{state="failed"}) > min by (job) (min_over_time(kelpie_flows{state="failed"}[1h]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: More flows have failed within the last hour. There are {{ $value }} now.
+          description: '"kelpie top" names the steps, and "kelpie flows list --state failed" the flows. When the cause is gone, "kelpie flows retry ID" continues one.'
+
   - name: kelpie-gossip
     rules:
       - alert: KelpieNodeDeclaredDead

@@ -763,3 +763,40 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieOutboxBadRows",alertstate="firing",severity="warning",job="kelpie",outbox="shop"}', value: 1}
+
+  - name: flows are late for two minutes, and later for good
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_flow_lag_seconds{job="kelpie",instance="a"}', values: '0+15x8 0x30 0+15x160'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieFlowsLate",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
+
+  - name: flows wait because Redis is full
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_redis_full{job="kelpie",instance="a"}', values: '0x39 1x160'}
+      - {series: 'kelpie_flow_lag_seconds{job="kelpie",instance="a"}', values: '0x39 0+15x160'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieRedisFull",alertstate="firing",severity="critical",job="kelpie"}', value: 1}
+
+  - name: one more flow fails, and stays for days
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x100'}
+      - {series: 'kelpie_flows{job="kelpie",instance="a",state="failed"}', values: '2x14 3x85'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieFlowsFailed",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}

@@ -127,6 +127,8 @@ func isJudged(p overview.Problem, s *overview.Snapshot) bool {
 	switch q := s.Queue(p.Queue); {
 	case s.Counting.Nodes || s.Counting.History || s.Counting.Schedules || slices.Contains(s.Away, p.Queue):
 		return false
+	case p.Rule == overview.RuleFlow || p.Rule == overview.RuleFlowLag:
+		return !s.Flows.Unread
 	case q != nil:
 		return !q.Counting && !q.Broken && !q.CountingGroups && !(p.Rule == overview.RuleDead && q.CountingDead)
 	case p.Rule == overview.RuleMemory || p.Rule == overview.RuleEviction || p.Rule == overview.RulePersistence:

@@ -48,7 +48,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 	pipe, key := r.store.Redis.Pipeline(), r.store.Keys.Shared
 	beats, now := pipe.ZRangeWithScores(ctx, key("sessions"), 0, -1), pipe.Time(ctx)
 	lock, epoch := pipe.Get(ctx, key("sweeper")), pipe.Get(ctx, key("epoch"))
-	queues, schedules := pipe.SCard(ctx, key("queues")), pipe.HGet(ctx, key("meta"), "schedules")
+	queues, meta := pipe.SCard(ctx, key("queues")), pipe.HMGet(ctx, key("meta"), "schedules", "flows")
 	act, death := pipe.LRange(ctx, key("acts"), 0, 0), pipe.LRange(ctx, key("deaths"), 0, 0)
 	ended, silenced := pipe.ZRange(ctx, key("condemned"), -1, -1), pipe.HGetAll(ctx, key("silenced"))
 	descriptions := pipe.HGetAll(ctx, key("nodes"))
@@ -58,10 +58,14 @@ func (r *reader) readCluster(ctx context.Context) error {
 	}
 	s := &r.known
 	s.At = now.Val().UTC()
+	versions := store.Reply(meta.Val())
+	if versions.Str(1) != "" && !s.Flows.Used {
+		s.Flows = Flows{Used: true, Unread: true}
+	}
 	live := r.parseNodes(beats.Val(), descriptions.Val(), store.LockHolder(lock.Val()), store.ParseInt(epoch.Val()))
 	err := cmp.Or(
 		r.readPart("queues", []any{queues.Val(), act.Val()}, func() error { return r.readNames(ctx) }),
-		r.readPart("schedules", []any{schedules.Val(), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
+		r.readPart("schedules", []any{versions.Str(0), act.Val()}, func() error { r.schedulesDue = time.Time{}; return nil }),
 		r.readPart("acts", act.Val(), func() (err error) { s.Acts, err = r.store.Acts(ctx, store.MaxActs); return err }),
 		r.readPart("deaths", death.Val(), func() (err error) { s.Deaths, err = r.store.Deaths(ctx); return err }),
 		r.readPart("lost", []any{ended.Val(), len(live)}, func() (err error) { r.lost, err = r.client.LostNodes(ctx); return err }),

@@ -4,8 +4,8 @@
 // A Monitor polls Redis twice a second while somebody looks, and publishes a Snapshot each time.
 // Readers never call Redis, so their number does not matter. One poll sends one command for the
 // nodes, up to three that find changed queues, and one that counts them. The rest of 20 commands
-// a second goes to Cached and to the background tasks: dead jobs, stopped groups, history and
-// schedules.
+// a second goes to Cached and to the background tasks: dead jobs, stopped groups, history,
+// schedules and flows.
 package overview
 
 import (
@@ -188,7 +188,7 @@ func (m *Monitor) poll(r *reader) {
 		}
 		forced := 1 // so that many open pages cannot stop the tasks
 		if len(refreshes) > 0 {
-			r.schedulesDue, forced = time.Time{}, len(tasks)
+			r.schedulesDue, r.flowsDue, forced = time.Time{}, time.Time{}, len(tasks)
 		}
 		err = r.work(m.ctx, func(done int) bool {
 			return done < forced || m.budget.add(0) > 0 && time.Since(start) < pollInterval/2

@@ -30,7 +30,7 @@ type reader struct {
 	checker       scheduler.Checker
 	info          map[string]string
 
-	polledAt, serverDue, mastersDue, historyDue, schedulesDue time.Time
+	polledAt, serverDue, mastersDue, historyDue, schedulesDue, flowsDue time.Time
 }
 
 func newReader(c *queue.Client) *reader {
@@ -67,7 +67,7 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 // tasks are the background work. Each does one short step, and reports whether there was one.
 var tasks = []func(*reader, context.Context) (bool, error){
 	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
-	(*reader).readWorks, (*reader).readGroups, (*reader).readSchedules, (*reader).readServer,
+	(*reader).readWorks, (*reader).readGroups, (*reader).readSchedules, (*reader).readFlows, (*reader).readServer,
 }
 
 // work runs the tasks in turn, until none has work or more returns false.

@@ -40,7 +40,7 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleMemory, RuleBroken, RuleOutbox, RuleUnserved, RuleSchedule, RuleBlocked, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleMemory, RuleBroken, RuleOutbox, RuleFlowLag, RuleUnserved, RuleSchedule, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died",
@@ -57,7 +57,7 @@ type facts struct {
 
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), redisProblems(f.info), scheduleProblems(f.schedules), s.outboxProblems())
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), redisProblems(f.info), scheduleProblems(f.schedules), s.outboxProblems(), s.Flows.problems())
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q
@@ -275,14 +275,18 @@ func sentence(text string) string {
 
 // count returns "1 job" or "1,200 jobs".
 func count(n int64, noun string) string {
-	digits := strconv.FormatInt(n, 10)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + "," + digits[i:]
-	}
 	if n != 1 {
 		noun += "s"
 	}
-	return digits + " " + noun
+	return digits(n) + " " + noun
+}
+
+func digits(n int64) string {
+	s := strconv.FormatInt(n, 10)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
 }
 
 func span(d time.Duration) string {

@@ -146,6 +146,10 @@ var ruleCases = map[string]struct {
 	"a node is lost":      {func(s *scene) { s.lose(6 * time.Minute) }, "lost:n2", "6 minutes ago"},
 	"a node restarts":     {func(s *scene) { s.lose(4 * time.Minute) }, "", ""},
 
+	"a flow failed":           {func(s *scene) { s.failFlow("a$b") }, "flow:mail:send", "2 jobs of 1,200 failed. kelpie flows jobs 'a$b' send --failed"},
+	"flows are late":          {func(s *scene) { s.Flows.lag = 3 * time.Minute }, "flow-lag", "overdue by 3 minutes"},
+	"flows are a little late": {func(s *scene) { s.Flows.lag = 59 * time.Second }, "", ""},
+
 	"memory":   {func(s *scene) { s.info["used_memory"] = "81" }, "memory", "81 %"},
 	"eviction": {func(s *scene) { s.info["maxmemory_policy"] = "allkeys-lru" }, "eviction", "deletes jobs"},
 	"no AOF":   {func(s *scene) { s.info["aof_enabled"] = "0" }, "persistence", "appendonly yes"},

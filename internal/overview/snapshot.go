@@ -32,7 +32,8 @@ type Snapshot struct {
 	Masters []Master // by address; nil without a Redis Cluster
 
 	Schedules []queue.ScheduleInfo // by name
-	Acts      []store.Act          // the audit log, newest first
+	Flows     Flows
+	Acts      []store.Act // the audit log, newest first
 }
 
 // Counting says which parts of a Snapshot are not complete yet.
@@ -140,6 +141,8 @@ const (
 	RuleUnserved    Rule = "unserved"
 	RuleSchedule    Rule = "schedule"
 	RuleBlocked     Rule = "blocked"
+	RuleFlow        Rule = "flow"
+	RuleFlowLag     Rule = "flow-lag"
 	RuleDead        Rule = "dead"
 	RuleBehind      Rule = "behind"
 	RulePaused      Rule = "paused"
@@ -160,11 +163,12 @@ const (
 	ActionResume   Action = "resume"   // Queue
 	ActionSchedule Action = "schedule" // open Schedule
 	ActionJob      Action = "job"      // open Job of Queue
+	ActionFlow     Action = "flow"     // open Flow, or without it the failed flows
 )
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, outbox:NAME, outbox:NAME:bad or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:bad or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -176,6 +180,7 @@ type Problem struct {
 
 	Schedule string `json:"-"` // for ActionSchedule
 	Job      string `json:"-"` // for ActionJob
+	Flow     string `json:"-"` // for ActionFlow
 
 	Silence store.Silence `json:"-"` // in Snapshot.Silenced; its key can be shorter than Key
 }
@@ -221,7 +226,8 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	visible := func(p Problem) bool { // the error of a relay can name any queue
 		return p.Rule != RuleOutbox && (p.Queue == "" || v.MayUse(p.Queue))
 	}
-	out.Problems, out.Silenced = filter(s.Problems, visible), filter(s.Silenced, visible)
+	out.Flows = s.Flows.visibleTo(v)
+	out.Problems, out.Silenced = out.Flows.redescribe(filter(s.Problems, visible)), out.Flows.redescribe(filter(s.Silenced, visible))
 	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
 	out.Total, out.Masters = sum(out.Queues), withLoad(s.Masters, out.Queues)
 	out.Total.History = sumHistories(s.Total.History, out.Queues)

@@ -42,6 +42,7 @@ func allRoutes() []route {
 		jobRoutes(),
 		nodeRoutes(),
 		scheduleRoutes(),
+		flowRoutes(),
 		frameRoutes(),
 	)
 }

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"net/http"
@@ -11,6 +12,9 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // functions are those that templates may call.
@@ -18,7 +22,8 @@ func functions(z zone, base string) template.FuncMap {
 	return template.FuncMap{
 		"number": number, "plural": plural, "duration": duration, "size": size, "text": visible, "sentence": sentence, "join": strings.Join,
 		"clock": z.clock, "seconds": z.seconds, "zone": z.String,
-		"link": link, "queueURL": queueURL, "jobURL": jobURL,
+		"link": link, "queueURL": queueURL, "jobURL": jobURL, "flowURL": flowURL, "stepURL": stepURL,
+		"capital": capital, "some": some, "look": look,
 		"icon": icon, "state": stateBadge, "list": func(values ...any) []any { return values },
 		"base":   func() string { return base },
 		"static": func(name string) string { return base + "/static/" + name + "?v=" + staticVersion() },
@@ -97,8 +102,20 @@ func sentence(s string) string {
 	if s == "" {
 		return ""
 	}
+	return strings.TrimSuffix(capital(s), ".") + "."
+}
+
+func capital(s string) string {
 	c, n := utf8.DecodeRuneInString(s)
-	return string(unicode.ToUpper(c)) + strings.TrimSuffix(s[n:], ".") + "."
+	return string(unicode.ToUpper(c)) + s[n:]
+}
+
+// some lists the first names: "a, b, c, d and 12 more".
+func some(names []string) string {
+	if len(names) <= 5 {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprint(strings.Join(names[:4], ", "), " and ", len(names)-4, " more")
 }
 
 // link sets parameters of an address from pairs of name and value. An empty value removes one.
@@ -116,12 +133,27 @@ func link(address string, pairs ...any) string {
 
 func queueURL(name string) string { return "/queues/" + url.PathEscape(name) }
 
-// jobURL adds a space, which no id has, to the ids that browsers or routers drop from a path.
-func jobURL(queue, id string) string {
+func jobURL(queue, id string) string { return queueURL(queue) + "/jobs/" + pathPart(id) }
+
+func flowURL(id string) string { return "/flows/" + pathPart(id) }
+
+func stepURL(flow, step string) string { return flowURL(flow) + "/steps/" + url.PathEscape(step) }
+
+// pathPart adds a space, which no id has, to the ids that browsers or routers drop from a path.
+func pathPart(id string) string {
 	if id == "." || id == ".." || id == "/" {
 		id += " "
 	}
-	return queueURL(queue) + "/jobs/" + url.PathEscape(id)
+	return url.PathEscape(id)
+}
+
+// look returns the state of a job whose icon and colour a state of a flow, a step or its job has.
+func look(s flows.State) queue.State {
+	return cmp.Or(looks[s], queue.Waiting)
+}
+
+var looks = map[flows.State]queue.State{
+	flows.Running: queue.Active, flows.Completed: queue.Completed, flows.Failed: queue.Dead, flows.Cancelled: queue.Cancelled, flows.Skipped: queue.Cancelled,
 }
 
 // icon returns a symbol of icons.part.html. Each state of a job has one.

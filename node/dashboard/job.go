@@ -25,7 +25,7 @@ type jobView struct {
 	Deadline      time.Time // of the current attempt
 }
 
-// jobOfPath drops the space that jobURL adds to some ids.
+// jobOfPath drops the space that pathPart adds to some ids.
 func (r *request) jobOfPath() (name, id string) {
 	return r.PathValue("queue"), strings.TrimSpace(r.PathValue("id"))
 }

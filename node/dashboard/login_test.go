@@ -70,7 +70,7 @@ func TestActionsNeedTheRoleAndThisOrigin(t *testing.T) {
 	for _, address := range strings.Fields(`/silence /unsilence /nodes/n1/drain /nodes/n1/resume
 		/queues/default/pause /queues/default/resume /queues/default/limit /queues/default/remove
 		/queues/default/groups/pause /queues/default/groups/resume /queues/default/groups/limit /queues/default/groups/reset
-		/schedules/s/run /schedules/s/pause /schedules/s/resume /schedules/s/remove`) {
+		/schedules/s/run /schedules/s/pause /schedules/s/resume /schedules/s/remove /flows/f/retry /flows/f/cancel /flows/f/remove`) {
 		c.as("payload").post(address, "confirmed", "yes").want(403, "lacks the role operate")
 		c.do("POST", address, url.Values{"confirmed": {"yes"}}, "Sec-Fetch-Site", "cross-site").want(403, "another site")
 		c.get(address + "?confirmed=yes").want(404)

@@ -172,6 +172,11 @@ func findPage(r *request) error {
 			all = append(all, searchResult{"Job", text, "in " + name, jobURL(name, text)})
 		}
 	}
+	if s.Flows.Used {
+		if f, err := r.flow(text); err == nil { // the search finds the rest also if flows cannot be read
+			all = append(all, searchResult{"Flow", text, string(f.State), flowURL(text)})
+		}
+	}
 	for _, q := range s.Queues {
 		all = append(all, searchResult{"Queue", q.Name, q.Trouble, queueURL(q.Name)})
 	}

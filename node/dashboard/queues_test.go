@@ -25,7 +25,7 @@ func (s *site) putSchedule(name, queueName string) {
 	check(s.t, s.jobs.SetSchedule(s.t.Context(), queue.Schedule{Name: name, Cron: "@every 1000h", Job: job}))
 }
 
-var clusterPages = []string{"/", "/?range=week", "/needs", "/queues", "/nodes", "/schedules", "/audit"}
+var clusterPages = []string{"/", "/?range=week", "/needs", "/queues", "/nodes", "/flows", "/schedules", "/audit"}
 
 func TestEmptyPagesAndAnOutage(t *testing.T) {
 	t.Parallel()

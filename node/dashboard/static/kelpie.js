@@ -74,6 +74,8 @@
   for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, () => { pressed = false; });
   addEventListener("DOMContentLoaded", async () => {
     listen();
+    const box = $("[data-start]")?.getBoundingClientRect(), graph = $(".graph"), frame = graph?.getBoundingClientRect();
+    if (box && !location.hash) graph.scrollBy(box.x - frame.x - (frame.width - box.width) / 2, box.y - frame.y - (frame.height - box.height) / 2);
     $("#use-keys").checked = settings[shortcuts] !== "off";
     // A link from another site arrives without the cookie. A request of this page has it.
     const next = location.search && $("#login [name=next]")?.value;

@@ -1,0 +1,162 @@
+package dashboard
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/flows"
+)
+
+// The sizes of a flow's graph, in pixels. flow.html places the texts of a box.
+const (
+	boxWidth    = 184
+	boxHeight   = 48
+	batchHeight = 74 // with counts and a bar
+	columnGap   = 52
+	rowGap      = 18
+	graphMargin = 20
+	lineOffset  = boxHeight / 2 // of lines, from the top of a box
+	labelLength = 20            // characters
+)
+
+// graph is the picture of a flow. Its layout depends only on the definitions of the steps, so
+// nothing moves while the flow runs.
+type graph struct {
+	Width, Height int
+	Boxes         []*stepBox // in the order of the steps
+	Lines, Dashed string     // SVG paths: after and adds_to
+	Arrows        string
+}
+
+type stepBox struct {
+	flows.StepInfo
+	X, Y, Height int
+	column, last int // last is the column of the last step that waits for it
+	exit         int // y of its line at the end of the column that was placed last
+}
+
+// Label is the name, without its middle if it is long.
+func (b *stepBox) Label() string {
+	if len(b.Name) <= labelLength { // names are ASCII
+		return b.Name
+	}
+	return b.Name[:labelLength/2] + "…" + b.Name[len(b.Name)-labelLength/2+1:]
+}
+
+// HasCounts reports whether the step can have several jobs.
+func (b *stepBox) HasCounts() bool { return b.Batch || slices.Contains(b.AddsTo, b.Name) }
+
+// Percent is the share of n jobs in the bar. A single job stays visible.
+func (b *stepBox) Percent(n int) int {
+	if n <= 0 {
+		return 0
+	}
+	return max(100*n/max(b.Jobs, n), 3)
+}
+
+// slot is a place in a column: for a box, or for the line of an earlier box that passes through.
+type slot struct {
+	box       *stepBox
+	passes    bool
+	top, mean int // of the lines that arrive
+}
+
+// graphOf puts each step into the column behind the last step that it waits for.
+func graphOf(steps []flows.StepInfo) (g graph) {
+	byName, columns := map[string]*stepBox{}, 0
+	for _, s := range steps {
+		b := &stepBox{StepInfo: s, Height: boxHeight}
+		if b.HasCounts() {
+			b.Height = batchHeight
+		}
+		for _, name := range s.After {
+			b.column = max(b.column, byName[name].column+1)
+		}
+		for _, name := range s.After {
+			byName[name].last = max(byName[name].last, b.column)
+		}
+		byName[s.Name], g.Boxes, columns = b, append(g.Boxes, b), max(columns, b.column+1)
+	}
+	var d drawing
+	for column := range columns {
+		x, slots := graphMargin+column*(boxWidth+columnGap), slotsOf(g.Boxes, byName, column)
+		exits, free := make([]int, len(slots)), graphMargin
+		for i, s := range slots {
+			if s.passes {
+				exits[i] = max(s.top, free)
+				free = exits[i] + rowGap
+				d.pass(x, s.box.exit, exits[i])
+				continue
+			}
+			s.box.X, s.box.Y = x, max(s.top-lineOffset, free)
+			exits[i], free = s.box.Y+lineOffset, s.box.Y+s.box.Height+rowGap
+			d.connect(s.box, byName)
+		}
+		for i, s := range slots {
+			s.box.exit = exits[i]
+		}
+		g.Width, g.Height = x+boxWidth+graphMargin, max(g.Height, free-rowGap+graphMargin)
+	}
+	g.Lines, g.Dashed, g.Arrows = d.lines.String(), d.dashed.String(), d.arrows.String()
+	return g
+}
+
+// slotsOf returns the slots of a column from top to bottom, in an order with few crossings.
+func slotsOf(boxes []*stepBox, byName map[string]*stepBox, column int) (slots []slot) {
+	for _, b := range boxes {
+		if b.column != column {
+			continue
+		}
+		s := slot{box: b}
+		for _, name := range b.After {
+			y := byName[name].exit
+			s.top, s.mean = min(cmp.Or(s.top, y), y), s.mean+y
+		}
+		s.mean /= max(len(b.After), 1)
+		slots = append(slots, s)
+	}
+	for _, b := range boxes {
+		if b.column < column && column < b.last {
+			slots = append(slots, slot{b, true, b.exit, b.exit})
+		}
+	}
+	slices.SortStableFunc(slots, func(a, b slot) int { return a.mean - b.mean })
+	return slots
+}
+
+// drawing collects the paths of a graph.
+type drawing struct{ lines, dashed, arrows strings.Builder }
+
+const arrowLength = 7
+
+// curve crosses the gap before the column at x.
+func curve(path *strings.Builder, x, from, to int) {
+	const width = columnGap - arrowLength
+	fmt.Fprintf(path, "M%d %dc%d 0 %d %d %d %d", x-columnGap, from, width/2, width/2, to-from, width, to-from)
+}
+
+// pass leads a line through the column at x, so that it crosses no box.
+func (d *drawing) pass(x, from, to int) {
+	curve(&d.lines, x, from, to)
+	fmt.Fprintf(&d.lines, "H%d", x+boxWidth)
+}
+
+// connect draws the lines that end at a box.
+func (d *drawing) connect(b *stepBox, byName map[string]*stepBox) {
+	for _, name := range b.After {
+		path := &d.lines
+		if slices.Contains(byName[name].AddsTo, b.Name) {
+			path = &d.dashed
+		}
+		curve(path, b.X, byName[name].exit, b.Y+lineOffset)
+	}
+	if len(b.After) > 0 {
+		fmt.Fprintf(&d.arrows, "M%d %dl-%d-4v8z", b.X, b.Y+lineOffset, arrowLength)
+	}
+	if slices.Contains(b.AddsTo, b.Name) {
+		fmt.Fprintf(&d.dashed, "M%d %dc0-16-36-18-36-%d", b.X+boxWidth-20, b.Y, arrowLength)
+		fmt.Fprintf(&d.arrows, "M%d %dl-4-%dh8z", b.X+boxWidth-56, b.Y, arrowLength)
+	}
+}

@@ -1,0 +1,248 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	flowsPerPage = 50
+	failedSteps  = 5 // whose failed jobs the page of a flow shows
+	failedJobs   = 5 // of each
+)
+
+var (
+	listedFlowStates = []flows.State{flows.Failed, flows.Running, flows.Completed, flows.Cancelled}
+	stepStates       = []flows.State{flows.Failed, flows.Running, flows.Blocked, flows.Completed, flows.Skipped}
+)
+
+func flowRoutes() []route {
+	return []route{
+		{"GET /flows", access.Read, flowsPage},
+		{"GET /flows/{id}", access.Read, withFlow(flowPage)},
+		{"GET /flows/{id}/steps/{step}", access.Read, withFlow(stepPage)},
+		{"POST /flows/{id}/retry", access.Operate, withFlow(retryFlow)},
+		{"POST /flows/{id}/cancel", access.Operate, withFlow(cancelFlow)},
+		{"POST /flows/{id}/remove", access.Operate, withFlow(removeFlow)},
+	}
+}
+
+// flowSummary is a flow with the sums of its steps.
+type flowSummary struct {
+	flows.Info
+	Jobs, Completed, Failed int
+	ByState                 []stepGroup // failed steps first
+}
+
+// stepGroup is the steps of a flow that have one state.
+type stepGroup struct {
+	State flows.State
+	Steps []flows.StepInfo
+}
+
+func summaryOf(f *flows.Flow) flowSummary {
+	sum := flowSummary{Info: f.Info}
+	for _, s := range f.Steps {
+		sum.Jobs, sum.Completed, sum.Failed = sum.Jobs+s.Jobs, sum.Completed+s.Completed, sum.Failed+s.Failed
+	}
+	for _, state := range stepStates {
+		if steps := where(f.Steps, func(s flows.StepInfo) bool { return s.State == state }); len(steps) > 0 {
+			sum.ByState = append(sum.ByState, stepGroup{state, steps})
+		}
+	}
+	return sum
+}
+
+// Current returns the first step that has failed or runs, or nil.
+func (s flowSummary) Current() *flows.StepInfo {
+	if len(s.ByState) == 0 || s.ByState[0].State != flows.Failed && s.ByState[0].State != flows.Running {
+		return nil
+	}
+	return &s.ByState[0].Steps[0]
+}
+
+// flowList is one page of flows.
+type flowList struct {
+	flows []*flows.Flow
+	next  string // STATE~BEFORE, or "" at the end
+}
+
+// listFlows reads one page, state by state. before applies to the first state.
+func listFlows(ctx context.Context, c *queue.Client, states []flows.State, before int64) (l flowList, _ error) {
+	for _, state := range states {
+		if len(l.flows) >= flowsPerPage {
+			l.next = string(state) + "~0"
+			break
+		}
+		found, next, err := flows.List(ctx, c, state, before, flowsPerPage-len(l.flows))
+		if l.flows, before = append(l.flows, found...), 0; err != nil || next != 0 {
+			l.next = fmt.Sprint(state, "~", next)
+			return l, err
+		}
+	}
+	return l, nil
+}
+
+func flowsPage(r *request) (err error) {
+	states := listedFlowStates
+	if state := flows.State(r.value("state")); slices.Contains(states, state) {
+		states = []flows.State{state}
+	} else if state != "" {
+		return fail(http.StatusBadRequest, "State %.40q must be one of %v.", state, states)
+	}
+	state, before, _ := strings.Cut(cmp.Or(r.value("cursor"), string(states[0])), "~")
+	start := slices.Index(states, flows.State(state))
+	if start < 0 {
+		return fail(http.StatusBadRequest, "Cursor %.40q must come from the previous page.", r.value("cursor"))
+	}
+	var l flowList
+	if r.awaitSnapshot(); r.snapshot().Flows.Used {
+		l, err = overview.Cached(r.ctx, r.monitor, fmt.Sprint("flows ", states[start:], before), func(ctx context.Context, c *queue.Client) (flowList, error) {
+			return listFlows(ctx, c, states[start:], store.ParseInt(before))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	var rows []flowSummary
+	for _, f := range where(l.flows, r.mayUseFlow) {
+		rows = append(rows, summaryOf(f))
+	}
+	problems := where(r.snapshot().Problems, func(p overview.Problem) bool { return p.Rule == overview.RuleFlowLag })
+	return r.render("flows", "Flows", struct {
+		Rows     []flowSummary
+		Next     string
+		States   []flows.State
+		Problems []overview.Problem
+	}{rows, l.next, listedFlowStates, problems})
+}
+
+func (r *request) mayUseFlow(f *flows.Flow) bool { return overview.MayUseFlow(r.caller, f.Queues()) }
+
+// flow reads a flow. For a page, its methods use the client of the cache. One with a hidden queue does not exist.
+func (r *request) flow(id string) (f *flows.Flow, err error) {
+	read := func(ctx context.Context, c *queue.Client) (*flows.Flow, error) { return flows.Get(ctx, c, id) }
+	if r.Method == http.MethodPost {
+		f, err = read(r.ctx, r.client)
+	} else {
+		f, err = overview.Cached(r.ctx, r.monitor, flowURL(id), read)
+	}
+	if err == nil && !r.mayUseFlow(f) {
+		return nil, store.ErrNoFlow
+	}
+	return f, err
+}
+
+func withFlow(serve func(*request, *flows.Flow) error) func(*request) error {
+	return func(r *request) error {
+		id := strings.TrimSpace(r.PathValue("id")) // see pathPart
+		f, err := r.flow(id)
+		if errors.Is(err, store.ErrNoFlow) {
+			return fail(http.StatusNotFound, "There is no flow %.200s. A flow is deleted when its retention ends.", id)
+		} else if err != nil {
+			return err
+		}
+		return serve(r, f)
+	}
+}
+
+// stepJobs is a page of the jobs of a step.
+type stepJobs struct {
+	Flow string
+	Step flows.StepInfo
+	Jobs []flows.Job
+	Next int
+}
+
+// readStepJobs keeps only what pages show of each job.
+func readStepJobs(ctx context.Context, f *flows.Flow, step flows.StepInfo, onlyFailed bool, from, most int) (stepJobs, error) {
+	jobs, next, err := f.Jobs(ctx, step.Name, onlyFailed, from)
+	if len(jobs) > most {
+		jobs, next = slices.Clone(jobs[:most]), jobs[most].Index
+	}
+	for i := range jobs {
+		jobs[i].Result, jobs[i].Error = nil, excerpt(jobs[i].Error, 500)
+	}
+	return stepJobs{f.ID, step, jobs, next}, err
+}
+
+func flowPage(r *request, f *flows.Flow) (err error) {
+	sum, steps := summaryOf(f), where(f.Steps, func(s flows.StepInfo) bool { return s.Failed > 0 })
+	var failed []stepJobs
+	if sum.Failed > 0 { // an entry of its own, so that it does not slow the updates of the graph
+		failed, err = overview.Cached(r.ctx, r.monitor, fmt.Sprint(flowURL(f.ID), " ", len(steps)), func(ctx context.Context, _ *queue.Client) (all []stepJobs, _ error) {
+			for _, s := range firstOf(steps, failedSteps) {
+				page, err := readStepJobs(ctx, f, s, true, 0, failedJobs)
+				if all = append(all, page); err != nil {
+					return nil, err
+				}
+			}
+			return all, nil
+		})
+	}
+	if err != nil {
+		return err
+	}
+	return r.render("flow", f.ID, struct {
+		flowSummary
+		Graph      graph
+		FailedJobs []stepJobs
+		MoreSteps  int
+	}{sum, graphOf(f.Steps), failed, len(steps) - len(failed)})
+}
+
+func stepPage(r *request, f *flows.Flow) error {
+	name, onlyFailed, from := r.PathValue("step"), r.value("failed") != "", int(max(store.ParseInt(r.value("from")), 0))
+	i := slices.IndexFunc(f.Steps, func(s flows.StepInfo) bool { return s.Name == name })
+	if i < 0 {
+		return fail(http.StatusNotFound, "Flow %s has no step %.100s.", f.ID, name)
+	}
+	page, err := overview.Cached(r.ctx, r.monitor, fmt.Sprint(stepURL(f.ID, name), " ", onlyFailed, from), func(ctx context.Context, _ *queue.Client) (stepJobs, error) {
+		return readStepJobs(ctx, f, f.Steps[i], onlyFailed, from, rowsPerPage)
+	})
+	if err != nil {
+		return err
+	}
+	page.Step = f.Steps[i]
+	return r.render("step", name+" of "+f.ID, page)
+}
+
+func flowAct(what string, f *flows.Flow) store.Act { return store.Act{What: what, Target: f.ID} }
+
+func retryFlow(r *request, f *flows.Flow) error {
+	if !r.confirmed() {
+		return r.ask(question{
+			Title: "Retry flow " + f.ID + "?", Button: "Retry",
+			Text: plural(summaryOf(f).Failed, "failed job runs", "failed jobs run") + " again, and skipped steps are decided again. Completed jobs do not run again.",
+		})
+	}
+	return r.finishAct(f.Retry(r.ctx), flowAct(store.ActRetryFlow, f), flowURL(f.ID))
+}
+
+func cancelFlow(r *request, f *flows.Flow) error {
+	if !r.confirmed() {
+		return r.ask(question{
+			Title: "Cancel flow " + f.ID + "?", Button: "Cancel the flow", Harm: true,
+			Text: "Its jobs are cancelled, and no further step starts. A cancelled flow cannot be retried.",
+		})
+	}
+	return r.finishAct(f.Cancel(r.ctx), flowAct(store.ActCancelFlow, f), flowURL(f.ID))
+}
+
+func removeFlow(r *request, f *flows.Flow) error {
+	if !r.confirmed() {
+		return r.ask(question{Title: "Remove flow " + f.ID + "?", Text: "This deletes the flow with its jobs and their results. You cannot undo this.", Button: "Remove", Harm: true})
+	}
+	return r.finishAct(f.Remove(r.ctx), flowAct(store.ActRemoveFlow, f), "/flows")
+}
