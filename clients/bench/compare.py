@@ -12,8 +12,8 @@ import sys
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from signal import SIGKILL, SIGTERM, signal
 from statistics import median
@@ -38,6 +38,7 @@ class System:
     enqueue: list[str]  # reads a line for each job
     keys: list[str]  # the lists and hashes that have a job until it is acknowledged
     is_kelpie: bool = False
+    flow: tuple[str, ...] = ()  # times a flow whose size is a further argument
 
 
 def kelpie(name: str, jobs: int, *worker: str) -> System:
@@ -51,8 +52,9 @@ def python(concurrency: int, jobs: int) -> System:
 
 
 def typescript(concurrency: int, jobs: int) -> System:
-    program = Path(os.environ["KELPIE_TEST_TYPESCRIPT"], "with_kelpie.mjs")
-    return kelpie(f"typescript-{concurrency}", jobs, "node", str(program), str(concurrency))
+    folder, slots = os.environ["KELPIE_TEST_TYPESCRIPT"], str(concurrency)
+    system = kelpie(f"typescript-{slots}", jobs, "node", f"{folder}/with_kelpie.mjs", slots)
+    return replace(system, flow=("node", f"{folder}/flow_kelpie.mjs", slots))
 
 
 def celery(pool: str, concurrency: int, prefetch: int) -> System:
@@ -70,7 +72,8 @@ def celery(pool: str, concurrency: int, prefetch: int) -> System:
 def bullmq(concurrency: int) -> System:
     program = ["node", "with_bullmq.mjs"]
     keys = ["bull:bench:wait", "bull:bench:active"]
-    return System(f"bullmq-{concurrency}", 20_000, [*program, str(concurrency)], program, keys)
+    system = System(f"bullmq-{concurrency}", 20_000, [*program, str(concurrency)], program, keys)
+    return replace(system, flow=("node", "flow_bullmq.mjs", str(concurrency)))
 
 
 SYSTEMS = [
@@ -152,6 +155,17 @@ class Run:
     memory: list[int]  # resident bytes of the worker's processes, after every 500 jobs
 
 
+@contextmanager
+def kelpie_node() -> Iterator[int]:
+    """Run a node for the clients, and yield its pid."""
+    address = f"127.0.0.1:{free_port()}"
+    api = os.environ["KELPIE_API"] = f"http://{address}"
+    flags = f"--workers off --gossip 127.0.0.1:0 --log-level error --http-open --http {address}"
+    with running(KELPIE, "node", *flags.split()) as node:
+        wait_until("it was ready", node, lambda: urllib.request.urlopen(f"{api}/readyz").read())
+        yield node.pid
+
+
 def drain(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
     """Fill an empty Redis, let a new worker empty it, and check that each job ran once."""
 
@@ -166,14 +180,7 @@ def drain(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
     with ExitStack() as stack:
         pids = {"worker": [], "node": [], "Redis": [redis_pid]}
         if system.is_kelpie:
-            address = f"127.0.0.1:{free_port()}"
-            api = os.environ["KELPIE_API"] = f"http://{address}"
-            flags = (
-                f"--workers off --gossip 127.0.0.1:0 --log-level error --http-open --http {address}"
-            )
-            node = stack.enter_context(running(KELPIE, "node", *flags.split()))
-            wait_until("it was ready", node, lambda: urllib.request.urlopen(f"{api}/readyz").read())
-            pids["node"] = [node.pid]
+            pids["node"] = [stack.enter_context(kelpie_node())]
 
         form = '{{"payload":{}}}\n' if system.is_kelpie else "{}\n"
         lines = "".join(form.format(payload(n)) for n in range(jobs))
@@ -237,6 +244,31 @@ def compare(systems: list[System], rounds: int, run: Callable[[System, int], Run
             )
 
 
+def compare_flows(systems: list[System], rounds: int, jobs: int, redis: Redis) -> None:
+    """Time a batch with one callback, from the call that starts it until the callback runs."""
+    starts: dict[str, list[float]] = {system.name: [] for system in systems}
+    ends: dict[str, list[float]] = {system.name: [] for system in systems}
+    for i in range(rounds):
+        for system in systems[:: -1 if i % 2 else 1]:
+            redis.flushall()
+            with kelpie_node() if system.is_kelpie else nullcontext():
+                limit = RUN_LIMIT + jobs / 1000
+                times = subprocess.check_output([*system.flow, str(jobs)], timeout=limit)
+            start, end = map(float, times.split())
+            starts[system.name].append(start)
+            ends[system.name].append(end)
+            print(f"round {i + 1}: {system.name} {end:.2f} s", file=sys.stderr)
+
+    print(f"| {jobs:,} jobs | s until the callback | range | s of the start |\n{'| --- ' * 4}|")
+    for name, some in ends.items():
+        spread = f"{min(some):.2f} to {max(some):.2f}"
+        print(f"| {name} | {median(some):.2f} | {spread} | {median(starts[name]):.2f} |")
+    for ours, peer, _ in BARS:
+        if ours in ends and peer in ends:
+            ratio = median(b / a for a, b in zip(ends[ours], ends[peer], strict=True))
+            print(f"{ours}: {ratio:.2f} times as fast as {peer}")
+
+
 def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:
     """Compare the second fifth of the jobs with the last one."""
     memory = run(system, MEMORY_JOBS).memory
@@ -250,30 +282,32 @@ def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:
     return flat
 
 
-def main() -> None:
+def parse_arguments() -> tuple[argparse.Namespace, list[System]]:
     parser = argparse.ArgumentParser(prog="make bench-clients", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3, help="runs of each system (default 3)")
-    parser.add_argument(
-        "--memory", action="store_true", help="fail if the memory of a worker grows"
-    )
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--memory", action="store_true", help="fail if the memory of a worker grows")
+    mode.add_argument("--flow", type=int, metavar="N", help="time N jobs with one callback")
     parser.add_argument(
         "systems", nargs="*", help="only those whose names contain one of these words"
     )
     args = parser.parse_args()
     words = args.systems or (["python-100", "typescript-100"] if args.memory else [""])
-    systems = [system for system in SYSTEMS if any(word in system.name for word in words)]
+    known = [system for system in SYSTEMS if system.flow or not args.flow]
+    systems = [system for system in known if any(word in system.name for word in words)]
+    if args.flow is not None and args.flow < 1:
+        parser.error("--flow needs at least one job")
     if not systems or args.rounds < 1:
-        parser.error(
-            f"give at least one round, and choose from {', '.join(s.name for s in SYSTEMS)}"
-        )
+        parser.error(f"give at least one round, and choose from {', '.join(s.name for s in known)}")
+    return args, systems
 
+
+def main() -> None:
+    args, systems = parse_arguments()
     signal(SIGTERM, lambda *_: sys.exit(143))  # stops the servers, as Ctrl-C does
     os.chdir(HERE)
-    for name in (
-        "with_kelpie.mjs",
-        "tally.mjs",
-    ):  # Node finds a package from the folder of the program
-        Path(os.environ["KELPIE_TEST_TYPESCRIPT"], name).write_text(Path(name).read_text())
+    for file in HERE.glob("*.mjs"):  # Node finds a package from the folder of the program
+        Path(os.environ["KELPIE_TEST_TYPESCRIPT"], file.name).write_text(file.read_text())
     port = free_port()
     os.environ["BENCH_REDIS"] = os.environ["KELPIE_REDIS"] = f"redis://127.0.0.1:{port}"
     flags = ["--bind", "127.0.0.1", "--port", str(port), "--save", "", "--loglevel", "warning"]
@@ -290,7 +324,9 @@ def main() -> None:
         def run(system: System, jobs: int) -> Run:
             return drain(system, jobs, redis, server.pid)
 
-        if not args.memory:
+        if args.flow:
+            compare_flows(systems, args.rounds, args.flow, redis)
+        elif not args.memory:
             compare(systems, args.rounds, run)
         elif not all(is_flat(system, run) for system in systems):
             sys.exit(1)

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Discard, defineJob, Kelpie, Outbox, RetryIn, Snooze } from "@kelpiehq/client";
+import { Discard, defineJob, Kelpie, Outbox, RetryIn, Snooze, Step } from "@kelpiehq/client";
 import { Worker } from "@kelpiehq/client/worker";
 
 const settings = JSON.parse(process.env.DRIVER_SETTINGS ?? "{}");
@@ -49,6 +49,19 @@ function requestOf(job) {
   return { kind: job.kind, data: job.payload, options };
 }
 
+function stepOf({ step, after, inputs, when, adds_to: addsTo, payloads, ...job }) {
+  const links = { after, inputs, when, addsTo };
+  const request = requestOf(job);
+  if (!payloads) return Step.job(step, request, links);
+  return Step.batch(step, job.kind, payloads, { ...request.options, ...links });
+}
+
+async function collect(items, convert) {
+  const all = [];
+  for await (const item of items) all.push(convert(item));
+  return all;
+}
+
 const handles = new Map();
 const handleOf = (id) => handles.get(id) ?? kelpie.job(queue, id);
 
@@ -79,6 +92,17 @@ const commands = {
   set_schedule: async ({ name, cron, job }) => void (await kelpie.setSchedule(name, cron, requestOf(job))),
   remove_schedule: ({ name }) => kelpie.removeSchedule(name),
   request: async ({ method, path, body }) => ({ result: (await kelpie.request(method, path, body)) ?? null }),
+  async start_flow({ steps, id, retention_ms }) {
+    return { id: (await kelpie.startFlow(steps.map(stepOf), { id, retention: retention_ms })).id };
+  },
+  async flow({ id, method, timeout_ms }) {
+    const got = await kelpie.flow(id)[method]({ timeout: timeout_ms });
+    return { result: got.steps ? `${got.state}: ${got.steps.map(({ state }) => state).join(" ")}` : got };
+  },
+  flow_jobs: async ({ id, step, failed }) => ({
+    result: await collect(kelpie.flow(id).jobs(step, { failed }), (job) => job),
+  }),
+  flows: async ({ state }) => ({ ids: await collect(kelpie.flows({ state }), ({ id }) => id) }),
   sql: ({ file, script }) => withSqlite(file, (db) => db.exec(script)),
   async outbox({ file, jobs, end }) {
     const { sql, args, ids } = new Outbox("sqlite").insert(jobs.map(requestOf), { traceparent: jobs[0].traceparent });
@@ -158,6 +182,15 @@ const handlers = {
     job.holdGroup(ms);
     return [job.group ?? null, job.order ?? null];
   },
+  async collect(_, job) {
+    const inputs = await collect(job.inputs(), ({ state, result }) => (state === "failed" ? state : (result ?? null)));
+    return { flow: job.flow, step: job.step, inputs };
+  },
+  add({ step, values = [], failures = 0 }, job) {
+    for (const value of values) job.add(step, { value });
+    if (job.attempt <= failures) throw new RetryIn(0);
+    return values.length;
+  },
   result: ({ what, size }) => results[what](size),
   quiet: () => Number.NaN,
   spawn: async () => (await kelpie.enqueue("echo", undefined, { queue, keepResult: true })).id,
@@ -188,7 +221,7 @@ async function work() {
   });
   for (const [kind, handler] of Object.entries(handlers)) {
     const schema = kind === "typed" ? integerN : undefined;
-    const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" });
+    const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" && kind !== "add" });
     worker.handle(definition, (data, job) => handler(data ?? {}, job));
   }
   await worker.run();

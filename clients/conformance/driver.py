@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ctypes
+import dataclasses
 import datetime
 import json
 import math
@@ -11,7 +12,7 @@ import signal
 import sqlite3
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from functools import wraps
 from typing import Any
 
@@ -70,7 +71,7 @@ def task(fn: Callable[..., Any]) -> None:
     async def on_loop(**arguments: Any) -> Any:
         return plain(**arguments)
 
-    keep = fn.__name__ != "quiet"
+    keep = fn.__name__ not in ("quiet", "add")
     app.task(queue=QUEUE, keep_result=keep)(on_loop if IS_ASYNC else plain)
 
 
@@ -125,6 +126,16 @@ def hold(ms: int = 0) -> list[str | None]:
     job = kelpie.current_job()
     job.hold_group(ms / 1000)
     return [job.group, job.order]
+
+
+@task
+def add(step: str = "", values: list[Any] | None = None, failures: int = 0) -> int:
+    job = kelpie.current_job()
+    for value in values or ():
+        job.add(step, {"value": value})
+    if job.attempt <= failures:
+        raise kelpie.RetryIn(0)
+    return len(values or ())
 
 
 @task
@@ -187,10 +198,26 @@ async def aspawn() -> str:
         return (await app.aenqueue("echo", queue=QUEUE, keep_result=True)).id
 
 
+def collected(job: kelpie.Job, inputs: list[kelpie.FlowJob]) -> dict[str, Any]:
+    results = [one.state if one.state == "failed" else one.result for one in inputs]
+    return {"flow": job.flow, "step": job.step, "inputs": results}
+
+
+def collect() -> dict[str, Any]:
+    with events() as job:
+        return collected(job, list(job.inputs()))
+
+
+async def acollect() -> dict[str, Any]:
+    with events() as job:
+        return collected(job, [one async for one in job.ainputs()])
+
+
 STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (sleep, asleep),
     (ignore, aignore),
     (spawn, aspawn),
+    (collect, acollect),
 ]
 for plain, on_loop in STYLES:
     app.task(plain.__name__, queue=QUEUE, keep_result=True)(on_loop if IS_ASYNC else plain)
@@ -199,8 +226,13 @@ for plain, on_loop in STYLES:
 def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:
     """Call a method, or its twin for asyncio."""
     if IS_ASYNC:
-        return asyncio.run(getattr(target, "a" + method)(*args, **kwargs))
+        twin = getattr(target, "async_wait" if method == "wait" else "a" + method)
+        return asyncio.run(finish(twin(*args, **kwargs)))
     return getattr(target, method)(*args, **kwargs)
+
+
+async def finish(pending: Any) -> Any:
+    return [one async for one in pending] if isinstance(pending, AsyncIterator) else await pending
 
 
 def job_arguments(job: dict[str, Any]) -> dict[str, Any]:
@@ -210,6 +242,34 @@ def job_arguments(job: dict[str, Any]) -> dict[str, Any]:
     names = {name: name for name in same + more} | {name: name + "_ms" for name in times}
     at = datetime.datetime.fromisoformat(job["at"]) if "at" in job else None
     return {"queue": QUEUE, "at": at, **pick(job, **names)}
+
+
+def step_of(step: dict[str, Any]) -> kelpie.Step:
+    links = pick(step, after="after", inputs="inputs", when="when", adds_to="adds_to")
+    job = job_arguments(step)
+    if "payloads" in step:
+        return kelpie.Step.batch(step["step"], job.pop("kind"), step["payloads"], **links, **job)
+    return kelpie.Step.job(step["step"], app.job_request(**job), **links)
+
+
+def flow_answer(command: dict[str, Any]) -> dict[str, Any]:
+    match command["op"]:
+        case "start_flow":
+            options = pick(command, id="id", retention="retention_ms")
+            return {"id": call(app, "start_flow", map(step_of, command["steps"]), **options).id}
+        case "flow":
+            timeout = pick(command, timeout="timeout_ms")
+            got = call(app.flow(command["id"]), command["method"], **timeout)
+            if isinstance(got, kelpie.FlowInfo):
+                got = f"{got.state}: {' '.join(step.state for step in got.steps)}"
+            return {"result": got}
+        case "flow_jobs":
+            jobs = call(app.flow(command["id"]), "jobs", command["step"], failed=command["failed"])
+            return {"result": [dataclasses.asdict(job) for job in jobs]}
+        case "flows":
+            return {"ids": [flow.id for flow in call(app, "flows", command["state"])]}
+        case other:
+            raise ValueError(f"unknown command {other}")
 
 
 handles: dict[str, kelpie.JobHandle[Any]] = {}
@@ -248,8 +308,8 @@ def answer(command: dict[str, Any]) -> dict[str, Any]:
                 db.execute(statement.sql, statement.args)
                 db.execute(command["end"])
             return {"ids": statement.ids}
-        case other:
-            raise ValueError(f"unknown command {other}")
+        case _:
+            return flow_answer(command)
     return {}
 
 

@@ -19,7 +19,7 @@ from kelpie.testing import Recorder
 
 def new_job(**fields: Any) -> kelpie.Job:
     usual = {"id": "1", "kind": "a", "lease": "l", "attempt": 1, "max_attempts": 3}
-    return kelpie.Job(usual | fields, lambda *_: None)
+    return kelpie.Job(usual | fields, lambda *_: None, lambda _: {})
 
 
 def attempt(value: object, job: kelpie.Job | None = None) -> Outcome:

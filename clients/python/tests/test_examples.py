@@ -45,6 +45,14 @@ def test_hooks(project: Path) -> None:
     assert re.search("open pools.*divide took.*attempt 1 of .*ZeroDiv.*close them", log, re.DOTALL)
 
 
+def test_flows(project: Path) -> None:
+    extract(GUIDE, project)
+    python("-c", "import test_albums; test_albums.test_steps()")
+    python("-m", "mypy", "--strict", "albums.py", "test_albums.py")
+    with worker("albums:app"):
+        assert python("albums.py") == "completed [25]\n"
+
+
 PLACE_ORDER = """
 import sqlite3, sys, orders
 

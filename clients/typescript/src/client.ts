@@ -3,12 +3,14 @@ import type { Arguments, Definition, JobDefinition, JobRequest, Overrides } from
 import { type Duration, millis } from "./duration.js";
 import { type Envelope, enqueueAll, enqueueOne } from "./enqueue.js";
 import { ApiError } from "./errors.js";
+import { FlowHandle, type FlowInfo, type FlowOptions, type FlowState, listFlows, startFlow } from "./flow.js";
 import { type Api, JobHandle, segment } from "./handle.js";
 import { parseJson, toJson } from "./json.js";
 import { type Connection, Nodes } from "./nodes.js";
 import { checkNames, type JobOptions, queueOf } from "./options.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
 import { socketTransport } from "./socket-transport.js";
+import type { Step } from "./step.js";
 import { handlerTrace, traceHeader } from "./trace.js";
 import { fetchTransport } from "./transport.js";
 
@@ -102,6 +104,28 @@ export class Kelpie {
   /** Returns the handle of a stored job, by its definition or its queue. It does no I/O. */
   job<Result = unknown>(queue: Definition<Result> | string, id: string): JobHandle<Result> {
     return new JobHandle(this.#api, typeof queue === "string" ? queue : queueOf(queue.options), id);
+  }
+
+  /**
+   * Starts a flow. If a step is wrong, nothing starts.
+   * @throws FlowExists, and the errors of `enqueue`
+   */
+  async startFlow(steps: Iterable<Step>, options: FlowOptions = {}): Promise<FlowHandle> {
+    checkNames(options, { id: true, retention: true, traceparent: true, signal: true });
+    return startFlow(this.#api, steps, options, this.#trace(options.traceparent));
+  }
+
+  /** Returns the handle of a started flow. It does no I/O. */
+  flow(id: string): FlowHandle {
+    return new FlowHandle(this.#api, id);
+  }
+
+  /** Yields all flows or those in one state, newest first. They are read in pages. */
+  flows(
+    options: { state?: FlowState | undefined; signal?: AbortSignal | undefined } = {},
+  ): AsyncGenerator<FlowInfo, void> {
+    checkNames(options, { state: true, signal: true });
+    return listFlows(this.#api, options.state, options.signal);
   }
 
   /** Creates or replaces a schedule. A repeat changes nothing, so call it at each start. */

@@ -25,7 +25,7 @@ export type Arguments<Input, Options> = undefined extends Input
 /** Workers send a result only if the definition keeps it, so a single call cannot ask for one. */
 export type Overrides = Omit<JobOptions, "keepResult">;
 
-/** One job with its data, for `enqueueMany`, `setSchedule` and `Outbox`. For a foreign kind, write it out. */
+/** One job with its data, for `enqueueMany`, flows, schedules and `Outbox`. For a foreign kind, write it out. */
 export interface JobRequest<Result = unknown> {
   readonly kind: string;
   readonly data?: unknown;
@@ -133,4 +133,19 @@ export async function encodeJob(request: JobRequest, more?: Record<string, unkno
   const schema = request.definition?.schema;
   if (schema) await validate(schema, payload && parseJson(payload));
   return payload === undefined ? head : `${head.slice(0, -1)},"payload":${payload}}`;
+}
+
+/** @internal Returns the JSON of the payload of a job whose step has the kind and the options. */
+export function encodeData(data: unknown): string | undefined {
+  if ((data as JobRequest | undefined)?.definition instanceof JobDefinition) {
+    throw new TypeError("pass the data, not a request: the step has the kind and the options");
+  }
+  return toJson(data, { bigint: true });
+}
+
+/** @internal Like encodeData, with the check of a schema. */
+export async function encodePayload(data: unknown, schema: StandardSchema | undefined): Promise<string | undefined> {
+  const payload = encodeData(data);
+  if (schema) await validate(schema, payload && parseJson(payload));
+  return payload;
 }

@@ -51,6 +51,11 @@ export class JobExists extends ApiError {
   override name = "JobExists";
 }
 
+/** 409: another flow has this id. */
+export class FlowExists extends ApiError {
+  override name = "FlowExists";
+}
+
 /** 413: the payload is too large. */
 export class TooLarge extends ApiError {
   override name = "TooLarge";
@@ -61,11 +66,15 @@ export class BadInput extends ApiError {
   override name = "BadInput";
 }
 
+const byType: Record<string, typeof ApiError> = {
+  "/problems/job-exists": JobExists,
+  "/problems/flow-exists": FlowExists,
+};
 const byStatus: Record<number, typeof ApiError> = { 401: Unauthorized, 403: Forbidden, 413: TooLarge, 422: BadInput };
 
 /** @internal */
 export function errorOf(problem: Problem): ApiError {
-  const Class = problem.type === "/problems/job-exists" ? JobExists : (byStatus[problem.status] ?? ApiError);
+  const Class = byType[problem.type] ?? byStatus[problem.status] ?? ApiError;
   return new Class(problem);
 }
 
@@ -74,7 +83,7 @@ export class Unavailable extends KelpieError {
   override name = "Unavailable";
 }
 
-/** The call may have taken effect. Repeat an enqueue with `key` as its `idempotencyKey`. */
+/** The call may have taken effect. Repeat an enqueue with `key` as its `idempotencyKey`, or a start as its `id`. */
 export class OutcomeUnknown extends KelpieError {
   override name = "OutcomeUnknown";
 
@@ -131,7 +140,7 @@ export class ResultNotKept extends KelpieError {
   override name = "ResultNotKept";
 }
 
-/** The job has not ended in time. It goes on. */
+/** The job or flow has not ended in time. It goes on. */
 export class TimeoutError extends KelpieError {
   override name = "TimeoutError";
 }

@@ -19,6 +19,11 @@ export interface Api {
   retryFor: number;
 }
 
+export interface WaitOptions {
+  timeout?: Duration | undefined;
+  signal?: AbortSignal | undefined;
+}
+
 const longestWait = 10_000; // a node that hangs delays a result by this much
 const earlyAnswerPause = 50;
 
@@ -53,30 +58,17 @@ export class JobHandle<Result = unknown> {
    * result that is not JSON comes as a Uint8Array.
    * @throws JobDead, JobCancelled, JobGone, ResultNotKept, TimeoutError, or the reason of the signal
    */
-  async result(options: { timeout?: Duration | undefined; signal?: AbortSignal | undefined } = {}): Promise<Result> {
+  async result(options: WaitOptions = {}): Promise<Result> {
     if (this.#notKept) throw new ResultNotKept(`job ${this.id} keeps no result: ${this.#notKept}`);
-    const { timeout = Number.POSITIVE_INFINITY, signal } = options;
-    const deadline = performance.now() + millis("timeout", timeout);
-    const tooLate = `job ${this.id} has not ended in time`;
-    do {
-      const tries = new Tries();
-      const began = performance.now();
-      const wait = Math.ceil(Math.min(Math.max(deadline - began, 0), longestWait));
-      const job = await this.#read(wait, deadline - began, signal, tries).catch((error: unknown) => {
-        throw error instanceof Unavailable ? new TimeoutError(`${tooLate}; ${error.message}`, { cause: error }) : error;
-      });
-      if (job.state === "completed" || job.state === "dead" || job.state === "cancelled") return this.#resultOf(job);
-      if (performance.now() - began < wait / 2) {
-        this.#api.nodes.leave(tries.node); // it stops
-        await sleep(earlyAnswerPause, signal);
-      }
-    } while (performance.now() < deadline);
-    throw new TimeoutError(tooLate);
+    const ends = ["completed", "dead", "cancelled"];
+    const job = await waitForEnd<StoredJob>(this.#api, `job ${this.id}`, this.#path(), ends, options).catch(gone);
+    return this.#resultOf(job);
   }
 
   /** @throws JobGone, also for a completed job that is not kept */
   async state({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<JobState> {
-    return (await this.#read(0, this.#api.retryFor, signal)).state;
+    const call = { method: "GET", path: this.#path(), signal, read: (text: string) => parseJson(text) as StoredJob };
+    return (await this.#api.nodes.repeat(call, this.#api.retryFor).catch(gone)).state;
   }
 
   /**
@@ -100,13 +92,7 @@ export class JobHandle<Result = unknown> {
     return `/v1/queues/${segment("queue", this.queue)}/jobs/${segment("id", this.id)}`;
   }
 
-  #read(wait: number, patience: number, signal: AbortSignal | undefined, tries?: Tries): Promise<StoredJob> {
-    const path = wait > 0 ? `${this.#path()}?wait=${wait}ms` : this.#path();
-    const read = (text: string): StoredJob => parseJson(text) as StoredJob;
-    return this.#api.nodes.repeat({ method: "GET", path, wait, signal, read }, patience, tries).catch(gone);
-  }
-
-  #resultOf({ state, reason, errors, result, result_base64 }: StoredJob): Result {
+  #resultOf({ state, reason, errors, ...output }: StoredJob): Result {
     const last = errors?.[0];
     if (state === "dead") throw new JobDead(this.id, reason ?? last?.reason, last?.error);
     if (state === "cancelled") {
@@ -114,8 +100,41 @@ export class JobHandle<Result = unknown> {
         `job ${this.id} ${(reason ?? last?.reason) === "expired" ? "has expired" : "was cancelled"}`,
       );
     }
-    return (result_base64 ? Uint8Array.from(atob(result_base64), (c) => c.charCodeAt(0)) : result) as Result;
+    return resultOf(output) as Result;
   }
+}
+
+/** @internal */
+export function resultOf({ result, result_base64 }: { result?: unknown; result_base64?: string }): unknown {
+  return result_base64 ? Uint8Array.from(atob(result_base64), (c) => c.charCodeAt(0)) : result;
+}
+
+/** @internal Returns a job or a flow when its state is one of `ends`. */
+export async function waitForEnd<T extends { state: string }>(
+  { nodes }: Api,
+  what: string,
+  path: string,
+  ends: string[],
+  { timeout = Number.POSITIVE_INFINITY, signal }: WaitOptions,
+): Promise<T> {
+  const deadline = performance.now() + millis("timeout", timeout);
+  const tooLate = `${what} has not ended in time`;
+  const read = (text: string): T => parseJson(text) as T;
+  do {
+    const tries = new Tries();
+    const began = performance.now();
+    const wait = Math.ceil(Math.min(Math.max(deadline - began, 0), longestWait));
+    const call = { method: "GET", path: wait > 0 ? `${path}?wait=${wait}ms` : path, wait, signal, read };
+    const found = await nodes.repeat(call, deadline - began, tries).catch((error: unknown) => {
+      throw error instanceof Unavailable ? new TimeoutError(`${tooLate}; ${error.message}`, { cause: error }) : error;
+    });
+    if (ends.includes(found.state)) return found;
+    if (performance.now() - began < wait / 2) {
+      nodes.leave(tries.node); // it stops
+      await sleep(earlyAnswerPause, signal);
+    }
+  } while (performance.now() < deadline);
+  throw new TimeoutError(tooLate);
 }
 
 function gone(error: unknown): never {

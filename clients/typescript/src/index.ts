@@ -5,6 +5,7 @@ export {
   ApiError,
   BadInput,
   EnqueueManyError,
+  FlowExists,
   Forbidden,
   JobCancelled,
   JobDead,
@@ -18,8 +19,10 @@ export {
   Unauthorized,
   Unavailable,
 } from "./errors.js";
+export type { FlowHandle, FlowInfo, FlowJob, FlowOptions, FlowState, StepInfo } from "./flow.js";
 export type { JobHandle, JobState } from "./handle.js";
 export type { Backoff, JobOptions } from "./options.js";
 export { Outbox, type OutboxOptions, type Statement } from "./outbox.js";
 export { Discard, RetryIn, Snooze } from "./outcomes.js";
 export type { Schedule, ScheduleOptions } from "./schedule.js";
+export { type BatchOptions, Step, type StepLinks } from "./step.js";

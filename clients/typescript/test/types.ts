@@ -1,6 +1,6 @@
 // The type checker is the test: each marked line must fail it. Nothing here runs.
 
-import { defineJob, type Kelpie } from "@kelpiehq/client";
+import { defineJob, type Kelpie, Step } from "@kelpiehq/client";
 import type { Worker } from "@kelpiehq/client/worker";
 import { z } from "zod";
 
@@ -26,6 +26,11 @@ export async function producer(kelpie: Kelpie): Promise<string[]> {
   await kelpie.enqueue(resize, { file: "a" }, { attempts: 1 });
   // @ts-expect-error a wrong type in a request
   resize.request({ file: 1 });
+  Step.batch("a", resize, [{ file: "a" }], { after: "b", priority: 1 });
+  // @ts-expect-error a wrong type in a batch
+  Step.batch("a", resize, [{ file: 1 }]);
+  // @ts-expect-error a step has no unique key
+  Step.batch("a", resize, [], { unique: "a" });
   // @ts-expect-error a definition is no request
   await kelpie.setSchedule("nightly", "@daily", resize);
   // @ts-expect-error the schema is for another type

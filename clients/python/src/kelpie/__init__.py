@@ -7,6 +7,7 @@ from ._errors import (
     BatchError,
     Conflict,
     DecodeError,
+    FlowExists,
     Forbidden,
     JobCancelled,
     JobDead,
@@ -20,10 +21,13 @@ from ._errors import (
     Unauthorized,
     Unavailable,
 )
+from ._flow import FlowHandle, FlowInfo, StepInfo
+from ._flow_job import FlowJob
 from ._handle import JobHandle
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, current_job
 from ._outbox import Outbox, Statement
 from ._request import Duration, JobOptions, Request
+from ._step import Step
 from ._task import AsyncTask, Enqueuer, Task
 from ._worker.supervisor import Worker
 
@@ -38,6 +42,10 @@ __all__ = [
     "Discard",
     "Duration",
     "Enqueuer",
+    "FlowExists",
+    "FlowHandle",
+    "FlowInfo",
+    "FlowJob",
     "Forbidden",
     "Job",
     "JobCancelled",
@@ -55,6 +63,8 @@ __all__ = [
     "RetryIn",
     "Snooze",
     "Statement",
+    "Step",
+    "StepInfo",
     "Stopped",
     "Task",
     "TooLarge",

@@ -5,11 +5,13 @@ from __future__ import annotations
 import functools
 import json
 import os
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+import uuid
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
 
 from ._client import Backend, Client, segment
 from ._errors import BatchError, KelpieError, NotFound
+from ._flow import FlowHandle, FlowInfo, FlowState, flow_pages
 from ._handle import JobHandle, handle_of
 from ._hooks import ErrorHook, Hooks, Lifespan, Middleware
 from ._request import (
@@ -18,13 +20,15 @@ from ._request import (
     JobOptions,
     Request,
     check_request,
+    duration_text,
     job_fields,
     keeps_result,
     new_request,
     seconds,
 )
+from ._step import Step, flow_file
 from ._task import AsyncTask, Handler, Task
-from ._threads import in_thread
+from ._threads import each_in_thread, in_thread
 from ._trace import current_traceparent
 from ._transport import Settings
 
@@ -176,6 +180,55 @@ class App:
     def job(self, queue: str, id: str) -> JobHandle[Any]:
         """Return a handle for a stored job. Its result is plain JSON."""
         return JobHandle(self._backend, queue, id)
+
+    def start_flow(
+        self,
+        steps: Iterable[Step],
+        *,
+        id: str | None = None,
+        retention: Duration | None = None,
+        traceparent: str | None = None,
+    ) -> FlowHandle:
+        """Start a flow. If a step is wrong, nothing starts.
+
+        Args:
+            id: A second flow with it raises FlowExists, until the first one is deleted.
+            retention: How long the flow is kept after its end. The default is 1 hour.
+            traceparent: The default is the current span or job.
+        """
+        flow = self.flow(str(uuid.uuid4()) if id is None else id)
+        query = {"id": flow.id}
+        if retention is not None:
+            query["retention"] = duration_text(retention)
+        self._backend.start_flow(flow_file(steps), query, traceparent or current_traceparent())
+        return flow
+
+    async def astart_flow(
+        self,
+        steps: Iterable[Step],
+        *,
+        id: str | None = None,
+        retention: Duration | None = None,
+        traceparent: str | None = None,
+    ) -> FlowHandle:
+        """Like `start_flow`, for asyncio."""
+        given, trace = list(steps), traceparent or current_traceparent()
+        return await in_thread(
+            lambda: self.start_flow(given, id=id, retention=retention, traceparent=trace)
+        )
+
+    def flow(self, id: str) -> FlowHandle:
+        """Return a handle for a started flow."""
+        return FlowHandle(self._backend, id)
+
+    def flows(self, state: FlowState | None = None) -> Iterator[FlowInfo]:
+        """Yield all flows or those in one state, newest first. They are read in pages."""
+        for page in flow_pages(self._backend, state):
+            yield from page
+
+    def aflows(self, state: FlowState | None = None) -> AsyncIterator[FlowInfo]:
+        """Like `flows`, for asyncio."""
+        return each_in_thread(flow_pages(self._backend, state))
 
     def set_schedule(
         self,

@@ -24,6 +24,7 @@ from ._trace import is_traced, parent_span
 log = logging.getLogger("kelpie")
 
 MAX_RESULT = 64 << 10
+_FLOW_JOB_ID = re.compile(r"flow:[\w-]+:\d+:")  # a lease from a node of 8dbb807 names no flow
 
 
 class Outcome(NamedTuple):
@@ -47,7 +48,7 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     token = running.set(job)
     try:
         outcome = _call(hooks, handler, job)
-        return INTERRUPTED if job._knows_stop else _with_hold(job, outcome)
+        return INTERRUPTED if job._knows_stop else _with_hold(job, _with_added(job, outcome))
     except BaseException as error:
         outcome = _judge(job, error)
         for hook in hooks.on_error if outcome.error else ():
@@ -65,7 +66,7 @@ async def arun(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     token = running.set(job)
     try:
         outcome = await _acall(hooks, handler, job)
-        return INTERRUPTED if job._knows_stop else _with_hold(job, outcome)
+        return INTERRUPTED if job._knows_stop else _with_hold(job, _with_added(job, outcome))
     except BaseException as error:
         outcome = _judge(job, error)
         for hook in hooks.on_error if outcome.error else ():
@@ -77,6 +78,12 @@ async def arun(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
         return _with_hold(job, outcome)
     finally:
         running.reset(token)
+
+
+def _with_added(job: Job, outcome: Outcome) -> Outcome:
+    if not job._added or not job._added.entries or not outcome.settlement:
+        return outcome
+    return Outcome(b'%b,"add":[%b]}' % (outcome.settlement[:-1], b",".join(job._added.entries)))
 
 
 def _with_hold(job: Job, outcome: Outcome) -> Outcome:
@@ -94,21 +101,21 @@ def without_hold(settlement: bytes) -> bytes:
 def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     parent = job.traceparent if is_traced() and not hooks.need_loop else None
     if not parent and not hooks.middleware:
-        return _completed(handler, handler.fn(**_arguments(handler, job)))
+        return _completed(handler, job, handler.fn(**_arguments(handler, job)))
     with contextlib.ExitStack() as stack:
         if parent:
             stack.enter_context(parent_span(parent))
         for make, is_async in hooks.middleware:
             if not is_async:
                 stack.enter_context(make(job))
-        return _completed(handler, handler.fn(**_arguments(handler, job)))
+        return _completed(handler, job, handler.fn(**_arguments(handler, job)))
     return COMPLETED  # a middleware has swallowed the error
 
 
 async def _acall(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     parent = job.traceparent if is_traced() else None
     if handler.is_async and not parent and not hooks.middleware:
-        return _completed(handler, await handler.fn(**_arguments(handler, job)))
+        return _completed(handler, job, await handler.fn(**_arguments(handler, job)))
     async with contextlib.AsyncExitStack() as stack:
         if parent:
             stack.enter_context(parent_span(parent))
@@ -118,7 +125,7 @@ async def _acall(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
             elif handler.is_async:
                 stack.enter_context(make(job))
         if handler.is_async:
-            return _completed(handler, await handler.fn(**_arguments(handler, job)))
+            return _completed(handler, job, await handler.fn(**_arguments(handler, job)))
         return await asyncio.to_thread(_call_for_future, hooks, handler, job)
     return COMPLETED
 
@@ -141,13 +148,13 @@ def _arguments(handler: Handler, job: Job) -> Any:
         raise _BadPayload(f"the payload does not fit task {handler.kind}: {cause}") from None
 
 
-def _completed(handler: Handler, result: Any) -> Outcome:
+def _completed(handler: Handler, job: Job, result: Any) -> Outcome:
     if result is None:
         return COMPLETED
     if inspect.iscoroutine(result):
         result.close()
         raise Discard("the handler returned a coroutine: it and its decorators must be async def")
-    if not handler.keeps_result:
+    if not handler.keeps_result and not job.flow and not _FLOW_JOB_ID.match(job.id):
         return COMPLETED
     try:
         text = encode(result)

@@ -8,13 +8,14 @@ import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol, TypeAlias, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from ._codec import encode
 from ._errors import (
     APIError,
     BadInput,
     Conflict,
+    FlowExists,
     JobExists,
     JobGone,
     KelpieError,
@@ -28,11 +29,13 @@ from ._transport import MAX_BODY, Interrupt, Node, NodeFailure, Settings, Transp
 
 T = TypeVar("T")
 Record: TypeAlias = dict[str, Any]
-"""What a node says about a job."""
+"""What a node says about a job or a flow."""
 
 log = logging.getLogger("kelpie")
 
 ENDED = ("completed", "dead", "cancelled")
+_FLOW_ENDED = ("completed", "failed", "cancelled")
+_FLOW_RATE = 100_000  # bytes a second; a node that stores a flow more slowly counts as silent
 _BATCH_JOBS = 1000
 _BATCH_BYTES = 1_000_000  # nginx accepts 1 MiB by default
 _WAIT = 10.0  # of one request; a node that hangs delays a result so long
@@ -53,6 +56,10 @@ class Backend(Protocol):
 
     def request(self, method: str, path: str, body: Any) -> Any: ...
 
+    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None: ...
+
+    def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record: ...
+
 
 def segment(name: str) -> str:
     """Quote a part of a path."""
@@ -61,13 +68,21 @@ def segment(name: str) -> str:
     return name.replace(".", "%2E") if name in (".", "..") else quote(name, safe="")
 
 
+def flow_path(id: str) -> str:
+    return f"/v1/flows/{segment(id)}"
+
+
 class Client:
     def __init__(self, settings: Settings) -> None:
         self.transport = Transport(settings)
         self._timeout = settings.request_timeout
 
     def _call(
-        self, send: Callable[[Node], T], failures: list[NodeFailure], key: str | None = None
+        self,
+        send: Callable[[Node], T],
+        failures: list[NodeFailure],
+        key: str | None = None,
+        key_name: str = "idempotency_key",
     ) -> T:
         deadline = time.monotonic() + self.transport.settings.retry_for
         try:
@@ -75,7 +90,7 @@ class Client:
         except NodeFailure as last:
             if not _applied(failures):
                 raise Unavailable(f"no node accepted the call: {last}") from None
-            hint = f"; a repeat with idempotency_key={key!r} is safe" if key else ""
+            hint = f"; a repeat with {key_name}={key!r} is safe" if key else ""
             raise OutcomeUnknown(f"the call may have been applied: {last}{hint}", key) from None
 
     def enqueue(self, job: Request[Any], *, is_repeat: bool = False) -> Record:
@@ -148,32 +163,40 @@ class Client:
         return outcomes
 
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
-        """Return the job when it has ended. The wait outlasts failures of nodes and of Redis."""
+        with _gone_if_not_found():
+            return self._wait(f"job {id}", _job_path(queue, id), ENDED, deadline, interrupt)
+
+    def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
+        return self._wait(f"flow {id}", flow_path(id), _FLOW_ENDED, deadline, interrupt)
+
+    def _wait(
+        self, what: str, path: str, ends: Sequence[str], deadline: float, interrupt: Interrupt
+    ) -> Record:
+        """Return a job or flow when it has ended. This outlasts failures of nodes and of Redis."""
 
         def send(node: Node) -> Record:
             began = time.monotonic()
             wait = min(max(deadline - began, 0), _WAIT)
-            path = f"{_job_path(queue, id)}?wait={duration_text(wait)}"
-            answer = node.send("GET", path, None, self._timeout, wait=wait, interrupt=interrupt)
-            job: Record = answer.json(dict)
-            if job.get("state") not in ENDED and time.monotonic() - began < wait / 2:
+            target = f"{path}?wait={duration_text(wait)}"
+            answer = node.send("GET", target, None, self._timeout, wait=wait, interrupt=interrupt)
+            record: Record = answer.json(dict)
+            if record.get("state") not in ends and time.monotonic() - began < wait / 2:
                 raise NodeFailure(f"{node.address}: the node stops", applied=False)
-            return job
+            return record
 
         while True:
             until = min(deadline, time.monotonic() + _WAIT)
             try:
-                with _gone_if_not_found():
-                    job = self.transport.call(send, until, [], interrupt)
-                if job.get("state") in ENDED:
-                    return job
-                state = f"it is {job.get('state')}"
+                record = self.transport.call(send, until, [], interrupt)
+                if record.get("state") in ends:
+                    return record
+                state = f"it is {record.get('state')}"
             except NodeFailure as failure:
                 state = str(failure)
                 if not interrupt.event.is_set():
-                    log.warning("cannot read job %s: %s", id, failure)
+                    log.warning("cannot read %s: %s", what, failure)
             if time.monotonic() >= deadline or interrupt.event.is_set():
-                raise TimeoutError(f"job {id} has not ended: {state}")
+                raise TimeoutError(f"{what} has not ended: {state}")
 
     def cancel(self, queue: str, id: str) -> bool:
         path = _job_path(queue, id) + "/cancel"
@@ -187,6 +210,38 @@ class Client:
             if not _applied(failures):  # else the first call has probably deleted it
                 raise
         return True
+
+    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
+        """The query has an id, so a repeat starts no second flow."""
+        path, timeout = f"/v1/flows?{urlencode(query)}", self._timeout + len(file) / _FLOW_RATE
+        headers = {"Content-Type": "application/jsonl"}
+        if traceparent:
+            headers["traceparent"] = traceparent
+        failures: list[NodeFailure] = []
+
+        def send(node: Node) -> None:
+            node.send("POST", path, file, timeout, headers=headers).json(dict)
+
+        try:
+            self._call(send, failures, query["id"], "id")
+        except FlowExists:
+            if not _applied(failures):
+                raise
+
+    def inputs(self, request: dict[str, str]) -> Record:
+        """Return a page of the inputs of a lease. Each node is tried once."""
+
+        def send(node: Node) -> Record:
+            answer = node.send("POST", "/v1/lease/inputs", encode(request), self._timeout)
+            page: Record = answer.json(dict)
+            if not isinstance(page.get("inputs"), list):
+                raise answer.unexpected()
+            return page
+
+        try:
+            return self.transport.call(send, 0, [])
+        except NodeFailure as last:
+            raise Unavailable(f"no node answered: {last}") from None
 
     def request(self, method: str, path: str, body: Any) -> Any:
         if not path.startswith("/"):

@@ -17,7 +17,10 @@ class Unavailable(KelpieError):
 
 
 class OutcomeUnknown(KelpieError):
-    """A node may have applied the call. To repeat an enqueue, pass `key` as `idempotency_key`."""
+    """A node may have applied the call.
+
+    To repeat an enqueue, pass `key` as `idempotency_key`. For `start_flow`, pass it as `id`.
+    """
 
     def __init__(self, message: str, key: str | None = None) -> None:
         super().__init__(message)
@@ -43,7 +46,7 @@ class Forbidden(APIError):
 
 
 class NotFound(APIError):
-    """404: there is no such path, or the API is off."""
+    """404: there is no such flow or path, or the API is off."""
 
 
 class Conflict(APIError):
@@ -52,6 +55,10 @@ class Conflict(APIError):
 
 class JobExists(Conflict):
     """409: another job has this id."""
+
+
+class FlowExists(Conflict):
+    """409: another flow has this id."""
 
 
 class TooLarge(APIError):
@@ -97,6 +104,7 @@ class DecodeError(KelpieError):
     """A payload or a result does not fit the annotations of its task."""
 
 
+_BY_TYPE = {"/problems/job-exists": JobExists, "/problems/flow-exists": FlowExists}
 _BY_STATUS = {
     401: Unauthorized,
     403: Forbidden,
@@ -109,6 +117,5 @@ _BY_STATUS = {
 
 def refusal(status: int, problem: dict[str, Any]) -> APIError:
     """Return the error for an answer of the type application/problem+json."""
-    exists = problem.get("type") == "/problems/job-exists"
-    error = JobExists if exists else _BY_STATUS.get(status, APIError)
+    error = _BY_TYPE.get(problem.get("type", "")) or _BY_STATUS.get(status, APIError)
     return error(problem.get("detail", f"status {status}"), status, problem)

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import math
 import time
+from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
 from ._client import Backend, Record
 from ._codec import Decoder, unchanged
 from ._errors import JobCancelled, JobDead, ResultNotKept
+from ._flow_job import result_of
 from ._request import Duration, Request, seconds
 from ._threads import in_thread, in_wait_thread
 from ._transport import Interrupt
 
 R = TypeVar("R", covariant=True)
+T = TypeVar("T")
 
-_LATE = 3  # seconds after its timeout at which aresult gives up on its thread
+_LATE = 3  # seconds after its timeout at which an async wait gives up on its thread
 
 
 class JobHandle(Generic[R]):
@@ -42,19 +44,11 @@ class JobHandle(Generic[R]):
 
         Raises JobDead, JobCancelled, JobGone, ResultNotKept or TimeoutError.
         """
-        return self._wait(_deadline(timeout), Interrupt())
+        return self._wait(deadline_of(timeout), Interrupt())
 
     async def aresult(self, timeout: Duration | None = None) -> R:
         """Like `result`, for asyncio. Cancelling the wait does not cancel the job."""
-        deadline, interrupt = _deadline(timeout), Interrupt()
-        try:
-            waiting = in_wait_thread(lambda: self._wait(deadline, interrupt))
-            limit = None if timeout is None else max(seconds(timeout), 0) + _LATE
-            return await asyncio.wait_for(waiting, limit)
-        except asyncio.TimeoutError as error:  # before Python 3.11 this is no TimeoutError
-            raise TimeoutError(str(error) or f"job {self.id} has not ended") from None
-        finally:
-            interrupt.set()
+        return await wait_in_thread(self._wait, timeout, f"job {self.id}")
 
     def cancel(self) -> bool:
         """Cancel the job, and stop its handler. Return False if it has completed or is dead.
@@ -78,8 +72,7 @@ class JobHandle(Generic[R]):
         if job["state"] == "cancelled":
             how = "has expired" if reason == "expired" else "was cancelled"
             raise JobCancelled(f"job {self.id} {how}")
-        raw = job.get("result_base64")
-        result: R = self._decode(base64.b64decode(raw) if raw else job.get("result"))
+        result: R = self._decode(result_of(job))
         return result
 
 
@@ -94,5 +87,19 @@ def handle_of(backend: Backend, job: Request[R], stored: Record) -> JobHandle[R]
     return handle
 
 
-def _deadline(timeout: Duration | None) -> float:
+async def wait_in_thread(
+    wait: Callable[[float, Interrupt], T], timeout: Duration | None, what: str
+) -> T:
+    deadline, interrupt = deadline_of(timeout), Interrupt()
+    try:
+        waiting = in_wait_thread(lambda: wait(deadline, interrupt))
+        limit = None if timeout is None else max(seconds(timeout), 0) + _LATE
+        return await asyncio.wait_for(waiting, limit)
+    except asyncio.TimeoutError as error:  # before Python 3.11 this is no TimeoutError
+        raise TimeoutError(str(error) or f"{what} has not ended") from None
+    finally:
+        interrupt.set()
+
+
+def deadline_of(timeout: Duration | None) -> float:
     return math.inf if timeout is None else time.monotonic() + seconds(timeout)

@@ -2,22 +2,37 @@
 
 from __future__ import annotations
 
+import itertools
+import logging
 import threading
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextvars import ContextVar
 from datetime import datetime
-from typing import Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from ._codec import parse_time
+from ._errors import BadInput, DecodeError, KelpieError, NotFound
+from ._flow_job import Added, FlowJob, flow_job
 from ._request import Duration, seconds
+from ._threads import each_in_thread, in_thread
+
+if TYPE_CHECKING:
+    from ._task import Enqueuer
+
+R = TypeVar("R")
 
 Progress: TypeAlias = dict[str, Any]
 Report: TypeAlias = Callable[[str, Progress | None, str | None], None]
 """Takes a lease, and its new progress or a line for its log."""
+ReadInputs: TypeAlias = Callable[[dict[str, str]], dict[str, Any]]
+"""Takes the request of POST /v1/lease/inputs, and returns the answer."""
+
+log = logging.getLogger("kelpie")
 
 MAX_LOG_LINES = 20
 _MAX_TEXT = 1024
 _MAX_HOLD = 24 * 3600
+_INPUTS_PAUSE = 5  # seconds until a job whose inputs could not be read runs again
 
 # Stops are rare, so all sleeping handlers share one condition.
 _stops = threading.Condition()
@@ -57,11 +72,13 @@ class Stopped(BaseException):
 class Job:
     """One attempt of a job."""
 
-    __slots__ = ("_fields", "_hold", "_knows_stop", "_report", "_stop")
+    __slots__ = ("_added", "_fields", "_hold", "_knows_stop", "_read_inputs", "_report", "_stop")
 
-    def __init__(self, fields: dict[str, Any], report: Report) -> None:
+    def __init__(self, fields: dict[str, Any], report: Report, read_inputs: ReadInputs) -> None:
         self._fields = fields
         self._report = report
+        self._read_inputs = read_inputs
+        self._added = Added(fields["adds_to"]) if "adds_to" in fields else None
         self._hold = 0.0  # seconds
         self._stop = ""
         self._knows_stop = False  # then a return does not mean that the work is done
@@ -90,6 +107,16 @@ class Job:
     def order(self) -> str | None:
         """strict, skip-dead or None."""
         return self._fields.get("order")
+
+    @property
+    def flow(self) -> str | None:
+        """The id of its flow."""
+        return self._fields.get("flow")
+
+    @property
+    def step(self) -> str | None:
+        """The name of its step in the flow."""
+        return self._fields.get("step")
 
     @property
     def attempt(self) -> int:
@@ -162,6 +189,82 @@ class Job:
         hold = seconds(duration)
         if self.group and hold > self._hold:
             self._hold = min(hold, _MAX_HOLD)
+
+    def add(self, step: str, payload: Any) -> None:
+        """Add a job with a `task.payload(...)` to a step in `adds_to`, without waiting.
+
+        It counts only if this attempt completes. A bad job raises Discard.
+        """
+        try:
+            (self._added or Added([])).add(step, payload)
+        except (TypeError, ValueError, RecursionError) as error:
+            raise Discard(f"cannot add a job to step {step}: {error}") from None
+
+    def inputs(self, step: str | None = None) -> Iterator[FlowJob]:
+        """Yield the jobs of all steps in `inputs` or of one, in order. Not for `async def`.
+
+        They are read in pages. If a page cannot be read, this raises Snooze: let it pass.
+        """
+        for page in self._pages(step):
+            yield from page
+
+    def ainputs(self, step: str | None = None) -> AsyncIterator[FlowJob]:
+        """Like `inputs`, for asyncio."""
+        return each_in_thread(self._pages(step))
+
+    def results(self, step: str, task: Enqueuer[..., R]) -> Iterator[R]:
+        """Like `inputs`, but yield the results of the completed jobs, as `task` annotates them."""
+        for page in self._results(step, task):
+            yield from page
+
+    def aresults(self, step: str, task: Enqueuer[..., R]) -> AsyncIterator[R]:
+        """Like `results`, for asyncio."""
+        return each_in_thread(self._results(step, task))
+
+    def result(self, step: str, task: Enqueuer[..., R]) -> R:
+        """Like `results`, for a step with one job. Raise Discard if that has not completed."""
+        return _only(step, list(itertools.islice(self.results(step, task), 2)))
+
+    async def aresult(self, step: str, task: Enqueuer[..., R]) -> R:
+        """Like `result`, for asyncio."""
+        return await in_thread(lambda: self.result(step, task))
+
+    def _results(self, step: str, task: Enqueuer[..., R]) -> Iterator[list[R]]:
+        decode = task._handler.decode_result
+        for page in self._pages(step):
+            try:
+                yield [decode(job.result) for job in page if job.state == "completed"]
+            except DecodeError as error:
+                raise Discard(f"step {step}: {error}") from None
+
+    def _pages(self, step: str | None) -> Iterator[list[FlowJob]]:
+        if not self._fields.get("inputs"):
+            raise Discard("the job has no inputs: it must be in a step with inputs")
+        request = {"lease": self._fields["lease"]} | ({"step": step} if step else {})
+        while True:
+            self.check()
+            try:
+                page = self._read_inputs(request)
+            except KelpieError as error:
+                raise _unreadable(self, error) from error
+            yield [flow_job(job) for job in page["inputs"]]
+            if not page.get("next"):
+                return
+            request["cursor"] = page["next"]
+
+
+def _unreadable(job: Job, error: KelpieError) -> Discard | Snooze:
+    is_gone = isinstance(error, NotFound) and error.problem.get("type") == "/problems/flow-gone"
+    if is_gone or isinstance(error, BadInput | DecodeError):
+        return Discard(f"cannot read the inputs: {error}")
+    log.warning("job %s cannot read its inputs now: %s", job.id, error)
+    return Snooze(_INPUTS_PAUSE)
+
+
+def _only(step: str, results: list[R]) -> R:
+    if len(results) != 1:
+        raise Discard(f"step {step} has {'more than one' if results else 'no'} completed job")
+    return results[0]
 
 
 def stop(job: Job, reason: str) -> None:

@@ -137,7 +137,7 @@ def keeps_result(fields: Mapping[str, Any]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Request(Generic[R]):
-    """An encoded job that is not stored yet, for `enqueue_many`, `set_schedule` and `Outbox`."""
+    """An encoded job that is not stored yet, for `enqueue_many`, flows, schedules and `Outbox`."""
 
     kind: str
     queue: str
@@ -152,6 +152,12 @@ class Request(Generic[R]):
 def check_request(job: object) -> None:
     if not isinstance(job, Request):
         raise TypeError(f"expected task.request(...), got {type(job).__name__}")
+
+
+def check_payload(payload: Any) -> Any:
+    if isinstance(payload, Request):
+        raise TypeError("expected task.payload(...), got a request: the step has the options")
+    return payload
 
 
 NO_PAYLOAD: Any = object()

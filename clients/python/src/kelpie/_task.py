@@ -124,8 +124,12 @@ class Enqueuer(Generic[P, R]):
             )
         return Enqueuer(self._app, self._handler, {**self._options, **options})
 
+    def payload(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
+        """Return the payload for these arguments, for `Step.batch` and `Job.add`."""
+        return self._handler.payload(args, kwargs)
+
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> Request[R]:
-        """Encode a job without sending it, for `enqueue_many`, `set_schedule` and `Outbox`."""
+        """Encode a job without sending it, for `enqueue_many`, flows, schedules and `Outbox`."""
         handler = self._handler
         return new_request(
             self.kind,

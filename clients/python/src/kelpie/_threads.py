@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from typing import TypeVar
@@ -20,6 +20,13 @@ def _pool(name: str, size: int, pid: int) -> ThreadPoolExecutor:
 
 async def in_thread(call: Callable[[], T]) -> T:
     return await asyncio.wrap_future(_pool("call", 32, os.getpid()).submit(call))
+
+
+async def each_in_thread(pages: Iterator[list[T]]) -> AsyncIterator[T]:
+    """Yield the items of pages that are read by blocking calls."""
+    while (page := await in_thread(lambda: next(pages, None))) is not None:
+        for item in page:
+            yield item
 
 
 async def in_wait_thread(call: Callable[[], T]) -> T:

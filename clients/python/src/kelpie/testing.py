@@ -1,7 +1,8 @@
 """Records the jobs of an App and runs them, without a server.
 
 Jobs pass the real encoding, middleware and hooks. Unique keys, ids, priorities, timeouts, schedules
-and the rules of groups are not imitated: test those against `kelpie dev`.
+and the rules of groups are not imitated: test those against `kelpie dev`. A flow is recorded,
+but does not run: `Recorder.enqueue_step` tests the handler of one step.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import contextlib
 import itertools
 import json
 import uuid
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Any
@@ -20,9 +21,11 @@ from urllib.parse import unquote
 from ._app import App
 from ._attempt import Outcome, arun, run
 from ._client import ENDED, Record
-from ._errors import JobGone, KelpieError
+from ._codec import encode
+from ._errors import BadInput, FlowExists, JobGone, KelpieError
 from ._job import Job, Progress
-from ._request import Request
+from ._request import Request, check_request
+from ._step import Names, step_names
 from ._task import Handler
 from ._transport import Interrupt
 
@@ -47,6 +50,11 @@ class RecordedJob:
     log: list[str] = field(default_factory=list)
     hold: float = 0
     """For how many seconds its last attempt has held its group. No job waits for that."""
+    step: str | None = None
+    inputs: dict[str, list[Record]] = field(default_factory=dict, repr=False)
+    adds_to: list[str] = field(default_factory=list)
+    added: list[tuple[str, Any]] = field(default_factory=list)
+    """The step and the payload of each job that its completing attempt has added."""
 
 
 class Recorder:
@@ -55,6 +63,8 @@ class Recorder:
     def __init__(self, app: App) -> None:
         self.jobs: list[RecordedJob] = []
         self.schedules: dict[str, dict[str, Any]] = {}
+        self.flows: dict[str, list[dict[str, Any]]] = {}
+        """The lines of the flow file of each started flow, by its id."""
         self._app = app
         self._fences = itertools.count(1)
 
@@ -64,6 +74,26 @@ class Recorder:
 
     def __exit__(self, *error: object) -> None:
         self._app._backend = self._previous
+
+    def enqueue_step(
+        self,
+        step: str,
+        request: Request[Any],
+        *,
+        inputs: Mapping[str, Iterable[Any]] | None = None,
+        adds_to: Names = (),
+    ) -> RecordedJob:
+        """Record a job of a step in the flow "test". `drain` runs it.
+
+        `inputs` has the results of each step. An exception among them stands for a failed job.
+        """
+        check_request(request)
+        _Memory(self).enqueue(request)
+        job = self.jobs[-1]
+        job.step, job.adds_to = step, step_names(adds_to)
+        for name, results in (inputs or {}).items():
+            job.inputs[name] = [_input(name, *one) for one in enumerate(results)]
+        return job
 
     def drain(self, *, raise_errors: bool = True) -> None:
         """Run all jobs of the app's tasks, and those that they enqueue, within its lifespans.
@@ -104,12 +134,26 @@ class Recorder:
                 yield recorded, handlers[recorded.kind], _lease(recorded, next(self._fences))
 
 
+def _input(step: str, index: int, result: Any) -> Record:
+    job = {"step": step, "index": index, "id": f"{step}:{index}"}
+    if isinstance(result, BaseException):
+        return job | {"state": "failed", "error": str(result)}
+    return job | {"state": "completed", "result": result}
+
+
 def _lease(recorded: RecordedJob, fence: int) -> Job:
     def report(lease: str, progress: Progress | None, line: str | None) -> None:
         if progress:
             recorded.progress = progress["percent"], progress["text"]
         if line is not None:
             recorded.log.append(line)
+
+    def read_inputs(request: dict[str, str]) -> Record:
+        steps = [request["step"]] if "step" in request else list(recorded.inputs)
+        if steps[0] not in recorded.inputs:
+            raise BadInput(f"step {steps[0]} is not in the inputs of step {recorded.step}")
+        jobs = [job for step in steps for job in recorded.inputs[step]]
+        return {"inputs": json.loads(encode(jobs))}
 
     now, group = datetime.now(timezone.utc), recorded.options.get("group")
     timeout = timedelta(milliseconds=int(recorded.options.get("timeout", "1800000ms")[:-2]))
@@ -119,6 +163,10 @@ def _lease(recorded: RecordedJob, fence: int) -> Job:
         "queue": recorded.queue,
         "group": None if group == "-" else group,
         "order": recorded.options.get("order"),
+        "flow": recorded.step and "test",
+        "step": recorded.step,
+        "inputs": bool(recorded.inputs),
+        "adds_to": recorded.adds_to,
         "attempt": len(recorded.errors) + 1,
         "max_attempts": recorded.options.get("max_attempts", 3),
         "due_at": now.isoformat(),
@@ -128,7 +176,7 @@ def _lease(recorded: RecordedJob, fence: int) -> Job:
         "traceparent": recorded.traceparent,
         "payload": json.loads(json.dumps(recorded.payload)),  # a handler may change it
     }
-    return Job(fields, report)
+    return Job(fields, report, read_inputs)
 
 
 def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: bool) -> None:
@@ -148,6 +196,7 @@ def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: boo
         recorded.state = "delayed"
     else:
         recorded.state, recorded.result = "completed", settlement.get("result")
+        recorded.added = [(one["step"], one["payload"]) for one in settlement.get("add", ())]
 
 
 class _Memory:
@@ -196,6 +245,14 @@ class _Memory:
             self._recorder.schedules.pop(unquote(name), None)
         else:
             raise KelpieError(f"{method} {path} needs a node: test it against kelpie dev")
+
+    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
+        if query["id"] in self._recorder.flows:
+            raise FlowExists(f"flow {query['id']} exists", 409)
+        self._recorder.flows[query["id"]] = [json.loads(line) for line in file.splitlines()]
+
+    def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
+        raise KelpieError(f"flow {id} runs only on a node: test it against kelpie dev")
 
     def _find(self, queue: str, id: str) -> RecordedJob:
         for job in self._recorder.jobs:

@@ -1,15 +1,17 @@
 import { Kelpie } from "../client.js";
-import type { JobDefinition } from "../definition.js";
+import { encodeJob, type JobDefinition, type JobRequest } from "../definition.js";
 import type { Connection } from "../nodes.js";
+import { checkNames } from "../options.js";
 import type { Worker } from "../worker/worker.js";
-import { Memory, type RecordedJob } from "./memory.js";
+import { Memory, type RecordedJob, type TestStep } from "./memory.js";
 
-export type { RecordedJob };
+export type { RecordedJob, TestStep };
 
 /**
  * A Kelpie for tests, without a server. It records jobs, and runs them through the real encoding,
  * schema and middleware. It has no unique keys, schedules, timeouts or rules of groups, and checks fewer
- * options than a node: use `kelpie dev` for those.
+ * options than a node: use `kelpie dev` for those. It records a flow, but does not run it:
+ * `enqueueStep` tests the handler of one step.
  */
 export class TestKelpie extends Kelpie {
   readonly #memory: Memory;
@@ -29,6 +31,18 @@ export class TestKelpie extends Kelpie {
     return this.#memory.jobs().filter((job) => name === undefined || job.kind === name);
   }
 
+  /** Returns the lines of the flow file of each started flow, by its id. */
+  startedFlows(): ReadonlyMap<string, Record<string, unknown>[]> {
+    return this.#memory.flows;
+  }
+
+  /** Records a job of a step in the flow "test". `drain` runs it. */
+  enqueueStep<Result>(name: string, job: JobRequest<Result>, step?: TestStep): Promise<RecordedJob<unknown, Result>>;
+  async enqueueStep(name: string, job: JobRequest, step: TestStep = {}): Promise<RecordedJob> {
+    checkNames(step, { inputs: true, addsTo: true });
+    return this.#memory.storeStep(await encodeJob(job), { ...step, name });
+  }
+
   /**
    * Runs the jobs that the worker has handlers for, one at a time, also those that they enqueue. Delays
    * and retries take no time. A snoozed job waits for the next call.
@@ -37,7 +51,7 @@ export class TestKelpie extends Kelpie {
     return this.#memory.drain(worker.handlers);
   }
 
-  /** Forgets all jobs. */
+  /** Forgets all jobs and flows. */
   clear(): void {
     this.#memory.clear();
   }

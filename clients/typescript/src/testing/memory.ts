@@ -1,5 +1,8 @@
+import type { SentJob } from "../flow.js";
 import type { JobState } from "../handle.js";
 import { parseJson, toJson } from "../json.js";
+import { Discard } from "../outcomes.js";
+import type { ReadInputs } from "../worker/flow-io.js";
 import type { Handlers } from "../worker/handlers.js";
 import { Attempt } from "../worker/job.js";
 import type { LeasedJob, Report } from "../worker/protocol.js";
@@ -23,6 +26,15 @@ export interface RecordedJob<Data = unknown, Result = unknown> {
   readonly log: string[];
   /** For how many milliseconds its last attempt has held its group. No job waits for that. */
   hold: number;
+  /** The jobs that its completing attempt has added to its flow. */
+  added: { step: string; data: unknown }[];
+}
+
+/** What the job of a step gets from its flow. */
+export interface TestStep {
+  /** The results of each step. An Error among them stands for a failed job. */
+  inputs?: Record<string, readonly unknown[]> | undefined;
+  addsTo?: string | readonly string[] | undefined;
 }
 
 interface Entry {
@@ -31,6 +43,7 @@ interface Entry {
   text: string;
   traceparent: string | undefined;
   attempt?: Attempt;
+  step?: TestStep & { name: string };
 }
 
 interface Fields {
@@ -41,12 +54,21 @@ interface Fields {
   [name: string]: unknown;
 }
 
+interface Settlement {
+  outcome: string;
+  result?: unknown;
+  error?: string;
+  add?: { step: string; payload?: unknown }[];
+}
+
 const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(\/cancel)?)?$/;
 const usualTimeout = 30 * 60_000;
 
 /** @internal The jobs of a TestKelpie, behind the few routes of the API that producers use. */
 export class Memory {
   readonly #entries = new Map<string, Entry>(); // by queue and id
+  /** The lines of each started flow, by its id. */
+  readonly flows = new Map<string, Record<string, unknown>[]>();
   #fence = 0;
 
   jobs(): RecordedJob[] {
@@ -55,11 +77,20 @@ export class Memory {
 
   clear(): void {
     this.#entries.clear();
+    this.flows.clear();
+  }
+
+  storeStep(text: string, step: Entry["step"]): RecordedJob {
+    const { error } = this.#store(text, undefined, step);
+    if (error) throw new TypeError(error);
+    return this.jobs().at(-1) as RecordedJob;
   }
 
   async fetch(url: string, { method, body, headers }: RequestInit): Promise<Response> {
-    const { pathname } = new URL(url);
+    const { pathname, searchParams } = new URL(url);
     const traceparent = new Headers(headers).get("traceparent") ?? undefined;
+    if (method === "POST" && pathname === "/v1/flows")
+      return this.#startFlow(searchParams.get("id") ?? "", String(body));
     if (method === "POST" && pathname === "/v1/jobs") {
       const texts = String(body).trimEnd().split("\n");
       const lines = texts.map((text) => this.#store(text, traceparent));
@@ -96,17 +127,35 @@ export class Memory {
     }
   }
 
-  #store(text: string, traceparent: string | undefined): { id: string; error?: string } {
+  #startFlow(id: string, file: string): Response {
+    if (this.flows.has(id)) return problem(409, "flow-exists", `flow ${id} exists`);
+    this.flows.set(id, file.trimEnd().split("\n").map(parseJson) as Record<string, unknown>[]);
+    return answer(201, "{}");
+  }
+
+  #store(text: string, traceparent: string | undefined, step?: Entry["step"]): { id: string; error?: string } {
     const { kind, queue = "default", id = crypto.randomUUID(), payload, ...fields } = parseJson(text) as Fields;
     if (this.#entries.has(`${queue} ${id}`)) return { id, error: `job ${id} exists` };
     const state = fields.delay || fields.at ? "delayed" : "waiting";
-    const job: RecordedJob = { id, queue, kind, data: payload, fields, state, runs: 0, errors: [], log: [], hold: 0 };
-    this.#entries.set(`${queue} ${id}`, { job, text, traceparent });
+    const job: RecordedJob = {
+      id,
+      queue,
+      kind,
+      data: payload,
+      fields,
+      state,
+      runs: 0,
+      errors: [],
+      log: [],
+      hold: 0,
+      added: [],
+    };
+    this.#entries.set(`${queue} ${id}`, { job, text, traceparent, step });
     return { id };
   }
 
   async #run(entry: Entry, handlers: Handlers): Promise<void> {
-    const { job, text, traceparent } = entry;
+    const { job, text, traceparent, step } = entry;
     const maxAttempts = Number(job.fields.max_attempts ?? 3);
     const leased = {
       id: job.id,
@@ -122,22 +171,39 @@ export class Memory {
       traceparent,
       group: job.fields.group === "-" ? undefined : job.fields.group,
       order: job.fields.order,
+      ...(step && { flow: "test", step: step.name, inputs: Boolean(step.inputs), adds_to: [step.addsTo ?? []].flat() }),
     } as LeasedJob;
-    entry.attempt = new Attempt(leased, (_, { progress, log }: Report) => {
+    const report = (_: string, { progress, log }: Report): void => {
       if (progress) job.progress = progress;
       if (log !== undefined) job.log.push(log);
-    });
+    };
+    entry.attempt = new Attempt(leased, report, inputsOf(step?.inputs ?? {}));
     job.state = "active";
     job.runs++;
     const settled = parseJson(`{${await handlers.run(entry.attempt)}}`);
     job.hold = entry.attempt.hold;
     if (entry.attempt.stopped) return;
-    const { outcome, result, error } = settled as { outcome: string; result?: unknown; error?: string };
+    const { outcome, result, error, add = [] } = settled as Settlement;
+    job.added = add.map(({ step, payload }) => ({ step, data: payload }));
     if (error !== undefined) job.errors.push(error);
     if (outcome === "completed") Object.assign(job, { state: "completed", result });
     else if (outcome === "snoozed") job.state = "delayed";
     else job.state = outcome === "dead" || job.errors.length >= maxAttempts ? "dead" : "waiting";
   }
+}
+
+function inputsOf(results: NonNullable<TestStep["inputs"]>): ReadInputs {
+  return async ({ step: only }) => {
+    if (only && !Object.hasOwn(results, only)) throw new Discard(`cannot read the inputs: step ${only} is no input`);
+    const inputs = (only ? [only] : Object.keys(results)).flatMap((step) =>
+      (results[step] ?? []).map((result, index) => {
+        const end =
+          result instanceof Error ? { state: "failed", error: result.message } : { state: "completed", result };
+        return { step, index, id: `${step}:${index}`, ...end };
+      }),
+    );
+    return { inputs: parseJson(toJson(inputs, { bigint: true }) as string) as SentJob[] };
+  };
 }
 
 function answer(status: number, text: string | undefined, type = "json"): Response {

@@ -4,7 +4,7 @@ import { queueOf } from "../options.js";
 import { Discard, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
 import type { Attempt, Job } from "./job.js";
-import { completed, headline, interrupted, thrown } from "./outcome.js";
+import { completed, headline, interrupted, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import type { Logger } from "./settings.js";
 
@@ -76,7 +76,7 @@ export class Handlers {
       if (definition.schema) job.data = await validate(definition.schema, job.data).catch(badPayload);
       const result = await (this.#middleware.length > 0 ? this.#chain(job, handler) : call(handler, job));
       if (job.knowsStop) return interrupted(job);
-      return completed(definition.keepsResult ? result : undefined);
+      return withAdded(job, completed(definition.keepsResult || job.isInFlow ? result : undefined));
     } catch (error) {
       if (job.stopped) return interrupted(job);
       if (!(error instanceof Snooze)) void this.#report(error, job);

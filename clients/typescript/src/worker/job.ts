@@ -1,5 +1,8 @@
 import { type Duration, millis, sleep } from "../duration.js";
 import { KelpieError } from "../errors.js";
+import { type FlowJob, flowJobOf } from "../flow.js";
+import { Discard } from "../outcomes.js";
+import { Added, type ReadInputs } from "./flow-io.js";
 import type { LeasedJob, Report } from "./protocol.js";
 
 const stopTexts = {
@@ -28,6 +31,10 @@ export interface Job<Data = unknown> {
   readonly data: Data;
   readonly group: string | undefined;
   readonly order: "strict" | "skip-dead" | undefined;
+  /** The id of its flow. */
+  readonly flow: string | undefined;
+  /** The name of its step in the flow. */
+  readonly step: string | undefined;
   /** From 1. */
   readonly attempt: number;
   readonly maxAttempts: number;
@@ -52,6 +59,17 @@ export interface Job<Data = unknown> {
    * decides about its own job. The longest of several holds counts. Without a group it does nothing.
    */
   holdGroup(duration: Duration): void;
+  /**
+   * Yields the jobs of all steps in `inputs` or of one, in order. They are read in pages. If a page cannot be
+   * read, it throws a Snooze: let it pass.
+   */
+  inputs<Result = unknown>(step?: string): AsyncGenerator<FlowJob<Result>, void>;
+  /** Like `inputs`, but yields the results of the completed jobs. */
+  results<Result = unknown>(step: string): AsyncGenerator<Result, void>;
+  /** Like `results`, for a step with one job. It throws a Discard if that has not completed. */
+  result<Result = unknown>(step: string): Promise<Result>;
+  /** Adds a job to a step in `addsTo`. It counts only if this attempt completes. A bad job throws a Discard. */
+  add<Input = unknown>(step: string, data?: Input): void;
   /** Waits. It throws as soon as the handler must stop. */
   sleep(duration: Duration): Promise<void>;
   /** Throws if the handler must stop. */
@@ -68,6 +86,8 @@ export class Attempt implements Job {
   readonly kind: string;
   readonly group: string | undefined;
   readonly order: Job["order"];
+  readonly flow: string | undefined;
+  readonly step: string | undefined;
   readonly attempt: number;
   readonly maxAttempts: number;
   readonly fence: number;
@@ -75,18 +95,22 @@ export class Attempt implements Job {
   readonly traceparent: string | undefined;
   readonly #leased: LeasedJob;
   readonly #report: (lease: string, report: Report) => void;
+  readonly #readInputs: ReadInputs;
+  #added: Added | undefined;
   #data: unknown; // private, so that a logged job shows no payload
   #stopped: JobStopped | undefined;
   #abort: AbortController | undefined;
   #checked = false; // check() has thrown
   #hold = 0;
 
-  constructor(leased: LeasedJob, report: (lease: string, report: Report) => void) {
+  constructor(leased: LeasedJob, report: (lease: string, report: Report) => void, readInputs: ReadInputs) {
     this.id = leased.id;
     this.queue = leased.queue;
     this.kind = leased.kind;
     this.group = leased.group;
     this.order = leased.order;
+    this.flow = leased.flow;
+    this.step = leased.step;
     this.attempt = leased.attempt;
     this.maxAttempts = leased.max_attempts;
     this.fence = leased.fence;
@@ -94,6 +118,7 @@ export class Attempt implements Job {
     this.traceparent = leased.traceparent;
     this.#leased = leased;
     this.#report = report;
+    this.#readInputs = readInputs;
     this.#data = leased.payload;
   }
 
@@ -112,6 +137,16 @@ export class Attempt implements Job {
   /** Of its group, in whole milliseconds. */
   get hold(): number {
     return this.#hold;
+  }
+
+  /** The JSON of each job that it adds. */
+  get added(): string[] | undefined {
+    return this.#added?.entries;
+  }
+
+  /** A flow keeps each result. A lease from a node of 8dbb807 names no flow, but has the id. */
+  get isInFlow(): boolean {
+    return this.flow !== undefined || /^flow:[\w-]+:\d+:/.test(this.id);
   }
 
   get hasBinaryPayload(): boolean {
@@ -155,6 +190,35 @@ export class Attempt implements Job {
   holdGroup(duration: Duration): void {
     const ms = Math.ceil(Math.min(millis("duration", duration), longestHold));
     if (this.group) this.#hold = Math.max(this.#hold, ms);
+  }
+
+  async *inputs<Result>(step?: string): AsyncGenerator<FlowJob<Result>, void> {
+    if (!this.#leased.inputs) throw new Discard("the job has no inputs: it must be in a step with inputs");
+    let cursor: string | undefined;
+    do {
+      this.check();
+      const page = await this.#readInputs({ lease: this.lease, step, cursor });
+      yield* page.inputs.map(flowJobOf<Result>);
+      cursor = page.next;
+    } while (cursor);
+  }
+
+  async *results<Result>(step: string): AsyncGenerator<Result, void> {
+    for await (const { state, result } of this.inputs(step)) if (state === "completed") yield result as Result;
+  }
+
+  async result<Result>(step: string): Promise<Result> {
+    const all: Result[] = [];
+    for await (const result of this.results<Result>(step)) {
+      if (all.push(result) > 1) throw new Discard(`step ${step} has more than one completed job`);
+    }
+    if (all.length === 0) throw new Discard(`step ${step} has no completed job`);
+    return all[0] as Result;
+  }
+
+  add(step: string, data?: unknown): void {
+    this.#added ??= new Added(this.#leased.adds_to ?? []);
+    this.#added.add(step, data);
   }
 
   sleep(duration: Duration): Promise<void> {

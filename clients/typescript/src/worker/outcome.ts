@@ -38,6 +38,10 @@ export function interrupted(job: Attempt): Outcome {
   return job.maxAttempts === 1 ? outcome({ outcome: "failed", error: job.stopped?.message }) : released;
 }
 
+export function withAdded({ added }: Attempt, fields: Outcome): Outcome {
+  return added?.length ? `${fields},"add":[${added.join(",")}]` : fields;
+}
+
 /** The hold is the last field, where the settler looks for it. */
 export function withHold({ hold }: Attempt, fields: Outcome): Outcome {
   return hold > 0 ? `${fields},"hold_group":"${hold}ms"` : fields;

@@ -1,6 +1,6 @@
 // A worker has two threads. The main one runs the handlers and counts the slots. The other one
-// does all HTTP: polls, heartbeats and results. So a handler that blocks the event loop loses no
-// lease, not even that of a job which arrives meanwhile. The threads exchange these messages.
+// does the HTTP of leases: polls, heartbeats and results. So a handler that blocks the event loop
+// loses no lease, not even that of a job which arrives meanwhile. The threads exchange these messages.
 
 import type { MessagePort } from "node:worker_threads";
 import type { Problem } from "../errors.js";
@@ -34,6 +34,10 @@ export interface LeasedJob {
   traceparent?: string;
   group?: string;
   order?: "strict" | "skip-dead";
+  flow?: string;
+  step?: string;
+  inputs?: boolean;
+  adds_to?: string[];
   payload?: unknown;
   payload_base64?: string;
 }

@@ -1,7 +1,9 @@
 import { after } from "../duration.js";
 import { errorOf, KelpieError } from "../errors.js";
 import { parseJson } from "../json.js";
-import type { Connection } from "../nodes.js";
+import { type Connection, Nodes } from "../nodes.js";
+import { socketTransport } from "../socket-transport.js";
+import { inputsFrom, type ReadInputs } from "./flow-io.js";
 import type { Handlers } from "./handlers.js";
 import { Attempt } from "./job.js";
 import { Link } from "./link.js";
@@ -21,6 +23,7 @@ export class Session {
   readonly #requestTimeout: number;
   readonly #slots: Slots;
   readonly #link: Link;
+  readonly #readInputs: ReadInputs;
   #leases: string[] = []; // that have ended since the last flush
   #outcomes: Outcome[] = [];
   #flushDue = false;
@@ -36,6 +39,7 @@ export class Session {
     const kinds = handlers.kinds();
     this.#settings = settings;
     this.#requestTimeout = connection.requestTimeout;
+    this.#readInputs = inputsFrom(new Nodes(connection, socketTransport(connection.ca)), logger);
     this.#slots = new Slots(handlers, settings, {
       ended: (ended, outcome) => {
         this.#leases.push(ended);
@@ -117,7 +121,7 @@ export class Session {
 
   #start(jobs: LeasedJob[]): void {
     this.#polling = false;
-    for (const job of jobs) this.#slots.reserve(new Attempt(job, this.#report));
+    for (const job of jobs) this.#slots.reserve(new Attempt(job, this.#report, this.#readInputs));
     if (this.#closing) this.#slots.releaseUnstarted();
     for (const job of jobs) {
       this.#link.catchUp(); // the job may have been stopped while a handler blocked

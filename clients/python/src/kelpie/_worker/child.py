@@ -96,6 +96,7 @@ class _Child:
     def __init__(self, app: App, pipe: Connection, concurrency: int) -> None:
         self._handlers = app._handlers
         self._hooks = app._hooks
+        self._read_inputs = app._client.inputs
         self._pipe = pipe
         self._concurrency = concurrency
         self._outbox = _Outbox(pipe)
@@ -136,7 +137,7 @@ class _Child:
         for_loop = []
         for text in batch:
             fields: dict[str, Any] = marshal.loads(text)
-            job = self._jobs[fields["lease"]] = Job(fields, self._outbox.report)
+            job = self._jobs[fields["lease"]] = Job(fields, self._outbox.report, self._read_inputs)
             handler = self._handlers.get(fields["kind"])
             if not handler:  # the poll has named no kinds, or the code has changed since
                 failure = b'{"outcome":"failed","error":"the worker has no task of this kind"}'

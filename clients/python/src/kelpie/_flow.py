@@ -1,0 +1,163 @@
+"""A started flow, as its producer sees it."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal, TypeAlias
+from urllib.parse import urlencode
+
+from ._client import Backend, Record, flow_path, segment
+from ._codec import parse_time
+from ._errors import Conflict, NotFound
+from ._flow_job import FlowJob, flow_job
+from ._handle import deadline_of, wait_in_thread
+from ._request import Duration
+from ._threads import each_in_thread, in_thread
+from ._transport import Interrupt
+
+FlowState: TypeAlias = Literal["running", "completed", "failed", "cancelled"]
+
+
+@dataclass(frozen=True, slots=True)
+class StepInfo:
+    step: str
+    kind: str
+    queue: str
+    after: list[str]
+    state: Literal["blocked", "running", "completed", "failed", "skipped", "cancelled"]
+    jobs: int
+    completed: int
+    failed: int
+    waits_for: str
+    """Names the older nodes that hold the step up."""
+
+
+@dataclass(frozen=True, slots=True)
+class FlowInfo:
+    id: str
+    state: FlowState
+    started_at: datetime
+    finished_at: datetime | None
+    steps: list[StepInfo]
+
+
+class FlowHandle:
+    """Reads and changes a flow. `App.flow(id)` makes one in another process.
+
+    Its calls raise NotFound if the flow was removed, is no longer kept, or never existed.
+    """
+
+    def __init__(self, backend: Backend, id: str) -> None:
+        self.id = id
+        self._backend = backend
+        self._path = flow_path(id)
+
+    def __repr__(self) -> str:
+        return f"FlowHandle(id={self.id!r})"
+
+    def get(self) -> FlowInfo:
+        """Return the state of the flow and of its steps."""
+        return _info(self._backend.request("GET", self._path, None))
+
+    async def aget(self) -> FlowInfo:
+        """Like `get`, for asyncio."""
+        return await in_thread(self.get)
+
+    def wait(self, timeout: Duration | None = None) -> FlowInfo:
+        """Return the flow when it has ended, also if it has failed. Raise TimeoutError before."""
+        return self._wait(deadline_of(timeout), Interrupt())
+
+    async def async_wait(self, timeout: Duration | None = None) -> FlowInfo:
+        """Like `wait`, for asyncio. Cancelling the wait does not cancel the flow."""
+        return await wait_in_thread(self._wait, timeout, f"flow {self.id}")
+
+    def jobs(self, step: str, *, failed: bool = False) -> Iterator[FlowJob]:
+        """Yield the jobs of a step in order, or only the failed ones. They are read in pages."""
+        for page in self._job_pages(step, failed):
+            yield from page
+
+    def ajobs(self, step: str, *, failed: bool = False) -> AsyncIterator[FlowJob]:
+        """Like `jobs`, for asyncio."""
+        return each_in_thread(self._job_pages(step, failed))
+
+    def retry(self) -> bool:
+        """Run the failed jobs again. Return False if the flow has completed or is cancelled."""
+        with contextlib.suppress(Conflict):
+            self._backend.request("POST", f"{self._path}/retry", None)
+            return True
+        return False
+
+    async def aretry(self) -> bool:
+        """Like `retry`, for asyncio."""
+        return await in_thread(self.retry)
+
+    def cancel(self) -> bool:
+        """Cancel the jobs, and start no more steps. Return False if the flow has completed."""
+        try:
+            self._backend.request("POST", f"{self._path}/cancel", None)
+        except Conflict:
+            return self.get().state == "cancelled"
+        return True
+
+    async def acancel(self) -> bool:
+        """Like `cancel`, for asyncio."""
+        return await in_thread(self.cancel)
+
+    def remove(self) -> bool:
+        """Remove the flow and free its id; False if it is gone. Raise Conflict while it runs."""
+        try:
+            self._backend.request("DELETE", self._path, None)
+        except NotFound as error:
+            if error.problem.get("type") != "/problems/not-found":
+                raise
+            return False
+        return True
+
+    async def aremove(self) -> bool:
+        """Like `remove`, for asyncio."""
+        return await in_thread(self.remove)
+
+    def _wait(self, deadline: float, interrupt: Interrupt) -> FlowInfo:
+        return _info(self._backend.wait_flow(self.id, deadline, interrupt))
+
+    def _job_pages(self, step: str, failed: bool) -> Iterator[list[FlowJob]]:
+        path = f"{self._path}/steps/{segment(step)}"
+        for page in _pages(self._backend, path, {"failed": "true" if failed else None}):
+            yield [flow_job(job) for job in page["jobs"]]
+
+
+def flow_pages(backend: Backend, state: FlowState | None) -> Iterator[list[FlowInfo]]:
+    for page in _pages(backend, "/v1/flows", {"state": state}):
+        yield [_info(flow) for flow in page["flows"]]
+
+
+def _pages(backend: Backend, path: str, query: dict[str, Any]) -> Iterator[Record]:
+    while True:
+        given = urlencode({name: value for name, value in query.items() if value})
+        page = backend.request("GET", f"{path}?{given}", None)
+        yield page
+        if not page.get("next"):
+            return
+        query["cursor"] = page["next"]
+
+
+def _info(flow: Record) -> FlowInfo:
+    steps = [
+        StepInfo(
+            step=step["step"],
+            kind=step["kind"],
+            queue=step["queue"],
+            after=step.get("after") or [],
+            state=step["state"],
+            jobs=step["jobs"],
+            completed=step["completed"],
+            failed=step["failed"],
+            waits_for=step.get("waits_for") or "",
+        )
+        for step in flow["steps"]
+    ]
+    finished_at = parse_time(flow["finished_at"]) if flow.get("finished_at") else None
+    return FlowInfo(flow["id"], flow["state"], parse_time(flow["started_at"]), finished_at, steps)

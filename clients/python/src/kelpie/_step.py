@@ -1,0 +1,109 @@
+"""The steps of a flow that has not started yet."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+
+from ._codec import encode
+from ._request import JobOptions, Request, check_payload, check_request, job_fields
+from ._task import Enqueuer
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+Names: TypeAlias = str | Iterable[str]
+When: TypeAlias = Literal["completed", "ended", "failed"]
+
+_KEPT_BY_FLOW = ("await", "retention")  # a task may have them for its jobs outside of flows
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One job or a batch of jobs, for `App.start_flow`. Make it with `Step.job` or `Step.batch`.
+
+    Both take these arguments. All but `when` are the name of a step, or several names.
+
+    Args:
+        after: The earlier steps to wait for.
+        inputs: Like `after`, and the jobs can read the results of these steps.
+        when: How these steps must end. The default is "completed".
+        adds_to: The steps to which its jobs may add: its own, or batches that wait for it.
+    """
+
+    name: str
+    lines: bytes = field(repr=False)
+    """Its part of a flow file."""
+
+    @staticmethod
+    def job(
+        name: str,
+        request: Request[Any],
+        *,
+        after: Names = (),
+        inputs: Names = (),
+        when: When | None = None,
+        adds_to: Names = (),
+    ) -> Step:
+        """Return a step with one job, such as `Step.job("scan", scan.request(17))`."""
+        check_request(request)
+        fields = json.loads(request.body) | {"idempotency_key": request.idempotency_key}
+        return Step(name, _definition(name, fields, when, after, inputs, adds_to))
+
+    @staticmethod
+    def batch(
+        name: str,
+        task: Enqueuer[..., Any] | str,
+        payloads: Iterable[Any] = (),
+        *,
+        after: Names = (),
+        inputs: Names = (),
+        when: When | None = None,
+        adds_to: Names = (),
+        **options: Unpack[JobOptions],
+    ) -> Step:
+        """Return a step with a job for each `task.payload(...)`. All have the same options.
+
+        For another program, `task` is a kind, and each payload is any JSON value.
+        """
+        if isinstance(task, Enqueuer):
+            options = {**task._options, **options}
+            task = task.kind
+        if not isinstance(task, str):
+            raise TypeError(f"step {name}: expected a task or a kind, got {type(task).__name__}")
+        if isinstance(payloads, str | bytes | dict):
+            raise TypeError(f"step {name}: expected a list of payloads, got one payload")
+        fields = {"kind": task, "batch": True, **job_fields(options)}
+        lines = [_definition(name, fields, when, after, inputs, adds_to)]
+        lines += (encode({"step": name, "payload": check_payload(one)}) for one in payloads)
+        return Step(name, b"\n".join(lines))
+
+
+def _definition(
+    name: str, fields: dict[str, Any], when: When | None, after: Names, inputs: Names, adds: Names
+) -> bytes:
+    for option in "idempotency_key", "traceparent":
+        if fields.pop(option, None):
+            raise ValueError(f"step {name}: has no {option}; see id and traceparent of start_flow")
+    line = {"step": name} | {k: v for k, v in fields.items() if k not in _KEPT_BY_FLOW}
+    links = {"after": step_names(after), "inputs": step_names(inputs), "adds_to": step_names(adds)}
+    return encode(line | {k: v for k, v in {**links, "when": when}.items() if v})
+
+
+def step_names(names: Names) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
+def flow_file(steps: Iterable[Step]) -> bytes:
+    parts: dict[str, bytes] = {}
+    for step in steps:
+        if not isinstance(step, Step):
+            raise TypeError(f"expected Step.job(...) or Step.batch(...), got {type(step).__name__}")
+        if step.name in parts:
+            raise ValueError(f"step {step.name}: two steps have this name")
+        parts[step.name] = step.lines
+    if not parts:
+        raise ValueError("a flow needs a step")
+    return b"\n".join([*parts.values(), b""])

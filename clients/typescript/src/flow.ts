@@ -1,0 +1,208 @@
+import { type Duration, durationText } from "./duration.js";
+import { ApiError, FlowExists, OutcomeUnknown } from "./errors.js";
+import { type Api, resultOf, segment, type WaitOptions, waitForEnd } from "./handle.js";
+import { parseJson } from "./json.js";
+import { Tries } from "./nodes.js";
+import { flowFile, type Step } from "./step.js";
+
+export type FlowState = "running" | "completed" | "failed" | "cancelled";
+
+export interface FlowOptions {
+  /** A second flow with this id is refused until the first one is deleted. Default: a random one. */
+  id?: string | undefined;
+  /** How long the flow is kept after its end. Default 1 hour. */
+  retention?: Duration | undefined;
+  /** The W3C trace context that its jobs continue. */
+  traceparent?: string | undefined;
+  signal?: AbortSignal | undefined;
+}
+
+export interface FlowInfo {
+  id: string;
+  state: FlowState;
+  startedAt: Date;
+  finishedAt: Date | undefined;
+  steps: StepInfo[];
+}
+
+export interface StepInfo {
+  step: string;
+  kind: string;
+  queue: string;
+  after: string[];
+  state: "blocked" | "skipped" | FlowState;
+  jobs: number;
+  completed: number;
+  failed: number;
+  /** Names the older nodes that hold the step up. */
+  waitsFor: string | undefined;
+}
+
+/** A job of a step. Inputs have ended, so they are never open. */
+export interface FlowJob<Result = unknown> {
+  step: string;
+  index: number;
+  id: string;
+  state: "open" | "completed" | "failed";
+  /** One that is not JSON comes as a Uint8Array. */
+  result: Result | undefined;
+  error: string | undefined;
+}
+
+/** @internal A FlowJob as a node sends it. */
+export type SentJob = Omit<FlowJob, "result" | "error"> & { result?: unknown; result_base64?: string; error?: string };
+
+interface SentFlow {
+  id: string;
+  state: FlowState;
+  started_at: string;
+  finished_at?: string | null;
+  steps: (Omit<StepInfo, "waitsFor"> & { waits_for?: string })[];
+}
+
+interface Abortable {
+  signal?: AbortSignal | undefined;
+}
+
+const slowestStart = 100; // bytes a millisecond; a node that stores a flow more slowly counts as silent
+
+/** A started flow. Its calls throw an ApiError with the status 404 if it was removed, or is no longer kept. */
+export class FlowHandle {
+  readonly id: string;
+  readonly #api: Api;
+  readonly #path: string;
+
+  /** @internal */
+  constructor(api: Api, id: string) {
+    this.id = id;
+    this.#api = api;
+    this.#path = `/v1/flows/${segment("id", id)}`;
+  }
+
+  /** Returns the state of the flow and of its steps. */
+  async get({ signal }: Abortable = {}): Promise<FlowInfo> {
+    return infoOf(await send(this.#api, "GET", this.#path, signal));
+  }
+
+  /**
+   * Returns the flow when it has ended, also if it has failed. It waits through restarts of nodes and Redis.
+   * @throws TimeoutError, or the reason of the signal
+   */
+  async wait(options: WaitOptions = {}): Promise<FlowInfo> {
+    const ends = ["completed", "failed", "cancelled"];
+    return infoOf(await waitForEnd(this.#api, `flow ${this.id}`, this.#path, ends, options));
+  }
+
+  /** Yields the jobs of a step in order, or only the failed ones. They are read in pages. */
+  async *jobs<Result = unknown>(
+    step: string,
+    { failed, signal }: Abortable & { failed?: boolean | undefined } = {},
+  ): AsyncGenerator<FlowJob<Result>, void> {
+    const path = `${this.#path}/steps/${segment("step", step)}`;
+    for await (const page of pages<{ jobs: SentJob[] }>(this.#api, path, failed ? { failed: "true" } : {}, signal)) {
+      yield* page.jobs.map(flowJobOf<Result>);
+    }
+  }
+
+  /** Runs the failed jobs again. It returns false if the flow has completed or is cancelled. */
+  retry({ signal }: Abortable = {}): Promise<boolean> {
+    return this.#change("POST", "/retry", "/problems/wrong-state", signal);
+  }
+
+  /** Cancels the jobs, and starts no more steps. It returns false if the flow has completed. */
+  async cancel({ signal }: Abortable = {}): Promise<boolean> {
+    const changed = await this.#change("POST", "/cancel", "/problems/wrong-state", signal);
+    return changed || (await this.get({ signal })).state === "cancelled";
+  }
+
+  /**
+   * Removes the flow, and frees its id. It returns false if the flow is gone.
+   * @throws an ApiError with the status 409 while the flow runs
+   */
+  remove({ signal }: Abortable = {}): Promise<boolean> {
+    return this.#change("DELETE", "", "/problems/not-found", signal);
+  }
+
+  /** Returns false for a refusal of the expected type. */
+  async #change(method: string, suffix: string, expected: string, signal: AbortSignal | undefined): Promise<boolean> {
+    try {
+      await send(this.#api, method, this.#path + suffix, signal);
+      return true;
+    } catch (error) {
+      if (error instanceof ApiError && error.type === expected) return false;
+      throw error;
+    }
+  }
+}
+
+/** @internal Each start has an id, so a repeat starts no second flow. */
+export async function startFlow(
+  api: Api,
+  steps: Iterable<Step>,
+  { id = crypto.randomUUID(), retention, signal }: FlowOptions,
+  trace: Record<string, string>,
+): Promise<FlowHandle> {
+  const flow = new FlowHandle(api, id);
+  const query = new URLSearchParams({ id });
+  if (retention !== undefined) query.set("retention", durationText("retention", retention));
+  const body = await flowFile(steps);
+  const wait = body.length / slowestStart;
+  const headers = { ...trace, "content-type": "application/jsonl" };
+  const call = { method: "POST", path: `/v1/flows?${query}`, body, headers, wait, signal, read: parseJson };
+  const tries = new Tries();
+  await api.nodes.repeat(call, api.retryFor + wait, tries).catch((error: unknown) => {
+    if (error instanceof FlowExists && tries.uncertain) return;
+    throw error instanceof OutcomeUnknown ? new OutcomeUnknown(error.message, id) : error;
+  });
+  return flow;
+}
+
+/** @internal */
+export async function* listFlows(api: Api, state?: FlowState, signal?: AbortSignal): AsyncGenerator<FlowInfo, void> {
+  for await (const page of pages<{ flows: SentFlow[] }>(api, "/v1/flows", state ? { state } : {}, signal)) {
+    yield* page.flows.map(infoOf);
+  }
+}
+
+/** @internal */
+export function flowJobOf<Result>(job: SentJob): FlowJob<Result> {
+  const { step, index, id, state, error } = job;
+  return { step, index, id, state, result: resultOf(job) as Result, error };
+}
+
+function send<T>(api: Api, method: string, path: string, signal: AbortSignal | undefined): Promise<T> {
+  const read = (text: string): T => (method === "DELETE" ? undefined : parseJson(text)) as T;
+  return api.nodes.repeat({ method, path, signal, read }, api.retryFor);
+}
+
+async function* pages<T>(api: Api, path: string, filter: Record<string, string>, signal?: AbortSignal) {
+  const query = new URLSearchParams(filter);
+  for (;;) {
+    const page = await send<T & { next: string | null }>(api, "GET", `${path}?${query}`, signal);
+    yield page;
+    if (!page.next) return;
+    query.set("cursor", page.next);
+  }
+}
+
+function infoOf({ id, state, started_at, finished_at, steps }: SentFlow): FlowInfo {
+  return {
+    id,
+    state,
+    startedAt: new Date(started_at),
+    finishedAt: finished_at ? new Date(finished_at) : undefined,
+    steps: steps.map(({ step, kind, queue, after, state, jobs, completed, failed, waits_for }) => {
+      return {
+        step,
+        kind,
+        queue,
+        after: after ?? [],
+        state,
+        jobs,
+        completed,
+        failed,
+        waitsFor: waits_for || undefined,
+      };
+    }),
+  };
+}

@@ -1,0 +1,99 @@
+// The steps of a flow that has not started yet, and the flow file that they make.
+
+import { encodeJob, encodePayload, type JobDefinition, type JobRequest } from "./definition.js";
+import { type FieldTable, type JobOptions, jobFields, mergeOptions, translate } from "./options.js";
+
+/** The name of a step, or several. */
+type Names = string | readonly string[];
+
+export interface StepLinks {
+  /** The earlier steps to wait for. */
+  after?: Names | undefined;
+  /** Like `after`, and the jobs can read the results of these steps. */
+  inputs?: Names | undefined;
+  /** How these steps must end. Default "completed". */
+  when?: "completed" | "ended" | "failed" | undefined;
+  /** The steps to which its jobs may add: its own, or batches that wait for it. */
+  addsTo?: Names | undefined;
+}
+
+/** A flow gives its jobs their ids, and keeps them. */
+export type BatchOptions = StepLinks &
+  Omit<JobOptions, "id" | "keepResult" | "retention" | `unique${string}` | "onDuplicate">;
+
+const linkFields: FieldTable<StepLinks> = {
+  after: (names) => ({ after: [names].flat() }),
+  inputs: (names) => ({ inputs: [names].flat() }),
+  when: (when) => ({ when }),
+  addsTo: (names) => ({ adds_to: [names].flat() }),
+};
+
+/** A definition may have these for its jobs outside of flows. JSON omits them. */
+const keptByFlow = { await: undefined, retention: undefined };
+
+/** One job or a batch of jobs, for `startFlow`. */
+export class Step {
+  readonly #encode: () => Promise<string>;
+
+  private constructor(
+    readonly name: string,
+    encode: () => Promise<string>,
+  ) {
+    this.#encode = encode;
+  }
+
+  /** Returns a step with one job, such as `Step.job("scan", scan.request({ album }))`. */
+  static job(name: string, job: JobRequest, links: StepLinks = {}): Step {
+    const fields = { step: name, ...translate(linkFields, links), ...keptByFlow };
+    return new Step(name, () => encodeJob(job, fields));
+  }
+
+  /** Returns a step with a job for each payload. All have the same options. Give a definition, or a foreign kind. */
+  static batch<Input>(
+    name: string,
+    job: JobDefinition<Input, unknown, unknown>,
+    payloads?: Iterable<NoInfer<Input>>,
+    options?: BatchOptions,
+  ): Step;
+  static batch(name: string, kind: string, payloads?: Iterable<unknown>, options?: BatchOptions): Step;
+  static batch(
+    name: string,
+    job: JobDefinition<unknown> | string,
+    payloads: Iterable<unknown> = [],
+    { after, inputs, when, addsTo, ...own }: BatchOptions = {},
+  ): Step {
+    if (typeof job !== "string" && !job?.request) throw new TypeError("job: must come from defineJob, or be a kind");
+    if (typeof payloads !== "object" || !payloads?.[Symbol.iterator]) throw new TypeError("payloads: must be a list");
+    const { kind, options, schema } = typeof job === "string" ? { kind: job, options: {}, schema: undefined } : job;
+    const links = translate(linkFields, { after, inputs, when, addsTo });
+    const fields = { step: name, kind, batch: true, ...jobFields(mergeOptions(options, own)), ...links, ...keptByFlow };
+    const all = [...payloads]; // a start may be repeated
+    return new Step(name, async () => {
+      const lines = [JSON.stringify(fields)];
+      for (const data of all) lines.push(stepLine(name, await encodePayload(data, schema)));
+      return lines.join("\n");
+    });
+  }
+
+  /** @internal Returns its lines of a flow file. */
+  encode(): Promise<string> {
+    return this.#encode();
+  }
+}
+
+/** @internal Returns the JSON of a job that joins a step. */
+export function stepLine(step: string, payload: string | undefined): string {
+  return `{"step":${JSON.stringify(step)}${payload === undefined ? "" : `,"payload":${payload}`}}`;
+}
+
+/** @internal */
+export async function flowFile(steps: Iterable<Step>): Promise<string> {
+  const parts = new Map<string, string>();
+  for (const step of steps) {
+    if (typeof step?.encode !== "function") throw new TypeError("steps: each must come from Step.job or Step.batch");
+    if (parts.has(step.name)) throw new TypeError(`step ${step.name}: two steps have this name`);
+    parts.set(step.name, await step.encode());
+  }
+  if (parts.size === 0) throw new TypeError("steps: a flow needs a step");
+  return [...parts.values(), ""].join("\n");
+}
