@@ -148,7 +148,7 @@ def test_a_later_page_that_fails_snoozes_the_job(app: kelpie.App) -> None:
 
     job = kelpie.Job({"id": "1", "lease": "l", "inputs": True}, lambda *_: None, read)
     settlement = run(app._hooks, app._handlers["count"], job).settlement
-    assert json.loads(settlement or "") == {"outcome": "snoozed", "after": "5000ms"}
+    assert json.loads(settlement or "") == {"outcome": "snoozed", "after": "2000ms"}
 
 
 def test_a_result_is_sent_if_an_older_node_names_no_flow(app: kelpie.App) -> None:
@@ -156,6 +156,6 @@ def test_a_result_is_sent_if_an_older_node_names_no_flow(app: kelpie.App) -> Non
     def one() -> int:
         return 1
 
-    for id, sent in ("flow:0a1b:2:0", True), ("flow:mine", False):
+    for id, sent in (f"flow:{1:024x}:2:0", True), ("flow:mine", False):
         job = kelpie.Job({"id": id}, lambda *_: None, lambda _: {})
         assert (b"result" in (run(app._hooks, app._handlers["one"], job).settlement or b"")) == sent

@@ -23,6 +23,8 @@ export interface FlowInfo {
   startedAt: Date;
   finishedAt: Date | undefined;
   steps: StepInfo[];
+  /** It was cancelled, and some jobs have not ended yet. */
+  cancelling: boolean;
 }
 
 export interface StepInfo {
@@ -30,7 +32,7 @@ export interface StepInfo {
   kind: string;
   queue: string;
   after: string[];
-  state: "blocked" | "skipped" | FlowState;
+  state: "blocked" | "running" | "completed" | "failed" | "skipped";
   jobs: number;
   completed: number;
   failed: number;
@@ -55,6 +57,7 @@ export type SentJob = Omit<FlowJob, "result" | "error"> & { result?: unknown; re
 interface SentFlow {
   id: string;
   state: FlowState;
+  cancelling?: boolean;
   started_at: string;
   finished_at?: string | null;
   steps: (Omit<StepInfo, "waitsFor"> & { waits_for?: string })[];
@@ -110,9 +113,8 @@ export class FlowHandle {
   }
 
   /** Cancels the jobs, and starts no more steps. It returns false if the flow has completed. */
-  async cancel({ signal }: Abortable = {}): Promise<boolean> {
-    const changed = await this.#change("POST", "/cancel", "/problems/wrong-state", signal);
-    return changed || (await this.get({ signal })).state === "cancelled";
+  cancel({ signal }: Abortable = {}): Promise<boolean> {
+    return this.#change("POST", "/cancel", "/problems/wrong-state", signal);
   }
 
   /**
@@ -185,24 +187,15 @@ async function* pages<T>(api: Api, path: string, filter: Record<string, string>,
   }
 }
 
-function infoOf({ id, state, started_at, finished_at, steps }: SentFlow): FlowInfo {
+function infoOf({ id, state, cancelling = false, started_at, finished_at, steps }: SentFlow): FlowInfo {
   return {
     id,
     state,
+    cancelling,
     startedAt: new Date(started_at),
     finishedAt: finished_at ? new Date(finished_at) : undefined,
     steps: steps.map(({ step, kind, queue, after, state, jobs, completed, failed, waits_for }) => {
-      return {
-        step,
-        kind,
-        queue,
-        after: after ?? [],
-        state,
-        jobs,
-        completed,
-        failed,
-        waitsFor: waits_for || undefined,
-      };
+      return { step, kind, queue, after, state, jobs, completed, failed, waitsFor: waits_for || undefined };
     }),
   };
 }

@@ -108,6 +108,13 @@ test("a list goes on after an empty page", async (t) => {
     call.reply(200, isLast ? { flows: [flow], next: null } : { flows: [], next: "7" });
   });
   assert.deepEqual(await all(new Kelpie({ url, requestTimeout: "1m", retryFor: "1m" }).flows({ state: "failed" })), [
-    { id: "a", state: "failed", startedAt: new Date("2030-01-02"), finishedAt: undefined, steps: [] },
+    {
+      id: "a",
+      state: "failed",
+      cancelling: false,
+      startedAt: new Date("2030-01-02"),
+      finishedAt: undefined,
+      steps: [],
+    },
   ]);
 });

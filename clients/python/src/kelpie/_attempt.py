@@ -24,7 +24,7 @@ from ._trace import is_traced, parent_span
 log = logging.getLogger("kelpie")
 
 MAX_RESULT = 64 << 10
-_FLOW_JOB_ID = re.compile(r"flow:[\w-]+:\d+:")  # a lease from a node of 8dbb807 names no flow
+_FLOW_JOB_ID = re.compile(r"flow:[0-9a-f]{24}:\d+:")  # a node of 8dbb807 names no flow in a lease
 
 
 class Outcome(NamedTuple):

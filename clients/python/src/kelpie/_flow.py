@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from datetime import datetime
@@ -11,7 +10,7 @@ from urllib.parse import urlencode
 
 from ._client import Backend, Record, flow_path, segment
 from ._codec import parse_time
-from ._errors import Conflict, NotFound
+from ._errors import APIError
 from ._flow_job import FlowJob, flow_job
 from ._handle import deadline_of, wait_in_thread
 from ._request import Duration
@@ -27,7 +26,7 @@ class StepInfo:
     kind: str
     queue: str
     after: list[str]
-    state: Literal["blocked", "running", "completed", "failed", "skipped", "cancelled"]
+    state: Literal["blocked", "running", "completed", "failed", "skipped"]
     jobs: int
     completed: int
     failed: int
@@ -42,6 +41,8 @@ class FlowInfo:
     started_at: datetime
     finished_at: datetime | None
     steps: list[StepInfo]
+    cancelling: bool
+    """It was cancelled, and some jobs have not ended yet."""
 
 
 class FlowHandle:
@@ -85,10 +86,7 @@ class FlowHandle:
 
     def retry(self) -> bool:
         """Run the failed jobs again. Return False if the flow has completed or is cancelled."""
-        with contextlib.suppress(Conflict):
-            self._backend.request("POST", f"{self._path}/retry", None)
-            return True
-        return False
+        return self._change("POST", "/retry", "/problems/wrong-state")
 
     async def aretry(self) -> bool:
         """Like `retry`, for asyncio."""
@@ -96,11 +94,7 @@ class FlowHandle:
 
     def cancel(self) -> bool:
         """Cancel the jobs, and start no more steps. Return False if the flow has completed."""
-        try:
-            self._backend.request("POST", f"{self._path}/cancel", None)
-        except Conflict:
-            return self.get().state == "cancelled"
-        return True
+        return self._change("POST", "/cancel", "/problems/wrong-state")
 
     async def acancel(self) -> bool:
         """Like `cancel`, for asyncio."""
@@ -108,17 +102,21 @@ class FlowHandle:
 
     def remove(self) -> bool:
         """Remove the flow and free its id; False if it is gone. Raise Conflict while it runs."""
-        try:
-            self._backend.request("DELETE", self._path, None)
-        except NotFound as error:
-            if error.problem.get("type") != "/problems/not-found":
-                raise
-            return False
-        return True
+        return self._change("DELETE", "", "/problems/not-found")
 
     async def aremove(self) -> bool:
         """Like `remove`, for asyncio."""
         return await in_thread(self.remove)
+
+    def _change(self, method: str, suffix: str, expected: str) -> bool:
+        """Return False for a refusal of the expected type."""
+        try:
+            self._backend.request(method, self._path + suffix, None)
+        except APIError as error:
+            if error.problem.get("type") != expected:
+                raise
+            return False
+        return True
 
     def _wait(self, deadline: float, interrupt: Interrupt) -> FlowInfo:
         return _info(self._backend.wait_flow(self.id, deadline, interrupt))
@@ -150,14 +148,15 @@ def _info(flow: Record) -> FlowInfo:
             step=step["step"],
             kind=step["kind"],
             queue=step["queue"],
-            after=step.get("after") or [],
+            after=step["after"],
             state=step["state"],
             jobs=step["jobs"],
             completed=step["completed"],
             failed=step["failed"],
-            waits_for=step.get("waits_for") or "",
+            waits_for=step["waits_for"],
         )
         for step in flow["steps"]
     ]
-    finished_at = parse_time(flow["finished_at"]) if flow.get("finished_at") else None
-    return FlowInfo(flow["id"], flow["state"], parse_time(flow["started_at"]), finished_at, steps)
+    started, cancelling = parse_time(flow["started_at"]), flow.get("cancelling", False)
+    finished = parse_time(flow["finished_at"]) if flow.get("finished_at") else None
+    return FlowInfo(flow["id"], flow["state"], started, finished, steps, cancelling)

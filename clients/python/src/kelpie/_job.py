@@ -32,7 +32,7 @@ log = logging.getLogger("kelpie")
 MAX_LOG_LINES = 20
 _MAX_TEXT = 1024
 _MAX_HOLD = 24 * 3600
-_INPUTS_PAUSE = 5  # seconds until a job whose inputs could not be read runs again
+_INPUTS_PAUSE = 2  # seconds until a job whose inputs could not be read runs again
 
 # Stops are rare, so all sleeping handlers share one condition.
 _stops = threading.Condition()

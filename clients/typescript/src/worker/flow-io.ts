@@ -18,7 +18,7 @@ export interface InputsPage {
 /** @internal Its errors are outcomes: Snooze or Discard. */
 export type ReadInputs = (request: { lease: string; step: string | undefined; cursor?: string }) => Promise<InputsPage>;
 
-const inputsPause = 5000; // until a job whose inputs could not be read runs again
+const inputsPause = 2000; // until a job whose inputs could not be read runs again
 const mostAdded = 10_000;
 const mostAddedBytes = 1 << 20;
 
