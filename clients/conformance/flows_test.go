@@ -143,9 +143,10 @@ func TestAFlowIsRetriedCancelledAndRemoved(t *testing.T) {
 func TestRow20ARepeatedStartMakesOneFlow(t *testing.T) {
 	each(t, func(s *site) {
 		c, step := s.client(nil), object{"step": "a", "kind": "echo"}
-		s.worker(nil)
 		s.proxy.breakNext(1, (*exchange).lose)
-		c.onFlow(c.startFlow(step), "wait", "completed: completed")
+		id := c.startFlow(step)
+		s.worker(nil)
+		c.onFlow(id, "wait", "completed: completed")
 		if calls := s.proxy.all(routeStartFlow); len(calls) != 2 || calls[1].status != 409 {
 			s.Errorf("the calls are %+v", calls)
 		}
@@ -156,8 +157,11 @@ func TestRow20ARepeatedStartMakesOneFlow(t *testing.T) {
 		c.wantError("FlowExists", "start_flow", named)
 
 		s.proxy.breakRoute(routeStartFlow, (*exchange).lose)
-		id := s.client(object{"retry_ms": 1000}).wantError("OutcomeUnknown", "start_flow", object{"steps": []object{step}}).Key
-		s.eventually("the start", func() bool { return c.try("flow", object{"id": id, "method": "get"}).Error == "" })
+		id = s.client(object{"retry_ms": 1000}).wantError("OutcomeUnknown", "start_flow", object{"steps": []object{step}}).Key
+		s.proxy.heal()
+		if a := c.try("start_flow", object{"id": id, "steps": []object{step}}); a.Error != "FlowExists" && a.ID != id {
+			s.Errorf("the repeat: %s", a)
+		}
 		c.onFlow(id, "wait", "completed: completed")
 		s.wantEnqueued(3)
 	})

@@ -253,11 +253,13 @@ class Client:
 
         def send(node: Node) -> Any:
             answer = node.send(method, path, text, self._timeout, wait=wait, headers=headers)
+            if answer.status == 204:
+                return None
             if answer.media == "application/json":
                 return answer.json(object)
             if answer.media == "application/jsonl":
                 return answer.lines()
-            return None if answer.status == 204 else answer.body
+            return answer.body
 
         try:
             return self._call(send, [])
