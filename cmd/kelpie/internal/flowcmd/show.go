@@ -32,7 +32,8 @@ func newList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List flows, the newest first",
-		Long: `List flows, the newest first. STEPS and JOBS say how many have completed, of all so far.
+		Long: `List flows, the newest first. STEPS and JOBS say how many have completed, of all that
+are not skipped.
 
 The JSON is an array of what "kelpie flows show" prints.`,
 		Example: "  kelpie flows list\n  kelpie flows list --state failed --json | jq -r '.[].id'",
@@ -74,7 +75,7 @@ func (f *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 		}
 		for _, flow := range page {
 			n := countsOf(flow.Info)
-			if err := l.Add(view.FlowOf(flow.Info), flow.ID, stateText(flow.Info), part(n.completedSteps, len(flow.Steps)), part(n.completed, n.jobs),
+			if err := l.Add(view.FlowOf(flow.Info), flow.ID, stateText(flow.Info), part(n.completedSteps, n.steps), part(n.completed, n.jobs),
 				strconv.Itoa(n.failed), cli.JSONTime(flow.StartedAt).String(), cli.JSONTime(flow.FinishedAt).String()); err != nil {
 				return err
 			}
@@ -85,12 +86,15 @@ func (f *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	}
 }
 
-// counts are the sums over the steps of a flow.
-type counts struct{ completedSteps, jobs, completed, failed int }
+// counts are the sums over the steps of a flow that are not skipped.
+type counts struct{ steps, completedSteps, jobs, completed, failed int }
 
 func countsOf(f flows.Info) (n counts) {
 	for _, s := range f.Steps {
-		n.jobs, n.completed, n.failed = n.jobs+s.Jobs, n.completed+s.Completed, n.failed+s.Failed
+		if s.State == flows.Skipped {
+			continue
+		}
+		n.steps, n.jobs, n.completed, n.failed = n.steps+1, n.jobs+s.Jobs, n.completed+s.Completed, n.failed+s.Failed
 		if s.State == flows.Completed {
 			n.completedSteps++
 		}

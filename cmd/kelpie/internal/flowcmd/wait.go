@@ -79,7 +79,7 @@ func (c call) showProgress(ctx context.Context) {
 	if !cli.CanDraw(c.cmd.ErrOrStderr()) {
 		return
 	}
-	bar := cli.NewProgressBar(c.cmd.ErrOrStderr(), "", barSteps, progressbar.OptionSetPredictTime(false))
+	bar := cli.NewProgressBar(c.cmd.ErrOrStderr(), "", barSteps, progressbar.OptionSetPredictTime(false), progressbar.OptionThrottle(0))
 	defer bar.Clear()
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
@@ -99,18 +99,13 @@ func (c call) showProgress(ctx context.Context) {
 
 // progress describes a flow in a line, and says how many of barSteps are done.
 func progress(f flows.Info) (text string, done int64) {
-	n, skipped := countsOf(f), 0
-	for _, s := range f.Steps {
-		if s.State == flows.Skipped {
-			skipped += s.Jobs
-		}
-	}
-	text = part(n.completed, n.jobs-skipped) + " jobs"
+	n := countsOf(f)
+	text = part(n.completed, n.jobs) + " jobs"
 	if n.failed > 0 {
 		text += fmt.Sprintf(", %d failed", n.failed)
 	}
 	if running := stepsWhere(f, func(s flows.StepInfo) bool { return s.State == flows.Running }); len(running) > 0 {
 		text += ", running " + cli.Shorten(strings.Join(running, " "), 20)
 	}
-	return cli.OneLine(text), int64(n.completed+n.failed) * barSteps / int64(max(n.jobs-skipped, 1))
+	return cli.OneLine(text), int64(n.completed+n.failed) * barSteps / int64(max(n.jobs, 1))
 }
