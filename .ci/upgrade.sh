@@ -3,8 +3,8 @@
 # by one and under load, rolls them back once, and kills nodes of both in the middle
 # of jobs. Redis has the users and the nodes have the configuration of that
 # release. Each job must complete once, no key of groups may stay, and no node may
-# refuse to start. Then a chaos run tests unique jobs, schedules and groups beside
-# nodes of that release.
+# refuse to start. A flow must outlast a rollback of all nodes and a new upgrade. Then
+# a chaos run tests unique jobs, schedules and groups beside nodes of that release.
 #
 #   .ci/upgrade.sh COMMIT    starts from an earlier release
 set -euo pipefail
@@ -51,16 +51,26 @@ cat >"$dir/handler" <<-'END'
 	sleep 0.3
 	echo "$KELPIE_JOB_ID" >>"$1"
 END
-chmod +x "$dir/handler"
+# The steps of a flow: scan adds 20 jobs to resize, and publish reads their results.
+cat >"$dir/step" <<-'END'
+	#!/bin/sh
+	case $(cat) in
+	'"scan"') seq 20 | sed 's/.*/{"step":"resize","payload":&}/' >"$KELPIE_ADD" ;;
+	'"publish"') cp "$KELPIE_INPUTS" "$1/inputs" ;;
+	*) echo '"resized"' >"$KELPIE_RESULT" ;;
+	esac
+	echo "$KELPIE_JOB_ID" >>"$1/steps"
+END
+chmod +x "$dir/handler" "$dir/step"
 for name in a b c; do
 	cat >"$dir/$name.yaml" <<-END
 		redis: $KELPIE_REDIS
 		name: $name
-		queues: {mail: 3, web: 1}
+		queues: {mail: 3, web: 1, images: 1}
 		workers: 8
 		gossip: 127.0.0.1:0
 		state_dir: $dir/state-$name
-		command: {work: [$dir/handler, $dir/done]}
+		command: {work: [$dir/handler, $dir/done], step: [$dir/step, $dir]}
 	END
 done
 
@@ -140,6 +150,36 @@ load() {
 	done
 }
 
+# await WHAT COMMAND...: waits up to a minute until the command succeeds.
+await() {
+	for _ in $(seq 600); do
+		if "${@:2}"; then return; fi
+		sleep 0.1
+	done
+	fail "$1 did not happen"
+}
+resize_waits() { "$dir/new" queues images --json | grep -q '"waiting": *20\b'; }
+steps_ran() { [ "$(wc -l <"$dir/steps")" -ge "$1" ]; }
+
+# roll_back_a_flow lets new nodes run the first step of a flow, old ones the second, and new ones the last.
+roll_back_a_flow() {
+	"$dir/new" queues pause images >/dev/null
+	"$dir/new" flows start --id album --file - >/dev/null <<-'END'
+		{"step":"scan","kind":"step","queue":"mail","payload":"scan","adds_to":["resize"]}
+		{"step":"resize","kind":"step","queue":"images","batch":true,"after":["scan"]}
+		{"step":"publish","kind":"step","queue":"web","payload":"publish","inputs":["resize"]}
+	END
+	await "the start of step resize" resize_waits
+	for name in a b c; do replace "$name" old; done
+	"$dir/old" queues resume images >/dev/null
+	await "step resize on old nodes" steps_ran 21
+	for name in a b c; do replace "$name" new; done
+	"$dir/new" flows wait album --timeout 60s >/dev/null || fail "the flow does not complete: $("$dir/new" flows show album)"
+	[ "$(wc -l <"$dir/steps") $(sort -u "$dir/steps" | wc -l)" = "22 22" ] || fail "the 22 jobs of the flow did not run once each"
+	[ "$(grep -c resized "$dir/inputs")" -eq 20 ] || fail "the last step did not get 20 results: $(head -n 3 "$dir/inputs")"
+	say "a flow has outlasted a rollback and a new upgrade"
+}
+
 touch "$dir/done"
 for name in a b c; do start "$name" old; done
 all
@@ -181,6 +221,7 @@ done
 [ "$left" -eq 0 ] || fail "$left keys of groups are left"
 [ "$(completed)" -eq "$(wc -l <"$dir/want")" ] || fail "the queues count $(completed) completions"
 say "each job completed once, and no key of groups is left"
+if git merge-base --is-ancestor 8dbb807 "$release"; then roll_back_a_flow; fi # flows promise nothing with earlier nodes
 "$dir/new" doctor --config off >"$dir/doctor" 2>&1 || { cat "$dir/doctor" >&2; fail "kelpie doctor finds faults"; }
 
 # The chaos run starts its own nodes and its own Redis.

@@ -118,7 +118,7 @@ func (r *run) work(ctx context.Context) error {
 	return r.waitForEnd(ctx)
 }
 
-// runFaults starts the producers and does the planned faults. It returns when the
+// runFaults starts the producers and the flows, and does the planned faults. It returns when the
 // duration of the run is over and the last fault is repaired.
 func (r *run) runFaults(ctx context.Context) error {
 	r.plan.Begin = history.Now()
@@ -135,6 +135,11 @@ func (r *run) runFaults(ctx context.Context) error {
 		}
 	}
 	var faults sync.WaitGroup
+	faults.Go(func() {
+		if err := r.operateFlows(ctx); err != nil {
+			r.fail(err)
+		}
+	})
 	for _, f := range r.plan.Plan {
 		faults.Go(func() {
 			if history.Sleep(ctx, time.Until(r.begin.Add(f.At))) != nil {
@@ -150,7 +155,7 @@ func (r *run) runFaults(ctx context.Context) error {
 	return err
 }
 
-// waitForEnd waits until the producers are done and all jobs have ended, at most
+// waitForEnd waits until the producers are done and all flows and jobs have ended, at most
 // Settings.Settle, and writes final.json.
 func (r *run) waitForEnd(ctx context.Context) error {
 	r.step("settling")
@@ -169,6 +174,7 @@ func (r *run) waitForEnd(ctx context.Context) error {
 		case <-limit.Done():
 		}
 	}
+	r.waitForFlows(limit)
 	waitUntilIdle(limit, r.space)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -179,6 +185,9 @@ func (r *run) waitForEnd(ctx context.Context) error {
 	}
 	final, err := history.ReadFinal(ctx, r.rdb, r.space, r.plan.Settings.Queues)
 	if err != nil {
+		return err
+	}
+	if final.Flows, err = r.readFlows(ctx); err != nil {
 		return err
 	}
 	final.Waited = waited

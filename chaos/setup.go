@@ -96,6 +96,14 @@ func (r *run) nodeURL(n int) string {
 	return r.store.through(r.proxies[n].Addr())
 }
 
+// clientURL is the address of Redis for producers and operators.
+func (r *run) clientURL() string {
+	if r.clientProxy == nil {
+		return r.store.url
+	}
+	return r.store.through(r.clientProxy.Addr())
+}
+
 // nodeLost records that a node ended by itself. The run goes on without it.
 func (r *run) nodeLost(name string, err error) {
 	r.record(history.FaultEvent{T: history.Now(), Phase: history.Health, Kind: "node", Target: name, Note: err.Error()})
@@ -218,10 +226,6 @@ func (r *run) logs() []string { return append([]string{history.ClusterLog}, r.pl
 // openProducers makes the producers and the operator. A new process continues with
 // the rest of the work of the one before.
 func (r *run) openProducers() {
-	address := r.store.url
-	if r.clientProxy != nil {
-		address = r.store.through(r.clientProxy.Addr())
-	}
 	work := r.plan.Settings.Work
 	last := work.Producers
 	if work.Operator {
@@ -233,7 +237,7 @@ func (r *run) openProducers() {
 			name = load.OperatorName
 		}
 		command := process.Command{Program: r.Kelpie, Args: []string{
-			"chaos", "produce", "--dir", r.Dir, "--number", strconv.Itoa(n), "--redis", address, "--prefix", r.prefix,
+			"chaos", "produce", "--dir", r.Dir, "--number", strconv.Itoa(n), "--redis", r.clientURL(), "--prefix", r.prefix,
 		}}
 		failed := func(err error) {
 			if err != nil { // else its work is done

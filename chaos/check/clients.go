@@ -160,7 +160,7 @@ func (j *judge) checkPhantoms() {
 			continue
 		}
 		j.checked(Phantom, 1)
-		if _, fired := j.log.ticks[k]; fired || len(j.calls.made[k]) > 0 || j.runs.maker[k] != nil {
+		if _, fired := j.log.ticks[k]; fired || k.inFlow() || len(j.calls.made[k]) > 0 || j.runs.maker[k] != nil {
 			continue
 		}
 		if open[k.queue]--; open[k.queue] < 0 {
@@ -176,7 +176,7 @@ var moved = map[string]string{
 }
 
 // changing lists the moves that happen only on a client's request.
-var changing = []string{history.Store, history.Reschedule, history.Revive, history.Cancel, history.Remove}
+var changing = []string{history.Store, history.Reschedule, history.Revive, history.Cancel, history.Remove, history.Redo}
 
 // bounds is how often something was done to a job, by what callers were told.
 type bounds struct{ least, most int }
@@ -198,7 +198,7 @@ func (j *judge) checkCallCounts() {
 					b.most++
 				}
 			}
-			if n := moves[k]; n > b.most && (told || what != history.Store) && !j.faults.lossBefore(never-1) {
+			if n := moves[k]; n > b.most && (told || what != history.Store) && !k.inFlow() && !j.faults.lossBefore(never-1) {
 				j.violated(Linearizing, "%s: %d times %s in the log, but at most %d calls can have done that", k, n, what, b.most)
 			}
 		}

@@ -199,7 +199,7 @@ func (j *judge) countCoverage() {
 	have[Cancels], have[Removals], have[Revivals] = r.n[obeyed], r.n[history.Remove], r.n[history.Revive]
 	have[Pauses], have[Limits] = r.n[history.Pause], r.n[history.Limit]
 	have[KeyRefusals], have[Replacements] = r.n[history.Duplicate], r.n[history.Rewrite]
-	have[Expiries], have[FiredTicks] = r.n["settle E"], len(r.ticks)
+	have[Expiries], have[FiredTicks], have[IDsReserved] = r.n["settle E"], len(r.ticks), r.n[history.Reserve]
 	for _, one := range j.runs.all {
 		if slices.Contains(j.h.Run.OldNodes, one.Node) {
 			have[OldRuns]++

@@ -39,6 +39,9 @@
 // That is right only if its handler snoozed, its pull worker released it, an operator
 // retried it, Redis lost writes, or a node of an earlier release handed it back.
 //
+// A flow that ran while Redis lost writes may run a job twice, and lose its start, a retry or a
+// cancel. Its steps must still start in order, and count each job once.
+//
 // # Clocks
 //
 // The order in a queue comes from its log. Where the log is compared with faults or
@@ -83,7 +86,7 @@ func Judge(h *history.History) *Verdict {
 		j.checkProducers, j.checkHandlers, j.checkFinalState, j.checkCounters, j.checkAllEnded,
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers, j.checkDurable,
-		j.checkGroups,
+		j.checkGroups, j.checkFlows,
 		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()

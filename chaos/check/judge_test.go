@@ -336,6 +336,8 @@ var broken = map[string]struct {
 		w.complete("y")
 		w.complete("x")
 	}},
+	"a step that starts before the one it waits for": {Steps, func(w *world) { w.playFlow("completed", "start:a run:b C:a") }},
+	"a flow that never ends":                         {Flows, func(w *world) { w.playFlow("completed", "run:a hangs") }},
 	"a cancelled job that is tried again": {Cancelling, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")

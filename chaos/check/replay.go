@@ -195,7 +195,7 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		r.ended(s, m, k)
 	case history.Promote:
 		r.promoted[k] = m.Due
-	case history.Revive, history.Reschedule, history.Cancel:
+	case history.Revive, history.Reschedule, history.Cancel, history.Redo:
 		delete(r.promoted, k)
 		r.change(s, m.What, k, t)
 	case history.ToCancel:

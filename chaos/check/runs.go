@@ -53,6 +53,7 @@ func (j *judge) readRuns() *runs {
 			going[at] = append(going[at], one)
 		} else if list := going[at]; len(list) > 0 && m.E != history.Answer {
 			list[0].ended, list[0].outcome, list[0].cause = m.T, m.Outcome, m.Cause
+			list[0].Flow = m.Flow // with what it read and added
 			going[at] = list[1:]
 		}
 	}
@@ -140,6 +141,7 @@ func (j *judge) checkPayload(r *run) {
 		j.violated(Payload, "%s arrived on %s with checksum %s, but call %s sent %s", r.key(), r.Node, r.Sum, c, c.Sum)
 	}
 	switch other := j.runs.maker[r.key()]; {
+	case c.Graph != nil && c.could(): // checkFlows compares its jobs
 	case c.Queue != r.Queue || c.ID != "" && c.ID != r.ID:
 		j.violated(Phantom, "%s ran for call %s, which made %s", r.key(), c, c.key())
 	case !c.could():
@@ -154,7 +156,7 @@ func (j *judge) matchCalls() {
 	made := map[*call]key{}
 	for _, r := range j.runs.all {
 		c, k := j.calls.byOp[r.Op], r.key()
-		if c == nil || !c.could() {
+		if c == nil || !c.could() || c.Graph != nil {
 			continue
 		}
 		if j.runs.maker[k] == nil {

@@ -130,6 +130,8 @@ const (
 	Linearizing = "unknown"
 	Groups      = "groups"
 	Order       = "order"
+	Steps       = "steps"
+	Flows       = "flows"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -160,6 +162,8 @@ var Rules = []struct{ Name, Sentence string }{
 	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
 	{Groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
 	{Order, "the jobs of a group started by priority and arrival, and an ordered job had its group to itself until it had ended"},
+	{Steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},
+	{Flows, "every flow ended, and each step counted each of its jobs once, as it ended in its queue"},
 }
 
 // Names of the events that a scenario can require, see Coverage.
@@ -212,6 +216,15 @@ const (
 	GroupHolds    = "group holds"
 	HeadsAgain    = "heads started again"
 	GroupsBlocked = "blocked groups" // by a dead head
+
+	// Of flows.
+	FlowsEnded     = "ended flows"              // that lost no writes
+	FlowsInLoss    = "flows during lost writes" // that ended
+	FlowsCancelled = "cancelled flows"
+	AddedJobs      = "added jobs"
+	InputsRead     = "inputs"
+	JobsRedone     = "jobs of retried flows"
+	IDsReserved    = "reserved ids" // of jobs that a cancel found missing
 )
 
 // Coverages lists these names in the order of a report.
@@ -221,6 +234,7 @@ var Coverages = []string{
 	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, OnceCut, OrphansDone, OrphansExpired,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
+	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 }
 
 // Names of the measures.

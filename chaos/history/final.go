@@ -12,6 +12,31 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// Final is final.json.
+type Final struct {
+	T         int64                 `json:"t"`
+	Settled   bool                  `json:"settled"` // no job waited, was delayed or active any more
+	Waited    int64                 `json:"waited"`  // µs from the end of the last fault until then, or until the run gave up
+	Queues    map[string]QueueFinal `json:"queues"`
+	Sessions  []string              `json:"sessions"`
+	Condemned []string              `json:"condemned"`
+	Flows     map[string]FlowFinal  `json:"flows,omitempty"` // by id
+}
+
+// QueueFinal is all that a queue holds.
+type QueueFinal struct {
+	Places  map[string][]string `json:"places"` // state -> ids
+	Tokens  map[string]string   `json:"tokens"` // of the active ones
+	Bodies  map[string]string   `json:"bodies"` // id -> header of its body
+	Sums    map[string]string   `json:"sums"`   // id -> checksum of its payload, if the job still has one
+	Tries   map[string]string   `json:"tries"`  // id -> its value
+	Totals  map[string]int64    `json:"totals"` // counters of meta that only grow
+	Cancels []string            `json:"cancels,omitempty"`
+	Keys    map[string]string   `json:"keys,omitempty"` // hash of a unique key -> its value
+
+	GroupKeys []string `json:"group_keys,omitempty"` // the keys of groups that exist
+}
+
 // Sizes of one read, and how often a queue is read that still changes.
 const (
 	idPage    = 1000

@@ -100,6 +100,7 @@ type Work struct {
 	Long      int `json:"long,omitempty"`      // share that runs for twice Settings.PullLease
 	Once      int `json:"once,omitempty"`      // share with one attempt; half of their handlers ignore their context
 	Grouped   int `json:"grouped,omitempty"`   // share with a group; the run also changes limits and rates
+	Flows     int `json:"flows,omitempty"`     // number of flows, beside the other jobs
 
 	WaitReplicas int `json:"wait_replicas,omitempty"` // of each enqueue; without their confirmation its outcome is unknown
 	InFlight     int `json:"in_flight,omitempty"`     // calls of a producer at a time; default 32
@@ -166,6 +167,7 @@ type Op struct {
 	Schedule    string `json:"schedule,omitempty"`     // verb schedule: the name of the schedule that is set
 	Group       string `json:"group,omitempty"`        // enqueue: of the job
 	Order       string `json:"order,omitempty"`        // enqueue: strict or skip-dead
+	Graph       *Graph `json:"graph,omitempty"`        // the first line of StartFlow
 }
 
 // Values in an Op with a unique key. If the key refused the job, Error is Duplicate and ID is
@@ -200,6 +202,7 @@ type Mark struct {
 	Cause   string `json:"cause,omitempty"`   // end: why its context ended, if it did: shutdown, session lost, timeout, cancelled, or the text
 
 	Hold time.Duration `json:"hold,omitempty"` // start: the handler holds its group so long, ns
+	Flow *FlowRun      `json:"flow,omitempty"`
 
 	Worker string `json:"worker,omitempty"` // the pull worker that ran it; Node leased the job
 	Via    string `json:"via,omitempty"`    // answer: the node that answered
@@ -263,6 +266,7 @@ const NoJob = "-"
 //	purge       remove
 //	pause       pause, resume, limit
 //	configure   rates, settings
+//	flowlook    redo, reserve
 //	retire      retire
 //	restore     restore
 //	beat        bye (cluster)
@@ -307,6 +311,8 @@ const (
 	HoldGroup  = "hold"       // the result of a job holds group Key until Until
 	Rates      = "rates"      // Key: the rate of the queue, and the default limit and rate of its groups
 	Configure  = "settings"   // Key: limit, rate, weight and pause of group ID; Verb R: its hold ends
+	Redo       = "redo"       // a failed job of a flow was deleted, to be enqueued again
+	Reserve    = "reserve"    // "" -> cancelled: a missing job of a cancelled flow may not be enqueued
 )
 
 // FaultEvent is a line of faults.jsonl.
@@ -358,30 +364,6 @@ type Tick struct {
 	T     int64 `json:"t"`
 	After int64 `json:"after"`
 	US    int64 `json:"us"`
-}
-
-// Final is final.json.
-type Final struct {
-	T         int64                 `json:"t"`
-	Settled   bool                  `json:"settled"` // no job waited, was delayed or active any more
-	Waited    int64                 `json:"waited"`  // µs from the end of the last fault until then, or until the run gave up
-	Queues    map[string]QueueFinal `json:"queues"`
-	Sessions  []string              `json:"sessions"`
-	Condemned []string              `json:"condemned"`
-}
-
-// QueueFinal is all that a queue holds.
-type QueueFinal struct {
-	Places  map[string][]string `json:"places"` // state -> ids
-	Tokens  map[string]string   `json:"tokens"` // of the active ones
-	Bodies  map[string]string   `json:"bodies"` // id -> header of its body
-	Sums    map[string]string   `json:"sums"`   // id -> checksum of its payload, if the job still has one
-	Tries   map[string]string   `json:"tries"`  // id -> its value
-	Totals  map[string]int64    `json:"totals"` // counters of meta that only grow
-	Cancels []string            `json:"cancels,omitempty"`
-	Keys    map[string]string   `json:"keys,omitempty"` // hash of a unique key -> its value
-
-	GroupKeys []string `json:"group_keys,omitempty"` // the keys of groups that exist
 }
 
 // SumSize is the length of a checksum: 16 hexadecimal digits.

@@ -46,7 +46,7 @@ var arrows = []arrow{
 	{"node", []string{"internal/flows", "internal/store", "internal/notifier", "internal/pull", "queue", "lock", "cluster", "sweeper", "internal/logbridge", "internal/plaintext", "internal/access", "internal/tracing"}, "the one place where the parts are tied together"},
 	{"node/webhook", []string{"queue", "internal/logbridge", "internal/plaintext", "internal/tracing"}, "a handler is what a user could have written: it knows jobs and outcomes"},
 	{"node/command", []string{"internal/store", "queue", "internal/logbridge", "internal/tracing"}, "a handler is what a user could have written: it knows jobs and outcomes"},
-	{"chaos", []string{"internal/store", "queue"}, "it judges nodes from outside, as processes, and reads Redis by itself; code that it shared with them would share their faults"},
+	{"chaos", []string{"internal/store", "internal/flows", "queue"}, "it judges nodes from outside, as processes, and reads Redis by itself; code that it shared with them would share their faults"},
 	{"chaos/bench/peers", []string{"queue", "node", "chaos/process", "chaos/redisserver", "chaos/report/page", "internal/measure"}, "it adapts other job systems to the measures of kelpie bench"},
 	{"chaos/process", nil, "the tests of every package use it: an arrow back would be a cycle"},
 	{"chaos/redisserver", []string{"chaos/process"}, "the tests of every package use it: an arrow back would be a cycle"},

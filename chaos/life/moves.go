@@ -16,6 +16,7 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Forget: (*Queue).forget, history.Drop: (*Queue).forget,
 	history.TakeKey: (*Queue).takeKey, history.Duplicate: (*Queue).duplicate, history.Rewrite: (*Queue).replace,
 	history.Release: (*Queue).release, history.Fire: (*Queue).tick,
+	history.Redo: (*Queue).redo, history.Reserve: (*Queue).reserve,
 	history.Orphan: (*Queue).repair, history.Stray: (*Queue).repair,
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }
@@ -217,6 +218,22 @@ func (q *Queue) remove(m history.Move) {
 		q.violated(Place, m.ID, "it was removed to %q", m.To)
 	}
 	q.put(m.ID, j)
+}
+
+// redo deletes an ended job of a flow, so that its id is free. A removed job is in completed.
+func (q *Queue) redo(m history.Move) {
+	if j := q.from(m, m.From); !j.Over() {
+		q.violated(Place, m.ID, "it was deleted to run again while it was %s", j.Place)
+	}
+	q.put(m.ID, Job{})
+}
+
+// reserve puts an unknown id into cancelled.
+func (q *Queue) reserve(m history.Move) {
+	if place := q.jobs[m.ID].Kept(); place != Nowhere {
+		q.violated(Place, m.ID, "its id was reserved while it was %s", place)
+	}
+	q.put(m.ID, Job{Place: Cancelled, Until: m.Until})
 }
 
 // retire checks that a removed queue had no jobs.

@@ -30,6 +30,10 @@ func removed(from, to string, until int64) history.Step {
 func TestWhatAnOperatorAsksForIsHeldAgainstWhatHappens(t *testing.T) {
 	t.Parallel()
 	second := step("exchange", history.Move{What: history.Claim, ID: "y", Fence: 6, Session: "n1"})
+	redo := func(from string) history.Step {
+		return asked("flowlook", history.Move{What: history.Redo, ID: "x", From: from})
+	}
+	reserved := asked("flowlook", history.Move{What: history.Reserve, ID: "x", Until: us/1000 + 600_000})
 	one := asked("pause", history.Move{What: history.Limit, Max: 1})
 	for name, c := range map[string]struct {
 		steps []history.Step
@@ -58,6 +62,11 @@ func TestWhatAnOperatorAsksForIsHeldAgainstWhatHappens(t *testing.T) {
 		"a claim for a place that became free":        {[]history.Step{stored, other, one, taken, settled("C", Completed, 0, 0, 0), second}, nil},
 		"a claim that Redis lost takes no place":      {[]history.Step{stored, other, one, taken, {Queue: "q", Back: true, Index: 3}, second}, nil},
 		"an empty queue is removed and comes back":    {[]history.Step{paused, retired, asked("restore", history.Move{What: history.Restore}), stored, taken}, nil},
+		"a flow runs a dead job again":                {[]history.Step{stored, taken, settled("D", Dead, 1, 0, 0), redo(Dead), stored}, nil},
+		"a flow deletes a job that waits":             {[]history.Step{stored, redo(Waiting)}, []string{Place}},
+		"a reserved id refuses its job":               {[]history.Step{reserved, step("enqueue", history.Move{What: history.Exists, ID: "x"})}, nil},
+		"a reserved id is stored":                     {[]history.Step{reserved, stored}, []string{Final}},
+		"the id of a waiting job is reserved":         {[]history.Step{stored, reserved}, []string{Place}},
 		"a queue is removed with a job in it":         {[]history.Step{stored, retired}, []string{Place}},
 		"a queue is removed whose jobs have all gone": {[]history.Step{stored, removed(Waiting, Nowhere, 0), retired}, nil},
 	} {

@@ -64,6 +64,9 @@ func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.M
 	start, end := m, m
 	start.T, start.E, start.Sum = history.Now(), "start", history.Sum(job.In)
 	start.Hold = task.Hold
+	if job.Flow != "" {
+		start.Flow, end.Flow = &history.FlowRun{FlowJob: task.Flow}, &history.FlowRun{FlowJob: task.Flow}
+	}
 	job.HoldGroup(task.Hold)
 	if bad != nil {
 		start.Sum = "bad: " + bad.Error()
@@ -91,7 +94,11 @@ func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.M
 		end.Outcome = string(Fail)
 		return end.Outcome, bad
 	}
-	end.Outcome, err = w.perform(ctx, task, job)
+	if end.Flow != nil {
+		end.Outcome, err = w.performInFlow(ctx, task, job, end.Flow)
+	} else {
+		end.Outcome, err = w.perform(ctx, task, job)
+	}
 	return end.Outcome, err
 }
 
@@ -130,6 +137,9 @@ func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (s
 		panic("this attempt was planned to panic")
 	case Discard:
 		return string(Discard), queue.Discard(errPlanned)
+	case RemoveSelf:
+		_, err := w.jobs.Remove(ctx, job.Queue, job.ID, true)
+		return string(Fail), errors.Join(errPlanned, err)
 	case Snooze:
 		if job.Fence%4 == 0 {
 			return string(Snooze), queue.Snooze(t.Nap)

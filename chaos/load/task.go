@@ -1,10 +1,11 @@
 // Package load is the work of a chaos run: the jobs, their producers, and the
 // handler that runs them.
 //
-//	Plan     draws all jobs from the seed and the settings of the run
-//	Produce  is the body of a producer process: it makes the calls of its part
-//	Worker   is the handler; it writes to a ledger outside of Redis what really ran
-//	Pull     is the body of a pull worker process: it runs that handler on leased jobs
+//	Plan       draws all jobs from the seed and the settings of the run
+//	PlanFlows  draws the flows; the run itself starts, retries and cancels them
+//	Produce    is the body of a producer process: it makes the calls of its part
+//	Worker     is the handler; it writes to a ledger outside of Redis what really ran
+//	Pull       is the body of a pull worker process: it runs that handler on leased jobs
 //
 // # Producers
 //
@@ -71,6 +72,11 @@ type Task struct {
 	Hold     time.Duration `json:"hold,omitempty"`     // each attempt holds the job's group so long, ns
 	Children int           `json:"children,omitempty"` // number of jobs that Child enqueues
 	Pad      string        `json:"pad,omitempty"`      // a filler
+
+	// Of a job of a flow.
+	Flow        history.FlowJob `json:"flow,omitzero"`
+	Adds        []string        `json:"adds,omitempty"`         // each attempt adds a job to each of these steps
+	BeforeRetry Act             `json:"before_retry,omitempty"` // replaces Acts until the flow is retried
 }
 
 // Act is how one attempt ends.
@@ -87,6 +93,7 @@ const (
 	Overrun       Act = "overrun" // runs until its context ends, at most a minute
 	IgnoreContext Act = "deaf"    // runs for Run even if its context ends, then OK; the name in payloads is older
 	Child         Act = "child"   // enqueues Children jobs, then OK
+	RemoveSelf    Act = "remove"  // removes its job as an operator would, and fails
 )
 
 // act returns what the given attempt does.
