@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 const (
@@ -91,4 +92,20 @@ func TestAJobWithoutAFlowHasNoInputsAndAddsNothing(t *testing.T) {
 	c.inputs(job.field("lease"), "").want(422)
 	c.do("POST /v1/lease/settle", entry(job.field("lease"), `,"outcome":"completed","add":[{"step":"a"}]`)).want(200)
 	c.do("GET /v1/jobs/"+job.field("id"), "").want(200, `"state":"dead"`)
+}
+
+func TestInputsThatCannotBeReadAreNoEmptyList(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).startGateway("n1")
+	c.do("POST /v1/flows", batchOf("none", "a", 0)+`{"step":"sum","kind":"a","queue":"mail","inputs":["none"]}`).want(201)
+	job := c.do("POST /v1/lease", leaseMail)
+	c.inputs(job.field("lease"), "").want(200, `{"inputs":[]}`)
+
+	space := c.jobs.Store()
+	uid, _, _ := store.FlowOfJob(job.field("id"))
+	record := space.Keys.Flow(uid, "record")
+	check(t, space.Redis.Set(t.Context(), record, "foreign", 0).Err())
+	c.problem(c.inputs(job.field("lease"), ""), 503, "unavailable", "snoozed")
+	check(t, space.Redis.Del(t.Context(), record).Err())
+	c.problem(c.inputs(job.field("lease"), ""), 404, "flow-gone", "no such flow")
 }
