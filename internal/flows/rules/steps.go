@@ -161,8 +161,12 @@ func (f *Flow) Advance(now int64) {
 			}
 		}
 	}
+	before := f.State
 	switch {
 	case count[Running] > 0, f.Scan.Required:
+		if before == Failed { // its next scan may be an hour away
+			f.ScanSoon(now)
+		}
 		f.State, f.FinishedAt = Running, 0
 		return
 	case f.Cancelling:
@@ -172,7 +176,7 @@ func (f *Flow) Advance(now int64) {
 	default:
 		f.State = Completed
 	}
-	if f.FinishedAt == 0 {
+	if f.FinishedAt == 0 || f.State != before {
 		f.FinishedAt = now
 	}
 }
