@@ -18,7 +18,7 @@ const flowsPerPage = 50
 
 type flowList struct {
 	Flows []view.FlowInfo `json:"flows" doc:"The newest first."`
-	Next  *string     `json:"next" doc:"The cursor of the next page; null at the end. A page before the end can be empty."`
+	Next  *string         `json:"next" doc:"The cursor of the next page; null at the end. A page before the end can be empty."`
 }
 
 type flowJobList struct {
@@ -37,7 +37,7 @@ func flowRoutes() []route {
 		pattern: "GET" + flow, id: "getFlow", summary: "Read a flow, or wait for its end",
 		roles: needs(access.Read, access.Enqueue), params: []param{waitParam("flow")}, answers: one, serve: getFlow,
 	}, {
-		pattern: "GET" + flow + "/steps/{step}", id: "listFlowJobs", summary: "List the jobs of a step, up to 500 at a time", doc: "Results need the role payload too.",
+		pattern: "GET" + flow + "/steps/{step}", id: "listFlowJobs", summary: "List the jobs of a step, up to 500 at a time",
 		params: []param{cursorParam, {in: "query", name: "failed", doc: "true lists only failed jobs.", values: []string{"true", "false"}}},
 		roles:  read, answers: answers{200: flowJobList{}}, serve: listFlowJobs,
 	}, {
@@ -121,11 +121,6 @@ func listFlowJobs(c *call) error {
 	page, next, err := f.Jobs(c.ctx, c.r.PathValue("step"), c.query.Get("failed") == "true", int(from))
 	if err != nil {
 		return err
-	}
-	if !c.caller.Has(access.Payload) { // a result is the input of later jobs
-		for i := range page {
-			page[i].Result = nil
-		}
 	}
 	return c.reply(http.StatusOK, flowJobList{view.Map(page, view.FlowJobOf), nextCursor(int64(next))})
 }

@@ -47,7 +47,7 @@ func TestAFlowIsStartedReadAndChanged(t *testing.T) {
 	c.do("GET /v1/flows?state=running", "").want(200, `"flows":[]`)
 
 	c.do("GET"+flow+"/steps/one", "").want(200, `"result":"private"`, `"next":null`)
-	c.as("read").do("GET"+flow+"/steps/one", "").want(200, `"state":"completed"`).without("private", "result")
+	c.as("read").do("GET"+flow+"/steps/one", "").want(200, `"result":"private"`)
 	c.do("GET"+flow+"/steps/one?failed=true", "").want(200, `"jobs":[]`)
 	job := c.do("GET"+flow+"/steps/two?failed=true", "").want(200, "broken").field("id")
 	c.do("GET /v1/jobs/"+job, "").want(200, `"flow":"a/b"`, `"step":"two"`)
