@@ -99,7 +99,7 @@ func (f *flowReader) line(ctx context.Context, text []byte) error {
 		return f.define(ctx, d)
 	}
 	d.Request.Kind = step.kind
-	if err := cmp.Or(step.checkJob(d.Name, fields), PrepareWebhook(&d.Request)); err != nil {
+	if err := cmp.Or(step.checkJob(d.Name, fields), prepareJob(&d.Request)); err != nil {
 		return f.bad(err)
 	}
 	return f.blame(f.draft.Job(ctx, d.Name, d.Request.Payload))
@@ -111,7 +111,7 @@ func (f *flowReader) define(ctx context.Context, d flows.Definition) error {
 	case r.Kind == "":
 		err = fmt.Errorf("kind is missing: this is the first line of step %q, which defines it", clip(d.Name))
 	case !d.Batch:
-		err = PrepareWebhook(r) // a bad webhook is refused: the flow would fail halfway
+		err = prepareJob(r)
 	case r.Payload != nil && string(r.Payload) != "null":
 		err = errors.New("the line that defines a batch has no payload: write each job on a line of its own")
 	case r.Kind == webhook.Kind.Name() && r.Group == store.HostGroup:
@@ -134,6 +134,14 @@ func (f *flowReader) define(ctx context.Context, d flows.Definition) error {
 		err = f.draft.Job(ctx, d.Name, payload)
 	}
 	return f.blame(err)
+}
+
+// prepareJob refuses a webhook that cannot be sent: the flow would fail halfway.
+func prepareJob(r *queue.Request) error {
+	if err := PrepareWebhook(r); err != nil {
+		return fmt.Errorf("payload of the webhook: %w", err)
+	}
+	return nil
 }
 
 // checkJob refuses a later line of a step, unless it only adds a job to a batch.

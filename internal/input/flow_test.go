@@ -74,7 +74,7 @@ func TestABadLineIsNamedAndNothingStarts(t *testing.T) {
 		`{"step":"b","kind":"k","id":"x"}`:                                              "line 2: ",
 		`{"step":"b","kind":"k","batch":"yes"}`:                                         `line 2: batch "yes": must be true or false`,
 		`{"step":"b","kind":"k","batch":true,"payload":1}`:                              "line 2: the line that defines a batch has no payload",
-		`{"step":"b","kind":"webhook","payload":{}}`:                                    "line 2: ",
+		`{"step":"b","kind":"webhook","payload":{}}`:                                    "line 2: payload of the webhook: ",
 		`{"step":"b","kind":"webhook","batch":true,"group":"host:"}`:                    "line 2: group",
 		`{"step":"b","kind":"k"}` + "\n" + `{"step":"b"}`:                               `line 3: step "b" is defined in line 2: for more jobs`,
 		`{"step":"b","kind":"k","adds_to":["c"]}` + "\n" + `{"step":"a"}`:               "line 2: ",
