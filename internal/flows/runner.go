@@ -163,14 +163,15 @@ func (r *Runner) Settle(ctx context.Context) (changed bool, err error) {
 		if err != nil || wait == never {
 			return changed, err
 		}
-		if _, err := r.ends.read(ctx, -1); err != nil {
+		ends, err := r.ends.read(ctx, -1)
+		if err != nil {
 			return changed, err
 		}
 		turn := r.ends.take(passesAtOnce, due)
-		if len(turn) == 0 {
+		if len(turn) == 0 && ends == 0 { // a page of ends may have only other jobs
 			return changed, nil
 		}
-		changed = true
+		changed = changed || len(turn) > 0
 		for _, err := range r.passAll(ctx, turn) {
 			return changed, err
 		}
