@@ -35,6 +35,12 @@
 // for. Turns, limits, rates, order and holds apply as in Redis. Work and Drain leave a throttled
 // job waiting, and Advance lets the time of a rate or a hold pass.
 //
+// # Flows
+//
+// Work, Drain, Advance and the Require functions first start the steps that are ready, and Work,
+// Drain and Advance do so again before they return. So Drain runs a whole flow, unless a job is
+// delayed. Outcome.Added has the jobs that a handler added. flow.Wait needs its own goroutine.
+//
 // # The clock
 //
 // The clock is frozen at New, and only Advance moves it. Set Options.Now to follow another

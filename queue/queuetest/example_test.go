@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/queue/flow"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
@@ -95,6 +96,38 @@ func ExampleDrain() {
 	// 1
 	// 0
 	// 3 jobs
+}
+
+func ExampleDrain_flow() {
+	test(func(t testing.TB) {
+		s, m := queuetest.New(t), &Mailer{}
+		invite, report := queue.Define[[]string]("invite"), queue.Define[string]("report")
+		_, err := flow.Start(t.Context(), s.Client(), flow.Flow{Steps: []flow.Step{
+			flow.Job("invite", invite, []string{"ann"}).AddsTo("mails"),
+			flow.Batch("mails", Welcome, nil).After("invite"),
+			flow.Job("report", report, "all mails are sent").After("mails"),
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all := queuetest.Drain(t, s,
+			queuetest.On(invite, func(_ context.Context, j *queue.Job[[]string]) error {
+				return flow.Add(j, "mails", Mail{To: j.In[0]})
+			}),
+			queuetest.On(Welcome, m.Send),
+			queuetest.On(report, func(_ context.Context, j *queue.Job[string]) error {
+				fmt.Println(j.In, m.Sent)
+				return nil
+			}))
+		for _, o := range all {
+			fmt.Println(o.Step, o.State, "and added", len(o.Added))
+		}
+	})
+	// Output:
+	// all mails are sent [ann]
+	// invite completed and added 1
+	// mails completed and added 0
+	// report completed and added 0
 }
 
 // test stands for the testing package, which runs no examples with a T.

@@ -78,6 +78,9 @@ func places(match []Match) []queue.State {
 // list reads all jobs of a kind, payloads included.
 func (s *Space) list(ctx context.Context, kind string, match []Match) (all []job, err error) {
 	ctx = context.WithoutCancel(ctx)
+	if _, err := s.runFlows(ctx); err != nil {
+		return nil, err
+	}
 	queues, err := s.jobs.QueueNames(ctx)
 	if err != nil {
 		return nil, err

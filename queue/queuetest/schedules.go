@@ -28,8 +28,13 @@ func (s *Space) fire(ctx context.Context) (time.Time, error) {
 // their retention are deleted. A negative d counts as 0.
 func (s *Space) Advance(d time.Duration) {
 	s.t.Helper()
+	ctx := context.WithoutCancel(s.t.Context())
+	if _, err := s.runFlows(ctx); err != nil { // the delays of their jobs begin now
+		s.t.Errorf("queuetest: the clock could not be moved: %v", err)
+		return
+	}
 	for range maxTicks {
-		next, err := s.fire(context.WithoutCancel(s.t.Context()))
+		next, err := s.fire(ctx)
 		if err != nil {
 			s.t.Errorf("queuetest: the clock could not be moved: %v", err)
 			return

@@ -12,6 +12,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -44,6 +45,9 @@ type Space struct {
 
 	reporting  sync.Mutex // keeps reports in their order
 	middleware []queue.Middleware
+
+	settling sync.Mutex    // held while runner works
+	runner   *flows.Runner // nil until the first flow starts
 
 	mu       sync.Mutex
 	now      func() time.Time
@@ -212,9 +216,12 @@ func (s *Space) Outage(d time.Duration) {
 	}
 }
 
-// sweep fires due ticks, promotes due jobs and deletes expired ones in every queue.
+// sweep fires due ticks, advances flows, and promotes due jobs and deletes expired ones in every queue.
 func (s *Space) sweep(ctx context.Context) error {
 	if _, err := s.fire(ctx); err != nil {
+		return err
+	}
+	if _, err := s.runFlows(ctx); err != nil {
 		return err
 	}
 	queues, err := s.jobs.QueueNames(ctx)

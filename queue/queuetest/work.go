@@ -30,6 +30,8 @@ type Outcome struct {
 	Result   []byte
 	Progress *queue.JobProgress
 	Log      []string
+	// Added are the jobs that the handler added to its flow. They run only if State is Completed.
+	Added []AddedJob
 }
 
 // String describes the outcome for test messages.
@@ -53,13 +55,15 @@ func (o Outcome) String() string {
 // after the result is recorded.
 func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Outcome {
 	t.Helper()
-	o, err := s.work(t, map[string]queue.Handler{kind.Name(): kind.Handler(h)})
+	s.settle(t)
+	o, err := s.work(t, map[string]queue.Handler{kind.Name(): kind.Handler(h)}, "")
 	switch {
 	case err != nil:
 		t.Fatalf("queuetest: %v", err)
 	case o == nil:
 		t.Fatalf("no job of kind %s is due; %s", kind.Name(), s.contents(t, kind.Name()))
 	}
+	s.settle(t)
 	return *o
 }
 
@@ -78,8 +82,8 @@ func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) err
 const maxDrain = 10_000
 
 // Drain runs jobs of these kinds one at a time, as Work does, until none is due, and returns
-// their outcomes. This includes jobs that the handlers enqueue. Jobs of other kinds are left
-// alone. Drain fails the test after 10,000 jobs.
+// their outcomes. This includes jobs that the handlers enqueue, and the later steps of flows.
+// Jobs of other kinds are left alone. Drain fails the test after 10,000 jobs.
 func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 	t.Helper()
 	handlers := map[string]queue.Handler{}
@@ -87,22 +91,25 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 		handlers[k.kind] = k.handler
 	}
 	var all []Outcome
-	for range maxDrain {
-		o, err := s.work(t, handlers)
+	last := ""
+	for s.settle(t); len(all) < maxDrain; {
+		o, err := s.work(t, handlers, last)
 		if err != nil {
 			t.Fatalf("queuetest: %v", err)
 		}
-		if o == nil {
+		if o != nil {
+			all, last = append(all, *o), o.Queue
+		} else if !s.settle(t) { // only now, so that a batch needs few passes
 			return all
 		}
-		all = append(all, *o)
 	}
 	t.Fatalf("%d jobs have run, and more are due: does a handler enqueue jobs without end?", maxDrain)
 	return nil
 }
 
-// work runs the next due job of these kinds. It returns nil if there is none.
-func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome, error) {
+// work runs the next due job of these kinds. It returns nil if there is none. likely is a queue
+// that probably has such a job, or empty.
+func (s *Space) work(t testing.TB, handlers map[string]queue.Handler, likely string) (*Outcome, error) {
 	ctx := context.WithoutCancel(t.Context())
 	if _, err := s.fire(ctx); err != nil { // Options.Now may have moved the clock
 		return nil, err
@@ -112,7 +119,7 @@ func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome,
 		return nil, err
 	}
 	for _, q := range queues {
-		c, err := s.claim(ctx, q, handlers)
+		c, err := s.claim(ctx, q, handlers, q == likely)
 		if err != nil {
 			return nil, err
 		}
@@ -125,14 +132,17 @@ func (s *Space) work(t testing.TB, handlers map[string]queue.Handler) (*Outcome,
 
 // claim claims the next waiting job of these kinds; jobs ahead of it keep their position. It
 // returns nil if there is none, if it is throttled, or if the queue is paused or at its limit.
-func (s *Space) claim(ctx context.Context, name string, handlers map[string]queue.Handler) (*queue.Claim, error) {
+// If such a job is likely, it fetches before it looks: listing a long queue takes longer than a fetch.
+func (s *Space) claim(ctx context.Context, name string, handlers map[string]queue.Handler, likely bool) (*queue.Claim, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
 	if err := s.promote(ctx, name); err != nil {
 		return nil, err
 	}
-	if found, err := s.waits(ctx, name, handlers); err != nil || !found {
-		return nil, err
+	if !likely {
+		if found, err := s.waits(ctx, name, handlers); err != nil || !found {
+			return nil, err
+		}
 	}
 	if err := s.sort(ctx, name); err != nil {
 		return nil, err
@@ -146,7 +156,7 @@ func (s *Space) claim(ctx context.Context, name string, handlers map[string]queu
 	case err != nil:
 		return nil, err
 	case len(x.Claims) == 0:
-		return nil, s.whyNone(ctx, name)
+		return nil, s.whyNone(ctx, name, handlers)
 	}
 	return x.Claims[0], nil
 }
@@ -186,9 +196,12 @@ func (s *Space) waits(ctx context.Context, name string, handlers map[string]queu
 	return false, nil
 }
 
-// whyNone explains an empty fetch. It returns nil if the queue is paused or at its limit, or if
-// groups or a rate may hold the job back.
-func (s *Space) whyNone(ctx context.Context, name string) error {
+// whyNone explains an empty fetch. It returns nil if no job with a handler waits, if the queue is
+// paused or at its limit, or if groups or a rate may hold the job back.
+func (s *Space) whyNone(ctx context.Context, name string, handlers map[string]queue.Handler) error {
+	if found, err := s.waits(ctx, name, handlers); err != nil || !found {
+		return err
+	}
 	q, err := s.jobs.Queue(ctx, name)
 	if err != nil || q.Paused || q.Grouped || q.Limit > 0 && q.Active >= q.Limit {
 		return err
@@ -210,7 +223,7 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 	if err != nil {
 		return nil, err
 	}
-	o := &Outcome{Info: c.Info, Ended: result.Verb, Hold: store.HoldOf(c), Err: returned}
+	o := &Outcome{Info: c.Info, Ended: result.Verb, Hold: store.HoldOf(c), Err: returned, Added: store.AddedBy(c)}
 	o.Result, o.Progress, o.Log = store.OutputOf(c)
 	switch x.Verdicts[0] {
 	case store.AckSettled:

@@ -1,0 +1,35 @@
+package queuetest
+
+import (
+	"context"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// AddedJob is a job that a handler has added to its flow: the name of its Step, and its Payload.
+type AddedJob = store.AddedJob
+
+// settle is runFlows for a test, which it fails after an error.
+func (s *Space) settle(t testing.TB) (changed bool) {
+	t.Helper()
+	changed, err := s.runFlows(context.WithoutCancel(t.Context()))
+	if err != nil {
+		t.Fatalf("queuetest: %v", err)
+	}
+	return changed
+}
+
+// runFlows does the sweeper's work on all flows, until nothing changes.
+func (s *Space) runFlows(ctx context.Context) (changed bool, err error) {
+	if s.store.HGet(s.jobs.Store().Keys.Shared("meta"), "flows") == "" { // costs no command
+		return false, nil
+	}
+	s.settling.Lock()
+	defer s.settling.Unlock()
+	if s.runner == nil {
+		s.runner = flows.NewRunner(s.jobs, nil)
+	}
+	return s.runner.Settle(ctx)
+}
