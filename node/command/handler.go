@@ -23,6 +23,14 @@
 //	KELPIE_PROGRESS          a named pipe for lines such as {"percent":40,"text":"page 4","log":"no title"}
 //	TRACEPARENT              the span of the program, if traces are on
 //
+// A job of a flow also gets the following, and the files only if its step declares them:
+//
+//	KELPIE_FLOW, KELPIE_STEP
+//	KELPIE_INPUTS            a file with a line of JSON for each input
+//	KELPIE_ADD               a file for lines such as {"step":"resize","payload":17}; read after exit 0
+//
+// If such a file cannot be made or read, the attempt fails. A bad line makes the job dead.
+//
 // # Results
 //
 //	exit 0              completed
@@ -106,6 +114,7 @@ func Kind(name string) queue.Kind[[]byte] { return queue.Define[[]byte](name) }
 
 // Run makes one attempt of job. It returns nil, queue.Discard or a plain error: see
 // Results in the package documentation. If ctx ends first, the error wraps its cause.
+// It returns queue.Snooze if the inputs of a flow's job cannot be read now.
 // Run returns after the program has exited, and leaves no goroutine behind.
 func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if ctx.Err() != nil {
@@ -116,8 +125,12 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		h.log.Warn().Err(err).Msg("results and progress of programs are dropped: set TMPDIR to a writable folder")
 	}
 	defer files.close()
+	flowEnv, err := files.prepareFlow(ctx, &job.Info)
+	if err != nil {
+		return err
+	}
 	ctx, span := h.startSpan(ctx)
-	p, err := h.start(job, h.environment(ctx, job.Info, files))
+	p, err := h.start(job, append(h.environment(ctx, job.Info, files), flowEnv...))
 	if err != nil {
 		endSpan(span, nil, err)
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), err)
@@ -131,6 +144,9 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if err == nil {
 		h.logSuccess(&job.Info, &p.output)
 		err = files.takeResult(&job.Info)
+	}
+	if err == nil {
+		err = files.takeAdded(&job.Info)
 	}
 	return err
 }

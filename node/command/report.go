@@ -19,6 +19,7 @@ import (
 // a named pipe, so it never grows, and a program may open it again for each line.
 type reportFiles struct {
 	result, progress string // paths
+	add              string // path, if the step of a flow declares it
 	dir              string
 	pipe             *os.File
 	lastLine         string // close writes it, to end the reader after all lines of the program
@@ -107,15 +108,24 @@ func (f *reportFiles) takeResult(job *queue.Info) error {
 
 // readResult reads at most one byte more than is allowed.
 func readResult(path string) ([]byte, error) {
-	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	file, err := openRegular(path)
 	if err != nil {
 		return nil, err
 	}
 	defer file.Close()
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.New("it is not a regular file")
-	}
 	return io.ReadAll(io.LimitReader(file, queue.MaxResult+1))
+}
+
+// openRegular opens a file of the program. It refuses a pipe or a device, where a read could block.
+func openRegular(path string) (*os.File, error) {
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, errors.Join(errors.New("it is not a regular file"), file.Close())
+	}
+	return file, nil
 }
 
 // close reads the rest of the progress and deletes the files.

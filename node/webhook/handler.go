@@ -68,6 +68,12 @@
 // answer 429, or 503 with Retry-After, holds the group of the job for that time: by default 5 s,
 // at most 1 h. The group of a host is held only if Options.Hold names the host.
 //
+// # Flows
+//
+// If the step of a job has inputs, the body is {"body":...,"inputs":[...]}, at most 1 MiB. If it
+// has adds_to, a 2xx answer can add jobs: {"add":[{"step":"resize","payload":17}]}. That answer
+// must be empty or JSON, and arrive within timeout_ms. Otherwise the attempt fails.
+//
 // # Not promised
 //
 // A receiver may see a job twice, or jobs in another order. Revoked certificates are not noticed.
@@ -91,6 +97,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
 	"golang.org/x/net/http/httpguts"
@@ -178,7 +185,7 @@ func (h *Handler) Close() error {
 //   - a plain error, to retry after the backoff
 //   - queue.RetryAfter or queue.RetryIn, to retry after a longer wait
 //   - queue.Discard, if a retry would not help
-//   - queue.Snooze, if the host is at its limit and nothing was sent
+//   - queue.Snooze, if nothing was sent: the host is at its limit, or inputs cannot be read now
 func (h *Handler) Deliver(ctx context.Context, job *queue.Job[Request]) error {
 	return h.attempt(ctx, &job.Info, job.In).outcome(&job.Info)
 }
@@ -195,8 +202,12 @@ func (h *Handler) attempt(ctx context.Context, job *queue.Info, r Request) verdi
 	if !ok {
 		return verdict{fate: postponed, wait: wait}
 	}
-	speed, begun := inconclusive, time.Now()
+	speed := inconclusive
 	defer func() { h.hosts.leave(p.host, speed, time.Now()) }() // deferred: a panic must not keep the place
+	if err := p.addInputs(ctx, job, r); err != nil {
+		return verdict{fate: decided, err: err}
+	}
+	begun := time.Now()
 	got, err := h.sendTraced(ctx, job, p)
 	if err == nil {
 		speed = answered
@@ -237,17 +248,26 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 		return answer{}, fmt.Errorf("request: %w", err)
 	}
 	h.sign(req, job, p)
+	failed := func(err error) error {
+		if ctx.Err() != nil {
+			return &timeoutError{after: p.timeout, phase: at.get()}
+		}
+		return &noAnswerError{phase: at.get(), err: err}
+	}
 	resp, err := h.transportFor(job).RoundTrip(req)
 	if err != nil {
-		if ctx.Err() != nil {
-			return answer{}, &timeoutError{after: p.timeout, phase: at.get()}
-		}
-		return answer{}, &noAnswerError{phase: at.get(), err: err}
+		return answer{}, failed(err)
 	}
 	defer resp.Body.Close()
 	got := answer{status: resp.StatusCode, header: resp.Header, at: h.now(job)}
 	if got.status == http.StatusSwitchingProtocols {
 		return got, nil // its body is the bare connection: nothing but Close ends a read of it
+	}
+	if got.status/100 == 2 && len(store.MarkOf(job).AddsTo) > 0 {
+		if got.badAdd, err = takeAdded(job, resp); err != nil {
+			return answer{}, failed(err)
+		}
+		return got, nil
 	}
 	enough := time.AfterFunc(h.bodyTimeout, cancel)
 	defer enough.Stop()

@@ -30,6 +30,7 @@ type answer struct {
 	header  http.Header
 	at      time.Time // by Redis's clock
 	excerpt string    // the beginning of the body, printable
+	badAdd  error     // why the jobs that it adds to a flow are refused
 }
 
 // verdict turns the answer into the result of the attempt. A status is final only if
@@ -37,6 +38,8 @@ type answer struct {
 // as 500, as the HTTP specification asks.
 func (a answer) verdict(maxRetryAfter time.Duration) verdict {
 	switch {
+	case a.badAdd != nil:
+		return verdict{fate: discarded, err: a.badAdd}
 	case a.status >= 200 && a.status <= 299:
 		return verdict{fate: delivered}
 	case a.status <= 399:
@@ -85,6 +88,7 @@ const (
 	discarded        // dead at once
 	postponed        // by verdict.wait: nothing was sent, no attempt is spent
 	interrupted      // by the node, whose own cause decides
+	decided          // by verdict.err, which is an outcome already
 )
 
 // verdict is the result of an attempt. outcome converts it to an error of package queue.
@@ -100,6 +104,8 @@ func (v verdict) outcome(job *queue.Info) error {
 		return nil
 	case discarded:
 		return queue.Discard(v.err)
+	case decided:
+		return v.err
 	case postponed:
 		return queue.Snooze(v.wait)
 	}

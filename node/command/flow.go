@@ -1,0 +1,82 @@
+package command
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// prepareFlow makes the files that the step of job declares, and returns the variables of a job
+// in a flow. If a file is missing or incomplete the program must not start, since it would take
+// that for an empty list.
+func (f *reportFiles) prepareFlow(ctx context.Context, job *queue.Info) (env []string, err error) {
+	if job.Flow == "" {
+		return nil, nil
+	}
+	env = []string{"KELPIE_FLOW=" + job.Flow, "KELPIE_STEP=" + job.Step}
+	mark := store.MarkOf(job)
+	if f == noReportFiles && (mark.Inputs || len(mark.AddsTo) > 0) {
+		return nil, errors.New("$KELPIE_INPUTS and $KELPIE_ADD cannot be made: set TMPDIR of the node to a writable folder")
+	}
+	if mark.Inputs {
+		path := f.dir + "/inputs"
+		if err := writeInputs(ctx, path, job); err != nil {
+			return nil, fmt.Errorf("$KELPIE_INPUTS cannot be made: %w", err)
+		}
+		env = append(env, "KELPIE_INPUTS="+path)
+	}
+	if len(mark.AddsTo) > 0 {
+		f.add = f.dir + "/add"
+		if err := os.WriteFile(f.add, nil, 0o600); err != nil {
+			return nil, fmt.Errorf("$KELPIE_ADD cannot be made: %w", err)
+		}
+		env = append(env, "KELPIE_ADD="+f.add)
+	}
+	return env, nil
+}
+
+// writeInputs writes one line for each input. Only one page of them is in memory.
+func writeInputs(ctx context.Context, path string, job *queue.Info) (err error) {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+	w := bufio.NewWriter(file)
+	lines := json.NewEncoder(w) // it removes the line breaks of a result
+	lines.SetEscapeHTML(false)
+	for in, err := range flows.AllInputs(ctx, job, "") {
+		if err == nil {
+			err = lines.Encode(view.FlowJobOf(in))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return w.Flush()
+}
+
+// takeAdded adds the jobs that the program has written.
+func (f *reportFiles) takeAdded(job *queue.Info) error {
+	if f.add == "" {
+		return nil
+	}
+	file, err := openRegular(f.add)
+	if err == nil {
+		defer file.Close()
+		err = input.ReadAdded(file, job)
+	}
+	if err != nil {
+		return fmt.Errorf("exit 0, but $KELPIE_ADD cannot be read: %w", err)
+	}
+	return nil
+}
