@@ -30,10 +30,14 @@ type graph struct {
 	Arrows        string
 }
 
+// IsLarge reports whether a screen shows only a small part of it.
+func (g graph) IsLarge() bool { return g.Width > 2000 || g.Height > 1000 }
+
 type stepBox struct {
 	flows.StepInfo
 	X, Y, Height int
 	column, last int // last is the column of the last step that waits for it
+	followers    int // steps that wait for it
 	exit         int // y of its line at the end of the column that was placed last
 }
 
@@ -76,12 +80,14 @@ func graphOf(steps []flows.StepInfo) (g graph) {
 		}
 		for _, name := range s.After {
 			byName[name].last = max(byName[name].last, b.column)
+			byName[name].followers++
 		}
 		byName[s.Name], g.Boxes, columns = b, append(g.Boxes, b), max(columns, b.column+1)
 	}
 	var d drawing
 	for column := range columns {
 		x, slots := graphMargin+column*(boxWidth+columnGap), slotsOf(g.Boxes, byName, column)
+		d.hubs = nil
 		exits, free := make([]int, len(slots)), graphMargin
 		for i, s := range slots {
 			if s.passes {
@@ -127,14 +133,29 @@ func slotsOf(boxes []*stepBox, byName map[string]*stepBox, column int) (slots []
 }
 
 // drawing collects the paths of a graph.
-type drawing struct{ lines, dashed, arrows strings.Builder }
+type drawing struct {
+	lines, dashed, arrows strings.Builder
+	hubs                  []*stepBox // with a trunk in the gap before the current column
+}
 
-const arrowLength = 7
+const (
+	arrowLength = 7
+	hubLines    = 6 // from so many, the lines of a box share a trunk; as curves they would fill the gap
+)
 
 // curve crosses the gap before the column at x.
 func curve(path *strings.Builder, x, from, to int) {
 	const width = columnGap - arrowLength
 	fmt.Fprintf(path, "M%d %dc%d 0 %d %d %d %d", x-columnGap, from, width/2, width/2, to-from, width, to-from)
+}
+
+// branch is curve along the upright trunk of a hub.
+func (d *drawing) branch(path *strings.Builder, hub *stepBox, x, from, to int) {
+	if !slices.Contains(d.hubs, hub) {
+		d.hubs = append(d.hubs, hub)
+	}
+	trunk, r := x-columnGap+[]int{22, 30, 14, 38}[slices.Index(d.hubs, hub)%4], 6*cmp.Compare(to, from)
+	fmt.Fprintf(path, "M%d %dH%dq6 0 6 %dV%dq0 %d 6 %dH%d", x-columnGap, from, trunk-6, r, to-r, r, r, x-arrowLength)
 }
 
 // pass leads a line through the column at x, so that it crosses no box.
@@ -146,11 +167,18 @@ func (d *drawing) pass(x, from, to int) {
 // connect draws the lines that end at a box.
 func (d *drawing) connect(b *stepBox, byName map[string]*stepBox) {
 	for _, name := range b.After {
-		path := &d.lines
-		if slices.Contains(byName[name].AddsTo, b.Name) {
+		path, from := &d.lines, byName[name]
+		if slices.Contains(from.AddsTo, b.Name) {
 			path = &d.dashed
 		}
-		curve(path, b.X, byName[name].exit, b.Y+lineOffset)
+		switch {
+		case from.followers >= hubLines:
+			d.branch(path, from, b.X, from.exit, b.Y+lineOffset)
+		case len(b.After) >= hubLines:
+			d.branch(path, b, b.X, from.exit, b.Y+lineOffset)
+		default:
+			curve(path, b.X, from.exit, b.Y+lineOffset)
+		}
 	}
 	if len(b.After) > 0 {
 		fmt.Fprintf(&d.arrows, "M%d %dl-%d-4v8z", b.X, b.Y+lineOffset, arrowLength)

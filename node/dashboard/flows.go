@@ -172,7 +172,7 @@ func readStepJobs(ctx context.Context, f *flows.Flow, step flows.StepInfo, onlyF
 		jobs, next = slices.Clone(jobs[:most]), jobs[most].Index
 	}
 	for i := range jobs {
-		jobs[i].Result, jobs[i].Error = nil, excerpt(jobs[i].Error, 500)
+		jobs[i].Result, jobs[i].Error = nil, excerpt(jobs[i].Error, 300)
 	}
 	return stepJobs{f.ID, step, jobs, next}, err
 }

@@ -31,7 +31,9 @@ func (b browser) startFlow(id string, steps ...flows.Definition) {
 }
 
 func TestFlows(t *testing.T) {
-	b := start(t, mounted, false)
+	b := start(t, belowPath, false)
+	b.startNode(t, "vm6", "", "albums")
+	check(t, b.jobs.Pause(t.Context(), "albums"))
 	b.run("empty", func(b browser) {
 		b.open("/flows")
 		b.see("There are no flows.")
@@ -53,12 +55,12 @@ func watchSmallFlow(b browser) {
 	b.open("/flows/album-17")
 	b.see("1 running", "2 blocked")
 	b.inspect("flow-3")
-	b.startNode(b.t, "vm6", "", "albums")
+	check(b.t, b.jobs.Resume(b.t.Context(), "albums"))
 	b.until(`document.querySelectorAll(".box.completed").length == 3 && document.querySelector("#box-resize").getBoundingClientRect().x > document.querySelector("#box-scan").getBoundingClientRect().right`)
 	b.see("14 of 14 jobs completed")
 }
 
-// lookAtLargeFlows shows 200 steps as a chain, as a fan, and as 11 branches that meet twice.
+// lookAtLargeFlows shows 200 steps as a chain, as a fan, and as 11 linked branches.
 func lookAtLargeFlows(b browser) {
 	chain, fan, branches := []flows.Definition{step("open", good)}, []flows.Definition{step("open", good)}, []flows.Definition{step("open", good)}
 	var all []string
@@ -108,7 +110,7 @@ func actOnFlow(b browser) {
 	b.click(".needs a", "Show flow")
 	b.see("12 failed jobs")
 	b.inspect("flow-failed")
-	b.click("#box-resize", "")
+	eval[bool](b, `document.querySelector("#box-resize").dispatchEvent(new MouseEvent("click"))`) // SVG has no click()
 	b.see("resize #11")
 	b.inspect("flow-step")
 	b.click("td a", "resize #11")
