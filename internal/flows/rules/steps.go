@@ -70,7 +70,7 @@ func (p *Plan) Find(name string) int {
 
 // Status is the part of a flow that the sweeper writes.
 type Status struct {
-	Steps      []Progress `json:"steps"`
+	Steps      []Progress `json:"progress"`
 	Bytes      int        `json:"bytes"`           // of all payloads
 	Round      int64      `json:"round,omitempty"` // the time of the last retry
 	Mark       string     `json:"mark,omitempty"`  // of the last request of a client that it includes
