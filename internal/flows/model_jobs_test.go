@@ -1,0 +1,149 @@
+package flows
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// This file has the model's workers and its operator.
+
+// claim starts some jobs of a queue, and reports whether there was one.
+func (w *world) claim(name string) bool {
+	claims := must(w.session.Fetch(background, name, store.Fetch{Want: w.stride})).Claims
+	for _, c := range claims {
+		w.log("claim %s %s, fence %d", c.ID, c.Payload, c.Fence)
+		w.checkClaim(c)
+		if !store.MarkOf(c).Inputs {
+			w.attempts = append(w.attempts, c)
+			continue
+		}
+		w.tasks = append(w.tasks, w.spawn("reader", func(ctx context.Context, _ *task) { w.readInputs(ctx, c) }))
+	}
+	return len(claims) > 0
+}
+
+func (w *world) readInputs(ctx context.Context, c *store.Claim) {
+	var inputs []Job
+	for input, err := range AllInputs(ctx, c, "") {
+		if err == nil {
+			inputs = append(inputs, input)
+			continue
+		}
+		if errors.Is(err, ErrInputsLater) {
+			w.meet("inputs later", c.ID)
+		} else if !errors.Is(err, store.ErrNoFlow) {
+			w.fail("inputs of %s: %v", c.ID, err)
+		}
+		w.report(c.Settle("node", err))
+		return
+	}
+	w.checkInputs(c, inputs)
+	w.attempts = append(w.attempts, c)
+}
+
+// settle ends some attempts. Their result names them.
+func (w *world) settle() {
+	for range min(w.stride, len(w.attempts)) {
+		c := take(w, &w.attempts)
+		if !w.calm && w.chance(15) || store.MarkOf(c).Round != 0 && w.chance(20) { // a retry may fail in the calm too
+			w.report(c.Settle("node", store.Discard(errors.New("no"))))
+			continue
+		}
+		done, mark := completed{job: string(c.Payload), result: fmt.Sprint(string(c.Payload), "@", c.Fence)}, store.MarkOf(c)
+		for _, to := range mark.AddsTo {
+			for range w.random.IntN(max(3-strings.Count(done.job, "@")*2, 1)) { // an added job adds none
+				job := fmt.Sprint(to, ".", len(done.added), "<", done.result)
+				done.added = append(done.added, job)
+				must(0, store.AddJob(c, to, []byte(job)))
+			}
+		}
+		must(0, c.SetResult([]byte(done.result)))
+		switch {
+		case !w.report(c.Settle("node", nil)):
+		case w.rollback && (mark.Inputs || mark.AddsTo != nil) && w.chance(30):
+			w.meet("old node", c.ID)
+			w.redis.HDel(background, w.store.Key(c.Queue, "adds"), c.ID)
+			w.excused[c.ID], w.failures = true, true
+		default:
+			w.complete(c, done)
+		}
+	}
+}
+
+// report sends a result, and reports whether it has counted. Some ends give no hint.
+func (w *world) report(r *store.Result) bool {
+	c := r.Claim()
+	ack := must(w.store.SettleResumed(background, c.Queue, []*store.Result{r}))[0]
+	w.log("%s is %s, fence %d: %c", c.ID, r.Verb, c.Fence, ack)
+	if ack == store.AckStale {
+		w.meet("stale attempt", "")
+		return false
+	}
+	w.failures = w.failures || r.Verb == store.OutcomeDead
+	for i := range w.sweepers {
+		if w.chance(70) {
+			w.sweepers[i].hints = append(w.sweepers[i].hints, c.ID)
+		}
+	}
+	return ack == store.AckSettled
+}
+
+func (w *world) stall() { w.release(oneOf(w, modelQueues...)) }
+
+// release takes an active job from its attempt, which goes on. It reports whether there was one.
+func (w *world) release(name string) bool {
+	active := must(w.redis.HGetAll(background, w.store.Key(name, "active")).Result())
+	if len(active) == 0 {
+		return false
+	}
+	id := oneOf(w, slices.Sorted(maps.Keys(active))...)
+	w.report(must(w.store.Resume(background, name, []string{id}, []string{active[id]}))[0].Released())
+	return true
+}
+
+// operate revives, cancels or removes a job in its queue.
+func (w *world) operate() {
+	name := oneOf(w, modelQueues...)
+	script, args, ids := store.ReviveScript, []any{}, must(w.redis.ZRange(background, w.store.Key(name, "dead"), 0, -1).Result())
+	if len(ids) == 0 || w.chance(25) {
+		script, args, ids = store.CancelScript, []any{""}, slices.Sorted(slices.Values(must(w.redis.HKeys(background, w.store.Key(name, "jobs")).Result())))
+		if w.chance(50) {
+			script, args = store.RemoveScript, []any{"", "1"}
+		}
+	}
+	if len(ids) == 0 {
+		return
+	}
+	id := oneOf(w, ids...)
+	w.turn++
+	must(w.store.Run(background, script, name, slices.Concat([]any{"operator", w.turn, w.now}, args, []any{id})...))
+	switch w.failures = true; script {
+	case store.RemoveScript:
+		w.meet("removed job", id)
+		w.excused[id] = true
+	case store.ReviveScript:
+		w.meet("revived job", id)
+		if w.revived = true; w.chance(50) { // this call may get lost
+			w.store.ResumeFlows(background, []string{id})
+		}
+	}
+}
+
+// setOldNode lets a node of an older release join or leave.
+func (w *world) setOldNode(lives bool) {
+	sessions := w.store.Keys.Shared("sessions")
+	if w.oldNode = lives; !lives {
+		w.redis.Del(background, sessions)
+		return
+	}
+	w.redis.ZAdd(background, sessions, redis.Z{Score: float64(w.now), Member: "old"})
+	w.redis.HSet(background, w.store.Keys.Shared("nodes"), "old", `{"workers":1,"minor_format":3}`)
+}
