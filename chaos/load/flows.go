@@ -95,9 +95,9 @@ func (p *planner) drawTasks(s history.FlowStep) []Task {
 			t.Acts = []Act{Fail, OK}
 		case r < 9:
 			t.Acts = []Act{Discard}
-		case r < 13:
+		case r < 14:
 			t.BeforeRetry = Discard
-		case r < 15:
+		case r < 17:
 			t.BeforeRetry = RemoveSelf
 		}
 	}

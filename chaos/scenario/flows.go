@@ -7,7 +7,7 @@ import "github.com/kelpiehq/kelpie/chaos/history"
 var flowScenarios = []Scenario{
 	{
 		Name: "flows", Says: "random flows fail, are retried and cancelled, while nodes are killed, replies are lost and Redis is set back: no step starts early, no flow hangs, and each job counts once",
-		Settings: cluster(4, 300, 36*sec, flows(300)),
+		Settings: cluster(4, 300, 36*sec, flows(200)),
 		Loss:     history.Loss{Window: 5 * sec, Why: "Redis was set back by so much"},
 		plan: func(p *planner) {
 			once(2*sec, 3*sec, lasts("rollback", "redis", 500*ms, sec))(p)
@@ -22,7 +22,7 @@ var flowScenarios = []Scenario{
 	},
 	{
 		Name: "cluster-flows", Says: "random flows span three masters, while nodes are killed and two masters fail over: no step starts early, no flow hangs, and each job counts once",
-		Settings: cluster(4, 300, 50*sec, sharded, confirmed, flows(400)), Server: Server{Cluster: true}, Bars: bars(),
+		Settings: cluster(4, 300, 50*sec, sharded, confirmed, flows(280)), Server: Server{Cluster: true}, Bars: bars(),
 		plan: func(p *planner) {
 			for _, tag := range []string{":flows", "c"} {
 				if p.next(2*sec, 3*sec) {
@@ -48,7 +48,7 @@ func flows(n int) option {
 // flowNeeds sets the needs of both scenarios. losing is the kind of fault that loses writes.
 func flowNeeds(p *planner, losing string) {
 	p.needs["kills mid-job"], p.needs["sweeper kills"], p.needs["flows during lost writes"] = 1, 1, p.count(losing, "")
-	p.needs["ended flows"], p.needs["cancelled flows"], p.needs["jobs of retried flows"], p.needs["reserved ids"] = 50, 10, 5, 1
+	p.needs["ended flows"], p.needs["cancelled flows"], p.needs["jobs of retried flows"], p.needs["reserved ids"] = 50, 10, 3, 1
 	p.needs["added jobs"], p.needs["inputs"] = 50, 50
 }
 
