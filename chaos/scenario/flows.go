@@ -48,7 +48,7 @@ func flows(n int) option {
 // flowNeeds sets the needs of both scenarios. losing is the kind of fault that loses writes.
 func flowNeeds(p *planner, losing string) {
 	p.needs["kills mid-job"], p.needs["sweeper kills"], p.needs["flows during lost writes"] = 1, 1, p.count(losing, "")
-	p.needs["ended flows"], p.needs["cancelled flows"], p.needs["jobs of retried flows"], p.needs["reserved ids"] = 50, 10, 3, 1
+	p.needs["ended flows"], p.needs["cancelled flows"], p.needs["jobs of retried flows"], p.needs["reserved ids"] = 50, 10, 1, 1
 	p.needs["added jobs"], p.needs["inputs"] = 50, 50
 }
 

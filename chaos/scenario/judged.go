@@ -78,6 +78,18 @@ var judgeScenarios = []Scenario{
 		needs: needs{"lost replies": 1, "late copies": 1, "retries": 10, "refused duplicates": 5, "ticks": 10},
 	},
 	{
+		Name: "flow-echoes", Says: "flows are cancelled while there is no sweeper, copies of saves arrive late, and replies are lost: each step counts each of its jobs once",
+		Settings: cluster(3, 50, 13*sec, flows(80), func(s *history.Settings) { s.Settle, s.Work.Later = 30*sec, sec }), Bars: bars(),
+		plan: func(p *planner) {
+			once(sec, 2*sec, lasts("kill", "sweeper", sec, sec))(p)
+			p.cursor += 3 * sec
+			p.add(history.Fault{Kind: "late-copy", Aim: "sweeper", Script: "flowsave", Nth: 1, Times: 40, Delay: 2 * sec})
+			p.cursor += 4 * sec
+			p.add(history.Fault{Kind: "drop-reply", Aim: "sweeper", Script: "flowlook", Nth: 1, Times: 5})
+		},
+		needs: needs{"sweeper kills": 1, "late copies": 5, "reserved ids": 1, "ended flows": 40},
+	},
+	{
 		Name: "retries", Says: "most jobs fail a few times, and some always: each ends after its number of attempts, and of two jobs with one id in a batch one is refused",
 		Settings: cluster(2, 800, 8*sec, brief, failing), Bars: bars(),
 		plan: nothing, needs: needs{"retries": 50, "dead jobs": 5, "refused twins": 1},

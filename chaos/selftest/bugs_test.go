@@ -251,23 +251,24 @@ func flowBugs() []Bug {
 	)
 	return []Bug{{
 		Name: "flow-removed-is-completed", Says: "a removed job of a flow counts as completed",
-		Scenario: "flows", Invariants: []string{"steps"},
+		Scenario: "flow-echoes", Invariants: []string{"steps"},
 		Edits: []Edit{{look, "placeholder(body) then return 'R' end", "placeholder(body) then return 'C', '', '' end"}},
 	}, {
 		Name: "flow-revision-not-compared", Says: "a save of a flow is applied whatever its revision",
-		Scenario: "flows", Invariants: []string{"flows"},
+		Scenario: "flow-echoes", Invariants: []string{"flows"},
 		Edits: []Edit{{save, "if (revision or '') ~= ARGV[2] then", "if not revision then"}},
 	}, {
 		Name: "flow-job-deleted-early", Says: "a completed job of a flow leaves its queue as soon as the sweeper has read it",
-		Scenario: "flows", Invariants: []string{"flows"},
-		Edits: []Edit{{look, "  if letter == 'C' or not redo", "  if letter == 'C' then forget_failed(id, place) if entry then note(entry, 'remove', id, 'completed', '-', '0') end end\n  if letter == 'C' or not redo"}},
+		Scenario: "flow-echoes", Invariants: []string{"flows"},
+		Edits: []Edit{{look, "  if letter == 'C' or not redo",
+			"  if letter == 'C' then forget_failed(id, place) call('HINCRBY', meta, 'removed', 1) note(entry, 'remove', id, 'completed', '-', '0') end\n  if letter == 'C' or not redo"}},
 	}, {
 		Name: "flow-cancel-reserves-nothing", Says: "a cancel does not reserve the ids of missing jobs",
-		Scenario: "flows", Invariants: []string{"flows"},
+		Scenario: "flow-echoes", Invariants: []string{"flows"},
 		Edits: []Edit{{look, "    missing[#missing + 1] = ARGV[i]\n", ""}},
 	}, {
 		Name: "flow-redo-unasked", Says: "a failed job of this round is deleted and runs again",
-		Scenario: "flows", Invariants: []string{"flows"},
+		Scenario: "flow-echoes", Invariants: []string{"flows"},
 		Edits: []Edit{{look, " or not redo or tonumber(match(options(body), ' f(%d+)/') or 0) >= round then", " or cancelling then"}},
 	}}
 }
