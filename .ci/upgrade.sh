@@ -171,6 +171,7 @@ roll_back_a_flow() {
 	END
 	await "the start of step resize" resize_waits
 	for name in a b c; do replace "$name" old; done
+	resize_waits || fail "step resize did not wait for the rollback"
 	"$dir/old" queues resume images >/dev/null
 	await "step resize on old nodes" steps_ran 21
 	for name in a b c; do replace "$name" new; done
