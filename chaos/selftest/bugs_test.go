@@ -267,8 +267,8 @@ func flowBugs() []Bug {
 		Scenario: "flow-echoes", Invariants: []string{"flows"},
 		Edits: []Edit{{look, "    missing[#missing + 1] = ARGV[i]\n", ""}},
 	}, {
-		Name: "flow-redo-unasked", Says: "a failed job of this round is deleted and runs again",
+		Name: "flow-redo-unasked", Says: "a failed job of this round may be deleted and run again",
 		Scenario: "flow-echoes", Invariants: []string{"flows"},
-		Edits: []Edit{{look, " or not redo or tonumber(match(options(body), ' f(%d+)/') or 0) >= round then", " or cancelling then"}},
+		Edits: []Edit{{look, "not redo or tonumber(match(options(body), ' f(%d+)/') or 0) >= round then", "not redo and ms % 2 == 0 then"}}, // not always, so that the flows end
 	}}
 }
