@@ -120,7 +120,7 @@ func (o *flowOperator) start(ctx context.Context, f load.Flow, call string) (*fl
 // waitForFlows waits until no flow runs.
 func (r *run) waitForFlows(ctx context.Context) {
 	for r.plan.Settings.Work.Flows > 0 && history.Sleep(ctx, 100*time.Millisecond) == nil {
-		if running, _, err := flows.List(ctx, r.space, flows.Running, 0, 1); err == nil && len(running) == 0 {
+		if totals, err := flows.Survey(ctx, r.space.Store()); err == nil && totals.Flows[flows.Running] == 0 {
 			return
 		}
 	}
