@@ -90,6 +90,9 @@ func NewDraft(c *queue.Client, id string, retention time.Duration) (*Draft, erro
 // ID returns the id of the flow.
 func (d *Draft) ID() string { return d.flow.ID }
 
+// Size counts the steps and jobs so far.
+func (d *Draft) Size() int { return len(d.addsTo) + d.jobs }
+
 // Step defines the next step. Its jobs get the trace of ctx. It does no I/O.
 func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	step := rules.Step{Name: def.Name, Kind: def.Request.Kind, Batch: def.Batch, When: cmp.Or(def.When, Completed)}

@@ -86,6 +86,7 @@ func TestAWrongUploadStartsNoFlow(t *testing.T) {
 	c.do("GET /v1/flows", "").want(200, `"flows":[]`)
 	c.raw(c.request(start, strings.NewReader("\ufeff"+good+"\r\n"))).want(201)
 	c.do(start, "["+good+"]").want(201)
+	c.do(start, batchOf("a", "a", 0)+strings.Repeat(`{"step":"a","payload":"`+strings.Repeat("x", 900_000)+`"}`+"\n", 10)).want(201) // more than one line may have
 }
 
 func TestATokenNeedsAllQueuesOfAFlow(t *testing.T) {

@@ -14,9 +14,6 @@ import (
 	"github.com/kelpiehq/kelpie/internal/view"
 )
 
-// maxFlowBody is enough for the largest flow with its payloads as base64.
-const maxFlowBody = 1 << 30
-
 // flowLine describes what input.ReadFlow reads.
 type flowLine struct {
 	Step   string   `json:"step" doc:"The first line with a name defines the step. A later one adds a job to a batch, and has only a payload."`
@@ -49,7 +46,9 @@ func startFlowRoute() route {
 
 // flowUpload is the body of a flow.
 type flowUpload struct {
-	upload
+	upload // its budget is for one line
+	draft  *flows.Draft
+	size   int      // of the draft, when the budget was renewed
 	queues []string // of the steps so far
 	err    error    // that ended the reading
 }
@@ -64,6 +63,9 @@ func (u *flowUpload) allow(queue string) error {
 func (u *flowUpload) Read(p []byte) (n int, _ error) {
 	if u.err != nil {
 		return 0, u.err
+	}
+	if size := u.draft.Size(); size != u.size {
+		u.size, u.budget = size, chunkBudget
 	}
 	if n, u.err = u.upload.Read(p); u.err == io.EOF {
 		u.err = cmp.Or(u.checkRights(), io.EOF)
@@ -90,9 +92,9 @@ func startFlow(c *call) error {
 	}
 	ctx := context.WithoutCancel(c.traced())
 	defer draft.Abandon(ctx)
-	body := &flowUpload{upload: upload{
-		call: c, budget: maxFlowBody, resend: "the whole request again",
-		tooLong: tooLarge.errorf("the body is over the limit of %d bytes", maxFlowBody),
+	body := &flowUpload{draft: draft, upload: upload{
+		call: c, budget: chunkBudget, resend: "the whole request again",
+		tooLong: tooLarge.errorf("a line is %v", input.ErrLongLine),
 	}}
 	defer body.interruptOnStop()()
 	f, err := input.ReadFlow(ctx, body, draft, body.allow)
