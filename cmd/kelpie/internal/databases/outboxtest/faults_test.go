@@ -36,9 +36,10 @@ func aFailingQueueBlocksNoOther(f *fixture) {
 	if !relayed() {
 		f.Fatal("after 50 reads the other queue has no job")
 	}
-	if info := f.relay.Info(); !strings.Contains(info.Error, "broken") || info.Errors == 0 {
-		f.Errorf("%+v does not name the queue", info)
-	}
+	redistest.Eventually(f, "the relay names the queue", func() bool { // it notes the error after the count
+		info := f.relay.Info()
+		return strings.Contains(info.Error, "broken") && info.Errors > 0
+	})
 	f.equal("bad rows", f.status().Bad, int64(0))
 	f.ok(f.redis().Del(f.ctx, key).Err())
 	redistest.Eventually(f, "the queue works again", func() bool { return f.status().Pending == 0 && f.relay.Info().Error == "" })
