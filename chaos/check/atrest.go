@@ -195,8 +195,8 @@ func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recov
 		}
 		moved := j.at(history.Step{US: a.end.us, T: h.T})
 		k.Moved = max(k.Moved, moved-h.T)
-		if a.end.to != life.Waiting {
-			continue // it is delayed, or ended
+		if a.end.to != life.Waiting || j.h.Run.Settings.PullWorkers > 0 && j.crashes(a) >= 2 {
+			continue // it is delayed, has ended, or is a suspect that waits for a worker without one
 		}
 		from = min(from, a.end.us)
 		next := j.nextRun(a, h.T)
@@ -214,6 +214,17 @@ func (j *judge) recovered(b *fault, h history.FaultEvent, condemned int64) Recov
 		k.Free = j.slots.free(from, us) || j.h.Run.Settings.PullWorkers > 0 // their slots are unknown, so each kill counts
 	}
 	return k
+}
+
+// crashes counts the attempts of a job up to a that ended with the death of a node or a pull worker.
+func (j *judge) crashes(a *attempt) (n int) {
+	all := j.log.byJob[a.key]
+	for _, one := range all[:slices.Index(all, a)+1] {
+		if one.end != nil && (one.end.verb == "" || one.end.verb == "T") {
+			n++
+		}
+	}
+	return n
 }
 
 // lastOf returns the last claim of a job by a session.
