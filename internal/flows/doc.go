@@ -43,5 +43,6 @@
 //   - A completion is recorded for ever, in one save with its result and the jobs that it added.
 //
 // If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.
-// If the Redis of the flows loses writes, the ends are read again and no job repeats.
+// If the Redis of the flows loses writes, the ends are read again and no job repeats. A start,
+// retry or cancel can be lost.
 package flows

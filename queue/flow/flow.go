@@ -43,7 +43,7 @@ type Step struct {
 }
 
 // Job returns a step with one job. A name has 1 to 100 of A-Z a-z 0-9 . _ -. The options ID, Unique,
-// Await, Retention and WaitReplicas are refused. Delay and Expires count from the start of the step.
+// Await, Retention and WaitReplicas are refused. Delay and Expires count from the enqueue of the job.
 func Job[In any](name string, kind queue.Kind[In], in In, o ...queue.JobOptions) Step {
 	r, err := kind.Request(in, o...)
 	return Step{flows.Definition{Name: name, Request: r}, func(yield func([]byte, error) bool) { yield(r.Payload, nil) }, err}
