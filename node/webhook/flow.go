@@ -57,7 +57,7 @@ func (p *plan) addInputs(ctx context.Context, job *queue.Info, r Request) error 
 	if b.WriteString("]}"); b.Len() > maxBodyWithInputs {
 		return queue.Discard(errors.New(`the body with its inputs is over the limit of 1 MiB: use "after" in place of "inputs", and read the results from the HTTP API`))
 	}
-	if p.body = b.Bytes(); !strings.Contains(strings.ToLower(p.header.Get("Content-Type")), "json") {
+	if p.body = b.Bytes(); !isJSON(p.header) {
 		p.header.Set("Content-Type", "application/json")
 	}
 	return nil
@@ -72,10 +72,27 @@ func writeJSON(b *bytes.Buffer, v any) {
 	}
 }
 
-// takeAdded reads the 2xx answer to a job that may add jobs. err means that the answer may have had
-// jobs that did not arrive. bad means that it did arrive, and is wrong.
-func takeAdded(job *queue.Info, resp *http.Response) (bad, err error) {
+// needsAnswer reports whether later steps can depend on the body of a 2xx answer: it may add jobs,
+// or it is JSON and so their input.
+func needsAnswer(job *queue.Info, resp *http.Response) bool {
+	mark := store.MarkOf(job)
+	return len(mark.AddsTo) > 0 || mark.Flow != "" && isJSON(resp.Header)
+}
+
+func isJSON(h http.Header) bool {
+	return strings.Contains(strings.ToLower(h.Get("Content-Type")), "json")
+}
+
+// takeAnswer reads such a body. err means that it did not arrive completely. bad means that it did
+// arrive, and is wrong.
+func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerWithAdd+1))
+	if len(store.MarkOf(job).AddsTo) == 0 {
+		if err == nil {
+			takeResult(job, bytes.NewReader(body))
+		}
+		return nil, err
+	}
 	if len(body) > maxAnswerWithAdd {
 		return fmt.Errorf("the answer is over the limit of %d MiB", maxAnswerWithAdd>>20), nil
 	}

@@ -80,6 +80,34 @@ func TestAStepThatDeclaresNothingIsAPlainWebhook(t *testing.T) {
 	}
 }
 
+// rawAnswer sends an answer from its status on, and closes the connection.
+func rawAnswer(answer string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+			_, _ = io.WriteString(conn, "HTTP/1.1 "+answer)
+			_ = conn.Close()
+		}
+	}
+}
+
+func TestAStepWhoseJSONIsCutOffIsTriedAgain(t *testing.T) {
+	t.Parallel()
+	const head = "200 OK\r\nContent-Type: application/json\r\n"
+	h := handler(t, Options{})
+	for answer, want := range map[string]string{
+		head + "Content-Length: 7\r\n\r\n" + `{"n":1}`:                      `completed {"n":1} <nil>`,
+		head + "Content-Length: 0\r\n\r\n":                                  `completed  <nil>`,
+		head + "Content-Length: 7\r\n\r\n" + `{"n"`:                         `delayed  while reading the answer: unexpected EOF`,
+		head + "Transfer-Encoding: chunked\r\n\r\n1\r\n1\r\n":               `delayed  while reading the answer: unexpected EOF`,
+		"200 OK\r\nContent-Type: text/html\r\nContent-Length: 7\r\n\r\n<p>": `completed  <nil>`,
+	} {
+		o := inFlow(t, h, flow.Job("a", Kind, Request{URL: receive(t, rawAnswer(answer)).URL}))
+		if got := fmt.Sprintf("%s %s %v", o.State, o.Result, o.Err); !strings.HasPrefix(got, want) {
+			t.Errorf("%q: %s, want %s", answer, got, want)
+		}
+	}
+}
+
 func TestAnAnswerAddsJobs(t *testing.T) {
 	t.Parallel()
 	const job, unsized = `{"step":"b","payload":[1, 2]}`, "200 OK\r\n\r\n"
@@ -105,12 +133,7 @@ func TestAnAnswerAddsJobs(t *testing.T) {
 		sized(`{"add":[{"step":"c"}]}`):                             `dead []  add[0] of the answer: `,
 		sized(strings.Repeat(" ", maxAnswerWithAdd) + `{"add":[]}`): `dead []  the answer is over the limit of 4 MiB`,
 	} {
-		r := receive(t, func(w http.ResponseWriter, _ *http.Request) {
-			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
-				_, _ = io.WriteString(conn, "HTTP/1.1 "+answer)
-				_ = conn.Close()
-			}
-		})
+		r := receive(t, rawAnswer(answer))
 		o := inFlow(t, h, flow.Job("a", Kind, Request{URL: r.URL}).AddsTo("b"), flow.Batch("b", echo, nil).After("a"))
 		if got := fmt.Sprintf("%s %s %s %v", o.State, o.Added, o.Result, o.Err); !strings.HasPrefix(got, want) {
 			t.Errorf("%.80q: %s, want %s", answer, got, want)

@@ -97,7 +97,6 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/logbridge"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
 	"golang.org/x/net/http/httpguts"
@@ -263,8 +262,8 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 	if got.status == http.StatusSwitchingProtocols {
 		return got, nil // its body is the bare connection: nothing but Close ends a read of it
 	}
-	if got.status/100 == 2 && len(store.MarkOf(job).AddsTo) > 0 {
-		if got.badAdd, err = takeAdded(job, resp); err != nil {
+	if got.status/100 == 2 && needsAnswer(job, resp) {
+		if got.badAdd, err = takeAnswer(job, resp); err != nil {
 			return answer{}, failed(err)
 		}
 		return got, nil
