@@ -2,6 +2,7 @@ package flows
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +15,9 @@ const (
 	// readFor bounds a blocking read, which cannot be interrupted. The end of a term and the first
 	// flow of another queue wait for it.
 	readFor = 200 * time.Millisecond
+	// collectFor is how long a flow with many open jobs waits for a page of hints. A pass for every
+	// few ends would cost Redis more than the jobs do.
+	collectFor = 25 * time.Millisecond
 )
 
 // endReader collects the announced ends of the jobs of flows, as hints for passes. It reads each
@@ -27,18 +31,19 @@ type endReader struct {
 	listed    time.Time // when the queues were read
 	busy      bool      // a flow was running then
 
-	mu        sync.Mutex // guards all below
-	hints     map[string][]string
-	order     []string // the keys of hints, in the order of their turns
-	count     int
-	postponed map[string][]string // the hints of failed passes
-	resumeAt  time.Time
+	mu         sync.Mutex // guards all below
+	hints      map[string][]string
+	order      []string // the keys of hints, in the order of their turns
+	count      int
+	collecting map[string]bool     // flows that wait for a page of hints
+	postponed  map[string][]string // the hints of failed passes
+	resumeAt   time.Time
 }
 
 func newEndReader(s *store.Store, wake chan struct{}) *endReader {
 	return &endReader{
 		store: s, wake: wake, poked: make(chan struct{}, 1), taken: make(chan struct{}, 1),
-		hints: map[string][]string{}, postponed: map[string][]string{},
+		hints: map[string][]string{}, collecting: map[string]bool{}, postponed: map[string][]string{},
 	}
 }
 
@@ -110,8 +115,29 @@ func (e *endReader) list(ctx context.Context) error {
 func (e *endReader) add(uid string, ids ...string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.addLocked(uid, ids)
-	notify(e.wake)
+	if e.addLocked(uid, ids); !e.waits(uid) {
+		notify(e.wake)
+	}
+}
+
+// collect delays the next turn of a flow until it has a page of hints or is due, at most by collectFor.
+func (e *endReader) collect(uid string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.collecting[uid] {
+		return
+	}
+	e.collecting[uid] = true
+	time.AfterFunc(collectFor, func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		delete(e.collecting, uid)
+		notify(e.wake)
+	})
+}
+
+func (e *endReader) waits(uid string) bool {
+	return e.collecting[uid] && len(e.hints[uid]) < rules.PageJobs
 }
 
 func (e *endReader) addLocked(uid string, ids []string) {
@@ -148,8 +174,13 @@ func (e *endReader) take(flows int, due []string) map[string][]string {
 	for _, uid := range due {
 		turn[uid] = nil
 	}
-	for range min(flows, len(e.order)) {
+	for left := len(e.order); left > 0 && flows > 0; left-- {
 		uid := e.order[0]
+		if e.waits(uid) && !slices.Contains(due, uid) {
+			e.order = append(e.order[1:], uid)
+			continue
+		}
+		flows--
 		ids := e.hints[uid]
 		n := min(len(ids), rules.PageJobs)
 		turn[uid], e.order, e.count = ids[:n:n], e.order[1:], e.count-len(ids)

@@ -35,6 +35,7 @@ type pass struct {
 type Outcome struct {
 	Again bool     // the flow needs another pass at once
 	Hints []string // the ids that the pass has not handled
+	Large bool     // more than a page of its jobs is enqueued and has not ended
 }
 
 // run makes one pass. hints are ids of jobs that may have ended. If a queue fails, the pass goes on
@@ -68,7 +69,11 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	}
 	p.send(ctx)
 	p.runner.report(p.failure)
-	out := Outcome{Again: next <= p.now}
+	open := 0
+	for _, s := range p.Status.Steps {
+		open += s.Sent - s.Completed - s.Failed
+	}
+	out := Outcome{Again: next <= p.now, Large: open > rules.PageJobs}
 	for n, id := range p.hinted {
 		if _, handled := p.decided[n]; !handled && !p.IsFinal() {
 			out.Hints = append(out.Hints, id)

@@ -131,11 +131,19 @@ func (r *Runner) passAll(ctx context.Context, hints map[string][]string) map[str
 				r.ends.postpone(uid, out.Hints)
 			} else if out.Again || len(out.Hints) > 0 {
 				r.ends.add(uid, out.Hints...)
+			} else if out.Large && r.isRunning() { // Settle must not wait
+				r.ends.collect(uid)
 			}
 		})
 	}
 	all.Wait()
 	return failures
+}
+
+func (r *Runner) isRunning() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.running
 }
 
 // dueFlows returns some flows that are due, without the first skip ones. If there is none, wait is

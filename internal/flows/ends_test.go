@@ -1,0 +1,48 @@
+package flows
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+)
+
+func TestALargeFlowCollectsHintsAndDelaysNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wake := make(chan struct{}, 1)
+		e := newEndReader(nil, wake)
+		expect := func(when string, want map[string]int, due ...string) {
+			t.Helper()
+			got := map[string]int{}
+			for uid, ids := range e.take(1, due) {
+				got[uid] = len(ids)
+			}
+			if !maps.Equal(got, want) {
+				t.Errorf("%s: hints by flow %v, want %v", when, got, want)
+			}
+		}
+		e.collect("large")
+		if e.add("large", "a"); len(wake) > 0 {
+			t.Error("one hint of a large flow wakes the runner")
+		}
+		e.add("small", "b")
+		<-wake
+		expect("beside a small flow", map[string]int{"small": 1})
+		expect("alone", nil)
+		expect("when it is due", map[string]int{"large": 1}, "large")
+
+		e.add("large", slices.Repeat([]string{"c"}, rules.PageJobs+1)...)
+		<-wake
+		expect("with a page", map[string]int{"large": rules.PageJobs})
+		expect("with the rest", nil)
+
+		began := time.Now()
+		if <-wake; time.Since(began) != collectFor {
+			t.Errorf("the runner woke after %v", time.Since(began))
+		}
+		expect("after the wait", map[string]int{"large": 1})
+	})
+}
