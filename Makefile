@@ -64,7 +64,7 @@ bench-check: need-go ## vet, staticcheck and tests of chaos/bench, a module of i
 mover-check: asynq-mover ## the same for tools/asynq-mover
 	@sh .ci/peers.sh check tools/asynq-mover
 
-bench-growth: need-go ## a table of speed by batch size, workers, nodes, RTT ..., 30 minutes (ARGS="workers rtt")
+bench-growth: need-go ## a table of speed by batch size, workers, nodes, RTT ..., 12 minutes (ARGS="workers rtt")
 	@sh .ci/growth.sh $(ARGS)
 
 chaos: need-go ## kill -9 until 15 have hit running jobs, 5 nodes, 20,000 jobs (ARGS="--seed 7")
