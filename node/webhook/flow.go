@@ -87,7 +87,12 @@ func isJSON(h http.Header) bool {
 // arrive, and is wrong.
 func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerWithAdd+1))
+	// Without a length or chunks, a broken connection looks like the end of the body.
+	whole := resp.Body == http.NoBody || resp.ContentLength >= 0 || len(resp.TransferEncoding) > 0
 	if len(store.MarkOf(job).AddsTo) == 0 {
+		if err == nil && !whole && resp.ProtoMajor == 1 && len(body) <= queue.MaxResult && !json.Valid(bytes.TrimPrefix(body, []byte("\ufeff"))) {
+			err = errors.New("it is cut off or not JSON")
+		}
 		if err == nil {
 			takeResult(job, bytes.NewReader(body))
 		}
@@ -99,8 +104,6 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	if err == nil {
 		body, err = plaintext.Decode(body)
 	}
-	// Without a length or chunks, a broken connection looks like the end of the body.
-	whole := resp.Body == http.NoBody || resp.ContentLength >= 0 || len(resp.TransferEncoding) > 0
 	switch {
 	case err != nil:
 		return nil, err

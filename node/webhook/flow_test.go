@@ -96,6 +96,8 @@ func TestAStepWhoseJSONIsCutOffIsTriedAgain(t *testing.T) {
 	h := handler(t, Options{})
 	for answer, want := range map[string]string{
 		head + "Content-Length: 7\r\n\r\n" + `{"n":1}`:                      `completed {"n":1} <nil>`,
+		head + "\r\n" + `{"n":1}`:                                           `completed {"n":1} <nil>`,
+		head + "\r\n" + `{"n"`:                                              `delayed  while reading the answer: it is cut off or not JSON`,
 		head + "Content-Length: 0\r\n\r\n":                                  `completed  <nil>`,
 		head + "Content-Length: 7\r\n\r\n" + `{"n"`:                         `delayed  while reading the answer: unexpected EOF`,
 		head + "Transfer-Encoding: chunked\r\n\r\n1\r\n1\r\n":               `delayed  while reading the answer: unexpected EOF`,
