@@ -13,15 +13,16 @@ import (
 	"time"
 )
 
-// The file has what a node of that release answered. Each line has a call, its body and the answer.
-func TestWrongBodiesGetTheTextsOf8dbb807(t *testing.T) {
+// The files have what nodes of the releases answered. Each line has a call, its body and the answer.
+func TestWrongBodiesGetTheTextsOfTheReleases(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
 	type refusal struct {
 		Call, Body, Detail string
 		Errors             []struct{ Location, Message string }
 	}
-	for line := range strings.Lines(string(must(os.ReadFile("testdata/refusals-8dbb807.jsonl")))) {
+	recorded := string(must(os.ReadFile("testdata/refusals-1.3.jsonl"))) + string(must(os.ReadFile("testdata/refusals-1.4.jsonl")))
+	for line := range strings.Lines(recorded) {
 		var want refusal
 		line = strings.ReplaceAll(line, "give paused, limit or both", "give paused, limit, rate, group_active or group_rate") // it lists all fields
 		check(t, json.Unmarshal([]byte(line), &want))

@@ -137,7 +137,7 @@ func (c *comparison) schema(at string, oldRef, nowRef *openapi3.SchemaRef, reque
 }
 
 // accepts reports whether wide has each type of narrow. A schema without a type has all types.
-// The document of 8dbb807 calls every list nullable, so null does not count for a list.
+// The document of 1.3 calls every list nullable, so null does not count for a list.
 func accepts(wide, narrow *openapi3.Schema) bool {
 	have, need := wide.Type.Slice(), narrow.Type.Slice()
 	return len(have) == 0 || len(need) > 0 && !slices.ContainsFunc(need, func(one string) bool {
@@ -165,7 +165,7 @@ func TestTheAPIOfEachReleaseStays(t *testing.T) {
 
 func TestBreakingChangesOfTheAPIAreFound(t *testing.T) {
 	t.Parallel()
-	text := must(os.ReadFile("testdata/openapi-8dbb807.json"))
+	text := must(os.ReadFile("testdata/openapi-1.3.json"))
 	old := parseDocument(text)
 	var now *openapi3.T
 	schema := func(name string) *openapi3.Schema { return now.Components.Schemas[name].Value }
