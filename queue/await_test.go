@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // liveSpace is a space with a running clock. Its calls end after a minute, and its client does
@@ -120,21 +119,13 @@ func TestARemovalEndsAWaitAtOnceAndIsNotListedAsAnEnd(t *testing.T) {
 // TestAwaitMissesNoEnd must fail if Wait reads the state before the time.
 func TestAPlantedBugInWaitIsFound(t *testing.T) {
 	const listen, read = "\tl, err := c.listen(ctx, queue, id)\n", "\tr, err := c.read(ctx, queue, id)\n"
-	source, err := os.ReadFile("await.go")
-	if err != nil || !strings.Contains(string(source), listen) || !strings.Contains(string(source), read) {
-		t.Fatalf("await.go has other lines: %v", err)
-	}
+	files, err := testkit.Apply(".", testkit.Edit{File: "await.go", Old: read}, testkit.Edit{File: "await.go", Old: listen, New: read + listen})
+	testkit.Check(t, err)
 	if testing.Short() {
 		return // the rest builds the package again
 	}
 	t.Parallel()
-	planted, overlay := filepath.Join(t.TempDir(), "await.go"), filepath.Join(t.TempDir(), "overlay.json")
-	if err := errors.Join(
-		os.WriteFile(planted, []byte(strings.NewReplacer(read, "", listen, read+listen).Replace(string(source))), 0o600),
-		os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace":{"await.go":%q}}`, planted), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "TestAwaitMissesNoEnd", ".").CombinedOutput()
+	out, _ := exec.CommandContext(t.Context(), testkit.BuildTests(t, files), "-test.run", "TestAwaitMissesNoEnd").CombinedOutput()
 	if !strings.Contains(string(out), "missed the end") {
 		t.Errorf("not found:\n%s", out)
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // TestMain also plays the parts of processes: "idle" does nothing, "parent" has
@@ -72,21 +74,7 @@ func open(t *testing.T, o Options) *Group {
 	return g
 }
 
-// eventually waits for what happens in another process.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	limit := time.NewTimer(10 * time.Second)
-	defer limit.Stop()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-limit.C:
-			t.Fatalf("not within 10 s: %s", what)
-		}
-	}
-}
+var eventually = testkit.Eventually
 
 // gone tells that there is no such process, or a dead one that nobody has
 // waited for yet.

@@ -2,17 +2,15 @@ package redisserver
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -124,18 +122,4 @@ func (s *setting) refused(err error, word string) {
 	}
 }
 
-// eventually asks until the answer is yes.
-func eventually(t *testing.T, what string, yes func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), 20*time.Second, errors.New("waited too long for "+what))
-	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !yes() {
-		select {
-		case <-ctx.Done():
-			t.Fatal(context.Cause(ctx))
-		case <-tick.C:
-		}
-	}
-}
+var eventually = testkit.Eventually

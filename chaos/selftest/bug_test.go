@@ -1,14 +1,12 @@
 package selftest
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 
 	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // Bug is a protection that is missing.
@@ -20,25 +18,18 @@ type Bug struct {
 	Edits      []Edit
 }
 
-// Edit replaces the only place of Old in a file by New.
-type Edit struct{ File, Old, New string }
+// Edit is a type of this package, so that its literals need no field names.
+type Edit testkit.Edit
 
 // Apply returns the whole text of each file that a bug changes, by its path.
 func (b Bug) Apply(root string) (map[string][]byte, error) {
-	changed := map[string][]byte{}
+	var edits []testkit.Edit
 	for _, e := range b.Edits {
-		path := filepath.Join(root, e.File)
-		text, ok := changed[path]
-		if !ok {
-			var err error
-			if text, err = os.ReadFile(path); err != nil {
-				return nil, fmt.Errorf("bug %s: %w", b.Name, err)
-			}
-		}
-		if n := bytes.Count(text, []byte(e.Old)); n != 1 {
-			return nil, fmt.Errorf("bug %s: %s has %d places of %q, not one: fit the bug to the code", b.Name, e.File, n, e.Old)
-		}
-		changed[path] = bytes.Replace(text, []byte(e.Old), []byte(e.New), 1)
+		edits = append(edits, testkit.Edit(e))
+	}
+	changed, err := testkit.Apply(root, edits...)
+	if err != nil {
+		return nil, fmt.Errorf("bug %s: %w", b.Name, err)
 	}
 	return changed, nil
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -30,12 +31,7 @@ type shop struct {
 	address string
 }
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
+func must[T any](v T, err error) T { return testkit.Must(v, err) }
 
 func buildShop(t *testing.T) string {
 	program := os.Getenv("KELPIE_TEST_SHOP")

@@ -17,16 +17,13 @@ import (
 	"testing"
 
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 var shop = Caller{Name: "shop", Roles: []Role{Enqueue, Read}, Queues: []string{"mail", "shop-*"}}
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Check
 
 func write(t *testing.T, path, text string) string {
 	t.Helper()

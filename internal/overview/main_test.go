@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -35,16 +36,9 @@ func newSpace(t *testing.T, rdb redis.UniversalClient) *space {
 	return &space{c, t, t.Context(), must(c.Store().Session("n1-a")), newReader(batchingClient(t.Context(), c, &budget{}))}
 }
 
-func must[T any](v T, err error) T {
-	check(err)
-	return v
-}
+func must[T any](v T, err error) T { return testkit.Must(v, err) }
 
-func check(err error) {
-	if err != nil {
-		panic(err)
-	}
-}
+var check = testkit.NoError
 
 func (s *space) enqueue(n int, o queue.JobOptions) {
 	for range n {

@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/rediscluster"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -53,12 +54,7 @@ func newWorld(t *testing.T, o redisserver.ClusterOptions) *world {
 	return w
 }
 
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
+func must[T any](v T, err error) T { return testkit.Must(v, err) }
 
 func (w *world) ok(what string, err error) {
 	w.t.Helper()

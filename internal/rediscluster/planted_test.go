@@ -1,13 +1,14 @@
 package rediscluster_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // bug takes one protection away. In the code that it inserts, BUG is true if this bug is chosen.
@@ -36,30 +37,19 @@ var bugs = []bug{
 
 // One build has all bugs, and a variable chooses one for each run.
 func TestPlantedBugsAreFound(t *testing.T) {
-	dir, texts, overlay := t.TempDir(), map[string]string{}, map[string]string{}
+	var edits []testkit.Edit
 	for _, b := range bugs {
-		if texts[b.file] == "" {
-			texts[b.file] = strings.Replace(string(must(os.ReadFile(b.file))), "import (", `import (planted "os"`, 1)
-		}
-		if strings.Count(texts[b.file], b.after) != 1 {
-			t.Fatalf("bug %s no longer fits %s", b.name, b.file)
+		if imports := (testkit.Edit{File: b.file, Old: "import (", New: `import (planted "os"`}); !slices.Contains(edits, imports) {
+			edits = append(edits, imports)
 		}
 		chosen := fmt.Sprintf(`(planted.Getenv("BUG") == %q)`, b.name)
-		texts[b.file] = strings.Replace(texts[b.file], b.after, b.after+strings.ReplaceAll(b.insert, "BUG", chosen), 1)
+		edits = append(edits, testkit.Edit{File: b.file, Old: b.after, New: b.after + strings.ReplaceAll(b.insert, "BUG", chosen)})
 	}
+	files := must(testkit.Apply(".", edits...))
 	if testing.Short() {
 		return // the rest builds the tests again
 	}
-	write := func(name string, content []byte) string {
-		return must(filepath.Join(dir, name), os.WriteFile(filepath.Join(dir, name), content, 0o600))
-	}
-	for file, text := range texts {
-		overlay[file] = write(filepath.Base(file), []byte(text))
-	}
-	list, tests := write("overlay.json", must(json.Marshal(map[string]any{"Replace": overlay}))), filepath.Join(dir, "tests")
-	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-overlay", list, "-o", tests).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	tests := testkit.BuildTests(t, files)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()

@@ -1,24 +1,17 @@
 package api_test
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/kelpiehq/kelpie/chaos/redistest"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/testnode"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -42,39 +35,17 @@ type site struct {
 
 func newSite(t testing.TB) *site { return siteOn(t, redistest.Shared(t)) }
 
-// siteOn makes these tokens: "all"; "mail", with all roles for that queue; and for each
-// role one with its name.
 func siteOn(t testing.TB, server *redistest.Server) *site {
-	s := &site{t: t, redis: server, prefix: redistest.Prefix(t), tokenFile: filepath.Join(t.TempDir(), "tokens"), tokens: map[string]string{}}
+	s := &site{t: t, redis: server, prefix: redistest.Prefix(t)}
+	s.tokenFile, s.tokens = testnode.Tokens(t)
 	s.jobs = must(queue.New(server.Client(t), queue.Options{Prefix: s.prefix}))
 	t.Cleanup(func() { _ = s.jobs.Close() })
-	callers := []access.Caller{{Name: "all", Roles: access.Roles, Queues: []string{"*"}}, {Name: "mail", Roles: access.Roles, Queues: []string{"mail"}}}
-	for _, role := range access.Roles {
-		callers = append(callers, access.Caller{Name: string(role), Roles: []access.Role{role}, Queues: []string{"*"}})
-	}
-	var lines []byte
-	for _, c := range callers {
-		secret, line := access.NewToken(c)
-		s.tokens[c.Name], lines = secret, fmt.Appendln(lines, line)
-	}
-	check(t, os.WriteFile(s.tokenFile, lines, 0o600))
 	return s
 }
 
-// must is for calls that fail only if the test is wrong.
-func must[T any](v T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return v
-}
+func must[T any](v T, err error) T { return testkit.Must(v, err) }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var check = testkit.Check
 
 // client calls one node with one token. It checks each call against the OpenAPI document.
 type client struct {
@@ -84,38 +55,13 @@ type client struct {
 	stop       func() error // drains and ends the node
 }
 
-// start runs a node for the queue default, and returns a client with all rights. The kind echo
-// returns its payload as its result, fail dies with it as its error, and hold runs until
-// it is stopped.
+// start runs a node as testnode.Start does, and returns a client with all rights.
 func (s *site) start(name string, changes ...func(*node.Config)) client {
 	s.t.Helper()
-	cfg := node.Config{
-		Redis: s.redis.URL(), Prefix: s.prefix, Name: name, Gossip: "off", HTTP: "127.0.0.1:0", HTTPTokens: s.tokenFile,
-		Lease: time.Minute, DrainTimeout: 100 * time.Millisecond, Log: zerolog.New(io.Discard),
-	}
-	for _, change := range changes {
-		change(&cfg)
-	}
-	n := must(node.New(cfg))
-	type job = *queue.Job[[]byte]
-	node.Handle(n, queue.Define[[]byte]("echo"), func(_ context.Context, j job) error { return j.Result(j.In) })
-	node.Handle(n, queue.Define[[]byte]("fail"), func(_ context.Context, j job) error { return queue.Discard(errors.New(string(j.In))) })
-	node.Handle(n, queue.Define[[]byte]("hold"), func(ctx context.Context, _ job) error { <-ctx.Done(); return ctx.Err() })
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- n.Run(ctx) }()
-	c := client{site: s, token: s.tokens["all"], http: &http.Client{Transport: &http.Transport{}, Timeout: 3 * patience}}
-	c.stop = sync.OnceValue(func() error { c.http.CloseIdleConnections(); cancel(); return <-ended })
-	s.t.Cleanup(func() { _ = c.stop() })
-	redistest.Eventually(s.t, "the node has an address", func() bool {
-		nodes, _ := s.jobs.Nodes(ctx)
-		for _, n := range nodes {
-			if n.Name == name && n.HTTP != "" {
-				c.url = "http://" + n.HTTP
-			}
-		}
-		return c.url != ""
-	})
+	address, stop := testnode.Start(s.t, s.jobs, node.Config{Redis: s.redis.URL(), Prefix: s.prefix, Name: name, HTTPTokens: s.tokenFile}, changes...)
+	c := client{site: s, url: address, token: s.tokens["all"], http: &http.Client{Transport: &http.Transport{}, Timeout: 3 * patience}}
+	c.stop = func() error { c.http.CloseIdleConnections(); return stop() }
+	s.t.Cleanup(c.http.CloseIdleConnections)
 	return c
 }
 

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -118,19 +119,7 @@ func verb(err error) store.Outcome {
 	return (&queue.Claim{Info: queue.Info{Attempt: 1, MaxAttempts: 3}}).Settle("n1", err).Verb
 }
 
-func eventually(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	deadline, tick := time.NewTimer(limit), time.NewTicker(5*time.Millisecond)
-	defer deadline.Stop()
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("not yet: %s", what)
-		}
-	}
-}
+var eventually = testkit.Eventually
 
 func read(t testing.TB, path ...string) string {
 	t.Helper()

@@ -19,12 +19,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -42,17 +41,9 @@ func needEverything(t *testing.T) {
 	}
 }
 
-// check is for errors of the test's own setup.
-func check(err error) {
-	if err != nil {
-		panic(err)
-	}
-}
+var check = testkit.NoError
 
-func must[T any](v T, err error) T {
-	check(err)
-	return v
-}
+func must[T any](v T, err error) T { return testkit.Must(v, err) }
 
 var silent = slog.New(slog.DiscardHandler)
 
@@ -236,7 +227,7 @@ func (f *fixture) record(id string) queue.Record {
 	return r
 }
 
-func (f *fixture) redis() redis.UniversalClient { return f.client.Store().Redis }
+func (f *fixture) redis() store.Conn { return f.client.Store().Redis }
 
 // key returns a key of the default queue.
 func (f *fixture) key(what string) string { return f.client.Store().Key(queue.DefaultQueue, what) }

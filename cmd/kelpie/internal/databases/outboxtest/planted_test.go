@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // bug is code that is put before a line of queue/outbox. It runs only if KELPIE_TEST_BUG has its
@@ -62,35 +62,24 @@ var dropRefusedReceipts = sync.OnceFunc(func() {
 `
 
 // plant returns the changed files by their paths.
-func plant(t *testing.T) map[string][]byte {
-	dir := must(filepath.Abs("../../../../../queue/outbox"))
-	files := map[string][]byte{filepath.Join(dir, "planted.go"): []byte(plantedFile)}
+func plant() map[string][]byte {
+	var edits []testkit.Edit
 	cursor := bug{name: "a cursor", file: "rows.go", before: "return result.RowsAffected()", code: "lastSeq = keys[len(keys)-1].seq"}
 	for _, b := range append(bugs, cursor) {
-		path := filepath.Join(dir, b.file)
-		if files[path] == nil {
-			files[path] = must(os.ReadFile(path))
-		}
-		text := string(files[path])
-		if n := strings.Count(text, b.before); n != 1 {
-			t.Fatalf("%s: %s has %q %d times: fit the bug to the code", b.name, b.file, b.before, n)
-		}
-		files[path] = []byte(strings.Replace(text, b.before, `if planted == "`+b.name+`" { `+b.code+" }\n"+b.before, 1))
+		edits = append(edits, testkit.Edit{File: b.file, Old: b.before, New: `if planted == "` + b.name + `" { ` + b.code + " }\n" + b.before})
 	}
+	dir := must(filepath.Abs("../../../../../queue/outbox"))
+	files := must(testkit.Apply(dir, edits...))
+	files[filepath.Join(dir, "planted.go")] = []byte(plantedFile)
 	return files
 }
 
 func TestTheOutboxSuiteFindsPlantedBugs(t *testing.T) {
-	files := plant(t)
+	files := plant()
 	if !everything {
 		return // each bug fits the code
 	}
-	dir := t.TempDir()
-	program := filepath.Join(dir, "planted.test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", must(cluster.Overlay(dir, files)), "-o", program)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	program := testkit.BuildTests(t, files)
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			run := func(planted string) (string, error) {

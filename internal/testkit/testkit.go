@@ -1,0 +1,38 @@
+// Package testkit has what the tests of several packages share. Only tests import it.
+package testkit
+
+import (
+	"testing"
+	"time"
+)
+
+// Must is for calls that fail only if the test is wrong.
+func Must[T any](v T, err error) T {
+	NoError(err)
+	return v
+}
+
+// NoError is Must for a call without a value.
+func NoError(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+// Check ends the test if there is an error.
+func Check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Eventually waits until done returns true, and ends the test after 30 s.
+func Eventually(t testing.TB, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(30 * time.Second); !done(); time.Sleep(5 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("not within 30 s: %s", what)
+		}
+	}
+}
