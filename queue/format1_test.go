@@ -47,7 +47,10 @@ func openSaved(t *testing.T, file string) *Client {
 	return c
 }
 
-// TestDataOfFormat1OpensWhole reads what release f86a954 wrote: testdata/format-1.rdb
+// OpenSaved is for the tests outside of this package, which can import queue/flow.
+var OpenSaved = openSaved
+
+// TestDataOfFormat1OpensWhole reads what release 1.0 wrote: testdata/format-1.rdb
 // has 14 jobs in six states, in three queues. Two were active on a node that was killed.
 func TestDataOfFormat1OpensWhole(t *testing.T) {
 	t.Parallel()
@@ -100,7 +103,7 @@ func TestDataOfFormat1OpensWhole(t *testing.T) {
 	}
 }
 
-// TestDataOfFormat13OpensWhole reads what release 8dbb807 wrote: testdata/format-1.3.rdb has
+// TestDataOfFormat13OpensWhole reads what release 1.3 wrote: testdata/format-1.3.rdb has
 // 8 jobs in three queues, two schedules and an audit log.
 func TestDataOfFormat13OpensWhole(t *testing.T) {
 	t.Parallel()
