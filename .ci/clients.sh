@@ -2,7 +2,9 @@
 # Builds, tests and measures the clients for Python and TypeScript.
 #
 #   build           make clients: the wheel and the tarball in dist/
-#   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them
+#   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
+#                   The steps old-clients and old-nodes run only if they are named
+#   record          after a release: adds its new names and signatures to the lists that the tests keep
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
 # The tools go into .cache, in the versions of clients/requirements.txt and the lock files.
@@ -125,6 +127,31 @@ step_typescript() { cd "$src/clients/typescript" && no_skips npm test --silent; 
 
 step_conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v ./clients/conformance; }
 
+# The next two steps run the conformance suite of the last release, which uses nothing newer.
+enter_release() {
+	release=$root/.cache/release # always the same path, since installed Python tools remember theirs
+	rm -rf "$release"
+	sh .ci/released.sh source "$release"
+	mkdir "$release/.cache"
+	ln -s "$root/.cache/clients" "$release/.cache"
+	cd "$release"
+}
+
+# The packages of that release, which its own script builds, with nodes of this tree.
+step_old_clients() {
+	enter_release
+	sh .ci/clients.sh test conformance
+}
+
+# The packages of this tree with nodes of that release.
+step_old_nodes() {
+	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
+	enter_release
+	step_conformance
+}
+
+function_of() { echo "step_$1" | tr - _; }
+
 work=$(mktemp -d)
 src=$work/src
 trap 'rm -rf "$work"' EXIT
@@ -141,19 +168,23 @@ build)
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
-	for step; do has "step_$step" || fail "there is no step \"$step\": choose from lint, python, typescript and conformance"; done
+	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, old-clients and old-nodes"; done
 	build
 	install
 	for step; do
 		echo "--- clients: $step"
 		began=$(date +%s)
-		("step_$step")
+		("$(function_of "$step")")
 		echo "--- clients: $step took $(($(date +%s) - began)) s"
 	done ;;
+record)
+	build
+	"$tools/python" "$src/clients/python/tests/public_api.py" >>clients/python/tests/released_api.txt
+	(cd "$src/clients/typescript" && node_modules/.bin/tsc -p test >&2 && node build/public-api.js) >>clients/typescript/test/released-api.txt ;;
 bench)
 	build
 	install
 	node_tools bench
 	"$tools/python" "$src/clients/bench/compare.py" "$@" ;;
-*) fail "what to do: build, test [STEP...] or bench [ARGS...]" ;;
+*) fail "what to do: build, test [STEP...], record or bench [ARGS...]" ;;
 esac

@@ -17,13 +17,9 @@ package() {
 
 # release puts the sources of the release that users run into a folder.
 release() {
-	local at
-	at=$(cat .ci/release)
-	git cat-file -e "$at:.ci/packages.sh" 2>/dev/null || fail "commit $at is missing here: git fetch --unshallow"
 	rm -rf "$1" && mkdir -p "$1/.cache"
-	git archive "$at" | tar -x -C "$1"
+	sh .ci/released.sh source "$1"
 	cp -R .cache/nfpm-* "$1/.cache"
-	echo "$at"
 }
 
 tools ssh:openssh-client
@@ -34,8 +30,8 @@ host=$(machine)
 say "a Docker engine, and the image of a host"
 KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$host CGO_ENABLED=0 go test -count=1 ./lock # its Redis through testcontainers
 current=$(package 9.0.1 .)
-from=$(release "$own/release")
+release "$own/release"
 previous=$(package 9.0.0 "$own/release")
 rm -rf "$own/release"
-say "packages of this tree and of $from"
+say "packages of this tree and of $(cat .ci/release)"
 CGO_ENABLED=0 go test -count=1 -v -timeout 60m ./deploy/prove -run TestThePackageOnHosts -image "$host" -package "$current" -previous "$previous" "$@"

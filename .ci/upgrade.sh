@@ -26,15 +26,13 @@ end() {
 server=
 trap end EXIT
 
-git cat-file -e "$release:go.mod" 2>/dev/null || fail "commit $release is missing here: git fetch --unshallow"
+# at_least VERSION reports whether the old release is that one or a later one.
+at_least() {
+	git merge-base --is-ancestor "$(sed -n "s/^| $1 | .\([0-9a-f]\{7\}\). |.*/\1/p" docs/upgrading.md)" "$release"
+}
+
 export CGO_ENABLED=0
-old=$PWD/.cache/kelpie-$release
-if [ ! -x "$old" ]; then # with -trimpath Go finds in its cache what another checkout has compiled
-	mkdir "$dir/release"
-	git archive "$release" | tar -x -C "$dir/release"
-	(cd "$dir/release" && go build -trimpath -o "$old" ./cmd/kelpie)
-	rm -rf "$dir/release"
-fi
+old=$(sh .ci/released.sh binary "$release")
 ln -s "$old" "$dir/old"
 go build -o "$dir/new" ./cmd/kelpie
 say "built $release and this tree"
@@ -129,22 +127,25 @@ completed() {
 	"$dir/new" queues --json | grep -o '"totals": *{[^}]*' | sed 's/.*"completed": *//; s/,.*//' | awk '{ n += $1 } END { print n }'
 }
 
-# load enqueues jobs until the file "stop" is there, by the commands of both versions. The
-# jobs of the new one have groups, and some an order.
+has_group_keys() { [ "$(group_keys)" -gt 0 ]; }
+
+# load enqueues jobs until the file "stop" is there, by the commands of both versions. If a
+# version knows groups, its jobs have one, and some an order.
 load() {
-	local n=0 with=old group
+	local n=0 with=old group grouping=new
+	if at_least 1.4; then grouping="old new"; fi
 	while [ ! -e "$dir/stop" ]; do
 		for queue in mail web mail; do
 			for _ in $(seq 10); do
 				n=$((n + 1)) group=
-				if [ "$with" = new ] && [ $((n % 10)) -eq 0 ]; then
+				if [[ $grouping == *$with* ]] && [ $((n % 10)) -eq 0 ]; then
 					group='"group":"account:'$((n % 7))'","order":"strict",'
-				elif [ "$with" = new ]; then
+				elif [[ $grouping == *$with* ]]; then
 					group='"group":"tenant:'$((n % 7))'",'
 				fi
 				printf '{"kind":"work","queue":"%s",%s"payload":%d,"delay":"%dms","max_attempts":10}\n' "$queue" "$group" "$n" $((n % 3 * 400))
 			done
-		done | "$dir/$with" enqueue --file - >>"$dir/accepted" 2>>"$dir/enqueue.log" # it warns of old nodes
+		done | "$dir/$with" enqueue --file - >>"$dir/accepted" 2>>"$dir/enqueue.log" # it warns of nodes without groups
 		[ "$with" = old ] && with=new || with=old
 		sleep 0.2
 	done
@@ -158,23 +159,25 @@ await() {
 	done
 	fail "$1 did not happen"
 }
-resize_waits() { "$dir/new" queues images --json | grep -q '"waiting": *20\b'; }
+jobs_wait() { "$dir/new" queues "$1" --json | grep -q '"waiting": *'"$2"'\b'; }
 steps_ran() { [ "$(wc -l <"$dir/steps")" -ge "$1" ]; }
 
 # roll_back_a_flow lets new nodes run the first step of a flow, old ones the second, and new ones the last.
 roll_back_a_flow() {
-	"$dir/new" queues pause images >/dev/null
+	for queue in images web; do "$dir/new" queues pause "$queue" >/dev/null; done
 	"$dir/new" flows start --id album --file - >/dev/null <<-'END'
 		{"step":"scan","kind":"step","queue":"mail","payload":"scan","adds_to":["resize"]}
 		{"step":"resize","kind":"step","queue":"images","batch":true,"after":["scan"]}
 		{"step":"publish","kind":"step","queue":"web","payload":"publish","inputs":["resize"]}
 	END
-	await "the start of step resize" resize_waits
+	await "the start of step resize" jobs_wait images 20
 	for name in a b c; do replace "$name" old; done
-	resize_waits || fail "step resize did not wait for the rollback"
+	jobs_wait images 20 || fail "step resize did not wait for the rollback"
 	"$dir/old" queues resume images >/dev/null
 	await "step resize on old nodes" steps_ran 21
+	if at_least 1.4; then await "the start of step publish by an old sweeper" jobs_wait web 1; fi
 	for name in a b c; do replace "$name" new; done
+	"$dir/new" queues resume web >/dev/null
 	"$dir/new" flows wait album --timeout 60s >/dev/null || fail "the flow does not complete: $("$dir/new" flows show album)"
 	[ "$(wc -l <"$dir/steps") $(sort -u "$dir/steps" | wc -l)" = "22 22" ] || fail "the 22 jobs of the flow did not run once each"
 	[ "$(grep -c resized "$dir/inputs")" -eq 20 ] || fail "the last step did not get 20 results: $(head -n 3 "$dir/inputs")"
@@ -194,7 +197,7 @@ strike b
 replace b new
 replace b old # the rollback
 replace a old
-[ "$(group_keys)" -gt 0 ] || fail "the new nodes have sorted no jobs into groups"
+await "the sorting of jobs into groups" has_group_keys
 strike "$(sweeper)"
 replace a new
 replace b new
@@ -222,7 +225,8 @@ done
 [ "$left" -eq 0 ] || fail "$left keys of groups are left"
 [ "$(completed)" -eq "$(wc -l <"$dir/want")" ] || fail "the queues count $(completed) completions"
 say "each job completed once, and no key of groups is left"
-if git merge-base --is-ancestor 8dbb807 "$release"; then roll_back_a_flow; fi # flows promise nothing with earlier nodes
+if at_least 1.4 && grep "older release" "$dir/enqueue.log"; then fail "nodes of $release count as too old for groups"; fi
+if at_least 1.3; then roll_back_a_flow; fi # flows promise nothing with earlier nodes
 "$dir/new" doctor --config off >"$dir/doctor" 2>&1 || { cat "$dir/doctor" >&2; fail "kelpie doctor finds faults"; }
 
 # The chaos run starts its own nodes and its own Redis.

@@ -91,7 +91,13 @@ func (r *run) startNodes(ctx context.Context) error {
 			return fmt.Errorf("node %s ended before anything had begun: its log is in %s", n.Name(), r.group.Dir())
 		}
 	}
-	return nil
+	nodes, err := r.space.Nodes(ctx)
+	for _, n := range nodes {
+		if slices.Contains(r.plan.OldNodes, n.Name) {
+			r.plan.OldFormat = n.MinorFormat
+		}
+	}
+	return err
 }
 
 // work does steps 5 and 6 of the package comment.
