@@ -25,18 +25,26 @@ twice() {
 
 # versions looks at what commits and tags are called, and how that sorts.
 versions() {
-	local repository=$packages/repository first next
-	mkdir -p "$repository/.ci"
+	local repository=$packages/repository first next last
+	mkdir -p "$repository/.ci" "$repository/internal/release"
+	number() { echo "const Major, Minor, Patch = $1" >"$repository/internal/release/release.go"; }
+	number "1, 2, 3"
 	cp .ci/packages.sh .ci/go.sh "$repository/.ci"
 	git_in() { git -C "$repository" -c user.name=t -c user.email=t@example.org "$@"; }
 	git_in init -q && git_in add . && git_in commit -qm one
-	first=$(sh "$repository/.ci/packages.sh" version)
+	version() { sh "$repository/.ci/packages.sh" version | tr - '~'; } # as nfpm writes it
+	first=$(version)
 	git_in tag v1.2.3
-	[ "$(sh "$repository/.ci/packages.sh" version)" = 1.2.3 ] || fail "the tag v1.2.3 is not the version 1.2.3"
+	[ "$(version)" = 1.2.3 ] || fail "the tag v1.2.3 is not the version 1.2.3"
 	git_in commit -q --allow-empty -m two
-	next=$(sh "$repository/.ci/packages.sh" version)
-	dpkg --compare-versions "$first" lt 1.2.3 && dpkg --compare-versions 1.2.3 lt "$next" && dpkg --compare-versions "$next" lt 1.2.4 ||
-		fail "$first, 1.2.3, $next and 1.2.4 do not sort in this order"
+	next=$(version)
+	number "1, 3, 0" && git_in commit -qam three
+	last=$(version)
+	set -- 0.0.0+git29991231 1.2.2 "$first" 1.2.3 "$next" 1.2.4 "$last" 1.3.0~rc1 1.3.0 # releases before 1.5 built 0.0.0
+	while [ $# -gt 1 ]; do
+		dpkg --compare-versions "$1" lt "$2" || fail "$1 does not sort before $2"
+		shift
+	done
 	rm -rf "$repository"
 }
 

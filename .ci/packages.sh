@@ -6,8 +6,8 @@
 #   version
 #
 # --only builds what has all these words, of those in the list below. The version
-# is that of the tag v1.2.3, or one that sorts behind the last tag. Packages that
-# an earlier build left in DIR (default dist) go.
+# is the number in internal/release, with a suffix unless the commit has its tag.
+# Packages that an earlier build left in DIR (default dist) go.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -26,10 +26,12 @@ export LC_ALL=C
 
 fail() { echo "packages: $*" >&2; exit 1; }
 
-# from_git prints a version: 1.2.3 at the tag, else 1.2.3+git20261217.090137.1a2b3c4.
+# from_git prints a version. In the order in which they sort: 1.2.3-dev+git20261217.090137.1a2b3c4
+# before the tag, 1.2.3 at the tag, and 1.2.3+git20261218.101500.5d6e7f8 after it.
 from_git() {
 	git rev-parse -q --verify HEAD >/dev/null 2>&1 || fail "there is no git history here: name the version, --version 1.2.3"
-	tag=$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) || tag=v0.0.0
+	number=$(sed -n 's/^const Major, Minor, Patch = //p' internal/release/release.go | sed 's/, /./g')
+	tag=$(git describe --tags --abbrev=0 --match "v$number" --match "v$number-*" 2>/dev/null) || tag=v$number-dev
 	changed=$(git status --porcelain | sed -n '1s/.*/.modified/p')
 	if [ -z "$changed" ] && [ "$(git rev-parse -q --verify "$tag^{commit}")" = "$(git rev-parse HEAD)" ]; then
 		echo "${tag#v}"

@@ -176,7 +176,7 @@ func TestAStopRestoresTheTermsThatAnOlderNodeHasDeleted(t *testing.T) {
 	h := newTestCluster(t)
 	a := h.gateway("a")
 	c := h.leaseDurable(a, time.Hour, queue.JobOptions{MaxAttempts: 1})
-	older := fmt.Sprintf("%s %d ", c.Token(), time.Now().UnixMilli()) // a heartbeat as 8dbb807 stores it
+	older := fmt.Sprintf("%s %d ", c.Token(), time.Now().UnixMilli()) // a heartbeat as release 1.3 stores it
 	if err := h.rdb.HSet(t.Context(), h.client.Store().Keys.Of("default", "progress"), c.ID, older).Err(); err != nil {
 		t.Fatal(err)
 	}

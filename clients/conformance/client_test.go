@@ -152,7 +152,7 @@ func TestRow03ARepeatWithAnIDOrAUniqueKeySucceeds(t *testing.T) {
 
 		from := time.Now()
 		s.proxy.handle(func(x *exchange) {
-			x.r.Header.Del("Idempotency-Key") // nodes of 8dbb807 ignore it for a unique job
+			x.r.Header.Del("Idempotency-Key") // nodes of release 1.3 ignore it for a unique job
 			if len(s.proxy.calls(routeEnqueue, from)) == 1 {
 				x.lose()
 			}

@@ -411,7 +411,7 @@ func TestRow16AWorkerRunsOneSuspectAtATime(t *testing.T) {
 	})
 }
 
-// oldNode answers like a node of 8dbb807, which knows fewer fields of a poll. Its answers also get
+// oldNode answers like a node of release 1.3, which knows fewer fields of a poll. Its answers also get
 // a field of some later release.
 func oldNode(x *exchange) {
 	var poll object

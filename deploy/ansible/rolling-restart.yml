@@ -2,7 +2,7 @@
 # deploy/rolling-restart. It stops at the first failure.
 #
 #   ansible-playbook --inventory hosts deploy/ansible/rolling-restart.yml
-#   ... --extra-vars kelpie_deb=dist/kelpie_1.2.0_amd64.deb # also upgrade
+#   ... --extra-vars kelpie_deb=dist/kelpie_1.5.0_amd64.deb # also upgrade
 #   ... --limit vm2,vm3                                   # continue after a failure
 ---
 - name: Restart the cluster

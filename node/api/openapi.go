@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/google/jsonschema-go/jsonschema"
+
+	"github.com/kelpiehq/kelpie/internal/release"
 )
 
 // document is the OpenAPI document.
@@ -55,7 +57,7 @@ type mediaType struct {
 // describe writes the OpenAPI document, and adds the types of the routes to all.
 func describe(routes []route, all schemas) *document {
 	d := &document{
-		OpenAPI: "3.1.0", Info: map[string]string{"title": "Kelpie", "version": "1", "description": conventions},
+		OpenAPI: "3.1.0", Info: map[string]string{"title": "Kelpie", "version": release.Number(), "description": conventions},
 		Paths: map[string]map[string]operation{},
 	}
 	for _, rt := range routes {

@@ -24,7 +24,7 @@ from ._trace import is_traced, parent_span
 log = logging.getLogger("kelpie")
 
 MAX_RESULT = 64 << 10
-_FLOW_JOB_ID = re.compile(r"flow:[0-9a-f]{24}:\d+:")  # a node of 8dbb807 names no flow in a lease
+_FLOW_JOB_ID = re.compile(r"flow:[0-9a-f]{24}:\d+:")  # a node of 1.3 names no flow in a lease
 
 
 class Outcome(NamedTuple):
@@ -94,7 +94,7 @@ def _with_hold(job: Job, outcome: Outcome) -> Outcome:
 
 
 def without_hold(settlement: bytes) -> bytes:
-    """Return the settlement for a node of 8dbb807, which refuses a hold."""
+    """Return the settlement for a node of release 1.3, which refuses a hold."""
     return re.sub(rb',"hold_group":"\d+ms"}$', b"}", settlement)
 
 

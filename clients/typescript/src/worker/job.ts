@@ -144,7 +144,7 @@ export class Attempt implements Job {
     return this.#added?.entries;
   }
 
-  /** A flow keeps each result. A lease from a node of 8dbb807 names no flow, but has the id. */
+  /** A flow keeps each result. A lease from a node of release 1.3 names no flow, but has the id. */
   get isInFlow(): boolean {
     return this.flow !== undefined || (this.id.startsWith("flow:") && /^flow:[0-9a-f]{24}:\d+:/.test(this.id));
   }

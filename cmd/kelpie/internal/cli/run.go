@@ -33,6 +33,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
+	"github.com/kelpiehq/kelpie/internal/release"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -279,7 +280,8 @@ type BuildInfo struct {
 
 // Build returns the version and build details of this binary.
 func Build() BuildInfo {
-	v := BuildInfo{Version: Version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	v := BuildInfo{Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	module := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
 			switch s.Key {
@@ -289,11 +291,9 @@ func Build() BuildInfo {
 				v.Modified = s.Value == "true"
 			}
 		}
-		if v.Version == "" && info.Main.Version != "(devel)" {
-			v.Version = info.Main.Version
-		}
+		module = info.Main.Version
 	}
-	v.Version = cmp.Or(v.Version, "devel")
+	v.Version = cmp.Or(Version, release.Version(module))
 	return v
 }
 

@@ -47,14 +47,18 @@ func nodeRow(n queue.NodeInfo) []string {
 }
 
 // untagged is the version of a build between two releases.
-var untagged = regexp.MustCompile(`^v.*[-.]\d{14}-([0-9a-f]{12})`)
+var untagged = regexp.MustCompile(`^(v[\d.]+)-.*\d{14}-([0-9a-f]{12})`)
 
-// shortVersion is the commit of such a build, and any other version as it is.
+// shortVersion is the number and the commit of such a build, and any other version as it is.
 func shortVersion(v string) string {
-	if commit := untagged.FindStringSubmatch(v); commit != nil {
-		return commit[1]
+	switch m := untagged.FindStringSubmatch(v); {
+	case m == nil:
+		return v
+	case m[1] == "v0.0.0": // releases before 1.5 do not know their number
+		return m[2]
+	default:
+		return m[1] + "-" + m[2][:7]
 	}
-	return v
 }
 
 // NewNodes returns "kelpie nodes".

@@ -102,8 +102,8 @@ func TestABuildBetweenReleasesIsNamedByItsCommit(t *testing.T) {
 	for version, want := range map[string]string{
 		"v1.2.3": "v1.2.3", "v1.2.3-rc.1": "v1.2.3-rc.1", "": "",
 		"v0.0.0-20261221063357-d97411db1333":         "d97411db1333",
-		"v1.2.4-0.20261221063357-d97411db1333":       "d97411db1333",
-		"v1.2.4-0.20261221063357-d97411db1333+dirty": "d97411db1333",
+		"v1.2.4-0.20261221063357-d97411db1333":       "v1.2.4-d97411d",
+		"v1.2.4-0.20261221063357-d97411db1333+dirty": "v1.2.4-d97411d",
 	} {
 		if got := shortVersion(version); got != want {
 			t.Errorf("%s is shown as %q, want %q", version, got, want)

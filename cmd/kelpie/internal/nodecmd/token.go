@@ -104,7 +104,7 @@ func (f *tokenFlags) run(cmd *cobra.Command, _ []string) error {
 		fmt.Fprintln(cmd.ErrOrStderr(), "Save the token now: it is shown only once.", advice)
 	}
 	if err == nil && f.caller.Has(access.Cancel) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning: nodes of release 8dbb807 refuse a token with the role cancel, and do not start with its line; upgrade all nodes first")
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: nodes of release 1.3 refuse a token with the role cancel, and do not start with its line; upgrade all nodes first")
 	}
 	return err
 }

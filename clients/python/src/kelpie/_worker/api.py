@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 log = logging.getLogger("kelpie")
 
-_NEWER_FIELDS = ("durable", "suspects")  # nodes of 8dbb807 refuse them
+_NEWER_FIELDS = ("durable", "suspects")  # nodes of release 1.3 refuse them
 _OMIT_FOR = 60  # seconds; the node may have been upgraded by then
 _WARN_EVERY = 10
 _REDIS_AWAY = ("/problems/unavailable", "/problems/outcome-unknown")

@@ -7,7 +7,7 @@ import type { Settler } from "./settler.js";
 
 const usualWait = 5000; // a node that hangs delays jobs by this much and the request timeout
 const waitWithoutSuspects = 1000; // the suspect of this worker may end meanwhile
-const newFields = ["durable", "suspects"]; // the release 8dbb807 refuses them
+const newFields = ["durable", "suspects"]; // release 1.3 refuses them
 const askAgainAfter = 60_000; // the node may have been upgraded
 
 /** Asks for jobs, one poll at a time. */

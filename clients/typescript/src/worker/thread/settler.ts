@@ -8,7 +8,7 @@ import { type Lease, type Leases, statuses } from "./leases.js";
 /** Milliseconds between two calls that are not full. A call costs as much CPU as ten results in it. */
 const spacing = 10;
 const mostCalls = 2;
-const hold = /,"hold_group":"\d+ms"}$/; // the release 8dbb807 refuses it
+const hold = /,"hold_group":"\d+ms"}$/; // release 1.3 refuses it
 
 interface Entry {
   lease: Lease;

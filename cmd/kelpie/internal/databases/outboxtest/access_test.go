@@ -108,7 +108,7 @@ func unsafeConnectionsAndTablesAreRefused(f *fixture) {
 }
 
 func theReleasedRedisUsersCanRelay(f *fixture) {
-	for line := range strings.Lines(string(must(os.ReadFile("testdata/users-8dbb807.acl")))) {
+	for line := range strings.Lines(string(must(os.ReadFile("testdata/users-1.3.acl")))) {
 		server, words := redistest.Dedicated(f), strings.Fields(line)
 		admin := server.Client(f)
 		set := func(rules ...string) { f.ok(admin.ACLSetUser(f.ctx, words[1], rules...).Err()) }
