@@ -211,7 +211,9 @@ func predates(m *match, b store.Snapshot) bool {
 	r, end := &m.record, time.UnixMilli(b.Millis)
 	switch r.State {
 	case Waiting:
-		return m.score < store.LanesStart || !r.EnqueuedAt.After(end)
+		return !b.ByTime && m.score < store.LanesStart || !r.EnqueuedAt.After(end)
+	case Active:
+		return !b.ByTime || !r.EnqueuedAt.After(end)
 	case Delayed:
 		return !r.EnqueuedAt.After(end)
 	case Completed, Cancelled:
@@ -257,7 +259,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 	out := filtered{looked: int64(len(p.ids) + len(p.failed)), failed: p.failed}
 	list := p.ids
 	inLane := len(list) > 0 && list[0].score >= store.LanesStart
-	if f.reads() || inLane || s != Waiting && s != Dead && s != Active {
+	if f.reads() || inLane || b.ByTime || s != Waiting && s != Dead && s != Active {
 		var err error
 		if list, err = c.peek(ctx, queue, s, list); err != nil {
 			return out, err

@@ -112,11 +112,22 @@ const FIFO = "fifo"
 // return later are skipped. Otherwise a job that keeps dying would be retried forever.
 type Snapshot struct {
 	Millis                int64 // by Redis's clock
+	ByTime                bool  // also skip the waiting and active jobs that were enqueued after Millis
 	sequence, head, lined int64
 }
 
-// Snapshot reads the position of a queue.
+type snapshotKey struct{}
+
+// WithSnapshot makes a bulk operation start from b, an earlier snapshot of its queue.
+func WithSnapshot(ctx context.Context, b Snapshot) context.Context {
+	return context.WithValue(ctx, snapshotKey{}, b)
+}
+
+// Snapshot reads the position of a queue, unless ctx has one.
 func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err error) {
+	if b, ok := ctx.Value(snapshotKey{}).(Snapshot); ok {
+		return b, nil
+	}
 	pipe := c.Redis.Pipeline()
 	now := pipe.Time(ctx)
 	meta := pipe.HMGet(ctx, c.Keys.Of(queue, "meta"), "sequence", "head", "lined")
@@ -124,7 +135,7 @@ func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err err
 		return b, err
 	}
 	text := func(i int) string { s, _ := meta.Val()[i].(string); return s }
-	return Snapshot{now.Val().UnixMilli(), ParseInt(text(0)), ParseInt(text(1)), ParseInt(text(2))}, nil
+	return Snapshot{now.Val().UnixMilli(), false, ParseInt(text(0)), ParseInt(text(1)), ParseInt(text(2))}, nil
 }
 
 // Span is a range of scores in a sorted set, or of sequence numbers in the list fifo.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -36,22 +35,6 @@ func NewGroup(g queue.GroupInfo) Group {
 		Group: g.Name, State: g.State, Waiting: g.Waiting, Active: g.Active, OldestWaitingMS: g.OldestWaiting.Milliseconds(),
 		Until: Time(g.Until), Head: g.Head, Limit: g.Limit, Rate: g.Rate.String(), Weight: g.Weight, Paused: !g.PausedAt.IsZero(),
 	}
-}
-
-// LimitDetail describes new values for the audit log: "active 5, rate 50/s". prefix is "group " for
-// the defaults of a queue.
-func LimitDetail(prefix string, l queue.GroupLimit) string {
-	var parts []string
-	if l.Active != nil {
-		parts = append(parts, fmt.Sprint(prefix, "active ", *l.Active))
-	}
-	if l.Rate != nil {
-		parts = append(parts, fmt.Sprint(prefix, "rate ", *l.Rate))
-	}
-	if l.Weight != nil {
-		parts = append(parts, fmt.Sprint(prefix, "weight ", *l.Weight))
-	}
-	return strings.Join(parts, ", ")
 }
 
 // HeldBack says how its group or the rate of its queue holds a waiting job back, or returns "".

@@ -2,14 +2,13 @@ package api
 
 import (
 	"errors"
-	"iter"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -23,6 +22,11 @@ type jobState struct {
 type newDueTime struct {
 	Delay string `json:"delay,omitempty" doc:"The job is due after this duration; 0s is now."`
 	At    string `json:"at,omitempty" doc:"The job is due at this time."`
+}
+
+type selection struct {
+	admin.Selection
+	Expect *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
 }
 
 type jobCount struct {
@@ -58,9 +62,7 @@ func actionRoutes() []route {
 		params: []param{{in: "query", name: "force", doc: "true also removes an active job. Its result is then refused.", values: []string{"true", "false"}}},
 		roles:  operate, answers: answers{204: nil}, serve: removeJob,
 	},
-		bulkRoute("Retry", queue.Dead),
-		bulkRoute("Cancel", queue.Waiting, queue.Delayed, queue.Active),
-		bulkRoute("Remove", queue.Waiting, queue.Delayed, queue.Completed, queue.Dead, queue.Cancelled),
+		bulkRoute("Retry", admin.Retry), bulkRoute("Cancel", admin.Cancel), bulkRoute("Remove", admin.Remove),
 	}
 }
 
@@ -81,17 +83,16 @@ func (c *call) jobProblem(id string, err error) error {
 
 func cancelJob(c *call) error {
 	id := c.r.PathValue("id")
-	state, err := c.client.Cancel(c.ctx, c.queue(), id)
+	state, err := c.operator().ChangeJob(c.ctx, admin.Cancel, c.queue(), id)
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
-	c.record(store.Act{What: store.ActCancel, Target: id, Count: 1})
 	return c.reply(http.StatusOK, jobState{id, c.queue(), state})
 }
 
 func retryJob(c *call) error {
 	id := c.r.PathValue("id")
-	err := c.client.Retry(c.ctx, c.queue(), []string{id})[0].Err
+	_, err := c.operator().ChangeJob(c.ctx, admin.Retry, c.queue(), id)
 	if errors.Is(err, queue.ErrNoJob) { // among the dead ones
 		var r queue.Record
 		if r, err = c.findJob(); err == nil {
@@ -101,7 +102,6 @@ func retryJob(c *call) error {
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
-	c.record(store.Act{What: store.ActRetry, Target: id, Count: 1})
 	return c.reply(http.StatusOK, jobState{id, c.queue(), queue.Waiting})
 }
 
@@ -119,70 +119,76 @@ func rescheduleJob(c *call) error {
 		return all.err()
 	}
 	id := c.r.PathValue("id")
-	due, err := c.client.Reschedule(c.ctx, c.queue(), id, delay, at)
+	due, err := c.operator().Reschedule(c.ctx, c.queue(), id, delay, at)
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
-	c.record(store.Act{What: store.ActReschedule, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
 	return c.reply(http.StatusOK, view.Due{ID: id, Queue: c.queue(), DueAt: view.Time(due)})
 }
 
 func removeJob(c *call) error {
-	id := c.r.PathValue("id")
-	if _, err := c.client.Remove(c.ctx, c.queue(), id, c.query.Get("force") == "true"); err != nil {
+	id, action := c.r.PathValue("id"), admin.Remove
+	if c.query.Get("force") == "true" {
+		action = admin.ForceRemove
+	}
+	if _, err := c.operator().ChangeJob(c.ctx, action, c.queue(), id); err != nil {
 		return c.jobProblem(id, err)
 	}
-	c.record(store.Act{What: store.ActRemove, Target: id, Count: 1})
 	return c.send(http.StatusNoContent, mediaJSON, nil)
 }
 
-func bulkRoute(verb string, states ...queue.State) route {
-	action := strings.ToLower(verb)
+func bulkRoute(verb string, a admin.JobAction) route {
 	return route{
-		pattern: "POST /v1/queues/{queue}/{state}/" + action, id: action + "Jobs", summary: verb + " all jobs that match a filter",
+		pattern: "POST /v1/queues/{queue}/{state}/" + a.Name, id: a.Name + "Jobs", summary: verb + " all jobs that match a filter",
 		doc: "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match. " +
 			`With "Accept: application/json" the answer is one value, with the fields of the last line.`,
-		params: []param{{in: "path", name: "state", doc: join(states, ", "), values: texts(states)}},
+		params: []param{{in: "path", name: "state", doc: join(a.States, ", "), values: texts(a.States)}},
 		roles:  needs(access.Operate), body: selection{}, example: `{"kind":"mail.send","expect":4210}`,
 		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},
-		serve:   func(c *call) error { return actOnMany(c, action) },
+		serve:   func(c *call) error { return actOnMany(c, a) },
 	}
 }
 
-func actOnMany(c *call, action string) error {
+func actOnMany(c *call, a admin.JobAction) error {
 	var in selection
 	if err := c.decode(&in); err != nil {
 		return err
 	}
-	f, err := c.filter("body", in)
+	f, err := c.filter("body", in.Selection)
 	if err != nil {
 		return err
 	}
 	name, state := c.queue(), queue.State(c.r.PathValue("state"))
-	n, err := c.client.Count(c.ctx, name, state, f)
-	f.Limit = int(n) // more jobs may arrive after the count
-	act := store.Act{What: action, Detail: in.words(state)}
-	count := jobCount{Queue: name, State: state, Jobs: n}
+	plan, err := c.operator().Count(c.ctx, admin.Plan{Action: a, Filter: f, Parts: admin.Parts([]string{name}, state), Words: in.words()})
+	count := jobCount{Queue: name, State: state, Jobs: plan.Total()}
 	switch {
 	case err != nil:
 		return problemOf(err, false)
 	case in.Expect == nil:
 		return c.reply(http.StatusOK, count)
-	case n-*in.Expect > *in.Expect/10:
-		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", n, *in.Expect)
-	case n == 0:
-		return c.report(count, act, func(func(queue.Progress, error) bool) {})
-	case action == "retry":
-		return c.report(count, act, c.client.RetryAll(c.ctx, name, f))
-	case action == "cancel":
-		return c.report(count, act, c.client.CancelAll(c.ctx, name, state, f))
+	case plan.Exceeds(*in.Expect):
+		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", count.Jobs, *in.Expect)
 	}
-	return c.report(count, act, c.client.RemoveAll(c.ctx, name, state, f, false))
+	return c.apply(plan, count)
 }
 
-// report runs the steps of an action. It sends a line after the first, then one each second.
-func (c *call) report(count jobCount, act store.Act, steps iter.Seq2[queue.Progress, error]) error {
-	line := actionProgress{Action: act.What}
+// words has the fields as the caller wrote them, for the audit log. The text of an error has no
+// quotes, so it comes last.
+func (s selection) words() string {
+	var parts, last []string
+	for _, f := range admin.Fields {
+		if text := *f.In(&s.Selection); text != "" && f.Name == "error" {
+			last = append(last, f.Name+" "+text)
+		} else if text != "" {
+			parts = append(parts, f.Name+" "+text)
+		}
+	}
+	return strings.Join(append(parts, last...), ", ")
+}
+
+// apply carries out a plan. It sends a line after the first step, then one each second.
+func (c *call) apply(plan admin.Plan, count jobCount) error {
+	line := actionProgress{Action: plan.Action.Name}
 	var sent time.Time
 	send := func(last bool) { // c.ctx ends the steps if the client has left
 		switch {
@@ -198,12 +204,12 @@ func (c *call) report(count jobCount, act store.Act, steps iter.Seq2[queue.Progr
 		}
 		sent = time.Now()
 	}
-	for p, err := range steps {
-		line.Done, line.Failed = p.Done, line.Failed+len(p.Failed)
+	for step, err := range c.operator().Apply(c.ctx, plan) {
+		line.Done, line.Failed = line.Done+int64(len(step.IDs)), line.Failed+len(step.Failed)
 		if err == nil && c.stopping.Err() != nil {
 			err = draining.errorf("the node stops; repeat the call at another node")
 		}
-		if err != nil && c.status == 0 && p.Done == 0 {
+		if err != nil && c.status == 0 && line.Done == 0 {
 			return err
 		} else if err != nil {
 			line.Error = problemOf(err, true).Detail
@@ -212,9 +218,6 @@ func (c *call) report(count jobCount, act store.Act, steps iter.Seq2[queue.Progr
 		if time.Since(sent) > time.Second {
 			send(false)
 		}
-	}
-	if act.Count = int(line.Done); act.Count > 0 {
-		c.record(act)
 	}
 	line.Complete = line.Error == ""
 	send(true)

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -42,13 +43,13 @@ func flowRoutes() []route {
 		roles:  read, answers: answers{200: flowJobList{}}, serve: listFlowJobs,
 	}, {
 		pattern: "POST" + flow + "/retry", id: "retryFlow", summary: "Run the failed jobs of a flow again", doc: "The flow must be running or failed.",
-		roles: operate, answers: one, serve: actOnFlow(store.ActRetryFlow, (*flows.Flow).Retry),
+		roles: operate, answers: one, serve: actOnFlow(admin.Operator.RetryFlow),
 	}, {
 		pattern: "POST" + flow + "/cancel", id: "cancelFlow", summary: "Cancel a flow", doc: "This is final. The flow stays running until its jobs have ended.",
-		roles: needs(access.Operate, access.Cancel), answers: one, serve: actOnFlow(store.ActCancelFlow, (*flows.Flow).Cancel),
+		roles: needs(access.Operate, access.Cancel), answers: one, serve: actOnFlow(admin.Operator.CancelFlow),
 	}, {
 		pattern: "DELETE" + flow, id: "removeFlow", summary: "Remove a flow that has ended", doc: "Its id is free at once, and its jobs are deleted later.",
-		roles: operate, answers: answers{204: nil}, serve: actOnFlow(store.ActRemoveFlow, (*flows.Flow).Remove),
+		roles: operate, answers: answers{204: nil}, serve: actOnFlow(admin.Operator.RemoveFlow),
 	}}
 }
 
@@ -125,16 +126,16 @@ func listFlowJobs(c *call) error {
 	return c.reply(http.StatusOK, flowJobList{view.Map(page, view.FlowJobOf), nextCursor(int64(next))})
 }
 
-func actOnFlow(what string, act func(*flows.Flow, context.Context) error) func(*call) error {
+func actOnFlow(act func(admin.Operator, context.Context, *flows.Flow) error) func(*call) error {
 	return func(c *call) error {
 		f, err := c.findFlow()
 		if err != nil {
 			return err
 		}
-		if err := c.recordUnless(act(f, c.ctx), store.Act{What: what, Target: f.ID}); err != nil {
+		if err := act(c.operator(), c.ctx, f); err != nil {
 			return err
 		}
-		if what == store.ActRemoveFlow {
+		if c.r.Method == http.MethodDelete {
 			return c.send(http.StatusNoContent, mediaJSON, nil)
 		}
 		return c.reply(http.StatusOK, view.FlowOf(f.Info))

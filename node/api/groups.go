@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -87,18 +86,18 @@ func changeGroup(c *call) error {
 		return err
 	}
 	l, err := in.parse()
-	groups, name := c.client.Groups(c.queue()), c.r.PathValue("group")
+	o, name := c.operator(), c.r.PathValue("group")
 	if err == nil && in.Paused != nil && *in.Paused { // before higher limits, which start jobs
-		err = c.recordUnless(groups.Pause(c.ctx, name), store.Act{What: store.ActPauseGroup, Target: name})
+		err = o.PauseGroup(c.ctx, c.queue(), name)
 	}
 	if err == nil && in.Reset {
-		err = c.recordUnless(groups.Reset(c.ctx, name), store.Act{What: store.ActResetGroup, Target: name})
+		err = o.ResetGroup(c.ctx, c.queue(), name)
 	}
 	if err == nil && l != (queue.GroupLimit{}) {
-		err = c.recordUnless(groups.Limit(c.ctx, name, l), store.Act{What: store.ActLimitGroup, Target: name, Detail: view.LimitDetail("", l)})
+		err = o.LimitGroup(c.ctx, c.queue(), name, l)
 	}
 	if err == nil && in.Paused != nil && !*in.Paused {
-		err = c.recordUnless(groups.Resume(c.ctx, name), store.Act{What: store.ActResumeGroup, Target: name})
+		err = o.ResumeGroup(c.ctx, c.queue(), name)
 	}
 	if err != nil {
 		return err

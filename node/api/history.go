@@ -8,9 +8,9 @@ import (
 	"strconv"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 type auditLog struct {
@@ -75,30 +75,16 @@ func getAudit(c *call) error {
 	return c.reply(http.StatusOK, auditLog{view.Map(acts[:min(limit, len(acts))], view.ActOf)})
 }
 
-// record writes an action to the audit log, by default for the queue of the path. The action
-// has happened, so an error only goes to the log of the node.
-func (c *call) record(a store.Act) {
-	a.Who, a.Queue = c.caller.Name, cmp.Or(a.Queue, c.queue())
-	if err := c.client.Store().Record(c.ctx, a); err != nil {
-		c.source.Failed(c.route.pattern, "", fmt.Errorf("its action was done, but: %w", err))
-	}
-}
-
-// recordUnless records an action unless it failed with err, which it returns.
-func (c *call) recordUnless(err error, a store.Act) error {
-	if err == nil {
-		c.record(a)
-	}
-	return err
-}
-
-// words describes the selected jobs for the audit log.
-func (s selection) words(state queue.State) string {
-	text := string(state)
-	for _, f := range [][2]string{{"kind", s.Kind}, {"group", s.Group}, {"reason", s.Reason}, {"cause", s.Cause}, {"since", s.Since}, {"until", s.Until}, {"error", s.Error}} {
-		if f[1] != "" {
-			text += ", " + f[0] + " " + f[1]
+// operator acts in the name of the caller. An error of the audit log only goes to the log of the node.
+func (c *call) operator() admin.Operator {
+	return admin.Operator{Client: c.client, Name: c.caller.Name, Recorded: func(_ []store.Act, err error) {
+		if err != nil {
+			c.source.Failed(c.route.pattern, "", fmt.Errorf("its action was done, but: %w", err))
 		}
-	}
-	return text
+	}}
+}
+
+// record writes an action on a schedule to the audit log.
+func (c *call) record(a store.Act) {
+	c.operator().Recorded(nil, c.client.Store().Record(store.WithActor(c.ctx, c.caller.Name), a))
 }

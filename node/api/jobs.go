@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -242,72 +243,39 @@ func listDeadGroups(c *call) error {
 	return c.reply(http.StatusOK, deadGroups{view.Map(found.Groups, view.DeadGroupOf), found.MoreGroups, found.MoreJobs, broken})
 }
 
-// selection is a filter as the caller writes it, in a body or without Expect in a query.
-type selection struct {
-	Kind   string `json:"kind,omitempty" doc:"Only these kinds, between commas."`
-	Group  string `json:"group,omitempty" doc:"Only the jobs of this group; - selects those without one."`
-	Reason string `json:"reason,omitempty" doc:"Only jobs whose last error has one of these reasons, between commas."`
-	Error  string `json:"error,omitempty" doc:"Only jobs whose last error contains this text, ignoring case."`
-	Cause  string `json:"cause,omitempty" doc:"Only the jobs of one group of /v1/dead/groups."`
-	Since  string `json:"since,omitempty" doc:"Only jobs that ended, are due or were enqueued from this time on; 90m means 90 minutes ago."`
-	Until  string `json:"until,omitempty" doc:"Only jobs before this time; see since."`
-	Expect *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
-}
-
 func filterParams() (all []param) {
-	for f := range reflect.TypeFor[selection]().Fields() {
-		if name := strings.ToLower(f.Name); name != "expect" {
-			all = append(all, param{in: "query", name: name, doc: f.Tag.Get("doc")})
-		}
+	for f := range reflect.TypeFor[admin.Selection]().Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		all = append(all, param{in: "query", name: name, doc: f.Tag.Get("doc")})
 	}
 	return all
 }
 
 func (c *call) queryFilter() (queue.Filter, error) {
-	get := c.query.Get
-	return c.filter("query", selection{
-		Kind: get("kind"), Group: get("group"), Reason: get("reason"), Error: get("error"), Cause: get("cause"), Since: get("since"), Until: get("until"),
-	})
+	return c.filter("query", admin.Select(c.query.Get))
 }
 
-// filter checks a selection. Ages count back from the time of Redis.
-func (c *call) filter(in string, s selection) (queue.Filter, error) {
+var (
+	errFilterTime = errors.New("must be a time such as 2027-01-31T08:30:00Z (in a URL, + is %2B), or how long ago, such as 90m")
+
+	// filterRules replace the rules whose words are for the command line.
+	filterRules = map[string]error{"cause": errors.New("must be a code from /v1/dead/groups"), "since": errFilterTime, "until": errFilterTime}
+)
+
+// filter checks a selection of the body or the query. Ages count back from the time of Redis.
+func (c *call) filter(in string, s admin.Selection) (queue.Filter, error) {
+	for _, f := range admin.Fields {
+		if n := strings.Count(*f.In(&s), ",") + 1; f.List && n > maxFilterValues {
+			return queue.Filter{}, badField(in+"."+f.Name, "%s: %d values; a filter takes at most %d", f.Name, n, maxFilterValues)
+		}
+	}
 	var all faults
-	for _, list := range [][2]string{{"kind", s.Kind}, {"reason", s.Reason}} {
-		if n := strings.Count(list[1], ",") + 1; n > maxFilterValues {
-			return queue.Filter{}, badField(in+"."+list[0], "%s: %d values; a filter takes at most %d", list[0], n, maxFilterValues)
-		}
+	for _, f := range s.Faults() {
+		all.check(in, f.Field, f.Value, cmp.Or(filterRules[f.Field], f.Rule))
 	}
-	f := queue.Filter{Kinds: split(s.Kind), Group: s.Group, Reasons: split(s.Reason), Error: s.Error, Cause: strings.ToLower(s.Cause)}
-	for _, kind := range f.Kinds {
-		all.check(in, "kind", kind, named("kind")(kind))
+	if all != nil {
+		return queue.Filter{}, all.err()
 	}
-	if f.Group != "" {
-		all.check(in, "group", f.Group, checkGroup(f.Group))
-	}
-	for _, reason := range f.Reasons {
-		all.check(in, "reason", reason, oneOf(queue.Reasons...)(reason))
-	}
-	if f.Cause != "" && queue.CheckCause(f.Cause) != nil {
-		all.check(in, "cause", s.Cause, errors.New("must be a code from /v1/dead/groups"))
-	}
-	var failure error
-	var ahead store.Ahead
-	isAge := map[string]bool{}
-	when := func(name, text string) time.Time {
-		if ago, err := input.Duration(text); err == nil {
-			now, clocks, err := c.client.Store().Clocks(c.ctx)
-			ahead, isAge[name] = clocks, true
-			failure = cmp.Or(failure, store.WrapError("read the time", err))
-			return now.Add(-ago)
-		}
-		at, err := input.Time(text)
-		if err != nil && text != "" {
-			all.check(in, name, text, errors.New("must be a time such as 2027-01-31T08:30:00Z (in a URL, + is %2B), or how long ago, such as 90m"))
-		}
-		return at
-	}
-	f.Since, f.Until = when("since", s.Since), when("until", s.Until)
-	f.Shift = ahead.Shift(isAge["since"], isAge["until"])
-	return f, cmp.Or(all.err(), failure)
+	f, err := s.Resolve(c.ctx, c.client.Store())
+	return f, store.WrapError("read the time", err)
 }

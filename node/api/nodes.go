@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -33,10 +32,10 @@ func nodeRoutes() []route {
 	}, {
 		pattern: "POST /v1/nodes/{node}/drain", id: "drainNode", summary: "Tell a node to take no more jobs",
 		doc:   "It is drained when /v1/nodes shows draining true and active 0. " + allQueues,
-		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, store.ActDrain, c.client.DrainNodes) },
+		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, true, c.operator().DrainNodes) },
 	}, {
 		pattern: "POST /v1/nodes/{node}/resume", id: "resumeNode", summary: "Tell a node to take jobs again", doc: allQueues,
-		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, store.ActResumeNode, c.client.ResumeNodes) },
+		roles: needs(access.Operate), answers: answers{200: nodeOrder{}}, serve: func(c *call) error { return orderNode(c, false, c.operator().ResumeNodes) },
 	}, {
 		pattern: "GET /v1/sweeper", id: "getSweeper", summary: "Show the node that promotes due jobs and recovers lost ones", doc: sessions,
 		roles: needs(access.Read), answers: answers{200: view.Sweeper{}}, serve: getSweeper,
@@ -78,7 +77,7 @@ func listNodes(c *call) error {
 	return c.reply(http.StatusOK, c.visibleNodes(l))
 }
 
-func orderNode(c *call, what string, tell func(context.Context, ...string) error) error {
+func orderNode(c *call, draining bool, tell func(context.Context, []queue.NodeInfo) error) error {
 	if !c.caller.AllQueues() {
 		return forbidden.errorf("token %s may use only some queues; to drain or resume a node it needs the queue *", c.caller.Name)
 	}
@@ -90,11 +89,10 @@ func orderNode(c *call, what string, tell func(context.Context, ...string) error
 	if nodes = slices.DeleteFunc(nodes, func(n queue.NodeInfo) bool { return n.Name != name }); len(nodes) == 0 {
 		return notFound.errorf("no such node: %s; /v1/nodes lists them", name)
 	}
-	if err := tell(c.ctx, view.Map(nodes, func(n queue.NodeInfo) string { return n.Session })...); err != nil {
+	if err := tell(c.ctx, nodes); err != nil {
 		return err
 	}
-	c.record(store.Act{What: what, Target: name})
-	return c.reply(http.StatusOK, nodeOrder{name, what == store.ActDrain})
+	return c.reply(http.StatusOK, nodeOrder{name, draining})
 }
 
 func getSweeper(c *call) error {

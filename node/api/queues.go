@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -178,14 +179,10 @@ func (c *call) limitQueue(in queueChange) error {
 	rate := parseRate(&all, "rate", in.Rate)
 	defaults := queue.GroupLimit{Active: in.GroupActive, Rate: parseRate(&all, "group_rate", in.GroupRate)}
 	err := all.err()
-	if err == nil && in.Limit != nil {
-		err = c.recordUnless(c.client.Limit(c.ctx, c.queue(), *in.Limit), store.Act{What: store.ActLimit, Detail: strconv.Itoa(*in.Limit)})
-	}
-	if err == nil && rate != nil {
-		err = c.recordUnless(c.client.LimitRate(c.ctx, c.queue(), *rate), store.Act{What: store.ActLimit, Detail: "rate " + rate.String()})
-	}
-	if err == nil && defaults != (queue.GroupLimit{}) {
-		err = c.recordUnless(c.client.Groups(c.queue()).SetDefault(c.ctx, defaults), store.Act{What: store.ActLimit, Detail: view.LimitDetail("group ", defaults)})
+	for _, l := range []admin.QueueLimits{{Active: in.Limit}, {Rate: rate}, {Groups: defaults}} { // each has its own entry in the audit log
+		if err == nil {
+			err = c.operator().LimitQueue(c.ctx, c.queue(), l)
+		}
 	}
 	return err
 }
@@ -202,9 +199,9 @@ func changeQueue(c *call) error {
 		err = badField("body", "give paused, limit, rate, group_active or group_rate")
 	case in.Paused == nil:
 	case *in.Paused:
-		err = c.recordUnless(c.client.Pause(store.WithActor(c.ctx, c.caller.Name), c.queue()), store.Act{What: store.ActPause})
+		err = c.operator().PauseQueue(c.ctx, c.queue())
 	default:
-		err = c.recordUnless(c.client.Resume(c.ctx, c.queue()), store.Act{What: store.ActResume})
+		err = c.operator().ResumeQueue(c.ctx, c.queue())
 	}
 	if err != nil {
 		return err
@@ -217,9 +214,8 @@ func changeQueue(c *call) error {
 }
 
 func removeQueue(c *call) error {
-	if err := c.client.RemoveQueue(c.ctx, c.queue()); err != nil {
+	if err := c.operator().RemoveQueue(c.ctx, c.queue()); err != nil {
 		return err
 	}
-	c.record(store.Act{What: store.ActRemoveQueue})
 	return c.send(http.StatusNoContent, mediaJSON, nil)
 }

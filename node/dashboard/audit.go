@@ -64,13 +64,12 @@ func actText(a store.Act) string {
 	return verb + " " + object
 }
 
-// finishAct ends an action that returned err. After a success it writes the audit log and opens a page.
-func (r *request) finishAct(err error, a store.Act, address string) error {
+// finishAct ends an action that returned err. After a success it opens a page, which says what was done.
+func (r *request) finishAct(err error, address string) error {
 	if err != nil {
 		return err
 	}
-	r.record(a)
-	return r.done(address, "%s", sentence(actText(a)))
+	return r.done(address, "%s", sentence(actText(r.acts[0])))
 }
 
 func (r *request) needAllQueues() error {

@@ -68,12 +68,8 @@ func deadPage(r *request) error {
 }
 
 func (f *jobFilter) fitsGroup(g *overview.DeadGroup) bool {
-	since := f.Since
-	if f.Shift != nil {
-		ahead, _ := f.Shift(g.Queue)
-		since = since.Add(ahead)
-	}
-	return cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause && !g.Last.Before(since) &&
+	ahead, _ := f.Shift(g.Queue)
+	return cmp.Or(f.queue, g.Queue) == g.Queue && cmp.Or(f.Cause, g.Cause) == g.Cause && !g.Last.Before(f.Since.Add(ahead)) &&
 		(f.Kinds == nil || slices.Contains(f.Kinds, g.Kind)) &&
 		(f.Error == "" || strings.Contains(strings.ToLower(g.Error), strings.ToLower(f.Error)))
 }

@@ -218,8 +218,6 @@ func stepPage(r *request, f *flows.Flow) error {
 	return r.render("step", name+" of "+f.ID, page)
 }
 
-func flowAct(what string, f *flows.Flow) store.Act { return store.Act{What: what, Target: f.ID} }
-
 func retryFlow(r *request, f *flows.Flow) error {
 	if !r.confirmed() {
 		return r.ask(question{
@@ -227,7 +225,7 @@ func retryFlow(r *request, f *flows.Flow) error {
 			Text: plural(summaryOf(f).Failed, "failed job runs", "failed jobs run") + " again, and skipped steps are decided again. Completed jobs do not run again.",
 		})
 	}
-	return r.finishAct(f.Retry(r.ctx), flowAct(store.ActRetryFlow, f), flowURL(f.ID))
+	return r.finishAct(r.operator().RetryFlow(r.ctx, f), flowURL(f.ID))
 }
 
 func cancelFlow(r *request, f *flows.Flow) error {
@@ -237,12 +235,12 @@ func cancelFlow(r *request, f *flows.Flow) error {
 			Text: "Its jobs are cancelled, and no further step starts. A cancelled flow cannot be retried.",
 		})
 	}
-	return r.finishAct(f.Cancel(r.ctx), flowAct(store.ActCancelFlow, f), flowURL(f.ID))
+	return r.finishAct(r.operator().CancelFlow(r.ctx, f), flowURL(f.ID))
 }
 
 func removeFlow(r *request, f *flows.Flow) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Remove flow " + f.ID + "?", Text: "This deletes the flow with its jobs and their results. You cannot undo this.", Button: "Remove", Harm: true})
 	}
-	return r.finishAct(f.Remove(r.ctx), flowAct(store.ActRemoveFlow, f), "/flows")
+	return r.finishAct(r.operator().RemoveFlow(r.ctx, f), "/flows")
 }

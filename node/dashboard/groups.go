@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -142,21 +143,21 @@ func pauseGroup(r *request, name string, g queue.GroupInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Pause group " + g.Name + "?", Text: "Its active jobs finish. The others wait until somebody resumes the group.", Button: "Pause"})
 	}
-	return r.finishAct(r.client.Groups(name).Pause(r.ctx, g.Name), store.Act{What: store.ActPauseGroup, Queue: name, Target: g.Name}, r.back())
+	return r.finishAct(r.operator().PauseGroup(r.ctx, name, g.Name), r.back())
 }
 
 func resumeGroup(r *request, name string, g queue.GroupInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Resume group " + g.Name + "?", Text: "This ends its pause and its hold. " + plural(g.Waiting, "job waits.", "jobs wait."), Button: "Resume"})
 	}
-	return r.finishAct(r.client.Groups(name).Resume(r.ctx, g.Name), store.Act{What: store.ActResumeGroup, Queue: name, Target: g.Name}, r.back())
+	return r.finishAct(r.operator().ResumeGroup(r.ctx, name, g.Name), r.back())
 }
 
 func resetGroup(r *request, name string, g queue.GroupInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Reset group " + g.Name + "?", Text: "This removes its own limit, rate and weight. A pause stays.", Button: "Reset"})
 	}
-	return r.finishAct(r.client.Groups(name).Reset(r.ctx, g.Name), store.Act{What: store.ActResetGroup, Queue: name, Target: g.Name}, r.back())
+	return r.finishAct(r.operator().ResetGroup(r.ctx, name, g.Name), r.back())
 }
 
 const rateHint = "such as 50/s or 100/m"
@@ -177,8 +178,7 @@ func limitGroup(r *request, name string, g queue.GroupInfo) error {
 	if f.err != nil || l == (queue.GroupLimit{}) {
 		return f.unchanged()
 	}
-	act := store.Act{What: store.ActLimitGroup, Queue: name, Target: g.Name, Detail: view.LimitDetail("", l)}
-	return r.finishAct(r.client.Groups(name).Limit(r.ctx, g.Name, l), act, r.back())
+	return r.finishAct(r.operator().LimitGroup(r.ctx, name, g.Name, l), r.back())
 }
 
 func limitQueue(r *request, q queue.QueueInfo) error {
@@ -194,25 +194,12 @@ func limitQueue(r *request, q queue.QueueInfo) error {
 		})
 	}
 	f := limitForm{request: r}
-	limit, rate := f.number("limit", 0, store.MaxActive), f.rate("rate")
-	defaults := queue.GroupLimit{Active: f.number("group_limit", 0, store.MaxActive), Rate: f.rate("group_rate")}
-	var stored []string
-	if f.err == nil && limit != nil {
-		f.err, stored = r.client.Limit(r.ctx, q.Name, *limit), append(stored, strconv.Itoa(*limit))
-	}
-	if f.err == nil && rate != nil {
-		f.err, stored = r.client.LimitRate(r.ctx, q.Name, *rate), append(stored, "rate "+rate.String())
-	}
-	if f.err == nil && defaults != (queue.GroupLimit{}) {
-		f.err, stored = r.client.Groups(q.Name).SetDefault(r.ctx, defaults), append(stored, view.LimitDetail("group ", defaults))
-	}
-	if stored == nil {
+	l := admin.QueueLimits{Active: f.number("limit", 0, store.MaxActive), Rate: f.rate("rate")}
+	l.Groups = queue.GroupLimit{Active: f.number("group_limit", 0, store.MaxActive), Rate: f.rate("group_rate")}
+	if f.err != nil || l == (admin.QueueLimits{}) {
 		return f.unchanged()
 	}
-	if done := stored[:len(stored)-1]; f.err != nil && len(done) > 0 {
-		r.record(store.Act{What: store.ActLimit, Queue: q.Name, Detail: strings.Join(done, ", ")})
-	}
-	return r.finishAct(f.err, store.Act{What: store.ActLimit, Queue: q.Name, Detail: strings.Join(stored, ", ")}, r.back())
+	return r.finishAct(r.operator().LimitQueue(r.ctx, q.Name, l), r.back())
 }
 
 // askForLimits also sends the present values, so that the answer shows which ones the user has changed.

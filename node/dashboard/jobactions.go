@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"net/http"
 	"net/url"
@@ -14,37 +13,33 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// auditedQueues is the most entries that one action writes, so that it cannot flush the audit log.
-const auditedQueues = 20
-
 // jobAction changes jobs that match the filter of the request: with the field all, each of
 // them, and otherwise those in the fields job (QUEUE/ID).
 type jobAction struct {
-	name, verb, past string
-	states           []queue.State
-	effect, rule     string
+	admin.JobAction
+	verb, past   string
+	effect, rule string
 }
 
 var (
-	retryJobs = jobAction{
-		store.ActRetry, "Retry", "Retried", []queue.State{queue.Dead},
-		"Each gets all its attempts again.", "Only dead jobs can be retried.",
-	}
+	retryJobs  = jobAction{admin.Retry, "Retry", "Retried", "Each gets all its attempts again.", "Only dead jobs can be retried."}
 	cancelJobs = jobAction{
-		store.ActCancel, "Cancel", "Cancelled", []queue.State{queue.Delayed, queue.Waiting, queue.Active},
+		admin.Cancel, "Cancel", "Cancelled",
 		"A cancelled job never runs again. The handler of an active job is told to stop.", "Only waiting, delayed and active jobs can be cancelled.",
 	}
 	removeJobs = jobAction{
-		store.ActRemove, "Remove", "Removed", []queue.State{queue.Delayed, queue.Waiting, queue.Dead, queue.Completed, queue.Cancelled},
+		admin.Remove, "Remove", "Removed",
 		"Payloads and errors are deleted too. You cannot undo this.", "An active job must be cancelled first.",
 	}
 )
 
+// serve counts the jobs for the question, and again for its answer.
 func (a jobAction) serve(r *request) error {
 	f, err := r.jobFilter()
 	if err != nil {
@@ -58,24 +53,23 @@ func (a jobAction) serve(r *request) error {
 	if len(skipped) > 0 {
 		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
 	}
-	parts, err := r.selection(f, ids, a.states)
-	total := 0
-	for _, p := range parts {
-		total += p.Limit
-	}
-	expected := int(store.ParseInt(r.value("expect")))
-	asks, warning := !r.confirmed() || total-expected > expected/10, ""
-	for i := 0; asks && a.name == store.ActRetry && i < len(parts) && warning == ""; i++ {
-		warning = view.RetryWarning(r.ctx, r.client, parts[i].queue, parts[i].Filter)
+	plan, err := r.operator().Count(r.ctx, admin.Plan{
+		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: strings.Join(r.conditions(f), ", "), Brief: true,
+		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
+	})
+	asks, warning := !r.confirmed() || plan.Exceeds(store.ParseInt(r.value("expect"))), ""
+	for i := 0; asks && a.Name == store.ActRetry && i < len(plan.Parts) && warning == ""; i++ {
+		f.IDs = ids[plan.Parts[i].Queue]
+		warning = view.RetryWarning(r.ctx, r.client, plan.Parts[i].Queue, f.Filter)
 	}
 	switch {
 	case err != nil:
 		return err
-	case total == 0:
+	case plan.Total() == 0:
 		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note)
-	case a.name == store.ActRetry && total == 1 && warning == "": // it destroys nothing
+	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "": // it destroys nothing
 	case asks:
-		q := a.question(r, f, parts, total, warning)
+		q := a.question(r, plan, warning)
 		now, err := r.client.Store().Now(r.ctx)
 		if err != nil {
 			return err
@@ -85,57 +79,28 @@ func (a jobAction) serve(r *request) error {
 			q.Hidden.Set("skip", strings.Join(skipped, " "))
 		}
 		return r.ask(q)
-	case a.name != store.ActRetry && r.value("all") != "":
-		if err := r.spareNewJobs(parts); err != nil {
-			return err
-		}
 	}
+	if err := r.keepToAnswer(&plan); err != nil {
+		return err
+	}
+	return a.apply(r, plan, note)
+}
+
+// keepToAnswer limits a plan to the number of jobs that the user has confirmed. Unless they were
+// selected one by one, it also leaves out those that came after the question.
+func (r *request) keepToAnswer(plan *admin.Plan) error {
+	plan.Filter.Limit = int(max(store.ParseInt(r.value("expect")), 0))
 	if text := r.value("limit"); text != "" {
 		limit, err := strconv.Atoi(strings.ReplaceAll(text, ",", ""))
 		if err != nil || limit < 1 {
 			return fail(http.StatusBadRequest, "The number of jobs must be 1 or more, not %.40q.", text)
 		}
-		total = min(total, limit)
+		plan.Filter.Limit = min(limit, int(plan.Total()))
 	}
-	return a.apply(r, parts, total, note)
-}
-
-// spareNewJobs leaves out the jobs that came after the question. The time of a delayed job is
-// its due time, so for these only their number counts.
-func (r *request) spareNewJobs(parts []jobFilter) error {
-	asked := store.ParseInt(r.value("asked"))
-	now, err := r.client.Store().Now(r.ctx)
-	for i := 0; i < len(parts) && asked > 0 && err == nil; i++ {
-		there := now
-		if r.client.Store().Cluster != nil {
-			there, err = r.client.Store().NowOf(r.ctx, parts[i].queue)
-		}
-		if parts[i].state != queue.Delayed {
-			parts[i].Until = time.UnixMilli(asked + 1).Add(there.Sub(now))
-		}
+	if asked := store.ParseInt(r.value("asked")); asked > 0 && r.value("all") != "" {
+		return r.operator().Rewind(r.ctx, plan, time.UnixMilli(asked))
 	}
-	return err
-}
-
-// selection returns one filter for each queue and state with selected jobs. Its Limit is their number.
-func (r *request) selection(f jobFilter, ids map[string][]string, states []queue.State) (parts []jobFilter, err error) {
-	for _, name := range slices.Sorted(maps.Keys(ids)) {
-		for _, state := range states {
-			if !f.allows(state) {
-				continue
-			}
-			p := f
-			p.queue, p.state, p.IDs = name, state, ids[name]
-			n, err := r.client.Count(r.ctx, name, state, p.Filter)
-			if err != nil {
-				return nil, err
-			}
-			if p.Limit = int(n); n > 0 {
-				parts = append(parts, p)
-			}
-		}
-	}
-	return parts, nil
+	return nil
 }
 
 // selectedIDs returns ids by queue. nil stands for all jobs of a queue. Of all queues it skips
@@ -182,22 +147,22 @@ func (r *request) selectedIDs(f jobFilter) (ids map[string][]string, skipped []s
 	return ids, skipped, nil
 }
 
-func (a jobAction) question(r *request, f jobFilter, parts []jobFilter, total int, warning string) question {
-	byState, queues := map[queue.State]int{}, map[string]bool{}
-	for _, p := range parts {
-		byState[p.state], queues[p.queue] = byState[p.state]+p.Limit, true
+func (a jobAction) question(r *request, plan admin.Plan, warning string) question {
+	total, byState, queues := int(plan.Total()), map[queue.State]int64{}, map[string]bool{}
+	for _, p := range plan.Parts {
+		byState[p.State], queues[p.Queue] = byState[p.State]+p.Jobs, true
 	}
 	var counts []string
 	for _, s := range slices.Sorted(maps.Keys(byState)) {
 		counts = append(counts, plural(byState[s], string(s)+" job"))
 	}
-	where := "queue " + parts[0].queue
+	where := "queue " + plan.Parts[0].Queue
 	if len(queues) > 1 {
 		where = plural(len(queues), "queue")
 	}
-	q := question{Button: a.verb + " " + plural(total, "job"), Harm: a.name != store.ActRetry, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
+	q := question{Button: a.verb + " " + plural(total, "job"), Harm: a.Name != store.ActRetry, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
 	q.Title = q.Button + "?"
-	q.Text = strings.Join(append([]string{strings.Join(counts, " and ") + " in " + where}, r.conditions(f)...), ", ") + ". " + a.effect
+	q.Text = strings.TrimSuffix(strings.Join(counts, " and ")+" in "+where+", "+plan.Words, ", ") + ". " + a.effect
 	if total < len(r.Form["job"]) {
 		q.Text += " The other selected jobs stay as they are. " + a.rule
 	}
@@ -234,40 +199,20 @@ func (r *request) conditions(f jobFilter) (words []string) {
 	return append(words, "with cause "+f.Cause)
 }
 
-// apply changes up to total jobs. It goes on if the browser leaves. note ends its message.
-func (a jobAction) apply(r *request, parts []jobFilter, total int, note string) error {
-	ctx, conditions := context.WithoutCancel(r.ctx), r.conditions(parts[0])
-	var acts []store.Act
+// apply carries out a plan. It goes on if the browser leaves. note ends its message.
+func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 	var failure, refusal error
-	done := 0
-	for _, p := range parts {
-		if p.Limit = min(p.Limit, total-done); p.Limit == 0 || failure != nil {
+	done, total := 0, int(plan.Total())
+	for step, err := range r.operator().Apply(context.WithoutCancel(r.ctx), plan) {
+		if done += len(step.IDs); len(step.Failed) > 0 {
+			refusal = step.Failed[0].Err
+		}
+		if r.source.Stopping.Err() != nil {
+			err = errors.New("the node stops; repeat the action at another node")
+		}
+		if failure = err; err != nil {
 			break
 		}
-		act := store.Act{What: a.name, Queue: p.queue, Detail: strings.Join(append([]string{string(p.state)}, conditions...), ", ")}
-		for step, err := range a.steps(ctx, r.client, p) {
-			if act.Count = int(step.Done); total == 1 && len(step.IDs) == 1 {
-				act.Target = step.IDs[0]
-			}
-			if len(step.Failed) > 0 {
-				refusal = step.Failed[0].Err
-			}
-			if r.source.Stopping.Err() != nil {
-				err = errors.New("the node stops; repeat the action at another node")
-			}
-			if failure = err; err != nil {
-				break
-			}
-		}
-		if done += act.Count; act.Count > 0 {
-			acts = append(acts, act)
-		}
-	}
-	if len(acts) > auditedQueues {
-		acts = []store.Act{{What: a.name, Count: done, Detail: strings.Join(append([]string{"in several queues"}, conditions...), ", ")}}
-	}
-	for _, act := range acts {
-		r.record(act)
 	}
 	next := localAddress(cmp.Or(r.value("next"), r.back()))
 	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left"))
@@ -280,24 +225,13 @@ func (a jobAction) apply(r *request, parts []jobFilter, total int, note string) 
 	return r.done(next, "%s %s of %s: %v.%s", a.past, number(done), plural(total, "job"), why, note)
 }
 
-func (a jobAction) steps(ctx context.Context, c *queue.Client, p jobFilter) iter.Seq2[queue.Progress, error] {
-	switch a.name {
-	case store.ActRetry:
-		return c.RetryAll(ctx, p.queue, p.Filter)
-	case store.ActCancel:
-		return c.CancelAll(ctx, p.queue, p.state, p.Filter)
-	}
-	return c.RemoveAll(ctx, p.queue, p.state, p.Filter, false)
-}
-
 func runJobNow(r *request) error {
 	name, id := r.jobOfPath()
 	if !r.confirmed() {
 		return r.ask(question{Title: "Run this job now?", Text: "Job " + id + " will not wait for its due time.", Button: "Run now"})
 	}
-	if _, err := r.client.Reschedule(r.ctx, name, id, 0, time.Time{}); err != nil {
+	if err := r.operator().RunNow(r.ctx, name, id); err != nil {
 		return err
 	}
-	r.record(store.Act{What: store.ActReschedule, Queue: name, Target: id, Count: 1, Detail: "now"})
 	return r.done(jobURL(name, id), "The job is due now.")
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -33,9 +34,12 @@ type jobFilter struct {
 	queue, node string
 }
 
+// filterParams are the parameters of a filter. All from kind on are fields of admin.Selection.
+var filterParams = []string{"state", "queue", "node", "kind", "group", "error", "cause", "since"}
+
 // filterAddress returns path with the filter of the request.
 func (r *request) filterAddress(path string) string {
-	for _, name := range []string{"state", "queue", "node", "kind", "group", "error", "cause", "since"} {
+	for _, name := range filterParams {
 		path = link(path, name, r.value(name))
 	}
 	return path
@@ -43,29 +47,25 @@ func (r *request) filterAddress(path string) string {
 
 func (r *request) jobFilter() (f jobFilter, err error) {
 	f = jobFilter{state: queue.State(r.value("state")), queue: r.value("queue"), node: r.value("node")}
-	f.Error, f.Cause = r.value("error"), strings.ToLower(r.value("cause"))
+	s := admin.Select(func(name string) string {
+		if !slices.Contains(filterParams, name) { // no page would show it
+			return ""
+		}
+		return r.value(name)
+	})
+	if _, wrong := input.Duration(s.Since); wrong != nil && s.Since != "" {
+		return f, fail(http.StatusBadRequest, "Since %.40q %v.", s.Since, wrong)
+	}
+	if f.state != "" && !slices.Contains(queue.States, f.state) {
+		return f, fail(http.StatusBadRequest, "State %.40q must be one of %v.", f.state, queue.States)
+	}
+	if faults := s.Faults(); faults != nil {
+		return f, fail(http.StatusBadRequest, "%s", sentence(fmt.Sprintf("%s %.120q: %v", faults[0].Field, faults[0].Value, faults[0].Rule)))
+	}
 	if f.queue != "" {
 		err = r.mayUse(f.queue)
 	}
-	if kind := r.value("kind"); kind != "" {
-		f.Kinds, err = []string{kind}, cmp.Or(err, queue.CheckName("kind", kind))
-	}
-	if f.Group = r.value("group"); f.Group != "" {
-		err = cmp.Or(err, store.CheckGroup(f.Group))
-	}
-	if since := r.value("since"); since != "" {
-		ago, wrong := input.Duration(since)
-		if wrong != nil {
-			return f, fail(http.StatusBadRequest, "Since %.40q %v.", since, wrong)
-		}
-		f.Since, f.Shift = r.redisTime().Add(-ago), store.Ahead(r.snapshot().Ahead).Shift(true, false)
-	}
-	switch {
-	case f.state != "" && !slices.Contains(queue.States, f.state):
-		return f, fail(http.StatusBadRequest, "State %.40q must be one of %v.", f.state, queue.States)
-	case f.Cause != "" && queue.CheckCause(f.Cause) != nil:
-		return f, fail(http.StatusBadRequest, `Cause %.40q must be a code from "kelpie dead summary".`, f.Cause)
-	}
+	f.Filter = s.Filter(r.redisTime(), r.snapshot().Ahead)
 	return f, err
 }
 

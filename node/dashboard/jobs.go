@@ -101,8 +101,8 @@ func jobsPage(r *request) error {
 		v.Matches = v.Tabs[1+slices.Index(listedStates, f.state)].Jobs
 	}
 	for _, a := range []jobAction{retryJobs, cancelJobs, removeJobs} {
-		if slices.ContainsFunc(a.states, f.allows) {
-			v.Actions = append(v.Actions, jobButton{a.verb, r.filterAddress("/jobs/" + a.name)})
+		if slices.ContainsFunc(a.States, f.allows) {
+			v.Actions = append(v.Actions, jobButton{a.verb, r.filterAddress("/jobs/" + a.Name)})
 		}
 	}
 	return r.render("jobs", "Jobs", v)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/internal/web"
@@ -23,7 +24,15 @@ func (r *request) snapshot() *overview.Snapshot {
 }
 
 // refresh lets the next page show the effect of an action.
-func (r *request) refresh() { r.monitor.Refresh(r.ctx, append(r.namedQueues(), r.changed...)...) }
+func (r *request) refresh() {
+	names := r.namedQueues()
+	for _, a := range r.acts {
+		if a.Queue != "" {
+			names = append(names, a.Queue)
+		}
+	}
+	r.monitor.Refresh(r.ctx, names...)
+}
 
 func (r *request) namedQueues() (names []string) {
 	for _, name := range []string{r.PathValue("queue"), r.value("queue")} {
@@ -34,14 +43,13 @@ func (r *request) namedQueues() (names []string) {
 	return names
 }
 
-// record writes an action that has happened to the audit log. A failure is only logged.
-func (r *request) record(a store.Act) {
-	if a.Queue != "" {
-		r.changed = append(r.changed, a.Queue)
-	}
-	if err := r.client.Store().Record(r.ctx, a); err != nil {
-		r.source.Failed(r.Pattern, err)
-	}
+// operator acts in the name of the caller. An error of the audit log is only logged.
+func (r *request) operator() admin.Operator {
+	return admin.Operator{Client: r.client, Name: r.caller.Name, Recorded: func(entries []store.Act, err error) {
+		if r.acts = append(r.acts, entries...); err != nil {
+			r.source.Failed(r.Pattern, err)
+		}
+	}}
 }
 
 // serveEvents tells the script of each new snapshot. The events carry no data: those of the API

@@ -188,7 +188,7 @@ func shortName(name string) string {
 	return name
 }
 
-func withNode(serve func(r *request, name string, sessions []string) error) func(*request) error {
+func withNode(serve func(r *request, name string, sessions []queue.NodeInfo) error) func(*request) error {
 	return func(r *request) error {
 		if err := r.needAllQueues(); err != nil {
 			return err
@@ -201,17 +201,17 @@ func withNode(serve func(r *request, name string, sessions []string) error) func
 		if nodes = where(nodes, func(n queue.NodeInfo) bool { return n.Name == name }); len(nodes) == 0 {
 			return fail(http.StatusNotFound, "There is no live node %.100s.", name)
 		}
-		return serve(r, name, view.Map(nodes, func(n queue.NodeInfo) string { return n.Session }))
+		return serve(r, name, nodes)
 	}
 }
 
-func drainNode(r *request, name string, sessions []string) error {
+func drainNode(r *request, name string, sessions []queue.NodeInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Drain " + name + "?", Text: "It finishes its active jobs, and takes no new ones until somebody resumes or restarts it.", Button: "Drain"})
 	}
-	return r.finishAct(r.client.DrainNodes(r.ctx, sessions...), store.Act{What: store.ActDrain, Target: name}, r.back())
+	return r.finishAct(r.operator().DrainNodes(r.ctx, sessions), r.back())
 }
 
-func resumeNode(r *request, name string, sessions []string) error {
-	return r.finishAct(r.client.ResumeNodes(r.ctx, sessions...), store.Act{What: store.ActResumeNode, Target: name}, r.back())
+func resumeNode(r *request, name string, sessions []queue.NodeInfo) error {
+	return r.finishAct(r.operator().ResumeNodes(r.ctx, sessions), r.back())
 }

@@ -119,8 +119,7 @@ func silence(r *request) error {
 	if err != nil {
 		return fail(http.StatusBadRequest, "Duration %.40q: %v.", r.value("for"), err)
 	}
-	act := store.Act{What: store.ActSilence, Queue: p.Queue, Target: p.Key, Detail: "for " + duration(d)}
-	return r.finishAct(r.client.Store().Silence(r.ctx, p.Key, d), act, r.back())
+	return r.finishAct(r.operator().Silence(r.ctx, p.Queue, p.Key, d, duration(d)), r.back())
 }
 
 func unsilence(r *request) error {
@@ -130,7 +129,7 @@ func unsilence(r *request) error {
 	} else if p.Silence.Key == "" {
 		return r.done(r.back(), "The problem is not silenced.")
 	}
-	return r.finishAct(r.client.Store().Silence(r.ctx, p.Silence.Key, 0), store.Act{What: store.ActUnsilence, Queue: p.Queue, Target: p.Silence.Key}, r.back())
+	return r.finishAct(r.operator().Unsilence(r.ctx, p.Queue, p.Silence.Key), r.back())
 }
 
 // recentEvent is an action or the death of a node.

@@ -33,7 +33,7 @@ type request struct {
 	client  *queue.Client
 	monitor *overview.Monitor
 	seen    *overview.Snapshot // see snapshot
-	changed []string           // queues, see record
+	acts    []store.Act        // what its action has done
 }
 
 // run checks a request and serves it.
@@ -56,7 +56,6 @@ func (r *request) run(rt route) (err error) {
 	if err := cmp.Or(r.need(access.Read), r.need(rt.role)); err != nil {
 		return err
 	}
-	r.ctx = store.WithActor(r.ctx, r.caller.Name)
 	if r.client, err = r.source.Client(); err != nil {
 		return err
 	}

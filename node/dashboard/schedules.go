@@ -60,32 +60,28 @@ func schedulePage(r *request, s queue.ScheduleInfo) error {
 	}{s, string(firstOf(s.Job.Payload, 16<<10)), view.ScheduleOf(s, "").Warning})
 }
 
-func scheduleAct(what string, s queue.ScheduleInfo) store.Act {
-	return store.Act{What: what, Queue: s.Job.Queue, Target: s.Name}
-}
-
 func runSchedule(r *request, s queue.ScheduleInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Run " + s.Name + " now?", Text: "This enqueues one job of kind " + s.Job.Kind + " in " + s.Job.Queue + ". The next runs stay as planned.", Button: "Run now"})
 	}
-	id, err := r.client.RunSchedule(r.ctx, s.Name)
-	return r.finishAct(err, scheduleAct(store.ActRunSchedule, s), jobURL(s.Job.Queue, id))
+	id, err := r.operator().RunSchedule(r.ctx, s.Schedule, nil)
+	return r.finishAct(err, jobURL(s.Job.Queue, id))
 }
 
 func pauseSchedule(r *request, s queue.ScheduleInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Pause " + s.Name + "?", Text: "It starts no jobs until somebody resumes it.", Button: "Pause"})
 	}
-	return r.finishAct(r.client.PauseSchedule(r.ctx, s.Name), scheduleAct(store.ActPauseSchedule, s), r.back())
+	return r.finishAct(r.operator().PauseSchedule(r.ctx, s.Schedule), r.back())
 }
 
 func resumeSchedule(r *request, s queue.ScheduleInfo) error {
-	return r.finishAct(r.client.ResumeSchedule(r.ctx, s.Name), scheduleAct(store.ActResumeSchedule, s), r.back())
+	return r.finishAct(r.operator().ResumeSchedule(r.ctx, s.Schedule), r.back())
 }
 
 func removeSchedule(r *request, s queue.ScheduleInfo) error {
 	if !r.confirmed() {
 		return r.ask(question{Title: "Remove " + s.Name + "?", Text: "This deletes the schedule and its list of runs. Its jobs stay.", Button: "Remove", Harm: true})
 	}
-	return r.finishAct(r.client.RemoveSchedule(r.ctx, s.Name), scheduleAct(store.ActRemoveSchedule, s), "/schedules")
+	return r.finishAct(r.operator().RemoveSchedule(r.ctx, s.Schedule), "/schedules")
 }

@@ -81,21 +81,16 @@ func (f *nodeFlags) check(cmd *cobra.Command, names []string) error {
 }
 
 // change applies do to all sessions of the named nodes, and returns these sessions.
-func (f *nodeFlags) change(cmd *cobra.Command, c *queue.Client, names []string, what string, do func(context.Context, ...string) error) ([]queue.NodeInfo, error) {
+func (f *nodeFlags) change(cmd *cobra.Command, c *queue.Client, names []string, do func(context.Context, []queue.NodeInfo) error) ([]queue.NodeInfo, error) {
 	infos, err := findNodes(cmd, &f.Connection, c, names)
 	if err != nil {
 		return nil, err
 	}
-	sessions := cli.Map(infos, func(n queue.NodeInfo) string { return n.Session })
-	if err := do(cmd.Context(), sessions...); err != nil {
-		return nil, f.Explain(err)
-	}
-	connect.Record(cmd, c, cli.Map(infos, func(n queue.NodeInfo) store.Act { return store.Act{What: what, Target: n.Name} })...)
-	return infos, nil
+	return infos, f.Explain(do(cmd.Context(), infos))
 }
 
 func (f *nodeFlags) resume(cmd *cobra.Command, c *queue.Client, names []string) error {
-	infos, err := f.change(cmd, c, names, store.ActResumeNode, c.ResumeNodes)
+	infos, err := f.change(cmd, c, names, connect.Operator(cmd, c).ResumeNodes)
 	if err != nil {
 		return err
 	}
@@ -106,7 +101,7 @@ func (f *nodeFlags) resume(cmd *cobra.Command, c *queue.Client, names []string) 
 }
 
 func (f *nodeFlags) drain(cmd *cobra.Command, c *queue.Client, names []string) error {
-	infos, err := f.change(cmd, c, names, store.ActDrain, c.DrainNodes)
+	infos, err := f.change(cmd, c, names, connect.Operator(cmd, c).DrainNodes)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -152,11 +153,8 @@ func limitCell(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// groupStep is one change of a group, with its entry in the audit log.
-type groupStep struct {
-	act, detail string
-	do          func(g queue.Groups, ctx context.Context, group string) error
-}
+// groupStep is one change of a group.
+type groupStep func(o admin.Operator, ctx context.Context, q, group string) error
 
 // groupAction is something that is done to one group.
 type groupAction struct {
@@ -176,11 +174,10 @@ func (a *groupAction) command(cmd *cobra.Command, check func(*cobra.Command, []s
 
 func (a *groupAction) run(cmd *cobra.Command, c *queue.Client, args []string) error {
 	name, group := args[0], args[1]
-	for _, s := range a.steps {
-		if err := s.do(c.Groups(name), cmd.Context(), group); err != nil {
+	for _, step := range a.steps {
+		if err := step(connect.Operator(cmd, c), cmd.Context(), name, group); err != nil {
 			return a.explain(name, err)
 		}
-		connect.Record(cmd, c, store.Act{What: s.act, Queue: name, Target: group, Detail: s.detail})
 	}
 	g, err := c.Groups(name).Get(cmd.Context(), group)
 	if err != nil {
@@ -202,7 +199,9 @@ func newGroupsLimit() *cobra.Command {
 	a := &groupAction{describe: func(g queue.GroupInfo) string {
 		return fmt.Sprintf("has %s; its weight is %d", limitWords(int64(g.Limit), g.Rate), g.Weight)
 	}}
-	limit := func(g queue.Groups, ctx context.Context, group string) error { return g.Limit(ctx, group, l) }
+	limit := func(o admin.Operator, ctx context.Context, q, group string) error {
+		return o.LimitGroup(ctx, q, group, l)
+	}
 	cmd := a.command(&cobra.Command{
 		Use:   "limit QUEUE GROUP",
 		Short: "Set the limit of active jobs, the rate or the weight of a group",
@@ -215,10 +214,10 @@ func newGroupsLimit() *cobra.Command {
   kelpie groups limit images tenant-17 --reset`,
 	}, func(cmd *cobra.Command, args []string) error {
 		if reset {
-			a.steps = append(a.steps, groupStep{store.ActResetGroup, "", queue.Groups.Reset})
+			a.steps = append(a.steps, admin.Operator.ResetGroup)
 		}
 		if l != (queue.GroupLimit{}) {
-			a.steps = append(a.steps, groupStep{store.ActLimitGroup, view.LimitDetail("", l), limit})
+			a.steps = append(a.steps, limit)
 		}
 		if a.steps == nil {
 			return cli.Usagef("a new value is missing: give --active, --rate, --weight or --reset")
@@ -235,7 +234,7 @@ func newGroupsLimit() *cobra.Command {
 }
 
 func newGroupsPause() *cobra.Command {
-	a := &groupAction{steps: []groupStep{{store.ActPauseGroup, "", queue.Groups.Pause}}, describe: func(g queue.GroupInfo) string {
+	a := &groupAction{steps: []groupStep{admin.Operator.PauseGroup}, describe: func(g queue.GroupInfo) string {
 		return "is paused: no job starts any more, " + cli.FormatCount(g.Active) + " still run"
 	}}
 	return a.command(&cobra.Command{
@@ -248,7 +247,7 @@ groups. New jobs are accepted and wait. Pausing a paused group is not an error.`
 }
 
 func newGroupsResume() *cobra.Command {
-	a := &groupAction{steps: []groupStep{{store.ActResumeGroup, "", queue.Groups.Resume}}, describe: func(g queue.GroupInfo) string {
+	a := &groupAction{steps: []groupStep{admin.Operator.ResumeGroup}, describe: func(g queue.GroupInfo) string {
 		if g.State == queue.GroupBlocked {
 			return "is not paused, but stays blocked: retry or remove the dead job " + g.Head
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
-	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,8 +19,7 @@ import (
 type queueAction struct {
 	connect.Connection
 	json     bool
-	act      store.Act // for the audit log
-	do       func(c *queue.Client, ctx context.Context, name string) error
+	do       func(o admin.Operator, ctx context.Context, name string) error
 	describe func(q queue.QueueInfo) string // the result, for people
 }
 
@@ -82,13 +81,10 @@ func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) e
 // one applies the action to a queue and returns its new state. For a removed queue only Name
 // is set.
 func (a *queueAction) one(cmd *cobra.Command, c *queue.Client, name string) (queue.QueueInfo, error) {
-	ctx := store.WithActor(cmd.Context(), connect.Actor())
-	if err := a.do(c, ctx, name); err != nil {
+	if err := a.do(connect.Operator(cmd, c), cmd.Context(), name); err != nil {
 		return queue.QueueInfo{}, err
 	}
-	a.act.Queue = name
-	connect.Record(cmd, c, a.act)
-	q, err := c.Queue(ctx, name)
+	q, err := c.Queue(cmd.Context(), name)
 	if errors.Is(err, queue.ErrNoQueue) {
 		return queue.QueueInfo{Name: name}, nil
 	}
@@ -96,7 +92,7 @@ func (a *queueAction) one(cmd *cobra.Command, c *queue.Client, name string) (que
 }
 
 func newQueuesPause() *cobra.Command {
-	a := &queueAction{act: store.Act{What: store.ActPause}, do: (*queue.Client).Pause, describe: func(q queue.QueueInfo) string {
+	a := &queueAction{do: admin.Operator.PauseQueue, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " is paused: no job starts any more, " + cli.FormatCount(q.Active) + " still run"
 	}}
 	return a.command(&cobra.Command{
@@ -111,7 +107,7 @@ jobs that come due. Pausing a paused queue is not an error.`,
 }
 
 func newQueuesResume() *cobra.Command {
-	a := &queueAction{act: store.Act{What: store.ActResume}, do: (*queue.Client).Resume, describe: func(q queue.QueueInfo) string {
+	a := &queueAction{do: admin.Operator.ResumeQueue, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " goes on: " + cli.CountJobs(q.Waiting, "waiting")
 	}}
 	return a.command(&cobra.Command{
@@ -123,7 +119,7 @@ func newQueuesResume() *cobra.Command {
 }
 
 func newQueuesRemove() *cobra.Command {
-	a := &queueAction{act: store.Act{What: store.ActRemoveQueue}, do: (*queue.Client).RemoveQueue, describe: func(q queue.QueueInfo) string {
+	a := &queueAction{do: admin.Operator.RemoveQueue, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " is removed"
 	}}
 	return a.command(&cobra.Command{

@@ -3,7 +3,6 @@ package clusterctl
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -30,12 +30,8 @@ func rateFlag(v **queue.Rate) *cli.Value[*queue.Rate] {
 
 func activeFlag(v **int) *cli.Value[*int] { return cli.IntFlag(v, cli.Between(0, store.MaxActive)) }
 
-// queueLimits are the new values of "kelpie queues limit". A nil one stays as it is.
-type queueLimits struct {
-	active *int
-	rate   *queue.Rate
-	groups queue.GroupLimit
-}
+// queueLimits are the new values of "kelpie queues limit".
+type queueLimits struct{ admin.QueueLimits }
 
 func newQueuesLimit() *cobra.Command {
 	var l queueLimits
@@ -56,17 +52,16 @@ For the limits of one group see "kelpie groups limit", and for those of one node
   kelpie queues limit images --group-active 10 --group-rate 50/s`,
 		Args: cli.ArgsBetween(1, 2, "a queue or its limit"),
 		RunE: a.Run(connect.Write, l.read, func(cmd *cobra.Command, c *queue.Client, args []string) error {
-			a.act = store.Act{What: store.ActLimit, Detail: l.detail()}
-			if l.rate != nil || l.groups != (queue.GroupLimit{}) {
+			if l.Rate != nil || l.Groups != (queue.GroupLimit{}) {
 				defer connect.WarnOfNodesWithoutGroups(cmd, c, args[0])
 			}
 			return a.run(cmd, c, args[:1])
 		}),
 	})
 	fs := cmd.Flags()
-	fs.Var(rateFlag(&l.rate), "rate", "how fast jobs of the queue may start, such as 50/s")
-	fs.Var(activeFlag(&l.groups.Active), "group-active", "how many jobs of each group may run at a time")
-	fs.Var(rateFlag(&l.groups.Rate), "group-rate", "how fast jobs of each group may start")
+	fs.Var(rateFlag(&l.Rate), "rate", "how fast jobs of the queue may start, such as 50/s")
+	fs.Var(activeFlag(&l.Groups.Active), "group-active", "how many jobs of each group may run at a time")
+	fs.Var(rateFlag(&l.Groups.Rate), "group-rate", "how fast jobs of each group may start")
 	cli.CommandLineOnly(cmd, "rate", "group-active", "group-rate")
 	return cmd
 }
@@ -81,7 +76,7 @@ func (l *queueLimits) read(cmd *cobra.Command, args []string) error {
 			}
 			return err
 		}
-		l.active = &n
+		l.Active = &n
 	}
 	if *l == (queueLimits{}) {
 		return cli.WithHint("give N, --rate, --group-active or --group-rate", cli.Usagef("%s: a queue or its limit is missing", cmd.CommandPath()))
@@ -89,26 +84,8 @@ func (l *queueLimits) read(cmd *cobra.Command, args []string) error {
 	return cli.CheckNames("queue", args[:1])
 }
 
-func (l *queueLimits) set(c *queue.Client, ctx context.Context, name string) (err error) {
-	if l.active != nil {
-		err = c.Limit(ctx, name, *l.active)
-	}
-	if err == nil && l.rate != nil {
-		err = c.LimitRate(ctx, name, *l.rate)
-	}
-	if err == nil && l.groups != (queue.GroupLimit{}) {
-		err = c.Groups(name).SetDefault(ctx, l.groups)
-	}
-	return err
-}
-
-// detail describes the new values for the audit log.
-func (l *queueLimits) detail() string {
-	parts := []string{"", view.LimitDetail("", queue.GroupLimit{Rate: l.rate}), view.LimitDetail("group ", l.groups)}
-	if l.active != nil {
-		parts[0] = strconv.Itoa(*l.active)
-	}
-	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ", ")
+func (l *queueLimits) set(o admin.Operator, ctx context.Context, name string) error {
+	return o.LimitQueue(ctx, name, l.QueueLimits)
 }
 
 func describeLimits(q queue.QueueInfo) string {

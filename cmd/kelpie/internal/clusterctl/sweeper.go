@@ -139,14 +139,13 @@ func unlock(cmd *cobra.Command, s *connect.Connection, c *queue.Client, confirm 
 	if err := confirm.Ask(cmd, "Remove "+what+"?"); err != nil {
 		return err
 	}
-	err = lock.Remove(ctx, s.RDB, c.Store().SweeperKey(), r.Found)
+	err = connect.Operator(cmd, c).UnlockSweeper(ctx, r)
 	if errors.Is(err, lock.ErrChanged) {
 		return cli.WithHint(`"kelpie sweeper" shows it`, cli.Failedf("the lock has changed meanwhile: it was left alone"))
 	}
 	if err != nil {
 		return s.Explain(store.WrapError("remove the lock", err))
 	}
-	connect.Record(cmd, c, store.Act{What: store.ActUnlock, Target: r.Holder.Name})
 	fmt.Fprintln(cmd.ErrOrStderr(), "removed "+what)
 	return nil
 }

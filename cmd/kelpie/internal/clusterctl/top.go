@@ -17,7 +17,6 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/overview"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -240,16 +239,15 @@ func (f *silenceFlags) check(cmd *cobra.Command, args []string) error {
 }
 
 func (f *silenceFlags) run(cmd *cobra.Command, c *queue.Client, args []string) error {
-	ctx := store.WithActor(cmd.Context(), connect.Actor())
-	for _, key := range args {
-		act := store.Act{What: store.ActSilence, Target: key, Detail: "for " + cli.FormatDuration(f.duration)}
-		if f.off {
-			act, f.duration = store.Act{What: store.ActUnsilence, Target: key}, 0
-		}
-		if err := c.Store().Silence(ctx, key, f.duration); err != nil {
-			return f.Explain(err)
-		}
-		connect.Record(cmd, c, act)
+	ctx, o := cmd.Context(), connect.Operator(cmd, c)
+	var err error
+	if f.off {
+		err = o.Unsilence(ctx, "", args[0])
+	} else if len(args) > 0 {
+		err = o.Silence(ctx, "", args[0], f.duration, cli.FormatDuration(f.duration))
+	}
+	if err != nil {
+		return f.Explain(err)
 	}
 	now, err := c.Store().Now(ctx)
 	if err != nil {

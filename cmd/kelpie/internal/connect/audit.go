@@ -9,13 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Actor returns the name of this command in the audit log: cli:USER@HOST. Under sudo, USER is
+// actor returns the name of this command in the audit log: cli:USER@HOST. Under sudo, USER is
 // the user who called sudo.
-func Actor() string {
+func actor() string {
 	name := strconv.Itoa(os.Getuid())
 	if u, err := user.Current(); err == nil {
 		name = u.Username
@@ -24,12 +25,16 @@ func Actor() string {
 	return "cli:" + cmp.Or(os.Getenv("SUDO_USER"), name) + "@" + host
 }
 
-// Record writes actions to the audit log. They have happened, so an error is only a warning.
-func Record(cmd *cobra.Command, c *queue.Client, acts ...store.Act) {
-	for _, a := range acts {
-		if err := c.Store().Record(store.WithActor(cmd.Context(), Actor()), a); err != nil {
+// Operator acts in the name of the user. An error of the audit log is only a warning.
+func Operator(cmd *cobra.Command, c *queue.Client) admin.Operator {
+	return admin.Operator{Client: c, Name: actor(), Recorded: func(_ []store.Act, err error) {
+		if err != nil {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: this action is missing in the audit log:", RedisMessage(err))
-			return
 		}
-	}
+	}}
+}
+
+// Record writes an action on a schedule to the audit log.
+func Record(cmd *cobra.Command, c *queue.Client, a store.Act) {
+	Operator(cmd, c).Recorded(nil, c.Store().Record(store.WithActor(cmd.Context(), actor()), a))
 }

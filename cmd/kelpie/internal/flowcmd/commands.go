@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -91,7 +92,7 @@ func newRetry() *cobra.Command {
 decided again. Completed jobs do not run again.` + actionHelp + `that of "kelpie flows show".`,
 		Example: "  kelpie flows retry album-17 && kelpie flows wait album-17",
 	}, connect.Write, func(c call) error {
-		if err := c.act(store.ActRetryFlow, c.flow.Retry, "only a running or failed flow can be retried"); err != nil {
+		if err := c.act(admin.Operator.RetryFlow, "only a running or failed flow can be retried"); err != nil {
 			return err
 		}
 		defer warn(c.cmd, c.client, c.flow)
@@ -107,7 +108,7 @@ func newCancel() *cobra.Command {
 when its jobs have ended, and cannot be retried.` + actionHelp + `that of "kelpie flows show".`,
 		Example: "  kelpie flows cancel album-17",
 	}, connect.Write, func(c call) error {
-		if err := c.act(store.ActCancelFlow, c.flow.Cancel, ""); err != nil {
+		if err := c.act(admin.Operator.CancelFlow, ""); err != nil {
 			return err
 		}
 		return c.report(view.FlowOf(c.flow.Info), stateText(c.flow.Info))
@@ -123,21 +124,18 @@ later.` + actionHelp + `{id, state}.`,
 		Example: "  kelpie flows remove album-17",
 	}, connect.Write, func(c call) error {
 		hint := "only an ended flow can be removed; " + commandFor("cancel", c.flow.ID) + " ends it"
-		if err := c.act(store.ActRemoveFlow, c.flow.Remove, hint); err != nil {
+		if err := c.act(admin.Operator.RemoveFlow, hint); err != nil {
 			return err
 		}
 		return c.report(map[string]string{"id": c.flow.ID, "state": "removed"}, "removed")
 	})
 }
 
-// act changes the flow and writes the audit log. hint is for a flow in the wrong state.
-func (c call) act(what string, do func(context.Context) error, hint string) error {
-	err := do(c.ctx)
+// act changes the flow. hint is for a flow in the wrong state.
+func (c call) act(do func(admin.Operator, context.Context, *flows.Flow) error, hint string) error {
+	err := do(connect.Operator(c.cmd, c.client), c.ctx, c.flow)
 	if errors.Is(err, queue.ErrWrongState) {
 		return cli.WithHint(hint, err)
-	}
-	if err == nil {
-		connect.Record(c.cmd, c.client, store.Act{What: what, Target: c.flow.ID})
 	}
 	return err
 }

@@ -4,31 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// action is something that can be done to one job, or to many.
-type action struct {
-	verb, done string        // such as remove and removed
-	states     []queue.State // from which it takes jobs
-
-	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
-	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
-}
-
 // actionFlags are the command line of an action. The jobs are given by id or by a filter.
 type actionFlags struct {
 	connect.Connection
-	action
+	action  admin.JobAction
+	past    string // such as "removed"
 	filter  filter
 	confirm cli.Confirmation
 
@@ -77,7 +69,7 @@ func (a *actionFlags) flags(cmd *cobra.Command) {
 // stateFlag adds --state to an action that takes jobs from several states.
 func (a *actionFlags) stateFlag(cmd *cobra.Command) {
 	cmd.Flags().Var(cli.ListFlag(&a.states, "STATES", "", parseState), "state",
-		"only jobs in these states, repeatable (default: "+joinStates(a.action.states)+")")
+		"only jobs in these states, repeatable (default: "+joinStates(a.action.States)+")")
 }
 
 func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
@@ -100,11 +92,11 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 			return a.Explain(err)
 		}
 	}
-	r := actionRun{actionFlags: a, cmd: cmd, client: c, out: cli.NewOutput(cmd, a.json), printIDs: a.ids, done: tally{}}
+	r := actionRun{actionFlags: a, cmd: cmd, client: c, operator: connect.Operator(cmd, c), out: cli.NewOutput(cmd, a.json), printIDs: a.ids, done: tally{}}
 	r.out.Strict = !a.confirm.DryRun
 	r.list = r.out.Listing("ID", "QUEUE", "STATE")
 	if byID {
-		return (&actionByID{actionRun: r}).run(cmd.Context(), args)
+		return (&actionByID{actionRun: r, changes: r.operator.Batch(a.action)}).run(cmd.Context(), args)
 	}
 	return (&bulkAction{actionRun: r, queues: queues}).run(cmd.Context())
 }
@@ -152,24 +144,12 @@ type actionRun struct {
 	*actionFlags
 	cmd      *cobra.Command
 	client   *queue.Client
+	operator admin.Operator
 	out      *cli.Output
 	list     *cli.Listing // of jobs whose ids are printed
 	printIDs bool
 	done     tally
 	failed   int64
-	acts     []store.Act // for the audit log
-}
-
-// note counts changed jobs for the audit log. Jobs with the same queue and detail share an entry.
-func (r *actionRun) note(q, id, detail string, jobs int64) {
-	i := slices.IndexFunc(r.acts, func(a store.Act) bool { return a.Queue == q && a.Detail == detail })
-	switch {
-	case r.confirm.DryRun:
-	case i < 0:
-		r.acts = append(r.acts, store.Act{What: r.verb, Queue: q, Target: id, Count: int(jobs), Detail: detail})
-	default:
-		r.acts[i].Target, r.acts[i].Count = "", r.acts[i].Count+int(jobs)
-	}
 }
 
 // jobResult is the JSON of one job.
@@ -194,7 +174,7 @@ func (r *actionRun) say(parts ...any) { fmt.Fprintln(r.cmd.ErrOrStderr(), parts.
 
 // warnOfCrashes warns before the retry of a job that has probably crashed nodes or workers.
 func (r *actionRun) warnOfCrashes(ctx context.Context, q string, f queue.Filter) {
-	if r.verb != store.ActRetry {
+	if r.action.Name != store.ActRetry {
 		return
 	}
 	if text := view.RetryWarning(ctx, r.client, q, f); text != "" {
@@ -223,15 +203,13 @@ func (r *actionRun) refuse(q, id string, err error) error {
 	return r.list.Add(jobResult{ID: id, Queue: q, Error: err.Error()})
 }
 
-// finish writes the audit log and ends stdout. complete is false if the action was cut short.
+// finish ends stdout. complete is false if the action was cut short.
 func (r *actionRun) finish(complete bool, states tally) error {
-	connect.Record(r.cmd, r.client, r.acts...)
-	r.acts = nil
 	switch {
 	case r.printIDs && (r.out.JSON || r.confirm.DryRun && r.list.N > 0):
 		return r.list.End(r.cmd.ErrOrStderr(), "")
 	case r.out.JSON:
-		return r.out.PrintJSON(actionResult{r.verb, r.done.sum(), states, r.failed, complete})
+		return r.out.PrintJSON(actionResult{r.action.Name, r.done.sum(), states, r.failed, complete})
 	}
 	return r.out.Flush()
 }

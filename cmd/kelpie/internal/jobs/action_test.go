@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -27,20 +29,22 @@ func TestFilterFlags(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var f filter
-			for v, text := range map[*timeFlagValue]string{&f.since: tt.since, &f.until: tt.until} {
+			cmd := &cobra.Command{}
+			f.flags(cmd)
+			for flag, text := range map[string]string{"since": tt.since, "until": tt.until} {
 				if text == "" {
 					continue
 				}
-				if err := timeFilterFlag(v).Set(text); err != nil {
+				if err := cmd.Flags().Set(flag, text); err != nil {
 					t.Fatal(err)
 				}
 			}
-			err := f.order(now)
-			if (err != nil) != tt.wrong {
+			q := f.selection().Filter(now, nil)
+			if err := f.order(q); (err != nil) != tt.wrong {
 				t.Fatalf("order: %v", err)
 			}
-			if from, before := f.since.by(now), f.until.by(now); !tt.wrong && (!from.Equal(tt.from) || !before.Equal(tt.before)) {
-				t.Errorf("from %v before %v, want %v and %v", from, before, tt.from, tt.before)
+			if !tt.wrong && (!q.Since.Equal(tt.from) || !q.Until.Equal(tt.before)) {
+				t.Errorf("from %v before %v, want %v and %v", q.Since, q.Until, tt.from, tt.before)
 			}
 		})
 	}

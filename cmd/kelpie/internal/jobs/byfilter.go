@@ -1,12 +1,14 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
-	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -16,7 +18,6 @@ type bulkAction struct {
 	actionRun
 	queues []string
 	away   error // names the queues that are left out
-	match  queue.Filter
 	total  int64 // counted before; -1: not counted
 	bar    cli.ProgressBar
 }
@@ -55,85 +56,65 @@ type stateCount struct {
 	Jobs  int64       `json:"jobs"`
 }
 
-func (m *bulkAction) run(ctx context.Context) (err error) {
-	if m.match, err = m.filter.resolve(ctx, &m.Connection); err != nil {
+func (m *bulkAction) run(ctx context.Context) error {
+	f, err := m.filter.resolve(ctx, &m.Connection, m.client)
+	if err != nil {
 		return err
 	}
 	if len(m.states) == 0 {
-		m.states = m.action.states
+		m.states = m.action.States
 	}
 	m.queues, m.away = m.client.Store().Reachable(ctx, m.queues)
 	if m.away = m.Explain(m.away); m.away != nil && len(m.queues) == 0 {
 		return m.away
 	}
 	for _, q := range m.queues {
-		m.warnOfCrashes(ctx, q, m.match)
+		m.warnOfCrashes(ctx, q, f)
 	}
+	plan := admin.Plan{Action: m.action, Filter: f, Parts: admin.Parts(m.queues, m.states...), Words: m.filter.selection().Words()}
 	m.total = -1
 	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) {
-		counts, err := m.count(ctx)
+		counted, err := m.operator.Count(ctx, plan)
 		if err != nil {
 			return m.Explain(err)
 		}
 		if m.confirm.DryRun {
-			return m.show(counts)
+			return m.show(counted)
 		}
-		found := tally{}
-		for _, n := range counts {
-			found[n.State] += n.Jobs
-		}
-		if m.total = found.sum(); m.total == 0 {
+		if m.total = counted.Total(); m.total == 0 {
 			return m.end(ctx)
 		}
-		if err := m.confirm.Ask(m.cmd, m.question(found)); err != nil {
+		if err := m.confirm.Ask(m.cmd, m.question(counted)); err != nil {
 			return err
 		}
+		if !m.confirm.Yes { // with --yes the count is only for the bar
+			plan = counted
+		}
 	}
-	m.bar = cli.NewCountBar(m.cmd, m.verb, m.total)
-	if err := m.change(ctx); err != nil {
+	m.bar = cli.NewCountBar(m.cmd, m.action.Name, m.total)
+	if err := m.change(ctx, plan); err != nil {
 		return m.abort(ctx, err)
 	}
 	return m.end(ctx)
 }
 
-// count returns the number of matching jobs for each queue and state.
-func (m *bulkAction) count(ctx context.Context) (counts []stateCount, err error) {
-	f, left := m.match, int64(m.match.Limit)
-	for _, q := range m.queues {
-		for _, s := range m.states {
-			f.Limit = int(left)
-			n, err := m.client.Count(ctx, q, s, f)
-			if err != nil {
-				return nil, err
-			}
-			if m.match.Limit > 0 {
-				n = min(n, left)
-				left -= n
-			}
-			if n > 0 {
-				counts = append(counts, stateCount{q, s, n})
-			}
-			if m.match.Limit > 0 && left == 0 {
-				return counts, nil
-			}
-		}
-	}
-	return counts, nil
-}
-
 // show prints the result of a dry run.
-func (m *bulkAction) show(counts []stateCount) error {
+func (m *bulkAction) show(plan admin.Plan) error {
 	l := m.out.Listing("QUEUE", "STATE", "JOBS")
-	for _, n := range counts {
-		_ = l.Add(n, n.Queue, string(n.State), strconv.FormatInt(n.Jobs, 10)) // End returns the error
+	for _, p := range plan.Parts {
+		_ = l.Add(stateCount{p.Queue, p.State, p.Jobs}, p.Queue, string(p.State), strconv.FormatInt(p.Jobs, 10)) // End returns the error
 	}
 	return l.EndPartial(m.away, m.cmd.ErrOrStderr(), "no such jobs")
 }
 
-func (m *bulkAction) question(found tally) string {
-	text := cli.Capitalize(m.verb) + " " + found.String() + " of " + m.where()
-	if words := m.filter.words(); words != "" {
-		text += " (" + words + ")"
+func (m *bulkAction) question(plan admin.Plan) string {
+	found := tally{}
+	for _, p := range plan.Parts {
+		found[p.State] += p.Jobs
+	}
+	text := cli.Capitalize(m.action.Name) + " " + found.String() + " of " + m.where()
+	if plan.Words != "" {
+		text += " (" + plan.Words + ")"
 	}
 	return text + "?"
 }
@@ -148,47 +129,29 @@ func (m *bulkAction) where() string {
 	return "all queues"
 }
 
-// change does the action to all jobs that match. After a signal it finishes the current
-// batch, since the result of that would be unknown otherwise.
-func (m *bulkAction) change(ctx context.Context) error {
-	for _, q := range m.queues {
-		for _, s := range m.states {
-			f := m.match
-			if f.Limit > 0 {
-				if f.Limit -= int(m.done.sum()); f.Limit <= 0 {
-					return nil
-				}
-			}
-			before, detail := m.done[s], strings.TrimSuffix(string(s)+", "+m.filter.words(), ", ")
-			for p, err := range m.action.all(m.client, context.WithoutCancel(ctx), q, s, f) {
-				if p.Done > 0 {
-					m.note(q, "", detail, before+p.Done-m.done[s])
-					m.done[s] = before + p.Done
-				}
-				if e := m.report(q, p); e != nil {
-					return e
-				}
-				if err != nil {
-					return m.Explain(err)
-				}
-				if ctx.Err() != nil {
-					return context.Cause(ctx)
-				}
-			}
+// change carries out the plan. After a signal it finishes the current batch, since the result of
+// that would be unknown otherwise.
+func (m *bulkAction) change(ctx context.Context, plan admin.Plan) error {
+	for step, err := range m.operator.Apply(context.WithoutCancel(ctx), plan) {
+		if len(step.IDs) > 0 {
+			m.done[step.State] += int64(len(step.IDs))
+		}
+		if err := cmp.Or(m.report(step), m.Explain(err), context.Cause(ctx)); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
 // report prints the result of one batch.
-func (m *bulkAction) report(q string, p queue.Progress) error {
+func (m *bulkAction) report(step admin.Step) error {
 	m.bar.Set(m.done.sum())
-	for _, r := range p.Failed {
+	for _, r := range step.Failed {
 		m.bar.Clear()
-		_ = m.refuse(q, r.ID, r.Err) // Flush returns the error, here and below
+		_ = m.refuse(step.Queue, r.ID, r.Err) // Flush returns the error, here and below
 	}
-	for _, id := range p.IDs {
-		_ = m.print(jobResult{ID: id, Queue: q})
+	for _, id := range step.IDs {
+		_ = m.print(jobResult{ID: id, Queue: step.Queue})
 	}
 	return m.out.Flush()
 }
@@ -201,20 +164,23 @@ func (m *bulkAction) end(ctx context.Context) error {
 	if err := m.finish(true, m.done); err != nil {
 		return m.stdoutError(err)
 	}
+	if left := m.total - m.done.sum() - m.failed; left > 0 && !m.confirm.Yes {
+		defer m.say("left out " + cli.CountJobs(left, "counted") + ": a job has changed its state since the question, or only its id is left")
+	}
 	if m.done.sum() == 0 && m.failed == 0 {
-		m.say("no such jobs: nothing to " + m.verb)
+		m.say("no such jobs: nothing to " + m.action.Name)
 		return nil
 	}
-	line := m.done.String() + " of " + m.where() + " " + m.action.done
-	if m.verb == cancelVerb && m.done[queue.Active] > 0 {
+	line := m.done.String() + " of " + m.where() + " " + m.past
+	if m.action.Name == store.ActCancel && m.done[queue.Active] > 0 {
 		line += "; the handlers of active jobs are told to stop, and those jobs end as cancelled"
 	}
 	if m.failed == 0 {
 		m.say(line)
 		return nil
 	}
-	m.say(line + "; " + cli.CountJobs(m.failed, "") + " named above could not be " + m.action.done)
-	return cli.Printed(cli.Failedf("%d jobs could not be %s", m.failed, m.action.done))
+	m.say(line + "; " + cli.CountJobs(m.failed, "") + " named above could not be " + m.past)
+	return cli.Printed(cli.Failedf("%d jobs could not be %s", m.failed, m.past))
 }
 
 // abort ends a run that a signal, Redis or stdout has stopped.
@@ -234,7 +200,7 @@ func (m *bulkAction) abort(ctx context.Context, err error) error {
 	if m.total >= 0 {
 		counted = " (" + cli.FormatCount(m.total) + " were counted)"
 	}
-	return cli.Errorf(code, hint, "%w; %s %s%s", err, m.done, m.action.done, counted)
+	return cli.Errorf(code, hint, "%w; %s %s%s", err, m.done, m.past, counted)
 }
 
 // stdoutError adds the number of changed jobs to a write error.
@@ -242,5 +208,5 @@ func (m *bulkAction) stdoutError(err error) error {
 	if m.done.sum() == 0 {
 		return err
 	}
-	return cli.Failedf("%w; %s %s", err, m.done, m.action.done)
+	return cli.Failedf("%w; %s %s", err, m.done, m.past)
 }

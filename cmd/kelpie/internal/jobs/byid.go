@@ -11,13 +11,16 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // actionByID is an action on jobs that are given by their ids.
 type actionByID struct {
 	actionRun
+	changes      *admin.Batch
 	missing, bad int64 // of those that failed: unknown jobs, and lines without an id
 }
 
@@ -34,6 +37,7 @@ func (n *actionByID) run(ctx context.Context, ids []string) (err error) {
 			err = n.batch(ctx, part)
 		}
 	}
+	n.changes.Record(ctx)
 	if err != nil {
 		return n.abort(err)
 	}
@@ -68,11 +72,7 @@ func (n *actionByID) readFile(ctx context.Context) error {
 	}
 	defer src.Close()
 	if !n.confirm.DryRun && !n.confirm.Yes {
-		question, err := n.question(src.Reader)
-		if err == nil {
-			err = n.confirm.Ask(n.cmd, question)
-		}
-		if err != nil {
+		if src.Reader, err = n.ask(src.Reader); err != nil {
 			return err
 		}
 	}
@@ -110,21 +110,23 @@ func (n *actionByID) readFile(ctx context.Context) error {
 	}
 }
 
-// question counts the ids of a file. It must be a regular file, which can be read twice.
-func (n *actionByID) question(in io.Reader) (string, error) {
+// ask counts the ids of a file, and asks. It returns the part of the file that it has counted.
+// The file must be a regular one, which can be read twice.
+func (n *actionByID) ask(in io.Reader) (io.Reader, error) {
 	f, ok := in.(*os.File)
-	if info, err := f.Stat(); !ok || err != nil || !info.Mode().IsRegular() {
-		return "", cli.Usagef("--file %s: --yes is needed, since it cannot be counted first", n.file)
+	info, err := f.Stat()
+	if !ok || err != nil || !info.Mode().IsRegular() {
+		return nil, cli.Usagef("--file %s: --yes is needed, since it cannot be counted first", n.file)
 	}
 	count := int64(0)
-	for l := input.NewLines(f); ; {
+	for l := input.NewLines(io.NewSectionReader(f, 0, info.Size())); ; {
 		line, err := l.Next()
 		switch {
 		case errors.Is(err, io.EOF):
-			_, err = f.Seek(0, io.SeekStart)
-			return cli.Capitalize(n.verb) + " the " + cli.CountJobs(count, "") + " that " + n.file + " names?", err
+			question := cli.Capitalize(n.action.Name) + " the " + cli.CountJobs(count, "") + " that " + n.file + " names?"
+			return io.NewSectionReader(f, 0, info.Size()), n.confirm.Ask(n.cmd, question)
 		case err != nil && !errors.Is(err, input.ErrLongLine):
-			return "", cli.BadDataf("%s cannot be read: %w", n.file, cli.FileError(err))
+			return nil, cli.BadDataf("%s cannot be read: %w", n.file, cli.FileError(err))
 		case len(bytes.TrimSpace(line)) > 0:
 			count++
 		}
@@ -137,8 +139,7 @@ func (n *actionByID) change(ctx context.Context, queues []string, id string) err
 	switch {
 	case err == nil:
 		n.done[state]++
-		n.note(q, id, "", 1)
-		if n.verb == cancelVerb && state == queue.Active && n.printIDs && !n.out.JSON && !n.confirm.DryRun {
+		if n.action.Name == store.ActCancel && state == queue.Active && n.printIDs && !n.out.JSON && !n.confirm.DryRun {
 			n.say("job " + id + " is active: its handler is told to stop, and it ends as cancelled")
 		}
 		return n.print(jobResult{ID: id, Queue: q, State: state})
@@ -168,7 +169,7 @@ func (n *actionByID) try(ctx context.Context, queues []string, id string) (q str
 		}
 		return q, r.State, n.checkState(r)
 	}
-	s, err = n.one(n.client, ctx, q, id)
+	s, err = n.changes.ChangeJob(ctx, q, id)
 	if concernsOneJob(err) {
 		if r, e := findJob(ctx, n.client, n.queue, id); e != nil {
 			err = e
@@ -182,12 +183,12 @@ func (n *actionByID) try(ctx context.Context, queues []string, id string) (q str
 // checkState says why a job in its state cannot be changed.
 func (n *actionByID) checkState(r queue.Record) error {
 	switch {
-	case slices.Contains(n.action.states, r.State):
+	case slices.Contains(n.action.States, r.State):
 		return nil
-	case n.verb == removeVerb && r.State == queue.Active:
+	case n.action.Name == store.ActRemove && r.State == queue.Active:
 		return wrongState{fmt.Sprintf("job %s is active: --force takes it from its handler", r.ID)}
 	}
-	return wrongState{fmt.Sprintf("job %s is %s, not %s", r.ID, r.State, joinStates(n.action.states))}
+	return wrongState{fmt.Sprintf("job %s is %s, not %s", r.ID, r.State, joinStates(n.action.States))}
 }
 
 // wrongState is a queue.ErrWrongState with its own sentence.
@@ -202,7 +203,7 @@ func (n *actionByID) abort(err error) error {
 	if n.confirm.DryRun || n.done.sum() == 0 {
 		return err
 	}
-	return cli.Errorf(cli.ExitFailed, cli.HintOf(err), "%w; stopped with %s %s", err, cli.CountJobs(n.done.sum(), ""), n.action.done)
+	return cli.Errorf(cli.ExitFailed, cli.HintOf(err), "%w; stopped with %s %s", err, cli.CountJobs(n.done.sum(), ""), n.past)
 }
 
 func (n *actionByID) end(fromFile bool) error {
@@ -212,9 +213,9 @@ func (n *actionByID) end(fromFile bool) error {
 	done := n.done.sum()
 	switch {
 	case fromFile && done == 0 && n.failed == 0:
-		n.say("no ids: nothing to " + n.verb)
+		n.say("no ids: nothing to " + n.action.Name)
 	case fromFile && !n.confirm.DryRun:
-		n.say(fmt.Sprintf("%s %s, %d not", cli.CountJobs(done, ""), n.action.done, n.failed))
+		n.say(fmt.Sprintf("%s %s, %d not", cli.CountJobs(done, ""), n.past, n.failed))
 	}
 	switch {
 	case n.failed == 0:
@@ -225,5 +226,5 @@ func (n *actionByID) end(fromFile bool) error {
 	case n.missing > 0:
 		return cli.Printed(cli.NotFoundf("", "none of the jobs is known"))
 	}
-	return cli.Printed(cli.Failedf("%d of %d jobs were not %s", n.failed, done+n.failed, n.action.done))
+	return cli.Printed(cli.Failedf("%d of %d jobs were not %s", n.failed, done+n.failed, n.past))
 }

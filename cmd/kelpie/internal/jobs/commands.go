@@ -2,15 +2,13 @@
 package jobs
 
 import (
-	"context"
-	"iter"
-	"reflect"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -169,17 +167,8 @@ The JSON is one object: id, queue, due_at.`,
 	return cmd
 }
 
-// Verbs of actions that have special cases.
-const (
-	cancelVerb = "cancel"
-	removeVerb = "remove"
-)
-
 func newCancel() *cobra.Command {
-	states := []queue.State{queue.Waiting, queue.Delayed, queue.Active}
-	a := &actionFlags{allowed: states, action: action{
-		verb: cancelVerb, done: "cancelled", states: states, one: (*queue.Client).Cancel, all: (*queue.Client).CancelAll,
-	}}
+	a := &actionFlags{action: admin.Cancel, past: "cancelled", allowed: admin.Cancel.States}
 	cmd := &cobra.Command{
 		Use:   "cancel (ID... | --file PATH | FILTER | --all)",
 		Short: "Cancel jobs, running ones too",
@@ -201,20 +190,11 @@ The state of a cancelled job is cancelled, or active if its handler was told to 
 
 func newRemove() *cobra.Command {
 	var force bool
-	inactive := slices.DeleteFunc(slices.Clone(queue.States), func(s queue.State) bool { return s == queue.Active })
-	a := &actionFlags{allowed: queue.States, action: action{
-		verb: removeVerb, done: "removed", states: inactive,
-		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			return c.Remove(ctx, q, id, force)
-		},
-		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
-			return c.RemoveAll(ctx, q, s, f, force)
-		},
-	}}
+	a := &actionFlags{action: admin.Remove, past: "removed", allowed: queue.States}
 	a.checkMore = func() error {
 		switch {
 		case force:
-			a.action.states = queue.States
+			a.action = admin.ForceRemove
 		case slices.Contains(a.states, queue.Active):
 			return cli.WithHint("\"kelpie jobs cancel\" lets their handlers stop first",
 				cli.Usagef("--state active: --force is missing; it takes jobs from handlers that run"))
@@ -244,15 +224,7 @@ The state of a removed job is the one that it had.`,
 
 // newRetry returns the command that is both "jobs retry" and "dead retry".
 func newRetry(path, short string) *cobra.Command {
-	a := &actionFlags{action: action{
-		verb: "retry", done: "moved to waiting", states: []queue.State{queue.Dead},
-		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			return queue.Dead, c.Retry(ctx, q, []string{id})[0].Err
-		},
-		all: func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
-			return c.RetryAll(ctx, q, f)
-		},
-	}}
+	a := &actionFlags{action: admin.Retry, past: "moved to waiting"}
 	cmd := &cobra.Command{
 		Use:   "retry (ID... | --file PATH | FILTER | --all)",
 		Short: short,
@@ -277,23 +249,15 @@ the rest.
 The JSON is one object: action, done, states (jobs from each state), failed, complete
 (false if it was cut short). With --dry-run it is an array of {queue, state, jobs}`
 
-// purge is an action that removes all jobs of some states. It looks at each job only if
-// there is a filter or ids are printed.
-func (a *actionFlags) purge(states ...queue.State) {
-	a.action = action{
-		verb: removeVerb, done: "removed", states: states,
-		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
-			if reflect.ValueOf(f).IsZero() && !a.ids {
-				return c.Purge(ctx, q, s)
-			}
-			return c.RemoveAll(ctx, q, s, f, false)
-		},
-	}
+// newPurge returns an action that removes jobs of some states, and needs neither ids nor a filter.
+func newPurge(states ...queue.State) *actionFlags {
+	a := &actionFlags{action: admin.Remove, past: "removed", all: true}
+	a.action.States = states
+	return a
 }
 
 func newDeadPurge() *cobra.Command {
-	a := &actionFlags{all: true}
-	a.purge(queue.Dead)
+	a := newPurge(queue.Dead)
 	cmd := &cobra.Command{
 		Use:   "purge",
 		Short: "Delete dead jobs",
@@ -315,8 +279,8 @@ func newDeadPurge() *cobra.Command {
 
 // NewQueuesPurge returns "kelpie queues purge".
 func NewQueuesPurge() *cobra.Command {
-	a := &actionFlags{all: true, allowed: []queue.State{queue.Waiting, queue.Delayed, queue.Dead, queue.Completed, queue.Cancelled}}
-	a.purge(queue.Waiting, queue.Delayed)
+	a := newPurge(queue.Waiting, queue.Delayed)
+	a.allowed = []queue.State{queue.Waiting, queue.Delayed, queue.Dead, queue.Completed, queue.Cancelled}
 	cmd := &cobra.Command{
 		Use:   "purge QUEUE",
 		Short: "Delete the waiting and delayed jobs of a queue",

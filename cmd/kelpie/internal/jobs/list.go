@@ -48,7 +48,7 @@ func (l *listFlags) resolve(ctx context.Context, c *queue.Client) (queues []stri
 	if queues, err = selectQueues(ctx, c, l.queue); err != nil {
 		return nil, f, l.Explain(err)
 	}
-	f, err = l.filter.resolve(ctx, &l.Connection)
+	f, err = l.filter.resolve(ctx, &l.Connection, c)
 	return queues, f, err
 }
 
@@ -290,10 +290,7 @@ func (j *jobFlags) reschedule(cmd *cobra.Command, c *queue.Client, args []string
 	if err != nil {
 		return j.Explain(err)
 	}
-	due, err := c.Reschedule(cmd.Context(), r.Queue, id, j.delay, j.at)
-	if err == nil {
-		connect.Record(cmd, c, store.Act{What: store.ActReschedule, Queue: r.Queue, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
-	}
+	due, err := connect.Operator(cmd, c).Reschedule(cmd.Context(), r.Queue, id, j.delay, j.at)
 	if errors.Is(err, queue.ErrNoJob) {
 		return unknownJob(r.Queue, id)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/cron"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/scheduler"
@@ -30,11 +31,11 @@ however many nodes run. Schedules come from this command, from a Go program, or 
   kelpie schedules list
   kelpie schedules show nightly`,
 	}, newScheduleList(), newScheduleShow(), newScheduleSet(),
-		scheduleAction("remove", "removed", (*queue.Client).RemoveSchedule, "Delete a schedule",
+		scheduleAction("remove", "removed", admin.Operator.RemoveSchedule, "Delete a schedule",
 			"Delete a schedule and its history. Its jobs stay. While an app has live nodes, remove its\nschedules in its configuration or program instead."),
-		scheduleAction("pause", "paused", (*queue.Client).PauseSchedule, "Stop the ticks of a schedule",
+		scheduleAction("pause", "paused", admin.Operator.PauseSchedule, "Stop the ticks of a schedule",
 			"Stop the ticks of a schedule until it is resumed, also across deployments. Jobs that it has\nstarted continue."),
-		scheduleAction("resume", "active", (*queue.Client).ResumeSchedule, "Continue a paused schedule",
+		scheduleAction("resume", "active", admin.Operator.ResumeSchedule, "Continue a paused schedule",
 			"Continue a paused schedule with its next tick. The ticks of the pause do not run."),
 		newScheduleRun(), newScheduleNext())
 }
@@ -61,15 +62,13 @@ func scheduleCommand(cmd *cobra.Command, access connect.Access, do func(*cobra.C
 	return cmd
 }
 
-func scheduleAction(verb, state string, do func(*queue.Client, context.Context, string) error, short, long string) *cobra.Command {
+func scheduleAction(verb, state string, do func(admin.Operator, context.Context, queue.Schedule) error, short, long string) *cobra.Command {
 	return scheduleCommand(&cobra.Command{
 		Use: verb + " NAME", Short: short, Long: long + "\n\nThe JSON is {name, state}.", Example: "  kelpie schedules " + verb + " nightly",
 	}, connect.Write, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
-		act := scheduleAct(cmd, c, verb+" schedule", args[0])
-		if err := do(c, cmd.Context(), args[0]); err != nil {
+		if err := do(connect.Operator(cmd, c), cmd.Context(), namedSchedule(cmd, c, args[0])); err != nil {
 			return err
 		}
-		connect.Record(cmd, c, act)
 		if out.JSON {
 			return out.Result(map[string]string{"name": args[0], "state": state}, "")
 		}
@@ -78,10 +77,12 @@ func scheduleAction(verb, state string, do func(*queue.Client, context.Context, 
 	})
 }
 
-// scheduleAct returns an entry of the audit log.
-func scheduleAct(cmd *cobra.Command, c *queue.Client, what, name string) store.Act {
-	s, _ := c.Schedule(cmd.Context(), name) // the queue is optional
-	return store.Act{What: what, Queue: s.Job.Queue, Target: name}
+// namedSchedule returns a schedule for an action. One that cannot be read has only its name, so
+// that it can still be removed.
+func namedSchedule(cmd *cobra.Command, c *queue.Client, name string) queue.Schedule {
+	s, _ := c.Schedule(cmd.Context(), name)
+	s.Name = name
+	return s.Schedule
 }
 
 func newScheduleRun() *cobra.Command {
@@ -93,14 +94,13 @@ do not change. The overlap policy applies: with skip, the command fails until th
 has ended. The JSON is {id}.`,
 		Example: "  kelpie schedules run nightly",
 	}, connect.Write, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
-		id, err := c.RunSchedule(cmd.Context(), args[0])
+		id, err := connect.Operator(cmd, c).RunSchedule(cmd.Context(), namedSchedule(cmd, c, args[0]), nil)
 		if id != "" && queue.IsUnknown(err) {
 			return cli.Errorf(cli.ExitFailed, `"kelpie schedules show `+args[0]+`" lists its jobs`,
 				"it is not known whether job %s was stored: %s", id, connect.RedisMessage(err))
 		} else if err != nil {
 			return err
 		}
-		connect.Record(cmd, c, scheduleAct(cmd, c, store.ActRunSchedule, args[0]))
 		return out.Result(view.Stored{ID: id}, id)
 	})
 }

@@ -1,0 +1,49 @@
+// Package admin has the actions of operators. The command line, the HTTP API and the dashboard
+// read the input, check rights, ask and print. This package acts, and writes the audit log.
+//
+// An action on many jobs has three steps:
+//
+//	Selection ─Resolve▶ queue.Filter ─Count▶ Plan ─Apply▶ progress
+//
+// The caller shows the plan and asks. Apply changes no more jobs than the plan has, and none that
+// came after the count.
+package admin
+
+import (
+	"context"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Operator acts under a name. Its methods do not check rights.
+type Operator struct {
+	Client *queue.Client
+	Name   string // for the audit log
+
+	// Recorded gets the entries of each action that has changed something. err says that the
+	// audit log lacks some of them. That does not fail the action.
+	Recorded func(entries []store.Act, err error)
+}
+
+// record writes the audit log, also if ctx has ended. It stops at the first error.
+func (o Operator) record(ctx context.Context, entries ...store.Act) {
+	var err error
+	for i := 0; i < len(entries) && err == nil; i++ {
+		err = o.Client.Store().Record(o.named(ctx), entries[i])
+	}
+	if len(entries) > 0 {
+		o.Recorded(entries, err)
+	}
+}
+
+// finish records an action unless it has failed with err, which it returns.
+func (o Operator) finish(ctx context.Context, err error, entries ...store.Act) error {
+	if err == nil {
+		o.record(ctx, entries...)
+	}
+	return err
+}
+
+// named adds the operator's name to ctx, for the calls that store it.
+func (o Operator) named(ctx context.Context) context.Context { return store.WithActor(ctx, o.Name) }

@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// JobAction can be done to one job, or to all that match a filter.
+type JobAction struct {
+	Name   string        // in the audit log
+	States []queue.State // from which it takes jobs
+
+	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
+	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
+}
+
+// The actions on jobs. ForceRemove also takes active jobs from their handlers.
+var (
+	Retry = JobAction{
+		store.ActRetry, []queue.State{queue.Dead},
+		func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			return queue.Dead, c.Retry(ctx, q, []string{id})[0].Err
+		},
+		func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.RetryAll(ctx, q, f)
+		},
+	}
+	Cancel      = JobAction{store.ActCancel, []queue.State{queue.Waiting, queue.Delayed, queue.Active}, (*queue.Client).Cancel, (*queue.Client).CancelAll}
+	Remove      = removal(false, queue.Waiting, queue.Delayed, queue.Completed, queue.Dead, queue.Cancelled)
+	ForceRemove = removal(true, queue.States...)
+)
+
+func removal(force bool, states ...queue.State) JobAction {
+	return JobAction{
+		store.ActRemove, states,
+		func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			return c.Remove(ctx, q, id, force)
+		},
+		func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.RemoveAll(ctx, q, s, f, force)
+		},
+	}
+}
+
+// ChangeJob does an action to one job. Cancel returns the new state of the job, and the other
+// actions the one that it had.
+func (o Operator) ChangeJob(ctx context.Context, a JobAction, q, id string) (queue.State, error) {
+	b := o.Batch(a)
+	defer b.Record(ctx)
+	return b.ChangeJob(ctx, q, id)
+}
+
+// Batch does an action to many jobs by id. The jobs of one queue share an entry of the audit log.
+type Batch struct {
+	operator Operator
+	action   JobAction
+	entries  []store.Act
+}
+
+// Batch starts a batch. The caller ends it with Record, also after an error.
+func (o Operator) Batch(a JobAction) *Batch { return &Batch{operator: o, action: a} }
+
+// ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
+func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error) {
+	state, err := b.action.one(b.operator.Client, ctx, q, id)
+	if err != nil {
+		return state, err
+	}
+	if i := slices.IndexFunc(b.entries, func(e store.Act) bool { return e.Queue == q }); i >= 0 {
+		b.entries[i].Target, b.entries[i].Count = "", b.entries[i].Count+1
+	} else {
+		b.entries = append(b.entries, store.Act{What: b.action.Name, Queue: q, Target: id, Count: 1})
+	}
+	return state, nil
+}
+
+// Record writes the entries for the jobs that were changed since its last call.
+func (b *Batch) Record(ctx context.Context) {
+	b.operator.record(ctx, b.entries...)
+	b.entries = nil
+}
+
+// Reschedule makes a job due after delay, or at a time that is not zero. It returns the due time.
+func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
+	due, err := o.Client.Reschedule(ctx, q, id, delay, at)
+	return due, o.finish(ctx, err, store.Act{What: store.ActReschedule, Queue: q, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
+}
+
+// RunNow makes a job due at once.
+func (o Operator) RunNow(ctx context.Context, q, id string) error {
+	_, err := o.Client.Reschedule(ctx, q, id, 0, time.Time{})
+	return o.finish(ctx, err, store.Act{What: store.ActReschedule, Queue: q, Target: id, Count: 1, Detail: "now"})
+}

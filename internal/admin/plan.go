@@ -1,0 +1,170 @@
+package admin
+
+import (
+	"context"
+	"iter"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// briefEntries is the most entries that a plan with Brief writes.
+const briefEntries = 20
+
+// Plan is an action on the jobs that match a filter.
+type Plan struct {
+	Action JobAction
+	Filter queue.Filter        // its Limit is for all parts together
+	IDs    map[string][]string // by queue; a queue without ids has all its jobs selected
+	Parts  []Part
+	Words  string // the filter, for the audit log
+
+	// Brief lets an entry name its job if the plan has only one. It also joins more than 20 entries
+	// into one, so that the action cannot flush the audit log.
+	Brief bool
+}
+
+// Part is the selected jobs of one queue in one state.
+type Part struct {
+	Queue string
+	State queue.State
+	Jobs  int64 // 0 until they are counted
+
+	end store.Snapshot // of the queue after the count
+}
+
+// Parts returns a part for each queue and state.
+func Parts(queues []string, states ...queue.State) (parts []Part) {
+	for _, q := range queues {
+		for _, s := range states {
+			parts = append(parts, Part{Queue: q, State: s})
+		}
+	}
+	return parts
+}
+
+// Total returns how many jobs a counted plan changes at most.
+func (p Plan) Total() (n int64) {
+	for _, part := range p.Parts {
+		n += part.Jobs
+	}
+	if p.Filter.Limit > 0 {
+		return min(n, int64(p.Filter.Limit))
+	}
+	return n
+}
+
+// Exceeds reports whether the plan has over 10 % more jobs than the operator expects. It serves
+// callers that count again when the answer comes.
+func (p Plan) Exceeds(expected int64) bool { return p.Total()-expected > expected/10 }
+
+// filterOf returns the filter for a part, after earlier parts had done jobs. It returns false if
+// these have used up the limit.
+func (p Plan) filterOf(part Part, done int64) (queue.Filter, bool) {
+	f := p.Filter
+	f.IDs = p.IDs[part.Queue]
+	if f.Limit > 0 {
+		if f.Limit -= int(done); f.Limit <= 0 {
+			return f, false
+		}
+	}
+	if part.Jobs > 0 && (f.Limit == 0 || f.Limit > int(part.Jobs)) {
+		f.Limit = int(part.Jobs)
+	}
+	return f, true
+}
+
+// Count returns the plan with only the parts that have jobs, and with their numbers.
+func (o Operator) Count(ctx context.Context, p Plan) (_ Plan, err error) {
+	var counted []Part
+	var total int64
+	for _, part := range p.Parts {
+		f, ok := p.filterOf(part, total)
+		if !ok {
+			break
+		}
+		if part.Jobs, err = o.Client.Count(ctx, part.Queue, part.State, f); err != nil {
+			return Plan{}, err
+		} else if part.Jobs == 0 {
+			continue
+		}
+		if part.end, err = o.Client.Store().Snapshot(ctx, part.Queue); err != nil {
+			return Plan{}, store.Wrap("count", part.Queue, "", err)
+		}
+		part.end.ByTime = part.State == queue.Active // active jobs have no position
+		counted, total = append(counted, part), total+part.Jobs
+	}
+	p.Parts = counted
+	return p, nil
+}
+
+// Rewind makes a counted plan leave out the jobs that were enqueued or have ended after asked, a
+// time from Store.Now. It serves callers that count again when the answer comes.
+func (o Operator) Rewind(ctx context.Context, p *Plan, asked time.Time) error {
+	s := o.Client.Store()
+	for i, part := range p.Parts {
+		var ahead time.Duration // each master has its own clock
+		if s.Cluster != nil {
+			now, err := s.Now(ctx)
+			if err != nil {
+				return err
+			}
+			there, err := s.NowOf(ctx, part.Queue)
+			if err != nil {
+				return err
+			}
+			ahead = there.Sub(now)
+		}
+		p.Parts[i].end.Millis, p.Parts[i].end.ByTime = asked.Add(ahead).UnixMilli(), true
+	}
+	return nil
+}
+
+// Step is one batch of Apply.
+type Step struct {
+	Part
+	IDs    []string       // of the jobs that it has changed
+	Failed []queue.Result // jobs that it could not change
+}
+
+// Apply carries out a plan in batches, and writes the audit log when the loop ends. It ends after
+// an error. In a counted part it changes at most Part.Jobs jobs, and none that came after the count.
+// In other parts it changes all matching jobs that exist when it gets there.
+func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
+	return func(yield func(Step, error) bool) {
+		var entries []store.Act
+		var done int64
+		defer func() {
+			if p.Brief && len(entries) > briefEntries {
+				entries = []store.Act{{What: p.Action.Name, Count: int(done), Detail: p.detail("in several queues")}}
+			}
+			o.record(ctx, entries...)
+		}()
+		for _, part := range p.Parts {
+			f, ok := p.filterOf(part, done)
+			if !ok {
+				return
+			}
+			ctx, first := ctx, len(entries)
+			if part.Jobs > 0 {
+				ctx = store.WithSnapshot(ctx, part.end)
+			}
+			for progress, err := range p.Action.all(o.Client, ctx, part.Queue, part.State, f) {
+				if len(progress.IDs) > 0 {
+					entry := store.Act{What: p.Action.Name, Queue: part.Queue, Count: int(progress.Done), Detail: p.detail(string(part.State))}
+					if p.Brief && p.Total() == 1 {
+						entry.Target = progress.IDs[0]
+					}
+					entries, done = append(entries[:first], entry), done+int64(len(progress.IDs))
+				}
+				if !yield(Step{part, progress.IDs, progress.Failed}, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (p Plan) detail(where string) string { return strings.TrimSuffix(where+", "+p.Words, ", ") }
