@@ -7,6 +7,22 @@
 //
 // The caller shows the plan and asks. Apply changes no more jobs than the plan has, and none that
 // came after the count.
+//
+// # Add an operator's action
+//
+//  1. Add its name in the audit log to internal/store/acts.go, and its past tense to
+//     node/dashboard/audit.go.
+//  2. Add a method of Operator that acts and records. An action on jobs by id and by filter is a
+//     JobAction instead, with a row in TestAnActionKeepsToTheConfirmedJobs.
+//  3. Call it through connect.Operator in a command, and through operator() in a route of the API
+//     or the dashboard. TestOnlyAdminWritesTheAuditLog refuses an entry from anywhere else.
+//
+// # Add a filter
+//
+//  1. Add a field to queue.Filter, and to its methods reads and Fits.
+//  2. Add it to Selection, Fields and Selection.Filter. That gives the flag, the parameter and
+//     field of the API, their checks, and the words in the audit log.
+//  3. For the dashboard, add it to filterParams, conditions and the form.
 package admin
 
 import (

@@ -83,8 +83,3 @@ func (c *call) operator() admin.Operator {
 		}
 	}}
 }
-
-// record writes an action on a schedule to the audit log.
-func (c *call) record(a store.Act) {
-	c.operator().Recorded(nil, c.client.Store().Record(store.WithActor(c.ctx, c.caller.Name), a))
-}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -68,10 +69,10 @@ func scheduleRoutes() []route {
 		roles: operate, params: []param{keyParam}, answers: answers{200: enqueued{}, 201: enqueued{}}, serve: withSchedule(runSchedule),
 	}, {
 		pattern: "POST" + one + "/pause", id: "pauseSchedule", summary: "Pause a schedule",
-		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule(store.ActPauseSchedule, "paused", (*queue.Client).PauseSchedule),
+		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule("paused", admin.Operator.PauseSchedule),
 	}, {
 		pattern: "POST" + one + "/resume", id: "resumeSchedule", summary: "Resume a schedule",
-		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule(store.ActResumeSchedule, "active", (*queue.Client).ResumeSchedule),
+		roles: operate, answers: answers{200: scheduleState{}}, serve: switchSchedule("active", admin.Operator.ResumeSchedule),
 	}}
 }
 
@@ -175,24 +176,22 @@ func setSchedule(c *call) error {
 	case c.hidden(old.Job.Queue):
 		return forbidden.errorf("a schedule with this name belongs to a queue that token %s may not use", c.caller.Name)
 	}
-	if err := c.client.SetSchedule(c.ctx, s); err != nil {
+	if err := c.operator().SetSchedule(c.ctx, s); err != nil {
 		return err
 	}
-	c.record(store.Act{What: store.ActSetSchedule, Queue: s.Job.Queue, Target: s.Name, Detail: s.Cron})
 	return withSchedule(showSchedule)(c)
 }
 
 func removeSchedule(c *call, s queue.ScheduleInfo) error {
-	if err := c.client.RemoveSchedule(c.ctx, s.Name); err != nil {
+	if err := c.operator().RemoveSchedule(c.ctx, s.Schedule); err != nil {
 		return err
 	}
-	c.record(store.Act{What: store.ActRemoveSchedule, Queue: s.Job.Queue, Target: s.Name})
 	return c.send(http.StatusNoContent, mediaJSON, nil)
 }
 
 func runSchedule(c *call, s queue.ScheduleInfo) error {
 	o := outcome{queue: s.Job.Queue, kind: s.Job.Kind, keyed: c.keyed(&s.Job, "schedule "+s.Name)}
-	id, err := c.client.RunScheduleKeyed(c.ctx, s.Name, o.keyed)
+	id, err := c.operator().RunSchedule(c.ctx, s.Schedule, o.keyed)
 	switch o.set(queue.Result{ID: id, Err: err}); {
 	case o.err == nil:
 	case id != "" && o.keyed == nil && queue.IsUnknown(err):
@@ -202,18 +201,14 @@ func runSchedule(c *call, s queue.ScheduleInfo) error {
 	default:
 		return err
 	}
-	if !o.Existed {
-		c.record(store.Act{What: store.ActRunSchedule, Queue: s.Job.Queue, Target: s.Name})
-	}
 	return c.replyStored(o, "")
 }
 
-func switchSchedule(what, state string, change func(*queue.Client, context.Context, string) error) func(*call) error {
+func switchSchedule(state string, change func(admin.Operator, context.Context, queue.Schedule) error) func(*call) error {
 	return withSchedule(func(c *call, s queue.ScheduleInfo) error {
-		if err := change(c.client, c.ctx, s.Name); err != nil {
+		if err := change(c.operator(), c.ctx, s.Schedule); err != nil {
 			return err
 		}
-		c.record(store.Act{What: what, Queue: s.Job.Queue, Target: s.Name})
 		return c.reply(http.StatusOK, scheduleState{s.Name, state})
 	})
 }

@@ -33,8 +33,3 @@ func Operator(cmd *cobra.Command, c *queue.Client) admin.Operator {
 		}
 	}}
 }
-
-// Record writes an action on a schedule to the audit log.
-func Record(cmd *cobra.Command, c *queue.Client, a store.Act) {
-	Operator(cmd, c).Recorded(nil, c.Store().Record(store.WithActor(cmd.Context(), actor()), a))
-}

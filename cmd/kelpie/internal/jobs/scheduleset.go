@@ -12,7 +12,6 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/cron"
 	"github.com/kelpiehq/kelpie/internal/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -121,11 +120,10 @@ func (f *scheduleFlags) readSchedule(cmd *cobra.Command, args []string) (err err
 
 func (f *scheduleFlags) set(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	ctx, errOut := cmd.Context(), cmd.ErrOrStderr()
-	if err := c.SetSchedule(ctx, f.schedule); err != nil {
+	if err := connect.Operator(cmd, c).SetSchedule(ctx, f.schedule); err != nil {
 		return f.Explain(err)
 	}
 	s, err := c.Schedule(ctx, f.schedule.Name)
-	connect.Record(cmd, c, store.Act{What: store.ActSetSchedule, Queue: s.Job.Queue, Target: f.schedule.Name, Detail: f.schedule.Cron})
 	if err != nil {
 		return cli.WithHint("the schedule is set", f.Explain(err))
 	}
