@@ -50,7 +50,7 @@ var plants = []struct {
 	{"the roll call", plant{answer: noRollCall}, "settled:"},
 	{"the gone mark", without("if mark then call('HSET', holders, session, 'gone ' .. int(ms)) end\n", "", "reclaim"), "gone:"},
 	{"the epoch of a sweep", without(fenced, "", "promote", "trim", "repair"), "epoch:"},
-	{"the token of a settlement", without("if held[j] ~= shown or seen[id] then", "if not held[j] or seen[id] then", "exchange"), "settlement:"},
+	{"the token of a settlement", without("if held[j] ~= token or seen[id] then", "if not held[j] or seen[id] then", "exchange"), "settlement:"},
 	{"Redis's clock", without("'(' .. int(ms + 1)", "'(' .. int(ms + 40)", "promote"), "early:"},
 	{"the beat seen by who condemns", without("if tonumber(beat) ~= tonumber(ARGV[2]) then return {'ALIVE', int(ms)} end\n", "", "condemn"), "condemned:"},
 	{"the turn of a client", without("local refusal = refused(ARGV[1], ARGV[2], ARGV[3])\n", "local refusal = false\n", "enqueue"), "turns:"},

@@ -34,10 +34,10 @@ func TestAMissingProtectionIsFound(t *testing.T) {
 		return func(text string) string { return strings.Replace(text, from, to, 1) }
 	}
 	for name, f := range map[string]func(string) string{
-		"the fence check":             cut("if held[j] ~= shown or seen[id] then", "if not held[j] or seen[id] then"),
+		"the fence check":             cut("if held[j] ~= token or seen[id] then", "if not held[j] or seen[id] then"),
 		"the holder check, gone":      cut("string.sub(holder, 1, 4) == 'gone'", "false"),
 		"the holder check, its turns": cut("turn <= tonumber(last)", "false"),
-		"the seen table":              cut("~= shown or seen[id] then", "~= shown then"),
+		"the seen table":              cut("~= token or seen[id] then", "~= token then"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -110,7 +110,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 		"heads stuck in the inbox":            {{x, "then fetch_heads()", "then"}},
 		"throttled jobs count as oldest":      {{"oldest", ">= lanes_start", "< 0"}},
 		"purge skips lanes":                   {{"purge", "if not body", "if not body or score >= lanes_start"}},
-		"a stale result holds":                {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then q.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, q.holds)"}},
+		"a stale result holds":                {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then queue.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, queue.holds)"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -195,7 +195,7 @@ func TestUniqueKeysFollowTheModel(t *testing.T) {
 
 func TestAMissingCheckInTheReleaseOfAKeyIsFound(t *testing.T) {
 	t.Parallel()
-	for cut, instead := range map[string]string{"hash and place ~= 'delayed' and place ~= 'waiting'": "hash", "values[i] == owners[i] or": "true or"} {
+	for cut, instead := range map[string]string{"unique_field and state ~= 'delayed' and state ~= 'waiting'": "unique_field", "values[i] == owners[i] or": "true or"} {
 		edit := map[string]func(string) string{"exchange": func(text string) string { return strings.Replace(text, cut, instead, 1) }}
 		f := &silentTB{TB: t}
 		for try := 0; try < 20 && !f.failed; try++ {

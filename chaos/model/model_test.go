@@ -16,12 +16,12 @@ import (
 var places = map[string]map[string][][2]string{
 	"claims": {
 		"TURN":     {{"internal/store/lua/exchange/start.lua", "turn <= tonumber(last)"}, {"node/fetcher.go", "f.mustReconcile = true"}},
-		"TOMB":     {{"internal/store/lua/reclaim.lua", "call('HSET', holders, session, 'gone ' .. int(ms))"}, {"internal/store/lua/exchange/claim.lua", "if gone or q.paused or ARGV[4] == '1' then return 0 end"}},
-		"ONE":      {{"internal/store/lua/exchange/claim.lua", "activate(tokens, running)"}},
+		"TOMB":     {{"internal/store/lua/reclaim.lua", "call('HSET', holders, session, 'gone ' .. int(ms))"}, {"internal/store/lua/exchange/claim.lua", "if gone or queue.paused or ARGV[ARG_MODE] == MODE_BYE then return 0 end"}},
+		"ONE":      {{"internal/store/lua/exchange/claim.lua", "activate(tokens, queue.running)"}},
 		"ORDER":    {{"sweeper/deaths.go", "holders := a.holders(ctx, queues)"}},
 		"REPOCH":   {{"sweeper/term.go", "t.newEpoch(ctx, fenced.Seen)"}, {"internal/store/lua/raise.lua", "math.max(us, last + 1, ARGV[2] + 1)"}},
 		"ROLLCALL": {{"node/fetcher.go", "reconcile finds jobs whose claim was lost"}},
-		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= shown"}},
+		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 		"ABOVE":    {{"internal/store/poll.go", "t.skip(n)"}},
 	},
 	"leases": {
@@ -33,7 +33,7 @@ var places = map[string]map[string][][2]string{
 		"BEATS":  {{"node/durable.go", "now.Sub(cmp.Or(last.At, l.At))"}},
 		"ANEW":   {{"node/durable.go", "back := min(time.Since(outage)"}, {"node/puller.go", "case back < r.Silence:"}},
 		"AGAIN":  {{"sweeper/audit.go", "soon := !c.surveyed"}},
-		"TOKEN":  {{"internal/store/lua/exchange/settle.lua", "held[j] ~= shown"}},
+		"TOKEN":  {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 	},
 	"calls": {
 		"TURN":     {{"internal/store/lua/prelude.lua", "tonumber(turn) < tonumber(n)"}},
@@ -41,7 +41,7 @@ var places = map[string]map[string][][2]string{
 		"ONCE":     {{"queue/sender.go", "l.seq++"}},
 		"SEEN":     {{"internal/store/lua/enqueue.lua", "(seen[id] or call"}},
 		"CMARK":    {{"internal/store/lua/exchange/settle.lua", "call('SISMEMBER', cancels, id) == 1"}, {"internal/store/lua/reclaim.lua", "call('SISMEMBER', cancels, id) == 1"}},
-		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= shown"}},
+		"FENCE":    {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 		"NEWFIRST": {{"internal/store/lua/transitions.lua", "local new_place, old_data, old_place, announcements = 1, 2, 3, 4"}},
 		"PATOM":    {{"internal/store/lua/promote.lua", "call('ZRANGEBYSCORE', delayed"}},
 		"TRIMOK":   {{"internal/store/lua/trim.lua", "before(match(v, '^%d+ (%d+)'), 1200000)"}},
@@ -50,7 +50,7 @@ var places = map[string]map[string][][2]string{
 		"AGE":      {{"internal/store/lua/prelude.lua", "if ms - age_ms > 300000 then"}},
 		"UOWNER":   {{"internal/store/lua/exchange/settle.lua", "if values[i] == owners[i] or"}},
 		"RUNIQ":    {{"internal/store/lua/revive.lua", "if place or added[hash] then return hash end"}, {"internal/store/lua/revive.lua", "many('HSET', unique, taken)"}},
-		"CLEAN":    {{"internal/store/lua/exchange/claim.lua", "withdraw_all(out, delayed)"}},
+		"CLEAN":    {{"internal/store/lua/exchange/claim.lua", "withdraw_all(maybe_delayed, delayed)"}},
 	},
 }
 

@@ -18,7 +18,7 @@ const (
 
 // settlementBugs accept results and commands that must be refused.
 func settlementBugs() []Bug {
-	judge := "if held[j] ~= shown or seen[id] then"
+	judge := "if held[j] ~= token or seen[id] then"
 	return []Bug{{
 		Name: "settle-by-id", Says: "a settlement shows the id alone, not its token",
 		Scenario: "zombies", Invariants: []string{"settlement"},
@@ -26,11 +26,11 @@ func settlementBugs() []Bug {
 	}, {
 		Name: "settle-by-fence", Says: "a settlement shows the fence without the session",
 		Scenario: "set-back", Invariants: []string{"settlement"},
-		Edits: []Edit{{exchangeSettle, judge, "if not held[j] or match(held[j], '^%d+') ~= match(shown, '^%d+') or seen[id] then"}},
+		Edits: []Edit{{exchangeSettle, judge, "if not held[j] or match(held[j], '^%d+') ~= match(token, '^%d+') or seen[id] then"}},
 	}, {
 		Name: "pull-lease-unchecked", Says: "the result of a pull worker counts if its job is active, whatever its lease",
 		Scenario: "pull-zombies", Invariants: []string{"settlement"},
-		Edits: []Edit{{exchangeSettle, judge, "if not held[j] or held[j] ~= shown and session ~= '-' or seen[id] then"}},
+		Edits: []Edit{{exchangeSettle, judge, "if not held[j] or held[j] ~= token and session ~= '-' or seen[id] then"}},
 	}, {
 		Name: "takeover-ignores-heartbeats", Says: "a node that takes over a durable lease counts the silence from the claim",
 		Scenario: "pull-takeover", Invariants: []string{"condemned"},
@@ -42,7 +42,7 @@ func settlementBugs() []Bug {
 	}, {
 		Name: "exchange-without-turn", Says: "Redis takes any turn of a session",
 		Scenario: "echoes", Invariants: []string{"turns"},
-		Edits: []Edit{{exchangeStart, "if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[2] and '1' or ''} end\n", ""}},
+		Edits: []Edit{{exchangeStart, "if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[ARG_TURN] and '1' or ''} end\n", ""}},
 	}, {
 		Name: "no-roll-call", Says: "a node never compares what it holds with what it runs",
 		Scenario: "echoes", Invariants: []string{"settled"},
@@ -145,10 +145,10 @@ func countingBugs() []Bug {
 // claimBugs hand out jobs as simple consumers do.
 func claimBugs() []Bug {
 	const (
-		asked   = "local session, turn, k = ARGV[1], tonumber(ARGV[2]), math.min(tonumber(ARGV[3]), 1000)\n"
-		listed  = "local listed = {}\nfor id in string.gmatch(ARGV[3], ' (%S+)') do listed[#listed + 1] = id end\nlocal session, turn, k = ARGV[1], tonumber(ARGV[2]), #listed\n"
-		wanted  = "local wanted, before, stop = candidates(k + ahead)\n"
-		given   = "local wanted, before, stop = listed, #listed, #listed\nfor i = 1, #listed do call('LREM', fifo, 1, listed[i]) end\n"
+		asked   = "local session, turn, wanted = ARGV[ARG_SESSION], tonumber(ARGV[ARG_TURN]), math.min(tonumber(ARGV[ARG_WANTED]), 1000)\n"
+		listed  = "local listed = {}\nfor id in string.gmatch(ARGV[3], ' (%S+)') do listed[#listed + 1] = id end\nlocal session, turn, wanted = ARGV[1], tonumber(ARGV[2]), #listed\n"
+		wanted  = "= candidates(queue, wanted + ((queue.gappy or look_far or has_limits) and LOOK_AHEAD or 0))\n"
+		given   = "= listed, #listed, #listed\nfor i = 1, #listed do call('LREM', fifo, 1, listed[i]) end\n"
 		inGo    = "	command = append(command, &s.id, n, max(x.Want, 0), Flag("
 		inGoNow = "	command = append(command, &s.id, n, \"0 \"+strings.Join(ids, \" \"), Flag("
 	)
@@ -170,8 +170,8 @@ func claimBugs() []Bug {
 		Scenario: "no-replies", Invariants: []string{"place", "lost"},
 		Edits: []Edit{
 			noShortPath,
-			{exchangeClaim, "  activate(tokens, running)\n", ""},
-			{exchangeSettle, "if held[j] ~= shown or seen[id] then", "if seen[id] then"},
+			{exchangeClaim, "  activate(tokens, queue.running)\n", ""},
+			{exchangeSettle, "if held[j] ~= token or seen[id] then", "if seen[id] then"},
 		},
 	}}
 }
@@ -181,7 +181,7 @@ func operatorBugs() []Bug {
 	return []Bug{{
 		Name: "mark-ignored", Says: "a settlement does not look whether its job was cancelled meanwhile",
 		Scenario: "operators", Invariants: []string{"cancelled"},
-		Edits: []Edit{{exchangeSettle, "if marks > 0 and call('SISMEMBER', cancels, id) == 1 then", "if false then"}},
+		Edits: []Edit{{exchangeSettle, "marks > 0 and call('SISMEMBER', cancels, id) == 1", "false"}},
 	}, {
 		Name: "cancelled-comes-back", Says: "the job of a dead node is tried again although it was cancelled",
 		Scenario: "operators", Invariants: []string{"cancelled"},
@@ -189,11 +189,11 @@ func operatorBugs() []Bug {
 	}, {
 		Name: "pause-unread", Says: "a claim does not look whether its queue is paused",
 		Scenario: "operators", Invariants: []string{"hold"},
-		Edits: []Edit{{exchangeClaim, "if gone or q.paused or", "if gone or"}},
+		Edits: []Edit{{exchangeClaim, "if gone or queue.paused or", "if gone or"}},
 	}, {
 		Name: "limit-by-node", Says: "each claim takes the limit of its queue for its own",
 		Scenario: "operators", Invariants: []string{"hold"},
-		Edits: []Edit{{exchangeClaim, "q.limit - q.running", "tonumber(q.limit)"}},
+		Edits: []Edit{{exchangeClaim, "queue.limit - queue.running", "tonumber(queue.limit)"}},
 	}, {
 		Name: "removed-by-half", Says: "the removal of a running job leaves its token behind",
 		Scenario: "operators", Invariants: []string{"settlement", "place"},
@@ -210,7 +210,7 @@ func keyAndTickBugs() []Bug {
 	return []Bug{{
 		Name: "key-released-early", Says: "each result releases the unique key, also if the job is retried",
 		Scenario: "keys-and-ticks", Invariants: []string{"unique"},
-		Edits: []Edit{{exchangeSettle, "if hash and place ~= 'delayed' and place ~= 'waiting' then", "if hash then"}},
+		Edits: []Edit{{exchangeSettle, "if unique_field and state ~= 'delayed' and state ~= 'waiting' then", "if unique_field then"}},
 	}, {
 		Name: "tick-not-compared", Says: "a tick fires without a comparison with the last one",
 		Scenario: "keys-and-ticks", Invariants: []string{"ticks"},

@@ -48,7 +48,8 @@ func readLua(t *testing.T, name string) luaFile {
 	t.Helper()
 	text := Source(name)
 	if name == "exchange" { // the steps of groups stand last, but run before the reply
-		text = strings.Replace(text, read("exchange/reply"), "", 1) + read("exchange/reply")
+		reply := text[strings.Index(text, "-- reply counts"):strings.Index(text, "-- The steps of an exchange")]
+		text = strings.Replace(text, reply, "", 1) + reply
 	}
 	f := luaFile{name: name, part: map[string]string{}}
 	for line := range strings.Lines(text) {

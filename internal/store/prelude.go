@@ -33,8 +33,10 @@ func readPrelude() (string, map[string]*definition) {
 // script that reads the time itself gets only its keys.
 func WithPrelude(source string) string {
 	parts := []string{preludeStart}
+	var keyVariables string
 	if keys, _, _ := keysOf(source); len(keys) > 0 {
-		parts = append(parts, "local "+strings.Join(keys, ", ")+" = unpack(KEYS)")
+		keyVariables = "local " + strings.Join(keys, ", ") + " = unpack(KEYS)"
+		parts = append(parts, keyVariables)
 	}
 	if strings.Contains(source, "\nlocal now = call('TIME')") {
 		return strings.Join(append(parts[1:], source), "\n\n")
@@ -50,11 +52,20 @@ func WithPrelude(source string) string {
 		}
 		parts = append(parts, d.text)
 	}
+	closing := ""
 	for _, text := range paragraphs(source) {
 		add(&definition{text, codeWords(text)})
+		if strings.HasPrefix(text, ownFunction) {
+			// A function may use only 60 outer variables, so it gets its own for the keys.
+			parts, closing = append(parts, "return (function()\n"+keyVariables), closing+"\nend)()"
+		}
 	}
-	return strings.Join(parts, "\n\n")
+	return strings.Join(parts, "\n\n") + closing
 }
+
+// ownFunction begins a comment. The rest of the script runs in a function, together with the
+// definitions that only it uses.
+const ownFunction = "-- Own function:"
 
 // paragraphs splits Lua at the empty lines that are outside of any block.
 func paragraphs(source string) (all []string) {

@@ -1,13 +1,17 @@
 package store
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
+	"sort"
 	"strings"
 	"testing"
 
 	lua "github.com/yuin/gopher-lua"
 	"github.com/yuin/gopher-lua/parse"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 )
 
 func TestAScriptGetsDefinitionsWhereItFirstUsesThem(t *testing.T) {
@@ -78,5 +82,45 @@ func TestAScriptHasEachKeyOfItsSharedFunctions(t *testing.T) {
 	without := strings.Replace(Source("cancel"), "16 ends STREAM", "", 1)
 	if !slices.Contains(undefined(t, WithPrelude(without)), "ends") {
 		t.Error("a missing key is not found")
+	}
+}
+
+func TestConstantsAreReplacedByTheirValues(t *testing.T) {
+	t.Parallel()
+	got := inlineConstants("local MAX_N, MAX_N_TEXT = 3, 'three' -- two of them\nlocal n = MAX_N\nreturn {n, MAX_N_TEXT, 'MAX'}\n")
+	if want := "local n = 3\nreturn {n, 'three', 'MAX'}\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// Lua allows 200 local variables in a function, and 60 variables of outer functions. If this test
+// fails, move helpers into the function that uses them, or variables into a table.
+func TestTheExchangeHasRoomForMoreVariables(t *testing.T) {
+	t.Parallel()
+	const inner = "return (function()\n"
+	rdb := redistest.Client(t)
+	for name, tt := range map[string]struct {
+		room int
+		add  func(variables string) string
+	}{
+		"local variables": {30, func(v string) string { return "local " + v + "\n" + ExchangeScript.Text }},
+		"local variables of the steps for groups": {30, func(v string) string {
+			return strings.Replace(ExchangeScript.Text, inner, inner+"local "+v+"\n", 1)
+		}},
+		"outer variables of the steps for groups": {10, func(v string) string {
+			return "local " + v + "\n" + strings.Replace(ExchangeScript.Text, inner, inner+"call("+v+")\n", 1)
+		}},
+	} {
+		free := sort.Search(200, func(n int) bool { // the last number that Redis compiles
+			variables := "v"
+			for i := range n {
+				variables += fmt.Sprint(", v", i)
+			}
+			return rdb.ScriptLoad(t.Context(), tt.add(variables)).Err() != nil
+		})
+		t.Logf("%d free %s", free, name)
+		if free < tt.room || free == 200 {
+			t.Errorf("Redis accepts %d more %s, want at least %d and fewer than 200", free, name, tt.room)
+		}
 	}
 }

@@ -19,6 +19,13 @@ local function many(command, key, args)
   for i = 1, #args, 998 do call(command, key, unpack(args, i, math.min(i + 997, #args))) end
 end
 
+-- append adds one or two values to a list.
+local function append(list, first, second)
+  local length = #list
+  list[length + 1] = first
+  list[length + 2] = second
+end
+
 -- check_keys fails if one of the keys has a wrong type for a command such as HLEN.
 local function check_keys(command, ...)
   for _, key in ipairs({...}) do call(command, key) end

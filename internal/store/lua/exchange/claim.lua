@@ -13,150 +13,212 @@ local function serial_text(number)
   return stem .. sub(hundred, 2 * low + 1, 2 * low + 2)
 end
 
--- may_claim returns how many of k jobs the session may claim.
-local function may_claim(q, k)
-  if gone or q.paused or ARGV[4] == '1' then return 0 end
-  return q.limit and math.min(k, q.limit - q.running) or k
+-- may_claim returns how many of the wanted jobs the session may claim.
+local function may_claim(queue, wanted)
+  if gone or queue.paused or ARGV[ARG_MODE] == MODE_BYE then return 0 end
+  return queue.limit and math.min(wanted, queue.limit - queue.running) or wanted
 end
 
--- kind_limits returns how many claims are left for some kinds, and whether there are any.
+-- kind_limits returns how many claims are left for some kinds, and whether any kind has a limit.
 local function kind_limits()
   local left = {}
-  for kind, count in string.gmatch(ARGV[7], '(%S+) (%d+)') do left[kind] = tonumber(count) end
+  for kind, count in string.gmatch(ARGV[ARG_KIND_LIMITS], '(%S+) (%d+)') do left[kind] = tonumber(count) end
   return left, next(left) ~= nil
 end
 
 -- drop_orphan deletes a waiting id that has no body.
-local function drop_orphan(q, id)
-  n.orphans = n.orphans + 1
+local function drop_orphan(queue, id)
+  counts.orphans = counts.orphans + 1
   erase(id)
-  if q.entry then note(q.entry, 'orphan', id, 'waiting') end
+  if queue.entry then note(queue.entry, 'orphan', id, 'waiting') end
 end
 
--- spent makes a waiting job dead if it has no attempt left, and says so.
-local function spent(q, id, body, record)
-  if tonumber(attempts(record)) < tonumber(match(body, '^%d+ %S+ (%d+)') or math.huge) then return false end
-  n.dead = n.dead + 1
-  finish(id, 'dead', body, q.listening)
-  if q.entry then note(q.entry, 'spentout', id, attempts(record)) end
+-- end_if_spent makes a waiting job dead if it has no attempt left, and says so. record is its value of tries.
+local function end_if_spent(queue, id, body, record)
+  local max_attempts = tonumber(match(body, '^%d+ %S+ (%d+)') or math.huge)
+  if tonumber(attempts(record)) < max_attempts then return false end
+  counts.dead = counts.dead + 1
+  finish(id, 'dead', body, queue.listening)
+  if queue.entry then note(queue.entry, 'spentout', id, attempts(record)) end
   return true
 end
 
--- aside postpones a suspect for which the node has no place, and says so. A suspect takes one place, and twice as many
--- after each further death: so the job that kills its nodes is soon the only one. Without a place it comes back soon,
--- before others. With more of them each waits a little longer, and so does one that has waited for long: this bounds
--- how many are looked at in vain.
-local suspects, suspect_count, room, places = {}, 0, nil, nil
-local function aside(q, id, record)
+-- postpone_suspect delays a suspect for which the node has no place, and says so. A suspect takes one
+-- place, and twice as many after each further crash. So the job that kills its nodes soon runs alone.
+-- A delayed suspect returns soon, before other jobs. The delay grows with the number of suspects and
+-- with the time that this one has waited, which bounds how many are read in vain.
+local SUSPECT_STALLS, MIN_SUSPECT_DELAY_MS, MAX_SUSPECT_DELAY_MS = 2, 25, 5000
+local suspects, suspect_count, free_places, all_places = {}, 0, nil, nil
+local function postpone_suspect(queue, id, record)
   local stalls = tonumber(match(record, '^%d+ (%d+)') or 0)
-  if stalls < 2 then return false end
-  if not room then room, places = match(ARGV[5], '^(%d+) (%d+)$') end
-  local takes = math.min(2 ^ (stalls - 2), tonumber(places))
-  if takes > 0 and takes <= tonumber(room) then room = room - takes return false end
-  local waited = ms - (match(record, '\n(%d+) ') or ms)
-  local again = ms + math.min(math.max(floor(waited / 128), 25) + 2 * suspect_count, 5000)
+  if stalls < SUSPECT_STALLS then return false end
+  if not free_places then free_places, all_places = match(ARGV[ARG_SUSPECTS], '^(%d+) (%d+)$') end
+  local needed = math.min(2 ^ (stalls - SUSPECT_STALLS), tonumber(all_places))
+  if needed > 0 and needed <= tonumber(free_places) then
+    free_places = free_places - needed
+    return false
+  end
+  local waited_ms = ms - (match(record, '\n(%d+) ') or ms)
+  local due = ms + math.min(math.max(floor(waited_ms / 128), MIN_SUSPECT_DELAY_MS) + 2 * suspect_count, MAX_SUSPECT_DELAY_MS)
   suspects[id] = true
   suspect_count = suspect_count + 1
-  q.postponed = q.postponed + 1
-  postpone(id, again, 0)
-  if q.entry then note(q.entry, 'later', id, int(again)) end
+  queue.postponed = queue.postponed + 1
+  postpone(id, due, 0)
+  if queue.entry then note(queue.entry, 'later', id, int(due)) end
   return true
 end
 
--- candidates returns the next ids in their order, and which part of them stands in fifo.
-local function candidates(most_)
-  if not q.ranked then
-    local list = call('LRANGE', fifo, '0', int(most_ - 1))
+-- candidates returns the ids of the next waiting jobs in their order, and how many of them come
+-- before fifo and up to its end. The others are in the sorted set waiting.
+local function candidates(queue, count)
+  if not queue.ranked then
+    local list = call('LRANGE', fifo, '0', int(count - 1))
     return list, 0, #list
   end
-  if call('LLEN', fifo) == 0 then return call('ZRANGE', waiting, '0', int(most_ - 1)), 0, 0 end
-  local list, parts = call('ZRANGEBYSCORE', waiting, '-inf', '(' .. behind, 'LIMIT', 0, most_), {}
-  local before = #list
-  if before < most_ then parts[1] = call('LRANGE', fifo, 0, most_ - before - 1) end
-  local stop = before + #(parts[1] or {})
-  if stop < most_ then parts[2] = call('ZRANGEBYSCORE', waiting, behind, '+inf', 'LIMIT', 0, most_ - stop) end
+  if call('LLEN', fifo) == 0 then return call('ZRANGE', waiting, '0', int(count - 1)), 0, 0 end
+  local list, parts = call('ZRANGEBYSCORE', waiting, '-inf', '(' .. behind, 'LIMIT', 0, count), {}
+  local before_fifo = #list
+  if before_fifo < count then parts[1] = call('LRANGE', fifo, 0, count - before_fifo - 1) end
+  local fifo_end = before_fifo + #(parts[1] or {})
+  if fifo_end < count then parts[2] = call('ZRANGEBYSCORE', waiting, behind, '+inf', 'LIMIT', 0, count - fifo_end) end
   for i = 1, #parts do
     for j = 1, #parts[i] do list[#list + 1] = parts[i][j] end
   end
-  return list, before, stop
+  return list, before_fifo, fifo_end
 end
 
--- claim gives the session up to k jobs. It returns them as jobs (id body ...), their count
--- and fences, their tries, and the kinds that were passed over. With far it looks beyond
--- the first k jobs.
-local function claim(q, k, far)
-  local claims, claimed, passed, tries_ = {}, 0, {}, {}
-  local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
-  local running, entry = q.running, q.entry
-  local tried, gappy, sound, any_delayed = q.tried, q.gappy, q.sound, q.delayed or q.postponed > 0
-  k = may_claim(q, k)
-  if k <= 0 then return got end
-  local fence = math.max(q.fence, us - 1)
-  got.since = int(fence + 1)
-  local left, bounded = kind_limits()
-  local ahead, looked = (gappy or far or bounded) and 500 or 0, 0
-  local wanted, before, stop = candidates(k + ahead)
-  local budget = tonumber(ARGV[6])
-  local tokens, out, unranked, closed, stay, given = {}, {}, {}, {}, {}, {}
-  suspect_count = 0
-  local from, slice, full, upto = 1, 4, false, 0
-  while from <= #wanted and not full do
-    local to = math.min(from + slice - 1, #wanted)
-    local bodies, records = call('HMGET', jobs, unpack(wanted, from, to)), tried and call('HMGET', tries, unpack(wanted, from, to)) or {}
-    local gap, other = gappy and gapped(gaps, {unpack(wanted, from, to)}) or {}, not sound and call('HMGET', active, unpack(wanted, from, to)) or {}
-    for j = 1, to - from + 1 do
-      local at = from + j - 1
-      local id, body, record, inline = wanted[at], bodies[j], records[j], at > before and at <= stop
-      local kind = bounded and body and match(body, '^%d+ (%S+)')
-      if claimed == k or looked > most then full = true break end
-      if inline and gap[id] then
-        closed[#closed + 1] = id
-      elseif other[j] or given[id] then -- a broken promotion left it twice: it runs once
-        if not inline then unranked[#unranked + 1] = id end
-      elseif kind and (left[kind] or left['*']) == 0 then -- it keeps its place
-        if not passed[kind] then passed[kind] = true; passed[#passed + 1] = kind end
-        if inline then
-          stay[#stay + 1] = at - before - 1
-          stay[#stay + 1] = id
-        end
-        looked = looked + #body
-        if looked > most then upto, full = at, true break end
-      else
-        if not body then
-          drop_orphan(q, id)
-        elseif not record or not spent(q, id, body, record) and not aside(q, id, record) then
-          local size = #body + (record and #record or 0)
-          if claimed > 0 and size > budget then full = true break end
-          budget, fence, claimed = budget - size, fence + 1, claimed + 1
-          if left[kind] then left[kind] = left[kind] - 1 end
-          if not sound then given[id] = true end
-          local f = serial_text(fence)
-          tokens[2 * claimed - 1], tokens[2 * claimed] = id, f .. ' ' .. session
-          claims[2 * claimed - 1], claims[2 * claimed] = id, body
-          if record then tries_[#tries_ + 1] = claimed; tries_[#tries_ + 1] = record end
-          if entry then note(entry, 'claim', id, f, session, attempts(record)) end
-        elseif far then
-          looked = looked + #body
-        end
-        if any_delayed and not suspects[id] then out[#out + 1] = id end
-        if not inline then unranked[#unranked + 1] = id end
-      end
-      upto = at
+-- new_scan returns the state of one pass through the candidates. If it may have to skip some of
+-- them, it takes LOOK_AHEAD more than are wanted.
+local LOOK_AHEAD = 500
+local function new_scan(queue, wanted, look_far)
+  local left, has_limits = kind_limits()
+  local list, before_fifo, fifo_end = candidates(queue, wanted + ((queue.gappy or look_far or has_limits) and LOOK_AHEAD or 0))
+  return {
+    ids = list, before_fifo = before_fifo, fifo_end = fifo_end, look_far = look_far,
+    left = has_limits and left, -- claims by kind
+    passed = {}, -- the kinds that had no claim left, as a list and as a set
+    skipped_bytes = 0, -- of the bodies that were read in vain
+    closed_gaps = {}, -- ids in fifo whose jobs had left it
+    stay = {}, -- jobs that keep their place in fifo (index id ...)
+    stay_ranked = queue.ranked and {}, -- the same in waiting, as a set of positions
+    is_active = not queue.sound and {}, -- a set of ids
+    maybe_delayed = (queue.delayed or queue.postponed > 0) and {}, -- ids that must also leave delayed
+  }
+end
+
+-- read_slice returns bodies and tries of some candidates. It notes which of them are gaps, or active already.
+local function read_slice(queue, scan, from, to)
+  local list = scan.ids
+  local bodies = call('HMGET', jobs, unpack(list, from, to))
+  local records = queue.tried and call('HMGET', tries, unpack(list, from, to)) or {}
+  if queue.gappy then scan.is_gap = gapped(gaps, {unpack(list, from, to)}) end
+  if scan.is_active then
+    for i, token in ipairs(call('HMGET', active, unpack(list, from, to))) do
+      if token then scan.is_active[list[from + i - 1]] = true end
     end
-    from, slice = to + 1, math.min(slice * 4, 64) -- what a slice reads in vain is bounded too
   end
-  if full and looked <= most or claimed == k then passed = {} end -- the next exchange may find more
-  activate(tokens, running)
-  withdraw_all(out, delayed) -- a broken promotion may have left them there
-  withdraw_all(unranked, waiting)
-  shorten(math.min(upto, stop) - before, closed, stay)
+  return bodies, records
+end
+
+-- may_start says whether the candidate at a position can be claimed. If not, it deals with it.
+local function may_start(queue, scan, position, body, record)
+  local id, left, is_active = scan.ids[position], scan.left, scan.is_active
+  local in_fifo = position > scan.before_fifo and position <= scan.fifo_end
+  if in_fifo and scan.is_gap and scan.is_gap[id] then
+    append(scan.closed_gaps, id)
+    return false
+  end
+  if is_active and is_active[id] then return false end -- a broken promotion left it twice: it runs once
+
+  local kind = left and body and match(body, '^%d+ (%S+)')
+  if kind and (left[kind] or left['*']) == 0 then -- its kind is at the limit, so it keeps its place
+    if not scan.passed[kind] then append(scan.passed, kind) end
+    scan.passed[kind] = true
+    if in_fifo then append(scan.stay, position - scan.before_fifo - 1, id) else scan.stay_ranked[position] = true end
+    scan.skipped_bytes = scan.skipped_bytes + #body
+    return false
+  end
+
+  if not body then
+    drop_orphan(queue, id)
+  elseif record and (end_if_spent(queue, id, body, record) or postpone_suspect(queue, id, record)) then
+    if scan.look_far then scan.skipped_bytes = scan.skipped_bytes + #body end
+  else
+    if kind and left[kind] then left[kind] = left[kind] - 1 end
+    if is_active then is_active[id] = true end
+    return true
+  end
+  if scan.maybe_delayed and not suspects[id] then append(scan.maybe_delayed, id) end
+  return false
+end
+
+-- dequeue takes the first count candidates out of fifo and waiting, except those that keep their
+-- place. claims has the claimed ones (id body ...).
+local function dequeue(queue, scan, count, claims)
+  local maybe_delayed = scan.maybe_delayed
+  if maybe_delayed then -- a broken promotion may have left them there
+    for i = 1, #claims, 2 do maybe_delayed[#maybe_delayed + 1] = claims[i] end
+    withdraw_all(maybe_delayed, delayed)
+  end
+  if queue.ranked then
+    local list, stay_ranked, before_fifo, fifo_end, leaving = scan.ids, scan.stay_ranked, scan.before_fifo, scan.fifo_end, {}
+    for position = 1, count do
+      if (position <= before_fifo or position > fifo_end) and not stay_ranked[position] then leaving[#leaving + 1] = list[position] end
+    end
+    withdraw_all(leaving, waiting)
+  end
+  shorten(math.min(count, scan.fifo_end) - scan.before_fifo, scan.closed_gaps, scan.stay)
   write_moves()
-  if gappy and call('LLEN', fifo) == 0 then
+  if queue.gappy and call('LLEN', fifo) == 0 then
     clear_fifo()
     write_moves()
   end
-  got.count, got.fence, got.passed = claimed, fence, passed
-  q.running = running + claimed
+end
+
+-- claim gives the session up to wanted jobs. It returns them as jobs (id body ...), their count and
+-- fences, their tries, and the kinds that were passed over. With look_far it looks behind the first
+-- wanted candidates. It reads them in growing slices, so that it reads few bodies in vain.
+local FIRST_SLICE, MAX_SLICE = 4, 64
+local function claim(queue, wanted, look_far)
+  local claims, tokens, claimed = {}, {}, 0
+  local got = {jobs = claims, count = 0, since = '', tries = {}, passed = {}}
+  wanted = may_claim(queue, wanted)
+  if wanted <= 0 then return got end
+  local fence = math.max(queue.fence, us - 1)
+  got.since = int(fence + 1)
+  suspect_count = 0
+
+  local scan = new_scan(queue, wanted, look_far)
+  local list, entry, bytes_left, is_full = scan.ids, queue.entry, tonumber(ARGV[ARG_BYTES]), false
+  local is_simple = queue.sound and not queue.gappy and not scan.left -- then each new job can start
+  local examined, slice_size, slice_start, slice_end, bodies, records = 0, FIRST_SLICE, 0, 0, nil, nil
+  for position = 1, #list do
+    if position > slice_end then
+      slice_start, slice_end = slice_end, math.min(slice_end + slice_size, #list)
+      slice_size = math.min(slice_size * 4, MAX_SLICE)
+      bodies, records = read_slice(queue, scan, position, slice_end)
+    end
+    local id, body, record = list[position], bodies[position - slice_start], records[position - slice_start]
+    if is_simple and body and not record or may_start(queue, scan, position, body, record) then
+      bytes_left = bytes_left - #body - (record and #record or 0)
+      is_full = claimed > 0 and bytes_left < 0
+      if is_full then break end
+      fence, claimed = fence + 1, claimed + 1
+      local fence_text = serial_text(fence)
+      tokens[2 * claimed - 1], tokens[2 * claimed] = id, fence_text .. ' ' .. session
+      claims[2 * claimed - 1], claims[2 * claimed] = id, body
+      if record then append(got.tries, claimed, record) end
+      if entry then note(entry, 'claim', id, fence_text, session, attempts(record)) end
+    end
+    examined = position
+    if claimed == wanted or scan.skipped_bytes > most then break end
+  end
+
+  activate(tokens, queue.running)
+  dequeue(queue, scan, examined, claims)
+  queue.running = queue.running + claimed
+  got.count, got.fence = claimed, fence
+  if not is_full and claimed < wanted then got.passed = scan.passed end -- else the next exchange may find more
   return got
 end
 

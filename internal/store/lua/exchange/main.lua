@@ -1,11 +1,13 @@
 -- The steps of an exchange after open, in their order.
-local verdicts, stopped_ids = settle(q)
-if results then output(q) end
-if lines then keep_attempts(q.last_attempts) end
-promote(q)
-if not q.grouped then
-  local got = claim(q, k)
+local verdicts, stopped_ids = settle(queue)
+if results then output(queue) end
+if lines then keep_attempts(queue.last_attempts) end
+promote(queue)
+if not queue.grouped then
+  local got = claim(queue, wanted)
   -- Postponed suspects return to the head of the queue, so they could hide the other jobs for ever.
-  if got.count == 0 and next(suspects) then got = claim(q, k, true) end
-  return reply(q, verdicts, got)
+  if got.count == 0 and next(suspects) then got = claim(queue, wanted, true) end
+  return reply(queue, verdicts, got)
 end
+
+-- Own function: Lua allows 200 local variables in a function, so WithPrelude puts the rest into another one.

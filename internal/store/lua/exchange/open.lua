@@ -1,4 +1,4 @@
-local n = {completed = 0, failed = 0, retried = 0, dead = 0, cancelled = 0, stale = 0, promoted = 0, orphans = 0, expired = 0} -- of this call
+local counts = {completed = 0, failed = 0, retried = 0, dead = 0, cancelled = 0, stale = 0, promoted = 0, orphans = 0, expired = 0} -- of this call
 local counters = {'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale', 'promoted', 'orphans'} -- the frequent ones
 
 -- open checks all keys and returns what the steps need to know of the queue. The steps keep
@@ -22,7 +22,7 @@ local function open()
   local late = first and tonumber(first) <= ms - 100
     and call('ZRANGEBYSCORE', delayed, '-inf', ms - 100, 'WITHSCORES', 'LIMIT', 0, 100) or {}
   local entry = opened(logged)
-  if entry and not holder and session ~= '-' then note(entry, 'join', session) end
+  if entry and not holder and session ~= NO_SESSION then note(entry, 'join', session) end
   return {
     fence = tonumber(fence or 0), paused = paused, limit = limit, claimed = claimed or 0,
     fields = fields, -- of meta; the last ones are the counters
@@ -40,6 +40,6 @@ local function open()
     holds = groups and {}, -- by id: for how many ms a settled attempt holds its group
   }
 end
-local q = open()
-if q.grouped and not groups then return {'MORE', int(ms)} end
+local queue = open()
+if queue.grouped and not groups then return {'MORE', int(ms)} end
 

@@ -1,8 +1,8 @@
 -- output stores results, added jobs and last log lines of the settled attempts, and deletes their progress.
--- Stale attempts are not in q.settled.
-local function output(q)
+-- Stale attempts are not in queue.settled.
+local function output(queue)
   local reported, unkept = {}, {}
-  for _, job in ipairs(q.settled) do
+  for _, job in ipairs(queue.settled) do
     local id, state = job.id, job.state
     local flags, enqueued, total, text, from = match(job.extra, '^(%a*) (%d+) (%d+)([^\t]*)\t()')
     if match(flags, 'p') then reported[#reported + 1] = id end

@@ -1,9 +1,9 @@
 -- promote makes jobs wait that are overdue by 100 ms, in case the sweeper is late.
-local function promote(q)
-  if #q.late == 0 then return end
-  promote_due(q.late, q.entry)
+local function promote(queue)
+  if #queue.late == 0 then return end
+  promote_due(queue.late, queue.entry)
   write_moves()
-  q.ranked = true
-  n.promoted = #q.late / 2
+  queue.ranked = true
+  counts.promoted = #queue.late / 2
 end
 

@@ -1,68 +1,121 @@
--- complete ends a job as the node says, so it mostly reads no body. It returns until when the
--- job is kept. A job that was removed meanwhile does not come back.
-local function complete(q, id, announced, keep_ms, header_only)
-  local header
-  if keep_ms > 0 and header_only then
+-- outcome is how the attempt that is being settled has ended. record is the new value of tries, if any.
+local outcome = {text = false, verb = false, is_resent = false, delay_ms = 0, class_ = '', record = false}
+
+-- read_act reads the act of a result into outcome: see ARGV. It returns the parts before the verb, if
+-- there are any: the field of the job in unique, its output, and for how many ms it holds its group.
+local BYTE_HOLD, BYTE_OUTPUT, BYTE_UNIQUE = 33, 43, 35 -- these parts begin with !, + and #
+local UNIQUE_FIELD_SIZE = 22
+local function read_act(text)
+  local hold_ms, output, unique_field
+  if groups and string.byte(text, 1) == BYTE_HOLD then hold_ms, text = match(text, '^!(%d+) (.*)$') end
+  if results and string.byte(text, 1) == BYTE_OUTPUT then
+    local size, from = match(text, '^%+(%d+) ()')
+    output, text = string.sub(text, from, from + size - 1), string.sub(text, from + size)
+  end
+  if unique and string.byte(text, 1) == BYTE_UNIQUE then
+    unique_field, text = string.sub(text, 2, UNIQUE_FIELD_SIZE + 1), string.sub(text, UNIQUE_FIELD_SIZE + 2)
+  end
+  if text ~= outcome.text then
+    local letter, delay_ms, class_, record = match(#text > 1 and text or text .. ' 0  ', '^(%a) (%d+) (%S*) (.*)$')
+    outcome.text, outcome.verb, outcome.delay_ms, outcome.class_ = text, string.upper(letter), delay_ms + 0, class_
+    outcome.is_resent = letter ~= outcome.verb
+    outcome.record = record ~= '' and string.gsub(record, '\n@', '\n' .. int(ms), 1)
+  end
+  return unique_field, output, hold_ms
+end
+
+-- The next three functions move a job. Each returns its new state; when it is due, or until when it
+-- is kept; and true if it was cancelled in spite of its outcome.
+--
+-- complete ends a job as the node says, so it mostly reads no body. A job that was removed
+-- meanwhile does not come back.
+local function complete(queue, id, announced)
+  local keep_ms, header = outcome.delay_ms, nil
+  if keep_ms > 0 and outcome.class_ == CLASS_HEADER_ONLY then
     local body = call('HGET', jobs, id)
     header = body and match(body, '^[^\n]*') .. '\n'
     if not body then keep_ms = 0 end
-  elseif keep_ms > 0 and not q.sound and call('HEXISTS', jobs, id) == 0 then
+  elseif keep_ms > 0 and not queue.sound and call('HEXISTS', jobs, id) == 0 then
     keep_ms = 0
   end
-  return finish_with(id, 'completed', announced, keep_ms, header)
+  counts.completed = counts.completed + 1
+  return 'completed', finish_with(id, 'completed', announced, keep_ms, header)
 end
 
--- move ends an attempt as its verb says; X is for a job with a mark. It returns the new state,
--- and when the job is due or until when it is kept.
-local function move(q, id, verb, announced, delay_ms, class_)
-  if verb == 'C' or verb == 'c' then
-    n.completed = n.completed + 1
-    return 'completed', complete(q, id, announced, tonumber(delay_ms), class_ == 'h')
+-- cancel ends a job that an operator has cancelled while it ran.
+local function cancel(id, announced)
+  counts.cancelled = counts.cancelled + 1
+  return 'cancelled', finish(id, 'cancelled', call('HGET', jobs, id) or '', announced), true
+end
+
+-- move_unfinished is for all other verbs. A unique job does not run again if a newer job has taken its key.
+local function move_unfinished(queue, id, announced, is_unique)
+  local verb = outcome.verb
+  local body = is_unique and verb ~= VERB_EXPIRE and verb ~= VERB_DEAD and verb ~= VERB_LAST_STALL and call('HGET', jobs, id)
+  if body and superseded(body) then
+    counts.cancelled = counts.cancelled + 1
+    return 'cancelled', finish_superseded(id, body, outcome.record or call('HGET', tries, id), announced), true
   end
-  verb = string.upper(verb)
-  if verb == 'X' or verb == 'E' then
-    local counter = verb == 'X' and 'cancelled' or 'expired'
-    n[counter] = n[counter] + 1
+  if verb == VERB_EXPIRE then
+    counts.expired = counts.expired + 1
     return 'cancelled', finish(id, 'cancelled', call('HGET', jobs, id) or '', announced)
   end
-  if verb == 'R' or verb == 'D' then n.failed = n.failed + 1 end
-  if verb == 'T' or verb == 'K' then n.stalled = (n.stalled or 0) + 1 end
-  if verb == 'D' or verb == 'K' then
-    n.dead = n.dead + 1
+  if verb == VERB_RETRY or verb == VERB_DEAD then counts.failed = counts.failed + 1 end
+  if verb == VERB_STALL or verb == VERB_LAST_STALL then counts.stalled = (counts.stalled or 0) + 1 end
+  if verb == VERB_DEAD or verb == VERB_LAST_STALL then
+    counts.dead = counts.dead + 1
     return 'dead', finish_with(id, 'dead', announced)
   end
-  if verb == 'L' or verb == 'T' and delay_ms == '0' then
-    q.ranked = true
-    admit_first(id, class_)
+  if verb == VERB_RELEASE or verb == VERB_STALL and outcome.delay_ms == 0 then
+    queue.ranked = true
+    admit_first(id, outcome.class_)
     return 'waiting'
   end
-  if verb == 'R' then n.retried = n.retried + 1 end
-  q.postponed = q.postponed + 1
-  postpone(id, ms + delay_ms, class_)
-  return 'delayed', ms + delay_ms
+  -- The rest is delayed: VERB_RETRY, VERB_SNOOZE, VERB_UNSERVED and VERB_STALL.
+  if verb == VERB_RETRY then counts.retried = counts.retried + 1 end
+  queue.postponed = queue.postponed + 1
+  postpone(id, ms + outcome.delay_ms, outcome.class_)
+  return 'delayed', ms + outcome.delay_ms
 end
 
-local function note_settled(entry, id, token, shown, verb, after, place, time)
-  local f, whose = halves(token)
-  if after == '' then after = call('HGET', tries, id) end
-  note(entry, 'settle', id, place, f, whose, verb, attempts(after), place == 'delayed' and int(time) or '-',
-    place ~= 'delayed' and time and int(time) or '-', token ~= shown and halves(shown) or '-')
+-- keep_attempt collects what later steps store of an attempt: its output, and its token if the job has
+-- ended and is kept. An expired job has not run, and a header without output only reserves the id.
+local function keep_attempt(queue, id, token, state, time, output)
+  if output then append(queue.settled, {id = id, token = token, state = state, time = time, extra = output}) end
+  if state == 'dead' or time and state ~= 'delayed' and outcome.verb ~= VERB_EXPIRE and (outcome.class_ ~= CLASS_HEADER_ONLY or output) then
+    local list = queue.last_attempts
+    local length = #list
+    list[length + 1], list[length + 2] = id, token
+  end
 end
 
-local function note_stale(entry, id, shown, verb)
-  local f, whose = halves(shown)
-  note(entry, 'stale', id, f, whose, verb)
+-- note_settled adds result j to the log. token is the one that it came with.
+local function note_settled(entry, j, token, is_cancelled, state, time)
+  local verb, fence, owner = is_cancelled and VERB_CANCEL or outcome.verb, halves(held[j])
+  local due, kept_until = state == 'delayed' and int(time) or '-', state ~= 'delayed' and time and int(time) or '-'
+  note(entry, 'settle', ids[j], state, fence, owner, outcome.is_resent and string.lower(verb) or verb,
+    attempts(outcome.record or call('HGET', tries, ids[j])), due, kept_until, token ~= held[j] and halves(token) or '-')
 end
 
--- write begins the writes of an exchange. newtries has new values of tries (id value ...).
-local function write(newtries)
+-- refuse_stale counts a result whose token is not valid, unless it may be a copy of one that was applied.
+local function refuse_stale(queue, id, token, is_duplicate)
+  local maybe_copy = is_duplicate or outcome.is_resent
+  if not maybe_copy then counts.stale = counts.stale + 1 end
+  if not queue.entry then return end
+  local fence, owner = halves(token)
+  note(queue.entry, 'stale', id, fence, owner, maybe_copy and string.lower(outcome.verb) or outcome.verb)
+end
+
+-- write_results begins the writes of an exchange. new_tries is a list (id value ...).
+local function write_results(new_tries)
   call('ZREM', waiting, '') -- opener: what follows may be written when Redis is full
-  many('HSET', tries, newtries)
+  many('HSET', tries, new_tries)
   write_moves()
+  if holder_after then call('HSET', holders, session, holder_after) end
 end
 
--- release deletes the keys of ended jobs, unless another job or a time holds them.
-local function release(fields, owners, entry)
+-- release_keys deletes the unique keys of ended jobs, unless another job or a time holds them.
+local function release_keys(fields, owners, entry)
   local values, free = call('HMGET', unique, unpack(fields)), {}
   for i = 1, #fields do
     if values[i] == owners[i] or values[i] == owners[i] .. ' w' then
@@ -73,80 +126,52 @@ local function release(fields, owners, entry)
   many('HDEL', unique, free)
 end
 
--- settle ends the attempts that the session reports, and returns a letter for each, and their ids.
-local function settle(q)
-  local marks, entry, verdicts, seen, settled = q.marks, q.entry, {}, {}, 0
-  local stopped, plain, marked, newtries = {}, {}, {}, {}
-  local listening, last_attempts = q.listening, q.last_attempts
-  local last_act, verb, delay_ms, class_, value = 'C', 'C', '0', '', ''
-  local fields, owners = unique and {}, unique and {}
+-- settle ends the attempts that the session reports. It returns a verdict for each result, and the
+-- ids of the jobs that are no longer active.
+local function settle(queue)
+  local marks, listening, entry = queue.marks, queue.listening, queue.entry
+  local verdicts, seen, stopped, settled = {}, {}, {}, 0
+  local plain, marked, new_tries = {}, {}, {} -- completed jobs that are deleted; cancelled ones; (id value ...)
+  local unique_fields, unique_owners = unique and {}, unique and {} -- the keys of ended jobs, and their ids
   for j = 1, #ids do
-    local id, shown, act = ids[j], ARGV[3 * j + 6], ARGV[3 * j + 7]
-    local extra, hold_ms
-    if groups and act ~= last_act and string.byte(act, 1) == 33 then hold_ms, act = match(act, '^!(%d+) (.*)$') end
-    if results and act ~= last_act and string.byte(act, 1) == 43 then -- '+'
-      local size, from = match(act, '^.(%d+) ()')
-      extra, act = string.sub(act, from, from + size - 1), string.sub(act, from + size)
-    end
-    local hash = unique and act ~= last_act and string.byte(act, 1) == 35 and string.sub(act, 2, 23) -- after '#'
-    if hash then act = string.sub(act, 24) end
-    if act ~= last_act then -- most are the same as the one before
-      last_act = act
-      verb, delay_ms, class_, value = match(#act > 1 and act or act .. ' 0  ', '^(%a) (%d+) (%S*) (.*)$')
-    end
-    if held[j] ~= shown or seen[id] then
-      verdicts[j] = 'S'
-      if not seen[id] and verb == string.upper(verb) then n.stale = n.stale + 1 end
-      if entry then note_stale(entry, id, shown, seen[id] and string.lower(verb) or verb) end
+    local id, token, act = ids[j], ARGV[RESULT_SIZE * j + RESULT_TOKEN], ARGV[RESULT_SIZE * j + RESULT_ACT]
+    local unique_field, output, hold_ms
+    if act ~= outcome.text then unique_field, output, hold_ms = read_act(act) end -- most are like the one before
+    if held[j] ~= token or seen[id] then
+      verdicts[j] = VERDICT_STALE
+      refuse_stale(queue, id, token, seen[id])
     else
       settled = settled + 1
-      seen[id], verdicts[j], stopped[settled] = true, 'O', id
-      if hold_ms then q.holds[id] = hold_ms end
-      local record = value ~= '' and string.gsub(value, '\n@', '\n' .. int(ms), 1)
-      if record then
-        newtries[#newtries + 1] = id
-        newtries[#newtries + 1] = record
-      end
-      local announced = listening or extra and match(extra, '^%a*e')
-      local applied, place, time = verb, nil, nil
+      seen[id], stopped[settled], verdicts[j] = true, id, VERDICT_SETTLED
+      if hold_ms then queue.holds[id] = hold_ms end
+      local announced = listening or output and match(output, '^%a*e')
+      local state, time, is_cancelled = 'completed', nil, false
       if marks > 0 and call('SISMEMBER', cancels, id) == 1 then
-        applied = verb == string.upper(verb) and 'X' or 'x'
-        verdicts[j] = 'X'
-        marked[#marked + 1] = id
-        place, time = move(q, id, applied, announced)
-      elseif act == 'C' and not announced then -- most results
+        append(marked, id)
+        state, time, is_cancelled = cancel(id, announced)
+      elseif outcome.text == VERB_COMPLETE and not announced then -- most results
         plain[#plain + 1] = id
-        place = 'completed'
+      elseif outcome.verb == VERB_COMPLETE then
+        state, time = complete(queue, id, announced)
       else
-        local body = hash and match(verb, '[RSLUTrslut]') and call('HGET', jobs, id) -- of a unique job that is to run again
-        if body and superseded(body) then
-          applied = verb == string.upper(verb) and 'X' or 'x'
-          verdicts[j] = 'X'
-          n.cancelled = n.cancelled + 1
-          place, time = 'cancelled', finish_superseded(id, body, record or call('HGET', tries, id), announced)
-        else
-          place, time = move(q, id, verb, announced, delay_ms, class_)
-        end
+        state, time, is_cancelled = move_unfinished(queue, id, announced, unique_field)
       end
-      -- An expired job has not run, and a header without output only reserves the id.
-      if last_attempts and (place == 'dead' or time and place ~= 'delayed' and verb ~= 'E' and verb ~= 'e' and (class_ ~= 'h' or extra)) then
-        local length = #last_attempts
-        last_attempts[length + 1] = id
-        last_attempts[length + 2] = shown
+      if is_cancelled then verdicts[j] = VERDICT_CANCELLED end
+      if outcome.record then append(new_tries, id, outcome.record) end
+      if unique_field and state ~= 'delayed' and state ~= 'waiting' then
+        unique_fields[#unique_fields + 1], unique_owners[#unique_owners + 1] = unique_field, id
       end
-      if hash and place ~= 'delayed' and place ~= 'waiting' then fields[#fields + 1], owners[#owners + 1] = hash, id end
-      if extra then q.settled[#q.settled + 1] = {id = id, token = shown, state = place, time = time, extra = extra} end
-      if entry then note_settled(entry, id, held[j], shown, applied, value, place, time) end
+      if lines then keep_attempt(queue, id, token, state, time, output) end
+      if entry then note_settled(entry, j, token, is_cancelled, state, time) end
     end
   end
-  n.completed = n.completed + #plain
-  q.running = q.running - settled
-  q.tried = q.tried or #newtries > 0
-  finish_plain(plain, q.tried)
+  counts.completed = counts.completed + #plain
+  queue.running = queue.running - settled
+  queue.tried = queue.tried or #new_tries > 0
+  finish_plain(plain, queue.tried)
   deactivate(stopped, marked)
-  write(newtries)
-  if unique and #fields > 0 then release(fields, owners, entry) end
-  if holder_after then call('HSET', holders, session, holder_after) end
-  return settled == #ids and n.cancelled == 0 and string.rep('O', settled) or table.concat(verdicts), stopped
+  write_results(new_tries)
+  if unique and #unique_fields > 0 then release_keys(unique_fields, unique_owners, entry) end
+  return settled == #ids and counts.cancelled == 0 and string.rep(VERDICT_SETTLED, settled) or table.concat(verdicts), stopped
 end
 

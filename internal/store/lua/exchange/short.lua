@@ -3,15 +3,15 @@
 -- fifo. It checks only the keys that it needs. In any other case it returns nothing before its
 -- first write, and the steps below do the work. So a call without any work checks all keys.
 local function short()
-  local done, bounds = #ids, ARGV[7]
-  if not holder or gone or done > 16 or ARGV[4] == '1' then return end
+  local done, bounds = #ids, ARGV[ARG_KIND_LIMITS]
+  if not holder or gone or done > 16 or ARGV[ARG_MODE] == MODE_BYE then return end
   local seen = {}
   for j = 1, done do
-    if ARGV[3 * j + 7] ~= 'C' or seen[ids[j]] or held[j] ~= ARGV[3 * j + 6] then return end
+    if ARGV[RESULT_SIZE * j + RESULT_ACT] ~= VERB_COMPLETE or seen[ids[j]] or held[j] ~= ARGV[RESULT_SIZE * j + RESULT_TOKEN] then return end
     seen[ids[j]] = true
   end
-  local line = call('LRANGE', fifo, '0', k > 16 and '16' or ARGV[3]) -- one more than is wanted
-  local count = math.min(#line, k)
+  local line = call('LRANGE', fifo, '0', wanted > 16 and '16' or ARGV[ARG_WANTED]) -- one more than is wanted
+  local count = math.min(#line, wanted)
   if count > 16 or count + done == 0 or count > 1 and bounds ~= '' then return end
   local fresh = call('EXISTS', waiting, gaps, cancels, delayed, tries) == 0
   if not fresh and call('EXISTS', waiting, gaps, cancels) > 0 then return end
@@ -22,7 +22,7 @@ local function short()
   if paused or limit or grouped or listened_until and tonumber(listened_until) > ms then return end
   local claims, tokens, first_fence = '', nil, ''
   if count > 0 then
-    local budget = tonumber(ARGV[6])
+    local budget = tonumber(ARGV[ARG_BYTES])
     local bodies = call('HMGET', jobs, line[1])
     if not bodies[1] or count > 1 and count * #bodies[1] > budget then return end
     local others = count > 1 and call('HMGET', jobs, unpack(line, 2, count))
@@ -83,12 +83,12 @@ local function short()
   if entry then
     for j = 1, done do
       local number, whose = halves(held[j])
-      note(entry, 'settle', ids[j], 'completed', number, whose, 'C', attempts(tried and tried[j]), '-', '-', '-')
+      note(entry, 'settle', ids[j], 'completed', number, whose, VERB_COMPLETE, attempts(tried and tried[j]), '-', '-', '-')
     end
     for j = 1, count do note(entry, 'claim', line[j], int(first_fence + j - 1), session, '0') end
-    tell(entry, 'exchange', session, poll and '0' or ARGV[2])
+    tell(entry, 'exchange', session, poll and '0' or ARGV[ARG_TURN])
   end
-  return {'OK', ms, string.rep('O', done), claims, '', '', left, next_due or '', '', first_fence}
+  return {'OK', ms, string.rep(VERDICT_SETTLED, done), claims, '', '', left, next_due or '', '', first_fence}
 end
 local answered = short()
 if answered then return answered end

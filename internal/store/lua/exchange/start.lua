@@ -5,21 +5,19 @@
 --       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH
 --       for a grouped queue, or a result with a hold: 23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH
 --       for jobs of flows that have inputs or add jobs: 27 adds HASH
--- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 k (claims wanted, 1,000 at most are given)  4 sort (1: bye, the last turn; w: a long poll)
+-- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 wanted (claims, 1,000 at most are given)  4 mode (1: bye, the last turn; w: a long poll)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
---       6 bytes (bound of the bodies, at least one job)  7 bounds ('<kind> <n> ...': at most n claims of that kind; '' none;
+--       6 bytes (bound of the bodies, at least one job)  7 kind_limits ('<kind> <n> ...': at most n claims of that kind; '' none;
 --       with '* 0' no claims of other kinds)
 --       then 3 per settlement: id  token  act ('<verb> <delay_ms> <class> <tries>', or a verb alone where all is 0 and '')
---       verbs: C complete (delay_ms: kept so long, class 'h': only the header of it)  R retry  D dead
---       S snooze  L release  U unserved  E expired  T stalled (delay_ms 0: released)  K stalled and dead;
---       in lower case when sent again after an unknown result
+--       verb: a letter, as below; in lower case when the result is sent again after an unknown outcome
 --       tries: the whole new value, '@' after its first newline stands for now; '' leaves it
 --       The act of a unique job begins with '#' and its field in unique
 --       Before all that, an attempt with output has '+<size> ' and so many bytes: '<flags> <enqueued ms> <total>', log lines
 --       (see appended in the prelude), a tab and the result. Flags: e announce the end, p delete the progress,
 --       a '<size> ' and so many bytes for adds stand before the result
 --       Before that, an attempt that holds its group has '!<ms> '
--- REPLY OK|GONE ms verdicts (O settled, X settled, and it ended as cancelled since it was marked or replaced, S stale) claims (id body ...) paused ids-to-cancel backlog next-due
+-- REPLY OK|GONE ms verdicts (a letter for each result) claims (id body ...) paused ids-to-cancel backlog next-due
 --       passed (kinds that had no claim left, where nothing else was found for one that was wanted) fence (of the first
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
 --       again (only of a grouped queue: the session must call within so many ms, also if it wants no job)
@@ -32,17 +30,41 @@
 --       work. After a higher turn the poll is refused. It does not add its session to holders: without an entry it is STALE
 -- WHY   A result counts only if its whole token is that of the current attempt. So a late result of a worker that lost
 --       the job changes nothing. All checks come before the first write, so a script never stops half-way.
---       Jobs of a kind at its limit are skipped and keep their place: at most so many as ahead says, and 1 MiB.
-local session, turn, k = ARGV[1], tonumber(ARGV[2]), math.min(tonumber(ARGV[3]), 1000)
-local poll = ARGV[4] == 'w'
+--       Jobs of a kind at its limit are skipped and keep their place: at most 500, and 1 MiB.
+local ARG_SESSION, ARG_TURN, ARG_WANTED, ARG_MODE, ARG_SUSPECTS, ARG_BYTES, ARG_KIND_LIMITS, ARG_RESULTS = 1, 2, 3, 4, 5, 6, 7, 8
+local NO_SESSION, MODE_BYE, MODE_POLL = '-', '1', 'w'
+
+-- The parts of result j are ARGV[RESULT_SIZE * j + RESULT_ID] and so on.
+local RESULT_SIZE, RESULT_ID, RESULT_TOKEN, RESULT_ACT = 3, 5, 6, 7
+
+-- The verb of a result says how its attempt has ended. Outcome in claim.go has the same letters.
+local VERB_COMPLETE = 'C' -- the job is kept for delay_ms; with the class CLASS_HEADER_ONLY only its header
+local VERB_RETRY = 'R' -- it failed, and runs again after delay_ms
+local VERB_DEAD = 'D' -- it failed for the last time
+local VERB_SNOOZE = 'S' -- it runs again after delay_ms, without a failure
+local VERB_RELEASE = 'L' -- the node gives it back, and it waits before all others
+local VERB_UNSERVED = 'U' -- the node has no handler for it, so it is delayed
+local VERB_EXPIRE = 'E' -- it was too late to start it
+local VERB_STALL = 'T' -- its pull worker went silent. It runs again after delay_ms, or is released if that is 0
+local VERB_LAST_STALL = 'K' -- it stalled or was interrupted, and has no attempt left
+local VERB_CANCEL = 'X' -- only in the log: it was cancelled or replaced while it ran
+local CLASS_HEADER_ONLY = 'h'
+
+-- The verdict is the answer to a result. Ack in claim.go has the same letters.
+local VERDICT_SETTLED = 'O'
+local VERDICT_CANCELLED = 'X' -- settled, but the job has ended as cancelled
+local VERDICT_STALE = 'S' -- refused: another attempt has the job, or it has ended
+
+local session, turn, wanted = ARGV[ARG_SESSION], tonumber(ARGV[ARG_TURN]), math.min(tonumber(ARGV[ARG_WANTED]), 1000)
+local poll = ARGV[ARG_MODE] == MODE_POLL
 local holder = call('HGET', holders, session)
 local gone = holder and string.sub(holder, 1, 4) == 'gone' -- the session was declared dead
 if poll and not holder then return {'STALE', int(ms), '1'} end
 local last, behind_ = match(holder or '0', '^(%d+) ?(%d*)$')
-if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[2] and '1' or ''} end
-local holder_after = not gone and not poll and session ~= '-'
-  and (ARGV[4] == '1' and 'gone ' .. int(ms) or turn == last + 2 and ARGV[2] .. ' ' .. int(turn - 1) or ARGV[2])
+if last and turn <= tonumber(last) then return {'STALE', int(ms), behind_ == ARGV[ARG_TURN] and '1' or ''} end
+local holder_after = not gone and not poll and session ~= NO_SESSION
+  and (ARGV[ARG_MODE] == MODE_BYE and 'gone ' .. int(ms) or turn == last + 2 and ARGV[ARG_TURN] .. ' ' .. int(turn - 1) or ARGV[ARG_TURN])
 local ids = {} -- of the results; held has their current tokens
-for i = 8, #ARGV, 3 do ids[(i - 5) / 3] = ARGV[i] end
+for i = ARG_RESULTS, #ARGV, RESULT_SIZE do ids[(i - RESULT_ID) / RESULT_SIZE] = ARGV[i] end
 local held = #ids > 0 and call('HMGET', active, unpack(ids)) or ids
 

@@ -9,7 +9,7 @@ check.due = math.abs(ms - check.at) >= 1000
 
 -- check_all does what is due. A difference of the sizes shows at once that slots are stale.
 local function check_all()
-  if not check.due and slot_count <= q.running then return end
+  if not check.due and slot_count <= queue.running then return end
 
   -- check_slots frees the slots of jobs that are no longer active.
   local function check_slots()
@@ -23,7 +23,7 @@ local function check_all()
     end
     free_slots(lost)
     check.slot_cursor = page[1]
-    if slot_count > q.running and (check.slot_cursor ~= '0' or #lost > 0) then unfinished = true end
+    if slot_count > queue.running and (check.slot_cursor ~= '0' or #lost > 0) then unfinished = true end
   end
 
   -- check_groups has about 100 groups judged, and their throttled jobs counted.

@@ -13,11 +13,11 @@ local function turn_score(g, score)
 end
 
 -- pick is claim for a grouped queue. It takes each job from the best group that is ready.
-local function pick(k)
+local function pick(wanted)
   local claims, claimed, passed, tries_ = {}, 0, {}, {}
   local got = {jobs = claims, count = 0, since = '', tries = tries_, passed = passed}
-  k = may_claim(q, k)
-  if k <= 0 or not queue_has_token() then return got end
+  wanted = may_claim(queue, wanted)
+  if wanted <= 0 or not queue_has_token() then return got end
 
   -- ready is a heap of groups by their field place. Each has its next job in id and score.
   local ready = {}
@@ -93,8 +93,8 @@ local function pick(k)
   -- read_turns considers the next groups of turns. No other group there has a better place than
   -- turns_bound. It returns how many groups it has read in vain.
   local turns_read, turns_bound = 0, -1
-  local function read_turns(wanted)
-    local count = math.min(wanted + floor(turns_read / 4), 500)
+  local function read_turns(missing)
+    local count = math.min(missing + floor(turns_read / 4), 500)
     local names, vain = call('ZRANGE', turns, int(turns_read), int(turns_read + count - 1)), 0
     turns_read = turns_read + count
     turns_bound = #names == count and tonumber(call('ZSCORE', turns, names[count])) or math.huge
@@ -113,14 +113,14 @@ local function pick(k)
   -- until the call has read too many bytes. The last job of a page often stays.
   local bytes_read = 0
   local function read_job(g)
-    if g.asked == 2 then return call('HGET', jobs, g.id), q.tried and call('HGET', tries, g.id) end
+    if g.asked == 2 then return call('HGET', jobs, g.id), queue.tried and call('HGET', tries, g.id) end
     local at, bodies = (g.at + 1) / 2, g.bodies
     if not bodies or at > g.bodies_to then
       local some, page = {}, g.page
       g.bodies_from, g.bodies_to = at, bytes_read > most and at or math.max(math.min(#page / 2, g.asked - 1, at + 15), at)
       for i = at, g.bodies_to do some[i - at + 1] = page[2 * i - 1] end
       bodies = call('HMGET', jobs, unpack(some))
-      g.bodies, g.records = bodies, q.tried and call('HMGET', tries, unpack(some))
+      g.bodies, g.records = bodies, queue.tried and call('HMGET', tries, unpack(some))
       for i = 1, #some do bytes_read = bytes_read + #(bodies[i] or '') end
     end
     local records, index = g.records, at - g.bodies_from + 1
@@ -131,17 +131,17 @@ local function pick(k)
     if bucket.every > 0 then bucket.full = math.max(bucket.full, us) + bucket.every end
   end
 
-  local fence, budget, entry = math.max(q.fence, us - 1), tonumber(ARGV[6]), q.entry
+  local fence, budget, entry = math.max(queue.fence, us - 1), tonumber(ARGV[ARG_BYTES]), queue.entry
   got.since = int(fence + 1)
   local left, bounded = kind_limits()
   local tokens, new_slots, claimed_ids, dropped, not_postponed = {}, {}, {}, {}, {}
-  local sound, huge = q.sound, math.huge
+  local sound, huge = queue.sound, math.huge
   local vain, looked, full, rated = 0, 0, false, queue_bucket.every > 0
   for i = 1, #touched do consider(touched[i]) end
-  while claimed < k and vain < 1000 and looked <= most and (not rated or queue_has_token()) do
+  while claimed < wanted and vain < 1000 and looked <= most and (not rated or queue_has_token()) do
     local g = ready[1]
     if turns_bound < huge and (not g or g.place > turns_bound) then
-      vain = vain + read_turns(k - claimed)
+      vain = vain + read_turns(wanted - claimed)
     elseif not g then
       break
     else
@@ -152,10 +152,10 @@ local function pick(k)
         g.passed, g.ready_below = (g.passed or 0) + 1, 0
       else
         if not body then
-          drop_orphan(q, id)
+          drop_orphan(queue, id)
         elseif not sound and call('HEXISTS', active, id) == 1 then
           body = nil -- a broken promotion left it twice: it runs once
-        elseif not record or not spent(q, id, body, record) and not aside(q, id, record) then
+        elseif not record or not end_if_spent(queue, id, body, record) and not postpone_suspect(queue, id, record) then
           local size = #body + (record and #record or 0)
           full = claimed > 0 and size > budget
           if full then break end
@@ -189,14 +189,14 @@ local function pick(k)
       advance(g)
     end
   end
-  activate(tokens, q.running)
+  activate(tokens, queue.running)
   withdraw_all(not_postponed, delayed) -- a broken promotion may have left them there
   withdraw_all(claimed_ids, waiting)
   withdraw_all(dropped, waiting)
   write_moves()
   take_slots(claimed_ids, new_slots)
   got.count, got.fence = claimed, fence
-  if full or claimed == k then got.passed = {} end -- the next exchange may find more
-  q.running = q.running + claimed
+  if full or claimed == wanted then got.passed = {} end -- the next exchange may find more
+  queue.running = queue.running + claimed
   return got
 end

@@ -1,18 +1,11 @@
 
 -- The rest is for grouped queues; lanes.lua describes their data. Only the exchange applies the
 -- rules of groups. All other scripts put jobs into the inbox, as they do in a plain queue.
--- Lua allows 200 local variables, so the steps keep their helpers to themselves.
 local stored = {} -- fields of meta
 stored.group_active, stored.group_rate, stored.rate, stored.full, stored.freed, stored.turn, stored.lane, stored.check, stored.alarm =
   unpack(call('HMGET', meta, 'group_active', 'group_rate', 'rate', 'full', 'freed', 'turn', 'lane', 'check', 'alarm'))
 local last_turn, last_lane = tonumber(stored.turn or 0), tonumber(stored.lane or 0)
 local unfinished = false -- sorting or checking must go on at once
-
-local function append(list, first, second)
-  local length = #list
-  list[length + 1] = first
-  list[length + 2] = second
-end
 
 -- touch has a group judged and stored at the end of this call.
 local touched = {}
@@ -78,14 +71,14 @@ local function free_slots(list, holds)
         touch_all({name})
         local g, hold_ms = known_groups[name], holds[list[i]]
         g.hold = math.max(g.hold, us + hold_ms * 1000)
-        if q.entry then note(q.entry, 'hold', list[i], name, int(ms + hold_ms)) end
+        if queue.entry then note(queue.entry, 'hold', list[i], name, int(ms + hold_ms)) end
       end
     end
   end
   if #found == 0 then return end
   slot_count = slot_count - #found
   many('HDEL', slots, found)
-  local share = math.min(k / #found, 2)
+  local share = math.min(wanted / #found, 2)
   for i = 1, #names do expected_jobs[names[i]] = math.ceil(ended[names[i]] * share) end
   if #found <= 2 * #names then names = still_ready(names, ended) end -- the claim loads a few busy groups anyway
   touch_all(names)

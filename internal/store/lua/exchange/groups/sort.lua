@@ -86,7 +86,7 @@ local function sort_inbox()
   end
 
   local count = math.min(#list, 500)
-  local gap = q.gappy and gapped(gaps, list) or {}
+  local gap = queue.gappy and gapped(gaps, list) or {}
   local scores, length, closed = {}, 0, {}
   local sorted, bytes, slice, stuck = 0, 0, 4, false
   while sorted < count and bytes <= most and not stuck do
@@ -142,7 +142,7 @@ local function fetch_heads()
     if body and (place == waiting or lined(g.head, body)) then
       enter_lanes({int(g.low + 2 * class(body) + 1), g.head})
       if place == fifo then withdraw(g.head, fifo) end
-      q.gappy = true
+      queue.gappy = true
     end
   end
   write_moves()

@@ -30,7 +30,7 @@ local function store_groups()
       .. (g.head and ' ' .. g.order .. ' ' .. g.head or '')
   end
 
-  local records, unused, places, not_ready, times, untimed, counts, uncounted = {}, {}, {}, {}, {}, {}, {}, {}
+  local records, unused, places, not_ready, times, untimed, slot_counts, uncounted = {}, {}, {}, {}, {}, {}, {}, {}
   for i = 1, #touched do
     local g = touched[i]
     local name = g.name
@@ -39,9 +39,9 @@ local function store_groups()
     local timer = state ~= 'ready' and timer_of(g, state)
     local place = state == 'ready' and int(turn_score(g, score))
     if place then append(places, place, name) else append(not_ready, name) end
-    if timer then append(times, timer, name) elseif q.timed then append(untimed, name) end
+    if timer then append(times, timer, name) elseif queue.timed then append(untimed, name) end
     if g.running > 0 then
-      append(counts, 'active ' .. name, place and text_of(g.running) .. ' ' .. text_of(g.weight) .. ' ' .. place or text_of(g.running))
+      append(slot_counts, 'active ' .. name, place and text_of(g.running) .. ' ' .. text_of(g.weight) .. ' ' .. place or text_of(g.running))
     elseif g.counter then
       append(uncounted, 'active ' .. name)
     end
@@ -55,14 +55,14 @@ local function store_groups()
       check.counting = check.counting + call('ZCOUNT', waiting, int(g.low), int(g.low + lane_size - 1))
     end
   end
-  if slot_count > 0 and slot_count ~= stored.slot_count then append(counts, slot_counter, int(slot_count)) end
+  if slot_count > 0 and slot_count ~= stored.slot_count then append(slot_counts, slot_counter, int(slot_count)) end
   many('HSET', groups, records)
   many('HDEL', groups, unused)
   many('ZADD', turns, places)
   many('ZREM', turns, not_ready)
   many('ZADD', timers, times)
   many('ZREM', timers, untimed)
-  many('HSET', slots, counts)
+  many('HSET', slots, slot_counts)
   many('HDEL', slots, uncounted)
   if slot_count <= 0 and stored.slot_count > 0 then call('UNLINK', slots) end
 end
@@ -74,9 +74,9 @@ local function store_queue()
   -- alarm of meta calls for the next timer, at a time (µs). All others call once a second, in case it dies.
   local function keep_alarm(at, fields)
     local alarm_at, keeper = match(stored.alarm or '0 -', '^(%d+) (%S+)$')
-    local mine = keeper == session and session ~= '-'
+    local mine = keeper == session and session ~= NO_SESSION
     local needed = at < us + 1000000 and (mine or at < tonumber(alarm_at) or tonumber(alarm_at) < us - 100000)
-    if needed and session ~= '-' and not gone and ARGV[4] ~= '1' then
+    if needed and session ~= NO_SESSION and not gone and ARGV[ARG_MODE] ~= MODE_BYE then
       append(fields, 'alarm', int(math.max(at, us)) .. ' ' .. session)
       return unfinished and 0 or math.max(math.ceil((at - us) / 1000), 5)
     end
@@ -95,7 +95,7 @@ local function store_queue()
     append(fields, 'throttled', text_of(held_back) .. ' ' .. int(blocked_count) .. ' ' .. int(paused_count))
   end
 
-  if check.due and not stored.rate and q.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
+  if check.due and not stored.rate and queue.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
     call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled')
     call('UNLINK', turns, timers, slots)
     return true, '1000'
@@ -124,13 +124,13 @@ local function store_queue()
 end
 
 -- The steps of a grouped queue, in their order.
-free_slots(stopped_ids, q.holds)
+free_slots(stopped_ids, queue.holds)
 check_all()
 local all_sorted = sort_inbox()
-if q.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT', '0', '200')) end
+if queue.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT', '0', '200')) end
 if not all_sorted then fetch_heads() end
-local picked = pick(k)
+local picked = pick(wanted)
 store_groups()
 picked.throttled, picked.again = store_queue()
-q.ranked = true
-return reply(q, verdicts, picked)
+queue.ranked = true
+return reply(queue, verdicts, picked)
