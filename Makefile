@@ -13,9 +13,8 @@ asynq-mover: need-go ## build bin/asynq-mover, which moves waiting tasks from as
 	CGO_ENABLED=0 go build -C tools/asynq-mover -o ../../bin/asynq-mover .
 
 demo: need-go ## three nodes, real webhooks, two kill -9, nothing lost (ARGS="--json")
-	@test -x bin/kelpie || echo "Building bin/kelpie: the first time takes a few minutes." >&2
-	@CGO_ENABLED=0 go build -o bin/kelpie ./cmd/kelpie
-	@exec bin/kelpie demo $(ARGS)
+	@sh .ci/demo-build.sh
+	@exec .cache/demo/kelpie demo $(ARGS)
 
 test: need-go ## the quick tests; finds or installs a Redis (NO_INSTALL=1: it does not; ARGS="./queue": go test ./queue)
 	@sh .ci/test.sh $(or $(ARGS),quick)

@@ -1,5 +1,29 @@
-# Selects the tests of plain "make test". Scripts read it with ".", at the top of the repository.
+# Selects the tests of plain "make test", and says how they and "make demo" are compiled. Scripts
+# read it with ".", at the top of the repository.
 # shellcheck shell=sh
+
+# quick_go COMMAND ARGS...: go without optimization and debug data, since a first run spends most of
+# its time in the compiler. The standard library and the Lua interpreter stay optimized, or the tests
+# would be slower. The demo has the same flags, so both use the same compiled packages.
+quick_go() {
+	go_command=$1
+	shift
+	go "$go_command" '-gcflags=all=-dwarf=false -N -l' -gcflags=std=-dwarf=false -gcflags=github.com/yuin/gopher-lua/...=-dwarf=false "$@"
+}
+
+# quick_compile ARGS...: compiles what "go list -deps ARGS..." names, and shows progress. It prints
+# no compiler errors, since the next command does. With fewer garbage collections the compiler is faster.
+quick_compile() {
+	GOGC=400 quick_go list -v -export -deps "$@" 2>&1 >/dev/null | {
+		count=0
+		while read -r line; do
+			case $line in
+			"go: "*) echo "$line" ;;
+			*) [ $(((count += 1) % 50)) -ne 0 ] || echo "  $count packages compiled" ;;
+			esac
+		done
+	}
+}
 
 # The packages that it leaves out: tools that test or measure Kelpie, examples, and some that take far
 # longer to link than to test. A new package is in.

@@ -54,38 +54,21 @@ fi
 # the command line run hundreds.
 export GORACE="${GORACE:-} atexit_sleep_ms=0"
 
-# compile FLAG... PACKAGE...: compiles their tests without linking them, and shows progress.
-# It prints no compiler errors, since go test does. With fewer garbage collections the compiler
-# is faster.
-compile() {
-	echo "Compiling the tests: the first time takes a few minutes."
-	GOGC=400 go list -v -export -test -deps "$@" 2>&1 >/dev/null | {
-		count=0
-		while read -r line; do
-			case $line in
-			"go: "*) echo "$line" ;;
-			*) [ $(((count += 1) % 50)) -ne 0 ] || echo "  $count packages compiled" ;;
-			esac
-		done
-	}
-}
-
 # The seeds are fixed, so that each run tests the same cases. -count=1 turns off the cache
 # of results, which does not notice another Redis.
 if [ "${1:-}" = quick ]; then
 	shift
 	. .ci/quick.sh
 	export KELPIE_TEST_SEEDS="${KELPIE_TEST_SEEDS:-30}" RAPID_SEED="${RAPID_SEED:-1}"
-	# The first run spends most of its time in the compiler. Without optimization and debug data that
-	# is a third less. The standard library and the Lua interpreter stay optimized, or the tests would be slower.
-	set -- '-gcflags=all=-dwarf=false -N -l' -gcflags=std=-dwarf=false -gcflags=github.com/yuin/gopher-lua/...=-dwarf=false "$@"
 	packages=$(quick_packages) || exit 1
 	# shellcheck disable=SC2086 # a list of words
 	{
-		compile "$@" $packages
+		echo "Compiling the tests: the first time takes a few minutes."
+		quick_compile -test "$@" $packages
 		echo "Running the quick tests: about two minutes. make test-all runs all tests."
-		set -- -short -count=1 -p 3 -skip "$(slow_pattern)" "$@" $packages
+		quick_go test $race -vet=off -timeout 15m -short -count=1 -p 3 -skip "$(slow_pattern)" "$@" $packages
 	}
+	exit
 fi
 
 # By default one package runs at a time, since their nodes have time-outs. That would also
