@@ -28,7 +28,10 @@ trap end EXIT
 
 # at_least VERSION reports whether the old release is that one or a later one.
 at_least() {
-	git merge-base --is-ancestor "$(sed -n "s/^| $1 | .\([0-9a-f]\{7\}\). |.*/\1/p" docs/upgrading.md)" "$release"
+	local commit
+	commit=$(sed -n "s/^| $1 | .\([0-9a-f]\{7\}\). |.*/\1/p" docs/upgrading.md)
+	[ -n "$commit" ] || fail "docs/upgrading.md has no commit for release $1"
+	git merge-base --is-ancestor "$commit" "$release"
 }
 
 export CGO_ENABLED=0

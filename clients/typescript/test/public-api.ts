@@ -97,7 +97,16 @@ export function breaks(released: string[], now: string[]): string[] {
     const written = released.some((old) => old.startsWith(`${owner} interface`)) && !results.includes(owner);
     return written && field && !isOptional(line) && !released.some((old) => subject(old) === subject(line));
   });
-  return [...gone, ...required];
+  const omitted = now.filter((line) => omitsReleasedField(line, released));
+  return [...gone, ...required, ...omitted];
+}
+
+/** Reports whether a released type has lost a field to an Omit. */
+function omitsReleasedField(line: string, released: string[]): boolean {
+  const [, type, keys = ""] = /Omit<(\w+), (.*)>/.exec(line) ?? [];
+  const old = released.find((one) => subject(one) === subject(line));
+  const added = split(keys, "|").filter((key) => old !== undefined && !old.includes(key));
+  return added.some((key) => released.some((one) => subject(one) === `${type}.${key.slice(1, -1)}`));
 }
 
 const isOptional = (item: string) => /^(\.\.\.|(readonly )?[^ (<:]*\?|\w+ = )/.test(item);

@@ -21,6 +21,7 @@ export interface FlowInfo {
     state: "running" | "failed";
 }
 export type Duration = number | string;
+type Fewer = Omit<Options, "order">;
 export declare class Kelpie extends Base {
     #private;
     constructor(options?: Options);
@@ -29,7 +30,7 @@ export declare class Kelpie extends Base {
     close({ force }?: {
         force?: boolean;
     }): Promise<void>;
-    static open(): Kelpie;
+    static open(options: Fewer): Kelpie;
 }
 export declare function define(kind: string, run: (data: unknown) => void): {
     kind: string;
@@ -58,6 +59,7 @@ for (const [old, now, broken] of [
   ["id: string", "id?: string", "FlowInfo.id"],
   ["id: string", "id: string | undefined", "FlowInfo.id"],
   ["number | string", "number", "Duration"],
+  ['"order">', '"order" | "queue">', "Fewer"],
   [" extends Base", "", "Kelpie class"],
   ["constructor(options?", "constructor(options", "Kelpie.constructor"],
   ["constructor(", "private constructor(", "Kelpie.constructor"],
@@ -87,6 +89,7 @@ for (const [old, now] of [
   ["queue?: string", "queue?: string | Queue"],
   ['"failed";', '"failed" | "paused";\n    age: number;'],
   ["number | string", "number | string | Date"],
+  ['"order">', '"order" | "colour">'],
   ["#private;", "send(n: number): void;"],
   ["enqueue<Result>", "enqueue<Result, Input = unknown>"],
   ["job: Job", "job?: Job | string, queue?: string"],
