@@ -48,13 +48,12 @@ func (t *Jobs) Chunk(base queue.Request, spare []Item) Chunk {
 			c.Err = err
 			return c
 		default:
-			r, err := Job(text, base)
-			it := Item{Place: t.place, Request: r, Err: t.locate(text, err)}
-			if err == nil {
+			c.Items = append(c.Items, Item{Place: t.place, Request: base})
+			it := &c.Items[len(c.Items)-1] // a local variable would be allocated for each line
+			if it.Err = t.locate(text, Job(text, &it.Request)); it.Err == nil {
 				it.Warning = PrepareWebhook(&it.Request)
 			}
-			c.Items = append(c.Items, it)
-			size += len(r.Payload)
+			size += len(it.Request.Payload)
 		}
 		if len(c.Items) >= ChunkJobs || size >= chunkBytes || len(c.Items) > 0 && !t.ready() {
 			return c

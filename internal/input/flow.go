@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -16,17 +15,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-var (
-	// stepFields are the fields that a line of a flow has besides JobFields.
-	stepFields = []string{"step", "batch", "after", "inputs", "when", "adds_to"}
-	allFields  = slices.Concat(JobFields, stepFields)
-
-	// notInFlows are the fields of a job that a step cannot have.
-	notInFlows    = []string{"id", "retention", "await", "unique", "unique_for", "unique_while", "on_duplicate", "wait_replicas"}
-	flowFieldList = strings.Join(slices.DeleteFunc(slices.Concat(stepFields, JobFields), func(name string) bool {
-		return slices.Contains(notInFlows, name)
-	}), ", ")
-)
+// stepFields are the fields that a line of a flow has besides those of a job.
+var stepFields = []string{"step", "batch", "after", "inputs", "when", "adds_to"}
 
 // LineError is the fault of one line of a flow. It is an ErrBadInput.
 type LineError struct {
@@ -64,6 +54,7 @@ type flowReader struct {
 	draft *flows.Draft
 	allow func(queue string) error
 	steps map[string]definedStep
+	last  flows.Definition // of the last line; a local variable would be allocated for each line
 }
 
 type definedStep struct {
@@ -88,15 +79,16 @@ func (f *flowReader) line(ctx context.Context, text []byte) error {
 	if err := checkText(text); err != nil {
 		return f.bad(f.lines.locate(text, err))
 	}
-	var d flows.Definition
-	fields, faults := make(fieldValues, 0, 8).read(text, allFields, flowFieldList)
+	f.last = flows.Definition{}
+	d := &f.last
+	fields, faults := make(fieldValues, 0, 8).read(text, InStep)
 	fill(&d.Request, fields, &faults)
-	if fillStep(&d, fields, &faults); faults != nil {
+	if fillStep(d, fields, &faults); faults != nil {
 		return f.bad(faults)
 	}
 	step, defined := f.steps[d.Name]
 	if !defined {
-		return f.define(ctx, d)
+		return f.define(ctx, *d)
 	}
 	d.Request.Kind = step.kind
 	if err := cmp.Or(step.checkJob(d.Name, fields), prepareJob(&d.Request)); err != nil {
@@ -150,8 +142,8 @@ func (s definedStep) checkJob(name string, fields fieldValues) error {
 		return fmt.Errorf(`step %q is defined in %s: for more jobs it needs "batch":true there`, name, s.place.To(s.place))
 	}
 	for _, f := range fields {
-		if field := allFields[f.rank]; f.raw != nil && field != "step" && field != "payload" && field != "payload_base64" {
-			return fmt.Errorf("%s: step %q is defined in %s, and its jobs have only step and payload", field, name, s.place.To(s.place))
+		if f.raw != nil && f.name != "step" && f.name != "payload" && f.name != "payload_base64" {
+			return fmt.Errorf("%s: step %q is defined in %s, and its jobs have only step and payload", f.name, name, s.place.To(s.place))
 		}
 	}
 	return nil
@@ -170,13 +162,9 @@ func (f *flowReader) start(ctx context.Context) (*flows.Flow, error) {
 
 // fillStep puts the stepFields into a definition. The draft checks their values.
 func fillStep(d *flows.Definition, fields fieldValues, faults *FieldErrors) {
-	for _, f := range fields {
-		if f.raw == nil || f.rank < len(JobFields) {
-			continue
-		}
-		name := allFields[f.rank]
-		if err := fillStepField(d, name, f.raw); err != nil {
-			faults.add(name, "%s %s: %v", name, clip(string(f.raw)), err)
+	for i := range fields {
+		if f := &fields[i]; f.raw != nil && slices.Contains(stepFields, f.name) {
+			faults.check(f, fillStepField(d, f.name, f.raw))
 		}
 	}
 	if fields.get("step") == nil {

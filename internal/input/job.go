@@ -7,9 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -40,61 +38,103 @@ type FieldErrors []FieldError
 
 func (e FieldErrors) Error() string { return e[0].Text }
 
+const maxFieldErrors = 25
+
 func (e *FieldErrors) add(field, format string, args ...any) {
-	if len(*e) < len(JobFields) {
+	if len(*e) < maxFieldErrors {
 		*e = append(*e, FieldError{field, fmt.Sprintf(format, args...)})
+	}
+}
+
+// check adds the fault of a value, unless rule is nil.
+func (e *FieldErrors) check(f *fieldValue, rule error) {
+	if rule != nil {
+		e.add(f.name, "%s %s: %v", f.name, clip(string(f.raw)), rule)
 	}
 }
 
 func clip(s string) string { return store.Shorten(s, 120) }
 
-// Job reads one job; base has its defaults. It is stricter than encoding/json: a field
-// must be spelt exactly, and can be there once. The result does not refer to text.
-func Job(text []byte, base queue.Request) (queue.Request, error) {
+// Job reads one job into r, which has its defaults. It is stricter than encoding/json: a field
+// must be spelt exactly, and can be there once. r does not refer to text afterwards.
+func Job(text []byte, r *queue.Request) error {
 	if err := checkText(text); err != nil {
-		return base, err
+		return err
 	}
-	fields, faults := make(fieldValues, 0, 8).read(text, JobFields, fieldList)
-	if fill(&base, fields, &faults); base.Kind == "" && fields.get("kind") == nil {
+	fields, faults := make(fieldValues, 0, 8).read(text, InJob)
+	if fill(r, fields, &faults); r.Kind == "" && fields.get("kind") == nil {
 		faults.add("kind", "kind is missing")
 	}
 	if faults != nil {
-		return base, faults
+		return faults
 	}
-	return base, nil
+	return nil
+}
+
+// baseFields are the fields of a job besides its options.
+var baseFields = []string{"kind", "queue", "payload", "payload_base64"}
+
+// FieldNames returns the names of all fields of a job or a step.
+func FieldNames(in Scope) []string {
+	names := slices.Clone(baseFields)
+	if in == InStep {
+		names = slices.Concat(stepFields, baseFields)
+	}
+	for _, o := range OptionsIn(in) {
+		names = append(names, o.Name)
+	}
+	return names
+}
+
+// rankOf returns the place of a field in baseFields, Options and stepFields, or -1. A step is read
+// with all options of a job, because package flows says why it refuses one.
+func rankOf(name string, in Scope) int {
+	if i := slices.Index(baseFields, name); i >= 0 {
+		return i
+	}
+	for i := range Options {
+		if o := &Options[i]; o.Name == name && o.In&InJob != 0 {
+			return len(baseFields) + i
+		}
+	}
+	if i := slices.Index(stepFields, name); i >= 0 && in == InStep {
+		return len(baseFields) + len(Options) + i
+	}
+	return -1
 }
 
 type fieldValue struct {
-	rank int // in allFields
-	raw  json.RawMessage
+	name string
+	rank int
+	raw  []byte
 }
 
 // fieldValues are the few fields that a job has. A map is slower.
 type fieldValues []fieldValue
 
-// read appends the fields of an object and sorts them. known is a prefix of allFields, and list
-// names them for the user.
-func (all fieldValues) read(object []byte, known []string, list string) (_ fieldValues, faults FieldErrors) {
+// read appends the fields of a job or a step, and sorts them by rank.
+func (all fieldValues) read(object []byte, in Scope) (_ fieldValues, faults FieldErrors) {
 	for name, raw := range Fields(bytes.TrimSpace(object)) {
-		switch rank := slices.Index(known, name); {
+		switch rank := rankOf(name, in); {
+		case len(faults) == maxFieldErrors && rank < 0: // do not list the names for each of many unknown fields
 		case slices.ContainsFunc(all, func(f fieldValue) bool { return f.rank == rank }):
 			faults.add(name, "duplicate field %q", name)
 		case rank < 0:
-			faults.add(clip(name), "unknown field %q: must be one of %s", clip(name), list)
+			faults.add(clip(name), "unknown field %q: must be one of %s", clip(name), strings.Join(FieldNames(in), ", "))
 		case string(raw) == "null" && name != "payload":
-			all = append(all, fieldValue{rank, nil}) // like a missing field
+			all = append(all, fieldValue{name, rank, nil}) // like a missing field
 		default:
-			all = append(all, fieldValue{rank, raw})
+			all = append(all, fieldValue{name, rank, raw})
 		}
 	}
 	slices.SortFunc(all, func(a, b fieldValue) int { return a.rank - b.rank })
 	return all, faults
 }
 
-func (all fieldValues) get(name string) json.RawMessage {
-	for _, f := range all {
-		if allFields[f.rank] == name {
-			return f.raw
+func (all fieldValues) get(name string) []byte {
+	for i := range all {
+		if all[i].name == name {
+			return all[i].raw
 		}
 	}
 	return nil
@@ -133,19 +173,10 @@ func broken(text []byte) error {
 	return fmt.Errorf("%s follows the JSON object", clip(string(bytes.TrimSpace(rest))))
 }
 
-var fieldList = strings.Join(JobFields, ", ")
-
-// JobFields are the fields of a job.
-var JobFields = []string{
-	"kind", "queue", "payload", "payload_base64", "delay", "at", "id", "priority", "max_attempts", "timeout", "retention",
-	"expires", "unique", "unique_for", "unique_while", "on_duplicate", "await", "backoff", "backoff_base", "backoff_max", "wait_replicas",
-	"group", "order",
-}
-
 // fill puts the fields of a job into a request. Their rules are those of the flags.
 func fill(r *queue.Request, fields fieldValues, faults *FieldErrors) {
 	if fields.get("payload_base64") != nil && string(fields.get("payload")) == "null" {
-		fields[slices.IndexFunc(fields, func(f fieldValue) bool { return allFields[f.rank] == "payload" })].raw = nil
+		fields[slices.IndexFunc(fields, func(f fieldValue) bool { return f.name == "payload" })].raw = nil
 	}
 	for _, pair := range [][2]string{{"payload", "payload_base64"}, {"delay", "at"}, {"id", "unique"}} {
 		if fields.get(pair[0]) != nil && fields.get(pair[1]) != nil {
@@ -158,112 +189,35 @@ func fill(r *queue.Request, fields fieldValues, faults *FieldErrors) {
 	if fields.get("unique") == nil { // these flags are defaults for the jobs with a key
 		r.UniqueFor, r.UniqueWhile, r.OnDuplicate = 0, "", ""
 	}
-	for _, f := range fields {
-		name, raw := allFields[f.rank], f.raw
-		if raw == nil || f.rank >= len(JobFields) {
-			continue
-		}
-		if err := fillOne(r, name, raw); err != nil {
-			faults.add(name, "%s %s: %v", name, clip(string(raw)), err)
+	for i := range fields {
+		switch f := &fields[i]; {
+		case f.raw == nil:
+		case f.rank < len(baseFields):
+			faults.check(f, fillBaseField(r, f.name, f.raw))
+		case f.rank < len(baseFields)+len(Options):
+			faults.check(f, Options[f.rank-len(baseFields)].SetJSON(&r.JobOptions, f.raw))
 		}
 	}
 }
 
-// examples are for fields that other programs often write as numbers.
-var examples = map[string]string{
-	"delay": ` such as "90s"`, "timeout": ` such as "90s"`, "retention": ` such as "90s"`, "at": ` such as "2027-01-31T08:30:00Z"`,
-	"expires": ` such as "90s"`, "unique_for": ` such as "90s"`, "unique": ` such as "17"`,
-	"backoff": ` such as "exponential"`, "backoff_base": ` such as "90s"`, "backoff_max": ` such as "90s"`,
-	"group": ` such as "17"`, "order": ` such as "strict"`,
-}
-
-func fillOne(r *queue.Request, name string, raw json.RawMessage) (err error) {
-	switch name {
-	case "payload":
+func fillBaseField(r *queue.Request, name string, raw []byte) (err error) {
+	switch {
+	case name == "payload":
 		r.Payload = bytes.Clone(raw)
-		return nil
-	case "await":
-		r.Await, err = boolean(raw)
-		return err
-	case "priority":
-		n, err := whole(raw, CheckPriority)
-		r.Priority = queue.Priority(n)
-		return err
-	case "max_attempts":
-		r.MaxAttempts, err = whole(raw, CheckAttempts)
-		return err
-	case "wait_replicas":
-		r.WaitReplicas, err = whole(raw, CheckReplicas)
-		return err
-	}
-	if raw[0] != '"' {
-		return errors.New("must be a string" + examples[name])
-	}
-	return fillText(r, name, Unquote(raw))
-}
-
-func fillText(r *queue.Request, name, s string) (err error) {
-	switch name {
-	case "kind":
-		r.Kind, err = s, Rule(queue.CheckName(name, s))
-	case "queue":
-		r.Queue, err = s, Rule(queue.CheckName(name, s))
-	case "id":
-		r.ID, err = s, Rule(queue.CheckID(s))
-	case "payload_base64":
-		if r.Payload, err = base64.StdEncoding.Strict().DecodeString(s); err != nil {
+	case raw[0] != '"':
+		err = errors.New("must be a string")
+	case name == "kind":
+		r.Kind = Unquote(raw)
+		err = Rule(queue.CheckName(name, r.Kind))
+	case name == "queue":
+		r.Queue = Unquote(raw)
+		err = Rule(queue.CheckName(name, r.Queue))
+	default:
+		if r.Payload, err = base64.StdEncoding.Strict().DecodeString(Unquote(raw)); err != nil {
 			err = errors.New("must be base64 with padding")
 		}
-	case "delay":
-		r.Delay, err = Duration(s)
-	case "at":
-		r.At, err = Time(s)
-	case "timeout":
-		r.Timeout, err = Positive(s)
-	case "expires":
-		r.Expires, err = Positive(s)
-	case "group":
-		r.Group, err = Group(s)
-	case "order":
-		r.Order, err = Order(s)
-	case "unique":
-		r.Unique, err = Unique(s)
-	case "unique_for":
-		r.UniqueFor, err = UniqueFor(s)
-	case "unique_while":
-		r.UniqueWhile, err = UniqueWhile(s)
-	case "on_duplicate":
-		r.OnDuplicate, err = Duplicate(s)
-	case "retention":
-		r.Retention, err = Duration(s)
-	case "backoff":
-		r.Backoff.Growth, err = Growth(s)
-	case "backoff_base":
-		r.Backoff.Base, err = BackoffDelay(s)
-	case "backoff_max":
-		r.Backoff.Max, err = BackoffDelay(s)
 	}
 	return err
-}
-
-func boolean(raw json.RawMessage) (bool, error) {
-	if string(raw) != "true" && string(raw) != "false" {
-		return false, errors.New("must be true or false")
-	}
-	return raw[0] == 't', nil
-}
-
-// whole reads a JSON number without a fraction. Some programs write 7 as 7.0.
-func whole(raw json.RawMessage, check func(int64) error) (int, error) {
-	f, err := strconv.ParseFloat(string(raw), 64)
-	switch {
-	case err != nil && raw[0] != '-' && (raw[0] < '0' || raw[0] > '9'):
-		return 0, errors.New("must be a number")
-	case f != math.Trunc(f):
-		return 0, errors.New("must be a whole number")
-	}
-	n := int64(max(-1, min(f, math.MaxInt32))) // no rule allows a larger number
-	return int(n), check(n)
 }
 
 // PrepareWebhook sets the default attempts of a webhook, replaces the group "host:" with that of

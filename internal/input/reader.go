@@ -230,8 +230,8 @@ func (t *Jobs) ready() bool {
 
 // locate gives an error at a byte of the last text its line and position.
 func (t *Jobs) locate(text []byte, err error) error {
-	var b *byteError
-	if !errors.As(err, &b) {
+	b, ok := errors.AsType[*byteError](err)
+	if !ok {
 		return err
 	}
 	before := text[:min(b.offset, len(text))]

@@ -56,7 +56,8 @@ func FuzzJob(f *testing.F) {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		got, err := Job(text, queue.Request{})
+		var got queue.Request
+		err := Job(text, &got)
 		var want map[string]json.RawMessage
 		if err == nil && (json.Unmarshal(text, &want) != nil || want["payload_base64"] == nil && !bytes.Equal(got.Payload, want["payload"])) {
 			t.Errorf("%q has the payload %q, want %q", text, got.Payload, want["payload"])

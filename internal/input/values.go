@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -35,12 +34,10 @@ func Rule(err error) error {
 	return errors.New(text[strings.LastIndex(text, ": ")+len(": "):])
 }
 
-// The ranges of some options of a job.
-var (
-	CheckPriority = Between(0, 9)
-	CheckAttempts = Between(1, queue.MaxMaxAttempts)
-	CheckReplicas = Between(0, math.MaxInt16)
-)
+const maxReplicas = math.MaxInt16
+
+// CheckReplicas checks a number of replicas to wait for.
+var CheckReplicas = Between(0, maxReplicas)
 
 var errDuration = errors.New("must be a duration such as 90s, 1h30m, 2d or 250ms, not negative and at most 100 years (876000h)")
 
@@ -106,16 +103,8 @@ func Time(s string) (time.Time, error) {
 	return time.Time{}, errors.New("must be a time such as 2027-01-31T08:30:00.250Z (RFC 3339)")
 }
 
-// Growth reads one of store.GrowthNames.
-func Growth(s string) (queue.Growth, error) {
-	if !slices.Contains(store.GrowthNames, s) {
-		return "", errors.New("must be quadratic, exponential or constant")
-	}
-	return queue.Growth(s[:1]), nil
-}
-
-// BackoffDelay reads the base or the maximum of a backoff.
-func BackoffDelay(s string) (time.Duration, error) {
+// backoffDelay reads the base or the maximum of a backoff.
+func backoffDelay(s string) (time.Duration, error) {
 	d, err := Positive(s)
 	if err == nil {
 		err = Rule(store.CheckBackoff(queue.Backoff{Base: d}))
@@ -123,19 +112,18 @@ func BackoffDelay(s string) (time.Duration, error) {
 	return d, err
 }
 
-// Duplicates are the values of --on-duplicate.
-var Duplicates = []string{string(queue.DuplicateRefuse), string(queue.DuplicateReplace), string(queue.DuplicateUpdate)}
+func jobID(s string) (string, error) { return s, Rule(queue.CheckID(s)) }
 
-// Unique refuses an empty key, which is most often a variable that was not set.
-func Unique(s string) (string, error) {
+// uniqueKey refuses an empty key, which is most often a variable that was not set.
+func uniqueKey(s string) (string, error) {
 	if s == "" || len(s) > queue.MaxUniqueKey {
 		return "", fmt.Errorf("must be 1 to %d bytes", queue.MaxUniqueKey)
 	}
 	return s, nil
 }
 
-// UniqueFor reads how long a unique key is held.
-func UniqueFor(s string) (time.Duration, error) {
+// uniqueFor reads how long a unique key is held.
+func uniqueFor(s string) (time.Duration, error) {
 	d, err := Positive(s)
 	if err == nil && d > queue.MaxUniqueFor {
 		err = errors.New("must be at most 1 year")
@@ -143,35 +131,8 @@ func UniqueFor(s string) (time.Duration, error) {
 	return d, err
 }
 
-// UniqueWhile reads the state in which a job holds its key.
-func UniqueWhile(s string) (queue.State, error) {
-	if s != string(queue.Waiting) {
-		return "", errors.New("must be waiting")
-	}
-	return queue.Waiting, nil
-}
-
-// Duplicate reads one of Duplicates.
-func Duplicate(s string) (queue.Duplicate, error) {
-	if !slices.Contains(Duplicates, s) {
-		return "", errors.New("must be refuse, replace or update")
-	}
-	return queue.Duplicate(s), nil
-}
-
-// Group reads the name of a group. It refuses an empty one, like Unique.
+// Group reads the name of a group. It refuses an empty one, like uniqueKey.
 func Group(s string) (string, error) { return s, Rule(store.CheckGroup(s)) }
-
-// Orders are the values of --order.
-var Orders = []string{string(queue.OrderStrict), string(queue.OrderSkipDead)}
-
-// Order reads one of Orders.
-func Order(s string) (queue.Order, error) {
-	if !slices.Contains(Orders, s) {
-		return "", errors.New("must be strict or skip-dead")
-	}
-	return queue.Order(s), nil
-}
 
 // Rate reads a rate such as 50/s, or 0 for none.
 func Rate(s string) (queue.Rate, error) {

@@ -12,7 +12,6 @@ import (
 	"net/url"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
@@ -23,31 +22,17 @@ import (
 
 // newJob describes what input.Job reads.
 type newJob struct {
-	Kind         string `json:"kind" doc:"Says which handler runs the job."`
-	Queue        string `json:"queue,omitempty" doc:"Default: the queue of the path or the query, else default."`
-	Await        bool   `json:"await,omitempty" doc:"Keep state and result for an hour after the end, for ?wait=."`
-	ID           string `json:"id,omitempty" doc:"A second job with this id is refused until 10 minutes after the end of the first."`
-	Retention    string `json:"retention,omitempty" doc:"How long the completed job is kept. Default: not at all."`
-	Unique       string `json:"unique,omitempty" doc:"A key that only one job of this kind and queue has at a time."`
-	UniqueFor    string `json:"unique_for,omitempty" doc:"Hold the key at least this long."`
-	UniqueWhile  string `json:"unique_while,omitempty" enum:"waiting" doc:"Hold the key only until the job starts."`
-	OnDuplicate  string `json:"on_duplicate,omitempty" enum:"refuse,replace,update" doc:"What happens if the key is held. Default refuse."`
-	WaitReplicas int    `json:"wait_replicas,omitempty" minimum:"0" maximum:"32767" doc:"The call fails with 504 unless this many replicas of Redis confirm the job."`
-	jobFields
+	Kind  string `json:"kind" doc:"Says which handler runs the job."`
+	Queue string `json:"queue,omitempty" doc:"Default: the queue of the path or the query, else default."`
+	payloadFields
 }
 
-// jobFields are the fields that a step of a flow has too.
-type jobFields struct {
+func (newJob) options() []input.Option { return input.OptionsIn(input.InJob) }
+
+// payloadFields are the payload of a job or a step.
+type payloadFields struct {
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"Up to 1 MiB. Its bytes are kept."`
 	PayloadBase64 []byte          `json:"payload_base64,omitempty" doc:"A payload that is not JSON."`
-	Delay         string          `json:"delay,omitempty" doc:"The job is due after this duration, such as 90s."`
-	At            time.Time       `json:"at,omitempty" doc:"The job is due at this time."`
-	Priority      int             `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"0 to 9, higher runs first. Default 5."`
-	MaxAttempts   int             `json:"max_attempts,omitempty" minimum:"1" doc:"Default 3, for webhooks 10."`
-	Timeout       string          `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
-	Expires       string          `json:"expires,omitempty" doc:"Cancel the job if an attempt would start this long after it was due."`
-	view.Backoff
-	view.Grouping
 }
 
 type enqueued struct {
@@ -107,8 +92,8 @@ func enqueueOne(c *call) error {
 	if err != nil {
 		return err
 	}
-	r, err := input.Job(text, queue.Request{JobOptions: queue.JobOptions{Queue: c.queue()}})
-	if err != nil {
+	r := queue.Request{JobOptions: queue.JobOptions{Queue: c.queue()}}
+	if err := input.Job(text, &r); err != nil {
 		return badJob(err)
 	}
 	if r.Queue != c.queue() {

@@ -38,9 +38,28 @@ func TestEnqueueKeepsPayloadsAndNamesAllFaults(t *testing.T) {
 	c.do(call, `{"kind":"webhook","payload":{}}`).want(201, `"warning"`)
 	c.do(call, `{"kind":"a","payload":"`+strings.Repeat("x", queue.DefaultMaxPayload)+`"}`).want(413, "1048576")
 	documented := slices.Sorted(maps.Keys(c.document().Components.Schemas["NewJob"].Value.Properties))
-	if !slices.Equal(documented, slices.Sorted(slices.Values(input.JobFields))) {
-		t.Errorf("the document has the fields %q, the parser %q", documented, input.JobFields)
+	if !slices.Equal(documented, slices.Sorted(slices.Values(input.FieldNames(input.InJob)))) {
+		t.Errorf("the document has the fields %q, the parser %q", documented, input.FieldNames(input.InJob))
 	}
+}
+
+func TestAScheduleIsReadMoreLenientlyThanAJob(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	for fields, want := range map[string]string{
+		`"priority":7.0`:                        `"priority":7`,
+		`"Priority":7`:                          `"priority":7`,
+		`"priority":1,"priority":7`:             `"priority":7`,
+		`"timeout":"soon","timeout":"1m"`:       `"timeout_ms":60000,`,
+		`"timeout":"1m","timeout":null`:         `"timeout_ms":60000,`,
+		`"timeout":"1m","timeout":""`:           `"timeout_ms":1800000,`,
+		`"group":"","queue":"","priority":null`: `"priority":5`,
+	} {
+		// The check of c.do against the document would refuse these bodies.
+		c.raw(c.request("PUT /v1/schedules/s", strings.NewReader(`{"cron":"@yearly","kind":"a",`+fields+`}`))).want(200, want)
+	}
+	c.do("PUT /v1/schedules/s", `{"cron":"@yearly","kind":"a","retention":"0s","expires":"soon"}`).want(422, "body.retention", "at least 1ms", "body.expires")
+	c.do("PUT /v1/schedules/s", `{"cron":"@yearly","kind":"a","delay":"1s"}`).want(422, "body.delay", "unknown field")
 }
 
 func TestARepeatStoresNothing(t *testing.T) {

@@ -24,8 +24,10 @@ type flowLine struct {
 	Inputs []string `json:"inputs,omitempty" doc:"Like after, and the jobs get the results of these steps."`
 	When   string   `json:"when,omitempty" enum:"completed,ended,failed" doc:"How those steps must have ended. Default completed."`
 	AddsTo []string `json:"adds_to,omitempty" doc:"Steps to which its jobs may add jobs: its own, or batches that wait for it."`
-	jobFields
+	payloadFields
 }
+
+func (flowLine) options() []input.Option { return input.OptionsIn(input.InStep) }
 
 func startFlowRoute() route {
 	return route{

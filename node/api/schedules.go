@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
@@ -38,15 +39,9 @@ type newSchedule struct {
 	Queue         string              `json:"queue,omitempty" doc:"Default: default."`
 	Payload       json.RawMessage     `json:"payload,omitempty" doc:"Up to 64 KiB. Its bytes are kept."`
 	PayloadBase64 []byte              `json:"payload_base64,omitempty" doc:"A payload that is not JSON."`
-	Priority      *int                `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"Default 5."`
-	MaxAttempts   int                 `json:"max_attempts,omitempty" minimum:"1" maximum:"1000000" doc:"Default 3, for webhooks 10."`
-	Timeout       string              `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
-	Retention     string              `json:"retention,omitempty" doc:"How long a completed job is kept. Default 24h."`
-	Expires       string              `json:"expires,omitempty" doc:"Cancel a job that has not started this long after its tick."`
-	Await         bool                `json:"await,omitempty" doc:"Announce the end of each job, for ?wait=."`
-	view.Backoff
-	view.Grouping
 }
+
+func (newSchedule) options() []input.Option { return input.OptionsIn(input.InSchedule) }
 
 func scheduleRoutes() []route {
 	const one = " /v1/schedules/{name}"
@@ -126,22 +121,33 @@ func showSchedule(c *call, s queue.ScheduleInfo) error {
 	return c.reply(http.StatusOK, view.ScheduleDetailOf(s, problem))
 }
 
-func (in newSchedule) schedule(name string) (queue.Schedule, error) {
+// optionValue returns the value of an option in the body of a schedule, or nil. As in
+// encoding/json, the case of a name does not matter, and its last value other than null counts.
+// An empty string is the default.
+func optionValue(body []byte, name string) (value []byte) {
+	for key, raw := range input.Fields(body) {
+		if strings.EqualFold(key, name) && string(raw) != "null" {
+			value = raw
+		}
+	}
+	if string(value) == `""` {
+		return nil
+	}
+	return value
+}
+
+// schedule returns the schedule of a body. in has the fields of that body that are no options.
+func (in newSchedule) schedule(name string, body []byte) (queue.Schedule, error) {
 	var all faults
 	s := queue.Schedule{Name: name, Cron: in.Cron, Zone: in.Zone, Missed: in.Missed, Overlap: in.Overlap}
-	s.Job = queue.Request{Kind: in.Kind, Payload: in.Payload, JobOptions: queue.JobOptions{
-		Queue: cmp.Or(in.Queue, queue.DefaultQueue), Priority: in.Priority, MaxAttempts: in.MaxAttempts, Await: in.Await,
-		Timeout:   parseField(&all, "timeout", in.Timeout, input.Positive),
-		Retention: parseField(&all, "retention", in.Retention, input.Positive),
-		Expires:   parseField(&all, "expires", in.Expires, input.Positive),
-		Group:     parseField(&all, "group", in.Group, input.Group),
-		Order:     in.Order,
-		Backoff: queue.Backoff{
-			Growth: parseField(&all, "backoff", in.Growth, input.Growth),
-			Base:   parseField(&all, "backoff_base", in.Base, input.BackoffDelay),
-			Max:    parseField(&all, "backoff_max", in.Max, input.BackoffDelay),
-		},
-	}}
+	s.Job.Kind, s.Job.Queue, s.Job.Payload = in.Kind, cmp.Or(in.Queue, queue.DefaultQueue), in.Payload
+	for _, o := range in.options() {
+		if raw := optionValue(body, o.Name); raw != nil {
+			if err := o.SetJSON(&s.Job.JobOptions, raw); err != nil {
+				all.add("body."+o.Name, "%s %s: %v", o.Name, store.Shorten(string(raw), 120), err)
+			}
+		}
+	}
 	if in.PayloadBase64 != nil {
 		if s.Job.Payload = in.PayloadBase64; in.Payload != nil && string(in.Payload) != "null" {
 			all.add("body.payload_base64", "payload and payload_base64: give one of them")
@@ -161,11 +167,15 @@ func (in newSchedule) schedule(name string) (queue.Schedule, error) {
 }
 
 func setSchedule(c *call) error {
-	var in newSchedule
-	if err := c.decode(&in); err != nil {
+	body, err := c.readJSON()
+	if err != nil {
 		return err
 	}
-	s, err := in.schedule(c.r.PathValue("name"))
+	var in newSchedule
+	if err := c.unmarshal(body, &in); err != nil {
+		return err
+	}
+	s, err := in.schedule(c.r.PathValue("name"), body)
 	if err := cmp.Or(err, c.mayUse(s.Job.Queue)); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -70,6 +71,9 @@ func (all schemas) ofType(t reflect.Type) *jsonschema.Schema {
 		if all[t] == nil {
 			all[t] = &jsonschema.Schema{Type: "object", Properties: map[string]*jsonschema.Schema{}}
 			all.addFields(all[t], t, false)
+			if body, ok := reflect.Zero(t).Interface().(withOptions); ok {
+				addOptions(all[t], body.options())
+			}
 		}
 		return &jsonschema.Schema{Ref: refPrefix + schemaName(t)}
 	}
@@ -101,6 +105,20 @@ func (all schemas) addFields(s *jsonschema.Schema, t reflect.Type, allOptional b
 				s.Required = append(s.Required, name)
 			}
 		}
+	}
+}
+
+// withOptions is a body that has options of a job besides the fields of its struct.
+type withOptions interface{ options() []input.Option }
+
+func addOptions(s *jsonschema.Schema, options []input.Option) {
+	for _, o := range options {
+		field := &jsonschema.Schema{}
+		if err := json.Unmarshal([]byte(o.Schema), field); err != nil {
+			panic(fmt.Sprintf("schema of option %s: %v", o.Name, err))
+		}
+		field.Enum, field.Description = enumOf(o.Choices), cmp.Or(o.Doc, strings.ToUpper(o.Help[:1])+o.Help[1:]+".")
+		s.Properties[o.Name] = field
 	}
 }
 

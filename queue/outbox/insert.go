@@ -126,14 +126,13 @@ func (t table) encode(r queue.Request, traceparent string) (newRow, error) {
 		return newRow{}, err
 	}
 	var payload, optionsJSON any // NULL
-	o := optionsOf(r.JobOptions)
-	o.Traceparent = traceparent
+	var binary []byte
 	if !utf8.Valid(r.Payload) || bytes.IndexByte(r.Payload, 0) >= 0 { // a text column cannot hold it
-		o.PayloadBase64 = r.Payload
+		binary = r.Payload
 	} else if len(r.Payload) > 0 {
 		payload = string(r.Payload)
 	}
-	text, err := o.text()
+	text, err := writeOptions(&r.JobOptions, binary, traceparent)
 	if text != "" {
 		optionsJSON = text
 	}

@@ -5,71 +5,35 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 var errWaitReplicas = errors.New("a row cannot wait for replicas; set the replicas of the relay")
 
-// options is the column of that name. It has the fields of a job file, so a new option of jobs needs
-// no new column.
-type options struct {
-	PayloadBase64 []byte          `json:"payload_base64,omitempty"`
-	ID            string          `json:"id,omitempty"`
-	Delay         duration        `json:"delay,omitempty"`
-	At            time.Time       `json:"at,omitzero"`
-	Priority      *int            `json:"priority,omitempty"`
-	MaxAttempts   int             `json:"max_attempts,omitempty"`
-	Backoff       string          `json:"backoff,omitempty"`
-	BackoffBase   duration        `json:"backoff_base,omitempty"`
-	BackoffMax    duration        `json:"backoff_max,omitempty"`
-	Timeout       duration        `json:"timeout,omitempty"`
-	Retention     duration        `json:"retention,omitempty"`
-	Await         bool            `json:"await,omitempty"`
-	Expires       duration        `json:"expires,omitempty"`
-	Group         string          `json:"group,omitempty"`
-	Order         queue.Order     `json:"order,omitempty"`
-	Unique        string          `json:"unique,omitempty"`
-	UniqueFor     duration        `json:"unique_for,omitempty"`
-	UniqueWhile   queue.State     `json:"unique_while,omitempty"`
-	OnDuplicate   queue.Duplicate `json:"on_duplicate,omitempty"`
-	Traceparent   string          `json:"traceparent,omitempty"`
-}
-
-// duration is written in whole milliseconds, as Redis stores it.
-type duration time.Duration
-
-func (d duration) MarshalText() ([]byte, error) {
-	return []byte((time.Duration(store.Millis(time.Duration(d))) * time.Millisecond).String()), nil
-}
-
-func optionsOf(j queue.JobOptions) options {
-	o := options{
-		ID: j.ID, Delay: duration(max(j.Delay, 0)), At: j.At.UTC(), Priority: j.Priority, MaxAttempts: j.MaxAttempts,
-		BackoffBase: duration(j.Backoff.Base), BackoffMax: duration(j.Backoff.Max),
-		Timeout: duration(j.Timeout), Retention: duration(j.Retention), Await: j.Await, Expires: duration(j.Expires),
-		Group: j.Group, Order: j.Order,
-		Unique: j.Unique, UniqueFor: duration(j.UniqueFor), UniqueWhile: j.UniqueWhile, OnDuplicate: j.OnDuplicate,
-	}
-	for _, name := range store.GrowthNames {
-		if j.Backoff.Growth != "" && strings.HasPrefix(name, string(j.Backoff.Growth)) {
-			o.Backoff = name
+// writeOptions returns the column options, or "" if it has no field. It has the fields of a job
+// file, so a new option of jobs needs no new column. binary is a payload that is not text.
+func writeOptions(j *queue.JobOptions, binary []byte, traceparent string) (string, error) {
+	fields := map[string]any{}
+	for i := range input.Options {
+		if o := &input.Options[i]; o.In&input.InJob != 0 {
+			if v := o.Get(j); v != nil {
+				fields[o.Name] = v
+			}
 		}
 	}
-	return o
-}
-
-// text returns the JSON, or "" if no option is set.
-func (o options) text() (string, error) {
-	b, err := json.Marshal(o)
-	if len(b) <= len("{}") {
-		return "", err
+	if binary != nil {
+		fields["payload_base64"] = binary
 	}
-	return string(b), err
+	if traceparent != "" {
+		fields["traceparent"] = traceparent
+	}
+	if len(fields) == 0 {
+		return "", nil
+	}
+	text, err := json.Marshal(fields)
+	return string(text), err
 }
 
 // readOptions adds the column options to a request, and returns its traceparent.
@@ -85,7 +49,7 @@ func readOptions(text []byte, r *queue.Request) (traceparent string, err error) 
 			return "", err
 		}
 	}
-	if *r, err = input.Job(text, *r); err == nil && r.WaitReplicas != 0 {
+	if err = input.Job(text, r); err == nil && r.WaitReplicas != 0 {
 		err = fmt.Errorf("wait_replicas: %w", errWaitReplicas)
 	}
 	return traceparent, err

@@ -33,7 +33,7 @@ func TestEachJobOptionSurvivesARow(t *testing.T) {
 	}
 	for name, ok := range covered {
 		if !ok {
-			t.Errorf("no sample has the option %s: add it here and to the type options", name)
+			t.Errorf("no sample has the option %s: add it here and to input.Options", name)
 		}
 	}
 }

@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
@@ -36,10 +39,12 @@ with --group host: gets the group of its receiver. With --order the jobs of a gr
 after the other, also through retries. After a dead job, strict blocks the group until you
 retry or remove that job, and skip-dead goes on.
 
-Many jobs: --file reads one JSON object a line (- is stdin), with the fields kind, queue,
-payload (any JSON value, stored byte for byte) or payload_base64, delay ("90s") or at (RFC
-3339), id, priority, max_attempts, backoff, backoff_base, backoff_max, timeout, retention,
-await, expires, group, order, unique, unique_for, unique_while, on_duplicate and wait_replicas.
+Many jobs: --file reads one JSON object a line (- is stdin), with these fields:
+
+%s
+
+The payload is any JSON value, and is stored byte for byte; payload_base64 can replace it. The
+other fields take the values of their flags: a delay such as "90s", or at in RFC 3339.
 A JSON array of such objects, and objects over several lines, are accepted, too. The other flags
 are defaults for fields that are missing or null. An unknown, duplicate or misspelt field is an error.
 
@@ -74,8 +79,6 @@ const enqueueExample = `  kelpie enqueue --kind email.send --queue mail '{"to":"
 type enqueueFlags struct {
 	connect.Connection
 	request     queue.Request
-	attempts    *int
-	replicas    *int
 	payloadFile string
 	file        string
 	existsOK    bool
@@ -89,14 +92,14 @@ func NewEnqueue() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "enqueue --kind KIND [PAYLOAD] | enqueue --file PATH",
 		Short:   "Add one job, or many from a file",
-		Long:    enqueueHelp,
+		Long:    fmt.Sprintf(enqueueHelp, fieldsHelp()),
 		Example: enqueueExample,
 		Args:    cli.MaxArgs(1),
 		RunE:    cli.Run(f.run),
 	}
 	f.Connection.AddFlags(cmd)
-	f.jobFlags(cmd)
 	fs := cmd.Flags()
+	addJobFlags(fs, input.InJob, &f.request)
 	fs.StringVar(&f.payloadFile, "payload-file", "", "`PATH` of the payload of one job; - is stdin")
 	fs.StringVar(&f.file, "file", "", "`PATH` of many jobs, one JSON object a line or a JSON array; - is stdin")
 	fs.BoolVar(&f.existsOK, "exists-ok", false, "a job whose id exists counts as stored: its id is printed, and the exit code is 0")
@@ -108,39 +111,34 @@ func NewEnqueue() *cobra.Command {
 	return cmd
 }
 
-func (f *enqueueFlags) jobFlags(cmd *cobra.Command) {
-	r, fs := &f.request, cmd.Flags()
+// ChoicesKey annotates a flag with the values that it allows.
+const ChoicesKey = "kelpie-choices"
+
+// addJobFlags adds the flags for the kind, the queue and the options of a job or a schedule.
+func addJobFlags(fs *pflag.FlagSet, in input.Scope, r *queue.Request) {
 	fs.VarP(cli.NameFlag(&r.Kind, "kind", ""), "kind", "k", "kind of the job: says which handler runs it")
 	fs.VarP(cli.NameFlag(&r.Queue, "queue", queue.DefaultQueue), "queue", "q", "queue")
-	fs.Var(cli.DurationFlag(&r.Delay, ""), "delay", "due that long from now, by Redis's clock, such as 90s, 1h30m or 2d")
-	fs.Var(cli.TimeFlag(&r.At), "at", "due at that time, such as 2027-01-31T08:30:00.250Z; at once if it has passed")
-	fs.Var(cli.ValueFlag(&r.ID, "ID", "", cli.ParseID), "id", "id; a second job with this id is refused until 10 minutes after the end of the first one. For recurring work use --unique (default: a new id)")
-	fs.Var(cli.IntFlag(&r.Priority, input.CheckPriority), "priority", "0 to 9, higher runs first (default 5)")
-	fs.Var(cli.IntFlag(&f.attempts, input.CheckAttempts), "max-attempts", "maximum attempts (default 3, for webhooks 10); with 1 the job is dead when its node dies or stops")
-	fs.Var(cli.ValueFlag(&r.Backoff.Growth, "GROWTH", "", input.Growth), "backoff", "how the wait between attempts grows: quadratic, exponential or constant (default quadratic)")
-	fs.Var(cli.ValueFlag(&r.Backoff.Base, "DURATION", "", input.BackoffDelay), "backoff-base", "first wait between attempts (default 1s)")
-	fs.Var(cli.ValueFlag(&r.Backoff.Max, "DURATION", "", input.BackoffDelay), "backoff-max", "longest wait between attempts (default 24h)")
-	fs.Var(cli.IntFlag(&f.replicas, input.CheckReplicas), "wait-replicas", "fail unless that many replicas of Redis confirm the job; it is stored all the same (default 0)")
-	fs.Var(cli.PositiveFlag(&r.Timeout, ""), "timeout", "time for one attempt (default 30m)")
-	fs.Var(cli.DurationFlag(&r.Retention, ""), "retention", "how long the completed job is kept (default: not at all)")
-	fs.BoolVar(&r.Await, "await", false, "announce the end of the job, and keep its state and result for --retention or 1h")
-	fs.Var(cli.PositiveFlag(&r.Expires, ""), "expires", "cancel the job if an attempt would start that long after it was due (default: no expiry)")
-	fs.Var(cli.ValueFlag(&r.Group, "KEY", "", input.Group), "group", "group of the job, such as a tenant; for a webhook, host: is the group of its receiver")
-	fs.Var(cli.ValueFlag(&r.Order, "ORDER", "", input.Order), "order", "run the jobs of the group one after the other: strict stops at a dead job, skip-dead goes on")
-	fs.Var(cli.ValueFlag(&r.Unique, "KEY", "", input.Unique), "unique", "key that only one job of this kind and queue has at a time")
-	fs.Var(cli.ValueFlag(&r.UniqueFor, "DURATION", "", input.UniqueFor), "unique-for", "hold the key at least that long, even after the job has ended")
-	fs.Var(cli.ValueFlag(&r.UniqueWhile, "STATE", "", input.UniqueWhile), "unique-while", "waiting: hold the key only until the job starts")
-	fs.Var(cli.ValueFlag(&r.OnDuplicate, "POLICY", "", input.Duplicate), "on-duplicate", "if the key is held: refuse the job (default), replace the waiting one, or update it and keep its due time")
+	for _, o := range input.OptionsIn(in) {
+		set := func(s string) (string, error) { return s, o.Set(&r.JobOptions, s) }
+		f := fs.VarPF(cli.ValueFlag(new(string), o.Word, "", set), strings.ReplaceAll(o.Name, "_", "-"), "", o.Help)
+		f.Annotations = map[string][]string{ChoicesKey: o.Choices}
+		if o.Word == "bool" {
+			f.NoOptDefVal = "true"
+		}
+	}
+}
+
+// fieldsHelp lists the fields of a job file, a few a line.
+func fieldsHelp() string {
+	var lines []string
+	for names := range slices.Chunk(input.FieldNames(input.InJob), 8) {
+		lines = append(lines, "  "+strings.Join(names, ", "))
+	}
+	return strings.Join(lines, ",\n")
 }
 
 func (f *enqueueFlags) run(cmd *cobra.Command, args []string) error {
 	f.request.Await = f.request.Await || f.wait
-	if f.attempts != nil {
-		f.request.MaxAttempts = *f.attempts
-	}
-	if f.replicas != nil {
-		f.request.WaitReplicas = *f.replicas
-	}
 	if err := f.check(cmd, args); err != nil {
 		return err
 	}

@@ -40,18 +40,12 @@ func ScheduleFlags() (*pflag.FlagSet, func(name string, payload []byte) (queue.S
 }
 
 func (f *scheduleFlags) flags() *pflag.FlagSet {
-	s, fs, job := &f.schedule, pflag.NewFlagSet("", pflag.ContinueOnError), &cobra.Command{}
+	s, fs := &f.schedule, pflag.NewFlagSet("", pflag.ContinueOnError)
 	fs.StringVar(&s.Cron, "cron", "", "when to run, an `EXPRESSION` such as '30 2 * * *' or '@every 15s'")
 	fs.StringVar(&s.Zone, "zone", "UTC", zoneHelp)
 	fs.StringVar((*string)(&s.Missed), "missed", "once", "`POLICY` for ticks that are more than 10s late: once runs the latest, skip none, all the last 100")
 	fs.StringVar((*string)(&s.Overlap), "overlap", "allow", "`POLICY` while the previous job has not ended: allow another job, skip the tick, or replace that job")
-	fs.Var(cli.PositiveFlag(&f.request.Retention, ""), "retention", "how long a completed job is kept (default 24h)")
-	fs.Var(cli.PositiveFlag(&f.request.Expires, ""), "expires", "cancel a job that has not started this long after its tick (default: no expiry)")
-	fs.BoolVar(&f.request.Await, "await", false, "announce the end of each job to those who wait for it")
-	f.jobFlags(job)
-	for _, name := range []string{"kind", "queue", "priority", "max-attempts", "backoff", "backoff-base", "backoff-max", "timeout", "group", "order"} {
-		fs.AddFlag(job.Flags().Lookup(name))
-	}
+	addJobFlags(fs, input.InSchedule, &f.request)
 	return fs
 }
 
@@ -60,9 +54,6 @@ func (f *scheduleFlags) build(name string, payload []byte) (queue.Schedule, erro
 	s := f.schedule
 	s.Name, s.Job = name, f.request
 	s.Job.Payload = payload
-	if f.attempts != nil {
-		s.Job.MaxAttempts = *f.attempts
-	}
 	if err := s.Check(); err != nil {
 		return s, err
 	}

@@ -22,8 +22,6 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -189,7 +187,7 @@ func completeAll(cmd *cobra.Command) {
 
 func completionOf(f *pflag.Flag) cobra.CompletionFunc {
 	what, _ := pflag.UnquoteUsage(f)
-	from, fixed := knownFlags[f.Name], fixedWords[f.Name]
+	from, fixed := knownFlags[f.Name], slices.Concat(fixedWords[f.Name], f.Annotations[jobs.ChoicesKey])
 	switch {
 	case f.Value.Type() == "bool", what == "PATH", what == "FILE", what == "FOLDER":
 		return nil
@@ -205,14 +203,10 @@ func completionOf(f *pflag.Flag) cobra.CompletionFunc {
 	return cobra.NoFileCompletions
 }
 
-// fixedWords are the possible values of flags.
+// fixedWords are the possible values of flags, besides those of job options.
 var fixedWords = map[string][]string{
 	"state":         jobs.StateNames(queue.States),
 	"reason":        queue.Reasons,
-	"on-duplicate":  input.Duplicates,
-	"backoff":       store.GrowthNames,
-	"order":         input.Orders,
-	"unique-while":  {"waiting"},
 	"missed":        {"once", "skip", "all"},
 	"overlap":       {"allow", "skip", "replace"},
 	"role":          cli.Map(access.Roles, access.Role.String),

@@ -1,0 +1,142 @@
+package input
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+type job = queue.JobOptions
+
+// Value reads and writes the value of an option. Each function below makes it for one type, and
+// takes a function that returns the address of the option's field.
+type Value struct {
+	Word    string   // stands for the value in the help, such as DURATION; "bool" for a flag without a value
+	Choices []string // the allowed values, or nil
+	Schema  string   // the JSON Schema, without choices and description
+
+	Set     func(j *job, text string) error // reads the text of a flag
+	SetJSON func(j *job, raw []byte) error  // reads valid JSON other than null
+	Get     func(j *job) any                // returns the value for JSON, or nil if it is not set
+}
+
+// newValue makes a Value that counts as set unless its field is zero.
+func newValue[T any](word, schema string, field func(*job) *T, parse func(string) (T, error), decode func([]byte) (T, error), encode func(T) any) Value {
+	return Value{
+		Word: word, Schema: schema,
+		Set:     func(j *job, text string) (err error) { *field(j), err = parse(text); return err },
+		SetJSON: func(j *job, raw []byte) (err error) { *field(j), err = decode(raw); return err },
+		Get: func(j *job) any {
+			if reflect.ValueOf(field(j)).Elem().IsZero() {
+				return nil
+			}
+			return encode(*field(j))
+		},
+	}
+}
+
+const stringSchema = `{"type":"string"}`
+
+// quoted reads a JSON string with parse. The example helps those who write a number.
+func quoted[T any](example string, parse func(string) (T, error)) func([]byte) (T, error) {
+	return func(raw []byte) (v T, _ error) {
+		if raw[0] != '"' {
+			return v, fmt.Errorf("must be a string such as %q", example)
+		}
+		return parse(Unquote(raw))
+	}
+}
+
+func asIs[T any](v T) any { return v }
+
+func key(word string, parse func(string) (string, error), field func(*job) *string) Value {
+	return newValue(word, stringSchema, field, parse, quoted("17", parse), asIs)
+}
+
+// duration is written in whole milliseconds, as Redis stores it. A negative one counts as not set.
+func duration(parse func(string) (time.Duration, error), field func(*job) *time.Duration) Value {
+	return newValue("DURATION", stringSchema, field, parse, quoted("90s", parse), func(d time.Duration) any {
+		if d < 0 {
+			return nil
+		}
+		return (time.Duration(store.Millis(d)) * time.Millisecond).String()
+	})
+}
+
+func timestamp(field func(*job) *time.Time) Value {
+	return newValue("TIME", `{"type":"string","format":"date-time"}`, field, Time, quoted("2027-01-31T08:30:00Z", Time), func(t time.Time) any {
+		if t.IsZero() { // in any zone
+			return nil
+		}
+		return t.UTC()
+	})
+}
+
+// choice is one of some names. stored converts a name for the field.
+func choice[T comparable](word string, names []string, stored func(string) T, field func(*job) *T) Value {
+	last := len(names) - 1
+	rule := errors.New("must be " + strings.TrimPrefix(strings.Join(names[:last], ", ")+" or "+names[last], " or "))
+	parse := func(s string) (v T, _ error) {
+		if !slices.Contains(names, s) {
+			return v, rule
+		}
+		return stored(s), nil
+	}
+	v := newValue(word, stringSchema, field, parse, quoted(names[0], parse), func(v T) any {
+		if i := slices.IndexFunc(names, func(name string) bool { return stored(name) == v }); i >= 0 {
+			return names[i]
+		}
+		return v // the reader will refuse it
+	})
+	v.Choices = names
+	return v
+}
+
+func asName[T ~string](name string) T { return T(name) }
+
+func asGrowth(name string) queue.Growth { return queue.Growth(name[:1]) }
+
+// integer is a whole number in an inclusive range from 0 up. stored converts it for the field.
+func integer[T any](least, most int64, stored func(int) T, field func(*job) *T) Value {
+	check := Between(least, most)
+	parse := func(s string) (T, error) {
+		n, err := strconv.ParseInt(s, 10, 64)
+		if err != nil {
+			n = -1 // the error names the range
+		}
+		return stored(int(n)), check(n)
+	}
+	decode := func(raw []byte) (v T, _ error) { // some programs write 7 as 7.0
+		f, err := strconv.ParseFloat(string(raw), 64)
+		switch {
+		case err != nil && raw[0] != '-' && (raw[0] < '0' || raw[0] > '9'):
+			return v, errors.New("must be a number")
+		case f != math.Trunc(f):
+			return v, errors.New("must be a whole number")
+		}
+		n := int64(max(-1, min(f, math.MaxInt32))) // no rule allows a larger number
+		return stored(int(n)), check(n)
+	}
+	return newValue("N", fmt.Sprintf(`{"type":"integer","format":"int64","minimum":%d,"maximum":%d}`, least, most), field, parse, decode, asIs)
+}
+
+func asInt(n int) int { return n }
+
+func toggle(field func(*job) *bool) Value {
+	return newValue("bool", `{"type":"boolean"}`, field, strconv.ParseBool, boolean, asIs)
+}
+
+func boolean(raw []byte) (bool, error) {
+	if string(raw) != "true" && string(raw) != "false" {
+		return false, errors.New("must be true or false")
+	}
+	return raw[0] == 't', nil
+}
