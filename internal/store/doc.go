@@ -17,6 +17,16 @@
 // says what a repeated call returns (AGAIN), and gives the reasons for its form (WHY). A turn is
 // a sequence number, and a place is one of the keys that hold the ids of jobs.
 //
+// # Writing a script
+//
+//   - A script gets a variable for each key of its header, and the functions of prelude.lua,
+//     transitions.lua and lanes.lua that it uses.
+//   - Give letters and numbers a name, outside of any block: local VERB_DEAD = 'D'. A name in
+//     capitals with an underscore is replaced by its value when the script is loaded.
+//   - Lua allows 200 local variables in a function. A test keeps 30 of them free in the exchange.
+//   - Planted bugs quote lines of the scripts. After a change of such a line, the tests of queue,
+//     node, chaos/selftest and chaos/model fail until the quote is updated.
+//
 // # Claims and sequence numbers
 //
 // A claim gives a job a token, "<fence> <session>". The fence rises with every claim of the
