@@ -153,6 +153,13 @@ func newRun(ctx context.Context, o Options) (*run, error) {
 		return nil, err
 	}
 	o.Dir, o.Draw.Foreign = dir, o.Redis != ""
+	for _, program := range []*string{&o.Kelpie, &o.OldKelpie} {
+		if strings.Contains(*program, "/") { // the nodes start in another folder
+			if *program, err = filepath.Abs(*program); err != nil {
+				return nil, err
+			}
+		}
+	}
 	plan, left, err := o.Scenario.Plan(o.Draw)
 	if err != nil {
 		return nil, err
