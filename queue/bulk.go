@@ -30,18 +30,22 @@ func (c *Client) Count(ctx context.Context, queue string, s State, f Filter) (in
 	if err := c.checkBulk(ctx, queue, s, f, States); err != nil {
 		return 0, store.Wrap("count", queue, "", err)
 	}
+	counted := store.IDSetOf(ctx)
 	if !f.reads() && len(f.IDs) == 0 {
 		n, err := c.size(ctx, queue, s)
 		if f.Limit > 0 {
 			n = min(n, int64(f.Limit))
 		}
-		return n, store.Wrap("count", queue, "", err)
+		if err != nil || n == 0 || !counted.Reserve(n) {
+			return n, store.Wrap("count", queue, "", err)
+		}
 	}
 	n := int64(0)
 	for part, err := range c.walk(ctx, queue, s, f) {
 		if err != nil {
 			return n, store.Wrap("count", queue, "", err)
 		}
+		counted.Add(queue, s, part.fit)
 		if n += int64(len(part.fit)); f.Limit > 0 && n >= int64(f.Limit) {
 			return int64(f.Limit), nil
 		}
@@ -142,6 +146,7 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 		for part, err := range c.walk(ctx, b.queue, b.state, b.filter) {
 			p.IDs, p.Failed = nil, part.failed
 			if err == nil {
+				part.fit = store.IDSetOf(ctx).Keep(b.queue, b.state, part.fit)
 				err = b.step(ctx, &p, part)
 			}
 			if !yield(p, store.Wrap(b.op, b.queue, "", err)) || err != nil {

@@ -89,6 +89,39 @@ func TestAnActionKeepsToTheConfirmedJobs(t *testing.T) {
 	}
 }
 
+// An older job enters the state while the question is open, and is first in line there.
+func TestAnUncountedJobDoesNotReplaceACountedOne(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	for _, c := range []bulkCase{
+		{"jobs remove --all --state delayed", "remove", queue.Delayed},
+		{"jobs remove --all --state waiting", "remove", queue.Waiting},
+		{"jobs cancel --all --state active", "cancel", queue.Active},
+	} {
+		for way, ask := range map[string]wayIn{"command line": askInTerminal, "dashboard": askDashboard} {
+			t.Run(way+"/"+c.command, func(t *testing.T) {
+				s, ctx := newMailQueue(t, server), t.Context()
+				counted := s.add(c.state, 3, 1)
+				older := s.add(map[queue.State]queue.State{queue.Delayed: queue.Waiting, queue.Waiting: queue.Dead, queue.Active: queue.Waiting}[c.state], 1, 9)
+				confirm := ask(s, c, 3)
+				testkit.Must(s.c.Remove(ctx, "mail", counted[0], true))
+				switch c.state {
+				case queue.Delayed:
+					testkit.Must(s.c.Reschedule(ctx, "mail", older[0], time.Minute, time.Time{}))
+				case queue.Waiting:
+					testkit.Check(t, s.c.Retry(ctx, "mail", older)[0].Err)
+				case queue.Active:
+					testkit.Must(s.session.Fetch(ctx, "mail", store.Fetch{Want: 1}))
+				}
+				confirm()
+				if got, other := s.changed(counted[1:], c.state), s.changed(older, c.state); got != 2 || other != 0 {
+					t.Errorf("changed %d of the 2 counted jobs that were left, and %d others", got, other)
+				}
+			})
+		}
+	}
+}
+
 // A retried job was not among the waiting jobs of the question, although it is older.
 func TestTheCommandLineLeavesOutAJobThatReturnsToWaiting(t *testing.T) {
 	t.Parallel()

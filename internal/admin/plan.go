@@ -21,6 +21,9 @@ type Plan struct {
 	Parts  []Part
 	Words  string // the filter, for the audit log
 
+	// Counted, if set, gets the jobs that Count finds, and Apply changes no others. Without it, an
+	// older job that enters a state after the count can take the place of a counted one.
+	Counted *store.IDSet
 	// Brief lets an entry name its job if the plan has only one. It also joins more than 20 entries
 	// into one, so that the action cannot flush the audit log.
 	Brief bool
@@ -85,7 +88,7 @@ func (o Operator) Count(ctx context.Context, p Plan) (_ Plan, err error) {
 		if !ok {
 			break
 		}
-		if part.Jobs, err = o.Client.Count(ctx, part.Queue, part.State, f); err != nil {
+		if part.Jobs, err = o.Client.Count(store.WithIDSet(ctx, p.Counted), part.Queue, part.State, f); err != nil {
 			return Plan{}, err
 		} else if part.Jobs == 0 {
 			continue
@@ -149,7 +152,7 @@ func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 			}
 			ctx, first := ctx, len(entries)
 			if part.Jobs > 0 {
-				ctx = store.WithSnapshot(ctx, part.end)
+				ctx = store.WithIDSet(store.WithSnapshot(ctx, part.end), p.Counted)
 			}
 			for progress, err := range p.Action.all(o.Client, ctx, part.Queue, part.State, f) {
 				if len(progress.IDs) > 0 {

@@ -54,7 +54,7 @@ func (a jobAction) serve(r *request) error {
 		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
 	}
 	plan, err := r.operator().Count(r.ctx, admin.Plan{
-		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: strings.Join(r.conditions(f), ", "), Brief: true,
+		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: strings.Join(r.conditions(f), ", "), Brief: true, Counted: store.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
 	})
 	asks, warning := !r.confirmed() || plan.Exceeds(store.ParseInt(r.value("expect"))), ""
@@ -74,6 +74,7 @@ func (a jobAction) serve(r *request) error {
 		if err != nil {
 			return err
 		}
+		q.Hidden.Set("counted", plan.Counted.String())
 		q.Hidden.Set("asked", strconv.FormatInt(now.UnixMilli(), 10))
 		if q.Text += note; note != "" {
 			q.Hidden.Set("skip", strings.Join(skipped, " "))
@@ -86,9 +87,13 @@ func (a jobAction) serve(r *request) error {
 	return a.apply(r, plan, note)
 }
 
-// keepToAnswer limits a plan to the number of jobs that the user has confirmed. Unless they were
-// selected one by one, it also leaves out those that came after the question.
+// jobsInForm is how many jobs the form of a question can name. Each takes 11 bytes.
+const jobsInForm = 5000
+
+// keepToAnswer limits a plan to the jobs that the user has confirmed. Of more than jobsInForm it
+// knows only the number, and the time of the question.
 func (r *request) keepToAnswer(plan *admin.Plan) error {
+	plan.Counted = store.ParseIDSet(r.value("counted"))
 	plan.Filter.Limit = int(max(store.ParseInt(r.value("expect")), 0))
 	if text := r.value("limit"); text != "" {
 		limit, err := strconv.Atoi(strings.ReplaceAll(text, ",", ""))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"strconv"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
@@ -13,7 +14,7 @@ import (
 )
 
 // bulkAction is an action on all jobs of some queues and states that match a filter. It
-// holds one batch in memory.
+// holds one batch in memory, and a hash of each job that it has asked about.
 type bulkAction struct {
 	actionRun
 	queues []string
@@ -72,6 +73,9 @@ func (m *bulkAction) run(ctx context.Context) error {
 		m.warnOfCrashes(ctx, q, f)
 	}
 	plan := admin.Plan{Action: m.action, Filter: f, Parts: admin.Parts(m.queues, m.states...), Words: m.filter.selection().Words()}
+	if !m.confirm.Yes && !m.confirm.DryRun {
+		plan.Counted = store.NewIDSet(math.MaxInt64)
+	}
 	m.total = -1
 	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) {
 		counted, err := m.operator.Count(ctx, plan)
@@ -165,7 +169,7 @@ func (m *bulkAction) end(ctx context.Context) error {
 		return m.stdoutError(err)
 	}
 	if left := m.total - m.done.sum() - m.failed; left > 0 && !m.confirm.Yes {
-		defer m.say("left out " + cli.CountJobs(left, "counted") + ": a job has changed its state since the question, or only its id is left")
+		defer m.say("left out " + cli.CountJobs(left, "counted") + ": a job has changed its state since the question. Run the command again to see what is left")
 	}
 	if m.done.sum() == 0 && m.failed == 0 {
 		m.say("no such jobs: nothing to " + m.action.Name)
