@@ -1,10 +1,11 @@
 #!/bin/sh
-# Builds the program of "make demo". It is quick to build and slower than bin/kelpie.
+# Builds the program of "make demo". It is quick to build, runs slower than bin/kelpie, and lacks
+# SQLite and the export of traces.
 set -eu
 cd "$(dirname "$0")/.."
 . .ci/quick.sh
 export CGO_ENABLED=0
 
 [ -x .cache/demo/kelpie ] || echo "Compiling the demo: the first time takes about two minutes." >&2
-quick_compile ./cmd/kelpie >&2
-GOGC=400 quick_go build '-ldflags=-s -w' -o .cache/demo/kelpie ./cmd/kelpie
+quick_compile -tags demo ./cmd/kelpie >&2
+GOGC=400 quick_go build -tags demo '-ldflags=-s -w' -o .cache/demo/kelpie ./cmd/kelpie

@@ -14,9 +14,6 @@ import (
 	"github.com/go-logr/logr"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
-	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 
@@ -48,7 +45,7 @@ func Start(o Options) (stop func()) {
 	otel.SetLogger(logr.New(w))
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { w.Error(err, "") }))
 	ctx := context.Background()
-	client, err := otlptrace.New(ctx, newClient(o.Retry))
+	client, err := newExporter(ctx, o.Retry)
 	if err != nil {
 		w.warnf("%v; traces are off", err)
 		return func() {}
@@ -70,19 +67,6 @@ func Start(o Options) (stop func()) {
 			w.warnf("the collector did not answer within %v; the last spans may be lost", FlushTimeout)
 		}
 	}
-}
-
-func newClient(retry bool) otlptrace.Client {
-	policy := otlptracehttp.RetryConfig{Enabled: retry, InitialInterval: time.Second, MaxInterval: 2 * time.Second, MaxElapsedTime: 5 * time.Second}
-	overGRPC := []otlptracegrpc.Option{otlptracegrpc.WithRetry(otlptracegrpc.RetryConfig(policy))}
-	overHTTP := []otlptracehttp.Option{otlptracehttp.WithRetry(policy)}
-	if env(exporterVariable("ENDPOINT")) == "" { // the standard's default is http://localhost, but the SDK's is https
-		overGRPC, overHTTP = append(overGRPC, otlptracegrpc.WithInsecure()), append(overHTTP, otlptracehttp.WithInsecure())
-	}
-	if env(exporterVariable("PROTOCOL")) == "grpc" {
-		return otlptracegrpc.NewClient(overGRPC...)
-	}
-	return otlptracehttp.NewClient(overHTTP...)
 }
 
 // Parent returns ctx with the span that the variable TRACEPARENT names.
