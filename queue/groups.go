@@ -80,15 +80,7 @@ func (o *JobOptions) appendGroup(b []byte) []byte {
 // LimitRate sets how many attempts of a queue may start in a time, over all nodes. The zero Rate
 // removes the limit. The errors are those of Pause.
 func (c *Client) LimitRate(ctx context.Context, queue string, r Rate) error {
-	if err := store.CheckRate("rate", r); err != nil {
-		return err
-	}
-	return c.configure(ctx, "limit", queue, "", "", "", store.EncodeRate(r), "")
-}
-
-// configure sends the arguments of configure.lua.
-func (c *Client) configure(ctx context.Context, op, queue, group, limit, rate, third, paused string) error {
-	return c.change(ctx, op, queue, &command{script: store.ConfigureScript, args: []any{group, limit, rate, third, paused}})
+	return c.SetLimits(ctx, queue, Limits{Rate: &r})
 }
 
 // Groups manages the groups of one queue. A group exists as long as it has jobs or settings, and
@@ -103,12 +95,16 @@ func (c *Client) Groups(queue string) Groups { return Groups{c, queue} }
 
 // SetDefault sets the limit of active jobs and the rate of each group that has no value of its
 // own. There is no default weight. A lower value applies at once. A higher one reaches throttled
-// groups at 100 groups a second.
+// groups at 100 groups a second. Before the first job and the first node of the queue, call
+// Client.CreateQueue first, or declare the defaults in node.Config.Limits.
 func (g Groups) SetDefault(ctx context.Context, l GroupLimit) error {
 	if l.Weight != nil {
 		return fmt.Errorf("weight: only a single group can have one%w", store.BadInput)
 	}
-	return g.limit(ctx, "", l)
+	if err := store.CheckGroupLimit(l); err != nil {
+		return err
+	}
+	return g.c.SetLimits(ctx, g.queue, Limits{GroupActive: l.Active, GroupRate: l.Rate})
 }
 
 // Limit sets values of one group. They replace the defaults. Jobs that are active already continue.
@@ -116,10 +112,6 @@ func (g Groups) Limit(ctx context.Context, group string, l GroupLimit) error {
 	if err := store.CheckGroup(group); err != nil {
 		return err
 	}
-	return g.limit(ctx, group, l)
-}
-
-func (g Groups) limit(ctx context.Context, group string, l GroupLimit) error {
 	if err := store.CheckGroupLimit(l); err != nil {
 		return err
 	}
@@ -133,7 +125,12 @@ func (g Groups) limit(ctx context.Context, group string, l GroupLimit) error {
 	if l.Weight != nil {
 		weight = strconv.Itoa(*l.Weight)
 	}
-	return g.c.configure(ctx, "limit", g.queue, group, active, rate, weight, "")
+	return g.configure(ctx, "limit", group, active, rate, weight, "")
+}
+
+// configure sends the arguments of configure.lua for a group.
+func (g Groups) configure(ctx context.Context, op, group, limit, rate, weight, paused string) error {
+	return g.c.change(ctx, op, g.queue, &command{script: store.ConfigureScript, args: []any{group, limit, rate, weight, paused}})
 }
 
 // Reset removes the limit, the rate and the weight of a group, so that the defaults apply. A
@@ -156,7 +153,7 @@ func (g Groups) set(ctx context.Context, op, group, values, paused string) error
 	if err := store.CheckGroup(group); err != nil {
 		return err
 	}
-	return g.c.configure(ctx, op, g.queue, group, values, values, values, paused)
+	return g.configure(ctx, op, group, values, values, values, paused)
 }
 
 // Get describes a group. One without jobs and settings is idle.

@@ -158,7 +158,7 @@ type Op struct {
 	Delay    int64  `json:"delay,omitempty"` // ms
 	Due      int64  `json:"due,omitempty"`   // ms by Redis's clock, as reschedule returned it
 	Priority int    `json:"priority,omitempty"`
-	Max      int    `json:"max,omitempty"`   // attempts; of limit: active jobs
+	Max      int    `json:"max,omitempty"`   // attempts; of limit: active jobs; capacity: open jobs
 	State    string `json:"state,omitempty"` // as the call returned it: of cancel cancelled or active, of remove the state before
 	Sum      string `json:"sum,omitempty"`   // of the payload
 	Error    string `json:"error,omitempty"`
@@ -266,7 +266,7 @@ const NoJob = "-"
 //	remove      remove
 //	purge       remove
 //	pause       pause, resume, limit
-//	configure   rates, settings
+//	configure   limit, capacity, rates, settings
 //	flowlook    redo, reserve
 //	retire      retire
 //	restore     restore
@@ -298,6 +298,7 @@ const (
 	Pause      = "pause"      // the queue hands out no jobs
 	Resume     = "resume"     // it hands out jobs again
 	Limit      = "limit"      // at most Max are active at a time, 0: no limit
+	Capacity   = "capacity"   // producers may fill the queue up to Max open jobs, 0: no capacity
 	Expedite   = "expedite"   // a handler has come for a job that was postponed for lack of one
 	Retire     = "retire"     // the queue was removed, with its pause and its limit
 	Restore    = "restore"    // a job brought it back

@@ -3,9 +3,9 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -29,48 +29,67 @@ func (o Operator) RemoveQueue(ctx context.Context, q string) error {
 	return o.finish(ctx, o.Client.RemoveQueue(ctx, q), store.Act{What: store.ActRemoveQueue, Queue: q})
 }
 
-// QueueLimits are new limits of a queue. A nil one stays as it is.
-type QueueLimits struct {
-	Active *int
-	Rate   *queue.Rate
-	Groups queue.GroupLimit // the defaults of its groups
+// CreateQueue records nothing if the queue exists.
+func (o Operator) CreateQueue(ctx context.Context, q string) error {
+	if _, err := o.Client.Queue(ctx, q); !errors.Is(err, queue.ErrNoQueue) {
+		return err
+	}
+	return o.finish(ctx, o.Client.CreateQueue(ctx, q), store.Act{What: store.ActCreateQueue, Queue: q})
 }
 
-// LimitQueue stores the limits one by one. One entry names those that were stored, also if a
-// later one has failed.
-func (o Operator) LimitQueue(ctx context.Context, q string, l QueueLimits) (err error) {
-	var stored []string
-	set := func(detail string, failure error) {
-		if err = failure; err == nil {
-			stored = append(stored, detail)
+// LimitQueue stores all limits or none. Its entry has the limit of active jobs as a bare number.
+func (o Operator) LimitQueue(ctx context.Context, q string, l queue.Limits) error {
+	var parts []string
+	for _, s := range store.Settings {
+		if text := s.Text(l); text != "" {
+			parts = append(parts, strings.TrimPrefix(s.Label+" "+text, "limit "))
 		}
 	}
-	if l.Active != nil {
-		set(strconv.Itoa(*l.Active), o.Client.Limit(ctx, q, *l.Active))
+	return o.finish(ctx, o.Client.SetLimits(ctx, q, l), store.Act{What: store.ActLimit, Queue: q, Detail: strings.Join(parts, ", ")})
+}
+
+// ChangeLimits creates the queue if create is set, and stores l. With reset it then ends the
+// overrides of the other settings.
+func (o Operator) ChangeLimits(ctx context.Context, q string, l queue.Limits, create, reset bool) (err error) {
+	if create {
+		err = o.CreateQueue(ctx, q)
 	}
-	if err == nil && l.Rate != nil {
-		set("rate "+l.Rate.String(), o.Client.LimitRate(ctx, q, *l.Rate))
+	if err == nil && l != (queue.Limits{}) {
+		err = o.LimitQueue(ctx, q, l)
 	}
-	if err == nil && l.Groups != (queue.GroupLimit{}) {
-		set(limitDetail("group ", l.Groups), o.Client.Groups(q).SetDefault(ctx, l.Groups))
-	}
-	if stored != nil {
-		o.record(ctx, store.Act{What: store.ActLimit, Queue: q, Detail: strings.Join(stored, ", ")})
+	if err == nil && reset {
+		err = o.resetOthers(ctx, q, l)
 	}
 	return err
 }
 
-// limitDetail describes new limits, such as "active 5, rate 10/s". Each begins with prefix.
-func limitDetail(prefix string, l queue.GroupLimit) string {
+// resetOthers ends the overrides of the settings that l has no value for.
+func (o Operator) resetOthers(ctx context.Context, q string, l queue.Limits) error {
+	info, err := o.Client.Queue(ctx, q)
+	var names []string
+	for _, d := range info.DeclaredLimits() {
+		if s, _ := store.SettingNamed(d.Setting); d.Overridden() && s.Text(l) == "" {
+			names = append(names, d.Setting)
+		}
+	}
+	if names == nil {
+		return err
+	}
+	entry := store.Act{What: store.ActResetLimits, Queue: q, Detail: strings.Join(names, ", ")}
+	return o.finish(ctx, o.Client.ResetLimits(ctx, q, names...), entry)
+}
+
+// limitDetail describes new limits, such as "active 5, rate 10/s".
+func limitDetail(l queue.GroupLimit) string {
 	var parts []string
 	if l.Active != nil {
-		parts = append(parts, fmt.Sprint(prefix, "active ", *l.Active))
+		parts = append(parts, fmt.Sprint("active ", *l.Active))
 	}
 	if l.Rate != nil {
-		parts = append(parts, fmt.Sprint(prefix, "rate ", *l.Rate))
+		parts = append(parts, fmt.Sprint("rate ", *l.Rate))
 	}
 	if l.Weight != nil {
-		parts = append(parts, fmt.Sprint(prefix, "weight ", *l.Weight))
+		parts = append(parts, fmt.Sprint("weight ", *l.Weight))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -88,7 +107,7 @@ func (o Operator) ResetGroup(ctx context.Context, q, group string) error {
 }
 
 func (o Operator) LimitGroup(ctx context.Context, q, group string, l queue.GroupLimit) error {
-	entry := store.Act{What: store.ActLimitGroup, Queue: q, Target: group, Detail: limitDetail("", l)}
+	entry := store.Act{What: store.ActLimitGroup, Queue: q, Target: group, Detail: limitDetail(l)}
 	return o.finish(ctx, o.Client.Groups(q).Limit(ctx, group, l), entry)
 }
 

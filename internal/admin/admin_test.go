@@ -128,12 +128,15 @@ func TestABriefPlanNamesOneJobAndJoinsManyEntries(t *testing.T) {
 	wantLog(t, o, store.Act{What: "remove", Queue: "q0", Target: one[0], Count: 1, Detail: "waiting"}, store.Act{What: "remove", Count: 21, Detail: "in several queues"})
 }
 
-func TestLimitsThatWereStoredBeforeAFailureAreRecorded(t *testing.T) {
+func TestLimitsAreStoredAndRecordedAllOrNone(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t)
 	enqueue(t, o, 1, queue.JobOptions{Queue: "mail"})
-	if o.LimitQueue(t.Context(), "mail", admin.QueueLimits{Active: new(5), Groups: queue.GroupLimit{Active: new(-1)}}) == nil {
-		t.Error("a negative limit was stored")
+	if o.LimitQueue(t.Context(), "mail", queue.Limits{Active: new(7), GroupActive: new(-1)}) == nil || testkit.Must(o.Client.Queue(t.Context(), "mail")).Limit != 0 {
+		t.Error("limits with a negative one were stored")
 	}
-	wantLog(t, o, store.Act{What: "limit", Queue: "mail", Detail: "5"})
+	if err := o.LimitQueue(t.Context(), "mail", queue.Limits{Active: new(5), DeadLimit: new(0)}); err != nil {
+		t.Fatal(err)
+	}
+	wantLog(t, o, store.Act{What: "limit", Queue: "mail", Detail: "5, dead limit 100000"})
 }

@@ -24,8 +24,8 @@ end
 
 -- version returns a text that changes with nearly every change of the counts.
 function read.version(meta)
-  local m = call('HMGET', meta, 'paused', 'limit', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'lined',
-    'throttled', 'rate', 'group_active', 'group_rate')
+  local m = call('HMGET', meta, 'paused', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'lined',
+    'throttled', ALL_SETTINGS)
   for i = 1, #m do m[i] = m[i] or '' end
   return table.concat(m, ' ')
 end

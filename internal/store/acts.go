@@ -28,6 +28,8 @@ const (
 	ActReschedule     = "reschedule"
 	ActPause          = "pause"
 	ActResume         = "resume"
+	ActCreateQueue    = "create queue"
+	ActResetLimits    = "reset limits"
 	ActLimit          = "limit"
 	ActRemoveQueue    = "remove queue"
 	ActLimitGroup     = "limit group"

@@ -81,6 +81,7 @@ var logForms = map[string]logForm{
 	"pause":      {},                           // the queue was paused
 	"resume":     {},                           // the queue was resumed
 	"limit":      {fields: "max"},              // the maximum of active jobs; 0: no limit
+	"capacity":   {fields: "max"},              // the maximum of open jobs; 0: none
 	"group":      {fields: "id key verb"},      // the job of the last move has left this group's lane; verb S or K: as its head
 	"hold":       {fields: "id key until"},     // the result of the job holds this group
 	"rates":      {fields: "key"},              // rate of the queue, and default limit and rate of its groups, with commas

@@ -32,6 +32,7 @@ func readPrelude() (string, map[string]*definition) {
 // paragraph that first uses it. A script that returns early does not pay for the rest. A
 // script that reads the time itself gets only its keys.
 func WithPrelude(source string) string {
+	source = withSettings(source)
 	parts := []string{preludeStart}
 	var keyVariables string
 	if keys, _, _ := keysOf(source); len(keys) > 0 {

@@ -38,6 +38,10 @@ type QueueInfo struct {
 	Throttled     int64 // waiting jobs that their group or the rate holds back. Nodes count 100 groups a second
 	BlockedGroups int64 // whose head is dead
 	PausedGroups  int64
+
+	Capacity  int64  // of waiting, delayed and active jobs together; 0: none
+	DeadLimit int64  // dead jobs that it keeps; 0: the default, 100,000
+	declared  string // for DeclaredLimits, a line for each. A slice would make QueueInfo incomparable
 }
 
 // Flow is how many jobs came into a queue and left it within some time.
@@ -155,7 +159,7 @@ func (n queueCounts) err() error {
 func QueueInfoOf(name string, m map[string]string) QueueInfo {
 	get := func(field string) int64 { return ParseInt(m[field]) }
 	q := QueueInfo{
-		Name: name, Paused: m["paused"] != "", Limit: get("limit"),
+		Name: name, Paused: m["paused"] != "",
 		Totals: Totals{
 			Enqueued: get("enqueued"), Completed: get("completed"), Failed: get("failed"), Retried: get("retried"),
 			Stalled: get("stalled"), Dead: get("dead"), Cancelled: get("cancelled"), Stale: get("stale"),
@@ -164,7 +168,8 @@ func QueueInfoOf(name string, m map[string]string) QueueInfo {
 		},
 	}
 	q.PausedAt, q.PausedBy = ParsePause(m["paused"])
-	q.Grouped, q.Rate, q.GroupActive, q.GroupRate = m["grouped"] != "", DecodeRate(m["rate"]), get("group_active"), DecodeRate(m["group_rate"])
+	q.Grouped = m["grouped"] != ""
+	q.readSettings(m)
 	if counts := strings.Fields(m["throttled"]); len(counts) == 3 {
 		q.Throttled, q.BlockedGroups, q.PausedGroups = ParseInt(counts[0]), ParseInt(counts[1]), ParseInt(counts[2])
 	}

@@ -3,6 +3,7 @@ package view
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -63,6 +64,7 @@ type Queue struct {
 	UnservedKinds   []string `json:"unserved_kinds"`
 	Bytes           *int64   `json:"bytes"`
 	Rates
+	Limits
 	Throttled int64    `json:"throttled,omitempty" doc:"The waiting jobs that a group or the rate holds back. oldest_waiting_ms leaves them out."`
 	Kinds     []Kind   `json:"kinds,omitempty"`
 	Workers   []Worker `json:"workers,omitempty" doc:"Its pull workers. Lists of queues leave them out."`
@@ -78,6 +80,41 @@ type Rates struct {
 // RatesOf returns the rates of a queue.
 func RatesOf(q queue.QueueInfo) Rates {
 	return Rates{FormatRate(q.Rate), q.GroupActive, FormatRate(q.GroupRate)}
+}
+
+// Limits are the further settings of a queue. Those that are not set are left out.
+type Limits struct {
+	Capacity  int64           `json:"capacity,omitempty" doc:"How many waiting, delayed and active jobs it may hold."`
+	DeadLimit int64           `json:"dead_limit,omitempty" doc:"How many dead jobs it keeps, unless that is the default, 100000."`
+	Declared  []DeclaredLimit `json:"declared,omitempty" doc:"The settings that apps declare, and all overrides."`
+}
+
+// DeclaredLimit is the JSON of a declared setting.
+type DeclaredLimit struct {
+	Setting    string `json:"setting" doc:"Such as limit or capacity."`
+	App        string `json:"app" doc:"It declares the value. Empty if the override has outlived the declaration."`
+	Declared   string `json:"declared" doc:"The value without an override, such as 100 or 50/s."`
+	Effective  string `json:"effective"`
+	Overridden bool   `json:"overridden"`
+}
+
+// LimitsOf returns the further settings of a queue.
+func LimitsOf(q queue.QueueInfo) Limits {
+	return Limits{q.Capacity, q.DeadLimit, Map(q.DeclaredLimits(), func(d queue.DeclaredLimit) DeclaredLimit {
+		return DeclaredLimit{d.Setting, d.App, d.Declared, d.Effective, d.Overridden()}
+	})}
+}
+
+// Overrides describes each override of a queue, such as "capacity is 5, but app shop declares 9".
+func Overrides(q queue.QueueInfo) (all []string) {
+	for _, d := range q.DeclaredLimits() {
+		if d.App == "" {
+			all = append(all, fmt.Sprintf("%s is %s, and its declaration was removed", d.Setting, d.Effective))
+		} else if d.Overridden() {
+			all = append(all, fmt.Sprintf("%s is %s, but app %s declares %s", d.Setting, d.Effective, d.App, d.Declared))
+		}
+	}
+	return all
 }
 
 // FormatRate is a rate as users write it, or "" for no limit.
@@ -126,7 +163,7 @@ func QueueOf(q QueueFacts) Queue {
 		Paused: q.Paused, Limit: q.Limit, OldestWaitingMS: q.OldestWaiting.Milliseconds(),
 		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired},
 		LastMinute: Flow(q.LastMinute), Nodes: q.Nodes, UnservedKinds: append([]string{}, q.Unserved...),
-		Bytes: q.Bytes, Kinds: q.Kinds, Rates: RatesOf(q.QueueInfo), Throttled: q.Throttled,
+		Bytes: q.Bytes, Kinds: q.Kinds, Rates: RatesOf(q.QueueInfo), Limits: LimitsOf(q.QueueInfo), Throttled: q.Throttled,
 	}
 	if !q.PausedAt.IsZero() {
 		v.PausedAt, v.PausedBy = new(Time(q.PausedAt)), q.PausedBy

@@ -79,7 +79,7 @@ func TestAChangeOfLimitsIsCheckedAsAWhole(t *testing.T) {
 	c.do(patchGroup, `{"reset":true,"paused":false}`).want(200, `"state":"idle"`, `"limit":5,"rate":"5/10s","weight":1,"paused":false`)
 	c.do(patchQueue, `{"rate":"0","group_active":0}`).want(200, `"active":0,"group_rate":"5/10s"}`)
 	log := c.do("GET /v1/audit", "").want(200, `"target":"t1"`, "rate 100/m,burst=20", "group active 5, group rate 5/10s", "active 0, weight 4")
-	if got := strings.Join(log.fields("action"), ","); got != "limit,limit,resume group,reset group,limit group,limit group,pause group,limit,limit" {
+	if got := strings.Join(log.fields("action"), ","); got != "limit,resume group,reset group,limit group,limit group,pause group,limit" {
 		t.Errorf("the audit log has %s", got)
 	}
 }

@@ -3,14 +3,15 @@ package api
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -25,13 +26,22 @@ type queueList struct {
 	Error  string       `json:"error,omitempty" doc:"Names the queues that cannot be read."`
 }
 
+// queueChange also has a field for each of store.Settings.
 type queueChange struct {
 	Paused *bool `json:"paused,omitempty" doc:"Nodes start no jobs of a paused queue."`
-	Limit  *int  `json:"limit,omitempty" minimum:"0" maximum:"1000000000" doc:"Of active jobs over all nodes; 0 is none."`
+	Create bool  `json:"create,omitempty" doc:"Create the queue if it does not exist yet."`
+	Reset  bool  `json:"reset,omitempty" doc:"End the overrides of the limits that this request does not name, so that the declared values apply."`
+}
 
-	Rate        *string `json:"rate,omitempty" doc:"How many attempts may start over all nodes, such as 50/s or 100/m,burst=20; 0 is none."`
-	GroupActive *int    `json:"group_active,omitempty" minimum:"0" maximum:"1000000000" doc:"The default limit of active jobs of each group; 0 is none."`
-	GroupRate   *string `json:"group_rate,omitempty" doc:"The default rate of each group; 0 is none."`
+func (queueChange) options() []input.Option {
+	return view.Map(store.Settings, func(s store.Setting) input.Option {
+		o := input.Option{Name: s.Name, Help: s.Help + " (" + s.Hint() + ")"}
+		o.Schema = fmt.Sprintf(`{"type":"integer","format":"int64","minimum":0,"maximum":%d}`, store.MaxActive)
+		if s.IsRate() {
+			o.Schema = `{"type":"string"}`
+		}
+		return o
+	})
 }
 
 type queueSettings struct {
@@ -40,6 +50,7 @@ type queueSettings struct {
 	Limit  int64  `json:"limit"`
 	Active int64  `json:"active"`
 	view.Rates
+	view.Limits
 }
 
 func queueRoutes() []route {
@@ -54,7 +65,7 @@ func queueRoutes() []route {
 		pattern: "GET /v1/queues/{queue}", id: "getQueue", summary: "Read a queue",
 		roles: needs(access.Read), answers: answers{200: view.Queue{}}, serve: getQueue,
 	}, {
-		pattern: "PATCH /v1/queues/{queue}", id: "changeQueue", summary: "Pause, resume or limit a queue",
+		pattern: "PATCH /v1/queues/{queue}", id: "changeQueue", summary: "Create, pause, resume or limit a queue",
 		roles: needs(access.Operate), body: queueChange{}, example: `{"paused":true}`, answers: answers{200: queueSettings{}}, serve: changeQueue,
 	}, {
 		pattern: "DELETE /v1/queues/{queue}", id: "removeQueue", summary: "Remove an empty queue that no node serves",
@@ -173,30 +184,38 @@ func parseRate(f *faults, name string, text *string) *queue.Rate {
 	return &r
 }
 
-// limitQueue checks all limits of a change, and then stores them.
-func (c *call) limitQueue(in queueChange) error {
+// parseLimits reads the limits in a body that fits the schema of queueChange.
+func parseLimits(body []byte) (l queue.Limits, err error) {
 	var all faults
-	rate := parseRate(&all, "rate", in.Rate)
-	defaults := queue.GroupLimit{Active: in.GroupActive, Rate: parseRate(&all, "group_rate", in.GroupRate)}
-	err := all.err()
-	for _, l := range []admin.QueueLimits{{Active: in.Limit}, {Rate: rate}, {Groups: defaults}} { // each has its own entry in the audit log
-		if err == nil {
-			err = c.operator().LimitQueue(c.ctx, c.queue(), l)
+	for key, value := range input.Fields(body) {
+		s, unknown := store.SettingNamed(strings.ToLower(key))
+		if text := string(value); unknown == nil && text != "null" {
+			if s.IsRate() {
+				text = input.Unquote(value)
+			}
+			all.check("body", s.Name, text, input.Rule(s.Parse(&l, text)))
 		}
 	}
-	return err
+	return l, all.err()
 }
 
 func changeQueue(c *call) error {
 	var in queueChange
-	err := c.decode(&in)
+	var l queue.Limits
+	body, err := c.readJSON()
+	if err == nil {
+		err = c.unmarshal(body, &in)
+	}
+	if err == nil {
+		l, err = parseLimits(body)
+	}
 	if err == nil { // before a resume, which starts jobs
-		err = c.limitQueue(in)
+		err = c.operator().ChangeLimits(c.ctx, c.queue(), l, in.Create, in.Reset)
 	}
 	switch {
 	case err != nil:
-	case in == queueChange{}:
-		err = badField("body", "give paused, limit, rate, group_active or group_rate")
+	case in == queueChange{} && l == queue.Limits{}:
+		err = badField("body", "give paused, %s, create or reset", strings.Join(store.SettingNames(), ", "))
 	case in.Paused == nil:
 	case *in.Paused:
 		err = c.operator().PauseQueue(c.ctx, c.queue())
@@ -210,7 +229,7 @@ func changeQueue(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.reply(http.StatusOK, queueSettings{q.Name, q.Paused, q.Limit, q.Active, view.RatesOf(q)})
+	return c.reply(http.StatusOK, queueSettings{q.Name, q.Paused, q.Limit, q.Active, view.RatesOf(q), view.LimitsOf(q)})
 }
 
 func removeQueue(c *call) error {

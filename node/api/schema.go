@@ -108,7 +108,8 @@ func (all schemas) addFields(s *jsonschema.Schema, t reflect.Type, allOptional b
 	}
 }
 
-// withOptions is a body that has options of a job besides the fields of its struct.
+// withOptions is a body that has fields from a table, such as the options of a job, besides those
+// of its struct.
 type withOptions interface{ options() []input.Option }
 
 func addOptions(s *jsonschema.Schema, options []input.Option) {

@@ -38,7 +38,7 @@ func auditPage(r *request) error {
 
 var pastTense = map[string]string{
 	"retry": "retried", "cancel": "cancelled", "remove": "removed", "reschedule": "rescheduled", "pause": "paused", "resume": "resumed",
-	"limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
+	"create": "created", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
 }
 
 // actText describes an action without its subject: "retried 182 jobs in mail".
@@ -56,8 +56,10 @@ func actText(a store.Act) string {
 		if a.Queue != "" {
 			object += " in " + a.Queue
 		}
-	case store.ActPause, store.ActResume, store.ActLimit, store.ActRemoveQueue:
+	case store.ActPause, store.ActResume, store.ActLimit, store.ActCreateQueue, store.ActRemoveQueue:
 		object = "queue " + a.Queue
+	case store.ActResetLimits:
+		object = "the limits of queue " + a.Queue
 	case store.ActPauseGroup, store.ActResumeGroup, store.ActLimitGroup, store.ActResetGroup:
 		object += " in " + a.Queue
 	}

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/access"
-	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -179,27 +178,6 @@ func limitGroup(r *request, name string, g queue.GroupInfo) error {
 		return f.unchanged()
 	}
 	return r.finishAct(r.operator().LimitGroup(r.ctx, name, g.Name, l), r.back())
-}
-
-func limitQueue(r *request, q queue.QueueInfo) error {
-	if !r.confirmed() {
-		return r.askForLimits(question{
-			Title: "Limit " + q.Name, Text: "Limits count over all nodes, and 0 means no limit. The defaults apply to each group without a value of its own.",
-			Fields: []field{
-				{"At most", "limit", fmt.Sprint(q.Limit), "active jobs"},
-				{"Rate", "rate", q.Rate.String(), rateHint},
-				{"Group limit", "group_limit", fmt.Sprint(q.GroupActive), "active jobs, the default"},
-				{"Group rate", "group_rate", q.GroupRate.String(), "the default"},
-			},
-		})
-	}
-	f := limitForm{request: r}
-	l := admin.QueueLimits{Active: f.number("limit", 0, store.MaxActive), Rate: f.rate("rate")}
-	l.Groups = queue.GroupLimit{Active: f.number("group_limit", 0, store.MaxActive), Rate: f.rate("group_rate")}
-	if f.err != nil || l == (admin.QueueLimits{}) {
-		return f.unchanged()
-	}
-	return r.finishAct(r.operator().LimitQueue(r.ctx, q.Name, l), r.back())
 }
 
 // askForLimits also sends the present values, so that the answer shows which ones the user has changed.

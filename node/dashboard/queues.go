@@ -25,6 +25,7 @@ func queueRoutes() []route {
 		{"POST /queues/{queue}/pause", access.Operate, withQueue(pauseQueue)},
 		{"POST /queues/{queue}/resume", access.Operate, withQueue(resumeQueue)},
 		{"POST /queues/{queue}/limit", access.Operate, withQueue(limitQueue)},
+		{"POST /queues/{queue}/reset", access.Operate, withQueue(resetLimits)},
 		{"POST /queues/{queue}/remove", access.Operate, withQueue(removeQueue)},
 	}
 }
@@ -116,6 +117,7 @@ type queueView struct {
 	Kinds       []kindRow
 	KindsKnown  bool
 	Limits      string
+	Overrides   string
 	Groups      groupsView
 }
 
@@ -136,7 +138,7 @@ func queuePage(r *request) error {
 	v.Servers = where(s.Nodes, func(n overview.Node) bool { return n.Queues[name] > 0 || n.Pulled[name] != nil })
 	v.Lead = queueLead(s, q, v.Problems)
 	v.Kinds, v.KindsKnown = r.kinds(name)
-	if v.Limits = queueLimits(q); q.Grouped {
+	if v.Limits, v.Overrides = queueLimits(q.QueueInfo), overridesText(q.QueueInfo); q.Grouped {
 		v.Groups = r.groups(q)
 	}
 	if slices.ContainsFunc(v.Servers, func(n overview.Node) bool { return n.Pulled[name] != nil }) {
@@ -144,17 +146,6 @@ func queuePage(r *request) error {
 		v.Workers, v.AllWorkers = firstOf(workers, 100), len(workers)
 	}
 	return r.render("queue", name, v)
-}
-
-// queueLimits describes the rate of a queue and the defaults of its groups, or is "".
-func queueLimits(q *overview.Queue) (text string) {
-	if q.Rate.Jobs > 0 {
-		text = "Rate: " + q.Rate.String() + ". "
-	}
-	if defaults := limitsText(q.GroupActive, q.GroupRate, 0); defaults != "" {
-		text += "Default of each group: " + defaults + "."
-	}
-	return text
 }
 
 // pullWorkers returns none if Redis is slow or fails. A refresh of the page then brings them.

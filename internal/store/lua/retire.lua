@@ -24,7 +24,7 @@ local sets = {tries, holders, senders, cancels, meta, minutes, wake, poke, relay
 call('ZREM', waiting, '') -- opener
 if outcome == 'O' then
   call('HSET', meta, 'retired', '1')
-  call('HDEL', meta, 'paused', 'limit', 'rate', 'group_active', 'group_rate')
+  call('HDEL', meta, 'paused', ALL_SETTINGS)
   call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled')
   clear_fifo()
   write_moves()

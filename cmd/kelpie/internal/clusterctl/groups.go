@@ -29,8 +29,8 @@ func NewGroups() *cobra.Command {
 share its workers fairly. Each can have a limit of active jobs, a rate and a weight, over all nodes.
 
 The jobs without a group form the group -. "kelpie queues limit" sets defaults for all other
-groups. A group can get settings before its first job, but its queue must exist. docs/groups.md
-has the rules.`,
+groups. A group can get settings before its first job, but its queue must exist (--create).
+docs/groups.md has the rules.`,
 		Example: `  kelpie groups list images
   kelpie groups limit images tenant-17 --active 20 --weight 4
   kelpie groups pause images tenant-17`,
@@ -195,7 +195,7 @@ func (a *groupAction) run(cmd *cobra.Command, c *queue.Client, args []string) er
 
 func newGroupsLimit() *cobra.Command {
 	var l queue.GroupLimit
-	var reset bool
+	var create, reset bool
 	a := &groupAction{describe: func(g queue.GroupInfo) string {
 		return fmt.Sprintf("has %s; its weight is %d", limitWords(int64(g.Limit), g.Rate), g.Weight)
 	}}
@@ -213,6 +213,9 @@ func newGroupsLimit() *cobra.Command {
   kelpie groups limit hooks host:api.shop.example --rate 100/m
   kelpie groups limit images tenant-17 --reset`,
 	}, func(cmd *cobra.Command, args []string) error {
+		if create && (reset || l != queue.GroupLimit{}) {
+			a.steps = append(a.steps, func(o admin.Operator, ctx context.Context, q, _ string) error { return o.CreateQueue(ctx, q) })
+		}
 		if reset {
 			a.steps = append(a.steps, admin.Operator.ResetGroup)
 		}
@@ -229,7 +232,8 @@ func newGroupsLimit() *cobra.Command {
 	fs.Var(rateFlag(&l.Rate), "rate", "how fast its jobs may start, such as 50/s")
 	fs.Var(cli.IntFlag(&l.Weight, cli.Between(1, store.MaxWeight)), "weight", "its share of the workers beside other busy groups, 1 to 1000; a new group has 1")
 	fs.BoolVar(&reset, "reset", false, "first remove its limit, rate and weight, so that the defaults apply; a pause stays")
-	cli.CommandLineOnly(cmd, "active", "rate", "weight", "reset")
+	fs.BoolVar(&create, "create", false, createHelp)
+	cli.CommandLineOnly(cmd, "active", "rate", "weight", "reset", "create")
 	return cmd
 }
 

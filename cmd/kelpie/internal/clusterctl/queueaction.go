@@ -30,11 +30,12 @@ type queueActionView struct {
 	Limit  int64  `json:"limit"`
 	Active int64  `json:"active"`
 	view.Rates
+	view.Limits
 }
 
 // command adds the help text, the flags and the default body that all queue actions share.
 func (a *queueAction) command(cmd *cobra.Command) *cobra.Command {
-	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}, with rate, group_active and group_rate\nif they are set."
+	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}, with rate, group_active, group_rate,\ncapacity, dead_limit and declared if they are set, as in \"kelpie queues\"."
 	if cmd.RunE == nil {
 		cmd.Args, cmd.RunE = cli.NamesNeeded("queue"), a.Run(connect.Write, checkQueueNames, a.run)
 	}
@@ -61,7 +62,7 @@ func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) e
 			_ = l.End(errOut, "") // closes the JSON array of the queues changed so far
 			return a.Explain(err)
 		case a.json:
-			_ = l.Add(queueActionView{q.Name, q.Paused, q.Limit, q.Active, view.RatesOf(q)}) // End returns the error
+			_ = l.Add(queueActionView{q.Name, q.Paused, q.Limit, q.Active, view.RatesOf(q), view.LimitsOf(q)}) // End returns the error
 		default:
 			fmt.Fprintln(errOut, a.describe(q))
 		}

@@ -30,8 +30,11 @@ func rateFlag(v **queue.Rate) *cli.Value[*queue.Rate] {
 
 func activeFlag(v **int) *cli.Value[*int] { return cli.IntFlag(v, cli.Between(0, store.MaxActive)) }
 
-// queueLimits are the new values of "kelpie queues limit".
-type queueLimits struct{ admin.QueueLimits }
+// queueLimits are the arguments of "kelpie queues limit".
+type queueLimits struct {
+	queue.Limits
+	create, reset bool
+}
 
 func newQueuesLimit() *cobra.Command {
 	var l queueLimits
@@ -40,31 +43,47 @@ func newQueuesLimit() *cobra.Command {
 		Use:   "limit QUEUE [N]",
 		Short: "Limit how many jobs of a queue run at a time or start in a time, over all nodes",
 		Long: `Limit how many jobs of a queue run at a time (N), or how fast they start (--rate), over all
-nodes together. --group-active and --group-rate do the same for each group of the queue. 0
-removes a limit, and a limit that you do not name stays. Jobs that run already continue.
+nodes together. --group-active and --group-rate do the same for each group of the queue.
+--capacity limits its open jobs, and --dead its dead ones. 0 removes a limit, and a limit that
+you do not name stays. Jobs that run already continue.
 
 ` + rateHelp + `
+
+Nodes can declare these limits in their configuration: docs/limits.md. Another value is then an
+override. It stays, also through restarts and deployments, until --reset.
 
 For the limits of one group see "kelpie groups limit", and for those of one node its --queue-max.`,
 		Example: `  kelpie queues limit mail 5
   kelpie queues limit mail 0
   kelpie queues limit mail --rate 100/m
-  kelpie queues limit images --group-active 10 --group-rate 50/s`,
+  kelpie queues limit images --group-active 10 --group-rate 50/s
+  kelpie queues limit imports --capacity 100000 --create
+  kelpie queues limit mail --reset`,
 		Args: cli.ArgsBetween(1, 2, "a queue or its limit"),
 		RunE: a.Run(connect.Write, l.read, func(cmd *cobra.Command, c *queue.Client, args []string) error {
-			if l.Rate != nil || l.Groups != (queue.GroupLimit{}) {
-				defer connect.WarnOfNodesWithoutGroups(cmd, c, args[0])
-			}
+			defer l.warnOfOldNodes(cmd, c, args[0])
 			return a.run(cmd, c, args[:1])
 		}),
 	})
 	fs := cmd.Flags()
-	fs.Var(rateFlag(&l.Rate), "rate", "how fast jobs of the queue may start, such as 50/s")
-	fs.Var(activeFlag(&l.Groups.Active), "group-active", "how many jobs of each group may run at a time")
-	fs.Var(rateFlag(&l.Groups.Rate), "group-rate", "how fast jobs of each group may start")
-	cli.CommandLineOnly(cmd, "rate", "group-active", "group-rate")
+	for _, s := range store.Settings {
+		word := "N"
+		if s.IsRate() {
+			word = "RATE"
+		}
+		if s.Flag != "" {
+			parse := func(text string) (string, error) { return text, cli.Rule(s.Parse(&l.Limits, text)) }
+			fs.Var(cli.ValueFlag(new(string), word, "", parse), s.Flag, s.Help+" ("+s.Hint()+")")
+			cli.CommandLineOnly(cmd, s.Flag)
+		}
+	}
+	fs.BoolVar(&l.create, "create", false, createHelp)
+	fs.BoolVar(&l.reset, "reset", false, "end the overrides of the limits that you do not name, so that the declared values apply")
+	cli.CommandLineOnly(cmd, "create", "reset")
 	return cmd
 }
+
+const createHelp = "create the queue if it does not exist yet"
 
 func (l *queueLimits) read(cmd *cobra.Command, args []string) error {
 	if len(args) == 2 {
@@ -79,20 +98,38 @@ func (l *queueLimits) read(cmd *cobra.Command, args []string) error {
 		l.Active = &n
 	}
 	if *l == (queueLimits{}) {
-		return cli.WithHint("give N, --rate, --group-active or --group-rate", cli.Usagef("%s: a queue or its limit is missing", cmd.CommandPath()))
+		return cli.WithHint("give N, --rate, --group-active or --group-rate; --help has more", cli.Usagef("%s: a queue or its limit is missing", cmd.CommandPath()))
 	}
 	return cli.CheckNames("queue", args[:1])
 }
 
 func (l *queueLimits) set(o admin.Operator, ctx context.Context, name string) error {
-	return o.LimitQueue(ctx, name, l.QueueLimits)
+	return o.ChangeLimits(ctx, name, l.Limits, l.create, l.reset)
+}
+
+// warnOfOldNodes names the nodes that ignore a new value. Rates and groups concern only the nodes
+// of the queue. Any node can store a job or be the sweeper.
+func (l *queueLimits) warnOfOldNodes(cmd *cobra.Command, c *queue.Client, name string) {
+	groups := false
+	for _, s := range store.Settings {
+		switch {
+		case s.Text(l.Limits) == "" || s.Ignored == "":
+		case s.Since == connect.GroupsFormat:
+			groups = true
+		default:
+			connect.WarnOfNodesBefore(cmd.Context(), cmd.ErrOrStderr(), c, s.Since, s.Ignored)
+		}
+	}
+	if groups {
+		connect.WarnOfNodesWithoutGroups(cmd, c, name)
+	}
 }
 
 func describeLimits(q queue.QueueInfo) string {
 	text := "queue " + q.Name + " has at most " + cli.CountJobs(q.Limit, "active") + " at a time: " + cli.FormatCount(q.Active) + " now"
 	switch {
 	case q.Limit > 0:
-	case view.RatesOf(q) == view.Rates{}:
+	case view.RatesOf(q) == view.Rates{} && q.Capacity+q.DeadLimit == 0:
 		text = "queue " + q.Name + " has no limit: " + cli.CountJobs(q.Active, "") + " active now"
 	default:
 		text = "queue " + q.Name + " has no limit of active jobs: " + cli.FormatCount(q.Active) + " now"
@@ -103,7 +140,25 @@ func describeLimits(q queue.QueueInfo) string {
 	if q.GroupActive > 0 || q.GroupRate.Jobs > 0 {
 		text += "\nby default each group has " + limitWords(q.GroupActive, q.GroupRate)
 	}
+	if q.Capacity > 0 {
+		text += "\nits capacity is " + cli.CountJobs(q.Capacity, "open") + ": " + cli.FormatCount(q.Waiting+q.Delayed+q.Active) + " now"
+	}
+	if q.DeadLimit > 0 {
+		text += "\nits dead limit is " + cli.CountJobs(q.DeadLimit, "") + ": " + cli.FormatCount(q.Dead) + " now"
+	}
+	if note := overrideNote(q); note != "" {
+		text += "\n" + note
+	}
 	return text
+}
+
+// overrideNote names the overrides of a queue and the command that ends them, or is "".
+func overrideNote(q queue.QueueInfo) string {
+	all := view.Overrides(q)
+	if all == nil {
+		return ""
+	}
+	return fmt.Sprintf("override in queue %[1]s: %[2]s; to end it: kelpie queues limit %[1]s --reset", q.Name, strings.Join(all, "; "))
 }
 
 // limitWords describes the limits of a group.

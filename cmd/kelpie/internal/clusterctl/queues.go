@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -31,7 +33,8 @@ that no node has a handler for.
 
 If a queue has groups or a rate, the list also shows the rate, the jobs that are throttled
 (OLDEST leaves them out), and the groups that a dead job blocks. --wide adds the defaults of
-the groups.
+the groups. The capacity and the dead limit are shown if a queue has them. A note names each
+limit that overrides a declared one.
 
 With --kinds it lists the kinds of their jobs instead, with the ended jobs that Redis still
 keeps. For queues of more than 1000 jobs these numbers are estimates, and rare kinds may be
@@ -45,7 +48,8 @@ completed, failed, retried, stalled, dead, cancelled, stale, removed, expired}, 
 out}, empty_in_ms (null if as many jobs come as leave, or more), nodes, unserved_kinds,
 bytes (null if the user of Redis may not ask: +memory|usage), kinds (only with
 --kinds)[{kind, jobs, bytes, served (by a node)}]}. If they are set or not 0 it also has rate,
-group_active, group_rate and throttled.
+group_active, group_rate, capacity, dead_limit, declared[{setting, app, declared, effective,
+overridden}] and throttled.
 
 To list a queue that has the name of a command write "kelpie queues -- pause".`,
 		Example: `  kelpie queues
@@ -82,12 +86,15 @@ func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, name
 		return s.Explain(err)
 	}
 	grouped := slices.ContainsFunc(infos, UsesGroups)
-	l := out.Listing(chooseColumns(queueColumns, wide, grouped)...)
+	settings := settingColumns(infos)
+	header := cli.Map(settings, func(s store.Setting) string { return strings.ToUpper(strings.ReplaceAll(s.Name, "_", "-")) })
+	l := out.Listing(slices.Concat(chooseColumns(queueColumns, wide, grouped), header)...)
 	if kinds {
 		l.Header = kindColumns
 	}
 	for _, q := range shown {
-		if err := addQueue(l, q, chooseColumns(queueRow(q), wide, grouped), kinds); err != nil {
+		cells := cli.Map(settings, func(s store.Setting) string { return settingCell(s, q.QueueInfo) })
+		if err := addQueue(l, q, slices.Concat(chooseColumns(queueRow(q), wide, grouped), cells), kinds); err != nil {
 			return err
 		}
 	}
@@ -95,6 +102,11 @@ func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, name
 	if !out.JSON {
 		for _, warning := range UnservedWarnings(infos, served) {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+		}
+		for _, q := range infos {
+			if note := overrideNote(q); note != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), note)
+			}
 		}
 	}
 	return err
@@ -145,6 +157,20 @@ func chooseColumns(cells []string, wide, grouped bool) []string {
 		return plain
 	}
 	return slices.Concat(plain, groups)
+}
+
+// settingColumns returns the settings that one of the queues has, and that queueColumns lacks.
+func settingColumns(infos []queue.QueueInfo) []store.Setting {
+	return slices.DeleteFunc(slices.Clone(store.Settings), func(s store.Setting) bool {
+		return s.Since <= connect.GroupsFormat || !slices.ContainsFunc(infos, func(q queue.QueueInfo) bool { return s.Of(q) != s.Format("0") })
+	})
+}
+
+func settingCell(s store.Setting, q queue.QueueInfo) string {
+	if text := s.Of(q); text != "0" {
+		return text
+	}
+	return ""
 }
 
 // UsesGroups reports whether a queue has groups, defaults for them, or a rate.

@@ -44,7 +44,7 @@ func NodesBefore(nodes []queue.NodeInfo, minor int, queues ...string) (old []str
 // nodes do with them.
 const (
 	GroupsFormat = 4
-	IgnoreGroups = "ignore rates, and the limits, pauses and order of groups"
+	IgnoreGroups = store.IgnoreGroups
 )
 
 // WarnOfNodesWithoutGroups names the live nodes of some queues that do not know groups.

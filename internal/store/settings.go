@@ -1,0 +1,247 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Limits are values for the settings of a queue. They count over all nodes. A nil field names no
+// value, and a zero value is no limit.
+type Limits struct {
+	Active      *int  // jobs that run at a time
+	Rate        *Rate // of attempts
+	GroupActive *int  // default limit of active jobs of each group
+	GroupRate   *Rate // default rate of each group
+	Capacity    *int  // waiting, delayed and active jobs together
+	DeadLimit   *int  // dead jobs that the queue keeps; 0 is the default, 100,000
+}
+
+// Setting describes one setting of a queue. Its value has two forms: the text that users write,
+// and the one in the queue's meta, where "0" stands for a missing field.
+type Setting struct {
+	Name    string // in meta, in JSON and in the configuration file
+	Flag    string // of "kelpie queues limit"; "" if it is the argument
+	Label   string // in messages and the audit log
+	Help    string
+	Default int    // what 0 stands for
+	Since   int    // the minor version of the data that added it
+	Ignored string // what older nodes do
+
+	// fields returns a **int and an *int64, or a **Rate and a *Rate.
+	fields func(*Limits, *QueueInfo) (wanted, effective any)
+}
+
+// IgnoreGroups is what nodes before format 1.4 do with rates and groups.
+const IgnoreGroups = "ignore rates, and the limits, pauses and order of groups"
+
+// Settings are all settings of a queue. Checks, scripts, flags, the configuration file, the
+// request of the API and the dashboard are made from this table.
+var Settings = []Setting{{
+	Name: "limit", Label: "limit", Help: "how many jobs of the queue may run at a time",
+	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.Active, &q.Limit },
+}, {
+	Name: "rate", Flag: "rate", Label: "rate", Help: "how fast jobs of the queue may start",
+	Since: 4, Ignored: IgnoreGroups,
+	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.Rate, &q.Rate },
+}, {
+	Name: "group_active", Flag: "group-active", Label: "group active", Help: "how many jobs of each group may run at a time",
+	Since: 4, Ignored: IgnoreGroups,
+	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.GroupActive, &q.GroupActive },
+}, {
+	Name: "group_rate", Flag: "group-rate", Label: "group rate", Help: "how fast jobs of each group may start",
+	Since: 4, Ignored: IgnoreGroups,
+	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.GroupRate, &q.GroupRate },
+}, {
+	Name: "capacity", Flag: "capacity", Label: "capacity", Help: "how many waiting, delayed and active jobs the queue may hold",
+	Since: 5, Ignored: "ignore the capacity, and store every job",
+	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.Capacity, &q.Capacity },
+}, {
+	Name: "dead_limit", Flag: "dead", Label: "dead limit", Help: "how many dead jobs the queue keeps", Default: MaxDead,
+	Since: 5, Ignored: "ignore the dead limit, and keep 100,000 dead jobs while they are the sweeper",
+	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.DeadLimit, &q.DeadLimit },
+}}
+
+// SettingNames returns the name of each setting.
+func SettingNames() (names []string) {
+	for _, s := range Settings {
+		names = append(names, s.Name)
+	}
+	return names
+}
+
+// SettingNamed returns a setting, or an error that lists all names.
+func SettingNamed(name string) (Setting, error) {
+	if i := slices.Index(SettingNames(), name); i >= 0 {
+		return Settings[i], nil
+	}
+	return Setting{}, fmt.Errorf("setting %q: must be one of %s%w", Shorten(name, 40), strings.Join(SettingNames(), ", "), BadInput)
+}
+
+// IsRate reports whether the value is a rate. Otherwise it is a number from 0 to MaxActive.
+func (s Setting) IsRate() bool {
+	_, effective := s.fields(&Limits{}, &QueueInfo{})
+	_, ok := effective.(*Rate)
+	return ok
+}
+
+// Hint says how to write a value.
+func (s Setting) Hint() string {
+	switch {
+	case s.IsRate():
+		return "such as 50/s or 100/m,burst=20; 0 is no limit"
+	case s.Default > 0:
+		return fmt.Sprint("0 is the default, ", s.Default)
+	}
+	return "0 is no limit"
+}
+
+// Parse reads a text that a user wrote, and sets this setting in l.
+func (s Setting) Parse(l *Limits, text string) (err error) {
+	switch wanted, _ := s.fields(l, &QueueInfo{}); field := wanted.(type) {
+	case **Rate:
+		*field = new(Rate)
+		**field, err = ParseRate(s.Label, text)
+	case **int:
+		n, bad := strconv.Atoi(text)
+		if *field = &n; bad != nil || n < 0 || n > MaxActive {
+			err = fmt.Errorf("%s %q: must be a number from 0 to %d%w", s.Label, Shorten(text, 40), MaxActive, BadInput)
+		}
+	}
+	return err
+}
+
+// Encode checks the value that l has for this setting, and returns its form in meta, or "" if l
+// has none.
+func (s Setting) Encode(l Limits) (string, error) {
+	switch wanted, _ := s.fields(&l, &QueueInfo{}); field := wanted.(type) {
+	case **Rate:
+		if *field != nil {
+			return EncodeRate(**field), CheckRate(s.Label, **field)
+		}
+	case **int:
+		switch n := *field; {
+		case n == nil:
+		case *n < 0 || *n > MaxActive:
+			return "", fmt.Errorf("%s %d: must be 0 to %d%w", s.Label, *n, MaxActive, BadInput)
+		case *n == s.Default:
+			return "0", nil
+		default:
+			return strconv.Itoa(*n), nil
+		}
+	}
+	return "", nil
+}
+
+// Format returns a value of meta as users write it.
+func (s Setting) Format(stored string) string {
+	if s.IsRate() {
+		return DecodeRate(stored).String()
+	} else if ParseInt(stored) == 0 {
+		return strconv.Itoa(s.Default)
+	}
+	return stored
+}
+
+// Text returns the value that l has for this setting as users write it, or "" if it has no valid one.
+func (s Setting) Text(l Limits) string {
+	if stored, err := s.Encode(l); stored != "" && err == nil {
+		return s.Format(stored)
+	}
+	return ""
+}
+
+// Of returns the effective value in a queue, as users write it.
+func (s Setting) Of(q QueueInfo) string {
+	_, effective := s.fields(&Limits{}, &q)
+	if n, ok := effective.(*int64); ok {
+		return s.Format(strconv.FormatInt(*n, 10))
+	}
+	return effective.(*Rate).String()
+}
+
+// readSettings sets the effective and the declared values of q from the fields of its meta.
+func (q *QueueInfo) readSettings(meta map[string]string) {
+	for _, s := range Settings {
+		switch _, effective := s.fields(&Limits{}, q); field := effective.(type) {
+		case *Rate:
+			*field = DecodeRate(meta[s.Name])
+		case *int64:
+			*field = ParseInt(meta[s.Name])
+		}
+		if record := meta[s.DeclaredField()]; record != "" {
+			q.declared += s.Name + " " + record + "\n"
+		}
+	}
+}
+
+// DeclaredField is the field of meta with the declared value: "<value> <app>". It is "0" while an
+// override outlives its declaration.
+func (s Setting) DeclaredField() string { return "declared_" + s.Name }
+
+// withSettings replaces ALL_SETTINGS in a script by the fields of meta that settings use.
+func withSettings(source string) string {
+	var fields []string
+	for _, s := range Settings {
+		fields = append(fields, "'"+s.Name+"'", "'"+s.DeclaredField()+"'")
+	}
+	return strings.ReplaceAll(source, "ALL_SETTINGS", strings.Join(fields, ", "))
+}
+
+// DeclaredLimit is a setting of a queue that an app declares, or whose override has outlived the
+// declaration. Values are as users write them, such as 100 or 50/s.
+type DeclaredLimit struct {
+	Setting   string // limit, rate, group_active, group_rate, capacity or dead_limit
+	App       string // "" if the declaration was removed
+	Declared  string // what applies without an override
+	Effective string
+}
+
+// Overridden reports whether somebody has set another value than the declared one.
+func (d DeclaredLimit) Overridden() bool { return d.Effective != d.Declared }
+
+// DeclaredLimits returns the settings that apps declare, and all overrides.
+func (q QueueInfo) DeclaredLimits() (all []DeclaredLimit) {
+	for line := range strings.Lines(q.declared) {
+		words := append(strings.Fields(line), "", "")
+		s, _ := SettingNamed(words[0]) // readSettings wrote the name
+		if d := (DeclaredLimit{s.Name, words[2], s.Format(words[1]), s.Of(q)}); d.App != "" || d.Overridden() {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// The changes of a setting in configure.lua.
+const (
+	SettingSet     = "S"
+	SettingReset   = "R"
+	settingDeclare = "D"
+)
+
+// ConfigureArgs returns the arguments of configure.lua for changes of a queue: four for each.
+func ConfigureArgs(changes []any) []any { return append([]any{"", "", "", "", ""}, changes...) }
+
+// Declaration changes the field Setting.DeclaredField. "" stands for a missing one.
+type Declaration struct {
+	Setting  Setting
+	Old, New string
+}
+
+// Declare changes declared values of a queue, and the effective ones that are not overridden. It
+// changes nothing and returns false if one of the fields is not the old one any more.
+func (c *Store) Declare(ctx context.Context, queue string, all []Declaration) (bool, error) {
+	var changes []any
+	for _, d := range all {
+		changes = append(changes, settingDeclare, d.Setting.Name, d.New, d.Old)
+	}
+	now, err := c.ServerTime(ctx, queue)
+	if err != nil {
+		return false, Wrap("declare limits", queue, "", err)
+	}
+	r, err := c.Run(ctx, ConfigureScript, queue, append([]any{"d" + rand.Text()[:16], 1, now}, ConfigureArgs(changes)...)...)
+	return r.Str(2) == "O", Wrap("declare limits", queue, "", err)
+}

@@ -1,0 +1,59 @@
+package queue
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+func TestEverySettingIsStoredShownAndRemovedWithItsQueue(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		if n := reflect.TypeFor[Limits]().NumField(); n != len(store.Settings) {
+			t.Fatalf("Limits has %d fields, and store.Settings %d rows", n, len(store.Settings))
+		}
+		if err := s.c.LimitCapacity(s.ctx, "new", 1); !errors.Is(err, ErrNoQueue) {
+			t.Fatalf("a limit for an unknown queue: %v", err)
+		}
+		for _, setting := range store.Settings {
+			var l Limits
+			text := map[bool]string{false: "7", true: "7/m"}[setting.IsRate()]
+			s.ok(errors.Join(setting.Parse(&l, text), s.c.CreateQueue(s.ctx, "new"), s.c.SetLimits(s.ctx, "new", l)))
+			for _, want := range []string{text, setting.Format("0")} {
+				q, err := s.c.Queue(s.ctx, "new")
+				if s.ok(err); setting.Of(q) != want || q.DeclaredLimits() != nil {
+					t.Errorf("%s is %s, want %s; declared: %v", setting.Name, setting.Of(q), want, q.DeclaredLimits())
+				}
+				s.ok(errors.Join(s.c.RemoveQueue(s.ctx, "new"), s.c.CreateQueue(s.ctx, "new")))
+			}
+		}
+	})
+}
+
+func TestCapacityAndDeadLimitAreCheckedAndACapacityIsLogged(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.ok(errors.Join(s.c.CreateQueue(s.ctx, "new"), s.c.store.KeepLog(s.ctx, "new", true)))
+		s.ok(errors.Join(s.c.LimitCapacity(s.ctx, "new", MaxLimit), s.c.LimitDead(s.ctx, "new", 5)))
+		for _, err := range []error{s.c.LimitCapacity(s.ctx, "new", MaxLimit+1), s.c.LimitDead(s.ctx, "new", -1), s.c.ResetLimits(s.ctx, "new", "size")} {
+			if !errors.Is(err, ErrBadInput) {
+				t.Errorf("got %v, want ErrBadInput", err)
+			}
+		}
+		q, err := s.c.Queue(s.ctx, "new")
+		if s.ok(err); q.Capacity != MaxLimit || q.DeadLimit != 5 {
+			t.Errorf("capacity %d, dead limit %d", q.Capacity, q.DeadLimit)
+		}
+		s.ok(s.c.LimitCapacity(s.ctx, "new", 0))
+		entries, err := s.c.store.ReadLog(s.ctx, "new", 0, 10)
+		s.ok(err)
+		var moves []store.LogMove
+		for _, e := range entries {
+			moves = append(moves, e.Moves...)
+		}
+		if want := []store.LogMove{{What: "capacity", Max: MaxLimit}, {What: "capacity"}}; !slices.Equal(moves, want) {
+			t.Errorf("the log has %+v, want %+v", moves, want)
+		}
+	})
+}
