@@ -196,6 +196,9 @@ func (r *run) waitForEnd(ctx context.Context) error {
 	if final.Flows, err = r.readFlows(ctx); err != nil {
 		return err
 	}
+	if final.Losses, err = r.readLosses(ctx); err != nil {
+		return err
+	}
 	final.Waited = waited
 	for _, p := range r.producers {
 		final.Settled = final.Settled && !p.Running()

@@ -266,7 +266,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, queueMoves, oldMoves, flowNum, flowLag} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, queueMoves, oldMoves, flowNum, flowLag} {
 		ch <- d
 	}
 }
@@ -286,6 +286,7 @@ func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	var reads sync.WaitGroup
 	defer reads.Wait()
 	reads.Go(func() { sample(ch).memory(ctx, g.n.redis.data) })
+	reads.Go(func() { sample(ch).losses(ctx, g.n.redis.data.Store()) })
 	if in.sweeper.Stats().HasFlows { // another node would need a command to find that there are none
 		reads.Go(func() { sample(ch).flows(ctx, g.n.redis.data) })
 	}

@@ -110,7 +110,7 @@ func (s *session) sendHeartbeat() error {
 	ctx, cancel := context.WithTimeout(context.Background(), beatTimeout)
 	defer cancel()
 	all := s.watchesAllSessions()
-	b := store.Heartbeat{Session: s.id, Drained: s.node.pool.paused.Load()}
+	b := store.Heartbeat{Session: s.id, Drained: s.node.pool.paused.Load(), Marker: s.node.marker(store.SharedName)}
 	info := s.info()
 	if !bytes.Equal(info, s.lease.info) {
 		b.Info = info
@@ -155,9 +155,11 @@ func (s *session) sendHeartbeat() error {
 		s.watch.See(sent, time.Now(), nil)
 	}
 	s.node.meet()
-	if s.applyDrain(reply.Drain) {
-		return s.sendHeartbeat() // tells at once that the node drains
+	s.checkMarker(s.node.redis.control.Store(), store.SharedName, sent, reply.Marker)
+	if s.applyDrain(reply.Drain) || reply.Marker.Lost {
+		return s.sendHeartbeat() // tells at once that the node drains, or writes a new marker
 	}
+	s.recordLosses(ctx, reply.At)
 	return nil
 }
 

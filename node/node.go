@@ -47,6 +47,7 @@ type Node struct {
 	keyWords   []string               // gossip keys in use; after the start only Reload uses them
 	metrics    *metrics
 	stalls     stallDetector
+	losses     lossDetector
 	leases     *leaseService
 	http       *api.Server
 	limiter    *logLimiter

@@ -201,6 +201,7 @@ func (s *session) run(ctx, life context.Context) error {
 		looping.Go(func() { l.start(loops, l.name == s.node.cfg.Stuck) })
 	}
 	looping.Go(func() { s.activityLoop(loops) })
+	looping.Go(func() { s.markerLoop(loops) })
 	looping.Go(func() { s.reportLoop(loops) })
 	looping.Go(func() { s.expediteOwn(loops) })
 	s.acceptPolls(loops, hard, &looping, &fetching)

@@ -132,6 +132,7 @@ const (
 	Order       = "order"
 	Steps       = "steps"
 	Flows       = "flows"
+	Announced   = "announced"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -164,6 +165,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Order, "the jobs of a group started by priority and arrival, and an ordered job had its group to itself until it had ended"},
 	{Steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},
 	{Flows, "every flow ended, and each step counted each of its jobs once, as it ended in its queue"},
+	{Announced, "the nodes reported a loss of data only if Redis lost writes, and each loss once where the scenario requires it"},
 }
 
 // Names of the events that a scenario can require, see Coverage.

@@ -20,7 +20,8 @@ type Final struct {
 	Queues    map[string]QueueFinal `json:"queues"`
 	Sessions  []string              `json:"sessions"`
 	Condemned []string              `json:"condemned"`
-	Flows     map[string]FlowFinal  `json:"flows,omitempty"` // by id
+	Flows     map[string]FlowFinal  `json:"flows,omitempty"`  // by id
+	Losses    []string              `json:"losses,omitempty"` // the problems about lost data
 }
 
 // QueueFinal is all that a queue holds.

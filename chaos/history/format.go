@@ -141,6 +141,8 @@ type Bar struct {
 type Loss struct {
 	Window time.Duration `json:"window"`
 	Why    string        `json:"why,omitempty"`
+	// Announced requires one problem for each loss. Each must be over 1 s, and nodes must outlive it.
+	Announced bool `json:"announced,omitempty"`
 }
 
 // Op is a line of client.jsonl: the start or the end of a call. A call without an

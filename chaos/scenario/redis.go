@@ -9,7 +9,7 @@ import (
 // redisScenarios break Redis itself.
 var redisScenarios = []Scenario{
 	{
-		Name: "redis-kill", Says: "kill -9 and restart of a Redis that syncs each write (appendfsync always): no job is lost",
+		Name: "redis-kill", Says: "kill -9 and restart of a Redis that syncs each write (appendfsync always): no job is lost, and no loss is announced",
 		Settings: cluster(4, 5_000, 35*sec), Server: Server{Fsync: "always"}, Bars: bars(none("condemned_unexplained", "only Redis was down")),
 		plan: repeat(5*sec, 8*sec, lasts("redis-kill", "redis", 500*ms, 3*sec)), needs: needs{"redis restarts": every},
 	},
@@ -56,14 +56,14 @@ var redisScenarios = []Scenario{
 	},
 	{
 		Name: "rollback", Cases: []string{"C122"},
-		Says:     "Redis comes back with data that are some seconds old: newer jobs are lost, all others end, and the cluster recovers by itself",
-		Settings: cluster(3, 3_000, 40*sec), Loss: history.Loss{Window: 8 * sec, Why: "Redis was set back by so much"},
+		Says:     "Redis comes back with data that are some seconds old: newer jobs are lost, all others end, the loss is announced, and the cluster recovers by itself",
+		Settings: cluster(3, 3_000, 40*sec), Loss: history.Loss{Window: 8 * sec, Why: "Redis was set back by so much", Announced: true},
 		plan: repeat(4*sec, 6*sec, lasts("rollback", "redis", 3*sec, 6*sec)), needs: needs{"rollbacks": every},
 	},
 	{
 		Name: "flush-all", Cases: []string{"C133"},
-		Says:     "FLUSHALL under running nodes: existing jobs are lost, late results are refused, and new jobs run",
-		Settings: cluster(3, 3_000, 35*sec), Loss: history.Loss{Window: time.Hour, Why: "somebody emptied Redis"},
+		Says:     "FLUSHALL under running nodes: existing jobs are lost, the loss is announced, late results are refused, and new jobs run",
+		Settings: cluster(3, 3_000, 35*sec), Loss: history.Loss{Window: time.Hour, Why: "somebody emptied Redis", Announced: true},
 		plan: once(8*sec, 12*sec, lasts("flush-all", "redis", 0, 0)), needs: needs{"rollbacks": every},
 	},
 	{

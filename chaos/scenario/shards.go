@@ -25,11 +25,12 @@ var shardScenarios = []Scenario{
 		plan: killsInTurn, needs: needs{"kills mid-job": half, "sweeper kills": 1, "promotions": 20},
 	},
 	{
-		Name: "cluster-failover", Says: "masters die, and their replicas lack the last writes: no job that WaitReplicas confirmed is lost, and the other shards go on",
+		Name: "cluster-failover", Says: "masters die, and their replicas lack the last writes: no job that WaitReplicas confirmed is lost, each loss is announced, and the other shards go on",
 		Settings: cluster(4, 1_400, 40*sec, sharded, confirmed), Server: Server{Cluster: true}, Bars: othersGoOn,
+		Loss: history.Loss{Announced: true},
 		plan: func(p *planner) {
 			for i := 0; p.next(3*sec, 5*sec); i++ {
-				p.add(history.Fault{Kind: "master-kill", Queue: []string{"b", history.ClusterLog, "c"}[i%3]})
+				p.add(history.Fault{Kind: "master-kill", Queue: []string{"b", history.ClusterLog, "c"}[i%3], Delay: 1200 * ms})
 				p.cursor += 16 * sec
 			}
 		},

@@ -75,6 +75,13 @@ groups:
           summary: Redis refuses some keys or commands, so the jobs of a queue do not run.
           description: '"journalctl -u kelpie -g ''in queue'' -n 5" on a node''s host names the queue. WRONGTYPE: another program writes under this prefix. Otherwise the Redis user lacks a right (see redis.md in /usr/share/doc/kelpie).'
 
+      - alert: KelpieRedisLostData
+        expr: max by (job) (kelpie_redis_data_losses) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Redis has lost data. Jobs may be missing, and finished jobs may run again.
+          description: '"kelpie top" shows when, and how much. Enqueue the missing jobs again, or restore a backup. Then "kelpie silence data-loss" ends this alert.'
+
       - alert: KelpieRedisFull
         expr: max by (job) (kelpie_redis_full) == 1
         for: 1m

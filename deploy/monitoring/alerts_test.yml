@@ -776,6 +776,19 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieFlowsLate",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
 
+  - name: Redis loses data, and somebody silences that
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x100'}
+      - {series: 'kelpie_redis_data_losses{job="kelpie",instance="a"}', values: '0x14 1x45 0x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieRedisLostData",alertstate="firing",severity="critical",job="kelpie"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
+
   - name: flows wait because Redis is full
     interval: 15s
     input_series:

@@ -51,13 +51,13 @@ func (r *reader) readCluster(ctx context.Context) error {
 	queues, meta := pipe.SCard(ctx, key("queues")), pipe.HMGet(ctx, key("meta"), "schedules", "flows")
 	act, death := pipe.LRange(ctx, key("acts"), 0, 0), pipe.LRange(ctx, key("deaths"), 0, 0)
 	ended, silenced := pipe.ZRange(ctx, key("condemned"), -1, -1), pipe.HGetAll(ctx, key("silenced"))
-	descriptions := pipe.HGetAll(ctx, key("nodes"))
+	descriptions, losses := pipe.HGetAll(ctx, key("nodes")), pipe.ZRangeWithScores(ctx, key("losses"), 0, -1)
 	store.SendPipeline(ctx, pipe)
 	if err := cmp.Or(beats.Err(), now.Err(), queues.Err(), descriptions.Err()); err != nil {
 		return store.WrapError("list nodes", err)
 	}
 	s := &r.known
-	s.At = now.Val().UTC()
+	s.At, s.Losses = now.Val().UTC(), store.ParseLosses(losses.Val())
 	versions := store.Reply(meta.Val())
 	if versions.Str(1) != "" && !s.Flows.Used {
 		s.Flows = Flows{Used: true, Unread: true}

@@ -28,6 +28,7 @@ type Snapshot struct {
 	Served  queue.Served
 	Sweeper view.Sweeper
 	Deaths  []store.Death // newest first
+	Losses  []store.Loss  // of data, newest first
 	Redis   Redis
 	Masters []Master // by address; nil without a Redis Cluster
 
@@ -135,6 +136,7 @@ type Rule string
 const (
 	RuleMaster      Rule = "master"
 	RuleSweeper     Rule = "sweeper"
+	RuleDataLoss    Rule = store.LossRule
 	RuleMemory      Rule = "memory"
 	RuleBroken      Rule = "broken"
 	RuleOutbox      Rule = "outbox"
@@ -168,7 +170,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:bad or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:bad, data-loss:ID or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""

@@ -134,6 +134,13 @@ type Silence struct {
 // Silence hides the problem with this key for d, in the name of Actor(ctx). With 0 it shows
 // the problem again. It also deletes silences that are over. The caller writes the audit log.
 func (c *Store) Silence(ctx context.Context, key string, d time.Duration) error {
+	if isLossKey(key) {
+		return c.silenceLosses(ctx, key, d)
+	}
+	return c.silence(ctx, key, d)
+}
+
+func (c *Store) silence(ctx context.Context, key string, d time.Duration) error {
 	now, err := c.Now(ctx)
 	if err != nil {
 		return err

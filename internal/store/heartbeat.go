@@ -14,6 +14,7 @@ type Heartbeat struct {
 	Bye     bool   // the last one: the session ends
 	Drained bool   // the node drains at an operator's request
 	Silent  SilentQuery
+	Marker  Marker
 }
 
 // SilentQuery asks for the silent sessions, at a cost that does not grow with the live ones. The
@@ -36,6 +37,7 @@ type HeartbeatReply struct {
 	All    map[string]int64 // session -> heartbeat, if requested
 	Drain  bool             // the node must drain; see queue.Client.DrainNodes
 	At     time.Time        // by Redis's clock
+	Marker MarkerReply
 
 	Sessions int  // how many there were before this heartbeat
 	Partial  bool // All has only what SilentQuery asks for
@@ -46,11 +48,13 @@ type HeartbeatReply struct {
 // is final. ErrFormat: the data belongs to another major version; nothing was done.
 func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, error) {
 	args := []any{b.Session, Flag(b.All), b.Info, Flag(b.Bye), FormatVersion, Flag(b.Drained)}
-	if q := b.Silent; q.For > 0 {
-		args = append(args, max(q.For.Milliseconds(), 1), q.AllUpTo, q.Previous, q.Earliest)
-		for _, session := range q.Also {
-			args = append(args, session)
-		}
+	q, silent := b.Silent, int64(0)
+	if q.For > 0 {
+		silent = max(q.For.Milliseconds(), 1)
+	}
+	args = append(args, silent, q.AllUpTo, q.Previous, q.Earliest, b.Marker.Owner, b.Marker.Confirmed)
+	for _, session := range q.Also {
+		args = append(args, session)
 	}
 	r, err := c.Run(c.Cluster.Insist(ctx), BeatScript, SharedName, args...)
 	if err != nil {
@@ -66,6 +70,7 @@ func (c *Store) Heartbeat(ctx context.Context, b Heartbeat) (HeartbeatReply, err
 	out := HeartbeatReply{
 		Known: r.Str(2) == "1", Lock: r.Str(3), Holder: LockHolder(r.Str(3)), Pulse: r.Int(4), Drain: r.Str(6) == "1",
 		At: time.UnixMilli(r.Int(1)).UTC(), Sessions: int(r.Int(7)), Partial: r.Int(8) == 1, Forgot: r.Int(9) == 1,
+		Marker: MarkerReply{r.Int(10), r.Int(11) == 1},
 	}
 	if b.All || b.Silent.For > 0 {
 		list := r.List(5)

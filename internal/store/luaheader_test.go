@@ -14,12 +14,13 @@ import (
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
 	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true, "configure": true, "receipts": true,
+	"mark": true, "loss": true,
 	"flowsave": true, "flowmark": true, "flowlook": true, "flowstart": false,
 	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false, "notices": false,
 }
 
 // withoutLog move no job and no session.
-var withoutLog = strings.Fields("define report assign notices receipts flowstart flowsave flowmark")
+var withoutLog = strings.Fields("mark loss define report assign notices receipts flowstart flowsave flowmark")
 
 var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true, "groups": true, "flowread": true}
 
@@ -290,6 +291,7 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 		read[m[1]] = true
 	}
 	read["senders"] = read["senders"] || strings.Contains(f.body[:first], "refused(")
+	read["markers"] = read["markers"] || strings.Contains(f.body[:first], "read_marker(")
 	read["log"] = read["log"] || strings.Contains(f.body[:first], "opened(")
 	if strings.Contains(f.body[:first], "backlog(waiting, fifo, gaps)") {
 		read["waiting"], read["fifo"], read["gaps"] = true, true, true

@@ -1,13 +1,15 @@
 -- beat: the heartbeat of a session
 -- KEYS  1 sessions ZSET  2 condemned ZSET  3 nodes HASH  4 format STRING  5 sweeper STRING
---       6 meta HASH  7 log LIST
+--       6 meta HASH  7 log LIST  8 markers ZSET
 -- ARGV  1 session  2 all (1: every session's beat is wanted)  3 info (JSON, '' if unchanged)  4 bye  5 major (of the format)
 --       6 drained (1: it drains, since it was told to)  7 silent (ms; list only beats of this age, and a few others)  8 few (list
 --       all up to so many sessions)  9 previous (its last beat, or 0)  10 earliest (ms that the clock must have reached)
+--       11 owner (of a marker, or '')  12 confirmed (as in mark.lua)
 --       then the ids of sessions to list in any case
 -- REPLY OK ms known (1: nodes had this session) sweeper (the lock's value) beat (of its holder) beats (session ms ...)
 --       drain (1: it shall drain) count (of sessions) partial (1: beats leaves sessions out)
---       forgot (1: previous is not its last beat) | LOST ms | FORMAT ms found (nothing was done)
+--       forgot (1: previous is not its last beat) marker lost (as in mark.lua)
+--       | LOST ms | FORMAT ms found (nothing was done)
 -- AGAIN harmless: a heartbeat only says that the session is alive now
 -- WHY   A session that was marked dead learns it here and never comes back. With bye the session marks itself dead, so
 --       that the sweeper looks for jobs that it may still hold. drained repeats the mark in meta: Redis may have lost
@@ -16,7 +18,7 @@
 local session = ARGV[1]
 if call('ZSCORE', condemned, session) then return {'LOST', int(ms)} end
 local known = call('HEXISTS', nodes, session)
-local count, silent = call('ZCARD', sessions), tonumber(ARGV[7] or 0)
+local count, silent = call('ZCARD', sessions), tonumber(ARGV[7])
 local partial = silent > 0 and ARGV[2] ~= '1' and count > tonumber(ARGV[8]) and ms >= tonumber(ARGV[10])
 local forgot = silent > 0 and ARGV[9] ~= '0' and tonumber(call('ZSCORE', sessions, session) or 0) ~= tonumber(ARGV[9])
 local old = ARGV[4] == '1' and longdead() or {}
@@ -27,6 +29,7 @@ if written and match(written, '^[^.]*') ~= ARGV[5] then return {'FORMAT', int(ms
 local mark = 'drain ' .. session
 local m = call('HMGET', meta, 'log', mark)
 local entry, drain = opened(m[1]), m[2]
+local marker, lost = read_marker(ARGV[11], ARGV[12])
 
 call('ZREM', sessions, '') -- opener
 if ARGV[4] == '1' then
@@ -41,6 +44,7 @@ else
   if ARGV[3] ~= '' then call('HSET', nodes, session, ARGV[3]) end
   if known == 0 and ARGV[6] == '1' then drain = call('HSET', meta, mark, '1') end
 end
+if ARGV[11] ~= '' and not lost then marker = raise_marker(ARGV[11], marker) end
 if not written then call('SETNX', format, ARGV[5]) end
 tell(entry, 'beat', session, '0')
 local holder = lock and string.sub(lock, 23) or ''
@@ -48,7 +52,7 @@ local beats = partial and not forgot and call('ZRANGE', sessions, -8, -1, 'WITHS
 partial = #beats > 0 and tonumber(beats[#beats]) <= ms
 if partial then
   for _, v in ipairs(call('ZRANGEBYSCORE', sessions, '-inf', int(ms - silent), 'WITHSCORES')) do beats[#beats + 1] = v end
-  for i = 11, #ARGV do
+  for i = 13, #ARGV do
     local n, beat = #beats, call('ZSCORE', sessions, ARGV[i])
     if beat then beats[n + 1], beats[n + 2] = ARGV[i], beat end
   end
@@ -56,4 +60,4 @@ elseif ARGV[2] == '1' or silent > 0 then
   beats = call('ZRANGE', sessions, 0, -1, 'WITHSCORES')
 end
 return {'OK', int(ms), known, lock or '', holder ~= '' and call('ZSCORE', sessions, holder) or '', beats, drain and 1 or 0,
-  count, partial and 1 or 0, forgot and 1 or 0}
+  count, partial and 1 or 0, forgot and 1 or 0, int(marker), lost and 1 or 0}

@@ -287,6 +287,28 @@ local function longdead()
   return call('ZRANGEBYSCORE', condemned, '-inf', ms - 86400000, 'LIMIT', 0, 100)
 end
 
+-- read_marker returns the value of a node's marker (see loss.go), and whether Redis has lost the
+-- confirmed one. The member 'deleted' has the highest value that raise_marker has deleted.
+local function read_marker(owner, confirmed)
+  local value = tonumber(call('ZSCORE', markers, owner) or 0)
+  if value >= tonumber(confirmed) then return value, false end
+  return value, value > 0 or tonumber(call('ZSCORE', markers, 'deleted') or 0) < tonumber(confirmed)
+end
+
+-- raise_marker stores and returns the next value of a marker. A new marker deletes some that
+-- have not risen for an hour.
+local function raise_marker(owner, value)
+  local old = value == 0 and call('ZRANGEBYSCORE', markers, '-inf', int(ms - 3600000), 'WITHSCORES', 'LIMIT', 0, 100) or {}
+  if #old > 0 then
+    local highest = math.max(tonumber(old[#old]), tonumber(call('ZSCORE', markers, 'deleted') or 0))
+    for i = 1, #old, 2 do call('ZREM', markers, old[i]) end
+    call('ZADD', markers, int(highest), 'deleted')
+  end
+  value = math.max(ms, value + 1)
+  call('ZADD', markers, int(value), owner)
+  return value
+end
+
 -- refused returns the reply to a client's command that must not be applied: OLD if it is
 -- too old to know whether it was applied, OK with the first outcomes if it is a repeat,
 -- STALE if a later turn of its sender was applied. It returns nothing if the command must

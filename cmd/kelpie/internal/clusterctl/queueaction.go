@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/notifier"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,6 +21,8 @@ import (
 type queueAction struct {
 	connect.Connection
 	json     bool
+	all      bool   // of the queues
+	except   string // a queue that all leaves out
 	do       func(o admin.Operator, ctx context.Context, name string) error
 	describe func(q queue.QueueInfo) string // the result, for people
 }
@@ -42,6 +46,32 @@ func (a *queueAction) command(cmd *cobra.Command) *cobra.Command {
 	a.AddFlags(cmd)
 	cli.JSONFlag(cmd, &a.json, "a JSON array")
 	return cmd
+}
+
+// commandWithAll is command for an action that also takes --all in place of names.
+func (a *queueAction) commandWithAll(cmd *cobra.Command, usage string) *cobra.Command {
+	cmd.Flags().BoolVar(&a.all, "all", false, usage)
+	cli.CommandLineOnly(cmd, "all")
+	cmd.Args = func(cmd *cobra.Command, names []string) error {
+		if !a.all {
+			return cli.NamesNeeded("queue")(cmd, names)
+		} else if len(names) > 0 {
+			return cli.Usagef("%s: --all cannot be used with the name of a queue", cmd.CommandPath())
+		}
+		return nil
+	}
+	cmd.RunE = a.Run(connect.Write, checkQueueNames, func(cmd *cobra.Command, c *queue.Client, names []string) (err error) {
+		if a.all {
+			if names, err = c.Store().QueueNames(cmd.Context()); err != nil {
+				return a.Explain(err)
+			}
+			if names = slices.DeleteFunc(names, func(name string) bool { return name == a.except }); len(names) == 0 {
+				return cli.NotFoundf("check --redis and --prefix", "there are no queues")
+			}
+		}
+		return a.run(cmd, c, names)
+	})
+	return a.command(cmd)
 }
 
 func (a *queueAction) run(cmd *cobra.Command, c *queue.Client, names []string) error {
@@ -93,30 +123,36 @@ func (a *queueAction) one(cmd *cobra.Command, c *queue.Client, name string) (que
 }
 
 func newQueuesPause() *cobra.Command {
-	a := &queueAction{do: admin.Operator.PauseQueue, describe: func(q queue.QueueInfo) string {
+	a := &queueAction{do: admin.Operator.PauseQueue, except: notifier.Queue, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " is paused: no job starts any more, " + cli.FormatCount(q.Active) + " still run"
 	}}
-	return a.command(&cobra.Command{
+	return a.commandWithAll(&cobra.Command{
 		Use:   "pause QUEUE...",
 		Short: "Stop starting jobs of a queue",
 		Long: `Stop starting jobs of a queue, on all nodes. When the command returns no node takes a job
 from it any more. Running jobs continue. New jobs are accepted and wait, and so do delayed
-jobs that come due. Pausing a paused queue is not an error.`,
+jobs that come due. Pausing a paused queue is not an error.
+
+--all pauses the queues that exist now, for example after a backup was restored. It leaves
+out the queue of notifications, so that problems are still reported.`,
 		Example: `  kelpie queues pause mail
-  kelpie queues pause mail reports --json`,
-	})
+  kelpie queues pause mail reports --json
+  kelpie queues pause --all`,
+	}, "pause all queues")
 }
 
 func newQueuesResume() *cobra.Command {
 	a := &queueAction{do: admin.Operator.ResumeQueue, describe: func(q queue.QueueInfo) string {
 		return "queue " + q.Name + " goes on: " + cli.CountJobs(q.Waiting, "waiting")
 	}}
-	return a.command(&cobra.Command{
-		Use:     "resume QUEUE...",
-		Short:   "Start jobs of a paused queue again",
-		Long:    `Start jobs of a paused queue again. Resuming a queue that is not paused is not an error.`,
-		Example: "  kelpie queues resume mail",
-	})
+	return a.commandWithAll(&cobra.Command{
+		Use:   "resume QUEUE...",
+		Short: "Start jobs of a paused queue again",
+		Long: `Start jobs of a paused queue again. Resuming a queue that is not paused is not an error.
+
+--all resumes every queue, whoever has paused it.`,
+		Example: "  kelpie queues resume mail\n  kelpie queues resume --all",
+	}, "resume all queues")
 }
 
 func newQueuesRemove() *cobra.Command {

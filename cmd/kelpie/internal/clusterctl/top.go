@@ -212,6 +212,9 @@ func NewSilence() *cobra.Command {
 "kelpie top" shows the key of each problem. The first parts of a key hide more: dead:mail
 hides all dead jobs of that queue, and dead the whole rule.
 
+A loss of data does not return when its silence is over. The key data-loss silences the
+losses so far, and never a later one.
+
 The JSON is an array of {key, who, until}.`,
 		Example: "  kelpie silence paused:imports --for 8h\n  kelpie silence paused:imports --off\n  kelpie silence",
 		Args:    cli.MaxArgs(1),

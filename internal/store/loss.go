@@ -1,0 +1,131 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Marker is a rising number that a node keeps on a master, to notice a loss of data. The node
+// sends the last value that Redis has confirmed. A higher value in Redis means that a reply was
+// lost. A lower one, or none, means that Redis has lost writes. Redis then leaves the marker as it
+// is until the node starts again from 0, so a lost reply cannot hide the loss.
+//
+// The value is the master's time in ms, unless that would not rise. The difference between two
+// values says how far the data went back.
+type Marker struct {
+	Owner     string // names the process; "" for no marker
+	Confirmed int64  // 0 at first
+}
+
+// MarkerReply is what Redis has for a Marker.
+type MarkerReply struct {
+	Value int64 // 0: none
+	Lost  bool  // Redis has lost the confirmed value
+}
+
+// MarkerTags returns a hash tag for each master of a cluster, except the one that gets the
+// heartbeats. A marker moves with the slot of its tag.
+func (c *Store) MarkerTags(ctx context.Context) ([]string, error) {
+	tags, err := c.oneQueuePerMaster(ctx)
+	return slices.DeleteFunc(tags, func(tag string) bool { return c.MasterOf(tag) == c.MasterOf(SharedName) }), err
+}
+
+// MasterOf returns the address of the master that has a hash tag, or "" without a cluster.
+func (c *Store) MasterOf(tag string) string {
+	if c.Cluster == nil {
+		return ""
+	}
+	return c.Cluster.MasterOf(tag)
+}
+
+// Mark checks and raises a marker under a hash tag. Heartbeat does that for the shared keys.
+func (c *Store) Mark(ctx context.Context, tag string, m Marker) (MarkerReply, error) {
+	r, err := c.Run(ctx, MarkScript, tag, m.Owner, m.Confirmed)
+	return MarkerReply{r.Int(2), r.Int(3) == 1}, Wrap("mark", "", "", err)
+}
+
+// LossRule is the first part of the key of a loss.
+const LossRule = "data-loss"
+
+// Loss is a loss of data that a node has noticed. Redis keeps the last 100.
+type Loss struct {
+	At       time.Time     // when it was recorded, by Redis's clock
+	Master   string        // "" without a cluster
+	Back     time.Duration // about how far the data went back; 0 if the marker was gone
+	Silenced bool
+
+	member string
+}
+
+// Key names the loss as a problem.
+func (l Loss) Key() string { return LossRule + ":" + strconv.FormatInt(l.At.UnixMilli(), 10) }
+
+// isLossKey reports whether the key of a problem names one loss or all.
+func isLossKey(key string) bool { return key == LossRule || strings.HasPrefix(key, LossRule+":") }
+
+// RecordLoss stores a loss, unless another node has. since is when the caller sent its last
+// confirmed marker to that master, by the clock of the shared keys.
+func (c *Store) RecordLoss(ctx context.Context, l Loss, since time.Time) error {
+	_, err := c.Run(ctx, LossScript, SharedName, l.Master, l.Back.Milliseconds(), since.UnixMilli())
+	return Wrap("record a loss of data", "", "", err)
+}
+
+// Losses returns the recorded losses, the newest first, with one command.
+func (c *Store) Losses(ctx context.Context) ([]Loss, error) {
+	members, err := c.Redis.ZRangeWithScores(ctx, c.Keys.Shared("losses"), 0, -1).Result()
+	return ParseLosses(members), Wrap("read losses of data", "", "", err)
+}
+
+// ParseLosses reads the members of the key losses: see lua/loss.lua.
+func ParseLosses(members []redis.Z) (all []Loss) {
+	for _, z := range members {
+		member, _ := z.Member.(string)
+		if f := strings.SplitN(member, " ", 3); len(f) == 3 {
+			all = append(all, Loss{time.UnixMilli(ParseInt(f[0])).UTC(), f[2], time.Duration(ParseInt(f[1])) * time.Millisecond, z.Score > 0, member})
+		}
+	}
+	slices.SortFunc(all, func(a, b Loss) int { return b.At.Compare(a.At) })
+	return all
+}
+
+// silenceLosses is Silence for a key of losses. It affects only those that are recorded now, so
+// that a later loss shows. A loss does not return when its silence is over.
+func (c *Store) silenceLosses(ctx context.Context, key string, d time.Duration) error {
+	all, err := c.Losses(ctx)
+	if err != nil {
+		return err
+	}
+	if key != LossRule && !slices.ContainsFunc(all, func(l Loss) bool { return l.Key() == key }) {
+		return fmt.Errorf("problem %q: must be %s, or the key of a recorded loss%w", Shorten(key, 120), LossRule, BadInput)
+	}
+	score, changes := 1.0, func(l Loss) bool { return !l.Silenced }
+	if d <= 0 {
+		now, err := c.Now(ctx)
+		if err != nil {
+			return err
+		}
+		silences, err := c.Silences(ctx, now)
+		if err != nil {
+			return err
+		}
+		score, changes = 0, func(l Loss) bool { return silences[l.Key()].Key != "" }
+	}
+	for _, l := range all {
+		if l.Key() != key && (key != LossRule || !changes(l)) {
+			continue
+		}
+		if err := c.silence(ctx, l.Key(), d); err != nil {
+			return err
+		}
+		if err := c.Redis.ZAddXX(ctx, c.Keys.Shared("losses"), redis.Z{Score: score, Member: l.member}).Err(); err != nil {
+			return Wrap("silence", "", "", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,151 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// slotsEvery is how often a node asks a cluster for masters that no call has led it to.
+const slotsEvery = time.Minute
+
+// lossDetector notices that Redis has lost data, with a store.Marker on each master. It belongs
+// to the node, since a loss may also end the session. It is safe for concurrent use.
+type lossDetector struct {
+	mu         sync.Mutex
+	confirmed  map[string]confirmedMarker // by hash tag
+	unrecorded []noticedLoss
+}
+
+type confirmedMarker struct {
+	value int64
+	sent  time.Time
+}
+
+type noticedLoss struct {
+	store.Loss
+	since time.Time // when the last confirmed marker was sent
+}
+
+// marker returns what to send to the master of a hash tag.
+func (n *Node) marker(tag string) store.Marker {
+	n.losses.mu.Lock()
+	defer n.losses.mu.Unlock()
+	return store.Marker{Owner: n.first, Confirmed: n.losses.confirmed[tag].value}
+}
+
+// checkMarker applies the reply to a marker. It logs a loss, and keeps it for recordLosses.
+func (s *session) checkMarker(st *store.Store, tag string, sent time.Time, reply store.MarkerReply) {
+	d := &s.node.losses
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.confirmed == nil {
+		d.confirmed = map[string]confirmedMarker{}
+	}
+	if !reply.Lost {
+		d.confirmed[tag] = confirmedMarker{reply.Value, sent}
+		return
+	}
+	last, loss, line := d.confirmed[tag], store.Loss{Master: st.MasterOf(tag)}, s.log.Error()
+	if reply.Value > 0 {
+		loss.Back = time.Duration(last.value-reply.Value) * time.Millisecond
+		line = line.Dur("back_ms", loss.Back)
+	}
+	if loss.Master != "" {
+		line = line.Str("master", loss.Master)
+	}
+	line.Msg("Redis has lost data: jobs may be missing, and finished jobs may run again")
+	delete(d.confirmed, tag)
+	d.unrecorded = append(d.unrecorded, noticedLoss{loss, last.sent})
+	notify(s.redisLostData)
+}
+
+// recordLosses stores the noticed losses, which makes them problems. It follows a heartbeat whose
+// marker was confirmed: if Redis loses the record too, the node notices that. now is the time
+// in the reply to that heartbeat.
+func (s *session) recordLosses(ctx context.Context, now time.Time) {
+	d := &s.node.losses
+	d.mu.Lock()
+	losses := d.unrecorded
+	d.mu.Unlock()
+	for _, l := range losses {
+		if err := s.node.redis.control.Store().RecordLoss(ctx, l.Loss, now.Add(-time.Since(l.since))); err != nil {
+			s.node.redis.warn("record a loss of data", err)
+			return
+		}
+		d.mu.Lock()
+		d.unrecorded = d.unrecorded[1:]
+		d.mu.Unlock()
+	}
+}
+
+// markerLoop keeps markers on the masters of a cluster that get no heartbeats, until ctx ends.
+// With many nodes only those that watch all sessions do so.
+func (s *session) markerLoop(ctx context.Context) {
+	st := s.node.redis.data.Store()
+	if st.Cluster == nil {
+		return
+	}
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	var busy sync.Map // tags with a call in flight: a master that hangs must not delay the others
+	for refreshed, more := time.Now(), true; more; more = sleep(ctx, s.node.cfg.Heartbeat) {
+		var wanted []string
+		if s.watchesAllSessions() {
+			if time.Since(refreshed) > slotsEvery {
+				refreshed = time.Now()
+				calls.Go(func() { _ = st.Cluster.Refresh(ctx) }) // else the known masters get markers
+			}
+			wanted, _ = st.MarkerTags(ctx) // other loops report the trouble of Redis
+		}
+		for _, tag := range slices.Compact(slices.Sorted(slices.Values(append(s.node.losses.tags(), wanted...)))) {
+			if _, inFlight := busy.LoadOrStore(tag, true); !inFlight {
+				calls.Go(func() {
+					defer busy.Delete(tag)
+					s.mark(ctx, st, tag, slices.Contains(wanted, tag))
+				})
+			}
+		}
+	}
+}
+
+// mark sends one marker. One that is not wanted any more is checked a last time: its slot may
+// have another master because the old one is gone with its data.
+func (s *session) mark(ctx context.Context, st *store.Store, tag string, wanted bool) {
+	ctx, cancel := context.WithTimeout(ctx, beatTimeout)
+	defer cancel()
+	sent := time.Now()
+	reply, err := st.Mark(ctx, tag, s.node.marker(tag))
+	if err != nil {
+		s.log.Debug().Err(err).Msg("could not write a marker")
+		return
+	}
+	if s.checkMarker(st, tag, sent, reply); !wanted {
+		s.node.losses.forget(tag)
+	}
+}
+
+// tags returns the hash tags of the confirmed markers, without that of the heartbeats.
+func (d *lossDetector) tags() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Keys(d.confirmed)), func(tag string) bool { return tag == store.SharedName })
+}
+
+func (d *lossDetector) forget(tag string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.confirmed, tag)
+}
+
+var dataLosses = desc("redis_data_losses", "Losses of data in Redis that nodes have noticed and nobody has silenced.")
+
+func (s sample) losses(ctx context.Context, st *store.Store) {
+	if all, err := st.Losses(ctx); err == nil {
+		s.gauge(dataLosses, float64(len(slices.DeleteFunc(all, func(l store.Loss) bool { return l.Silenced }))))
+	}
+}

@@ -1,0 +1,124 @@
+package node
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+)
+
+// lossWatchers are two nodes with quick heartbeats and one log.
+type lossWatchers struct {
+	*testCluster
+	both []*started
+	log  logBook
+}
+
+func watchForLosses(h *testCluster) *lossWatchers {
+	w := &lossWatchers{testCluster: h}
+	for _, name := range []string{"a", "b"} {
+		c := h.config(name)
+		c.Heartbeat, c.Log = 50*time.Millisecond, zerolog.New(&w.log)
+		w.both = append(w.both, h.startWorking(c))
+	}
+	return w
+}
+
+// expect waits until each node has had new markers confirmed on so many masters. Then it checks
+// how many losses each has logged, and how many are recorded.
+func (w *lossWatchers) expect(when string, masters, logged, recorded int) []store.Loss {
+	w.t.Helper()
+	for range 2 { // the heartbeat after a marker records its loss
+		since := time.Now()
+		for _, n := range w.both {
+			eventually(w.t, patience, when+": markers are confirmed", func() bool {
+				n.losses.mu.Lock()
+				defer n.losses.mu.Unlock()
+				for _, m := range n.losses.confirmed {
+					if m.sent.Before(since) {
+						return false
+					}
+				}
+				return len(n.losses.confirmed) == masters && len(n.losses.unrecorded) == 0
+			})
+		}
+	}
+	var all []store.Loss
+	eventually(w.t, patience, "Redis answers", func() bool {
+		var err error
+		all, err = w.client.Store().Losses(w.t.Context())
+		return err == nil
+	})
+	if lines := strings.Count(w.log.String(), "Redis has lost data"); lines != 2*logged || len(all) != recorded {
+		w.t.Fatalf("%s: %d log lines and the losses %+v, want %d and %d", when, lines, all, 2*logged, recorded)
+	}
+	return all
+}
+
+func TestNodesAnnounceALossAndNoRestart(t *testing.T) {
+	t.Parallel()
+	h, server := newOwnTestCluster(t, redistest.WithAOF("everysec"))
+	w := watchForLosses(h)
+	w.expect("at first", 1, 0, 0)
+	server.Restart()
+	w.expect("after a restart", 1, 0, 0)
+	server.Config("maxmemory", "1")
+	w.expect("on a full Redis", 1, 0, 0)
+	testkit.Check(t, h.rdb.FlushAll(t.Context()).Err())
+	w.expect("after FLUSHALL on a full Redis", 1, 1, 1)
+	server.Config("maxmemory", "0")
+	open := func(want float64) {
+		eventually(t, patience, "the gauge is right", func() bool { n, there := w.both[0].gauge(t, "kelpie_redis_data_losses"); return there && n == want })
+	}
+	open(1)
+	testkit.Check(t, h.client.Store().Silence(t.Context(), store.LossRule, time.Hour))
+	open(0)
+
+	key := h.client.Store().Keys.Shared("markers")
+	markers := h.rdb.ZRangeWithScores(t.Context(), key, 0, -1).Val()
+	w.expect("before the step back", 1, 1, 1)
+	testkit.Check(t, h.rdb.ZAdd(t.Context(), key, markers...).Err())
+	if all := w.expect("after a step back", 1, 2, 2); all[0].Back <= 0 {
+		t.Errorf("%+v does not say how far Redis went back", all[0])
+	}
+	open(1)
+}
+
+func TestALossOfAnyMasterIsAnnounced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a cluster takes seconds to start")
+	}
+	t.Parallel()
+	c, ctx := redistest.Cluster(t, redisserver.ClusterOptions{Replicas: true}), t.Context()
+	connect := func(s *redisserver.Server) *redis.Client {
+		rdb := redisserver.NewClient(s.Addr(), "")
+		t.Cleanup(func() { _ = rdb.Close() })
+		return rdb
+	}
+	w := watchForLosses(testClusterAt(t, c.URL(), "kelpie"))
+	w.expect("at first", 3, 0, 0)
+	tag := w.both[0].losses.tags()[0]
+	shard := testkit.Must(c.ShardOf(ctx, tag))
+	testkit.Check(t, connect(shard.Replica).ClusterFailover(ctx).Err())
+	eventually(t, patience, "the replica is the master", func() bool { m, _ := c.MasterOf(ctx, tag); return m == shard.Replica })
+	testkit.Check(t, c.WaitHealthy(ctx))
+	w.expect("after a planned failover", 3, 0, 0)
+
+	testkit.Check(t, c.MoveSlot(ctx, tag, testkit.Must(c.MasterOf(ctx, store.SharedName)), nil))
+	for _, n := range w.both {
+		eventually(t, patience, "the node has another marker", func() bool { return n.marker(tag).Confirmed == 0 })
+	}
+	w.expect("after a slot has moved", 3, 0, 0)
+
+	testkit.Check(t, connect(shard.Replica).FlushAll(ctx).Err())
+	if all := w.expect("after FLUSHALL on one master", 3, 1, 1); all[0].Master != shard.Replica.Addr() {
+		t.Errorf("%+v, want the master %s", all[0], shard.Replica.Addr())
+	}
+}
