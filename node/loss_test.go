@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -121,4 +122,27 @@ func TestALossOfAnyMasterIsAnnounced(t *testing.T) {
 	if all := w.expect("after FLUSHALL on one master", 3, 1, 1); all[0].Master != shard.Replica.Addr() {
 		t.Errorf("%+v, want the master %s", all[0], shard.Replica.Addr())
 	}
+}
+
+func TestWithManyNodesOnlySomeKeepMarkersOnEachMaster(t *testing.T) {
+	h, masters := onThreeMasters(t)
+	var nodes []*started
+	for i := range watchers + 4 {
+		c := h.config(fmt.Sprintf("n%02d", i))
+		c.Lease = time.Minute
+		nodes = append(nodes, h.startWorking(c))
+	}
+	for i := range watchAll {
+		testkit.Must(h.client.Store().Heartbeat(t.Context(), store.Heartbeat{Session: fmt.Sprint("other-", i)}))
+	}
+	eventually(t, patience, "the watchers and the sweeper have markers", func() bool {
+		for i, n := range nodes {
+			if n.marker(store.SharedName).Confirmed == 0 || (len(n.losses.tags()) == 2) != (i < watchers || n.Status().Sweeper) {
+				return false
+			}
+		}
+		return true
+	})
+	testkit.Check(t, masters[0].FlushAll(t.Context()))
+	eventually(t, patience, "the loss is recorded", func() bool { all, _ := h.client.Store().Losses(t.Context()); return len(all) == 1 })
 }
