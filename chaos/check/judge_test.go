@@ -78,6 +78,10 @@ var broken = map[string]struct {
 		w.pass(3 * time.Second)
 		w.strike("failover", "", "", time.Second)
 	}},
+	"a loss of data that nobody announces": {Announced, func(w *world) {
+		w.h.Run.Loss.Announced = true
+		w.strike("rollback", "", "", time.Second)
+	}},
 	"a job without a call": {Phantom, func(w *world) {
 		w.enqueue("x", 0)
 		w.h.Ops = w.h.Ops[:0]
