@@ -21,6 +21,8 @@
 // own. (redislock takes over a key if only the token matches, even as a prefix,
 // so the token must not be chosen by the caller.)
 //
+// The lock can also be obtained while Redis is above its maxmemory.
+//
 // # How long a term is valid
 //
 // A term is valid until the start of its last successful refresh plus two thirds

@@ -125,7 +125,7 @@ func New(rdb redis.Scripter, o Options) (*Lock, error) {
 	for _, r := range Reasons {
 		ended[r] = 0
 	}
-	return &Lock{rdb: rdb, locks: redislock.New(rdb), opts: o, tryNow: make(chan struct{}, 1), count: counters{ended: ended}}, nil
+	return &Lock{rdb: rdb, locks: redislock.New(fullRedis{rdb}), opts: o, tryNow: make(chan struct{}, 1), count: counters{ended: ended}}, nil
 }
 
 // Run competes for the lock and calls duty for each term, on the goroutine of

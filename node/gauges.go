@@ -258,7 +258,7 @@ var (
 	queuePaused  = desc("queue_paused", "1 if the queue is paused.", "queue")
 	queueMoves   = desc("queue_moves_total", "Moves of jobs since Redis has this queue.", "queue", "move")
 	flowNum      = desc("flows", "Flows by state, while this node is the sweeper.", "state")
-	flowLag      = desc("flow_lag_seconds", "How long the most overdue work on a flow has waited, while this node is the sweeper.")
+	flowLag      = desc("flow_lag_seconds", "How long the most overdue work on a flow has waited or failed, while this node is the sweeper.")
 	// oldMoves has the same values. OpenMetrics would give it the family of queueJobs, so
 	// /metrics must not offer that format as long as oldMoves exists.
 	oldMoves = desc("queue_jobs_total", "Deprecated: the same as kelpie_queue_moves_total.", "queue", "move")

@@ -224,7 +224,11 @@ func (c *Client) DrainNodes(ctx context.Context, sessions ...string) error {
 	if len(fields) == 0 {
 		return nil
 	}
-	return store.Wrap("drain", "", "", c.store.Redis.HSet(ctx, c.store.Keys.Shared("meta"), fields...).Err())
+	return store.Wrap("drain", "", "", c.store.Force(ctx, func(pipe redis.Pipeliner) {
+		for some := range slices.Chunk(fields, 2000) {
+			pipe.HSet(ctx, c.store.Keys.Shared("meta"), some...)
+		}
+	}))
 }
 
 // ResumeNodes undoes DrainNodes: the nodes take jobs again after their next heartbeat.

@@ -81,6 +81,10 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 			_, err := s.c.store.Run(s.ctx, store.FlowLookScript, q, 1, 1, "dead", 1, "missing", 0)
 			return store.Wrap("look", q, "", err)
 		},
+		"flowdrop": func() error {
+			_, err := s.c.store.Run(s.ctx, store.FlowDropScript, q, "done")
+			return store.Wrap("delete results", q, "", err)
+		},
 		"receipts": func() error { return s.c.store.ShortenReceipts(s.ctx, q, []string{"row"}) },
 		"expedite": func() error { return s.c.store.Expedite(s.ctx, q, []string{"k"}) },
 		"restore":  func() error { return store.Wrap("restore", q, "", s.c.restore(s.ctx, q)) },

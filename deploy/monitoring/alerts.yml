@@ -114,7 +114,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: There is no sweeper, so delayed jobs are late and jobs of dead nodes do not return.
-          description: '"kelpie sweeper" shows the reason: a foreign lock, or a full Redis.'
+          description: '"kelpie sweeper" shows the reason, such as a foreign lock.'
 
       - alert: KelpieTwoSweepers
         expr: sum by (job) (kelpie_sweeper) > 1

@@ -15,6 +15,8 @@
 //	poke LIST             wakes the sweeper
 //	queues SET            the queues of all flows
 //	meta HASH             counts the starts
+//	copies ZSET           a queue and ids of its jobs -> when a flow has recorded their results
+//	lag STRING            for how many ms the calls of a flow to its queues have failed
 //	<uid>:record HASH     id, plan, status, state, order and revision; the marks of flowmark.lua
 //	<uid>:entries HASH    number -> o or c, the hash of an added job, a newline, and the payload (o) or result (c)
 //	<uid>:open ZSET       the hash or number of each job that has not completed, scored by number
@@ -45,4 +47,13 @@
 // If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.
 // If the Redis of the flows loses writes, the ends are read again and no job repeats. A start,
 // retry or cancel can be lost.
+//
+// # Memory
+//
+// A queue deletes a large result soon after the flow has recorded it (copies.go). If the flow loses
+// that save even later, the job counts as failed.
+//
+// A full Redis refuses the start of a flow. A flow that runs goes on: after the first refused enqueue,
+// passes force jobs in while the flow has fewer than 100 in its queues (full.go). The record counts
+// the jobs that passes have taken, and the scan counts those of them that are missing.
 package flows

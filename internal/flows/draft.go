@@ -287,6 +287,8 @@ func (d *Draft) Abandon(ctx context.Context) {
 	defer cancel()
 	s := d.flow.store
 	if now, err := s.ServerTime(ctx, store.FlowsName); err == nil {
-		s.Redis.ZAddXX(ctx, s.Keys.Flow("", "due"), redis.Z{Score: float64(now), Member: d.flow.UID})
+		_ = s.Force(ctx, func(pipe redis.Pipeliner) {
+			pipe.ZAddXX(ctx, s.Keys.Flow("", "due"), redis.Z{Score: float64(now), Member: d.flow.UID})
+		})
 	}
 }

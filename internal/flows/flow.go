@@ -254,7 +254,7 @@ func (f *Flow) mark(ctx context.Context, act string) error {
 // Totals describe all flows.
 type Totals struct {
 	Flows map[State]int64
-	Lag   time.Duration // of the most overdue pass
+	Lag   time.Duration // of the most overdue pass, or how long the calls of a flow to its queues have failed
 }
 
 // Survey counts the flows in one round trip.
@@ -264,15 +264,16 @@ func Survey(ctx context.Context, s *store.Store) (Totals, error) {
 		counts[state] = pipe.ZCard(ctx, s.Keys.Flow("", string(state)))
 	}
 	first, now := pipe.ZRangeWithScores(ctx, s.Keys.Flow("", "due"), 0, 0), pipe.Time(ctx)
+	failing := pipe.Get(ctx, s.Keys.Flow("", "lag"))
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return Totals{}, store.WrapError("count flows", err)
 	}
-	t := Totals{Flows: map[State]int64{}}
+	t := Totals{Flows: map[State]int64{}, Lag: time.Duration(store.ParseInt(failing.Val())) * time.Millisecond}
 	for state, count := range counts {
 		t.Flows[state] = count.Val()
 	}
 	for _, z := range first.Val() {
-		t.Lag = max(now.Val().Sub(time.UnixMilli(int64(z.Score))), 0)
+		t.Lag = max(now.Val().Sub(time.UnixMilli(int64(z.Score))), t.Lag)
 	}
 	return t, nil
 }

@@ -3,7 +3,9 @@ package flows
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -18,15 +20,18 @@ type pass struct {
 	sender *sender
 	now    int64 // by the clock of the flows
 	due    bool  // the flow has asked for this pass
+	full   bool  // the Redis of one of its queues is out of memory
 
-	hinted  map[rules.Number]string // the jobs whose end was announced, with their ids
-	unsent  []rules.Number
-	scanned []rules.Number
-	scans   bool         // the pass takes a page of the scan
-	scanTo  rules.Number // where the next page begins; 0 if this is the last one
+	hinted     map[rules.Number]string // the jobs whose end was announced, with their ids
+	unsent     []rules.Number
+	scanned    []rules.Number
+	scans      bool         // the pass takes a page of the scan
+	scanTo     rules.Number // where the next page begins; 0 if this is the last one
+	scanGoesOn bool         // a page is left after this pass
 
 	decided map[rules.Number]bool // false: its queue could not be asked
 	ages    map[string]int64      // by queue: the time of the look
+	copies  map[string][]string   // by queue: the jobs with large results that this pass records
 	rules.Decisions
 	failure error // of a queue
 }
@@ -49,6 +54,7 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	}
 	var jobs []rules.Job
 	if !p.IsFinal() {
+		p.full = !p.Cancelling && p.isFull(ctx)
 		numbers, err := p.choose(ctx)
 		current := false
 		if err == nil {
@@ -63,17 +69,14 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	}
 	p.decide(ctx, jobs)
 	p.advance(ctx)
-	next := p.NextPass(p.now, p.holds(ctx))
-	if saved, err := p.save(ctx, p.Writes, next); !saved {
+	next := p.nextPass(ctx)
+	if saved, err := p.save(ctx, p.Writes, p.copies, next); !saved {
 		return Outcome{Again: err == nil, Hints: hints}, err
 	}
 	p.send(ctx)
 	p.runner.report(p.failure)
-	open := 0
-	for _, s := range p.Status.Steps {
-		open += s.Sent - s.Completed - s.Failed
-	}
-	out := Outcome{Again: next <= p.now, Large: open > rules.PageJobs}
+	p.runner.setbacks.note(p, time.Now())
+	out := Outcome{Again: next <= p.now, Large: p.Taken() > rules.PageJobs}
 	for n, id := range p.hinted {
 		if _, handled := p.decided[n]; !handled && !p.IsFinal() {
 			out.Hints = append(out.Hints, id)
@@ -117,7 +120,9 @@ func (p *pass) holds(ctx context.Context) func(*rules.Step) bool {
 
 // choose returns the jobs of this pass.
 func (p *pass) choose(ctx context.Context) (numbers []rules.Number, err error) {
-	p.unsent = p.Unsent(p.holds(ctx))
+	if p.unsent = p.Unsent(p.holds(ctx)); p.full {
+		p.unsent = p.unsent[:min(len(p.unsent), p.RoomForNew())]
+	}
 	if p.scans = p.now >= p.Scan.At && len(p.unsent) < rules.PageJobs; p.scans {
 		if err := p.scan(ctx); err != nil {
 			return nil, err
@@ -188,8 +193,11 @@ func (p *pass) decide(ctx context.Context, jobs []rules.Job) {
 				break
 			}
 			if p.decided[j.Number] = asked; asked {
-				before := p.Bytes
-				p.Decide(j, found[i], &p.Decisions)
+				before, step := p.Bytes, &p.Status.Steps[j.Number.Step()]
+				completed := step.Completed
+				if p.Decide(j, found[i], &p.Decisions); step.Completed > completed {
+					p.noteCopy(name, &j, found[i])
+				}
 				bytes += len(found[i].Result) + p.Bytes - before
 			}
 		}
@@ -218,17 +226,17 @@ func (p *pass) advance(ctx context.Context) {
 	if wanted+len(p.Cancel)+len(p.Remove) > 0 || p.failure != nil {
 		p.ScanSoon(p.now)
 	}
-	if p.scans {
-		more := p.scanTo != 0
-		for _, n := range slices.Backward(p.scanned) {
-			if asked, handled := p.decided[n]; !handled {
-				p.scanTo, more = n, true
-			} else if !asked {
-				p.Scan.Missed = true
-			}
+	p.scanGoesOn = p.scanTo != 0
+	for _, n := range slices.Backward(p.scanned) {
+		if asked, handled := p.decided[n]; !handled {
+			p.scanTo, p.scanGoesOn = n, true
+		} else if !asked {
+			p.Scan.Missed = true
 		}
+	}
+	if p.admit(); p.scans {
 		delay := p.runner.pace(len(p.scanned) - len(p.Writes) - len(p.Enqueue) - len(p.Cancel))
-		if p.Scan.Next, p.Scan.At = p.scanTo, p.now+delay; !more {
+		if p.Scan.Next, p.Scan.At = p.scanTo, p.now+delay; !p.scanGoesOn {
 			p.EndScan(p.now)
 		}
 	}
@@ -240,12 +248,25 @@ func (p *pass) send(ctx context.Context) {
 	for _, work := range []struct {
 		jobs []rules.Job
 		call func(context.Context, *record, string, int64, []rules.Job) error
-	}{{p.Enqueue, p.sender.enqueue}, {p.Cancel, p.sender.cancel}, {p.Remove, p.sender.remove}} {
+	}{{p.Enqueue, p.enqueue}, {p.Cancel, p.sender.cancel}, {p.Remove, p.sender.remove}} {
 		queues, split := p.byQueue(work.jobs)
 		for _, name := range queues {
 			p.onQueue(ctx, name, func(ctx context.Context) error { return work.call(ctx, p.record, name, p.ages[name], split[name]) })
 		}
 	}
+}
+
+// enqueue stores jobs. Once Redis has refused some for lack of memory, later passes force a few in.
+func (p *pass) enqueue(ctx context.Context, r *record, queue string, age int64, jobs []rules.Job) error {
+	script := store.EnqueueScript
+	if p.full {
+		script = store.ForcedEnqueueScript
+	}
+	err := p.sender.enqueue(ctx, script, r, queue, age, jobs)
+	if errors.Is(err, store.ErrFull) {
+		p.runner.noteFull(queue)
+	}
+	return err
 }
 
 // delete hides a flow whose retention is over. Later passes remove a page of its jobs each, and then
@@ -266,7 +287,7 @@ func (p *pass) delete(ctx context.Context) (Outcome, error) {
 			p.State = deleted
 		}
 	}
-	_, err := p.save(ctx, nil, next)
+	_, err := p.save(ctx, nil, nil, next)
 	return Outcome{Again: err == nil && p.State != deleted && next <= p.now}, err
 }
 

@@ -47,6 +47,8 @@ func (s *sender) look(ctx context.Context, r *record, queue string, jobs []rules
 			one.Error, details = failure(letter == 'D', details.Str(0)), details[1:]
 		case 'N':
 			one.Error = "a node of an older release ran the job, without its inputs and added jobs"
+		case 'G':
+			one.Error = "Redis has lost the result of the job"
 		default:
 			if one.Error = "the job was removed"; r.Cancelling {
 				one.Error = failure(false, "")
@@ -91,7 +93,7 @@ func (s *sender) call(ctx context.Context, script *store.Script, queue string, a
 }
 
 // enqueue stores the jobs that the queue does not have. It creates a queue that was removed.
-func (s *sender) enqueue(ctx context.Context, r *record, queue string, age int64, jobs []rules.Job) error {
+func (s *sender) enqueue(ctx context.Context, script *store.Script, r *record, queue string, age int64, jobs []rules.Job) error {
 	args, last := make([]any, 0, 2+2*len(jobs)), -1
 	for i := range jobs {
 		if at := jobs[i].Number.Step(); at != last {
@@ -104,10 +106,10 @@ func (s *sender) enqueue(ctx context.Context, r *record, queue string, age int64
 	if err := s.store.AddQueues(ctx, queue); err != nil {
 		return err
 	}
-	reply, err := s.call(ctx, store.EnqueueScript, queue, age, args)
+	reply, err := s.call(ctx, script, queue, age, args)
 	if reply.Status() == "RETIRED" {
 		if _, err = s.store.Run(ctx, store.RestoreScript, queue, s.id); err == nil {
-			_, err = s.call(ctx, store.EnqueueScript, queue, age, args)
+			_, err = s.call(ctx, script, queue, age, args)
 		}
 		err = cmp.Or(err, s.store.AddQueues(ctx, queue))
 	}

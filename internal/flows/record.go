@@ -105,8 +105,9 @@ func (r *record) jobID(j *rules.Job) string { return store.FlowJobPrefix + r.UID
 // deleted is the state with which save deletes a flow.
 const deleted State = "deleted"
 
-// save writes the status and changes of jobs. It returns false if the record has changed since it was read.
-func (r *record) save(ctx context.Context, writes []rules.Write, nextPass int64) (bool, error) {
+// save writes the status and changes of jobs. copies has, by queue, the jobs whose results the queue
+// may delete. It returns false if the record has changed since it was read.
+func (r *record) save(ctx context.Context, writes []rules.Write, copies map[string][]string, nextPass int64) (bool, error) {
 	status, _ := json.Marshal(r.Status) // cannot fail for numbers and strings
 	args := append(make([]any, 0, 6+4*len(writes)), r.UID, r.revision, rand.Text(), string(r.State), status, nextPass)
 	for i := range writes {
@@ -123,6 +124,9 @@ func (r *record) save(ctx context.Context, writes []rules.Write, nextPass int64)
 			member = number
 		}
 		args = append(args, string(w.Verb), number, member, value)
+	}
+	for queue, ids := range copies {
+		args = append(args, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
 	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, args...)
 	return reply.Status() == "OK", store.WrapError("save flow", err)

@@ -28,15 +28,18 @@ const (
 	never        = time.Duration(math.MaxInt64)
 )
 
-// Runner is the sweeper's work on flows. It keeps nothing about a flow between two passes but hints.
+// Runner is the sweeper's work on flows. It keeps nothing about a flow between two passes but hints
+// and the times of failures.
 type Runner struct {
-	client  *queue.Client
-	store   *store.Store
-	report  func(error)
-	senders chan *sender
-	ends    *endReader
-	wake    chan struct{} // one slot
-	probes  sync.WaitGroup
+	client   *queue.Client
+	store    *store.Store
+	report   func(error)
+	senders  chan *sender
+	ends     *endReader
+	wake     chan struct{} // one slot
+	probes   sync.WaitGroup
+	full     sync.Map // the queues that have refused jobs for lack of memory
+	setbacks setbacks
 
 	mu         sync.Mutex // guards all below
 	running    bool       // Run runs, so scans are paced and failing queues are probed
@@ -52,6 +55,7 @@ func NewRunner(c *queue.Client, report func(error)) *Runner {
 	if report == nil {
 		r.report = func(error) {}
 	}
+	r.setbacks.byUID = map[string]setback{}
 	r.ends = newEndReader(r.store, r.wake)
 	name := rand.Text()[:13]
 	for i := range passesAtOnce {
@@ -87,6 +91,7 @@ func (r *Runner) Run(ctx context.Context) {
 	r.mu.Unlock()
 	defer r.probes.Wait()
 	r.probes.Go(func() { r.ends.run(ctx, r.report) })
+	r.probes.Go(func() { r.tidy(ctx) })
 	var failed int         // so many flows at the head of due have failed; they wait for the others
 	var failedAt time.Time // of the first of them
 	for ctx.Err() == nil {

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -53,28 +54,29 @@ const workedKept = 24 * time.Hour
 // SendActivity moves what was collected to Redis. It makes no call if nothing has happened.
 // After an error the numbers are lost: a repeat could count them twice.
 func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
-	pipe := c.Redis.Pipeline()
-	for n, a := range all {
-		for i := range a.waits {
-			if jobs := a.waits[i].Swap(0); jobs > 0 {
-				pipe.HIncrBy(ctx, c.Keys.Of(a.Queue, "minutes"), fmt.Sprint(a.started.Load(), " ", waitNames[i]), jobs)
+	for some := range slices.Chunk(all, queuesAtOnce) {
+		err := c.Force(ctx, func(pipe redis.Pipeliner) {
+			for _, a := range some {
+				for i := range a.waits {
+					if jobs := a.waits[i].Swap(0); jobs > 0 {
+						pipe.HIncrBy(ctx, c.Keys.Of(a.Queue, "minutes"), fmt.Sprint(a.started.Load(), " ", waitNames[i]), jobs)
+					}
+				}
+				worked := c.Keys.Of(a.Queue, "worked")
+				if a.died.Swap(false) {
+					pipe.ZRem(ctx, worked, "first "+a.Kind)
+				}
+				if last := a.last.Swap(0); last > 0 {
+					if first := a.first.Swap(0); first > 0 {
+						pipe.ZAddLT(ctx, worked, redis.Z{Score: float64(first), Member: "first " + a.Kind})
+					}
+					pipe.ZAddGT(ctx, worked, redis.Z{Score: float64(last), Member: "last " + a.Kind})
+					pipe.Expire(ctx, worked, workedKept)
+				}
 			}
-		}
-		worked := c.Keys.Of(a.Queue, "worked")
-		if a.died.Swap(false) {
-			pipe.ZRem(ctx, worked, "first "+a.Kind)
-		}
-		if last := a.last.Swap(0); last > 0 {
-			if first := a.first.Swap(0); first > 0 {
-				pipe.ZAddLT(ctx, worked, redis.Z{Score: float64(first), Member: "first " + a.Kind})
-			}
-			pipe.ZAddGT(ctx, worked, redis.Z{Score: float64(last), Member: "last " + a.Kind})
-			pipe.Expire(ctx, worked, workedKept)
-		}
-		if pipe.Len() >= queuesAtOnce || n == len(all)-1 {
-			if err := PipelineError(pipe.Exec(ctx)); err != nil {
-				return Wrap("send activity", "", "", err)
-			}
+		})
+		if err != nil {
+			return Wrap("send activity", "", "", err)
 		}
 	}
 	return nil

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // Act is an entry of the audit log.
@@ -98,10 +100,10 @@ func (c *Store) pushJSON(ctx context.Context, list string, v any, most int64) er
 	if err != nil {
 		return err
 	}
-	pipe := c.Redis.Pipeline()
-	pipe.LPush(ctx, c.Keys.Shared(list), text)
-	pipe.LTrim(ctx, c.Keys.Shared(list), 0, most-1)
-	return PipelineError(pipe.Exec(ctx))
+	return c.Force(ctx, func(pipe redis.Pipeliner) {
+		pipe.LPush(ctx, c.Keys.Shared(list), text)
+		pipe.LTrim(ctx, c.Keys.Shared(list), 0, most-1)
+	})
 }
 
 // decodeEach skips values that it cannot read.
@@ -149,13 +151,13 @@ func (c *Store) silence(ctx context.Context, key string, d time.Duration) error 
 	if err != nil {
 		return err
 	}
-	pipe := c.Redis.TxPipeline()
-	pipe.HDel(ctx, c.Keys.Shared("silenced"), append(over, key)...)
-	if d > 0 {
-		text, _ := json.Marshal(Silence{key, Actor(ctx), now.Add(d)}) // plain fields: cannot fail
-		pipe.HSet(ctx, c.Keys.Shared("silenced"), key, text)
-	}
-	return Wrap("silence", "", "", PipelineError(pipe.Exec(ctx)))
+	return Wrap("silence", "", "", c.ForceTx(ctx, func(pipe redis.Pipeliner) {
+		pipe.HDel(ctx, c.Keys.Shared("silenced"), append(over, key)...)
+		if d > 0 {
+			text, _ := json.Marshal(Silence{key, Actor(ctx), now.Add(d)}) // plain fields: cannot fail
+			pipe.HSet(ctx, c.Keys.Shared("silenced"), key, text)
+		}
+	}))
 }
 
 // Silences returns the silences that hold at now, by key, with one command.

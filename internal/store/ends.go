@@ -81,7 +81,9 @@ const listenFor = time.Minute
 func (c *Store) Listen(ctx context.Context, queue string) error {
 	now, err := c.ask(ctx, queue)
 	if err == nil {
-		err = c.Redis.HSet(ctx, c.Keys.Of(queue, "meta"), "ends", now.Add(listenFor).UnixMilli()).Err()
+		err = c.Force(ctx, func(pipe redis.Pipeliner) {
+			pipe.HSet(ctx, c.Keys.Of(queue, "meta"), "ends", now.Add(listenFor).UnixMilli())
+		})
 	}
 	return Wrap("listen", queue, "", err)
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // Heartbeat is the request with which a node shows that it is alive.
@@ -138,7 +140,7 @@ func IsWrongType(err error) bool { return err != nil && strings.Contains(err.Err
 func (c *Store) GossipKey(ctx context.Context, offered []byte) ([]byte, error) {
 	key := c.Keys.Shared("gossip")
 	if offered != nil {
-		if err := c.Redis.SetNX(ctx, key, offered, 0).Err(); err != nil {
+		if err := c.Force(ctx, func(pipe redis.Pipeliner) { pipe.SetNX(ctx, key, offered, 0) }); err != nil {
 			return nil, Wrap("gossip key", "", "", err)
 		}
 	}

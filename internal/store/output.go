@@ -13,7 +13,7 @@ import (
 
 // Three hashes have the output of jobs, by id:
 //
-//	results   <enqueued ms> <result>
+//	results   <enqueued ms> <result>, or <enqueued ms>- once only the flow of the job has it
 //	progress  <token> <ms of the last report>[;<pull worker, URL-encoded>[;<lease ms>;<deadline ms>]] [<percent> <text>]
 //	lines     <enqueued ms> <fence> <lines of this attempt>[ <token>], then each log line: a newline and a JSON string
 //

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // AnyKind stands for all kinds. It is no valid name.
@@ -16,12 +18,12 @@ const pulledFor = 10 * time.Minute
 
 // MarkPulled registers a queue and tells all nodes that pull workers take these kinds from it.
 func (c *Store) MarkPulled(ctx context.Context, queue string, kinds []string) error {
-	pipe := c.Redis.Pipeline()
-	pipe.SAdd(ctx, c.Keys.Shared("queues"), queue)
-	for _, kind := range kinds {
-		pipe.Set(ctx, c.Keys.Of(queue, "pulled:"+kind), "1", pulledFor)
-	}
-	return Wrap("register", queue, "", PipelineError(pipe.Exec(ctx)))
+	return Wrap("register", queue, "", c.Force(ctx, func(pipe redis.Pipeliner) {
+		pipe.SAdd(ctx, c.Keys.Shared("queues"), queue)
+		for _, kind := range kinds {
+			pipe.Set(ctx, c.Keys.Of(queue, "pulled:"+kind), "1", pulledFor)
+		}
+	}))
 }
 
 // IsPulled reports whether pull workers take a kind from a queue.

@@ -205,7 +205,16 @@ func (c *Store) Register(ctx context.Context, queues ...string) error {
 	return c.AddQueues(ctx, queues...)
 }
 
+// AdmitQueue is AddQueues before an enqueue. A full Redis refuses it, so a refused job creates no queue.
+func (c *Store) AdmitQueue(ctx context.Context, queue string) error {
+	return Wrap("register", "", "", c.Redis.SAdd(ctx, c.Keys.Shared("queues"), queue).Err())
+}
+
 // AddQueues is Register without the format check.
 func (c *Store) AddQueues(ctx context.Context, queues ...string) error {
-	return Wrap("register", "", "", c.Redis.SAdd(ctx, c.Keys.Shared("queues"), queues).Err())
+	return Wrap("register", "", "", c.Force(ctx, func(pipe redis.Pipeliner) {
+		for some := range slices.Chunk(queues, 1000) {
+			pipe.SAdd(ctx, c.Keys.Shared("queues"), some)
+		}
+	}))
 }

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // The shared hash schedules has a ScheduleRecord for each name. The shared hash apps has the
@@ -153,10 +155,10 @@ func NewScheduleSet(app string, all []ScheduleDefinition) ScheduleSet {
 func (c *Store) DeclareSet(ctx context.Context, s ScheduleSet) error {
 	found, err := c.Redis.HExists(ctx, c.Keys.Shared("apps"), s.ID).Result()
 	if err == nil && !found {
-		pipe := c.Redis.TxPipeline()
-		pipe.HSet(ctx, c.Keys.Shared("apps"), s.ID, s.text)
-		pipe.HSet(ctx, c.Keys.Shared("meta"), "schedules", rand.Text())
-		err = PipelineError(pipe.Exec(ctx))
+		err = c.ForceTx(ctx, func(pipe redis.Pipeliner) {
+			pipe.HSet(ctx, c.Keys.Shared("apps"), s.ID, s.text)
+			pipe.HSet(ctx, c.Keys.Shared("meta"), "schedules", rand.Text())
+		})
 	}
 	return WrapError("declare schedules", err)
 }

@@ -192,7 +192,7 @@ func ServerOf(f map[string]string) Server {
 func (c *Store) CheckWrites(ctx context.Context) error {
 	queues, err := c.oneQueuePerMaster(ctx)
 	for _, q := range queues {
-		if err := c.Redis.Do(checking(ctx), "set", c.Keys.Of(q, "absent"), "", "xx").Err(); err != nil && !IsNil(err) {
+		if err := c.probeWrite(ctx, q); err != nil {
 			return Wrap("ask Redis", "", "", err)
 		}
 	}

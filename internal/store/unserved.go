@@ -16,11 +16,11 @@ func (c *Store) unservedKey(queue, kind string) string { return c.Keys.Of(queue,
 
 // MarkUnserved notes that jobs of a kind are postponed for lack of a handler.
 func (c *Store) MarkUnserved(ctx context.Context, queue, kind string) error {
-	pipe := c.Redis.Pipeline()
-	for _, k := range []string{kind, AnyKind} {
-		pipe.Set(ctx, c.unservedKey(queue, k), "1", 2*maxUnservedDelay)
-	}
-	return Wrap("mark unserved", queue, "", PipelineError(pipe.Exec(ctx)))
+	return Wrap("mark unserved", queue, "", c.Force(ctx, func(pipe redis.Pipeliner) {
+		for _, k := range []string{kind, AnyKind} {
+			pipe.Set(ctx, c.unservedKey(queue, k), "1", 2*maxUnservedDelay)
+		}
+	}))
 }
 
 // Unserved returns the queues in which jobs of these kinds may be postponed for lack of a handler.

@@ -197,7 +197,7 @@ func (w *tokenWaits) block(ctx context.Context, c *Store, what, queue string, wa
 	w.ended(queue, !IsNil(err))
 	w.mu.Unlock()
 	if err == nil && w.isLeft(queue) { // the node is full by now, so the token is for another one
-		c.Redis.LPush(ctx, c.Keys.Of(queue, what), "1")
+		_ = c.Force(ctx, func(pipe redis.Pipeliner) { pipe.LPush(ctx, c.Keys.Of(queue, what), "1") })
 	}
 }
 

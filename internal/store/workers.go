@@ -57,12 +57,18 @@ func (c *Store) MarkPolls(ctx context.Context, queue string, polled map[string]t
 	for name, at := range polled {
 		polls = append(polls, redis.Z{Member: name, Score: float64(now.Add(-time.Since(at)).UnixMilli())})
 	}
-	pipe := c.Redis.Pipeline()
-	pipe.ZAddGT(ctx, key, polls...)
-	pipe.Expire(ctx, key, pulledFor)
-	old := pipe.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Add(-pulledFor).UnixMilli(), 10)})
-	if err = PipelineError(pipe.Exec(ctx)); err == nil && len(old.Val()) > 0 {
-		err = c.Redis.ZRem(ctx, key, old.Val()).Err()
+	err = c.Force(ctx, func(pipe redis.Pipeliner) {
+		for some := range slices.Chunk(polls, 1000) {
+			pipe.ZAddGT(ctx, key, some...)
+		}
+		pipe.Expire(ctx, key, pulledFor)
+	})
+	var old []string
+	if err == nil {
+		old, err = c.Redis.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Add(-pulledFor).UnixMilli(), 10)}).Result()
+	}
+	if len(old) > 0 {
+		err = c.Redis.ZRem(ctx, key, old).Err()
 	}
 	return Wrap("note workers", queue, "", err)
 }

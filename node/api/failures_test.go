@@ -110,7 +110,7 @@ func (c client) works(s sample) {
 
 // needsMemory are the operations that a full Redis refuses. All others work, so that an
 // operator can look and make room.
-var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "drainNode", "rescheduleJob", "retryJob", "retryJobs", "startFlow"}
+var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "rescheduleJob", "retryJob", "retryJobs", "startFlow"}
 
 var failures = map[string]struct {
 	cause func(client)

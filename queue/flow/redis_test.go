@@ -67,3 +67,16 @@ func TestAFullRedisRefusesAStartAndAllowsACancel(t *testing.T) {
 	s.ok(flow.Cancel(s.ctx, s.c, id))
 	s.ends(id, "cancelled, a completed 1+0/1, b failed 0+3/3")
 }
+
+func TestAFlowThatHasStartedEndsOnAFullRedis(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	s := spaceOn(t, server.URL())
+	s.on("sum", sumOf("squares"))
+	id := s.start(flow.Batch("squares", work, upTo(300)), flow.Job("sum", work, 0, other).Inputs("squares"))
+	server.Config("maxmemory", "1")
+	s.node()
+	s.ends(id, "completed, squares completed 300+0/300, sum completed 1+0/1")
+	s.wantResult(id, "sum", sumOfSquares(300))
+	s.wantRuns(map[string]int{"squares": 300, "sum": 1})
+}

@@ -23,6 +23,7 @@ type Scan struct {
 	Pause    int64  `json:"pause"`              // before the scan after this one
 	Required bool   `json:"required,omitempty"` // the flow cannot end before a complete scan
 	Missed   bool   `json:"missed,omitempty"`   // this scan could not ask a queue
+	Missing  int    `json:"missing,omitempty"`  // the jobs that this scan has left missing, since Redis is full
 }
 
 // Span is the jobs from one number up to another, without the last.
@@ -75,6 +76,7 @@ func (f *Flow) EndScan(now int64) {
 		longest = maxPauseIfEnded
 	}
 	pause := min(max(f.Scan.Pause, firstPause), longest)
+	f.Missing = f.Scan.Missing
 	f.Scan = Scan{At: now + pause, Pause: 2 * pause, Required: f.Scan.Required && f.Scan.Missed}
 }
 

@@ -76,6 +76,7 @@ type Status struct {
 	Mark       string     `json:"mark,omitempty"`  // of the last request of a client that it includes
 	FinishedAt int64      `json:"finished,omitempty"`
 	Scan       Scan       `json:"scan"`
+	Missing    int        `json:"missing,omitempty"` // while Redis is full: at least so many taken jobs are in no queue
 }
 
 // Progress counts the jobs of a step.

@@ -3,8 +3,8 @@
 --       8 adds HASH  9 meta HASH  10 log LIST  11 waiting ZSET
 -- ARGV  1 round  2 cancel (1: the flow has the cancel mark)  then 2 per job: id redo (1: it failed in an earlier round)
 -- REPLY OK ms outcomes details. One letter for each of the first jobs: M missing, O open, C completed, D dead,
---       K cancelled, R removed, N completed by an older node. details has the result and the value of adds for each C,
---       and the value of tries for each D and K
+--       K cancelled, R removed, N completed by an older node, G its result is gone (see flowdrop). details has the
+--       result and the value of adds for each C, and the value of tries for each D and K
 -- AGAIN a deleted job is missing, and a reserved id is removed
 -- WHY   A retry must run a failed job under its id, so the old one is deleted here. A cancel reserves each missing id:
 --       a sweeper that has not seen the mark may still send that job.
@@ -15,20 +15,24 @@ local entry = opened(call('HGET', meta, 'log'))
 local states = {[dead] = 'dead', [completed] = 'completed', [cancelled] = 'cancelled'}
 
 -- own returns a value of results or adds without its first word, unless an earlier job of the same id has left it.
+-- Its second result is true for the mark of flowdrop.
 local function own(hash, id, body)
   local value = call('HGET', hash, id)
   local prefix = (match(body, '^%d+ %S+ %d+ %d (%d+)') or '') .. ' '
   if value and string.sub(value, 1, #prefix) == prefix then return string.sub(value, #prefix + 1) end
+  return nil, value == string.sub(prefix, 1, -2) .. '-'
 end
 
 -- outcome returns the letter and the details of a job that has ended.
 local function outcome(id, place, body)
   if place ~= dead and placeholder(body) then return 'R' end
   if place ~= completed then return place == dead and 'D' or 'K', call('HGET', tries, id) or '' end
+  local result, dropped = own(results, id, body)
+  if dropped then return 'G' end
   local plain = match(options(body), ' f%d+/[^/]*///')
   local added = plain and '' or own(adds, id, body)
   if not added then return 'N' end
-  return 'C', own(results, id, body) or '', added
+  return 'C', result or '', added
 end
 
 local bytes = 0

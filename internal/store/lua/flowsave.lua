@@ -1,10 +1,11 @@
 -- flowsave: applies the decisions of a pass to a flow
 -- KEYS  1 record HASH  2 entries HASH  3 open ZSET  4 errors HASH  5 failures ZSET  6 ids HASH  7 due ZSET  8 all ZSET
---       9 running ZSET  10 completed ZSET  11 failed ZSET  12 cancelled ZSET  13 queues SET
+--       9 running ZSET  10 completed ZSET  11 failed ZSET  12 cancelled ZSET  13 queues SET  14 copies ZSET
 -- ARGV  1 uid  2 revision (that the pass has read; '' for a flow that never started)  3 new_revision
 --       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
 --       then 4 per job: verb number member (in open) value
 --       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
+--       R recorded results that their queue still has (only member: the queue and the ids)
 -- REPLY OK ms | CHANGED ms
 -- AGAIN CHANGED
 -- WHY   Two sweepers and lost replies are harmless, since each save needs the last revision. Revisions are random: after a
@@ -21,7 +22,7 @@ if state ~= old_state then
   check_keys('SCARD', queues)
 end
 
-local values, added, done, new_errors, ranks, cleared = {}, {}, {}, {}, {}, {}
+local values, added, done, new_errors, ranks, cleared, recorded = {}, {}, {}, {}, {}, {}, {}
 local function push(list, first, second)
   local length = #list
   list[length + 1] = first
@@ -35,10 +36,13 @@ for i = 7, #ARGV, 4 do
   if verb == 'F' then
     push(new_errors, number, value)
     push(ranks, number, number)
+  elseif verb == 'R' then
+    push(recorded, int(ms), member)
   elseif any_failed and verb ~= 'A' then
     push(cleared, number)
   end
 end
+if #recorded > 0 then call('ZCARD', copies) end
 
 call('ZREM', due, '') -- opener
 if state == 'deleted' then
@@ -53,6 +57,7 @@ else
   many('ZADD', failures, ranks)
   many('HDEL', errors, cleared)
   many('ZREM', failures, cleared)
+  many('ZADD', copies, recorded)
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)
   move_flow(uid, id, order, old_state, state)
