@@ -154,23 +154,32 @@ func (j *judge) checkAllEnded() {
 	j.violated(Settled, "%v after the last fault there were still %s", bound, strings.Join(left, "; "))
 }
 
-// measureRecovery follows the jobs of each killed node until they ran again.
+// measureRecovery follows the jobs of each killed node until they ran again. If no kill found
+// free slots, it follows them until they were back in their queues.
 func (j *judge) measureRecovery() {
 	over := map[string]int64{}
 	for _, c := range j.log.condemned {
 		over[c.session] = c.t
 	}
-	var took []float64
+	var took, returned []float64
 	for _, b := range j.faults.all {
 		for _, h := range b.hits {
 			if h.Signal != "KILL" || h.Session == "" || len(h.Held) == 0 {
 				continue
 			}
 			k := j.recovered(b, h, over[h.Session])
-			if j.v.Kills = append(j.v.Kills, k); k.RedisUp && k.Free && k.Running > 0 {
-				took = append(took, float64(k.Running)/1000)
+			j.v.Kills = append(j.v.Kills, k)
+			waited := j.recoveryBegins(k) - k.T
+			if k.RedisUp && k.Free && k.Running > 0 {
+				took = append(took, float64(max(k.Running-waited, 0))/1000)
+			}
+			if k.RedisUp && k.Moved > 0 {
+				returned = append(returned, float64(max(k.Moved-waited, 0))/1000)
 			}
 		}
+	}
+	if len(took) == 0 {
+		took = returned
 	}
 	slices.SortStableFunc(j.v.Kills, func(a, b Recovery) int { return cmp.Compare(a.T, b.T) })
 	j.recordQuantile(took, RecoveryP50, 0.5)

@@ -42,6 +42,10 @@
 // A flow that ran while Redis lost writes may run a job twice, and lose its start, a retry or a
 // cancel. Its steps must still start in order, and count each job once.
 //
+// The recovery after a kill counts from that kill, or from a later kill of the sweeper that
+// interrupted it. If the last sweeper started too late to meet the dead node, it counts from one
+// lease after that start.
+//
 // # Clocks
 //
 // The order in a queue comes from its log. Where the log is compared with faults or

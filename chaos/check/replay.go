@@ -75,11 +75,12 @@ type replay struct {
 	slotChanges []slotChange
 	last        map[string][]record // queue -> its last steps, so that they can be undone
 	backs       map[string]int
-	whole       map[string]int64       // queue -> T from which its log is complete again after Redis was emptied
-	promoted    map[key]int64          // ms, due
-	removed     map[key]bool           // by an operator
-	n           map[string]int         // moves by What, and results by "settle "+verb
-	raised      map[string]bool        // sessions that became sweeper
+	whole       map[string]int64 // queue -> T from which its log is complete again after Redis was emptied
+	promoted    map[key]int64    // ms, due
+	removed     map[key]bool     // by an operator
+	n           map[string]int   // moves by What, and results by "settle "+verb
+	raised      map[string]bool  // sessions that became sweeper
+	terms       []term
 	epochs      map[int64]int64        // epoch -> US, raised
 	obeyed      map[int64]history.Step // epoch -> the first step of a queue with it
 	longest     float64                // ms that a due job was not promoted while Redis was up
@@ -332,7 +333,7 @@ func (r *replay) session(s history.Step, m history.Move, t int64) {
 	c := condemnation{m.ID, s.US, t, s.Queue}
 	switch {
 	case m.What == history.Raise:
-		r.raised[m.ID] = true
+		r.raised[m.ID], r.terms = true, append(r.terms, term{m.ID, t})
 		r.epochs[s.Epoch] = s.US
 	case m.What == history.Gone:
 		r.gone = append(r.gone, c)

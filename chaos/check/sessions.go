@@ -98,7 +98,7 @@ func (j *judge) disturbed(b *fault, term history.FaultEvent) bool {
 	return false
 }
 
-// checkFullRedis checks that Redis accepted results while it was out of memory.
+// checkFullRedis checks that Redis accepted results and new nodes while it was out of memory.
 func (j *judge) checkFullRedis() {
 	for _, b := range j.faults.all {
 		if b.kind != "redis-full" {
@@ -109,6 +109,7 @@ func (j *judge) checkFullRedis() {
 			continue
 		}
 		j.checked(Full, 1)
+		j.checkRestartsWhileFull(from, to)
 		if ended, stuck := j.unsettled(from, to); 10*stuck > ended {
 			j.violated(Full, "Redis was full for %d ms (fault %d): of %d handlers that ended, %d could not be settled until it had memory again",
 				(to-from)/1000, b.n, ended, stuck)

@@ -156,7 +156,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Duplicated, "every second run of an attempt, and every two runs at the same time, have a fault as their cause"},
 	{Held, "no paused queue handed out a job, and none more than its limit"},
 	{Cancelling, "every job that was cancelled while it ran ended as cancelled, and no other did"},
-	{Full, "Redis stored results while it was out of memory"},
+	{Full, "while Redis was out of memory it stored results, nodes started, and a sweeper was elected"},
 	{Linearizing, "the replies to clients fit one order of events for each job"},
 	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
 	{Ticks, "every tick of a schedule made exactly one job, and none fired early"},
@@ -208,6 +208,10 @@ const (
 	Elsewhere     = "results at other nodes" // than the one that leased the job
 	OnceCut       = "only attempts cut"      // started jobs with one attempt that a stop or a crash made dead
 
+	// While Redis was full.
+	FullStarts    = "starts on a full Redis"
+	FullElections = "elections on a full Redis"
+
 	// Of durable leases whose session had ended.
 	OrphansDone    = "completions after a takeover"
 	OrphansExpired = "expiries after a takeover"
@@ -235,6 +239,7 @@ var Coverages = []string{
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, OnceCut, OrphansDone, OrphansExpired,
+	FullStarts, FullElections,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 }

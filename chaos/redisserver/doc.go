@@ -16,7 +16,7 @@
 //     machine did not crash. With everysec Redis delays writes for up to 2 s while
 //     a sync is slow, replies anyway, and the kill loses them.
 //   - Pause: SIGSTOP. The kernel still accepts connections, but nothing answers.
-//   - Full: maxmemory is one byte under noeviction, so Redis refuses every command
+//   - Full: it uses 150 % of maxmemory under noeviction, so Redis refuses every command
 //     that needs memory.
 //   - Disk: the process may not make its files longer (RLIMIT_FSIZE, set from
 //     outside). Redis treats the error like that of a full disk. With fsync

@@ -1,6 +1,7 @@
 package redisserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +15,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Full makes the server refuse every command that needs memory, as with maxmemory
-// reached under noeviction, or ends that.
+// Full makes the server refuse every command that needs memory, or ends that. It sets
+// maxmemory so that Redis is at 150 % of it, even after all clients have left.
 func (s *Server) Full(ctx context.Context, on bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -30,8 +31,14 @@ func (s *Server) Full(ctx context.Context, on bool) error {
 		return nil
 	}
 	before, err := s.rdb.ConfigGet(ctx, "maxmemory").Result()
-	if err == nil {
-		err = s.rdb.ConfigSet(ctx, "maxmemory", "1").Err()
+	memory := s.rdb.InfoMap(ctx, "memory")
+	if err = cmp.Or(err, memory.Err()); err == nil {
+		bytes := func(field string) int {
+			n, _ := strconv.Atoi(memory.Item("Memory", field)) // 0 if this Redis lacks the field
+			return n
+		}
+		data := bytes("used_memory") - bytes("mem_clients_normal") - bytes("mem_not_counted_for_evict")
+		err = s.rdb.ConfigSet(ctx, "maxmemory", strconv.Itoa(max(data*2/3, 1))).Err()
 	}
 	if err != nil {
 		return fmt.Errorf("lower maxmemory of Redis: %w", err)

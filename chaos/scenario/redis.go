@@ -32,9 +32,19 @@ var redisScenarios = []Scenario{
 	},
 	{
 		Name: "redis-full", Cases: []string{"C123"},
-		Says:     "Redis is out of memory for a while: it refuses new jobs, running jobs finish, and no job is lost",
+		Says:     "Redis is at 150 % of its memory limit, and all nodes are restarted: it refuses new jobs, the nodes join and elect a sweeper, running jobs finish, and no job is lost",
 		Settings: cluster(4, 4_000, 35*sec), Bars: bars(),
-		plan: repeat(3*sec, 5*sec, lasts("redis-full", "redis", 4*sec, 8*sec)), needs: needs{"full": every},
+		plan: func(p *planner) {
+			p.next(3*sec, 5*sec)
+			p.add(history.Fault{Kind: "redis-full", Aim: "redis", For: 15 * sec})
+			if p.cursor += 2 * sec; !p.foreign {
+				p.add(history.Fault{Kind: "term", Aim: "all"})
+			}
+			p.cursor += 13 * sec
+			repeat(3*sec, 5*sec, lasts("redis-full", "redis", 4*sec, 8*sec))(p)
+			p.needs["starts on a full Redis"] = p.settings.Nodes
+		},
+		needs: needs{"full": every, "elections on a full Redis": 1},
 	},
 	{
 		Name: "redis-disk", Cases: []string{"C125"},

@@ -110,6 +110,9 @@ func (s Scenario) with(o Options) history.Settings {
 	settings.Queues = slices.Clone(settings.Queues)
 	settings.Nodes = cmp.Or(o.Nodes, settings.Nodes)
 	settings.Workers = cmp.Or(o.Workers, settings.Workers)
+	if settings.Duration == 0 && o.Duration > 0 { // such a plan takes about a minute; a shorter run keeps its load
+		settings.Jobs = int(float64(settings.Jobs) * min(o.Duration.Minutes(), 1))
+	}
 	settings.Jobs = cmp.Or(o.Jobs, settings.Jobs)
 	settings.Duration = cmp.Or(o.Duration, settings.Duration)
 	return settings

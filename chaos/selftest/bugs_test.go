@@ -104,6 +104,14 @@ func sessionBugs() []Bug {
 		Name: "no-opener", Says: "an exchange does not begin with a write that a full Redis lets through",
 		Scenario: "full", Invariants: []string{"full"},
 		Edits: []Edit{{exchangeSettle, "call('ZREM', waiting, '') -- opener: what follows may be written when Redis is full\n", ""}},
+	}, {
+		Name: "full-no-start", Says: "a write that a full Redis has refused is not sent again",
+		Scenario: "redis-full", Invariants: []string{"full"},
+		Edits: []Edit{{"internal/store/full.go", "if first < 0 {", "if first < len(cmds) {"}},
+	}, {
+		Name: "full-no-election", Says: "the lock of the sweeper cannot be obtained on a full Redis",
+		Scenario: "redis-full", Invariants: []string{"full"},
+		Edits: []Edit{{"lock/full.go", "redis.call('DEL', KEYS[1])\n", ""}},
 	}}
 }
 
