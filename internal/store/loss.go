@@ -123,7 +123,10 @@ func (c *Store) silenceLosses(ctx context.Context, key string, d time.Duration) 
 		if err := c.silence(ctx, l.Key(), d); err != nil {
 			return err
 		}
-		if err := c.Redis.ZAddXX(ctx, c.Keys.Shared("losses"), redis.Z{Score: score, Member: l.member}).Err(); err != nil {
+		mark := func(pipe redis.Pipeliner) {
+			pipe.ZAddXX(ctx, c.Keys.Shared("losses"), redis.Z{Score: score, Member: l.member})
+		}
+		if err := c.Force(ctx, mark); err != nil {
 			return Wrap("silence", "", "", err)
 		}
 	}
