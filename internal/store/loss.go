@@ -123,10 +123,10 @@ func (c *Store) silenceLosses(ctx context.Context, key string, d time.Duration) 
 		if err := c.silence(ctx, l.Key(), d); err != nil {
 			return err
 		}
-		mark := func(pipe redis.Pipeliner) {
+		err := c.Force(ctx, func(pipe redis.Pipeliner) {
 			pipe.ZAddXX(ctx, c.Keys.Shared("losses"), redis.Z{Score: score, Member: l.member})
-		}
-		if err := c.Force(ctx, mark); err != nil {
+		})
+		if err != nil {
 			return Wrap("silence", "", "", err)
 		}
 	}
