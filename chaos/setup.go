@@ -251,7 +251,7 @@ func (r *run) openProducers() {
 // openWorld lists what can be broken.
 func (r *run) openWorld() {
 	w := &fault.World{
-		Links: map[string]fault.RedisLink{}, Gossip: r.cluster.Links(), Cables: map[string]fault.NetworkCable{},
+		Links: map[string]fault.RedisLink{}, Handlers: r.cluster, Gossip: r.cluster.Links(), Cables: map[string]fault.NetworkCable{},
 		Redis: r.store.redis, Failover: r.store.failover, Cluster: r.store.cluster, Space: r.space, Settings: r.plan.Settings, Record: r.record,
 	}
 	for i, n := range r.cluster.Nodes() {

@@ -49,6 +49,9 @@ type Config struct {
 	// KindMax limits the handlers of a kind on this node, over all queues. See "Slots and
 	// limits" in the package comment.
 	KindMax map[string]int
+	// Breaker sets the circuit breakers of kinds; "*" stands for all other kinds. The default is
+	// BreakerHalf. See "Circuit breakers" in the package comment.
+	Breaker map[string]BreakerMode
 
 	// Middleware runs around every handler of this node. The first one is the outermost.
 	Middleware []queue.Middleware
@@ -196,6 +199,7 @@ func (c Config) filled() Config {
 	}
 	c.Queues = queues
 	c.KindMax, c.GossipKeys = maps.Clone(c.KindMax), slices.Clone(c.GossipKeys) // the caller may change its own
+	c.Breaker = maps.Clone(c.Breaker)
 	c.HTTPOrigins, c.Middleware = slices.Clone(c.HTTPOrigins), slices.Clone(c.Middleware)
 	return c
 }
@@ -218,6 +222,7 @@ func (c Config) Check() error {
 		e.add("Middleware", "middleware at index %d: must not be nil", i)
 	}
 	c.checkQueues(e)
+	c.checkBreaker(e)
 	c.checkAddresses(e)
 	c.checkAccess(e)
 	c.checkKeys(e)

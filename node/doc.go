@@ -57,6 +57,15 @@
 // or 1 MiB of payloads, and the node tries again every 100 ms. A kind with long backlogs should
 // have its own queue.
 //
+// # Circuit breakers
+//
+// A node counts the attempts of each kind that fail in a row, and those of each pull worker. At 10
+// it asks Redis for a place. A kind has places for half of its nodes and workers, rounded down.
+// With a place the breaker is open: it takes no job of the kind for 1 s, and then one at a time.
+// Each further failure doubles the pause, up to 30 s. An open breaker hands back a job that is on
+// the last of several attempts. A completion closes it. Config.Breaker lets all nodes pause, or
+// none. See docs/breaker.md.
+//
 // # Handlers
 //
 // The result of an attempt is decided once: by the handler, or by the node if the handler

@@ -34,12 +34,12 @@ type executor struct {
 
 // start runs the handler of a claim. Redis gave out the job at its own time at.
 func (x *executor) start(c *queue.Claim, now, at time.Time) {
-	if !x.session.mayClaim() { // that has changed since the job was asked for
+	node := x.session.node
+	if !x.session.mayClaim() || !node.breakers.admit("", c) { // that has changed since the job was asked for
 		x.add(c.Released())
 		x.releaseSlot(c)
 		return
 	}
-	node := x.session.node
 	if result := c.Expired(node.cfg.Name); result != nil {
 		x.add(result)
 		x.releaseSlot(c)
@@ -102,8 +102,7 @@ func (x *executor) finish(a *attempt, w worker, err error) {
 		}
 		a.meters.ended(a)
 		if a.decided.CompareAndSwap(false, true) {
-			endSpan(a.span, result)
-			x.add(result)
+			x.decide(a, result)
 		}
 		x.attempts.remove(a)
 		x.session.workers.release(w)
@@ -111,6 +110,15 @@ func (x *executor) finish(a *attempt, w worker, err error) {
 		notify(x.changed)
 	}()
 	result = x.judge(a, err)
+}
+
+// decide queues the result of an attempt.
+func (x *executor) decide(a *attempt, result *store.Result) {
+	endSpan(a.span, result)
+	if !a.leased {
+		x.session.node.breakers.count("", result)
+	}
+	x.add(result)
 }
 
 // judge turns the error of a handler into a result.
@@ -128,8 +136,7 @@ func (x *executor) finishWithoutHandler(a *attempt, result *store.Result) {
 	x.attempts.mu.Lock() // the attempt stays in the list until its result is queued, or reconcile would release the job
 	first := a.decided.CompareAndSwap(false, true)
 	if first {
-		endSpan(a.span, result)
-		x.add(result)
+		x.decide(a, result)
 	}
 	x.attempts.mu.Unlock()
 	if !first {
@@ -246,6 +253,8 @@ type attempt struct {
 	ends            time.Time // the attempt's timeout
 	decided         atomic.Bool
 	leased          bool                         // a pull worker runs the job
+	worker          string                       // its name, if this node gave it the job
+	kinds           []string                     // that it asked for
 	terms           atomic.Pointer[store.Report] // nil unless Redis has them: the lease then outlives the session
 	claimedAt       time.Time                    // of a leased job, by Redis's clock
 	endSeen         time.Time                    // when the monitor first saw that the context had ended; only it uses this

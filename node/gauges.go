@@ -32,6 +32,7 @@ var (
 	overrunning = desc("overrunning", "Handlers of this session that still run long after their context ended.")
 	oldestRun   = desc("oldest_running_seconds", "How long the oldest handler of this node has been running.")
 	unclaimed   = desc("unclaimed_seconds", "How long jobs wait in queues that are not paused without this node having claimed any; 0 while it claims, or nothing waits.")
+	breakerOpen = desc("breaker_open", "Open circuit breakers of a kind at this node: that of its handler, and those of pull workers.", "kind")
 	draining    = desc("draining", "1 while the node drains: it stops, or was told to.")
 	doubt       = desc("doubt", "1 while no heartbeat has been answered for so long that the node claims nothing.")
 	redisUp     = desc("redis_up", "0 while Redis does not answer the heartbeats of this node.")
@@ -61,7 +62,7 @@ var (
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
-		openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule, outboxRelayed, outboxErrors, outboxOldest, outboxBad,
+		breakerOpen, openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule, outboxRelayed, outboxErrors, outboxOldest, outboxBad,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
 		ch <- d
 	}
@@ -98,6 +99,9 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s.gauge(overrunning, float64(in.overrunning()))
 	s.gauge(oldestRun, in.oldest(now).Seconds())
 	s.gauge(unclaimed, n.stalls.unclaimed(now).Seconds())
+	for kind, open := range n.breakers.openByKind() {
+		s.gauge(breakerOpen, float64(open), kind)
+	}
 	s.gauge(draining, boolean(in.draining()))
 	s.gauge(doubt, boolean(in.leaseUncertain.Load() || in.leaseByQueue.Load()))
 	st := in.sweeper.Stats()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,6 +53,7 @@ func (l *leaseService) call(ctx context.Context, limit chan struct{}, f func(con
 }
 
 func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Claim, error) {
+	r.Worker = cmp.Or(r.Worker, "unnamed") // breakers take "" for the node itself
 	s := l.node.session.Load()
 	if s == nil || !s.redisUp(time.Now()) && !l.node.redis.isCluster() { // other masters may work
 		return nil, errNotJoined
@@ -68,9 +70,9 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 			return nil, err
 		}
 		queues[i] = p.polls
-		p.notes.addPoll(r.Worker)
+		p.notes.addPoll(r.Worker, r.Kinds)
 	}
-	claims, err := s.pulls.board.Poll(ctx, r, queues)
+	claims, err := s.poll(ctx, r, queues)
 	if ctx.Err() != nil { // the worker is gone
 		for _, c := range claims {
 			s.endLease(pull.LeaseOf(c), errUndelivered)
@@ -84,6 +86,46 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 		return l.makeDurable(ctx, s, r, claims)
 	}
 	return claims, err
+}
+
+// poll is Board.Poll within the limits of the worker's circuit breakers. A poll with limits begins
+// again when they change.
+func (s *session) poll(ctx context.Context, r pull.Request, queues []*pull.Queue) ([]*queue.Claim, error) {
+	for end := time.Now().Add(r.Wait); ; r.Wait = max(time.Until(end), 0) {
+		claims, again, err := s.pollOnce(ctx, r, queues)
+		if len(claims) > 0 || err != nil || !again || ctx.Err() != nil {
+			return claims, err
+		}
+	}
+}
+
+// pollOnce hands back the jobs that a breaker refuses: it may have opened while the poll waited.
+func (s *session) pollOnce(ctx context.Context, r pull.Request, queues []*pull.Queue) (admitted []*queue.Claim, again bool, err error) {
+	limits, changed := s.node.breakers.limitsOf(r.Worker)
+	if r.KindMax = limits; limits != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(changed, cancel)()
+	}
+	claims, err := s.pulls.board.Poll(ctx, r, queues)
+	var refused []*queue.Claim
+	for _, c := range claims {
+		if s.node.breakers.admit(r.Worker, c) {
+			admitted = append(admitted, c)
+		} else {
+			refused = append(refused, c)
+		}
+	}
+	for _, c := range slices.Backward(refused) { // each goes before the one that was returned last
+		s.endLease(pull.LeaseOf(c), errUndelivered)
+	}
+	for _, c := range admitted {
+		if changed != nil && s.attemptOf(pull.LeaseOf(c)) == nil { // it has ended before it was admitted
+			s.node.breakers.endProbe(r.Worker, c)
+		}
+	}
+	return admitted, len(refused) > 0 || ctx.Err() != nil, err
 }
 
 // watchLease runs watch once: when the attempt has ended, or after a delay. Most leases are
@@ -187,8 +229,11 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 	if err != nil {
 		return err
 	}
-	results := make([]*store.Result, len(some))
+	results, workers := make([]*store.Result, len(some)), make([]string, len(some))
 	for i, c := range claims {
+		if a := n.session.Load().attemptOf(some[i].Lease); a != nil { // only the node of the lease knows the name
+			workers[i] = a.worker
+		}
 		c.MarkReported()
 		c.SetSpan(some[i].Span)
 		c.HoldGroup(some[i].HoldGroup)
@@ -206,6 +251,9 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		}
 		if ack == store.AckSettled { // a worker may repeat its call
 			n.onError.report(results[i])
+			if workers[i] != "" {
+				n.breakers.count(workers[i], results[i])
+			}
 		}
 		n.session.Load().endLease(some[i].Lease, errSettled)
 		n.metrics.pulledMeters(claims[i]).settled(results[i], ack, time.UnixMilli(now))

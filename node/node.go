@@ -38,6 +38,7 @@ type Node struct {
 	starting bool   // no session has registered yet, so a permanent error ends the node
 
 	pool       *pool
+	breakers   *breakers
 	redis      *redisConns
 	redisReady atomic.Bool // redis is set, so that other goroutines may use it
 	state      *stateDir
@@ -78,6 +79,7 @@ func New(c Config) (*Node, error) {
 	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
 	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls), beats: make(chan struct{}, leaseBeats)}
 	n.appChanged = make(chan struct{}, 1)
+	n.breakers = newBreakers(n)
 	n.metrics = newMetrics(n)
 	return n, nil
 }
@@ -86,6 +88,7 @@ func New(c Config) (*Node, error) {
 func (n *Node) Check() error {
 	e := &ConfigError{}
 	n.unservedLimits(e, n.cfg)
+	n.unservedBreakers(e, n.cfg)
 	e.Faults = append(e.Faults, n.faults...)
 	return e.orNil()
 }
@@ -122,6 +125,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	defer n.redis.close()
+	defer n.breakers.stop()
 	n.redis.measure(n.metrics)
 	n.redisReady.Store(true)
 	stopHTTP, err := n.serveHTTP()

@@ -185,7 +185,7 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	s, x := p.session, p.jobs
 	c.MarkReported()
 	a := newAttempt(s.node.values, c, s.node.metrics.pulledMeters(c), time.Now())
-	a.leased, a.claimedAt = true, at
+	a.leased, a.claimedAt, a.worker, a.kinds = true, at, r.Worker, r.Kinds
 	a.startSpan(s.node.cfg.Name)
 	p.leased.Add(1)
 	s.pulls.leases.Store(pull.LeaseOf(c), a)
@@ -201,8 +201,10 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 		endSpan(a.span, result)
 		if a.decided.CompareAndSwap(false, true) && result != nil {
 			result.Again() // the worker may have settled the job at another node a moment ago
+			s.node.breakers.count(r.Worker, result)
 			x.add(result)
 		}
+		s.node.breakers.endProbe(r.Worker, c)
 		s.pulls.leases.Delete(pull.LeaseOf(c))
 		p.leased.Add(-1)
 		x.attempts.remove(a)
@@ -308,9 +310,7 @@ func (p *puller) serve(ctx context.Context, w *waiter) {
 				expediting.Go(func() { p.session.expedite(ctx, []string{p.queue}, kinds) })
 			}
 		}
-		if polled := p.notes.takePolls(); polled != nil {
-			_ = w.Store().MarkPolls(ctx, p.queue, polled) // further polls follow
-		}
+		p.storePolls(ctx, w.Store())
 		if time.Since(checkedAt) >= time.Second {
 			checkedAt = time.Now()
 			_ = p.dropSettled(ctx, slices.DeleteFunc(p.jobs.attempts.all(), func(a *attempt) bool { return !a.leased })) // the next check follows

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -48,6 +49,10 @@ type workerNotes struct {
 	naming  bool                 // a goroutine stores leases
 	polled  map[string]time.Time // by worker
 	savedAt time.Time            // of polled
+
+	asked  map[store.WorkerKind]time.Time // circuit breakers count the workers of a kind by these
+	stored map[store.WorkerKind]time.Time // when each was last taken
+	heldAt time.Time                      // when the workers of open leases were last noted
 }
 
 type namedLease struct {
@@ -89,10 +94,60 @@ func (n *workerNotes) takeLeases() []namedLease {
 	return open
 }
 
-// addPoll notes that a worker polls now.
-func (n *workerNotes) addPoll(worker string) {
+// storePolls writes what is due of the notes about polls. After an error further polls follow.
+func (p *puller) storePolls(ctx context.Context, s *store.Store) {
+	if polled := p.notes.takePolls(); polled != nil {
+		_ = s.MarkPolls(ctx, p.queue, polled)
+	}
+	if asked := p.notes.takeKinds(&p.jobs.attempts); asked != nil {
+		_ = s.MarkWorkerKinds(ctx, p.queue, asked)
+	}
+}
+
+// addKinds notes that a worker takes some kinds, or all. The caller holds mu.
+func (n *workerNotes) addKinds(worker string, kinds []string) {
+	if len(kinds) == 0 {
+		kinds = []string{store.AnyKind}
+	}
+	for _, kind := range kinds {
+		w := store.WorkerKind{Worker: worker, Kind: kind}
+		if time.Since(n.stored[w]) < pollsEvery || len(n.asked) >= pull.MaxPolls {
+			continue
+		}
+		if n.asked == nil {
+			n.asked = map[store.WorkerKind]time.Time{}
+		}
+		n.asked[w] = time.Now()
+	}
+}
+
+// takeKinds returns the noted kinds: those of a new worker at once, and the others every
+// pollsEvery. It adds the workers of open leases, since a busy worker does not poll.
+func (n *workerNotes) takeKinds(running *attempts) (asked map[store.WorkerKind]time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if time.Since(n.heldAt) >= pollsEvery {
+		n.heldAt = time.Now()
+		maps.DeleteFunc(n.stored, func(_ store.WorkerKind, at time.Time) bool { return time.Since(at) >= pollsEvery })
+		for _, a := range running.all() {
+			if a.worker != "" {
+				n.addKinds(a.worker, a.kinds)
+			}
+		}
+	}
+	if n.stored == nil {
+		n.stored = map[store.WorkerKind]time.Time{}
+	}
+	asked, n.asked = n.asked, nil
+	maps.Copy(n.stored, asked)
+	return asked
+}
+
+// addPoll notes that a worker polls now.
+func (n *workerNotes) addPoll(worker string, kinds []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.addKinds(worker, kinds)
 	if n.polled == nil {
 		n.polled = map[string]time.Time{}
 	}

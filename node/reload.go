@@ -13,12 +13,13 @@ type Settings struct {
 	Queues     []Queue // must name exactly the queues that the node serves
 	KindMax    map[string]int
 	GossipKeys []string
+	Breaker    map[string]BreakerMode
 }
 
 // Settings returns the reloadable fields of c, with defaults filled in.
 func (c Config) Settings() Settings {
 	c = c.filled()
-	return Settings{c.Workers, c.Queues, c.KindMax, c.GossipKeys}
+	return Settings{c.Workers, c.Queues, c.KindMax, c.GossipKeys, c.Breaker}
 }
 
 // Reload changes the settings of a running node. It checks all of them first, and changes none
@@ -30,6 +31,7 @@ func (n *Node) Reload(s Settings) error {
 	defer n.reloading.Unlock()
 	c := n.cfg
 	c.Workers, c.Queues, c.KindMax, c.GossipKeys = s.Workers, s.Queues, s.KindMax, s.GossipKeys
+	c.Breaker = s.Breaker
 	if err := c.Check(); err != nil {
 		return err
 	}
@@ -41,6 +43,7 @@ func (n *Node) Reload(s Settings) error {
 	}
 	n.changedQueues(e, c)
 	n.unservedLimits(e, c)
+	n.unservedBreakers(e, c)
 	if len(e.Faults) > 0 {
 		return e
 	}
@@ -48,6 +51,7 @@ func (n *Node) Reload(s Settings) error {
 		return err
 	}
 	n.pool.resize(c)
+	n.breakers.setModes(c.Breaker)
 	n.log.Info().Int("workers", c.Workers).Msg("settings reloaded")
 	return nil
 }

@@ -88,15 +88,28 @@ func (p *pool) resize(c Config) {
 		k.max = unlimited
 	}
 	for kind, most := range c.KindMax {
-		if p.kinds[kind] == nil {
-			p.kinds[kind] = &kindLimit{}
-			if n := p.runningKinds[kind]; n != nil {
-				p.kinds[kind].used = n.n
-			}
-		}
-		p.kinds[kind].max = most
+		p.limitOf(kind).max = most
 	}
 	p.offer()
+}
+
+// setBreaker sets how many jobs of a kind its circuit breaker allows at a time.
+func (p *pool) setBreaker(kind string, most int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.limitOf(kind).breaker = most
+	p.offer()
+}
+
+// limitOf returns the limit of a kind, and adds it if there is none. The caller holds mu.
+func (p *pool) limitOf(kind string) *kindLimit {
+	if p.kinds[kind] == nil {
+		p.kinds[kind] = &kindLimit{max: unlimited, breaker: unlimited}
+		if n := p.runningKinds[kind]; n != nil {
+			p.kinds[kind].used = n.n
+		}
+	}
+	return p.kinds[kind]
 }
 
 // shape returns how many handlers run at most, and the weights of the queues.

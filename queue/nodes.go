@@ -60,6 +60,11 @@ type NodeInfo struct {
 	QueueMax map[string]int `json:"queue_max,omitempty"`
 	KindMax  map[string]int `json:"kind_max,omitempty"`
 
+	// Breakers lists up to 20 kinds of which the node, or one of its pull workers, fails every job.
+	// BreakerModes is its setting breaker. Older releases do not report them.
+	Breakers     []BreakerInfo     `json:"breakers,omitempty"`
+	BreakerModes map[string]string `json:"breaker_modes,omitempty"`
+
 	// Outboxes are those that the node relays.
 	Outboxes []OutboxInfo `json:"outboxes,omitempty"`
 
@@ -67,6 +72,21 @@ type NodeInfo struct {
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock
 	HeartbeatAge time.Duration `json:"-"` // by Redis's clock
+}
+
+// BreakerInfo describes a circuit breaker that has counted at least 10 failed attempts in a row.
+type BreakerInfo struct {
+	Kind   string    `json:"kind"`
+	Worker string    `json:"worker,omitempty"` // the pull worker that fails; "" for the node's own handler
+	Queue  string    `json:"queue"`            // of the last job
+	Error  string    `json:"error"`            // the first line of the last one
+	Since  time.Time `json:"since"`            // by Redis's clock
+	Open   bool      `json:"open"`             // the kind pauses; false if too many others pause it
+
+	// Others counts the nodes and pull workers that take this kind from Queue and do not fail it.
+	// CompletedElsewhere says that there are some, and that jobs of the kind have completed lately.
+	Others             int  `json:"others"`
+	CompletedElsewhere bool `json:"completed_elsewhere"`
 }
 
 // KnownMembers returns how many members its gossip sees, itself included.

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -36,6 +37,15 @@ var broken = map[string]struct {
 	rule string
 	do   func(w *world)
 }{
+	"a failing node keeps claiming": {Breaker, func(w *world) {
+		w.strike("fail-handlers", "", "n2-b", 5*time.Second)
+		for i := range 30 {
+			id := fmt.Sprint("x", i)
+			w.enqueue(id, 0)
+			w.claim(id, "n2-b")
+			w.finish(id, "R")
+		}
+	}},
 	"a job with one attempt starts again after a stop": {Once, func(w *world) {
 		w.startOnlyAttempt()
 		w.handBack()

@@ -128,6 +128,7 @@ const (
 	Ticks       = "ticks"
 	Once        = "once"
 	Linearizing = "unknown"
+	Breaker     = "breaker"
 	Groups      = "groups"
 	Order       = "order"
 	Steps       = "steps"
@@ -161,6 +162,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
 	{Ticks, "every tick of a schedule made exactly one job, and none fired early"},
 	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
+	{Breaker, "a node whose handlers all failed took few jobs and worked again when it was healed, and half of the nodes kept claiming"},
 	{Groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
 	{Order, "the jobs of a group started by priority and arrival, and an ordered job had its group to itself until it had ended"},
 	{Steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},
@@ -206,6 +208,7 @@ const (
 	ExpiredLeases = "expired leases"         // jobs taken from silent pull workers
 	LostLeases    = "late worker results"    // results of pull workers that got "lost"
 	Elsewhere     = "results at other nodes" // than the one that leased the job
+	FailingNodes  = "failing nodes"          // whose handlers all failed
 	OnceCut       = "only attempts cut"      // started jobs with one attempt that a stop or a crash made dead
 
 	// While Redis was full.
@@ -238,7 +241,7 @@ var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
-	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, OnceCut, OrphansDone, OrphansExpired,
+	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
 	FullStarts, FullElections,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,

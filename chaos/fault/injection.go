@@ -61,6 +61,7 @@ type World struct {
 	Producers  []Process                       // a new process continues with the rest of the work
 	Operators  []Process                       // the same; at most one
 	Workers    []Process                       // pull workers
+	Handlers   Handlers                        // of the nodes
 	Links      map[string]RedisLink            // each node's connection to Redis, by the node's name
 	ClientLink RedisLink                       // that of producers and operator
 	Gossip     GossipLinks                     // between the nodes

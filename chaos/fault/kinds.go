@@ -16,6 +16,7 @@ import (
 const (
 	Holder   = "holder"   // a node that holds jobs
 	Sweeper  = "sweeper"  // the node that holds the lock
+	Pausing  = "pausing"  // a node with an open circuit breaker
 	Random   = "random"   // any node
 	Others   = "others"   // all nodes but one
 	All      = "all"      // all nodes
@@ -27,12 +28,13 @@ const (
 
 // Needs of a kind.
 const (
-	OwnRedis  = "a Redis of the run's own"
-	Replicas  = "a Redis with replicas and Sentinels"
-	Shards    = "a Redis Cluster of the run's own"
-	OwnLinks  = "a proxy in front of Redis"
-	OwnGossip = "gossip links that can be broken"
-	Netns     = "a network namespace for each node"
+	OwnRedis    = "a Redis of the run's own"
+	Replicas    = "a Redis with replicas and Sentinels"
+	Shards      = "a Redis Cluster of the run's own"
+	OwnHandlers = "handlers that can be made to fail"
+	OwnLinks    = "a proxy in front of Redis"
+	OwnGossip   = "gossip links that can be broken"
+	Netns       = "a network namespace for each node"
 )
 
 // Kind is one way to break something.
@@ -53,7 +55,7 @@ type injectFunc func(ctx context.Context, i *injection) error
 
 // Kinds returns all kinds, by family.
 func Kinds() []Kind {
-	return slices.Concat(processKinds, linkKinds, commandKinds, []Kind{lastWordsKind}, gossipKinds, redisKinds, shardKinds)
+	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind}, gossipKinds, redisKinds, shardKinds)
 }
 
 // Find returns the kind of that name.
@@ -82,7 +84,8 @@ func Check(f history.Fault) error {
 func (w *World) lacks(k Kind) string {
 	has := map[string]bool{
 		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil, Shards: w.Cluster != nil,
-		OwnLinks: len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
+		OwnHandlers: w.Handlers != nil,
+		OwnLinks:    len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
 	}
 	for _, need := range k.Needs {
 		if !has[need] {

@@ -70,7 +70,7 @@ func TestEachKindHitsHealsAndLooksAtTheHealth(t *testing.T) {
 	for _, k := range fault.Kinds() {
 		tt, ok := deeds[k.Name]
 		if !ok {
-			if !slices.Contains(ofCommands, k.Name) && !slices.Contains(k.Needs, fault.Shards) { // the cluster scenarios run those
+			if !slices.Contains(ofCommands, k.Name) && !slices.Contains(k.Needs, fault.Shards) && !slices.Contains(k.Needs, fault.OwnHandlers) { // scenarios run those
 				t.Errorf("no test knows the kind %s", k.Name)
 			}
 			continue

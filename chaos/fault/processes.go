@@ -23,7 +23,7 @@ const (
 var processKinds = []Kind{
 	{
 		Name: "kill", Says: "kill -9; a new process of that name after For",
-		Aims: []string{Holder, Sweeper, Random, Others, All, Producer, Operator, Worker}, holds: []resource{process}, inject: signal(sigkill),
+		Aims: []string{Holder, Sweeper, Random, Others, All, Producer, Operator, Worker, Pausing}, holds: []resource{process}, inject: signal(sigkill),
 	},
 	{
 		Name: "term", Says: "SIGTERM; a new process once it has ended and For is over",

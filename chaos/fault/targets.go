@@ -81,6 +81,10 @@ func (i *injection) nodes(ctx context.Context) (found []target, why string) {
 		}))
 	case Sweeper:
 		found = slices.DeleteFunc(nodes, func(t target) bool { return !t.sweeper })
+	case Pausing:
+		found = i.one(slices.DeleteFunc(nodes, func(t target) bool {
+			return !slices.ContainsFunc(seen[t.name].Breakers, func(b queue.BreakerInfo) bool { return b.Open })
+		}))
 	case Random:
 		found = i.one(nodes)
 	case Others:

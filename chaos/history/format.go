@@ -58,6 +58,7 @@ type Settings struct {
 	Settle    time.Duration `json:"settle"`   // after the last fault all jobs must end within this time
 	Topology  string        `json:"topology"` // "one redis-server", "sentinel: 1 master, 2 replicas", ...; with the network
 	Work      Work          `json:"work"`
+	Reloads   bool          `json:"reloads,omitempty"` // the nodes have a configuration file, so that they can reload it
 
 	// With PullWorkers the nodes run no handlers. So many processes lease the jobs over HTTP,
 	// each up to Workers at a time.

@@ -222,3 +222,6 @@ func Lines[T any](path string, to *[]T) error {
 		*to = append(*to, v)
 	}
 }
+
+// FailingFile is the file in the folder of a run that makes every handler of a node fail.
+func FailingFile(dir, node string) string { return filepath.Join(dir, node+".failing") }

@@ -17,12 +17,13 @@ import (
 // Worker runs the jobs of one node process and writes its ledger. It is safe for
 // concurrent use.
 type Worker struct {
-	node   string
-	name   string // of this process in client.jsonl, unique in the run
-	jobs   *queue.Client
-	ledger *history.Writer
-	calls  *history.Writer
-	n      atomic.Int64 // number of the last call
+	node    string
+	name    string // of this process in client.jsonl, unique in the run
+	failing string // while this file exists, every attempt fails
+	jobs    *queue.Client
+	ledger  *history.Writer
+	calls   *history.Writer
+	n       atomic.Int64 // number of the last call
 }
 
 // Open returns the worker of this process. In the folder dir of the run it opens the
@@ -40,7 +41,7 @@ func Open(dir, node string, jobs *queue.Client) (*Worker, error) {
 		return nil, errors.Join(err, ledger.Close())
 	}
 	name := process + "-" + strconv.FormatInt(history.Now(), 36) // a long run may use a process id twice
-	return &Worker{node: node, name: name, jobs: jobs, ledger: ledger, calls: calls}, nil
+	return &Worker{node: node, name: name, failing: history.FailingFile(dir, node), jobs: jobs, ledger: ledger, calls: calls}, nil
 }
 
 // Close closes the files. No handler may run any more.
@@ -111,8 +112,18 @@ const longestOverrun = time.Minute
 // errPlanned is the error of an attempt that was planned to fail.
 var errPlanned = errors.New("this attempt was planned to fail")
 
+var errFailing = errors.New("every handler of this node fails")
+
+func (w *Worker) isFailing() bool {
+	_, err := os.Stat(w.failing)
+	return err == nil
+}
+
 // perform does one attempt and returns its outcome for the ledger.
 func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (string, error) {
+	if w.isFailing() {
+		return string(Fail), errFailing
+	}
 	act, length := t.act(job.Attempt), t.Run
 	deadline := ctx
 	switch act {
@@ -129,6 +140,9 @@ func (w *Worker) perform(ctx context.Context, t Task, job *queue.Job[[]byte]) (s
 	}
 	if err := history.Sleep(deadline, length); err != nil {
 		return cut, err
+	}
+	if w.isFailing() { // a completion would close the breaker
+		return string(Fail), errFailing
 	}
 	switch act {
 	case Fail, Overrun:

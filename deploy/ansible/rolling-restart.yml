@@ -1,8 +1,10 @@
 # Restarts the nodes of the group kelpie one after the other without interrupting jobs, like
-# deploy/rolling-restart. It stops at the first failure.
+# deploy/rolling-restart. It stops at the first failure, and if a restarted node fails every job of
+# a kind that other nodes complete.
 #
 #   ansible-playbook --inventory hosts deploy/ansible/rolling-restart.yml
 #   ... --extra-vars kelpie_deb=dist/kelpie_1.5.0_amd64.deb # also upgrade
+#   ... --extra-vars kelpie_ignore_failing=true           # go on although a node fails a kind
 #   ... --limit vm2,vm3                                   # continue after a failure
 ---
 - name: Restart the cluster
@@ -18,6 +20,7 @@
     kelpie_node: "$(hostname){{ '-' + kelpie_unit.split('@')[1] if '@' in kelpie_unit else '' }}"
     kelpie_nodes: "{{ groups['kelpie'] | length }}" # how many must take jobs before the next host follows
     kelpie_timeout: 2m # for the last jobs of a host
+    kelpie_ignore_failing: false
     kelpie_deb: "" # package on this machine, installed between the last job and the restart
 
   tasks:
@@ -64,3 +67,30 @@
       retries: 5
       delay: 1
       changed_when: false
+
+    - name: Look for failing nodes
+      when: not kelpie_ignore_failing | bool
+      block:
+        - name: Note the name of the node
+          ansible.builtin.shell: echo {{ kelpie_node }}
+          register: kelpie_restarted
+          changed_when: false
+
+        - name: List the restarted nodes
+          ansible.builtin.command: >-
+            kelpie nodes --json --
+            {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('kelpie_restarted', 'defined')
+               | map(attribute='kelpie_restarted.stdout') | join(' ') }}
+          register: listed
+          changed_when: false
+
+        - name: Stop if one fails a kind that other nodes complete
+          vars:
+            failing: >-
+              {{ listed.stdout | from_json | selectattr('breakers', 'defined') | subelements('breakers')
+                 | selectattr('1.completed_elsewhere') | rejectattr('1.worker', 'defined') | map(attribute='0.name') | unique | list }}
+          ansible.builtin.fail:
+            msg: >-
+              {{ failing | join(' ') }}: fails every job of a kind that other nodes complete;
+              "kelpie top" shows the error, and kelpie_ignore_failing=true goes on
+          when: failing | length > 0

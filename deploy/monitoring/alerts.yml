@@ -174,6 +174,14 @@ groups:
           summary: All workers of the node at {{ $labels.instance }} have been busy for {{ $value | humanizeDuration }} while jobs wait.
           description: Handlers hang, or jobs take longer than expected. "kelpie jobs list --state active" shows them. Give their kind a shorter time-out, or the node more workers.
 
+      - alert: KelpieBreakerOpen
+        expr: kelpie_breaker_open > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The node at {{ $labels.instance }}, or one of its pull workers, fails every job of kind {{ $labels.kind }}.
+          description: Its circuit breaker is open. "kelpie top" shows the error. It works again when a job completes.
+
       - alert: KelpieOverruns
         expr: kelpie_overrunning > 0
         for: 5m

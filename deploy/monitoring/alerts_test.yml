@@ -457,6 +457,18 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieOverruns",alertstate="firing",severity="warning",job="kelpie",instance="a"}', value: 1}
 
+  - name: a node fails every job of a kind
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_breaker_open{job="kelpie",instance="a",kind="resize"}', values: '0x40 1x160'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 12m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieBreakerOpen",alertstate="firing",severity="warning",job="kelpie",instance="a",kind="resize"}', value: 1}
+
   - name: a handler ends soon after its time-out
     interval: 15s
     input_series:

@@ -91,10 +91,13 @@ func (r *relays) delay(name string) (p Problem) {
 var notInKey = regexp.MustCompile(`^[a-z]+://|[^A-Za-z0-9._-]+`)
 
 // outboxKey makes outbox:db-5432-shop of postgres://db:5432/shop.
-func outboxKey(name string) string {
+func outboxKey(name string) string { return string(RuleOutbox) + ":" + keyPart(name) }
+
+// keyPart turns any name into a part of a problem's key.
+func keyPart(name string) string {
 	part := strings.Trim(notInKey.ReplaceAllString(name, "-"), "-")
 	if part = part[max(len(part)-100, 0):]; store.CheckName("", part) != nil {
 		part += "-"
 	}
-	return string(RuleOutbox) + ":" + part
+	return part
 }

@@ -140,6 +140,7 @@ const (
 	RuleMemory      Rule = "memory"
 	RuleBroken      Rule = "broken"
 	RuleOutbox      Rule = "outbox"
+	RuleFailing     Rule = "failing"
 	RuleUnserved    Rule = "unserved"
 	RuleSchedule    Rule = "schedule"
 	RuleBlocked     Rule = "blocked"
@@ -170,7 +171,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:bad, data-loss:ID or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:bad, data-loss:ID, failing:NODE:KIND or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -239,7 +240,8 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	out.Acts = filter(s.Acts, func(a store.Act) bool { return a.Queue != "" && v.MayUse(a.Queue) })
 	out.Nodes = view.Map(s.Nodes, func(n Node) Node {
 		all := len(n.Queues)
-		n.Outboxes = nil
+		n.Outboxes, n.BreakerModes = nil, nil
+		n.Breakers = filter(n.Breakers, func(b queue.BreakerInfo) bool { return v.MayUse(b.Queue) })
 		n.Queues, n.Unserved, n.Pulled = onlyVisible(n.Queues, v), onlyVisible(n.Unserved, v), onlyVisible(n.Pulled, v)
 		if n.QueueMax = onlyVisible(n.QueueMax, v); len(n.Queues) < all {
 			n.Kinds, n.KindMax = nil, nil

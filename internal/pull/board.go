@@ -48,7 +48,8 @@ type Queue struct {
 
 // group has the polls of a queue that ask for the same kinds.
 type group struct {
-	kinds     []string  // sorted
+	kinds     []string // sorted
+	kindMax   map[string]int
 	polls     list.List // those that only look, then the others by age
 	restUntil time.Time
 }
@@ -159,10 +160,22 @@ func (b *Board) Len() int {
 	return len(b.polls)
 }
 
+// HasPoll reports whether a worker has an open poll.
+func (b *Board) HasPoll(worker string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for p := range b.polls {
+		if p.Worker == worker {
+			return true
+		}
+	}
+	return false
+}
+
 func (q *Queue) add(p *poll) {
-	at := slices.IndexFunc(q.groups, func(g *group) bool { return slices.Equal(g.kinds, p.Kinds) })
+	at := slices.IndexFunc(q.groups, func(g *group) bool { return slices.Equal(g.kinds, p.Kinds) && maps.Equal(g.kindMax, p.KindMax) })
 	if at < 0 {
-		at, q.groups = len(q.groups), append(q.groups, &group{kinds: p.Kinds})
+		at, q.groups = len(q.groups), append(q.groups, &group{kinds: p.Kinds, kindMax: p.KindMax})
 	}
 	g := q.groups[at]
 	p.places[q] = place{g, g.polls.PushBack(p)}
@@ -291,10 +304,13 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 		}
 	}
 	o.chooseTaker()
-	if o.group.kinds[0] != store.AnyKind {
+	if o.Kinds = o.group.kindMax; o.group.kinds[0] != store.AnyKind {
 		o.Kinds = map[string]int{store.AnyKind: 0}
 		for _, kind := range o.group.kinds {
 			o.Kinds[kind] = o.Want
+			if most, limited := o.group.kindMax[kind]; limited {
+				o.Kinds[kind] = most
+			}
 		}
 	}
 	return o

@@ -63,6 +63,8 @@ type Request struct {
 	Silence time.Duration // after which the worker counts as crashed
 	Worker  string        // the polls with one name are those of one worker
 
+	KindMax map[string]int // how many jobs of some kinds it may get
+
 	NoSuspects bool // only jobs that have seen fewer than two crashes
 	Durable    bool // the leases outlive the session of this node
 }

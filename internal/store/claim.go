@@ -103,6 +103,8 @@ type Result struct {
 	tries string        // the new attempt history; "" keeps the old one
 	again bool          // sent before, with an unknown result
 	hold  time.Duration // of its group, as it was when the result was sent
+
+	isFailure bool
 }
 
 // Claim returns the attempt that ends.
@@ -178,7 +180,8 @@ func (c *Claim) Settle(node string, err error) *Result {
 		reason = ReasonPanic
 	}
 	s := &Result{Verb: OutcomeRetry, Err: err, claim: c, tries: c.tries.failed(node, reason, text(err))}
-	if reason == ReasonRefused || reason == ReasonUndecodable || c.Attempt >= c.MaxAttempts {
+	s.isFailure = reason != ReasonRefused && reason != ReasonUndecodable
+	if !s.isFailure || c.Attempt >= c.MaxAttempts {
 		s.Verb = OutcomeDead
 		return s
 	}

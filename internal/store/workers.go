@@ -49,26 +49,38 @@ func (c *Store) AssignSuspect(ctx context.Context, worker string, claim *Claim) 
 
 // MarkPolls stores when workers last polled a queue. It forgets those that have not for pulledFor.
 func (c *Store) MarkPolls(ctx context.Context, queue string, polled map[string]time.Time) error {
+	return c.markWorkers(ctx, queue, map[string]map[string]time.Time{c.Keys.Of(queue, "workers"): polled})
+}
+
+// markWorkers is MarkPolls for several keys of a queue.
+func (c *Store) markWorkers(ctx context.Context, queue string, byKey map[string]map[string]time.Time) error {
 	now, err := c.NowOf(ctx, queue)
 	if err != nil {
 		return err
 	}
-	key, polls := c.Keys.Of(queue, "workers"), make([]redis.Z, 0, len(polled))
-	for name, at := range polled {
-		polls = append(polls, redis.Z{Member: name, Score: float64(now.Add(-time.Since(at)).UnixMilli())})
-	}
 	err = c.Force(ctx, func(pipe redis.Pipeliner) {
-		for some := range slices.Chunk(polls, 1000) {
-			pipe.ZAddGT(ctx, key, some...)
+		for key, polled := range byKey {
+			polls := make([]redis.Z, 0, len(polled))
+			for name, at := range polled {
+				polls = append(polls, redis.Z{Member: name, Score: float64(now.Add(-time.Since(at)).UnixMilli())})
+			}
+			for some := range slices.Chunk(polls, 1000) {
+				pipe.ZAddGT(ctx, key, some...)
+			}
+			pipe.Expire(ctx, key, pulledFor)
 		}
-		pipe.Expire(ctx, key, pulledFor)
 	})
-	var old []string
-	if err == nil {
-		old, err = c.Redis.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Add(-pulledFor).UnixMilli(), 10)}).Result()
+	pipe, old := c.Redis.Pipeline(), map[string]*redis.StringSliceCmd{}
+	for key := range byKey {
+		old[key] = pipe.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Add(-pulledFor).UnixMilli(), 10)})
 	}
-	if len(old) > 0 {
-		err = c.Redis.ZRem(ctx, key, old).Err()
+	if err == nil {
+		err = PipelineError(pipe.Exec(ctx))
+	}
+	for key, names := range old {
+		if err == nil && len(names.Val()) > 0 {
+			err = c.Redis.ZRem(ctx, key, names.Val()).Err()
+		}
 	}
 	return Wrap("note workers", queue, "", err)
 }

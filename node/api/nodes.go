@@ -64,6 +64,7 @@ func (c *call) visibleNodes(l nodeList) nodeList {
 		if n.Session = c.session(n.Session); slices.ContainsFunc(n.Queues, c.hidden) {
 			n.Queues, n.Kinds = slices.DeleteFunc(slices.Clone(n.Queues), c.hidden), []string{}
 		}
+		n.Breakers = slices.DeleteFunc(slices.Clone(n.Breakers), func(b view.Breaker) bool { return c.hidden(b.Queue) })
 		return n
 	}
 	return nodeList{view.Map(l.Nodes, visible), view.Map(l.Lost, visible)}

@@ -126,7 +126,7 @@ func (c *Cluster) Open(ctx context.Context) (err error) {
 	if err := c.network.open(ctx); err != nil {
 		return err
 	}
-	if err := c.openAPI(); err != nil {
+	if err := errors.Join(c.openAPI(), c.writeConfig()); err != nil {
 		return err
 	}
 	var names []string
@@ -323,6 +323,9 @@ func (n *Node) command() process.Command {
 		}
 	}
 	option("--prefix", s.Prefix)
+	if s.Settings.Reloads {
+		option("--config", filepath.Join(n.cluster.dir, configFile))
+	}
 	if n.api == "" {
 		option("--workers", strconv.Itoa(max(1, s.Settings.Workers)))
 		option("--queues", strings.Join(s.Settings.Queues, ","))

@@ -305,7 +305,7 @@ func conflictsOf(err error) (all []config.Conflict) {
 	}
 	for _, fault := range c.Faults {
 		m := config.NewConflict(&node.ConfigError{Faults: []node.Fault{fault}}, cli.Map(fault.Fields, flagOf)...)
-		if len(fault.Fields) == 0 || fault.Fields[0] == "KindMax" {
+		if len(fault.Fields) == 0 || fault.Fields[0] == "KindMax" || fault.Fields[0] == "Breaker" {
 			m.Flags = append(m.Flags, "command") // it adds all handlers but one
 		}
 		all = append(all, m)

@@ -29,6 +29,7 @@ type Flags struct {
 	command  programs
 	queueMax []limit
 	kindMax  []limit
+	breakers []breakerSetting
 	level    zerolog.Level
 	chaos    string
 	root     *cobra.Command // has all commands; nil: the command of these flags is below it
@@ -50,6 +51,8 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 		"maximum concurrent jobs of a queue: bulk=8 keeps the other workers free for the other queues; repeatable (default: all workers)")
 	fs.Var(cli.PairsFlag(&f.kindMax, "BOUNDS", "", parseLimit("kind")), "kind-max",
 		"maximum concurrent jobs of a kind, over all queues: email.send=5; repeatable (default: all workers)")
+	fs.Var(cli.PairsFlag(&f.breakers, "MODES", "", parseBreaker), "breaker",
+		"how many nodes may pause a kind whose jobs all fail there: half, all or off, such as charge=all; * stands for all other kinds; repeatable (default: half)")
 	fs.Var(cli.ListFlag(&f.webhook.Allow, "NETWORKS", "", parseNetwork), "webhook-allow",
 		"networks that webhooks may reach although they are not public, such as 10.0.0.0/8; repeatable")
 	fs.Var(cli.SecretsFlag(&f.webhook.Secrets, "SECRETS", parseHookSecret), "webhook-secret",
@@ -67,6 +70,7 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	cli.Annotate(cmd, reloadKey, "", "queue-max", "log-level", "command-log")
 	cli.Annotate(cmd, reloadKey, ", but a change to or from off needs a restart", "workers")
 	cli.Annotate(cmd, reloadKey, ", but a limit for a new command needs a restart", "kind-max")
+	cli.Annotate(cmd, reloadKey, ", but a mode for a new command needs a restart", "breaker")
 	cli.Annotate(cmd, reloadKey, ", but adding or removing a queue needs a restart", "queues")
 }
 
@@ -209,7 +213,25 @@ func parseLimit(what string) func(string) (limit, error) {
 	}
 }
 
-// applyLimits puts --queue-max and --kind-max into the configuration. Of a name that is
+// breakerSetting is KIND=MODE.
+type breakerSetting struct {
+	kind string
+	mode node.BreakerMode
+}
+
+func parseBreaker(s string) (breakerSetting, error) {
+	kind, text, _ := strings.Cut(s, "=")
+	if err := queue.CheckName("kind", kind); err != nil && kind != "*" {
+		return breakerSetting{}, fmt.Errorf("kind %q %w", cli.Clip(kind), cli.Rule(err))
+	}
+	mode := node.BreakerMode(text)
+	if mode != node.BreakerHalf && mode != node.BreakerAll && mode != node.BreakerOff {
+		return breakerSetting{}, fmt.Errorf("the breaker of kind %s must be half, all or off, such as %s=all", kind, kind)
+	}
+	return breakerSetting{kind, mode}, nil
+}
+
+// applyLimits puts --queue-max, --kind-max and --breaker into the configuration. Of a name that is
 // given twice the last value counts. The limit of a queue that is not served is a conflict.
 func (f *Flags) applyLimits() (wrong []config.Conflict) {
 	c := &f.Config
@@ -229,6 +251,12 @@ func (f *Flags) applyLimits() (wrong []config.Conflict) {
 	}
 	for _, k := range f.kindMax {
 		c.KindMax[k.name] = k.most
+	}
+	if c.Breaker == nil && len(f.breakers) > 0 {
+		c.Breaker = map[string]node.BreakerMode{}
+	}
+	for _, b := range f.breakers {
+		c.Breaker[b.kind] = b.mode
 	}
 	return wrong
 }

@@ -143,6 +143,8 @@ type reloader struct {
 	now      node.Settings     // in force
 	values   map[string]string // of all settings in force
 
+	servesPulls bool // so that it has breakers of any kind
+
 	app       string
 	schedules []queue.Schedule
 }
@@ -156,6 +158,7 @@ func newReload(cmd *cobra.Command, f *Flags, p Parts, log zerolog.Logger) func()
 		root: cmd.Root(), args: cli.CommandLine(cmd), path: p.File.Path, node: p.node, log: log, handlers: p.closers,
 		keyFile: f.Config.GossipKeyFile, kinds: f.command.kinds(), now: f.Config.Settings(), values: map[string]string{},
 		app: f.Config.App, schedules: f.Config.Schedules,
+		servesPulls: f.Config.Workers == node.NoWorkers || f.Config.HTTPTokens != "" || f.Config.HTTPOpen,
 	}
 	for _, flag := range config.Settings(cmd.Flags()) {
 		r.values[flag.Name] = valueOf(flag)
@@ -233,6 +236,13 @@ func (r *reloader) applicable(c node.Config) (next node.Settings, needRestart []
 	maps.DeleteFunc(next.KindMax, func(kind string, _ int) bool { return !slices.Contains(r.kinds, kind) })
 	if len(next.KindMax) < len(c.KindMax) {
 		needRestart = append(needRestart, "kind-max")
+	}
+	next.Breaker = maps.Clone(next.Breaker)
+	maps.DeleteFunc(next.Breaker, func(kind string, _ node.BreakerMode) bool {
+		return !r.servesPulls && kind != "*" && !slices.Contains(r.kinds, kind)
+	})
+	if len(next.Breaker) < len(c.Breaker) {
+		needRestart = append(needRestart, "breaker")
 	}
 	if c.GossipKeyFile != "" || r.keyFile != "" || slices.Contains(next.GossipKeys, "off") != slices.Contains(r.now.GossipKeys, "off") {
 		next.GossipKeys = r.now.GossipKeys

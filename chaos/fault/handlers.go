@@ -1,0 +1,45 @@
+package fault
+
+import (
+	"context"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// Handlers changes what running nodes do, by their names; *cluster.Cluster is one.
+type Handlers interface {
+	SetFailing(node string, failing bool) error
+	Reload(node string)
+}
+
+// handlerKinds leave the processes of nodes running.
+var handlerKinds = []Kind{
+	{
+		Name: "fail-handlers", Says: "every handler of the node fails at once for For",
+		Aims: []string{Random, All}, Needs: []string{OwnHandlers}, inject: failHandlers,
+	},
+	{
+		Name: "reload", Says: "SIGHUP: the node reads its unchanged configuration again",
+		Aims: []string{All}, Needs: []string{OwnHandlers}, holds: []resource{process}, inject: reload,
+	},
+}
+
+func failHandlers(ctx context.Context, i *injection) error {
+	for _, t := range i.targets {
+		i.onHeal(func(context.Context) error { return i.w.Handlers.SetFailing(t.name, false) })
+		if err := i.w.Handlers.SetFailing(t.name, true); err != nil {
+			return err
+		}
+		i.record(history.FaultEvent{Phase: history.Hit, Target: t.name, Session: t.session})
+	}
+	i.wait(ctx)
+	return nil
+}
+
+func reload(_ context.Context, i *injection) error {
+	for _, t := range i.targets {
+		i.record(history.FaultEvent{Phase: history.Hit, Target: t.name, Session: t.session})
+		i.w.Handlers.Reload(t.name)
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	// placeKept is how long the place of an open circuit breaker lasts unless its holder asks again.
+	placeKept = 10 * time.Second
+	// workerKept is how long a pull worker counts for a kind after its last poll began. A poll
+	// lasts a minute at most, and nodes store polls every 10 s.
+	workerKept = 75 * time.Second
+)
+
+// IsFailure reports an error, a panic or a timeout. Discard and an undecodable input are none:
+// they say something about the job, and nothing about who ran it.
+func (s *Result) IsFailure() bool { return s.isFailure }
+
+// TakePlace takes or extends one of the places of those that pause a kind. If others have all
+// places, the holder loses its own.
+func (c *Store) TakePlace(ctx context.Context, kind, holder string, places int) (bool, error) {
+	r, err := BreakerScript.Run(ctx, c.Redis, []string{c.Keys.Shared("open:" + kind)}, []any{holder, places, Millis(placeKept)})
+	return err == nil && r.Status() == "OK", Wrap("open breaker", "", "", err)
+}
+
+// FreePlace undoes TakePlace.
+func (c *Store) FreePlace(ctx context.Context, kind, holder string) error {
+	return Wrap("close breaker", "", "", c.Redis.ZRem(ctx, c.Keys.Shared("open:"+kind), holder).Err())
+}
+
+// WorkerKind says that a pull worker takes a kind, or AnyKind.
+type WorkerKind struct{ Worker, Kind string }
+
+// MarkWorkerKinds stores when pull workers last asked a queue for kinds.
+func (c *Store) MarkWorkerKinds(ctx context.Context, queue string, asked map[WorkerKind]time.Time) error {
+	byKey := map[string]map[string]time.Time{}
+	for w, at := range asked {
+		key := c.Keys.Of(queue, "workers:"+w.Kind)
+		if byKey[key] == nil {
+			byKey[key] = map[string]time.Time{}
+		}
+		byKey[key][w.Worker] = at
+	}
+	return c.markWorkers(ctx, queue, byKey)
+}
+
+// WorkersOfKind returns the names of the pull workers that take a kind from a queue, sorted.
+func (c *Store) WorkersOfKind(ctx context.Context, queue, kind string) ([]string, error) {
+	now, err := c.NowOf(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
+	pipe, recent := c.Redis.Pipeline(), &redis.ZRangeBy{Min: strconv.FormatInt(now.Add(-workerKept).UnixMilli(), 10), Max: "+inf"}
+	named := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+kind), recent)
+	unnamed := pipe.ZRangeByScore(ctx, c.Keys.Of(queue, "workers:"+AnyKind), recent)
+	err = PipelineError(pipe.Exec(ctx))
+	names := slices.Concat(named.Val(), unnamed.Val())
+	slices.Sort(names)
+	return slices.Compact(names), Wrap("list workers", queue, "", err)
+}

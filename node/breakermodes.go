@@ -1,0 +1,69 @@
+package node
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/notifier"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// BreakerMode says how many nodes and pull workers may pause a kind whose jobs all fail there.
+type BreakerMode string
+
+// The values of Config.Breaker.
+const (
+	BreakerHalf BreakerMode = "half" // half of them, rounded down; the default
+	BreakerAll  BreakerMode = "all"  // for a kind that needs one database or API
+	BreakerOff  BreakerMode = "off"  // for a kind whose jobs often fail
+)
+
+// webhookKind has no breaker: a receiver that fails says nothing about the node.
+const webhookKind = "webhook"
+
+// breakerModes is Config.Breaker.
+type breakerModes map[string]BreakerMode
+
+func (m breakerModes) of(kind string) BreakerMode {
+	if kind == webhookKind {
+		return BreakerOff
+	}
+	return cmp.Or(m[kind], m[store.AnyKind], BreakerHalf)
+}
+
+func (m breakerModes) texts() map[string]string {
+	texts := make(map[string]string, len(m))
+	for kind, mode := range m {
+		texts[kind] = string(mode)
+	}
+	return texts
+}
+
+func (c Config) checkBreaker(e *ConfigError) {
+	for _, kind := range slices.Sorted(maps.Keys(c.Breaker)) {
+		if kind != store.AnyKind {
+			e.check("Breaker", queue.CheckName("breaker of kind", kind))
+		}
+		switch mode := c.Breaker[kind]; {
+		case mode != BreakerHalf && mode != BreakerAll && mode != BreakerOff:
+			e.add("Breaker", "breaker of kind %s %q: must be half, all or off", kind, mode)
+		case kind == webhookKind, kind == notifier.Queue, c.Notify != "" && kind == notifier.Target(c.Notify).Kind():
+			e.add("Breaker", "breaker of kind %s: webhooks and notifications have no breaker", kind)
+		}
+	}
+}
+
+// unservedBreakers finds settings of kinds that cannot run here: the name may be misspelt. The
+// kinds of pull workers are not known in advance.
+func (n *Node) unservedBreakers(e *ConfigError, c Config) {
+	if c.Workers == NoWorkers || c.HTTPTokens != "" || c.HTTPOpen {
+		return
+	}
+	for _, kind := range slices.Sorted(maps.Keys(c.Breaker)) {
+		if kind != store.AnyKind && n.handlers[kind] == nil {
+			e.add("Breaker", "kind %s: has a breaker setting but no handler here, and this node serves no pull workers", kind)
+		}
+	}
+}
