@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/limits"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -14,18 +15,22 @@ import (
 // declareEvery is how often a node checks that Redis has its schedules.
 const declareEvery = 5 * time.Second
 
-// app is the schedules that a node declares. The zero value declares nothing.
+// app is the schedules and limits that a node declares. The zero value declares nothing.
 type app struct {
 	name, revision string
 	set            store.ScheduleSet
-	since          time.Time // when a reload last changed the set
+	limits         limits.Set
+	since          time.Time // when a reload last changed set or limits
 }
 
-// app returns the schedules of a Config, and adds their faults to e.
+// app returns the schedules and limits of a Config, and adds their faults to e.
 func (c Config) app(e *ConfigError) *app {
 	if c.App == "" {
 		if len(c.Schedules) > 0 {
 			e.add("App Schedules", "app: a node with schedules needs the name of its application, such as \"billing\"")
+		}
+		if len(c.Limits) > 0 {
+			e.add("App Limits", "app: a node with limits needs the name of its application, such as \"billing\"")
 		}
 		return &app{}
 	}
@@ -46,10 +51,14 @@ func (c Config) app(e *ConfigError) *app {
 		}
 		all, seen[s.Name] = append(all, d), true
 	}
+	declared, faults := limits.NewSet(c.Limits)
+	for _, err := range faults {
+		e.check("Limits", err)
+	}
 	if c.Revision == "" {
 		c.Revision = buildRevision()
 	}
-	return &app{name: c.App, revision: c.Revision, set: store.NewScheduleSet(c.App, all)}
+	return &app{name: c.App, revision: c.Revision, set: store.NewScheduleSet(c.App, all), limits: declared}
 }
 
 // buildRevision returns the time of the program's commit, or else of its file.
@@ -68,17 +77,33 @@ func buildRevision() string {
 	return "0"
 }
 
-// ReloadSchedules replaces Config.App, Config.Revision and Config.Schedules of a node. After an
-// error nothing has changed. It does no I/O: the node sends the schedules in the background.
+// ReloadApp replaces Config.App, Revision, Schedules and Limits of a node. After an error nothing
+// has changed. It does no I/O: the node sends them in the background.
+func (n *Node) ReloadApp(app, revision string, schedules []queue.Schedule, limits map[string]queue.Limits) error {
+	e := &ConfigError{}
+	return n.replaceApp(Config{App: app, Revision: revision, Schedules: schedules, Limits: limits}.app(e), e)
+}
+
+// ReloadSchedules is ReloadApp with the limits that the node has. Without an app it has none.
 func (n *Node) ReloadSchedules(app, revision string, schedules []queue.Schedule) error {
 	e := &ConfigError{}
-	if a := (Config{App: app, Revision: revision, Schedules: schedules}).app(e); len(e.Faults) == 0 {
+	a := Config{App: app, Revision: revision, Schedules: schedules}.app(e)
+	if app != "" {
+		a.limits = n.app.Load().limits
+	}
+	return n.replaceApp(a, e)
+}
+
+// replaceApp does nothing if e has faults.
+func (n *Node) replaceApp(a *app, e *ConfigError) error {
+	if len(e.Faults) == 0 {
 		old := n.app.Load()
-		if a.since = old.since; a.set.ID != old.set.ID {
+		if a.since = old.since; a.set.ID != old.set.ID || limits.Stamp(a.limits) != limits.Stamp(old.limits) {
 			a.since = time.Now().UTC().Truncate(time.Millisecond)
 		}
 		n.app.Store(a)
 		notify(n.appChanged)
+		notify(n.checkLimits)
 	}
 	return e.orNil()
 }

@@ -61,14 +61,18 @@ type Config struct {
 	// the process. Nodes that share one need a label each: see prometheus.WrapRegistererWith.
 	Registerer prometheus.Registerer
 
-	// App names the application that owns Schedules, such as "billing". Of all live nodes of an
-	// app, the one with the highest Revision decides its schedules. Schedules of the app that this
-	// node does not have are removed, so an App without Schedules removes all of them.
+	// App names the application that owns Schedules and Limits, such as "billing". Of all live nodes
+	// of an app, the one with the highest Revision decides them. Those of the app that this node
+	// does not have are removed, so an App without Schedules and Limits removes all of them.
 	App string
 	// Revision orders the versions of an app; numbers in it compare by value. The default is the
 	// time of the build's commit, or else of the program's file.
 	Revision  string
 	Schedules []queue.Schedule // need App
+	// Limits declares the limits of queues, by name. The node need not serve them. They count over
+	// all nodes, and return after a loss of Redis's data. A value that somebody sets in another way
+	// is an override, and stays until queue.Client.ResetLimits. They need App.
+	Limits map[string]queue.Limits
 
 	// Gossip is the "HOST:PORT" that gossip binds, or "off". HOST is an IP address, an interface
 	// or a host name, and port 0 picks a free port. The default is the local address of the

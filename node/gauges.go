@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/sweeper"
@@ -260,6 +261,7 @@ var (
 	throttledNum = desc("queue_throttled_jobs", "Waiting jobs that their group or the rate of the queue holds back.", "queue")
 	blockedNum   = desc("queue_blocked_groups", "Groups that wait for a dead job, because their order is strict.", "queue")
 	queuePaused  = desc("queue_paused", "1 if the queue is paused.", "queue")
+	overrideNum  = desc("queue_limit_overrides", "Limits of the queue that differ from the declared ones.", "queue")
 	queueMoves   = desc("queue_moves_total", "Moves of jobs since Redis has this queue.", "queue", "move")
 	flowNum      = desc("flows", "Flows by state, while this node is the sweeper.", "state")
 	flowLag      = desc("flow_lag_seconds", "How long the most overdue work on a flow has waited or failed, while this node is the sweeper.")
@@ -270,7 +272,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, queueMoves, oldMoves, flowNum, flowLag} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
 		ch <- d
 	}
 }
@@ -334,6 +336,7 @@ func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 	s.gauge(throttledNum, float64(q.Throttled), q.Name)
 	s.gauge(blockedNum, float64(q.BlockedGroups), q.Name)
 	s.gauge(queuePaused, boolean(q.Paused), q.Name)
+	s.gauge(overrideNum, float64(len(view.Overrides(q))), q.Name)
 	t := q.Totals
 	for move, n := range map[string]int64{
 		"enqueued": t.Enqueued, "completed": t.Completed, "failed": t.Failed, "retried": t.Retried, "stalled": t.Stalled,

@@ -56,8 +56,9 @@ type Node struct {
 	session   atomic.Pointer[session]
 	leftovers sync.WaitGroup // fetchers of lost sessions
 
-	app        atomic.Pointer[app]
-	appChanged chan struct{} // one slot
+	app         atomic.Pointer[app]
+	appChanged  chan struct{} // one slot
+	checkLimits chan struct{} // one slot: the limits have changed, or Redis has lost them
 
 	reloading sync.Mutex // one Reload at a time
 
@@ -78,7 +79,7 @@ func New(c Config) (*Node, error) {
 	}
 	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
 	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls), beats: make(chan struct{}, leaseBeats)}
-	n.appChanged = make(chan struct{}, 1)
+	n.appChanged, n.checkLimits = make(chan struct{}, 1), make(chan struct{}, 1)
 	n.breakers = newBreakers(n)
 	n.metrics = newMetrics(n)
 	return n, nil

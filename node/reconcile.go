@@ -123,6 +123,7 @@ func (s *session) waitAndRestore(ctx context.Context, w *loopWatchdog, d time.Du
 			return true
 		case <-s.redisLostData:
 			w.begin()
+			notify(s.node.checkLimits)
 			s.node.restore(ctx)
 		case <-ctx.Done():
 			return false

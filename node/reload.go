@@ -24,7 +24,7 @@ func (c Config) Settings() Settings {
 
 // Reload changes the settings of a running node. It checks all of them first, and changes none
 // after an error. It cancels no handler: if more run than the new limits allow, the node
-// claims nothing until enough have ended. See also ReloadSchedules. Other fields of a Config
+// claims nothing until enough have ended. See also ReloadApp. Other fields of a Config
 // need a new process.
 func (n *Node) Reload(s Settings) error {
 	n.reloading.Lock()

@@ -46,6 +46,7 @@ type session struct {
 	currentPhase   atomic.Int32 // phase
 	leaseUncertain atomic.Bool  // other nodes may have marked this session dead: it claims nothing
 	leaseByQueue   atomic.Bool  // the same on a cluster, where it goes on: see checkQueueLeases
+	awaitsLimits   atomic.Bool  // it claims nothing until its declared limits are written
 	lost           chan struct{}
 	loseOnce       sync.Once
 
@@ -67,6 +68,7 @@ type session struct {
 func newSession(n *Node, id string) (*session, error) {
 	in := &session{node: n, id: id, born: time.Now(), lost: make(chan struct{}), redisLostData: make(chan struct{}, 1), watch: sweeper.NewWatch()}
 	in.pulls.open, in.resumed = make(chan struct{}), make(chan struct{}, 1)
+	in.awaitsLimits.Store(len(n.app.Load().limits) > 0)
 	in.watch.Every(n.cfg.Heartbeat)
 	in.log = n.log.With().Str("session", in.id).Logger()
 	in.handlersCtx, in.endHandlers = context.WithCancelCause(context.Background())
@@ -133,7 +135,9 @@ func (s *session) endPoll() {
 }
 
 // mayClaim reports whether the session may take new jobs.
-func (s *session) mayClaim() bool { return !s.draining() && !s.leaseUncertain.Load() }
+func (s *session) mayClaim() bool {
+	return !s.draining() && !s.leaseUncertain.Load() && !s.awaitsLimits.Load()
+}
 
 // lose ends a session that other nodes have marked dead: it cancels the handlers, and Redis
 // will refuse their results. It returns at once.
@@ -204,6 +208,7 @@ func (s *session) run(ctx, life context.Context) error {
 	looping.Go(func() { s.markerLoop(loops) })
 	looping.Go(func() { s.reportLoop(loops) })
 	looping.Go(func() { s.expediteOwn(loops) })
+	looping.Go(func() { s.limitsLoop(loops) })
 	s.acceptPolls(loops, hard, &looping, &fetching)
 	sweeping, stopSweeper := context.WithCancel(hard)
 	swept := make(chan struct{})
@@ -277,7 +282,7 @@ func (s *session) info() []byte {
 		Name: n.cfg.Name, Session: s.id, Version: n.cfg.Version, Gossip: n.gossipAddr(), HTTP: n.httpAddr(),
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
-		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
+		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Limits: app.limits, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
 		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since, Leased: leased, Outboxes: n.outboxes(),
 		Breakers: breakers, BreakerModes: modes,
 	})

@@ -43,13 +43,16 @@ type NodeInfo struct {
 	// schedules and ignores JobOptions.Expires.
 	MinorFormat int `json:"minor_format,omitempty"`
 
-	// App and Revision are those of a node that declares schedules. Nodes of an app with the same
-	// schedules have the same ScheduleSet.
+	// App and Revision are those of a node that declares schedules or limits. Nodes of an app with
+	// the same schedules have the same ScheduleSet.
 	App         string `json:"app,omitempty"`
 	Revision    string `json:"revision,omitempty"`
 	ScheduleSet string `json:"schedule_set,omitempty"`
 
-	// SchedulesSince is when a reload last changed ScheduleSet. Older releases do not report it.
+	// Limits are those that it declares, by queue and setting. Values are as users write them.
+	Limits map[string]map[string]string `json:"limits,omitempty"`
+
+	// SchedulesSince is when a reload last changed ScheduleSet or Limits. Older releases do not report it.
 	SchedulesSince time.Time `json:"schedules_since,omitzero"`
 
 	// HeartbeatMS is the interval between its heartbeats. Older releases do not report it.

@@ -86,7 +86,7 @@ func (c *Client) change(ctx context.Context, op, queue string, m *command) error
 // the queue again, without pause and limit.
 //
 // ErrNoQueue: there is no such queue. ErrWrongState: the queue has jobs or reserved ids,
-// or a live node serves it. ErrUnknown: as for Enqueue.
+// or a live node serves it or declares its limits. ErrUnknown: as for Enqueue.
 func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 	if err := CheckName("queue", queue); err != nil {
 		return err
@@ -101,14 +101,16 @@ func (c *Client) RemoveQueue(ctx context.Context, queue string) error {
 	return store.Wrap("remove queue", queue, "", err)
 }
 
-// requireUnserved returns an error if a live node serves the queue: the node would register it again
-// at its next reconciliation.
+// requireUnserved returns an error if a live node serves or declares the queue: the node would
+// register it again at its next reconciliation.
 func (c *Client) requireUnserved(ctx context.Context, queue string) error {
 	nodes, err := c.Nodes(ctx)
 	var names []string
 	for _, n := range nodes {
 		if _, serves := n.Queues[queue]; serves || n.Pulled[queue] != nil {
 			names = append(names, n.Name)
+		} else if n.Limits[queue] != nil {
+			return fmt.Errorf("%w: app %s on node %s declares its limits", ErrWrongState, n.App, n.Name)
 		}
 	}
 	if len(names) > 0 {

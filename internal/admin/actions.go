@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/limits"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/lock"
@@ -61,6 +62,15 @@ func (o Operator) ChangeLimits(ctx context.Context, q string, l queue.Limits, cr
 		err = o.resetOthers(ctx, q, l)
 	}
 	return err
+}
+
+// ForgetLimits removes the declarations of a queue whose apps have no live node.
+func (o Operator) ForgetLimits(ctx context.Context, q string) error {
+	names, err := limits.Forget(ctx, o.Client, q)
+	if names == nil {
+		return err
+	}
+	return o.finish(ctx, err, store.Act{What: store.ActForgetLimits, Queue: q, Detail: strings.Join(names, ", ")})
 }
 
 // resetOthers ends the overrides of the settings that l has no value for.

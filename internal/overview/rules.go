@@ -40,11 +40,11 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleSchedule, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleSchedule, RuleLimits, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died",
-	RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails",
+	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails",
 }
 
 // facts are what the rules need beside a snapshot.
@@ -57,7 +57,7 @@ type facts struct {
 
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.outboxProblems(), s.breakerProblems(), s.Flows.problems())
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(), s.outboxProblems(), s.breakerProblems(), s.Flows.problems())
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q

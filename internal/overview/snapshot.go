@@ -143,6 +143,7 @@ const (
 	RuleFailing     Rule = "failing"
 	RuleUnserved    Rule = "unserved"
 	RuleSchedule    Rule = "schedule"
+	RuleLimits      Rule = "limits"
 	RuleBlocked     Rule = "blocked"
 	RuleFlow        Rule = "flow"
 	RuleFlowLag     Rule = "flow-lag"

@@ -79,7 +79,7 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 // newestNodes returns the node with the highest revision of each app. It warns of nodes that
 // have other schedules.
 func (s *Scheduler) newestNodes(nodes []queue.NodeInfo) map[string]queue.NodeInfo {
-	slices.SortStableFunc(nodes, newestFirst)
+	slices.SortStableFunc(nodes, NewestFirst)
 	newest, seen := map[string]queue.NodeInfo{}, map[string]bool{}
 	for _, n := range nodes {
 		if first, found := newest[n.App]; !found {
@@ -93,8 +93,8 @@ func (s *Scheduler) newestNodes(nodes []queue.NodeInfo) map[string]queue.NodeInf
 	return newest
 }
 
-// newestFirst puts the node first that decides the schedules of its app.
-func newestFirst(a, b queue.NodeInfo) int {
+// NewestFirst puts the node first that decides the schedules and the limits of its app.
+func NewestFirst(a, b queue.NodeInfo) int {
 	return cmp.Or(compareRevisions(b.Revision, a.Revision), cmp.Compare(b.ScheduleSet, a.ScheduleSet))
 }
 

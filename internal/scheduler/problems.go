@@ -167,7 +167,7 @@ func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
 func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queue.NodeInfo, now time.Time) map[string]Problem {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return n.App == "" })
 	slices.SortStableFunc(nodes, func(a, b queue.NodeInfo) int {
-		return cmp.Or(newestFirst(a, b), declaredAt(a).Compare(declaredAt(b)))
+		return cmp.Or(NewestFirst(a, b), declaredAt(a).Compare(declaredAt(b)))
 	})
 	found, newest, done := map[string]Problem{}, map[string]queue.NodeInfo{}, map[string]bool{}
 	for _, n := range nodes {
@@ -179,7 +179,7 @@ func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queu
 		}
 		done[n.ScheduleSet] = true
 		winner := newest[n.App]
-		early := min(now.Sub(declaredAt(n)), now.Sub(declaredAt(winner))) < rolloutTime
+		early := MayBeRollout(n, winner, now)
 		for _, d := range c.sets[n.ScheduleSet] {
 			s := stored[d.Name]
 			if InForce(d, n.App, s) || early && found[d.Name].Title != "" {
@@ -202,6 +202,11 @@ func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queu
 		}
 	}
 	return found
+}
+
+// MayBeRollout reports whether one of two nodes is so new that a difference between them is expected.
+func MayBeRollout(a, b queue.NodeInfo, now time.Time) bool {
+	return min(now.Sub(declaredAt(a)), now.Sub(declaredAt(b))) < rolloutTime
 }
 
 // declaredAt returns since when a node has its schedules. Older releases report only their start.

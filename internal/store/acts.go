@@ -31,6 +31,7 @@ const (
 	ActPause          = "pause"
 	ActResume         = "resume"
 	ActCreateQueue    = "create queue"
+	ActForgetLimits   = "forget limits"
 	ActResetLimits    = "reset limits"
 	ActLimit          = "limit"
 	ActRemoveQueue    = "remove queue"

@@ -1,8 +1,6 @@
 package store
 
 import (
-	"context"
-	"crypto/rand"
 	"fmt"
 	"slices"
 	"strconv"
@@ -40,6 +38,9 @@ const IgnoreGroups = "ignore rates, and the limits, pauses and order of groups"
 
 // Settings are all settings of a queue. Checks, scripts, flags, the configuration file, the
 // request of the API and the dashboard are made from this table.
+//
+// A new setting is a row, with its fields in Limits and QueueInfo. To show it in the JSON of a
+// queue, add it to view.Limits. Then describe it in docs/limits.md.
 var Settings = []Setting{{
 	Name: "limit", Label: "limit", Help: "how many jobs of the queue may run at a time",
 	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.Active, &q.Limit },
@@ -191,30 +192,6 @@ func withSettings(source string) string {
 	return strings.ReplaceAll(source, "ALL_SETTINGS", strings.Join(fields, ", "))
 }
 
-// DeclaredLimit is a setting of a queue that an app declares, or whose override has outlived the
-// declaration. Values are as users write them, such as 100 or 50/s.
-type DeclaredLimit struct {
-	Setting   string // limit, rate, group_active, group_rate, capacity or dead_limit
-	App       string // "" if the declaration was removed
-	Declared  string // what applies without an override
-	Effective string
-}
-
-// Overridden reports whether somebody has set another value than the declared one.
-func (d DeclaredLimit) Overridden() bool { return d.Effective != d.Declared }
-
-// DeclaredLimits returns the settings that apps declare, and all overrides.
-func (q QueueInfo) DeclaredLimits() (all []DeclaredLimit) {
-	for line := range strings.Lines(q.declared) {
-		words := append(strings.Fields(line), "", "")
-		s, _ := SettingNamed(words[0]) // readSettings wrote the name
-		if d := (DeclaredLimit{s.Name, words[2], s.Format(words[1]), s.Of(q)}); d.App != "" || d.Overridden() {
-			all = append(all, d)
-		}
-	}
-	return all
-}
-
 // The changes of a setting in configure.lua.
 const (
 	SettingSet     = "S"
@@ -224,24 +201,3 @@ const (
 
 // ConfigureArgs returns the arguments of configure.lua for changes of a queue: four for each.
 func ConfigureArgs(changes []any) []any { return append([]any{"", "", "", "", ""}, changes...) }
-
-// Declaration changes the field Setting.DeclaredField. "" stands for a missing one.
-type Declaration struct {
-	Setting  Setting
-	Old, New string
-}
-
-// Declare changes declared values of a queue, and the effective ones that are not overridden. It
-// changes nothing and returns false if one of the fields is not the old one any more.
-func (c *Store) Declare(ctx context.Context, queue string, all []Declaration) (bool, error) {
-	var changes []any
-	for _, d := range all {
-		changes = append(changes, settingDeclare, d.Setting.Name, d.New, d.Old)
-	}
-	now, err := c.ServerTime(ctx, queue)
-	if err != nil {
-		return false, Wrap("declare limits", queue, "", err)
-	}
-	r, err := c.Run(ctx, ConfigureScript, queue, append([]any{"d" + rand.Text()[:16], 1, now}, ConfigureArgs(changes)...)...)
-	return r.Str(2) == "O", Wrap("declare limits", queue, "", err)
-}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -115,6 +116,26 @@ func Overrides(q queue.QueueInfo) (all []string) {
 		}
 	}
 	return all
+}
+
+// OverrideNote names the overrides of a queue and the command that ends them, or is "".
+func OverrideNote(q queue.QueueInfo) string {
+	all := Overrides(q)
+	if all == nil {
+		return ""
+	}
+	return fmt.Sprintf("override in queue %[1]s: %[2]s; to end it: kelpie queues limit %[1]s --reset", q.Name, strings.Join(all, "; "))
+}
+
+// Declarations names the declared settings of a queue and their apps, or is "".
+func Declarations(q queue.QueueInfo) string {
+	var all []string
+	for _, d := range q.DeclaredLimits() {
+		if d.App != "" {
+			all = append(all, d.Setting+" by app "+d.App)
+		}
+	}
+	return strings.Join(all, ", ")
 }
 
 // FormatRate is a rate as users write it, or "" for no limit.

@@ -25,14 +25,8 @@ func queueLimits(q queue.QueueInfo) string {
 	if defaults := limitsText(q.GroupActive, q.GroupRate, 0); defaults != "" {
 		parts = append(parts, "Default of each group: "+defaults+".")
 	}
-	var declared []string
-	for _, d := range q.DeclaredLimits() {
-		if d.App != "" {
-			declared = append(declared, d.Setting+" by app "+d.App)
-		}
-	}
-	if declared != nil {
-		parts = append(parts, "Declared: "+strings.Join(declared, ", ")+".")
+	if declared := view.Declarations(q); declared != "" {
+		parts = append(parts, "Declared: "+declared+".")
 	}
 	return strings.Join(parts, " ")
 }

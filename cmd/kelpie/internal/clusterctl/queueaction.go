@@ -162,9 +162,10 @@ func newQueuesRemove() *cobra.Command {
 	return a.command(&cobra.Command{
 		Use:   "remove QUEUE...",
 		Short: "Delete an empty queue that no node serves",
-		Long: `Delete a queue and its totals. If it holds a job, or a live node serves it, it is kept,
-stderr says why, and the exit code is 1. A job that is enqueued at the same moment is not
-lost: it creates the queue again. "kelpie queues purge" empties a queue.`,
+		Long: `Delete a queue and its totals. If it holds a job, or a live node serves it or declares its
+limits, it is kept, stderr says why, and the exit code is 1. A job that is enqueued at the same
+moment is not lost: it creates the queue again.
+"kelpie queues purge" empties a queue.`,
 		Example: `  kelpie queues purge old --state waiting,delayed,dead,completed,cancelled --yes
   kelpie queues remove old`,
 	})

@@ -33,7 +33,7 @@ func activeFlag(v **int) *cli.Value[*int] { return cli.IntFlag(v, cli.Between(0,
 // queueLimits are the arguments of "kelpie queues limit".
 type queueLimits struct {
 	queue.Limits
-	create, reset bool
+	create, reset, forget bool
 }
 
 func newQueuesLimit() *cobra.Command {
@@ -79,7 +79,8 @@ For the limits of one group see "kelpie groups limit", and for those of one node
 	}
 	fs.BoolVar(&l.create, "create", false, createHelp)
 	fs.BoolVar(&l.reset, "reset", false, "end the overrides of the limits that you do not name, so that the declared values apply")
-	cli.CommandLineOnly(cmd, "create", "reset")
+	fs.BoolVar(&l.forget, "forget", false, "remove the limits that were declared by apps without a live node")
+	cli.CommandLineOnly(cmd, "create", "reset", "forget")
 	return cmd
 }
 
@@ -104,6 +105,11 @@ func (l *queueLimits) read(cmd *cobra.Command, args []string) error {
 }
 
 func (l *queueLimits) set(o admin.Operator, ctx context.Context, name string) error {
+	if l.forget {
+		if err := o.ForgetLimits(ctx, name); err != nil {
+			return err
+		}
+	}
 	return o.ChangeLimits(ctx, name, l.Limits, l.create, l.reset)
 }
 
@@ -146,19 +152,13 @@ func describeLimits(q queue.QueueInfo) string {
 	if q.DeadLimit > 0 {
 		text += "\nits dead limit is " + cli.CountJobs(q.DeadLimit, "") + ": " + cli.FormatCount(q.Dead) + " now"
 	}
-	if note := overrideNote(q); note != "" {
+	if declared := view.Declarations(q); declared != "" {
+		text += "\ndeclared: " + declared
+	}
+	if note := view.OverrideNote(q); note != "" {
 		text += "\n" + note
 	}
 	return text
-}
-
-// overrideNote names the overrides of a queue and the command that ends them, or is "".
-func overrideNote(q queue.QueueInfo) string {
-	all := view.Overrides(q)
-	if all == nil {
-		return ""
-	}
-	return fmt.Sprintf("override in queue %[1]s: %[2]s; to end it: kelpie queues limit %[1]s --reset", q.Name, strings.Join(all, "; "))
 }
 
 // limitWords describes the limits of a group.

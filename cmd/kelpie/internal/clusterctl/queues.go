@@ -104,7 +104,7 @@ func listQueues(cmd *cobra.Command, s *connect.Connection, c *queue.Client, name
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 		}
 		for _, q := range infos {
-			if note := overrideNote(q); note != "" {
+			if note := view.OverrideNote(q); note != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), note)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -54,7 +55,7 @@ func (c *File) Apply(flags, trial *pflag.FlagSet, only ...string) {
 	for _, e := range c.entries {
 		f := SettingOf(trial, e.key)
 		switch first, twice := seen[e.key]; {
-		case e.key == appKey, e.key == schedulesKey: // see Schedules
+		case hasNoFlag(e.key): // see Schedules and Limits
 			continue
 		case f == nil && len(only) == 0:
 			c.unknownSetting(e, trial)
@@ -153,6 +154,8 @@ func (c *File) unknownSetting(e entry, flags *pflag.FlagSet) {
 		sentence += "; did you mean " + strings.Join(near, " or ") + "?"
 	} else if key := strings.ToLower(e.key); strings.HasPrefix(key, "sched") || key == "cron" {
 		sentence += "; did you mean schedules?"
+	} else if _, err := store.SettingNamed(key); err == nil || strings.Contains(key, "limit") {
+		sentence += "; did you mean limits?"
 	}
 	c.fault(e.at, e.key, sentence)
 }

@@ -1,8 +1,8 @@
 // Package config reads the configuration file of a node.
 //
 // A key is the name of a flag of "kelpie node" with _ for -, and its value is given to that
-// flag. So a file, a variable and a command line obey the same rules. Only app and schedules
-// have no flag.
+// flag. So a file, a variable and a command line obey the same rules. Only app, schedules and
+// limits have no flag.
 package config
 
 import (
@@ -51,7 +51,7 @@ type entry struct {
 // File is a configuration file that was read, with its faults.
 type File struct {
 	Path     string
-	Revision string // of its schedules: the time of its last change
+	Revision string // of its schedules and limits: the time of its last change
 	Warnings Faults
 	entries  []entry
 	faults   Faults

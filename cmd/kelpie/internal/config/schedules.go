@@ -17,21 +17,25 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// The two settings that have no flag.
-const appKey, schedulesKey = "app", "schedules"
+// The settings that have no flag.
+const appKey, schedulesKey, limitsKey = "app", "schedules", "limits"
+
+func hasNoFlag(key string) bool { return key == appKey || key == schedulesKey || key == limitsKey }
 
 // ScheduleFlags returns new flags for one schedule, and a function that builds the schedule from
 // their values. The keys of a schedule in a file are these flags, name and payload.
 type ScheduleFlags func() (flags *pflag.FlagSet, build func(name string, payload []byte) (queue.Schedule, error))
 
 // Schedules returns the app of the file and its valid schedules, and records the faults of the
-// others. The app is "" if the file has neither setting.
+// others. The app is "" if the file has no app, no schedules and no limits.
 func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedule) {
-	own := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return e.key != appKey && e.key != schedulesKey })
+	own := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return !hasNoFlag(e.key) })
 	for _, e := range c.distinct(own, "") {
 		switch err := queue.CheckName("app", e.value.Value); {
 		case e.key == schedulesKey:
 			app, all = cmp.Or(app, "kelpie"), c.scheduleList(e.value, newFlags)
+		case e.key == limitsKey:
+			app = cmp.Or(app, "kelpie")
 		case isNull(e.value):
 			c.fault(e.at, appKey, "app: "+errNothing.Error())
 		case e.value.Kind == yaml.AliasNode:
@@ -58,17 +62,17 @@ func (c *File) distinct(entries []entry, setting string) (first []entry) {
 	return first
 }
 
-// fields returns the entries of a map in a schedule.
-func (c *File) fields(n *yaml.Node) []entry {
+// fields returns the entries of a map in a setting.
+func (c *File) fields(n *yaml.Node, setting string) []entry {
 	var all []entry
 	for pair := range slices.Chunk(n.Content, 2) {
 		if pair[0].Kind != yaml.ScalarNode {
-			c.fault(positionOf(pair[0]), schedulesKey, "a key must be plain text")
+			c.fault(positionOf(pair[0]), setting, "a key must be plain text")
 			continue
 		}
 		all = append(all, entry{pair[0].Value, positionOf(pair[0]), pair[1]})
 	}
-	return c.distinct(all, schedulesKey)
+	return c.distinct(all, setting)
 }
 
 const scheduleForm = `schedules: must be a list such as [{name: nightly, cron: "30 2 * * *", kind: report}], or [] for none`
@@ -111,7 +115,7 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 	flags.Var(cli.NameFlag(&name, "name", ""), "name", "")
 	text := flags.String("payload", "", "")
 	missing := []string{"name", "cron", "kind"}
-	for _, e := range c.fields(item) {
+	for _, e := range c.fields(item, schedulesKey) {
 		if isNull(e.value) && slices.Contains(missing, e.key) {
 			continue
 		}
@@ -147,7 +151,7 @@ func (c *File) toJSON(n *yaml.Node) []byte {
 	case n.Kind == yaml.AliasNode:
 		c.fault(positionOf(n), schedulesKey, "payload: "+errAlias.Error())
 	case n.Kind == yaml.MappingNode:
-		pairs := cli.Map(c.fields(n), func(e entry) []byte { return fmt.Appendf(nil, "%s:%s", quote(e.key), c.toJSON(e.value)) })
+		pairs := cli.Map(c.fields(n, schedulesKey), func(e entry) []byte { return fmt.Appendf(nil, "%s:%s", quote(e.key), c.toJSON(e.value)) })
 		return fmt.Appendf(nil, "{%s}", bytes.Join(pairs, []byte(",")))
 	case n.Kind == yaml.SequenceNode:
 		return fmt.Appendf(nil, "[%s]", bytes.Join(cli.Map(n.Content, c.toJSON), []byte(",")))

@@ -273,7 +273,7 @@ func (d *doctor) checkProblems(ctx context.Context) []finding {
 func (d *doctor) judgeProblems(s *overview.Snapshot) (all []finding) {
 	const most = 20
 	rules := []overview.Rule{
-		overview.RuleDataLoss, overview.RuleOutbox, overview.RuleFlowLag, overview.RuleSchedule, overview.RuleBlocked, overview.RuleFlow,
+		overview.RuleDataLoss, overview.RuleOutbox, overview.RuleFlowLag, overview.RuleSchedule, overview.RuleLimits, overview.RuleBlocked, overview.RuleFlow,
 		overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost,
 	}
 	if len(d.nodes) == 0 { // checkQueues does not apply

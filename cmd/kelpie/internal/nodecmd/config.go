@@ -15,7 +15,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
-	"github.com/kelpiehq/kelpie/queue"
 )
 
 // NewConfig returns "kelpie config".
@@ -192,11 +191,8 @@ for a secret), from}.`,
 				_, def := explained(f)
 				_ = l.Add(v, v.Setting, cmp.Or(v.Value, def), v.From) // End returns the error
 			}
-			if c := node.Config; c.App != "" {
-				names := strings.Join(cli.Map(c.Schedules, func(s queue.Schedule) string { return s.Name }), ",")
-				for _, v := range []settingView{{"app", c.App, cli.FromFile}, {"schedules", names, cli.FromFile}} {
-					_ = l.Add(v, v.Setting, cmp.Or(v.Value, "none"), v.From)
-				}
+			for _, v := range appSettings(node.Config) {
+				_ = l.Add(v, v.Setting, cmp.Or(v.Value, "none"), v.From)
 			}
 			return l.End(cmd.ErrOrStderr(), "")
 		}),
@@ -305,28 +301,8 @@ func exampleConfig(instance string) string {
 			fmt.Fprintf(&b, "%s: %s\n", config.SettingName(s.flag), cmp.Or(enabled[s.flag], s.value, f.DefValue))
 		}
 	}
-	return b.String() + exampleSchedules
+	return b.String() + exampleApp
 }
-
-const exampleSchedules = `
-
-## Schedules
-
-# The application that owns the schedules. Of all live nodes of an app, the one with the
-# newest file decides its schedules.
-# Default: kelpie. Can be changed by a reload.
-#app: kelpie
-
-# Jobs that start at the times of a cron expression. The keys of a schedule are name,
-# payload, and the flags of "kelpie schedules set". [] removes all schedules of the app.
-# Default: none. Can be changed by a reload.
-#schedules:
-#  - name: nightly
-#    cron: "30 2 * * *"
-#    zone: Europe/Berlin
-#    kind: report.build
-#    payload: {name: daily}
-`
 
 // instanceName is the name of an instance that is unique among all machines.
 func instanceName(instance string) string {

@@ -205,7 +205,7 @@ func (f *Flags) Build(flags *pflag.FlagSet, log zerolog.Logger) (p Parts, err er
 	if p.File != nil {
 		p.File.Apply(flags, New().Flags())
 		f.Config.App, f.Config.Schedules = p.File.Schedules(jobs.ScheduleFlags)
-		f.Config.Revision = p.File.Revision
+		f.Config.Revision, f.Config.Limits = p.File.Revision, p.File.Limits()
 	}
 	conflicts := f.build(&p, log)
 	p.Warnings = append(config.EnvWarnings(cmp.Or(f.root, f.Cmd.Root()), flags, os.Environ()), f.command.warnings...)

@@ -147,6 +147,7 @@ type reloader struct {
 
 	app       string
 	schedules []queue.Schedule
+	limits    map[string]queue.Limits
 }
 
 // newReload returns the SIGHUP handler, or nil for a node without a configuration file.
@@ -157,7 +158,7 @@ func newReload(cmd *cobra.Command, f *Flags, p Parts, log zerolog.Logger) func()
 	r := &reloader{
 		root: cmd.Root(), args: cli.CommandLine(cmd), path: p.File.Path, node: p.node, log: log, handlers: p.closers,
 		keyFile: f.Config.GossipKeyFile, kinds: f.command.kinds(), now: f.Config.Settings(), values: map[string]string{},
-		app: f.Config.App, schedules: f.Config.Schedules,
+		app: f.Config.App, schedules: f.Config.Schedules, limits: f.Config.Limits,
 		servesPulls: f.Config.Workers == node.NoWorkers || f.Config.HTTPTokens != "" || f.Config.HTTPOpen,
 	}
 	for _, flag := range config.Settings(cmd.Flags()) {
@@ -187,9 +188,9 @@ func (r *reloader) reload() error {
 		next, needRestart = r.applicable(f.Config)
 		err = r.node.Reload(next)
 	}
-	app := cmp.Or(f.Config.App, r.app) // a file that has lost both settings removes its schedules
+	app := cmp.Or(f.Config.App, r.app) // a file that has lost its app too removes its schedules and limits
 	if err == nil {
-		err = r.node.ReloadSchedules(app, f.Config.Revision, f.Config.Schedules)
+		err = r.node.ReloadApp(app, f.Config.Revision, f.Config.Schedules, f.Config.Limits)
 	}
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
@@ -209,7 +210,10 @@ func (r *reloader) reload() error {
 	if app != r.app || !reflect.DeepEqual(f.Config.Schedules, r.schedules) {
 		changed = append(changed, "schedules")
 	}
-	r.app, r.schedules = app, f.Config.Schedules
+	if !reflect.DeepEqual(f.Config.Limits, r.limits) {
+		changed = append(changed, "limits")
+	}
+	r.app, r.schedules, r.limits = app, f.Config.Schedules, f.Config.Limits
 	r.logChanges(flags, changed, needRestart)
 	return nil
 }

@@ -1,0 +1,58 @@
+package nodecmd
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// appSettings returns the settings without a flag, for "kelpie config print".
+func appSettings(c node.Config) []settingView {
+	if c.App == "" {
+		return nil
+	}
+	names := strings.Join(cli.Map(c.Schedules, func(s queue.Schedule) string { return s.Name }), ",")
+	all := []settingView{{"app", c.App, cli.FromFile}, {"schedules", names, cli.FromFile}}
+	for _, q := range slices.Sorted(maps.Keys(c.Limits)) {
+		for _, s := range store.Settings {
+			if text := s.Text(c.Limits[q]); text != "" {
+				all = append(all, settingView{"limits." + q + "." + s.Name, text, cli.FromFile})
+			}
+		}
+	}
+	return all
+}
+
+var exampleApp = `
+
+## Schedules and limits
+
+# The application that owns the schedules and limits. Of all live nodes of an app, the one
+# with the newest file decides them.
+# Default: kelpie. Can be changed by a reload.
+#app: kelpie
+
+# Jobs that start at the times of a cron expression. The keys of a schedule are name,
+# payload, and the flags of "kelpie schedules set". [] removes all schedules of the app.
+# Default: none. Can be changed by a reload.
+#schedules:
+#  - name: nightly
+#    cron: "30 2 * * *"
+#    zone: Europe/Berlin
+#    kind: report.build
+#    payload: {name: daily}
+
+# Limits of queues, over all nodes. {} removes all limits of the app. The keys of a queue are
+# ` + strings.Join(store.SettingNames(), ", ") + `.
+# Default: none. Can be changed by a reload.
+#limits:
+#  mail:
+#    limit: 20
+#    rate: 50/s
+#    capacity: 100000
+`

@@ -1,0 +1,116 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Package limits describes how nodes declare limits.
+
+// DeclaredLimit is a setting of a queue that an app declares, or whose override has outlived the
+// declaration. Values are as users write them, such as 100 or 50/s.
+type DeclaredLimit struct {
+	Setting   string // limit, rate, group_active, group_rate, capacity or dead_limit
+	App       string // "" if the declaration was removed
+	Declared  string // what applies without an override
+	Effective string
+}
+
+// Overridden reports whether somebody has set another value than the declared one.
+func (d DeclaredLimit) Overridden() bool { return d.Effective != d.Declared }
+
+// DeclaredLimits returns the settings that apps declare, and all overrides.
+func (q QueueInfo) DeclaredLimits() (all []DeclaredLimit) {
+	for line := range strings.Lines(q.declared) {
+		words := append(strings.Fields(line), "", "")
+		s, _ := SettingNamed(words[0]) // readSettings wrote the name
+		if d := (DeclaredLimit{s.Name, words[2], s.Format(words[1]), s.Of(q)}); d.App != "" || d.Overridden() {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// Declaration changes the field Setting.DeclaredField. "" stands for a missing one.
+type Declaration struct {
+	Setting  Setting
+	Old, New string
+}
+
+// Declare changes declared values of a queue, and the effective ones that are not overridden. It
+// changes nothing and returns false if one of the fields is not the old one any more.
+func (c *Store) Declare(ctx context.Context, queue string, all []Declaration) (bool, error) {
+	var changes []any
+	for _, d := range all {
+		changes = append(changes, settingDeclare, d.Setting.Name, d.New, d.Old)
+	}
+	now, err := c.ServerTime(ctx, queue)
+	if err != nil {
+		return false, Wrap("declare limits", queue, "", err)
+	}
+	r, err := c.Run(ctx, ConfigureScript, queue, append([]any{"d" + rand.Text()[:16], 1, now}, ConfigureArgs(changes)...)...)
+	return r.Str(2) == "O", Wrap("declare limits", queue, "", err)
+}
+
+// Declarations are the declared fields of a queue, by the name of their setting.
+type Declarations struct {
+	Queue   string
+	Fields  map[string]string
+	Removed bool // the queue was removed, and has had no job since
+}
+
+// Declarations reads those of some queues. It leaves out a queue that it cannot read, and returns
+// the first such error. A meta of the wrong type is no error: the overview reports it.
+func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declarations, failed error) {
+	fields := []string{"retired"}
+	for _, s := range Settings {
+		fields = append(fields, s.DeclaredField())
+	}
+	for some := range slices.Chunk(queues, queuesAtOnce) {
+		pipe, replies := c.Redis.Pipeline(), make([]*redis.SliceCmd, len(some))
+		for i, q := range some {
+			replies[i] = pipe.HMGet(ctx, c.Keys.Of(q, "meta"), fields...)
+		}
+		SendPipeline(ctx, pipe)
+		for i, reply := range replies {
+			if err := Wrap("read declared limits", some[i], "", reply.Err()); err != nil {
+				if failed == nil && !errors.Is(err, ErrWrongType) {
+					failed = err
+				}
+				continue
+			}
+			values := Reply(reply.Val())
+			d := Declarations{some[i], map[string]string{}, values.Str(0) != ""}
+			for j, s := range Settings {
+				d.Fields[s.Name] = values.Str(j + 1)
+			}
+			all = append(all, d)
+		}
+	}
+	return all, failed
+}
+
+// LimitsStamp returns the stamp of an app's limits, or "".
+func (c *Store) LimitsStamp(ctx context.Context, app string) (string, error) {
+	stamp, err := c.Redis.HGet(ctx, c.Keys.Shared("meta"), "limits "+app).Result()
+	if IsNil(err) {
+		err = nil
+	}
+	return stamp, WrapError("read declared limits", err)
+}
+
+// SetLimitsStamp stores the stamp of an app's limits. "" deletes it.
+func (c *Store) SetLimitsStamp(ctx context.Context, app, stamp string) error {
+	return WrapError("declare limits", c.Force(ctx, func(pipe redis.Pipeliner) {
+		if stamp == "" {
+			pipe.HDel(ctx, c.Keys.Shared("meta"), "limits "+app)
+		} else {
+			pipe.HSet(ctx, c.Keys.Shared("meta"), "limits "+app, stamp)
+		}
+	}))
+}

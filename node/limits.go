@@ -1,0 +1,35 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/limits"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// limitsLoop keeps the declared limits in force until ctx ends. A node with limits claims nothing
+// before the first step has ended. Without an app it makes no calls.
+func (s *session) limitsLoop(ctx context.Context) {
+	n := s.node
+	for keeper := (limits.Keeper{Client: n.redis.data, Log: n.log}); ; {
+		var again <-chan time.Time
+		if a := n.app.Load(); a.name != "" {
+			call, cancel := context.WithTimeout(ctx, callTimeout)
+			wait, err := keeper.Step(call, queue.NodeInfo{Session: s.id, App: a.name, Revision: a.revision, Limits: a.limits})
+			if cancel(); err != nil && ctx.Err() == nil {
+				n.redis.warn("declare the limits", err)
+			}
+			again = time.After(wait)
+		}
+		if s.awaitsLimits.Swap(false) {
+			s.enter(s.phase()) // wakes the fetchers
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-again:
+		case <-n.checkLimits:
+		}
+	}
+}
