@@ -65,7 +65,7 @@ func (w *lossWatchers) expect(when string, masters, logged, recorded int) []stor
 
 func TestNodesAnnounceALossAndNoRestart(t *testing.T) {
 	t.Parallel()
-	h, server := newOwnTestCluster(t, redistest.WithAOF("everysec"))
+	h, server := newOwnTestCluster(t, redistest.WithAOF("always"))
 	w := watchForLosses(h)
 	w.expect("at first", 1, 0, 0)
 	server.Restart()

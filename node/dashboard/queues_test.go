@@ -57,6 +57,15 @@ func TestTheOverviewNamesAndSilencesProblems(t *testing.T) {
 	c.until("/", "Nobody can run")
 }
 
+func TestALossOfDataShowsUntilItIsSilenced(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	check(t, c.jobs.Store().RecordLoss(t.Context(), store.Loss{Back: 40 * time.Second}, time.Now()))
+	c.until("/", "Redis has lost data", "It went back by about 40 seconds.", "restore a backup")
+	c.post("/silence?key="+must(c.jobs.Store().Losses(t.Context()))[0].Key()).confirm("for", "1h").want(200)
+	c.until("/", "1 silenced problem").without("Redis has lost data")
+}
+
 func TestActionsOnAQueue(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
