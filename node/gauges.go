@@ -341,7 +341,7 @@ func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 	for move, n := range map[string]int64{
 		"enqueued": t.Enqueued, "completed": t.Completed, "failed": t.Failed, "retried": t.Retried, "stalled": t.Stalled,
 		"dead": t.Dead, "cancelled": t.Cancelled, "expired": t.Expired, "removed": t.Removed, "stale": t.Stale, "promoted": t.Promoted, "revived": t.Revived,
-		"dropped": t.Dropped, "orphans": t.Orphans, "strays": t.Strays, "claimed": t.Claimed,
+		"dropped": t.Dropped, "orphans": t.Orphans, "strays": t.Strays, "claimed": t.Claimed, "refused": t.Refused,
 	} {
 		s.counter(queueMoves, n, q.Name, move)
 		if deprecated {

@@ -287,6 +287,9 @@ func (o *opaque) MarshalBinary() ([]byte, error) { return *o, nil }
 // parts of its header. The script puts the time of Redis between these.
 func (r *Request) terms() string {
 	b := make([]byte, 0, 160)
+	if r.exempt {
+		b = append(b, store.Exempt...)
+	}
 	b = strconv.AppendInt(b, int64(9-*r.Priority), 10)
 	b = strconv.AppendInt(append(b, ' '), store.Millis(r.Delay), 10)
 	b = append(b, ' ')
@@ -346,6 +349,6 @@ func (r *Request) sameTerms(o *Request) bool {
 	return r.Kind == o.Kind && r.MaxAttempts == o.MaxAttempts && *r.Priority == *o.Priority && r.chosen == o.chosen &&
 		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff && r.keyed == o.keyed &&
 		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires && r.Await == o.Await && r.sameSpan(o) &&
-		r.Group == o.Group && r.Order == o.Order &&
+		r.Group == o.Group && r.Order == o.Order && r.exempt == o.exempt &&
 		(r.Unique == "") == (o.Unique == "") && r.UniqueFor == o.UniqueFor && r.UniqueWhile == o.UniqueWhile && r.OnDuplicate == o.OnDuplicate
 }

@@ -22,6 +22,7 @@ type Request struct {
 	JobOptions
 
 	chosen  bool
+	exempt  bool       // a full queue takes it
 	ownSpan bool       // span was started for this request
 	span    trace.Span // stored with the job; may be nil
 	keyed   *store.Keyed
@@ -48,6 +49,7 @@ type Result struct {
 //     minutes. Nothing was stored.
 //   - ErrDuplicate: the job with the returned id has the unique key. Nothing was stored. With
 //     ErrNotKept it is too late to await that job.
+//   - ErrQueueFull: the queue is at its capacity. Nothing was stored. Enqueue does not wait for room.
 //   - ErrUnknown: the job may be stored. If you chose its id, you can safely call Enqueue
 //     again until 10 minutes after the job's end.
 //   - ErrUnconfirmed: the job is stored, but on fewer replicas than wanted. After a repeat the
@@ -57,6 +59,7 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 	if err := r.prepare(c.opts.MaxPayload); err != nil {
 		return "", err
 	}
+	r.exempt = r.chosen && store.HasExemption(ctx)
 	r.startSpan(ctx)
 	m := c.enqueueOne(&r)
 	outcomes, err := c.sender(r.Queue).do(ctx, m)
@@ -67,7 +70,8 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 
 // EnqueueMany adds jobs and returns a result for each, in the same order. Jobs of one
 // queue keep their order. They are stored in batches, and a failed batch does not undo
-// others. For more jobs than fit in memory use EnqueueAll.
+// others. So a job can be stored although an earlier one got ErrQueueFull. For more jobs
+// than fit in memory use EnqueueAll.
 func (c *Client) EnqueueMany(ctx context.Context, requests []Request) []Result {
 	results := make([]Result, len(requests))
 	byQueue := map[string][]int{}
@@ -222,6 +226,8 @@ func (m *command) result(i int, outcomes string, err error) Result {
 	case err != nil && !unconfirmed:
 	case outcome == 'C':
 		err = ErrReserved
+	case outcome == 'F':
+		err = ErrQueueFull
 	case err != nil && r.WaitReplicas > short.Have: // others of the batch may have wanted more
 		err = fmt.Errorf("%w: %d of %d replicas have it", ErrUnconfirmed, short.Have, r.WaitReplicas)
 		if short.Why != nil {

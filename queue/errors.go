@@ -11,6 +11,7 @@ var (
 	ErrDuplicate   = store.ErrDuplicate   // another job has the key JobOptions.Unique; nothing was changed
 	ErrReserved    = store.ErrReserved    // the job with this id was cancelled or removed; nothing was stored
 	ErrNotKept     = store.ErrNotKept     // with ErrDuplicate: it is too late to await the job that has the key
+	ErrQueueFull   = store.ErrQueueFull   // the queue is at its capacity; nothing was stored
 	ErrUnknown     = store.ErrUnknown     // no reply came: the command may have been applied
 	ErrUnconfirmed = store.ErrUnconfirmed // stored, but on fewer replicas than wanted
 	ErrNoJob       = store.ErrNoJob       // the job has completed, was removed or never existed
@@ -59,6 +60,6 @@ type (
 func IsUnknown(err error) bool { return store.IsUnknown(err) }
 
 // Cause returns the kind of an error in one word, for metrics: full, read_only, refused,
-// busy, wrong_type, cluster, closed, format, no_script, unreachable (nothing was sent),
-// no_answer (the command may have been applied) or other. It is "" without an error.
+// busy, wrong_type, cluster, closed, format, queue_full, no_script, unreachable (nothing was
+// sent), no_answer (the command may have been applied) or other. It is "" without an error.
 func Cause(err error) string { return store.Cause(err) }

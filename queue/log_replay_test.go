@@ -124,7 +124,7 @@ func polled(e store.LogEntry) bool { return e.Script == "exchange" && e.Turn == 
 
 func (r *replay) apply(t *rapid.T, e store.LogEntry, m store.LogMove) {
 	switch m.What {
-	case "join", "exists", "stale", "raise", "mark", "pause", "resume", "limit", "capacity", "key", "duplicate", "release":
+	case "join", "exists", "full", "stale", "raise", "mark", "pause", "resume", "limit", "capacity", "key", "duplicate", "release":
 		return
 	case "condemn":
 		r.condemned[m.ID] = true

@@ -66,3 +66,12 @@ func (a *machine) hold(t *rapid.T) {
 		return a.m.hold(client, turn, age, paused, most)
 	})
 }
+
+// capacity sets or removes the capacity. It writes the field, so that the model needs no turn for it.
+func (a *machine) capacity(t *rapid.T) {
+	if a.m.capacity = pick(t, "capacity", 0, 2, 0, 5); a.m.capacity == 0 {
+		a.s.ok(a.s.rdb.HDel(a.s.ctx, a.s.key("meta"), "capacity").Err())
+	} else {
+		a.s.ok(a.s.rdb.HSet(a.s.ctx, a.s.key("meta"), "capacity", a.m.capacity).Err())
+	}
+}

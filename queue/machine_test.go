@@ -64,6 +64,7 @@ func (a *machine) actions() map[string]func(*rapid.T) {
 		"remove":     a.remove,
 		"purge":      a.purge,
 		"hold":       a.hold,
+		"capacity":   a.capacity,
 		"copy":       a.copy,
 		"time":       a.time,
 		"log":        a.log,

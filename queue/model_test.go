@@ -27,7 +27,7 @@ type model struct {
 	epoch, fence, sequence, head int64
 	line                         modelLine
 	paused                       bool
-	limit                        int
+	limit, capacity              int
 	count                        map[string]int64
 }
 
@@ -215,6 +215,11 @@ func (m *model) enqueue(sender string, turn, age int64, items []modelItem) (stri
 		}
 		if j := m.jobs[i.id]; j != nil {
 			out += map[bool]string{true: "C", false: "E"}[j.place == Cancelled]
+			continue
+		}
+		if m.capacity > 0 && len(m.byScore(Waiting))+len(m.byScore(Delayed))+len(m.byScore(Active)) >= m.capacity {
+			out += "F"
+			m.count["refused"]++
 			continue
 		}
 		out += "O"

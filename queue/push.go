@@ -20,7 +20,7 @@ func isSingle(commands ...*command) bool {
 type pushCall struct {
 	start   []any // of each call
 	args    []any
-	allKeys bool // the queue has had a limit or a log
+	allKeys bool // the queue has had a limit, a capacity or a log
 
 	before, after, lastSecond, counter, head, tail opaque // see the script
 }
@@ -53,8 +53,10 @@ func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, 
 		p.start = store.PushScript.Head(l.c.store.Keys, l.queue)
 	}
 	p.args = append(p.args[:0], p.start...)
-	if schedule != nil || p.allKeys {
-		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, len(store.PushScript.Optional))
+	if optional := len(store.PushScript.Optional); p.allKeys {
+		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, optional)
+	} else if schedule != nil {
+		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, optional-1) // the last one is for a capacity
 	}
 	p.args = append(append(p.args, &l.c.id, &p.before, &p.after, &p.lastSecond, &p.counter, &r.ID, &p.head, &p.tail), schedule...)
 	reply, err := store.PushScript.Call(ctx, l.c.store.Redis, p.args)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/tracing"
@@ -17,6 +18,8 @@ type OutboxInfo struct {
 	Bad      int64  `json:"bad,omitempty"`       // rows with an error
 	Error    string `json:"error,omitempty"`     // why the relay fails at present
 
+	FullQueue string `json:"full_queue,omitempty"` // a queue whose rows wait because it is full; the first by name
+
 	Relayed int64 `json:"relayed,omitempty"` // rows, since the relay was made; repeats do not count
 	Errors  int64 `json:"errors,omitempty"`  // failures of the database or of Redis, since then
 }
@@ -28,9 +31,9 @@ type rowBatch struct {
 }
 
 // EnqueueRows adds the jobs of outbox rows to one queue, and writes the outcomes into rows. It
-// sends one command at a time and stops at the first error, so no job overtakes another. readAt is
-// a time (ms) of the queue's Redis before the rows were read. It is for Kelpie's own packages and
-// may change with any release.
+// sends one command at a time and stops at the first error, also ErrQueueFull, so no job overtakes
+// another. readAt is a time (ms) of the queue's Redis before the rows were read. It is for
+// Kelpie's own packages and may change with any release.
 func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []store.Row, readAt int64) error {
 	for next := 0; next < len(requests); {
 		var jobs []Request
@@ -56,12 +59,15 @@ func (c *Client) EnqueueRows(ctx context.Context, requests []Request, rows []sto
 		outcomes, err := c.sender(jobs[0].Queue).do(ctx, m)
 		for i, row := range sent {
 			m.result(i, outcomes, err) // ends the span
-			if err == nil {
+			if err == nil && outcomes[i] != 'F' {
 				row.Done, row.Repeat = true, outcomes[i] == 'P'
 			}
 		}
 		if short, ok := errors.AsType[*store.UnconfirmedError](err); ok {
 			err = errors.Join(fmt.Errorf("%w: %d of %d replicas have the jobs", ErrUnconfirmed, short.Have, m.replicas), short.Why)
+		}
+		if err == nil && strings.Contains(outcomes, "F") {
+			err = ErrQueueFull
 		}
 		if err != nil {
 			return store.Wrap("enqueue", jobs[0].Queue, "", err)

@@ -111,7 +111,10 @@ func drawCall(t *rapid.T) func(*twin) any {
 		return func(w *twin) any { w.pass(d); return nil }
 	}
 	return pick(t, "other",
-		func(w *twin) any { return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0)) },
+		func(w *twin) any {
+			return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0), w.c.LimitCapacity(w.ctx, q, 0))
+		},
+		func(w *twin) any { return w.c.LimitCapacity(w.ctx, q, 2) },
 		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, fmt.Sprint("j", w.jobs))) },
 		func(w *twin) any { return w.rdb.HSet(w.ctx, w.key("meta"), "ends", w.now.UnixMilli()+1).Err() }, // a listener, until time passes
 		func(w *twin) any { return w.c.Limit(w.ctx, q, 1) },
@@ -157,6 +160,12 @@ var shortCalls = map[string]struct {
 	"enqueue":            {13, enqueueWith(JobOptions{Queue: q})},
 	"enqueue, priority":  {13, enqueueWith(JobOptions{Queue: q, Priority: Priority(9)})},
 	"enqueue with delay": {12, enqueueWith(JobOptions{Queue: q, Delay: time.Hour})},
+	"enqueue, capacity": {17, func(s *space, n *store.Session) func() error {
+		s.ok(s.c.LimitCapacity(s.ctx, q, 10))
+		s.add(JobOptions{}) // the client learns that the queue needs all keys
+		s.one(n)
+		return enqueueWith(JobOptions{Queue: q})(s, n)
+	}},
 	"claim": {13, func(s *space, n *store.Session) func() error {
 		s.add(JobOptions{})
 		return func() error { _, err := n.Fetch(s.ctx, q, store.Fetch{Want: 5}); return err }

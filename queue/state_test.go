@@ -16,7 +16,7 @@ import (
 // stateParts are what the model and Redis must agree on after every action.
 var stateParts = []string{"waiting", "delayed", "active", "dead", "completed", "cancelled", "bodies", "tries", "cancels", "holders", "senders", "sessions", "condemned", "held", "gaps", "unique", "ends", "meta"}
 
-var metaFields = []string{"enqueued", "completed", "failed", "retried", "stalled", "dead", "cancelled", "stale", "claimed", "promoted", "revived", "removed", "expired"}
+var metaFields = []string{"enqueued", "completed", "failed", "retried", "stalled", "dead", "cancelled", "stale", "claimed", "promoted", "revived", "removed", "expired", "refused"}
 
 // state is the model as text.
 func (m *model) state() map[string]string {

@@ -16,12 +16,13 @@ import (
 // keyModel says who holds each unique key, by the rules of docs/unique.md.
 type keyModel struct {
 	*space
-	plain bool // all jobs refuse duplicates until their end
-	node  *store.Session
-	epoch int64
-	jobs  []*keyedJob
-	owner map[string]*keyedJob
-	until map[string]time.Time
+	plain    bool // all jobs refuse duplicates until their end
+	node     *store.Session
+	epoch    int64
+	capacity int
+	jobs     []*keyedJob
+	owner    map[string]*keyedJob
+	until    map[string]time.Time
 }
 
 type keyedJob struct {
@@ -51,6 +52,16 @@ func (m *keyModel) some(t *rapid.T, states ...State) *keyedJob {
 	return jobs[rapid.IntRange(0, len(jobs)-1).Draw(t, "job")]
 }
 
+func (m *keyModel) limit(t *rapid.T) {
+	m.some(t, Waiting, Active) // so the queue exists
+	m.capacity = pick(t, "capacity", 0, 1, 2)
+	m.ok(m.c.LimitCapacity(m.ctx, q, m.capacity))
+}
+
+func (m *keyModel) isFull() bool {
+	return m.capacity > 0 && len(slices.DeleteFunc(slices.Clone(m.jobs), func(j *keyedJob) bool { return !j.lives() })) >= m.capacity
+}
+
 func (m *keyModel) enqueue(t *rapid.T) {
 	requests := make([]Request, rapid.IntRange(1, 3).Draw(t, "n"))
 	for i := range requests {
@@ -74,6 +85,8 @@ func (m *keyModel) enqueue(t *rapid.T) {
 			}
 		case j != nil && refuses, m.until[r.Unique].After(m.now):
 			want = Result{ID: m.owner[r.Unique].ID, Err: ErrDuplicate}
+		case m.isFull():
+			want.Err = ErrQueueFull
 		default:
 			if j != nil {
 				j.outdated = true
@@ -172,7 +185,7 @@ func runKeyModel(t *testing.T, rt *rapid.T, edit map[string]func(string) string)
 	defer s.rdb.Close()
 	m := &keyModel{space: s, plain: rapid.Bool().Draw(rt, "plain"), node: s.session("n-1"), epoch: s.epoch("n-0"), owner: map[string]*keyedJob{}, until: map[string]time.Time{}}
 	rt.Repeat(map[string]func(*rapid.T){
-		"": m.compare, "enqueue": m.enqueue, "enqueue2": m.enqueue, "fetch": m.fetch, "end": m.end, "kill": m.kill, "retry": m.retry, "remove": m.remove, "sweep": m.sweep,
+		"": m.compare, "enqueue": m.enqueue, "enqueue2": m.enqueue, "limit": m.limit, "fetch": m.fetch, "end": m.end, "kill": m.kill, "retry": m.retry, "remove": m.remove, "sweep": m.sweep,
 	})
 	s.conserved()
 	for _, j := range m.jobs {

@@ -77,6 +77,12 @@ var broken = map[string]struct {
 		fire := &w.h.Steps[len(w.h.Steps)-3]
 		fire.Moves = fire.Moves[:1]
 	}},
+	"a job runs that a full queue has refused": {Capacity, func(w *world) {
+		w.enqueue("x", 0)
+		end := &w.h.Ops[len(w.h.Ops)-1]
+		end.Phase, end.Error = history.Fail, history.Full
+		w.complete("x")
+	}},
 	"an accepted job that was never stored": {Lost, func(w *world) { w.call("enqueue", "x", history.OK, nil) }},
 	"an accepted job that nobody runs, where nothing waits": {Lost, func(w *world) {
 		w.enqueue("x", 0)

@@ -134,6 +134,7 @@ const (
 	Steps       = "steps"
 	Flows       = "flows"
 	Announced   = "announced"
+	Capacity    = "capacity"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -156,6 +157,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Settled, "after the last fault all jobs ended within the time limit"},
 	{Duplicated, "every second run of an attempt, and every two runs at the same time, have a fault as their cause"},
 	{Held, "no paused queue handed out a job, and none more than its limit"},
+	{Capacity, "no producer took a queue above its capacity, no job was refused below it, and no refused job ran"},
 	{Cancelling, "every job that was cancelled while it ran ended as cancelled, and no other did"},
 	{Full, "while Redis was out of memory it stored results, nodes started, and a sweeper was elected"},
 	{Linearizing, "the replies to clients fit one order of events for each job"},
@@ -200,6 +202,7 @@ const (
 	Pauses        = "pauses"
 	Limits        = "limits"
 	KeyRefusals   = "refused duplicates" // enqueues whose unique key was held
+	FullQueues    = "refusals of full queues"
 	Replacements  = "replaced jobs"
 	Expiries      = "expired jobs"
 	FiredTicks    = "ticks"                  // that made a job
@@ -240,7 +243,7 @@ const (
 var Coverages = []string{
 	Struck, KillsMidJob, SweeperKills, StopsMidJob, StopsBeyond, Refused, Outcomes, Reclaimed, LostReplies, LateCopies,
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
-	Cancels, Removals, Revivals, Pauses, Limits, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
+	Cancels, Removals, Revivals, Pauses, Limits, FullQueues, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
 	FullStarts, FullElections,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,

@@ -126,6 +126,15 @@ func (f *farm) Nodes(context.Context) ([]queue.NodeInfo, error) {
 	return out, nil
 }
 
+func (f *farm) LimitCapacity(_ context.Context, q string, most int) error {
+	harm := 1
+	if most == 0 {
+		harm = -1
+	}
+	f.do(harm, "capacity of "+q, fmt.Sprint(q, " takes ", most))
+	return nil
+}
+
 func (f *farm) HeldBy(_ context.Context, q, session string) iter.Seq2[string, error] {
 	f.mu.Lock()
 	defer f.mu.Unlock()

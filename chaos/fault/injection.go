@@ -79,10 +79,11 @@ type World struct {
 	seen   sessionCache
 }
 
-// Space reads nodes and their jobs from Redis; *queue.Client implements it.
+// Space reads nodes and their jobs from Redis, and limits queues; *queue.Client implements it.
 type Space interface {
 	Nodes(ctx context.Context) ([]queue.NodeInfo, error)
 	HeldBy(ctx context.Context, queue, session string) iter.Seq2[string, error]
+	LimitCapacity(ctx context.Context, queue string, most int) error
 }
 
 // Process keeps its name over restarts; *process.Service is one.

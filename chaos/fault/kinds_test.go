@@ -58,6 +58,7 @@ var deeds = map[string]struct {
 	"script-flush":  {history.Fault{}, []string{"redis scripts flushed"}, whole},
 	"flush-all":     {history.Fault{}, []string{"redis flushed"}, whole},
 	"rollback":      {history.Fault{For: time.Second}, []string{"redis snapshot", "redis set back"}, whole},
+	"capacity":      {history.Fault{For: time.Second, Times: 5}, []string{"orders takes 5", "mail takes 5", "orders takes 0", "mail takes 0"}, whole},
 	"failover":      {history.Fault{}, []string{"redis failed over"}, whole},
 }
 

@@ -279,6 +279,7 @@ const NoJob = "-"
 const (
 	Store      = "store"      // a new job: "" -> waiting or delayed
 	Exists     = "exists"     // an enqueue was refused: the id is known
+	Full       = "full"       // an enqueue was refused: the queue is at its capacity
 	Join       = "join"       // first exchange of a session with this queue
 	Settle     = "settle"     // active -> To, also if a completed or cancelled job is forgotten at once
 	Stale      = "stale"      // a result was refused

@@ -169,7 +169,7 @@ func Counters(t queue.Totals) map[string]int64 {
 		"enqueued": t.Enqueued, "completed": t.Completed, "failed": t.Failed, "retried": t.Retried, "stalled": t.Stalled,
 		"dead": t.Dead, "cancelled": t.Cancelled, "stale": t.Stale, "promoted": t.Promoted, "revived": t.Revived,
 		"dropped": t.Dropped, "orphans": t.Orphans, "strays": t.Strays, "claimed": t.Claimed, "removed": t.Removed,
-		"expired": t.Expired,
+		"expired": t.Expired, "refused": t.Refused,
 	}
 }
 

@@ -61,6 +61,7 @@ const (
 	Graceful   = "graceful"   // a job that was handed back, and spent an attempt
 	Repair     = "repair"     // an id without a body or a body without a place: only after lost writes
 	Hold       = "hold"       // a claim from a paused queue, or above its limit
+	Capacity   = "capacity"   // a job of a producer above the capacity, or a refusal below it
 	Cancelling = "cancelled"  // a job marked as cancelled that ended otherwise, or one cancelled without a mark
 	Unique     = "unique"     // a key that was taken or released while it was held, or that refused a job while it was free
 	Ticks      = "ticks"      // a tick that fired twice, early or apart from its job
@@ -193,6 +194,8 @@ type sender struct {
 type counts struct {
 	fence, epoch int64
 	active       int // jobs
+	open         int // jobs that are waiting, delayed or active
+	capacity     int // of open jobs; 0: none
 	limit        int // of active jobs; 0: none
 	paused       bool
 	totals       queue.Totals
@@ -234,6 +237,7 @@ func (q *Queue) put(id string, j Job) {
 	if j.Place == Active {
 		q.counts.active++
 	}
+	q.counts.open += j.open() - q.jobs[id].open()
 	q.undo = append(q.undo, set(q.jobs, id, j))
 }
 

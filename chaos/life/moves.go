@@ -16,7 +16,7 @@ var moves = map[string]func(*Queue, history.Move){
 	history.Forget: (*Queue).forget, history.Drop: (*Queue).forget,
 	history.TakeKey: (*Queue).takeKey, history.Duplicate: (*Queue).duplicate, history.Rewrite: (*Queue).replace,
 	history.Release: (*Queue).release, history.Fire: (*Queue).tick,
-	history.Redo: (*Queue).redo, history.Reserve: (*Queue).reserve,
+	history.Full: (*Queue).full, history.Redo: (*Queue).redo, history.Reserve: (*Queue).reserve,
 	history.Orphan: (*Queue).repair, history.Stray: (*Queue).repair,
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }
@@ -34,6 +34,8 @@ func (q *Queue) move(m history.Move) {
 		q.counts.paused = m.What == history.Pause
 	case history.Limit:
 		q.counts.limit = m.Max
+	case history.Capacity:
+		q.counts.capacity = m.Max
 	case history.Expedite:
 		j := q.from(m, Delayed)
 		if !j.Unserved && !q.blind {
@@ -107,6 +109,7 @@ func (q *Queue) wait(m history.Move, j Job, to string, due int64) {
 
 func (q *Queue) store(m history.Move) {
 	q.counts.totals.Enqueued++
+	q.checkRoom(m)
 	if old, known := q.jobs[m.ID]; known && old.Over() {
 		q.violated(Final, m.ID, "it was stored again while it was known as %s", old.Place)
 	} else if known && old.Place != Nowhere {
@@ -244,7 +247,7 @@ func (q *Queue) retire() {
 			break
 		}
 	}
-	q.counts.paused, q.counts.limit = false, 0
+	q.counts.paused, q.counts.limit, q.counts.capacity = false, 0, 0
 }
 
 // endSession marks a session that may claim here no more.

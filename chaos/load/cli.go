@@ -194,5 +194,8 @@ func endOf(op history.Op, phase, id, text string) history.Op {
 	if phase == history.Fail && (strings.Contains(text, queue.ErrExists.Error()) || strings.Contains(text, queue.ErrReserved.Error())) {
 		op.Error = Exists
 	}
+	if phase == history.Fail && strings.Contains(text, "queue "+op.Queue+" is full") {
+		op.Error = history.Full
+	}
 	return op
 }

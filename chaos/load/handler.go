@@ -247,6 +247,8 @@ func Ended(op history.Op, id string, err error) history.Op {
 		op.Phase, op.Error = history.Fail, Exists
 	case errors.Is(err, queue.ErrDuplicate):
 		op.Phase, op.Error = history.Fail, history.Duplicate
+	case errors.Is(err, queue.ErrQueueFull):
+		op.Phase, op.Error = history.Fail, history.Full
 	case errors.Is(err, queue.ErrUnconfirmed): // it is stored
 		op.Error = err.Error()
 	case queue.IsUnknown(err):

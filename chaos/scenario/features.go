@@ -19,6 +19,17 @@ var featureScenarios = []Scenario{
 		needs: needs{"kills mid-job": 1, "retries": 20, "refused duplicates": 20, "replaced jobs": 10},
 	},
 	{
+		Name: "capacity", Says: "an operator sets and removes capacities, while replies are lost and nodes are killed: no producer exceeds a capacity, no job is refused below it, and a refused job takes no key and never runs",
+		Settings: cluster(3, 2_000, 12*sec, brief, unique), Bars: bars(),
+		plan: func(p *planner) {
+			repeat(300*ms, sec, fillQueues)(p)
+			p.cursor = 0
+			lostReply := func(p *planner, _ int) history.Fault { return onCommand("drop-reply", 1, 0) }
+			repeat(sec, 2*sec, inTurn(lostReply, lasts("kill", "holder", 0, sec)))(p)
+		},
+		needs: needs{"refusals of full queues": 50, "lost replies": 1, "refused duplicates": 1},
+	},
+	{
 		Name: "schedules", Says: "50 schedules fire each second, and the sweeper is killed every 10 s: each tick makes one job, and none is missed or early",
 		Settings: cluster(5, 120, 2*time.Minute, workers(20), schedules(50)), Bars: bars(),
 		plan: func(p *planner) {

@@ -8,7 +8,7 @@ import (
 
 var mixed = Scenario{
 	Name:     "mixed",
-	Says:     "faults of all kinds, drawn from the seed: kills, stops, cut connections, lost replies and outages of Redis",
+	Says:     "faults of all kinds, drawn from the seed: kills, stops, cut connections, lost replies, full queues and outages of Redis",
 	Settings: cluster(5, 6_000, 90*sec, shortLease, handlers(5*ms, 800*ms)),
 	Server:   Server{Fsync: "always"}, Bars: bars(none("attempts_spent_graceful", "")),
 	plan: planMixed,
@@ -36,7 +36,7 @@ var smoke = Scenario{
 // planMixed plans once each fault that every run must have, in a drawn order, and
 // fills the rest of the time with any kinds.
 func planMixed(p *planner) {
-	sure := []draw{killHolder, stopLong, killSweeper, dropReply, killHolder, killProducer}
+	sure := []draw{killHolder, stopLong, killSweeper, dropReply, killHolder, killProducer, fillQueues}
 	p.rand.Shuffle(len(sure), func(i, j int) { sure[i], sure[j] = sure[j], sure[i] })
 	for p.next(500*ms, 3*sec) {
 		next := anything[p.rand.IntN(len(anything))]
@@ -59,9 +59,14 @@ var (
 
 func dropReply(p *planner, _ int) history.Fault { return onCommand("drop-reply", p.rand.IntN(7), 0) }
 
+// fillQueues gives the queues a capacity that the load reaches.
+func fillQueues(p *planner, _ int) history.Fault {
+	return history.Fault{Kind: "capacity", Aim: "operator", For: p.between(2*sec, 4*sec), Times: 10 + p.rand.IntN(20)}
+}
+
 // anything lists the faults that fill the rest of a mixed run.
 var anything = []draw{
-	killHolder, killHolder, killSweeper, killProducer, stopLong, dropReply, dropReply,
+	killHolder, killHolder, killSweeper, killProducer, stopLong, dropReply, dropReply, fillQueues,
 	lasting("kill", "random", 0, 3*sec),
 	lasting("kill", "others", 3*sec, 5*sec),
 	lasting("stop", "random", sec, 3*sec),

@@ -122,7 +122,8 @@ async function client() {
       write((await commands[command.op](command)) ?? {});
     } catch (error) {
       const { name, message, status, detail, key } = error;
-      const outcomes = error.outcomes?.map((one) => (one instanceof Error ? { error: one.message } : { id: one.id }));
+      const outcomeOf = (one) => (one instanceof Error ? { error: one.message, class: one.name } : { id: one.id });
+      const outcomes = error.outcomes?.map(outcomeOf);
       write({ error: name, message, status, detail, key, outcomes });
     }
   }

@@ -321,7 +321,9 @@ def describe(error: Exception) -> dict[str, Any]:
         line["key"] = error.key
     if isinstance(error, kelpie.BatchError):
         line["outcomes"] = [
-            {"id": one.id} if isinstance(one, kelpie.JobHandle) else {"error": str(one)}
+            {"id": one.id}
+            if isinstance(one, kelpie.JobHandle)
+            else {"error": str(one), "class": type(one).__name__}
             for one in error.outcomes
         ]
     return line

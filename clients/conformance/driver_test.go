@@ -34,7 +34,7 @@ type line struct {
 	Result                      json.RawMessage
 	Error, Message, Detail, Key string
 	Status                      int
-	Outcomes                    []struct{ ID, Error string }
+	Outcomes                    []struct{ ID, Error, Class string }
 
 	at   time.Time
 	text string

@@ -166,6 +166,14 @@ groups:
           summary: '{{ $value }} groups of queue {{ $labels.queue }} run no jobs, because a job with strict order is dead.'
           description: '"kelpie groups list {{ $labels.queue }}" shows the dead job of each blocked group. Run it again with "kelpie jobs retry", or go on without it with "kelpie jobs remove".'
 
+      - alert: KelpieQueueFull
+        expr: max by (job, queue) (increase(kelpie_queue_moves_total{move="refused"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Queue {{ $labels.queue }} has been refusing jobs for 10 minutes, because it is at its capacity.
+          description: '"kelpie top" shows whether nodes run its jobs. Add workers, slow its producers down, or raise the capacity with "kelpie queues limit".'
+
       - alert: KelpieSlotsTaken
         expr: kelpie_unclaimed_seconds > 600 and kelpie_active >= (kelpie_workers > 0)
         for: 5m

@@ -531,6 +531,19 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieDeadJobsDropped",alertstate="firing",severity="critical",job="kelpie",queue="mail"}', value: 1}
 
+  - name: one queue keeps refusing jobs, and another does so once
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_queue_moves_total{job="kelpie",instance="a",queue="bulk",move="refused"}', values: '0x19 1+1x180'}
+      - {series: 'kelpie_queue_moves_total{job="kelpie",instance="a",queue="mail",move="refused"}', values: '0x19 500x180'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieQueueFull",alertstate="firing",severity="warning",job="kelpie",queue="bulk"}', value: 1}
+
   - name: jobs wait in a queue that no node serves
     interval: 15s
     input_series:

@@ -125,7 +125,7 @@ func (w *watcher) enqueue(ctx context.Context) error {
 		r := queue.Request{Kind: w.kind, JobOptions: jobOptions}
 		r.ID = m.ID
 		r.Payload, _ = json.Marshal(m) // plain fields: cannot fail
-		if _, err := w.client.Enqueue(ctx, r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
+		if _, err := w.client.Enqueue(store.WithExemption(ctx), r); err != nil && !errors.Is(err, queue.ErrExists) && !errors.Is(err, queue.ErrReserved) {
 			return err
 		}
 	}

@@ -130,6 +130,9 @@ func TestNextWatcherRepeatsNothingAndLosesNothing(t *testing.T) {
 				}}
 			}
 			first, second := start("a", tt.calls), start("b", 1000)
+			if err := errors.Join(second.client.Store().Register(ctx, Queue), second.client.LimitCapacity(ctx, Queue, 1)); err != nil {
+				t.Fatal(err) // the capacity must not refuse the second message
+			}
 			if tt.noJobYet {
 				first.kind = "no valid kind"
 			}

@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -22,11 +23,13 @@ const AdviceBadRows = `"kelpie outbox status" shows their errors; correct each r
 type relays struct {
 	working, failing []string // names of nodes
 	err              string   // of the first failing one
+	full             string   // a queue whose rows wait because it is full
 	rows             queue.OutboxInfo
 }
 
 // add takes the counts of a failing relay only while none works: they may be old.
 func (r *relays) add(node string, o queue.OutboxInfo) {
+	r.full = cmp.Or(r.full, o.FullQueue)
 	if o.Error != "" {
 		if r.failing = append(r.failing, node); r.err == "" {
 			r.err = o.Error
@@ -75,6 +78,10 @@ func (r *relays) delay(name string) (p Problem) {
 		p.Title, p.Jobs = "Outbox "+name+" falls behind.", r.rows.Pending
 		p.Advice = `"kelpie outbox status" shows whether the rows get fewer; if not, run "kelpie doctor" on a node with this outbox`
 		details = append(details, fmt.Sprintf("It has %s, and the oldest has waited for %s.", count(r.rows.Pending, "pending row"), span(oldest)))
+		if r.full != "" {
+			p.Advice = AdviceFull(r.full)
+			details = append(details, "Its rows for queue "+r.full+" wait because that queue is full.")
+		}
 	}
 	if len(r.failing) > 0 {
 		p.Title = fmt.Sprintf("The relay of outbox %s fails on %s.", name, strings.Join(first(r.failing, 5), ", "))

@@ -40,11 +40,11 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleSchedule, RuleLimits, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died",
-	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails",
+	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full",
 }
 
 // facts are what the rules need beside a snapshot.
@@ -66,7 +66,7 @@ func (s *Snapshot) judge(f facts) {
 			continue
 		}
 		reason := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)) // one for the whole queue is enough
-		for _, p := range []*Problem{reason, blocked(q), s.pausedGroups(q)} {
+		for _, p := range []*Problem{reason, s.full(q), blocked(q), s.pausedGroups(q)} {
 			if p != nil {
 				p.Queue = q.Name
 				all = append(all, *p)
@@ -77,6 +77,9 @@ func (s *Snapshot) judge(f facts) {
 	slices.SortStableFunc(all, func(a, b Problem) int { return slices.Index(Rules, a.Rule) - slices.Index(Rules, b.Rule) })
 	for _, p := range all {
 		p.Key = cmp.Or(p.Key, strings.TrimSuffix(string(p.Rule)+":"+p.Queue, ":"))
+		if p.Rule == RuleMemory {
+			s.explainMemory(&p)
+		}
 		if p.Silence = s.silenceOf(p.Key, f.silences); p.Silence.Key != "" {
 			s.Silenced = append(s.Silenced, p)
 			continue
@@ -240,7 +243,7 @@ func redisProblems(info map[string]string) (all []Problem) {
 		all = append(all, Problem{Rule: rule, Title: title, Detail: detail, Advice: advice})
 	}
 	if most := cmp.Or(s.MaxBytes, store.ParseInt(info["total_system_memory"])); most > 0 && 100*s.Bytes/most >= MemoryPercent {
-		add(RuleMemory, AdviceMemory, fmt.Sprintf("Redis uses %d %% of its memory.", 100*s.Bytes/most), "A full Redis takes no new jobs.")
+		add(RuleMemory, AdviceMemory, fmt.Sprintf("Redis uses %d %% of its memory.", 100*s.Bytes/most), memoryDetail)
 	}
 	switch policy := "Its maxmemory-policy is " + s.Eviction + "."; {
 	case s.Evicts():

@@ -136,6 +136,15 @@ var ruleCases = map[string]struct {
 		s.relay(queue.OutboxInfo{Error: "no", Bad: 1}, queue.OutboxInfo{}, queue.OutboxInfo{Error: "no", Bad: 1})
 	}, "outbox:db-5432-shop", "fails on r0, r2. The error is “no”. It works on r1."},
 
+	"full":                     {func(s *scene) { s.q.Capacity, s.q.Delayed, s.q.Active = 7, 1, 1 }, "full:mail", "7 open jobs, and its capacity is 7. add workers"},
+	"nearly full":              {func(s *scene) { s.q.Capacity, s.q.RefusedAt = 6, noon.Add(-time.Minute) }, "", ""},
+	"refuses jobs":             {func(s *scene) { s.q.Capacity, s.q.RefusedAt, s.q.Totals.Refused = 6, noon, 2 }, "full:mail", "refused 2 jobs"},
+	"the capacity was raised":  {func(s *scene) { s.q.Capacity, s.q.RefusedAt = 11, noon }, "", ""},
+	"the capacity was removed": {func(s *scene) { s.q.RefusedAt = noon }, "", ""},
+	"rows wait for a full queue": {func(s *scene) {
+		s.relay(queue.OutboxInfo{Pending: 9, OldestMS: 60_000, FullQueue: "bulk"})
+	}, "outbox:db-5432-shop", "rows for queue bulk wait because that queue is full. add workers"},
+
 	"paused long":              {func(s *scene) { s.pause(61 * time.Minute) }, "paused:mail", "paused by ada"},
 	"paused briefly":           {func(s *scene) { s.pause(time.Hour) }, "", ""},
 	"paused, no jobs":          {func(s *scene) { s.pause(2 * time.Hour); s.q.Waiting = 0 }, "", ""},
@@ -209,5 +218,16 @@ func TestAProblemHidesTheKindsOfOtherQueues(t *testing.T) {
 	s := judged((*scene).limitKind, store.Silence{})
 	if some, all := s.For(onlyQueue("mail")).Problems[0], s.Problems[0]; strings.Contains(some.Detail, "resize") || !strings.Contains(all.Detail, "resize") {
 		t.Errorf("a viewer of mail sees %q, and others see %q", some.Detail, all.Detail)
+	}
+}
+
+func TestTheMemoryProblemNamesTheLargestVisibleQueue(t *testing.T) {
+	s := &Snapshot{Queues: []*Queue{{QueueInfo: queue.QueueInfo{Name: "mail", Waiting: 5}}, {QueueInfo: queue.QueueInfo{Name: "bulk", Delayed: 12_800}}}}
+	s.judge(facts{info: map[string]string{"redis_version": "7.0.0", "maxmemory": "100", "used_memory": "90"}})
+	if p := s.Problems[0]; !strings.Contains(p.Detail, "bulk, with 12,800 open jobs") || !strings.Contains(p.Advice, "kelpie queues limit bulk --capacity") {
+		t.Errorf("got %+v", p)
+	}
+	if p := s.For(onlyQueue("mail")).Problems[0]; p.Rule != RuleMemory || strings.Contains(p.Detail+p.Advice, "bulk") {
+		t.Errorf("a viewer of mail sees %+v", p)
 	}
 }

@@ -142,6 +142,7 @@ const (
 	RuleOutbox      Rule = "outbox"
 	RuleFailing     Rule = "failing"
 	RuleUnserved    Rule = "unserved"
+	RuleFull        Rule = "full"
 	RuleSchedule    Rule = "schedule"
 	RuleLimits      Rule = "limits"
 	RuleBlocked     Rule = "blocked"
@@ -251,8 +252,11 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	})
 	for _, problems := range [][]Problem{out.Problems, out.Silenced} {
 		for i, p := range problems {
-			if p.Rule == RuleBehind { // it can name kinds of other queues
+			switch p.Rule {
+			case RuleBehind: // it can name kinds of other queues
 				out.explainBehind(&problems[i], out.Queue(p.Queue))
+			case RuleMemory: // it can name another queue
+				out.explainMemory(&problems[i])
 			}
 		}
 	}

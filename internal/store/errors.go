@@ -23,6 +23,7 @@ var (
 	ErrDuplicate   = errors.New("another job has this unique key") // nothing was changed
 	ErrReserved    = errors.New("the job with this id was cancelled or removed, and its id stays reserved for 10 minutes; to replace a job, use a unique key with replace")
 	ErrNotKept     = errors.New("it has started without await, so its result is not kept")            // with ErrDuplicate
+	ErrQueueFull   = errors.New("the queue is full")                                                  // it is at its capacity; nothing was stored
 	ErrUnknown     = errors.New("result unknown")                                                     // the command may have been applied
 	ErrUnconfirmed = errors.New("stored, not confirmed")                                              // by enough replicas; the job is stored
 	ErrNoJob       = errors.New("no such job")                                                        // it has completed (and its Retention is over), was removed, or never existed
@@ -160,7 +161,7 @@ func ConnectionLost(err error) bool {
 // decided reports whether err is one of this package's errors with a known outcome: the reply
 // was understood, or nothing was sent.
 func decided(err error) bool {
-	for _, own := range []error{ErrBadInput, ErrExists, ErrReserved, ErrDuplicate, ErrUnconfirmed, ErrNoJob, ErrNoQueue, ErrWrongState, ErrLockLost,
+	for _, own := range []error{ErrBadInput, ErrExists, ErrReserved, ErrDuplicate, ErrQueueFull, ErrUnconfirmed, ErrNoJob, ErrNoQueue, ErrWrongState, ErrLockLost,
 		ErrFormat, ErrClosed, ErrGone, ErrStale, ErrOvertaken, ErrReadOnly, ErrCluster, ErrRefused, ErrDead, ErrCancelled} {
 		if errors.Is(err, own) {
 			return true
@@ -277,12 +278,12 @@ var causes = []struct {
 	word string
 }{
 	{ErrFull, "full"}, {ErrReadOnly, "read_only"}, {ErrRefused, "refused"}, {ErrBusy, "busy"}, {ErrWrongType, "wrong_type"},
-	{ErrCluster, "cluster"}, {ErrClosed, "closed"}, {ErrFormat, "format"},
+	{ErrCluster, "cluster"}, {ErrClosed, "closed"}, {ErrFormat, "format"}, {ErrQueueFull, "queue_full"},
 }
 
 // Cause names the kind of a failed call in one word, from a fixed set, for labels
 // and the like: full, read_only, refused, busy, wrong_type, cluster, closed,
-// format, no_script, unreachable (nothing was sent), no_answer (it may have been
+// format, queue_full, no_script, unreachable (nothing was sent), no_answer (it may have been
 // applied), other; "" where nothing failed. It reads the errors of this package and
 // those of go-redis.
 func Cause(err error) string {

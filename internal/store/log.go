@@ -51,6 +51,7 @@ type logForm struct {
 var logForms = map[string]logForm{
 	"store":      {fields: "id to due max"},      // a new job; due is set if a time was given
 	"exists":     {fields: "id"},                 // an enqueue was refused as a duplicate
+	"full":       {fields: "id"},                 // an enqueue was refused since the queue is at its capacity
 	"key":        {fields: "id key until verb"},  // the job takes a unique key; verb W: until its first attempt
 	"duplicate":  {fields: "id key"},             // an enqueue was refused since this job has the key
 	"replace":    {fields: "id from to due max"}, // a unique job got new content
@@ -102,6 +103,9 @@ func (c *Store) KeepLog(ctx context.Context, queue string, on bool) error {
 	meta := c.Keys.Of(queue, "meta")
 	if on {
 		return Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", "1").Err())
+	}
+	if c.Redis.HExists(ctx, meta, "capacity").Val() { // push.lua then needs the field
+		return Wrap("keep log", queue, "", c.Redis.HSet(ctx, meta, "log", "0").Err())
 	}
 	return Wrap("keep log", queue, "", c.Redis.HDel(ctx, meta, "log").Err())
 }

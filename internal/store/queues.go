@@ -16,6 +16,7 @@ type Totals struct {
 	Enqueued, Completed, Failed, Retried, Stalled, Dead, Cancelled, Stale int64
 	Promoted, Revived, Dropped, Orphans, Strays, Claimed, Removed         int64
 	Expired                                                               int64 // they end as cancelled, but Cancelled does not count them
+	Refused                                                               int64 // jobs that were not stored, because the queue was at its capacity
 }
 
 // QueueInfo is a queue at one moment.
@@ -30,6 +31,7 @@ type QueueInfo struct {
 	LastMinute                                           Flow
 	PausedAt                                             time.Time // zero if an older release paused it
 	PausedBy                                             string    // as in the audit log; "" if a Go program or an older release paused it
+	RefusedAt                                            time.Time // when it last refused a job because it was full; zero if never
 
 	Grouped       bool  // it has jobs with a group, settings of groups, or a rate
 	Rate          Rate  // of all its attempts
@@ -165,7 +167,11 @@ func QueueInfoOf(name string, m map[string]string) QueueInfo {
 			Stalled: get("stalled"), Dead: get("dead"), Cancelled: get("cancelled"), Stale: get("stale"),
 			Promoted: get("promoted"), Revived: get("revived"), Dropped: get("dropped"),
 			Orphans: get("orphans"), Strays: get("strays"), Claimed: get("claimed"), Removed: get("removed"), Expired: get("expired"),
+			Refused: get("refused"),
 		},
+	}
+	if at := get("refused_at"); at > 0 {
+		q.RefusedAt = time.UnixMilli(at).UTC()
 	}
 	q.PausedAt, q.PausedBy = ParsePause(m["paused"])
 	q.Grouped = m["grouped"] != ""

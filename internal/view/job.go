@@ -184,7 +184,8 @@ type Line struct {
 	ID      string `json:"id,omitempty"`
 	Existed bool   `json:"existed,omitempty"` // and was not stored again
 	KeyHeld
-	Error string `json:"error,omitempty"`
+	Error     string `json:"error,omitempty"`
+	QueueFull bool   `json:"queue_full,omitempty"` // the error is that the queue is at its capacity
 }
 
 // KeyHeld is the JSON of an enqueue whose key was held.

@@ -174,6 +174,7 @@ type Totals struct {
 	Stale     int64 `json:"stale"`
 	Removed   int64 `json:"removed"`
 	Expired   int64 `json:"expired"`
+	Refused   int64 `json:"refused,omitempty"` // by its capacity
 }
 
 // QueueOf returns the JSON of a queue.
@@ -182,7 +183,7 @@ func QueueOf(q QueueFacts) Queue {
 	v := Queue{
 		Queue: q.Name, Waiting: q.Waiting, Delayed: q.Delayed, Active: q.Active, Dead: q.Dead,
 		Paused: q.Paused, Limit: q.Limit, OldestWaitingMS: q.OldestWaiting.Milliseconds(),
-		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired},
+		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired, t.Refused},
 		LastMinute: Flow(q.LastMinute), Nodes: q.Nodes, UnservedKinds: append([]string{}, q.Unserved...),
 		Bytes: q.Bytes, Kinds: q.Kinds, Rates: RatesOf(q.QueueInfo), Limits: LimitsOf(q.QueueInfo), Throttled: q.Throttled,
 	}

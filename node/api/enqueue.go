@@ -58,13 +58,13 @@ var traceParam = param{in: "header", name: "traceparent", doc: "W3C trace contex
 func enqueueRoutes() []route {
 	return []route{{
 		pattern: "POST /v1/queues/{queue}/jobs", id: "enqueue", summary: "Enqueue a job", roles: needs(access.Enqueue), serve: enqueueOne,
-		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id. 422: the Idempotency-Key belongs to a job of another kind.",
+		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id. 422: the Idempotency-Key belongs to a job of another kind. 429 queue-full: the queue is at its capacity.",
 		params: []param{keyParam, traceParam}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: enqueued{}, 201: enqueued{}},
 	}, {
 		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
 		doc: "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. " +
-			`With "Accept: application/json" it is one value. Check that failed is 0.`,
+			`With "Accept: application/json" it is one value. Check that failed is 0. 429 queue-full: each job has met a full queue.`,
 		params: []param{keyParam, traceParam, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
 		body:   either{[]newJob{}, media{mediaLines, newJob{}}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: either{enqueueReport{}, media{mediaLines, either{view.Line{}, enqueueTotals{}}}}},
@@ -146,6 +146,7 @@ type jobStream struct {
 	first  *problem // of the first job that failed, with the faults of the next ones
 
 	unknown bool // a job that failed may be stored
+	full    int  // jobs that a full queue has refused
 }
 
 func enqueueMany(c *call) error {
@@ -226,7 +227,7 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 			s.totals.Stored++
 		} else {
 			p := s.failed(it)
-			line.Error = p.Detail
+			line.Error, line.QueueFull = p.Detail, p.Type == queueFull.path()
 			if failure == nil && p.Status >= http.StatusInternalServerError || p.Status == outcomeUnknown.status {
 				failure = p
 			}
@@ -250,12 +251,16 @@ func (s *jobStream) failed(it input.Item) *problem {
 		s.first.Type, s.first.Title, s.first.Status = badInput.path(), badInput.title, badInput.status
 	}
 	s.unknown = s.unknown || p.Status == outcomeUnknown.status
+	if p.Type == queueFull.path() {
+		s.full++
+	}
 	s.first.Errors.add(place, "%s", p.Detail)
 	return p
 }
 
 // end sends the totals. If no job was stored and the answer has not begun, it is a problem. If jobs
-// may be stored, the caller needs the lines with their ids.
+// may be stored, the caller needs the lines with their ids. It also needs them to tell the jobs
+// that met a full queue from those with another error.
 func (s *jobStream) end(err error) error {
 	nothing := s.status == 0 && s.totals.Stored == 0 && !s.unknown
 	if err != io.EOF {
@@ -266,7 +271,7 @@ func (s *jobStream) end(err error) error {
 		s.totals.Failed++
 		s.totals.Error = "the rest was not read: " + err.Error()
 	}
-	if nothing && s.first != nil {
+	if nothing && s.first != nil && (s.full == 0 || s.full == s.totals.Failed) {
 		return s.first
 	}
 	totals, _ := json.Marshal(s.totals) // strings and numbers

@@ -74,6 +74,7 @@ var (
 	tooLarge       = problemType{413, "too-large", "Too large", "Store large data elsewhere and send its key. POST /v1/jobs takes any number of jobs."}
 	badInput       = problemType{422, "bad-input", "The request is wrong", `Nothing was changed. "errors" names the wrong fields, and /docs lists the right ones.`}
 	tooMany        = problemType{429, "too-many-requests", "Too many requests", "Nothing was changed. Repeat the call after Retry-After seconds, or at another node."}
+	queueFull      = problemType{429, "queue-full", "The queue is full", `The job is not stored. Repeat the call after Retry-After seconds, slow down, or raise the capacity with "kelpie queues limit".`}
 	internal       = problemType{500, "internal", "Internal error", `Run "kelpie doctor", and read the log of the node.`}
 	redisRefused   = problemType{500, "redis-refused", "Redis refused the node", `The Redis user of the node lacks a right. "kelpie doctor" prints the command that grants it.`}
 	unavailable    = problemType{503, "unavailable", "Redis is not available", `Repeat the call in a few seconds. If the problem stays, run "kelpie doctor".`}
@@ -85,7 +86,7 @@ var (
 
 	problemTypes = []problemType{
 		unauthorized, forbidden, apiOff, noNode, notFound, flowGone, wrongMethod, jobExists, flowExists, wrongState, countChanged, tooLarge, badInput, tooMany,
-		internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed,
+		queueFull, internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed,
 	}
 )
 
@@ -102,6 +103,7 @@ var causes = []struct {
 	{flowExists, []error{store.ErrFlowExists}},
 	{jobExists, []error{queue.ErrExists}},
 	{wrongState, []error{queue.ErrWrongState, queue.ErrReserved, queue.ErrDuplicate}},
+	{queueFull, []error{queue.ErrQueueFull}},
 	{redisFull, []error{queue.ErrFull}},
 	{redisRefused, []error{queue.ErrRefused}},
 	{unavailable, []error{

@@ -3,6 +3,7 @@ package outbox
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -21,6 +22,7 @@ type queueState struct {
 	sending  *send     // nil if no rows are on their way
 	usedAt   time.Time // when the last send began
 	err      error     // of the last send
+	full     bool      // the last send has met its capacity
 	failures int       // in a row
 	retryAt  time.Time
 }
@@ -42,6 +44,7 @@ type passResult struct {
 	more     bool          // rows are left that can be relayed now
 	standby  bool          // another relay has enqueued and deleted all rows of this pass
 	bad      error         // of the first bad row
+	fullErr  error         // of a queue that is full
 	redisErr error
 }
 
@@ -142,7 +145,7 @@ func (r *Relay) prepareQueues(flush bool) (skipped []any) {
 		switch {
 		case q.sending != nil, !flush && now.Before(q.retryAt):
 			skipped = append(skipped, name)
-		case now.Sub(q.usedAt) > time.Minute, q.err != nil && now.Sub(q.retryAt) > longestPause: // it has no rows left
+		case now.Sub(q.usedAt) > time.Minute, (q.err != nil || q.full) && now.Sub(q.retryAt) > longestPause: // it has no rows left
 			delete(r.queues, name)
 		}
 	}
@@ -183,12 +186,15 @@ func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *pas
 			}
 		}
 		q := r.queues[name]
-		if q.sending, q.err = nil, s.err; s.err == nil {
+		switch q.sending, q.err, q.full = nil, nil, errors.Is(s.err, queue.ErrQueueFull); {
+		case s.err == nil:
 			q.failures = 0
-			continue
+		case q.full:
+			q.failures, q.retryAt, result.fullErr = 0, time.Now().Add(fullPause), s.err
+		default:
+			q.err, q.retryAt, result.redisErr = s.err, time.Now().Add(pauseAfter(q.failures)), s.err
+			q.failures++
 		}
-		q.retryAt, result.redisErr = time.Now().Add(pauseAfter(q.failures)), s.err
-		q.failures++
 	}
 	r.update(func(info *queue.OutboxInfo) { info.Relayed += int64(relayed) })
 	deleted := int64(0)

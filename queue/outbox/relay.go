@@ -23,6 +23,7 @@ const (
 	standbyPause = time.Second // while another relay does the work
 	firstPause   = 100 * time.Millisecond
 	longestPause = 5 * time.Second // after failures in a row
+	fullPause    = 5 * time.Second // of a queue that is at its capacity
 	passTimeout  = 30 * time.Second
 	countEvery   = 10 * time.Second
 	checkEvery   = time.Minute
@@ -50,12 +51,13 @@ type Relay struct {
 	log    zerolog.Logger
 	wake   chan struct{}
 
-	passing   sync.Mutex // held during a pass, and guards the next fields
-	queues    map[string]*queueState
-	limit     int // rows of the next read
-	checkedAt time.Time
-	countedAt time.Time
-	warnedAt  time.Time
+	passing      sync.Mutex // held during a pass, and guards the next fields
+	queues       map[string]*queueState
+	limit        int // rows of the next read
+	checkedAt    time.Time
+	countedAt    time.Time
+	warnedAt     time.Time
+	warnedFullAt time.Time
 
 	mu   sync.Mutex
 	info queue.OutboxInfo
@@ -128,13 +130,13 @@ func (r *Relay) Wake() {
 }
 
 // Flush relays rows until none is pending, for example in a test. It stops at the first failure of
-// the database or of Redis. If it has found a bad row, it relays all others and returns the error of
-// that row, which is queue.ErrBadInput.
+// the database or of Redis, and with queue.ErrQueueFull at a full queue. If it has found a bad row,
+// it relays all others and returns the error of that row, which is queue.ErrBadInput.
 func (r *Relay) Flush(ctx context.Context) error {
 	var bad error
 	for {
 		result, err := r.pass(ctx, true)
-		if err = cmp.Or(err, result.redisErr); err != nil {
+		if err = cmp.Or(err, result.redisErr, result.fullErr); err != nil {
 			return err
 		}
 		if bad = cmp.Or(bad, result.bad); result.read == 0 {
@@ -160,9 +162,16 @@ func (r *Relay) update(change func(*queue.OutboxInfo)) {
 // report shows how a pass has ended in Info and in the log. err is that of the database.
 func (r *Relay) report(result passResult, err error) {
 	failed := cmp.Or(err, result.redisErr)
-	lasting, text := failed, ""
-	for _, q := range r.queues {
+	lasting, text, full := failed, "", ""
+	for name, q := range r.queues {
 		lasting = cmp.Or(lasting, q.err)
+		if q.full && (full == "" || name < full) {
+			full = name
+		}
+	}
+	if result.fullErr != nil && time.Since(r.warnedFullAt) >= warnEvery {
+		r.warnedFullAt = time.Now()
+		r.log.Warn().Err(result.fullErr).Msg("rows wait in the outbox until their queue has room")
 	}
 	if lasting != nil {
 		text = store.Shorten(lasting.Error(), 300)
@@ -170,7 +179,7 @@ func (r *Relay) report(result passResult, err error) {
 	recovered := false
 	r.update(func(info *queue.OutboxInfo) {
 		recovered = info.Error != "" && text == ""
-		if info.Error = text; failed != nil {
+		if info.Error, info.FullQueue = text, full; failed != nil {
 			info.Errors++
 		}
 	})

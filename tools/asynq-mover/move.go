@@ -20,6 +20,8 @@ const actor = "asynq-mover"
 // a mover that was frozen cannot store a job again that another mover has stored meanwhile.
 const pageTime = time.Minute
 
+const queueFull = "the queue of Kelpie is full: run again when it has room, or raise its capacity"
+
 func (m *mover) moveQueue(ctx context.Context, p *plan) error {
 	if p.To == "" {
 		return nil
@@ -60,6 +62,12 @@ func (m *mover) movePage(ctx context.Context, p *plan, ids []string) error {
 	if err != nil || len(tasks) == 0 {
 		return err
 	}
+	if p.full { // later tasks must not overtake those that were refused
+		for _, t := range tasks {
+			p.reasons[t.id] = queueFull
+		}
+		return nil
+	}
 	paused, err := m.pause(ctx, p.To)
 	if err != nil {
 		return err
@@ -74,6 +82,8 @@ func (m *mover) movePage(ctx context.Context, p *plan, ids []string) error {
 			stored = append(stored, t)
 		case queue.IsUnknown(result.Err):
 			err = result.Err
+		case errors.Is(result.Err, queue.ErrQueueFull):
+			returned, p.reasons[t.id], p.full = append(returned, t), queueFull, true
 		case refusal(result.Err) != "":
 			returned, p.reasons[t.id] = append(returned, t), refusal(result.Err)
 		default:

@@ -549,3 +549,22 @@ func TestTheRightsOfANodeAndOfAsynqAreEnough(t *testing.T) {
 	w.mover(0, nil, "--yes")
 	w.wantEnqueued("default", 1)
 }
+
+func TestTasksThatAFullQueueRefusesStayInAsynq(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	ids := w.addMany(250)
+	w.ok(w.kelpie.Store().Register(w.Context(), "default"))
+	w.ok(w.kelpie.LimitCapacity(w.Context(), "default", 30))
+	r := w.mover(exitLeft, nil, "--yes")
+	w.wantEnqueued("default", 30)
+	w.wantInAsynq(220)
+	if left := r.Left[len(r.Left)-1]; left.Reason != queueFull || w.queue("default").Paused {
+		t.Errorf("the last task is left as %+v, and the queue is %+v", left, w.queue("default"))
+	}
+	w.ok(w.kelpie.LimitCapacity(w.Context(), "default", 0))
+	w.mover(0, nil, "--yes")
+	if !slices.Equal(w.waiting("default"), ids) {
+		t.Error("jobs are missing or in another order")
+	}
+}

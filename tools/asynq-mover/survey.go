@@ -34,6 +34,7 @@ type plan struct {
 	reasons map[string]string // by id: why the move has left a task
 	left    []leftTask
 
+	full     bool // the queue of Kelpie has refused a job
 	hasTaken bool // an earlier run was interrupted
 }
 

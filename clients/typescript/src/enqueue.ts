@@ -9,6 +9,7 @@ import {
   JobExists,
   KelpieError,
   OutcomeUnknown,
+  QueueFull,
   TooLarge,
   Unavailable,
 } from "./errors.js";
@@ -31,6 +32,7 @@ interface Stored {
   not_kept?: boolean;
   differs?: boolean;
   error?: string;
+  queue_full?: boolean;
 }
 
 interface Entry {
@@ -120,6 +122,8 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope): Promi
     const line = lines[i] as Stored;
     if (!line.error) {
       entry.outcome = handleOf(api, entry.request, line);
+    } else if (line.queue_full) {
+      entry.outcome = new QueueFull(line.error);
     } else if (tries.uncertain && entry.request.options?.id) {
       // A line has only the text of its error. The call for one job tells whether the job exists.
       entry.outcome = await enqueueOne(api, entry.request, envelope, tries).catch((error: unknown) => {

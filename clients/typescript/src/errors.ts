@@ -83,6 +83,11 @@ export class Unavailable extends KelpieError {
   override name = "Unavailable";
 }
 
+/** The queue is at its capacity. The job was not stored. */
+export class QueueFull extends Unavailable {
+  override name = "QueueFull";
+}
+
 /** The call may have taken effect. Repeat an enqueue with `key` as its `idempotencyKey`, or a start as its `id`. */
 export class OutcomeUnknown extends KelpieError {
   override name = "OutcomeUnknown";

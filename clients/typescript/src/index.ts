@@ -13,6 +13,7 @@ export {
   JobGone,
   KelpieError,
   OutcomeUnknown,
+  QueueFull,
   ResultNotKept,
   TimeoutError,
   TooLarge,

@@ -2,7 +2,7 @@
 // once. After a round of failures the caller pauses.
 
 import { sleep } from "./duration.js";
-import { type ApiError, errorOf, OutcomeUnknown, type Problem, Unavailable } from "./errors.js";
+import { type ApiError, errorOf, OutcomeUnknown, type Problem, QueueFull, Unavailable } from "./errors.js";
 import type { HttpResponse, Transport } from "./transport.js";
 
 /** How to reach the nodes. It is plain data, because a worker passes it to its thread. */
@@ -39,6 +39,8 @@ export class Tries {
   node = "";
   /** The last failure of each node. */
   readonly failures: Record<string, string> = {};
+  /** The last refusal that came from a node. */
+  problem: Problem | undefined;
   retryAfter = 0;
   /** No request begins after this time of performance.now(). */
   deadline = Number.POSITIVE_INFINITY;
@@ -90,6 +92,7 @@ export class Nodes {
       await tries.pause(call.signal);
       if (performance.now() + 1 >= tries.deadline) break;
     }
+    if (!tries.uncertain && tries.problem?.type === "/problems/queue-full") throw new QueueFull(tries.problem.detail);
     if (!tries.uncertain || call.method === "GET") throw new Unavailable(`no node is available: ${tries.describe()}`);
     throw new OutcomeUnknown(`the call may have taken effect: ${tries.describe()}`, call.headers?.["idempotency-key"]);
   }
@@ -147,6 +150,7 @@ export class Nodes {
       throw errorOf(problem);
     }
     tries.uncertain ||= status < 300 || (status >= 500 && !(type && status === 503));
+    if (type) tries.problem = problem;
     if (type === "/problems/unavailable") this.redisAwayAt = performance.now();
     tries.retryAfter = Math.min(Math.max(tries.retryAfter, Number(response.retryAfter) * 1000 || 0), longestRetryAfter);
     tries.failures[node] = problem.detail;

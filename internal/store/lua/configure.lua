@@ -56,6 +56,9 @@ if name == '' then
     if fields[i + 1] == '' then call('HDEL', meta, fields[i]) else call('HSET', meta, fields[i], fields[i + 1]) end
   end
   if effective.limit then limit = effective.limit ~= '0' and effective.limit end
+  if effective.capacity and logged ~= '1' then -- push.lua looks for a capacity only if the field log exists
+    if effective.capacity == '0' then call('HDEL', meta, 'log') else call('HSET', meta, 'log', '0') end
+  end
   if entry and effective.limit then note(entry, 'limit', effective.limit) end
   if entry and effective.capacity then note(entry, 'capacity', effective.capacity) end
   if effective.rate or effective.group_active or effective.group_rate then

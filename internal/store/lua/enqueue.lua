@@ -6,11 +6,12 @@
 -- ARGV  1 client  2 turn  3 age_ms (Redis time of the client's last answer before the turn was first sent)
 --       then 2 per item: id  payload; before the first one, and where it changes, '' and what holds for those that follow:
 --       '<class> <delay_ms> <at_ms or nothing> <version kind max priority>', a newline, options (' c' first if ids were chosen)
+--       With '!' before the class the jobs were accepted earlier, and the capacity does not refuse them.
 --       A unique job has the option ' o', and its payload begins with its option ' u' and a newline.
 --       With the key relayed, each id is followed by a space and the uuid of its row.
 -- REPLY OK ms outcomes, one letter per item: O stored, E the id exists, C its job was cancelled or removed, D the key is
 --       held, L the same and it is too late to await that job, R it replaced the content of the job that holds the key,
---       P its row was relayed before;
+--       P its row was relayed before, F the queue is full;
 --       then ' <id>' of that job for each D, L and R | STALE ms | OLD ms | RETIRED ms (the queue was removed: nothing is
 --       stored, the client brings it back with restore and sends the items with another turn)
 -- AGAIN the outcomes of the first time
@@ -18,7 +19,8 @@
 --       is full it refuses this one, and nothing is stored.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
-local enqueued, paused, limit, logged, retired = unpack(call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired'))
+local enqueued, paused, limit, logged, retired, capacity =
+  unpack(call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired', 'capacity'))
 if retired then return {'RETIRED', int(ms)} end
 call('HLEN', minutes)
 local entry, stamp, grouped = opened(logged), int(ms), false
@@ -26,7 +28,7 @@ local entry, stamp, grouped = opened(logged), int(ms), false
 -- terms returns class, due time, the due time as text if one was given, header, whether the
 -- ids were chosen, and the attempts for the log. times replaces the two times of the header.
 local function terms(text, times)
-  local class_, delay_ms, at_ms, head, tail = match(text, '^(%d) (%S+) (%S*) ([^\n]*)\n(.*)$')
+  local class_, delay_ms, at_ms, head, tail = match(text, '^!?(%d) (%S+) (%S*) ([^\n]*)\n(.*)$')
   local due, given = ms, false
   grouped = grouped or tail ~= '' and string.find(tail, ' g', 1, true)
   if at_ms ~= '' or delay_ms ~= '0' then
@@ -39,12 +41,15 @@ end
 
 local first = call('ZRANGE', delayed, '0', '0', 'WITHSCORES')
 local running = call('HLEN', active)
-call('HLEN', jobs) call('ZCARD', waiting) call('LLEN', fifo) call('SCARD', gaps) call('ZCARD', dead) call('ZCARD', completed)
-call('ZCARD', cancelled)
+local waiting_jobs = call('ZCARD', waiting) + call('LLEN', fifo) - call('SCARD', gaps)
+local room = capacity and capacity - running - waiting_jobs - call('ZCARD', delayed) or math.huge
+local stored, rejected = 0, 0
+call('HLEN', jobs) call('ZCARD', dead) call('ZCARD', completed) call('ZCARD', cancelled)
 local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke)
 
--- Rows of an outbox. Each gets a receipt for 30 days, whatever its outcome is. repeats has those
--- that have one already, or whose job exists, by their index in ARGV.
+-- Rows of an outbox. Each gets a receipt for 30 days, unless its outcome is F. repeats has those
+-- that have one already, or whose job exists, by their index in ARGV. All rows behind the first F
+-- get F too, so that none overtakes it.
 local receipts, repeats
 if relayed then
   receipts, repeats = {}, {}
@@ -90,7 +95,7 @@ local function duplicate(i, text)
   if not owner then owner, place, timed = keyholder(owners[hashes[i]]) end
   if not owner then return end
   if policy ~= 'n' and place == active and not timed then
-    changes[#changes + 1] = {id = owner, supersede = true}
+    if stored < room then changes[#changes + 1] = {id = owner, supersede = true} end
     return
   end
   local waits = place and place ~= active
@@ -118,11 +123,12 @@ end
 
 local earliest = first[2] and due_and_class(first[2]) or math.huge
 local seen, outcomes, bodies, ready, classes, dues, again = {}, {}, {}, {}, {}, {}, {}
-local stored, earlier = 0, false
+local earlier = false
 local text, class_, due, given, header, given_ids, attempts_
 for i = 4, #ARGV, 2 do
   local id, hash = ARGV[i], unique and hashes[i]
-  local outcome = repeats and repeats[i] and 'P' or hash and (added[hash] or owners[hash]) and duplicate(i, text)
+  local outcome = repeats and (rejected > 0 and 'F' or repeats[i] and 'P')
+    or hash and (added[hash] or owners[hash]) and duplicate(i, text)
   if id == '' then
     text = ARGV[i + 1]
     class_, due, given, header, given_ids, attempts_ = terms(text)
@@ -137,6 +143,11 @@ for i = 4, #ARGV, 2 do
     local optional = redis.pcall -- a user who only enqueues may lack the right
     outcomes[#outcomes + 1] = type(optional('ZSCORE', cancelled, id)) == 'string' and 'C' or 'E'
     if entry then note(entry, 'exists', id) end
+  elseif stored >= room and string.sub(text, 1, 1) ~= '!' then
+    if relayed then receipts = {unpack(receipts, 1, 2 * #outcomes)} end
+    rejected = rejected + 1
+    outcomes[#outcomes + 1] = 'F'
+    if entry then note(entry, 'full', id) end
   else
     stored = stored + 1
     outcomes[#outcomes + 1] = 'O'
@@ -242,6 +253,10 @@ if grouped then call('HSET', meta, 'grouped', '1') end
 if stored > 0 then
   call('HSET', meta, 'enqueued', int((enqueued or 0) + stored))
   call('HINCRBY', minutes, int(floor(ms / 60000)) .. ' enqueued', int(stored))
+end
+if rejected > 0 then
+  call('HINCRBY', meta, 'refused', int(rejected))
+  call('HSET', meta, 'refused_at', stamp)
 end
 if not woken then ring(paused, limit, running) end
 if earlier and poked == 0 then call('LPUSH', poke, '1') end

@@ -1,6 +1,7 @@
 -- push: one new job with a generated id -> waiting or delayed. It is the short path of enqueue
 -- KEYS  1 jobs HASH  2 fifo LIST  3 senders HASH  4 meta HASH  5 minutes HASH  6 wake LIST
 --       optional, for a limit, the log, a group, a priority or a due time: 7 active HASH  8 log LIST  9 waiting ZSET  10 delayed ZSET  11 poke LIST
+--       and for a capacity: 12 gaps SET
 -- ARGV  1 client  2 before (its value in senders, as it knows it)  3 after (its next value)
 --       4 last_second (of the minute of the client's last answer)  5 counter (the field of that minute in minutes)
 --       6 id  7 head  8 tail (the body before and behind the time)
@@ -26,23 +27,26 @@ if delay_ms then
   tail = ' d' .. due .. tail
   if tonumber(due) > ms then place = delayed end
 end
-local logged, retired, paused, limit, signal
+local logged, retired, paused, limit, capacity, signal
 if place == delayed then
   local first = call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
-  logged, retired = unpack(call('HMGET', meta, 'log', 'retired'))
+  logged, retired, capacity = unpack(call('HMGET', meta, 'log', 'retired', 'capacity'))
   signal = (not first or tonumber(due) < math.floor(first)) and call('LLEN', poke) == 0
 elseif (place == fifo and call('LLEN', fifo) or call('ZCARD', waiting)) == 0 then
-  logged, retired, paused, limit = unpack(call('HMGET', meta, 'log', 'retired', 'paused', 'limit'))
+  logged, retired, paused, limit, capacity = unpack(call('HMGET', meta, 'log', 'retired', 'paused', 'limit', 'capacity'))
   signal = not paused and call('LLEN', wake) == 0 and not (limit and active and call('HLEN', active) >= tonumber(limit))
-elseif place == fifo then
+elseif place == fifo then -- a queue with a capacity always has the field log; HMGET would cost 5 % of the call
   logged = call('HGET', meta, 'log')
+  capacity = logged and call('HGET', meta, 'capacity')
 else -- the jobs that wait in a grouped queue may all be throttled
   local grouped
-  logged, grouped, paused = unpack(call('HMGET', meta, 'log', 'grouped', 'paused'))
+  logged, grouped, paused, capacity = unpack(call('HMGET', meta, 'log', 'grouped', 'paused', 'capacity'))
   signal = grouped and not paused and call('LLEN', wake) == 0
 end
 if retired then return 0 end
-if (logged or limit) and not log then return -1 end
+if (logged or limit) and not log or capacity and not gaps then return -1 end
+if capacity and call('ZCARD', waiting) + call('LLEN', fifo) - call('SCARD', gaps) + call('ZCARD', delayed) + call('HLEN', active)
+  >= tonumber(capacity) then return 0 end
 if logged == '1' then call('LLEN', log) end
 call('HSET', jobs, id, head .. now[1] .. milli .. tail)
 if place == fifo then

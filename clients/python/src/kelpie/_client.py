@@ -21,6 +21,7 @@ from ._errors import (
     KelpieError,
     NotFound,
     OutcomeUnknown,
+    QueueFull,
     TooLarge,
     Unavailable,
 )
@@ -89,7 +90,7 @@ class Client:
             return self.transport.call(send, deadline, failures)
         except NodeFailure as last:
             if not _applied(failures):
-                raise Unavailable(f"no node accepted the call: {last}") from None
+                raise _refusal(failures) from None
             hint = f"; a repeat with {key_name}={key!r} is safe" if key else ""
             raise OutcomeUnknown(f"the call may have been applied: {last}{hint}", key) from None
 
@@ -142,7 +143,7 @@ class Client:
             if "stored" not in totals or "error" in totals or len(lines) != len(jobs):
                 cause = totals.get("error", "the answer was cut")
                 raise NodeFailure(f"{node.address}: {cause}", applied=True)
-            return [APIError(line["error"]) if "error" in line else line for line in lines]
+            return [_outcome(line) for line in lines]
 
         try:
             outcomes = self._call(send, failures, key)
@@ -155,10 +156,10 @@ class Client:
             # Nodes ignore the key for a job with an id, and a line has no type of error. A call
             # for the job alone tells whether it exists.
             for n, job in enumerate(jobs):
-                if job.id and isinstance(outcomes[n], KelpieError):
+                if job.id and isinstance(outcomes[n], APIError):
                     try:
                         outcomes[n] = self.enqueue(job, is_repeat=True)
-                    except APIError as error:
+                    except (APIError, QueueFull) as error:
                         outcomes[n] = error
         return outcomes
 
@@ -292,6 +293,21 @@ def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
         batch.append(job)
     if batch:
         yield batch
+
+
+def _refusal(failures: Sequence[NodeFailure]) -> Unavailable:
+    """Return the error of a call that no node has applied. The last answer of a node counts."""
+    answers = [failure for failure in failures if failure.problem]
+    if answers and answers[-1].problem == "/problems/queue-full":
+        return QueueFull(str(answers[-1]))
+    return Unavailable(f"no node accepted the call: {failures[-1]}")
+
+
+def _outcome(line: Record) -> Record | KelpieError:
+    """Read the answer for one of many jobs."""
+    if "error" not in line:
+        return line
+    return QueueFull(line["error"]) if line.get("queue_full") else APIError(line["error"])
 
 
 def _applied(failures: list[NodeFailure]) -> bool:

@@ -16,6 +16,10 @@ class Unavailable(KelpieError):
     """No node accepted the call in time. Nothing was changed."""
 
 
+class QueueFull(Unavailable):
+    """The queue is at its capacity. The job was not stored."""
+
+
 class OutcomeUnknown(KelpieError):
     """A node may have applied the call.
 

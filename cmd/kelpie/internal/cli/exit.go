@@ -29,8 +29,8 @@ const (
 const ExitHelp = `Exit codes:
   0    success; also if the reader of a list closes the pipe
   1    failed, or done in part; stderr names what failed. Also if Redis refuses writes
-       (a replica, out of memory, MISCONF), if a key has the wrong type, and if it is
-       unknown whether a command was applied (the message says so)
+       (a replica, out of memory, MISCONF), if a queue is full, if a key has the wrong
+       type, and if it is unknown whether a command was applied (the message says so)
   2    the command line is wrong: unknown command or flag, or an invalid value
   3    a chaos run without a clear result
   65   the input is bad: no valid line of JSONL, or a payload over the limit

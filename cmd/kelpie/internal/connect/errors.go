@@ -47,6 +47,8 @@ func (s *Connection) Explain(err error) error {
 	case errors.Is(err, queue.ErrFull):
 		return cli.Errorf(cli.ExitFailed, "nothing was written; raise maxmemory, wait until the nodes have run more jobs, or remove jobs",
 			"Redis at %s is out of memory: %s", at, RedisMessage(err))
+	case errors.Is(err, queue.ErrQueueFull):
+		return queueFull(err)
 	case errors.Is(err, queue.ErrWrongType):
 		return cli.WithHint("another program writes under this prefix; \"kelpie doctor\" says what to do", err)
 	case errors.Is(err, store.ErrShards):
@@ -55,6 +57,16 @@ func (s *Connection) Explain(err error) error {
 		return cli.Errorf(cli.ExitConfig, "begin the address with redis+cluster://, or rediss+cluster:// for TLS", "Redis at %s runs in cluster mode", at)
 	}
 	return err
+}
+
+// queueFull names the queue, but not the job: the refused jobs of a file then share one line.
+func queueFull(err error) error {
+	op, ok := errors.AsType[*queue.OpError](err)
+	if !ok {
+		return err
+	}
+	hint := "try again when jobs have ended, or raise the capacity: kelpie queues limit " + op.Queue + " --capacity N"
+	return cli.Errorf(cli.ExitFailed, hint, "queue %s is full", op.Queue)
 }
 
 // explainAway keeps the names of the queues that are missing.

@@ -43,7 +43,7 @@ func checkOutbox(ctx context.Context, o outboxcmd.Outbox) (all []finding) {
 		return append(all, errorFinding(o.Explain(err)))
 	}
 	if oldest := time.Duration(s.OldestMS) * time.Millisecond; oldest >= overview.OutboxAfter {
-		all = append(all, warn("start a node with this outbox, or look at its log", "%s has %s, and the oldest has waited for %s",
+		all = append(all, warn("start a node with this outbox, or look at its log; rows also wait while their queue is full", "%s has %s, and the oldest has waited for %s",
 			o.Name, cli.Plural(int(s.Pending), "pending row", "pending rows"), cli.RoughDuration(oldest)))
 	}
 	if s.Bad > 0 {

@@ -30,7 +30,7 @@ type fileEnqueue struct {
 	stored, bad int         // jobs
 	last        input.Place // of the last job that was handled
 	notes       notes
-	fault       error // of Redis
+	fault       error // of Redis, or a full queue
 }
 
 // run returns when the input ends, Redis or stdout fails, or ctx ends. Its goroutine can be
@@ -109,7 +109,7 @@ func (b *fileEnqueue) report(it input.Item, res queue.Result, groups *faults) {
 	if err != nil {
 		b.bad++
 		groups.add(it.Place, err.Error())
-		line.Error = err.Error()
+		line.Error, line.QueueFull = err.Error(), errors.Is(res.Err, queue.ErrQueueFull)
 	} else {
 		b.stored++
 		if line.Duplicate && b.warns {

@@ -91,6 +91,7 @@ func newStatus() *cobra.Command {
 		Short: "Show the pending and the bad rows of outboxes",
 		Long: `Show how many rows wait for a relay, how long the oldest has waited, and the errors of the
 first bad rows. A bad row makes no job: correct it and set its error to NULL, or delete it.
+Rows for a full queue stay pending; "kelpie top" names that queue.
 
 The databases are those of --outbox, else of KELPIE_OUTBOX, else of the configuration file.
 

@@ -1,6 +1,7 @@
 package outboxtest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -74,6 +75,34 @@ func rowsWaitWhileRedisIsFull(f *fixture) {
 	f.want(1, 1)
 	f.flush()
 	f.want(0, 2)
+}
+
+func rowsWaitWhileTheirQueueIsFull(f *fixture) {
+	ids := f.commit(job("", queue.JobOptions{Unique: "a"}))
+	f.flush()
+	f.ok(f.client.LimitCapacity(f.ctx, queue.DefaultQueue, 2))
+	ids = append(ids, f.commit(job(""), job(""), job(""))...)
+	f.commit(job("newer", queue.JobOptions{Unique: "a", OnDuplicate: queue.DuplicateReplace})) // it needs no room, but must not overtake
+	if err := f.try(); !errors.Is(err, queue.ErrQueueFull) {
+		f.Fatalf("got %v, want ErrQueueFull", err)
+	}
+	f.want(3, 2)
+	info := f.relay.Info()
+	f.equal("the report of the relay", fmt.Sprint(info.FullQueue, info.Error, info.Errors), fmt.Sprint(queue.DefaultQueue, "", int64(0)))
+
+	f.commit(job("", queue.JobOptions{Queue: "other"}))
+	ctx, stop := context.WithCancel(f.ctx)
+	ran := make(chan error, 1)
+	go func() { ran <- f.relay.Run(ctx) }()
+	redistest.Eventually(f, "the row of another queue is relayed", func() bool { return f.status().Pending == 3 })
+	stop()
+	f.ok(<-ran)
+
+	f.ok(f.client.LimitCapacity(f.ctx, queue.DefaultQueue, 4))
+	f.flush()
+	f.equal("the waiting jobs", fmt.Sprint(f.waiting(queue.DefaultQueue)), fmt.Sprint(ids))
+	f.equal("the payload", string(f.record(ids[0]).Payload), "newer")
+	f.equal("the full queue", f.relay.Info().FullQueue, "")
 }
 
 func aRowStaysIfItsOutcomeIsUnknown(f *fixture) {

@@ -30,6 +30,8 @@ var bugs = []bug{
 		"row.Done = row.Done || queue.IsUnknown(s.err)"},
 	{"no receipt for a refused unique job", "refused-unique", "relay.go", "o.Name, o.Poll = ",
 		"dropRefusedReceipts()"},
+	{"a receipt for a row of a full queue", "queue-full", "relay.go", "o.Name, o.Poll = ",
+		"keepAllReceipts()"},
 	{"age taken after the read", "paused-relay", "pass.go", "go r.send(",
 		"q.readAt, _ = r.client.Store().ClockOf(name).Recent()"},
 	{"a bad row blocks", "many-bad-rows", "pass.go", "bad[why.Error()] = ",
@@ -52,6 +54,12 @@ import (
 )
 
 var planted, lastSeq = os.Getenv("KELPIE_TEST_BUG"), int64(0)
+
+var keepAllReceipts = sync.OnceFunc(func() {
+	s := store.EnqueueScript
+	s.Text = strings.Replace(s.Text, "if relayed then receipts = {unpack(", "if false then receipts = {unpack(", 1)
+	s.Lua = redis.NewScript(s.Text)
+})
 
 var dropRefusedReceipts = sync.OnceFunc(func() {
 	const line = "local all = table.concat(outcomes)"

@@ -38,6 +38,7 @@ var suite = map[string]func(*fixture){
 	"failing-queue":  aFailingQueueBlocksNoOther,
 	"redis-away":     rowsWaitWhileRedisIsAway,
 	"redis-full":     rowsWaitWhileRedisIsFull,
+	"queue-full":     rowsWaitWhileTheirQueueIsFull,
 	"lost-command":   aRowStaysIfItsOutcomeIsUnknown,
 	"failed-delete":  aRowThatIsReadAgainMakesNoJob,
 	"refused-unique": aRefusedUniqueJobHasAReceipt,

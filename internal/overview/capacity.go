@@ -1,0 +1,50 @@
+package overview
+
+import (
+	"fmt"
+	"time"
+)
+
+// refusedWithin is how long a refusal keeps a queue among the problems. Under load a full queue is
+// often a few jobs below its capacity.
+const refusedWithin = time.Minute
+
+const memoryDetail = "A full Redis takes no new jobs."
+
+// AdviceFull says what to do about a queue that is at its capacity.
+func AdviceFull(name string) string {
+	return "add workers, slow its producers down, or raise the capacity: kelpie queues limit " + name + " --capacity N"
+}
+
+// open counts the jobs that a capacity limits.
+func (q *Queue) open() int64 { return q.Waiting + q.Delayed + q.Active }
+
+func (s *Snapshot) full(q *Queue) *Problem {
+	refuses := s.At.Sub(q.RefusedAt.Add(-q.Ahead)) < refusedWithin && 2*q.open() >= q.Capacity
+	if q.Capacity == 0 || q.open() < q.Capacity && !refuses {
+		return nil
+	}
+	p := &Problem{
+		Rule: RuleFull, Action: ActionQueue, Jobs: q.open(), Advice: AdviceFull(q.Name), Title: "Queue " + q.Name + " is full.",
+		Detail: fmt.Sprintf("It has %s, and its capacity is %s.", count(q.open(), "open job"), digits(q.Capacity)),
+	}
+	if q.Totals.Refused > 0 {
+		p.Detail += " It has refused " + count(q.Totals.Refused, "job") + " so far."
+	}
+	return p
+}
+
+// explainMemory names the queue with the most open jobs in a problem of RuleMemory.
+func (s *Snapshot) explainMemory(p *Problem) {
+	p.Detail, p.Advice = memoryDetail, AdviceMemory
+	largest := &Queue{}
+	for _, q := range s.Queues {
+		if q.open() > largest.open() {
+			largest = q
+		}
+	}
+	if largest.open() > 0 {
+		p.Detail += fmt.Sprintf(" The largest queue is %s, with %s.", largest.Name, count(largest.open(), "open job"))
+		p.Advice += "; to stop its growth: kelpie queues limit " + largest.Name + " --capacity N"
+	}
+}
