@@ -258,6 +258,7 @@ var (
 	memoryFull   = desc("redis_full", "1 while Redis refuses writes, since its memory is full.")
 	queueJobs    = desc("queue_jobs", "Jobs in Redis by queue and state.", "queue", "state")
 	queueAge     = desc("queue_oldest_waiting_seconds", "How long the oldest waiting job has waited, without throttled jobs.", "queue")
+	throttledAge = desc("queue_oldest_throttled_seconds", "How long the oldest throttled job has waited.", "queue")
 	throttledNum = desc("queue_throttled_jobs", "Waiting jobs that their group or the rate of the queue holds back.", "queue")
 	blockedNum   = desc("queue_blocked_groups", "Groups that wait for a dead job, because their order is strict.", "queue")
 	queuePaused  = desc("queue_paused", "1 if the queue is paused.", "queue")
@@ -272,7 +273,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledNum, blockedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledAge, throttledNum, blockedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
 		ch <- d
 	}
 }
@@ -333,6 +334,7 @@ func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 		s.gauge(queueJobs, float64(n), q.Name, string(state))
 	}
 	s.gauge(queueAge, q.OldestWaiting.Seconds(), q.Name)
+	s.gauge(throttledAge, q.OldestThrottled.Seconds(), q.Name)
 	s.gauge(throttledNum, float64(q.Throttled), q.Name)
 	s.gauge(blockedNum, float64(q.BlockedGroups), q.Name)
 	s.gauge(queuePaused, boolean(q.Paused), q.Name)
@@ -341,7 +343,7 @@ func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 	for move, n := range map[string]int64{
 		"enqueued": t.Enqueued, "completed": t.Completed, "failed": t.Failed, "retried": t.Retried, "stalled": t.Stalled,
 		"dead": t.Dead, "cancelled": t.Cancelled, "expired": t.Expired, "removed": t.Removed, "stale": t.Stale, "promoted": t.Promoted, "revived": t.Revived,
-		"dropped": t.Dropped, "orphans": t.Orphans, "strays": t.Strays, "claimed": t.Claimed, "refused": t.Refused,
+		"dropped": t.Dropped, "dropped_young": t.DroppedYoung, "orphans": t.Orphans, "strays": t.Strays, "claimed": t.Claimed, "refused": t.Refused,
 	} {
 		s.counter(queueMoves, n, q.Name, move)
 		if deprecated {

@@ -118,14 +118,6 @@ func (c *Client) RemoveAll(ctx context.Context, queue string, s State, f Filter,
 	return c.bulk(ctx, bulk{"remove", queue, s, f, allowed, "WDAXCK", act})
 }
 
-// RetryAll moves the dead jobs that match a filter back to waiting and gives them all
-// their attempts again. It works in steps like CancelAll. A job that dies again in the
-// meantime is not retried twice.
-func (c *Client) RetryAll(ctx context.Context, queue string, f Filter) iter.Seq2[Progress, error] {
-	act := func(ctx context.Context, ids []string) (string, error) { return c.sendRetry(ctx, queue, ids) }
-	return c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", act})
-}
-
 // bulk describes an operation on many jobs.
 type bulk struct {
 	op, queue string

@@ -23,6 +23,7 @@ func TestExactlyTheNewestDeadStay(t *testing.T) {
 					want += fmt.Sprint(id, " ")
 				}
 			}
+			s.pass(week)
 			_, err := s.c.store.RunAsSweeper(s.ctx, store.TrimScript, q, []any{epoch, most, "0", "0", "0"})
 			s.ok(err)
 			got := ""

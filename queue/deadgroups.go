@@ -17,7 +17,7 @@ import (
 
 const (
 	listedGroups = 200     // that DeadGroups returns
-	maxCauses    = 100_000 // counted per queue; equals the number of dead jobs that a queue keeps
+	maxCauses    = 100_000 // counted per queue; it bounds the memory
 	maxCauseText = 200     // bytes
 )
 

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"time"
@@ -153,9 +155,12 @@ func (m *groupModel) kill() {
 
 func (m *groupModel) revive() {
 	m.fetch(m.nodes[1], store.Fetch{}) // a head stays one until an exchange has seen it dead
+	spread := map[time.Duration]context.Context{0: m.ctx, time.Second: store.WithSpread(m.ctx, store.NewSpread(time.Second, 2))}
 	for _, j := range m.in(nil, Dead) {
-		if err := m.c.Retry(m.ctx, q, []string{j.id})[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
+		o := RetryOptions{Over: oneOf(m, 0, time.Second), Priority: oneOf(m, nil, nil, Priority(1), Priority(8))}
+		if err := m.c.RetryWith(spread[o.Over], q, []string{j.id}, o)[0].Err; !errors.Is(err, ErrDuplicate) && !errors.Is(err, ErrWrongState) {
 			m.ok(err)
+			j.priority = *cmp.Or(o.Priority, &j.priority)
 		}
 	}
 	m.follow(nil)
@@ -193,9 +198,16 @@ func (m *groupModel) clean() {
 		m.purge(oneOf(m, Waiting, Delayed, Dead))
 		return
 	}
+	m.fetch(m.nodes[1], store.Fetch{}) // a head stays one until an exchange has seen it dead
 	m.dropDead(m.term, 0)
 	m.needCheck = true
-	m.follow(nil)
+	m.follow(func(j *groupedJob, _ store.LogMove) {
+		obey(m.mode == modeMixed || j.group.head != j, "order: the head %v is dropped", j)
+	})
+	for _, j := range m.in(nil, Dead) {
+		obey(m.mode == modeMixed || j.group.head == j, "limit: %v is not dropped", j)
+	}
+	m.wait(time.Millisecond) // later deaths come behind the heads that were passed
 }
 
 func (m *groupModel) purge(s State) {

@@ -171,6 +171,9 @@ func TestThrottledJobsAreCountedAndAreNotOld(t *testing.T) {
 		if info := s.queueInfo(); info.Waiting != 6 || info.Throttled != 6 || info.BlockedGroups != 1 || info.PausedGroups != 1 {
 			t.Errorf("%+v, want 6 throttled jobs, a blocked group and a paused one", info)
 		}
+		if got := s.queueInfo().OldestThrottled; got != time.Minute {
+			t.Errorf("the oldest throttled job has waited for %v, want a minute", got)
+		}
 		s.ok(s.c.Groups(q).Resume(s.ctx, "held"))
 		s.exchange(n, store.Fetch{})
 		s.pass(5 * time.Second)

@@ -75,3 +75,8 @@ func (a *machine) capacity(t *rapid.T) {
 		a.s.ok(a.s.rdb.HSet(a.s.ctx, a.s.key("meta"), "capacity", a.m.capacity).Err())
 	}
 }
+
+func (a *machine) limitDead(t *rapid.T) {
+	a.m.deadLimit = pick(t, "limit", 1, 2)
+	a.s.ok(a.s.rdb.HSet(a.s.ctx, a.s.key("meta"), "dead_limit", a.m.deadLimit).Err())
+}

@@ -57,6 +57,7 @@ func (a *machine) actions() map[string]func(*rapid.T) {
 		"promote":    a.promote,
 		"raise":      a.raise,
 		"trim":       a.trim,
+		"limitDead":  a.limitDead,
 		"repair":     a.repair,
 		"beat":       a.beat,
 		"condemn":    a.condemn,
@@ -201,10 +202,11 @@ func (a *machine) revive(t *rapid.T) {
 	if len(ids) == 0 {
 		t.Skip("nothing to revive")
 	}
-	a.s.c.Retry(a.s.ctx, q, ids)
+	o := RetryOptions{Over: pick(t, "over", 0, time.Millisecond, time.Minute), Priority: pick(t, "priority", nil, Priority(5), Priority(1))}
+	a.s.c.RetryWith(a.s.ctx, q, ids, o)
 	client := a.s.c.id
 	turn, age := a.command()
-	a.did(t, "revive", func() string { return join(a.m.revive(client, turn, age, ids)) })
+	a.did(t, "revive", func() string { return join(a.m.revive(client, turn, age, ids, o)) })
 }
 
 func (a *machine) exchange(t *rapid.T) { a.exchangeOf(t, a.name(t)) }
@@ -373,7 +375,7 @@ func (a *machine) copy(t *rapid.T) {
 
 func (a *machine) time(t *rapid.T) {
 	d := pick(t, "pass", time.Microsecond, time.Millisecond, 39*time.Millisecond, 101*time.Millisecond, time.Second, 5*time.Second,
-		time.Minute, 11*time.Minute, -time.Second)
+		time.Minute, 11*time.Minute, week, -time.Second)
 	a.s.pass(d)
 	a.m.us += d.Microseconds()
 }

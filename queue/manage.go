@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -46,70 +45,6 @@ func (c *Client) Reschedule(ctx context.Context, queue, id string, delay time.Du
 		}
 	}
 	return time.Time{}, store.Wrap("reschedule", o.Queue, id, err)
-}
-
-// RetryBatch is how many dead jobs Retry sends in one command.
-const RetryBatch = 100
-
-// Retry moves dead jobs back to waiting and gives them all their attempts again. It
-// returns a result for each job. ErrNoJob: the queue has no dead job with this id.
-// ErrDuplicate: a job that has not ended has its unique key. ErrWrongState: it has expired, or
-// a newer job has replaced it.
-func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result {
-	results := make([]Result, 0, len(ids))
-	err := CheckName("queue", queue)
-	if err == nil {
-		err = c.requireJobs(ctx, queue)
-	}
-	if err != nil {
-		for _, id := range ids {
-			results = append(results, Result{ID: id, Err: store.Wrap("revive", queue, id, err)})
-		}
-		return results
-	}
-	for rest := ids; len(rest) > 0; rest = ids[len(results):] {
-		results = append(results, c.retryBatch(ctx, queue, rest[:min(len(rest), RetryBatch)])...)
-	}
-	return results
-}
-
-// retryRefusals are the outcomes of revive.lua that leave a job dead.
-var retryRefusals = map[byte]error{
-	'D': ErrDuplicate,
-	'X': fmt.Errorf("%w: the job has expired", ErrWrongState),
-	'S': fmt.Errorf("%w: a newer job has replaced it", ErrWrongState),
-}
-
-// retryBatch may return results for the first ids only: large bodies take several steps.
-func (c *Client) retryBatch(ctx context.Context, queue string, ids []string) (results []Result) {
-	outcomes, err := c.sendRetry(ctx, queue, ids)
-	for i, id := range ids {
-		r := Result{ID: id}
-		switch {
-		case err != nil:
-			r.Err = store.Wrap("revive", queue, id, err)
-		case outcomes[i] == 'L':
-			return results
-		case retryRefusals[outcomes[i]] != nil:
-			r.Err = store.Wrap("revive", queue, id, retryRefusals[outcomes[i]])
-		case outcomes[i] != 'O':
-			r.Err = store.Wrap("revive", queue, id, ErrNoJob)
-		}
-		results = append(results, r)
-	}
-	return results
-}
-
-func (c *Client) sendRetry(ctx context.Context, queue string, ids []string) (string, error) {
-	m := &command{script: store.ReviveScript, items: len(ids), args: anys(ids)}
-	for _, id := range ids {
-		m.bytes += len(id)
-	}
-	outcomes, err := c.sender(queue).do(ctx, m)
-	if strings.Contains(outcomes, "O") {
-		c.store.ResumeFlows(ctx, ids)
-	}
-	return outcomes, err
 }
 
 // Cancel cancels a job. A waiting or delayed job ends at once, and Cancel returns

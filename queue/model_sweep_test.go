@@ -1,9 +1,12 @@
 package queue
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 // due lists what is due at ms, at most 100. The class is part of the score: the
@@ -110,6 +113,24 @@ func (m *model) trim(epoch int64) int {
 		if j := m.jobs[id]; (j.place == Completed || j.place == Cancelled) && j.score <= m.ms() {
 			delete(m.jobs, id)
 			n++
+		}
+	}
+	return n + m.dropDead()
+}
+
+// dropDead applies the limit of dead jobs on a Redis that has enough memory.
+func (m *model) dropDead() (n int) {
+	dead, limit := m.sorted(Dead), cmp.Or(m.deadLimit, store.MaxDead)
+	for ; len(dead)-n > limit; n++ {
+		j := m.jobs[dead[n]]
+		if m.ms()-j.score < week.Milliseconds() && len(dead)-n <= 10*limit {
+			break
+		}
+		if until := j.score + store.KeepIDFor.Milliseconds(); j.chosen && until > m.ms() {
+			j.to(Cancelled, until)
+			j.header, j.tried, j.retention = true, false, 0
+		} else {
+			delete(m.jobs, dead[n])
 		}
 	}
 	return n

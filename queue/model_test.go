@@ -28,6 +28,7 @@ type model struct {
 	line                         modelLine
 	paused                       bool
 	limit, capacity              int
+	deadLimit                    int // 0: the default
 	count                        map[string]int64
 }
 
@@ -268,13 +269,14 @@ func (m *model) reschedule(sender string, turn, age int64, id string, delay int6
 	return word, out
 }
 
-func (m *model) revive(sender string, turn, age int64, ids []string) (string, string) {
+func (m *model) revive(sender string, turn, age int64, ids []string, o RetryOptions) (string, string) {
 	word, out, fresh := m.turnOf(sender, turn, age)
 	if !fresh {
 		return word, out
 	}
+	offset := int64(0) // µs
 	for _, id := range ids {
-		j := m.jobs[id]
+		j, due := m.jobs[id], m.ms()+offset/1000
 		switch {
 		case j == nil || j.place != Dead:
 			out += "N"
@@ -282,13 +284,26 @@ func (m *model) revive(sender string, turn, age int64, ids []string) (string, st
 			out += "X"
 		case m.lives(m.owners[j.key]):
 			out += "D"
+		case j.expires > 0 && j.due+j.expires < due:
+			out += "E"
 		default:
 			out += "O"
-			m.toWaiting(id)
+			if o.Priority != nil {
+				j.class = 9 - *o.Priority
+			}
+			if o.Over > 0 {
+				j.to(Delayed, due)
+				offset += o.Over.Microseconds() / int64(len(ids))
+			} else {
+				m.toWaiting(id)
+			}
 			m.take(id)
 			j.spent, j.stalls, j.unserved = 0, 0, 0
 			m.count["revived"]++
 		}
+	}
+	if o.Over > 0 {
+		out += fmt.Sprint(" ", m.ms(), " ", offset)
 	}
 	m.senders[sender] = modelSender{turn, m.ms(), out}
 	return word, out

@@ -199,6 +199,7 @@ func TestTrimKeepsABoundedNumberOfDeadAndDropsTheOldest(t *testing.T) {
 			s.settle(n, s.one(n).Settle("n", Discard(errBroke)))
 			s.pass(time.Second)
 		}
+		s.pass(week)
 		if got := s.dropDead(epoch, 3); fmt.Sprint(got.List(3)) != fmt.Sprint(all[:2]) || got.Int(2) != 2 {
 			t.Errorf("dropped %v, forgot %d; want the two oldest", got.List(3), got.Int(2))
 		}
@@ -211,7 +212,7 @@ func TestTrimKeepsABoundedNumberOfDeadAndDropsTheOldest(t *testing.T) {
 	})
 }
 
-// dropDead trims with a lower bound on the dead than MaxDead.
+// dropDead trims with a lower default limit than MaxDead.
 func (s *space) dropDead(epoch int64, most int) store.Reply {
 	s.t.Helper()
 	r, err := s.c.store.RunAsSweeper(s.ctx, store.TrimScript, q, []any{epoch, most, "0", "0", "0"})

@@ -234,10 +234,15 @@ func (a *auditor) trimmed(q string, got store.Trimmed) {
 	c.trim = c.full || c.trims*keysPerTrim < got.UniqueKeys
 	a.s.count.forgotten.Add(int64(max(got.Forgotten-len(got.Dropped), 0)))
 	a.s.count.dropped.Add(int64(len(got.Dropped)))
-	if len(got.Dropped) > 0 {
-		a.s.o.Log.Warn().Str("queue", q).Int("jobs", len(got.Dropped)).Strs("ids", got.Dropped).
-			Msgf("dropped the %d oldest dead jobs of queue %s: it keeps %d", len(got.Dropped), q, store.MaxDead)
+	if len(got.Dropped) == 0 {
+		return
 	}
+	why := "it is above its limit, and they were dead for 7 days"
+	if got.Young > 0 {
+		why = "it is above ten times its limit, or Redis is short of memory"
+	}
+	a.s.o.Log.Warn().Str("queue", q).Int("jobs", len(got.Dropped)).Int("young", got.Young).Strs("ids", got.Dropped).
+		Msgf("dropped the %d oldest dead jobs of queue %s: %s", len(got.Dropped), q, why)
 }
 
 // countUnserved counts the waiting jobs in queues that no live node serves, and

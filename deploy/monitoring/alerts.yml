@@ -211,7 +211,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Queue {{ $labels.queue }} has too many dead jobs, so the oldest are deleted.
-          description: '"kelpie dead summary --queue {{ $labels.queue }}" shows why they died. Run them again with "kelpie dead retry", or make room with "kelpie dead purge".'
+          description: '"kelpie dead summary --queue {{ $labels.queue }}" shows why they died. Run them again with "kelpie dead retry", or make room with "kelpie dead purge". "kelpie top" says if some were younger than 7 days.'
 
       - alert: KelpieQueueWithoutNodes
         expr: max by (job) (kelpie_sweeper_unserved_jobs) > 0

@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -15,6 +17,8 @@ import (
 type JobAction struct {
 	Name   string        // in the audit log
 	States []queue.State // from which it takes jobs
+	Words  string        // its options, such as "over 2h0m0s, priority 1"
+	Over   time.Duration // for which a retry spreads the due times
 
 	one func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error)
 	all func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error]
@@ -22,27 +26,42 @@ type JobAction struct {
 
 // The actions on jobs. ForceRemove also takes active jobs from their handlers.
 var (
-	Retry = JobAction{
-		store.ActRetry, []queue.State{queue.Dead},
-		func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
-			return queue.Dead, c.Retry(ctx, q, []string{id})[0].Err
-		},
-		func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
-			return c.RetryAll(ctx, q, f)
-		},
+	Retry  = RetryWith(queue.RetryOptions{})
+	Cancel = JobAction{
+		Name: store.ActCancel, States: []queue.State{queue.Waiting, queue.Delayed, queue.Active},
+		one: (*queue.Client).Cancel, all: (*queue.Client).CancelAll,
 	}
-	Cancel      = JobAction{store.ActCancel, []queue.State{queue.Waiting, queue.Delayed, queue.Active}, (*queue.Client).Cancel, (*queue.Client).CancelAll}
 	Remove      = removal(false, queue.Waiting, queue.Delayed, queue.Completed, queue.Dead, queue.Cancelled)
 	ForceRemove = removal(true, queue.States...)
 )
 
+// RetryWith is Retry with options. A plan spreads the jobs of each queue over the whole duration.
+func RetryWith(o queue.RetryOptions) JobAction {
+	var words []string
+	if o.Over > 0 {
+		words = append(words, "over "+o.Over.String())
+	}
+	if o.Priority != nil {
+		words = append(words, "priority "+strconv.Itoa(*o.Priority))
+	}
+	return JobAction{
+		Name: store.ActRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over,
+		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+			return queue.Dead, c.RetryWith(ctx, q, []string{id}, o)[0].Err
+		},
+		all: func(c *queue.Client, ctx context.Context, q string, _ queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+			return c.RetryAllWith(ctx, q, f, o)
+		},
+	}
+}
+
 func removal(force bool, states ...queue.State) JobAction {
 	return JobAction{
-		store.ActRemove, states,
-		func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
+		Name: store.ActRemove, States: states,
+		one: func(c *queue.Client, ctx context.Context, q, id string) (queue.State, error) {
 			return c.Remove(ctx, q, id, force)
 		},
-		func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
+		all: func(c *queue.Client, ctx context.Context, q string, s queue.State, f queue.Filter) iter.Seq2[queue.Progress, error] {
 			return c.RemoveAll(ctx, q, s, f, force)
 		},
 	}
@@ -61,21 +80,25 @@ type Batch struct {
 	operator Operator
 	action   JobAction
 	entries  []store.Act
+	spread   *store.Spread
 }
 
 // Batch starts a batch. The caller ends it with Record, also after an error.
 func (o Operator) Batch(a JobAction) *Batch { return &Batch{operator: o, action: a} }
 
+// Expect says how many jobs the batch will get. A retry needs that to spread their due times.
+func (b *Batch) Expect(jobs int64) { b.spread = store.NewSpread(b.action.Over, jobs) }
+
 // ChangeJob is Operator.ChangeJob, but leaves the audit log to Record.
 func (b *Batch) ChangeJob(ctx context.Context, q, id string) (queue.State, error) {
-	state, err := b.action.one(b.operator.Client, ctx, q, id)
+	state, err := b.action.one(b.operator.Client, store.WithSpread(ctx, b.spread), q, id)
 	if err != nil {
 		return state, err
 	}
 	if i := slices.IndexFunc(b.entries, func(e store.Act) bool { return e.Queue == q }); i >= 0 {
 		b.entries[i].Target, b.entries[i].Count = "", b.entries[i].Count+1
 	} else {
-		b.entries = append(b.entries, store.Act{What: b.action.Name, Queue: q, Target: id, Count: 1})
+		b.entries = append(b.entries, store.Act{What: b.action.Name, Queue: q, Target: id, Count: 1, Detail: b.action.Words})
 	}
 	return state, nil
 }

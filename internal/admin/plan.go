@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -170,4 +171,6 @@ func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	}
 }
 
-func (p Plan) detail(where string) string { return strings.TrimSuffix(where+", "+p.Words, ", ") }
+func (p Plan) detail(where string) string {
+	return strings.Join(slices.DeleteFunc([]string{where, p.Action.Words, p.Words}, func(s string) bool { return s == "" }), ", ")
+}

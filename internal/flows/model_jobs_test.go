@@ -112,7 +112,7 @@ func (w *world) release(name string) bool {
 // operate revives, cancels or removes a job in its queue.
 func (w *world) operate() {
 	name := oneOf(w, modelQueues...)
-	script, args, ids := store.ReviveScript, []any{}, must(w.redis.ZRange(background, w.store.Key(name, "dead"), 0, -1).Result())
+	script, args, ids := store.ReviveScript, []any{"", 0, 0, 0}, must(w.redis.ZRange(background, w.store.Key(name, "dead"), 0, -1).Result())
 	if len(ids) == 0 || w.chance(25) {
 		script, args, ids = store.CancelScript, []any{""}, slices.Sorted(slices.Values(must(w.redis.HKeys(background, w.store.Key(name, "jobs")).Result())))
 		if w.chance(50) {

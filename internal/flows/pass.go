@@ -307,7 +307,7 @@ func (p *pass) removeJobs(ctx context.Context) (int, error) {
 			if _, err := pipe.Exec(ctx); err != nil || size.Val() == 0 { // a call would leave a key in a removed queue
 				return store.Wrap("remove", name, "", err)
 			}
-			return p.sender.remove(ctx, p.record, name, now.Val().UnixMilli(), split[name])
+			return p.sender.forget(ctx, p.record, name, now.Val().UnixMilli(), split[name])
 		}))
 	}
 	for _, j := range jobs {

@@ -126,6 +126,12 @@ func (s *sender) remove(ctx context.Context, r *record, queue string, age int64,
 	return s.each(ctx, store.RemoveScript, r, queue, age, []any{"", "0"}, jobs)
 }
 
+// forget is remove for the jobs of a deleted flow. It leaves a dead strict head: its group must not
+// go on before an operator has retried or removed that job.
+func (s *sender) forget(ctx context.Context, r *record, queue string, age int64, jobs []rules.Job) error {
+	return s.each(ctx, store.RemoveScript, r, queue, age, []any{"", "spare"}, jobs)
+}
+
 // each runs a script until it has handled all jobs: large ones take several calls.
 func (s *sender) each(ctx context.Context, script *store.Script, r *record, queue string, age int64, fixed []any, jobs []rules.Job) error {
 	for len(jobs) > 0 {

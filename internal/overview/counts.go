@@ -108,7 +108,7 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 	for i, q := range queues[:len(replies)] {
 		reply := replies.List(i)
 		q.QueueInfo, q.version, q.countedAt = parseCounts(q.Name, reply), reply.Str(0), now
-		q.oldestKind = reply.Str(10)
+		q.oldestKind, q.youngDrops = reply.Str(10), parseYoungDrops(parseHash(reply.List(1)))
 		q.Broken, q.Counting, q.changed = reply == nil, false, false
 	}
 	return err
@@ -119,5 +119,8 @@ func parseCounts(name string, r store.Reply) store.QueueInfo {
 	q.Waiting, q.Delayed, q.Active, q.Completed, q.Dead, q.Cancelled = r.Int(2), r.Int(3), r.Int(4), r.Int(5), r.Int(6), r.Int(7)
 	q.OldestWaiting, q.NextDue = time.Duration(max(r.Int(8), 0))*time.Millisecond, time.Duration(r.Int(9))*time.Millisecond
 	q.LastMinute, q.Throttled = store.Flow{In: r.Int(11), Out: r.Int(12)}, min(q.Throttled, q.Waiting)
+	if q.Throttled > 0 {
+		q.OldestThrottled = time.Duration(max(r.Int(13), 0)) * time.Millisecond
+	}
 	return q
 }

@@ -97,7 +97,7 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 		}
 		args = append(args, q.dead.lastID, ms, store.Flag(!q.dead.idsOnly))
 	}
-	replies, err := survey(ctx, r.store, "dead", behind, []string{"dead", "jobs", "tries"}, args...)
+	replies, err := survey(ctx, r.store, "dead", behind, []string{"dead", "jobs", "tries", "meta"}, args...)
 	for i, q := range behind[:len(replies)] {
 		if q.Away {
 			continue
@@ -107,7 +107,8 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 		if d.readAt = time.Now(); !d.partial {
 			d.readFor, d.earlier, d.idsOnly = q.deadVersion(), nil, false
 		}
-		if d.earlier == nil { // until then the old groups are closer to the truth
+		tooSoon := d.partial && len(d.jobs) > store.MaxDead && time.Since(d.groupedAt) < time.Second // grouping reads all jobs
+		if d.earlier == nil && !tooSoon {                                                            // until then the old groups are closer to the truth
 			r.group(q)
 		}
 	}
@@ -120,12 +121,14 @@ func (d *deadIndex) apply(r store.Reply) {
 	if d.causes == nil {
 		d.causes, d.crashes = map[string]*cause{}, map[deadKey]crash{}
 	}
-	switch gone := len(d.jobs) - start; {
+	switch gone, edge, heads := len(d.jobs)-start, r.List(2), int(r.Int(5)); {
 	case gone == 0:
-	case gone > 0 && start > 0 && d.jobs[gone].deadKey == keyAt(r.List(2), 0): // only the oldest are gone
+	case gone > 0 && start > heads && d.jobs[heads+gone].deadKey == keyAt(edge, len(edge)-2) &&
+		(heads == 0 || d.jobs[heads-1].deadKey == keyAt(edge, 0)): // only the oldest behind the heads are gone
+		copy(d.jobs[gone:], d.jobs[:heads])
 		d.jobs = d.jobs[gone:]
 	default:
-		if d.restart(); start > 0 {
+		if d.restart(size); start > 0 {
 			return
 		}
 	}
@@ -147,8 +150,8 @@ func (d *deadIndex) apply(r store.Reply) {
 	d.partial = len(d.jobs) < size
 }
 
-func (d *deadIndex) restart() {
-	if d.earlier == nil || len(d.earlier) > 2*store.MaxDead {
+func (d *deadIndex) restart(size int) {
+	if d.earlier == nil || len(d.earlier) > 2*max(size, store.MaxDead) {
 		d.earlier = make(map[deadKey]*cause, len(d.jobs))
 	}
 	for _, job := range d.jobs {

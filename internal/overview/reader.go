@@ -186,6 +186,9 @@ func (r *reader) snapshot(err error) *Snapshot {
 		if q.OldestWaiting > 0 && !state.changed {
 			q.OldestWaiting += max(r.polledAt.Sub(state.countedAt), 0)
 		}
+		if q.OldestThrottled > 0 && !state.changed {
+			q.OldestThrottled += max(r.polledAt.Sub(state.countedAt), 0)
+		}
 		s.Counting.History = s.Counting.History || state.historyUntil.IsZero() && !q.Away
 		s.Queues = append(s.Queues, &q)
 	}

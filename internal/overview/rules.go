@@ -40,10 +40,10 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
-	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died",
+	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
 	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full",
 }
 
@@ -66,7 +66,7 @@ func (s *Snapshot) judge(f facts) {
 			continue
 		}
 		reason := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)) // one for the whole queue is enough
-		for _, p := range []*Problem{reason, s.full(q), blocked(q), s.pausedGroups(q)} {
+		for _, p := range []*Problem{reason, s.dropped(q), s.full(q), blocked(q), s.pausedGroups(q)} {
 			if p != nil {
 				p.Queue = q.Name
 				all = append(all, *p)
@@ -259,6 +259,8 @@ func redisProblems(info map[string]string) (all []Problem) {
 
 func backlog(q *Queue) string {
 	switch {
+	case q.OldestThrottled >= time.Second && q.OldestWaiting < time.Second:
+		return fmt.Sprintf("It has %s. The oldest throttled one has waited for %s.", count(q.Waiting, "waiting job"), span(q.OldestThrottled))
 	case q.Throttled > 0 && q.OldestWaiting < time.Second:
 		return "It has " + count(q.Waiting, "waiting job") + "."
 	case q.Throttled > 0:

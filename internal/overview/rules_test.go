@@ -101,7 +101,11 @@ var ruleCases = map[string]struct {
 	"long waits, no growth": {func(s *scene) { s.q.OldestWaiting = time.Hour }, "", ""},
 	"catching up":           {func(s *scene) { s.fallBehind(); s.q.LastMinute.Out = 50 }, "", ""},
 
-	"throttled jobs pile up":    {func(s *scene) { s.fallBehind(); s.q.Throttled, s.q.OldestWaiting = 5, 0 }, "", ""},
+	"throttled jobs pile up": {func(s *scene) { s.fallBehind(); s.q.Throttled, s.q.OldestWaiting = 5, 0 }, "", ""},
+	"an old backlog under a rate": {func(s *scene) {
+		s.fallBehind()
+		s.q.Throttled, s.q.OldestWaiting, s.q.OldestThrottled = 5, 0, time.Hour
+	}, "", ""},
 	"behind, some throttled":    {func(s *scene) { s.fallBehind(); s.q.History.Hour.Slots[58].Enqueued, s.q.Throttled = 30, 2 }, "behind:mail", "behind. It has 5 waiting jobs. The oldest one that"},
 	"behind, one busy group":    {func(s *scene) { s.hog("big", 18) }, "behind:mail", "big has 90 % of the active jobs. if other groups wait: kelpie queues limit mail --group-active N"},
 	"behind, several groups":    {func(s *scene) { s.hog("big", 17) }, "behind:mail", "1 node. add nodes"},
@@ -156,6 +160,7 @@ var ruleCases = map[string]struct {
 	"a node restarts":     {func(s *scene) { s.lose(4 * time.Minute) }, "", ""},
 
 	"a flow failed":           {func(s *scene) { s.failFlow("a$b") }, "flow:mail:send", "2 jobs of 1,200 failed. kelpie flows jobs 'a$b' send --failed"},
+	"young jobs were dropped": {func(s *scene) { s.q.youngDrops = youngDrops{3000, noon.Add(-time.Hour)} }, "dropped:mail", "lost 3,000 dead jobs younger than 7 days"},
 	"flows are late":          {func(s *scene) { s.Flows.lag = 3 * time.Minute }, "flow-lag", "overdue by 3 minutes"},
 	"flows are a little late": {func(s *scene) { s.Flows.lag = 59 * time.Second }, "", ""},
 

@@ -60,6 +60,7 @@ type Queue struct {
 
 	CountingDead bool  // its groups in Snapshot.Dead are not complete
 	OtherDead    int64 // dead jobs beyond its 200 largest groups
+	youngDrops   youngDrops
 
 	CountingGroups bool // its blocked and paused groups are not read yet
 	groups         groupFacts
@@ -148,6 +149,7 @@ const (
 	RuleBlocked     Rule = "blocked"
 	RuleFlow        Rule = "flow"
 	RuleFlowLag     Rule = "flow-lag"
+	RuleDropped     Rule = "dropped"
 	RuleDead        Rule = "dead"
 	RuleBehind      Rule = "behind"
 	RulePaused      Rule = "paused"
@@ -284,6 +286,7 @@ func sum(queues []*Queue) (t Queue) {
 		t.Completed, t.Dead, t.Cancelled = t.Completed+q.Completed, t.Dead+q.Dead, t.Cancelled+q.Cancelled
 		t.LastMinute = queue.Flow{In: t.LastMinute.In + q.LastMinute.In, Out: t.LastMinute.Out + q.LastMinute.Out}
 		t.OldestWaiting, t.OtherDead = max(t.OldestWaiting, q.OldestWaiting), t.OtherDead+q.OtherDead
+		t.OldestThrottled = max(t.OldestThrottled, q.OldestThrottled)
 		t.Counting, t.CountingDead = t.Counting || q.Counting, t.CountingDead || q.CountingDead
 	}
 	return t

@@ -25,7 +25,7 @@ end
 -- version returns a text that changes with nearly every change of the counts.
 function read.version(meta)
   local m = call('HMGET', meta, 'paused', 'enqueued', 'claimed', 'completed', 'failed', 'cancelled', 'removed', 'refused', 'lined',
-    'throttled', ALL_SETTINGS)
+    'throttled', 'dropped', ALL_SETTINGS)
   for i = 1, #m do m[i] = m[i] or '' end
   return table.concat(m, ' ')
 end
@@ -35,16 +35,20 @@ function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
   local since, cost, kind = nil, 0, nil
   if waits > 0 then since, cost, kind = waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns) end
-  work = work + 25 + cost
+  local throttled, bytes = nil, 0
+  if waits > 0 then throttled, bytes = throttled_since(jobs, waiting, meta) end
+  work = work + 25 + cost + (throttled and 15 + bytes / 400 or 0)
+  local came, went = lastminute(minutes)
   return {read.version(meta), call('HGETALL', meta), waits, due and call('ZCARD', delayed) or 0, call('HLEN', active),
     call('ZCARD', completed), call('ZCARD', dead), call('ZCARD', cancelled), since and ms - since or 0,
-    due and tonumber(due) - ms or 0, kind or '', lastminute(minutes)}
+    due and tonumber(due) - ms or 0, kind or '', came, went, throttled and ms - throttled or 0}
 end
 
 -- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it
 -- also returns kind and last failure of each, or all failures after a crash. Reply: size, rank of the first one returned,
--- oldest (id score), list (id score ...), details (kind failures ...).
-function read.dead(dead, jobs, tries)
+-- edge (id score ...), list (id score ...), details (kind failures ...), heads. The sweeper drops jobs behind so many strict
+-- heads. edge has the last of these, if any, and the job after it.
+function read.dead(dead, jobs, tries, meta)
   local id, score, detailed = nextarg(), tonumber(nextarg()), nextarg() == '1'
   local start = tonumber(call('ZSCORE', dead, id) or -1) == score and call('ZRANK', dead, id) + 1 or 0
   local list, details = call('ZRANGE', dead, start, start + floor((maxwork - work) / (detailed and 5.5 or 1.2)), 'WITHSCORES'), {}
@@ -57,7 +61,8 @@ function read.dead(dead, jobs, tries)
     details[i + 1], work = second and not crashed and string.sub(record, 1, second - 1) or record, work + 4
     if work >= maxwork then break end
   end
-  return {call('ZCARD', dead), start, call('ZRANGE', dead, 0, 0, 'WITHSCORES'), list, details}
+  local heads = behind_heads(meta, dead)
+  return {call('ZCARD', dead), start, call('ZRANGE', dead, math.max(heads - 1, 0), heads, 'WITHSCORES'), list, details, heads}
 end
 
 local each, step, replies, failed = read[ARGV[1]], tonumber(ARGV[2]), {}, {}

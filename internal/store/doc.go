@@ -115,6 +115,7 @@
 //     of its own connection.
 //   - A job that was rescheduled out of fifo and is due again runs before the jobs in fifo.
 //     Reschedule leaves a waiting job where it is if the new time is not later than now.
+//   - The log shows a job that revive delays as two moves, revive and reschedule.
 //   - A full Redis refuses new jobs, flows and schedules, and revive and reschedule. Other scripts
 //     begin their writes with an opener, and other writes go through Store.Force: see full.go.
 package store

@@ -17,6 +17,7 @@ type Totals struct {
 	Promoted, Revived, Dropped, Orphans, Strays, Claimed, Removed         int64
 	Expired                                                               int64 // they end as cancelled, but Cancelled does not count them
 	Refused                                                               int64 // jobs that were not stored, because the queue was at its capacity
+	DroppedYoung                                                          int64 // of Dropped, those that were dead for less than 7 days
 }
 
 // QueueInfo is a queue at one moment.
@@ -33,13 +34,14 @@ type QueueInfo struct {
 	PausedBy                                             string    // as in the audit log; "" if a Go program or an older release paused it
 	RefusedAt                                            time.Time // when it last refused a job because it was full; zero if never
 
-	Grouped       bool  // it has jobs with a group, settings of groups, or a rate
-	Rate          Rate  // of all its attempts
-	GroupActive   int64 // default limit of each group; 0: none
-	GroupRate     Rate  // default rate of each group
-	Throttled     int64 // waiting jobs that their group or the rate holds back. Nodes count 100 groups a second
-	BlockedGroups int64 // whose head is dead
-	PausedGroups  int64
+	Grouped         bool          // it has jobs with a group, settings of groups, or a rate
+	Rate            Rate          // of all its attempts
+	GroupActive     int64         // default limit of each group; 0: none
+	GroupRate       Rate          // default rate of each group
+	Throttled       int64         // waiting jobs that their group or the rate holds back. Nodes count 100 groups a second
+	OldestThrottled time.Duration // since the oldest of them was enqueued or first due
+	BlockedGroups   int64         // whose head is dead
+	PausedGroups    int64
 
 	Capacity  int64  // of waiting, delayed and active jobs together; 0: none
 	DeadLimit int64  // dead jobs that it keeps; 0: the default, 100,000
@@ -165,7 +167,7 @@ func QueueInfoOf(name string, m map[string]string) QueueInfo {
 		Totals: Totals{
 			Enqueued: get("enqueued"), Completed: get("completed"), Failed: get("failed"), Retried: get("retried"),
 			Stalled: get("stalled"), Dead: get("dead"), Cancelled: get("cancelled"), Stale: get("stale"),
-			Promoted: get("promoted"), Revived: get("revived"), Dropped: get("dropped"),
+			Promoted: get("promoted"), Revived: get("revived"), Dropped: get("dropped"), DroppedYoung: get("dropped_young"),
 			Orphans: get("orphans"), Strays: get("strays"), Claimed: get("claimed"), Removed: get("removed"), Expired: get("expired"),
 			Refused: get("refused"),
 		},
@@ -190,6 +192,9 @@ func (n queueCounts) info(name string) QueueInfo {
 	if r, err := ParseReply("oldest", n.oldest.Val()); err == nil {
 		if r.Str(2) != "" {
 			q.OldestWaiting = max(time.Duration(r.Int(1)-r.Int(2))*time.Millisecond, 0)
+		}
+		if q.Throttled > 0 && r.Str(5) != "" {
+			q.OldestThrottled = max(time.Duration(r.Int(1)-r.Int(5))*time.Millisecond, 0)
 		}
 		q.LastMinute = Flow{In: r.Int(3), Out: r.Int(4)}
 		if next := n.next.Val(); len(next) > 0 {

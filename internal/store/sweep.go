@@ -192,7 +192,7 @@ func (r *Reclaimed) add(moved Reply) {
 	}
 }
 
-// MaxDead is how many dead jobs a queue keeps; older ones are dropped.
+// MaxDead is the default limit of dead jobs in a queue. lua/trim.lua says which go above it.
 const MaxDead = 100_000
 
 // TrimCursor says how far a trim has come through the queue's small hashes. The
@@ -203,7 +203,8 @@ type TrimCursor [3]string
 type Trimmed struct {
 	Forgotten  int      // expired jobs, and those in Dropped
 	Dropped    []string // ids removed because dead was full
-	Excess     int      // dead jobs that are still over the limit
+	Young      int      // of them, those that were dead for less than 7 days
+	Excess     int      // dead jobs over the limit that the next Trim must look at
 	Swept      int      // expired marks, senders, per-minute counters and unique keys
 	UniqueKeys int      // that the queue had; a Trim checks about 200 of them
 	Next       TrimCursor
@@ -247,7 +248,7 @@ func trimmed(r Reply, err error) (Trimmed, error) {
 	if err != nil {
 		return Trimmed{}, err
 	}
-	out := Trimmed{Forgotten: int(r.Int(2)), Swept: int(r.Int(4)), Excess: int(r.Int(6)), UniqueKeys: int(r.Int(7)), Dropped: r.List(3).Strings()}
+	out := Trimmed{Forgotten: int(r.Int(2)), Swept: int(r.Int(4)), Excess: int(r.Int(6)), UniqueKeys: int(r.Int(7)), Dropped: r.List(3).Strings(), Young: int(r.Int(8))}
 	for i := range out.Next {
 		out.Next[i] = cmp.Or(r.List(5).Str(i), "0")
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -66,10 +67,14 @@ type Queue struct {
 	Bytes           *int64   `json:"bytes"`
 	Rates
 	Limits
-	Throttled int64    `json:"throttled,omitempty" doc:"The waiting jobs that a group or the rate holds back. oldest_waiting_ms leaves them out."`
-	Kinds     []Kind   `json:"kinds,omitempty"`
-	Workers   []Worker `json:"workers,omitempty" doc:"Its pull workers. Lists of queues leave them out."`
+	Throttled         int64    `json:"throttled,omitempty" doc:"The waiting jobs that a group or the rate holds back. oldest_waiting_ms leaves them out."`
+	OldestThrottledMS int64    `json:"oldest_throttled_ms,omitempty" doc:"How long the oldest of them has waited."`
+	Kinds             []Kind   `json:"kinds,omitempty"`
+	Workers           []Worker `json:"workers,omitempty" doc:"Its pull workers. Lists of queues leave them out."`
 }
+
+// Oldest returns how long the oldest waiting job has waited, whether it is throttled or not.
+func Oldest(q queue.QueueInfo) time.Duration { return max(q.OldestWaiting, q.OldestThrottled) }
 
 // Rates are the rate of a queue and the defaults of its groups. Those that are not set are left out.
 type Rates struct {
@@ -186,6 +191,7 @@ func QueueOf(q QueueFacts) Queue {
 		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired, t.Refused},
 		LastMinute: Flow(q.LastMinute), Nodes: q.Nodes, UnservedKinds: append([]string{}, q.Unserved...),
 		Bytes: q.Bytes, Kinds: q.Kinds, Rates: RatesOf(q.QueueInfo), Limits: LimitsOf(q.QueueInfo), Throttled: q.Throttled,
+		OldestThrottledMS: q.OldestThrottled.Milliseconds(),
 	}
 	if !q.PausedAt.IsZero() {
 		v.PausedAt, v.PausedBy = new(Time(q.PausedAt)), q.PausedBy

@@ -3,6 +3,7 @@ package api
 import (
 	"errors"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,6 +28,9 @@ type newDueTime struct {
 type selection struct {
 	admin.Selection
 	Expect *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
+
+	Over     string `json:"over,omitempty" doc:"Only for a retry: spreads the due times evenly over this duration, such as 2h."`
+	Priority *int   `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"Only for a retry: replaces the priority of the jobs. Below 5, new jobs go first."`
 }
 
 type jobCount struct {
@@ -40,7 +44,7 @@ type jobCount struct {
 type actionProgress struct {
 	Action   string `json:"action"`
 	Done     int64  `json:"done"`
-	Failed   int    `json:"failed" doc:"Dead jobs that have expired, or whose unique key another job has."`
+	Failed   int    `json:"failed" doc:"Dead jobs that have expired or would before they are due, or whose unique key another job has."`
 	Complete bool   `json:"complete" doc:"If the last line has false, repeat the call."`
 	Error    string `json:"error,omitempty"`
 }
@@ -53,7 +57,8 @@ func actionRoutes() []route {
 		roles: needs(access.Operate, access.Cancel), answers: answers{200: jobState{}}, serve: cancelJob,
 	}, {
 		pattern: "POST" + job + "/retry", id: "retryJob", summary: "Retry a dead job", doc: "It gets all its attempts again.",
-		roles: operate, answers: answers{200: jobState{}}, serve: retryJob,
+		params: []param{{in: "query", name: "priority", doc: "Replaces its priority: 0 to 9.", values: strings.Split("0123456789", "")}},
+		roles:  operate, answers: answers{200: jobState{}}, serve: retryJob,
 	}, {
 		pattern: "POST" + job + "/reschedule", id: "rescheduleJob", summary: "Change when a waiting or delayed job is due",
 		roles: operate, body: newDueTime{}, example: `{"delay":"10m"}`, answers: answers{200: view.Due{}}, serve: rescheduleJob,
@@ -92,7 +97,11 @@ func cancelJob(c *call) error {
 
 func retryJob(c *call) error {
 	id := c.r.PathValue("id")
-	_, err := c.operator().ChangeJob(c.ctx, admin.Retry, c.queue(), id)
+	var o queue.RetryOptions
+	if p, err := strconv.Atoi(c.query.Get("priority")); err == nil { // the router has checked a given one
+		o.Priority = &p
+	}
+	_, err := c.operator().ChangeJob(c.ctx, admin.RetryWith(o), c.queue(), id)
 	if errors.Is(err, queue.ErrNoJob) { // among the dead ones
 		var r queue.Record
 		if r, err = c.findJob(); err == nil {
@@ -149,9 +158,30 @@ func bulkRoute(verb string, a admin.JobAction) route {
 	}
 }
 
+// withOptions gives a retry the options of the body, which other actions refuse.
+func (s selection) withOptions(a admin.JobAction) (admin.JobAction, error) {
+	var all faults
+	o := queue.RetryOptions{Over: parseField(&all, "over", s.Over, input.Duration), Priority: s.Priority}
+	switch {
+	case all != nil:
+		return a, all.err()
+	case a.Name == admin.Retry.Name:
+		return admin.RetryWith(o), nil
+	case s.Over != "":
+		return a, badField("body.over", "over: only a retry takes it")
+	case s.Priority != nil:
+		return a, badField("body.priority", "priority: only a retry takes it")
+	}
+	return a, nil
+}
+
 func actOnMany(c *call, a admin.JobAction) error {
 	var in selection
 	if err := c.decode(&in); err != nil {
+		return err
+	}
+	a, err := in.withOptions(a)
+	if err != nil {
 		return err
 	}
 	f, err := c.filter("body", in.Selection)

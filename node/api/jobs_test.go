@@ -121,6 +121,25 @@ func TestActionsOnManyJobsCountFirst(t *testing.T) {
 	c.do("GET"+q, "").want(200, `"waiting":0,"delayed":0,"active":0,"dead":1`)
 }
 
+func TestARetryTakesASpreadAndAPriority(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const q = " /v1/queues/default"
+	c.do("POST /v1/jobs", strings.Repeat(`{"kind":"fail","payload":"disk full"}`+"\n", 3)+`{"kind":"fail","id":"one","payload":"no user"}`).want(200)
+	c.until("GET"+q, `"active":0,"dead":4`)
+	c.do("PATCH"+q, `{"paused":true}`).want(200)
+	c.do("POST"+q+"/dead/retry", `{"over":"soon","expect":4}`).want(422, "body.over")
+	c.do("POST"+q+"/dead/retry", `{"priority":10,"expect":4}`).want(422, "body.priority")
+	c.do("POST"+q+"/dead/remove", `{"over":"1h","expect":4}`).want(422, "only a retry")
+	c.do("POST"+q+"/dead/remove", `{"priority":1,"expect":4}`).want(422, "only a retry")
+	c.do("POST"+q+"/jobs/one/retry?priority=10", "").want(422, "priority")
+	c.do("POST"+q+"/jobs/one/retry?priority=0", "").want(200)
+	c.do("GET"+q+"/jobs/one", "").want(200, `"priority":0`)
+	c.do("POST"+q+"/dead/retry", `{"over":"3h","priority":1,"expect":3}`).want(200, `"done":3`)
+	c.until("GET"+q, `"waiting":2,"delayed":2,"active":0,"dead":0`)
+	c.do("GET /v1/audit", "").want(200, "dead, over 3h0m0s, priority 1")
+}
+
 func TestSchedulesAreSetRunAndRemoved(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -42,6 +43,9 @@ var (
 // serve counts the jobs for the question, and again for its answer.
 func (a jobAction) serve(r *request) error {
 	f, err := r.jobFilter()
+	if err == nil && a.Name == store.ActRetry {
+		a.JobAction, err = r.retryAction()
+	}
 	if err != nil {
 		return err
 	}
@@ -85,6 +89,19 @@ func (a jobAction) serve(r *request) error {
 		return err
 	}
 	return a.apply(r, plan, note)
+}
+
+// retryAction reads the options of a retry from the answer to its question.
+func (r *request) retryAction() (admin.JobAction, error) {
+	form := limitForm{request: r}
+	o := queue.RetryOptions{Priority: form.number("priority", 0, 9)}
+	if text := r.value("over"); text != "" {
+		var err error
+		if o.Over, err = input.Duration(text); err != nil {
+			return admin.Retry, fail(http.StatusBadRequest, "over %.40q: %v", text, err)
+		}
+	}
+	return admin.RetryWith(o), form.err
 }
 
 // jobsInForm is how many jobs the form of a question can name. Each takes 11 bytes.
@@ -177,6 +194,11 @@ func (a jobAction) question(r *request, plan admin.Plan, warning string) questio
 	if !q.Harm && r.value("all") != "" {
 		q.Button, q.Fields = a.verb, []field{{"At most", "limit", cmp.Or(r.value("limit"), strconv.Itoa(total)), "jobs. You can try a few first."}}
 	}
+	if !q.Harm && total > 1 {
+		q.Fields = append(q.Fields,
+			field{"Spread over", "over", r.value("over"), "such as 2h. If empty, all wait at once."},
+			field{"Priority", "priority", r.value("priority"), "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
+	}
 	if warning != "" {
 		q.Text, q.Harm = warning+" "+q.Text, true
 	}
@@ -218,6 +240,9 @@ func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 		if failure = err; err != nil {
 			break
 		}
+	}
+	if a.Words != "" {
+		note = " Options: " + a.Words + "." + note
 	}
 	next := localAddress(cmp.Or(r.value("next"), r.back()))
 	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left"))

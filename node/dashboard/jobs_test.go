@@ -144,6 +144,20 @@ func TestDeadJobsOfOneCauseAreRetried(t *testing.T) {
 	c.until("/dead", "51 dead jobs, 51 causes")
 }
 
+func TestARetryCanBeSpreadAndGetAPriority(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	c := s.start("n1")
+	s.addJobs(3, "fail", "disk 7 is full", queue.JobOptions{})
+	s.awaitJobs("default", queue.Dead, 3)
+	check(t, s.jobs.Pause(t.Context(), "default"))
+	asked := c.post("/jobs/retry?state=dead", "all", "yes").want(200, "Retry 3 jobs?", "Spread over", "Priority")
+	asked.confirm("over", "soon").want(400, "Over", "must be a duration")
+	asked.confirm("priority", "10").want(400, "Priority", "0 to 9")
+	asked.confirm("over", "3h", "priority", "1").want(200, "Retried 3 jobs. Options: over 3h0m0s, priority 1.")
+	s.awaitJobs("default", queue.Delayed, 2)
+}
+
 func TestHostileJobsAreShownSafely(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)

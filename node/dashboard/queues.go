@@ -57,10 +57,10 @@ func (r *request) queueRows(queues []*overview.Queue) []queueRow {
 		}
 		count := func(label string, n int64) queueCell { return cell(label, number(n), n == 0, false, "") }
 		failed, late, oldest := failedShare(q.History.Hour.Sum()), q.OldestWaiting > time.Minute && !q.Paused, "–"
-		if q.Throttled > 0 && q.OldestWaiting < time.Second {
+		if q.Throttled > 0 && view.Oldest(q.QueueInfo) < time.Second {
 			oldest = "throttled"
 		} else if q.Waiting > 0 {
-			oldest = duration(q.OldestWaiting)
+			oldest = duration(view.Oldest(q.QueueInfo))
 		}
 		return queueRow{q, queueURL(q.Name), r.pauseText(q), sparkline(q.History.Hour), []queueCell{
 			count("ended a minute", q.LastMinute.Out), count("waiting", q.Waiting), cell("oldest", oldest, q.Waiting == 0, late, "c-later"),

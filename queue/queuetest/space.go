@@ -253,7 +253,7 @@ func (s *Space) trim(ctx context.Context, name string) error {
 	var from store.TrimCursor
 	for {
 		done, err := s.jobs.Store().Trim(ctx, name, epoch, from)
-		if err != nil || done.Forgotten == 0 {
+		if err != nil || done.Forgotten+done.Excess == 0 {
 			return err
 		}
 		from = done.Next

@@ -32,6 +32,22 @@ local function group_of(body)
   return name or '-', order_letters[order]
 end
 
+-- is_strict_head says whether the other jobs of its group wait for this job, also while it is dead.
+local function is_strict_head(id, body)
+  local name, order = group_of(body)
+  return order == 's' and match(call('HGET', groups, name) or '', ' s (%S+)$') == id
+end
+
+-- behind_heads returns the rank in dead behind the strict heads that the sweeper has passed, and
+-- when (ms) it began to pass them. The field dead_cursor of meta is '<began> <score> <id>' of the
+-- last one. A dead job stops being a head only if groups is lost, so a pass is valid for an hour.
+local function behind_heads(meta, dead)
+  local began, score, id = match(call('HGET', meta, 'dead_cursor') or '', '^(%d+) (%d+) (%S+)$')
+  if not began or math.abs(ms - began) >= 3600000 then return 0, ms end
+  if tonumber(call('ZSCORE', dead, id) or -1) == tonumber(score) then return call('ZRANK', dead, id) + 1, tonumber(began) end
+  return call('ZCOUNT', dead, '-inf', '(' .. score), tonumber(began)
+end
+
 -- read_rate reads '<jobs>/<ms>/<burst>'. It returns the µs between two tokens, 0 without a
 -- rate, and for how many µs of tokens the bucket has room.
 local function read_rate(text)
@@ -134,6 +150,28 @@ local function judge_group(g)
   if g.hold > us then return 'held', id end
   if g.every > 0 and token_at(g) > us then return 'rate', id end
   return id and 'ready' or 'idle', id, score
+end
+
+-- lane_since returns when (ms) the oldest job of a lane was due, or nil, and how many bytes it has
+-- read. The first job of each part counts as its oldest.
+local function lane_since(jobs, waiting, lane)
+  local low = lanes_start + lane * lane_size
+  local from, since, bytes = low, nil, 0
+  while true do
+    local first = call('ZRANGEBYSCORE', waiting, int(from), int(low + lane_size - 1), 'WITHSCORES', 'LIMIT', '0', '1')
+    if #first == 0 then return since, bytes end
+    local body = call('HGET', jobs, first[1]) or ''
+    local due, score = due_at(body), tonumber(first[2])
+    if due and (not since or due < since) then since = due end
+    from, bytes = score - score % lane_part + lane_part, bytes + #body
+  end
+end
+
+-- throttled_since is lane_since for the lane in which the check has found the oldest throttled job.
+local function throttled_since(jobs, waiting, meta)
+  local lane = call('HGET', meta, 'oldest_lane')
+  if not lane then return nil, 0 end
+  return lane_since(jobs, waiting, lane)
 end
 
 -- ready_since calls look for the next job of the first and of the last ready group of each

@@ -164,10 +164,10 @@ local function lastminute(minutes)
   return floor(n[1] + 0.5), floor(n[2] + n[3] + n[4] + n[5] + 0.5)
 end
 
--- overdue says whether it is too late to start a job.
-local function overdue(body)
+-- overdue says whether it is too late to start a job: now, or at a time (ms).
+local function overdue(body, at)
   local after = match(options(body), ' x(%d+)')
-  return after and (match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)')) + after < ms
+  return after and (match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)')) + after < (at or ms)
 end
 
 -- most is how many bytes of bodies a step reads. The rest is left to the next step. The

@@ -1,11 +1,11 @@
 -- remove: deletes jobs from any place
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 wake LIST
---       16 log LIST  17 results HASH  18 lines HASH  19 ends STREAM  20 timers ZSET  21 adds HASH
+--       16 log LIST  17 results HASH  18 lines HASH  19 ends STREAM  20 timers ZSET  21 adds HASH  22 groups HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the place where a job must be, '' for any)
---       5 force (1: an active one too)  then per job: id
+--       5 force (1: an active one too; 'spare': neither that nor a dead strict head)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W D A X C K removed from waiting, delayed, active, dead, completed or
---       cancelled; R it is active; F only its id is left; M it is elsewhere than asked; N no such job; L later (too many
+--       cancelled; R it is active; H it is a head; F only its id is left; M it is elsewhere than asked; N no such job; L later (too many
 --       bytes for one step) | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
 -- WHY   An active job loses its token, so the result of its handler is stale and restores nothing. If a caller chose the
@@ -15,7 +15,7 @@ if refusal then return refusal end
 local from, force = ARGV[4], ARGV[5] == '1'
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
 local running = call('HLEN', active)
-check_keys('HLEN', jobs, tries, minutes, results, lines, adds)
+check_keys('HLEN', jobs, tries, minutes, results, lines, adds, groups)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, timers)
 check_keys('SCARD', gaps, cancels)
 check_keys('LLEN', fifo, wake)
@@ -47,6 +47,7 @@ local function remove(id)
   if not body then return 'N' end
   bytes = bytes + #body
   if (place == completed or place == cancelled) and placeholder(body) then return 'F' end
+  if ARGV[5] == 'spare' and place == dead and is_strict_head(id, body) then return 'H' end
   removed = removed + 1
   local reserved = remove_job(id, body, place, score)
   unblock_group(body)

@@ -1,19 +1,24 @@
--- revive: dead -> waiting, with all attempts again
+-- revive: dead -> waiting or delayed, with all attempts again
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 active HASH  7 dead ZSET  8 senders HASH
 --       9 meta HASH  10 minutes HASH  11 wake LIST  12 log LIST  13 delayed ZSET  14 completed ZSET  15 cancelled ZSET
---       16 unique HASH  17 lines HASH
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  then per job: id
+--       16 unique HASH  17 lines HASH  18 poke LIST  19 timers ZSET
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 priority ('' keeps it)  5 step_us (between due times; 0: all wait
+--       at once)  6 start_ms (of the spread, 0: now)  7 offset_us (of the first job from the start)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: O revived, N not dead, D another job has its unique key, X it has expired,
---       S a newer job has replaced it, L later (too many bytes for one step) | STALE ms | OLD ms
+--       E it would expire before it is due, S a newer job has replaced it, L later (too many bytes for one step).
+--       With a step, ' <start_ms> <offset_us>' for the next call follows | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
--- WHY   The counts start again, and the errors stay readable. Adding the job to waiting is the first write: if Redis is
---       full it refuses this one, and nothing has moved.
+-- WHY   The counts start again, and the errors stay readable. The first write adds data: if Redis is full it refuses
+--       this one, and nothing has moved. A spread job is delayed also if it is due already, or it would overtake those that
+--       are not promoted yet. Its header keeps the first due time, so that a retry never extends an expiry.
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
-local running = call('HLEN', active)
+local priority, step, offset = ARGV[4], tonumber(ARGV[5]), tonumber(ARGV[7])
+local start = ARGV[6] == '0' and ms or tonumber(ARGV[6])
+local running, poked = call('HLEN', active), call('LLEN', poke)
 check_keys('HLEN', jobs, tries, minutes, unique, lines)
-check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
+check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, timers)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
@@ -29,16 +34,48 @@ local function retake(id, body)
   return hash, id .. (timed or '') .. (mark ~= '' and ' w' or '')
 end
 
+-- next_due returns the due time (ms) of the next job. Redis sorts equal times by id, so an ordered
+-- job gets a later millisecond than the one before it in its group.
+local last_due, last_ordered = {}, nil
+local function next_due(body)
+  local name, order = group_of(body)
+  local due = start + floor(offset / 1000)
+  return order and last_due[name] == due and due + 1 or due
+end
+
+-- spread delays a job until a time of next_due. A head stays the head of its group meanwhile.
+local function spread(id, body, due)
+  local name, order = group_of(body)
+  if order then last_due[name], last_ordered = due, due end
+  offset = math.max(offset, (due - start) * 1000) + step
+  postpone(id, due, class(body))
+  unblock_group(body)
+  if entry then note(entry, 'reschedule', id, 'waiting', 'delayed', int(due)) end
+end
+
+-- with_priority stores the new priority in the header, where all later moves of the job read it.
+local new_bodies = {}
+local function with_priority(id, body)
+  local before, old, after = match(body, '^(%d+ %S+ %d+ )(%d)() ')
+  if priority == '' or not old or old == priority then return body end
+  body = before .. priority .. string.sub(body, after)
+  append(new_bodies, id, body)
+  return body
+end
+
 local unlogged = {} -- jobs that have only the token of their last attempt in lines
 local grouped = false
 local seen, outcomes, ids, classes, records, bytes = {}, {}, {}, {}, {}, 0
-for i = 4, #ARGV do
+for i = 8, #ARGV do
   local id, later = ARGV[i], bytes >= most
   local body = not later and not seen[id] and call('ZSCORE', dead, id) and call('HGET', jobs, id)
   local hash, value = retake(id, body or '')
   bytes = bytes + #(body or '')
-  outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or overdue(body) and 'X' or superseded(body) and 'S' or hash and not value and 'D' or 'O'
+  local due = body and step > 0 and next_due(body)
+  outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or overdue(body) and 'X' or superseded(body) and 'S' or hash and not value and 'D'
+    or due and overdue(body, due) and 'E' or 'O'
   if outcomes[#outcomes] == 'O' then
+    body = with_priority(id, body)
     seen[id], ids[#ids + 1], classes[#classes + 1] = true, id, class(body)
     grouped = grouped or group_of(body) ~= '-'
     local record = call('HGET', tries, id)
@@ -49,6 +86,7 @@ for i = 4, #ARGV do
     end
     if match(call('HGET', lines, id) or '', '^%d+ %S+$') then unlogged[#unlogged + 1] = id end
     if entry then note(entry, 'revive', id, attempts(record)) end
+    if due then spread(id, body, due) end
     if hash then
       added[hash], taken[#taken + 1] = true, hash
       taken[#taken + 1] = value
@@ -56,16 +94,20 @@ for i = 4, #ARGV do
     end
   end
 end
-admit(ids, classes)
+if step == 0 then admit(ids, classes) end
 withdraw_all(ids, dead)
 local all = table.concat(outcomes)
+if last_ordered then offset = math.max(offset, (last_ordered + 1 - start) * 1000) end -- the next call does not know its group
+if step > 0 then all = all .. ' ' .. int(start) .. ' ' .. int(offset) end
 
+many('HSET', jobs, new_bodies)
 write_moves()
 many('HSET', unique, taken)
 many('HSET', tries, records)
 many('HDEL', lines, unlogged)
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 if grouped then call('HSET', meta, 'grouped', '1') end
+if step > 0 and #ids > 0 and poked == 0 then call('LPUSH', poke, '1') end
 add_count('revived', #ids)
 ring(paused, limit, running)
 tell(entry, 'revive', ARGV[1], ARGV[2])

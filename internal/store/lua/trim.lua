@@ -1,18 +1,21 @@
 -- trim: deletes expired jobs and old entries
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
---       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH
--- ARGV  1 epoch  2 most_dead (jobs that dead may keep)  3..5 cursors of holders, senders, minutes
--- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs that dead has too many still)
---       keys (fields in unique) | FENCED ms epoch
+--       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH  22 groups HASH
+-- ARGV  1 epoch  2 dead_limit (of a queue that sets none)  3..5 cursors of holders, senders, minutes
+-- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs above the limit
+--       that a further call must look at) keys (fields in unique) young (dropped before their 7 days) | FENCED ms epoch
 -- AGAIN nothing more to do
 -- WHY   Limited to 100 jobs of each set and one step of each cursor a call. Never removes the body of a job that waits,
 --       is delayed or active: a job can be enqueued again under the same id. If a caller chose the id of a dropped dead
---       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue.
-local last_epoch, logged, last_cursor, listened_until = unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends'))
+--       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue. The script
+--       reads the memory itself, so it judges the master that has the queue, and stops as soon as there is room.
+local WEEK_MS, DAY_MS = 604800000, 86400000
+local last_epoch, logged, last_cursor, listened_until, dead_limit, young_drops =
+  unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'young_drops'))
 if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
-check_keys('HLEN', jobs, tries, active)
+check_keys('HLEN', jobs, tries, active, groups)
 check_keys('ZCARD', waiting, delayed)
 local entry = opened(logged)
 local forgotten, dropped = 0, {}
@@ -30,32 +33,63 @@ local function expire(set, state, ids)
   withdraw_all(ids, set)
 end
 
--- drop deletes a dead job, and returns how many bytes it has read.
-local function drop(id, ended)
-  local body, reserved = '', '- -'
+-- drop deletes a dead job.
+local function drop(id, body, ended)
+  local reserved = '- -'
   if living(id) then
     withdraw(id, dead)
   else
-    body = ended + memory > ms and call('HGET', jobs, id) or ''
     reserved = discard(id, body, dead, ended)
     forgotten = forgotten + 1
   end
   dropped[#dropped + 1] = id
   if entry then note(entry, 'drop', id, reserved) end
-  return #body
+end
+
+-- short_of_memory says whether Redis uses over 70 % of maxmemory, or else of its machine's memory.
+-- It says no if the server refuses INFO.
+local function short_of_memory()
+  local optional = redis.pcall
+  local info = optional('INFO', 'memory')
+  if type(info) ~= 'string' then return false end
+  local function field(name) return tonumber(match(info, '\n' .. name .. '%p(%d+)') or 0) end
+  local room = field('maxmemory') > 0 and field('maxmemory') or field('total_system_memory')
+  return room > 0 and field('used_memory') * 10 > room * 7
+end
+
+-- limit_dead drops the oldest dead jobs above the limit. A job that is younger than a week goes only
+-- above ten times the limit, or if memory is short. A strict head stays, and the next call begins behind it.
+local excess, young, dead_cursor = 0, 0, nil
+local function limit_dead(limit)
+  local size = call('ZCARD', dead)
+  if size <= limit then return end
+  local start, since = behind_heads(meta, dead)
+  local oldest = call('ZRANGE', dead, start, start + math.min(size - limit, 100) - 1, 'WITHSCORES')
+  local grouped, bytes, short = call('HLEN', groups) > 0, 0, nil
+  for i = 1, #oldest, 2 do
+    if bytes >= most then break end
+    local id, ended = oldest[i], tonumber(oldest[i + 1])
+    local is_young = ended + WEEK_MS > ms
+    if is_young and size <= 10 * limit then
+      short = short or short_of_memory()
+      if not short then return end
+    end
+    local body = (grouped or ended + memory > ms) and call('HGET', jobs, id) or ''
+    bytes = bytes + #body
+    if grouped and is_strict_head(id, body) then
+      dead_cursor = int(since) .. ' ' .. int(ended) .. ' ' .. id
+    else
+      drop(id, body, ended)
+      size = size - 1
+      if is_young then young = young + 1 end
+    end
+  end
+  if #oldest > 0 then excess = size - limit end
 end
 
 expire(completed, 'completed', call('ZRANGEBYSCORE', completed, '-inf', ms, 'LIMIT', 0, 100))
 expire(cancelled, 'cancelled', call('ZRANGEBYSCORE', cancelled, '-inf', ms, 'LIMIT', 0, 100))
-local surplus = call('ZCARD', dead) - ARGV[2]
-if surplus > 0 then
-  local oldest = call('ZRANGE', dead, 0, math.min(surplus, 100) - 1, 'WITHSCORES')
-  local bytes = 0
-  for i = 1, #oldest, 2 do
-    if bytes >= most then break end
-    bytes = bytes + drop(oldest[i], tonumber(oldest[i + 1]))
-  end
-end
+limit_dead(tonumber(dead_limit or ARGV[2]))
 if length > 0 and length == missing then clear_fifo() end
 
 -- one step through a hash: the fields that old() names
@@ -116,5 +150,11 @@ if listened_until and not has_listener(listened_until) then call('HDEL', meta, '
 if key_cursor and key_cursor ~= (last_cursor or '0') then call('HSET', meta, 'unique_cursor', key_cursor) end
 if last_epoch ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
 if #dropped > 0 then call('HINCRBY', meta, 'dropped', #dropped) end
+if dead_cursor then call('HSET', meta, 'dead_cursor', dead_cursor) end
+if young > 0 then -- young_drops is '<jobs> <last ms>'. It counts anew after a day without any
+  local before, last = match(young_drops or '0 0', '^(%d+) (%d+)$')
+  call('HSET', meta, 'young_drops', int(young + (last + DAY_MS > ms and before or 0)) .. ' ' .. int(ms))
+  call('HINCRBY', meta, 'dropped_young', young)
+end
 tell(entry, 'trim', '-', ARGV[1], last_epoch ~= ARGV[1])
-return {'OK', int(ms), forgotten, dropped, swept, cursors, math.max(surplus - #dropped, 0), keys}
+return {'OK', int(ms), forgotten, dropped, swept, cursors, excess, keys, young}

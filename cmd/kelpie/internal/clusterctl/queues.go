@@ -183,7 +183,7 @@ func queueRow(q view.QueueFacts) []string {
 		paused = "yes"
 	}
 	if q.Waiting > 0 {
-		oldest = cli.FormatDuration(q.OldestWaiting)
+		oldest = cli.FormatDuration(view.Oldest(q.QueueInfo))
 	}
 	return []string{
 		q.Name, paused, n(q.Waiting), n(q.Delayed), n(q.Active), limitCell(q.Limit), n(q.Dead), oldest,

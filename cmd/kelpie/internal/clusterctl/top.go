@@ -177,7 +177,7 @@ func queueLines(s *overview.Snapshot, rows int) []string {
 	for _, q := range s.Queues[:min(len(s.Queues), rows)] {
 		oldest, trouble := "", q.Trouble
 		if q.Waiting > 0 {
-			oldest = cli.FormatDuration(q.OldestWaiting)
+			oldest = cli.FormatDuration(view.Oldest(q.QueueInfo))
 		}
 		if q.Paused {
 			trouble = "paused"

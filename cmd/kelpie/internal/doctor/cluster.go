@@ -274,7 +274,7 @@ func (d *doctor) judgeProblems(s *overview.Snapshot) (all []finding) {
 	const most = 20
 	rules := []overview.Rule{
 		overview.RuleDataLoss, overview.RuleOutbox, overview.RuleFlowLag, overview.RuleSchedule, overview.RuleLimits, overview.RuleBlocked, overview.RuleFlow,
-		overview.RuleFull, overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost,
+		overview.RuleFull, overview.RuleDropped, overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost,
 	}
 	if len(d.nodes) == 0 { // checkQueues does not apply
 		rules = append(rules, overview.RuleUnserved)

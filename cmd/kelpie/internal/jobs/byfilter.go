@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/admin"
@@ -120,7 +121,7 @@ func (m *bulkAction) question(plan admin.Plan) string {
 	if plan.Words != "" {
 		text += " (" + plan.Words + ")"
 	}
-	return text + "?"
+	return strings.TrimSuffix(text+", "+m.action.Words, ", ") + "?"
 }
 
 func (m *bulkAction) where() string {

@@ -30,8 +30,9 @@ const lookupSize = 100
 func (n *actionByID) run(ctx context.Context, ids []string) (err error) {
 	n.printIDs = n.ids || n.file == "" || n.confirm.DryRun
 	if n.file != "" {
-		err = n.readFile(ctx)
+		ids, err = n.readFile(ctx)
 	}
+	n.changes.Expect(int64(len(ids)))
 	for part := range slices.Chunk(ids, lookupSize) {
 		if err == nil {
 			err = n.batch(ctx, part)
@@ -64,48 +65,50 @@ func (n *actionByID) batch(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// readFile changes the jobs of a file of ids.
-func (n *actionByID) readFile(ctx context.Context) error {
+// readFile changes the jobs of a file of ids. A retry that spreads its jobs needs their number
+// first, so for that it only returns the ids.
+func (n *actionByID) readFile(ctx context.Context) (ids []string, _ error) {
 	src, err := cli.Interruptible(ctx, "nothing was done", func() (cli.Input, error) { return cli.OpenInput(n.cmd, n.file) })
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer src.Close()
 	if !n.confirm.DryRun && !n.confirm.Yes {
 		if src.Reader, err = n.ask(src.Reader); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	var ids []string // collected while the next line is there without waiting
 	for l := input.NewLines(src.Reader); ; {
 		line, err := cli.Interruptible(ctx, "the rest was not read", l.Next)
 		id := string(bytes.TrimSpace(line))
 		var bad error
 		switch {
 		case errors.Is(err, io.EOF):
-			return nil
+			return ids, nil
 		case errors.Is(err, input.ErrLongLine):
 			bad = err
 		case ctx.Err() != nil:
-			return err
+			return nil, err
 		case err != nil:
-			return cli.BadDataf("%s cannot be read: %w", n.file, cli.FileError(err))
+			return nil, cli.BadDataf("%s cannot be read: %w", n.file, cli.FileError(err))
 		case id == "":
 		case queue.CheckID(id) != nil:
 			bad = queue.CheckID(id)
 		default:
 			ids = append(ids, id)
 		}
-		if bad == nil && len(ids) < lookupSize && l.Ready() {
+		if bad == nil && len(ids) < lookupSize && l.Ready() { // the next line is there without waiting
 			continue
 		}
-		err = n.batch(ctx, ids)
-		if ids = ids[:0]; err == nil && bad != nil {
+		if err = nil; n.action.Over == 0 {
+			err, ids = n.batch(ctx, ids), ids[:0]
+		}
+		if err == nil && bad != nil {
 			n.bad++
 			err = n.refuse("", "", fmt.Errorf("line %d: %w", l.Number(), bad))
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
 }

@@ -2,6 +2,7 @@
 package jobs
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -71,8 +72,10 @@ func newDeadList() *cobra.Command {
 		Use:   "list",
 		Short: "List dead jobs and their last errors, oldest first",
 		Long: `List the jobs that will not run again: all attempts failed, the handler refused the job,
-or its payload could not be decoded. They stay until you retry or purge them. If a queue
-has more than 100,000 of them the oldest are dropped, and the log of the sweeper says so.
+or its payload could not be decoded. They stay until you retry or purge them. Above the
+limit of a queue ("kelpie queues limit --dead", default 100,000), those that have been dead
+for 7 days are dropped. Younger ones go only above ten times the limit, or while Redis uses
+over 70 % of its memory. The head of a strict group is never dropped.
 
 The JSON is an array like that of "kelpie jobs list".`,
 		Example: `  kelpie dead list --since 1h
@@ -224,21 +227,44 @@ The state of a removed job is the one that it had.`,
 
 // newRetry returns the command that is both "jobs retry" and "dead retry".
 func newRetry(path, short string) *cobra.Command {
+	var o queue.RetryOptions
 	a := &actionFlags{action: admin.Retry, past: "moved to waiting"}
+	a.checkMore = func() error {
+		if a.action = admin.RetryWith(o); o.Over > 0 {
+			a.past = "spread over " + o.Over.String()
+		}
+		return nil
+	}
 	cmd := &cobra.Command{
 		Use:   "retry (ID... | --file PATH | FILTER | --all)",
 		Short: short,
 		Long: `Move dead jobs back to waiting. They get all their attempts again, and keep their errors.
 A job in another state cannot be retried (exit 1).
 
+Many jobs at once can flood a service, and new jobs wait behind them. With --over they are
+delayed, and become due one by one in the order in which they died, or in that of their ids.
+A filter spreads the jobs of each queue over the whole time. The head of a strict group
+still runs before the others of its group, so these wait for it. A job that would expire
+before it is due stays dead. --priority below 5 lets new jobs go first.
+
 ` + actionHelp + "\n\n" + actionJSONHelp,
 		Example: "  " + path + ` order-17 order-18
   ` + path + ` --queue mail --error 'connection refused' --since 2h
-  ` + path + ` --queue mail --all --yes`,
+  ` + path + ` --queue mail --all --over 2h --priority 1 --yes`,
 		RunE: cli.Run(a.run),
 	}
 	a.flags(cmd)
+	cmd.Flags().Var(cli.DurationFlag(&o.Over, ""), "over", "spread the due times evenly over this time, such as 2h (default: all at once)")
+	cmd.Flags().Var(cli.IntFlag(&o.Priority, checkPriority), "priority", "give the jobs this priority: 0 to 9, higher runs first (default: they keep theirs)")
+	cli.CommandLineOnly(cmd, "over", "priority")
 	return cmd
+}
+
+func checkPriority(n int64) error {
+	if n < 0 || n > 9 {
+		return errors.New("must be 0 to 9")
+	}
+	return nil
 }
 
 const purgeHelp = `This cannot be undone. Jobs that arrive while it works are kept. The jobs are counted

@@ -30,6 +30,21 @@ local function store_groups()
       .. (g.head and ' ' .. g.order .. ' ' .. g.head or '')
   end
 
+  -- note_oldest keeps the lane with the oldest throttled job in meta. Readers take the age from
+  -- that lane, so it is never older than a job that still waits.
+  local function note_oldest(lanes)
+    if #lanes == 0 then return end
+    local oldest, bytes, best = throttled_since(jobs, waiting, meta), 0, nil
+    for i = 1, #lanes do
+      if bytes >= most then break end
+      local since, size = lane_since(jobs, waiting, lanes[i])
+      if since and (not oldest or since < oldest) then oldest, best = since, lanes[i] end
+      bytes = bytes + size
+    end
+    if best then call('HSET', meta, 'oldest_lane', best) end
+  end
+
+  local throttled_lanes = {}
   local records, unused, places, not_ready, times, untimed, slot_counts, uncounted = {}, {}, {}, {}, {}, {}, {}, {}
   for i = 1, #touched do
     local g = touched[i]
@@ -51,6 +66,7 @@ local function store_groups()
     elseif record and record ~= g.record then
       append(records, name, record)
     end
+    if g.counted and id and (state ~= 'ready' or stored.rate) then append(throttled_lanes, g.lane) end
     if g.counted and id and state ~= 'ready' then
       check.counting = check.counting + call('ZCOUNT', waiting, int(g.low), int(g.low + lane_size - 1))
     end
@@ -65,6 +81,7 @@ local function store_groups()
   many('HSET', slots, slot_counts)
   many('HDEL', slots, uncounted)
   if slot_count <= 0 and stored.slot_count > 0 then call('UNLINK', slots) end
+  note_oldest(throttled_lanes)
 end
 
 -- store_queue writes the fields of meta. It returns whether all jobs are throttled, and in how
@@ -96,7 +113,7 @@ local function store_queue()
   end
 
   if check.due and not stored.rate and queue.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
-    call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled')
+    call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled', 'oldest_lane')
     call('UNLINK', turns, timers, slots)
     return true, '1000'
   end

@@ -1,0 +1,146 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// RetryBatch is how many dead jobs Retry sends in one command.
+const RetryBatch = 100
+
+// RetryOptions keep a retry of many jobs from flooding a service, and from holding up new jobs.
+// With the zero value all jobs wait at once, each with its old priority.
+type RetryOptions struct {
+	// Over makes the jobs delayed, with due times that are spread evenly from now over this
+	// duration. They keep their order. A strict head holds its group back until it has run. A job
+	// that would expire before it is due stays dead.
+	Over time.Duration
+
+	// Priority replaces the priority of the jobs, also for their later attempts. Write
+	// queue.Priority(1) to let new jobs go first.
+	Priority *int
+}
+
+func (o RetryOptions) check() error {
+	switch {
+	case o.Over < 0 || o.Over > store.MaxDelay:
+		return fmt.Errorf("over %v: must be 0 to 100 years%w", o.Over, store.BadInput)
+	case o.Priority != nil && (*o.Priority < 0 || *o.Priority > 9):
+		return fmt.Errorf("priority %d: must be 0 to 9%w", *o.Priority, store.BadInput)
+	}
+	return nil
+}
+
+// Retry moves dead jobs back to waiting and gives them all their attempts again. It
+// returns a result for each job. ErrNoJob: the queue has no dead job with this id.
+// ErrDuplicate: a job that has not ended has its unique key. ErrWrongState: it has expired, or
+// a newer job has replaced it.
+func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result {
+	return c.RetryWith(ctx, queue, ids, RetryOptions{})
+}
+
+// RetryWith is Retry with options. The jobs become due in the order of ids.
+func (c *Client) RetryWith(ctx context.Context, queue string, ids []string, o RetryOptions) []Result {
+	results := make([]Result, 0, len(ids))
+	err := cmp.Or(CheckName("queue", queue), o.check())
+	if err == nil {
+		err = c.requireJobs(ctx, queue)
+	}
+	if err != nil {
+		for _, id := range ids {
+			results = append(results, Result{ID: id, Err: store.Wrap("revive", queue, id, err)})
+		}
+		return results
+	}
+	r := retry{c, queue, o.Priority, cmp.Or(store.SpreadOf(ctx), store.NewSpread(o.Over, int64(len(ids))))}
+	for rest := ids; len(rest) > 0; rest = ids[len(results):] {
+		results = append(results, r.batch(ctx, rest[:min(len(rest), RetryBatch)])...)
+	}
+	return results
+}
+
+// RetryAll moves the dead jobs that match a filter back to waiting and gives them all
+// their attempts again. It works in steps like CancelAll. A job that dies again in the
+// meantime is not retried twice.
+func (c *Client) RetryAll(ctx context.Context, queue string, f Filter) iter.Seq2[Progress, error] {
+	return c.RetryAllWith(ctx, queue, f, RetryOptions{})
+}
+
+// RetryAllWith is RetryAll with options. With Over it counts the jobs first, and they become
+// due in the order in which they died. A call that continues a stopped one spreads the rest anew.
+func (c *Client) RetryAllWith(ctx context.Context, queue string, f Filter, o RetryOptions) iter.Seq2[Progress, error] {
+	return func(yield func(Progress, error) bool) {
+		var jobs int64
+		err := store.Wrap("revive", queue, "", o.check())
+		if err == nil && o.Over > 0 {
+			jobs, err = c.Count(store.WithIDSet(ctx, nil), queue, Dead, f) // it must not add to the confirmed jobs
+		}
+		if err != nil {
+			yield(Progress{}, err)
+			return
+		}
+		r := retry{c, queue, o.Priority, store.NewSpread(o.Over, jobs)}
+		c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", r.send})(yield)
+	}
+}
+
+// retryRefusals are the outcomes of revive.lua that leave a job dead.
+var retryRefusals = map[byte]error{
+	'D': ErrDuplicate,
+	'X': fmt.Errorf("%w: the job has expired", ErrWrongState),
+	'E': fmt.Errorf("%w: the job would expire before it is due; retry it at once", ErrWrongState),
+	'S': fmt.Errorf("%w: a newer job has replaced it", ErrWrongState),
+}
+
+// retry is a retry in one queue.
+type retry struct {
+	client   *Client
+	queue    string
+	priority *int
+	spread   *store.Spread
+}
+
+// batch may return results for the first ids only: large bodies take several steps.
+func (r retry) batch(ctx context.Context, ids []string) (results []Result) {
+	outcomes, err := r.send(ctx, ids)
+	for i, id := range ids {
+		result := Result{ID: id}
+		switch {
+		case err != nil:
+			result.Err = store.Wrap("revive", r.queue, id, err)
+		case outcomes[i] == 'L':
+			return results
+		case retryRefusals[outcomes[i]] != nil:
+			result.Err = store.Wrap("revive", r.queue, id, retryRefusals[outcomes[i]])
+		case outcomes[i] != 'O':
+			result.Err = store.Wrap("revive", r.queue, id, ErrNoJob)
+		}
+		results = append(results, result)
+	}
+	return results
+}
+
+// send sends one command, and returns a letter for each id.
+func (r retry) send(ctx context.Context, ids []string) (string, error) {
+	priority := ""
+	if r.priority != nil {
+		priority = strconv.Itoa(*r.priority)
+	}
+	m := &command{script: store.ReviveScript, args: slices.Concat([]any{priority}, r.spread.Args(r.queue), anys(ids))}
+	outcomes, err := r.client.sender(r.queue).do(ctx, m)
+	if outcomes = r.spread.Advance(r.queue, outcomes); err == nil && len(outcomes) != len(ids) {
+		return "", fmt.Errorf("%w: the outcomes of this turn are not kept", ErrUnknown)
+	}
+	if strings.Contains(outcomes, "O") {
+		r.client.store.ResumeFlows(ctx, ids)
+	}
+	return outcomes, err
+}
