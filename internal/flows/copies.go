@@ -42,12 +42,13 @@ func (r *Runner) dropCopies(ctx context.Context) error {
 	if r.store.Cluster != nil {
 		keep = keepCopiesOnCluster
 	}
-	now, err := r.store.ServerTime(ctx, store.FlowsName)
-	if err != nil {
-		return err
+	pipe := r.store.Redis.Pipeline()
+	size, now := pipe.ZCard(ctx, key), pipe.Time(ctx)
+	if _, err := pipe.Exec(ctx); err != nil || size.Val() == 0 {
+		return store.WrapError("delete recorded results", err)
 	}
 	var failure error
-	page := &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now-keep.Milliseconds(), 10), Count: 20}
+	page := &redis.ZRangeBy{Min: "-inf", Max: strconv.FormatInt(now.Val().Add(-keep).UnixMilli(), 10), Count: 20}
 	for {
 		lists, err := r.store.Redis.ZRangeByScore(ctx, key, page).Result()
 		for _, list := range lists {

@@ -135,18 +135,23 @@ func TestAFlowIsCancelledWhileItWaitsForRoom(t *testing.T) {
 	}
 }
 
-// storedInQueue lets the time for copies pass, and returns the size of the results that the queue has then.
-func (r *rig) storedInQueue(older bool) (bytes int) {
+// awaitDrop shortens the wait for the deletion of copies, and waits for it on a full Redis.
+func (r *rig) awaitDrop() {
 	ctx, rdb, key := r.Context(), r.store.Redis, r.store.Keys.Flow("", "copies")
+	soon := rdb.Time(ctx).Val().Add(50*time.Millisecond - keepCopies).UnixMilli()
 	for _, member := range rdb.ZRange(ctx, key, 0, -1).Val() {
-		if older {
-			rdb.ZIncrBy(ctx, key, -float64(keepCopies.Milliseconds()), member)
-		}
+		rdb.ZAdd(ctx, key, redis.Z{Score: float64(soon), Member: member})
 	}
 	r.server.Config("maxmemory", "1")
-	testkit.Check(r, r.runner.dropCopies(ctx))
+	testkit.Eventually(r, "the copies are deleted", func() bool {
+		testkit.Check(r, r.runner.dropCopies(ctx))
+		return rdb.Exists(ctx, key).Val() == 0
+	})
 	r.server.Config("maxmemory", "0")
-	for _, value := range rdb.HGetAll(ctx, r.store.Keys.Of("q", "results")).Val() {
+}
+
+func (r *rig) resultBytesInQueue() (bytes int) {
+	for _, value := range r.store.Redis.HGetAll(r.Context(), r.store.Keys.Of("q", "results")).Val() {
 		bytes += len(value)
 	}
 	return bytes
@@ -158,11 +163,13 @@ func TestAQueueDeletesTheResultsThatTheFlowHasRecorded(t *testing.T) {
 	r.work(2, result, nil)
 	r.pass(false)
 	r.work(1, result, nil) // the flow has not recorded this one
-	if n := r.storedInQueue(false); n < 3000 {
+	testkit.Check(t, r.runner.dropCopies(t.Context()))
+	if n := r.resultBytesInQueue(); n < 3000 {
 		t.Errorf("the queue has %d bytes of results at first, want all three", n)
 	}
-	if n := r.storedInQueue(true); n/1000 != 1 || r.store.Redis.Exists(t.Context(), r.store.Keys.Flow("", "copies")).Val() != 0 {
-		t.Errorf("the queue has %d bytes of results, want one result; or the key copies is left", n)
+	r.awaitDrop()
+	if n := r.resultBytesInQueue(); n/1000 != 1 {
+		t.Errorf("the queue has %d bytes of results, want one result", n)
 	}
 	r.pass(false)
 	jobs, _, err := r.flow.Jobs(t.Context(), "batch", false, 0)
@@ -181,7 +188,7 @@ func TestAJobWhoseResultIsLostEverywhereFailsAndRunsAgainWithARetry(t *testing.T
 	}
 	r.work(1, strings.Repeat("1", 1000), nil)
 	r.pass(false)
-	r.storedInQueue(true)
+	r.awaitDrop()
 	for key, value := range before {
 		testkit.Check(t, r.store.Redis.RestoreReplace(ctx, key, 0, value).Err())
 	}
