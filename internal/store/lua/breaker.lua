@@ -8,7 +8,8 @@
 local holder, places, keep_ms = ARGV[1], tonumber(ARGV[2]), ARGV[3]
 local expired = call('ZRANGEBYSCORE', open, '-inf', int(ms))
 
-call('ZREM', open, holder) -- opener
+call('ZREM', open, '') -- opener
+call('ZREM', open, holder)
 many('ZREM', open, expired)
 if call('ZCARD', open) >= places then return {'TAKEN', int(ms)} end
 call('ZADD', open, int(ms + keep_ms), holder)
