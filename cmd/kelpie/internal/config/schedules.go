@@ -30,12 +30,13 @@ type ScheduleFlags func() (flags *pflag.FlagSet, build func(name string, payload
 // others. The app is "" if the file has no app, no schedules and no limits.
 func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedule) {
 	own := slices.DeleteFunc(slices.Clone(c.entries), func(e entry) bool { return !hasNoFlag(e.key) })
+	limitsApp := ""
 	for _, e := range c.distinct(own, "") {
 		switch err := queue.CheckName("app", e.value.Value); {
 		case e.key == schedulesKey:
 			app, all = cmp.Or(app, "kelpie"), c.scheduleList(e.value, newFlags)
 		case e.key == limitsKey:
-			app = cmp.Or(app, "kelpie")
+			limitsApp = "kelpie-limits" // as the app kelpie, this file would remove the schedules of other files
 		case isNull(e.value):
 			c.fault(e.at, appKey, "app: "+errNothing.Error())
 		case e.value.Kind == yaml.AliasNode:
@@ -46,7 +47,7 @@ func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedu
 			app = e.value.Value
 		}
 	}
-	return app, all
+	return cmp.Or(app, limitsApp), all
 }
 
 // distinct returns the first entry of each key, and records a fault for each other one.

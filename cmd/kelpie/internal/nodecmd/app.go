@@ -34,7 +34,7 @@ var exampleApp = `
 
 # The application that owns the schedules and limits. Of all live nodes of an app, the one
 # with the newest file decides them.
-# Default: kelpie. Can be changed by a reload.
+# Default: kelpie, or kelpie-limits if the file has no schedules. Can be changed by a reload.
 #app: kelpie
 
 # Jobs that start at the times of a cron expression. The keys of a schedule are name,
