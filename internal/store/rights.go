@@ -27,7 +27,7 @@ const (
 )
 
 var rights = []right{
-	{"blpop", []any{stringKey, 1}},
+	{"blpop", []any{stringKey, "0.01"}}, // it blocks if a full Redis has refused to create the key
 	{"del", []any{missingKey}},
 	{"eval", []any{"return 1", 0}},
 	{"evalsha", []any{strings.Repeat("0", 40), 0}},
