@@ -172,7 +172,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Queue {{ $labels.queue }} has been refusing jobs for 10 minutes, because it is at its capacity.
-          description: '"kelpie top" shows whether nodes run its jobs. Add workers, slow its producers down, or raise the capacity with "kelpie queues limit".'
+          description: '"kelpie top" shows whether nodes run its jobs. Add workers, slow its producers down, or raise the capacity with "kelpie queues limit {{ $labels.queue }} --capacity 1000000".'
 
       - alert: KelpieSlotsTaken
         expr: kelpie_unclaimed_seconds > 600 and kelpie_active >= (kelpie_workers > 0)

@@ -52,7 +52,7 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.Var(cli.PairsFlag(&f.kindMax, "BOUNDS", "", parseLimit("kind")), "kind-max",
 		"maximum concurrent jobs of a kind, over all queues: email.send=5; repeatable (default: all workers)")
 	fs.Var(cli.PairsFlag(&f.breakers, "MODES", "", parseBreaker), "breaker",
-		"how many nodes may pause a kind whose jobs all fail there: half, all or off, such as charge=all; * stands for all other kinds; repeatable (default: half)")
+		"how many nodes may pause a kind whose jobs all fail there: half, all or off, such as charge=all; * stands for all other kinds; repeatable (default: *=half)")
 	fs.Var(cli.ListFlag(&f.webhook.Allow, "NETWORKS", "", parseNetwork), "webhook-allow",
 		"networks that webhooks may reach although they are not public, such as 10.0.0.0/8; repeatable")
 	fs.Var(cli.SecretsFlag(&f.webhook.Secrets, "SECRETS", parseHookSecret), "webhook-secret",
