@@ -3,6 +3,7 @@ package node
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -127,6 +128,13 @@ func TestALossOfAnyMasterIsAnnounced(t *testing.T) {
 func TestWithManyNodesOnlySomeKeepMarkersOnEachMaster(t *testing.T) {
 	h, masters := onThreeMasters(t)
 	var nodes []*started
+	defer func() { // one after the other they take long to leave gossip
+		var stops sync.WaitGroup
+		for _, n := range nodes {
+			stops.Go(func() { _ = n.stop() })
+		}
+		stops.Wait()
+	}()
 	for i := range watchers + 4 {
 		c := h.config(fmt.Sprintf("n%02d", i))
 		c.Lease = time.Minute
