@@ -195,7 +195,7 @@ func TestTheScriptsUseNothingElse(t *testing.T) {
 // those that the document has apart.
 func TestTheProgramSendsNothingElse(t *testing.T) {
 	t.Parallel()
-	alias := map[string]string{"zrangewithscores": "zrange", "zaddlt": "zadd", "zaddgt": "zadd", "memoryusage": "memory|usage", "hrandfieldwithvalues": "hrandfield"}
+	alias := map[string]string{"zrangewithscores": "zrange", "zaddlt": "zadd", "zaddgt": "zadd", "zaddxx": "zadd", "memoryusage": "memory|usage", "hrandfieldwithvalues": "hrandfield"}
 	notSent := []string{"do", "process", "exec"}
 	apart := []string{"configget", "scan"} // kelpie bench alone scans, see docs/bench.md
 	const commands = "../cmd/kelpie/internal/"
