@@ -136,8 +136,8 @@ func (s *session) sendHeartbeat() error {
 	if s.lease.info = info; told { // not the first one, which also makes a connection
 		s.rtt.observe(took)
 	}
-	if told && !reply.Known {
-		s.lease.info = nil // Redis has lost it, and perhaps more: send it again
+	if told && !reply.Known || reply.Marker.Lost {
+		s.lease.info = nil // Redis has lost it or has an older one, and perhaps more: send it again
 		notify(s.redisLostData)
 		s.requestReconcile()
 	}

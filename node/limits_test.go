@@ -78,6 +78,27 @@ func TestDeclaredLimitsFollowReloadsAndReturnAfterALoss(t *testing.T) {
 	h.awaitLimit("mail", 4)
 }
 
+// A backup knows the session of the node, with the description that it had then.
+func TestDeclaredLimitsReturnAfterARestore(t *testing.T) {
+	t.Parallel()
+	h, server := newOwnTestCluster(t)
+	ctx, rdb := t.Context(), server.Client(t)
+	c := h.declaring(3, "mail")
+	c.Heartbeat = 100 * time.Millisecond
+	n := h.startWorking(c)
+	h.awaitLimit("mail", 3)
+	copyKeys := func(from, to int) {
+		testkit.Check(t, rdb.Eval(ctx, `redis.call('SELECT', ARGV[1])
+			for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('COPY', key, key, 'DB', ARGV[2], 'REPLACE') end
+			return 1`, nil, from, to).Err())
+	}
+	copyKeys(0, 1)
+	testkit.Check(t, n.ReloadApp("shop", "9999", nil, h.declaring(4, "mail").Limits))
+	h.awaitLimit("mail", 4)
+	copyKeys(1, 0)
+	h.awaitLimit("mail", 4)
+}
+
 func TestDeclaredLimitsReachTheOtherMastersWhileOneIsAway(t *testing.T) {
 	h, masters := onThreeMasters(t)
 	n := h.startWorking(h.declaring(3, "b", "c"))
