@@ -28,6 +28,10 @@ func (s *Snapshot) full(q *Queue) *Problem {
 		Rule: RuleFull, Action: ActionQueue, Jobs: q.open(), Advice: AdviceFull(q.Name), Title: "Queue " + q.Name + " is full.",
 		Detail: fmt.Sprintf("It has %s, and its capacity is %s.", count(q.open(), "open job"), digits(q.Capacity)),
 	}
+	if q.Paused {
+		p.Detail += " It is paused."
+		p.Advice = "kelpie queues resume " + q.Name
+	}
 	if q.Totals.Refused > 0 {
 		p.Detail += " It has refused " + count(q.Totals.Refused, "job") + " so far."
 	}

@@ -2,6 +2,7 @@ package overview
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -10,14 +11,14 @@ import (
 const failingProblems = 5
 
 // breakerProblems names the nodes and pull workers that fail every job of a kind. If no other one
-// does better, it names only those that pause: the rule dead reports the rest.
+// does better or drains, it names only those that pause: the rule dead reports the rest.
 func (s *Snapshot) breakerProblems() (all []Problem) {
 	listed, ofKind := map[string]bool{}, map[string]int{}
 	for _, open := range []bool{true, false} { // several nodes can report one worker
 		for _, n := range s.Nodes {
 			for _, b := range n.Breakers {
 				p := failing(n.Name, b)
-				if b.Open != open || !open && b.Others == 0 || listed[p.Key] || ofKind[b.Kind] == failingProblems {
+				if b.Open != open || !open && b.Others == 0 && !s.othersDrain(n.Name, b.Kind) || listed[p.Key] || ofKind[b.Kind] == failingProblems {
 					continue
 				}
 				listed[p.Key] = true
@@ -27,6 +28,11 @@ func (s *Snapshot) breakerProblems() (all []Problem) {
 		}
 	}
 	return all
+}
+
+// othersDrain reports whether another node that has a handler for the kind drains.
+func (s *Snapshot) othersDrain(name, kind string) bool {
+	return slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Name != name && n.Draining && slices.Contains(n.Kinds, kind) })
 }
 
 func failing(node string, b queue.BreakerInfo) Problem {
@@ -42,7 +48,7 @@ func failing(node string, b queue.BreakerInfo) Problem {
 	switch {
 	case !b.Open:
 		p.Title += "."
-		p.Detail += " It does not pause, because half of the nodes and workers of this kind do. Jobs can die there."
+		p.Detail += " It does not pause, because too few other nodes and workers take this kind. Jobs can die there."
 		p.Advice = "remove the cause, or stop that worker"
 		if b.Worker == "" {
 			p.Advice = "kelpie nodes drain " + node

@@ -37,3 +37,21 @@ func TestFailingNamesWhoFailsEveryJob(t *testing.T) {
 		})
 	}
 }
+
+func TestAFailingNodeIsNamedWhileTheOthersDrain(t *testing.T) {
+	s := &Snapshot{Nodes: []Node{
+		{NodeInfo: queue.NodeInfo{Name: "vm1", Kinds: []string{"resize"}, Draining: true}},
+		{NodeInfo: queue.NodeInfo{Name: "vm3", Kinds: []string{"resize"}, Breakers: []queue.BreakerInfo{{Kind: "resize"}}}},
+	}}
+	if got := s.breakerProblems(); len(got) != 1 || got[0].Advice != "kelpie nodes drain vm3" {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestAFullQueueThatIsPausedShallBeResumed(t *testing.T) {
+	q := &Queue{}
+	q.Name, q.Capacity, q.Waiting, q.Paused = "imports", 5, 5, true
+	if p := (&Snapshot{}).full(q); p.Advice != "kelpie queues resume imports" {
+		t.Errorf("got %+v", p)
+	}
+}

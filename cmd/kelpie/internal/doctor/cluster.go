@@ -272,15 +272,14 @@ func (d *doctor) checkProblems(ctx context.Context) []finding {
 
 func (d *doctor) judgeProblems(s *overview.Snapshot) (all []finding) {
 	const most = 20
-	rules := []overview.Rule{
-		overview.RuleDataLoss, overview.RuleOutbox, overview.RuleFlowLag, overview.RuleSchedule, overview.RuleLimits, overview.RuleBlocked, overview.RuleFlow,
-		overview.RuleFull, overview.RuleDropped, overview.RuleDead, overview.RuleBehind, overview.RulePaused, overview.RuleLost,
+	checkedElsewhere := []overview.Rule{
+		overview.RuleSweeper, overview.RuleMaster, overview.RuleMemory, overview.RuleBroken, overview.RuleEviction, overview.RulePersistence,
 	}
-	if len(d.nodes) == 0 { // checkQueues does not apply
-		rules = append(rules, overview.RuleUnserved)
+	if len(d.nodes) > 0 { // else checkQueues does not apply
+		checkedElsewhere = append(checkedElsewhere, overview.RuleUnserved)
 	}
 	for _, p := range s.Problems {
-		if slices.Contains(rules, p.Rule) {
+		if !slices.Contains(checkedElsewhere, p.Rule) {
 			all = append(all, warn(p.Advice, "%s", strings.TrimSpace(p.Title+" "+p.Detail)))
 		}
 	}
