@@ -231,7 +231,7 @@ func newRetry(path, short string) *cobra.Command {
 	a := &actionFlags{action: admin.Retry, past: "moved to waiting"}
 	a.checkMore = func() error {
 		if a.action = admin.RetryWith(o); o.Over > 0 {
-			a.past = "spread over " + o.Over.String()
+			a.past = "retried over " + o.Over.String()
 		}
 		return nil
 	}

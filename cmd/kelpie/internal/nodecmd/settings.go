@@ -220,7 +220,10 @@ type breakerSetting struct {
 }
 
 func parseBreaker(s string) (breakerSetting, error) {
-	kind, text, _ := strings.Cut(s, "=")
+	kind, text, hasMode := strings.Cut(s, "=")
+	if !hasMode {
+		return breakerSetting{}, errors.New("must be a kind and half, all or off, such as charge=all, or *=off for all kinds")
+	}
 	if err := queue.CheckName("kind", kind); err != nil && kind != "*" {
 		return breakerSetting{}, fmt.Errorf("kind %q %w", cli.Clip(kind), cli.Rule(err))
 	}
