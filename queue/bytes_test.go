@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,8 +41,10 @@ func TestALargeQueueIsSampled(t *testing.T) {
 		for i := range many {
 			many[i] = Request{Kind: []string{"a", "a", "a", "b"}[i%4], Payload: []byte("1"), JobOptions: JobOptions{Queue: q}}
 		}
-		for _, r := range s.c.EnqueueMany(s.ctx, many) {
-			s.ok(r.Err)
+		for some := range slices.Chunk(many, 100) { // on a busy machine miniredis needs too long for more
+			for _, r := range s.c.EnqueueMany(s.ctx, some) {
+				s.ok(r.Err)
+			}
 		}
 		kinds, err := s.c.Kinds(s.ctx, q)
 		s.ok(err)
