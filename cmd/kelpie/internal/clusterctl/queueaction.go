@@ -150,7 +150,7 @@ func newQueuesResume() *cobra.Command {
 		Short: "Start jobs of a paused queue again",
 		Long: `Start jobs of a paused queue again. Resuming a queue that is not paused is not an error.
 
---all resumes every queue, whoever has paused it.`,
+--all resumes every queue, also those that others have paused.`,
 		Example: "  kelpie queues resume mail\n  kelpie queues resume --all",
 	}, "resume all queues")
 }
