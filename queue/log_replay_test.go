@@ -176,9 +176,12 @@ func (r *replay) compare(t *rapid.T, kept *replay) {
 			t.Fatalf("%s has spent %d attempts by the log, %d in Redis", id, r.spent[id], kept.spent[id])
 		}
 	}
-	if !maps.Equal(r.condemned, kept.condemned) {
-		t.Fatalf("condemned by the log %v, in Redis %v", r.condemned, kept.condemned)
+	for session := range kept.condemned { // Redis forgets them after a day
+		if !r.condemned[session] {
+			t.Fatalf("condemned by the log %v, in Redis %v", r.condemned, kept.condemned)
+		}
 	}
+	r.condemned = kept.condemned
 	for _, session := range slices.Sorted(maps.Keys(kept.gone)) { // trim forgets them
 		if !r.gone[session] {
 			t.Fatalf("%s is gone, and the log does not say so", session)

@@ -143,15 +143,25 @@ func (m *model) raise(seen int64) int64 {
 }
 
 func (m *model) beat(session string, bye bool) string {
-	if m.doomed[session] {
+	if m.doomed[session] != 0 {
 		return "LOST"
 	}
 	m.beats[session] = m.ms()
 	if bye {
 		delete(m.beats, session)
-		m.doomed[session] = true
+		m.doom(session)
 	}
 	return "OK"
+}
+
+// doom marks a session dead, and forgets those that were marked a day ago.
+func (m *model) doom(session string) {
+	for other, since := range m.doomed {
+		if since <= m.ms()-86_400_000 {
+			delete(m.doomed, other)
+		}
+	}
+	m.doomed[session] = m.ms()
 }
 
 func (m *model) condemn(session string, beat int64) string {
@@ -162,6 +172,6 @@ func (m *model) condemn(session string, beat int64) string {
 		return "ALIVE"
 	}
 	delete(m.beats, session)
-	m.doomed[session] = true
+	m.doom(session)
 	return "DONE"
 }

@@ -19,7 +19,7 @@ type model struct {
 	gone    map[string]int64 // since when (ms)
 	senders map[string]modelSender
 	beats   map[string]int64 // of the sessions
-	doomed  map[string]bool
+	doomed  map[string]int64
 	owners  map[string]string // the job that took each unique key last
 	ends    []string          // what was announced: "id=state"
 
@@ -77,7 +77,7 @@ func (j *modelJob) stands() int {
 
 func newModel(us int64) *model {
 	return &model{us: us, jobs: map[string]*modelJob{}, holders: map[string]int64{}, missed: map[string]int64{}, gone: map[string]int64{},
-		senders: map[string]modelSender{}, beats: map[string]int64{}, doomed: map[string]bool{}, count: map[string]int64{},
+		senders: map[string]modelSender{}, beats: map[string]int64{}, doomed: map[string]int64{}, count: map[string]int64{},
 		owners: map[string]string{}, line: modelLine{gaps: map[string]bool{}}}
 }
 
