@@ -162,7 +162,10 @@ var numbers = regexp.MustCompile(`(?i)` + strings.Join([]string{
 // ErrorLine returns the first line of an error, and the exception of a stack trace.
 func ErrorLine(text string) string {
 	line, rest, _ := strings.Cut(strings.TrimSpace(text), "\n")
-	return strings.TrimSpace(line + " " + store.Exception.FindString(rest))
+	if exception := strings.TrimSpace(store.Exception.FindString(rest)); !strings.Contains(line, exception) {
+		line += " " + exception
+	}
+	return strings.TrimSpace(line)
 }
 
 // withoutNumbers returns ErrorLine with # for what differs from job to job.

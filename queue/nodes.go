@@ -133,11 +133,12 @@ func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.T
 
 // Served says which queues and kinds the live nodes serve. The zero value means no nodes.
 type Served struct {
-	nodes   int
-	unknown bool                // a node has not described itself yet: it may serve anything
-	nodesOf map[string]int      // by queue
-	kinds   map[queueKind]bool  // that a node of the queue has a handler for
-	refused map[string][]string // kinds by queue that some node has no handler for
+	breakers []BreakerInfo
+	nodes    int
+	unknown  bool                // a node has not described itself yet: it may serve anything
+	nodesOf  map[string]int      // by queue
+	kinds    map[queueKind]bool  // that a node of the queue has a handler for
+	refused  map[string][]string // kinds by queue that some node has no handler for
 }
 
 type queueKind struct{ queue, kind string }
@@ -162,6 +163,11 @@ func ServedBy(nodes []NodeInfo) Served {
 				s.kinds[queueKind{queue, kind}] = true
 			}
 		}
+		for _, b := range n.Breakers {
+			if b.Open && b.Others == 0 {
+				s.breakers = append(s.breakers, b)
+			}
+		}
 		for queue, kinds := range n.Unserved {
 			s.refused[queue] = append(s.refused[queue], kinds...)
 		}
@@ -183,6 +189,15 @@ func (s Served) Queue(name string) bool { return s.unknown || s.nodesOf[name] > 
 // while a new node has not reported its kinds yet.
 func (s Served) Kind(queue, kind string) bool {
 	return s.unknown || s.kinds[queueKind{queue, kind}] || s.kinds[queueKind{queue, store.AnyKind}]
+}
+
+// Breaker returns an open circuit breaker of a kind, if no node or pull worker of the queue does
+// better. Otherwise it returns nil.
+func (s Served) Breaker(queue, kind string) *BreakerInfo {
+	if i := slices.IndexFunc(s.breakers, func(b BreakerInfo) bool { return b.Queue == queue && b.Kind == kind }); i >= 0 {
+		return new(s.breakers[i])
+	}
+	return nil
 }
 
 // UnservedKinds returns, in alphabetical order, the kinds for which the queue had jobs
@@ -284,6 +299,7 @@ const (
 	WaitsForResume  Wait = "resume"  // its queue is paused
 	WaitsForLimit   Wait = "limit"   // its queue runs as many jobs as its limit allows
 	WaitsForGroup   Wait = "group"   // its group, or the rate of its queue, holds it back
+	WaitsForBreaker Wait = "breaker" // all that take its kind fail it, and a circuit breaker pauses it
 	WaitsForSuspect Wait = "suspect" // one of the few slots for jobs that were running during two node crashes
 	WaitsForWorker  Wait = "worker"  // a free worker
 )
@@ -344,6 +360,8 @@ func (r *Record) waitsFor(now time.Time, served Served, q QueueInfo) Wait {
 		return WaitsForHandler
 	case q.Limit > 0 && q.Active >= q.Limit:
 		return WaitsForLimit
+	case served.Breaker(r.Queue, r.Kind) != nil:
+		return WaitsForBreaker
 	}
 	return WaitsForWorker
 }

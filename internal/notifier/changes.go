@@ -130,7 +130,8 @@ func isJudged(p overview.Problem, s *overview.Snapshot) bool {
 	case p.Rule == overview.RuleFlow || p.Rule == overview.RuleFlowLag:
 		return !s.Flows.Unread
 	case q != nil:
-		return !q.Counting && !q.Broken && !q.CountingGroups && !(p.Rule == overview.RuleDead && q.CountingDead)
+		return !q.Counting && !q.Broken && !q.CountingGroups && !(p.Rule == overview.RuleStuck && q.CountingStuck) &&
+			!(p.Rule == overview.RuleDead && q.CountingDead)
 	case p.Rule == overview.RuleMemory || p.Rule == overview.RuleEviction || p.Rule == overview.RulePersistence:
 		return s.Redis.Version != ""
 	}

@@ -2,6 +2,7 @@ package overview
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -28,7 +29,10 @@ func (s *Snapshot) full(q *Queue) *Problem {
 		Rule: RuleFull, Action: ActionQueue, Jobs: q.open(), Advice: AdviceFull(q.Name), Title: "Queue " + q.Name + " is full.",
 		Detail: fmt.Sprintf("It has %s, and its capacity is %s.", count(q.open(), "open job"), digits(q.Capacity)),
 	}
-	if q.Paused {
+	if 2*q.Delayed > q.open() { // workers would not help
+		p.Detail += " Of these jobs " + digits(q.Delayed) + " are delayed."
+		p.Advice = "remove delayed jobs, slow its producers down, or raise the capacity: kelpie queues limit " + q.Name + " --capacity N"
+	} else if q.Paused {
 		p.Detail += " It is paused."
 		p.Advice = "kelpie queues resume " + q.Name
 	}
@@ -50,5 +54,16 @@ func (s *Snapshot) explainMemory(p *Problem) {
 	if largest.open() > 0 {
 		p.Detail += fmt.Sprintf(" The largest queue is %s, with %s.", largest.Name, count(largest.open(), "open job"))
 		p.Advice += "; to stop its growth: kelpie queues limit " + largest.Name + " --capacity N"
+	}
+}
+
+// noteFullRedis changes the advice to retry or reschedule a job, which a full Redis refuses.
+func (s *Snapshot) noteFullRedis(p *Problem) {
+	full := s.Redis.MaxBytes > 0 && s.Redis.Bytes >= s.Redis.MaxBytes
+	for _, command := range []string{"kelpie dead retry", "kelpie jobs retry", "kelpie jobs reschedule"} {
+		if full && strings.Contains(p.Advice, command) {
+			p.Advice = "Redis is full, so first raise maxmemory or remove jobs; then " + p.Advice
+			return
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 )
 
@@ -28,6 +29,10 @@ type queueState struct {
 	dead         deadIndex
 	groupsFor    groupVersion // at the last read of its groups
 	groupsAt     time.Time
+	search       stuck.Search
+	searchedAt   time.Time // by Redis's clock
+	searchedFor  string    // its version then
+	searchFailed bool
 }
 
 func (r *reader) readNames(ctx context.Context) error {

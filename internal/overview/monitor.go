@@ -4,12 +4,13 @@
 // A Monitor polls Redis twice a second while somebody looks, and publishes a Snapshot each time.
 // Readers never call Redis, so their number does not matter. One poll sends one command for the
 // nodes, up to three that find changed queues, and one that counts them. The rest of 20 commands
-// a second goes to Cached and to the background tasks: dead jobs, stopped groups, history,
-// schedules and flows.
+// a second goes to Cached and to the background tasks: dead jobs, stopped groups, stuck jobs,
+// history, schedules and flows.
 package overview
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -189,6 +190,7 @@ func (m *Monitor) poll(r *reader) {
 		forced := 1 // so that many open pages cannot stop the tasks
 		if len(refreshes) > 0 {
 			r.schedulesDue, r.flowsDue, forced = time.Time{}, time.Time{}, len(tasks)
+			r.searchAgain()
 		}
 		err = r.work(m.ctx, func(done int) bool {
 			return done < forced || m.budget.add(0) > 0 && time.Since(start) < pollInterval/2
@@ -224,5 +226,7 @@ func Read(ctx context.Context, c *queue.Client, limit time.Duration) (*Snapshot,
 	if err == nil {
 		err = r.work(ctx, func(done int) bool { return done < len(tasks) || time.Since(start) < limit })
 	}
-	return r.snapshot(err), err
+	s := r.snapshot(err)
+	s.Counting.Queues = s.Counting.Queues || slices.ContainsFunc(s.Queues, func(q *Queue) bool { return q.CountingStuck })
+	return s, err
 }

@@ -67,7 +67,7 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 // tasks are the background work. Each does one short step, and reports whether there was one.
 var tasks = []func(*reader, context.Context) (bool, error){
 	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
-	(*reader).readWorks, (*reader).readGroups, (*reader).readSchedules, (*reader).readFlows, (*reader).readServer,
+	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows, (*reader).readServer,
 }
 
 // work runs the tasks in turn, until none has work or more returns false.
@@ -183,6 +183,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 		q.Nodes, q.Unserved = s.Served.NodesOf(q.Name), s.unservedKinds(q.Name, state.oldestKind)
 		q.CountingDead = state.dead.counting(q.Dead) && !q.Away || q.Counting
 		q.CountingGroups = q.groupVersion() != groupVersion{} && state.groupsAt.IsZero()
+		q.CountingStuck = q.open() > 0 && !state.search.Done()
 		if q.OldestWaiting > 0 && !state.changed {
 			q.OldestWaiting += max(r.polledAt.Sub(state.countedAt), 0)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -17,7 +18,7 @@ import (
 const (
 	noSweeperFor  = 10 * time.Second
 	lostFor       = 5 * time.Minute
-	pausedFor     = time.Hour
+	pausedFor     = stuck.AfterPause
 	behindAfter   = time.Minute // of waiting
 	behindMinutes = 5
 	manyDead      = 10  // of one cause within an hour
@@ -40,11 +41,11 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleBlocked, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleBlocked, RuleStuck, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
-	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full",
+	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full", RuleStuck: "jobs stuck",
 }
 
 // facts are what the rules need beside a snapshot.
@@ -65,7 +66,7 @@ func (s *Snapshot) judge(f facts) {
 			q.Trouble = "master is away"
 			continue
 		}
-		reason := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q)) // one for the whole queue is enough
+		reason := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q), s.outgrows(q)) // one for the whole queue is enough
 		for _, p := range []*Problem{reason, s.dropped(q), s.full(q), blocked(q), s.pausedGroups(q)} {
 			if p != nil {
 				p.Queue = q.Name
@@ -73,6 +74,7 @@ func (s *Snapshot) judge(f facts) {
 			}
 		}
 	}
+	all = append(all, s.stuckProblems(all)...)
 	all = append(all, s.deadProblems(byName, f.silences)...)
 	slices.SortStableFunc(all, func(a, b Problem) int { return slices.Index(Rules, a.Rule) - slices.Index(Rules, b.Rule) })
 	for _, p := range all {
@@ -80,12 +82,15 @@ func (s *Snapshot) judge(f facts) {
 		if p.Rule == RuleMemory {
 			s.explainMemory(&p)
 		}
+		if p.Rule != RuleStuck {
+			s.noteFullRedis(&p)
+		}
 		if p.Silence = s.silenceOf(p.Key, f.silences); p.Silence.Key != "" {
 			s.Silenced = append(s.Silenced, p)
 			continue
 		}
 		s.Problems = append(s.Problems, p)
-		if q := byName[p.Queue]; q != nil && p.Action == ActionGroups {
+		if q := byName[p.Queue]; q != nil && p.Rule == RulePaused && p.Action == ActionGroups {
 			q.Trouble = cmp.Or(q.Trouble, "group paused")
 		} else if q != nil {
 			q.Trouble = cmp.Or(q.Trouble, troubles[p.Rule])

@@ -141,6 +141,7 @@ var ruleCases = map[string]struct {
 	}, "outbox:db-5432-shop", "fails on r0, r2. The error is “no”. It works on r1."},
 
 	"full":                     {func(s *scene) { s.q.Capacity, s.q.Delayed, s.q.Active = 7, 1, 1 }, "full:mail", "7 open jobs, and its capacity is 7. add workers"},
+	"full of delayed jobs":     {func(s *scene) { s.q.Capacity, s.q.Waiting, s.q.Delayed = 7, 0, 7 }, "full:mail", "7 are delayed. remove delayed jobs"},
 	"nearly full":              {func(s *scene) { s.q.Capacity, s.q.RefusedAt = 6, noon.Add(-time.Minute) }, "", ""},
 	"refuses jobs":             {func(s *scene) { s.q.Capacity, s.q.RefusedAt, s.q.Totals.Refused = 6, noon, 2 }, "full:mail", "refused 2 jobs"},
 	"the capacity was raised":  {func(s *scene) { s.q.Capacity, s.q.RefusedAt = 11, noon }, "", ""},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -64,6 +65,9 @@ type Queue struct {
 
 	CountingGroups bool // its blocked and paused groups are not read yet
 	groups         groupFacts
+
+	CountingStuck bool // the search for its stuck jobs has not ended yet
+	stuck         []stuck.Wait
 }
 
 // View returns the JSON of the queue.
@@ -147,6 +151,7 @@ const (
 	RuleSchedule    Rule = "schedule"
 	RuleLimits      Rule = "limits"
 	RuleBlocked     Rule = "blocked"
+	RuleStuck       Rule = "stuck"
 	RuleFlow        Rule = "flow"
 	RuleFlowLag     Rule = "flow-lag"
 	RuleDropped     Rule = "dropped"
@@ -175,7 +180,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:bad, data-loss:ID, failing:NODE:KIND or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:bad, data-loss:ID, failing:NODE:KIND or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -257,6 +262,8 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 			switch p.Rule {
 			case RuleBehind: // it can name kinds of other queues
 				out.explainBehind(&problems[i], out.Queue(p.Queue))
+			case RuleStuck: // the same
+				out.explainStuck(&problems[i], out.Queue(p.Queue))
 			case RuleMemory: // it can name another queue
 				out.explainMemory(&problems[i])
 			}

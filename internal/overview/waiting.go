@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/stuck"
 )
 
 func (s *Snapshot) behind(q *Queue) *Problem {
@@ -27,7 +29,35 @@ func (s *Snapshot) behind(q *Queue) *Problem {
 	return p
 }
 
+// outgrows finds a throttled backlog that has grown in each of the last three hours. One large
+// enqueue is no problem, however long its rate needs for it.
+func (s *Snapshot) outgrows(q *Queue) *Problem {
+	if q.Paused || q.OldestThrottled < stuck.After || s.At.Sub(q.History.Until)+q.Ahead > behindMinutes*time.Minute {
+		return nil
+	}
+	var growth int64
+	for _, quarters := range []int{5, 9, 13} { // the last one is incomplete
+		c := q.History.Day.Last(quarters)
+		if c.Enqueued-c.Ended() <= growth {
+			return nil
+		}
+		growth = c.Enqueued - c.Ended()
+	}
+	if 2*q.Throttled < growth || q.History.Day.Last(13).Completed == 0 { // delayed jobs have grown, or it is stuck
+		return nil
+	}
+	return &Problem{
+		Key: "behind:" + q.Name + ":throttled", Rule: RuleBehind, Action: ActionGroups, Queue: q.Name, Jobs: q.Throttled,
+		Title:  "Queue " + q.Name + " has got more jobs than its rates and limits allow for over 2 hours.",
+		Detail: fmt.Sprintf("Its backlog has grown by %s. The oldest throttled one has waited for %s.", count(growth, "job"), span(q.OldestThrottled)),
+		Advice: "raise the rate or the limit, or slow its producers down; to see them: kelpie groups list " + q.Name,
+	}
+}
+
 func (s *Snapshot) explainBehind(p *Problem, q *Queue) {
+	if p.Action == ActionGroups {
+		return
+	}
 	why, advice := s.whyWaiting(q)
 	p.Detail = backlog(q) + " " + why
 	p.Advice = cmp.Or(advice, "add nodes or workers") + ", or look for slow jobs: kelpie jobs list -q " + q.Name + " --state active"

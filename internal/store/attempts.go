@@ -17,7 +17,10 @@ import (
 // lua/reclaim.lua writes the same form:
 //
 //	<attempts spent> <stalls> <unserved> <errors in all>
-//	<ms> <attempt> <node>[;<traceparent>] <reason> <JSON string>
+//	<ms> <attempt> <node>[;[<traceparent>][;<start ms>]] <reason> <JSON string>
+//
+// Older releases accept no further count. So a job that snoozes has 0<s> in place of unserved, with
+// the time of the first snooze since its last failure, and 00<s> from the second snooze on.
 
 const (
 	MaxErrors    = 10
@@ -51,15 +54,24 @@ var Reasons = []string{ReasonFailed, ReasonTimeout, ReasonPanic, ReasonRefused, 
 // AttemptHistory is the parsed record of a job's earlier attempts.
 type AttemptHistory struct {
 	Spent, Stalls, NoHandler, Errors int
+	Snoozes                          int   // since its last failure: 0, 1, or 2 for more
+	SnoozedAt                        int64 // ms, of the first of them
 	lines                            []string
 	span                             string // traceparent of the current attempt
+	start                            int64  // ms, of the current attempt
 }
 
 // ParseHistory never fails. Unreadable counts are 0, so that a damaged history cannot cause
 // the loss of a job.
 func ParseHistory(s string) (t AttemptHistory) {
 	first, rest, _ := strings.Cut(s, "\n")
-	fmt.Sscanf(first, "%d %d %d %d", &t.Spent, &t.Stalls, &t.NoHandler, &t.Errors)
+	var unserved string
+	fmt.Sscanf(first, "%d %d %s %d", &t.Spent, &t.Stalls, &unserved, &t.Errors)
+	if number := strings.TrimLeft(unserved, "0"); number != "" && number != unserved {
+		t.Snoozes, t.SnoozedAt = len(unserved)-len(number), 1000*ParseInt(number)
+	} else {
+		t.NoHandler, _ = strconv.Atoi(number)
+	}
 	t.Spent, t.Stalls, t.NoHandler, t.Errors = max(t.Spent, 0), max(t.Stalls, 0), max(t.NoHandler, 0), max(t.Errors, 0)
 	if rest != "" {
 		t.lines = strings.Split(rest, "\n")
@@ -77,29 +89,61 @@ func (t AttemptHistory) failed(node, reason, text string) string {
 // with adds an error of the current attempt; "@" stands for the time.
 func (t AttemptHistory) with(node, reason, text string) AttemptHistory {
 	quoted, _ := json.Marshal(clean(text)) // cannot fail for a string
-	if t.span != "" {
+	if t.start > 0 {
+		node += spanMark + t.span + spanMark + strconv.FormatInt(t.start, 10)
+	} else if t.span != "" {
 		node += spanMark + t.span
 	}
 	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, node, reason, quoted)
 	t.lines, t.Errors = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...), t.Errors+1
-	t.NoHandler = 0
+	t.NoHandler, t.Snoozes = 0, 0
 	return t
 }
 
 // unservedOnce returns the value after a node without a handler had the job.
-func (t AttemptHistory) unservedOnce() string { t.NoHandler++; return t.String() }
-
-// served returns the value after a handler had the job, or "" if that changes nothing.
-func (t AttemptHistory) served() string {
-	if t.NoHandler == 0 {
-		return ""
-	}
-	t.NoHandler = 0
+func (t AttemptHistory) unservedOnce() string {
+	t.NoHandler, t.Snoozes = t.NoHandler+1, 0
 	return t.String()
 }
 
+// snoozed returns the value after a snooze.
+func (t AttemptHistory) snoozed() string {
+	if t.Snoozes == 0 {
+		t.SnoozedAt = t.start
+	}
+	t.NoHandler, t.Snoozes = 0, min(t.Snoozes+1, 2)
+	return t.String()
+}
+
+// Starts returns when the failed attempts began, by the time (ms) of their failure. Older releases
+// do not note that, and neither does the sweeper after a crash.
+func (t AttemptHistory) Starts() map[int64]time.Time {
+	starts := map[int64]time.Time{}
+	for _, line := range t.lines {
+		if _, start := notesOf(line); start > 0 {
+			starts[parseFailure(line).At.UnixMilli()] = time.UnixMilli(start).UTC()
+		}
+	}
+	return starts
+}
+
+// notesOf returns what follows the node in the line of a failure.
+func notesOf(line string) (span string, start int64) {
+	f := strings.SplitN(line, " ", 4)
+	if len(f) < 4 {
+		return "", 0
+	}
+	_, notes, _ := strings.Cut(f[2], spanMark)
+	span, ms, _ := strings.Cut(notes, spanMark)
+	return span, ParseInt(ms)
+}
+
 func (t AttemptHistory) String() string {
-	s := strings.Join([]string{strconv.Itoa(t.Spent), strconv.Itoa(t.Stalls), strconv.Itoa(t.NoHandler), strconv.Itoa(t.Errors)}, " ")
+	unserved := strconv.Itoa(t.NoHandler)
+	if t.Snoozes > 0 {
+		unserved = strings.Repeat("0", t.Snoozes) + strconv.FormatInt(t.SnoozedAt/1000, 10)
+	}
+	s := strings.Join([]string{strconv.Itoa(t.Spent), strconv.Itoa(t.Stalls), unserved, strconv.Itoa(t.Errors)}, " ")
 	if len(t.lines) > 0 {
 		s += "\n" + strings.Join(t.lines, "\n")
 	}

@@ -164,12 +164,14 @@ func (c *Claim) Settle(node string, err error) *Result {
 		return &Result{Verb: OutcomeComplete, claim: c}
 	}
 	o, _ := errors.AsType[*handlerResult](err)
+	tries := c.tries
+	tries.start = c.Fence / 1000 // a fence is the time of its claim in µs
 	reason := ReasonFailed
 	switch {
 	case err == errExpired && c.expired:
 		return c.Expired(node)
 	case o != nil && o.verb == OutcomeSnooze:
-		return &Result{Verb: OutcomeSnooze, Delay: min(o.delay, MaxDelay), claim: c, tries: c.tries.served()}
+		return &Result{Verb: OutcomeSnooze, Delay: min(o.delay, MaxDelay), claim: c, tries: tries.snoozed()}
 	case o != nil && o.verb == OutcomeDead:
 		reason = ReasonRefused
 	case c.broken != nil || errors.Is(err, errUndecodable):
@@ -179,7 +181,7 @@ func (c *Claim) Settle(node string, err error) *Result {
 	case errors.As(err, new(*PanicError)):
 		reason = ReasonPanic
 	}
-	s := &Result{Verb: OutcomeRetry, Err: err, claim: c, tries: c.tries.failed(node, reason, text(err))}
+	s := &Result{Verb: OutcomeRetry, Err: err, claim: c, tries: tries.failed(node, reason, text(err))}
 	s.isFailure = reason != ReasonRefused && reason != ReasonUndecodable
 	if !s.isFailure || c.Attempt >= c.MaxAttempts {
 		s.Verb = OutcomeDead

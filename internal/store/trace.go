@@ -1,12 +1,9 @@
 package store
 
-import (
-	"cmp"
-	"strings"
-)
+import "cmp"
 
-// spanMark separates the node of a failure from the traceparent of its attempt. Older releases
-// accept additional text only in this field.
+// spanMark separates the node of a failure from the traceparent and the start of its attempt. Older
+// releases accept additional text only in this field.
 const spanMark = ";"
 
 // SetSpan notes the traceparent of this attempt's span. The record of a failure keeps it.
@@ -21,10 +18,8 @@ func (c *Claim) Traceparent() string { return cmp.Or(c.tries.span, c.header.Trac
 // PreviousSpan returns the traceparent of the last failed attempt that has one, or "".
 func (c *Claim) PreviousSpan() string {
 	for _, line := range c.tries.lines {
-		if f := strings.SplitN(line, " ", 4); len(f) == 4 {
-			if _, span, ok := strings.Cut(f[2], spanMark); ok {
-				return span
-			}
+		if span, _ := notesOf(line); span != "" {
+			return span
 		}
 	}
 	return ""

@@ -9,3 +9,11 @@ func ShellQuote(s string) string {
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
+
+// LastArgument writes a user's text as the last argument of a command.
+func LastArgument(text string) string {
+	if text != "-" && strings.HasPrefix(text, "-") {
+		return "-- " + ShellQuote(text)
+	}
+	return ShellQuote(text)
+}

@@ -121,6 +121,13 @@ local function postpone(id, due, class_)
   plan(new_place, 'ZADD', delayed, delayed_score(due, class_), id)
 end
 
+-- note_snoozer names a job in meta that has snoozed again and again for 15 minutes when it is due.
+-- Package stuck finds it there, behind any number of delayed jobs. record is its value of tries.
+local function note_snoozer(id, record, due)
+  local since = match(record or '', '^%d+ %d+ 00(%d+)')
+  if since and since * 1000 + 900000 <= due then plan(new_place, 'HSET', meta, 'snoozer', id) end
+end
+
 -- postpone_all is postpone for a list (score id ...).
 local function postpone_all(list) plan_all(new_place, 'ZADD', delayed, list) end
 

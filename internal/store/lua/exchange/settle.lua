@@ -73,6 +73,7 @@ local function move_unfinished(queue, id, announced, is_unique)
   end
   -- The rest is delayed: VERB_RETRY, VERB_SNOOZE, VERB_UNSERVED and VERB_STALL.
   if verb == VERB_RETRY then counts.retried = counts.retried + 1 end
+  if verb == VERB_SNOOZE then note_snoozer(id, outcome.record, ms + outcome.delay_ms) end
   queue.postponed = queue.postponed + 1
   postpone(id, ms + outcome.delay_ms, outcome.class_)
   return 'delayed', ms + outcome.delay_ms

@@ -1,0 +1,130 @@
+-- look: some open jobs of a queue, and what shows whether it advances; reads only
+-- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
+--       9 completed ZSET  10 cancelled ZSET  11 meta HASH  12 minutes HASH  13 groups HASH  14 turns ZSET  15 timers ZSET
+-- ARGV  1 active_cursor ('' for no search)  2 group_cursor, then per job: id
+-- REPLY OK ms meta active_jobs counts (enqueued, ended, started after a long wait) active_cursor group_cursor
+--       asked (the first of these jobs, as far as the bytes go) fronts (the next jobs) peers (some active jobs)
+--       found (by the search). Each job is a list: id place score-or-token header tries freed
+-- AGAIN the same
+-- WHY   Go judges the jobs. The search only leaves out those that are too young to be stuck.
+local old, old_behind_head, old_pause = ms - 900000, ms - 300000, ms - 3600000
+local places = {[active] = 'active', [waiting] = 'waiting', [fifo] = 'waiting', [delayed] = 'delayed'}
+local bytes = 0
+
+-- describe returns a job for the reply, and its header. It keeps the text of only the last error.
+local function describe(id)
+  local place, score = whereabouts(id)
+  if not place then return {id, ''}, '' end
+  local body, record = call('HGET', jobs, id), call('HGET', tries, id) or ''
+  bytes = bytes + #body + #record
+  local header, newest, older = match(body, '^[^\n]*'), match(record, '^([^\n]*\n?[^\n]*)(.*)$')
+  older = string.gsub(older, ' "[^\n]*', ' ""')
+  local freed = match(call('HGET', groups, (group_of(body))) or '', '^%d+ %d+ %d+ %d+ %d+ (%d+)')
+  local at = place == active and call('HGET', active, id) or int(floor(score or 0))
+  return {id, places[place], at, string.sub(header, 1, 1300), newest .. older, freed or ''}, header
+end
+
+local function first_in_lane(record)
+  local lane = match(record or '', '^%d+')
+  local low = lane and lanes_start + lane * lane_size
+  return low and call('ZRANGEBYSCORE', waiting, int(low), int(low + lane_size - 1), 'LIMIT', '0', '1')[1], lane
+end
+
+local asked = {}
+for i = 3, #ARGV do
+  if bytes >= most then break end
+  asked[i - 2] = describe(ARGV[i])
+end
+
+-- The next job of each priority, and of the first groups that are ready or should be.
+local fronts = {}
+local function add_front(id)
+  if id then fronts[#fronts + 1] = describe(id) end
+end
+local line = call('LRANGE', fifo, 0, call('SCARD', gaps) > 0 and 499 or 0)
+local gap = gapped(gaps, line)
+for i = 1, #line do
+  if not gap[line[i]] then add_front(line[i]) break end
+end
+local ranked, ready = call('ZCARD', waiting) > 0, call('ZCARD', turns) > 0
+for class_ = 0, ranked and 9 or -1 do
+  local from, to = int(class_ * 562949953421312), '(' .. int((class_ + 1) * 562949953421312)
+  add_front(call('ZRANGEBYSCORE', waiting, from, to, 'LIMIT', '0', '1')[1])
+  local name = ready and call('ZRANGEBYSCORE', turns, from, to, 'LIMIT', '0', '1')[1]
+  if name then add_front((first_in_lane(call('HGET', groups, name)))) end
+end
+for _, name in ipairs(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT', '0', '10')) do
+  add_front((first_in_lane(call('HGET', groups, name))))
+end
+
+local searches, peers, found = ARGV[1] ~= '', {}, {}
+local active_page = call('HSCAN', active, searches and ARGV[1] or '0', 'COUNT', '200')
+bytes = 0
+for i = 1, #active_page[2], 2 do
+  local id, started = active_page[2][i], halves(active_page[2][i + 1]) / 1000
+  if started > old and #peers < 20 and bytes < most then
+    peers[#peers + 1] = describe(id)
+  elseif started <= old and searches and bytes < 8 * most then
+    local job, header = describe(id)
+    if started + (match(options(header), ' t(%d+)') or 0) < ms then found[#found + 1] = job end
+  end
+end
+
+-- search_delayed finds the most overdue job, and those that are put off again and again.
+local function search_delayed()
+  local ids = call('ZRANGE', delayed, 0, call('HLEN', tries) > 0 and 99 or 0)
+  ids[#ids + 1] = call('HGET', meta, 'snoozer') or nil
+  bytes = 0
+  for i, id in ipairs(ids) do
+    local record = bytes < most and call('HGET', tries, id) or ''
+    local stalls, unserved = match(record, '^%d+ (%d+) (%d+)')
+    bytes = bytes + #record
+    if i == 1 or i == #ids or stalls and (tonumber(stalls) >= 2 or unserved ~= '0') then
+      local job, header = describe(id)
+      if (due_at(header) or 0) <= old then found[#found + 1] = job end
+    end
+  end
+end
+
+-- search_groups finds the next job of the groups that have a head with a past, a hold or a long pause.
+local function search_groups()
+  if #call('ZRANGEBYSCORE', waiting, int(lanes_start), '+inf', 'LIMIT', '0', '1') == 0 then return '0' end
+  local page = call('HSCAN', groups, ARGV[2], 'COUNT', '500')
+  bytes = 0
+  for i = 1, #page[2], 2 do
+    local name, record, stopped = page[2][i], page[2][i + 1], false
+    if string.sub(name, 1, 4) == 'set ' then
+      stopped = (tonumber(match(record, '^%S+ %S+ %S+ (%d+)') or '') or ms) <= old_pause
+      record = stopped and call('HGET', groups, string.sub(name, 5))
+    else
+      local hold, rest = match(record, '^%d+ %d+ %d+ %d+ (%d+) %d+(.*)$')
+      local head = rest and rest ~= '' and match(rest, '^ %a (%S+)')
+      stopped = hold and hold ~= '0' and tonumber(hold) > us or head and call('HEXISTS', tries, head) == 1
+        or head and call('ZSCORE', delayed, head)
+    end
+    local id = stopped and bytes < 8 * most and first_in_lane(record)
+    if id then
+      local job, header = describe(id)
+      if (due_at(header) or 0) <= old_behind_head then found[#found + 1] = job end
+    end
+  end
+  return page[1]
+end
+
+local group_cursor = '0'
+if searches then
+  search_delayed()
+  group_cursor = search_groups()
+end
+
+-- The counts of the last 15 minutes. The sweeper keeps those of the waits for 5.
+local counts, fields = {0, 0, 0}, {}
+local names, sums = {'enqueued', 'completed', 'dead', 'cancelled', 'expired', 'w7'}, {1, 2, 2, 2, 2, 3}
+for back = 0, (#fronts > 0 or #asked > 0) and 14 or -1 do
+  for _, name in ipairs(names) do fields[#fields + 1] = int(floor(ms / 60000) - back) .. ' ' .. name end
+end
+for i, n in ipairs(read_fields(minutes, fields)) do
+  local sum = sums[(i - 1) % #names + 1]
+  counts[sum] = counts[sum] + (n or 0)
+end
+return {'OK', int(ms), call('HGETALL', meta), call('HLEN', active), counts, active_page[1], group_cursor, asked, fronts, peers, found}

@@ -1,0 +1,10 @@
+package view
+
+// Wait says what an open job waits for.
+type Wait struct {
+	Job    string `json:"job" doc:"The id of the job."`
+	For    string `json:"for" doc:"What it waits for, for people."`
+	Since  Time   `json:"since" doc:"When it last advanced."`
+	Stuck  bool   `json:"stuck" doc:"It has not advanced for long, and no due time, short pause, limit or rate explains that."`
+	Advice string `json:"advice,omitempty" doc:"What an operator can do."`
+}
