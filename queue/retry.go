@@ -3,8 +3,10 @@ package queue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,8 +43,8 @@ func (o RetryOptions) check() error {
 
 // Retry moves dead jobs back to waiting and gives them all their attempts again. It
 // returns a result for each job. ErrNoJob: the queue has no dead job with this id.
-// ErrDuplicate: a job that has not ended has its unique key. ErrWrongState: it has expired, or
-// a newer job has replaced it.
+// ErrDuplicate: a job that has not ended has its unique key. ErrWrongState: it has expired,
+// a newer job has replaced it, or its flow was cancelled or removed.
 func (c *Client) Retry(ctx context.Context, queue string, ids []string) []Result {
 	return c.RetryWith(ctx, queue, ids, RetryOptions{})
 }
@@ -60,7 +62,7 @@ func (c *Client) RetryWith(ctx context.Context, queue string, ids []string, o Re
 		}
 		return results
 	}
-	r := retry{c, queue, o.Priority, cmp.Or(store.SpreadOf(ctx), store.NewSpread(o.Over, int64(len(ids))))}
+	r := &retry{client: c, queue: queue, priority: o.Priority, spread: cmp.Or(store.SpreadOf(ctx), store.NewSpread(o.Over, int64(len(ids))))}
 	for rest := ids; len(rest) > 0; rest = ids[len(results):] {
 		results = append(results, r.batch(ctx, rest[:min(len(rest), RetryBatch)])...)
 	}
@@ -87,14 +89,18 @@ func (c *Client) RetryAllWith(ctx context.Context, queue string, f Filter, o Ret
 			yield(Progress{}, err)
 			return
 		}
-		r := retry{c, queue, o.Priority, store.NewSpread(o.Over, jobs)}
-		c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", r.send})(yield)
+		r := &retry{client: c, queue: queue, priority: o.Priority, spread: store.NewSpread(o.Over, jobs)}
+		c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", r.send})(func(p Progress, err error) bool {
+			r.nameFlows(p.Failed)
+			return yield(p, err)
+		})
 	}
 }
 
 // retryRefusals are the outcomes of revive.lua that leave a job dead.
 var retryRefusals = map[byte]error{
 	'D': ErrDuplicate,
+	'F': store.ErrFlowOver, // send adds it
 	'X': fmt.Errorf("%w: the job has expired", ErrWrongState),
 	'E': fmt.Errorf("%w: the job would expire before it is due; retry it at once", ErrWrongState),
 	'S': fmt.Errorf("%w: a newer job has replaced it", ErrWrongState),
@@ -106,10 +112,12 @@ type retry struct {
 	queue    string
 	priority *int
 	spread   *store.Spread
+	over     map[string]error // by id: the jobs whose flows were cancelled or removed
 }
 
 // batch may return results for the first ids only: large bodies take several steps.
-func (r retry) batch(ctx context.Context, ids []string) (results []Result) {
+func (r *retry) batch(ctx context.Context, ids []string) (results []Result) {
+	defer func() { r.nameFlows(results) }()
 	outcomes, err := r.send(ctx, ids)
 	for i, id := range ids {
 		result := Result{ID: id}
@@ -128,8 +136,39 @@ func (r retry) batch(ctx context.Context, ids []string) (results []Result) {
 	return results
 }
 
-// send sends one command, and returns a letter for each id.
-func (r retry) send(ctx context.Context, ids []string) (string, error) {
+// nameFlows gives the results of refused jobs the errors that name their flows.
+func (r *retry) nameFlows(results []Result) {
+	for i, result := range results {
+		if why := r.over[result.ID]; why != nil && errors.Is(result.Err, store.ErrFlowOver) {
+			results[i].Err = store.Wrap("revive", r.queue, result.ID, why)
+		}
+	}
+	r.over = nil
+}
+
+// send returns a letter for each id. It leaves out the jobs of cancelled and removed flows, which are
+// dead until the sweeper has removed them.
+func (r *retry) send(ctx context.Context, ids []string) (string, error) {
+	over, err := r.client.store.OverFlows(ctx, ids)
+	if err != nil {
+		return "", err
+	}
+	outcomes, err := r.revive(ctx, slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return over[id] != nil }))
+	if err != nil || len(over) == 0 {
+		return outcomes, err
+	}
+	for i, id := range ids {
+		if over[id] != nil {
+			outcomes = outcomes[:i] + "F" + outcomes[i:]
+		}
+	}
+	maps.Copy(over, r.over)
+	r.over = over
+	return outcomes, nil
+}
+
+// revive sends one command, and returns a letter for each id.
+func (r *retry) revive(ctx context.Context, ids []string) (string, error) {
 	priority := ""
 	if r.priority != nil {
 		priority = strconv.Itoa(*r.priority)

@@ -297,6 +297,7 @@ const (
 	Revive     = "revive"     // dead -> waiting
 	Reschedule = "reschedule" // waiting or delayed -> delayed or waiting
 	Cancel     = "cancel"     // waiting or delayed -> cancelled
+	Expire     = "expire"     // the same, since a job of a flow is too late to start
 	ToCancel   = "mark"       // an active job must end as cancelled
 	Remove     = "remove"     // by an operator, from any place -> "", or completed: only the id is known
 	Pause      = "pause"      // the queue hands out no jobs

@@ -26,6 +26,9 @@ func (q *Queue) move(m history.Move) {
 	case history.Cancel:
 		q.counts.totals.Cancelled++
 		q.end(m, q.from(m, Waiting, Delayed))
+	case history.Expire:
+		q.counts.totals.Expired++
+		q.end(m, q.from(m, Waiting, Delayed))
 	case history.ToCancel:
 		j := q.from(m, Active)
 		j.Marked = true

@@ -61,6 +61,8 @@ type StepInfo struct {
 	Batch                   bool
 	State                   State
 	Jobs, Completed, Failed int
+	Held                    int    // those of Failed that wait behind a dead strict job of this flow
+	Skipped                 int    // jobs that a user has given up
 	WaitsFor                string // names the nodes of an older release that keep it from running; else ""
 }
 
@@ -90,7 +92,8 @@ func (r *record) info() Info {
 		s, p := &r.Plan.Steps[i], r.Status.Steps[i]
 		info.Steps = append(info.Steps, StepInfo{
 			Name: s.Name, Kind: s.Kind, Queue: s.Queue, After: r.names(s.After), Inputs: r.names(s.Inputs), AddsTo: r.names(s.AddsTo),
-			When: s.When, Batch: s.Batch, State: state, Jobs: p.Jobs, Completed: p.Completed, Failed: p.Failed,
+			When: s.When, Batch: s.Batch, State: state, Jobs: p.Jobs, Completed: p.Completed - p.Skipped, Failed: p.Failed,
+			Held: min(p.Held, p.Failed), Skipped: p.Skipped,
 		})
 	}
 	return info
@@ -232,11 +235,18 @@ func (f *Flow) Retry(ctx context.Context) error { return f.mark(ctx, "retry") }
 // Cancel cancels the jobs, and starts no more steps.
 func (f *Flow) Cancel(ctx context.Context) error { return f.mark(ctx, "cancel") }
 
-// Remove hides an ended flow and frees its id. The sweeper deletes it 10 minutes later.
+// Remove hides an ended flow and frees its id. The sweeper ends its dead and held jobs at once, and
+// deletes it 10 minutes later.
 func (f *Flow) Remove(ctx context.Context) error { return f.mark(ctx, "remove") }
 
 func (f *Flow) mark(ctx context.Context, act string) error {
-	reply, err := request(ctx, f.record.store, store.FlowMarkScript, f.record.UID, act, rand.Text())
+	_, err := f.send(ctx, act)
+	return store.WrapError(act+" flow "+f.ID, err)
+}
+
+// send calls flowmark.lua.
+func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Reply, error) {
+	reply, err := request(ctx, f.record.store, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text()}, numbers...)...)
 	switch state := reply.Str(2); reply.Status() {
 	case "GONE":
 		err = store.ErrNoFlow
@@ -248,7 +258,7 @@ func (f *Flow) mark(ctx context.Context, act string) error {
 	case "OK":
 		_ = f.Refresh(ctx) // the act is done, whatever this says
 	}
-	return store.WrapError(act+" flow "+f.ID, err)
+	return reply, err
 }
 
 // Totals describe all flows.

@@ -22,6 +22,8 @@ type Job struct {
 	State  State  // Open, Completed or Failed
 	Result []byte // of a completed job
 	Error  string // of a failed job
+
+	Skipped bool // it has failed, and a user has given it up. It does not fail its step
 }
 
 // Jobs returns a page of the jobs of a step, from an index on. next is 0 on the last page.
@@ -44,7 +46,7 @@ func (f *Flow) Jobs(ctx context.Context, step string, onlyFailed bool, from int)
 	if len(jobs) < len(numbers) {
 		next = numbers[len(jobs)].Index()
 	}
-	return slices.DeleteFunc(r.describe(jobs), func(j Job) bool { return onlyFailed && j.State != Failed }), next, err
+	return slices.DeleteFunc(r.describe(jobs), func(j Job) bool { return onlyFailed && (j.State != Failed || j.Skipped) }), next, err
 }
 
 // noStep is an ErrNoJob.
@@ -77,8 +79,10 @@ func (r *record) describe(jobs []rules.Job) []Job {
 	for i := range jobs {
 		j := &jobs[i]
 		out[i] = Job{Step: r.Plan.Steps[j.Number.Step()].Name, Index: j.Number.Index(), ID: r.jobID(j), State: r.StateOf(j)}
-		if out[i].State == Failed {
-			out[i].Error = j.Error
+		if j.Completed && j.Skipped() {
+			out[i].State, out[i].Error, out[i].Skipped = Failed, j.Why(), true
+		} else if out[i].State == Failed {
+			out[i].Error = j.Why()
 		} else if j.Completed && j.Data != "" {
 			out[i].Result = []byte(j.Data)
 		}

@@ -21,6 +21,7 @@ type pass struct {
 	now    int64 // by the clock of the flows
 	due    bool  // the flow has asked for this pass
 	full   bool  // the Redis of one of its queues is out of memory
+	stops  bool  // a look has found a group that a dead job of the flow stops
 
 	hinted     map[rules.Number]string // the jobs whose end was announced, with their ids
 	unsent     []rules.Number
@@ -49,6 +50,10 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if err := p.read(ctx, uid, hints); err != nil {
 		return Outcome{Hints: hints}, err
 	}
+	hidden := p.State == rules.Removed && p.closing && !p.Closed // it ends its jobs like a cancelled flow
+	if hidden {
+		p.State = Running
+	}
 	if !p.exists() || p.State != Running && p.now >= p.ExpiresAt() {
 		return p.delete(ctx)
 	}
@@ -70,6 +75,11 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	p.decide(ctx, jobs)
 	p.advance(ctx)
 	next := p.nextPass(ctx)
+	if hidden {
+		if p.Closed, p.State = p.State != Running, rules.Removed; p.Closed {
+			next = p.now + rules.MinRetention.Milliseconds()
+		}
+	}
 	if saved, err := p.save(ctx, p.Writes, p.copies, next); !saved {
 		return Outcome{Again: err == nil, Hints: hints}, err
 	}
@@ -185,7 +195,7 @@ func (p *pass) decide(ctx context.Context, jobs []rules.Job) {
 		}
 		var found []rules.Found
 		asked := p.onQueue(ctx, name, func(ctx context.Context) (err error) {
-			found, p.ages[name], err = p.sender.look(ctx, p.record, name, split[name])
+			found, err = p.look(ctx, name, split[name])
 			return err
 		})
 		for i, j := range split[name] {
@@ -234,12 +244,19 @@ func (p *pass) advance(ctx context.Context) {
 			p.Scan.Missed = true
 		}
 	}
-	if p.admit(); p.scans {
+	p.admit()
+	p.Enqueue = p.InOrder(p.Enqueue, [][]rules.Number{p.scanned, p.unsent}, func(n rules.Number) bool { return p.isStored(ctx, n) })
+	if p.stops {
+		p.SawStop(len(p.Writes)+len(p.unsent)+len(p.hinted) > 0 || p.Scan.Required && !p.Cancelling)
+	}
+	missed := p.Scan.Missed
+	if p.scans {
 		delay := p.runner.pace(len(p.scanned) - len(p.Writes) - len(p.Enqueue) - len(p.Cancel))
 		if p.Scan.Next, p.Scan.At = p.scanTo, p.now+delay; !p.scanGoesOn {
 			p.EndScan(p.now)
 		}
 	}
+	p.PlanRescan(p.now, p.scans && !p.scanGoesOn, missed)
 	p.Advance(p.now)
 }
 

@@ -23,24 +23,29 @@ type sender struct {
 // maxError is how many bytes of a job's error the record keeps.
 const maxError = 1 << 10
 
-// look returns what a queue says of the first of some jobs, and the time of that queue.
-func (s *sender) look(ctx context.Context, r *record, queue string, jobs []rules.Job) (found []rules.Found, now int64, err error) {
-	args := append(make([]any, 0, 2+2*len(jobs)), r.Round, store.Flag(r.Cancelling))
-	for i := range jobs {
-		args = append(args, r.jobID(&jobs[i]), store.Flag(jobs[i].Error != "" && jobs[i].Round != r.Round))
+// look returns what a queue says of the first of some jobs, and notes the time of that queue.
+func (p *pass) look(ctx context.Context, queue string, jobs []rules.Job) (found []rules.Found, err error) {
+	args := append(make([]any, 0, 2+2*len(jobs)), p.Round, store.Flag(p.Cancelling))
+	for i, flags := range p.flagsOf(ctx, jobs) {
+		args = append(args, p.jobID(&jobs[i]), flags)
 	}
-	reply, err := s.store.Run(ctx, store.FlowLookScript, queue, args...)
+	reply, err := p.store.Run(ctx, store.FlowLookScript, queue, args...)
 	if err != nil {
-		return nil, 0, store.Wrap("look at the jobs of a flow", queue, "", err)
+		return nil, store.Wrap("look at the jobs of a flow", queue, "", err)
 	}
+	p.ages[queue], p.stops = reply.Int(1), p.stops || reply.Int(4) > 0
 	details := reply.List(3)
 	for _, letter := range reply.Str(2) {
 		one := rules.Found{State: Failed}
 		switch letter {
 		case 'M':
 			one.State = ""
-		case 'O':
-			one.State = Open
+		case 'O', 'X':
+			one.State, one.HeadRemoved = Open, letter == 'X'
+		case 'H':
+			one.State, one.Behind, details = Open, details.Str(0), details[1:]
+		case 'E':
+			one.Error = "the job expired before this attempt could start"
 		case 'C':
 			one, details = completion(details.Str(0), details.Str(1)), details[2:]
 		case 'D', 'K':
@@ -50,13 +55,13 @@ func (s *sender) look(ctx context.Context, r *record, queue string, jobs []rules
 		case 'G':
 			one.Error = "Redis has lost the result of the job"
 		default:
-			if one.Error = "the job was removed"; r.Cancelling {
+			if one.Error = "the job was removed"; p.Cancelling {
 				one.Error = failure(false, "")
 			}
 		}
 		found = append(found, one)
 	}
-	return found, reply.Int(1), nil
+	return found, nil
 }
 
 func completion(result, adds string) rules.Found {
@@ -74,7 +79,7 @@ func completion(result, adds string) rules.Found {
 // failure returns the error of a dead or cancelled job.
 func failure(dead bool, tries string) string {
 	if all := store.ParseHistory(tries).Failures(); len(all) > 0 && (dead || all[0].Reason == store.ReasonExpired) {
-		return cmp.Or(store.CutError(all[0].Error, maxError), all[0].Reason, "the job is dead")
+		return cmp.Or(store.CutError(strings.TrimLeft(all[0].Error, " "), maxError), all[0].Reason, "the job is dead")
 	}
 	if dead {
 		return "the job is dead"
@@ -126,9 +131,12 @@ func (s *sender) remove(ctx context.Context, r *record, queue string, age int64,
 	return s.each(ctx, store.RemoveScript, r, queue, age, []any{"", "0"}, jobs)
 }
 
-// forget is remove for the jobs of a deleted flow. It leaves a dead strict head: its group must not
-// go on before an operator has retried or removed that job.
+// forget is remove for the jobs of a deleted flow. Unless a user has ended the flow, it leaves a dead
+// strict head: its group must not go on before an operator has retried or removed that job.
 func (s *sender) forget(ctx context.Context, r *record, queue string, age int64, jobs []rules.Job) error {
+	if r.Cancelling {
+		return s.remove(ctx, r, queue, age, jobs)
+	}
 	return s.each(ctx, store.RemoveScript, r, queue, age, []any{"", "spare"}, jobs)
 }
 

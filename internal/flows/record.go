@@ -20,11 +20,12 @@ type record struct {
 	rules.Flow
 	store    *store.Store
 	revision string // "" if the flow has not started, or is deleted
+	closing  bool   // it was removed as a failed flow, so its dead and held jobs must be ended
 }
 
 // askRecord adds the read of a record to a pipeline.
 func askRecord(ctx context.Context, s *store.Store, pipe redis.Cmdable, uid string) *redis.SliceCmd {
-	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), "revision", "state", "plan", "status", "mark", "round", "cancel")
+	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), "revision", "state", "plan", "status", "mark", "round", "cancel", "closing")
 }
 
 func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, error) {
@@ -34,7 +35,7 @@ func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, er
 	fields := store.Reply(reply.Val())
 	r := &record{store: s, revision: fields.Str(0)}
 	r.UID, r.State, r.Cancelling = uid, State(fields.Str(1)), fields.Str(6) != ""
-	if r.revision == "" {
+	if r.closing = fields.Str(7) != ""; r.revision == "" {
 		return r, nil
 	}
 	if json.Unmarshal([]byte(fields.Str(2)), &r.Plan) != nil || json.Unmarshal([]byte(fields.Str(3)), &r.Status) != nil || len(r.Plan.Steps) != len(r.Status.Steps) {
@@ -114,7 +115,7 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 		w := &writes[i]
 		number, value := w.Number.String(), ""
 		switch w.Verb {
-		case rules.Add, rules.Complete:
+		case rules.Add, rules.Complete, rules.Skip:
 			value = encodeEntry(&w.Job)
 		case rules.Fail:
 			value = strconv.FormatInt(w.Round, 10) + " " + w.Error

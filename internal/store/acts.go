@@ -49,6 +49,7 @@ const (
 	ActRunSchedule    = "run schedule"
 	ActRetryFlow      = "retry flow"
 	ActCancelFlow     = "cancel flow"
+	ActSkipFlow       = "skip in flow"
 	ActRemoveFlow     = "remove flow"
 	ActSilence        = "silence"
 	ActUnsilence      = "unsilence"

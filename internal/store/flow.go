@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // This file has what jobs and queues know of flows. Package internal/flows has the rest.
@@ -53,6 +55,39 @@ func FlowOfJob(id string) (uid, rest string, ok bool) {
 		return "", "", false
 	}
 	return strings.Cut(rest, ":")
+}
+
+// ErrFlowOver refuses the retry of a job whose flow was cancelled or removed. It is an ErrWrongState.
+var ErrFlowOver = fmt.Errorf("%w", ErrWrongState)
+
+// OverFlows returns an ErrFlowOver, by id, for each job whose flow was cancelled or removed. It sends
+// no command if none of the jobs belongs to a flow.
+func (c *Store) OverFlows(ctx context.Context, ids []string) (map[string]error, error) {
+	pipe, records := c.Redis.Pipeline(), map[string]*redis.SliceCmd{}
+	for _, id := range ids {
+		if uid, _, ok := FlowOfJob(id); ok && records[uid] == nil {
+			records[uid] = pipe.HMGet(ctx, c.Keys.Flow(uid, "record"), "id", "state", "cancel")
+		}
+	}
+	if len(records) == 0 {
+		return nil, nil
+	}
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, NotSent(err)
+	}
+	over := map[string]error{}
+	for _, id := range ids {
+		uid, _, ok := FlowOfJob(id)
+		if !ok {
+			continue
+		}
+		if record := Reply(records[uid].Val()); record.Str(1) == "removed" {
+			over[id] = fmt.Errorf("%w: its flow %s was removed", ErrFlowOver, record.Str(0))
+		} else if record.Str(2) != "" {
+			over[id] = fmt.Errorf("%w: its flow %s was cancelled", ErrFlowOver, record.Str(0))
+		}
+	}
+	return over, nil
 }
 
 // ResumeFlows makes the flows of revived jobs run again. It ignores errors: the sweeper also

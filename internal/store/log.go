@@ -77,20 +77,21 @@ var logForms = map[string]logForm{
 	"revive":     {"id spent", Dead, Waiting},
 	"reschedule": {fields: "id from to due"},
 	"cancel":     {"id from until", "", Cancelled},
-	"mark":       {fields: "id"},               // an active job will end as cancelled
-	"remove":     {fields: "id from to until"}, // by an operator; a chosen id stays reserved in "to"
-	"pause":      {},                           // the queue was paused
-	"resume":     {},                           // the queue was resumed
-	"limit":      {fields: "max"},              // the maximum of active jobs; 0: no limit
-	"capacity":   {fields: "max"},              // the maximum of open jobs; 0: none
-	"group":      {fields: "id key verb"},      // the job of the last move has left this group's lane; verb S or K: as its head
-	"hold":       {fields: "id key until"},     // the result of the job holds this group
-	"rates":      {fields: "key"},              // rate of the queue, and default limit and rate of its groups, with commas
-	"settings":   {fields: "id key verb"},      // limit, rate, weight and pause of the group id, with commas; verb R: its hold ends
-	"retire":     {},                           // the queue was removed, with its pause and its limit
-	"restore":    {},                           // an enqueue recreated the queue
-	"condemn":    {fields: "id"},               // the session was declared dead
-	"raise":      {fields: "id"},               // the holder of the lock got a new epoch
+	"expire":     {"id from until", "", Cancelled}, // a flow has found that its job is too late to start
+	"mark":       {fields: "id"},                   // an active job will end as cancelled
+	"remove":     {fields: "id from to until"},     // by an operator; a chosen id stays reserved in "to"
+	"pause":      {},                               // the queue was paused
+	"resume":     {},                               // the queue was resumed
+	"limit":      {fields: "max"},                  // the maximum of active jobs; 0: no limit
+	"capacity":   {fields: "max"},                  // the maximum of open jobs; 0: none
+	"group":      {fields: "id key verb"},          // the job of the last move has left this group's lane; verb S or K: as its head
+	"hold":       {fields: "id key until"},         // the result of the job holds this group
+	"rates":      {fields: "key"},                  // rate of the queue, and default limit and rate of its groups, with commas
+	"settings":   {fields: "id key verb"},          // limit, rate, weight and pause of the group id, with commas; verb R: its hold ends
+	"retire":     {},                               // the queue was removed, with its pause and its limit
+	"restore":    {},                               // an enqueue recreated the queue
+	"condemn":    {fields: "id"},                   // the session was declared dead
+	"raise":      {fields: "id"},                   // the holder of the lock got a new epoch
 }
 
 // KeepLog turns the log of a queue on or off, starting with the next script call. The name

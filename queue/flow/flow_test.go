@@ -135,23 +135,16 @@ func TestAnIDIsTakenUntilTheFlowIsRemoved(t *testing.T) {
 	s.wantRuns(map[string]int{"many": 2002})
 }
 
-func TestTheDeletionOfAFlowLeavesADeadStrictHead(t *testing.T) {
+func TestTheRemovalOfAFlowFreesItsStrictGroup(t *testing.T) {
 	s := newSpace(t)
 	s.on("deposit", failOnce())
 	id := s.start(flow.Job("deposit", work, 1, queue.JobOptions{Group: "account", Order: queue.OrderStrict}), flow.Job("mail", work, 0))
 	s.node()
 	s.ends(id, "failed, deposit failed 0+1/1, mail completed 1+0/1")
-	head := s.jobs(id, "deposit")[0].ID
 	s.ok(flow.Remove(s.ctx, s.c, id))
-	uid, _, _ := store.FlowOfJob(head)
-	s.ok(s.rdb.ZIncrBy(s.ctx, s.c.Store().Keys.Flow(uid, "due"), -float64(time.Hour.Milliseconds()), uid).Err()) // its jobs would stay for 10 minutes
-	redistest.Eventually(t, "the other job is removed", func() bool {
-		q, err := s.c.Queue(s.ctx, "default")
-		return err == nil && q.Totals.Removed > 0
-	})
-	if g, err := s.c.Groups("default").Get(s.ctx, "account"); err != nil || g.State != queue.GroupBlocked || g.Head != head {
-		t.Errorf("the group is %+v, %v", g, err)
-	}
+	next := s.start(flow.Job("withdraw", work, 1, queue.JobOptions{Group: "account", Order: queue.OrderStrict}))
+	s.ends(next, "completed, withdraw completed 1+0/1")
+	s.wantRuns(map[string]int{"deposit": 1, "mail": 1, "withdraw": 1})
 }
 
 func TestListHasTheNewestFlowFirst(t *testing.T) {

@@ -56,6 +56,9 @@ type Found struct {
 	Error  string
 	Fence  string // of the attempt that has added the jobs
 	Added  []Added
+
+	Behind      string // the dead job of this flow for which an open job waits
+	HeadRemoved bool   // it waits for one that was removed
 }
 
 // Added is a job that another job has added.
@@ -70,6 +73,7 @@ const (
 	Complete Verb = "C"
 	Fail     Verb = "F"
 	Reopen   Verb = "O"
+	Skip     Verb = "S"
 )
 
 // Write is a job with its change.
@@ -96,32 +100,43 @@ func (f *Flow) Decide(j Job, found Found, d *Decisions) {
 			d.Remove = append(d.Remove, j) // so that a retry runs it again
 		}
 	}
-	if was == Failed && (found.State == Open || found.State == Completed) { // an operator has revived it
+	held := was == Failed && j.WasHeld()
+	found = f.hold(found, held)
+	skips := j.Skipped() && !f.Cancelling && found.State != Open && found.State != Completed && found.Behind == ""
+	if was == Failed && !skips && (found.State == "" || found.State == Failed && held == (found.Behind != "")) {
+		return
+	}
+	if was == Failed { // it is counted anew
 		step.Failed--
 	}
-	switch found.State {
-	case Open:
-		if was == Failed {
+	if held {
+		step.Held = max(step.Held-1, 0) // an older sweeper drops this count
+	}
+	switch {
+	case skips:
+		step.Completed, step.Skipped = step.Completed+1, step.Skipped+1
+		j.Completed, j.Data = true, ""
+		d.Writes = append(d.Writes, Write{Skip, j})
+	case found.State == Open:
+		if was == Failed || j.Skipped() {
 			d.Writes = append(d.Writes, Write{Reopen, j})
 		}
-		if f.Cancelling {
+		if f.Cancelling || found.HeadRemoved {
 			d.Cancel = append(d.Cancel, j)
 		}
-	case Completed:
+	case found.State == Completed:
 		step.Completed++
 		j.Completed, j.Data = true, found.Result
 		d.Writes = append(d.Writes, Write{Complete, j})
 		f.add(&j, found, d)
-	case Failed:
-		if was != Failed {
-			step.Failed++
-			j.Error, j.Round = found.Error, f.Round
-			d.Writes = append(d.Writes, Write{Fail, j})
+	case found.State == Failed:
+		if step.Failed++; found.Behind != "" {
+			step.Held++
 		}
+		j.Error, j.Round = found.Error, f.Round
+		d.Writes = append(d.Writes, Write{Fail, j})
 	default:
-		if was != Failed {
-			d.Enqueue = append(d.Enqueue, j)
-		}
+		d.Enqueue = append(d.Enqueue, j)
 	}
 }
 

@@ -2,7 +2,10 @@
 // gives it the record of a flow and what the queues say of its jobs, and carries out its decisions.
 package rules
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // State is that of a flow, a step or a job.
 type State string
@@ -77,6 +80,8 @@ type Status struct {
 	FinishedAt int64      `json:"finished,omitempty"`
 	Scan       Scan       `json:"scan"`
 	Missing    int        `json:"missing,omitempty"` // while Redis is full: at least so many taken jobs are in no queue
+	Stop       Stop       `json:"stop,omitzero"`
+	Closed     bool       `json:"closed,omitempty"` // it was removed, and all its jobs have ended
 }
 
 // Progress counts the jobs of a step.
@@ -86,6 +91,8 @@ type Progress struct {
 	Sent      int   `json:"s,omitempty"` // a pass has taken the jobs below this index; if one is missing, a scan finds it
 	Completed int   `json:"c,omitempty"`
 	Failed    int   `json:"f,omitempty"` // in this round
+	Held      int   `json:"h,omitempty"` // those of Failed that wait behind a dead job
+	Skipped   int   `json:"k,omitempty"` // those of Completed that a user has given up
 }
 
 // Flow is the record of a flow.
@@ -104,7 +111,7 @@ func (f *Flow) Note(mark string, round int64) {
 	}
 	if round != f.Round {
 		for i := range f.Status.Steps {
-			f.Status.Steps[i].Failed = 0
+			f.Status.Steps[i].Failed, f.Status.Steps[i].Held = 0, 0
 		}
 	}
 	f.Mark, f.Round, f.Scan = mark, round, Scan{Pause: firstPause, Required: true}
@@ -182,8 +189,11 @@ func (f *Flow) Advance(now int64) {
 	}
 }
 
-// ExpiresAt returns when the retention of an ended flow is over.
+// ExpiresAt returns when the retention of an ended flow is over. A flow stays while it stops a strict group.
 func (f *Flow) ExpiresAt() int64 {
+	if f.State == Failed && f.Stop.Groups {
+		return math.MaxInt64
+	}
 	if f.State == Failed {
 		return f.FinishedAt + max(f.Retention, FailedRetention.Milliseconds())
 	}

@@ -1,17 +1,30 @@
--- flowlook: says what has become of jobs of a flow
+-- flowlook: says what has become of jobs of a flow, and keeps the groups that its dead jobs stop
 -- KEYS  1 jobs HASH  2 tries HASH  3 dead ZSET  4 completed ZSET  5 cancelled ZSET  6 results HASH  7 lines HASH
---       8 adds HASH  9 meta HASH  10 log LIST  11 waiting ZSET
--- ARGV  1 round  2 cancel (1: the flow has the cancel mark)  then 2 per job: id redo (1: it failed in an earlier round)
--- REPLY OK ms outcomes details. One letter for each of the first jobs: M missing, O open, C completed, D dead,
---       K cancelled, R removed, N completed by an older node, G its result is gone (see flowdrop). details has the
---       result and the value of adds for each C, and the value of tries for each D and K
+--       8 adds HASH  9 meta HASH  10 log LIST  11 waiting ZSET  12 fifo LIST  13 gaps SET  14 delayed ZSET  15 active HASH
+--       16 groups HASH  17 timers ZSET  18 wake LIST  19 minutes HASH  20 ends STREAM
+-- ARGV  1 round  2 cancel (1: the flow has the cancel mark)  then 2 per job: id flags (letters, then a space and its group
+--       if it has one). 1: it failed in an earlier round; h: it was held; s: skip it; x: it can expire; a: it has a fixed due
+--       time; w: its step may pass a dead head; p: it may do so now; d: all jobs of its step have ended; e: so have all jobs
+--       of the flow that a head can hold in its group
+-- REPLY OK ms outcomes details stopped. One letter for each of the first jobs: M missing, O open, C completed, D dead,
+--       K cancelled, E it expires now, R removed, N completed by an older node, G its result is gone (see flowdrop), H it
+--       waits behind a dead job of its flow, X behind one that was removed. details has the result and the value of adds for
+--       each C, the value of tries for each D and K, and the dead job for each H. stopped counts the groups that it stops
 -- AGAIN a deleted job is missing, and a reserved id is removed
--- WHY   A retry must run a failed job under its id, so the old one is deleted here. A cancel reserves each missing id:
---       a sweeper that has not seen the mark may still send that job.
+-- WHY   A retry must run a failed job under its id, so the old one is deleted here. A dead strict job is revived instead:
+--       its group would go on without it. A cancel removes dead jobs, and reserves each missing id: a sweeper that has not
+--       seen the mark may still send that job.
+--       The field 'flow <group>' of groups lists a dead head and the jobs that pass it; the last one is the group's head. The
+--       group stays stopped when that job ends or is removed, until this script has made the one before it the head again,
+--       or the flow has cancelled the jobs behind it.
+local DAY_MS = 86400000
 local round, cancelling = tonumber(ARGV[1]), ARGV[2] == '1'
-check_keys('HLEN', jobs, tries, results, lines, adds)
-check_keys('ZCARD', dead, completed, cancelled)
-local entry = opened(call('HGET', meta, 'log'))
+check_keys('HLEN', jobs, tries, results, lines, adds, active, groups, minutes)
+check_keys('ZCARD', dead, completed, cancelled, delayed, timers)
+check_keys('LLEN', fifo, wake)
+check_keys('SCARD', gaps)
+local logged, paused = unpack(call('HMGET', meta, 'log', 'paused'))
+local entry = opened(logged)
 local states = {[dead] = 'dead', [completed] = 'completed', [cancelled] = 'cancelled'}
 
 -- own returns a value of results or adds without its first word, unless an earlier job of the same id has left it.
@@ -35,41 +48,195 @@ local function outcome(id, place, body)
   return 'C', result or '', added
 end
 
-local bytes = 0
-local function look(id, redo)
+-- stop_of reads how the flow of a job stops its group. heads is empty if it does not.
+local stops, stop_list = {}, {}
+local function stop_of(name, id)
+  if stops[name] then return stops[name] end
+  local uid, values = flow_and_step(id), call('HMGET', groups, name, 'flow ' .. name)
+  local stop = {name = name, heads = {}, flags = {}, open = {}}
+  stop.front, stop.order, stop.head = match(values[1] or '', '^(.*) (%a) (%S+)$')
+  stop.stored = values[2] and flow_and_step(match(values[2], ' (%S+)')) == uid
+  if stop.stored and match(values[2], '%S+$') == stop.head then
+    for head in string.gmatch(values[2], ' (%S+)') do append(stop.heads, head) end
+  elseif stop.order == 's' and flow_and_step(stop.head) == uid and call('ZSCORE', dead, stop.head) then
+    stop.heads[1] = stop.head
+  end
+  stops[name], stop_list[#stop_list + 1] = stop, stop
+  return stop
+end
+
+-- revive makes a dead job wait in this round, with all its attempts. Its expiry counts anew.
+local new_bodies, records, revived = {}, {}, 0
+local function revive(id, body, keeps_due)
+  local fixed, text, after = match(body, '^(%d+ %S+ %d+ %d )%d+([^\n]*)()')
+  text = string.gsub(keeps_due and text or string.gsub(text, ' d%d+', ''), ' f%d+/', ' f' .. ARGV[1] .. '/')
+  append(new_bodies, id, fixed .. int(ms) .. text .. string.sub(body, after))
+  local record = call('HGET', tries, id)
+  if record then append(records, id, (string.gsub(record, '^%d+ %d+ %d+', '0 0 0'))) end
+  admit({id}, {class(body)})
+  withdraw(id, dead)
+  erase_output(id)
+  revived = revived + 1
+  if entry then note(entry, 'revive', id, '0') end
+end
+
+local removed, rings = 0, false
+local function remove_dead(id, body)
+  removed = removed + 1
+  local reserved = discard(id, body, dead, tonumber(call('ZSCORE', dead, id)))
+  rings = unblock_group(body) or rings
+  if entry then note(entry, 'remove', id, 'dead', reserved) end
+end
+
+-- expire ends a job that is too late to start. A claim would do so too, but a throttled job gets none.
+local bytes, expired = 0, 0
+local function expire(id)
+  local place, body = whereabouts(id), call('HGET', jobs, id)
+  bytes = bytes + #body
+  if place == active or not overdue(body) or place == fifo and not lined(id, body) then return false end
+  expired = expired + 1
+  local kept_until = cancel_because('expired "the job expired before this attempt could start"', id, body, call('HGET', tries, id))
+  withdraw(id, place)
+  rings = unblock_group(body) or rings
+  if entry then note(entry, 'expire', id, place == delayed and 'delayed' or 'waiting', int(kept_until)) end
+  return true
+end
+
+local skipped = {}
+local function look(id, flags)
   if call('HEXISTS', jobs, id) == 0 then return 'M' end
   local place = call('ZSCORE', completed, id) and completed or call('ZSCORE', dead, id) and dead
     or call('ZSCORE', cancelled, id) and cancelled
-  if not place then return 'O' end
+  if not place then return match(flags, 'x') and expire(id) and 'E' or 'O' end
   local body = call('HGET', jobs, id)
   bytes = bytes + #body
   local letter, first, second = outcome(id, place, body)
+  if place == dead and (cancelling or match(flags, 's')) then
+    skipped[id] = not cancelling
+    remove_dead(id, body)
+    return letter, first
+  end
+  local redo = match(flags, '1') and not (place == dead and match(flags, 'h')) -- a held job has died after the retry
   if letter == 'C' or not redo or tonumber(match(options(body), ' f(%d+)/') or 0) >= round then return letter, first, second end
+  if place == dead and string.find(options(body), ' qs', 1, true) then
+    revive(id, body, match(flags, 'a'))
+    return 'O'
+  end
   forget_failed(id, place)
   if entry then note(entry, 'redo', id, states[place]) end
   return 'M'
 end
 
-local letters, details, missing = {}, {}, {}
+local letters, firsts, seconds, missing = {}, {}, {}, {}
 for i = 3, #ARGV, 2 do
   if bytes >= most then break end
-  local letter, first, second = look(ARGV[i], ARGV[i + 1] == '1')
+  local flags, group = match(ARGV[i + 1], '^(%S*) ?(%S*)$')
+  local stop, at = group ~= '' and stop_of(group, ARGV[i]), #letters + 1
+  local letter, first, second = look(ARGV[i], flags)
   if letter == 'M' and cancelling then
     missing[#missing + 1] = ARGV[i]
     letter = 'R'
   end
-  letters[#letters + 1] = letter
-  details[#details + 1] = first
-  details[#details + 1] = second
+  letters[at], firsts[at], seconds[at] = letter, first, second
   bytes = bytes + #(first or '') + #(second or '')
+  if stop and #stop.heads > 0 then
+    stop.flags[ARGV[i]] = flags
+    if letter == 'O' then append(stop.open, at, ARGV[i]) end
+  end
+end
+
+-- fate says whether a head is dead, removed, open or over.
+local function fate(id)
+  local body = call('HGET', jobs, id)
+  if skipped[id] then return 'over' end
+  if whereabouts(id) then return 'open' end
+  if body and call('ZSCORE', dead, id) then return string.find(options(body), ' qs', 1, true) and 'dead' or 'over' end
+  return (not body or placeholder(body) and not call('ZSCORE', completed, id)) and 'removed' or 'over'
+end
+
+-- drop_ended leaves the heads that still stop a group, and returns their fates.
+local function drop_ended(stop)
+  local heads, fates = {}, {}
+  for i, id in ipairs(stop.heads) do
+    local flags = stop.flags[id] or ''
+    fates[id] = fate(id)
+    local cleared = fates[id] == 'removed' and match(flags, 'd') and (i > 1 or match(flags, 'e'))
+    if fates[id] ~= 'over' and not cleared then append(heads, id) end
+  end
+  stop.heads = heads
+  return fates
+end
+
+-- obstacle returns the letter of an open job in a stopped group, the dead job before it, and whether it may pass that.
+local function obstacle(stop, fates, id)
+  local _, step = flow_and_step(id)
+  local passes, dead_job, own_step = match(stop.flags[id], 'w'), nil, false
+  for i, head in ipairs(stop.heads) do
+    local _, other = flow_and_step(head)
+    if fates[head] == 'removed' and (other == step or i == 1 and not passes) and not fates[id] then return 'X' end
+    if fates[head] == 'dead' and not own_step then dead_job, own_step = head, other == step end
+  end
+  local place = dead_job and whereabouts(id)
+  if place ~= waiting and place ~= fifo then return 'O' end
+  if passes and not own_step then return 'O', nil, match(stop.flags[id], 'p') end
+  return 'H', dead_job
+end
+
+-- make_head makes a job the head of its group. The exchange moves it to the front if it is in no lane yet.
+local fields, unused, changed = {}, {}, {}
+local function make_head(stop, id)
+  local body = call('HGET', jobs, id) or ''
+  local _, order = group_of(body)
+  append(fields, stop.name, stop.front .. ' ' .. (order or 'k') .. ' ' .. id)
+  append(changed, '0', stop.name)
+  if tonumber(call('ZSCORE', waiting, id) or 0) >= lanes_start then
+    enter_lanes({int(lanes_start + match(stop.front, '^%d+') * lane_size + 2 * class(body) + 1), id})
+  end
+end
+
+-- keep_stop judges the open jobs of a stopped group, and says whether it stays stopped.
+local function keep_stop(stop)
+  local fates = drop_ended(stop)
+  local heads = stop.heads
+  for i = 1, #stop.open, 2 do
+    local at, id, passes = stop.open[i], stop.open[i + 1], nil
+    letters[at], firsts[at], passes = obstacle(stop, fates, id)
+    if passes and not fates[id] and fates[heads[#heads]] == 'dead' then heads[#heads + 1], fates[id] = id, 'open' end
+  end
+  if #heads > 0 and heads[#heads] ~= stop.head then make_head(stop, heads[#heads]) end
+  if #heads > 1 or #heads == 1 and fates[heads[1]] ~= 'open' then
+    append(fields, 'flow ' .. stop.name, int(ms + DAY_MS) .. ' ' .. table.concat(heads, ' '))
+    return true
+  end
+  if stop.stored then
+    append(unused, 'flow ' .. stop.name)
+    append(changed, '0', stop.name)
+  end
+  return false
 end
 
 call('ZREM', waiting, '') -- opener
+many('HSET', jobs, new_bodies)
+many('HSET', tries, records)
 write_moves()
 for _, id in ipairs(missing) do
   local reserved_until = reserve(id, '1 - 1 5 ' .. int(ms) .. ' c f' .. ARGV[1] .. '/-///-')
   if entry then note(entry, 'reserve', id, int(reserved_until)) end
 end
 write_moves()
+local stopped, details = 0, {}
+for _, stop in ipairs(stop_list) do
+  if keep_stop(stop) then stopped = stopped + 1 end
+end
+write_moves()
+many('HSET', groups, fields)
+many('HDEL', groups, unused)
+many('ZADD', timers, changed)
+if revived > 0 then call('HSET', meta, 'grouped', '1') end
+add_count('revived', revived)
+add_count('removed', removed)
+add_count('expired', expired)
+if rings or revived + #changed > 0 then ring(paused, false, 0) end
+for i = 1, #letters do append(details, firsts[i], seconds[i]) end
 tell(entry, 'flowlook', '-', '0')
-return {'OK', int(ms), table.concat(letters), details}
+return {'OK', int(ms), table.concat(letters), details, stopped}

@@ -1,25 +1,44 @@
--- flowmark: retries, cancels or removes a flow, or has the sweeper check its jobs
+-- flowmark: retries, cancels or removes a flow, skips failed jobs of it, or has the sweeper check its jobs
 -- KEYS  1 record HASH  2 failures ZSET  3 ids HASH  4 due ZSET  5 poke LIST  6 all ZSET  7 running ZSET  8 completed ZSET
---       9 failed ZSET  10 cancelled ZSET
--- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, cancel, remove or check)  4 token (random)
--- REPLY OK ms | GONE ms | WRONG ms state (it forbids the act; also cancelling) | OLD ms
+--       9 failed ZSET  10 cancelled ZSET  11 errors HASH
+-- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, cancel, remove, skip or check)  4 token (random)
+--       then, for skip, per item: the number of a job
+-- REPLY OK ms skipped (how many of the jobs are) | GONE ms | WRONG ms state (it forbids the act; also cancelling) | OLD ms
 -- AGAIN OK: the record keeps the token of the last call of each act
 -- WHY   It needs no revision, or a client would never win against a busy sweeper. It changes the revision, so the
---       sweeper reads the mark before its next save.
+--       sweeper reads the mark before its next save. The sweeper ends the jobs of a removed failed flow at once, as after a
+--       cancel. rules/holds.go has the marks in the errors of jobs.
 local uid, act, token = ARGV[2], ARGV[3], ARGV[4]
 if ms - ARGV[1] > 300000 then return {'OLD', int(ms)} end
 local state, id, order, round, cancelling, last = unpack(call('HMGET', record, 'state', 'id', 'order', 'round', 'cancel', act))
-check_keys('HLEN', ids)
+check_keys('HLEN', ids, errors)
 check_keys('ZCARD', failures, due, all, running, completed, failed, cancelled)
 local poked = call('LLEN', poke) > 0
-local done = last == token or act == 'cancel' and cancelling
+local done = last == token or act == 'cancel' and cancelling and state ~= 'removed'
 if not done and (not state or state == 'removed') then return {'GONE', int(ms)} end
 local allowed = state ~= 'running'
 if act ~= 'remove' then allowed = state ~= 'completed' and not cancelling end
 if not done and not allowed then return {'WRONG', int(ms), state == 'running' and cancelling and 'cancelling' or state} end
 
+local marked, skipped = {}, 0
+for i = 5, #ARGV do
+  local failed_in, text = match(call('HGET', errors, ARGV[i]) or '', '^(%d+) (.*)$')
+  if text and match(text, '^ skipped ') then
+    skipped = skipped + 1
+  elseif text and not done and not match(text, '^ held ') and call('ZSCORE', failures, ARGV[i]) then
+    skipped = skipped + 1
+    append(marked, ARGV[i], failed_in .. '  skipped ' .. text)
+  end
+end
+
 call('ZREM', due, '') -- opener
-if not done and act == 'remove' then
+many('HSET', errors, marked)
+if not done and act == 'remove' and state == 'failed' then
+  call('HSET', record, 'revision', token, act, token, 'mark', token, 'cancel', token, 'closing', '1')
+  call('ZADD', due, int(ms), uid)
+  move_flow(uid, id, order, state, 'removed')
+  if not poked then call('LPUSH', poke, '1') end
+elseif not done and act == 'remove' then
   call('HSET', record, 'revision', token, act, token)
   call('ZADD', due, int(ms + memory), uid) -- until then a late enqueue must find its job
   move_flow(uid, id, order, state, 'removed')
@@ -33,4 +52,4 @@ elseif not done then
   move_flow(uid, id, order, state, 'running')
   if not poked then call('LPUSH', poke, '1') end
 end
-return {'OK', int(ms)}
+return {'OK', int(ms), skipped}

@@ -5,6 +5,7 @@
 --       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
 --       then 4 per job: verb number member (in open) value
 --       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
+--       S skipped (value: its entry; it keeps its error)
 --       R recorded results that their queue still has (only member: the queue and the ids)
 -- REPLY OK ms | CHANGED ms
 -- AGAIN CHANGED
@@ -22,7 +23,7 @@ if state ~= old_state then
   check_keys('SCARD', queues)
 end
 
-local values, added, done, new_errors, ranks, cleared, recorded = {}, {}, {}, {}, {}, {}, {}
+local values, added, done, new_errors, ranks, cleared, recorded, skipped = {}, {}, {}, {}, {}, {}, {}, {}
 local function push(list, first, second)
   local length = #list
   list[length + 1] = first
@@ -36,6 +37,10 @@ for i = 7, #ARGV, 4 do
   if verb == 'F' then
     push(new_errors, number, value)
     push(ranks, number, number)
+  elseif verb == 'S' then
+    push(values, number, value)
+    push(done, member)
+    push(skipped, number)
   elseif verb == 'R' then
     push(recorded, int(ms), member)
   elseif any_failed and verb ~= 'A' then
@@ -57,6 +62,7 @@ else
   many('ZADD', failures, ranks)
   many('HDEL', errors, cleared)
   many('ZREM', failures, cleared)
+  many('ZREM', failures, skipped)
   many('ZADD', copies, recorded)
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)

@@ -13,6 +13,7 @@
 --   groups  <name>         <lane> <turn> <starts in it> <full µs> <hold µs> <freed ms>[ <order> <head>]
 --           lane <lane>    <name>
 --           set <name>     <limit> <rate> <weight> <paused ms>, each '-' if it is not set
+--           flow <name>    <until ms> <head> ...: the dead head of a flow, and the jobs that pass it. See flowlook.lua
 --   slots   <id>           the name of the group of an active job
 --           active <name>  <its slots>[ <weight> <score in turns>]. It is in this key, so that both get lost together
 --   turns   the groups that are ready, in the order in which they start jobs
@@ -32,10 +33,23 @@ local function group_of(body)
   return name or '-', order_letters[order]
 end
 
+-- is_flow_head says whether a job that has ended stops its group until its flow has dealt with it. If
+-- no sweeper renews that for a day, it lasts only while the first head is dead.
+local function is_flow_head(name, id)
+  if not match(id, '^flow:') then return false end
+  local till, first, others = match(call('HGET', groups, 'flow ' .. name) or '', '^(%d+) (%S+)(.*)$')
+  if not till or first ~= id and not string.find(others .. ' ', ' ' .. id .. ' ', 1, true) then return false end
+  if others == '' and call('ZSCORE', completed, id) then return false end
+  return tonumber(till) > ms or call('ZSCORE', dead, first)
+end
+
+-- flow_and_step returns the uid of a job's flow and the number of its step, or nothing.
+local function flow_and_step(id) return match(id, '^flow:([^:]+):(%d+)') end
+
 -- is_strict_head says whether the other jobs of its group wait for this job, also while it is dead.
 local function is_strict_head(id, body)
   local name, order = group_of(body)
-  return order == 's' and match(call('HGET', groups, name) or '', ' s (%S+)$') == id
+  return order == 's' and (match(call('HGET', groups, name) or '', ' s (%S+)$') == id or is_flow_head(name, id))
 end
 
 -- behind_heads returns the rank in dead behind the strict heads that the sweeper has passed, and
@@ -142,6 +156,7 @@ local function judge_group(g)
   local waits_for_head = g.head and g.head ~= id
   if waits_for_head and g.running == 0 and not whereabouts(g.head) then
     if g.order == 's' and call('ZSCORE', dead, g.head) then return 'blocked', id end
+    if is_flow_head(g.name, g.head) then return 'blocked', id end
     g.head, waits_for_head = false, false
   end
   if g.paused then return 'paused', id end

@@ -267,16 +267,21 @@ local function finish(id, state, body, listening)
   return finish_with(id, state, listening or awaited(body), kept(body))
 end
 
--- finish_superseded cancels a job that would run again after the job that has replaced it. It
--- adds the reason to record, the job's value of tries, and returns until when the job is kept.
-local function finish_superseded(id, body, record, listening)
+-- cancel_because cancels a job, and adds why to record, the job's value of tries. why is a reason and
+-- a text in quotes. It returns until when the job is kept.
+local function cancel_because(why, id, body, record, listening)
   local counts, spent, errors, older = match(record or '', '^((%d+) %d+ %d+) (%d+)(.*)$')
-  local list = {int(ms) .. ' ' .. int((spent or 0) + 1) .. ' - replaced "a newer job has taken its unique key"'}
+  local list = {int(ms) .. ' ' .. int((spent or 0) + 1) .. ' - ' .. why}
   for line in string.gmatch(older or '', '[^\n]+') do
     if #list < 10 then list[#list + 1] = line end
   end
   plan(new_place, 'HSET', tries, id, (counts or '0 0 0') .. ' ' .. int((errors or 0) + 1) .. '\n' .. table.concat(list, '\n'))
   return finish(id, 'cancelled', body, listening)
+end
+
+-- finish_superseded cancels a job that would run again after the job that has replaced it.
+local function finish_superseded(id, body, record, listening)
+  return cancel_because('replaced "a newer job has taken its unique key"', id, body, record, listening)
 end
 
 -- finish_plain completes jobs that are neither kept nor announced. These are most jobs, so it
@@ -307,10 +312,12 @@ local function discard(id, body, place, ended)
 end
 
 -- remove_job is discard for an operator, in any state. score is that of the job in place. Only a
--- caller that awaits the job is told: a removal is no end for those who listen to all jobs.
+-- caller that awaits the job is told: a removal is no end for those who listen to all jobs. A flow
+-- is also told of a dead strict job, since others may be held behind it.
 local function remove_job(id, body, place, score)
   local ended = ended_at(place, score, body)
-  if not ended and awaited(body) then announce(id, 'removed') end
+  local may_hold = place == dead and flow_and_step(id) and string.find(options(body), ' qs', 1, true)
+  if (not ended or may_hold) and awaited(body) then announce(id, 'removed') end
   return discard(id, body, place, ended or ms)
 end
 

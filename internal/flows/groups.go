@@ -1,0 +1,68 @@
+package flows
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// This file has what a pass does for steps with a group.
+
+// passFormat is the minor version of the data from which a group stays stopped after a job has passed its head.
+const passFormat = 5
+
+// flagsOf returns the flags that flowlook.lua takes for each job.
+func (p *pass) flagsOf(ctx context.Context, jobs []rules.Job) []string {
+	upgraded := sync.OnceValue(func() bool {
+		nodes, err := p.runner.client.Nodes(ctx)
+		return err == nil && !slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return store.IsOlderNode(n.MinorFormat, n.Workers, passFormat) })
+	})
+	all, bySteps := make([]string, len(jobs)), map[int]string{}
+	for i := range jobs {
+		j, step := &jobs[i], jobs[i].Number.Step()
+		if bySteps[step] == "" {
+			bySteps[step] = p.flagsOfStep(step)
+		}
+		redo := j.Error != "" && j.Round != p.Round && !j.Skipped()
+		passes := p.MayPass(j.Number) && upgraded()
+		all[i] = letterIf(redo, "1") + letterIf(j.WasHeld(), "h") + letterIf(j.Skipped(), "s") + letterIf(passes, "p") + bySteps[step]
+	}
+	return all
+}
+
+func (p *pass) flagsOfStep(step int) string {
+	s := &p.Plan.Steps[step]
+	flags, group := letterIf(s.Expires(), "x"), s.Group()
+	if group != "" {
+		flags += letterIf(s.IsDueAt(), "a") + letterIf(s.Passes(), "w") + letterIf(p.Status.Steps[step].IsOver(), "d") + letterIf(p.GroupIsOver(step), "e")
+	}
+	return flags + " " + group
+}
+
+func letterIf(on bool, letter string) string {
+	if on {
+		return letter
+	}
+	return ""
+}
+
+// isStored reports whether a job has reached its queue, or need not. If that cannot be read, it says no.
+func (p *pass) isStored(ctx context.Context, n rules.Number) (stored bool) {
+	jobs, current, _ := p.readJobs(ctx, []rules.Number{n})
+	if !current {
+		return false
+	}
+	if p.StateOf(&jobs[0]) != Open {
+		return true
+	}
+	name := p.Plan.Steps[n.Step()].Queue
+	p.onQueue(ctx, name, func(ctx context.Context) (err error) {
+		stored, err = p.store.Redis.HExists(ctx, p.store.Keys.Of(name, "jobs"), p.jobID(&jobs[0])).Result()
+		return store.Wrap("look at the jobs of a flow", name, "", err)
+	})
+	return stored
+}
