@@ -50,10 +50,11 @@ type Draft struct {
 	flow    record
 	addsTo  [][]string // by step
 	jobs    int
-	chunk   []any // number entry ...
-	bytes   int   // in chunk
-	written bool  // Redis may have a chunk
-	started bool  // or may have
+	chunk   []any    // number entry ...
+	bytes   int      // in chunk
+	written bool     // Redis may have a chunk
+	started bool     // or may have
+	ignored []string // warnings about input that the plan does not have
 }
 
 // CheckID returns an error if a flow cannot have this id.
@@ -107,6 +108,9 @@ func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	if step.Queue, step.Terms, err = termsOf(def.Request); err == nil {
 		err = d.link(&step, def)
 	}
+	if err == nil {
+		def.AddsTo, err = distinctSteps(def.AddsTo)
+	}
 	if err != nil {
 		return fmt.Errorf("step %s: %w", def.Name, err)
 	}
@@ -123,6 +127,23 @@ func checkStepName(name string) error {
 		return nil
 	}
 	return store.CheckName("step", name)
+}
+
+// distinctSteps returns the names of adds_to, each once. Check compares them with the steps at the
+// end, so this limits what a draft keeps until then.
+func distinctSteps(names []string) (distinct []string, err error) {
+	for _, name := range names {
+		if slices.Contains(distinct, name) {
+			continue
+		}
+		if err := checkStepName(name); err != nil {
+			return nil, fmt.Errorf("adds_to: %w", err)
+		}
+		if distinct = append(distinct, name); len(distinct) > rules.MaxSteps {
+			return nil, badInput("adds_to: names over %d steps, which is more than a flow can have", rules.MaxSteps)
+		}
+	}
+	return distinct, nil
 }
 
 // termsOf refuses the options that the flow sets itself, and encodes the others.
@@ -214,12 +235,20 @@ func (d *Draft) Check() error {
 	return nil
 }
 
+// Warn adds a warning about the input.
+func (d *Draft) Warn(text string) { d.ignored = append(d.ignored, text) }
+
+// Warnings returns what is probably a mistake, but does not prevent the start.
+func (d *Draft) Warnings() []string { return append(d.flow.Plan.Warnings(), d.ignored...) }
+
 // Start is Commit, and returns the flow.
 func (d *Draft) Start(ctx context.Context) (*Flow, error) {
 	if err := d.Commit(ctx); err != nil {
 		return nil, err
 	}
-	return newFlow(ctx, d.client, &d.flow), nil
+	f := newFlow(ctx, d.client, &d.flow)
+	f.Warnings = d.Warnings()
+	return f, nil
 }
 
 // Commit starts the flow. After ErrUnknown it may have started.

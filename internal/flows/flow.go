@@ -50,6 +50,7 @@ type Info struct {
 	FinishedAt time.Time // zero while it runs
 	Cancelling bool      // it was cancelled, and some jobs have not ended yet
 	Steps      []StepInfo
+	Warnings   []string // about its definition, such as a step that is always skipped
 }
 
 // StepInfo is a step at one moment.
@@ -82,6 +83,7 @@ func newFlow(ctx context.Context, c *queue.Client, r *record) *Flow {
 
 func (r *record) info() Info {
 	info := Info{ID: r.ID, State: r.State, StartedAt: time.UnixMilli(r.StartedAt).UTC(), Cancelling: r.Cancelling && r.State == Running}
+	info.Warnings = r.Plan.Warnings()
 	if r.FinishedAt != 0 {
 		info.FinishedAt = time.UnixMilli(r.FinishedAt).UTC()
 	}

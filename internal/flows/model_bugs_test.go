@@ -44,7 +44,7 @@ var bugs = []bug{
 		{"flowsave", "'revision', ARGV[3]", "'revision', (tonumber(revision) or 0) + 1"},
 		{"flowmark", "'revision', token, act, token, 'mark'", "'revision', (tonumber(call('HGET', record, 'revision')) or 0) + 1, act, token, 'mark'"}}},
 	{name: "an enqueue needs no save", effect: "twice", seed: 255, edits: []edit{
-		{"flowsave", comparison, strings.Replace(comparison, "'CHANGED'", "#ARGV == 6 and 'OK' or 'CHANGED'", 1)}}},
+		{"flowsave", comparison, strings.Replace(comparison, "'CHANGED'", "ARGV[7] == '' and 'OK' or 'CHANGED'", 1)}}},
 	{name: "added jobs get their index as id", effect: "the attempt that added it", seed: 237, edits: []edit{
 		{"flowsave", eachWrite, "  if verb == 'A' then member, value = 'n' .. number, 'on' .. number .. match(value, '\\n.*') end\n" + eachWrite}}},
 	{name: "the added jobs of a stale attempt are accepted", effect: "the attempt that added it", seed: 77, edits: []edit{{"exchange", "local us = ", `

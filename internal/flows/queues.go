@@ -104,7 +104,7 @@ func (s *sender) enqueue(ctx context.Context, script *store.Script, r *record, q
 		if at := jobs[i].Number.Step(); at != last {
 			step := &r.Plan.Steps[at]
 			mark := store.FlowMark{Flow: r.ID, Step: step.Name, Round: r.Round, Inputs: len(step.Inputs) > 0, AddsTo: r.names(step.AddsTo)}
-			args, last = append(args, "", store.Exempt+step.Terms+mark.Options()), at
+			args, last = append(args, "", store.Exempt+r.terms(at)+mark.Options()), at
 		}
 		args = append(args, r.jobID(&jobs[i]), jobs[i].Data)
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -103,6 +104,14 @@ func encodeEntry(j *rules.Job) string {
 
 func (r *record) jobID(j *rules.Job) string { return store.FlowJobPrefix + r.UID + ":" + j.Name() }
 
+// terms returns the options of a step's jobs, without the mark of the flow.
+func (r *record) terms(step int) string {
+	if slices.ContainsFunc(r.Plan.Steps, func(s rules.Step) bool { return slices.Contains(s.Inputs, step) }) {
+		return r.Plan.Steps[step].Terms + store.InputOption
+	}
+	return r.Plan.Steps[step].Terms
+}
+
 // deleted is the state with which save deletes a flow.
 const deleted State = "deleted"
 
@@ -110,7 +119,7 @@ const deleted State = "deleted"
 // may delete. It returns false if the record has changed since it was read.
 func (r *record) save(ctx context.Context, writes []rules.Write, copies map[string][]string, nextPass int64) (bool, error) {
 	status, _ := json.Marshal(r.Status) // cannot fail for numbers and strings
-	args := append(make([]any, 0, 6+4*len(writes)), r.UID, r.revision, rand.Text(), string(r.State), status, nextPass)
+	var items []byte
 	for i := range writes {
 		w := &writes[i]
 		number, value := w.Number.String(), ""
@@ -124,13 +133,18 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 		if member == "" {
 			member = number
 		}
-		args = append(args, string(w.Verb), number, member, value)
+		items = appendItem(items, w.Verb, number, member, value)
 	}
 	for queue, ids := range copies {
-		args = append(args, "R", "", queue+" "+strings.Join(ids, " "), "")
+		items = appendItem(items, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
-	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, args...)
+	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.revision, rand.Text(), string(r.State), status, nextPass, items)
 	return reply.Status() == "OK", store.WrapError("save flow", err)
+}
+
+// appendItem encodes a change for flowsave.lua.
+func appendItem(items []byte, verb rules.Verb, number, member, value string) []byte {
+	return append(append(fmt.Appendf(items, "%s%s %d %d ", verb, number, len(member), len(value)), member...), value...)
 }
 
 // request runs a script of a client, whose first argument is its age. It repeats a call with an

@@ -13,7 +13,7 @@ import (
 // ReadAdded adds the jobs in r to an attempt. r has the forms and encodings of a job file. The
 // error of a bad job names its line and is a Discard. That of a failed read is a plain one.
 func ReadAdded(r io.Reader, a store.Attempt) error {
-	for t := NewJobs(r); ; {
+	for t := newWholeInput(r); ; {
 		text, err := t.next()
 		switch {
 		case err == io.EOF:

@@ -32,7 +32,7 @@ func (e *LineError) Unwrap() []error { return []error{e.Err, queue.ErrBadInput} 
 // line with a *LineError. allow, which may be nil, is asked for the queue of each step. Its
 // errors, and those of r and of Redis, are returned as they are. The caller abandons d.
 func ReadFlow(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue string) error) (*flows.Flow, error) {
-	f := flowReader{lines: NewJobs(r), draft: d, allow: allow, steps: map[string]definedStep{}}
+	f := flowReader{lines: newWholeInput(r), draft: d, allow: allow, steps: map[string]definedStep{}}
 	for {
 		text, err := f.lines.next()
 		switch {
@@ -88,6 +88,9 @@ func (f *flowReader) line(ctx context.Context, text []byte) error {
 	}
 	step, defined := f.steps[d.Name]
 	if !defined {
+		if fields.get("retention") != nil && d.Request.Retention == 0 { // the draft refuses any other
+			f.draft.Warn(fmt.Sprintf("step %s: its retention of 0 has no effect: a job is kept as long as its flow", d.Name))
+		}
 		return f.define(ctx, *d)
 	}
 	d.Request.Kind = step.kind

@@ -60,26 +60,29 @@ func TestABadLineIsNamedAndNothingStarts(t *testing.T) {
 	t.Parallel()
 	c := queuetest.New(t).Client()
 	for line, want := range map[string]string{
-		`{"kind":"k"}`:                                                                  "line 2: step is missing",
-		`{"step":"aa","payload":1}`:                                                     `line 2: kind is missing: this is the first line of step "aa"`,
-		`{"step":7,"kind":"k"}`:                                                         "line 2: step 7: must be a string",
-		`{"step":"a b","kind":"k"}`:                                                     `line 2: step "a b"`,
-		`{"step":"a","priority":1}`:                                                     `line 2: priority: step "a" is defined in line 1`,
-		`{"step":"a","step":"a"}`:                                                       `line 2: duplicate field "step"`,
-		`{"step":"a",}`:                                                                 "line 2: broken JSON at byte 13",
-		`{"step":"b","kind":"k","afer":["a"]}`:                                          `line 2: unknown field "afer": must be one of step, batch, after,`,
-		`{"step":"b","kind":"k","after":"a"}`:                                           `line 2: after "a": must be an array`,
-		`{"step":"b","kind":"k","after":["c"]}`:                                         "line 2: ",
-		`{"step":"b","kind":"k","when":"always"}`:                                       "line 2: ",
-		`{"step":"b","kind":"k","id":"x"}`:                                              "line 2: ",
-		`{"step":"b","kind":"k","batch":"yes"}`:                                         `line 2: batch "yes": must be true or false`,
-		`{"step":"b","kind":"k","batch":true,"payload":1}`:                              "line 2: the line that defines a batch has no payload",
-		`{"step":"b","kind":"webhook","payload":{}}`:                                    "line 2: payload of the webhook: ",
-		`{"step":"b","kind":"webhook","batch":true,"group":"host:"}`:                    "line 2: group",
-		`{"step":"b","kind":"k"}` + "\n" + `{"step":"b"}`:                               `line 3: step "b" is defined in line 2: for more jobs`,
-		`{"step":"b","kind":"k","adds_to":["c"]}` + "\n" + `{"step":"a"}`:               "line 2: ",
-		`{"step":"a","payload":"` + strings.Repeat("x", queue.DefaultMaxPayload) + `"}`: "line 2: ",
-		`[{"step":"a"},`:                                                                "element 2 (line 2): the JSON array is incomplete",
+		`{"kind":"k"}`:                                                                   "line 2: step is missing",
+		`{"step":"aa","payload":1}`:                                                      `line 2: kind is missing: this is the first line of step "aa"`,
+		`{"step":7,"kind":"k"}`:                                                          "line 2: step 7: must be a string",
+		`{"step":"a b","kind":"k"}`:                                                      `line 2: step "a b"`,
+		`{"step":"a","priority":1}`:                                                      `line 2: priority: step "a" is defined in line 1`,
+		`{"step":"a","step":"a"}`:                                                        `line 2: duplicate field "step"`,
+		`{"step":"a",}`:                                                                  "line 2: broken JSON at byte 13",
+		`{"step":"b","kind":"k","afer":["a"]}`:                                           `line 2: unknown field "afer": must be one of step, batch, after,`,
+		`{"step":"b","kind":"k","after":"a"}`:                                            `line 2: after "a": must be an array`,
+		`{"step":"b","kind":"k","after":["c"]}`:                                          "line 2: ",
+		`{"step":"b","kind":"k","when":"always"}`:                                        "line 2: ",
+		`{"step":"b","kind":"k","id":"x"}`:                                               "line 2: ",
+		`{"step":"b","kind":"k","batch":"yes"}`:                                          `line 2: batch "yes": must be true or false`,
+		`{"step":"b","kind":"k","batch":true,"payload":1}`:                               "line 2: the line that defines a batch has no payload",
+		`{"step":"b","kind":"webhook","payload":{}}`:                                     "line 2: payload of the webhook: ",
+		`{"step":"b","kind":"webhook","batch":true,"group":"host:"}`:                     "line 2: group",
+		`{"step":"b","kind":"k"}` + "\n" + `{"step":"b"}`:                                `line 3: step "b" is defined in line 2: for more jobs`,
+		`{"step":"b","kind":"k","adds_to":["c"]}` + "\n" + `{"step":"a"}`:                "line 2: ",
+		`{"step":"a","payload":"` + strings.Repeat("x", queue.DefaultMaxPayload) + `"}`:  "line 2: ",
+		`{"step":"b","kind":"k","retention":"1s"}`:                                       "line 2: step b: retention: ",
+		`{"step":"b","kind":"k","adds_to":["` + strings.Repeat("x", 101) + `"]}` + "\n{": "line 2: step b: adds_to: step ",
+		`{"step":"b","kind":"k","adds_to":[` + manyNames(201) + `]}` + "\n{":             "line 2: step b: adds_to: names over 200 steps",
+		`[{"step":"a"},`:                                                                 "element 2 (line 2): the JSON array is incomplete",
 	} {
 		_, err := readFlow(t, c, strings.NewReader(batchLine+line), nil)
 		if !errors.Is(err, queue.ErrBadInput) || !strings.HasPrefix(err.Error(), want) {
@@ -98,5 +101,40 @@ func TestABadLineIsNamedAndNothingStarts(t *testing.T) {
 	}
 	if started, _, err := flows.List(t.Context(), c, "", 0, 10); err != nil || len(started) > 0 {
 		t.Errorf("%d flows have started, %v", len(started), err)
+	}
+}
+
+func manyNames(n int) string {
+	names := make([]string, n)
+	for i := range names {
+		names[i] = fmt.Sprintf(`"s%d"`, i)
+	}
+	return strings.Join(names, ",")
+}
+
+func TestALongLineOfAFlowIsNotReadToItsEnd(t *testing.T) {
+	t.Parallel()
+	c := queuetest.New(t).Client()
+	for _, start := range []string{"{", "[{", "{\n", "["} {
+		rest := strings.NewReader(`"step":"` + strings.Repeat("x", 2*MaxLine))
+		if _, err := readFlow(t, c, io.MultiReader(strings.NewReader(start), rest), nil); !errors.Is(err, ErrLongLine) || rest.Len() < MaxLine/2 {
+			t.Errorf("%q: %v, with %d bytes left", start, err, rest.Len())
+		}
+	}
+}
+
+func TestALongJobThatIsCutOffIsCalledLong(t *testing.T) {
+	t.Parallel()
+	c := NewJobs(strings.NewReader(`[{"kind":"`+strings.Repeat("x", MaxLine))).Chunk(queue.Request{}, nil)
+	if len(c.Items) != 1 || !errors.Is(c.Items[0].Err, ErrLongLine) {
+		t.Errorf("%+v", c)
+	}
+}
+
+func TestARetentionOfZeroInAStepIsAWarning(t *testing.T) {
+	t.Parallel()
+	f, err := readFlow(t, queuetest.New(t).Client(), strings.NewReader(`{"step":"a","kind":"k","retention":"0s"}`), nil)
+	if err != nil || len(f.Warnings) != 1 || !strings.HasPrefix(f.Warnings[0], "step a: its retention of 0 has no effect") {
+		t.Errorf("%+v, %v", f, err)
 	}
 }

@@ -28,6 +28,8 @@ type Lines struct {
 	n     int   // number of the last line
 	bytes int64 // read so far
 	long  []byte
+
+	stopAtLong bool // ErrLongLine is the end of the input, so the rest of that line is not read
 }
 
 // NewLines reads from r. It adds no buffer to a bufio.Reader of ReadBuffer bytes.
@@ -74,7 +76,7 @@ func (l *Lines) Next() ([]byte, error) {
 				l.long = append(slices.Grow(l.long, MaxLine-len(l.long)), part...)
 				part = l.long
 			}
-			if errors.Is(err, bufio.ErrBufferFull) {
+			if errors.Is(err, bufio.ErrBufferFull) && !(tooLong && l.stopAtLong) {
 				continue
 			}
 		}
@@ -104,6 +106,13 @@ type Jobs struct {
 	place  Place
 	start  int64 // of the current line, as bytes counts
 	column int64 // of the text in its first line, from 0
+}
+
+// newWholeInput is NewJobs for an input that fails as a whole at its first bad line.
+func newWholeInput(r io.Reader) *Jobs {
+	t := NewJobs(r)
+	t.stopAtLong = true
+	return t
 }
 
 var errOpenArray = errors.New("the JSON array is incomplete")
@@ -176,17 +185,24 @@ func (t *Jobs) marked() bool {
 func (t *Jobs) value(begun string) ([]byte, error) {
 	t.long = append(t.long[:0], begun...)
 	depth, quoted, escaped, tooLong := len(begun)/2, false, false, false
-	for {
+	text := func() ([]byte, error) {
+		if tooLong {
+			return nil, ErrLongLine
+		}
+		return t.long, nil
+	}
+	for !tooLong || !t.stopAtLong {
 		c, err := t.r.ReadByte()
 		if err == io.EOF {
 			t.array = false // the text is incomplete, which is reported once
-			return t.long, nil
+			return text()
 		}
 		if err != nil {
 			return nil, err
 		}
 		if depth == 0 && !quoted && (c == ',' || c == ']' || c == '\n') {
-			return t.long, t.r.UnreadByte()
+			_ = t.r.UnreadByte() // it follows a ReadByte
+			return text()
 		}
 		if t.bytes++; c == '\n' {
 			t.n++
@@ -211,12 +227,10 @@ func (t *Jobs) value(begun string) ([]byte, error) {
 				break
 			}
 			t.array = t.array && (c == '}' || t.long[0] == '[') // the last bracket of the object is missing
-			if tooLong {
-				return nil, ErrLongLine
-			}
-			return t.long, nil
+			return text()
 		}
 	}
+	return text()
 }
 
 // ready reports whether the next text can probably be read without waiting.

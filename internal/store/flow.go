@@ -161,6 +161,21 @@ func MarkOf(a Attempt) FlowMark {
 	return FlowMark{}
 }
 
+// InputOption is the header option of a job whose result a step reads.
+const InputOption = " i"
+
+// IsInput reports whether a step of the job's flow reads its result.
+func IsInput(a Attempt) bool {
+	c := a.info().claim
+	return c != nil && c.header.IsInput
+}
+
+// IsAwaited reports whether the caller of the enqueue has asked for the job's end and result.
+func IsAwaited(a Attempt) bool {
+	c := a.info().claim
+	return c != nil && c.header.Await && c.header.Flow == nil
+}
+
 // SourceOf returns the namespace of a job and the uid of its flow. The namespace is nil if the job
 // belongs to no flow.
 func SourceOf(a Attempt) (*Store, string) {

@@ -61,7 +61,7 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
+//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ i][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
@@ -70,7 +70,7 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // its order: see groups.go. f belongs to a job of a flow: see flow.go. k belongs to an idempotency key:
 // see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
 // reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
-// may write one.
+// may write one. i marks a job of a flow whose result is the input of another step (format 1.5).
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -90,6 +90,7 @@ type Header struct {
 	Group       string
 	Order       Order
 	Flow        *FlowMark // nil unless the job belongs to a flow
+	IsInput     bool      // a step of that flow reads its result
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
 	Removed     bool // this is no job, but the reserved id of one
@@ -155,6 +156,8 @@ func (h *Header) option(o string) (err error) {
 		if h.Order = OrderSkipDead; value == OrderLetters[OrderStrict] {
 			h.Order = OrderStrict
 		}
+	case 'i':
+		h.IsInput = true
 	case 'k':
 		h.Digest = value
 	case 'p':

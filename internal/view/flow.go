@@ -15,6 +15,7 @@ type FlowInfo struct {
 	StartedAt  Time        `json:"started_at"`
 	FinishedAt Time        `json:"finished_at"`
 	Steps      []FlowStep  `json:"steps"`
+	Warnings   []string    `json:"warnings,omitempty" doc:"Probable mistakes in its definition, such as a step that is always skipped."`
 }
 
 // FlowStep is a step of a flow.
@@ -38,7 +39,7 @@ type FlowStep struct {
 func FlowOf(f flows.Info) FlowInfo {
 	return FlowInfo{f.ID, f.State, f.Cancelling, Time(f.StartedAt), Time(f.FinishedAt), Map(f.Steps, func(s flows.StepInfo) FlowStep {
 		return FlowStep{s.Name, s.Kind, s.Queue, append([]string{}, s.After...), s.Inputs, s.AddsTo, s.When, s.Batch, s.State, s.Jobs, s.Completed, s.Failed, s.WaitsFor}
-	})}
+	}), f.Warnings}
 }
 
 // FlowJob is a job of a flow, also as the input of another job.

@@ -32,6 +32,12 @@ func (c client) endOf(id, state string) answer {
 	return a
 }
 
+func TestTheStartOfAFlowHasItsWarnings(t *testing.T) {
+	t.Parallel()
+	file := lines(`{"step":"a","kind":"echo"}`, `{"step":"b","kind":"echo","after":["a"],"when":"failed"}`, `{"step":"c","kind":"echo","after":["a","b"]}`)
+	newSite(t).start("n1").do("POST /v1/flows", file).want(201, `"warnings":["step c is always skipped`)
+}
+
 func TestAFlowIsStartedReadAndChanged(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

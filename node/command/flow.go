@@ -27,6 +27,9 @@ func (f *reportFiles) prepareFlow(ctx context.Context, job *queue.Info) (env []s
 	if f == noReportFiles && (mark.Inputs || len(mark.AddsTo) > 0) {
 		return nil, errors.New("$KELPIE_INPUTS and $KELPIE_ADD cannot be made: set TMPDIR of the node to a writable folder")
 	}
+	if f == noReportFiles && store.IsInput(job) {
+		return nil, errors.New("a step reads the result, but $KELPIE_RESULT cannot be made: set TMPDIR of the node to a writable folder")
+	}
 	if mark.Inputs {
 		path := f.dir + "/inputs"
 		if err := writeInputs(ctx, path, job); err != nil {

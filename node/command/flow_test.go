@@ -86,6 +86,7 @@ func TestAProgramDoesNotStartWithoutTheFilesOfItsStep(t *testing.T) {
 	step := flow.Job("b", Kind("k"), nil).After("a")
 	for _, steps := range [][]flow.Step{
 		{flow.Job("b", Kind("k"), nil).Inputs("a")},
+		{step, flow.Batch("c", Kind("k"), nil).Inputs("b")},
 		{step.AddsTo("c"), flow.Batch("c", Kind("k"), nil).After("b")},
 	} {
 		o := inFlow(t, h, append([]flow.Step{flow.Batch("a", Kind("echo"), nil)}, steps...)...)

@@ -96,7 +96,11 @@ func report(job *queue.Info, current *queue.JobProgress, line []byte) {
 
 // takeResult makes the content of the result file the result of job.
 func (f *reportFiles) takeResult(job *queue.Info) error {
-	if f == noReportFiles || !job.KeepsResult() {
+	if !job.KeepsResult() {
+		return nil
+	}
+	if f == noReportFiles {
+		job.Log("no result: $KELPIE_RESULT was /dev/null; set TMPDIR of the node to a writable folder")
 		return nil
 	}
 	result, err := readResult(f.result)

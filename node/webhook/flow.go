@@ -72,15 +72,21 @@ func writeJSON(b *bytes.Buffer, v any) {
 	}
 }
 
-// needsAnswer reports whether later steps can depend on the body of a 2xx answer: it may add jobs,
-// or it is JSON and so their input.
+// needsAnswer reports whether somebody depends on the body of a 2xx answer: it may add jobs, it is
+// an input of a step, or it is JSON and a flow or a caller gets it.
 func needsAnswer(job *queue.Info, resp *http.Response) bool {
 	mark := store.MarkOf(job)
-	return len(mark.AddsTo) > 0 || mark.Flow != "" && isJSON(resp.Header)
+	return len(mark.AddsTo) > 0 || store.IsInput(job) || (mark.Flow != "" || store.IsAwaited(job)) && isJSON(resp.Header)
 }
 
 func isJSON(h http.Header) bool {
 	return strings.Contains(strings.ToLower(h.Get("Content-Type")), "json")
+}
+
+// meantAsJSON reports whether a body is declared as JSON, or begins like an object or array.
+func meantAsJSON(h http.Header, text []byte) bool {
+	text = bytes.TrimSpace(text)
+	return isJSON(h) || len(text) > 0 && (text[0] == '{' || text[0] == '[')
 }
 
 // takeAnswer reads such a body. err means that it did not arrive completely. bad means that it did
@@ -90,13 +96,14 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 	// Without a length or chunks, a broken connection looks like the end of the body.
 	whole := resp.Body == http.NoBody || resp.ContentLength >= 0 || len(resp.TransferEncoding) > 0
 	if len(store.MarkOf(job).AddsTo) == 0 {
-		if err == nil && !whole && resp.ProtoMajor == 1 && len(body) <= queue.MaxResult && !json.Valid(bytes.TrimPrefix(body, []byte("\ufeff"))) {
+		text := bytes.TrimPrefix(body, []byte("\ufeff"))
+		if err == nil && !whole && resp.ProtoMajor == 1 && len(body) <= queue.MaxResult && meantAsJSON(resp.Header, text) && !json.Valid(text) {
 			err = errors.New("it is cut off or not JSON")
 		}
-		if err == nil {
-			takeResult(job, bytes.NewReader(body))
+		if err != nil {
+			return nil, err
 		}
-		return nil, err
+		return takeResult(job, resp.Header, bytes.NewReader(body)), nil
 	}
 	if len(body) > maxAnswerWithAdd {
 		return fmt.Errorf("the answer is over the limit of %d MiB", maxAnswerWithAdd>>20), nil
@@ -122,8 +129,7 @@ func takeAnswer(job *queue.Info, resp *http.Response) (bad, err error) {
 		writeJSON(&rest, fields)
 		body = rest.Bytes()
 	}
-	takeResult(job, bytes.NewReader(body))
-	return nil, nil
+	return takeResult(job, resp.Header, bytes.NewReader(body)), nil
 }
 
 func addJobs(job *queue.Info, array json.RawMessage) error {

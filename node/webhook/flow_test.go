@@ -142,3 +142,37 @@ func TestAnAnswerAddsJobs(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAnswerThatAStepReadsIsNeverDropped(t *testing.T) {
+	t.Parallel()
+	h, large := handler(t, Options{}), `{"rows":"`+strings.Repeat("x", 70_000)+`"}`
+	answer := func(contentType, body string, missing int) string {
+		return fmt.Sprintf("200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", contentType, len(body)+missing, body)
+	}
+	const tooLarge = "dead  the webhook was delivered, but its answer is over the limit of 64 KiB"
+	for _, tt := range []struct {
+		answer, read, unread string
+		addsTo               []string
+	}{
+		{answer("application/json", large, 0), tooLarge, "completed  <nil>", nil},
+		{answer("application/json", large, 0), tooLarge, "completed  <nil>", []string{"a"}},
+		{answer("text/plain", large, 0), tooLarge, "completed  <nil>", nil},
+		{answer("text/csv", "1,2", 0), "completed 1,2 <nil>", "completed  <nil>", nil},
+		{answer("application/json", "Notice: {}", 0), "completed Notice: {} <nil>", "completed  <nil>", nil},
+		{answer("text/plain", "[1,", 2), "delayed  while reading the answer: unexpected EOF", "completed  <nil>", nil},
+		{"200 OK\r\n\r\n[1,", "delayed  while reading the answer: it is cut off", "completed  <nil>", nil},
+		{"200 OK\r\n\r\nOK", "completed OK <nil>", "completed  <nil>", nil},
+	} {
+		first := flow.Job("a", Kind, Request{URL: receive(t, rawAnswer(tt.answer)).URL}).AddsTo(tt.addsTo...)
+		next := flow.Job("b", echo, nil)
+		for _, c := range []struct {
+			next flow.Step
+			want string
+		}{{next.Inputs("a"), tt.read}, {next.After("a"), tt.unread}} {
+			o := inFlow(t, h, first, c.next)
+			if got := fmt.Sprintf("%s %s %v", o.State, o.Result, o.Err); !strings.HasPrefix(got, c.want) {
+				t.Errorf("%.80q: %.200s, want %s", tt.answer, got, c.want)
+			}
+		}
+	}
+}

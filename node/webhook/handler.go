@@ -72,7 +72,8 @@
 //
 // If the step of a job has inputs, the body is {"body":...,"inputs":[...]}, at most 1 MiB. If it
 // has adds_to, a 2xx answer can add jobs: {"add":[{"step":"resize","payload":17}]}. That answer
-// must be empty or JSON, and arrive within timeout_ms. Otherwise the attempt fails.
+// must be empty or JSON, and arrive within timeout_ms. Otherwise the attempt fails. If another step
+// has it in its inputs, any body is the result, and one over 64 KiB makes the job dead.
 //
 // # Not promised
 //
@@ -263,7 +264,7 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 		return got, nil // its body is the bare connection: nothing but Close ends a read of it
 	}
 	if got.status/100 == 2 && needsAnswer(job, resp) {
-		if got.badAdd, err = takeAnswer(job, resp); err != nil {
+		if got.bad, err = takeAnswer(job, resp); err != nil {
 			return answer{}, failed(err)
 		}
 		return got, nil
@@ -271,7 +272,7 @@ func (h *Handler) send(ctx context.Context, job *queue.Info, p plan) (answer, er
 	enough := time.AfterFunc(h.bodyTimeout, cancel)
 	defer enough.Stop()
 	if got.status/100 == 2 && job.KeepsResult() {
-		takeResult(job, resp.Body)
+		got.bad = takeResult(job, resp.Header, resp.Body)
 	} else {
 		got.excerpt = readExcerpt(resp)
 	}

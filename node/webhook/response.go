@@ -19,6 +19,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
@@ -30,7 +31,7 @@ type answer struct {
 	header  http.Header
 	at      time.Time // by Redis's clock
 	excerpt string    // the beginning of the body, printable
-	badAdd  error     // why the jobs that it adds to a flow are refused
+	bad     error     // why its result or its added jobs are refused
 }
 
 // verdict turns the answer into the result of the attempt. A status is final only if
@@ -38,8 +39,8 @@ type answer struct {
 // as 500, as the HTTP specification asks.
 func (a answer) verdict(maxRetryAfter time.Duration) verdict {
 	switch {
-	case a.badAdd != nil:
-		return verdict{fate: discarded, err: a.badAdd}
+	case a.bad != nil:
+		return verdict{fate: discarded, err: a.bad}
 	case a.status >= 200 && a.status <= 299:
 		return verdict{fate: delivered}
 	case a.status <= 399:
@@ -197,18 +198,25 @@ func readExcerpt(a *http.Response) string {
 	return clip(text, excerptBytes) + " ... (cut at 1 KB)"
 }
 
-// takeResult makes a JSON body the result of the job. The webhook is delivered whatever the body
-// is, so a fault goes only to the job's log.
-func takeResult(job *queue.Info, body io.Reader) {
+// takeResult makes a JSON body the result of the job, and any body if a step reads it. It returns an
+// error if the body is too large for that step or for a caller who waits. If nobody has asked for the
+// result, a fault goes only to the job's log.
+func takeResult(job *queue.Info, h http.Header, body io.Reader) error {
 	result, err := io.ReadAll(io.LimitReader(body, queue.MaxResult+1))
-	switch text := bytes.TrimPrefix(result, []byte("\ufeff")); {
+	text, large := bytes.TrimPrefix(result, []byte("\ufeff")), len(result) > queue.MaxResult
+	switch {
+	case large && (store.IsInput(job) || store.IsAwaited(job) && meantAsJSON(h, text)):
+		return fmt.Errorf("the webhook was delivered, but its answer is over the limit of %d KiB for a result: let the receiver store the data and answer with its key", queue.MaxResult>>10)
+	case large:
+		job.Log("no result: the body of the answer is over 64 KiB")
 	case err != nil:
 		job.Log("no result: the body of the answer did not arrive completely")
-	case len(result) > queue.MaxResult:
-		job.Log("no result: the body of the answer is over 64 KiB")
 	case json.Valid(text):
-		_ = job.Result(text) // it is small enough
+		return job.Result(text)
+	case store.IsInput(job):
+		return job.Result(result)
 	}
+	return nil
 }
 
 // size says how long an answer is: as declared, or else as far as it was read.

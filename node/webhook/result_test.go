@@ -35,3 +35,20 @@ func TestAJSONAnswerIsTheResult(t *testing.T) {
 		}
 	}
 }
+
+func TestJSONThatIsTooLargeForAWaitingCallerMakesTheJobDead(t *testing.T) {
+	t.Parallel()
+	s, h := queuetest.New(t), handler(t, Options{})
+	h.bodyTimeout = time.Minute
+	r := receive(t, func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `["`+strings.Repeat("x", queue.MaxResult)+`"]`)
+	})
+	for want, options := range map[queue.State]queue.JobOptions{queue.Dead: {Await: true}, queue.Completed: {Retention: time.Hour}} {
+		if _, err := Kind.Enqueue(t.Context(), s.Client(), Request{URL: r.URL}, options); err != nil {
+			t.Fatal(err)
+		}
+		if o := queuetest.Work(t, s, Kind, h.Deliver); o.State != want || !strings.Contains(o.String()+strings.Join(o.Log, ""), "64 KiB") {
+			t.Errorf("%v, log %q, want %s", o, o.Log, want)
+		}
+	}
+}

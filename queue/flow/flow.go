@@ -20,7 +20,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/flows"
@@ -109,6 +111,9 @@ var (
 //
 // After queue.ErrUnknown the flow may have started. If you gave it an ID you can call Start again,
 // and take ErrExists as a success. After any other error nothing has started.
+//
+// A flow with a step that is always skipped starts too. Info.Warnings names that step, and so does a
+// warning in the default logger of package slog, once for each process.
 func Start(ctx context.Context, c *queue.Client, f Flow) (string, error) {
 	d, err := flows.NewDraft(c, f.ID, f.Retention)
 	if err != nil {
@@ -132,7 +137,30 @@ func Start(ctx context.Context, c *queue.Client, f Flow) (string, error) {
 	if errors.Is(err, queue.ErrBadInput) {
 		return "", err
 	}
+	for _, text := range d.Warnings() {
+		if err == nil && warned.isNew(text) {
+			slog.WarnContext(ctx, "kelpie: "+text, "flow", d.ID())
+		}
+	}
 	return d.ID(), err
+}
+
+// warnings has the texts that Start has logged, up to a limit.
+type warnings struct {
+	mu    sync.Mutex
+	texts []string
+}
+
+var warned warnings
+
+func (w *warnings) isNew(text string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if slices.Contains(w.texts, text) {
+		return false
+	}
+	w.texts = append(w.texts[max(len(w.texts)-99, 0):], text)
+	return true
 }
 
 func addJobs(ctx context.Context, d *flows.Draft, steps []Step) error {

@@ -12,7 +12,7 @@ type (
 	// State is that of a flow, a step or a job.
 	State = flows.State
 
-	// Info is a flow at one moment: ID, State, StartedAt, FinishedAt, Cancelling and Steps.
+	// Info is a flow at one moment: ID, State, StartedAt, FinishedAt, Cancelling, Steps and Warnings.
 	Info = flows.Info
 
 	// StepInfo is a step at one moment: its definition (Name, Kind, Queue, After, Inputs, AddsTo, When,

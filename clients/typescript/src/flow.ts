@@ -58,6 +58,7 @@ interface SentFlow {
   id: string;
   state: FlowState;
   cancelling?: boolean;
+  warnings?: string[];
   started_at: string;
   finished_at?: string | null;
   steps: (Omit<StepInfo, "waitsFor"> & { waits_for?: string })[];
@@ -66,6 +67,8 @@ interface SentFlow {
 interface Abortable {
   signal?: AbortSignal | undefined;
 }
+
+const warned = new Set<string>(); // each warning about a flow is logged once
 
 const slowestStart = 100; // bytes a millisecond; a node that stores a flow more slowly counts as silent
 
@@ -152,10 +155,16 @@ export async function startFlow(
   const headers = { ...trace, "content-type": "application/jsonl" };
   const call = { method: "POST", path: `/v1/flows?${query}`, body, headers, wait, signal, read: parseJson };
   const tries = new Tries();
-  await api.nodes.repeat(call, api.retryFor + wait, tries).catch((error: unknown) => {
+  const started = await api.nodes.repeat(call, api.retryFor + wait, tries).catch((error: unknown) => {
     if (error instanceof FlowExists && tries.uncertain) return;
     throw error instanceof OutcomeUnknown ? new OutcomeUnknown(error.message, id) : error;
   });
+  for (const text of (started as SentFlow | undefined)?.warnings ?? []) {
+    if (warned.has(text)) continue;
+    if (warned.size >= 100) warned.clear();
+    warned.add(text);
+    console.warn(`kelpie: flow ${id}: ${text}`);
+  }
   return flow;
 }
 

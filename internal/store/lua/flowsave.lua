@@ -3,14 +3,15 @@
 --       9 running ZSET  10 completed ZSET  11 failed ZSET  12 cancelled ZSET  13 queues SET  14 copies ZSET
 -- ARGV  1 uid  2 revision (that the pass has read; '' for a flow that never started)  3 new_revision
 --       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
---       then 4 per job: verb number member (in open) value
+--       7 items (for each job: <verb><number> <size of member> <size of value> <member in open><value>)
 --       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
 --       S skipped (value: its entry; it keeps its error)
 --       R recorded results that their queue still has (only member: the queue and the ids)
 -- REPLY OK ms | CHANGED ms
 -- AGAIN CHANGED
 -- WHY   Two sweepers and lost replies are harmless, since each save needs the last revision. Revisions are random: after a
---       failover a counter would give the same number to another content.
+--       failover a counter would give the same number to another content. The items share one argument, since some
+--       services allow only 3,999.
 local uid, state = ARGV[1], ARGV[4]
 local revision, old_state, id, order = unpack(call('HMGET', record, 'revision', 'state', 'id', 'order'))
 if (revision or '') ~= ARGV[2] then return {'CHANGED', int(ms)} end
@@ -29,8 +30,11 @@ local function push(list, first, second)
   list[length + 1] = first
   list[length + 2] = second
 end
-for i = 7, #ARGV, 4 do
-  local verb, number, member, value = ARGV[i], ARGV[i + 1], ARGV[i + 2], ARGV[i + 3]
+local items, at = ARGV[7], 1
+while at <= #items do
+  local verb, number, member_size, value_size, from = match(items, '^(%u)(%d*) (%d+) (%d+) ()', at)
+  at = from + member_size + value_size
+  local member, value = string.sub(items, from, from + member_size - 1), string.sub(items, from + member_size, at - 1)
   if verb == 'A' or verb == 'C' then push(values, number, value) end
   if verb == 'A' then push(added, number, member) end
   if verb == 'C' then push(done, member) end

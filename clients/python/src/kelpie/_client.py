@@ -6,6 +6,7 @@ import contextlib
 import logging
 import time
 import uuid
+import warnings
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol, TypeAlias, TypeVar
 from urllib.parse import quote, urlencode
@@ -221,7 +222,9 @@ class Client:
         failures: list[NodeFailure] = []
 
         def send(node: Node) -> None:
-            node.send("POST", path, file, timeout, headers=headers).json(dict)
+            flow = node.send("POST", path, file, timeout, headers=headers).json(dict)
+            for text in flow.get("warnings", []):
+                warnings.warn(f"kelpie: {text}", RuntimeWarning, stacklevel=1)
 
         try:
             self._call(send, failures, query["id"], "id")

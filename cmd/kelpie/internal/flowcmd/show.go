@@ -129,7 +129,7 @@ func newShow() *cobra.Command {
 (it waits for other steps), running, completed, failed, or skipped (its "when" is not met).
 
 The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
-jobs, completed, failed, waits_for}]}, and cancelling, inputs, adds_to and batch where they apply.
+jobs, completed, failed, waits_for}]}, and cancelling, warnings, inputs, adds_to and batch where they apply.
 waits_for names the nodes of an older release that hold a step back.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
 	}, connect.Read, show)

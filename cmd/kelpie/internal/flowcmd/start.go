@@ -147,8 +147,11 @@ func (s source) Read(p []byte) (int, error) {
 	})
 }
 
-// warn says on stderr why a running flow may not advance.
+// warn names on stderr the mistakes of a flow, and says why a running one may not advance.
 func warn(cmd *cobra.Command, c *queue.Client, f *flows.Flow) {
+	for _, text := range f.Warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text)
+	}
 	var open []queue.Request
 	for _, s := range f.Steps {
 		if f.State == flows.Running && (s.State == flows.Blocked || s.State == flows.Running) {
