@@ -64,6 +64,7 @@ var (
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
 		breakerOpen, openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule, outboxRelayed, outboxErrors, outboxOldest, outboxBad,
+		outboxCopies, outboxHeld,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
 		ch <- d
 	}

@@ -62,6 +62,10 @@ func TestOnlyTheMetricsOfAWorkingRelayChange(t *testing.T) {
 	for _, tt := range []struct{ info, described queue.OutboxInfo }{
 		{queue.OutboxInfo{Name: "shop", Pending: 9, OldestMS: 59_999, Relayed: 7, Errors: 1}, queue.OutboxInfo{Name: "shop"}},
 		{queue.OutboxInfo{Name: "shop", Pending: 9, OldestMS: 150_500, Relayed: 8, Errors: 2, Bad: 3}, queue.OutboxInfo{Name: "shop", Pending: 9, OldestMS: 120_000, Bad: 3}},
+		{
+			queue.OutboxInfo{Name: "shop", OldestMS: 150_500, Relayed: 8, Errors: 2, Bad: 3, Duplicates: 4, FullQueue: "bulk", Held: 5, HeldMS: 61_000, Reserved: 1, Warning: "w"},
+			queue.OutboxInfo{Name: "shop", OldestMS: 120_000, Bad: 3, FullQueue: "bulk", Held: 5, HeldMS: 60_000, Reserved: 1, Warning: "w"},
+		},
 	} {
 		r.info.Store(&tt.info)
 		if got := n.outboxes(); len(got) != 1 || got[0] != tt.described {
@@ -79,7 +83,7 @@ func TestOnlyTheMetricsOfAWorkingRelayChange(t *testing.T) {
 			got[m.GetLabel()[0].GetValue()+" "+name] = m.GetCounter().GetValue() + m.GetGauge().GetValue()
 		}
 	}
-	want := map[string]float64{"shop relayed_total": 8, "shop errors_total": 2, "shop oldest_seconds": 150.5, "shop bad_rows": 3}
+	want := map[string]float64{"shop relayed_total": 8, "shop errors_total": 2, "shop oldest_seconds": 150.5, "shop bad_rows": 3, "shop duplicates_total": 4, "shop held_rows": 5}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("the metrics are %v, want %v", got, want)
 	}

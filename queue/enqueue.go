@@ -207,7 +207,7 @@ func (r *Request) prepare(maxPayload int) error {
 }
 
 // refusals are the errors of those outcomes of enqueue.lua that store nothing.
-var refusals = map[byte]error{'E': ErrExists, 'P': ErrExists, 'D': ErrDuplicate, 'L': fmt.Errorf("%w; %w", ErrDuplicate, ErrNotKept)}
+var refusals = map[byte]error{'E': ErrExists, 'P': ErrExists, 'Q': ErrExists, 'H': ErrReserved, 'D': ErrDuplicate, 'L': fmt.Errorf("%w; %w", ErrDuplicate, ErrNotKept)}
 
 // result returns the result of job i, from what await has returned for its command. It ends
 // the span of the job.

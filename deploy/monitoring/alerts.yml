@@ -287,6 +287,14 @@ groups:
           summary: '{{ $value }} rows of outbox {{ $labels.outbox }} cannot become jobs.'
           description: '"kelpie outbox status" shows their errors. Correct each row and set its error to NULL, or delete it.'
 
+      - alert: KelpieOutboxHeldRows
+        expr: max by (job, outbox) (kelpie_outbox_held_rows) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} rows of outbox {{ $labels.outbox }} are held back.'
+          description: '"kelpie top" says whether they wait behind a bad row of their strict group, or for the id of a cancelled job.'
+
   - name: kelpie-flows
     rules:
       - alert: KelpieFlowsLate

@@ -789,6 +789,18 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieOutboxBadRows",alertstate="firing",severity="warning",job="kelpie",outbox="shop"}', value: 1}
 
+  - name: a row is held for ten minutes, and later for good
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x60'}
+      - {series: 'kelpie_outbox_held_rows{job="kelpie",instance="a",outbox="shop"}', values: '1x10 0x9 1x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 40m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieOutboxHeldRows",alertstate="firing",severity="warning",job="kelpie",outbox="shop"}', value: 1}
+
   - name: flows are late for two minutes, and later for good
     interval: 15s
     input_series:

@@ -16,6 +16,9 @@ import (
 // OutboxAfter is how long a row can wait before its outbox needs an operator.
 const OutboxAfter = time.Minute
 
+// heldAfter is the same for a held row. An id is reserved for 10 minutes, and then its row goes on.
+const heldAfter = 15 * time.Minute
+
 // AdviceBadRows is shared with "kelpie doctor".
 const AdviceBadRows = `"kelpie outbox status" shows their errors; correct each row and set its error to NULL, or delete it`
 
@@ -24,12 +27,13 @@ type relays struct {
 	working, failing []string // names of nodes
 	err              string   // of the first failing one
 	full             string   // a queue whose rows wait because it is full
+	warning          string
 	rows             queue.OutboxInfo
 }
 
 // add takes the counts of a failing relay only while none works: they may be old.
 func (r *relays) add(node string, o queue.OutboxInfo) {
-	r.full = cmp.Or(r.full, o.FullQueue)
+	r.full, r.warning = cmp.Or(r.full, o.FullQueue), cmp.Or(r.warning, o.Warning)
 	if o.Error != "" {
 		if r.failing = append(r.failing, node); r.err == "" {
 			r.err = o.Error
@@ -41,10 +45,12 @@ func (r *relays) add(node string, o queue.OutboxInfo) {
 		r.rows = o
 	}
 	r.rows.Pending, r.rows.OldestMS, r.rows.Bad = max(r.rows.Pending, o.Pending), max(r.rows.OldestMS, o.OldestMS), max(r.rows.Bad, o.Bad)
+	r.rows.Held, r.rows.HeldMS, r.rows.Reserved = max(r.rows.Held, o.Held), max(r.rows.HeldMS, o.HeldMS), max(r.rows.Reserved, o.Reserved)
 }
 
-// outboxProblems judges each outbox once, however many nodes relay it. Bad rows have a key of
-// their own: they can stay for days, and must not hide a later outage from notifications.
+// outboxProblems judges each outbox once, however many nodes relay it. Bad rows, held rows and
+// warnings have keys of their own: they can stay for days, and must not hide a later outage from
+// notifications.
 func (s *Snapshot) outboxProblems() (all []Problem) {
 	byName := map[string]*relays{}
 	for _, n := range s.Nodes {
@@ -56,19 +62,58 @@ func (s *Snapshot) outboxProblems() (all []Problem) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		r, key := byName[name], outboxKey(name)
-		if p := r.delay(name); p.Title != "" {
-			p.Key, p.Rule = key, RuleOutbox
-			all = append(all, p)
-		}
-		if r.rows.Bad > 0 {
-			all = append(all, Problem{
-				Key: key + ":bad", Rule: RuleOutbox, Jobs: r.rows.Bad, Advice: AdviceBadRows,
-				Title: fmt.Sprintf("Outbox %s has %s.", name, count(r.rows.Bad, "bad row")), Detail: "A bad row makes no job.",
-			})
+		r := byName[name]
+		for _, p := range []Problem{r.delay(name), r.bad(name), r.held(name), r.setting(name)} {
+			if p.Title != "" {
+				p.Key, p.Rule = outboxKey(name)+p.Key, RuleOutbox
+				all = append(all, p)
+			}
 		}
 	}
 	return all
+}
+
+func (r *relays) bad(name string) (p Problem) {
+	if r.rows.Bad == 0 {
+		return p
+	}
+	p = Problem{Key: ":bad", Jobs: r.rows.Bad, Advice: AdviceBadRows, Detail: "A bad row makes no job."}
+	if p.Title = fmt.Sprintf("Outbox %s has %s.", name, count(r.rows.Bad, "bad row")); r.rows.Held > 0 && r.rows.Reserved == 0 {
+		p.Detail += fmt.Sprintf(" Bad rows hold back %s of their strict groups.", count(r.rows.Held, "later row"))
+	}
+	return p
+}
+
+func (r *relays) held(name string) (p Problem) {
+	oldest := time.Duration(r.rows.HeldMS) * time.Millisecond
+	if r.rows.Held == 0 || oldest < heldAfter {
+		return p
+	}
+	p = Problem{
+		Key: ":held", Jobs: r.rows.Held, Title: fmt.Sprintf("Outbox %s holds back %s.", name, count(r.rows.Held, "row")),
+		Detail: fmt.Sprintf("The oldest has waited for %s.", span(oldest)),
+	}
+	var advice []string
+	if r.rows.Bad > 0 && r.rows.Held > r.rows.Reserved {
+		p.Detail += " A bad row of a strict group holds back the later rows of that group."
+		advice = append(advice, `"kelpie outbox status" shows the bad rows; correct each one that blocks a group and set its error to NULL, or delete it`)
+	}
+	if r.rows.Reserved > 0 {
+		p.Detail += fmt.Sprintf(" The id of a cancelled job that Redis still keeps stops %s, and the later rows of a strict group wait too.", count(r.rows.Reserved, "row"))
+		advice = append(advice, `the log of the relay names the row and its id; give the row another id, or delete it`)
+	}
+	p.Advice = cmp.Or(strings.Join(advice, "; "), `"kelpie outbox status" shows the rows`)
+	return p
+}
+
+func (r *relays) setting(name string) (p Problem) {
+	if r.warning == "" {
+		return p
+	}
+	return Problem{
+		Key: ":setting", Title: "A setting of the database can hide or change rows of outbox " + name + ".", Detail: "The relay warns: “" + r.warning + "”.",
+		Advice: "do what the warning says; the relay checks again within a minute",
+	}
 }
 
 // delay describes failing relays and old rows. Without them the problem has no title.

@@ -136,6 +136,14 @@ var ruleCases = map[string]struct {
 		s.relay(queue.OutboxInfo{Pending: 1200, OldestMS: 180_000}, queue.OutboxInfo{Pending: 1100, OldestMS: 120_000})
 	}, "outbox:db-5432-shop", "1,200 pending rows, and the oldest has waited for 3 minutes"},
 	"two nodes see bad rows": {func(s *scene) { s.relay(queue.OutboxInfo{Bad: 2}, queue.OutboxInfo{Bad: 2}) }, "outbox:db-5432-shop:bad", "has 2 bad rows"},
+	"a bad row holds back others": {func(s *scene) {
+		s.relay(queue.OutboxInfo{Bad: 1, Held: 2, HeldMS: 840_000})
+	}, "outbox:db-5432-shop:bad", "hold back 2 later rows"},
+	"a row waits for its id": {func(s *scene) { s.relay(queue.OutboxInfo{Held: 1, Reserved: 1, HeldMS: 840_000}) }, "", ""},
+	"a row waits long for its id": {func(s *scene) {
+		s.relay(queue.OutboxInfo{}, queue.OutboxInfo{Held: 3, Reserved: 1, HeldMS: 900_000})
+	}, "outbox:db-5432-shop:held", "holds back 3 rows. The oldest has waited for 15 minutes. The id of a cancelled job"},
+	"a relay warns": {func(s *scene) { s.relay(queue.OutboxInfo{Warning: "row-level security"}) }, "outbox:db-5432-shop:setting", "row-level security"},
 	"failing relays have old counts": {func(s *scene) {
 		s.relay(queue.OutboxInfo{Error: "no", Bad: 1}, queue.OutboxInfo{}, queue.OutboxInfo{Error: "no", Bad: 1})
 	}, "outbox:db-5432-shop", "fails on r0, r2. The error is “no”. It works on r1."},

@@ -7,9 +7,12 @@ type Row struct {
 	UUID        string // names its receipt, and the job unless that has an id
 	Traceparent string
 
-	Done   bool  // Redis has a receipt, on enough replicas: the row can be deleted
-	Repeat bool  // it had one before
-	Bad    error // the row can never make a job
+	Done      bool  // Redis has a receipt, on enough replicas: the row can be deleted
+	Repeat    bool  // it had one before
+	Reused    bool  // if the row is still in the table, that receipt is of another row with the same uuid
+	Duplicate bool  // another job has its id or its unique key
+	Reserved  bool  // its id is that of a cancelled or removed job: the row must wait
+	Bad       error // the row can never make a job
 }
 
 // ShortenReceipts lets the receipts of deleted rows expire in 10 minutes.

@@ -10,9 +10,12 @@
 // # The steps of a relay
 //
 //  1. Read the first rows without an error, in the order of seq. There is no cursor: a
-//     transaction can commit late, with a low seq.
+//     transaction can commit late, with a low seq. The same statement returns the bad rows that
+//     block a strict group, and the later rows of such a group are left out.
 //  2. Enqueue them. In the same step Redis stores a receipt for each row, for 30 days. It skips a
-//     row that has one, and refuses rows that were read more than 5 minutes ago.
+//     row that has one, and refuses rows that were read more than 5 minutes ago. A row gets
+//     no receipt if its queue is full or its id is reserved, and then no later row of its strict
+//     group gets one.
 //  3. Delete the rows that have a receipt, by seq and uuid. A seq alone can be used again, in
 //     SQLite or after a failover.
 //  4. Let their receipts expire in 10 minutes.

@@ -39,12 +39,15 @@ type send struct {
 
 // passResult is what a pass has done.
 type passResult struct {
-	read     int           // rows
-	readTime time.Duration // if queues were left out: the read may have scanned all their rows
+	read     int           // rows that need not wait
+	readTime time.Duration // if the read was empty, or has passed many rows
 	more     bool          // rows are left that can be relayed now
-	standby  bool          // another relay has enqueued and deleted all rows of this pass
-	bad      error         // of the first bad row
-	fullErr  error         // of a queue that is full
+	standby  bool          // another relay has enqueued and deleted all rows of this pass, or they are stuck
+	stuck    error         // rows come back after their DELETE or UPDATE
+	toMark   []badRow
+	bad      error // of the first bad row
+	waiting  error // of the first row whose id is reserved
+	fullErr  error // of a queue that is full
 	redisErr error
 }
 
@@ -59,30 +62,40 @@ func (p passResult) pause(poll time.Duration) time.Duration {
 	return max(poll, min(5*p.readTime, longestPause))
 }
 
-// pass takes the steps of the package comment once. Its error is that of the database. With flush
-// it leaves out no queue that has failed, and waits for all.
-func (r *Relay) pass(ctx context.Context, flush bool) (result passResult, err error) {
+// trigger is the reason for a pass.
+type trigger int
+
+const (
+	polled  trigger = iota
+	woken           // it reads also during a rest
+	flushed         // it also leaves out no queue that has failed, and waits for all
+)
+
+// pass takes the steps of the package comment once. Its error is that of the database.
+func (r *Relay) pass(ctx context.Context, why trigger) (result passResult, err error) {
 	r.passing.Lock()
 	defer r.passing.Unlock()
 	limited, cancel := context.WithTimeout(ctx, passTimeout)
 	defer cancel()
-	bad := map[string][]rowKey{}
 	wait := sendWait
-	if flush {
+	if why == flushed {
 		wait = passTimeout
 	}
-	err = r.finishSends(limited, wait, &result, bad) // those of earlier passes
+	err = r.finishSends(limited, wait, &result) // those of earlier passes
 	if err == nil {
-		err = r.startSends(ctx, limited, flush, &result, bad)
+		err = r.check(limited)
 	}
 	if err == nil {
-		err = r.finishSends(limited, wait, &result, bad)
+		err = r.startSends(ctx, limited, why, &result)
 	}
 	if err == nil {
-		err = r.markBad(limited, bad, &result)
+		err = r.finishSends(limited, wait, &result)
 	}
 	if err == nil {
-		err = r.count(limited)
+		err = r.markBad(limited, &result)
+	}
+	if err == nil {
+		err = r.count(limited, why == flushed && result.read == 0)
 	}
 	if err != nil {
 		r.checkedAt = time.Time{} // the next connection may lead to another server
@@ -94,30 +107,27 @@ func (r *Relay) pass(ctx context.Context, flush bool) (result passResult, err er
 }
 
 // startSends reads rows and sends them to Redis. The sends can outlive the pass, but not ctx.
-func (r *Relay) startSends(ctx, limited context.Context, flush bool, result *passResult, bad map[string][]rowKey) error {
-	if time.Since(r.checkedAt) >= checkEvery {
-		if err := r.table.Check(limited, r.db); err != nil {
+func (r *Relay) startSends(ctx, limited context.Context, why trigger, result *passResult) (err error) {
+	skipped, passed := r.prepareQueues(why == flushed), r.reader.passed
+	if why == polled {
+		var rests bool
+		if rests, result.readTime, err = r.reader.rests(limited); rests || err != nil {
 			return err
 		}
-		r.checkedAt = time.Now()
 	}
-	skipped, began := r.prepareQueues(flush), time.Now()
-	rows, full, err := r.table.read(limited, r.db, r.limit, skipped)
+	b, took, err := r.reader.next(limited, skipped)
 	if err != nil {
-		return fmt.Errorf("read table %s: %w", r.table.Name, err)
+		return err
 	}
-	if result.read, result.more = len(rows), full; len(skipped) > 0 {
-		result.readTime = time.Since(began)
+	result.read, result.more, result.stuck, result.readTime = len(b.rows), b.full, r.checkReturns(b.rows), 0
+	if len(b.rows) == 0 || len(skipped) > 0 || r.reader.passed+r.Info().Bad >= crowded {
+		result.readTime = took
 	}
-	if full && len(rows) < r.limit { // the rows are large, and the database sends all that were asked for
-		r.limit = len(rows)
-	} else {
-		r.limit = min(2*r.limit, maxReadRows)
-	}
+	r.recount = r.recount || passed != r.reader.passed
 	sends := map[string]*send{}
-	for _, row := range rows {
+	for _, row := range b.rows {
 		if why := row.outcome.Bad; why != nil {
-			bad[why.Error()] = append(bad[why.Error()], row.key)
+			result.toMark = append(result.toMark, badRowOf(row.key, &row.request, why))
 			continue
 		}
 		s := sends[row.request.Queue]
@@ -135,6 +145,26 @@ func (r *Relay) startSends(ctx, limited context.Context, flush bool, result *pas
 		go r.send(ctx, name, s, q.readAt)
 	}
 	return nil
+}
+
+// checkReturns fails if two reads in a row have rows that the relay had just deleted or marked. One
+// such read proves nothing: SQLite can give a new row with the same uuid the same seq.
+func (r *Relay) checkReturns(rows []*row) error {
+	i := slices.IndexFunc(rows, func(row *row) bool {
+		uuid, ok := r.written[row.key.seq]
+		return ok && uuid == row.outcome.UUID
+	})
+	if len(r.written) > 0 {
+		r.written = map[int64]string{}
+	}
+	if r.returns++; i < 0 {
+		r.returns = 0
+	}
+	if r.returns < 2 {
+		return nil
+	}
+	return fmt.Errorf("row %d of table %s comes back after its DELETE or UPDATE: look for row-level security, a trigger, a rule, or reads from a replica",
+		rows[i].key.seq, r.table.Name)
 }
 
 // prepareQueues notes the time of Redis for each queue, and returns the queues that the read leaves out.
@@ -171,47 +201,81 @@ func (r *Relay) send(ctx context.Context, name string, s *send, readAt int64) {
 }
 
 // finishSends waits for the sends, and deletes the rows that Redis has confirmed.
-func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *passResult, bad map[string][]rowKey) error {
-	var done []rowKey
-	receipts, relayed := map[string][]string{}, 0
+func (r *Relay) finishSends(ctx context.Context, wait time.Duration, result *passResult) error {
+	var done, reused []rowKey
+	var relayed, duplicates int64
+	receipts := map[string][]string{}
 	for name, s := range r.endedSends(ctx, wait) {
+		r.noteSend(name, s, result)
 		for i, row := range s.outcomes {
-			if row.Bad != nil {
-				bad[row.Bad.Error()] = append(bad[row.Bad.Error()], s.keys[i])
-			} else if row.Done {
-				done, receipts[name] = append(done, s.keys[i]), append(receipts[name], row.UUID)
+			if !row.Done {
+				continue
 			}
-			if row.Done && !row.Repeat {
+			if r.written[s.keys[i].seq] = row.UUID; result.stuck == nil || !row.Repeat { // a row that stays needs its receipt
+				receipts[name] = append(receipts[name], row.UUID)
+			}
+			if row.Reused {
+				reused = append(reused, s.keys[i])
+				continue
+			}
+			if done = append(done, s.keys[i]); row.Duplicate {
+				duplicates++
+			} else if !row.Repeat {
 				relayed++
 			}
 		}
-		q := r.queues[name]
-		switch q.sending, q.err, q.full = nil, nil, errors.Is(s.err, queue.ErrQueueFull); {
-		case s.err == nil:
-			q.failures = 0
-		case q.full:
-			q.failures, q.retryAt, result.fullErr = 0, time.Now().Add(fullPause), s.err
-		default:
-			q.err, q.retryAt, result.redisErr = s.err, time.Now().Add(pauseAfter(q.failures)), s.err
-			q.failures++
-		}
 	}
-	r.update(func(info *queue.OutboxInfo) { info.Relayed += int64(relayed) })
-	deleted := int64(0)
-	for keys := range slices.Chunk(done, maxReadRows) {
-		n, err := r.table.remove(ctx, r.db, keys)
-		if err != nil {
-			return fmt.Errorf("delete from table %s: %w", r.table.Name, err)
-		}
-		deleted += n
+	r.update(func(info *queue.OutboxInfo) {
+		info.Relayed, info.Duplicates = info.Relayed+relayed, info.Duplicates+duplicates
+	})
+	deleted, err := r.table.remove(ctx, r.db, done)
+	if err != nil {
+		return err
 	}
-	result.standby = len(done) > 0 && relayed == 0 && deleted == 0
+	copies, err := r.table.remove(ctx, r.db, reused)
+	if err != nil {
+		return err
+	}
+	if result.stuck != nil { // the database may count rows that it has kept
+		deleted, copies = 0, 0
+	}
+	r.update(func(info *queue.OutboxInfo) { info.Duplicates += copies })
+	result.standby = (len(done)+len(reused) > 0 || result.stuck != nil) && relayed+duplicates+deleted+copies == 0
 	for name, uuids := range receipts {
 		if err := r.client.Store().ShortenReceipts(ctx, name, uuids); err != nil {
 			r.log.Debug().Err(err).Msg("receipts stay for 30 days")
 		}
 	}
 	return ctx.Err()
+}
+
+// noteSend keeps the state of the queue after a send, and that of the rows that stay.
+func (r *Relay) noteSend(name string, s *send, result *passResult) {
+	for i, row := range s.outcomes {
+		_, waited := r.reader.reserved[row.UUID]
+		switch {
+		case row.Bad != nil:
+			result.toMark = append(result.toMark, badRowOf(s.keys[i], &s.requests[i], row.Bad))
+		case row.Reserved:
+			r.reader.reserve(row.UUID)
+			if r.recount = r.recount || !waited; result.waiting == nil {
+				result.waiting = fmt.Errorf("row %d of %s waits for the id %s: %w", s.keys[i].seq, r.table.Name, s.requests[i].ID, queue.ErrReserved)
+			}
+		case row.Done && waited:
+			delete(r.reader.reserved, row.UUID)
+			r.recount, result.more = true, true // the rows behind it are free
+		}
+	}
+	q := r.queues[name]
+	switch q.sending, q.err, q.full = nil, nil, errors.Is(s.err, queue.ErrQueueFull); {
+	case s.err == nil:
+		q.failures = 0
+	case q.full:
+		q.failures, q.retryAt, result.fullErr = 0, time.Now().Add(fullPause), s.err
+	default:
+		q.err, q.retryAt, result.redisErr = s.err, time.Now().Add(pauseAfter(q.failures)), s.err
+		q.failures++
+	}
 }
 
 // endedSends returns the sends that have ended, by their queues. It waits for each until that is
@@ -243,21 +307,24 @@ func (r *Relay) waitForSends() {
 	r.endedSends(context.Background(), passTimeout)
 }
 
-// markBad stores the errors of bad rows. bad has the rows by their error.
-func (r *Relay) markBad(ctx context.Context, bad map[string][]rowKey, result *passResult) error {
-	count := 0
-	for why, all := range bad {
-		for keys := range slices.Chunk(all, maxReadRows) {
-			if err := r.table.mark(ctx, r.db, keys, why); err != nil {
-				return fmt.Errorf("update table %s: %w", r.table.Name, err)
-			}
-		}
-		count += len(all)
-		result.bad = cmp.Or(result.bad, fmt.Errorf("row %d of %s: %s%w", all[0].seq, r.table.Name, why, store.BadInput))
+// markBad stores the errors of bad rows.
+func (r *Relay) markBad(ctx context.Context, result *passResult) error {
+	if len(result.toMark) == 0 {
+		return nil
 	}
-	if count > 0 {
-		r.log.Warn().Err(result.bad).Int("rows", count).Msg("bad rows stay in the outbox until they are corrected")
-		r.update(func(info *queue.OutboxInfo) { info.Bad += int64(count) })
+	for rows := range slices.Chunk(result.toMark, maxReadRows) {
+		if err := r.table.mark(ctx, r.db, rows); err != nil {
+			return fmt.Errorf("update table %s: %w", r.table.Name, err)
+		}
+	}
+	for _, row := range result.toMark {
+		r.written[row.key.seq], r.reader.lastBad = row.key.text(), max(r.reader.lastBad, row.key.seq)
+	}
+	first := result.toMark[0]
+	if result.bad = fmt.Errorf("row %d of %s: %s%w", first.key.seq, r.table.Name, first.why, store.BadInput); result.stuck == nil {
+		r.log.Warn().Err(result.bad).Int("rows", len(result.toMark)).Msg("bad rows stay in the outbox until they are corrected")
+		r.update(func(info *queue.OutboxInfo) { info.Bad += int64(len(result.toMark)) })
+		r.recount = true
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -44,7 +45,7 @@ type RelayOptions struct {
 // another goes on if one dies. They must use the same Redis and prefix. Its methods are safe for
 // concurrent use.
 type Relay struct {
-	db     *sql.DB
+	db     *session
 	table  table
 	client *queue.Client
 	opts   RelayOptions
@@ -53,11 +54,18 @@ type Relay struct {
 
 	passing      sync.Mutex // held during a pass, and guards the next fields
 	queues       map[string]*queueState
-	limit        int // rows of the next read
+	reader       reader
+	written      map[int64]string // the uuids of the rows that were deleted or marked since the last read, by seq
+	returns      int              // reads in a row that had such a row
 	checkedAt    time.Time
 	countedAt    time.Time
+	countTime    steadyTime
+	countPause   time.Duration        // the least time between two counts
+	recount      bool                 // bad or held rows have changed since the last count
+	seenAt       map[string]time.Time // when a count first found the oldest rows, by uuid
 	warnedAt     time.Time
 	warnedFullAt time.Time
+	warnedIDAt   time.Time
 
 	mu   sync.Mutex
 	info queue.OutboxInfo
@@ -80,9 +88,11 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 		return nil, fmt.Errorf("replicas %d: must be 0 to %d%w", o.Replicas, math.MaxInt16, store.BadInput)
 	}
 	o.Name, o.Poll = cmp.Or(o.Name, v.Name), cmp.Or(o.Poll, defaultPoll)
+	s := &session{db: db}
 	return &Relay{
-		db: db, table: v, client: client, opts: o, log: logbridge.Choose(o.Log, o.Logger).With().Str("outbox", o.Name).Logger(),
-		wake: make(chan struct{}, 1), queues: map[string]*queueState{}, limit: maxReadRows, info: queue.OutboxInfo{Name: o.Name},
+		db: s, table: v, client: client, opts: o, log: logbridge.Choose(o.Log, o.Logger).With().Str("outbox", o.Name).Logger(),
+		wake: make(chan struct{}, 1), queues: map[string]*queueState{}, written: map[int64]string{}, info: queue.OutboxInfo{Name: o.Name},
+		reader: reader{table: v, db: s, limit: maxReadRows, reserved: map[string]time.Time{}},
 	}, nil
 }
 
@@ -90,9 +100,10 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 // Redis and tries again. It returns an error only if the client is closed.
 func (r *Relay) Run(ctx context.Context) error {
 	defer r.waitForSends()
-	for failures := 0; ; {
+	for failures, why := 0, polled; ; {
 		began := time.Now()
-		result, err := r.pass(ctx, false)
+		result, err := r.pass(ctx, why)
+		why = polled
 		pause, wake := r.opts.Poll-time.Since(began), r.wake
 		switch {
 		case ctx.Err() != nil:
@@ -104,6 +115,9 @@ func (r *Relay) Run(ctx context.Context) error {
 			failures++
 		default:
 			failures, pause = 0, result.pause(pause)
+			if result.read > 0 && result.readTime > 0 && pause > r.opts.Poll { // a busy application would keep the slow reads going
+				wake = nil
+			}
 		}
 		if pause <= 0 {
 			continue
@@ -112,6 +126,7 @@ func (r *Relay) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 		case <-wake:
+			why = woken
 		case <-timer.C:
 		}
 		timer.Stop()
@@ -129,24 +144,31 @@ func (r *Relay) Wake() {
 	}
 }
 
-// Flush relays rows until none is pending, for example in a test. It stops at the first failure of
-// the database or of Redis, and with queue.ErrQueueFull at a full queue. If it has found a bad row,
-// it relays all others and returns the error of that row, which is queue.ErrBadInput.
+// Flush relays rows until only bad and held ones are left, for example in a test. It stops at the
+// first failure of the database or of Redis, and with queue.ErrQueueFull at a full queue. If it has
+// found a bad row, it relays all others and returns the error of that row, which is
+// queue.ErrBadInput. Likewise it returns queue.ErrReserved if a row waits for its id.
 func (r *Relay) Flush(ctx context.Context) error {
-	var bad error
+	r.passing.Lock()
+	r.returns = 0
+	for uuid := range r.reader.reserved {
+		r.reader.reserved[uuid] = time.Now()
+	}
+	r.passing.Unlock()
+	var bad, waiting error
 	for {
-		result, err := r.pass(ctx, true)
-		if err = cmp.Or(err, result.redisErr, result.fullErr); err != nil {
+		result, err := r.pass(ctx, flushed)
+		if err = cmp.Or(err, result.redisErr, result.fullErr, result.stuck); err != nil {
 			return err
 		}
-		if bad = cmp.Or(bad, result.bad); result.read == 0 {
-			return bad
+		if bad, waiting = cmp.Or(bad, result.bad), cmp.Or(waiting, result.waiting); result.read == 0 && !result.more {
+			return cmp.Or(bad, waiting)
 		}
 	}
 }
 
 // Info returns the state of the relay without any I/O. While Run works, its numbers of rows are at
-// most 10 s old.
+// most 10 s old, or up to a minute if the table is so large that a count is slow.
 func (r *Relay) Info() queue.OutboxInfo {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,7 +183,7 @@ func (r *Relay) update(change func(*queue.OutboxInfo)) {
 
 // report shows how a pass has ended in Info and in the log. err is that of the database.
 func (r *Relay) report(result passResult, err error) {
-	failed := cmp.Or(err, result.redisErr)
+	failed := cmp.Or(err, result.redisErr, result.stuck)
 	lasting, text, full := failed, "", ""
 	for name, q := range r.queues {
 		lasting = cmp.Or(lasting, q.err)
@@ -172,6 +194,10 @@ func (r *Relay) report(result passResult, err error) {
 	if result.fullErr != nil && time.Since(r.warnedFullAt) >= warnEvery {
 		r.warnedFullAt = time.Now()
 		r.log.Warn().Err(result.fullErr).Msg("rows wait in the outbox until their queue has room")
+	}
+	if result.waiting != nil && time.Since(r.warnedIDAt) >= warnEvery {
+		r.warnedIDAt = time.Now()
+		r.log.Warn().Err(result.waiting).Msg("a row waits in the outbox until its id is free")
 	}
 	if lasting != nil {
 		text = store.Shorten(lasting.Error(), 300)
@@ -193,16 +219,50 @@ func (r *Relay) report(result passResult, err error) {
 	}
 }
 
-// count refreshes the numbers of Info, if they are old.
-func (r *Relay) count(ctx context.Context) error {
-	if time.Since(r.countedAt) < countEvery {
+// check repeats Table.Check, if the last one is old.
+func (r *Relay) check(ctx context.Context) error {
+	if time.Since(r.checkedAt) < checkEvery {
 		return nil
 	}
-	s, err := r.table.count(ctx, r.db)
+	warnings, err := r.table.check(ctx, r.db)
+	if err != nil {
+		return err
+	}
+	r.checkedAt = time.Now()
+	if text := strings.Join(warnings, "; "); text != r.Info().Warning {
+		r.update(func(info *queue.OutboxInfo) { info.Warning = text })
+		if text != "" {
+			r.log.Warn().Str("warning", text).Msg("a setting of the database can hide or change rows")
+		}
+	}
+	return nil
+}
+
+// count refreshes the numbers of Info if they are old, or sooner if they have changed. With now it
+// does not spare the database.
+func (r *Relay) count(ctx context.Context, now bool) error {
+	began := time.Now()
+	if age := began.Sub(r.countedAt); age < max(countEvery, r.countPause) && (!r.recount || !now && age < r.countPause) {
+		return nil
+	}
+	c, err := r.table.count(ctx, r.db, r.reader.reserved, 2*r.reader.passed+10*maxReadRows)
 	if err != nil {
 		return fmt.Errorf("count the rows of %s: %w", r.table.Name, err)
 	}
-	r.countedAt = time.Now()
-	r.update(func(info *queue.OutboxInfo) { info.Pending, info.OldestMS, info.Bad = s.Pending, s.OldestMS, s.Bad })
+	r.countedAt, r.countPause, r.recount = time.Now(), min(restFactor*r.countTime.since(began), longestRest), false
+	r.reader.counted(c.lastBad)
+	seenAt := map[string]time.Time{}
+	age := func(uuid string, ms int64) int64 { // an application can write any created_at
+		if uuid == "" {
+			return ms
+		}
+		seenAt[uuid] = cmp.Or(r.seenAt[uuid], began)
+		return max(ms, began.Sub(seenAt[uuid]).Milliseconds())
+	}
+	r.update(func(info *queue.OutboxInfo) {
+		info.Pending, info.OldestMS, info.Bad = c.Pending, age(c.oldest, c.OldestMS), c.Bad
+		info.Held, info.HeldMS, info.Reserved = c.Held, age(c.firstHeld, c.HeldMS), c.reserved
+	})
+	r.seenAt = seenAt
 	return nil
 }

@@ -1,9 +1,11 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -25,11 +27,22 @@ type rowKey struct {
 	uuid any // as the driver has returned it
 }
 
-// row is a row that was read. If outcome.Bad is set, request means nothing.
+// text returns the uuid.
+func (k rowKey) text() string {
+	if k.uuid == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s", k.uuid)
+}
+
+// row is a row that was read. If outcome.Bad is set, request has only its queue, group and order.
 type row struct {
 	key     rowKey
 	request queue.Request
 	outcome store.Row
+	options []byte
+	marked  sql.NullString // the beginning of its error
+	ageMS   sql.NullFloat64
 }
 
 // cut is the SQL for the beginning of a column.
@@ -37,48 +50,65 @@ func cut(column string, most int) string {
 	return fmt.Sprintf("CASE WHEN length(%s) > %d THEN substr(%[1]s, 1, %[2]d) ELSE %[1]s END", column, most)
 }
 
-var readColumns = strings.Join([]string{"seq", "uuid", cut("kind", 200), cut("queue", 200), cut("payload", maxColumn), cut("options", maxColumn)}, ", ")
+// selected is the SQL for the values of a row.
+func (t table) selected(payload, age string) string {
+	return strings.Join([]string{"seq", "uuid", cut("kind", 200), cut("queue", 200), payload, cut("options", maxColumn), "substr(error, 1, 150)", age}, ", ")
+}
+
+// The values for the payload in selected. Only the group of a webhook can depend on its payload.
+var (
+	wholePayload = cut("payload", maxColumn)
+	groupPayload = "CASE WHEN kind = 'webhook' AND options LIKE '%" + store.HostGroup + "%' THEN " + wholePayload + " END"
+)
 
 // isPending means "error IS NULL". Until PostgreSQL has statistics of a backlog, it expects few rows
-// for that form, and each read would scan and sort the whole table.
-const isPending = "CASE WHEN error IS NULL THEN 1 ELSE 0 END <> 0"
+// for that form, and each read would scan and sort the whole table. isOpen adds the bad rows that
+// block a group.
+const (
+	isPending = "CASE WHEN error IS NULL THEN 1 ELSE 0 END <> 0"
+	isOpen    = "CASE WHEN error IS NULL OR error LIKE '" + blocksGroup + "%' THEN 1 ELSE 0 END <> 0"
+)
 
-// read returns the first rows that have no error and belong to none of the skipped queues. It says
-// whether it has stopped at a limit.
-func (t table) read(ctx context.Context, db *sql.DB, limit int, skipped []any) (rows []row, full bool, err error) {
-	q, where := t.query(), isPending
-	if len(skipped) > 0 {
-		where += " AND queue NOT IN (" + q.add(skipped...) + ")"
+// selection says which open rows a statement reads.
+type selection struct {
+	payload string   // wholePayload or groupPayload
+	age     string   // the SQL for it, if it is needed
+	skipped []any    // queues that are left out
+	keys    []rowKey // if not nil, only these rows
+	limit   int64
+}
+
+// read calls visit for the selected rows in the order of seq, until it returns false. It returns the
+// number of calls.
+func (t table) read(ctx context.Context, db *session, s selection, visit func(*row) bool) (n int64, err error) {
+	q, where := t.query(), isOpen
+	if len(s.skipped) > 0 {
+		where += " AND queue NOT IN (" + q.add(s.skipped...) + ")"
 	}
-	result, err := db.QueryContext(ctx, fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY seq LIMIT %d", readColumns, t.quoted, where, limit), q.args...)
-	if err != nil {
-		return nil, false, err
+	if s.keys != nil {
+		where += " AND " + t.where(q, s.keys)
 	}
-	defer result.Close()
-	size := 0
-	for size < maxReadBytes && result.Next() {
+	text := fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY seq LIMIT %d", t.selected(s.payload, cmp.Or(s.age, "0")), t.quoted, where, s.limit)
+	err = db.each(ctx, text, q.args, func(result *sql.Rows) error {
 		var r row
 		var kind, queueName sql.NullString
-		var options []byte
-		if err := result.Scan(&r.key.seq, &r.key.uuid, &kind, &queueName, &r.request.Payload, &options); err != nil {
-			return nil, false, err
+		if err := result.Scan(&r.key.seq, &r.key.uuid, &kind, &queueName, &r.request.Payload, &r.options, &r.marked, &r.ageMS); err != nil {
+			return err
 		}
-		size += len(r.request.Payload) + len(options)
-		r.request.Kind, r.request.Queue = kind.String, queueName.String
-		r.outcome.Bad = r.parse(options)
-		rows = append(rows, r)
-	}
-	return rows, len(rows) == limit || size >= maxReadBytes, result.Err()
+		if b, ok := r.key.uuid.([]byte); ok && b == nil { // an empty blob of SQLite; nil would be sent as NULL, and match no row
+			r.key.uuid = []byte{}
+		}
+		r.outcome.UUID, r.request.Kind, r.request.Queue = r.key.text(), kind.String, queueName.String
+		if n++; !visit(&r) {
+			return errEnough
+		}
+		return nil
+	})
+	return n, err
 }
 
 // parse completes the request of a row, and returns why the row is bad.
-func (r *row) parse(options []byte) (err error) {
-	if b, ok := r.key.uuid.([]byte); ok && b == nil { // an empty blob of SQLite; nil would be sent as NULL, and match no row
-		r.key.uuid = []byte{}
-	}
-	if r.key.uuid != nil {
-		r.outcome.UUID = fmt.Sprintf("%s", r.key.uuid)
-	}
+func (r *row) parse() (err error) {
 	if err := queue.CheckID(r.outcome.UUID); err != nil {
 		return fmt.Errorf("uuid %q: %w", store.Shorten(r.outcome.UUID, 120), input.Rule(err))
 	}
@@ -88,10 +118,10 @@ func (r *row) parse(options []byte) (err error) {
 	if err := queue.CheckName("queue", r.request.Queue); err != nil {
 		return err
 	}
-	if len(r.request.Payload) >= maxColumn || len(options) >= maxColumn {
+	if len(r.request.Payload) >= maxColumn || len(r.options) >= maxColumn {
 		return fmt.Errorf("payload and options must each be under %d MiB", maxColumn>>20)
 	}
-	if r.outcome.Traceparent, err = readOptions(options, &r.request); err != nil {
+	if r.outcome.Traceparent, err = readOptions(r.options, &r.request); err != nil {
 		return fmt.Errorf("options: %w", err)
 	}
 	_ = input.PrepareWebhook(&r.request) // an invalid webhook becomes a dead job, as after any enqueue
@@ -105,34 +135,46 @@ func (t table) where(q *query, keys []rowKey) string {
 		seqs[i], uuids[i] = strconv.FormatInt(key.seq, 10), key.uuid
 	}
 	if t.Dialect != Postgres {
-		return " WHERE seq IN (" + strings.Join(seqs, ",") + ") AND uuid IN (" + q.add(uuids...) + ")"
+		return "seq IN (" + strings.Join(seqs, ",") + ") AND uuid IN (" + q.add(uuids...) + ")"
 	}
 	texts := make([]string, len(keys)) // with arrays all statements have the same text
 	for i, uuid := range uuids {
 		texts[i] = fmt.Sprintf(`"%s"`, uuid)
 	}
-	return " WHERE seq = ANY(" + q.add("{"+strings.Join(seqs, ",")+"}") + ") AND uuid = ANY(" + q.add("{"+strings.Join(texts, ",")+"}") + ")"
+	return "seq = ANY(" + q.add("{"+strings.Join(seqs, ",")+"}") + ") AND uuid = ANY(" + q.add("{"+strings.Join(texts, ",")+"}") + ")"
 }
 
 // remove deletes rows, and returns how many of them were still there.
-func (t table) remove(ctx context.Context, db *sql.DB, keys []rowKey) (int64, error) {
-	q := t.query()
-	text := fmt.Sprintf(t.delete, t.quoted) + t.where(q, keys)
-	result, err := db.ExecContext(ctx, text, q.args...)
-	if err != nil {
-		return 0, err
+func (t table) remove(ctx context.Context, db *session, all []rowKey) (deleted int64, err error) {
+	for keys := range slices.Chunk(all, maxReadRows) {
+		q := t.query()
+		text := fmt.Sprintf(t.delete, t.quoted) + " WHERE " + t.where(q, keys)
+		n, err := db.exec(ctx, text, q.args)
+		if err != nil {
+			return deleted, fmt.Errorf("delete from table %s: %w", t.Name, err)
+		}
+		deleted += n
 	}
-	return result.RowsAffected()
+	return deleted, nil
 }
 
-// mark gives rows their error.
-func (t table) mark(ctx context.Context, db *sql.DB, keys []rowKey, why string) error {
+// badRow is a row with the text for its column error.
+type badRow struct {
+	key rowKey
+	why string
+}
+
+// mark gives rows their errors.
+func (t table) mark(ctx context.Context, db *session, rows []badRow) error {
 	q, target := t.query(), t.quoted
 	if t.Dialect == MySQL {
 		target += " FORCE INDEX (PRIMARY)"
 	}
-	text := "UPDATE " + target + " SET error = " + q.add(strings.ToValidUTF8(strings.ReplaceAll(why, "\x00", "?"), "?"))
-	text += t.where(q, keys)
-	_, err := db.ExecContext(ctx, text, q.args...)
+	keys, cases := make([]rowKey, len(rows)), make([]string, len(rows))
+	for i, row := range rows {
+		keys[i], cases[i] = row.key, fmt.Sprintf("WHEN %d THEN %s", row.key.seq, q.add(db.storable(row.why)))
+	}
+	text := "UPDATE " + target + " SET error = CASE seq " + strings.Join(cases, " ") + " END WHERE " + t.where(q, keys)
+	_, err := db.exec(ctx, text, q.args)
 	return err
 }

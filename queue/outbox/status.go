@@ -3,17 +3,20 @@ package outbox
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
-	"strings"
+	"time"
 )
 
 // Status is what a table holds.
 type Status struct {
-	Pending  int64      `json:"pending"`   // rows that wait for a relay
-	OldestMS int64      `json:"oldest_ms"` // the age of the first of them; 0 without one
+	Pending  int64      `json:"pending"`   // rows that wait for a relay, also the held ones
+	OldestMS int64      `json:"oldest_ms"` // the age of the first of them that is not held; 0 without one
 	Bad      int64      `json:"bad"`       // rows with an error
 	Errors   []RowError `json:"errors"`    // of the first 20 of these
+
+	Held     int64    `json:"held,omitempty"`     // rows that wait behind a bad row of their strict group
+	HeldMS   int64    `json:"held_ms,omitempty"`  // the age of the first of them
+	Warnings []string `json:"warnings,omitempty"` // settings of the database that can hide or change rows
 }
 
 // RowError says why a row makes no job.
@@ -22,114 +25,72 @@ type RowError struct {
 	Error string `json:"error"`
 }
 
-// Status counts the rows of the table. It needs only the right SELECT.
+// Status counts the rows of the table. It needs only the right SELECT. It looks for held rows among
+// the first million. It fails if row-level security hides all rows or stops all deletes.
 func (t Table) Status(ctx context.Context, db *sql.DB) (Status, error) {
 	v, err := t.resolve()
 	if err != nil {
 		return Status{}, err
 	}
-	s, err := v.count(ctx, db)
-	if err == nil && s.Bad > 0 {
-		err = each(ctx, db, "SELECT seq, error FROM "+v.quoted+" WHERE error IS NOT NULL ORDER BY seq LIMIT 20", func(rows *sql.Rows) error {
+	var c census
+	s := &session{db: db}
+	warnings, err := v.inspect(ctx, s)
+	if err == nil {
+		c, err = v.count(ctx, s, nil, 1_000_000)
+	}
+	if err == nil && c.Bad > 0 {
+		err = s.each(ctx, "SELECT seq, error FROM "+v.quoted+" WHERE error IS NOT NULL ORDER BY seq LIMIT 20", nil, func(rows *sql.Rows) error {
 			var e RowError
 			err := rows.Scan(&e.Seq, &e.Error)
-			s.Errors = append(s.Errors, e)
+			c.Errors = append(c.Errors, e)
 			return err
 		})
 	}
 	if err != nil {
 		return Status{}, fmt.Errorf("read table %s: %w", v.Name, err)
 	}
-	return s, nil
+	c.Warnings = warnings
+	return c.Status, nil
 }
 
-// count returns the status without the errors.
-func (t table) count(ctx context.Context, db *sql.DB) (Status, error) {
-	s := Status{Errors: []RowError{}}
-	var age sql.NullFloat64
-	err := db.QueryRowContext(ctx, "SELECT count(*) - count(error), count(error), "+
-		"(SELECT "+t.ageMS+" FROM "+t.quoted+" WHERE "+isPending+" ORDER BY seq LIMIT 1) FROM "+t.quoted).Scan(&s.Pending, &s.Bad, &age)
-	s.OldestMS = max(int64(age.Float64), 0)
-	return s, err
+// census is the status without errors and warnings, and what a relay needs besides.
+type census struct {
+	Status
+	reserved          int64  // held rows that wait for their id
+	lastBad           int64  // the highest seq
+	oldest, firstHeld string // the uuids of the rows with OldestMS and HeldMS
 }
 
-// each calls scan for each row of a query.
-func each(ctx context.Context, db *sql.DB, query string, scan func(*sql.Rows) error) error {
-	rows, err := db.QueryContext(ctx, query)
-	if err != nil {
-		return err
+// count counts the rows. It looks for held ones among the first limit.
+func (t table) count(ctx context.Context, db *session, reserved map[string]time.Time, limit int64) (c census, err error) {
+	var blocking int64
+	var lastBad sql.NullInt64
+	_, err = db.first(ctx, "SELECT count(*) - count(error), count(error), count(CASE WHEN error LIKE '"+blocksGroup+"%' THEN 1 END), "+
+		"max(CASE WHEN error IS NOT NULL THEN seq END) FROM "+t.quoted,
+		nil, &c.Pending, &c.Bad, &blocking, &lastBad)
+	if c.Errors, c.lastBad = []RowError{}, lastBad.Int64; err != nil || c.Pending == 0 {
+		return c, err
 	}
-	defer rows.Close()
-	for rows.Next() {
-		if err := scan(rows); err != nil {
-			return err
+	if blocking == 0 && len(reserved) == 0 {
+		limit = 1
+	}
+	h := newHolds(reserved, time.Time{})
+	_, err = t.read(ctx, db, selection{payload: groupPayload, age: t.ageMS, limit: limit}, func(r *row) bool {
+		switch age := max(int64(r.ageMS.Float64), 0); {
+		case h.admits(r):
+			if c.oldest == "" {
+				c.oldest, c.OldestMS = r.outcome.UUID, age
+			}
+		case !r.marked.Valid:
+			if c.Held++; c.Held == 1 {
+				c.firstHeld, c.HeldMS = r.outcome.UUID, age
+			}
+			if _, ok := reserved[r.outcome.UUID]; ok {
+				c.reserved++
+			}
 		}
-	}
-	return rows.Err()
-}
-
-// Check returns why a relay cannot work with this table and connection: the table or a column is
-// missing, a right is missing, the database is a replica, or the relay would see rows that are not
-// committed. It changes no row. A relay calls it too, and waits while it fails.
-func (t Table) Check(ctx context.Context, db *sql.DB) error {
-	v, err := t.resolve()
-	if err != nil {
-		return err
-	}
-	if err := db.PingContext(ctx); err != nil {
-		return fmt.Errorf("connect to the database: %w", err)
-	}
-	read := "SELECT " + readColumns + ", " + v.ageMS + ", error FROM " + v.quoted + " WHERE 1 = 0"
-	if err := each(ctx, db, read, nil); err != nil {
-		return fmt.Errorf(`read table %s ("kelpie outbox schema %s" prints how to create it): %w`, v.Name, v.Dialect, err)
-	}
-	if _, err := db.ExecContext(ctx, "UPDATE "+v.quoted+" SET error = NULL WHERE 1 = 0"); err != nil {
-		return fmt.Errorf("update table %s: %w", v.Name, err)
-	}
-	if _, err := db.ExecContext(ctx, "DELETE FROM "+v.quoted+" WHERE 1 = 0"); err != nil {
-		return fmt.Errorf("delete from table %s: %w", v.Name, err)
-	}
-	switch v.Dialect {
-	case MySQL:
-		return v.checkMySQL(ctx, db)
-	case SQLite:
-		var dirty bool
-		if err = db.QueryRowContext(ctx, "PRAGMA read_uncommitted").Scan(&dirty); dirty {
-			return errUncommitted
-		}
-	}
-	return err
-}
-
-var errUncommitted = errors.New("the connection reads uncommitted rows, which may be rolled back: choose another isolation level")
-
-func (t table) checkMySQL(ctx context.Context, db *sql.DB) error {
-	const variables = "SHOW SESSION VARIABLES WHERE Variable_name IN ('autocommit', 'transaction_isolation', 'tx_isolation')"
-	err := each(ctx, db, variables, func(rows *sql.Rows) error {
-		var name, value string
-		switch err := rows.Scan(&name, &value); {
-		case value == "READ-UNCOMMITTED":
-			return errUncommitted
-		case name == "autocommit" && value == "OFF":
-			return errors.New("autocommit is off, so the relay could neither see new rows nor delete any: add autocommit=1 to the address")
-		default:
-			return err
-		}
+		return true
 	})
-	if err != nil {
-		return err
-	}
-	schema, name := "database()", t.Name
-	if before, after, ok := strings.Cut(t.Name, "."); ok {
-		schema, name = "'"+before+"'", after // resolve has checked both
-	}
-	query := "SELECT t.engine FROM information_schema.tables t JOIN information_schema.engines e ON e.engine = t.engine " +
-		"WHERE e.transactions = 'NO' AND t.table_schema = " + schema + " AND t.table_name = '" + name + "'"
-	return each(ctx, db, query, func(rows *sql.Rows) error {
-		var engine string
-		if err := rows.Scan(&engine); err != nil {
-			return err
-		}
-		return fmt.Errorf("table %s has the engine %s, which cannot roll back: use InnoDB", t.Name, engine)
-	})
+	c.Held = min(c.Held, c.Pending) // more can have come since the first statement
+	return c, err
 }

@@ -8,10 +8,11 @@
 --       '<class> <delay_ms> <at_ms or nothing> <version kind max priority>', a newline, options (' c' first if ids were chosen)
 --       With '!' before the class the jobs were accepted earlier, and the capacity does not refuse them.
 --       A unique job has the option ' o', and its payload begins with its option ' u' and a newline.
---       With the key relayed, each id is followed by a space and the uuid of its row.
+--       With the key relayed, each id is followed by a space and the uuid of its row. The uuids must differ.
 -- REPLY OK ms outcomes, one letter per item: O stored, E the id exists, C its job was cancelled or removed, D the key is
 --       held, L the same and it is too late to await that job, R it replaced the content of the job that holds the key,
---       P its row was relayed before, F the queue is full;
+--       P its row was relayed before, Q the same and a row with its uuid was deleted, H its row is behind a strict row
+--       of its group that got C, F the queue is full;
 --       then ' <id>' of that job for each D, L and R | STALE ms | OLD ms | RETIRED ms (the queue was removed: nothing is
 --       stored, the client brings it back with restore and sends the items with another turn)
 -- AGAIN the outcomes of the first time
@@ -47,21 +48,30 @@ local stored, rejected = 0, 0
 call('HLEN', jobs) call('ZCARD', dead) call('ZCARD', completed) call('ZCARD', cancelled)
 local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke)
 
--- Rows of an outbox. Each gets a receipt for 30 days, unless its outcome is F. repeats has those
--- that have one already, or whose job exists, by their index in ARGV. All rows behind the first F
--- get F too, so that none overtakes it.
-local receipts, repeats
+-- Rows of an outbox. uuids has them in their order. repeats has the outcome of those that must make
+-- no job now, by their index in ARGV. All rows behind the first F get F too, so that none overtakes it.
+local uuids, repeats, hold_back
 if relayed then
-  receipts, repeats = {}, {}
-  local expiry, known = int(ms + 30 * 86400000), {}
+  uuids, repeats = {}, {}
   for i = 4, #ARGV, 2 do
     local id, uuid = match(ARGV[i], '^(%S+) (%S+)$')
     if id then
-      ARGV[i] = id
-      repeats[i] = known[uuid] or call('ZSCORE', relayed, uuid) or id == uuid and call('HEXISTS', jobs, id) == 1
-      known[uuid] = true
-      receipts[#receipts + 1] = expiry
-      receipts[#receipts + 1] = uuid
+      local expiry = call('ZSCORE', relayed, uuid)
+      ARGV[i], uuids[#uuids + 1] = id, uuid
+      repeats[i] = expiry and (expiry - ms > memory and 'P' or 'Q') or id == uuid and call('HEXISTS', jobs, id) == 1 and 'Q'
+    end
+  end
+
+  -- hold_back gives H to the later rows of the group, if the row at ARGV[at] is strict.
+  function hold_back(at, text)
+    local group = match(text, '\n.* qs') and match(text, '\n.* g(%S+)')
+    local same = group
+    for i = at + 2, group and #ARGV or 0, 2 do
+      if ARGV[i] == '' then
+        same = match(ARGV[i + 1], '\n.* g(%S+)') == group
+      elseif same then
+        repeats[i] = repeats[i] or 'H'
+      end
     end
   end
 end
@@ -127,7 +137,7 @@ local earlier = false
 local text, class_, due, given, header, given_ids, attempts_
 for i = 4, #ARGV, 2 do
   local id, hash = ARGV[i], unique and hashes[i]
-  local outcome = repeats and (rejected > 0 and 'F' or repeats[i] and 'P')
+  local outcome = repeats and (rejected > 0 and 'F' or repeats[i])
     or hash and (added[hash] or owners[hash]) and duplicate(i, text)
   if id == '' then
     text = ARGV[i + 1]
@@ -142,9 +152,9 @@ for i = 4, #ARGV, 2 do
   elseif given_ids and (seen[id] or call('HEXISTS', jobs, id) == 1) then
     local optional = redis.pcall -- a user who only enqueues may lack the right
     outcomes[#outcomes + 1] = type(optional('ZSCORE', cancelled, id)) == 'string' and 'C' or 'E'
+    if relayed and outcomes[#outcomes] == 'C' then hold_back(i, text) end
     if entry then note(entry, 'exists', id) end
   elseif stored >= room and string.sub(text, 1, 1) ~= '!' then
-    if relayed then receipts = {unpack(receipts, 1, 2 * #outcomes)} end
     rejected = rejected + 1
     outcomes[#outcomes + 1] = 'F'
     if entry then note(entry, 'full', id) end
@@ -179,7 +189,16 @@ end
 
 many('HSET', jobs, bodies)
 write_moves()
-if relayed then many('ZADD', relayed, receipts) end
+if relayed then -- each row that need not wait gets a receipt for 30 days
+  local receipts, expiry, must_wait = {}, int(ms + 30 * 86400000), {F = true, C = true, H = true}
+  for i = 1, #outcomes do
+    if not must_wait[outcomes[i]] then
+      receipts[#receipts + 1] = expiry
+      receipts[#receipts + 1] = uuids[i]
+    end
+  end
+  many('ZADD', relayed, receipts)
+end
 local all = table.concat(outcomes)
 
 if unique then

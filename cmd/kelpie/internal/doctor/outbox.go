@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
@@ -43,11 +44,19 @@ func checkOutbox(ctx context.Context, o outboxcmd.Outbox) (all []finding) {
 		return append(all, errorFinding(o.Explain(err)))
 	}
 	if oldest := time.Duration(s.OldestMS) * time.Millisecond; oldest >= overview.OutboxAfter {
-		all = append(all, warn("start a node with this outbox, or look at its log; rows also wait while their queue is full", "%s has %s, and the oldest has waited for %s",
+		all = append(all, warn("start a node with this outbox, or look at its log; rows also wait while their queue is full or their id is reserved", "%s has %s, and the oldest has waited for %s",
 			o.Name, cli.Plural(int(s.Pending), "pending row", "pending rows"), cli.RoughDuration(oldest)))
 	}
 	if s.Bad > 0 {
 		all = append(all, warn(overview.AdviceBadRows, "%s has %s", o.Name, cli.Plural(int(s.Bad), "bad row", "bad rows")))
+	}
+	if s.Held > 0 {
+		all = append(all, warn(`correct or delete the bad rows whose error begins with "blocks group"`, "%s holds back %s behind bad rows of strict groups, the oldest for %s",
+			o.Name, cli.Plural(int(s.Held), "row", "rows"), cli.RoughDuration(time.Duration(s.HeldMS)*time.Millisecond)))
+	}
+	for _, warning := range s.Warnings {
+		what, remedy, _ := strings.Cut(warning, ": ")
+		all = append(all, warn(remedy, "%s: %s", o.Name, what))
 	}
 	if len(all) == 0 {
 		all = append(all, fine("%s has the table and the rights, and no old or bad rows", o.Name))

@@ -91,7 +91,8 @@ func newStatus() *cobra.Command {
 		Short: "Show the pending and the bad rows of outboxes",
 		Long: `Show how many rows wait for a relay, how long the oldest has waited, and the errors of the
 first bad rows. A bad row makes no job: correct it and set its error to NULL, or delete it.
-Rows for a full queue stay pending; "kelpie top" names that queue.
+A bad row of a strict group holds back the later rows of that group, which count as pending.
+Rows for a full queue or with a reserved id stay pending too; "kelpie top" says so.
 
 The databases are those of --outbox, else of KELPIE_OUTBOX, else of the configuration file.
 
@@ -99,7 +100,8 @@ The exit code is 0 also with pending or bad rows. It is 69 if a database is not 
 if it refuses the login or a right, 1 if the table cannot be read, and 78 without any outbox.
 
 The JSON is {pending, oldest_ms, bad, errors: [{seq, error, outbox}]}, over all outboxes.
-It is missing if one of them cannot be read.`,
+With held rows it also has held and held_ms, and oldest_ms leaves them out. It has warnings if a
+setting of a database can hide or change rows. It is missing if one of them cannot be read.`,
 		Example: `  kelpie outbox status
   kelpie outbox status --outbox sqlite:///var/lib/shop/shop.db
   kelpie outbox status --json | jq -e '.bad == 0 and .oldest_ms < 60000'`,
@@ -118,6 +120,21 @@ type statusView struct {
 	OldestMS int64    `json:"oldest_ms"`
 	Bad      int64    `json:"bad"`
 	Errors   []badRow `json:"errors"`
+
+	Held     int64    `json:"held,omitempty"`
+	HeldMS   int64    `json:"held_ms,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+func (v *statusView) add(name string, s outbox.Status) {
+	v.Pending, v.OldestMS, v.Bad = v.Pending+s.Pending, max(v.OldestMS, s.OldestMS), v.Bad+s.Bad
+	v.Held, v.HeldMS = v.Held+s.Held, max(v.HeldMS, s.HeldMS)
+	for _, e := range s.Errors {
+		v.Errors = append(v.Errors, badRow{e.Seq, e.Error, name})
+	}
+	for _, warning := range s.Warnings {
+		v.Warnings = append(v.Warnings, "outbox "+name+": "+warning)
+	}
 }
 
 type badRow struct {
@@ -150,15 +167,15 @@ func (c *command) status(cmd *cobra.Command, _ []string) error {
 			failed = append(failed, err)
 			continue
 		}
-		total.Pending, total.OldestMS, total.Bad = total.Pending+s.Pending, max(total.OldestMS, s.OldestMS), total.Bad+s.Bad
-		for _, e := range s.Errors {
-			total.Errors = append(total.Errors, badRow{e.Seq, e.Error, o.Name})
-		}
+		total.add(o.Name, s)
 		oldest := ""
 		if s.Pending > 0 {
-			oldest = cli.FormatDuration(time.Duration(s.OldestMS) * time.Millisecond)
+			oldest = cli.FormatDuration(time.Duration(max(s.OldestMS, s.HeldMS)) * time.Millisecond)
 		}
 		rows = append(rows, []string{o.Name, cli.FormatCount(s.Pending), oldest, cli.FormatCount(s.Bad)})
+	}
+	for _, warning := range total.Warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 	}
 	switch err := errors.Join(failed...); { // it has the code and the hint of the first
 	case !c.json:
@@ -194,6 +211,9 @@ func printStatus(cmd *cobra.Command, rows [][]string, total statusView) error {
 	}
 	if err := l.End(nil, ""); err != nil || len(total.Errors) == 0 {
 		return err
+	}
+	if total.Held > 0 {
+		_ = out.Print("\nBad rows hold back " + cli.Plural(int(total.Held), "pending row", "pending rows") + " of their strict groups.\n")
 	}
 	_ = out.Print("\n")
 	l = out.Listing("OUTBOX", "SEQ", "ERROR")

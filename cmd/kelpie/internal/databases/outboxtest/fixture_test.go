@@ -2,6 +2,7 @@
 //
 // By default only the suite runs, on SQLite. "make test-outbox" sets KELPIE_TEST_OUTBOX=1. That adds
 // PostgreSQL, MariaDB and PgBouncer, the planted bugs, the crash run and the measurements.
+// KELPIE_TEST_MYSQLD=PATH adds MySQL.
 package outboxtest
 
 import (
@@ -31,6 +32,9 @@ import (
 var everything = os.Getenv("KELPIE_TEST_OUTBOX") != ""
 
 func TestMain(m *testing.M) {
+	if everything && mysqld == "" {
+		fmt.Println("MySQL is skipped: set KELPIE_TEST_MYSQLD to the path of its mysqld")
+	}
 	redistest.SideBySide(4)
 	redistest.Main(m)
 }

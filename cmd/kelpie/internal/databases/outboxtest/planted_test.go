@@ -20,13 +20,13 @@ type bug struct {
 var bugs = []bug{
 	{"delete before the enqueue", "redis-full", "pass.go", "go r.send(",
 		"if q.readAt != 0 { r.table.remove(ctx, r.db, s.keys) }"},
-	{"receipts shortened before the delete", "failed-delete", "pass.go", "deleted := int64(0)",
+	{"receipts shortened before the delete", "failed-delete", "pass.go", "deleted, err := r.table.remove(",
 		"for name, uuids := range receipts { r.client.Store().ShortenReceipts(ctx, name, uuids) }"},
-	{"a cursor", "late-commit", "rows.go", "if len(skipped) > 0 {",
+	{"a cursor", "late-commit", "rows.go", "if len(s.skipped) > 0 {",
 		`where += fmt.Sprint(" AND seq > ", lastSeq)`},
-	{"delete by seq alone", "reused-seq", "rows.go", "result, err := db.ExecContext(",
+	{"delete by seq alone", "reused-seq", "rows.go", "n, err := db.exec(",
 		`text, _, _ = strings.Cut(text, " AND uuid"); q.args = nil`},
-	{"delete after an unknown outcome", "lost-command", "pass.go", "if row.Bad != nil {",
+	{"delete after an unknown outcome", "lost-command", "pass.go", "if !row.Done {",
 		"row.Done = row.Done || queue.IsUnknown(s.err)"},
 	{"no receipt for a refused unique job", "refused-unique", "relay.go", "o.Name, o.Poll = ",
 		"dropRefusedReceipts()"},
@@ -34,10 +34,14 @@ var bugs = []bug{
 		"keepAllReceipts()"},
 	{"age taken after the read", "paused-relay", "pass.go", "go r.send(",
 		"q.readAt, _ = r.client.Store().ClockOf(name).Recent()"},
-	{"a bad row blocks", "many-bad-rows", "pass.go", "bad[why.Error()] = ",
+	{"a bad row blocks", "many-bad-rows", "pass.go", "result.toMark = append(result.toMark, badRowOf(row.key",
 		"return why"},
-	{"a failing queue blocks", "failing-queue", "rows.go", "if len(skipped) > 0 {",
-		"skipped = nil"},
+	{"a failing queue blocks", "failing-queue", "rows.go", "if len(s.skipped) > 0 {",
+		"s.skipped = nil"},
+	{"a bad strict row holds nothing back", "strict-bad", "holds.go", "key := groupKey{",
+		"return"},
+	{"a receipt for a row with a reserved id", "reserved-id", "relay.go", "o.Name, o.Poll = ",
+		"keepAllReceipts()"},
 }
 
 // plantedFile is added to the package.
@@ -57,14 +61,14 @@ var planted, lastSeq = os.Getenv("KELPIE_TEST_BUG"), int64(0)
 
 var keepAllReceipts = sync.OnceFunc(func() {
 	s := store.EnqueueScript
-	s.Text = strings.Replace(s.Text, "if relayed then receipts = {unpack(", "if false then receipts = {unpack(", 1)
+	s.Text = strings.Replace(s.Text, "if not must_wait[outcomes[i]] then", "if true then", 1)
 	s.Lua = redis.NewScript(s.Text)
 })
 
 var dropRefusedReceipts = sync.OnceFunc(func() {
 	const line = "local all = table.concat(outcomes)"
 	s := store.EnqueueScript
-	s.Text = strings.Replace(s.Text, line, "for i, o in ipairs(outcomes) do if o == 'D' then call('ZREM', relayed, receipts[2 * i]) end end "+line, 1)
+	s.Text = strings.Replace(s.Text, line, "for i, o in ipairs(outcomes) do if o == 'D' then call('ZREM', relayed, uuids[i]) end end "+line, 1)
 	s.Lua = redis.NewScript(s.Text)
 })
 `
@@ -72,7 +76,7 @@ var dropRefusedReceipts = sync.OnceFunc(func() {
 // plant returns the changed files by their paths.
 func plant() map[string][]byte {
 	var edits []testkit.Edit
-	cursor := bug{name: "a cursor", file: "rows.go", before: "return result.RowsAffected()", code: "lastSeq = keys[len(keys)-1].seq"}
+	cursor := bug{name: "a cursor", file: "rows.go", before: "deleted += n", code: "lastSeq = keys[len(keys)-1].seq"}
 	for _, b := range append(bugs, cursor) {
 		edits = append(edits, testkit.Edit{File: b.file, Old: b.before, New: `if planted == "` + b.name + `" { ` + b.code + " }\n" + b.before})
 	}

@@ -32,6 +32,15 @@ var suite = map[string]func(*fixture){
 	"backlog":        aReadDoesNotSortTheBacklog,
 	"bad-rows":       badRowsStayAndRunAfterCorrection,
 	"many-bad-rows":  aFullReadOfBadRowsBlocksNothing,
+	"strict-bad":     aBadStrictRowHoldsBackItsGroup,
+	"strict-others":  onlyStrictRowsOfThisReleaseHoldBack,
+	"strict-many":    manyHeldRowsStarveNoOthers,
+	"strict-relays":  relaysKeepTheOrderWhileRowsAreCorrected,
+	"reserved-id":    aRowWaitsForAReservedID,
+	"same-uuid":      rowsWithOneUUIDAreCountedAsDuplicates,
+	"rest":           aRestingRelayFindsNewAndCorrectedRows,
+	"false-age":      aRowFromTheFutureGetsOld,
+	"kept-rows":      rowsThatComeBackAreAnError,
 	"empty-options":  optionsCanBeEmptyInManyWays,
 	"queuetest":      flushWorksWithQueuetest,
 	"wake":           wakeEndsTheWaitForAPoll,
@@ -160,6 +169,7 @@ func uniqueKeysAndChosenIDsRefuseDuplicates(f *fixture) {
 	f.flush()
 	f.want(0, 3)
 	f.equal("bad rows", f.status().Bad, int64(0))
+	f.equal("relayed rows and duplicates", []int64{f.relay.Info().Relayed, f.relay.Info().Duplicates}, []int64{5, 4})
 	f.equal("chosen id", ids[2], "order:17")
 	for i, want := range []string{"1", "3", "1"} {
 		f.equal("payload of "+ids[i], string(f.record(ids[i]).Payload), want)

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -44,6 +45,9 @@ func onServers(t *testing.T, test func(*testing.T, *server)) {
 	}
 	t.Run("postgres", func(t *testing.T) { test(t, startPostgres(t)) })
 	t.Run("mariadb", func(t *testing.T) { test(t, startMariaDB(t)) })
+	if mysqld != "" {
+		t.Run("mysql", func(t *testing.T) { test(t, startMySQL(t)) })
+	}
 	t.Run("pgbouncer", func(t *testing.T) { test(t, startPgBouncer(t)) })
 }
 
@@ -115,6 +119,24 @@ func startMariaDB(t *testing.T) *server {
 	s.command = s.program("mariadbd", append(options, "--bind-address=127.0.0.1", "--port="+s.port, "--socket="+dir+"/socket",
 		"--init-file="+s.file("init.sql", "CREATE DATABASE IF NOT EXISTS shop;\n"+
 			"GRANT ALL ON *.* TO admin IDENTIFIED BY '"+s.password+"' WITH GRANT OPTION;\n"))...)
+	s.start()
+	return s
+}
+
+// mysqld is the path of MySQL's server. Debian has none: its mysqld is MariaDB.
+var mysqld = os.Getenv("KELPIE_TEST_MYSQLD")
+
+func startMySQL(t *testing.T) *server {
+	s := newServer(t, "mysql", "mysql://admin:%s@127.0.0.1:%s/shop", rand.Text(), syscall.SIGKILL)
+	dir := s.group.Dir()
+	command := []string{mysqld, "--no-defaults", "--user=" + must(user.Current()).Username, "--datadir=" + dir + "/data", "--tmpdir=" + dir,
+		"--skip-name-resolve", "--skip-log-bin", "--innodb-flush-log-at-trx-commit=2"}
+	if err := s.spawn("initialize", append(slices.Clone(command), "--initialize")).Err(); err != nil {
+		t.Fatalf("%s --initialize: %v", mysqld, err)
+	}
+	s.command = append(command, "--bind-address=127.0.0.1", "--port="+s.port, "--socket="+dir+"/socket", "--mysqlx=off",
+		"--init-file="+s.file("init.sql", "CREATE DATABASE IF NOT EXISTS shop;\n"+
+			"CREATE USER IF NOT EXISTS admin IDENTIFIED BY '"+s.password+"';\nGRANT ALL ON *.* TO admin WITH GRANT OPTION;\n"))
 	s.start()
 	return s
 }
