@@ -48,6 +48,12 @@
 // If the Redis of the flows loses writes, the ends are read again and no job repeats. A start,
 // retry or cancel can be lost.
 //
+// # Sleep
+//
+// A flow whose open jobs are all delayed gets no scan until the first is due, or for 12 hours. The
+// end of a job or a request of a user wakes it. In case that an end is not announced, the sweeper
+// checks in bulk that one job of each step is still delayed (sleep.go).
+//
 // # Memory
 //
 // A queue deletes a large result soon after the flow has recorded it (copies.go). If the flow loses

@@ -75,8 +75,9 @@ func (r *Runner) storeLag(ctx context.Context) error {
 
 // tidy does the work that belongs to no pass, until ctx ends.
 func (r *Runner) tidy(ctx context.Context) {
+	sleepers := watch{Runner: r}
 	for sleep(ctx, tidyEvery, nil) {
-		for _, work := range []func(context.Context) error{r.storeLag, r.dropCopies} {
+		for _, work := range []func(context.Context) error{r.storeLag, r.dropCopies, sleepers.step} {
 			if err := work(ctx); err != nil {
 				r.report(err)
 			}

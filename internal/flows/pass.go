@@ -74,6 +74,7 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	}
 	p.decide(ctx, jobs)
 	p.advance(ctx)
+	p.planSleep(ctx, jobs)
 	next := p.nextPass(ctx)
 	if hidden {
 		if p.Closed, p.State = p.State != Running, rules.Removed; p.Closed {
@@ -181,7 +182,7 @@ func (p *pass) scan(ctx context.Context) error {
 // decide asks the queues and applies the rules. It stops when the writes are large enough for one save.
 func (p *pass) decide(ctx context.Context, jobs []rules.Job) {
 	p.decided, p.ages = make(map[rules.Number]bool, len(jobs)), map[string]int64{}
-	jobs = slices.DeleteFunc(jobs, func(j rules.Job) bool {
+	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j rules.Job) bool {
 		if j.Completed {
 			p.decided[j.Number] = true
 		}

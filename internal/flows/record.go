@@ -42,6 +42,9 @@ func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, er
 	if json.Unmarshal([]byte(fields.Str(2)), &r.Plan) != nil || json.Unmarshal([]byte(fields.Str(3)), &r.Status) != nil || len(r.Plan.Steps) != len(r.Status.Steps) {
 		return nil, r.damaged()
 	}
+	if fields.Str(4) != r.Mark { // the scan begins anew
+		r.Sleep = rules.Sleep{}
+	}
 	r.Note(fields.Str(4), fields.Int(5))
 	return r, nil
 }

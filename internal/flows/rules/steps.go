@@ -79,6 +79,7 @@ type Status struct {
 	Mark       string     `json:"mark,omitempty"`  // of the last request of a client that it includes
 	FinishedAt int64      `json:"finished,omitempty"`
 	Scan       Scan       `json:"scan"`
+	Sleep      Sleep      `json:"sleep,omitzero"`
 	Missing    int        `json:"missing,omitempty"` // while Redis is full: at least so many taken jobs are in no queue
 	Stop       Stop       `json:"stop,omitzero"`
 	Closed     bool       `json:"closed,omitempty"` // it was removed, and all its jobs have ended
