@@ -24,6 +24,7 @@ import (
 type redisHost struct {
 	t      *testing.T
 	root   string
+	port   int
 	manual string
 	env    []string
 }
@@ -49,6 +50,7 @@ func newRedisHost(t *testing.T) *redisHost {
 	h := &redisHost{t: t, root: testkit.Must(os.MkdirTemp("", "host")), manual: string(testkit.Must(os.ReadFile("../../deploy/README.md")))} // short, for a socket
 	t.Cleanup(h.remove)
 	port := testkit.Must(redisserver.FreePort("127.0.0.1"))
+	h.port = port
 	packaged := fmt.Sprintf("port %d\ndaemonize yes\ndir /var/lib/redis\npidfile /etc/redis/pid\nlogfile /etc/redis/log\n", port)
 	for name, text := range map[string]string{
 		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(h.blocks("## Three machines in ten minutes")[1], "10.0.0.5 ", "", 1)),
@@ -75,8 +77,10 @@ func (h *redisHost) remove() {
 }
 
 // blocks returns the code below a heading of the manual.
-func (h *redisHost) blocks(heading string) (all []string) {
-	_, rest, _ := strings.Cut(h.manual, "\n"+heading+"\n")
+func (h *redisHost) blocks(heading string) []string { return blocksOf(h.manual, heading) }
+
+func blocksOf(page, heading string) (all []string) {
+	_, rest, _ := strings.Cut(page, "\n"+heading+"\n")
 	section, _, _ := strings.Cut(rest, "\n##")
 	for _, m := range regexp.MustCompile("(?ms)^```[a-z]*\n(.*?)^```$").FindAllStringSubmatch(section, -1) {
 		all = append(all, m[1])
