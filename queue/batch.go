@@ -144,7 +144,7 @@ func (l *sender) roundTrip(ctx context.Context, f *batch, replicas int, again bo
 			return r, err
 		}
 	}
-	s := f.commands[0].script
+	s := l.c.store.Variant(f.commands[0].script)
 	f.args[1] = s.Lua.Hash() // a hook may have put another in its place
 	if replicas > 0 {
 		return l.sendAndWaitReplicas(ctx, f, replicas, again)

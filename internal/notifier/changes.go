@@ -141,12 +141,12 @@ func isJudged(p overview.Problem, s *overview.Snapshot) bool {
 func messageOf(r reported, namespace string) message {
 	m := message{Event: "ended", ID: uuid.Must(uuid.NewV7()).String(), Namespace: namespace, reported: r} // crypto/rand never fails
 	if !r.Ended.IsZero() {
-		m.Text = fmt.Sprintf("%s: No longer a problem: %s [%s]", namespace, r.Title, r.Key)
+		m.Text = plain(fmt.Sprintf("%s: No longer a problem: %s [%s]", namespace, r.Title, r.Key))
 		return m
 	}
-	m.Event, m.Text = "appeared", fmt.Sprintf("%s: %s [%s]", namespace, strings.TrimSpace(r.Title+" "+r.Detail), r.Key)
+	m.Event, m.Text = "appeared", plain(fmt.Sprintf("%s: %s [%s]", namespace, strings.TrimSpace(r.Title+" "+r.Detail), r.Key))
 	if r.Advice != "" {
-		m.Text += "\n> " + r.Advice
+		m.Text += "\n> " + plain(r.Advice)
 	}
 	if r.Flaps {
 		m.Text += fmt.Sprintf("\nThe problem is back. Its end is reported after %.0f minutes without it.", flapEnd.Minutes())

@@ -71,7 +71,8 @@ func (t Target) Check() error {
 }
 
 // Watch reports problems with jobs of a kind while this process has the lease. It returns when
-// ctx ends. id names the process. failed gets the errors of Redis.
+// ctx ends. id names the process. failed gets the errors of Redis. c must serve nothing else,
+// since it stores its jobs also on a full Redis.
 func Watch(ctx context.Context, c *queue.Client, id, kind string, failed func(error)) {
 	monitor := overview.New(ctx, c)
 	w := &watcher{client: c, id: id, kind: kind, lease: lease, look: func() *overview.Snapshot { return monitor.Snapshot() }}
@@ -121,6 +122,7 @@ func (w *watcher) step(ctx context.Context) error {
 
 // enqueue makes jobs of the unsent messages, and removes them from the record.
 func (w *watcher) enqueue(ctx context.Context) error {
+	w.client.Store().ForceEnqueues()
 	for _, m := range w.record.Unsent {
 		r := queue.Request{Kind: w.kind, JobOptions: jobOptions}
 		r.ID = m.ID

@@ -189,3 +189,28 @@ func TestErrorsDoNotQuoteTheURL(t *testing.T) {
 		}
 	}
 }
+
+func TestAFullRedisTakesNotifications(t *testing.T) {
+	server, at := redistest.Dedicated(t), noon
+	c, err := queue.New(server.Client(t), queue.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.CreateQueue(t.Context(), "mail"); err != nil {
+		t.Fatal(err)
+	}
+	server.Config("maxmemory", "1")
+	w := &watcher{client: c, id: "a", kind: "k", lease: time.Hour, look: func() *overview.Snapshot {
+		at = at.Add(appearAfter)
+		return snapshotOf('x', at)
+	}}
+	for range 3 {
+		if err := w.step(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if q, err := c.Queue(t.Context(), Queue); err != nil || q.Waiting != 1 {
+		t.Errorf("%+v, %v, want one notification", q, err)
+	}
+}

@@ -85,6 +85,17 @@ func (s *Script) withOpener() *Script {
 // ForcedEnqueueScript stores jobs also on a full Redis. The caller limits their number.
 var ForcedEnqueueScript = EnqueueScript.withOpener()
 
+// ForceEnqueues lets the client of this store enqueue jobs with a chosen id on a full Redis.
+func (c *Store) ForceEnqueues() { c.forces.Store(true) }
+
+// Variant returns the script that this store sends in place of s.
+func (c *Store) Variant(s *Script) *Script {
+	if s == EnqueueScript && c.forces.Load() {
+		return ForcedEnqueueScript
+	}
+	return s
+}
+
 // IsFull reports whether the Redis of a queue is out of memory. It writes nothing.
 func (c *Store) IsFull(ctx context.Context, queue string) (bool, error) {
 	err := c.probeWrite(ctx, queue)

@@ -218,6 +218,9 @@ func (c *Store) Register(ctx context.Context, queues ...string) error {
 
 // AdmitQueue is AddQueues before an enqueue. A full Redis refuses it, so a refused job creates no queue.
 func (c *Store) AdmitQueue(ctx context.Context, queue string) error {
+	if c.forces.Load() {
+		return c.AddQueues(ctx, queue)
+	}
 	return Wrap("register", "", "", c.Redis.SAdd(ctx, c.Keys.Shared("queues"), queue).Err())
 }
 

@@ -4,9 +4,11 @@
 -- REPLY OK ms | TAKEN ms (another watcher has the lease) | CHANGED ms revision record (nothing was written)
 -- AGAIN CHANGED after a new record, else OK
 -- WHY   The lease only saves work. The revision keeps a late write from replacing a newer record.
+--       A full Redis is a problem too, so this works on one.
 local watcher, leased_until, revision = unpack(call('HMGET', notices, 'watcher', 'until', 'revision'))
 if watcher ~= ARGV[1] and (tonumber(leased_until or 0) or 0) > ms then return {'TAKEN', int(ms)} end
 if (revision or '') ~= ARGV[3] then return {'CHANGED', int(ms), revision or '', call('HGET', notices, 'record') or ''} end
+call('HDEL', notices, '') -- opener
 call('HSET', notices, 'watcher', ARGV[1], 'until', int(ms + ARGV[2]))
 if ARGV[4] ~= '' then call('HSET', notices, 'revision', ARGV[4], 'record', ARGV[5]) end
 return {'OK', int(ms)}
