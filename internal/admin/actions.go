@@ -194,6 +194,13 @@ func (o Operator) Silence(ctx context.Context, q, key string, d time.Duration, s
 	return o.finish(ctx, o.Client.Store().Silence(o.named(ctx), key, d), entry)
 }
 
-func (o Operator) Unsilence(ctx context.Context, q, key string) error {
-	return o.finish(ctx, o.Client.Store().Silence(ctx, key, 0), store.Act{What: store.ActUnsilence, Queue: q, Target: key})
+// Unsilence records nothing unless the key was silenced, which it reports.
+func (o Operator) Unsilence(ctx context.Context, q, key string) (wasSilenced bool, err error) {
+	if wasSilenced, err = o.Client.Store().IsSilenced(ctx, key); err != nil {
+		return false, err
+	}
+	if err = o.Client.Store().Silence(ctx, key, 0); !wasSilenced {
+		return false, err
+	}
+	return true, o.finish(ctx, err, store.Act{What: store.ActUnsilence, Queue: q, Target: key})
 }

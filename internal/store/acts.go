@@ -162,6 +162,22 @@ func (c *Store) silence(ctx context.Context, key string, d time.Duration) error 
 	}))
 }
 
+// IsSilenced reports whether Silence with 0 would show a problem again.
+func (c *Store) IsSilenced(ctx context.Context, key string) (bool, error) {
+	now, err := c.Now(ctx)
+	if err != nil {
+		return false, err
+	}
+	silences, err := c.Silences(ctx, now)
+	if _, found := silences[key]; found || err != nil || !isLossKey(key) {
+		return found, err
+	}
+	losses, err := c.Losses(ctx)
+	return slices.ContainsFunc(losses, func(l Loss) bool {
+		return l.Key() == key && l.Silenced || key == LossRule && silences[l.Key()].Key != ""
+	}), err
+}
+
 // Silences returns the silences that hold at now, by key, with one command.
 func (c *Store) Silences(ctx context.Context, now time.Time) (map[string]Silence, error) {
 	valid, _, err := c.silences(ctx, now)

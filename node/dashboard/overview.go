@@ -129,7 +129,8 @@ func unsilence(r *request) error {
 	} else if p.Silence.Key == "" {
 		return r.done(r.back(), "The problem is not silenced.")
 	}
-	return r.finishAct(r.operator().Unsilence(r.ctx, p.Queue, p.Silence.Key), r.back())
+	_, err = r.operator().Unsilence(r.ctx, p.Queue, p.Silence.Key)
+	return r.finishAct(err, r.back())
 }
 
 // recentEvent is an action or the death of a node.

@@ -137,6 +137,9 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 		return CodeOf(err)
 	}
 	for line := range strings.SplitSeq(err.Error(), "\n") {
+		if strings.HasPrefix(line, cmd.CommandPath()+": ") { // it has the name of the program already
+			line = strings.TrimLeft(strings.TrimPrefix(line, "kelpie"), ": ")
+		}
 		fmt.Fprintln(w, "kelpie:", printable(line))
 	}
 	if hint := HintOf(err); hint != "" {

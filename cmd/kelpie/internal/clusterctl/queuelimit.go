@@ -1,6 +1,7 @@
 package clusterctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -44,8 +45,9 @@ func newQueuesLimit() *cobra.Command {
 		Short: "Limit how many jobs of a queue run at a time or start in a time, over all nodes",
 		Long: `Limit how many jobs of a queue run at a time (N), or how fast they start (--rate), over all
 nodes together. --group-active and --group-rate do the same for each group of the queue.
---capacity limits its open jobs, and --dead its dead ones. 0 removes a limit, and a limit that
-you do not name stays. Jobs that run already continue.
+--capacity limits its open jobs, and --dead its dead ones: the sweeper drops the oldest above it
+(docs/dead.md). 0 removes a limit, and a limit that you do not name stays. Jobs that run already
+continue.
 
 ` + rateHelp + `
 
@@ -62,7 +64,11 @@ For the limits of one group see "kelpie groups limit", and for those of one node
 		Args: cli.ArgsBetween(1, 2, "a queue or its limit"),
 		RunE: a.Run(connect.Write, l.read, func(cmd *cobra.Command, c *queue.Client, args []string) error {
 			defer l.warnOfOldNodes(cmd, c, args[0])
-			return a.run(cmd, c, args[:1])
+			if err := a.run(cmd, c, args[:1]); err != nil {
+				return err
+			}
+			l.warnOfDrops(cmd, c, args[0])
+			return nil
 		}),
 	})
 	fs := cmd.Flags()
@@ -129,6 +135,22 @@ func (l *queueLimits) warnOfOldNodes(cmd *cobra.Command, c *queue.Client, name s
 	if groups {
 		connect.WarnOfNodesWithoutGroups(cmd, c, name)
 	}
+}
+
+// warnOfDrops says how many dead jobs the sweeper will drop, if the dead limit may have changed.
+func (l *queueLimits) warnOfDrops(cmd *cobra.Command, c *queue.Client, name string) {
+	if l.DeadLimit == nil && !l.reset && !l.forget {
+		return
+	}
+	q, err := c.Queue(cmd.Context(), name)
+	limit := cmp.Or(q.DeadLimit, store.MaxDead)
+	if err != nil || q.Dead <= limit {
+		return
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), `kelpie: warning: the sweeper will drop the oldest dead jobs of queue %s for good: %s of %s
+It drops them within seconds if they are 7 days old, above ten times the limit, or if Redis is short of memory.
+hint: to keep them, raise the limit at once: kelpie queues limit %[1]s --dead %[4]d
+`, name, cli.FormatCount(q.Dead-limit), cli.FormatCount(q.Dead), q.Dead)
 }
 
 func describeLimits(q queue.QueueInfo) string {

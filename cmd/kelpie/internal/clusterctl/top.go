@@ -245,7 +245,10 @@ func (f *silenceFlags) run(cmd *cobra.Command, c *queue.Client, args []string) e
 	ctx, o := cmd.Context(), connect.Operator(cmd, c)
 	var err error
 	if f.off {
-		err = o.Unsilence(ctx, "", args[0])
+		var was bool
+		if was, err = o.Unsilence(ctx, "", args[0]); !was && err == nil {
+			fmt.Fprintf(cmd.ErrOrStderr(), "kelpie: there is no silence with the key %q\n", args[0])
+		}
 	} else if len(args) > 0 {
 		err = o.Silence(ctx, "", args[0], f.duration, cli.FormatDuration(f.duration))
 	}

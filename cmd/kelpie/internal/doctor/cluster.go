@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/clusterctl"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/release"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -31,6 +32,19 @@ func (d *doctor) checkNodes(context.Context) []finding {
 // settled is the age at which a node must know all others by gossip.
 const settled = 15 * time.Second
 
+// kelpieVersion returns the version of Kelpie on a node. A Go application reports its own version, so
+// only its format shows the release. In the release of this program it counts as own.
+func kelpieVersion(n queue.NodeInfo, own string) string {
+	number := fmt.Sprintf("%d.%d", release.Major, n.MinorFormat)
+	switch {
+	case n.MinorFormat == 0 || strings.HasPrefix(strings.TrimPrefix(n.Version, "v"), number+"."):
+		return n.Version
+	case n.MinorFormat == release.Minor:
+		return own
+	}
+	return "v" + number
+}
+
 // judgeNodes compares the descriptions of the nodes.
 func judgeNodes(nodes []queue.NodeInfo, own string) (all []finding) {
 	if len(nodes) == 0 {
@@ -38,7 +52,8 @@ func judgeNodes(nodes []queue.NodeInfo, own string) (all []finding) {
 	}
 	versions, gossiping, young, sweeps := map[string][]string{}, 0, false, false
 	for _, n := range nodes {
-		versions[n.Version] = append(versions[n.Version], n.Name)
+		version := kelpieVersion(n, own)
+		versions[version] = append(versions[version], n.Name)
 		sweeps = sweeps || n.Sweeper
 		young = young || time.Since(n.Since) < settled
 		if n.Gossip != "" {
@@ -53,7 +68,7 @@ func judgeNodes(nodes []queue.NodeInfo, own string) (all []finding) {
 	case len(versions) > 1:
 		all = append(all, warn("finish the rollout, or go back; it does no harm meanwhile", "they have different versions: %s", strings.Join(texts, "; ")))
 	case versions[own] == nil:
-		all = append(all, warn("restart the nodes to use a new package", "they run %s, and this program is %s", texts[0], own))
+		all = append(all, warn("restart the nodes to use a new package; build Go applications with this release", "they run %s, and this program is %s", texts[0], own))
 	}
 	if !sweeps && !young {
 		all = append(all, warn(overview.AdviceSweeper, overview.NoSweeper))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/release"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -216,5 +217,27 @@ func TestTheDoctorNamesAProxyThatWebhooksIgnore(t *testing.T) {
 	}
 	if found := judgeProxies([]string{"NO_PROXY=*", "PATH=/bin"}); found != nil {
 		t.Errorf("without a proxy: %+v", found)
+	}
+}
+
+func TestVersionsOfApplicationsAreNotCompared(t *testing.T) {
+	t.Parallel()
+	own, old := "v"+release.Number(), release.Minor-1
+	for _, tt := range []struct {
+		version string
+		minor   int
+		want    string
+	}{
+		{"v7.2.0", release.Minor, "2, version " + own + " on n1, n2"},
+		{"(devel)", release.Minor, "2, version " + own + " on n1, n2"},
+		{"v7.2.0", old, fmt.Sprintf("different versions: v1.%d on n1; %s on n2", old, own)},
+		{own + "-rc1", release.Minor, fmt.Sprintf("different versions: %s on n2; %[1]s-rc1 on n1", own)},
+	} {
+		found := judgeNodes(someNodes(func(n []queue.NodeInfo) {
+			n[0].Version, n[0].MinorFormat, n[1].Version, n[1].MinorFormat = tt.version, tt.minor, own, release.Minor
+		}), own)
+		if len(found) != 1 || !strings.Contains(found[0].Found, tt.want) {
+			t.Errorf("%s with format 1.%d: found %+v, want %q", tt.version, tt.minor, found, tt.want)
+		}
 	}
 }
