@@ -92,6 +92,22 @@ func RetryAfter(d time.Duration, err error) error { return store.RetryAfter(d, e
 // job is dead at once, whatever attempts it has left.
 func Discard(err error) error { return store.Discard(err) }
 
+// Outcome is what the error of a handler asks for.
+type Outcome = store.Outcome
+
+// The results of OutcomeOf.
+const (
+	OutcomeComplete = store.OutcomeComplete // nil
+	OutcomeSnooze   = store.OutcomeSnooze   // Snooze: this is no failure
+	OutcomeRetry    = store.OutcomeRetry    // RetryIn, RetryAfter and all other errors
+	OutcomeDead     = store.OutcomeDead     // Discard and Undecodable
+)
+
+// OutcomeOf tells a Middleware what the error of a handler means, also if it is wrapped. delay is
+// that of Snooze, RetryIn or RetryAfter, and 0 for other errors. OutcomeOf does not know the job:
+// after its last attempt, OutcomeRetry makes it dead.
+func OutcomeOf(err error) (outcome Outcome, delay time.Duration) { return store.OutcomeOf(err) }
+
 // Undecodable marks err as a payload that cannot be decoded: the job is dead at once,
 // since the same bytes will not decode another time.
 func Undecodable(err error) error { return store.Undecodable(err) }

@@ -51,7 +51,8 @@ func printInvoice(_ context.Context, in Invoice) error {
 func logAttempt(ctx context.Context, job *queue.Info, next func(context.Context) error) error {
 	began := time.Now()
 	err := next(ctx)
-	slog.InfoContext(ctx, "attempt ended", "kind", job.Kind, "job", job.ID, "took", time.Since(began))
+	outcome, _ := queue.OutcomeOf(err)
+	slog.InfoContext(ctx, "attempt ended", "kind", job.Kind, "job", job.ID, "outcome", outcome.String(), "took", time.Since(began))
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -32,6 +34,7 @@ func main() {
 	flag.StringVar(&s.listen, "listen", "127.0.0.1:8080", "address of the web server")
 	flag.StringVar(&s.gossip, "gossip", "", "address for the gossip between nodes, or off")
 	flag.Parse()
+	redis.SetLogger(redisLog{})
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -40,6 +43,13 @@ func main() {
 		slog.Error("the shop has failed", "error", err)
 		os.Exit(1)
 	}
+}
+
+// redisLog passes the messages of go-redis to slog. It prints them to stderr otherwise.
+type redisLog struct{}
+
+func (redisLog) Printf(ctx context.Context, format string, args ...any) {
+	slog.DebugContext(ctx, fmt.Sprintf(format, args...))
 }
 
 // run serves requests and runs jobs until ctx ends or one of the two fails. It lets both finish.
