@@ -60,6 +60,7 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 		x.releaseSlot(c)
 		return
 	}
+	node.defined[c.Kind].apply(c, &x.log)
 	a := newAttempt(node.values, c, x.metersOf(c), now)
 	a.startSpan(node.cfg.Name)
 	x.begin(a, at)

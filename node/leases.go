@@ -125,7 +125,8 @@ func (s *session) pollOnce(ctx context.Context, r pull.Request, queues []*pull.Q
 			s.node.breakers.endProbe(r.Worker, c)
 		}
 	}
-	return admitted, len(refused) > 0 || ctx.Err() != nil, err
+	admitted, limitErr := s.node.leases.storeLimits(ctx, s, admitted)
+	return admitted, len(admitted) < len(claims) || ctx.Err() != nil, cmp.Or(err, limitErr)
 }
 
 // watchLease runs watch once: when the attempt has ended, or after a delay. Most leases are

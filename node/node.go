@@ -27,8 +27,9 @@ type Node struct {
 	cfg      Config
 	log      zerolog.Logger
 	handlers map[string]queue.Handler
-	goesTo   map[string]string // kind -> the queue that its definition names, or ""
-	faults   []Fault           // of handlers and relays
+	goesTo   map[string]string      // kind -> the queue that its definition names, or ""
+	defined  map[string]*definition // by kind; only those with options
+	faults   []Fault                // of handlers and relays
 	relays   []Relay
 	client   ownClient
 	values   context.Context // of Run, without its end
@@ -75,7 +76,7 @@ func New(c Config) (*Node, error) {
 	n := &Node{
 		cfg: c, keyWords: c.GossipKeys, handlers: map[string]queue.Handler{}, goesTo: map[string]string{}, limiter: newLogLimiter(),
 		log: logbridge.Choose(c.Log, c.Logger).With().Str("node", c.Name).Logger(), pool: newPool(c),
-		first: newSessionID(c.Name), meta: cluster.Meta{Version: c.Version, RedisOK: true}, values: context.Background(),
+		defined: map[string]*definition{}, first: newSessionID(c.Name), meta: cluster.Meta{Version: c.Version, RedisOK: true}, values: context.Background(),
 	}
 	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
 	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls), beats: make(chan struct{}, leaseBeats)}
@@ -291,6 +292,7 @@ func Handle[In any](n *Node, kind queue.Kind[In], h func(context.Context, *queue
 	}
 	n.handle(kind.Name(), kind.Handler(h))
 	n.goesTo[kind.Name()] = kind.Queue()
+	n.define(kind.Name(), kind.Options())
 }
 
 // warnOfUnservedKinds names kinds whose jobs go to a queue that this node does not serve. That
@@ -312,6 +314,11 @@ func (n *Node) handle(kind string, h queue.Handler) {
 	}
 	h = store.Chain(h, n.cfg.Middleware)
 	n.handlers[kind] = func(ctx context.Context, c *queue.Claim) error {
+		if store.IsLimited(c) {
+			if err := n.storeLimit(ctx, c); err != nil {
+				return err
+			}
+		}
 		c.SetClock(n.redis.data.Store())
 		return h(ctx, c)
 	}

@@ -184,6 +184,9 @@ func (p *puller) deliver(o *pull.Offer, reply *store.FetchReply) {
 func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	s, x := p.session, p.jobs
 	c.MarkReported()
+	if slices.Contains(r.Once, c.Kind) {
+		store.LimitToOne(c)
+	}
 	a := newAttempt(s.node.values, c, s.node.metrics.pulledMeters(c), time.Now())
 	a.leased, a.claimedAt, a.worker, a.kinds = true, at, r.Worker, r.Kinds
 	a.startSpan(s.node.cfg.Name)

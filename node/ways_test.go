@@ -68,6 +68,7 @@ func (r runs) serve(n *Node) {
 		panic(err)
 	}
 	Handle(n, queue.Define[[]byte]("handler"), func(ctx context.Context, j *queue.Job[[]byte]) error { return r.run(ctx, j.ID) })
+	Handle(n, queue.Define[[]byte](onceKind, oneAttempt), func(ctx context.Context, j *queue.Job[[]byte]) error { return r.run(ctx, j.ID) })
 	Handle(n, command.Kind("program"), program.Run)
 	Handle(n, webhook.Kind, hooks.Deliver)
 }
@@ -76,6 +77,7 @@ func (r runs) serve(n *Node) {
 type trial struct {
 	*testCluster
 	way      string
+	byKind   bool // its jobs are of onceKind, and have the default in place of one attempt
 	runs     runs
 	receiver string // URL
 	stateDir string
@@ -178,7 +180,7 @@ func (x *trial) info(name string) (found queue.NodeInfo) {
 func (x *trial) pull(polls context.Context, api string) {
 	for ctx := x.t.Context(); polls.Err() == nil; {
 		var jobs []struct{ ID, Lease string }
-		post(polls, api, "/v1/lease", `{"queues":["default"],"max":8,"wait":"30s","lease":"1h","worker":"w"}`, &jobs)
+		post(polls, api, "/v1/lease", `{"queues":["default"],"max":8,"wait":"30s","lease":"1h","worker":"w","once":["once"]}`, &jobs)
 		for _, job := range jobs {
 			x.worker.Go(func() {
 				outcome := "completed"
@@ -213,9 +215,15 @@ func post(ctx context.Context, api, path, body string, answer any) (ok bool) {
 // add enqueues n jobs that do what.
 func (x *trial) add(n int, what string, o queue.JobOptions) {
 	o.Retention, o.Backoff = time.Hour, queue.Backoff{Base: time.Millisecond}
+	kind := x.way
+	if x.byKind {
+		if kind = onceKind; o.MaxAttempts == 1 {
+			o.MaxAttempts = 0
+		}
+	}
 	for range n {
 		o.ID = fmt.Sprint(what, len(x.ids))
-		x.ids = append(x.ids, x.enqueue(x.way, fmt.Sprintf(`{"url":%q,"timeout_ms":600000}`, x.receiver), o))
+		x.ids = append(x.ids, x.enqueue(kind, fmt.Sprintf(`{"url":%q,"timeout_ms":600000}`, x.receiver), o))
 	}
 }
 

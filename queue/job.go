@@ -14,7 +14,7 @@ import (
 const (
 	DefaultQueue       = store.DefaultQueue
 	DefaultPriority    = store.DefaultPriority
-	DefaultMaxAttempts = 3
+	DefaultMaxAttempts = store.DefaultMaxAttempts
 	DefaultTimeout     = store.DefaultTimeout
 )
 

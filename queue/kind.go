@@ -19,6 +19,10 @@ type Kind[In any] struct {
 // a []byte is sent as it is. defaults are options for all jobs of this kind; an enqueue
 // can override them. A name has 1 to 100 of A-Z a-z 0-9 . _ -, such as "email.welcome". An
 // invalid name is reported at the first use, so that kinds can be package variables.
+//
+// Other producers, such as the command line, do not know the defaults, and their jobs keep their
+// own options. The exception is MaxAttempts 1: the handler's node applies it to all jobs of the
+// kind that have DefaultMaxAttempts.
 func Define[In any](name string, defaults ...JobOptions) Kind[In] {
 	return Kind[In]{name: name, defaults: merge(defaults)}
 }
@@ -28,6 +32,9 @@ func (k Kind[In]) Name() string { return k.name }
 
 // Queue returns the queue from the options of Define, or "".
 func (k Kind[In]) Queue() string { return k.defaults.Queue }
+
+// Options returns the options of Define.
+func (k Kind[In]) Options() JobOptions { return k.defaults }
 
 // Enqueue adds one job and returns its id. It returns once Redis has stored the
 // job; see Client.Enqueue for errors.

@@ -222,7 +222,8 @@ async function work() {
   });
   for (const [kind, handler] of Object.entries(handlers)) {
     const schema = kind === "typed" ? integerN : undefined;
-    const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" && kind !== "add" });
+    const defined = { maxAttempts: settings.max_attempts, timeout: settings.timeout_ms };
+    const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" && kind !== "add", ...defined });
     worker.handle(definition, (data, job) => handler(data ?? {}, job));
   }
   await worker.run();

@@ -33,6 +33,7 @@ def pick(source: dict[str, Any], **names: str) -> dict[str, Any]:
 
 
 app = kelpie.App(**pick(SETTINGS, ca_file="ca", request_timeout="request_ms", retry_for="retry_ms"))
+DEFINED = pick(SETTINGS, max_attempts="max_attempts", timeout="timeout_ms")
 
 
 def write(line: dict[str, Any]) -> None:
@@ -72,7 +73,7 @@ def task(fn: Callable[..., Any]) -> None:
         return plain(**arguments)
 
     keep = fn.__name__ not in ("quiet", "add")
-    app.task(queue=QUEUE, keep_result=keep)(on_loop if IS_ASYNC else plain)
+    app.task(queue=QUEUE, keep_result=keep, **DEFINED)(on_loop if IS_ASYNC else plain)
 
 
 @task
@@ -220,7 +221,8 @@ STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (collect, acollect),
 ]
 for plain, on_loop in STYLES:
-    app.task(plain.__name__, queue=QUEUE, keep_result=True)(on_loop if IS_ASYNC else plain)
+    declare = app.task(plain.__name__, queue=QUEUE, keep_result=True, **DEFINED)
+    declare(on_loop if IS_ASYNC else plain)
 
 
 def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:

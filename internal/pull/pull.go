@@ -58,6 +58,7 @@ type Service interface {
 type Request struct {
 	Queues  []string
 	Kinds   []string // none: all kinds
+	Once    []string // the kinds that the worker defines with one attempt
 	Max     int
 	Wait    time.Duration // for the first job
 	Silence time.Duration // after which the worker counts as crashed

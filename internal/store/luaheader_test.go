@@ -14,13 +14,14 @@ import (
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
 	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true, "configure": true, "receipts": true,
+	"once": true, "notices": true,
 	"mark": true, "loss": true, "breaker": true,
 	"flowsave": true, "flowmark": true, "flowlook": true, "flowdrop": true, "flowstart": false,
-	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false, "notices": false,
+	"enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false,
 }
 
 // withoutLog move no job and no session.
-var withoutLog = strings.Fields("mark loss define report breaker assign notices receipts flowstart flowsave flowmark flowdrop")
+var withoutLog = strings.Fields("once mark loss define report breaker assign notices receipts flowstart flowsave flowmark flowdrop")
 
 var readsOnly = map[string]bool{"oldest": true, "peek": true, "page": true, "kinds": true, "groups": true, "flowread": true}
 
@@ -264,7 +265,7 @@ func checkOrder(t *testing.T, f luaFile, keys []string) {
 		command, key := f.body[at[2]:at[3]], f.body[at[4]:at[5]]
 		if slices.Contains(writers, command) {
 			first = at[0]
-			opener = command == "ZREM" && strings.HasPrefix(f.body[at[5]:], ", '')")
+			opener = (command == "ZREM" || command == "HDEL") && strings.HasPrefix(f.body[at[5]:], ", '')")
 			if opener {
 				read[key] = true // a wrong type fails in the opener, with nothing written
 			}

@@ -33,6 +33,8 @@ type leaseRequest struct {
 
 	Suspects *bool `json:"suspects,omitempty" doc:"With false the answer has no suspect. Default true."`
 	Durable  bool  `json:"durable,omitempty" doc:"The jobs stay with the worker if this node stops or dies, as long as it sends heartbeats to any node."`
+
+	Once []string `json:"once,omitempty" doc:"The kinds that the worker defines with one attempt. Their jobs with the default of 3 attempts get one."`
 }
 
 type leasedJob struct {
@@ -41,6 +43,7 @@ type leasedJob struct {
 	Kind          string          `json:"kind"`
 	Attempt       int             `json:"attempt"`
 	MaxAttempts   int             `json:"max_attempts"`
+	Options       leasedOptions   `json:"options" doc:"The timeout and the backoff of the job, unless they are the default."`
 	DueAt         time.Time       `json:"due_at" doc:"The first due time, such as the tick of a schedule."`
 	Deadline      time.Time       `json:"deadline" doc:"The timeout of the attempt. Heartbeats do not extend it."`
 	Lease         string          `json:"lease" doc:"Names this attempt at any node."`
@@ -51,6 +54,23 @@ type leasedJob struct {
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
 	view.Grouping
 	leasedStep
+}
+
+// leasedOptions lets a worker compare a job with its definition. Durations are in ms, such as "1500ms".
+type leasedOptions struct {
+	Timeout string `json:"timeout,omitempty" doc:"Of one attempt. Default 30m."`
+	view.Backoff
+}
+
+func optionsOf(c *queue.Claim) (o leasedOptions) {
+	ms := func(d time.Duration) string { return fmt.Sprint(d.Milliseconds(), "ms") }
+	if c.Timeout != queue.DefaultTimeout {
+		o.Timeout = ms(c.Timeout)
+	}
+	if b := c.Backoff(); b != (queue.Backoff{}) {
+		o.Backoff = view.Backoff{Growth: view.BackoffOf(b).Growth, Base: ms(b.Base), Max: ms(b.Max)}
+	}
+	return o
 }
 
 type leaseHeartbeat struct {
@@ -146,8 +166,11 @@ func (c *call) readLeaseRequest() (r pull.Request, err error) {
 	for _, kind := range in.Kinds {
 		wrong.check("body", "kinds", kind, named("kind")(kind))
 	}
+	for _, kind := range in.Once {
+		wrong.check("body", "once", kind, named("kind")(kind))
+	}
 	r = pull.Request{
-		Queues: in.Queues, Kinds: in.Kinds, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name), Durable: in.Durable,
+		Queues: in.Queues, Kinds: in.Kinds, Once: in.Once, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name), Durable: in.Durable,
 		NoSuspects: in.Suspects != nil && !*in.Suspects,
 		Wait:       parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
 		Silence:    cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),
@@ -185,7 +208,7 @@ func encodeLeased(c *queue.Claim) []byte {
 	job := leasedJob{
 		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
 		DueAt: c.DueAt, Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
-		Suspect: c.IsSuspect(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
+		Options: optionsOf(c), Suspect: c.IsSuspect(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
 		leasedStep: leasedStep{mark.Flow, mark.Step, mark.Inputs, mark.AddsTo},
 	}
 	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)

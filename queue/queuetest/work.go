@@ -56,7 +56,7 @@ func (o Outcome) String() string {
 func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Outcome {
 	t.Helper()
 	s.settle(t)
-	o, err := s.work(t, map[string]queue.Handler{kind.Name(): kind.Handler(h)}, "")
+	o, err := s.work(t, map[string]Handled{kind.Name(): On(kind, h)}, "")
 	switch {
 	case err != nil:
 		t.Fatalf("queuetest: %v", err)
@@ -71,11 +71,12 @@ func Work[In any](t testing.TB, s *Space, kind queue.Kind[In], h func(context.Co
 type Handled struct {
 	kind    string
 	handler queue.Handler
+	once    bool // the kind is defined with one attempt
 }
 
 // On pairs a kind with its handler.
 func On[In any](kind queue.Kind[In], h func(context.Context, *queue.Job[In]) error) Handled {
-	return Handled{kind.Name(), kind.Handler(h)}
+	return Handled{kind.Name(), kind.Handler(h), kind.Options().MaxAttempts == 1}
 }
 
 // maxDrain is the maximum number of jobs that one Drain runs.
@@ -86,9 +87,9 @@ const maxDrain = 10_000
 // Jobs of other kinds are left alone. Drain fails the test after 10,000 jobs.
 func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 	t.Helper()
-	handlers := map[string]queue.Handler{}
+	handlers := map[string]Handled{}
 	for _, k := range kinds {
-		handlers[k.kind] = k.handler
+		handlers[k.kind] = k
 	}
 	var all []Outcome
 	last := ""
@@ -109,7 +110,7 @@ func Drain(t testing.TB, s *Space, kinds ...Handled) []Outcome {
 
 // work runs the next due job of these kinds. It returns nil if there is none. likely is a queue
 // that probably has such a job, or empty.
-func (s *Space) work(t testing.TB, handlers map[string]queue.Handler, likely string) (*Outcome, error) {
+func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (*Outcome, error) {
 	ctx := context.WithoutCancel(t.Context())
 	if _, err := s.fire(ctx); err != nil { // Options.Now may have moved the clock
 		return nil, err
@@ -124,7 +125,10 @@ func (s *Space) work(t testing.TB, handlers map[string]queue.Handler, likely str
 			return nil, err
 		}
 		if c != nil {
-			return s.run(t, ctx, c, store.Chain(handlers[c.Kind], s.middleware))
+			if handlers[c.Kind].once {
+				store.LimitToOne(c)
+			}
+			return s.run(t, ctx, c, store.Chain(handlers[c.Kind].handler, s.middleware))
 		}
 	}
 	return nil, nil
@@ -133,7 +137,7 @@ func (s *Space) work(t testing.TB, handlers map[string]queue.Handler, likely str
 // claim claims the next waiting job of these kinds; jobs ahead of it keep their position. It
 // returns nil if there is none, if it is throttled, or if the queue is paused or at its limit.
 // If such a job is likely, it fetches before it looks: listing a long queue takes longer than a fetch.
-func (s *Space) claim(ctx context.Context, name string, handlers map[string]queue.Handler, likely bool) (*queue.Claim, error) {
+func (s *Space) claim(ctx context.Context, name string, handlers map[string]Handled, likely bool) (*queue.Claim, error) {
 	s.picking.Lock()
 	defer s.picking.Unlock()
 	if err := s.promote(ctx, name); err != nil {
@@ -187,9 +191,9 @@ func (s *Space) fetch(ctx context.Context, name string, x store.Fetch) (*store.F
 }
 
 // waits reports whether a job with a handler is waiting.
-func (s *Space) waits(ctx context.Context, name string, handlers map[string]queue.Handler) (bool, error) {
+func (s *Space) waits(ctx context.Context, name string, handlers map[string]Handled) (bool, error) {
 	for r, err := range s.jobs.Jobs(ctx, name, queue.Waiting) {
-		if err != nil || handlers[r.Kind] != nil {
+		if err != nil || handlers[r.Kind].handler != nil {
 			return err == nil, err
 		}
 	}
@@ -198,7 +202,7 @@ func (s *Space) waits(ctx context.Context, name string, handlers map[string]queu
 
 // whyNone explains an empty fetch. It returns nil if no job with a handler waits, if the queue is
 // paused or at its limit, or if groups or a rate may hold the job back.
-func (s *Space) whyNone(ctx context.Context, name string, handlers map[string]queue.Handler) error {
+func (s *Space) whyNone(ctx context.Context, name string, handlers map[string]Handled) error {
 	if found, err := s.waits(ctx, name, handlers); err != nil || !found {
 		return err
 	}

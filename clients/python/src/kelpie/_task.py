@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 R = TypeVar("R")
 
+DEFAULT_ATTEMPTS = 3
+
 
 class Handler:
     """The function of a kind, and the conversion of its arguments and its result."""
@@ -32,6 +34,8 @@ class Handler:
     def __init__(self, fn: Callable[..., Any], kind: str, options: JobOptions) -> None:
         fields = job_fields(options)
         self.fn = fn
+        self.fields = fields
+        self.runs_once = fields.get("max_attempts") == 1
         self.kind = check_name("kind", kind)
         self.queue: str = fields["queue"]
         self.keeps_result = keeps_result(fields)
@@ -45,6 +49,10 @@ class Handler:
                 raise TypeError(f"task {kind}: a payload names its arguments, so {p} is impossible")
             if p.kind is p.VAR_KEYWORD:
                 self._rest = p.name
+
+    def attempts_of(self, max_attempts: int) -> int:
+        """Return the attempts of a job that was enqueued with so many."""
+        return 1 if self.runs_once and max_attempts == DEFAULT_ATTEMPTS else max_attempts
 
     def payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         try:

@@ -131,7 +131,8 @@ class Recorder:
                 recorded.state = "waiting"
         for recorded in self.jobs:  # handlers add to it
             while recorded.state == "waiting" and recorded.kind in handlers:
-                yield recorded, handlers[recorded.kind], _lease(recorded, next(self._fences))
+                handler = handlers[recorded.kind]
+                yield recorded, handler, _lease(recorded, handler, next(self._fences))
 
 
 def _input(step: str, index: int, result: Any) -> Record:
@@ -141,7 +142,7 @@ def _input(step: str, index: int, result: Any) -> Record:
     return job | {"state": "completed", "result": result}
 
 
-def _lease(recorded: RecordedJob, fence: int) -> Job:
+def _lease(recorded: RecordedJob, handler: Handler, fence: int) -> Job:
     def report(lease: str, progress: Progress | None, line: str | None) -> None:
         if progress:
             recorded.progress = progress["percent"], progress["text"]
@@ -168,7 +169,7 @@ def _lease(recorded: RecordedJob, fence: int) -> Job:
         "inputs": bool(recorded.inputs),
         "adds_to": recorded.adds_to,
         "attempt": len(recorded.errors) + 1,
-        "max_attempts": recorded.options.get("max_attempts", 3),
+        "max_attempts": handler.attempts_of(recorded.options.get("max_attempts", 3)),
         "due_at": now.isoformat(),
         "deadline": (now + timeout).isoformat(),
         "lease": str(fence),

@@ -177,7 +177,7 @@ export class Memory {
       if (progress) job.progress = progress;
       if (log !== undefined) job.log.push(log);
     };
-    entry.attempt = new Attempt(leased, report, inputsOf(step?.inputs ?? {}));
+    entry.attempt = new Attempt(handlers.definitions.apply(leased), report, inputsOf(step?.inputs ?? {}));
     job.state = "active";
     job.runs++;
     const settled = parseJson(`{${await handlers.run(entry.attempt)}}`);

@@ -3,8 +3,9 @@ import { type Definition, validate } from "../definition.js";
 import { queueOf } from "../options.js";
 import { Discard, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
+import { Definitions } from "./definitions.js";
 import type { Attempt, Job } from "./job.js";
-import { completed, headline, interrupted, thrown, withAdded } from "./outcome.js";
+import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import type { Logger } from "./settings.js";
 
@@ -30,12 +31,14 @@ const traces = new AsyncLocalStorage<string>();
 
 /** @internal Runs one attempt: schema, middleware, handler and result. Workers and the test helper share it. */
 export class Handlers {
+  readonly definitions: Definitions;
   readonly #routes = new Map<string, Route>();
   readonly #middleware: Middleware[] = [];
   readonly #onError: ErrorHook | undefined;
   readonly #logger: Logger;
 
   constructor(onError: ErrorHook | undefined, logger: Logger) {
+    this.definitions = new Definitions(logger);
     this.#onError = onError;
     this.#logger = logger;
     handlerTrace.current = () => traces.getStore();
@@ -51,6 +54,7 @@ export class Handlers {
     if (typeof handler !== "function") throw new TypeError(`handler of ${definition.kind}: must be a function`);
     if (this.#routes.has(definition.kind)) throw new TypeError(`kind ${definition.kind}: has a handler already`);
     this.#routes.set(definition.kind, { definition, handler });
+    this.definitions.add(definition.kind, definition.options);
   }
 
   kinds(): string[] {
@@ -68,6 +72,7 @@ export class Handlers {
   }
 
   async #run(job: Attempt): Promise<Outcome> {
+    if (job.isLimited && job.attempt > 1) return repeated;
     try {
       const route = this.#routes.get(job.kind);
       if (!route) throw new Error(`this worker has no handler for ${job.kind}`);
@@ -80,7 +85,7 @@ export class Handlers {
     } catch (error) {
       if (job.stopped) return interrupted(job);
       if (!(error instanceof Snooze)) void this.#report(error, job);
-      return thrown(error);
+      return thrown(job, error);
     }
   }
 

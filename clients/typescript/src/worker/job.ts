@@ -134,6 +134,10 @@ export class Attempt implements Job {
     return this.#leased.lease;
   }
 
+  get isLimited(): boolean {
+    return this.#leased.limited === true;
+  }
+
   /** Of its group, in whole milliseconds. */
   get hold(): number {
     return this.#hold;

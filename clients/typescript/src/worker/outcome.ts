@@ -12,6 +12,7 @@ const longestError = 4096; // that a node keeps
 const mostCauses = 3;
 
 export const released: Outcome = '"outcome":"released"';
+export const repeated: Outcome = '"outcome":"dead","error":"may run only once, and a worker had it before"';
 
 /** Throws a Discard for a result that cannot be stored: another attempt would fail in the same way. */
 export function completed(result: unknown): Outcome {
@@ -27,15 +28,19 @@ export function completed(result: unknown): Outcome {
   return `"outcome":"completed","result":${text}`;
 }
 
-export function thrown(error: unknown): Outcome {
+export function thrown(job: Attempt, error: unknown): Outcome {
   if (error instanceof Snooze) return outcome({ outcome: "snoozed", after: durationText("delay", error.delay) });
   const after = error instanceof RetryIn ? durationText("delay", error.delay) : undefined;
-  return outcome({ outcome: error instanceof Discard ? "dead" : "failed", error: describe(error), after });
+  return outcome({ outcome: error instanceof Discard ? "dead" : failed(job), error: describe(error), after });
 }
 
 /** For a handler that the worker has stopped. A job that may run only once must not start again. */
 export function interrupted(job: Attempt): Outcome {
-  return job.maxAttempts === 1 ? outcome({ outcome: "failed", error: job.stopped?.message }) : released;
+  return job.maxAttempts === 1 ? outcome({ outcome: failed(job), error: job.stopped?.message }) : released;
+}
+
+function failed({ isLimited }: Attempt): string {
+  return isLimited ? "dead" : "failed";
 }
 
 export function withAdded({ added }: Attempt, fields: Outcome): Outcome {

@@ -13,6 +13,7 @@ export interface ThreadData {
   name: string;
   queues: string[];
   kinds: string[];
+  once: string[];
   concurrency: number;
   lease: number;
   heartbeat: number;
@@ -26,6 +27,9 @@ export interface LeasedJob {
   kind: string;
   attempt: number;
   max_attempts: number;
+  /** The worker has set `max_attempts` to 1, and the node does not know. */
+  limited?: boolean;
+  options?: Record<string, string>;
   due_at: string;
   deadline: string;
   lease: string;

@@ -3,6 +3,7 @@ import { errorOf, KelpieError } from "../errors.js";
 import { parseJson } from "../json.js";
 import { type Connection, Nodes } from "../nodes.js";
 import { socketTransport } from "../socket-transport.js";
+import type { Definitions } from "./definitions.js";
 import { inputsFrom, type ReadInputs } from "./flow-io.js";
 import type { Handlers } from "./handlers.js";
 import { Attempt } from "./job.js";
@@ -23,6 +24,7 @@ export class Session {
   readonly #requestTimeout: number;
   readonly #slots: Slots;
   readonly #link: Link;
+  readonly #definitions: Definitions;
   readonly #readInputs: ReadInputs;
   #leases: string[] = []; // that have ended since the last flush
   #outcomes: Outcome[] = [];
@@ -38,6 +40,7 @@ export class Session {
     const queues = [...(settings.queues ?? handlers.queues())];
     const kinds = handlers.kinds();
     this.#settings = settings;
+    this.#definitions = handlers.definitions;
     this.#requestTimeout = connection.requestTimeout;
     this.#readInputs = inputsFrom(new Nodes(connection, socketTransport(connection.ca)), logger);
     this.#slots = new Slots(handlers, settings, {
@@ -49,7 +52,7 @@ export class Session {
       allStuck: () => this.#fail(new KelpieError("all slots are stuck in handlers that ignore job.signal"), true),
     });
     this.#link = new Link(
-      { connection, name, queues, kinds, concurrency, lease, heartbeat, durable },
+      { connection, name, queues, kinds, once: handlers.definitions.once, concurrency, lease, heartbeat, durable },
       (message) => this.#receive(message),
       (error) => {
         this.#finished = true;
@@ -121,7 +124,9 @@ export class Session {
 
   #start(jobs: LeasedJob[]): void {
     this.#polling = false;
-    for (const job of jobs) this.#slots.reserve(new Attempt(job, this.#report, this.#readInputs));
+    for (const job of jobs) {
+      this.#slots.reserve(new Attempt(this.#definitions.apply(job), this.#report, this.#readInputs));
+    }
     if (this.#closing) this.#slots.releaseUnstarted();
     for (const job of jobs) {
       this.#link.catchUp(); // the job may have been stopped while a handler blocked

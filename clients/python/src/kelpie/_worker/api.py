@@ -20,8 +20,12 @@ T = TypeVar("T")
 
 log = logging.getLogger("kelpie")
 
-_NEWER_FIELDS = ("durable", "suspects")  # nodes of release 1.3 refuse them
+_NEWER_FIELDS = ("durable", "suspects", "once")  # release 1.3 refuses all, and 1.4 the last
 _OMIT_FOR = 60  # seconds; the node may have been upgraded by then
+_WITHOUT_ONCE = (
+    "%s is of an earlier release: after a crash it repeats jobs with the default attempts,"
+    " also if their task has one attempt"
+)
 _WARN_EVERY = 10
 _REDIS_AWAY = ("/problems/unavailable", "/problems/outcome-unknown")
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
@@ -64,6 +68,8 @@ class LeaseAPI:
                 refused = [f for f in _NEWER_FIELDS if f in body and f"body.{f}" in wrong]
                 if not refused:
                     raise
+                if "once" in refused and node not in self._omitted:
+                    log.warning(_WITHOUT_ONCE, node.address)
                 self._omitted[node] = omitted + refused, time.monotonic() + _OMIT_FOR
                 return send(node)
             except NodeFailure:

@@ -19,6 +19,8 @@ log = logging.getLogger("kelpie")
 
 MAX_BATCH = 100  # jobs of a poll, and entries of a heartbeat or a settlement
 _MAX_UNSETTLED = 3 * MAX_BATCH  # with so many outcomes that no node has accepted, polls pause
+_FAILED = b'{"outcome":"failed"'
+_REPEAT = b'{"outcome":"dead","error":"may run only once, and a worker had it before"}'
 
 
 class Child(Protocol):
@@ -29,6 +31,7 @@ class Lease:
     __slots__ = (
         "child",
         "has_log",
+        "is_limited",
         "job",
         "key",
         "log",
@@ -46,6 +49,7 @@ class Lease:
         self.name: str = job["lease"]
         self.key: tuple[str, str] = job["queue"], job["id"]
         self.once: bool = job["max_attempts"] == 1
+        self.is_limited: bool = "limited" in job  # to one attempt, and its node does not know
         try:
             self.job = marshal.dumps(job)  # until a child gets it
         except ValueError:  # the payload is nested too deeply
@@ -120,12 +124,13 @@ class Ledger:
                 for older in waiting.get(lease.key), self._running.get(lease.key):
                     if older:
                         self._lose(older, now)
-            if self._draining:
-                for lease in leases:
+                if lease.is_limited and job["attempt"] > 1:
+                    self._end(lease, _REPEAT)
+                elif self._draining:
                     self._end(lease, RELEASED)
-            else:
-                self._waiting += leases
-                self._dispatch()
+                else:
+                    self._waiting.append(lease)
+            self._dispatch()
 
     def receive(self, child: Child, reports: Reports, outcomes: Outcomes) -> None:
         """Take a message of a child."""
@@ -311,6 +316,8 @@ class Ledger:
             self._room.notify()
 
     def _end(self, lease: Lease, settlement: bytes) -> None:
+        if lease.is_limited and settlement.startswith(_FAILED):
+            settlement = b'{"outcome":"dead"' + settlement.removeprefix(_FAILED)
         lease.child, lease.settlement = None, settlement
         if lease.lost:
             self._forget(lease)

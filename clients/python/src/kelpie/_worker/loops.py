@@ -15,6 +15,7 @@ from .._errors import APIError, BadInput, TooLarge
 from .._request import duration_text
 from .._transport import Interrupt
 from .api import LeaseAPI, NoNode, batches
+from .definitions import Definitions
 from .ledger import MAX_BATCH, Lease, Ledger
 
 log = logging.getLogger("kelpie")
@@ -36,10 +37,12 @@ class Loops:
         heartbeat: float,
         burst: bool,
         on_done: Callable[[Exception | None], None],
+        definitions: Definitions | None = None,
     ) -> None:
         self._api = api
         self._ledger = ledger
         self._request = {**request, "lease": duration_text(lease), "durable": True}
+        self._definitions = definitions or Definitions({})
         self._wait = 0 if burst else min(max(lease / 2, 1), 20)
         self._interval = heartbeat
         self._burst = burst
@@ -91,6 +94,8 @@ class Loops:
                 stopped.wait(failure.pause)
                 continue
             self._has_backlog = len(jobs) == request["max"]
+            for job in jobs:
+                self._definitions.apply(job)
             if jobs:
                 self._ledger.add(jobs, time.monotonic())
             elif self._burst and was_empty:  # else a handler may have enqueued a job meanwhile

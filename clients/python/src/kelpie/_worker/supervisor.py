@@ -20,6 +20,7 @@ from .._request import Duration, check_name, seconds
 from .._transport import Transport
 from .api import LeaseAPI
 from .child import STOP_SIGNALS
+from .definitions import Definitions
 from .ledger import MAX_BATCH, Ledger
 from .loops import Loops
 from .process import Process
@@ -128,6 +129,7 @@ class Worker:
             heartbeat=self._heartbeat,
             burst=self._burst,
             on_done=self._done,
+            definitions=Definitions(app._handlers),
         )
         with self._signals():
             try:
@@ -160,6 +162,8 @@ class Worker:
             request["kinds"] = sorted(app._handlers)
         else:
             log.warning("a poll names at most 100 kinds, so this worker takes jobs of all kinds")
+        if once := sorted(handler.kind for handler in handlers if handler.runs_once):
+            request["once"] = once
         log.info(
             "worker %s: queues %s, tasks %d, processes %d, concurrency %d, nodes %s",
             *(self._name, ",".join(queues), len(handlers)),

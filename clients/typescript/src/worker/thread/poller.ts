@@ -7,7 +7,7 @@ import type { Settler } from "./settler.js";
 
 const usualWait = 5000; // a node that hangs delays jobs by this much and the request timeout
 const waitWithoutSuspects = 1000; // the suspect of this worker may end meanwhile
-const newFields = ["durable", "suspects"]; // release 1.3 refuses them
+const newFields = ["durable", "suspects", "once"]; // release 1.3 refuses all, and 1.4 the last
 const askAgainAfter = 60_000; // the node may have been upgraded
 
 /** Asks for jobs, one poll at a time. */
@@ -52,10 +52,11 @@ export class Poller {
   };
 
   #body(node: string, { max, suspects }: Poll, wait: number): string {
-    const { queues, kinds, name, lease, durable } = this.#leases.data;
+    const { queues, kinds, once, name, lease, durable } = this.#leases.data;
     const body: Record<string, unknown> = {
       queues,
       kinds,
+      once: once.length > 0 ? once : undefined,
       max,
       wait: `${wait}ms`,
       lease: durationText("lease", lease),
@@ -79,6 +80,10 @@ export class Poller {
     if (fields.length === 0) return false;
     if (!this.#refused.has(node) && fields.includes("durable")) {
       this.#leases.send({ type: "warning", text: `${node} is of an earlier release: its leases end when it stops` });
+    }
+    if (!this.#refused.has(node) && fields.includes("once")) {
+      const risk = "after a crash it repeats jobs with the default attempts, also if their definition has one attempt";
+      this.#leases.send({ type: "warning", text: `${node} is of an earlier release: ${risk}` });
     }
     this.#refused.set(node, { fields: [...known, ...fields], until: performance.now() + askAgainAfter });
     return true;

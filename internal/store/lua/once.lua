@@ -1,0 +1,20 @@
+-- once: gives active jobs one attempt
+-- KEYS  1 jobs HASH  2 waiting ZSET  3 active HASH
+-- ARGV  then 2 per job: id, token
+-- REPLY OK ms verdicts: O stored, S stale
+-- AGAIN the same
+-- WHY   Whoever recovers or settles a job reads its attempts in the header, also a node of an earlier release. So the header
+--       changes before the handler starts. The body does not grow, and this works on a full Redis.
+check_keys('HLEN', jobs, active)
+local verdicts, bodies = {}, {}
+for i = 1, #ARGV, 2 do
+  local id = ARGV[i]
+  local body = call('HGET', active, id) == ARGV[i + 1] and call('HGET', jobs, id)
+  local before, after = match(body or '', '^(%d+ %S+ )%d+()')
+  if before then append(bodies, id, before .. '1' .. string.sub(body, after)) end
+  verdicts[#verdicts + 1] = before and 'O' or 'S'
+end
+
+call('ZREM', waiting, '') -- opener
+many('HSET', jobs, bodies)
+return {'OK', int(ms), table.concat(verdicts)}
