@@ -225,7 +225,7 @@ func (c *Client) giveBack(m *command) {
 		return
 	}
 	m.jobs[0] = Request{}
-	m.outcomes, m.err = "", nil
+	m.outcomes, m.err, m.stops = "", nil, nil
 	if cap(m.payloads) > maxSpareBytes {
 		m.payloads = nil
 	}

@@ -99,10 +99,15 @@ func (c *Client) checkBulk(ctx context.Context, queue string, s State, f Filter,
 // continue: no job is lost or cancelled twice. After an error it ends, and yields the
 // error with the progress so far. After ErrUnknown the last step may have been applied.
 //
+// Strict jobs come last, from the back of their groups, so that none starts behind a cancelled one.
+// CancelAll holds their ids in memory until then. To cancel several states, begin with Delayed.
+//
 // ErrNoQueue: there is no such queue. ErrWrongState: jobs in this state cannot be
 // cancelled.
 func (c *Client) CancelAll(ctx context.Context, queue string, s State, f Filter) iter.Seq2[Progress, error] {
-	act := func(ctx context.Context, ids []string) (string, error) { return c.cancel(ctx, queue, s, ids) }
+	act := func(ctx context.Context, from State, ids []string) (string, error) {
+		return c.cancel(ctx, queue, from, ids)
+	}
 	return c.bulk(ctx, bulk{"cancel", queue, s, f, []State{Waiting, Delayed, Active}, "WDA", act})
 }
 
@@ -114,7 +119,9 @@ func (c *Client) RemoveAll(ctx context.Context, queue string, s State, f Filter,
 	if !force {
 		allowed = []State{Waiting, Delayed, Completed, Dead, Cancelled}
 	}
-	act := func(ctx context.Context, ids []string) (string, error) { return c.remove(ctx, queue, s, force, ids) }
+	act := func(ctx context.Context, from State, ids []string) (string, error) {
+		return c.remove(ctx, queue, from, force, ids)
+	}
 	return c.bulk(ctx, bulk{"remove", queue, s, f, allowed, "WDAXCK", act})
 }
 
@@ -125,7 +132,7 @@ type bulk struct {
 	filter    Filter
 	allowed   []State
 	done      string // outcome letters that mean success
-	act       func(ctx context.Context, ids []string) (string, error)
+	act       func(ctx context.Context, from State, ids []string) (string, error)
 }
 
 func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
@@ -134,19 +141,35 @@ func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
 			yield(Progress{}, store.Wrap(b.op, b.queue, "", err))
 			return
 		}
+		aside, shared := store.SetAsideOf(ctx), true
+		if aside == nil {
+			aside, shared = store.NewSetAside(b.state), false
+		}
+		ctx := ctx
+		if b.state == Waiting || b.state == Delayed { // a group has one strict job at most in each other state
+			ctx = store.WithSetAside(ctx, aside)
+		}
 		var p Progress
+		before := len(aside.Groups)
+		taken := func() int { return int(p.Done) + len(aside.Groups) - before }
 		for part, err := range c.walk(ctx, b.queue, b.state, b.filter) {
 			p.IDs, p.Failed = nil, part.failed
 			if err == nil {
 				part.fit = store.IDSetOf(ctx).Keep(b.queue, b.state, part.fit)
+				if len(aside.Groups)+len(part.strict) > 0 {
+					c.setAside(b, aside, &part, taken())
+				}
 				err = b.step(ctx, &p, part)
 			}
 			if !yield(p, store.Wrap(b.op, b.queue, "", err)) || err != nil {
 				return
 			}
-			if b.filter.Limit > 0 && p.Done >= int64(b.filter.Limit) {
-				return
+			if b.filter.Limit > 0 && taken() >= b.filter.Limit {
+				break
 			}
+		}
+		if !shared {
+			finishSetAside(ctx, aside, p, yield)
 		}
 	}
 }
@@ -161,7 +184,7 @@ func (b bulk) step(ctx context.Context, p *Progress, part filtered) error {
 			rest = rest[:left]
 			continue
 		}
-		outcomes, err := b.act(ctx, rest)
+		outcomes, err := b.act(ctx, b.state, rest)
 		if err != nil {
 			p.Looked -= int64(len(rest))
 			return err

@@ -282,6 +282,7 @@ func (m *groupModel) drain() {
 	for idle := 0; idle < 20 && len(m.jobs) > 0; idle++ {
 		before := len(m.jobs)
 		m.wait(5 * time.Second)
+		m.promoteDue() // only the sweeper sorts ordered jobs with the same due time
 		for i, n := range m.nodes {
 			if i == 0 && len(n.claims) == 0 {
 				continue // the others must cope with what the old node has left

@@ -228,6 +228,9 @@ type filtered struct {
 	looked int64
 	fit    []string
 	failed []Result
+
+	start  store.Snapshot
+	strict map[string]string // the groups of the strict jobs among fit, if the jobs were read
 }
 
 // walk yields the jobs of a state that match a filter, a page at a time.
@@ -256,10 +259,11 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 
 // filterPage keeps the jobs that match the filter and predate the snapshot.
 func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter, b store.Snapshot, p idPage) (filtered, error) {
-	out := filtered{looked: int64(len(p.ids) + len(p.failed)), failed: p.failed}
+	out := filtered{looked: int64(len(p.ids) + len(p.failed)), failed: p.failed, start: b}
 	list := p.ids
 	inLane := len(list) > 0 && list[0].score >= store.LanesStart
-	if f.reads() || inLane || b.ByTime || s != Waiting && s != Dead && s != Active {
+	setsAside := b.Grouped && store.SetAsideOf(ctx) != nil
+	if f.reads() || inLane || setsAside || b.ByTime || s != Waiting && s != Dead && s != Active {
 		var err error
 		if list, err = c.peek(ctx, queue, s, list); err != nil {
 			return out, err
@@ -268,6 +272,12 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 	}
 	for _, one := range list {
 		out.fit = append(out.fit, one.id)
+		if setsAside && one.record.Order == OrderStrict && s != Completed && s != Cancelled {
+			if out.strict == nil {
+				out.strict = map[string]string{}
+			}
+			out.strict[one.id] = one.record.Group
+		}
 	}
 	return out, nil
 }

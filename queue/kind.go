@@ -52,10 +52,15 @@ func (k Kind[In]) EnqueueMany(ctx context.Context, c *Client, ins []In, o ...Job
 	requests := make([]Request, 0, len(ins))
 	results := make([]Result, len(ins))
 	at := make([]int, 0, len(ins)) // where the results of requests belong
+	var stops store.Stops
 	for i, in := range ins {
-		r, err := k.Request(in, o...)
+		r, err := k.request(in, o)
+		if err == nil {
+			err = stops.Check(r.inBatch(i))
+		}
 		if err != nil {
 			results[i].Err = err
+			stops.Fail(r.inBatch(i), err)
 			continue
 		}
 		requests, at = append(requests, r), append(at, i)
@@ -68,9 +73,18 @@ func (k Kind[In]) EnqueueMany(ctx context.Context, c *Client, ins []In, o ...Job
 
 // Request returns what Enqueue would send.
 func (k Kind[In]) Request(in In, o ...JobOptions) (Request, error) {
+	r, err := k.request(in, o)
+	if err != nil {
+		return Request{}, err
+	}
+	return r, nil
+}
+
+// request returns the options also with an error.
+func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
 	payload, err := encode(in)
 	if err != nil {
-		return Request{}, fmt.Errorf("kind %s: input cannot be encoded: %w%w", k.name, err, store.BadInput)
+		err = fmt.Errorf("kind %s: input cannot be encoded: %w%w", k.name, err, store.BadInput)
 	}
 	r := Request{Kind: k.name, Payload: payload, JobOptions: k.defaults}
 	for i := range o {
@@ -81,7 +95,7 @@ func (k Kind[In]) Request(in In, o ...JobOptions) (Request, error) {
 			r.Group = webhook.HostGroup()
 		}
 	}
-	return r, nil
+	return r, err
 }
 
 // Decode turns a payload into an In.

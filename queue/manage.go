@@ -87,7 +87,7 @@ func (c *Client) Remove(ctx context.Context, queue, id string, force bool) (Stat
 	case "N":
 		err = ErrNoJob
 	default:
-		return map[string]State{"W": Waiting, "D": Delayed, "A": Active, "X": Dead, "C": Completed, "K": Cancelled}[outcome], nil
+		return formerStates[outcome[0]], nil
 	}
 	return "", store.Wrap("remove", queue, id, err)
 }
@@ -116,7 +116,7 @@ func (c *Client) requireJobs(ctx context.Context, queue string) error {
 	return err
 }
 
-// cancel sends one command. from is the required state of the jobs, or "" for any.
+// cancel sends one command. from has the states that the jobs may have, between spaces, or "" for any.
 func (c *Client) cancel(ctx context.Context, queue string, from State, ids []string) (string, error) {
 	return c.sender(queue).do(ctx, &command{script: store.CancelScript, args: append([]any{string(from)}, anys(ids)...)})
 }
@@ -160,8 +160,13 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 			yield(Progress{}, store.Wrap("purge", queue, "", err))
 			return
 		}
+		states := slices.Compact(slices.Sorted(slices.Values(states)))
+		if start.Grouped && (slices.Contains(states, Waiting) || slices.Contains(states, Delayed)) {
+			c.purgeGrouped(ctx, queue, states, start, yield)
+			return
+		}
 		var p Progress
-		for _, s := range slices.Compact(slices.Sorted(slices.Values(states))) {
+		for _, s := range states {
 			for _, part := range start.Spans(s) {
 				if !c.purge(ctx, queue, part, start, &p, yield) {
 					return

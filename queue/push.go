@@ -12,7 +12,8 @@ import (
 // that producers notice a broken queue.
 func isSingle(commands ...*command) bool {
 	m := commands[0]
-	return len(commands) == 1 && len(m.jobs) == 1 && !m.jobs[0].chosen && !m.unique && m.replicas == 0 && m.rows == nil
+	return len(commands) == 1 && len(m.jobs) == 1 && !m.jobs[0].chosen && !m.unique && m.replicas == 0 && m.rows == nil &&
+		(m.jobs[0].Order == "" || m.jobs[0].Delay == 0 && m.jobs[0].At.IsZero()) // see numbered in transitions.lua
 }
 
 // pushCall is what a sender keeps between its calls of push.lua. go-redis gets pointers into it,

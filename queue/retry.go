@@ -90,7 +90,8 @@ func (c *Client) RetryAllWith(ctx context.Context, queue string, f Filter, o Ret
 			return
 		}
 		r := &retry{client: c, queue: queue, priority: o.Priority, spread: store.NewSpread(o.Over, jobs)}
-		c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", r.send})(func(p Progress, err error) bool {
+		act := func(ctx context.Context, _ State, ids []string) (string, error) { return r.send(ctx, ids) }
+		c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", act})(func(p Progress, err error) bool {
 			r.nameFlows(p.Failed)
 			return yield(p, err)
 		})

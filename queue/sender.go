@@ -58,6 +58,9 @@ type command struct {
 	unique   bool      // one of jobs has a unique key
 	rows     *rowBatch // nil unless the jobs come from an outbox; such a command shares no batch
 
+	stops *store.Stops // of the caller's batch, if this is one job of it and has a group
+	at    int          // its position there
+
 	gone     atomic.Bool // the caller has left
 	done     chan struct{}
 	outcomes string
@@ -137,6 +140,7 @@ func (l *sender) takeBack(m *command) bool {
 	i := slices.Index(l.waiting, m)
 	if i >= 0 {
 		l.waiting = slices.Delete(l.waiting, i, i+1)
+		m.stopGroup(&store.EndedError{Why: context.Canceled})
 	}
 	return i >= 0
 }
@@ -170,6 +174,7 @@ func growStack(i int) byte {
 func (l *sender) fill(f *batch, lone bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.refuseStopped()
 	n, items, bytes := 0, 0, 0
 	for _, m := range l.waiting {
 		first := l.waiting[0]
@@ -210,6 +215,7 @@ func (l *sender) deliver(f *batch, outcomes string, err error) {
 		if owners != "" {
 			owners = m.takeOwners(owners)
 		}
+		m.noteOutcome()
 		m.done <- struct{}{} // the caller's from here on
 	}
 }

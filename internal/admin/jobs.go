@@ -81,10 +81,13 @@ type Batch struct {
 	action   JobAction
 	entries  []store.Act
 	spread   *store.Spread
+	aside    map[string]map[string]string // by queue and id: the groups of strict jobs
 }
 
 // Batch starts a batch. The caller ends it with Record, also after an error.
-func (o Operator) Batch(a JobAction) *Batch { return &Batch{operator: o, action: a} }
+func (o Operator) Batch(a JobAction) *Batch {
+	return &Batch{operator: o, action: a, aside: map[string]map[string]string{}}
+}
 
 // Expect says how many jobs the batch will get. A retry needs that to spread their due times.
 func (b *Batch) Expect(jobs int64) { b.spread = store.NewSpread(b.action.Over, jobs) }

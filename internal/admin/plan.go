@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"iter"
+	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -28,6 +30,8 @@ type Plan struct {
 	// Brief lets an entry name its job if the plan has only one. It also joins more than 20 entries
 	// into one, so that the action cannot flush the audit log.
 	Brief bool
+
+	uncounted []Part // the parts before Count has dropped the empty ones
 }
 
 // Part is the selected jobs of one queue in one state.
@@ -100,7 +104,7 @@ func (o Operator) Count(ctx context.Context, p Plan) (_ Plan, err error) {
 		part.end.ByTime = part.State == queue.Active // active jobs have no position
 		counted, total = append(counted, part), total+part.Jobs
 	}
-	p.Parts = counted
+	p.Parts, p.uncounted = counted, p.Parts
 	return p, nil
 }
 
@@ -136,38 +140,120 @@ type Step struct {
 // Apply carries out a plan in batches, and writes the audit log when the loop ends. It ends after
 // an error. In a counted part it changes at most Part.Jobs jobs, and none that came after the count.
 // In other parts it changes all matching jobs that exist when it gets there.
+//
+// A cancel or a removal ends the strict jobs of a queue after its other jobs: see store.SetAside.
 func (o Operator) Apply(ctx context.Context, p Plan) iter.Seq2[Step, error] {
 	return func(yield func(Step, error) bool) {
-		var entries []store.Act
-		var done int64
+		a := application{Plan: p, client: o.Client, yield: yield, entryOf: map[Part]int{}}
 		defer func() {
-			if p.Brief && len(entries) > briefEntries {
-				entries = []store.Act{{What: p.Action.Name, Count: int(done), Detail: p.detail("in several queues")}}
+			if p.Brief && len(a.entries) > briefEntries {
+				a.entries = []store.Act{{What: p.Action.Name, Count: int(a.done), Detail: p.detail("in several queues")}}
 			}
-			o.record(ctx, entries...)
+			o.record(ctx, a.entries...)
 		}()
-		for _, part := range p.Parts {
-			f, ok := p.filterOf(part, done)
-			if !ok {
+		for rest := p.Parts; len(rest) > 0; {
+			n := 1
+			for n < len(rest) && rest[n].Queue == rest[0].Queue {
+				n++
+			}
+			if !a.changeQueue(ctx, rest[:n]) {
 				return
 			}
-			ctx, first := ctx, len(entries)
-			if part.Jobs > 0 {
-				ctx = store.WithIDSet(store.WithSnapshot(ctx, part.end), p.Counted)
-			}
-			for progress, err := range p.Action.all(o.Client, ctx, part.Queue, part.State, f) {
-				if len(progress.IDs) > 0 {
-					entry := store.Act{What: p.Action.Name, Queue: part.Queue, Count: int(progress.Done), Detail: p.detail(string(part.State))}
-					if p.Brief && p.Total() == 1 {
-						entry.Target = progress.IDs[0]
-					}
-					entries, done = append(entries[:first], entry), done+int64(len(progress.IDs))
-				}
-				if !yield(Step{part, progress.IDs, progress.Failed}, err) || err != nil {
-					return
-				}
+			rest = rest[n:]
+		}
+	}
+}
+
+// application is one run of Apply.
+type application struct {
+	Plan
+	client  *queue.Client
+	yield   func(Step, error) bool
+	entries []store.Act
+	entryOf map[Part]int // by queue and state
+	done    int64
+}
+
+// changeQueue carries out the parts of one queue. It returns false if Apply must end.
+func (a *application) changeQueue(ctx context.Context, parts []Part) bool {
+	q := parts[0].Queue
+	aside := store.NewSetAside(a.statesOf(q)...)
+	taken := func() int64 { return a.done + int64(len(aside.Groups)) }
+	for _, part := range parts {
+		f, ok := a.filterOf(part, taken())
+		if !ok {
+			break
+		}
+		ctx := ctx
+		if a.Action.Name != store.ActRetry {
+			ctx = store.WithSetAside(ctx, aside)
+		}
+		if part.Jobs > 0 {
+			ctx = store.WithIDSet(store.WithSnapshot(ctx, part.end), a.Counted)
+		}
+		for progress, err := range a.Action.all(a.client, ctx, q, part.State, f) {
+			a.note(q, part.State, progress.IDs)
+			if !a.yield(Step{part, progress.IDs, progress.Failed}, err) || err != nil {
+				return false
 			}
 		}
+	}
+	if aside.Finish == nil {
+		return true
+	}
+	more := math.MaxInt
+	if a.Filter.Limit > 0 {
+		more = a.Filter.Limit - int(taken())
+	}
+	for step, err := range aside.Finish(ctx, more) {
+		if !a.report(q, step, err) {
+			return false
+		}
+	}
+	return true
+}
+
+// statesOf returns the states from which the plan takes the jobs of a queue.
+func (p Plan) statesOf(q string) (states []queue.State) {
+	for _, part := range slices.Concat(p.uncounted, p.Parts) {
+		if part.Queue == q && !slices.Contains(states, part.State) {
+			states = append(states, part.State)
+		}
+	}
+	return states
+}
+
+// report yields a step with strict jobs, once for each state that they had.
+func (a *application) report(q string, step store.Ended, err error) bool {
+	if len(step.IDs) == 0 {
+		return a.yield(Step{Part: Part{Queue: q}}, err) && err == nil
+	}
+	states := slices.Sorted(maps.Keys(step.IDs))
+	for _, s := range states { // first, since the caller may leave its loop
+		a.note(q, s, step.IDs[s])
+	}
+	for _, s := range states {
+		if !a.yield(Step{Part: Part{Queue: q, State: s}, IDs: step.IDs[s]}, nil) {
+			return false
+		}
+	}
+	return true
+}
+
+// note counts changed jobs for the audit log.
+func (a *application) note(q string, s queue.State, ids []string) {
+	if len(ids) == 0 {
+		return
+	}
+	key := Part{Queue: q, State: s}
+	if _, ok := a.entryOf[key]; !ok {
+		a.entryOf[key] = len(a.entries)
+		a.entries = append(a.entries, store.Act{What: a.Action.Name, Queue: q, Detail: a.detail(string(s))})
+	}
+	entry := &a.entries[a.entryOf[key]]
+	entry.Count, a.done = entry.Count+len(ids), a.done+int64(len(ids))
+	if a.Brief && a.Total() == 1 {
+		entry.Target = ids[0]
 	}
 }
 

@@ -263,6 +263,9 @@ func (p *pass) advance(ctx context.Context) {
 
 // send changes the queues. If a call fails, the next scan finds what is left.
 func (p *pass) send(ctx context.Context) {
+	if !p.cancelLastFirst(ctx) {
+		return
+	}
 	for _, work := range []struct {
 		jobs []rules.Job
 		call func(context.Context, *record, string, int64, []rules.Job) error

@@ -20,6 +20,8 @@ type Item struct {
 	Request queue.Request
 	Err     error // the job is bad
 	Warning error // about a job that is stored all the same
+
+	StopsGroup bool // it is not stored, and later jobs of its group may depend on it; see Stops
 }
 
 // Chunk is some jobs in the order of the input.
@@ -44,6 +46,7 @@ func (t *Jobs) Chunk(base queue.Request, spare []Item) Chunk {
 		switch {
 		case errors.Is(err, ErrLongLine), errors.Is(err, errOpenArray):
 			c.Items = append(c.Items, Item{Place: t.place, Err: err})
+			c.Items[len(c.Items)-1].forgetGroup(&base)
 		case err != nil:
 			c.Err = err
 			return c
@@ -52,6 +55,8 @@ func (t *Jobs) Chunk(base queue.Request, spare []Item) Chunk {
 			it := &c.Items[len(c.Items)-1] // a local variable would be allocated for each line
 			if it.Err = t.locate(text, Job(text, &it.Request)); it.Err == nil {
 				it.Warning = PrepareWebhook(&it.Request)
+			} else {
+				it.forgetGroup(&base)
 			}
 			size += len(it.Request.Payload)
 		}

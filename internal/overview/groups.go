@@ -92,6 +92,10 @@ func blocked(q *Queue) *Problem {
 	if g.Waiting > 0 {
 		p.Detail += " It holds back " + count(g.Waiting, "job") + "."
 	}
+	if g.NoRetry != "" {
+		p.Detail += " It cannot be retried, since " + g.NoRetry + "."
+		p.Advice = "to go on without it: kelpie jobs remove " + job
+	}
 	return p
 }
 

@@ -90,6 +90,7 @@ type GroupInfo struct {
 	OldestWaiting   time.Duration // since it was enqueued or due
 	Until           time.Time     // no job starts before it, because of a hold or the rate; else zero
 	Head            string        // id of the ordered job that the others wait for
+	NoRetry         string        // why that job cannot be retried although it is dead, such as "it has expired"; else ""
 	Limit           int           // of active jobs: its own, or the default; 0: none
 	Rate            Rate          // the same
 	Weight          int
@@ -131,6 +132,9 @@ func parseGroup(name string, one, r Reply) GroupInfo {
 	if until := time.UnixMilli(UnixMillis(time.UnixMicro(one.Int(4)))).UTC(); until.After(now) {
 		g.Until = until
 	}
+	g.NoRetry = map[string]string{
+		"X": "it has expired", "S": "a newer job has replaced it", "D": "job " + one.Str(8) + " has its unique key",
+	}[one.Str(7)]
 	if name != NoGroup {
 		g.Limit, g.Rate = int(r.Int(3)), DecodeRate(r.Str(4))
 	}

@@ -113,6 +113,7 @@ const FIFO = "fifo"
 type Snapshot struct {
 	Millis                int64 // by Redis's clock
 	ByTime                bool  // also skip the waiting and active jobs that were enqueued after Millis
+	Grouped               bool  // the queue may have jobs with a group
 	sequence, head, lined int64
 }
 
@@ -130,12 +131,12 @@ func (c *Store) Snapshot(ctx context.Context, queue string) (b Snapshot, err err
 	}
 	pipe := c.Redis.Pipeline()
 	now := pipe.Time(ctx)
-	meta := pipe.HMGet(ctx, c.Keys.Of(queue, "meta"), "sequence", "head", "lined")
+	meta := pipe.HMGet(ctx, c.Keys.Of(queue, "meta"), "sequence", "head", "lined", "grouped")
 	if _, err := pipe.Exec(ctx); err != nil {
 		return b, err
 	}
 	text := func(i int) string { s, _ := meta.Val()[i].(string); return s }
-	return Snapshot{now.Val().UnixMilli(), false, ParseInt(text(0)), ParseInt(text(1)), ParseInt(text(2))}, nil
+	return Snapshot{now.Val().UnixMilli(), false, text(3) != "", ParseInt(text(0)), ParseInt(text(1)), ParseInt(text(2))}, nil
 }
 
 // Span is a range of scores in a sorted set, or of sequence numbers in the list fifo.

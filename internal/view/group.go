@@ -23,6 +23,7 @@ type Group struct {
 	OldestWaitingMS int64            `json:"oldest_waiting_ms"`
 	Until           Time             `json:"until" doc:"No job starts before this time, because of a hold or the rate."`
 	Head            string           `json:"head" doc:"The id of the ordered job that the others wait for, or empty."`
+	NoRetry         string           `json:"no_retry,omitempty" doc:"Why the dead head cannot be retried. Only its removal unblocks the group."`
 	Limit           int              `json:"limit" doc:"Of active jobs: its own or the default. 0 is none."`
 	Rate            string           `json:"rate" doc:"Its own or the default, such as 50/s. 0 is none."`
 	Weight          int              `json:"weight"`
@@ -33,7 +34,7 @@ type Group struct {
 func NewGroup(g queue.GroupInfo) Group {
 	return Group{
 		Group: g.Name, State: g.State, Waiting: g.Waiting, Active: g.Active, OldestWaitingMS: g.OldestWaiting.Milliseconds(),
-		Until: Time(g.Until), Head: g.Head, Limit: g.Limit, Rate: g.Rate.String(), Weight: g.Weight, Paused: !g.PausedAt.IsZero(),
+		Until: Time(g.Until), Head: g.Head, NoRetry: g.NoRetry, Limit: g.Limit, Rate: g.Rate.String(), Weight: g.Weight, Paused: !g.PausedAt.IsZero(),
 	}
 }
 
@@ -45,6 +46,8 @@ func HeldBack(q queue.QueueInfo, g queue.GroupInfo, jobID string) string {
 		group += " (the jobs without a group)"
 	}
 	switch {
+	case g.NoRetry != "":
+		return fmt.Sprintf("%s is blocked: job %s is dead. It cannot be retried, since %s. Remove it to go on.", group, g.Head, g.NoRetry)
 	case g.State == queue.GroupBlocked:
 		return fmt.Sprintf("%s is blocked: job %s is dead. Retry or remove that job.", group, g.Head)
 	case g.State == queue.GroupPaused:

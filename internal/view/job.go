@@ -186,6 +186,8 @@ type Line struct {
 	KeyHeld
 	Error     string `json:"error,omitempty"`
 	QueueFull bool   `json:"queue_full,omitempty"` // the error is that the queue is at its capacity
+
+	StopsGroup bool `json:"stops_group,omitempty" doc:"The job is missing in its group. If the order is strict, send no later job of that group before this one."`
 }
 
 // KeyHeld is the JSON of an enqueue whose key was held.

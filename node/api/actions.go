@@ -1,8 +1,10 @@
 package api
 
 import (
+	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,6 +39,8 @@ type jobCount struct {
 	Queue string      `json:"queue"`
 	State queue.State `json:"state"`
 	Jobs  int64       `json:"jobs" doc:"Send this number as expect to act on the jobs."`
+
+	Warning string `json:"warning,omitempty" doc:"Why the filter may select more jobs than you meant."`
 
 	*actionProgress // with expect, for a caller that wants one JSON value
 }
@@ -177,10 +181,17 @@ func (s selection) withOptions(a admin.JobAction) (admin.JobAction, error) {
 
 func actOnMany(c *call, a admin.JobAction) error {
 	var in selection
-	if err := c.decode(&in); err != nil {
+	text, err := c.readJSON()
+	if err == nil {
+		err = c.unmarshal(text, &in)
+	}
+	if err == nil {
+		a, err = in.withOptions(a)
+	}
+	if err != nil {
 		return err
 	}
-	a, err := in.withOptions(a)
+	warning, err := c.checkEmptyGroup(text, in, a)
 	if err != nil {
 		return err
 	}
@@ -190,7 +201,7 @@ func actOnMany(c *call, a admin.JobAction) error {
 	}
 	name, state := c.queue(), queue.State(c.r.PathValue("state"))
 	plan, err := c.operator().Count(c.ctx, admin.Plan{Action: a, Filter: f, Parts: admin.Parts([]string{name}, state), Words: in.words()})
-	count := jobCount{Queue: name, State: state, Jobs: plan.Total()}
+	count := jobCount{Queue: name, State: state, Jobs: plan.Total(), Warning: warning}
 	switch {
 	case err != nil:
 		return problemOf(err, false)
@@ -200,6 +211,27 @@ func actOnMany(c *call, a admin.JobAction) error {
 		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", count.Jobs, *in.Expect)
 	}
 	return c.apply(plan, count)
+}
+
+// checkEmptyGroup looks for "group":"" in the body of an action. That is no filter, and some callers
+// send every field. But if it is the only one, it is probably a variable without a value. Then it must
+// not end the jobs of all groups.
+func (c *call) checkEmptyGroup(body []byte, in selection, a admin.JobAction) (warning string, err error) {
+	var sent map[string]*json.RawMessage
+	if _ = json.Unmarshal(body, &sent); sent["group"] == nil || in.Group != "" { // it was read before
+		return "", nil
+	}
+	const rule = `leave the field out for all groups, or send "-" for the jobs without one`
+	alone := !slices.ContainsFunc(admin.Fields, func(f admin.Field) bool { return f.Name != "group" && sent[f.Name] != nil })
+	if alone && in.Expect != nil && a.Name != admin.Retry.Name {
+		start, err := c.client.Store().Snapshot(c.ctx, c.queue())
+		if err != nil {
+			return "", problemOf(err, false)
+		} else if start.Grouped {
+			return "", badField("body.group", `group "": it would %s the jobs of all groups; %s`, a.Name, rule)
+		}
+	}
+	return `group "" selects the jobs of all groups; ` + rule, nil
 }
 
 // words has the fields as the caller wrote them, for the audit log. The text of an error has no

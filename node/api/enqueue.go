@@ -64,7 +64,7 @@ func enqueueRoutes() []route {
 	}, {
 		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
 		doc: "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. " +
-			`With "Accept: application/json" it is one value. Check that failed is 0. 429 queue-full: each job has met a full queue.`,
+			`With "Accept: application/json" it is one value. Check that failed is 0. After a failed job, the later jobs of its strict group fail too. 429 queue-full: each job has met a full queue.`,
 		params: []param{keyParam, traceParam, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
 		body:   either{[]newJob{}, media{mediaLines, newJob{}}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: either{enqueueReport{}, media{mediaLines, either{view.Line{}, enqueueTotals{}}}}},
@@ -143,6 +143,7 @@ type jobStream struct {
 	out    bytes.Buffer // lines of the answer that are not sent yet
 	media  string       // of the answer
 	totals enqueueTotals
+	stops  input.Stops
 	first  *problem // of the first job that failed, with the faults of the next ones
 
 	unknown bool // a job that failed may be stored
@@ -199,9 +200,13 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 		s.items, s.requests, s.outcomes = items, requests, outcomes
 	}()
 	for i := range items {
-		if it := &items[i]; it.Err != nil {
+		it := &items[i]
+		if it.Err != nil {
 			it.Err = badJob(it.Err)
-		} else if it.Err = s.mayUse(it.Request.Queue); it.Err == nil {
+		} else {
+			it.Err = s.mayUse(it.Request.Queue)
+		}
+		if s.stops.Admit(it); it.Err == nil {
 			outcomes = append(outcomes, s.applyKey(&it.Request, it.Place.N))
 			requests = append(requests, it.Request)
 		}
@@ -221,13 +226,14 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 				o.refuse(usedKey("another job at this place of a request"))
 			}
 			stored, it.Err = o.Stored, uniqueAdvice(&it.Request, o)
+			s.stops.Sent(&it, o.err)
 		}
 		line = view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: stored.ID, Existed: stored.Existed, KeyHeld: stored.KeyHeld}
 		if it.Err == nil {
 			s.totals.Stored++
 		} else {
 			p := s.failed(it)
-			line.Error, line.QueueFull = p.Detail, p.Type == queueFull.path()
+			line.Error, line.QueueFull, line.StopsGroup = p.Detail, p.Type == queueFull.path(), it.StopsGroup
 			if failure == nil && p.Status >= http.StatusInternalServerError || p.Status == outcomeUnknown.status {
 				failure = p
 			}

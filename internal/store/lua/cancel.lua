@@ -2,7 +2,7 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 log LIST
 --       16 ends STREAM  17 timers ZSET  18 wake LIST
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the place where a job must be, '' for any)  then per job: id
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W or D ended, it was waiting or delayed; A marked, it is active; E it has
 --       ended; M it is elsewhere than asked; N no such job; L later (too many bytes for one step) | STALE ms | OLD ms
 -- AGAIN the outcomes of the first time
@@ -21,7 +21,7 @@ local entry = opened(logged)
 local seen, marks, bytes, count, unblocked = {}, {}, 0, 0, false
 
 local function mark(id)
-  if from ~= '' and from ~= 'active' then return 'M' end
+  if from ~= '' and not string.find(from, 'active', 1, true) then return 'M' end
   seen[id] = true
   if call('SISMEMBER', cancels, id) == 0 then
     marks[#marks + 1] = id
@@ -45,7 +45,7 @@ local function cancel(id)
   local state, place = where(id, body)
   bytes = bytes + (body and #body or 0)
   if not state then return body and 'E' or 'N' end
-  if from ~= '' and from ~= state then return 'M' end
+  if from ~= '' and not string.find(from, state, 1, true) then return 'M' end
   seen[id] = true
   if not body then return 'N' end
   count = count + 1

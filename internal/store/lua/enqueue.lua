@@ -99,7 +99,8 @@ if unique then
 end
 
 -- duplicate returns the outcome of the job at ARGV[i] if another job keeps the key. A job that
--- waits and has expired will never run, so it is replaced whatever the policy is.
+-- waits and has expired will never run, so it is replaced whatever the policy is. But a new job
+-- must not get its place in another group, or in an order.
 local function duplicate(i, text)
   local owner, place, timed = added[hashes[i]], waiting, false
   if not owner then owner, place, timed = keyholder(owners[hashes[i]]) end
@@ -111,6 +112,10 @@ local function duplicate(i, text)
   local waits = place and place ~= active
   local stale = waits and not timed and not added[hashes[i]] and overdue(call('HGET', jobs, owner))
   if stale and match(text, '\n c') then return end -- a job under an idempotency key must get its own id
+  if stale then
+    local old, group = options(call('HGET', jobs, owner)), match(text, '\n.- g(%S+)')
+    if group ~= match(old, ' g(%S+)') or match(old .. match(text, '\n(.*)$'), ' q') then return end
+  end
   others[#others + 1] = owner
   if stale then
     local n = #taken
@@ -134,7 +139,7 @@ end
 local earliest = first[2] and due_and_class(first[2]) or math.huge
 local seen, outcomes, bodies, ready, classes, dues, again = {}, {}, {}, {}, {}, {}, {}
 local earlier = false
-local text, class_, due, given, header, given_ids, attempts_
+local text, class_, due, given, header, given_ids, attempts_, ordered
 for i = 4, #ARGV, 2 do
   local id, hash = ARGV[i], unique and hashes[i]
   local outcome = repeats and (rejected > 0 and 'F' or repeats[i])
@@ -142,6 +147,10 @@ for i = 4, #ARGV, 2 do
   if id == '' then
     text = ARGV[i + 1]
     class_, due, given, header, given_ids, attempts_ = terms(text)
+    ordered = given and grouped and match(text, '\n.* q')
+    if ordered and due <= ms and earliest <= ms + 1 and call('HGET', meta, 'ordered') then
+      due = ms + 1 -- behind the ordered jobs that are due, and not promoted yet
+    end
     local mark, hold_ms
     if unique then policy, mark, hold_ms = match(text, '\n.* o(%a)(w?)(%d*)') end
     if policy then
@@ -168,6 +177,7 @@ for i = 4, #ARGV, 2 do
       ready[n], classes[n] = id, class_
     else
       local n = #dues
+      if ordered then bodies[2 * stored] = numbered(header, due) .. ARGV[i + 1] end
       dues[n + 1], dues[n + 2] = delayed_score(due, class_), id
       earlier = earlier or due < earliest
     end
@@ -237,6 +247,7 @@ if unique then
       header = fixed .. string.gsub(rest, ' x(%d+)', function(after) return ' x' .. int(math.min(after + later, 4e12)) end)
       due = score and floor(score) or ms
     end
+    if due > ms and match(options(old), ' q') then header = numbered(header, due, r.update and match(options(old), ' n(%d+)')) end
     call('HSET', jobs, id, shared(string.sub(header, 1, -2) .. r.content, options(old)))
     if record then call('HSET', tries, id, (string.gsub(record, '^%d+ %d+ %d+', '0 0 0'))) end
     if due > ms then

@@ -194,7 +194,7 @@ end
 -- generated, or if the job ended long ago.
 local function remembered(body, ended)
   if not chosen(body) or ended + memory <= ms then return end
-  return ended + memory, string.gsub(match(body, '^[^\n]*'), ' r%d+', '', 1) .. ' z\n'
+  return ended + memory, match(body, '^%d+ %S+ %d+ %d %d+') .. string.gsub(options(body), ' r%d+', '', 1) .. ' z\n'
 end
 
 -- ended_at returns when a job with a score in a place has ended, or nothing if it has not.
@@ -260,6 +260,23 @@ local function awaited(body) return string.find(options(body), ' e', 1, true) ~=
 
 -- superseded says whether a newer job has taken the unique key while this one ran.
 local function superseded(body) return string.find(options(body), ' s', 1, true) ~= nil end
+
+-- unique_of returns the field of a job in unique, and 'w' if it holds the key only until it starts.
+local function unique_of(body)
+  local mark, hash = match(options(body), ' o%a(w?)%d* u(' .. string.rep('%S', 22) .. ')')
+  return hash, mark
+end
+
+-- retry_refusal returns why a dead job cannot be retried: X it has expired, S a newer job has replaced
+-- it, or D and the id of the job that has its unique key.
+local function retry_refusal(body)
+  if overdue(body) then return 'X' end
+  if superseded(body) then return 'S' end
+  local hash = unique_of(body)
+  if not hash then return end
+  local owner, place = keyholder(call('HGET', unique, hash) or '')
+  if place then return 'D', owner end
+end
 
 -- has_listener reads the field ends of meta. Until that time somebody listens for the ends of
 -- all jobs.

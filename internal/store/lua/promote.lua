@@ -1,12 +1,13 @@
 -- promote: delayed and due -> waiting
 -- KEYS  1 waiting ZSET  2 fifo LIST  3 gaps SET  4 delayed ZSET  5 active HASH  6 meta HASH  7 minutes HASH  8 wake LIST
---       9 log LIST
+--       9 log LIST  10 jobs HASH  11 ties ZSET
 -- ARGV  1 epoch  2 most (jobs at a time, at most 100)
 -- REPLY OK ms moved next (µs until the next one is due, '' if none) | FENCED ms epoch
 -- AGAIN nothing more to move
 -- WHY   Redis's clock decides here what is due, so no job is early. The score contains the class, so no body must be
---       read.
-local last_epoch, paused, limit, logged = unpack(call('HMGET', meta, 'epoch', 'paused', 'limit', 'log'))
+--       read. Only while a queue has delayed jobs with an order, due jobs pass through ties, which sorts them.
+local last_epoch, paused, limit, logged, ordered, unread =
+  unpack(call('HMGET', meta, 'epoch', 'paused', 'limit', 'log', 'ordered', 'unread'))
 if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
 local due = call('ZRANGEBYSCORE', delayed, '-inf', '(' .. int(ms + 1), 'WITHSCORES', 'LIMIT', 0, math.min(100, ARGV[2]))
 local running = call('HLEN', active)
@@ -15,13 +16,68 @@ check_keys('ZCARD', waiting)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
 local entry = opened(logged)
-promote_due(due, entry)
+if ordered then
+  check_keys('HLEN', jobs)
+  check_keys('ZCARD', ties)
+end
 
 call('ZREM', waiting, '') -- opener
+if may_be_numbered(ordered, due[2]) then
+  -- ties has due jobs with their scores of delayed, as '<option n in 15 digits><id>'. They also stay
+  -- in delayed. The field unread of meta is '<score> <id>' of the first due job that is not in ties yet.
+  local unread_score, unread_id = match(unread or '', '^(%S+) (%S+)$')
+
+  -- take_sorted returns the next jobs of ties (id score ...), and whether it has found any. It leaves
+  -- a score of which some jobs are unread.
+  local function take_sorted()
+    local list = call('ZRANGEBYSCORE', ties, '-inf', '(' .. (unread_score or int(ms + 1)), 'WITHSCORES', 'LIMIT', 0, math.min(100, ARGV[2]))
+    local members, sorted, seen = {}, {}, {}
+    for i = 1, #list, 2 do
+      local id = string.sub(list[i], 16)
+      members[#members + 1] = list[i]
+      if not seen[id] and call('ZSCORE', delayed, id) == list[i + 1] then append(sorted, id, list[i + 1]) end
+      seen[id] = true
+    end
+    many('ZREM', ties, members)
+    return sorted, #list > 0
+  end
+
+  -- read_due adds the next due jobs to ties.
+  local function read_due()
+    local goes_on = due[2] == unread_score and call('ZSCORE', delayed, unread_id) == unread_score
+    local from = goes_on and call('ZRANK', delayed, unread_id) or 0
+    local list, members, bytes = call('ZRANGE', delayed, from, from + 100, 'WITHSCORES'), {}, 0
+    unread_score = nil
+    for i = 1, #list, 2 do
+      if tonumber(list[i + 1]) >= ms + 1 then break end
+      if i > 200 or bytes >= most then
+        unread_id, unread_score = list[i], list[i + 1]
+        break
+      end
+      local body = call('HGET', jobs, list[i]) or ''
+      bytes = bytes + #body
+      append(members, list[i + 1], fmt('%015.0f', tonumber(match(options(body), ' n(%d+)') or 0)) .. list[i])
+    end
+    many('ZADD', ties, members)
+    if unread_score then call('HSET', meta, 'unread', unread_score .. ' ' .. unread_id) else call('HDEL', meta, 'unread') end
+  end
+
+  local sorted, found = take_sorted()
+  if not found then
+    read_due()
+    sorted = take_sorted()
+  end
+  due = sorted
+end
+promote_due(due, entry)
 write_moves()
 add_count('promoted', #due / 2)
 if last_epoch ~= ARGV[1] then call('HSET', meta, 'epoch', ARGV[1]) end
 ring(paused, limit, running)
-tell(entry, 'promote', '-', ARGV[1], last_epoch ~= ARGV[1])
 local next_score = call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
+if ordered and not may_be_numbered(ordered, next_score) then
+  call('HDEL', meta, 'ordered', 'unread')
+  call('UNLINK', ties)
+end
+tell(entry, 'promote', '-', ARGV[1], last_epoch ~= ARGV[1])
 return {'OK', int(ms), #due / 2, next_score and int(math.max(due_and_class(next_score) * 1000 - us, 0)) or ''}

@@ -2,7 +2,7 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 wake LIST
 --       16 log LIST  17 results HASH  18 lines HASH  19 ends STREAM  20 timers ZSET  21 adds HASH  22 groups HASH
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the place where a job must be, '' for any)
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)
 --       5 force (1: an active one too; 'spare': neither that nor a dead strict head)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W D A X C K removed from waiting, delayed, active, dead, completed or
 --       cancelled; R it is active; H it is a head; F only its id is left; M it is elsewhere than asked; N no such job; L later (too many
@@ -40,7 +40,7 @@ local function remove(id)
   if bytes >= most then return 'L' end
   local state, place, score = where(id)
   if seen[id] or not state then return 'N' end
-  if from ~= '' and from ~= state then return 'M' end
+  if from ~= '' and not string.find(from, state, 1, true) then return 'M' end
   if state == 'active' and not force then return 'R' end
   seen[id] = true
   local body = call('HGET', jobs, id)

@@ -32,7 +32,11 @@ local outcome, place = decide()
 if place then
   if due > ms then
     postpone(id, due, class(body))
-    if place ~= delayed then withdraw(id, place) end
+    if place == fifo and match(options(body), ' q') then
+      leave_fifo(id)
+    elseif place ~= delayed then
+      withdraw(id, place)
+    end
   elseif place == delayed then -- a job that waits keeps its place
     admit({id}, {class(body)})
     withdraw(id, delayed)
@@ -40,8 +44,10 @@ if place then
   if entry then note(entry, 'reschedule', id, place == delayed and 'delayed' or 'waiting', due > ms and 'delayed' or 'waiting', int(due)) end
   local newline, fixed = string.find(body, '\n', 1, true), match(body, '^%d+ %S+ %d+ %d %d+')
   if newline and fixed then
-    local rest = string.gsub(options(body), ' d%d+', '', 1)
-    call('HSET', jobs, id, fixed .. ' d' .. int(due) .. rest .. string.sub(body, newline))
+    local rest = string.gsub(options(body), ' [dn]%d+', '')
+    local header = fixed .. ' d' .. int(due) .. rest
+    if due > ms and match(rest, ' q') then header = numbered(header, due) end
+    call('HSET', jobs, id, header .. string.sub(body, newline))
   end
   write_moves()
   if due > ms and poked == 0 and (not earliest or due < tonumber(earliest)) then call('LPUSH', poke, '1') end

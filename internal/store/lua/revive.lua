@@ -27,7 +27,7 @@ local entry = opened(logged)
 -- living job has the key. A time that holds the key goes on.
 local taken, added = {}, {}
 local function retake(id, body)
-  local mark, hash = match(options(body), ' o%a(w?)%d* u(' .. string.rep('%S', 22) .. ')')
+  local hash, mark = unique_of(body)
   if not hash then return end
   local _, place, timed = keyholder(call('HGET', unique, hash) or '')
   if place or added[hash] then return hash end
@@ -72,7 +72,7 @@ for i = 8, #ARGV do
   local hash, value = retake(id, body or '')
   bytes = bytes + #(body or '')
   local due = body and step > 0 and next_due(body)
-  outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or overdue(body) and 'X' or superseded(body) and 'S' or hash and not value and 'D'
+  outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or retry_refusal(body) or hash and not value and 'D'
     or due and overdue(body, due) and 'E' or 'O'
   if outcomes[#outcomes] == 'O' then
     body = with_priority(id, body)

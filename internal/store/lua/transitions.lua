@@ -116,6 +116,23 @@ local function due_and_class(score)
   return due, (score - due) * 16
 end
 
+-- numbered returns the body of an ordered job that is delayed until a time (ms), with the next number
+-- as its option n. Redis sorts equal scores by id, so promote.lua sorts by this number. The field
+-- ordered of meta is '<the last number> <the latest of these times>'.
+local delay_number, delay_horizon
+local function numbered(body, due, kept_number)
+  if not delay_number then delay_number, delay_horizon = match(call('HGET', meta, 'ordered') or '0 0', '^(%d+) (%d+)$') end
+  delay_number, delay_horizon = delay_number + 1, math.max(delay_horizon + 0, due)
+  plan(new_place, 'HSET', meta, 'ordered', int(delay_number) .. ' ' .. int(delay_horizon))
+  local start = match(body, '^%d+ %S+ %d+ %d %d+ d%d+') or match(body, '^%d+ %S+ %d+ %d %d+')
+  return start .. ' n' .. (kept_number or int(delay_number)) .. string.sub(body, #start + 1)
+end
+
+-- may_be_numbered says whether delayed may have numbered jobs from a score on. field is ordered of meta.
+local function may_be_numbered(field, score)
+  return field and score and tonumber(score) < match(field, '%d+$') + 1
+end
+
 -- postpone delays a job until a time (ms).
 local function postpone(id, due, class_)
   plan(new_place, 'ZADD', delayed, delayed_score(due, class_), id)
@@ -138,6 +155,17 @@ local function withdraw(id, place)
   else
     plan(old_place, 'ZREM', place, id)
   end
+end
+
+-- leave_fifo is withdraw from fifo for a job that must later join at its end. The gap gets another
+-- name, which no job can have, if it is among the first 100,000 ids.
+local function leave_fifo(id)
+  local index, gap = call('LPOS', fifo, id, 'MAXLEN', 100000), id
+  if index then
+    gap = id .. ' ' .. int(call('HGET', meta, 'lined') - call('LLEN', fifo) + index)
+    defer(old_place, function() call('LSET', fifo, index, gap) end)
+  end
+  withdraw(gap, fifo)
 end
 
 -- withdraw_all takes jobs out of a sorted set.

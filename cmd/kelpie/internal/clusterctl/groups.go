@@ -252,6 +252,9 @@ groups. New jobs are accepted and wait. Pausing a paused group is not an error.`
 
 func newGroupsResume() *cobra.Command {
 	a := &groupAction{steps: []groupStep{admin.Operator.ResumeGroup}, describe: func(g queue.GroupInfo) string {
+		if g.NoRetry != "" {
+			return "is not paused, but stays blocked: remove the dead job " + g.Head + ", which cannot be retried, since " + g.NoRetry
+		}
 		if g.State == queue.GroupBlocked {
 			return "is not paused, but stays blocked: retry or remove the dead job " + g.Head
 		}

@@ -19,6 +19,9 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
+// NothingWritten begins a hint. A command that works in steps removes it after its first step.
+const NothingWritten = "nothing was written; "
+
 // Explain turns a server-wide Redis error into one sentence with the address and a hint. It
 // returns other errors unchanged.
 func (s *Connection) Explain(err error) error {
@@ -43,9 +46,9 @@ func (s *Connection) Explain(err error) error {
 	case errors.Is(err, queue.ErrRefused):
 		return refused(at, s.user(), err)
 	case errors.Is(err, queue.ErrReadOnly):
-		return cli.Errorf(cli.ExitFailed, "nothing was written; "+readOnlyHint(RedisMessage(err)), "Redis at %s takes no writes: %s", at, RedisMessage(err))
+		return cli.Errorf(cli.ExitFailed, NothingWritten+readOnlyHint(RedisMessage(err)), "Redis at %s takes no writes: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrFull):
-		return cli.Errorf(cli.ExitFailed, "nothing was written; raise maxmemory, wait until the nodes have run more jobs, or remove jobs",
+		return cli.Errorf(cli.ExitFailed, NothingWritten+"raise maxmemory, wait until the nodes have run more jobs, or remove jobs",
 			"Redis at %s is out of memory: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrQueueFull):
 		return queueFull(err)

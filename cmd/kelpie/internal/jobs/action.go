@@ -43,7 +43,8 @@ With a filter or a file the jobs are counted first, and you are asked to confirm
 a terminal --yes is needed. --dry-run only counts. The work is done in batches. After
 Ctrl-C the current batch is finished, stderr says how many jobs are done, and the same
 command continues with the rest. No job is lost or changed twice, even if this command is
-killed or runs twice at once.
+killed or runs twice at once. A cancel or a removal takes strict jobs last, from the back
+of their groups, so that none starts behind a gap.
 
 stdout has the ids that were given as arguments; other ids only with --ids. Jobs that could
 not be changed are named on stderr, and the exit code is 1, or 66 if none of the ids is

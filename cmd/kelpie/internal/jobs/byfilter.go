@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -193,7 +194,7 @@ func (m *bulkAction) abort(ctx context.Context, err error) error {
 	m.bar.Clear()
 	code, hint := cli.CodeOf(err), cli.HintOf(err)
 	if m.done.sum() > 0 {
-		code = cli.ExitFailed
+		code, hint = cli.ExitFailed, strings.TrimPrefix(hint, connect.NothingWritten)
 	}
 	if context.Cause(ctx) != nil {
 		hint = "run the same command again to continue"

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -21,6 +22,7 @@ import (
 type actionByID struct {
 	actionRun
 	changes      *admin.Batch
+	several      bool  // there may be more than one job
 	missing, bad int64 // of those that failed: unknown jobs, and lines without an id
 }
 
@@ -29,6 +31,7 @@ const lookupSize = 100
 
 func (n *actionByID) run(ctx context.Context, ids []string) (err error) {
 	n.printIDs = n.ids || n.file == "" || n.confirm.DryRun
+	n.several = len(ids) != 1
 	if n.file != "" {
 		ids, err = n.readFile(ctx)
 	}
@@ -37,6 +40,9 @@ func (n *actionByID) run(ctx context.Context, ids []string) (err error) {
 		if err == nil {
 			err = n.batch(ctx, part)
 		}
+	}
+	if err == nil {
+		err = n.changeSetAside(ctx)
 	}
 	n.changes.Record(ctx)
 	if err != nil {
@@ -54,11 +60,43 @@ func (n *actionByID) batch(ctx context.Context, ids []string) error {
 			return n.Explain(err)
 		}
 	}
+	if err := n.setAside(context.WithoutCancel(ctx), found, ids); err != nil {
+		return n.Explain(err)
+	}
 	for i, id := range ids {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+		if len(found[i]) > 0 && n.changes.IsSetAside(found[i][0], id) {
+			continue
 		}
 		if err := n.change(ctx, found[i], id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setAside keeps the strict jobs for changeSetAside. found has the queues of each job.
+func (n *actionByID) setAside(ctx context.Context, found [][]string, ids []string) error {
+	byQueue := map[string][]string{}
+	for i, id := range ids {
+		if len(found[i]) > 0 && n.several && !n.confirm.DryRun {
+			byQueue[found[i][0]] = append(byQueue[found[i][0]], id)
+		}
+	}
+	for q, some := range byQueue {
+		if err := n.changes.SetAside(ctx, q, some); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *actionByID) changeSetAside(ctx context.Context) error {
+	for jobs, err := range n.changes.LastFirst(context.WithoutCancel(ctx)) {
+		err = n.Explain(err)
+		for i := 0; i < len(jobs.IDs) && err == nil; i++ {
+			err = n.change(ctx, []string{jobs.Queue}, jobs.IDs[i])
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -138,6 +176,9 @@ func (n *actionByID) ask(in io.Reader) (io.Reader, error) {
 
 // change does the action to one job, or says why it cannot. An error ends the whole run.
 func (n *actionByID) change(ctx context.Context, queues []string, id string) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
 	q, state, err := n.try(context.WithoutCancel(ctx), queues, id)
 	switch {
 	case err == nil:
@@ -206,7 +247,8 @@ func (n *actionByID) abort(err error) error {
 	if n.confirm.DryRun || n.done.sum() == 0 {
 		return err
 	}
-	return cli.Errorf(cli.ExitFailed, cli.HintOf(err), "%w; stopped with %s %s", err, cli.CountJobs(n.done.sum(), ""), n.past)
+	hint := strings.TrimPrefix(cli.HintOf(err), connect.NothingWritten)
+	return cli.Errorf(cli.ExitFailed, hint, "%w; stopped with %s %s", err, cli.CountJobs(n.done.sum(), ""), n.past)
 }
 
 func (n *actionByID) end(fromFile bool) error {

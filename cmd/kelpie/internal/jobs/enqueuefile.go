@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
@@ -30,7 +31,9 @@ type fileEnqueue struct {
 	stored, bad int         // jobs
 	last        input.Place // of the last job that was handled
 	notes       notes
+	stops       input.Stops
 	fault       error // of Redis, or a full queue
+	noRoom      bool  // that fault is a full Redis or a full queue
 }
 
 // run returns when the input ends, Redis or stdout fails, or ctx ends. Its goroutine can be
@@ -72,8 +75,9 @@ func (b *fileEnqueue) read(t *input.Jobs, chunks chan<- input.Chunk, stop <-chan
 // interrupt it, since the results would be unknown.
 func (b *fileEnqueue) store(ctx context.Context, c input.Chunk) error {
 	var requests []queue.Request
-	for _, it := range c.Items {
-		if it.Err == nil {
+	for i := range c.Items {
+		it := &c.Items[i]
+		if b.stops.Admit(it); it.Err == nil {
 			requests = append(requests, it.Request)
 		}
 	}
@@ -83,6 +87,7 @@ func (b *fileEnqueue) store(ctx context.Context, c input.Chunk) error {
 		var res queue.Result
 		if it.Err == nil {
 			res, results = results[0], results[1:]
+			b.stops.Sent(&it, res.Err)
 		}
 		b.report(it, res, &groups)
 	}
@@ -110,6 +115,7 @@ func (b *fileEnqueue) report(it input.Item, res queue.Result, groups *faults) {
 		b.bad++
 		groups.add(it.Place, err.Error())
 		line.Error, line.QueueFull = err.Error(), errors.Is(res.Err, queue.ErrQueueFull)
+		line.StopsGroup = it.StopsGroup
 	} else {
 		b.stored++
 		if line.Duplicate && b.warns {
@@ -144,7 +150,7 @@ func (b *fileEnqueue) jobError(err error) error {
 		return err
 	}
 	if b.fault == nil || errors.Is(err, queue.ErrUnknown) {
-		b.fault = b.explain(err)
+		b.fault, b.noRoom = b.explain(err), !errors.Is(err, queue.ErrUnknown) && (errors.Is(err, queue.ErrQueueFull) || errors.Is(err, queue.ErrFull))
 	}
 	if errors.Is(err, queue.ErrUnknown) {
 		return fmt.Errorf("it is not known whether the job was stored: %s", connect.RedisMessage(err))
@@ -188,12 +194,15 @@ func (b *fileEnqueue) failures() string {
 func (b *fileEnqueue) abort(err error) error {
 	b.bar.Clear()
 	_ = b.list.End(nil, "") // closes the JSON array; err matters more
-	code := cli.CodeOf(err)
+	code, hint := cli.CodeOf(err), cli.HintOf(err)
 	if b.stored > 0 {
-		code = cli.ExitFailed
+		code, hint = cli.ExitFailed, strings.TrimPrefix(hint, connect.NothingWritten)
 	}
 	rest := fmt.Sprintf("stopped after %s with %d jobs stored, the rest was not sent", b.last.To(b.last), b.stored)
-	return cli.Errorf(code, cli.HintOf(err), "%w; %s", err, rest)
+	if b.noRoom && b.stored > 0 { // the refused jobs come before the last line
+		rest = fmt.Sprintf("%d jobs are stored; %s, and after %s the rest was not sent", b.stored, b.failures(), b.last.To(b.last))
+	}
+	return cli.Errorf(code, hint, "%w; %s", err, rest)
 }
 
 // faults prints the errors of jobs. Neighbours with the same error are one line.

@@ -70,7 +70,7 @@ func TestBulkStopsAtAFaultOfRedisAndSaysWhere(t *testing.T) {
 		"a chunk that was stored makes it done in part": {
 			after(1000, full), cli.ExitFailed, 1000,
 			"kelpie: lines 1001 to 2000: Redis at redis.example:6379 is out of memory: " + full.Err.Error() + "\n",
-			"; stopped after line 2000 with 1000 jobs stored, the rest was not sent",
+			"; 1000 jobs are stored; the 1000 lines named above are not, and after line 2000 the rest was not sent",
 		},
 		"an unknown result is called that": {
 			after(1500, unknown), cli.ExitFailed, 1500,
@@ -84,6 +84,9 @@ func TestBulkStopsAtAFaultOfRedisAndSaysWhere(t *testing.T) {
 			err := b.run(t.Context(), manyLines(2500))
 			if cli.CodeOf(err) != tt.code || !strings.Contains(fmt.Sprint(err), tt.says) {
 				t.Errorf("error %q with code %d, want %q with %d", err, cli.CodeOf(err), tt.says, tt.code)
+			}
+			if hint := cli.HintOf(err); tt.ids > 0 && strings.Contains(hint, "nothing was written") {
+				t.Errorf("the hint is %q, although jobs are stored", hint)
 			}
 			if n := strings.Count(out.String(), "\n"); n != tt.ids {
 				t.Errorf("%d ids, want %d", n, tt.ids)

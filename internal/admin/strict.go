@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+)
+
+// SetAside finds the strict jobs among some jobs of a queue. The caller skips these for now, and
+// changes them in the order of LastFirst after all others: see store.SetAside.
+func (b *Batch) SetAside(ctx context.Context, q string, ids []string) error {
+	if b.action.Name == store.ActRetry {
+		return nil
+	}
+	headers, err := b.operator.Client.Store().Headers(ctx, q, view.Map(ids, func(id string) any { return id }))
+	for i, h := range headers {
+		if h.Order == store.OrderStrict {
+			if b.aside[q] == nil {
+				b.aside[q] = map[string]string{}
+			}
+			b.aside[q][ids[i]] = h.Group
+		}
+	}
+	return err
+}
+
+// IsSetAside reports whether SetAside has taken a job.
+func (b *Batch) IsSetAside(q, id string) bool { return b.aside[q][id] != "" }
+
+// QueueJobs are some jobs of one queue.
+type QueueJobs struct {
+	Queue string
+	IDs   []string
+}
+
+// LastFirst yields the jobs that were set aside, in the order in which they must be changed.
+func (b *Batch) LastFirst(ctx context.Context) iter.Seq2[QueueJobs, error] {
+	return func(yield func(QueueJobs, error) bool) {
+		for _, q := range slices.Sorted(maps.Keys(b.aside)) {
+			ids, err := b.operator.Client.Store().LastFirst(ctx, q, b.aside[q])
+			if !yield(QueueJobs{q, ids}, err) {
+				return
+			}
+		}
+	}
+}

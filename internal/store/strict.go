@@ -1,0 +1,143 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+)
+
+// An action that ends many jobs works in steps, while their groups run. If it began at the front of
+// a strict group, jobs behind the gaps would start. So it ends these jobs from the last to the
+// first, and the head at the very end. Wherever it stops, the first jobs of the group are left.
+
+// SetAside has the strict jobs that an action has selected in one queue. The action ends them after
+// all other jobs.
+type SetAside struct {
+	States []State           // from which the action takes jobs
+	Groups map[string]string // of these jobs, by id
+
+	// Finish ends the jobs in steps. It may add up to more jobs that have become due meanwhile. It
+	// is nil while there are no jobs.
+	Finish func(ctx context.Context, more int) iter.Seq2[Ended, error]
+}
+
+// Ended is one step of SetAside.Finish.
+type Ended struct {
+	Looked int64
+	IDs    map[State][]string // the jobs that it has ended, by the state that they had
+}
+
+// NewSetAside returns an empty set for an action that takes jobs from these states.
+func NewSetAside(states ...State) *SetAside {
+	return &SetAside{States: states, Groups: map[string]string{}}
+}
+
+type setAsideKey struct{}
+
+// WithSetAside makes the bulk operations on several states of one queue share a. The caller then
+// calls a.Finish.
+func WithSetAside(ctx context.Context, a *SetAside) context.Context {
+	return context.WithValue(ctx, setAsideKey{}, a)
+}
+
+// SetAsideOf returns the set of ctx, or nil.
+func SetAsideOf(ctx context.Context) *SetAside {
+	a, _ := ctx.Value(setAsideKey{}).(*SetAside)
+	return a
+}
+
+// LastFirst returns the ids of jobs in the order in which an action must end them. groupOf has
+// their groups, by id.
+func (c *Store) LastFirst(ctx context.Context, queue string, groupOf map[string]string) (ids []string, err error) {
+	var groups []string // with several jobs
+	sizes := map[string]int{}
+	for _, group := range groupOf {
+		if sizes[group]++; sizes[group] == 2 {
+			groups = append(groups, group)
+		}
+	}
+	if len(groups) > 0 {
+		ids, err = c.FindLastFirst(ctx, queue, groups, func(id string) bool { return sizes[groupOf[id]] > 1 })
+	}
+	others := maps.Clone(groupOf)
+	for _, id := range ids {
+		delete(others, id)
+	}
+	return append(ids, slices.Sorted(maps.Keys(others))...), err
+}
+
+// FindLastFirst returns the wanted jobs among the heads of some groups and the jobs that wait for
+// them or are delayed, in the order in which an action must end them.
+//
+// Jobs move from delayed to the inbox and on to their lanes, and keep their order. The search takes
+// the same way, so it misses none. The last place where it has seen a job counts.
+func (c *Store) FindLastFirst(ctx context.Context, queue string, groups []string, wanted func(id string) bool) ([]string, error) {
+	inbox := WholeState(Waiting)
+	inbox[len(inbox)-1].To = fmt.Sprint(int64(LanesStart - 1))
+	var all []string
+	for _, spans := range []func() ([]Span, error){
+		func() ([]Span, error) { return WholeState(Delayed), nil },
+		func() ([]Span, error) { return inbox, nil },
+		func() ([]Span, error) { return c.lanesOf(ctx, queue, groups) }, // only now: a group may just have got its lane
+	} {
+		parts, err := spans()
+		from := len(all)
+		for i := 0; i < len(parts) && err == nil; i++ {
+			all, err = c.appendIDs(ctx, all, queue, parts[i], wanted)
+		}
+		if err != nil {
+			return nil, Wrap("list", queue, "", err)
+		}
+		slices.Reverse(all[from:])
+	}
+	infos, err := c.Groups(ctx, queue, groups...)
+	for _, g := range infos {
+		if g.Head != "" && wanted(g.Head) {
+			all = append(all, g.Head)
+		}
+	}
+	return keepLast(all), err
+}
+
+// lanesOf returns spans that have the lanes of the groups.
+func (c *Store) lanesOf(ctx context.Context, queue string, groups []string) ([]Span, error) {
+	if len(groups) > 1 {
+		return []Span{AllLanes}, nil
+	}
+	return c.Lane(ctx, queue, groups[0])
+}
+
+// appendIDs appends the wanted ids of a span, in their order.
+func (c *Store) appendIDs(ctx context.Context, ids []string, queue string, part Span, wanted func(string) bool) ([]string, error) {
+	const pageSize = 500
+	for score, id, more := "0", "", true; more; {
+		r, err := c.Run(ctx, PageScript, queue, part.Place, part.From, part.To, score, id, pageSize)
+		if err != nil {
+			return nil, err
+		}
+		for i, list := 0, r.List(2); i < len(list); i += 2 {
+			if id = list.Str(i); wanted(id) {
+				ids = append(ids, id)
+			}
+		}
+		more, score = r.Str(3) == "1", r.Str(4)
+	}
+	return ids, nil
+}
+
+// keepLast deletes each id that comes again later.
+func keepLast(ids []string) []string {
+	left := make(map[string]int, len(ids))
+	for _, id := range ids {
+		left[id]++
+	}
+	kept := ids[:0]
+	for _, id := range ids {
+		if left[id]--; left[id] == 0 {
+			kept = append(kept, id)
+		}
+	}
+	return kept
+}

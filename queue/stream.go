@@ -1,0 +1,156 @@
+package queue
+
+import (
+	"context"
+	"iter"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Limits of the jobs that EnqueueAll has read but not yet reported. They hold two batches,
+// so that one is prepared while the other is in flight.
+const (
+	streamItems = 2 * batchItems
+	streamBytes = 4 * store.MaxBatchBytes
+)
+
+// EnqueueAll adds the jobs that requests yields. It yields their results in the same
+// order, with an index from 0. The errors are those of Enqueue. An error of one job does
+// not affect others, except in a strict group: see EnqueueMany. Jobs of one queue keep their order.
+//
+// Each job is sent before the next one is read, so a slow source delays no job. Jobs that
+// are read while a batch is in flight go into the next batch. EnqueueAll reads at most
+// 1,000 jobs or 4 MiB of payload ahead of the results that you have taken, so its memory
+// is bounded.
+//
+// The payload is copied before the next job is read, so the source can reuse its buffer.
+// requests and the loop body run on the caller's goroutine. After a break, jobs without a
+// result may or may not be stored. After ctx ends, at most one more job is read, and its
+// result has the error.
+func (c *Client) EnqueueAll(ctx context.Context, requests iter.Seq[Request]) iter.Seq2[int, Result] {
+	return c.stream(ctx, func(yield func(Request, error) bool) {
+		for r := range requests {
+			if !yield(r, nil) {
+				return
+			}
+		}
+	})
+}
+
+// EnqueueAll adds one job for each input; see Client.EnqueueAll.
+func (k Kind[In]) EnqueueAll(ctx context.Context, c *Client, ins iter.Seq[In], o ...JobOptions) iter.Seq2[int, Result] {
+	return c.stream(ctx, func(yield func(Request, error) bool) {
+		for in := range ins {
+			if !yield(k.request(in, o)) {
+				return
+			}
+		}
+	})
+}
+
+// stream is EnqueueAll for a source that can yield an error in place of a request.
+func (c *Client) stream(ctx context.Context, requests iter.Seq2[Request, error]) iter.Seq2[int, Result] {
+	return func(yield func(int, Result) bool) {
+		s := &stream{c: c, ctx: ctx, yield: yield}
+		defer s.drop()
+		for r, err := range requests {
+			ended := ctx.Err() != nil
+			s.add(r, err)
+			if !s.report(streamItems, streamBytes) {
+				return
+			}
+			if ended {
+				break
+			}
+		}
+		s.report(0, 0)
+	}
+}
+
+// stream has the jobs of one EnqueueAll that are in flight, in the order of its source.
+type stream struct {
+	c        *Client
+	ctx      context.Context
+	yield    func(int, Result) bool
+	out      []streamed
+	bytes    int // of payload in out
+	reported int
+	stops    store.Stops
+}
+
+// streamed is one job of a stream. If it could not be sent, sent is nil and err says why.
+type streamed struct {
+	id     string
+	sender *sender
+	sent   *command
+	size   int // of the payload
+	err    error
+}
+
+func (s *stream) add(r Request, err error) {
+	one, at := streamed{size: len(r.Payload)}, s.reported+len(s.out)
+	if err == nil {
+		err = r.prepare(s.c.opts.MaxPayload)
+	}
+	if one.id = r.ID; err == nil {
+		r.startSpan(s.ctx)
+		m := s.c.enqueueOne(&r)
+		if r.Group != "" {
+			m.stops, m.at = &s.stops, at
+		}
+		one.sender = s.c.sender(r.Queue)
+		if err = one.sender.begin(s.ctx, m); err == nil {
+			one.sent = m
+		} else {
+			s.c.giveBack(m)
+			err = store.Wrap("enqueue", r.Queue, r.ID, err)
+			r.endSpan(Result{Err: err})
+		}
+	}
+	if one.err = err; err != nil {
+		s.stops.Fail(r.inBatch(at), err)
+	}
+	s.bytes += one.size
+	s.out = append(s.out, one)
+}
+
+// report yields the results that have arrived, oldest first. It waits for more while the jobs
+// in flight exceed items or bytes. It returns false if the caller has left its loop.
+func (s *stream) report(items, bytes int) bool {
+	for len(s.out) > 0 && (len(s.out) >= items || s.bytes > bytes || s.out[0].known()) {
+		one := s.out[0]
+		s.out[0] = streamed{}
+		s.out = s.out[1:]
+		s.bytes -= one.size
+		s.reported++
+		if !s.yield(s.reported-1, s.result(one)) {
+			return false
+		}
+	}
+	return true
+}
+
+// known reports whether the result has arrived.
+func (one streamed) known() bool { return one.sent == nil || len(one.sent.done) > 0 }
+
+func (s *stream) result(one streamed) Result {
+	if one.sent == nil {
+		return Result{ID: one.id, Err: one.err}
+	}
+	outcomes, err := one.sender.await(s.ctx, one.sent)
+	defer s.c.giveBack(one.sent)
+	return one.sent.result(0, outcomes, err)
+}
+
+// drop abandons the jobs whose results the caller has not taken.
+func (s *stream) drop() {
+	for _, one := range s.out {
+		if one.sent == nil {
+			continue
+		}
+		one.sent.jobs[0].endSpan(Result{Err: ErrUnknown})
+		if !one.sender.takeBack(one.sent) {
+			one.sent.gone.Store(true)
+		}
+	}
+}
