@@ -99,6 +99,7 @@ const commands = {
     const got = await kelpie.flow(id)[method]({ timeout: timeout_ms });
     return { result: got.steps ? `${got.state}: ${got.steps.map(({ state }) => state).join(" ")}` : got };
   },
+  flow_skip: async ({ id, step, index }) => ({ result: await kelpie.flow(id).skip(step, { index }) }),
   flow_jobs: async ({ id, step, failed }) => ({
     result: await collect(kelpie.flow(id).jobs(step, { failed }), (job) => job),
   }),

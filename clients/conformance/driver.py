@@ -265,6 +265,9 @@ def flow_answer(command: dict[str, Any]) -> dict[str, Any]:
             if isinstance(got, kelpie.FlowInfo):
                 got = f"{got.state}: {' '.join(step.state for step in got.steps)}"
             return {"result": got}
+        case "flow_skip":
+            flow = app.flow(command["id"])
+            return {"result": call(flow, "skip", command["step"], command.get("index"))}
         case "flow_jobs":
             jobs = call(app.flow(command["id"]), "jobs", command["step"], failed=command["failed"])
             return {"result": [dataclasses.asdict(job) for job in jobs]}

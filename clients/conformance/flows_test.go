@@ -100,6 +100,32 @@ func TestAHandlerAddsJobsToItsFlow(t *testing.T) {
 	})
 }
 
+func TestFailedJobsOfAFlowAreSkipped(t *testing.T) {
+	each(t, func(s *site) {
+		c := s.client(nil)
+		s.worker(nil)
+		id := c.startFlow(
+			object{"step": "a", "kind": "fail", "max_attempts": 1, "payloads": []object{{}, {}}},
+			object{"step": "b", "kind": "collect", "inputs": []string{"a"}},
+		)
+		skip := func(command object, want bool) {
+			if a := c.do("flow_skip", command); !sameJSON(a.Result, want) {
+				s.Errorf("the skip %v: %s", command, a)
+			}
+		}
+		c.onFlow(id, "wait", "failed: failed skipped")
+		skip(object{"id": id, "step": "a", "index": 0}, true)
+		c.onFlow(id, "wait", "failed: failed skipped")
+		skip(object{"id": id, "step": "a"}, true)
+		c.onFlow(id, "wait", "completed: completed completed")
+		c.wantStepResult(id, "b", object{"flow": id, "step": "b", "inputs": []any{"failed", "failed"}})
+		skip(object{"id": id, "step": "a"}, false)
+		if a := c.do("flow_jobs", object{"id": id, "step": "a", "failed": false}); strings.Count(strings.ReplaceAll(string(a.Result), " ", ""), `"skipped":true`) != 2 {
+			s.Errorf("the jobs are %s", a)
+		}
+	})
+}
+
 func TestAFlowIsRetriedCancelledAndRemoved(t *testing.T) {
 	each(t, func(s *site) {
 		c := s.client(nil)

@@ -179,6 +179,19 @@ func (o Operator) RetryFlow(ctx context.Context, f *flows.Flow) error {
 	return o.finish(ctx, f.Retry(ctx), store.Act{What: store.ActRetryFlow, Target: f.ID})
 }
 
+// SkipInFlow is flows.Flow.Skip. It also records a skip that has stopped halfway.
+func (o Operator) SkipInFlow(ctx context.Context, f *flows.Flow, step string, index *int) (int, error) {
+	n, err := f.Skip(ctx, step, index)
+	entry := store.Act{What: store.ActSkipFlow, Target: f.ID, Count: n, Detail: "step " + step}
+	if index != nil {
+		entry.Detail += fmt.Sprint(", job ", *index)
+	}
+	if n > 0 {
+		o.record(ctx, entry)
+	}
+	return n, err
+}
+
 func (o Operator) CancelFlow(ctx context.Context, f *flows.Flow) error {
 	return o.finish(ctx, f.Cancel(ctx), store.Act{What: store.ActCancelFlow, Target: f.ID})
 }

@@ -54,6 +54,13 @@
 // end of a job or a request of a user wakes it. In case that an end is not announced, the sweeper
 // checks in bulk that one job of each step is still delayed (sleep.go).
 //
+// # Strict groups
+//
+// A look that finds a dead head of the flow stops its group (flowlook.lua). The group then stays blocked
+// also if that job is removed, so a job that the flow has saved as held cannot start behind its back. Each
+// change in such a group is followed by a scan, which holds, frees or cancels the jobs, or lets one pass.
+// A skip only marks the error of a job. The next look removes the dead job, and the save counts it.
+//
 // # Memory
 //
 // A queue deletes a large result soon after the flow has recorded it (copies.go). If the flow loses

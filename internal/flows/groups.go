@@ -3,6 +3,7 @@ package flows
 import (
 	"context"
 	"slices"
+	"strconv"
 	"sync"
 
 	"github.com/kelpiehq/kelpie/internal/flows/rules"
@@ -36,11 +37,16 @@ func (p *pass) flagsOf(ctx context.Context, jobs []rules.Job) []string {
 
 func (p *pass) flagsOfStep(step int) string {
 	s := &p.Plan.Steps[step]
-	flags, group := letterIf(s.Expires(), "x"), s.Group()
-	if group != "" {
-		flags += letterIf(s.IsDueAt(), "a") + letterIf(s.Passes(), "w") + letterIf(p.Status.Steps[step].IsOver(), "d") + letterIf(p.GroupIsOver(step), "e")
+	flags, group := letterIf(s.Expires(), "x")+letterIf(s.IsDueAt(), "a"), s.Group()
+	if group == "" {
+		return flags + " "
 	}
-	return flags + " " + group
+	open, holds := p.OpenInGroup(step)
+	flags += letterIf(s.Passes(), "w") + letterIf(!holds, "e") + " " + group + " ,"
+	for _, other := range open {
+		flags += strconv.Itoa(other) + ","
+	}
+	return flags
 }
 
 func letterIf(on bool, letter string) string {

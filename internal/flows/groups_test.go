@@ -260,6 +260,18 @@ func TestRemovingTheHeadCancelsHeldJobs(t *testing.T) {
 	}
 }
 
+func TestAGroupGoesOnAfterTheRemovalOfAHeadThatTheFlowHasLost(t *testing.T) {
+	r := blockedRig(t, 2)
+	ctx, uid := r.Context(), r.flow.record.UID
+	record := testkit.Must(readRecord(ctx, r.store, uid))
+	record.Status.Steps[0].Completed, record.Status.Steps[0].Failed = 1, 1 // as if the queue had run it again after a failover
+	testkit.Must(record.save(ctx, []rules.Write{{Verb: rules.Complete, Job: rules.Job{Completed: true}}}, nil, 0))
+	testkit.Must(r.client.Remove(ctx, "q", r.id(0, 0), false))
+	r.pass(true)
+	r.sweep()
+	r.runs("other", nil)
+}
+
 func TestTheEndOfAFlowEndsItsDeadAndHeldJobs(t *testing.T) {
 	for word, end := range map[string]func(*groupRig) error{
 		"cancelled": func(r *groupRig) error { return r.flow.Cancel(r.Context()) },

@@ -23,6 +23,7 @@ type Job struct {
 	Result []byte // of a completed job
 	Error  string // of a failed job
 
+	Held    bool // it counts as failed, since it waits behind a dead strict job of its flow
 	Skipped bool // it has failed, and a user has given it up. It does not fail its step
 }
 
@@ -82,7 +83,7 @@ func (r *record) describe(jobs []rules.Job) []Job {
 		if j.Completed && j.Skipped() {
 			out[i].State, out[i].Error, out[i].Skipped = Failed, j.Why(), true
 		} else if out[i].State == Failed {
-			out[i].Error = j.Why()
+			out[i].Error, out[i].Held = j.Why(), j.WasHeld()
 		} else if j.Completed && j.Data != "" {
 			out[i].Result = []byte(j.Data)
 		}

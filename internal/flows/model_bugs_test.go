@@ -2,6 +2,7 @@ package flows
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,8 +91,9 @@ func TestTheModelFindsAMissingProtection(t *testing.T) {
 	}
 	t.Parallel()
 	b := newBench(t)
-	for _, planted := range bugs {
+	for i, planted := range slices.Concat(bugs, groupBugs) {
 		t.Run(planted.name, func(t *testing.T) {
+			b.withGroups = i >= len(bugs)
 			b.plant(t, planted)
 			seed, wrong := planted.seed-themes, ""
 			for !strings.Contains(wrong, planted.effect) {

@@ -30,6 +30,11 @@ type history struct {
 
 	lostWrites, retried, revived, failures, oldNode bool
 
+	held     map[string]bool // ids that are saved as held, and that nobody has freed
+	freedAt  int64
+	skipped  bool
+	operated bool // an operator has cancelled or removed a job
+
 	cancelled    bool // a user has asked for it
 	wasCancelled bool // the flow has ended so
 }
@@ -43,7 +48,7 @@ type completed struct {
 func newHistory() history {
 	return history{
 		completions: map[string][]completed{}, results: map[string]completed{},
-		stored: map[string]int{}, turns: map[string]bool{}, excused: map[string]bool{},
+		stored: map[string]int{}, turns: map[string]bool{}, excused: map[string]bool{}, held: map[string]bool{},
 	}
 }
 
@@ -76,9 +81,13 @@ func (w *world) observe(by *task, script *store.Script, args []any, reply store.
 		}
 	case store.FlowMarkScript:
 		w.retried = w.retried || args[2] == "retry"
+		if w.skipped = w.skipped || args[2] == "skip"; args[2] == "retry" || args[2] == "skip" {
+			w.free()
+		}
 		w.cancelled = w.cancelled || args[2] == "cancel"
 		w.state = State(w.redis.HGet(background, w.store.Keys.Flow(w.uid, "record"), "state").Val())
 	case store.FlowSaveScript:
+		w.noteHeld(by, args[6].([]byte))
 		w.checkSave(by, State(args[3].(string)))
 	}
 }
@@ -133,7 +142,7 @@ func (w *world) checkClaim(c *store.Claim) {
 		w.fail("%s runs in step %s and queue %s", job, c.Step, c.Queue)
 	case added && w.results[adder].job == "":
 		w.fail("%s runs, but the attempt that added it has not completed", job)
-	case w.wasCancelled && !w.lostWrites && !w.revived:
+	case w.wasCancelled && !w.lostWrites:
 		w.fail("%s starts after the cancel", job)
 	case !w.mayStart(s):
 		w.fail("%s starts early", job)
@@ -145,7 +154,7 @@ func (w *world) mayStart(s *modelStep) bool {
 	if s.When == Failed && !w.failures {
 		return false
 	}
-	if s.When != Completed && (w.failures || w.cancelled) {
+	if s.When != Completed && (w.failures || w.cancelled) || w.skipped {
 		return true // audit checks these
 	}
 	for _, name := range s.After {
@@ -185,7 +194,7 @@ func (w *world) checkInputs(c *store.Claim, inputs []Job) {
 	for _, name := range s.Inputs {
 		n := 0
 		for ; n < len(inputs) && inputs[n].Step == name; n++ {
-			if in := inputs[n]; in.Index != n || s.When == Completed && in.State != Completed {
+			if in := inputs[n]; in.Index != n || s.When == Completed && in.State != Completed && !in.Skipped {
 				w.fail("input %d of %s is %s, with the index %d", n, c.Payload, in.State, in.Index)
 			}
 		}
@@ -232,7 +241,12 @@ func (w *world) audit() {
 		jobs, count, want := w.allJobs(f, s.Name, false), map[State]int{}, w.step(s.Name).jobs
 		w.checkResults(jobs, added)
 		for _, j := range jobs {
-			count[j.State]++
+			if j.Skipped {
+				j.State = Skipped
+			}
+			if count[j.State]++; j.Held {
+				count[Blocked]++
+			}
 			if job := w.results[string(j.Result)].job; j.State == Completed && j.Index >= want && !added[job] {
 				w.fail("%s counts, but the attempt that added it does not", job)
 			}
@@ -244,6 +258,9 @@ func (w *world) audit() {
 		}
 		if s.Jobs != want || len(jobs) != want || s.Completed != count[Completed] || s.Failed != count[Failed] || s.Failed != len(w.allJobs(f, s.Name, true)) {
 			w.fail("%s has wrong counts: %d jobs, %d completed and %d failed; want %d jobs, and it lists %v", s.Name, s.Jobs, s.Completed, s.Failed, want, count)
+		}
+		if s.Held != count[Blocked] || s.Skipped != count[Skipped] {
+			w.fail("%s has wrong counts: %d held and %d skipped, and it lists %v", s.Name, s.Held, s.Skipped, count)
 		}
 		if s.Failed > 0 && !w.failures && !w.cancelled {
 			w.fail("a job of %s has failed without a reason", s.Name)
@@ -263,7 +280,7 @@ func (w *world) checkState(f *Flow, s StepInfo, count map[State]int) {
 	if f.State == Completed && s.State == Skipped && (s.When == Ended || s.When == Completed && parents[Skipped] == 0) {
 		w.fail("the flow has completed without %s", s.Name)
 	}
-	if s.State != Blocked && s.State != Skipped && parents[Running]+parents[Blocked] > 0 && !w.retried && !w.revived && !w.lostWrites {
+	if s.State != Blocked && s.State != Skipped && parents[Running]+parents[Blocked] > 0 && !w.retried && !w.revived && !w.skipped && !w.lostWrites && (!w.grouped || !w.operated) {
 		w.fail("%s has started early", s.Name)
 	}
 }
@@ -294,6 +311,9 @@ func (w *world) checkDeleted() {
 		}
 	}
 	for _, name := range modelQueues {
+		if w.redis.HExists(background, w.store.Key(name, "groups"), "flow g").Val() && !w.lostWrites {
+			w.fail("the group in %s stays stopped", name)
+		}
 		for _, key := range []string{"jobs", "results", "adds"} {
 			if left := must(w.redis.HKeys(background, w.store.Key(name, key)).Result()); len(left) > 0 && !w.lostWrites && !w.revived {
 				w.fail("%s is left in %s", slices.Min(left), key)

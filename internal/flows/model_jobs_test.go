@@ -21,6 +21,7 @@ func (w *world) claim(name string) bool {
 	for _, c := range claims {
 		w.log("claim %s %s, fence %d", c.ID, c.Payload, c.Fence)
 		w.checkClaim(c)
+		w.checkOrder(c)
 		if !store.MarkOf(c).Inputs {
 			w.attempts = append(w.attempts, c)
 			continue
@@ -123,14 +124,20 @@ func (w *world) operate() {
 		return
 	}
 	id := oneOf(w, ids...)
+	if script == store.ReviveScript && must(w.store.OverFlows(background, []string{id}))[id] != nil {
+		w.meet("refused retry", id)
+		return
+	}
 	w.turn++
 	must(w.store.Run(background, script, name, slices.Concat([]any{"operator", w.turn, w.now}, args, []any{id})...))
+	w.operated = w.operated || script != store.ReviveScript
 	switch w.failures = true; script {
 	case store.RemoveScript:
 		w.meet("removed job", id)
 		w.excused[id] = true
 	case store.ReviveScript:
 		w.meet("revived job", id)
+		w.free()
 		if w.revived = true; w.chance(50) { // this call may get lost
 			w.store.ResumeFlows(background, []string{id})
 		}

@@ -28,6 +28,7 @@ type bench struct {
 	scripts       map[string]*store.Script // by SHA-1
 	changed       map[string]*redis.Script // by name
 	bug           bug
+	withGroups    bool // most steps of its worlds have a strict group
 	*world
 }
 

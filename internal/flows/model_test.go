@@ -32,7 +32,11 @@ var mustMeet = []string{
 
 func TestRandomFlowsSurviveFaults(t *testing.T) {
 	t.Parallel()
-	b, met := newBench(t), map[string]int{}
+	newBench(t).runSeeds(t, mustMeet)
+}
+
+func (b *bench) runSeeds(t *testing.T, mustMeet []string) {
+	met := map[string]int{}
 	first, last := uint64(1), uint64(300)
 	switch {
 	case *oneSeed != 0:
@@ -78,6 +82,7 @@ type world struct {
 	victim    string
 	calm      bool
 	theme     uint64
+	grouped   bool
 
 	uid       string
 	retention time.Duration
@@ -112,7 +117,7 @@ type modelSweeper struct {
 func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 	must(b.plain.FlushAll(background).Result())
 	w := &world{random: rand.New(rand.NewPCG(seed, 0)), redis: b.plain, now: 2e12, met: met, history: newHistory(), uid: fmt.Sprint("u", seed)}
-	if b.world = w; *oneSeed != 0 {
+	if b.world, w.grouped = w, b.withGroups; *oneSeed != 0 {
 		w.trace = t.Log
 	}
 	w.client = must(queue.New(b.hooked, queue.Options{Patience: time.Nanosecond})) // the hook repeats calls
@@ -127,7 +132,7 @@ func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 	case themeCancel:
 		w.victim, w.faults = "", 5
 	}
-	w.plan(seed%(10*themes) == 0)
+	w.plan(seed%(10*themes) == 0 && !w.grouped) // a strict batch runs job by job
 	w.storm()
 	w.settleDown()
 	for _, t := range w.spawned {
@@ -182,6 +187,9 @@ func (w *world) plan(large bool) {
 		if len(s.After) > 0 {
 			s.When = oneOf(w, Completed, Completed, Completed, Completed, Ended, Failed)
 		}
+		if w.grouped {
+			w.giveGroup(&s)
+		}
 		w.steps = append(w.steps, s)
 	}
 	for i := range w.steps {
@@ -197,7 +205,7 @@ func (w *world) plan(large bool) {
 		w.steps[0].jobs, w.steps[0].AddsTo, w.stride, w.stepBytes = chunkJobs+100, nil, 300, 1<<20
 	}
 	for _, s := range w.steps {
-		w.log("%s: %d jobs in %s, when %s after %v, inputs %v, adds to %v", s.Name, s.jobs, s.Request.Queue, s.When, s.After, s.Inputs, s.AddsTo)
+		w.log("%s: %d jobs in %s %s, when %s after %v, inputs %v, adds to %v", s.Name, s.jobs, s.Request.Queue, s.Request.Order, s.When, s.After, s.Inputs, s.AddsTo)
 	}
 }
 
@@ -238,6 +246,10 @@ func (w *world) storm() {
 	add(oneOf(w, 0, 0, 1), func() { w.ask("remove", (*Flow).Remove) })
 	add(oneOf(w, 0, 0, 8), w.operate)
 	add(2, w.audit)
+	if w.grouped {
+		add(oneOf(w, 0, 4), w.skip)
+		add(oneOf(w, 0, 4), w.removeHead)
+	}
 	if w.victim != "" {
 		add(10, w.replicate)
 		add(oneOf(w, 2, 4), w.failOver)
@@ -272,6 +284,10 @@ func (w *world) settleDown() {
 			w.fail("the flow hangs in the state %s", w.state)
 		}
 		w.wait(1)
+		if w.grouped && w.lostWrites && round%50 == 49 { // the flow may not know a dead head
+			w.removeDead("a")
+			w.removeDead("b")
+		}
 		w.workOff()
 		for w.sweep(0); w.sweepers[0].pass != nil; {
 			w.sweep(0)

@@ -52,16 +52,16 @@ func (f *Flow) toSkip(ctx context.Context, step string, index *int) (numbers []a
 		if err != nil {
 			return nil, err
 		}
-		for i, j := range r.describe(jobs) {
+		for _, j := range r.describe(jobs) {
 			switch from = j.Index + 1; {
 			case j.Skipped:
 				why = fmt.Sprintf("job %d of step %s is skipped already", j.Index, step)
 			case j.State != Failed:
 				why = fmt.Sprintf("job %d of step %s is %s, and only a failed job can be skipped", j.Index, step, j.State)
-			case jobs[i].WasHeld():
+			case j.Held:
 				why = fmt.Sprintf("job %d of step %s is %s; skip or retry that one", j.Index, step, j.Error)
 			default:
-				numbers = append(numbers, int(jobs[i].Number))
+				numbers = append(numbers, int(rules.NumberOf(at, j.Index)))
 			}
 		}
 		more = index == nil && len(jobs) > 0

@@ -32,13 +32,15 @@ type FlowStep struct {
 	Jobs      int         `json:"jobs"`
 	Completed int         `json:"completed"`
 	Failed    int         `json:"failed"`
+	Held      int         `json:"held,omitempty" doc:"Those of the failed jobs that wait behind a dead strict job of this flow."`
+	Skipped   int         `json:"skipped,omitempty" doc:"Jobs that were skipped. They count neither as completed nor as failed."`
 	WaitsFor  string      `json:"waits_for" doc:"Names the nodes of an older release that keep it from running. Otherwise empty."`
 }
 
 // FlowOf returns the JSON of a flow.
 func FlowOf(f flows.Info) FlowInfo {
 	return FlowInfo{f.ID, f.State, f.Cancelling, Time(f.StartedAt), Time(f.FinishedAt), Map(f.Steps, func(s flows.StepInfo) FlowStep {
-		return FlowStep{s.Name, s.Kind, s.Queue, append([]string{}, s.After...), s.Inputs, s.AddsTo, s.When, s.Batch, s.State, s.Jobs, s.Completed, s.Failed, s.WaitsFor}
+		return FlowStep{s.Name, s.Kind, s.Queue, append([]string{}, s.After...), s.Inputs, s.AddsTo, s.When, s.Batch, s.State, s.Jobs, s.Completed, s.Failed, s.Held, s.Skipped, s.WaitsFor}
 	}), f.Warnings}
 }
 
@@ -51,10 +53,11 @@ type FlowJob struct {
 	Result       json.RawMessage `json:"result,omitempty" doc:"The result of a completed job, if it is JSON."`
 	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"Any other result."`
 	Error        string          `json:"error,omitempty" doc:"Why it has failed."`
+	Skipped      bool            `json:"skipped,omitempty" doc:"It has failed and was skipped, so it does not fail its step."`
 }
 
 // FlowJobOf returns the JSON of a job of a flow.
 func FlowJobOf(j flows.Job) FlowJob {
 	o := OutputOf(queue.Record{Result: j.Result})
-	return FlowJob{j.Step, j.Index, j.ID, j.State, o.Result, o.ResultBase64, j.Error}
+	return FlowJob{j.Step, j.Index, j.ID, j.State, o.Result, o.ResultBase64, j.Error, j.Skipped}
 }

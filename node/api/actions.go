@@ -48,7 +48,7 @@ type jobCount struct {
 type actionProgress struct {
 	Action   string `json:"action"`
 	Done     int64  `json:"done"`
-	Failed   int    `json:"failed" doc:"Dead jobs that have expired or would before they are due, or whose unique key another job has."`
+	Failed   int    `json:"failed" doc:"Dead jobs that have expired or would before they are due, whose unique key another job has, or whose flow was cancelled or removed."`
 	Complete bool   `json:"complete" doc:"If the last line has false, repeat the call."`
 	Error    string `json:"error,omitempty"`
 }

@@ -45,6 +45,11 @@ func flowRoutes() []route {
 		pattern: "POST" + flow + "/retry", id: "retryFlow", summary: "Run the failed jobs of a flow again", doc: "The flow must be running or failed.",
 		roles: operate, answers: one, serve: actOnFlow(admin.Operator.RetryFlow),
 	}, {
+		pattern: "POST" + flow + "/steps/{step}/skip", id: "skipFlowJobs", summary: "Give up failed jobs of a step",
+		doc:    "The flow goes on as if they had completed, and so do the jobs that were held behind them.",
+		params: []param{{in: "query", name: "index", doc: "Only the job with this index. Default: all failed jobs that are not held.", check: checkIndex}},
+		roles:  operate, answers: one, serve: skipFlowJobs,
+	}, {
 		pattern: "POST" + flow + "/cancel", id: "cancelFlow", summary: "Cancel a flow", doc: "This is final. The flow stays running until its jobs have ended.",
 		roles: needs(access.Operate, access.Cancel), answers: one, serve: actOnFlow(admin.Operator.CancelFlow),
 	}, {
@@ -124,6 +129,28 @@ func listFlowJobs(c *call) error {
 		return err
 	}
 	return c.reply(http.StatusOK, flowJobList{view.Map(page, view.FlowJobOf), nextCursor(int64(next))})
+}
+
+func checkIndex(s string) error {
+	if n, err := strconv.Atoi(s); err != nil || n < 0 {
+		return errors.New("must be a whole number, 0 or more")
+	}
+	return nil
+}
+
+func skipFlowJobs(c *call) error {
+	var index *int
+	if c.query.Has("index") {
+		text := c.query.Get("index")
+		if err := checkIndex(text); err != nil { // an empty value must not mean all jobs
+			return badInput.errorf("index %q: %v", text, err)
+		}
+		index = new(int(store.ParseInt(text)))
+	}
+	return actOnFlow(func(o admin.Operator, ctx context.Context, f *flows.Flow) error {
+		_, err := o.SkipInFlow(ctx, f, c.r.PathValue("step"), index)
+		return err
+	})(c)
 }
 
 func actOnFlow(act func(admin.Operator, context.Context, *flows.Flow) error) func(*call) error {

@@ -77,6 +77,38 @@ func TestAFlowIsStartedReadAndChanged(t *testing.T) {
 	c.do(start, file).want(201)
 }
 
+func TestAFailedJobIsSkipped(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const skip = "POST /v1/flows/f/steps/bad/skip"
+	c.do("POST /v1/flows?id=f", lines(`{"step":"bad","kind":"fail","batch":true,"group":"g","order":"strict"}`, `{"step":"bad","payload":"a"}`,
+		`{"step":"bad","payload":"b"}`, `{"step":"last","kind":"echo","after":["bad"]}`)).want(201)
+	c.endOf("f", "failed").want(200, `"failed":2,"held":1`)
+	c.as("cancel").do(skip, "").want(403)
+	c.do(skip+"?index=-1", "").want(422, "index")
+	c.do(skip+"?index=", "").want(422, "index")
+	c.do(skip+"?index=2", "").want(404, "no job with the index 2")
+	c.do("POST /v1/flows/f/steps/none/skip", "").want(404, "none")
+	c.do(skip+"?index=1", "").want(409, "held behind the dead job")
+	c.do(skip+"?index=0", "").want(200)
+	c.endOf("f", "failed").want(200, `"failed":1,"skipped":1`)
+	c.do(skip, "").want(200)
+	c.endOf("f", "completed").want(200, `"completed":0,"failed":0,"skipped":2`)
+	c.do("GET /v1/flows/f/steps/bad", "").want(200, `"state":"failed"`, `"skipped":true`)
+	c.do("GET /v1/audit", "").want(200, `"action":"skip in flow"`, "step bad, job 0")
+}
+
+func TestTheDeadJobOfACancelledFlowIsNotRetried(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("POST /v1/flows?id=order", `{"step":"charge","kind":"fail","payload":"declined"}`).want(201)
+	c.endOf("order", "failed")
+	job := c.do("GET /v1/flows/order/steps/charge", "").field("id")
+	c.do("POST /v1/flows/order/cancel", "").want(200)
+	c.endOf("order", "cancelled")
+	c.do("POST /v1/queues/default/jobs/"+job+"/retry", "").want(409, "its flow order was cancelled")
+}
+
 func TestAWrongUploadStartsNoFlow(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).startGateway("n1")
@@ -105,7 +137,7 @@ func TestATokenNeedsAllQueuesOfAFlow(t *testing.T) {
 	mail.do("POST /v1/flows?id=mine", mine).want(201)
 	c.do("POST /v1/flows?id=mixed", mixed).want(201)
 	mail.do("GET /v1/flows", "").want(200, "mine").without("mixed", "hidden")
-	for _, call := range []string{"GET %s", "GET %s?wait=30s", "GET %s/steps/a", "POST %s/retry", "POST %s/cancel", "DELETE %s"} {
+	for _, call := range []string{"GET %s", "GET %s?wait=30s", "GET %s/steps/a", "POST %s/retry", "POST %s/steps/a/skip", "POST %s/cancel", "DELETE %s"} {
 		mail.do(fmt.Sprintf(call, "/v1/flows/mixed"), "").want(404).without("hidden")
 	}
 	mail.do("POST /v1/flows/mine/cancel", "").want(200)

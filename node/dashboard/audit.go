@@ -38,7 +38,7 @@ func auditPage(r *request) error {
 
 var pastTense = map[string]string{
 	"retry": "retried", "cancel": "cancelled", "remove": "removed", "reschedule": "rescheduled", "pause": "paused", "resume": "resumed",
-	"create": "created", "forget": "forgot", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
+	"skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
 }
 
 // actText describes an action without its subject: "retried 182 jobs in mail".
@@ -58,6 +58,8 @@ func actText(a store.Act) string {
 		}
 	case store.ActPause, store.ActResume, store.ActLimit, store.ActCreateQueue, store.ActRemoveQueue:
 		object = "queue " + a.Queue
+	case store.ActSkipFlow:
+		object = plural(a.Count, "job") + " " + object
 	case store.ActResetLimits, store.ActForgetLimits:
 		object = "the limits of queue " + a.Queue
 	case store.ActPauseGroup, store.ActResumeGroup, store.ActLimitGroup, store.ActResetGroup:

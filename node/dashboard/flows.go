@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/access"
@@ -33,6 +34,7 @@ func flowRoutes() []route {
 		{"GET /flows/{id}", access.Read, withFlow(flowPage)},
 		{"GET /flows/{id}/steps/{step}", access.Read, withFlow(stepPage)},
 		{"POST /flows/{id}/retry", access.Operate, withFlow(retryFlow)},
+		{"POST /flows/{id}/steps/{step}/skip", access.Operate, withFlow(skipInFlow)},
 		{"POST /flows/{id}/cancel", access.Operate, withFlow(cancelFlow)},
 		{"POST /flows/{id}/remove", access.Operate, withFlow(removeFlow)},
 	}
@@ -163,6 +165,8 @@ type stepJobs struct {
 	Step flows.StepInfo
 	Jobs []flows.Job
 	Next int
+
+	MaySkip bool // the page offers to skip failed jobs
 }
 
 // readStepJobs keeps only what pages show of each job.
@@ -174,7 +178,7 @@ func readStepJobs(ctx context.Context, f *flows.Flow, step flows.StepInfo, onlyF
 	for i := range jobs {
 		jobs[i].Result, jobs[i].Error = nil, excerpt(jobs[i].Error, 300)
 	}
-	return stepJobs{f.ID, step, jobs, next}, err
+	return stepJobs{Flow: f.ID, Step: step, Jobs: jobs, Next: next}, err
 }
 
 func flowPage(r *request, f *flows.Flow) (err error) {
@@ -215,6 +219,7 @@ func stepPage(r *request, f *flows.Flow) error {
 		return err
 	}
 	page.Step = f.Steps[i]
+	page.MaySkip = r.caller.Has(access.Operate) && page.Step.Failed > page.Step.Held && !f.Cancelling && f.State != flows.Cancelled
 	return r.render("step", name+" of "+f.ID, page)
 }
 
@@ -226,6 +231,26 @@ func retryFlow(r *request, f *flows.Flow) error {
 		})
 	}
 	return r.finishAct(r.operator().RetryFlow(r.ctx, f), flowURL(f.ID))
+}
+
+func skipInFlow(r *request, f *flows.Flow) error {
+	step, jobs := r.PathValue("step"), "the failed jobs"
+	var index *int
+	if r.Form.Has("index") {
+		n, err := strconv.Atoi(r.value("index"))
+		if err != nil {
+			return fail(http.StatusBadRequest, "Index %.40q must be a whole number.", r.value("index"))
+		}
+		index, jobs = &n, fmt.Sprint("job #", n)
+	}
+	if !r.confirmed() {
+		return r.ask(question{
+			Title: "Skip " + jobs + " of step " + step + "?", Button: "Skip", Harm: true,
+			Text: "A skipped job never runs again, and the flow goes on as if it had completed. Jobs that are held behind it run. You cannot undo this.",
+		})
+	}
+	_, err := r.operator().SkipInFlow(r.ctx, f, step, index)
+	return r.finishAct(err, flowURL(f.ID))
 }
 
 func cancelFlow(r *request, f *flows.Flow) error {

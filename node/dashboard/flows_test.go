@@ -97,6 +97,25 @@ func TestAFailedFlow(t *testing.T) {
 	c.until("/audit", "all retried flow "+id, "all cancelled flow "+id, "all removed flow "+id)
 }
 
+func TestFailedJobsOfAFlowAreSkipped(t *testing.T) {
+	t.Parallel()
+	c, step := newSite(t).start("n1"), "/flows/f/steps/resize"
+	f := c.startFlow("f", flowStep{"resize", "", "fail", "no", 3}, flowStep{"publish", "", "echo", "", 1})
+	c.awaitEnd(f)
+	c.until(step, "3 jobs have failed").want(200, "Skip failed jobs", `name="index" value="2"`)
+	c.as("read").get(step).want(200).without("/skip")
+	c.as("read").post(step+"/skip", "confirmed", "yes").want(403)
+	c.post(step+"/skip", "index", "").want(400)
+	c.post(step+"/skip", "index", "1").want(200, "Skip job #1 of step resize?").confirm().want(200, "Skipped 1 job in flow f")
+	c.awaitEnd(f)
+	c.post(step+"/skip").confirm().want(200, "Skipped 2 jobs in flow f")
+	c.awaitEnd(f)
+	c.until(step, "3 skipped").without("/skip")
+	if f.State != flows.Completed {
+		t.Errorf("the flow is %s", f.State)
+	}
+}
+
 func (c client) metrics() string {
 	r := must(http.NewRequestWithContext(c.t.Context(), "GET", c.url+"/metrics", nil))
 	r.Header.Set("Authorization", "Bearer "+c.token)

@@ -30,9 +30,11 @@ func Add[In any](j Attempt, step string, in In) error {
 type Input[Out any] struct {
 	Index  int // within its step, from 0
 	ID     string
-	State  State  // Completed, unless the reader's step has another When
+	State  State  // Completed, unless the reader's step has another When or the job was Skipped
 	Result Out    // the zero value if the job gave none
 	Error  string // why it has failed
+
+	Skipped bool // it has failed, and a user has given it up
 }
 
 // Results yields the jobs of a step that the step of j has in Inputs, in the order of their indexes.
@@ -47,7 +49,7 @@ func Results[Out any](ctx context.Context, j Attempt, step string) iter.Seq2[Inp
 			return
 		}
 		for job, err := range flows.AllInputs(ctx, j, step) {
-			in := Input[Out]{Index: job.Index, ID: job.ID, State: job.State, Error: job.Error}
+			in := Input[Out]{Index: job.Index, ID: job.ID, State: job.State, Error: job.Error, Skipped: job.Skipped}
 			if len(job.Result) > 0 {
 				if in.Result, err = queue.Define[Out](step).Decode(job.Result); err != nil {
 					err = queue.Discard(fmt.Errorf("result %d of step %s cannot be decoded: %w%w", job.Index, step, err, store.BadInput))

@@ -16,15 +16,16 @@ type (
 	Info = flows.Info
 
 	// StepInfo is a step at one moment: its definition (Name, Kind, Queue, After, Inputs, AddsTo, When,
-	// Batch), its State, and the counts Jobs, Completed and Failed. WaitsFor names nodes of an older release
+	// Batch), its State, and the counts Jobs, Completed, Failed, Held and Skipped. WaitsFor names nodes of an older release
 	// that keep it from running.
 	StepInfo = flows.StepInfo
 
-	// JobInfo is a job of a flow: Step, Index, ID, State, and its Result or Error.
+	// JobInfo is a job of a flow: Step, Index, ID, State, its Result or Error, and whether it is Held or Skipped.
 	JobInfo = flows.Job
 )
 
-// The states. A job has failed if it is dead, cancelled, expired or removed.
+// The states. A job has failed if it is dead, cancelled, expired or removed, or held behind a
+// dead strict job of its flow.
 const (
 	Running   = flows.Running   // a flow or step
 	Completed = flows.Completed // a flow, step or job
@@ -106,14 +107,33 @@ func Retry(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).Retry)
 }
 
+// Skip gives up the failed jobs of a step, and returns their number. The flow goes on as if they had
+// completed, and so do the jobs that were held behind them. queue.ErrWrongState: the step has no
+// failed job, or the flow was cancelled. queue.ErrNoJob: there is no such step.
+func Skip(ctx context.Context, c *queue.Client, id, step string) (skipped int, err error) {
+	err = change(ctx, c, id, func(f *flows.Flow, ctx context.Context) (err error) {
+		skipped, err = f.Skip(ctx, step, nil)
+		return err
+	})
+	return skipped, err
+}
+
+// SkipJob is Skip for the job with an index.
+func SkipJob(ctx context.Context, c *queue.Client, id, step string, index int) error {
+	return change(ctx, c, id, func(f *flows.Flow, ctx context.Context) error {
+		_, err := f.Skip(ctx, step, &index)
+		return err
+	})
+}
+
 // Cancel cancels the jobs of a flow, and starts no more steps. The flow is Cancelled when its jobs
 // have ended. queue.ErrWrongState: the flow has completed.
 func Cancel(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).Cancel)
 }
 
-// Remove frees the id of an ended flow and hides the flow at once. It is deleted with its jobs 10
-// minutes later. queue.ErrWrongState: the flow is running.
+// Remove frees the id of an ended flow and hides the flow at once. Its held jobs are cancelled. It is
+// deleted with its jobs 10 minutes later. queue.ErrWrongState: the flow is running.
 func Remove(ctx context.Context, c *queue.Client, id string) error {
 	return change(ctx, c, id, (*flows.Flow).Remove)
 }

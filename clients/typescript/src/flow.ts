@@ -36,6 +36,10 @@ export interface StepInfo {
   jobs: number;
   completed: number;
   failed: number;
+  /** Those of the failed jobs that wait behind a dead strict job of this flow. Absent if there is none. */
+  held?: number;
+  /** Absent if no job was skipped. */
+  skipped?: number;
   /** Names the older nodes that hold the step up. */
   waitsFor: string | undefined;
 }
@@ -49,6 +53,8 @@ export interface FlowJob<Result = unknown> {
   /** One that is not JSON comes as a Uint8Array. */
   result: Result | undefined;
   error: string | undefined;
+  /** Present if it has failed and was skipped, so that it does not fail its step. */
+  skipped?: true;
 }
 
 /** @internal A FlowJob as a node sends it. */
@@ -115,6 +121,12 @@ export class FlowHandle {
     return this.#change("POST", "/retry", "/problems/wrong-state", signal);
   }
 
+  /** Gives up the failed jobs of a step, or the one with an index. It returns false if there is none. */
+  async skip(step: string, { index, signal }: Abortable & { index?: number | undefined } = {}): Promise<boolean> {
+    const path = `/steps/${segment("step", step)}/skip${index === undefined ? "" : `?index=${index}`}`;
+    return await this.#change("POST", path, "/problems/wrong-state", signal);
+  }
+
   /** Cancels the jobs, and starts no more steps. It returns false if the flow has completed. */
   cancel({ signal }: Abortable = {}): Promise<boolean> {
     return this.#change("POST", "/cancel", "/problems/wrong-state", signal);
@@ -177,8 +189,8 @@ export async function* listFlows(api: Api, state?: FlowState, signal?: AbortSign
 
 /** @internal */
 export function flowJobOf<Result>(job: SentJob): FlowJob<Result> {
-  const { step, index, id, state, error } = job;
-  return { step, index, id, state, result: resultOf(job) as Result, error };
+  const { step, index, id, state, error, skipped } = job;
+  return { step, index, id, state, result: resultOf(job) as Result, error, ...(skipped && { skipped }) };
 }
 
 function send<T>(api: Api, method: string, path: string, signal: AbortSignal | undefined): Promise<T> {
@@ -203,8 +215,9 @@ function infoOf({ id, state, cancelling = false, started_at, finished_at, steps 
     cancelling,
     startedAt: new Date(started_at),
     finishedAt: finished_at ? new Date(finished_at) : undefined,
-    steps: steps.map(({ step, kind, queue, after, state, jobs, completed, failed, waits_for }) => {
-      return { step, kind, queue, after, state, jobs, completed, failed, waitsFor: waits_for || undefined };
+    steps: steps.map(({ step, kind, queue, after, state, jobs, completed, failed, held, skipped, waits_for }) => {
+      const counts = { jobs, completed, failed, ...(held && { held }), ...(skipped && { skipped }) };
+      return { step, kind, queue, after, state, ...counts, waitsFor: waits_for || undefined };
     }),
   };
 }

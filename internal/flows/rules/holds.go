@@ -50,19 +50,17 @@ func (s *Step) IsDueAt() bool {
 // Passes reports whether its jobs go before a dead job of another step.
 func (s *Step) Passes() bool { return s.When != Completed }
 
-// IsOver reports whether all jobs of a step have ended. A held job has not.
-func (p Progress) IsOver() bool { return p.Completed+p.Failed-p.Held >= p.Jobs }
-
-// GroupIsOver reports whether all jobs have ended that a dead job in the group of a step can hold.
-func (f *Flow) GroupIsOver(step int) bool {
+// OpenInGroup returns the steps that have open or held jobs in the group of a step. holds says that
+// one of them must not outlast a removed head.
+func (f *Flow) OpenInGroup(step int) (open []int, holds bool) {
 	of := &f.Plan.Steps[step]
 	for i, p := range f.Status.Steps {
 		s := &f.Plan.Steps[i]
-		if p.StartedAt != 0 && !p.IsOver() && (f.Cancelling || !s.Passes()) && s.Queue == of.Queue && s.Group() == of.Group() {
-			return false
+		if p.StartedAt != 0 && p.Completed+p.Failed-p.Held < p.Jobs && s.Queue == of.Queue && s.Group() == of.Group() {
+			open, holds = append(open, i), holds || f.Cancelling || !s.Passes()
 		}
 	}
-	return true
+	return open, holds
 }
 
 // MayPass reports whether it is the turn of a job to go before a dead head. After a request of a user

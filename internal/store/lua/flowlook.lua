@@ -2,10 +2,10 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 dead ZSET  4 completed ZSET  5 cancelled ZSET  6 results HASH  7 lines HASH
 --       8 adds HASH  9 meta HASH  10 log LIST  11 waiting ZSET  12 fifo LIST  13 gaps SET  14 delayed ZSET  15 active HASH
 --       16 groups HASH  17 timers ZSET  18 wake LIST  19 minutes HASH  20 ends STREAM
--- ARGV  1 round  2 cancel (1: the flow has the cancel mark)  then 2 per job: id flags (letters, then a space and its group
---       if it has one). 1: it failed in an earlier round; h: it was held; s: skip it; x: it can expire; a: it has a fixed due
---       time; w: its step may pass a dead head; p: it may do so now; d: all jobs of its step have ended; e: so have all jobs
---       of the flow that a head can hold in its group
+-- ARGV  1 round  2 cancel (1: the flow has the cancel mark)  then 2 per job: id flags (letters; for a job with a group
+--       then its group and the steps in that group that have not ended, as in 'we order ,1,3,'). 1: it failed in an earlier
+--       round; h: it was held; s: skip it; x: it can expire; a: it has a fixed due time; w: its step may pass a dead head;
+--       p: it may do so now; e: all jobs of the flow have ended that a head can hold in its group
 -- REPLY OK ms outcomes details stopped. One letter for each of the first jobs: M missing, O open, C completed, D dead,
 --       K cancelled, E it expires now, R removed, N completed by an older node, G its result is gone (see flowdrop), H it
 --       waits behind a dead job of its flow, X behind one that was removed. details has the result and the value of adds for
@@ -130,7 +130,7 @@ end
 local letters, firsts, seconds, missing = {}, {}, {}, {}
 for i = 3, #ARGV, 2 do
   if bytes >= most then break end
-  local flags, group = match(ARGV[i + 1], '^(%S*) ?(%S*)$')
+  local flags, group, steps = match(ARGV[i + 1], '^(%S*) ?(%S*) ?(%S*)$')
   local stop, at = group ~= '' and stop_of(group, ARGV[i]), #letters + 1
   local letter, first, second = look(ARGV[i], flags)
   if letter == 'M' and cancelling then
@@ -140,7 +140,7 @@ for i = 3, #ARGV, 2 do
   letters[at], firsts[at], seconds[at] = letter, first, second
   bytes = bytes + #(first or '') + #(second or '')
   if stop and #stop.heads > 0 then
-    stop.flags[ARGV[i]] = flags
+    stop.flags[ARGV[i]], stop.open_steps, stop.ended = flags, steps, match(flags, 'e')
     if letter == 'O' then append(stop.open, at, ARGV[i]) end
   end
 end
@@ -158,9 +158,9 @@ end
 local function drop_ended(stop)
   local heads, fates = {}, {}
   for i, id in ipairs(stop.heads) do
-    local flags = stop.flags[id] or ''
+    local _, step = flow_and_step(id)
     fates[id] = fate(id)
-    local cleared = fates[id] == 'removed' and match(flags, 'd') and (i > 1 or match(flags, 'e'))
+    local cleared = fates[id] == 'removed' and not match(stop.open_steps, ',' .. step .. ',') and (i > 1 or stop.ended)
     if fates[id] ~= 'over' and not cleared then append(heads, id) end
   end
   stop.heads = heads

@@ -32,6 +32,9 @@ class StepInfo:
     failed: int
     waits_for: str
     """Names the older nodes that hold the step up."""
+    held: int = 0
+    """Those of the failed jobs that wait behind a dead strict job of this flow."""
+    skipped: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,15 @@ class FlowHandle:
     async def aretry(self) -> bool:
         """Like `retry`, for asyncio."""
         return await in_thread(self.retry)
+
+    def skip(self, step: str, index: int | None = None) -> bool:
+        """Give up the failed jobs of a step, or one of them. Return False if there is none."""
+        query = "" if index is None else "?" + urlencode({"index": index})
+        return self._change("POST", f"/steps/{segment(step)}/skip{query}", "/problems/wrong-state")
+
+    async def askip(self, step: str, index: int | None = None) -> bool:
+        """Like `skip`, for asyncio."""
+        return await in_thread(lambda: self.skip(step, index))
 
     def cancel(self) -> bool:
         """Cancel the jobs, and start no more steps. Return False if the flow has completed."""
@@ -154,6 +166,8 @@ def _info(flow: Record) -> FlowInfo:
             completed=step["completed"],
             failed=step["failed"],
             waits_for=step["waits_for"],
+            held=step.get("held", 0),
+            skipped=step.get("skipped", 0),
         )
         for step in flow["steps"]
     ]

@@ -23,6 +23,8 @@ class FlowJob:
     result: Any = None
     """The parsed JSON, or bytes if the result is not JSON."""
     error: str = ""
+    skipped: bool = False
+    """It has failed and was skipped, so it does not fail its step."""
 
 
 def result_of(record: dict[str, Any]) -> Any:
@@ -32,7 +34,8 @@ def result_of(record: dict[str, Any]) -> Any:
 
 def flow_job(record: dict[str, Any]) -> FlowJob:
     step, index, id, state = (record[name] for name in ("step", "index", "id", "state"))
-    return FlowJob(step, index, id, state, result_of(record), record.get("error", ""))
+    error, skipped = record.get("error", ""), record.get("skipped", False)
+    return FlowJob(step, index, id, state, result_of(record), error, skipped)
 
 
 class Added:

@@ -29,7 +29,7 @@ docs/flows.md has the details.`,
   kelpie flows wait album-17
   kelpie flows jobs album-17 resize --failed
   kelpie flows retry album-17`,
-	}, newStart(), newList(), newShow(), newJobs(), newWait(), newRetry(), newCancel(), newRemove())
+	}, newStart(), newList(), newShow(), newJobs(), newWait(), newRetry(), newSkip(), newCancel(), newRemove())
 }
 
 // IDs returns the ids of the newest flows, for the completion of a shell.
@@ -105,7 +105,7 @@ func newCancel() *cobra.Command {
 		Use:   "cancel ID",
 		Short: "Cancel the jobs of a flow, and start no more steps",
 		Long: `Cancel the jobs of a flow. No further step starts, whatever its "when". The flow is cancelled
-when its jobs have ended, and cannot be retried.` + actionHelp + `that of "kelpie flows show".`,
+when its jobs have ended, and cannot be retried. Its dead jobs are removed.` + actionHelp + `that of "kelpie flows show".`,
 		Example: "  kelpie flows cancel album-17",
 	}, connect.Write, func(c call) error {
 		if err := c.act(admin.Operator.CancelFlow, ""); err != nil {
@@ -120,7 +120,7 @@ func newRemove() *cobra.Command {
 		Use:   "remove ID",
 		Short: "Delete a flow that has ended",
 		Long: `Delete a flow that has ended. Its id is free at once, and its jobs are deleted 10 minutes
-later.` + actionHelp + `{id, state}.`,
+later. Its dead jobs are removed at once, and the jobs behind them are cancelled.` + actionHelp + `{id, state}.`,
 		Example: "  kelpie flows remove album-17",
 	}, connect.Write, func(c call) error {
 		hint := "only an ended flow can be removed; " + commandFor("cancel", c.flow.ID) + " ends it"

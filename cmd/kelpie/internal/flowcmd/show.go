@@ -129,7 +129,7 @@ func newShow() *cobra.Command {
 (it waits for other steps), running, completed, failed, or skipped (its "when" is not met).
 
 The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
-jobs, completed, failed, waits_for}]}, and cancelling, warnings, inputs, adds_to and batch where they apply.
+jobs, completed, failed, waits_for}]}, and cancelling, warnings, inputs, adds_to, batch, held and skipped where they apply.
 waits_for names the nodes of an older release that hold a step back.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
 	}, connect.Read, show)
@@ -152,6 +152,7 @@ func show(c call) error {
 			break // the other steps wait for the same
 		}
 	}
+	showHeldAndSkipped(f, line)
 	_ = c.out.Print("\n")
 	l := c.out.Listing("STEP", "KIND", "QUEUE", "STATE", "JOBS", "COMPLETED", "FAILED", "AFTER")
 	for _, s := range f.Steps {
@@ -170,10 +171,10 @@ func newJobs() *cobra.Command {
 		Use:   "jobs ID STEP",
 		Short: "List the jobs of a step with their results",
 		Long: `List the jobs of a step in their order, with the start of their result or error. A job is open,
-completed or failed. It is in its queue, for "kelpie jobs show", from the start of its step.
+completed, failed or skipped. It is in its queue, for "kelpie jobs show", from the start of its step.
 
-The JSON is an array of {step, index, id, state, result or result_base64, error}. A list of any
-length is written as it is read.`,
+The JSON is an array of {step, index, id, state, result or result_base64, error, skipped}. A
+skipped job has the state failed there. A list of any length is written as it is read.`,
 		Example: "  kelpie flows jobs album-17 resize --failed\n  kelpie flows jobs album-17 resize --json | jq '.[].result'",
 		Args:    cli.ExactArgs(2, "the id of a flow or the name of its step"),
 	}, connect.Read, func(c call) error { return listJobs(c, c.args[1], onlyFailed) })
@@ -181,9 +182,16 @@ length is written as it is read.`,
 	return cmd
 }
 
-func listJobs(c call, step string, onlyFailed bool) error {
+func (c call) checkStep(step string) error {
 	if steps := cli.Map(c.flow.Steps, func(s flows.StepInfo) string { return s.Name }); !slices.Contains(steps, step) {
 		return cli.NotFoundf("its steps are "+cli.FirstOf(steps), "flow %s has no step %q", c.flow.ID, cli.Clip(step))
+	}
+	return nil
+}
+
+func listJobs(c call, step string, onlyFailed bool) error {
+	if err := c.checkStep(step); err != nil {
+		return err
 	}
 	empty := "step " + step + " has no jobs"
 	if onlyFailed {
@@ -194,7 +202,11 @@ func listJobs(c call, step string, onlyFailed bool) error {
 		page, next, err := c.flow.Jobs(c.ctx, step, onlyFailed, from)
 		for _, j := range page {
 			outcome := cmp.Or(queue.ErrorLine(j.Error), strings.TrimSpace(cli.Preview(j.Result)))
-			if err := l.Add(view.FlowJobOf(j), strconv.Itoa(j.Index), j.ID, string(j.State), cli.Shorten(outcome, 100)); err != nil {
+			state := string(j.State)
+			if j.Skipped {
+				state = "skipped"
+			}
+			if err := l.Add(view.FlowJobOf(j), strconv.Itoa(j.Index), j.ID, state, cli.Shorten(outcome, 100)); err != nil {
 				return err
 			}
 		}

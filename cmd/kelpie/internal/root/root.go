@@ -157,7 +157,7 @@ var (
 		"kelpie schedules show": scheduleNames, "kelpie schedules set": scheduleNames, "kelpie schedules remove": scheduleNames,
 		"kelpie schedules pause": scheduleNames, "kelpie schedules resume": scheduleNames, "kelpie schedules run": scheduleNames,
 		"kelpie flows show": flowcmd.IDs, "kelpie flows jobs": flowcmd.IDs, "kelpie flows wait": flowcmd.IDs,
-		"kelpie flows retry": flowcmd.IDs, "kelpie flows cancel": flowcmd.IDs, "kelpie flows remove": flowcmd.IDs,
+		"kelpie flows retry": flowcmd.IDs, "kelpie flows skip": flowcmd.IDs, "kelpie flows cancel": flowcmd.IDs, "kelpie flows remove": flowcmd.IDs,
 	}
 )
 

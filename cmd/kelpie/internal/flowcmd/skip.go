@@ -1,0 +1,65 @@
+package flowcmd
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func newSkip() *cobra.Command {
+	var index *int
+	checkIndex := func(_ *cobra.Command, args []string) error {
+		if len(args) < 3 {
+			return nil
+		}
+		n, err := strconv.Atoi(args[2])
+		if index = &n; err != nil || n < 0 {
+			return cli.Usagef("index %q: must be a whole number, 0 or more", cli.Clip(args[2]))
+		}
+		return nil
+	}
+	return onFlow(&cobra.Command{
+		Use:   "skip ID STEP [INDEX]",
+		Short: "Give up failed jobs of a flow, so that it goes on",
+		Long: `Give up the failed jobs of a step, or only the one with INDEX. They never run again, and the
+flow goes on as if they had completed. Later steps get them as failed inputs, without a result.
+Jobs that are held behind a dead strict job are not skipped: they run.` + actionHelp + `that of "kelpie flows show".`,
+		Example: "  kelpie flows jobs album-17 resize --failed\n  kelpie flows skip album-17 resize 3",
+		Args:    cobra.MatchAll(cli.ArgsBetween(2, 3, "the id of a flow or the name of its step"), checkIndex),
+	}, connect.Write, func(c call) error { return skip(c, c.args[1], index) })
+}
+
+func skip(c call, step string, index *int) error {
+	if err := c.checkStep(step); err != nil {
+		return err
+	}
+	n, err := connect.Operator(c.cmd, c.client).SkipInFlow(c.ctx, c.flow, step, index)
+	if errors.Is(err, queue.ErrWrongState) || errors.Is(err, queue.ErrNoJob) && !errors.Is(err, store.ErrNoFlow) {
+		return cli.WithHint(commandFor("jobs", c.flow.ID, step, "--failed")+" lists the failed jobs", err)
+	} else if err != nil {
+		return err
+	}
+	defer warn(c.cmd, c.client, c.flow)
+	return c.report(view.FlowOf(c.flow.Info), fmt.Sprintf("%s, with %s", stateText(c.flow.Info), cli.CountJobs(int64(n), "skipped")))
+}
+
+// showHeldAndSkipped gives line each step that has such jobs.
+func showHeldAndSkipped(f flows.Info, line func(name, value string)) {
+	for _, s := range f.Steps {
+		if s.Held > 0 {
+			line("held", fmt.Sprintf("%d of the failed jobs of %s, behind a dead job: retry the flow, or skip that job", s.Held, s.Name))
+		}
+		if s.Skipped > 0 {
+			line("skipped", fmt.Sprintf("%d of the jobs of %s", s.Skipped, s.Name))
+		}
+	}
+}
