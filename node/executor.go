@@ -23,7 +23,7 @@ type executor struct {
 	attempts attempts
 	starts   startBarrier
 	meters   map[string]*meters // by kind, as metrics call it; only the fetcher's goroutine uses it
-	pulled   pulledKinds
+	foreign  foreignKinds
 	log      zerolog.Logger
 
 	changed chan struct{} // one slot: there is a result or a free slot, or the session has another phase
@@ -32,25 +32,22 @@ type executor struct {
 	urgent  atomic.Bool     // one of them must not wait for others; written under mu
 }
 
-// start runs the handler of a claim. Redis gave out the job at its own time at.
-func (x *executor) start(c *queue.Claim, now, at time.Time) {
+// start runs the handler of a claim. Redis gave out the job at its own time at. It reports whether
+// the caller must hand the job back, and free its slot.
+func (x *executor) start(c *queue.Claim, now, at time.Time) (handBack bool) {
 	node := x.session.node
 	if !x.session.mayClaim() || !node.breakers.admit("", c) { // that has changed since the job was asked for
-		x.add(c.Released())
-		x.releaseSlot(c)
-		return
+		return true
 	}
 	if result := c.Expired(node.cfg.Name); result != nil {
 		x.add(result)
 		x.releaseSlot(c)
-		return
+		return false
 	}
 	h := node.handlers[c.Kind]
 	if h == nil && c.Broken() == nil {
-		if x.pulled.has(node.redis.data.Store(), c) {
-			x.add(c.Released())
-			x.releaseSlot(c)
-			return
+		if x.foreign.leaves(node.redis.data, c, now) {
+			return true
 		}
 		node.metrics.unserved(c)
 		node.limiter.Do("unserved in "+x.slots.queue, func() {
@@ -58,7 +55,7 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 		})
 		x.add(c.Unserved())
 		x.releaseSlot(c)
-		return
+		return false
 	}
 	node.defined[c.Kind].apply(c, &x.log)
 	a := newAttempt(node.values, c, x.metersOf(c), now)
@@ -67,6 +64,7 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) {
 	x.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Msg("started")
 	x.starts.expect()
 	x.session.workers.run(task{x, a, h})
+	return false
 }
 
 // begin adds an attempt to those that run.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -73,7 +74,7 @@ func newFetcher(s *session, slots *queueSlots) *fetcher {
 	return &fetcher{
 		session: s, queue: slots.queue, slots: slots, log: log, watchdog: loopWatchdog{born: s.born}, schedule: newSchedule(),
 		replies: make(chan *request, maxInFlight+1), resent: map[*store.Result]bool{},
-		jobs: &executor{session: s, slots: slots, log: log, starts: newStartBarrier(), meters: map[string]*meters{}, pulled: pulledKinds{}, changed: make(chan struct{}, 1)},
+		jobs: &executor{session: s, slots: slots, log: log, starts: newStartBarrier(), meters: map[string]*meters{}, changed: make(chan struct{}, 1)},
 	}
 }
 
@@ -181,7 +182,7 @@ func (f *fetcher) buildRequest() *request {
 			return r
 		}
 		r.reservation = pool.reserve(f.slots, most)
-		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, f.jobs.pulled.exclude(r.reservation.limited())
+		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, f.jobs.foreign.exclude(r.reservation.limited())
 		if r.exchange.Want > 0 {
 			r.exchange.Suspects = pool.reserveSuspects()
 		}
@@ -222,7 +223,7 @@ func (f *fetcher) poll(ctx context.Context, now time.Time, state fetchState) tim
 		return longestWait
 	}
 	r := &request{isPoll: true, reservation: reserved,
-		exchange: store.Fetch{Want: reserved.slots, Kinds: f.jobs.pulled.exclude(reserved.limited()), Suspects: pool.reserveSuspects()}}
+		exchange: store.Fetch{Want: reserved.slots, Kinds: f.jobs.foreign.exclude(reserved.limited()), Suspects: pool.reserveSuspects()}}
 	f.polling = true
 	go func() {
 		ctx, cancel := context.WithTimeout(ctx, longestWait+callTimeout)
@@ -256,7 +257,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
 	node.metrics.exchanged(len(r.exchange.Settle), len(reply.Claims))
 	if r.offer == nil && f.hasHandlers() {
-		waits := reply.Backlog > 0 && !reply.Paused && !f.jobs.pulled.hasAll(reply.Passed)
+		waits := reply.Backlog > 0 && !reply.Paused && !f.jobs.foreign.hasAll(reply.Passed)
 		node.stalls.record(f.queue, waits && !f.session.draining(), len(reply.Claims), f.schedule.answered)
 	}
 	f.recordResults(r.exchange.Settle, reply.Verdicts, reply.At)
@@ -298,9 +299,17 @@ func (f *fetcher) startJobs(r *request) {
 	pool, reply, now := f.session.node.pool, r.reply, time.Now()
 	pool.commitSuspects(r.exchange.Suspects, reply.Claims)
 	kinds := make([]string, 0, len(reply.Claims))
+	var unstarted []*queue.Claim
+	f.jobs.foreign.replied(reply)
 	for _, c := range reply.Claims {
 		kinds = append(kinds, c.Kind)
-		f.jobs.start(c, now, reply.At)
+		if f.jobs.start(c, now, reply.At) {
+			unstarted = append(unstarted, c)
+		}
+	}
+	for _, c := range slices.Backward(unstarted) { // each goes before the one that was returned last
+		f.jobs.add(store.Unstarted(c))
+		f.jobs.releaseSlot(c)
 	}
 	f.restsUntil.Store(0)
 	if f.schedule.replied(now, r.exchange.Want > 0, reply, func() int { return f.session.restingQueues(now) }) {

@@ -262,6 +262,8 @@ var (
 	throttledAge = desc("queue_oldest_throttled_seconds", "How long the oldest throttled job has waited.", "queue")
 	throttledNum = desc("queue_throttled_jobs", "Waiting jobs that their group or the rate of the queue holds back.", "queue")
 	blockedNum   = desc("queue_blocked_groups", "Groups that wait for a dead job, because their order is strict.", "queue")
+	lanesUsed    = desc("queue_lanes_used_ratio", "Estimated share of the limit of groups with jobs that the queue uses.", "queue")
+	unsortedNum  = desc("queue_unsorted_jobs", "Waiting jobs that have found no room in a lane of their group.", "queue")
 	queuePaused  = desc("queue_paused", "1 if the queue is paused.", "queue")
 	overrideNum  = desc("queue_limit_overrides", "Limits of the queue that differ from the declared ones.", "queue")
 	queueMoves   = desc("queue_moves_total", "Moves of jobs since Redis has this queue.", "queue", "move")
@@ -274,7 +276,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledAge, throttledNum, blockedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledAge, throttledNum, blockedNum, lanesUsed, unsortedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
 		ch <- d
 	}
 }
@@ -338,6 +340,8 @@ func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 	s.gauge(throttledAge, q.OldestThrottled.Seconds(), q.Name)
 	s.gauge(throttledNum, float64(q.Throttled), q.Name)
 	s.gauge(blockedNum, float64(q.BlockedGroups), q.Name)
+	s.gauge(lanesUsed, float64(q.Lanes)/float64(max(q.MaxLanes, 1)), q.Name)
+	s.gauge(unsortedNum, float64(min(q.Unsorted, q.Waiting)), q.Name)
 	s.gauge(queuePaused, boolean(q.Paused), q.Name)
 	s.gauge(overrideNum, float64(len(view.Overrides(q))), q.Name)
 	t := q.Totals

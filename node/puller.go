@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -156,24 +155,24 @@ func (p *puller) offer() (o *pull.Offer) {
 // deliver hands the claimed jobs to the polls.
 func (p *puller) deliver(o *pull.Offer, reply *store.FetchReply) {
 	node := p.session.node
-	var claims []*queue.Claim
+	var claims, refused []*queue.Claim
 	for _, c := range reply.Claims {
 		switch expired := c.Expired(node.cfg.Name); {
 		case !p.session.mayClaim():
-			p.jobs.add(c.Released())
+			refused = append(refused, c)
 		case expired != nil:
 			p.jobs.add(expired)
 		case c.Broken() != nil:
 			p.jobs.add(c.Settle(node.cfg.Name, queue.Undecodable(c.Broken())))
 		case c.IsSuspect() && !p.assignSuspect(o.Taker, c):
-			p.jobs.add(c.Released())
+			refused = append(refused, c)
 		default:
 			claims = append(claims, c)
 		}
 	}
 	left := o.Deliver(reply, claims, func(c *queue.Claim, r pull.Request) { p.lease(c, r, reply.At) })
-	for _, c := range slices.Backward(left) { // each goes before the one that was returned last
-		p.jobs.add(c.Released())
+	for _, c := range slices.Backward(append(refused, left...)) { // each goes before the one that was returned last
+		p.jobs.add(store.Unstarted(c))
 	}
 	if reply.Backlog == 0 { // the node's own handlers need not pause for these jobs any more
 		node.pool.setBacklog(p.slots, false)
@@ -247,7 +246,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request, shared func() bool) *store
 	case cause == errSettled, p.session.leaves(a):
 		return nil
 	case cause == errUndelivered:
-		return c.Released()
+		return store.Unstarted(c)
 	}
 	return c.Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))
 }
@@ -346,48 +345,4 @@ func (p *puller) awaitToken(ctx context.Context, s *store.Store) {
 		p.woken.Store(true)
 	}
 	notify(p.jobs.changed)
-}
-
-// pulledKinds remembers for a moment whether pull workers take the kinds that have no handler
-// here. The node leaves such jobs in their place. Only a fetcher's loop uses it.
-type pulledKinds map[string]pulledKind
-
-type pulledKind struct {
-	pulled bool
-	until  time.Time
-}
-
-// has reports whether pull workers of any node take the kind of a claim. If not, it marks the
-// kind as unserved.
-func (k pulledKinds) has(s *store.Store, c *queue.Claim) bool {
-	if _, known := k[c.Kind]; !known && len(k) < manyKinds {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		k[c.Kind] = pulledKind{false, time.Now().Add(time.Second)}
-		if pulled, _ := s.IsPulled(ctx, c.Queue, c.Kind); pulled {
-			k[c.Kind] = pulledKind{true, time.Now().Add(announceEvery)}
-		} else {
-			_ = s.MarkUnserved(ctx, c.Queue, c.Kind) // without the mark the job waits for its whole delay
-		}
-	}
-	return k[c.Kind].pulled
-}
-
-// hasAll reports that there are kinds, and that pull workers take all of them.
-func (k pulledKinds) hasAll(kinds []string) bool {
-	return len(kinds) > 0 && !slices.ContainsFunc(kinds, func(kind string) bool { return !k[kind].pulled })
-}
-
-// exclude adds these kinds to the limits of a request.
-func (k pulledKinds) exclude(limits map[string]int) map[string]int {
-	maps.DeleteFunc(k, func(_ string, p pulledKind) bool { return time.Now().After(p.until) })
-	for kind, p := range k {
-		if p.pulled {
-			if limits == nil {
-				limits = map[string]int{}
-			}
-			limits[kind] = 0
-		}
-	}
-	return limits
 }

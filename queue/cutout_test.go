@@ -94,29 +94,36 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 	t.Parallel()
 	const x = "exchange"
 	for name, bug := range map[string][]scriptEdit{
-		"slot not taken":                      {{x, "take_slots(claimed_ids, new_slots)", ""}},
-		"slot of a killed node kept":          {{x, "free_slots(lost)", ""}},
-		"token of a group not spent":          {{x, "spend_token(g)", ""}},
-		"token of the queue not spent":        {{x, "spend_token(queue_bucket)", ""}},
-		"record with an empty bucket deleted": {{x, " or g.full > 0", ""}},
-		"retry overtaken":                     {{x, "if waits_for_head or", "if"}},
-		"dead head skipped":                   {{x, "g.order == 's'", "false"}},
-		"head goes to the back":               {{x, "id == g.head", "false"}},
-		"other kind overtakes":                {{x, "was_ordered or score % 2 == 1", "false"}},
-		"hold ignored":                        {{x, "if g.hold > us", "if false"}},
-		"active jobs ignored for the turn":    {{x, "load < 1023 and load or 1023", "0"}},
-		"wake token for throttled jobs":       {{x, "if got.throttled", "if false"}},
-		"short path in a grouped queue":       {{x, "or grouped or", "or"}},
-		"heads stuck in the inbox":            {{x, "then fetch_heads()", "then"}},
-		"throttled jobs count as oldest":      {{"oldest", ">= lanes_start", "< 0"}},
-		"purge skips lanes":                   {{"purge", "if not body", "if not body or score >= lanes_start"}},
-		"a stale result holds":                {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then queue.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, queue.holds)"}},
+		"slot not taken":                                {{x, "take_slots(claimed_ids, new_slots)", ""}},
+		"slot of a killed node kept":                    {{x, "free_slots(lost)", ""}},
+		"token of a group not spent":                    {{x, "spend_token(g)", ""}},
+		"token of the queue not spent":                  {{x, "spend_token(queue_bucket)", ""}},
+		"record with an empty bucket deleted":           {{x, " or g.full > 0", ""}},
+		"retry overtaken":                               {{x, "if waits_for_head or", "if"}},
+		"dead head skipped":                             {{x, "g.order == 's'", "false"}},
+		"head goes to the back":                         {{x, "id == g.head", "false"}},
+		"other kind overtakes":                          {{x, "was_ordered or score % 2 == 1", "false"}},
+		"hold ignored":                                  {{x, "if g.hold > us", "if false"}},
+		"active jobs ignored for the turn":              {{x, "load < 1023 and load or 1023", "0"}},
+		"wake token for throttled jobs":                 {{x, "if got.throttled", "if false"}},
+		"short path in a grouped queue":                 {{x, "or grouped or", "or"}},
+		"token not returned":                            {{x, "return_tokens(g, -hold_ms)", ""}},
+		"whole token returned late":                     {{x, "math.max(queue.fence - fence, 0)", "0"}},
+		"no lane for jobs without a group in the inbox": {{x, "none_free and name == '-'", "false"}},
+		"first job without a lane stops the inbox":      {{x, "elseif stuck and not searching then", "elseif false then"}},
+		"used rate lost to free a lane for the inbox":   {{x, "if g.lane then give_up_lane(g) end", "if g.lane then return end"}},
+		"left jobs overtaken beside an old node":        {{x, "if member == 1 then", "if false then"}},
+		"throttled jobs count as oldest":                {{"oldest", ">= lanes_start", "< 0"}},
+		"purge skips lanes":                             {{"purge", "if not body", "if not body or score >= lanes_start"}},
+		"a stale result holds":                          {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then queue.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, queue.holds)"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			mode := modeExact
 			if strings.HasSuffix(name, "inbox") {
 				mode = modeTight
+			} else if strings.HasSuffix(name, "old node") {
+				mode = modeBeside
 			}
 			for seed := range 100 {
 				rdb := sharedRedis(t)

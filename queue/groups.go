@@ -25,7 +25,7 @@ type (
 	GroupLimit = store.GroupLimit
 
 	// GroupInfo is a group at one moment: Name, State, Waiting, Active, OldestWaiting, Until, Head,
-	// the Limit, Rate and Weight that apply, and PausedAt.
+	// the Limit, Rate and Weight that apply, PausedAt, and NoRoom.
 	GroupInfo = store.GroupInfo
 
 	// GroupState says whether a group can start a job, or what keeps it from that.

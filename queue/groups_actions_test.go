@@ -112,17 +112,18 @@ func (m *groupModel) outcome(c *Claim) *store.Result {
 	if expired := c.Expired("n"); expired != nil {
 		return expired
 	}
+	if m.unstarted[c] = m.chance(15); m.unstarted[c] {
+		return oneOf(m, c.Unserved(), store.Unstarted(c))
+	}
 	if m.chance(6) {
 		c.HoldGroup(oneOf(m, 200*time.Millisecond, 700*time.Millisecond))
 	}
 	delay := oneOf(m, time.Millisecond, 300*time.Millisecond, 2*time.Second)
-	switch oneOf(m, []byte("CCCCCCCRRSULTD")...) {
+	switch oneOf(m, []byte("CCCCCCCRRSLTD")...) {
 	case 'R':
 		return c.Settle("n", RetryIn(delay, errBroke))
 	case 'S':
 		return c.Settle("n", Snooze(delay))
-	case 'U':
-		return c.Unserved()
 	case 'L':
 		return c.Released()
 	case 'T':

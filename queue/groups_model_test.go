@@ -25,7 +25,7 @@ func TestGroupsFollowTheModel(t *testing.T) {
 	if testing.Short() {
 		seeds = 1
 	}
-	for _, mode := range []groupMode{modeExact, modeTight, modeMixed} {
+	for _, mode := range []groupMode{modeExact, modeTight, modeBeside, modeMixed} {
 		for seed := range cmp.Or(*groupSeeds, seeds) {
 			t.Run(fmt.Sprint(mode, "/", seed), func(t *testing.T) {
 				t.Parallel()
@@ -41,7 +41,12 @@ func TestGroupsFollowTheModel(t *testing.T) {
 type scriptEdit struct{ script, from, to string }
 
 var modeEdits = map[groupMode][]scriptEdit{
-	modeTight: {{"exchange", "196608", "2"}},
+	modeTight: {{"exchange", "196608", "3"}},
+	modeBeside: {
+		{"exchange", "196608", "3"},
+		{"exchange", "local pass = stored.unsorted and open_pass()", "local old = string.find(ARGV[1], '^old') local pass = not old and stored.unsorted and open_pass()"},
+		{"exchange", "  if pass then\n    if none_free", "  if old then elseif pass then\n    if none_free"},
+	},
 	modeMixed: {{"exchange", "'grouped'", "(string.find(ARGV[1], '^old') and 'unknown' or 'grouped')"}},
 }
 
@@ -71,6 +76,7 @@ type groupModel struct {
 	term      int64 // epoch of the sweeper
 	nodes     []*modelNode
 	lost      []*Claim // of killed nodes
+	unstarted map[*Claim]bool
 	logRead   int64
 	needCheck bool // Redis learns of a change only by its check, once a second
 	thinned   bool // waiting jobs were deleted since that check, so a group may only seem ready
@@ -88,7 +94,7 @@ func (m *groupModel) chance(percent int) bool { return m.random.IntN(100) < perc
 // runGroupModel returns the first rule that Redis breaks, or "".
 func runGroupModel(t testing.TB, rdb redis.UniversalClient, mode groupMode, seed int, bug ...scriptEdit) (broken string) {
 	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(modeEdits[mode], bug)))
-	m := &groupModel{space: s, groupRules: groupRules{mode: mode}, random: rand.New(rand.NewPCG(uint64(seed), uint64(mode[0])))}
+	m := &groupModel{space: s, groupRules: groupRules{mode: mode}, unstarted: map[*Claim]bool{}, random: rand.New(rand.NewPCG(uint64(seed), uint64(mode[0])))}
 	step := 0
 	defer func() {
 		r := recover()
@@ -104,6 +110,7 @@ func runGroupModel(t testing.TB, rdb redis.UniversalClient, mode groupMode, seed
 		oneOf(m, actions...)()
 	}
 	m.conserved()
+	m.checkStarts()
 	m.drain()
 	return ""
 }
@@ -121,7 +128,7 @@ func (m *groupModel) setUp() {
 	m.ok(m.c.store.Register(m.ctx, q))
 	m.ok(m.c.store.KeepLog(m.ctx, q, true))
 	m.term = m.epoch("sweeper")
-	for _, id := range []string{"old", "a", "b"} { // the first one is old only in modeMixed
+	for _, id := range []string{"old", "a", "b"} { // the first one is old only in modeMixed and modeBeside
 		m.nodes = append(m.nodes, &modelNode{Session: m.session(id)})
 	}
 	queueRate, groupRate := oneOf(m, Rate{}, Rate{}, Rate{Jobs: 10, Burst: 4}), oneOf(m, Rate{}, Rate{}, Rate{Jobs: 2, Burst: oneOf(m, 1, 3)})
@@ -181,6 +188,9 @@ func (m *groupModel) fetch(n *modelNode, x store.Fetch) *store.FetchReply {
 		if until := m.now.Add(store.HoldOf(c)); m.isCurrent(c) && until.After(m.job(c.ID).group.hold) {
 			m.job(c.ID).group.hold = until
 		}
+		if m.isCurrent(c) && m.unstarted[c] {
+			m.returnTokens(m.job(c.ID))
+		}
 	}
 	grouped, left, claims := reply.Again > 0, maps.Clone(x.Kinds), reply.Claims
 	m.follow(func(j *groupedJob, move store.LogMove) {
@@ -228,10 +238,10 @@ func kindsLeft(left map[string]int, kind string) int {
 
 func (m *groupModel) start(j *groupedJob, c *Claim, grouped bool) {
 	obey(c.ID == j.id && cmp.Or(c.Group, NoGroup) == j.group.name && c.Order == j.order, "header: %v is claimed as %+v", j, c.Info)
+	j.fence, j.counted, m.lastFence = c.Fence, grouped, c.Fence
 	if m.mode != modeMixed {
 		m.checkLimits(j, c.Expired("n") != nil)
 	}
-	j.fence, j.counted = c.Fence, grouped
 }
 
 // checkRest judges what an exchange leaves behind.
@@ -248,7 +258,11 @@ func (m *groupModel) checkRest(x store.Fetch, reply *store.FetchReply) {
 // compare reads what operators see.
 func (m *groupModel) compare() {
 	m.sortInbox() // the check counts only jobs that were sorted before
-	if m.fetch(m.nodes[1], store.Fetch{}).Again == 0 || m.mode != modeExact {
+	if m.fetch(m.nodes[1], store.Fetch{}).Again == 0 || m.mode == modeMixed || m.mode == modeBeside {
+		return
+	}
+	if m.mode == modeTight {
+		m.compareLanes()
 		return
 	}
 	info, err := m.c.Queue(m.ctx, q)
@@ -267,6 +281,29 @@ func (m *groupModel) compare() {
 	}
 	obey(info.BlockedGroups == states[GroupBlocked] && info.PausedGroups == states[GroupPaused], "counts: %+v, want %v", info, states)
 	obey(info.Throttled == int64(throttled) || m.queueBucket.every > 0, "counts: %d throttled jobs, want %d", info.Throttled, throttled)
+}
+
+// compareLanes checks that a lack of lanes holds back only the groups that have none, and that it shows.
+func (m *groupModel) compareLanes() {
+	for range 2 { // a pass may have ended, and the next one begins in another call
+		m.fetch(m.nodes[1], store.Fetch{})
+	}
+	var unsorted int64
+	for _, g := range m.groups {
+		got, err := m.c.Groups(q).Get(m.ctx, g.name)
+		m.ok(err)
+		left := int64(len(m.in(g, Waiting))) - got.Waiting
+		lane, err := m.c.store.Lane(m.ctx, q, g.name)
+		m.ok(err)
+		obey(left == 0 || g.name != NoGroup && lane == nil, "lanes: %d jobs of group %s are not sorted", left, g.name)
+		unsorted += left
+	}
+	m.needCheck = true
+	if m.fetch(m.nodes[1], store.Fetch{}).Again == time.Second {
+		info, err := m.c.Queue(m.ctx, q)
+		m.ok(err)
+		obey(info.Unsorted == unsorted && (info.NoFreeLane || unsorted == 0), "lanes: %+v, want %d unsorted jobs", info, unsorted)
+	}
 }
 
 // drain removes all settings, completes all jobs, and looks for keys that are left.
@@ -303,7 +340,7 @@ func (m *groupModel) drain() {
 	m.fetch(m.nodes[1], store.Fetch{})
 	m.wait(30 * 24 * time.Hour) // the jobs of the schedule are kept
 	m.trim(m.term)
-	for _, name := range strings.Fields("jobs waiting fifo gaps delayed active groups turns timers slots") {
+	for _, name := range strings.Fields("jobs waiting fifo gaps delayed active groups turns timers slots unsorted") {
 		obey(m.rdb.Exists(m.ctx, m.key(name)).Val() == 0, "left over: the key %s", name)
 	}
 	obey(!m.rdb.HExists(m.ctx, m.key("meta"), "grouped").Val(), "left over: the queue is still grouped")

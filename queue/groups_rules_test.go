@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,6 +19,8 @@ type groupRules struct {
 	groups []*ruledGroup // the first one is NoGroup
 	events int           // numbers the arrivals and the turns
 
+	lastFence int64
+
 	queuePaused  bool
 	queueLimit   int
 	queueBucket  tokenBucket
@@ -28,9 +31,10 @@ type groupRules struct {
 type groupMode string
 
 const (
-	modeExact groupMode = "exact" // all rules hold
-	modeTight groupMode = "tight" // with two lanes jobs wait in the inbox, so only limits and order hold
-	modeMixed groupMode = "mixed" // a node ignores groups and keys get lost: each job still runs once
+	modeExact  groupMode = "exact"  // all rules hold
+	modeTight  groupMode = "tight"  // with three lanes jobs wait in the inbox, so only limits and order hold
+	modeBeside groupMode = "beside" // the same beside a node that sorts as release 1.4 does: up to the first job without a lane
+	modeMixed  groupMode = "mixed"  // a node ignores groups and keys get lost: each job still runs once
 )
 
 type groupedJob struct {
@@ -65,6 +69,7 @@ type ruledGroup struct {
 type tokenBucket struct {
 	every, size, level time.Duration
 	filled             time.Time
+	starts             map[int64]time.Time // by fence, without the claims that were handed back unstarted
 }
 
 func newTokenBucket(r Rate) tokenBucket {
@@ -73,7 +78,7 @@ func newTokenBucket(r Rate) tokenBucket {
 	}
 	every := time.Second / time.Duration(r.Jobs)
 	size := every * time.Duration(r.Burst)
-	return tokenBucket{every, size, size, noon}
+	return tokenBucket{every, size, size, noon, map[int64]time.Time{}}
 }
 
 func (b *tokenBucket) hasToken(now time.Time) bool {
@@ -190,6 +195,34 @@ func (r *groupRules) checkLimits(j *groupedJob, expired bool) {
 	for _, b := range []*tokenBucket{&g.bucket, &r.queueBucket} {
 		if !expired {
 			obey(b.hasToken(r.at), "rate: %v starts without a token of %v", j, b.every)
+			if b.level -= b.every; b.every > 0 {
+				b.starts[j.fence] = r.at
+			}
+		}
+	}
+}
+
+// returnTokens follows a claim that is handed back unstarted. The time until the last claim is lost.
+func (r *groupRules) returnTokens(j *groupedJob) {
+	for _, b := range []*tokenBucket{&j.group.bucket, &r.queueBucket} {
+		if _, spent := b.starts[j.fence]; spent {
+			delete(b.starts, j.fence)
+			b.hasToken(r.at)
+			b.level += max(b.every-time.Duration(r.lastFence-j.fence)*time.Microsecond, 0)
+		}
+	}
+}
+
+// checkStarts judges the attempts that have really started, as if no other had been claimed.
+func (r *groupRules) checkStarts() {
+	all := []tokenBucket{r.queueBucket}
+	for _, g := range r.groups {
+		all = append(all, g.bucket)
+	}
+	for _, b := range all {
+		b.level, b.filled = b.size, noon
+		for _, fence := range slices.Sorted(maps.Keys(b.starts)) {
+			obey(b.hasToken(b.starts[fence]), "rate: the attempt with fence %d passes the rate of one in %v", fence, b.every)
 			b.level -= b.every
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // groupKeys are the keys that only a grouped queue has.
-var groupKeys = []string{"groups", "turns", "timers", "slots"}
+var groupKeys = []string{"groups", "turns", "timers", "slots", "unsorted"}
 
 // onRedis is both without miniredis, which compiles the exchange script anew for each call.
 func onRedis(t *testing.T, f func(t *testing.T, s *space)) {

@@ -334,7 +334,7 @@ func (c *Client) WaitsFor(ctx context.Context, r *Record) (Wait, error) {
 		return "", err
 	}
 	g := groups[0]
-	if g.State != GroupReady && g.State != GroupIdle || g.Head != "" && g.Head != r.ID || q.Rate.Jobs > 0 && q.Throttled > 0 {
+	if g.State != GroupReady && g.State != GroupIdle || g.NoRoom || g.Head != "" && g.Head != r.ID || q.Rate.Jobs > 0 && q.Throttled > 0 {
 		return WaitsForGroup, nil
 	}
 	return WaitsForWorker, nil

@@ -158,7 +158,7 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 				t.Fatalf("callsWithAllKeys has no call of %s", script.Name)
 			}
 			for _, name := range slices.Concat(script.Keys, script.Optional) {
-				if name != "ends" {
+				if name != "ends" && name != "unsorted" { // only a pass uses it: see TestOtherGroupsGoOnWhenALaneIsFull
 					s.broken(script.Name, name, s.key(name), call)
 				}
 			}

@@ -134,7 +134,7 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 	if err := r.pairs(ctx, "unique", idPage, r.rdb.HScan, into(held.Keys)); err != nil {
 		return held, err
 	}
-	for _, key := range []string{"groups", "turns", "timers", "slots"} {
+	for _, key := range []string{"groups", "turns", "timers", "slots", "unsorted"} {
 		n, err := r.rdb.Exists(ctx, r.space.Store().Key(r.queue, key)).Result()
 		if err != nil {
 			return held, err

@@ -166,6 +166,22 @@ groups:
           summary: '{{ $value }} groups of queue {{ $labels.queue }} run no jobs, because a job with strict order is dead.'
           description: '"kelpie groups list {{ $labels.queue }}" shows the dead job of each blocked group. Run it again with "kelpie jobs retry", or go on without it with "kelpie jobs remove".'
 
+      - alert: KelpieGroupsNearLimit
+        expr: max by (job, queue) (kelpie_queue_lanes_used_ratio) >= 0.8
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Queue {{ $labels.queue }} is at {{ $value | humanizePercentage }} of its limit of groups with jobs.
+          description: '"kelpie groups list {{ $labels.queue }}" shows what holds their jobs. Add workers, raise the limits of groups, or spread the groups over more queues.'
+
+      - alert: KelpieJobsUnsorted
+        expr: max by (job, queue) (kelpie_queue_unsorted_jobs) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} jobs of queue {{ $labels.queue }} cannot start, because there is no room for their groups.'
+          description: '"kelpie top" says whether the queue is at its limit of groups, or the lane of one group is full.'
+
       - alert: KelpieQueueFull
         expr: max by (job, queue) (increase(kelpie_queue_moves_total{move="refused"}[5m])) > 0
         for: 10m

@@ -428,6 +428,26 @@ tests:
           - {labels: 'ALERTS{alertname="KelpieGroupsBlocked",alertstate="firing",severity="warning",job="kelpie",queue="book"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 65m, exp_samples: *blocked}
 
+  - name: a queue comes near its limit of groups, and then reaches it
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_sweeper{job="kelpie",instance="a"}', values: '1x200'}
+      - {series: 'kelpie_queue_lanes_used_ratio{job="kelpie",instance="a",queue="mail"}', values: '0.85x80 1x119'}
+      - {series: 'kelpie_queue_lanes_used_ratio{job="kelpie",instance="a",queue="book"}', values: '0.5x200'}
+      - {series: 'kelpie_queue_unsorted_jobs{job="kelpie",instance="a",queue="mail"}', values: '0x80 7x119'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 24m
+        exp_samples:
+          - &near {labels: 'ALERTS{alertname="KelpieGroupsNearLimit",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 27m
+        exp_samples:
+          - *near
+          - {labels: 'ALERTS{alertname="KelpieJobsUnsorted",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
+
   - name: all handlers of a node hang
     interval: 15s
     input_series:

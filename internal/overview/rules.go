@@ -41,10 +41,10 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleBlocked, RuleStuck, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, RuleStuck, RuleFlow, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
-	RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
+	RuleLanes: "no room for groups", RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
 	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full", RuleStuck: "jobs stuck",
 }
 
@@ -67,7 +67,7 @@ func (s *Snapshot) judge(f facts) {
 			continue
 		}
 		reason := cmp.Or(broken(q), s.paused(q), s.unserved(q), s.behind(q), s.outgrows(q)) // one for the whole queue is enough
-		for _, p := range []*Problem{reason, s.dropped(q), s.full(q), blocked(q), s.pausedGroups(q)} {
+		for _, p := range []*Problem{reason, s.dropped(q), s.full(q), lanes(q), blocked(q), s.pausedGroups(q)} {
 			if p != nil {
 				p.Queue = q.Name
 				all = append(all, *p)

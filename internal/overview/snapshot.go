@@ -151,6 +151,7 @@ const (
 	RuleSchedule    Rule = "schedule"
 	RuleLimits      Rule = "limits"
 	RuleBlocked     Rule = "blocked"
+	RuleLanes       Rule = "lanes"
 	RuleStuck       Rule = "stuck"
 	RuleFlow        Rule = "flow"
 	RuleFlowLag     Rule = "flow-lag"

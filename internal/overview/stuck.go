@@ -76,6 +76,8 @@ func covers(p Problem, cause stuck.Cause) bool {
 		return p.Rule == RuleUnserved
 	case stuck.Blocked:
 		return p.Rule == RuleBlocked
+	case stuck.Lane:
+		return p.Rule == RuleLanes && p.Jobs > 0
 	case stuck.Worker:
 		return p.Rule == RuleBehind && p.Action == ActionQueue
 	}

@@ -116,6 +116,8 @@ func (s *Snapshot) whyWaiting(q *Queue) (why, advice string) {
 		return "No node serves this queue.", ""
 	case q.Limit > 0 && q.Active >= q.Limit:
 		return "The queue is at its limit of " + count(q.Limit, "active job") + ".", ""
+	case q.Unsorted > 0 && q.Unsorted+q.Throttled >= q.Waiting:
+		return "Jobs find no room in the lanes of groups.", ""
 	case s.isPulled(q.Name) && len(q.Unserved) > 0:
 		return "No node or pull worker takes the kind " + strings.Join(first(q.Unserved, 5), ", ") + ".", ""
 	case s.isPulled(q.Name):

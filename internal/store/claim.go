@@ -105,6 +105,7 @@ type Result struct {
 	hold  time.Duration // of its group, as it was when the result was sent
 
 	isFailure bool
+	unstarted bool // it returns its tokens of the rates
 }
 
 // Claim returns the attempt that ends.
@@ -124,8 +125,17 @@ func TriesAfter(s *Result) string { return s.tries }
 // a refusal is not counted as a stale attempt.
 func (s *Result) Again() { s.again = true }
 
-// Released hands the job back without spending the attempt.
+// Released hands the job back without spending the attempt. The attempt still counts for rates.
 func (c *Claim) Released() *Result { return &Result{Verb: OutcomeRelease, claim: c} }
+
+// Unstarted is Released for a claim that has reached no handler and no pull worker. It does not
+// count for rates.
+func Unstarted(c *Claim) *Result {
+	return &Result{Verb: OutcomeRelease, claim: c, unstarted: c.hasTokens()}
+}
+
+// hasTokens reports whether the claim may have spent tokens of rates.
+func (c *Claim) hasTokens() bool { return !c.expired && c.store.optionalKeys(c.Queue) > 0 }
 
 // Interrupted returns the result of a started attempt that its node gives up. cause is ErrShutdown
 // or ErrSessionLost. The job is released, unless it has only one attempt: that job must not start
@@ -141,10 +151,10 @@ func (c *Claim) Interrupted(node string, cause error) *Result {
 }
 
 // Unserved postpones a job that this node has no handler for, by 1, 2, 4 .. 60 s. It costs no
-// attempt. Store.Expedite ends the delay.
+// attempt, and does not count for rates. Store.Expedite ends the delay.
 func (c *Claim) Unserved() *Result {
 	d := min(time.Second<<min(c.tries.NoHandler, 6), maxUnservedDelay)
-	return &Result{Verb: OutcomeNoHandler, Delay: d, claim: c, tries: c.tries.unservedOnce()}
+	return &Result{Verb: OutcomeNoHandler, Delay: d, claim: c, tries: c.tries.unservedOnce(), unstarted: c.hasTokens()}
 }
 
 var errExpired = errors.New("the job expired before this attempt could start")

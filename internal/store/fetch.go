@@ -183,7 +183,7 @@ func (s *Result) optionalKeys() int {
 	switch {
 	case s.writesAdds():
 		return len(ExchangeScript.Optional)
-	case s.hold > 0:
+	case s.hold > 0 || s.unstarted:
 		return groupKeys
 	case s.hasExtra():
 		return 4
@@ -207,6 +207,8 @@ func (s *Result) args(to []any) []any {
 	}
 	if s.hold > 0 {
 		act = "!" + strconv.FormatInt(Millis(s.hold), 10) + " " + act.(string)
+	} else if s.unstarted {
+		act = "!-" + strconv.FormatInt(s.claim.Fence, 10) + " " + act.(string)
 	}
 	return append(to, &s.claim.ID, &s.claim.token, act)
 }
@@ -321,7 +323,7 @@ func (s *Session) Held(ctx context.Context, queue string) (map[string]string, er
 
 // HandBack returns a result that releases a job which this session holds
 // and does not run; id and token are from Held. The job goes to the head of its
-// priority, or of the default priority if its body cannot be read.
+// priority, or of the default priority if its body cannot be read. The job counts as not started.
 func (s *Session) HandBack(ctx context.Context, queue, id, token string) (*Result, error) {
 	body, err := s.c.Redis.HGet(ctx, s.c.Keys.Of(queue, "jobs"), id).Bytes()
 	if err != nil && !IsNil(err) {
@@ -332,7 +334,8 @@ func (s *Session) HandBack(ctx context.Context, queue, id, token string) (*Resul
 	if claim.broken != nil {
 		claim.Priority = DefaultPriority
 	}
-	return claim.Released(), nil
+	claim.expired = claim.header.Expires > 0 && time.UnixMicro(claim.Fence).After(claim.DueAt.Add(claim.header.Expires))
+	return Unstarted(claim), nil
 }
 
 // Lookup says which of these claims this session still holds.

@@ -95,6 +95,7 @@ type GroupInfo struct {
 	Rate            Rate          // the same
 	Weight          int
 	PausedAt        time.Time // zero unless it is paused
+	NoRoom          bool      // its new jobs stay unsorted: no lane is free, or its own is full
 }
 
 // groupsAtOnce is how many groups one call reads.
@@ -125,7 +126,7 @@ func (c *Store) Groups(ctx context.Context, queue string, names ...string) ([]Gr
 // parseGroup reads one group of a reply of groups.lua.
 func parseGroup(name string, one, r Reply) GroupInfo {
 	now := time.UnixMilli(r.Int(1)).UTC()
-	g := GroupInfo{Name: name, State: GroupState(one.Str(0)), Waiting: one.Int(1), Active: one.Int(2), Head: one.Str(5), Weight: 1}
+	g := GroupInfo{Name: name, State: GroupState(one.Str(0)), Waiting: one.Int(1), Active: one.Int(2), Head: one.Str(5), Weight: 1, NoRoom: one.Int(7) == 1}
 	if since := one.Int(3); since > 0 {
 		g.OldestWaiting = max(now.Sub(time.UnixMilli(since)), 0)
 	}
@@ -133,8 +134,8 @@ func parseGroup(name string, one, r Reply) GroupInfo {
 		g.Until = until
 	}
 	g.NoRetry = map[string]string{
-		"X": "it has expired", "S": "a newer job has replaced it", "D": "job " + one.Str(8) + " has its unique key",
-	}[one.Str(7)]
+		"X": "it has expired", "S": "a newer job has replaced it", "D": "job " + one.Str(9) + " has its unique key",
+	}[one.Str(8)]
 	if name != NoGroup {
 		g.Limit, g.Rate = int(r.Int(3)), DecodeRate(r.Str(4))
 	}
@@ -231,6 +232,7 @@ func (c *Store) BusiestGroup(ctx context.Context, queue string) (name string, ac
 const (
 	LanesStart = 10 << 49
 	laneSize   = 1 << 34
+	noLane     = "33554431999672320" // in the record of a group without a lane
 )
 
 // Unsorted returns how many waiting jobs of a queue no node has sorted into a group.
@@ -245,10 +247,10 @@ func (c *Store) Unsorted(ctx context.Context, queue string) (int64, error) {
 // Lane returns the span of waiting that has the sorted jobs of a group, if it has one.
 func (c *Store) Lane(ctx context.Context, queue, group string) ([]Span, error) {
 	record, err := c.Redis.HGet(ctx, c.Keys.Of(queue, "groups"), group).Result()
-	if IsNil(err) {
+	lane, _, _ := strings.Cut(record, " ")
+	if IsNil(err) || lane == noLane {
 		return nil, nil
 	}
-	lane, _, _ := strings.Cut(record, " ")
 	low := LanesStart + ParseInt(lane)*laneSize
 	return []Span{{"waiting", fmt.Sprint(low), fmt.Sprint(low + laneSize - 1)}}, err
 }

@@ -108,7 +108,7 @@ func FuzzTries(f *testing.F) {
 		if got := again.Failures()[0].Error; got != clean(s) {
 			t.Errorf("error %q came back as %q", clean(s), got)
 		}
-		c := newClaim(nil, q, "n-1", "j", 1, []byte("1 k 3 5 1\n"), s)
+		c := newClaim(&Store{}, q, "n-1", "j", 1, []byte("1 k 3 5 1\n"), s)
 		if d := c.Unserved().Delay; d < time.Second || d > time.Minute {
 			t.Errorf("unserved for %v", d)
 		}

@@ -159,6 +159,13 @@ func WholeState(s State) []Span {
 // spans of waiting, so it comes last. Its scores do not show when a job came.
 var AllLanes = Span{"waiting", fmt.Sprint(int64(LanesStart)), "+inf"}
 
+// leftUnsorted returns the span to which the first count jobs of fifo move if they find no room in a
+// lane. See rank_unsorted in lua/transitions.lua.
+func leftUnsorted(count int64) Span {
+	const first = defaultClass<<49 + 1<<48 + 1<<47
+	return Span{"waiting", fmt.Sprint(int64(first)), fmt.Sprint(first + count - 1)}
+}
+
 // Spans returns the ranges that held jobs at the time of the snapshot, as far as scores show
 // that. Each priority class of waiting has its own range; see rank in lua/prelude.lua.
 func (b Snapshot) Spans(s State) []Span {
@@ -169,7 +176,7 @@ func (b Snapshot) Spans(s State) []Span {
 			middle := class<<49 + 1<<48
 			out = append(out, Span{"waiting", fmt.Sprint(middle - b.head), fmt.Sprint(middle + b.sequence)})
 			if class == defaultClass {
-				out = append(out, Span{FIFO, "0", fmt.Sprint(b.lined)})
+				out = append(out, Span{FIFO, "0", fmt.Sprint(b.lined)}, leftUnsorted(b.lined))
 			}
 		}
 		return append(out, AllLanes)

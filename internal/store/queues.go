@@ -42,6 +42,9 @@ type QueueInfo struct {
 	OldestThrottled time.Duration // since the oldest of them was enqueued or first due
 	BlockedGroups   int64         // whose head is dead
 	PausedGroups    int64
+	Lanes, MaxLanes int64 // each group with jobs needs a lane. Lanes is an estimate of those in use
+	Unsorted        int64 // waiting jobs that have found no room in a lane
+	NoFreeLane      bool  // all lanes are in use. Otherwise the lanes of the Unsorted jobs are full
 
 	Capacity  int64  // of waiting, delayed and active jobs together; 0: none
 	DeadLimit int64  // dead jobs that it keeps; 0: the default, 100,000
@@ -180,6 +183,9 @@ func QueueInfoOf(name string, m map[string]string) QueueInfo {
 	q.readSettings(m)
 	if counts := strings.Fields(m["throttled"]); len(counts) == 3 {
 		q.Throttled, q.BlockedGroups, q.PausedGroups = ParseInt(counts[0]), ParseInt(counts[1]), ParseInt(counts[2])
+	}
+	if lanes := strings.Fields(m["lanes"]); len(lanes) == 4 && q.Grouped {
+		q.Lanes, q.MaxLanes, q.Unsorted, q.NoFreeLane = ParseInt(lanes[0]), ParseInt(lanes[1]), ParseInt(lanes[2]), lanes[3] == "lanes"
 	}
 	return q
 }

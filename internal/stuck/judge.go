@@ -46,6 +46,7 @@ const (
 	GroupPaused Cause = "group-paused"
 	Head        Cause = "head"
 	Hold        Cause = "hold"
+	Lane        Cause = "lane"
 	Sweeper     Cause = "sweeper" // only for a step of a flow
 )
 
@@ -266,6 +267,8 @@ func (s *scene) inGroup(j *job) (f finding, stopped bool) {
 		return finding{Blocked, fmt.Sprintf("job %s, the dead head of %s", g.Head, group), advice, since, After}, true
 	case g.State == queue.GroupPaused:
 		return s.pause(j, GroupPaused, g.PausedAt, group+", which is paused", resume), true
+	case g.NoRoom && g.Waiting == 0:
+		return finding{Lane, "a lane for " + group + ": its queue is at the limit of groups", view.AdviceLanes(s.Name), since, After}, true
 	case g.Head != "" && g.Head != j.id && s.heads[g.Head].state != "":
 		if f, troubled := s.behindHead(j, s.heads[g.Head], group); troubled || g.State != queue.GroupHeld && g.State != queue.GroupAtRate {
 			return f, true

@@ -52,6 +52,10 @@ func HeldBack(q queue.QueueInfo, g queue.GroupInfo, jobID string) string {
 		return fmt.Sprintf("%s is blocked: job %s is dead. Retry or remove that job.", group, g.Head)
 	case g.State == queue.GroupPaused:
 		return group + " is paused."
+	case g.NoRoom && q.NoFreeLane && g.Waiting == 0:
+		return fmt.Sprintf("%s has no lane: queue %s is at its limit of %d groups with jobs.", group, q.Name, q.MaxLanes)
+	case g.NoRoom:
+		return fmt.Sprintf("The lane of group %s is full: its new jobs wait until the earlier ones have started.", g.Name)
 	case g.Head != "" && g.Head != jobID:
 		return fmt.Sprintf("%s runs in order, and job %s has not ended yet.", group, g.Head)
 	case g.State == queue.GroupInOrder:
@@ -66,6 +70,11 @@ func HeldBack(q queue.QueueInfo, g queue.GroupInfo, jobID string) string {
 		return fmt.Sprintf("Queue %s starts its jobs at a rate of %s.", q.Name, q.Rate)
 	}
 	return ""
+}
+
+// AdviceLanes says what to do about a queue that is at its limit of groups, or near it.
+func AdviceLanes(name string) string {
+	return "add workers, raise the limits of groups, or spread the groups over more queues; to see what holds their jobs: kelpie groups list " + name
 }
 
 // ReadHeldBack reads queue and group of a job for HeldBack. It returns "" unless the job is waiting.

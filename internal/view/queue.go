@@ -69,6 +69,7 @@ type Queue struct {
 	Limits
 	Throttled         int64    `json:"throttled,omitempty" doc:"The waiting jobs that a group or the rate holds back. oldest_waiting_ms leaves them out."`
 	OldestThrottledMS int64    `json:"oldest_throttled_ms,omitempty" doc:"How long the oldest of them has waited."`
+	Unsorted          int64    `json:"unsorted,omitempty" doc:"The waiting jobs that have found no room: the queue is at its limit of groups, or the lane of their group is full."`
 	Kinds             []Kind   `json:"kinds,omitempty"`
 	Workers           []Worker `json:"workers,omitempty" doc:"Its pull workers. Lists of queues leave them out."`
 }
@@ -191,7 +192,7 @@ func QueueOf(q QueueFacts) Queue {
 		Totals:     Totals{t.Enqueued, t.Completed, t.Failed, t.Retried, t.Stalled, t.Dead, t.Cancelled, t.Stale, t.Removed, t.Expired, t.Refused},
 		LastMinute: Flow(q.LastMinute), Nodes: q.Nodes, UnservedKinds: append([]string{}, q.Unserved...),
 		Bytes: q.Bytes, Kinds: q.Kinds, Rates: RatesOf(q.QueueInfo), Limits: LimitsOf(q.QueueInfo), Throttled: q.Throttled,
-		OldestThrottledMS: q.OldestThrottled.Milliseconds(),
+		OldestThrottledMS: q.OldestThrottled.Milliseconds(), Unsorted: min(q.Unsorted, q.Waiting),
 	}
 	if !q.PausedAt.IsZero() {
 		v.PausedAt, v.PausedBy = new(Time(q.PausedAt)), q.PausedBy

@@ -74,12 +74,16 @@ else
   if new_pause == '0' then paused_at = '-' end
   local values = {changed(old_limit, new_limit), changed(old_rate, new_rate), changed(old_weight, new_weight), paused_at}
   settings = table.concat(values, ' ')
+  effective.group_rate = values[2] ~= old_rate
   if settings == '- - - -' then call('HDEL', groups, 'set ' .. name) else call('HSET', groups, 'set ' .. name, settings) end
   local before_hold, behind_hold = match(record or '', '^(%d+ %d+ %d+ %d+) %d+ (.*)$')
   if new_pause == '0' and before_hold then call('HSET', groups, name, before_hold .. ' 0 ' .. behind_hold) end
   call('ZADD', timers, '0', name)
   call('HSET', meta, 'grouped', '1')
   if entry then note(entry, 'settings', name, table.concat(values, ','), new_pause == '0' and 'R' or '-') end
+end
+if running > 0 and (effective.rate or effective.group_rate) then -- see return_tokens
+  call('HSET', meta, 'rate_fence', call('HGET', meta, 'fence') or '0')
 end
 call('PERSIST', meta) -- it expires where the queue was removed
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' O')

@@ -18,11 +18,16 @@
 --           active <name>  <its slots>[ <weight> <score in turns>]. It is in this key, so that both get lost together
 --   turns   the groups that are ready, in the order in which they start jobs
 --   timers  groups by when (µs) to judge them again, or by paused_score and blocked_score
+--   unsorted  the groups with jobs that have found no room: see exchange/groups/unsorted.lua
 --
 -- full is when the token bucket is full again. freed is when the group was last throttled, and 1
 -- while it is. turns and timers are only hints: a claim judges the group again.
+--
+-- A group with only a used rate or a hold may have no_lane as its lane. Release 1.4 obeys such a
+-- record, and sorts no job into that lane: it begins at 10^9 * 2^59, where all scores are equal.
 local lanes_start, lane_size, lane_part = 5629499534213120, 17179869184, 1073741824 -- 10 * 2^49, 2^34, 2^30
 local paused_score, blocked_score = '2251799813685248', '4503599627370496' -- 2^51, 2^52
+local no_lane = '33554431999672320'
 
 -- group_of returns the group of a body, and its order: s (strict), k (skip-dead) or nothing.
 local order_letters = {[' qs'] = 's', [' qk'] = 'k'}
@@ -113,6 +118,7 @@ local function load_groups(names, default_limit, default_rate)
     end
     local every, span = read_rate(rate)
     local lane, turn, starts, full, hold, freed, order, head = match(record or '', '^(%d+) (%d+) (%d+) (%d+) (%d+) (%d+) ?(%a?) ?(%S*)$')
+    if lane == no_lane then lane = nil end
     known_groups[name] = {
       name = name, record = record, lane = lane, low = lane and lanes_start + lane * lane_size,
       limit = limit and tonumber(limit) or 0, weight = weight or 1, paused = paused, every = every, span = span,

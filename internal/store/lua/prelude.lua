@@ -137,8 +137,9 @@ local function waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns)
     local head = call('ZRANGEBYSCORE', waiting, from, '+inf', 'WITHSCORES', 'LIMIT', 0, 1)
     if #head == 0 then break end
     if tonumber(head[2]) >= lanes_start then
-      -- A job in the inbox may be a retry that is about to be throttled. Each check sorts the inbox.
-      since = since and math.max(since, tonumber(match(call('HGET', meta, 'check') or '', '^%d+') or 0))
+      -- A job in the inbox may be a retry that is about to be throttled. Each check sorts the inbox, if there is room.
+      local checked, no_room = unpack(call('HMGET', meta, 'check', 'unsorted'))
+      if since and not no_room then since = math.max(since, tonumber(match(checked or '', '^%d+') or 0)) end
       local more = ready_since(meta, waiting, groups, turns, look)
       return since, cost + more, kind
     end

@@ -96,6 +96,15 @@ end
 -- takes those of fifo out of it.
 local function enter_lanes(list) plan_all(new_place, 'ZADD', waiting, list) end
 
+-- rank_unsorted gives a job of fifo a rank that keeps its order, and returns it. number is its stable
+-- number. The caller takes it out of fifo.
+local from_fifo = 140737488355328 -- 2^47
+local function rank_unsorted(id, number)
+  local score = rank(usual, from_fifo + number)
+  plan(new_place, 'ZADD', waiting, int(score), id)
+  return score
+end
+
 -- unblock_group has the next exchange judge the group of an ordered job that an operator ends. It
 -- says whether it does. A job that has ended may be in a queue that is no longer grouped.
 local function unblock_group(body)

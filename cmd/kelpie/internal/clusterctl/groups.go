@@ -116,7 +116,11 @@ func (f *groupFlags) list(cmd *cobra.Command, c *queue.Client, args []string) er
 		return l.End(cmd.ErrOrStderr(), "no group of queue "+name+" has waiting or active jobs, or settings (kelpie enqueue --group)")
 	}
 	err = l.End(cmd.ErrOrStderr(), "")
-	fmt.Fprintf(cmd.ErrOrStderr(), "not sorted into groups yet: %s; the nodes of queue %s do that\n", cli.CountJobs(unsorted, "waiting"), name)
+	why := "the nodes of queue " + name + " do that"
+	if q.Unsorted > 0 {
+		why = `there is no room for them, and "kelpie top" says why`
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "not sorted into groups yet: %s; %s\n", cli.CountJobs(unsorted, "waiting"), why)
 	return err
 }
 

@@ -16,6 +16,9 @@ local function open()
   if lines then call('HLEN', lines) end
   if results then call('HLEN', results) call('HLEN', progress) end
   if groups then call('HLEN', groups) call('HLEN', slots) call('ZCARD', turns) end
+  local group_fields = grouped and groups
+    and call('HMGET', meta, 'group_active', 'group_rate', 'rate', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'lanes', 'unsorted')
+  local has_unsorted = group_fields and group_fields[11] and call('SCARD', unsorted) > 0
   if adds then call('HLEN', adds) end
   local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke) > 0
   local first = later > 0 and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
@@ -23,7 +26,7 @@ local function open()
     and call('ZRANGEBYSCORE', delayed, '-inf', ms - 100, 'WITHSCORES', 'LIMIT', 0, 100) or {}
   local entry = opened(logged)
   if entry and not holder and session ~= NO_SESSION then note(entry, 'join', session) end
-  return {
+  local queue = {
     fence = tonumber(fence or 0), paused = paused, limit = limit, claimed = claimed or 0,
     fields = fields, -- of meta; the last ones are the counters
     running = running, marks = marks, -- active jobs, and those of them to be cancelled
@@ -37,8 +40,10 @@ local function open()
     settled = results and {}, -- the attempts with output that settle has ended
     last_attempts = lines and {}, -- of the kept jobs that settle has ended (id token ...)
     grouped = grouped, timed = groups and call('ZCARD', timers) > 0,
-    holds = groups and {}, -- by id: for how many ms a settled attempt holds its group
+    holds = groups and {}, -- by id: for how many ms a settled attempt holds its group, or minus its fence if it has not started
   }
+  if group_fields then queue.group_fields, queue.has_unsorted = group_fields, has_unsorted end
+  return queue
 end
 local queue = open()
 if queue.grouped and not groups then return {'MORE', int(ms)} end

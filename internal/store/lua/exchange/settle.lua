@@ -7,7 +7,7 @@ local BYTE_HOLD, BYTE_OUTPUT, BYTE_UNIQUE = 33, 43, 35 -- these parts begin with
 local UNIQUE_FIELD_SIZE = 22
 local function read_act(text)
   local hold_ms, output, unique_field
-  if groups and string.byte(text, 1) == BYTE_HOLD then hold_ms, text = match(text, '^!(%d+) (.*)$') end
+  if groups and string.byte(text, 1) == BYTE_HOLD then hold_ms, text = match(text, '^!(%S+) (.*)$') end
   if results and string.byte(text, 1) == BYTE_OUTPUT then
     local size, from = match(text, '^%+(%d+) ()')
     output, text = string.sub(text, from, from + size - 1), string.sub(text, from + size)

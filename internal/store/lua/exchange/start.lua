@@ -3,8 +3,8 @@
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
 --       15 wake LIST  16 poke LIST  17 log LIST  18 ends STREAM  optional, for results of unique jobs: 19 unique HASH
 --       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH
---       for a grouped queue, or a result with a hold: 23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH
---       for jobs of flows that have inputs or add jobs: 27 adds HASH
+--       for a grouped queue, or a result with a hold: 23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH  27 unsorted SET
+--       for jobs of flows that have inputs or add jobs: 28 adds HASH
 -- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 wanted (claims, 1,000 at most are given)  4 mode (1: bye, the last turn; w: a long poll)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 kind_limits ('<kind> <n> ...': at most n claims of that kind; '' none;
@@ -16,7 +16,7 @@
 --       Before all that, an attempt with output has '+<size> ' and so many bytes: '<flags> <enqueued ms> <total>', log lines
 --       (see appended in the prelude), a tab and the result. Flags: e announce the end, p delete the progress,
 --       a '<size> ' and so many bytes for adds stand before the result
---       Before that, an attempt that holds its group has '!<ms> '
+--       Before that, an attempt that holds its group has '!<ms> ', and one that has not started in a grouped queue '!-<fence> '
 -- REPLY OK|GONE ms verdicts (a letter for each result) claims (id body ...) paused ids-to-cancel backlog next-due
 --       passed (kinds that had no claim left, where nothing else was found for one that was wanted) fence (of the first
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit

@@ -7,6 +7,20 @@ check.at, check.slot_cursor, check.group_cursor, check.lane_cursor, check.counti
   match(stored.check or '0 0 0 0 0 0', '^(%d+) (%d+) (%d+) (%d+) (%d+) (%d+)$')
 check.due = math.abs(ms - check.at) >= 1000
 
+-- With so many lanes all scores stay below 2^53. Lane 0 is kept for the jobs without a group.
+local LANE_COUNT = 196608
+
+-- sample_lanes looks at 512 lanes that are spread over all, from an offset on. It returns about how
+-- many lanes are in use, and a free one. A counter would go wrong beside release 1.4.
+local function sample_lanes(offset)
+  local fields, used, free = {}, 0, nil
+  for i = 1, math.min(512, LANE_COUNT - 1) do fields[i] = 'lane ' .. int((offset + 383 * i) % (LANE_COUNT - 1) + 1) end
+  for i, name in ipairs(call('HMGET', groups, unpack(fields))) do
+    if name then used = used + 1 else free = free or tonumber(string.sub(fields[i], 6)) end
+  end
+  return floor(used * LANE_COUNT / #fields), free
+end
+
 -- check_all does what is due. A difference of the sizes shows at once that slots are stale.
 local function check_all()
   if not check.due and slot_count <= queue.running then return end
@@ -70,6 +84,8 @@ local function check_all()
   check_slots()
   if not check.due then return end
   check.at = int(ms)
+  check.lanes = floor(call('HLEN', groups) / 2) -- right, but for settings and groups without a lane
+  if check.lanes > LANE_COUNT / 16 then check.lanes = sample_lanes(0) end
   check_groups()
   check_lanes()
 end

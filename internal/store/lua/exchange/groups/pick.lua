@@ -1,9 +1,4 @@
 
--- The token bucket of the queue has the fields of that of a group.
-local queue_bucket = {}
-queue_bucket.every, queue_bucket.span = read_rate(stored.rate)
-queue_bucket.full = math.min(tonumber(stored.full or 0), us + queue_bucket.span)
-
 local function queue_has_token() return queue_bucket.every == 0 or token_at(queue_bucket) <= us end
 
 -- turn_score returns the place of a ready group in turns: by the class of its next job, then by

@@ -2,8 +2,8 @@
 -- The rest is for grouped queues; lanes.lua describes their data. Only the exchange applies the
 -- rules of groups. All other scripts put jobs into the inbox, as they do in a plain queue.
 local stored = {} -- fields of meta
-stored.group_active, stored.group_rate, stored.rate, stored.full, stored.freed, stored.turn, stored.lane, stored.check, stored.alarm =
-  unpack(call('HMGET', meta, 'group_active', 'group_rate', 'rate', 'full', 'freed', 'turn', 'lane', 'check', 'alarm'))
+stored.group_active, stored.group_rate, stored.rate, stored.full, stored.freed, stored.turn, stored.lane, stored.check, stored.alarm,
+  stored.lanes, stored.unsorted = unpack(queue.group_fields)
 local last_turn, last_lane = tonumber(stored.turn or 0), tonumber(stored.lane or 0)
 local unfinished = false -- sorting or checking must go on at once
 
@@ -56,8 +56,28 @@ local function still_ready(names, ended)
   return others
 end
 
+-- The token bucket of the queue has the fields of that of a group.
+local queue_bucket = {}
+queue_bucket.every, queue_bucket.span = read_rate(stored.rate)
+queue_bucket.full = math.min(tonumber(stored.full or 0), us + queue_bucket.span)
+
+-- return_tokens undoes what the claim with a fence has spent. A fence is a time (µs). A bucket may
+-- have been full without that token until the last claim, so that much of the token is lost: else
+-- more jobs could start at once than the burst allows. A claim under another rate returns nothing.
+local function return_tokens(g, fence)
+  stored.rate_fence = stored.rate_fence or tonumber(call('HGET', meta, 'rate_fence') or 0)
+  if fence <= stored.rate_fence then return end
+  for _, bucket in ipairs({g, queue_bucket}) do
+    bucket.full = math.max(bucket.full - math.max(bucket.every - math.max(queue.fence - fence, 0), 0), 0)
+  end
+  if tonumber(stored.freed or 0) > ms and token_at(queue_bucket) <= us then
+    stored.freed = ms
+    call('HSET', meta, 'freed', int(ms))
+  end
+end
+
 -- free_slots takes the slots of jobs back, if they have any. holds has the ms for which some of
--- them hold their groups.
+-- them hold their groups, and the fences of those that have not started.
 local function free_slots(list, holds)
   if #list == 0 or slot_count == 0 then return end
   local owners, found, names, ended = read_fields(slots, list), {}, {}, {}
@@ -69,9 +89,13 @@ local function free_slots(list, holds)
       ended[name] = (ended[name] or 0) + 1
       if holds and holds[list[i]] then
         touch_all({name})
-        local g, hold_ms = known_groups[name], holds[list[i]]
-        g.hold = math.max(g.hold, us + hold_ms * 1000)
-        if queue.entry then note(queue.entry, 'hold', list[i], name, int(ms + hold_ms)) end
+        local g, hold_ms = known_groups[name], tonumber(holds[list[i]])
+        if hold_ms < 0 then
+          return_tokens(g, -hold_ms)
+        else
+          g.hold = math.max(g.hold, us + hold_ms * 1000)
+          if queue.entry then note(queue.entry, 'hold', list[i], name, int(ms + hold_ms)) end
+        end
       end
     end
   end

@@ -23,29 +23,37 @@ local function inbox(count)
 end
 
 -- sort_inbox moves up to 500 jobs or 1 MiB from the inbox to their lanes. Released and reclaimed
--- jobs go to the front. It stops at a job that finds no room, so that no other overtakes it.
+-- jobs go to the front. It stops at the first job that finds no room, and begins a pass.
 -- It says whether the inbox is empty now.
 local function sort_inbox()
-  local list, before, stop, ranks = inbox(500)
-  if #list == 0 then return true end
+  local pass = stored.unsorted and open_pass()
+  local list, before, stop, ranks = (pass and pass.inbox or inbox)(500)
+  if #list == 0 and not stored.unsorted then return true end
 
-  -- give_lane gives a group without a record a lane, and a turn behind all others. It returns false
-  -- if it finds no free lane.
-  local lane_count, probes = 196608, 2000 -- all scores stay below 2^53
-  local function give_lane(g)
-    while probes > 0 do
+  -- free_lane returns a lane for a group, or nothing. searching says that the next call will find
+  -- one. Once a job has found none, later groups get none before it.
+  local probes, searching, none_free = 2000, false, pass and pass.cause == CAUSE_LANES
+  local function free_lane(name)
+    while probes > 0 and not none_free do
       probes = probes - 1
-      last_lane = (last_lane + 1) % lane_count
-      local lane = int(last_lane)
-      if call('HEXISTS', groups, 'lane ' .. lane) == 0 then
-        call('HSET', groups, 'lane ' .. lane, g.name)
-        last_turn = last_turn + 1
-        g.lane, g.low, g.turn = lane, lanes_start + last_lane * lane_size, last_turn
-        return true
-      end
+      last_lane = last_lane % (LANE_COUNT - 1) + 1
+      if call('HEXISTS', groups, 'lane ' .. int(last_lane)) == 0 then return last_lane end
     end
-    if call('HLEN', groups) < 2 * lane_count then unfinished = true end
-    return false
+    if not none_free then
+      local _, free = sample_lanes(last_lane)
+      searching, none_free, last_lane = free, not free, free and free - 1 or last_lane
+    end
+    if none_free and name == '-' and call('HEXISTS', groups, 'lane 0') == 0 then return 0 end
+  end
+
+  -- give_lane gives a group a lane, and a turn behind all others. It says whether it has found one.
+  local function give_lane(g)
+    local lane = free_lane(g.name)
+    if not lane then return false end
+    last_turn = last_turn + 1
+    g.lane, g.low, g.turn = int(lane), lanes_start + lane * lane_size, last_turn
+    call('HSET', groups, 'lane ' .. g.lane, g.name)
+    return true
   end
 
   -- find_lanes puts the lanes of groups without a head into lows, and loads only the other groups.
@@ -55,8 +63,10 @@ local function sort_inbox()
     for i = 1, #names do
       if lows[names[i]] == nil then lows[names[i]], new[#new + 1] = false, names[i] end
     end
+    if pass then pass.mark(new) end
     for i, record in ipairs(read_fields(groups, new)) do
       local lane = record and match(record, '^(%d+) [%d ]*$')
+      if lane == no_lane or pass and known_groups[new[i]] then lane = nil end
       if lane then lows[new[i]] = lanes_start + lane * lane_size else others[#others + 1] = new[i] end
     end
     load_groups(others, stored.group_active, stored.group_rate)
@@ -111,30 +121,44 @@ local function sort_inbox()
         if g and id == g.head then
           score = g.low + 2 * class_ + 1
           touch(g)
-        elseif not g or g.lane or give_lane(g) then
+        elseif not g or not g.left and (g.lane or give_lane(g)) then
           score = lane_score(name, (lows[name] or g.low) + (class_ + 1) * lane_part, front, g and not g.record)
           if score and orders[j] then score = score + 1 end
         end
-        stuck = not score
-        if stuck then break end
-        scores[length + 1] = serial_text(score)
-        scores[length + 2] = id
-        length = length + 2
+        if score then
+          scores[length + 1] = serial_text(score)
+          scores[length + 2] = id
+          length = length + 2
+        elseif pass and not searching then
+          lows[name] = false
+          pass.leave(at, name)
+        else
+          stuck = name
+          break
+        end
       end
       sorted = at
     end
     slice = math.min(slice * 4, 64)
   end
-  if not stuck and (sorted < #list or sorted == 500) then unfinished = true end
+  if sorted < #list or sorted == 500 then unfinished = true end
   touch_all(changed)
   enter_lanes(scores)
   shorten(math.min(sorted, stop) - before, closed, {})
   write_moves()
-  return sorted == #list and not unfinished
+  if pass then
+    if none_free and #pass.groups > 0 then pass.cause = CAUSE_LANES end
+    pass.close(sorted)
+  elseif stuck and not searching then
+    begin_pass(stuck, none_free and CAUSE_LANES or CAUSE_ROOM)
+  elseif stored.unsorted and sorted == #list and sorted < 500 then
+    set_unsorted(false)
+  end
+  return not (unfinished or pass)
 end
 
 -- fetch_heads takes the heads of touched groups out of an inbox that is not sorted yet. Otherwise
--- a job that waits for a free lane would keep them, and so their lanes, for ever.
+-- they would wait until a large inbox is sorted.
 local function fetch_heads()
   for _, g in ipairs(touched) do
     local place = g.head and g.running == 0 and whereabouts(g.head)

@@ -16,17 +16,32 @@ local function store_groups()
     if state == 'idle' and g.full > us then return int(g.full) end
   end
 
+  -- give_up_lane frees the lane of a group that has only a used rate or a hold, if half of all lanes
+  -- are in use. Before that it keeps it, so that release 1.4 can sort its jobs. If lanes get scarce,
+  -- the check goes on at once, and finds more such groups.
+  local unused = {}
+  local function give_up_lane(g)
+    check.lanes = check.lanes or tonumber(match(stored.lanes or '0', '^%d+'))
+    if check.lanes < LANE_COUNT / 2 then return end
+    append(unused, 'lane ' .. g.lane)
+    g.lane = nil
+    if g.counted and check.lanes >= LANE_COUNT * 0.75 then check.at, unfinished = '0', true end
+  end
+
   -- record_of returns the record of a group, or nothing if it needs none. waits says whether it has a job that waits.
   local function record_of(g, state, waits)
     if g.full <= us then g.full = 0 end
     if g.hold <= us then g.hold = 0 end
-    if not (waits or g.head or g.running > 0 or g.full > 0 or g.hold > 0) then return end
+    if not (waits or g.head or g.running > 0) then
+      if not (g.hold > 0 or g.full > 0) then return end
+      if g.lane then give_up_lane(g) end
+    end
     if state ~= 'ready' and state ~= 'idle' then
       g.freed = '1'
     elseif g.freed == '1' then
       g.freed = int(ms)
     end
-    return g.lane .. ' ' .. text_of(g.turn) .. ' ' .. text_of(g.starts) .. ' ' .. text_of(g.full) .. ' ' .. text_of(g.hold) .. ' ' .. g.freed
+    return (g.lane or no_lane) .. ' ' .. text_of(g.turn) .. ' ' .. text_of(g.starts) .. ' ' .. text_of(g.full) .. ' ' .. text_of(g.hold) .. ' ' .. g.freed
       .. (g.head and ' ' .. g.order .. ' ' .. g.head or '')
   end
 
@@ -45,7 +60,7 @@ local function store_groups()
   end
 
   local throttled_lanes = {}
-  local records, unused, places, not_ready, times, untimed, slot_counts, uncounted = {}, {}, {}, {}, {}, {}, {}, {}
+  local records, places, not_ready, times, untimed, slot_counts, uncounted = {}, {}, {}, {}, {}, {}, {}
   for i = 1, #touched do
     local g = touched[i]
     local name = g.name
@@ -60,9 +75,10 @@ local function store_groups()
     elseif g.counter then
       append(uncounted, 'active ' .. name)
     end
-    local record = g.lane and record_of(g, state, id)
-    if g.lane and not record then
-      append(unused, name, 'lane ' .. g.lane)
+    local is_stored = g.lane or g.record
+    local record = is_stored and record_of(g, state, id)
+    if is_stored and not record then
+      append(unused, name, g.lane and 'lane ' .. g.lane)
     elseif record and record ~= g.record then
       append(records, name, record)
     end
@@ -103,6 +119,7 @@ local function store_queue()
   end
 
   -- count_throttled adds the figures for operators to fields: throttled jobs, blocked and paused groups.
+  -- The field lanes is '<in use> <all> <jobs that have found no room> <cause>'.
   local function count_throttled(fields)
     if check.group_cursor == '0' then check.throttled, check.counting = check.counting, 0 end
     local rated = tonumber(stored.freed or 0) > ms - 100 -- a token that has just come counts as used
@@ -110,11 +127,13 @@ local function store_queue()
     local blocked_count = call('ZCOUNT', timers, blocked_score, blocked_score)
     local paused_count = call('ZCOUNT', timers, paused_score, paused_score)
     append(fields, 'throttled', text_of(held_back) .. ' ' .. int(blocked_count) .. ' ' .. int(paused_count))
+    local left = stored.unsorted and backlog(waiting, fifo, gaps) - call('ZCOUNT', waiting, int(lanes_start), '+inf') or 0
+    append(fields, 'lanes', table.concat({int(check.lanes), int(LANE_COUNT), int(left), match(stored.unsorted or '-', '^%S+')}, ' '))
   end
 
   if check.due and not stored.rate and queue.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
-    call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled', 'oldest_lane')
-    call('UNLINK', turns, timers, slots)
+    call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled', 'oldest_lane', 'lanes', 'unsorted', 'rate_fence')
+    call('UNLINK', turns, timers, slots, unsorted)
     return true, '1000'
   end
   local fields = {}

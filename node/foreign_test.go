@@ -1,0 +1,113 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// busyNewNode starts a node with the handler of the kind "new", and keeps its only worker busy until
+// free is called.
+func (h *testCluster) busyNewNode() (free func()) {
+	c, running, freed := h.config("new"), make(chan struct{}), make(chan struct{})
+	c.Workers, c.DrainTimeout = 1, time.Millisecond
+	first := h.enqueue("new", "")
+	h.start(c, func(n *Node) {
+		Handle(n, queue.Define[[]byte]("new"), func(ctx context.Context, j *queue.Job[[]byte]) error {
+			if j.ID == first {
+				close(running)
+			}
+			select {
+			case <-freed:
+			case <-ctx.Done():
+			}
+			return nil
+		})
+	})
+	<-running
+	eventually(h.t, patience, "it has described itself", func() bool { return handledKinds(h.nodes(), queue.DefaultQueue)["new"] })
+	return func() { close(freed) }
+}
+
+func TestANodeLeavesAJobToTheNodeWithItsHandler(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	free := h.busyNewNode()
+	if err := h.client.LimitRate(t.Context(), queue.DefaultQueue, queue.Rate{Jobs: 1, Per: time.Hour, Burst: 2}); err != nil {
+		t.Fatal(err)
+	}
+	id := h.enqueue("new", "")
+	h.do(work{})
+	old := h.startWorking(h.config("old"))
+	eventually(t, patience, "the old node has run its job, and handed the other back", func() bool {
+		return h.completed() == 1 && h.job(id).State == queue.Waiting
+	})
+	if n := old.counted(t, "kelpie_unserved_total"); n > 0 {
+		t.Errorf("it has postponed %v jobs", n)
+	}
+	free()
+	eventually(t, patience, "the job gets the second token", func() bool { return h.completed() == 3 })
+}
+
+func TestJobsOfABusyNodeHideNoOthers(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	h.busyNewNode()
+	for _, r := range h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{{Kind: "new"}}, lookAhead+20)) {
+		if r.Err != nil {
+			t.Fatal(r.Err)
+		}
+	}
+	h.do(work{})
+	h.startWorking(h.config("old"))
+	eventually(t, patience, "the job behind them completes", func() bool { return h.completed() == 1 })
+}
+
+func TestJobsOfPullWorkersKeepTheirTokensAndTheirOrderAtANode(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	if err := h.client.Store().MarkPulled(t.Context(), queue.DefaultQueue, []string{"py"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := h.client.LimitRate(t.Context(), queue.DefaultQueue, queue.Rate{Jobs: 1, Per: time.Hour, Burst: 2}); err != nil {
+		t.Fatal(err)
+	}
+	all := []string{h.enqueue("py", ""), h.enqueue("py", ""), h.enqueue("py", "")}
+	n := h.startWorking(h.config("a"))
+	eventually(t, patience, "the node has handed two jobs back", func() bool {
+		q := h.queue(queue.DefaultQueue)
+		return q.Totals.Claimed >= 2 && q.Active == 0
+	})
+	for _, want := range all[:2] {
+		if got := n.lease(t, nil)[0].ID; got != want {
+			t.Errorf("leased %s, want %s", got, want)
+		}
+	}
+}
+
+func TestOnlyABacklogBeyondTheLookAheadIsInTheWay(t *testing.T) {
+	t.Parallel()
+	passed := []string{"k"}
+	for name, tt := range map[string]struct {
+		reply store.FetchReply
+		size  int
+		left  bool
+	}{
+		"a short backlog":             {store.FetchReply{Backlog: 500, Passed: passed}, 0, true},
+		"a long one":                  {store.FetchReply{Backlog: 501, Passed: passed}, 0, false},
+		"a long one of other kinds":   {store.FetchReply{Backlog: 501}, 0, true},
+		"the node gets its own jobs":  {store.FetchReply{Backlog: 501, Passed: passed, Claims: []*store.Claim{{}}}, 0, true},
+		"in a group the look is less": {store.FetchReply{Backlog: 21, Passed: passed, Again: time.Second}, 0, false},
+		"with large jobs too":         {store.FetchReply{Backlog: 12, Passed: passed}, 100 << 10, false},
+	} {
+		f := foreignKinds{kinds: map[string]*foreignKind{"k": {handled: true, jobSize: tt.size, until: time.Now().Add(time.Hour)}}}
+		f.replied(&tt.reply)
+		if _, left := f.exclude(nil)["k"]; left != tt.left {
+			t.Errorf("%s: the kind is left to others: %v", name, left)
+		}
+	}
+}
