@@ -89,7 +89,8 @@ export class Kelpie {
   }
 
   /**
-   * Stores any number of jobs, each independently, and returns their handles in the same order.
+   * Stores any number of jobs, and returns their handles in the same order. A job that fails affects
+   * only the later jobs of its strict group, which fail too.
    * @throws EnqueueManyError with the outcome of each job
    */
   enqueueMany<Result = unknown>(

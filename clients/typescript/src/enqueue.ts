@@ -17,6 +17,7 @@ import { type Api, JobHandle, segment } from "./handle.js";
 import { byteLength, takeBatch } from "./json.js";
 import { Tries } from "./nodes.js";
 import { keepsResult, queueOf } from "./options.js";
+import { Stops } from "./stops.js";
 
 /** What the requests of one call have in common. */
 export interface Envelope {
@@ -33,6 +34,7 @@ interface Stored {
   differs?: boolean;
   error?: string;
   queue_full?: boolean;
+  stops_group?: boolean;
 }
 
 interface Entry {
@@ -43,6 +45,8 @@ interface Entry {
 
 const largestBody = 2 << 20; // a node may reset the connection for a larger one
 const batchJobs = 1000;
+/** A node refuses this job. It keeps the places of the other jobs, on which their keys depend. */
+const placeholder = '{"kind":""}';
 
 export async function enqueueOne<Result>(
   api: Api,
@@ -72,18 +76,24 @@ export async function enqueueOne<Result>(
 
 export async function enqueueAll(api: Api, requests: Iterable<JobRequest>, envelope: Envelope): Promise<JobHandle[]> {
   const entries: Entry[] = [];
+  const unencoded = new Stops();
   for (const request of requests) {
     try {
-      entries.push({ request, text: await encodeWithinLimit(request) });
+      const text = await encodeWithinLimit(request);
+      const held = unencoded.check(request);
+      entries.push(held ? { request, text, outcome: held } : { request, text });
     } catch (error) {
-      entries.push({ request, text: "", outcome: error instanceof Error ? error : new Error(String(error)) });
+      const outcome = error instanceof Error ? error : new Error(String(error));
+      entries.push({ request, text: "", outcome });
+      unencoded.fail(request, outcome);
     }
   }
+  const stops = new Stops();
   const rest = entries.filter((entry) => !entry.outcome);
   for (let n = 0; rest.length > 0; n++) {
     const batch = takeBatch(rest, batchJobs, (entry) => entry.text);
     try {
-      await enqueueBatch(api, batch, { ...envelope, key: `${envelope.key}:${n}` });
+      await enqueueBatch(api, batch, { ...envelope, key: `${envelope.key}:${n}` }, stops);
     } catch (error) {
       if (!(error instanceof KelpieError) || (n === 0 && error instanceof ApiError)) throw error;
       const failure = error instanceof OutcomeUnknown ? new OutcomeUnknown(error.message, envelope.key) : error;
@@ -97,12 +107,12 @@ export async function enqueueAll(api: Api, requests: Iterable<JobRequest>, envel
   return outcomes as JobHandle[];
 }
 
-async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope): Promise<void> {
+async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops: Stops): Promise<void> {
   const tries = new Tries();
   const call = {
     method: "POST",
     path: "/v1/jobs",
-    body: `${batch.map((entry) => entry.text).join("\n")}\n`,
+    body: `${batch.map((entry) => (stops.check(entry.request) ? placeholder : entry.text)).join("\n")}\n`,
     headers: {
       ...envelope.headers,
       "idempotency-key": envelope.key,
@@ -116,12 +126,16 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope): Promi
     // If each job has failed, the answer is one problem that names the first 20.
     if (!(error instanceof ApiError) || error.errors.length === 0) throw error;
     const faults = new Map(error.errors.map(({ location, message }) => [location, message]));
-    return batch.map((_, i): Stored => ({ id: "", error: faults.get(`line ${i + 1}`) ?? error.detail }));
+    const common = { id: "", stops_group: !(error instanceof JobExists) };
+    return batch.map((_, i): Stored => ({ ...common, error: faults.get(`line ${i + 1}`) ?? error.detail }));
   });
   for (const [i, entry] of batch.entries()) {
     const line = lines[i] as Stored;
+    const held = stops.check(entry.request);
     if (!line.error) {
       entry.outcome = handleOf(api, entry.request, line);
+    } else if (held) {
+      entry.outcome = held;
     } else if (line.queue_full) {
       entry.outcome = new QueueFull(line.error);
     } else if (tries.uncertain && entry.request.options?.id) {
@@ -132,6 +146,9 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope): Promi
       });
     } else {
       entry.outcome = new KelpieError(line.error);
+    }
+    if (entry.outcome instanceof Error && (line.stops_group || line.queue_full)) {
+      stops.fail(entry.request, entry.outcome);
     }
   }
 }

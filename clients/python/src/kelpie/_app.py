@@ -154,6 +154,7 @@ class App:
     ) -> list[JobHandle[R]]:
         """Store many jobs in few calls. If only some are stored, raise BatchError.
 
+        After a job of a strict group has failed, the later jobs of that group fail too.
         A repeat with an `idempotency_key` must have the same jobs in the same order.
         """
         jobs, backend = list(requests), self._backend

@@ -27,6 +27,7 @@ from ._errors import (
     Unavailable,
 )
 from ._request import Request, duration_text
+from ._stops import Stops
 from ._transport import MAX_BODY, Interrupt, Node, NodeFailure, Settings, Transport
 
 T = TypeVar("T")
@@ -40,6 +41,8 @@ _FLOW_ENDED = ("completed", "failed", "cancelled")
 _FLOW_RATE = 100_000  # bytes a second; a node that stores a flow more slowly counts as silent
 _BATCH_JOBS = 1000
 _BATCH_BYTES = 1_000_000  # nginx accepts 1 MiB by default
+# A node refuses this job. It keeps the places of the other jobs, on which their keys depend.
+_PLACEHOLDER = b'{"kind":""}'
 _WAIT = 10.0  # of one request; a node that hangs delays a result so long
 
 
@@ -117,9 +120,10 @@ class Client:
     ) -> list[Record | KelpieError]:
         key = key or _new_key()
         outcomes: list[Record | KelpieError] = []
+        stops = Stops()
         for batch in _batches(jobs):
             try:
-                outcomes += self._enqueue_batch(batch, key, len(outcomes))
+                outcomes += self._enqueue_batch(batch, key, len(outcomes), stops)
             except KelpieError as error:
                 if not outcomes:
                     raise
@@ -129,39 +133,50 @@ class Client:
         return outcomes
 
     def _enqueue_batch(
-        self, jobs: list[Request[Any]], key: str, offset: int
+        self, jobs: list[Request[Any]], key: str, offset: int, stops: Stops
     ) -> list[Record | KelpieError]:
         if len(jobs[0].body) >= MAX_BODY:  # such a job is alone in its batch
+            stops.fail(jobs[0], _too_large(jobs[0]))
             return [_too_large(jobs[0])]
-        body = b"".join(job.body + b"\n" for job in jobs)
+        body = b"".join((_PLACEHOLDER if stops.check(job) else job.body) + b"\n" for job in jobs)
         headers = _headers(f"{key}/{offset}" if offset else key, jobs[0])
         headers["Accept"] = headers["Content-Type"] = "application/jsonl"
         failures: list[NodeFailure] = []
 
-        def send(node: Node) -> list[Record | KelpieError]:
+        def send(node: Node) -> list[Record]:
             lines = node.send("POST", "/v1/jobs", body, self._timeout, headers=headers).lines()
             totals = lines.pop() if lines and isinstance(lines[-1], dict) else {}
             if "stored" not in totals or "error" in totals or len(lines) != len(jobs):
                 cause = totals.get("error", "the answer was cut")
                 raise NodeFailure(f"{node.address}: {cause}", applied=True)
-            return [_outcome(line) for line in lines]
+            return lines
 
         try:
-            outcomes = self._call(send, failures, key)
+            lines = self._call(send, failures, key)
+            outcomes = [_outcome(line) for line in lines]
+            gaps = [bool(line.get("stops_group") or line.get("queue_full")) for line in lines]
         except (BadInput, Conflict, TooLarge) as error:  # no job was stored
             faults = {
                 f["location"]: APIError(f["message"]) for f in error.problem.get("errors", ())
             }
             outcomes = [faults.get(f"line {n + 1}", error) for n in range(len(jobs))]
-        if _applied(failures):
-            # Nodes ignore the key for a job with an id, and a line has no type of error. A call
-            # for the job alone tells whether it exists.
-            for n, job in enumerate(jobs):
-                if job.id and isinstance(outcomes[n], APIError):
-                    try:
-                        outcomes[n] = self.enqueue(job, is_repeat=True)
-                    except (APIError, QueueFull) as error:
-                        outcomes[n] = error
+            gaps = [not isinstance(error, Conflict)] * len(jobs)
+        for n, (job, outcome) in enumerate(zip(jobs, outcomes, strict=True)):
+            if not isinstance(outcome, KelpieError):
+                continue
+            if held := stops.check(job):
+                outcomes[n] = held
+            elif _applied(failures) and job.id and isinstance(outcome, APIError):
+                # Nodes ignore the key for a job with an id, and a line has no type of error. A
+                # call for the job alone tells whether it exists.
+                try:
+                    outcomes[n] = self.enqueue(job, is_repeat=True)
+                except (APIError, QueueFull) as error:
+                    outcomes[n] = error
+                    if not isinstance(error, Conflict):
+                        stops.fail(job, error)
+            elif gaps[n]:
+                stops.fail(job, outcome)
         return outcomes
 
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
