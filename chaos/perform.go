@@ -106,6 +106,8 @@ func (r *run) work(ctx context.Context) error {
 	defer operators.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	r.problems = r.watchProblems(ctx)
+	defer r.problems()
 	if err := r.setSchedules(ctx); err != nil {
 		return err
 	}
@@ -199,7 +201,7 @@ func (r *run) waitForEnd(ctx context.Context) error {
 	if final.Losses, err = r.readLosses(ctx); err != nil {
 		return err
 	}
-	final.Waited = waited
+	final.Waited, final.Problems = waited, r.problems()
 	for _, p := range r.producers {
 		final.Settled = final.Settled && !p.Running()
 	}

@@ -48,6 +48,8 @@ type run struct {
 	fail    context.CancelCauseFunc // ends a run that cannot go on
 	serving sync.WaitGroup          // the proxies
 	closers []func() error          // run in reverse order, after all processes have ended
+
+	problems func() []string // see watchProblems
 }
 
 // open sets up everything. Nodes and producers do not run yet.

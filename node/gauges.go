@@ -251,6 +251,7 @@ const scrapeTimeout = 2 * time.Second
 type redisGauges struct {
 	n          *Node
 	deprecated bool // with oldMoves
+	stuck      stuckGauge
 }
 
 var (
@@ -276,7 +277,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, throttledAge, throttledNum, blockedNum, lanesUsed, unsortedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, stuckAge, throttledAge, throttledNum, blockedNum, lanesUsed, unsortedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
 		ch <- d
 	}
 }
@@ -304,6 +305,7 @@ func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	for _, q := range infos {
 		sample(ch).queue(q, g.deprecated)
 	}
+	g.stuck.collect(ctx, ch, g.n.redis.data, infos)
 }
 
 func (s sample) memory(ctx context.Context, data *queue.Client) {

@@ -162,7 +162,10 @@ var numbers = regexp.MustCompile(`(?i)` + strings.Join([]string{
 // ErrorLine returns the first line of an error, and the exception of a stack trace.
 func ErrorLine(text string) string {
 	line, rest, _ := strings.Cut(strings.TrimSpace(text), "\n")
-	if exception := strings.TrimSpace(store.Exception.FindString(rest)); !strings.Contains(line, exception) {
+	line = strings.TrimSpace(line)
+	exception := strings.TrimSpace(store.Exception.FindString(rest))
+	name, _, _ := strings.Cut(exception, ":")
+	if !strings.HasPrefix(line, exception[strings.LastIndex(name, ".")+1:]) { // a pull worker begins with it, without its module
 		line += " " + exception
 	}
 	return strings.TrimSpace(line)

@@ -122,3 +122,17 @@ func TestOnlyTheLargestGroupsAreListed(t *testing.T) {
 		}
 	})
 }
+
+func TestAnErrorLineNamesItsExceptionOnce(t *testing.T) {
+	const stack = "\n\nTraceback (most recent call last):\n  File \"a.py\", line 1\n"
+	for text, want := range map[string]string{
+		"RuntimeError: x" + stack + "RuntimeError: x":  "RuntimeError: x",
+		"PayError: x.y" + stack + "shop.PayError: x.y": "PayError: x.y",
+		"RuntimeError: x" + stack + "KeyError: 'a'":    "RuntimeError: x KeyError: 'a'",
+		"exit 1" + stack + "RuntimeError: x":           "exit 1 RuntimeError: x",
+	} {
+		if got := ErrorLine(text); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

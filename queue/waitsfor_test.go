@@ -8,6 +8,7 @@ import (
 
 func TestWhatAJobWaitsFor(t *testing.T) {
 	mail := []NodeInfo{{Name: "a", Queues: map[string]int{q: 1}, Kinds: []string{"k"}}}
+	failing := []NodeInfo{{Queues: map[string]int{q: 1}, Kinds: []string{"k"}, Breakers: []BreakerInfo{{Kind: "k", Queue: q, Open: true}}}}
 	for name, tt := range map[string]struct {
 		state State
 		kind  string
@@ -26,6 +27,7 @@ func TestWhatAJobWaitsFor(t *testing.T) {
 		"a queue without a node":                             {Waiting, "k", 0, 0, nil, QueueInfo{}, WaitsForNode},
 		"a kind without a handler that nobody has tried yet": {Waiting, "other", 0, 0, mail, QueueInfo{}, WaitsForHandler},
 		"a limit that is reached":                            {Waiting, "k", 0, 0, mail, QueueInfo{Limit: 2, Active: 2}, WaitsForLimit},
+		"a kind that a breaker pauses":                       {Waiting, "k", 0, 0, failing, QueueInfo{}, WaitsForBreaker},
 		"a limit that is not":                                {Waiting, "k", 0, 0, mail, QueueInfo{Limit: 2, Active: 1}, WaitsForWorker},
 	} {
 		t.Run(name, func(t *testing.T) {

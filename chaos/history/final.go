@@ -20,8 +20,9 @@ type Final struct {
 	Queues    map[string]QueueFinal `json:"queues"`
 	Sessions  []string              `json:"sessions"`
 	Condemned []string              `json:"condemned"`
-	Flows     map[string]FlowFinal  `json:"flows,omitempty"`  // by id
-	Losses    []string              `json:"losses,omitempty"` // the problems about lost data
+	Flows     map[string]FlowFinal  `json:"flows,omitempty"`    // by id
+	Losses    []string              `json:"losses,omitempty"`   // the problems about lost data
+	Problems  []string              `json:"problems,omitempty"` // that "kelpie top" has shown; only in the scenario calm
 }
 
 // QueueFinal is all that a queue holds.

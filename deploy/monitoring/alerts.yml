@@ -182,6 +182,14 @@ groups:
           summary: '{{ $value }} jobs of queue {{ $labels.queue }} cannot start, because there is no room for their groups.'
           description: '"kelpie top" says whether the queue is at its limit of groups, or the lane of one group is full.'
 
+      - alert: KelpieJobsStuck
+        expr: max by (job, queue) (kelpie_queue_stuck_seconds) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Jobs of queue {{ $labels.queue }} have not advanced for {{ $value | humanizeDuration }}.
+          description: '"kelpie top" names the oldest one, says what it waits for, such as the failing head of its group, and what helps.'
+
       - alert: KelpieQueueFull
         expr: max by (job, queue) (increase(kelpie_queue_moves_total{move="refused"}[5m])) > 0
         for: 10m

@@ -448,6 +448,19 @@ tests:
           - *near
           - {labels: 'ALERTS{alertname="KelpieJobsUnsorted",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
 
+  - name: jobs stay behind a failing head, and others are stuck for a minute
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x40'}
+      - {series: 'kelpie_queue_stuck_seconds{job="kelpie",instance="a",queue="book"}', values: '300+15x40'}
+      - {series: 'kelpie_queue_stuck_seconds{job="kelpie",instance="a",queue="mail"}', values: '900+15x4 0x35'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieJobsStuck",alertstate="firing",severity="warning",job="kelpie",queue="book"}', value: 1}
+
   - name: all handlers of a node hang
     interval: 15s
     input_series:

@@ -11,6 +11,7 @@
 //
 //	ids HASH              id -> uid
 //	all, running, completed, failed, cancelled ZSET   uids, in the order of their start
+//	failing ZSET          the same for the running flows that have a failed job
 //	due ZSET              uid -> time of its next pass or of its deletion
 //	poke LIST             wakes the sweeper
 //	queues SET            the queues of all flows

@@ -65,6 +65,8 @@ type StepInfo struct {
 	Held                    int    // those of Failed that wait behind a dead strict job of this flow
 	Skipped                 int    // jobs that a user has given up
 	WaitsFor                string // names the nodes of an older release that keep it from running; else ""
+
+	StartedAt, FinishedAt time.Time // zero until then
 }
 
 // Flow is one start of a flow. Its methods never affect a later flow with the same id.
@@ -97,6 +99,7 @@ func (r *record) info() Info {
 			When: s.When, Batch: s.Batch, State: state, Jobs: p.Jobs, Completed: p.Completed - p.Skipped, Failed: p.Failed,
 			Held: min(p.Held, p.Failed), Skipped: p.Skipped,
 		})
+		info.Steps[i].StartedAt, info.Steps[i].FinishedAt = stepTimes(p, state)
 	}
 	return info
 }
@@ -265,8 +268,9 @@ func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Repl
 
 // Totals describe all flows.
 type Totals struct {
-	Flows map[State]int64
-	Lag   time.Duration // of the most overdue pass, or how long the calls of a flow to its queues have failed
+	Flows   map[State]int64
+	Failing int64         // running flows with a failed job
+	Lag     time.Duration // of the most overdue pass, or how long the calls of a flow to its queues have failed
 }
 
 // Survey counts the flows in one round trip.
@@ -276,11 +280,12 @@ func Survey(ctx context.Context, s *store.Store) (Totals, error) {
 		counts[state] = pipe.ZCard(ctx, s.Keys.Flow("", string(state)))
 	}
 	first, now := pipe.ZRangeWithScores(ctx, s.Keys.Flow("", "due"), 0, 0), pipe.Time(ctx)
+	withFailures := pipe.ZCard(ctx, s.Keys.Flow("", "failing"))
 	failing := pipe.Get(ctx, s.Keys.Flow("", "lag"))
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return Totals{}, store.WrapError("count flows", err)
 	}
-	t := Totals{Flows: map[State]int64{}, Lag: time.Duration(store.ParseInt(failing.Val())) * time.Millisecond}
+	t := Totals{Flows: map[State]int64{}, Failing: withFailures.Val(), Lag: time.Duration(store.ParseInt(failing.Val())) * time.Millisecond}
 	for state, count := range counts {
 		t.Flows[state] = count.Val()
 	}

@@ -258,6 +258,9 @@ func (p *pass) advance(ctx context.Context) {
 		}
 	}
 	p.PlanRescan(p.now, p.scans && !p.scanGoesOn, missed)
+	for i := range p.Writes {
+		p.Status.Steps[p.Writes[i].Number.Step()].ChangedAt = p.now
+	}
 	p.Advance(p.now)
 }
 

@@ -129,6 +129,8 @@ func isJudged(p overview.Problem, s *overview.Snapshot) bool {
 		return false
 	case p.Rule == overview.RuleFlow || p.Rule == overview.RuleFlowLag:
 		return !s.Flows.Unread
+	case p.Rule == overview.RuleFlowStuck:
+		return !s.Flows.Unread && (s.Flows.Searched || !s.Flows.Used) && (q == nil || !q.CountingStuck)
 	case q != nil:
 		return !q.Counting && !q.Broken && !q.CountingGroups && !(p.Rule == overview.RuleStuck && q.CountingStuck) &&
 			!(p.Rule == overview.RuleDead && q.CountingDead)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/flows"
@@ -23,7 +24,11 @@ type Flows struct {
 	Unread bool                  // the other fields are missing or old, for example because their master is away
 	Counts map[flows.State]int64 // nil for a viewer of some queues
 	lag    time.Duration
-	failed []failedFlow // newest first
+	failed []failedFlow    // newest first, but those that still run before the others
+	runs   map[string]bool // which of them still run
+
+	Searched bool        // the first search for stuck flows has ended
+	stuck    []stuckFlow // oldest first
 }
 
 // failedFlow is a flow with the first of its steps that has a failed job.
@@ -49,7 +54,10 @@ func (r *reader) readFlows(ctx context.Context) (bool, error) {
 	totals, err := flows.Survey(ctx, r.store)
 	if err == nil {
 		known.Counts, known.lag = totals.Flows, totals.Lag
-		version := []any{totals.Flows[flows.Failed], first(r.known.Acts, 1)}
+		version := []any{totals.Flows[flows.Failed], first(r.known.Acts, 1), totals.Failing}
+		if totals.Failing > 0 { // more of their jobs can fail
+			version = append(version, r.known.At.Truncate(searchPeriod))
+		}
 		err = r.readPart("failed flows", version, func() error { return r.readFailedFlows(ctx) })
 	}
 	if known.Unread = err != nil; errors.Is(err, queue.ErrFormat) { // a damaged flow must not hide the queues
@@ -63,8 +71,13 @@ func (r *reader) readFailedFlows(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.known.Flows.failed = nil
-	for _, f := range all {
+	failing, err := flows.Failing(ctx, r.client, judgedFlows)
+	if err != nil {
+		return err
+	}
+	r.known.Flows.failed, r.known.Flows.runs = nil, map[string]bool{}
+	for _, f := range append(filter(failing, func(f *flows.Flow) bool { return !f.Cancelling }), all...) {
+		r.known.Flows.runs[f.ID] = f.State == flows.Running
 		if i := slices.IndexFunc(f.Steps, func(s flows.StepInfo) bool { return s.Failed > 0 }); i >= 0 {
 			r.known.Flows.failed = append(r.known.Flows.failed, failedFlow{f.ID, f.Queues(), f.Steps[i]})
 		}
@@ -88,7 +101,7 @@ func (f Flows) problems() (all []Problem) {
 			all = append(all, p)
 		}
 	}
-	return all
+	return append(all, f.stuckProblems()...)
 }
 
 // describe sets the texts of a problem of RuleFlow, and reports whether f has such a flow.
@@ -105,7 +118,7 @@ func (f Flows) describe(p *Problem) bool {
 	p.Flow, p.Jobs, p.Detail = id, 0, jobs
 	if len(same) > 1 {
 		subject, p.Flow, p.Detail = count(int64(len(same)), "flow"), "", "The newest is "+id+"."
-		if len(f.failed) == judgedFlows {
+		if len(f.failed) >= judgedFlows {
 			subject = "At least " + subject
 		}
 	}
@@ -114,19 +127,27 @@ func (f Flows) describe(p *Problem) bool {
 	}
 	p.Title = fmt.Sprintf("%s failed at step %s in %s.", subject, step.Name, step.Queue)
 	p.Advice = fmt.Sprintf("kelpie flows jobs %s %s --failed; then retry or remove the flow", view.ShellQuote(id), step.Name)
+	if f.runs[id] { // it is not among the failed flows, and cannot be removed
+		p.Flow, p.Detail = id, p.Detail+" That flow still runs."
+		p.Advice = strings.Replace(p.Advice, "remove the flow", "cancel the flow", 1)
+	}
 	return true
 }
+
+// StillRuns reports whether a problem is about a flow that has a failed job, but has not ended.
+func (f Flows) StillRuns(p Problem) bool { return p.Rule == RuleFlow && f.runs[p.Flow] }
 
 // visibleTo leaves out the flows that v may not see, and the counts, which include them.
 func (f Flows) visibleTo(v Viewer) Flows {
 	f.Counts, f.failed = nil, filter(f.failed, func(failed failedFlow) bool { return MayUseFlow(v, failed.queues) })
+	f.stuck = filter(f.stuck, func(one stuckFlow) bool { return MayUseFlow(v, one.queues) })
 	return f
 }
 
 // redescribe returns the problems as they are with only the flows of f.
 func (f Flows) redescribe(problems []Problem) (kept []Problem) {
 	for _, p := range problems {
-		if p.Rule != RuleFlow || f.describe(&p) {
+		if (p.Rule != RuleFlow || f.describe(&p)) && (p.Rule != RuleFlowStuck || f.describeStuck(&p)) {
 			kept = append(kept, p)
 		}
 	}

@@ -28,6 +28,7 @@ type reader struct {
 	away          int         // queues whose master is away
 	schedulesAway []string    // queues whose schedules are missing
 	checker       scheduler.Checker
+	flowSearch    flowSearch
 	info          map[string]string
 
 	polledAt, serverDue, mastersDue, historyDue, schedulesDue, flowsDue time.Time
@@ -67,7 +68,8 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 // tasks are the background work. Each does one short step, and reports whether there was one.
 var tasks = []func(*reader, context.Context) (bool, error){
 	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
-	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows, (*reader).readServer,
+	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows,
+	(*reader).readStuckFlows, (*reader).readServer,
 }
 
 // work runs the tasks in turn, until none has work or more returns false.

@@ -154,6 +154,7 @@ const (
 	RuleLanes       Rule = "lanes"
 	RuleStuck       Rule = "stuck"
 	RuleFlow        Rule = "flow"
+	RuleFlowStuck   Rule = "flow-stuck"
 	RuleFlowLag     Rule = "flow-lag"
 	RuleDropped     Rule = "dropped"
 	RuleDead        Rule = "dead"
@@ -181,7 +182,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE:KIND or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE:KIND or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""

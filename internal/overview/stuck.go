@@ -41,6 +41,9 @@ func (r *reader) readStuck(ctx context.Context) (bool, error) {
 
 // searchAgain has the stuck jobs checked at once, since an operator has acted.
 func (r *reader) searchAgain() {
+	if r.known.Flows.stuck != nil {
+		r.flowSearch.at = time.Time{}
+	}
 	for _, q := range r.queues {
 		if q.stuck != nil {
 			q.searchedAt = time.Time{}

@@ -99,7 +99,7 @@ func (s *scene) judge(j *job) Wait {
 	case queue.Waiting:
 		f = s.waiting(j)
 	default:
-		return Wait{Job: j.id}
+		return Wait{Job: j.id, Since: j.at, Age: s.since(j.at)}
 	}
 	w := Wait{Job: j.id, Kind: j.Kind, Group: j.group(), Cause: f.cause, For: f.what, Advice: f.advice, Since: f.since, Age: max(s.since(f.since), 0)}
 	w.Stuck = f.after > 0 && w.Age >= f.after
@@ -148,6 +148,9 @@ func (s *scene) delayed(j *job) finding {
 		return finding{Suspect, "a place among suspects, after two crashes", "add a node; to give the job up: " + s.command("cancel", j.id), j.advanced(), After}
 	case j.tries.Spent > 0:
 		return finding{cause: Time, what: fmt.Sprint("its next attempt at ", view.Time(j.at)), since: j.advanced(), advice: s.runNow(j.id)}
+	}
+	if s.served.Queue(s.Name) && !s.served.Kind(s.Name, j.Kind) {
+		return finding{cause: Time, what: "its due time, and " + s.noHandler(j).what, since: millis(j.Enqueued)}
 	}
 	return finding{cause: Time, what: "its due time", since: millis(j.Enqueued)}
 }

@@ -46,7 +46,7 @@ type job struct {
 	id    string
 	state queue.State // "" unless it is waiting, delayed or active
 	tries store.AttemptHistory
-	at    time.Time // when a delayed job is due, or an active one has started
+	at    time.Time // when a delayed job is due, an active one has started, or another one has ended
 	node  string    // of an active job
 	freed time.Time // when its group was last throttled
 }
@@ -159,7 +159,7 @@ func (s *scene) judgeAll(ctx context.Context, st *store.Store, served queue.Serv
 }
 
 // Explain says what some jobs of a queue wait for, in their order. The Cause is "" for one that
-// has ended or does not exist.
+// does not exist, or has ended at Since.
 func Explain(ctx context.Context, st *store.Store, served queue.Served, name string, ids ...string) ([]Wait, error) {
 	s, jobs, _, err := look(ctx, st, name, cursors{}, ids)
 	if err != nil {

@@ -14,12 +14,23 @@ local bytes = 0
 -- describe returns a job for the reply, and its header. It keeps the text of only the last error.
 local function describe(id)
   local place, score = whereabouts(id)
-  if not place then return {id, ''}, '' end
+  if not place then
+    local body, ended = call('HGET', jobs, id) or '', 0
+    bytes = bytes + #body
+    for _, key in ipairs({dead, completed, cancelled}) do
+      score = call('ZSCORE', key, id)
+      ended = score and ended_at(key, tonumber(score), body) or ended
+    end
+    return {id, '', int(math.max(ended, 0))}, ''
+  end
   local body, record = call('HGET', jobs, id), call('HGET', tries, id) or ''
   bytes = bytes + #body + #record
   local header, newest, older = match(body, '^[^\n]*'), match(record, '^([^\n]*\n?[^\n]*)(.*)$')
   older = string.gsub(older, ' "[^\n]*', ' ""')
-  local freed = match(call('HGET', groups, (group_of(body))) or '', '^%d+ %d+ %d+ %d+ %d+ (%d+)')
+  local name = group_of(body)
+  local freed = match(call('HGET', groups, name) or '', '^%d+ %d+ %d+ %d+ %d+ (%d+)')
+  local timer = freed == '1' and tonumber(call('ZSCORE', timers, name) or 0) -- no node has judged the group since then
+  if timer and timer <= us then freed = int(floor(timer / 1000)) end
   local at = place == active and call('HGET', active, id) or int(floor(score or 0))
   return {id, places[place], at, string.sub(header, 1, 1300), newest .. older, freed or ''}, header
 end

@@ -35,12 +35,17 @@ type FlowStep struct {
 	Held      int         `json:"held,omitempty" doc:"Those of the failed jobs that wait behind a dead strict job of this flow."`
 	Skipped   int         `json:"skipped,omitempty" doc:"Jobs that were skipped. They count neither as completed nor as failed."`
 	WaitsFor  string      `json:"waits_for" doc:"Names the nodes of an older release that keep it from running. Otherwise empty."`
+
+	StartedAt  Time  `json:"started_at,omitzero"`
+	FinishedAt Time  `json:"finished_at,omitzero"`
+	Wait       *Wait `json:"wait,omitempty" doc:"What the oldest open job of a running step waits for. Only in the answer to a GET of one flow, with the role read."`
 }
 
 // FlowOf returns the JSON of a flow.
 func FlowOf(f flows.Info) FlowInfo {
 	return FlowInfo{f.ID, f.State, f.Cancelling, Time(f.StartedAt), Time(f.FinishedAt), Map(f.Steps, func(s flows.StepInfo) FlowStep {
-		return FlowStep{s.Name, s.Kind, s.Queue, append([]string{}, s.After...), s.Inputs, s.AddsTo, s.When, s.Batch, s.State, s.Jobs, s.Completed, s.Failed, s.Held, s.Skipped, s.WaitsFor}
+		return FlowStep{s.Name, s.Kind, s.Queue, append([]string{}, s.After...), s.Inputs, s.AddsTo, s.When, s.Batch, s.State, s.Jobs, s.Completed, s.Failed, s.Held, s.Skipped, s.WaitsFor,
+			Time(s.StartedAt), Time(s.FinishedAt), nil}
 	}), f.Warnings}
 }
 

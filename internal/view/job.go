@@ -98,8 +98,9 @@ func failuresOf(r queue.Record) []Failure {
 // Job is a complete job.
 type Job struct {
 	JobHead
-	WaitsFor      queue.Wait      `json:"waits_for" doc:"What a waiting or delayed job waits for: time, handler, node, resume, limit, group, suspect or worker."`
+	WaitsFor      queue.Wait      `json:"waits_for" doc:"What a waiting or delayed job waits for: time, handler, node, resume, limit, group, breaker, suspect or worker."`
 	HeldBack      string          `json:"held_back,omitempty" doc:"Says for people how its group or the rate of its queue holds a waiting job back."`
+	Wait          *Wait           `json:"wait,omitempty" doc:"What a job waits for and since when, unless it has ended or runs within its timeout."`
 	ErrorCount    int             `json:"error_count"`
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON. Only with the role payload."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"Any other payload."`

@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 )
 
@@ -109,10 +110,14 @@ func getFlow(c *call) error {
 	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 {
 		err = c.await(wait, f.Wait, func() error { return f.Refresh(c.ctx) })
 	}
+	var waits map[string]stuck.Wait
+	if err == nil && c.caller.Has(access.Read) { // they can quote the error of another job
+		waits, err = stuck.OfFlow(c.ctx, c.client, f)
+	}
 	if err != nil {
 		return err
 	}
-	return c.reply(http.StatusOK, view.FlowOf(f.Info))
+	return c.reply(http.StatusOK, stuck.FlowView(f.Info, waits))
 }
 
 func listFlowJobs(c *call) error {

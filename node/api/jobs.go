@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -142,6 +143,11 @@ func getJob(c *call) error {
 	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
 		return err
 	}
+	wait, err := stuck.OfJob(c.ctx, c.client, r)
+	if err != nil {
+		return err
+	}
+	job.Wait = wait.View()
 	if job.Session = c.session(job.Session); !c.caller.Has(access.Payload) || r.Forgotten {
 		job.Payload, job.PayloadBase64 = nil, nil
 	}

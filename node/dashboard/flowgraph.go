@@ -39,6 +39,9 @@ type stepBox struct {
 	column, last int // last is the column of the last step that waits for it
 	followers    int // steps that wait for it
 	exit         int // y of its line at the end of the column that was placed last
+
+	Edges string // SVG path: the lines to it and from it
+	trail string // the part of its line that passes through the columns placed so far
 }
 
 // Label is the name, without its middle if it is long.
@@ -93,7 +96,7 @@ func graphOf(steps []flows.StepInfo) (g graph) {
 			if s.passes {
 				exits[i] = max(s.top, free)
 				free = exits[i] + rowGap
-				d.pass(x, s.box.exit, exits[i])
+				d.pass(s.box, x, exits[i])
 				continue
 			}
 			s.box.X, s.box.Y = x, max(s.top-lineOffset, free)
@@ -140,7 +143,8 @@ type drawing struct {
 
 const (
 	arrowLength = 7
-	hubLines    = 6 // from so many, the lines of a box share a trunk; as curves they would fill the gap
+	edgeBytes   = 4 << 10 // of Edges, from which it gets only the ends of long lines
+	hubLines    = 6       // from so many, the lines of a box share a trunk; as curves they would fill the gap
 )
 
 // curve crosses the gap before the column at x.
@@ -158,10 +162,13 @@ func (d *drawing) branch(path *strings.Builder, hub *stepBox, x, from, to int) {
 	fmt.Fprintf(path, "M%d %dH%dq6 0 6 %dV%dq0 %d 6 %dH%d", x-columnGap, from, trunk-6, r, to-r, r, r, x-arrowLength)
 }
 
-// pass leads a line through the column at x, so that it crosses no box.
-func (d *drawing) pass(x, from, to int) {
-	curve(&d.lines, x, from, to)
+// pass leads the line of a box through the column at x, so that it crosses no box.
+func (d *drawing) pass(b *stepBox, x, to int) {
+	start := d.lines.Len()
+	curve(&d.lines, x, b.exit, to)
 	fmt.Fprintf(&d.lines, "H%d", x+boxWidth)
+	part := d.lines.String()[start:]
+	b.trail, b.Edges = b.trail+part, b.Edges+part
 }
 
 // connect draws the lines that end at a box.
@@ -171,6 +178,7 @@ func (d *drawing) connect(b *stepBox, byName map[string]*stepBox) {
 		if slices.Contains(from.AddsTo, b.Name) {
 			path = &d.dashed
 		}
+		start := path.Len()
 		switch {
 		case from.followers >= hubLines:
 			d.branch(path, from, b.X, from.exit, b.Y+lineOffset)
@@ -178,6 +186,10 @@ func (d *drawing) connect(b *stepBox, byName map[string]*stepBox) {
 			d.branch(path, b, b.X, from.exit, b.Y+lineOffset)
 		default:
 			curve(path, b.X, from.exit, b.Y+lineOffset)
+		}
+		part := path.String()[start:]
+		if from.Edges, b.Edges = from.Edges+part, b.Edges+part; len(b.Edges) < edgeBytes {
+			b.Edges += from.trail
 		}
 	}
 	if len(b.After) > 0 {

@@ -39,3 +39,12 @@ func TestNothingInAGraphCoversABox(t *testing.T) {
 		}
 	}
 }
+
+func TestAStepMarksOnlyItsOwnLines(t *testing.T) {
+	g := graphOf([]flows.StepInfo{{Name: "a"}, {Name: "b", After: []string{"a"}}, {Name: "c", After: []string{"a", "b"}}, {Name: "alone"}})
+	for i, want := range []int{3, 2, 3, 0} { // the line from a to c has two parts
+		if b := g.Boxes[i]; strings.Count(b.Edges, "M") != want {
+			t.Errorf("step %s has the lines %q, want %d", b.Name, b.Edges, want)
+		}
+	}
+}

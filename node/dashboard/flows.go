@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -121,7 +123,9 @@ func flowsPage(r *request) (err error) {
 	for _, f := range where(l.flows, r.mayUseFlow) {
 		rows = append(rows, summaryOf(f))
 	}
-	problems := where(r.snapshot().Problems, func(p overview.Problem) bool { return p.Rule == overview.RuleFlowLag })
+	problems := where(r.snapshot().Problems, func(p overview.Problem) bool {
+		return p.Rule == overview.RuleFlowLag || p.Rule == overview.RuleFlowStuck || r.snapshot().Flows.StillRuns(p)
+	})
 	return r.render("flows", "Flows", struct {
 		Rows     []flowSummary
 		Next     string
@@ -181,6 +185,32 @@ func readStepJobs(ctx context.Context, f *flows.Flow, step flows.StepInfo, onlyF
 	return stepJobs{Flow: f.ID, Step: step, Jobs: jobs, Next: next}, err
 }
 
+// stepProgress says for how long the steps of a flow have run, and what they wait for.
+type stepProgress struct {
+	Waits map[string]stuck.Wait
+	now   time.Time
+}
+
+func (r *request) progressOf(f *flows.Flow) (p stepProgress, err error) {
+	if p.now = r.redisTime(); f.State == flows.Running {
+		p.Waits, err = overview.Cached(r.ctx, r.monitor, flowURL(f.ID)+" waits", func(ctx context.Context, c *queue.Client) (map[string]stuck.Wait, error) {
+			return stuck.OfFlow(ctx, c, f)
+		})
+	}
+	return p, err
+}
+
+// Took returns the duration of a step, or "" if it is not known.
+func (p stepProgress) Took(s flows.StepInfo) string {
+	switch {
+	case s.State == flows.Running:
+		return duration(max(p.now.Sub(s.StartedAt), 0))
+	case s.FinishedAt.IsZero():
+		return ""
+	}
+	return duration(s.FinishedAt.Sub(s.StartedAt))
+}
+
 func flowPage(r *request, f *flows.Flow) (err error) {
 	sum, steps := summaryOf(f), where(f.Steps, func(s flows.StepInfo) bool { return s.Failed > 0 })
 	var failed []stepJobs
@@ -198,12 +228,17 @@ func flowPage(r *request, f *flows.Flow) (err error) {
 	if err != nil {
 		return err
 	}
+	progress, err := r.progressOf(f)
+	if err != nil {
+		return err
+	}
 	return r.render("flow", f.ID, struct {
 		flowSummary
+		stepProgress
 		Graph      graph
 		FailedJobs []stepJobs
 		MoreSteps  int
-	}{sum, graphOf(f.Steps), failed, len(steps) - len(failed)})
+	}{sum, progress, graphOf(f.Steps), failed, len(steps) - len(failed)})
 }
 
 func stepPage(r *request, f *flows.Flow) error {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -140,4 +141,31 @@ func TestFailedFlowsAreListedFirst(t *testing.T) {
 	}
 	c.get("/flows?state=cancelled").want(200, "There are no cancelled flows.")
 	c.as("mail").get("/flows").want(200, "slow-50").without(`id="flow/bad"`, "Running 51")
+}
+
+func TestAFlowSaysWhatItsStepsWaitFor(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	check(t, cmp.Or(c.jobs.CreateQueue(t.Context(), "mail"), c.jobs.Pause(t.Context(), "mail")))
+	c.startFlow("f", flowStep{"scan", "", "echo", "", 1}, flowStep{"publish", "mail", "echo", "", 1})
+	p := c.until("/flows/f", "It waits for its queue, which is paused.", " so far", `class="line own" d="M`)
+	if !regexp.MustCompile(`completed</tspan> · \d`).MatchString(p.body) {
+		t.Error("the box of a completed step has no duration")
+	}
+	c.until(p.target("/queues/mail/jobs/"), "Waiting since", "It waits for its queue, which is paused.")
+	c.until("/v1/flows/f", `"wait":{"job":"flow:`, `"for":"its queue, which is paused"`, `"finished_at":"2`)
+	c.as("enqueue").get("/v1/flows/f").want(200).without("paused")
+}
+
+func TestTheGaugeOfStuckJobs(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.until("/metrics", `kelpie_queue_stuck_seconds{queue="default"} 0`)
+	check(t, c.jobs.Pause(t.Context(), "default"))
+	id, s := c.putInGroup("echo", "", ""), c.jobs.Store()
+	check(t, s.Redis.HSet(t.Context(), s.Key("default", "jobs"), id, "1 echo 3 5 1000\n").Err())
+	check(t, s.Redis.HSet(t.Context(), s.Key("default", "meta"), "paused", "1000 ada").Err())
+	redistest.Eventually(t, "a stuck job in the metrics", func() bool {
+		return regexp.MustCompile(`kelpie_queue_stuck_seconds\{queue="default"\} [1-9]`).MatchString(c.metrics())
+	})
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -19,6 +21,8 @@ type jobView struct {
 	jobRow
 	Gone          bool
 	HeldBack      string
+	Wait          stuck.Wait
+	starts        map[int64]time.Time // of the failed attempts
 	Input, Output content
 	Timeline      []phase
 	Start, End    time.Time // of the timeline
@@ -43,6 +47,12 @@ func jobPage(r *request) error {
 		if v.Record = j; err == nil && (q == nil || q.Counting || q.Grouped) {
 			v.HeldBack, err = view.ReadHeldBack(ctx, c, j)
 		}
+		if err == nil {
+			v.Wait, err = stuck.OfJob(ctx, c, j)
+		}
+		if err == nil && len(j.Errors) > 0 { // without them the timeline is less exact
+			v.starts = store.ParseHistory(c.Store().Redis.HGet(ctx, c.Store().Keys.Of(name, "tries"), id).Val()).Starts()
+		}
 		return v, err
 	})
 	status := http.StatusOK
@@ -57,7 +67,7 @@ func jobPage(r *request) error {
 	default:
 		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
 		v.jobRow, v.Deadline = r.jobRow(v.Record, now), v.StartedAt().Add(v.Timeout)
-		if v.Timeline = timeline(&v.Record, now); v.Timeline != nil {
+		if v.Timeline = timeline(&v.Record, v.starts, now); v.Timeline != nil {
 			v.Start, v.End = v.EnqueuedAt, v.Timeline[len(v.Timeline)-1].End
 		}
 	}
@@ -97,9 +107,17 @@ type phase struct {
 	X, Width           float64 // percent
 }
 
-// timeline divides the life of a job. Redis keeps only the end of a failed attempt, so its phase
-// includes the wait before it.
-func timeline(j *queue.Record, now time.Time) (all []phase) {
+// shortWait is the shortest wait before a failed attempt that gets a phase of its own.
+const shortWait = 50 * time.Millisecond
+
+// HidesWaits reports whether the start of a past attempt is not known.
+func (v *jobView) HidesWaits() bool {
+	return len(v.starts) < len(v.Errors) || v.State == queue.Completed && v.LastNode == ""
+}
+
+// timeline divides the life of a job. starts has the starts of failed attempts, by their ends (ms).
+// Without a start, the phase of an attempt includes the wait before it.
+func timeline(j *queue.Record, starts map[int64]time.Time, now time.Time) (all []phase) {
 	if j.EnqueuedAt.IsZero() {
 		return nil
 	}
@@ -122,6 +140,9 @@ func timeline(j *queue.Record, now time.Time) (all []phase) {
 		class := "failed"
 		if f.Reason == queue.ReasonStalled {
 			class = "stalled"
+		}
+		if start := starts[f.At.UnixMilli()]; start.Sub(last) >= shortWait {
+			add("wait", "waited", "", start)
 		}
 		add(class, fmt.Sprint(f.Attempt, ": ", f.Reason), f.Node, f.At)
 	}

@@ -15,6 +15,8 @@ func TestTimelineShowsEveryPhase(t *testing.T) {
 	for want, j := range map[string]queue.Record{
 		"delayed 2 h, 1: failed 1 s, waited 4 s, 2: active 5 s": {State: queue.Active, DueAt: at(7200), Errors: failed, Attempts: 1, Fence: at(7205).UnixMicro()},
 
+		"waited 2 h, 1: failed 1 s, waiting 6 s": {State: queue.Waiting, Errors: []queue.Failure{{Attempt: 1, At: at(7204), Reason: "failed"}}},
+
 		"1: failed 2 h, delayed 30 s": {State: queue.Delayed, DueAt: at(7231), Errors: failed},
 		"1: completed 3 s":            {State: queue.Completed, DueAt: at(600), FinishedAt: at(3)}, // it was rescheduled
 		"cancelled 0 s":               {State: queue.Cancelled, FinishedAt: at(-5)},                // the clock was set back
@@ -22,7 +24,7 @@ func TestTimelineShowsEveryPhase(t *testing.T) {
 	} {
 		j.EnqueuedAt = at(0)
 		var got []string
-		for _, p := range timeline(&j, at(7210)) {
+		for _, p := range timeline(&j, map[int64]time.Time{at(7204).UnixMilli(): at(7203)}, at(7210)) {
 			if got = append(got, fmt.Sprint(p.Label, " ", duration(p.Length))); !(p.Width > 5 && p.X+p.Width <= 100) {
 				t.Errorf("%s: %+v cannot be seen", want, p)
 			}

@@ -87,7 +87,8 @@ type Status struct {
 
 // Progress counts the jobs of a step.
 type Progress struct {
-	StartedAt int64 `json:"t,omitempty"` // 0: it has not started
+	StartedAt int64 `json:"t,omitempty"`  // 0: it has not started
+	ChangedAt int64 `json:"at,omitempty"` // when a pass has last recorded a change of one of its jobs
 	Jobs      int   `json:"n,omitempty"`
 	Sent      int   `json:"s,omitempty"` // a pass has taken the jobs below this index; if one is missing, a scan finds it
 	Completed int   `json:"c,omitempty"`

@@ -1,6 +1,7 @@
 -- flowsave: applies the decisions of a pass to a flow
 -- KEYS  1 record HASH  2 entries HASH  3 open ZSET  4 errors HASH  5 failures ZSET  6 ids HASH  7 due ZSET  8 all ZSET
 --       9 running ZSET  10 completed ZSET  11 failed ZSET  12 cancelled ZSET  13 queues SET  14 copies ZSET
+--       15 failing ZSET
 -- ARGV  1 uid  2 revision (that the pass has read; '' for a flow that never started)  3 new_revision
 --       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
 --       7 items (for each job: <verb><number> <size of member> <size of value> <member in open><value>)
@@ -52,6 +53,7 @@ while at <= #items do
   end
 end
 if #recorded > 0 then call('ZCARD', copies) end
+local may_fail = (any_failed or #new_errors > 0) and call('ZCARD', failing)
 
 call('ZREM', due, '') -- opener
 if state == 'deleted' then
@@ -71,5 +73,10 @@ else
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)
   move_flow(uid, id, order, old_state, state)
+end
+if may_fail and state == 'running' and call('ZCARD', failures) > 0 then
+  call('ZADD', failing, order, uid)
+elseif may_fail then
+  call('ZREM', failing, uid)
 end
 return {'OK', int(ms)}

@@ -193,7 +193,11 @@ func WhyNoAnswer(err error) string {
 // context.
 func RedisMessage(err error) string {
 	if answer, ok := errors.AsType[redis.Error](err); ok {
-		return strings.TrimSuffix(answer.Error(), ".")
+		text := answer.Error()
+		if at := strings.Index(text, "OOM command"); at >= 0 { // the script and its line do not help
+			text, _, _ = strings.Cut(text[at:], " script: ")
+		}
+		return strings.TrimSuffix(strings.TrimSpace(text), ".")
 	}
 	text := err.Error()
 	if op, ok := errors.AsType[*queue.OpError](err); ok {

@@ -12,7 +12,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -127,18 +129,24 @@ func newShow() *cobra.Command {
 		Short: "Show a flow with its steps",
 		Long: `Show a flow with its steps. A flow is running, completed, failed or cancelled. A step is blocked
 (it waits for other steps), running, completed, failed, or skipped (its "when" is not met).
+A running step says since when it runs, what its oldest job waits for, and what helps.
 
 The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
 jobs, completed, failed, waits_for}]}, and cancelling, warnings, inputs, adds_to, batch, held and skipped where they apply.
-waits_for names the nodes of an older release that hold a step back.`,
+waits_for names the nodes of an older release that hold a step back. A step also has started_at and
+finished_at, and while it runs wait {job, for, since, stuck, advice}.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
 	}, connect.Read, show)
 }
 
 func show(c call) error {
 	f := c.flow.Info
+	waits, err := stuck.OfFlow(c.ctx, c.client, c.flow)
+	if err != nil {
+		return err
+	}
 	if c.out.JSON {
-		return c.out.PrintJSON(view.FlowOf(f))
+		return c.out.PrintJSON(stuck.FlowView(f, waits))
 	}
 	defer warn(c.cmd, c.client, c.flow)
 	line := func(name, value string) { _ = c.out.Print(fmt.Sprintf("%-13s%s\n", name, cli.OneLine(value))) } // End returns the error
@@ -153,6 +161,18 @@ func show(c call) error {
 		}
 	}
 	showHeldAndSkipped(f, line)
+	for _, s := range f.Steps {
+		if w, ok := waits[s.Name]; ok {
+			_ = c.out.Print("\n")
+			line("step", s.Name+", running since "+cli.JSONTime(s.StartedAt).String())
+			line("oldest job", w.Job)
+			line("waits for", w.For)
+			line("since", jobs.SinceText(w))
+			if w.Advice != "" {
+				line("advice", w.Advice)
+			}
+		}
+	}
 	_ = c.out.Print("\n")
 	l := c.out.Listing("STEP", "KIND", "QUEUE", "STATE", "JOBS", "COMPLETED", "FAILED", "AFTER")
 	for _, s := range f.Steps {

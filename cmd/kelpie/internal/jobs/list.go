@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -250,15 +251,19 @@ func (j *jobFlags) show(cmd *cobra.Command, c *queue.Client, args []string) erro
 	if err != nil && !errors.Is(err, queue.ErrWrongType) { // the job itself can still be shown
 		return j.Explain(err)
 	}
+	wait, err := stuck.OfJob(cmd.Context(), c, r)
+	if err != nil {
+		return j.Explain(err)
+	}
 	out := cli.NewOutput(cmd, j.json)
 	if j.json {
-		b, err := jobJSON(r, waits, held)
+		b, err := jobJSON(r, waits, held, wait)
 		if err != nil {
 			return err
 		}
 		return out.PrintJSON(b)
 	}
-	jobText(out.W, r, waits, held)
+	jobText(out.W, r, held, wait)
 	return out.Flush()
 }
 

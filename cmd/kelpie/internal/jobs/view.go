@@ -11,13 +11,14 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-func jobJSON(r queue.Record, waits queue.Wait, held string) (json.RawMessage, error) {
+func jobJSON(r queue.Record, waits queue.Wait, held string, wait stuck.Wait) (json.RawMessage, error) {
 	v := view.JobOf(r, waits)
-	v.HeldBack = held
+	v.HeldBack, v.Wait = held, wait.View()
 	return v.JSON(cli.EncodeJSON)
 }
 
@@ -83,20 +84,9 @@ func whenOf(r queue.Record) time.Time {
 	return r.EnqueuedAt
 }
 
-// waitWords say what a job waits for.
-var waitWords = map[queue.Wait]string{
-	queue.WaitsForTime:    "its due time",
-	queue.WaitsForHandler: "a handler for its kind: no live node of its queue has one",
-	queue.WaitsForNode:    "a node for its queue: no live node serves it",
-	queue.WaitsForResume:  "its queue, which is paused",
-	queue.WaitsForLimit:   "the limit of its queue, which is reached",
-	queue.WaitsForSuspect: "a place among suspects, after two crashes",
-	queue.WaitsForWorker:  "a free worker",
-}
-
 // jobText prints one job for people. Its lines have the names of the JSON fields. Lines that
 // concern only a waiting or an active job are left out for others.
-func jobText(w io.Writer, r queue.Record, waits queue.Wait, held string) {
+func jobText(w io.Writer, r queue.Record, held string, wait stuck.Wait) {
 	line := func(name, value string) { fmt.Fprintf(w, "%-13s%s\n", name, cli.OneLine(value)) }
 	some := func(name, value string) {
 		if value != "" {
@@ -112,8 +102,10 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait, held string) {
 	some("order", string(r.Order))
 	some("unique", r.Unique)
 	line("state", stateText(r))
-	some("waits for", waitWords[waits]) // nothing for a group: the next line says more
+	some("waits for", wait.For)
 	some("held back", held)
+	some("since", SinceText(wait))
+	some("advice", wait.Advice)
 	line("attempts", attemptsText(r))
 	some("backoff", view.BackoffOf(r.Backoff).Text())
 	line("priority", strconv.Itoa(r.Priority))
@@ -147,6 +139,18 @@ func jobText(w io.Writer, r queue.Record, waits queue.Wait, held string) {
 		}
 		line(name, fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, f.Reason, store.CutError(f.Error, 500)))
 	}
+}
+
+// SinceText says since when a job waits, and whether it is stuck. It is "" for one that does not wait.
+func SinceText(w stuck.Wait) string {
+	if w.Cause == "" {
+		return ""
+	}
+	text := fmt.Sprintf("%s (%s ago)", cli.JSONTime(w.Since), cli.FormatDuration(w.Age))
+	if w.Stuck {
+		text += "; it is stuck"
+	}
+	return text
 }
 
 func stateText(r queue.Record) string {

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -23,12 +24,13 @@ import (
 // TestBothFormsOfAJobHaveTheSameFields compares the lines of "jobs show" with the fields
 // of its JSON.
 func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
-	inOneLine := map[string]string{"failures": "attempts", "stalls": "attempts", "max_attempts": "attempts", "error_count": "errors"}
+	inOneLine := map[string]string{"failures": "attempts", "stalls": "attempts", "max_attempts": "attempts", "error_count": "errors", "wait": "since"}
+	wait := stuck.Wait{Cause: stuck.Worker, For: "a free worker"}
 	fields, lines := map[string]bool{}, map[string]bool{}
 	active := someRecord
 	active.State, active.Holder, active.Fence, active.FinishedAt = queue.Active, "n1-abc", 1800000005000000, time.Time{}
 	for _, r := range []queue.Record{someRecord, active} {
-		b, err := jobJSON(r, queue.WaitsForWorker, "")
+		b, err := jobJSON(r, queue.WaitsForWorker, "", wait)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +45,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 			fields[name] = true
 		}
 		var text bytes.Buffer
-		jobText(&text, r, queue.WaitsForWorker, "")
+		jobText(&text, r, "", wait)
 		for _, found := range regexp.MustCompile(`(?m)^(\w+(?: \w+)*) [ (]`).FindAllStringSubmatch(text.String(), -1) {
 			lines[strings.ReplaceAll(found[1], " ", "_")] = true
 		}
@@ -58,7 +60,7 @@ func TestBothFormsOfAJobHaveTheSameFields(t *testing.T) {
 func TestAPayloadDoesNotControlATerminal(t *testing.T) {
 	const hostile, escapes = "a\u202eb\u2028c\u009bd\x7fe\u2066ü", `"a\u202eb\u2028c\u009bd\u007fe\u2066ü"`
 	r := queue.Record{Payload: []byte(`"` + hostile + `"`)}
-	b, err := jobJSON(r, "", "")
+	b, err := jobJSON(r, "", "", stuck.Wait{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,12 +102,12 @@ func TestJobViews(t *testing.T) {
 		}
 		return b.Bytes()
 	}
-	job, err := jobJSON(someRecord, "", "")
+	job, err := jobJSON(someRecord, "", "", stuck.Wait{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var text bytes.Buffer
-	jobText(&text, someRecord, "", "")
+	jobText(&text, someRecord, "", stuck.Wait{})
 	golden(t, "jobs.txt", list(false))
 	golden(t, "jobs.json", list(true))
 	golden(t, "job.txt", text.Bytes())
