@@ -31,7 +31,7 @@ test-engines: need-go ## the script suite and a short chaos run on Redis 8.0 and
 test-clients: need-go ## the clients for Python and TypeScript: linters, types, tests, the installed packages (ARGS="lint python": these steps)
 	@sh .ci/clients.sh test $(ARGS)
 
-test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, MariaDB and PgBouncer: suite, planted bugs, crashes (Linux; KELPIE_TEST_LONG=1: full size)
+test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, MariaDB, PgBouncer and the MySQL at KELPIE_TEST_MYSQLD: suite, planted bugs, crashes (Linux; KELPIE_TEST_LONG=1: full size)
 	@KELPIE_TEST_OUTBOX=1 RACE=$${RACE:-0} sh .ci/test.sh -count=1 -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest
 
 # Without cgo, as kelpie is built: what is compiled here is then compiled for all.

@@ -27,7 +27,8 @@ func openOrders(ctx context.Context, file string, client *queue.Client) (*Orders
 	if err != nil {
 		return nil, err
 	}
-	db, err := sql.Open("sqlite", file+"?_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+	// The relay writes too. Without _txlock, a transaction that reads before it writes can fail at once.
+	db, err := sql.Open("sqlite", file+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -78,4 +79,27 @@ func whyDead(ctx context.Context, client *queue.Client) (reasons []string, err e
 		reasons = append(reasons, job.Errors[0].Error) // the newest error is first
 	}
 	return reasons, nil
+}
+
+// A commit of the relay between the read and the write of a transaction would fail that write.
+func TestATransactionKeepsOtherWritersOutFromItsBeginning(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "shop.db")
+	orders, err := openOrders(t.Context(), file, queuetest.New(t).Client())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer orders.Close()
+	tx, err := orders.db.BeginTx(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tx.Rollback()
+	other, err := sql.Open("sqlite", file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if _, err := other.Exec("DELETE FROM kelpie_outbox"); err == nil || !strings.Contains(err.Error(), "locked") {
+		t.Errorf("another writer gets %v, want a locked database", err)
+	}
 }

@@ -2,6 +2,8 @@ package overview
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"regexp"
@@ -16,8 +18,16 @@ import (
 // OutboxAfter is how long a row can wait before its outbox needs an operator.
 const OutboxAfter = time.Minute
 
-// heldAfter is the same for a held row. An id is reserved for 10 minutes, and then its row goes on.
-const heldAfter = 15 * time.Minute
+// stuckRowsAfter is the same for a held row, and for an outbox without a relay. An id is reserved for
+// 10 minutes, and then its row goes on.
+const stuckRowsAfter = 15 * time.Minute
+
+// A stored report counts as that of a live relay for reportLive. After reportKept the outbox counts
+// as gone for good.
+const (
+	reportLive = time.Minute
+	reportKept = 7 * 24 * time.Hour
+)
 
 // AdviceBadRows is shared with "kelpie doctor".
 const AdviceBadRows = `"kelpie outbox status" shows their errors; correct each row and set its error to NULL, or delete it`
@@ -61,6 +71,21 @@ func (s *Snapshot) outboxProblems() (all []Problem) {
 			byName[o.Name].add(n.Name, o)
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(s.outboxReports)) {
+		if byName[name] != nil {
+			continue
+		}
+		var o queue.OutboxInfo
+		report := s.outboxReports[name]
+		_ = json.Unmarshal(report.Info, &o) // unreadable fields stay empty
+		silence, waited := s.At.Sub(report.At), time.Duration(max(o.OldestMS, o.HeldMS))*time.Millisecond
+		if silence < reportLive {
+			byName[name] = &relays{}
+			byName[name].add(cmp.Or(report.Host, "its host"), o)
+		} else if silence+waited >= stuckRowsAfter && silence < reportKept {
+			all = append(all, unrelayed(name, silence))
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		r := byName[name]
 		for _, p := range []Problem{r.delay(name), r.bad(name), r.held(name), r.setting(name)} {
@@ -71,6 +96,26 @@ func (s *Snapshot) outboxProblems() (all []Problem) {
 		}
 	}
 	return all
+}
+
+func unrelayed(name string, silence time.Duration) Problem {
+	key := outboxKey(name) + ":relay"
+	return Problem{
+		Key: key, Rule: RuleOutbox, Title: fmt.Sprintf("Outbox %s has had no relay for %s.", name, span(silence)), Detail: "Its rows make no jobs.",
+		Advice: "start a node with this outbox, or the program that relays it; if it is gone for good: kelpie silence " + key + " --for 7d",
+	}
+}
+
+// readOutboxes reads the reports that relays have stored.
+func (r *reader) readOutboxes(ctx context.Context) (bool, error) {
+	if !due(&r.outboxesDue, 10*time.Second) {
+		return false, nil
+	}
+	all, err := r.store.OutboxReports(ctx)
+	if err == nil {
+		r.known.outboxReports = all
+	}
+	return true, err
 }
 
 func (r *relays) bad(name string) (p Problem) {
@@ -86,7 +131,7 @@ func (r *relays) bad(name string) (p Problem) {
 
 func (r *relays) held(name string) (p Problem) {
 	oldest := time.Duration(r.rows.HeldMS) * time.Millisecond
-	if r.rows.Held == 0 || oldest < heldAfter {
+	if r.rows.Held == 0 || oldest < stuckRowsAfter {
 		return p
 	}
 	p = Problem{

@@ -31,7 +31,7 @@ type reader struct {
 	flowSearch    flowSearch
 	info          map[string]string
 
-	polledAt, serverDue, mastersDue, historyDue, schedulesDue, flowsDue time.Time
+	polledAt, serverDue, mastersDue, historyDue, schedulesDue, outboxesDue, flowsDue time.Time
 }
 
 func newReader(c *queue.Client) *reader {
@@ -70,6 +70,7 @@ var tasks = []func(*reader, context.Context) (bool, error){
 	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
 	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows,
 	(*reader).readStuckFlows, (*reader).readServer,
+	(*reader).readOutboxes,
 }
 
 // work runs the tasks in turn, until none has work or more returns false.

@@ -74,6 +74,11 @@ func (s *scene) relay(reports ...queue.OutboxInfo) {
 	}
 }
 
+// reported adds a stored report about that outbox.
+func (s *scene) reported(ago time.Duration, info string) {
+	s.outboxReports = map[string]store.OutboxReport{"postgres://db:5432/shop": {At: noon.Add(-ago), Info: []byte(info)}}
+}
+
 var ruleCases = map[string]struct {
 	change    func(*scene)
 	key, text string // of the only problem; "" for none
@@ -143,7 +148,13 @@ var ruleCases = map[string]struct {
 	"a row waits long for its id": {func(s *scene) {
 		s.relay(queue.OutboxInfo{}, queue.OutboxInfo{Held: 3, Reserved: 1, HeldMS: 900_000})
 	}, "outbox:db-5432-shop:held", "holds back 3 rows. The oldest has waited for 15 minutes. The id of a cancelled job"},
-	"a relay warns": {func(s *scene) { s.relay(queue.OutboxInfo{Warning: "row-level security"}) }, "outbox:db-5432-shop:setting", "row-level security"},
+	"a relay warns":                {func(s *scene) { s.relay(queue.OutboxInfo{Warning: "row-level security"}) }, "outbox:db-5432-shop:setting", "row-level security"},
+	"a relay runs without a node":  {func(s *scene) { s.reported(0, `{"bad":2}`) }, "outbox:db-5432-shop:bad", "has 2 bad rows"},
+	"the relays restart":           {func(s *scene) { s.reported(14*time.Minute, `{"error":"no"}`) }, "", ""},
+	"no relay is left":             {func(s *scene) { s.reported(15*time.Minute, `{}`) }, "outbox:db-5432-shop:relay", "no relay for 15 minutes"},
+	"the last relay left old rows": {func(s *scene) { s.reported(5*time.Minute, `{"oldest_ms":600000}`) }, "outbox:db-5432-shop:relay", "no relay for 5 minutes"},
+	"a node of 1.4 relays":         {func(s *scene) { s.reported(time.Hour, `{}`); s.relay(queue.OutboxInfo{}) }, "", ""},
+	"an outbox is gone":            {func(s *scene) { s.reported(7*24*time.Hour, `{}`) }, "", ""},
 	"failing relays have old counts": {func(s *scene) {
 		s.relay(queue.OutboxInfo{Error: "no", Bad: 1}, queue.OutboxInfo{}, queue.OutboxInfo{Error: "no", Bad: 1})
 	}, "outbox:db-5432-shop", "fails on r0, r2. The error is “no”. It works on r1."},

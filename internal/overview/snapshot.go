@@ -36,6 +36,8 @@ type Snapshot struct {
 	Schedules []queue.ScheduleInfo // by name
 	Flows     Flows
 	Acts      []store.Act // the audit log, newest first
+
+	outboxReports map[string]store.OutboxReport // by name
 }
 
 // Counting says which parts of a Snapshot are not complete yet.

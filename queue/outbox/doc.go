@@ -23,6 +23,9 @@
 // A relay can die or pause after any step: the rows are read again, and their receipts stop a
 // second job. So relays need no transaction, lock or election, and a paused one blocks nobody.
 //
+// Bad and held rows stay in the table, which has no index but seq. The type reader keeps them from
+// loading the database.
+//
 // A relay polls. NOTIFY of PostgreSQL would serialize the commits of the application, and LISTEN
 // does not work through a connection pooler.
 package outbox

@@ -97,8 +97,14 @@ func NewRelay(db *sql.DB, t Table, client *queue.Client, o RelayOptions) (*Relay
 }
 
 // Run relays rows until ctx ends, and then returns nil. It logs each failure of the database or of
-// Redis and tries again. It returns an error only if the client is closed.
+// Redis and tries again. It returns an error only if the client is closed. It reports Info to the
+// dashboard and "kelpie top", which raise a problem when no relay of this name has run for 15 minutes.
 func (r *Relay) Run(ctx context.Context) error {
+	var announcing sync.WaitGroup
+	defer announcing.Wait()
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	announcing.Go(func() { r.announce(running) })
 	defer r.waitForSends()
 	for failures, why := 0, polled; ; {
 		began := time.Now()

@@ -73,6 +73,8 @@ var dialects = map[Dialect]*dialect{
 	SQLite: {
 		quote: `"`,
 		columns: `(
+  /* A relay writes here too. Begin your transactions with BEGIN IMMEDIATE, and use
+     WAL mode and a busy timeout. Otherwise they can fail with "database is locked". */
   seq        INTEGER PRIMARY KEY,
   uuid       TEXT NOT NULL DEFAULT (lower(hex(randomblob(16)))),
   kind       TEXT NOT NULL,

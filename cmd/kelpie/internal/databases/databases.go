@@ -6,23 +6,17 @@
 package databases
 
 import (
-	"cmp"
 	"database/sql"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net"
 	"net/url"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -45,14 +39,18 @@ type Database struct {
 // Open returns the database at one of these URLs. It reads files that the URL names, such as
 // certificates, and does not connect.
 //
-//	postgres://user:password@host:port/database   or postgresql://, with the parameters of libpq
+//	postgres://user:password@host:port/database   or postgresql://, with most parameters of libpq
 //	mysql://user:password@host:port/database      or mariadb://
 //	sqlite:///path
 func Open(address string) (d *Database, err error) {
-	switch scheme, rest, _ := strings.Cut(address, "://"); scheme {
+	scheme, rest, _ := strings.Cut(address, "://")
+	if base, _, _ := strings.Cut(scheme, "+"); base != "sqlite" { // SQLAlchemy adds its driver, and has other paths for SQLite
+		scheme = base
+	}
+	switch scheme {
 	case "postgres", "postgresql":
 		d, err = openPostgres(rest)
-	case "mysql", "mariadb":
+	case "mysql", "mysql2", "mariadb":
 		d, err = openMySQL(rest)
 	case "sqlite":
 		d, err = openSQLite(rest)
@@ -106,43 +104,6 @@ func checkSecrets(rest string) error {
 		return errors.New("parameters must follow a ?, with & between them")
 	}
 	return nil
-}
-
-func openPostgres(rest string) (*Database, error) {
-	if err := checkSecrets(rest); err != nil {
-		return nil, err
-	}
-	c, err := pgx.ParseConfig("postgres://" + rest)
-	if err != nil {
-		return nil, postgresFault(err)
-	}
-	c.DefaultQueryExecMode = pgx.QueryExecModeExec // PgBouncer may give each statement another session
-	if c.ConnectTimeout == 0 {
-		c.ConnectTimeout = connectTimeout
-	}
-	if c.RuntimeParams["application_name"] == "" {
-		c.RuntimeParams["application_name"] = "kelpie"
-	}
-	name := "postgres://" + net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))) + "/" + cmp.Or(c.Database, c.User)
-	return &Database{DB: stdlib.OpenDB(*c), Dialect: outbox.Postgres, Name: name}, nil
-}
-
-// postgresFault keeps the fixed words of an error of pgx, such as "invalid port". The rest
-// quotes the URL.
-func postgresFault(err error) error {
-	if file, ok := errors.AsType[*fs.PathError](err); ok {
-		return file
-	}
-	parse, ok := errors.AsType[*pgconn.ParseConfigError](err)
-	if !ok {
-		return errors.New("is not a URL of PostgreSQL")
-	}
-	parse.ConnString = ""
-	_, why, _ := strings.Cut(parse.Error(), ": ")
-	if i := strings.IndexAny(why, `(:"`); i >= 0 {
-		why = why[:i]
-	}
-	return fmt.Errorf("is not a URL of PostgreSQL: %s", strings.TrimSpace(why))
 }
 
 // openSQLite neither creates the file nor changes its journal mode: both belong to the application.

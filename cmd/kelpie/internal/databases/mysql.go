@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +22,12 @@ import (
 
 // mysqlParameters are all that a URL may have. The driver would send any other one to the
 // server as a variable. The names for TLS are those of a Redis URL.
-var mysqlParameters = []string{"user", "password", "socket", "tls", "ca", "cert", "key", "server_name", "autocommit"}
+var mysqlParameters = []string{"user", "password", "socket", "tls", "ca", "cert", "key", "server_name", "autocommit", "charset", "ssl-mode"}
+
+// sslModes translates the ssl-mode of MySQL's own clients to tls.
+var sslModes = map[string]string{"DISABLED": "false", "PREFERRED": "preferred", "REQUIRED": "skip-verify", "VERIFY_CA": "true", "VERIFY_IDENTITY": "true"}
+
+var charsetName = regexp.MustCompile(`^[a-z0-9]{1,32}$`)
 
 func openMySQL(rest string) (*Database, error) {
 	c, err := mysqlConfig(rest)
@@ -81,13 +87,29 @@ func mysqlConfig(rest string) (*mysql.Config, error) {
 	c.Timeout = connectTimeout
 	c.InterpolateParams = true    // one round trip for a statement
 	c.Logger = &mysql.NopLogger{} // it would write lines of another format to stderr
-	return c, mysqlTLS(c, q)
+	return c, cmp.Or(mysqlCharset(c, q.Get("charset")), mysqlTLS(c, q))
+}
+
+// mysqlCharset sets the encoding after the login, since init_connect of the server can change it.
+func mysqlCharset(c *mysql.Config, name string) error {
+	if name = strings.ToLower(name); name == "" || name == "utf8" { // that one lacks emoji
+		name = "utf8mb4"
+	}
+	if !charsetName.MatchString(name) {
+		return errors.New("the parameter charset must be a name such as utf8mb4")
+	}
+	return c.Apply(mysql.Charset(name, ""))
 }
 
 // mysqlTLS applies the parameters for TLS. Without any, a connection over TCP is encrypted if
 // the server offers that, as with the clients of MySQL and PostgreSQL.
 func mysqlTLS(c *mysql.Config, q url.Values) error {
 	mode, ca, cert, key := q.Get("tls"), q.Get("ca"), q.Get("cert"), q.Get("key")
+	if q.Has("ssl-mode") {
+		if mode = sslModes[strings.ToUpper(q.Get("ssl-mode"))]; mode == "" || q.Has("tls") {
+			return errors.New("the parameter ssl-mode must be DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY, and replaces tls")
+		}
+	}
 	if !slices.Contains([]string{"", "true", "skip-verify", "preferred", "false"}, mode) {
 		return errors.New("the parameter tls must be true, skip-verify, preferred or false")
 	}

@@ -97,7 +97,8 @@ Rows for a full queue or with a reserved id stay pending too; "kelpie top" says 
 The databases are those of --outbox, else of KELPIE_OUTBOX, else of the configuration file.
 
 The exit code is 0 also with pending or bad rows. It is 69 if a database is not reachable, 77
-if it refuses the login or a right, 1 if the table cannot be read, and 78 without any outbox.
+if it refuses the login or a right, 1 if the table cannot be read, and 78 without any outbox
+or if the server does not know a parameter of the URL.
 
 The JSON is {pending, oldest_ms, bad, errors: [{seq, error, outbox}]}, over all outboxes.
 With held rows it also has held and held_ms, and oldest_ms leaves them out. It has warnings if a

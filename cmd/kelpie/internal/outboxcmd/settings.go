@@ -75,7 +75,7 @@ func (f *urlsFlag) Secret() string { return strings.Join(f.urls, ",") }
 func (*urlsFlag) TakesPairs() bool { return false }
 
 // nextURL finds a comma between two values. Other commas belong to a password or to a list of hosts.
-var nextURL = regexp.MustCompile(`,\s*(?:[a-z]+://|file:|cred:)`)
+var nextURL = regexp.MustCompile(`,\s*(?:[a-z][a-z0-9+]*://|file:|cred:)`)
 
 func (f *urlsFlag) Set(s string) error {
 	if at := nextURL.FindStringIndex(s); at != nil {
@@ -132,9 +132,13 @@ func (s *Settings) Open() (all []Outbox, closeAll func(), err error) {
 // Connect tries the database. Its error has an exit code and a hint.
 func (o Outbox) Connect(ctx context.Context) error {
 	err := o.DB.PingContext(ctx)
-	switch {
+	switch parameter := databases.UnknownParameter(err); {
 	case err == nil:
 		return nil
+	case parameter == "schema":
+		return o.fault(cli.ExitConfig, "remove the parameter schema from the URL, and set outbox_table to SCHEMA.TABLE", err)
+	case parameter != "":
+		return o.fault(cli.ExitConfig, "remove the parameter "+parameter+" from the URL; docs/configuration.md lists those that work", err)
 	case o.Dialect == outbox.SQLite:
 		return o.fault(cli.ExitUnreachable, "the file must exist, and this user must be able to write to it and to its folder", err)
 	case databases.IsRefused(err):
@@ -147,6 +151,9 @@ func (o Outbox) Connect(ctx context.Context) error {
 func (o Outbox) Explain(err error) error {
 	if databases.IsRefused(err) {
 		return o.fault(cli.ExitRefused, "the user needs the rights SELECT, UPDATE and DELETE on the table "+o.Table.Name, err)
+	}
+	if what, remedy, _ := strings.Cut(strings.TrimPrefix(err.Error(), "read table "+o.Table.Name+": "), ": "); strings.HasPrefix(what, "row-level security") {
+		return o.fault(cli.ExitRefused, remedy, errors.New(what))
 	}
 	hint := fmt.Sprintf(`a relay needs the primary, and the table that "kelpie outbox schema %s" prints`, o.Dialect)
 	return o.fault(cli.ExitFailed, hint, err)

@@ -1,10 +1,15 @@
 package outboxtest
 
 import (
+	"bytes"
+	"database/sql"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -96,4 +101,82 @@ func peakMemory(f *fixture, program string, rows int) float64 {
 	must(fmt.Sscan(peak, &kib))
 	f.Logf("%s, %d rows: peak memory %.1f MiB, relayed in %v", f.server.name, rows, kib/1024, took.Round(100*time.Millisecond))
 	return kib / 1024
+}
+
+// leftovers fill a table with rows that an idle relay must pass.
+var leftovers = map[string]func(f *fixture, rows int){
+	"bad": func(f *fixture, rows int) {
+		f.fill(`{"priority":77}`, rows)
+		f.exec("UPDATE {table} SET error = 'options: priority 77: must be 0 to 9'")
+	},
+	"blocking": func(f *fixture, rows int) {
+		f.fill(`{"priority":77,"group":"g","order":"strict"}`, rows)
+		f.exec("UPDATE {table} SET error = concat('blocks group g', seq, ': options: priority 77: must be 0 to 9')")
+	},
+	"held": func(f *fixture, rows int) {
+		f.insert(strict("bad", "g", `"priority":77`))
+		f.fill(`{"group":"g","order":"strict"}`, rows)
+	},
+	"deleted": func(f *fixture, rows int) { // an open snapshot keeps them, as during a backup
+		must(must(f.db.BeginTx(f.ctx, &sql.TxOptions{Isolation: sql.LevelRepeatableRead})).Exec(f.sql("SELECT count(*) FROM {table}")))
+		f.fill("{}", rows)
+	},
+}
+
+// fill adds rows with these options and a payload of 200 bytes.
+func (f *fixture) fill(options string, rows int) {
+	for range rows / 1000 {
+		f.exec("INSERT INTO {table} (kind, payload, options) VALUES " + strings.Repeat(",('ping', '"+strings.Repeat("x", 200)+"', '"+options+"')", 1000)[1:])
+	}
+}
+
+func TestCostOfAnIdleRelay(t *testing.T) {
+	needEverything(t)
+	rows, settle, window := 1000, time.Duration(0), 300*time.Millisecond
+	if judged {
+		rows, settle, window = 100_000, 25*time.Second, time.Minute
+	}
+	onServers(t, func(t *testing.T, s *server) {
+		if s.child == nil || s.behind != nil {
+			return
+		}
+		for name, fill := range leftovers {
+			t.Run(name, func(t *testing.T) {
+				f := newFixture(t, s)
+				fill(f, rows)
+				if err := f.relay.Flush(f.ctx); err != nil && !errors.Is(err, queue.ErrBadInput) {
+					t.Fatal(err)
+				}
+				f.background(f.relay.Run)
+				time.Sleep(settle)
+				before, began := s.cpuTime(), time.Now()
+				time.Sleep(window)
+				share := 100 * (s.cpuTime() - before).Seconds() / time.Since(began).Seconds()
+				stored := f.stored()
+				f.commit(job(""))
+				committed := time.Now()
+				f.await("a new row is relayed", func() bool { return f.stored() > stored })
+				t.Logf("%s, %d rows: %.2f %% of a core; a new row takes %v", t.Name(), rows, share, time.Since(committed).Round(time.Millisecond))
+				f.equal("errors of the relay", f.relay.Info().Errors, int64(0))
+				if judged && share >= 3 {
+					t.Errorf("the database takes %.2f %% of a core, want under 3 %%", share)
+				}
+			})
+		}
+	})
+}
+
+// cpuTime returns the time of the server's process and its children, also of those that have ended.
+func (s *server) cpuTime() (sum time.Duration) {
+	pid := strconv.Itoa(s.child.PID())
+	for _, path := range must(filepath.Glob("/proc/[0-9]*/stat")) {
+		text, _ := os.ReadFile(path) // a process can end meanwhile
+		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
+		if len(fields) > 14 && (fields[1] == pid || path == "/proc/"+pid+"/stat") {
+			for _, ticks := range fields[11:15] {
+				sum += time.Duration(must(strconv.Atoi(ticks))) * 10 * time.Millisecond
+			}
+		}
+	}
+	return sum
 }

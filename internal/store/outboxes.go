@@ -1,0 +1,43 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// OutboxReport is the last state that any relay of an outbox has stored. It outlives the relay, so
+// the overview can tell that none is left. It also comes from relays that run without a node.
+type OutboxReport struct {
+	At   time.Time       `json:"at"` // by Redis's clock
+	Host string          `json:"host"`
+	Info json.RawMessage `json:"info"` // a queue.OutboxInfo
+}
+
+// ReportOutbox replaces the report of an outbox.
+func (c *Store) ReportOutbox(ctx context.Context, name, host string, info json.RawMessage) error {
+	now, err := c.Now(ctx)
+	if err != nil {
+		return err
+	}
+	text, err := json.Marshal(OutboxReport{now, host, info})
+	if err == nil {
+		err = c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, c.Keys.Shared("outboxes"), name, text) })
+	}
+	return Wrap("report an outbox", "", "", err)
+}
+
+// OutboxReports returns the reports by the names of their outboxes, with one command.
+func (c *Store) OutboxReports(ctx context.Context) (map[string]OutboxReport, error) {
+	texts, err := c.Redis.HGetAll(ctx, c.Keys.Shared("outboxes")).Result()
+	all := map[string]OutboxReport{}
+	for name, text := range texts {
+		var r OutboxReport
+		if json.Unmarshal([]byte(text), &r) == nil {
+			all[name] = r
+		}
+	}
+	return all, Wrap("read the reports of outboxes", "", "", err)
+}
