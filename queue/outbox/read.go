@@ -11,6 +11,8 @@ const (
 	// restFactor keeps the periodic statements that scan the table at 0.5 % of the time each.
 	restFactor  = 200
 	longestRest = time.Minute
+	// lateCommit is how long a probe still finds a row that commits after later ones.
+	lateCommit = 5 * time.Second
 	// crowded is the number of bad and held rows from which reads count as slow.
 	crowded = 1000
 )
@@ -28,9 +30,9 @@ type reader struct {
 	reserved map[string]time.Time // see holds
 
 	restUntil          time.Time
-	lastBad, lastHeld  int64 // the highest seq of each
-	lastSent, lastOld  int64 // the seq of the last sent row: now, and two counts ago
-	lastSentAtCount    int64
+	lastBad, lastHeld  int64    // the highest seq of each
+	lastSent           [3]int64 // the seq of the last sent row: now, at agedAt, and one lateCommit before that
+	agedAt             time.Time
 	readTime, peekTime steadyTime
 }
 
@@ -57,7 +59,7 @@ func (r *reader) rests(ctx context.Context) (rests bool, took time.Duration, err
 		return false, 0, nil
 	}
 	q := r.table.query()
-	text := "SELECT seq FROM " + r.table.quoted + " WHERE seq > " + q.add(max(r.lastBad, r.lastHeld, r.lastOld)) + " AND " + isPending + " ORDER BY seq LIMIT 1"
+	text := "SELECT seq FROM " + r.table.quoted + " WHERE seq > " + q.add(r.floor(began)) + " AND " + isPending + " ORDER BY seq LIMIT 1"
 	found, err := r.db.first(ctx, text, q.args, new(int64))
 	if err != nil {
 		return false, 0, fmt.Errorf("read table %s: %w", r.table.Name, err)
@@ -65,13 +67,13 @@ func (r *reader) rests(ctx context.Context) (rests bool, took time.Duration, err
 	return !found, r.peekTime.since(began), nil
 }
 
-// counted takes the highest seq of a bad row from a count. The probe also leaves out the rows that
-// were deleted before the previous count, because a database may keep them for a long transaction.
-// SQLite gives their numbers away again.
-func (r *reader) counted(lastBad int64) {
-	if r.lastBad = lastBad; r.table.Dialect != SQLite {
-		r.lastOld, r.lastSentAtCount = r.lastSentAtCount, r.lastSent
+// floor returns the seq behind which a probe looks. It also leaves out deleted rows, which a database
+// keeps during a long transaction. SQLite gives their numbers away again.
+func (r *reader) floor(now time.Time) int64 {
+	if now.Sub(r.agedAt) >= lateCommit && r.table.Dialect != SQLite {
+		r.lastSent[2], r.lastSent[1], r.agedAt = r.lastSent[1], r.lastSent[0], now
 	}
+	return max(r.lastBad, r.lastHeld, r.lastSent[2])
 }
 
 // next reads the first rows that need not wait, without the skipped queues. It also returns how
@@ -96,7 +98,7 @@ func (r *reader) next(ctx context.Context, skipped []any) (b batch, took time.Du
 		r.limit = min(2*r.limit, maxReadRows)
 	}
 	if took = r.readTime.since(began); len(b.rows) > 0 {
-		r.lastSent = b.rows[len(b.rows)-1].key.seq
+		r.lastSent[0] = b.rows[len(b.rows)-1].key.seq
 	} else if !b.full && len(skipped) == 0 {
 		r.rest(began, min(restFactor*took, longestRest))
 	}

@@ -256,7 +256,7 @@ func (r *Relay) count(ctx context.Context, now bool) error {
 		return fmt.Errorf("count the rows of %s: %w", r.table.Name, err)
 	}
 	r.countedAt, r.countPause, r.recount = time.Now(), min(restFactor*r.countTime.since(began), longestRest), false
-	r.reader.counted(c.lastBad)
+	r.reader.lastBad = c.lastBad
 	seenAt := map[string]time.Time{}
 	age := func(uuid string, ms int64) int64 { // an application can write any created_at
 		if uuid == "" {
