@@ -41,7 +41,7 @@ var bugs = []bug{
 ` + eachWrite}}},
 	{name: "the revision is not compared", effect: "wrong counts", seed: 51, edits: []edit{
 		{"flowsave", "(revision or '') ~= ARGV[2]", "(not revision) ~= (ARGV[2] == '') or old_state == 'removed' and revision ~= ARGV[2]"}}},
-	{name: "the revision is a counter", effect: "wrong counts", seed: 13, edits: []edit{
+	{name: "the revision is a counter", effect: "wrong counts", seed: 605, edits: []edit{
 		{"flowsave", "'revision', ARGV[3]", "'revision', (tonumber(revision) or 0) + 1"},
 		{"flowmark", "'revision', token, act, token, 'mark'", "'revision', (tonumber(call('HGET', record, 'revision')) or 0) + 1, act, token, 'mark'"}}},
 	{name: "an enqueue needs no save", effect: "twice", seed: 255, edits: []edit{

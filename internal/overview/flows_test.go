@@ -1,6 +1,7 @@
 package overview
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +14,13 @@ import (
 func (s *scene) failFlow(id string, queues ...string) {
 	step := flows.StepInfo{Name: "send", Queue: "mail", Jobs: 1200, Failed: 2}
 	s.Flows.failed = append(s.Flows.failed, failedFlow{id, append(queues, "mail"), step})
+}
+
+func TestTheAdviceForTheDeadHeadOfAFlowNamesTheSkip(t *testing.T) {
+	s := judged(func(s *scene) { s.block(2); s.q.groups.blocked[0].Head = "flow:u:0:0" }, store.Silence{})
+	if p := s.Problems[0]; !strings.Contains(p.Detail, `"kelpie flows skip" lets them run`) {
+		t.Errorf("the problem is %+v", p)
+	}
 }
 
 func TestAViewerSeesOnlyFlowsOfItsQueues(t *testing.T) {

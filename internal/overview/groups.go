@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/view"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -95,6 +96,9 @@ func blocked(q *Queue) *Problem {
 	if g.NoRetry != "" {
 		p.Detail += " It cannot be retried, since " + g.NoRetry + "."
 		p.Advice = "to go on without it: kelpie jobs remove " + job
+	}
+	if _, _, ofFlow := store.FlowOfJob(g.Head); ofFlow {
+		p.Detail += ` Its removal cancels the jobs of its flow behind it; "kelpie flows skip" lets them run.`
 	}
 	return p
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -115,6 +116,18 @@ func TestFailedJobsOfAFlowAreSkipped(t *testing.T) {
 	if f.State != flows.Completed {
 		t.Errorf("the flow is %s", f.State)
 	}
+}
+
+func TestTheDeadJobOfACancelledFlowIsNotRetried(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	const id = store.FlowJobPrefix + "u:0:0"
+	s := c.jobs.Store()
+	// Only what a retry reads of a cancelled flow, so that no sweeper removes the job first.
+	check(t, s.Redis.HSet(t.Context(), s.Keys.Flow("u", "record"), "id", "order", "state", "running", "cancel", "token").Err())
+	must(c.jobs.Enqueue(t.Context(), queue.Request{Kind: "fail", Payload: []byte("no"), JobOptions: queue.JobOptions{ID: id}}))
+	c.until("/dead", "1 dead job")
+	c.post("/jobs/retry", "job", "default/"+id, "confirmed", "yes").want(409, "its flow order was cancelled")
 }
 
 func (c client) metrics() string {
