@@ -79,7 +79,7 @@ func blocked(q *Queue) *Problem {
 		return nil
 	}
 	g := all[0]
-	job := "-q " + q.Name + " " + argument(g.Head)
+	job := "-q " + q.Name + " " + view.LastArgument(g.Head)
 	p := &Problem{
 		Rule: RuleBlocked, Action: ActionJob, Job: g.Head, Jobs: waitingIn(all),
 		Title:  fmt.Sprintf("Group %s in %s is blocked.", g.Name, q.Name),
@@ -114,7 +114,7 @@ func (s *Snapshot) pausedGroups(q *Queue) *Problem {
 	p := &Problem{
 		Key: "paused:" + q.Name + ":groups", Rule: RulePaused, Action: ActionGroups, Jobs: waitingIn(all),
 		Title:  fmt.Sprintf("Group %s in %s has been paused for %s.", g.Name, q.Name, span(since(g))),
-		Advice: "kelpie groups resume " + q.Name + " " + argument(g.Name),
+		Advice: "kelpie groups resume " + q.Name + " " + view.LastArgument(g.Name),
 	}
 	if p.Detail = "The pause holds back " + count(p.Jobs, "job") + "."; len(all) > 1 {
 		p.Title = fmt.Sprintf("%s in %s have been paused for over an hour: %s.", count(int64(len(all)), "group"), q.Name, someNames(all))
@@ -150,12 +150,4 @@ func someNames(groups []queue.GroupInfo) string {
 		names += " and others"
 	}
 	return names
-}
-
-// argument writes a user's text as the last argument of a command.
-func argument(text string) string {
-	if text != "-" && strings.HasPrefix(text, "-") {
-		return "-- " + view.ShellQuote(text)
-	}
-	return view.ShellQuote(text)
 }

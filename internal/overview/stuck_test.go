@@ -14,6 +14,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -150,6 +151,15 @@ var stuckCases = map[string]func(w *world){
 		w.run(1, queue.Discard(errDown))
 		w.pass(2 * time.Hour)
 		w.want("blocked:mail", "")
+	},
+	"a dead head that cannot be retried": func(w *world) {
+		w.add(1, queue.JobOptions{Group: "g", Order: queue.OrderStrict, Expires: time.Minute})
+		next := must(w.Enqueue(w.ctx, queue.Request{Kind: "send", JobOptions: queue.JobOptions{Queue: "mail", Group: "g"}}))
+		head := w.run(1, queue.Discard(errDown))[0].ID
+		w.pass(time.Hour)
+		if got := must(stuck.OfJob(w.ctx, w.Client, must(w.Job(w.ctx, "mail", next)))); !got.Stuck || got.Advice != "to go on without it: kelpie jobs remove -q mail "+head {
+			w.t.Errorf("got %+v", got)
+		}
 	},
 	"a hold of a day": func(w *world) {
 		w.add(2, queue.JobOptions{Group: "g"})

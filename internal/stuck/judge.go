@@ -266,7 +266,10 @@ func (s *scene) inGroup(j *job) (f finding, stopped bool) {
 	group, resume := "group "+g.Name, "kelpie groups resume "+s.Name+" "+view.LastArgument(g.Name)
 	switch {
 	case g.State == queue.GroupBlocked:
-		advice := s.command("retry", g.Head) + "; to go on without it: " + s.command("remove", g.Head)
+		advice := "to go on without it: " + s.command("remove", g.Head)
+		if g.NoRetry == "" {
+			advice = s.command("retry", g.Head) + "; " + advice
+		}
 		return finding{Blocked, fmt.Sprintf("job %s, the dead head of %s", g.Head, group), advice, since, After}, true
 	case g.State == queue.GroupPaused:
 		return s.pause(j, GroupPaused, g.PausedAt, group+", which is paused", resume), true
