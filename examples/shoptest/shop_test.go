@@ -135,3 +135,12 @@ func TestTheShopOnARealRedis(t *testing.T) {
 	}
 	startShop(t, program, redis.URL(), db).awaitLog("invoice for order 19")
 }
+
+func TestGoRedisPrintsNothingWhileRedisIsAway(t *testing.T) {
+	dir := t.TempDir()
+	s := startShop(t, buildShop(t), "unix://"+filepath.Join(dir, "none"), filepath.Join(dir, "shop.db"))
+	s.awaitLog("Redis is not reachable")
+	if log := s.LogTail(1000); regexp.MustCompile(`(?m)^redis: `).MatchString(log) {
+		t.Errorf("the log has lines of go-redis:\n%s", log)
+	}
+}
