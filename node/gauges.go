@@ -270,6 +270,7 @@ var (
 	queueMoves   = desc("queue_moves_total", "Moves of jobs since Redis has this queue.", "queue", "move")
 	flowNum      = desc("flows", "Flows by state, while this node is the sweeper.", "state")
 	flowLag      = desc("flow_lag_seconds", "How long the most overdue work on a flow has waited or failed, while this node is the sweeper.")
+	flowOutdated = desc("flows_outdated", "Completed flows with an outdated step, while this node is the sweeper.")
 	// oldMoves has the same values. OpenMetrics would give it the family of queueJobs, so
 	// /metrics must not offer that format as long as oldMoves exists.
 	oldMoves = desc("queue_jobs_total", "Deprecated: the same as kelpie_queue_moves_total.", "queue", "move")
@@ -277,7 +278,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, stuckAge, throttledAge, throttledNum, blockedNum, lanesUsed, unsortedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowLag} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, stuckAge, throttledAge, throttledNum, blockedNum, lanesUsed, unsortedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowOutdated, flowLag} {
 		ch <- d
 	}
 }
@@ -328,6 +329,7 @@ func (s sample) flows(ctx context.Context, data *queue.Client) {
 	for state, n := range totals.Flows {
 		s.gauge(flowNum, float64(n), string(state))
 	}
+	s.gauge(flowOutdated, float64(totals.Outdated))
 	s.gauge(flowLag, totals.Lag.Seconds())
 }
 

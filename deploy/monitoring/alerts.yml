@@ -329,6 +329,14 @@ groups:
           summary: Flows do not advance. The sweeper's work on one is overdue by {{ $value | humanizeDuration }}.
           description: '"kelpie sweeper" names the node, and its log has the errors. "kelpie doctor" finds the usual causes.'
 
+      - alert: KelpieFlowsOutdated
+        expr: max by (job) (kelpie_flows_outdated) > min by (job) (min_over_time(kelpie_flows_outdated[1h]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: More flows have completed with an outdated step within the last hour. There are {{ $value }} now.
+          description: '"kelpie flows list --state outdated" names them, and "kelpie flows retry ID --outdated" runs such steps again.'
+
       - alert: KelpieFlowsFailed
         expr: max by (job) (kelpie_flows{state="failed"}) > min by (job) (min_over_time(kelpie_flows{state="failed"}[1h]))
         for: 5m

@@ -871,6 +871,19 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieRedisFull",alertstate="firing",severity="critical",job="kelpie"}', value: 1}
 
+  - name: a flow completes with an outdated step
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x100'}
+      - {series: 'kelpie_flows_outdated{job="kelpie",instance="a"}', values: '0x14 1x85'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieFlowsOutdated",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
+
   - name: one more flow fails, and stays for days
     interval: 1m
     input_series:

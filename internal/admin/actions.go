@@ -192,6 +192,10 @@ func (o Operator) SkipInFlow(ctx context.Context, f *flows.Flow, step string, in
 	return n, err
 }
 
+func (o Operator) RetryOutdatedFlow(ctx context.Context, f *flows.Flow) error {
+	return o.finish(ctx, f.RetryOutdated(ctx), store.Act{What: store.ActRetryFlow, Target: f.ID, Detail: "with its outdated steps"})
+}
+
 func (o Operator) CancelFlow(ctx context.Context, f *flows.Flow) error {
 	return o.finish(ctx, f.Cancel(ctx), store.Act{What: store.ActCancelFlow, Target: f.ID})
 }

@@ -12,6 +12,7 @@
 //	ids HASH              id -> uid
 //	all, running, completed, failed, cancelled ZSET   uids, in the order of their start
 //	failing ZSET          the same for the running flows that have a failed job
+//	outdated ZSET         the same for the completed flows that have an outdated step
 //	due ZSET              uid -> time of its next pass or of its deletion
 //	poke LIST             wakes the sweeper
 //	queues SET            the queues of all flows
@@ -48,6 +49,12 @@
 // If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.
 // If the Redis of the flows loses writes, the ends are read again and no job repeats. A start,
 // retry or cancel can be lost.
+//
+// # Outdated steps
+//
+// A step that has started after a failure keeps the payloads of its completed jobs, in entries. To run
+// it again, passes remove its old jobs from their queue, give them new ids and drop those that will be
+// added again (rerun.go). It is blocked meanwhile.
 //
 // # Sleep
 //

@@ -64,6 +64,7 @@ type StepInfo struct {
 	Jobs, Completed, Failed int
 	Held                    int    // those of Failed that wait behind a dead strict job of this flow
 	Skipped                 int    // jobs that a user has given up
+	Outdated                bool   // a step before it has run again since its start
 	WaitsFor                string // names the nodes of an older release that keep it from running; else ""
 
 	StartedAt, FinishedAt time.Time // zero until then
@@ -97,7 +98,7 @@ func (r *record) info() Info {
 		info.Steps = append(info.Steps, StepInfo{
 			Name: s.Name, Kind: s.Kind, Queue: s.Queue, After: r.names(s.After), Inputs: r.names(s.Inputs), AddsTo: r.names(s.AddsTo),
 			When: s.When, Batch: s.Batch, State: state, Jobs: p.Jobs, Completed: p.Completed - p.Skipped, Failed: p.Failed,
-			Held: min(p.Held, p.Failed), Skipped: p.Skipped,
+			Held: min(p.Held, p.Failed), Skipped: p.Skipped, Outdated: p.Outdated,
 		})
 		info.Steps[i].StartedAt, info.Steps[i].FinishedAt = stepTimes(p, state)
 	}
@@ -165,8 +166,8 @@ func Get(ctx context.Context, c *queue.Client, id string) (*Flow, error) {
 func List(ctx context.Context, c *queue.Client, state State, before int64, limit int) (page []*Flow, next int64, err error) {
 	s, key, from := c.Store(), "all", "+inf"
 	if state != "" {
-		if key = string(state); !slices.Contains(States, state) {
-			return nil, 0, badInput("state %q: must be running, completed, failed or cancelled", store.Shorten(key, 20))
+		if key = string(state); !slices.Contains(States, state) && state != Outdated {
+			return nil, 0, badInput("state %q: must be running, completed, failed, cancelled or outdated", store.Shorten(key, 20))
 		}
 	}
 	if before > 0 {
@@ -190,7 +191,7 @@ func List(ctx context.Context, c *queue.Client, state State, before int64, limit
 		if err != nil {
 			return nil, 0, err
 		}
-		if r.exists() && (state == "" || r.State == state) {
+		if r.exists() && (state == "" || r.State == state || state == Outdated && r.State == Completed) {
 			page = append(page, &Flow{Info: r.info(), client: c, record: r})
 		}
 	}
@@ -268,9 +269,10 @@ func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Repl
 
 // Totals describe all flows.
 type Totals struct {
-	Flows   map[State]int64
-	Failing int64         // running flows with a failed job
-	Lag     time.Duration // of the most overdue pass, or how long the calls of a flow to its queues have failed
+	Outdated int64 // completed flows with an outdated step
+	Flows    map[State]int64
+	Failing  int64         // running flows with a failed job
+	Lag      time.Duration // of the most overdue pass, or how long the calls of a flow to its queues have failed
 }
 
 // Survey counts the flows in one round trip.
@@ -281,11 +283,12 @@ func Survey(ctx context.Context, s *store.Store) (Totals, error) {
 	}
 	first, now := pipe.ZRangeWithScores(ctx, s.Keys.Flow("", "due"), 0, 0), pipe.Time(ctx)
 	withFailures := pipe.ZCard(ctx, s.Keys.Flow("", "failing"))
+	outdated := pipe.ZCard(ctx, s.Keys.Flow("", string(Outdated)))
 	failing := pipe.Get(ctx, s.Keys.Flow("", "lag"))
 	if err := store.PipelineError(pipe.Exec(ctx)); err != nil {
 		return Totals{}, store.WrapError("count flows", err)
 	}
-	t := Totals{Flows: map[State]int64{}, Failing: withFailures.Val(), Lag: time.Duration(store.ParseInt(failing.Val())) * time.Millisecond}
+	t := Totals{Flows: map[State]int64{}, Outdated: outdated.Val(), Failing: withFailures.Val(), Lag: time.Duration(store.ParseInt(failing.Val())) * time.Millisecond}
 	for state, count := range counts {
 		t.Flows[state] = count.Val()
 	}

@@ -80,7 +80,9 @@ func (r *record) describe(jobs []rules.Job) []Job {
 	for i := range jobs {
 		j := &jobs[i]
 		out[i] = Job{Step: r.Plan.Steps[j.Number.Step()].Name, Index: j.Number.Index(), ID: r.jobID(j), State: r.StateOf(j)}
-		if j.Completed && j.Skipped() {
+		if r.Status.Steps[j.Number.Step()].Rerun != nil { // its old result does not count
+			out[i].State = Open
+		} else if j.Completed && j.Skipped() {
 			out[i].State, out[i].Error, out[i].Skipped = Failed, j.Why(), true
 		} else if out[i].State == Failed {
 			out[i].Error, out[i].Held = j.Why(), j.WasHeld()

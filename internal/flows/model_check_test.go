@@ -35,6 +35,8 @@ type history struct {
 	skipped  bool
 	operated bool // an operator has cancelled or removed a job
 
+	reruns reruns
+
 	cancelled    bool // a user has asked for it
 	wasCancelled bool // the flow has ended so
 }
@@ -47,6 +49,7 @@ type completed struct {
 
 func newHistory() history {
 	return history{
+		reruns:      reruns{read: map[string]string{}, done: map[string]bool{}},
 		completions: map[string][]completed{}, results: map[string]completed{},
 		stored: map[string]int{}, turns: map[string]bool{}, excused: map[string]bool{}, held: map[string]bool{},
 	}
@@ -80,6 +83,10 @@ func (w *world) observe(by *task, script *store.Script, args []any, reply store.
 			w.fail("the flow has started after a definite error")
 		}
 	case store.FlowMarkScript:
+		if args[2] == "rerun" {
+			w.reruns.asked, w.retried = true, true
+			w.free()
+		}
 		w.retried = w.retried || args[2] == "retry"
 		if w.skipped = w.skipped || args[2] == "skip"; args[2] == "retry" || args[2] == "skip" {
 			w.free()
@@ -183,14 +190,16 @@ func (w *world) isDone(job, step string) bool {
 }
 
 func (w *world) complete(c *store.Claim, done completed) {
-	if len(w.completions[done.job]) > 0 && !w.excused[c.ID] && !w.lost(c.Queue) {
+	if len(w.completions[done.job]) > 0 && !w.excused[c.ID] && !w.lost(c.Queue) && !w.mayRunAgain(c) {
 		w.fail("%s completes twice", done.job)
 	}
+	w.reruns.done[c.ID] = true
 	w.completions[done.job], w.results[done.result] = append(w.completions[done.job], done), done
 }
 
 func (w *world) checkInputs(c *store.Claim, inputs []Job) {
 	s := w.step(c.Step)
+	w.noteInputs(c, inputs)
 	for _, name := range s.Inputs {
 		n := 0
 		for ; n < len(inputs) && inputs[n].Step == name; n++ {
@@ -237,9 +246,13 @@ func (w *world) audit() {
 		w.fail("the flow is %s, but not listed so", f.State)
 	}
 	added := map[string]bool{}
-	for _, s := range f.Steps {
+	for i, s := range f.Steps {
+		if f.record.Status.Steps[i].Rerun != nil { // it may still have jobs of the old run
+			continue
+		}
 		jobs, count, want := w.allJobs(f, s.Name, false), map[State]int{}, w.step(s.Name).jobs
 		w.checkResults(jobs, added)
+		w.checkOutdated(f, s, jobs)
 		for _, j := range jobs {
 			if j.Skipped {
 				j.State = Skipped

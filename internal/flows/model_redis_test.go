@@ -29,6 +29,7 @@ type bench struct {
 	changed       map[string]*redis.Script // by name
 	bug           bug
 	withGroups    bool // most steps of its worlds have a strict group
+	withReruns    bool // its users run outdated steps again
 	*world
 }
 

@@ -83,6 +83,7 @@ type world struct {
 	calm      bool
 	theme     uint64
 	grouped   bool
+	rerunning bool
 
 	uid       string
 	retention time.Duration
@@ -120,6 +121,7 @@ func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 	if b.world, w.grouped = w, b.withGroups; *oneSeed != 0 {
 		w.trace = t.Log
 	}
+	w.rerunning = b.withReruns
 	w.client = must(queue.New(b.hooked, queue.Options{Patience: time.Nanosecond})) // the hook repeats calls
 	w.store = w.client.Store()
 	w.session = must(w.store.Session("worker"))
@@ -131,6 +133,9 @@ func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 		w.victim = store.FlowsName
 	case themeCancel:
 		w.victim, w.faults = "", 5
+	}
+	if w.rerunning && w.grouped { // a failover and a removed job can leave a group behind a job whose step has not started
+		w.victim = ""
 	}
 	w.plan(seed%(10*themes) == 0 && !w.grouped) // a strict batch runs job by job
 	w.storm()
@@ -186,6 +191,9 @@ func (w *world) plan(large bool) {
 		}
 		if len(s.After) > 0 {
 			s.When = oneOf(w, Completed, Completed, Completed, Completed, Ended, Failed)
+		}
+		if w.rerunning && len(s.After) > 0 && w.chance(40) {
+			s.When = Ended
 		}
 		if w.grouped {
 			w.giveGroup(&s)
@@ -246,6 +254,9 @@ func (w *world) storm() {
 	add(oneOf(w, 0, 0, 1), func() { w.ask("remove", (*Flow).Remove) })
 	add(oneOf(w, 0, 0, 8), w.operate)
 	add(2, w.audit)
+	if w.rerunning {
+		add(oneOf(w, 0, 3, 8), w.rerun)
+	}
 	if w.grouped {
 		add(oneOf(w, 0, 4), w.skip)
 		add(oneOf(w, 0, 4), w.removeHead)
@@ -295,6 +306,9 @@ func (w *world) settleDown() {
 		if f, err := Get(background, w.client, "model"); err == nil && f.State == Failed {
 			w.retried = true
 			must(0, f.Retry(background))
+		}
+		if w.rerunning {
+			w.rerunInTheCalm()
 		}
 		due := int64(must(w.redis.ZScore(background, w.store.Keys.Flow("", "due"), w.uid).Result()))
 		if due == 0 && len(w.later) == 0 {

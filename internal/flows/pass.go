@@ -30,6 +30,8 @@ type pass struct {
 	scanTo     rules.Number // where the next page begins; 0 if this is the last one
 	scanGoesOn bool         // a page is left after this pass
 
+	rerunWaits bool // for an old job that is still active, or for its queue
+
 	decided map[rules.Number]bool // false: its queue could not be asked
 	ages    map[string]int64      // by queue: the time of the look
 	copies  map[string][]string   // by queue: the jobs with large results that this pass records
@@ -72,10 +74,16 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if len(jobs) == 0 && !p.due {
 		return Outcome{}, nil
 	}
+	if err := p.prepareRerun(ctx); err != nil {
+		return Outcome{Hints: hints}, err
+	}
 	p.decide(ctx, jobs)
+	p.MarkOutdated(p.saved)
+	p.KeepPayloads(jobs, &p.Decisions)
 	p.advance(ctx)
+	p.MarkOutdated(p.Status.Steps) // a step may have started behind an outdated one
 	p.planSleep(ctx, jobs)
-	next := p.nextPass(ctx)
+	next := p.rerunPass(p.nextPass(ctx))
 	if hidden {
 		if p.Closed, p.State = p.State != Running, rules.Removed; p.Closed {
 			next = p.now + rules.MinRetention.Milliseconds()

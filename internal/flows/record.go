@@ -20,13 +20,14 @@ import (
 type record struct {
 	rules.Flow
 	store    *store.Store
-	revision string // "" if the flow has not started, or is deleted
-	closing  bool   // it was removed as a failed flow, so its dead and held jobs must be ended
+	revision string           // "" if the flow has not started, or is deleted
+	closing  bool             // it was removed as a failed flow, so its dead and held jobs must be ended
+	saved    []rules.Progress // the counts as Redis has them
 }
 
 // askRecord adds the read of a record to a pipeline.
 func askRecord(ctx context.Context, s *store.Store, pipe redis.Cmdable, uid string) *redis.SliceCmd {
-	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), "revision", "state", "plan", "status", "mark", "round", "cancel", "closing")
+	return pipe.HMGet(ctx, s.Keys.Flow(uid, "record"), "revision", "state", "plan", "status", "mark", "round", "cancel", "closing", "rerun_round")
 }
 
 func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, error) {
@@ -42,10 +43,7 @@ func parseRecord(s *store.Store, uid string, reply *redis.SliceCmd) (*record, er
 	if json.Unmarshal([]byte(fields.Str(2)), &r.Plan) != nil || json.Unmarshal([]byte(fields.Str(3)), &r.Status) != nil || len(r.Plan.Steps) != len(r.Status.Steps) {
 		return nil, r.damaged()
 	}
-	if fields.Str(4) != r.Mark { // the scan begins anew
-		r.Sleep = rules.Sleep{}
-	}
-	r.Note(fields.Str(4), fields.Int(5))
+	r.note(fields.Str(4), fields.Int(5), fields.Int(8))
 	return r, nil
 }
 
@@ -129,6 +127,8 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 		switch w.Verb {
 		case rules.Add, rules.Complete, rules.Skip:
 			value = encodeEntry(&w.Job)
+		case rules.Keep:
+			number, value = w.Number.KeptAt().String(), encodeEntry(&w.Job)
 		case rules.Fail:
 			value = strconv.FormatInt(w.Round, 10) + " " + w.Error
 		}
@@ -141,7 +141,7 @@ func (r *record) save(ctx context.Context, writes []rules.Write, copies map[stri
 	for queue, ids := range copies {
 		items = appendItem(items, "R", "", queue+" "+strings.Join(ids, " "), "")
 	}
-	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.revision, rand.Text(), string(r.State), status, nextPass, items)
+	reply, err := r.store.RunOnFlow(ctx, store.FlowSaveScript, r.UID, r.UID, r.revision, rand.Text(), string(r.State), status, nextPass, items, store.Flag(r.HasOutdated()))
 	return reply.Status() == "OK", store.WrapError("save flow", err)
 }
 

@@ -127,7 +127,7 @@ func isJudged(p overview.Problem, s *overview.Snapshot) bool {
 	switch q := s.Queue(p.Queue); {
 	case s.Counting.Nodes || s.Counting.History || s.Counting.Schedules || slices.Contains(s.Away, p.Queue):
 		return false
-	case p.Rule == overview.RuleFlow || p.Rule == overview.RuleFlowLag:
+	case p.Rule == overview.RuleFlow || p.Rule == overview.RuleFlowOutdated || p.Rule == overview.RuleFlowLag:
 		return !s.Flows.Unread
 	case p.Rule == overview.RuleFlowStuck:
 		return !s.Flows.Unread && (s.Flows.Searched || !s.Flows.Used) && (q == nil || !q.CountingStuck)

@@ -29,6 +29,8 @@ type Flows struct {
 
 	Searched bool        // the first search for stuck flows has ended
 	stuck    []stuckFlow // oldest first
+
+	outdated []outdatedFlow // newest first
 }
 
 // failedFlow is a flow with the first of its steps that has a failed job.
@@ -59,6 +61,9 @@ func (r *reader) readFlows(ctx context.Context) (bool, error) {
 			version = append(version, r.known.At.Truncate(searchPeriod))
 		}
 		err = r.readPart("failed flows", version, func() error { return r.readFailedFlows(ctx) })
+	}
+	if err == nil {
+		err = r.readOutdatedFlows(ctx, totals.Outdated)
 	}
 	if known.Unread = err != nil; errors.Is(err, queue.ErrFormat) { // a damaged flow must not hide the queues
 		err = nil
@@ -94,6 +99,7 @@ func (f Flows) problems() (all []Problem) {
 			Advice: `"kelpie doctor" finds the usual causes, such as a key of the wrong type, a master that is away or a sweeper of an earlier release`,
 		})
 	}
+	all = append(all, f.outdatedProblems()...)
 	for _, failed := range f.failed {
 		if !slices.ContainsFunc(all, func(p Problem) bool { return p.Key == failed.key() }) {
 			p := Problem{Key: failed.key(), Rule: RuleFlow, Action: ActionFlow, Queue: failed.step.Queue}
@@ -140,6 +146,7 @@ func (f Flows) StillRuns(p Problem) bool { return p.Rule == RuleFlow && f.runs[p
 // visibleTo leaves out the flows that v may not see, and the counts, which include them.
 func (f Flows) visibleTo(v Viewer) Flows {
 	f.Counts, f.failed = nil, filter(f.failed, func(failed failedFlow) bool { return MayUseFlow(v, failed.queues) })
+	f.outdated = filter(f.outdated, func(one outdatedFlow) bool { return MayUseFlow(v, one.queues) })
 	f.stuck = filter(f.stuck, func(one stuckFlow) bool { return MayUseFlow(v, one.queues) })
 	return f
 }
@@ -147,6 +154,9 @@ func (f Flows) visibleTo(v Viewer) Flows {
 // redescribe returns the problems as they are with only the flows of f.
 func (f Flows) redescribe(problems []Problem) (kept []Problem) {
 	for _, p := range problems {
+		if p.Rule == RuleFlowOutdated && !f.describeOutdated(&p) {
+			continue
+		}
 		if (p.Rule != RuleFlow || f.describe(&p)) && (p.Rule != RuleFlowStuck || f.describeStuck(&p)) {
 			kept = append(kept, p)
 		}

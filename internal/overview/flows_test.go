@@ -61,3 +61,16 @@ func TestFlowsAreReadOnlyAfterTheFirstStart(t *testing.T) {
 		t.Errorf("after the retry: %+v", got.Problems)
 	}
 }
+
+func TestAViewerSeesOnlyOutdatedFlowsOfItsQueues(t *testing.T) {
+	step := flows.StepInfo{Name: "sum", Queue: "mail"}
+	s := judged(func(s *scene) {
+		s.Flows.outdated = []outdatedFlow{{id: "secret", queues: []string{"mail", "payroll"}, step: step}, {id: "news", queues: []string{"mail"}, step: step}}
+	}, store.Silence{})
+	if p := s.For(onlyQueue("mail")).Problems[0]; p.Title != "Flow news completed, but step sum in mail is outdated." || p.Flow != "news" {
+		t.Errorf("a viewer of mail sees %+v", p)
+	}
+	if p := s.Problems[0]; p.Key != "flow-outdated:mail:sum" || p.Title != "2 flows completed, but step sum in mail is outdated." {
+		t.Errorf("others see %+v", p)
+	}
+}

@@ -41,7 +41,7 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, RuleStuck, RuleFlow, RuleFlowStuck, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleLanes: "no room for groups", RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",

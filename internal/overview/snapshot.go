@@ -165,6 +165,8 @@ const (
 	RuleLost        Rule = "lost"
 	RuleEviction    Rule = "eviction"
 	RulePersistence Rule = "persistence"
+
+	RuleFlowOutdated Rule = "flow-outdated"
 )
 
 // Action is the one thing in the dashboard that helps with a problem.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -97,6 +98,7 @@ func (c *Store) ResumeFlows(ctx context.Context, ids []string) {
 	for _, id := range ids {
 		if uid, _, ok := FlowOfJob(id); ok && !done[uid] {
 			done[uid] = true
+			noteResumed(ctx, uid)
 			age, err := c.ServerTime(ctx, FlowsName)
 			if err == nil {
 				_, err = c.RunOnFlow(ctx, FlowMarkScript, uid, age, uid, "check", rand.Text())
@@ -104,6 +106,39 @@ func (c *Store) ResumeFlows(ctx context.Context, ids []string) {
 			if err != nil {
 				return
 			}
+		}
+	}
+}
+
+// ResumedFlows has the first flows that ResumeFlows has got with a context.
+type ResumedFlows struct {
+	mu   sync.Mutex
+	uids []string
+}
+
+type resumedKey struct{}
+
+const maxResumed = 200
+
+// WithResumedFlows returns a context that collects them.
+func WithResumedFlows(ctx context.Context) (context.Context, *ResumedFlows) {
+	r := new(ResumedFlows)
+	return context.WithValue(ctx, resumedKey{}, r), r
+}
+
+// UIDs returns those so far.
+func (r *ResumedFlows) UIDs() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.uids)
+}
+
+func noteResumed(ctx context.Context, uid string) {
+	if r, ok := ctx.Value(resumedKey{}).(*ResumedFlows); ok {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if len(r.uids) < maxResumed && !slices.Contains(r.uids, uid) {
+			r.uids = append(r.uids, uid)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func flowRoutes() []route {
 	read, operate, one := needs(access.Read), needs(access.Operate), answers{200: view.FlowInfo{}}
 	return []route{startFlowRoute(), {
 		pattern: "GET /v1/flows", id: "listFlows", summary: "List flows, 50 at a time", doc: "A token sees a flow only if it has all its queues.",
-		params: []param{cursorParam, {in: "query", name: "state", doc: "One of " + join(flows.States, ", ") + ". Default: all.", values: texts(flows.States)}},
+		params: []param{cursorParam, {in: "query", name: "state", doc: "One of " + join(flows.States, ", ") + ", or outdated for the completed flows that have an outdated step. Default: all.", values: append(texts(flows.States), string(flows.Outdated))}},
 		roles:  read, answers: answers{200: flowList{}}, serve: listFlows,
 	}, {
 		pattern: "GET" + flow, id: "getFlow", summary: "Read a flow, or wait for its end",
@@ -44,7 +44,8 @@ func flowRoutes() []route {
 		roles:  read, answers: answers{200: flowJobList{}}, serve: listFlowJobs,
 	}, {
 		pattern: "POST" + flow + "/retry", id: "retryFlow", summary: "Run the failed jobs of a flow again", doc: "The flow must be running or failed.",
-		roles: operate, answers: one, serve: actOnFlow(admin.Operator.RetryFlow),
+		params: []param{{in: "query", name: "outdated", doc: "true also runs the outdated steps again. Then the flow may have completed.", values: []string{"true", "false"}}},
+		roles:  operate, answers: one, serve: retryFlow,
 	}, {
 		pattern: "POST" + flow + "/steps/{step}/skip", id: "skipFlowJobs", summary: "Give up failed jobs of a step",
 		doc:    "The flow goes on as if they had completed, and so do the jobs that were held behind them.",
@@ -156,6 +157,13 @@ func skipFlowJobs(c *call) error {
 		_, err := o.SkipInFlow(ctx, f, c.r.PathValue("step"), index)
 		return err
 	})(c)
+}
+
+func retryFlow(c *call) error {
+	if c.query.Get("outdated") == "true" {
+		return actOnFlow(admin.Operator.RetryOutdatedFlow)(c)
+	}
+	return actOnFlow(admin.Operator.RetryFlow)(c)
 }
 
 func actOnFlow(act func(admin.Operator, context.Context, *flows.Flow) error) func(*call) error {

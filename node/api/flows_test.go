@@ -38,6 +38,20 @@ func TestTheStartOfAFlowHasItsWarnings(t *testing.T) {
 	newSite(t).start("n1").do("POST /v1/flows", file).want(201, `"warnings":["step c is always skipped`)
 }
 
+func TestOutdatedStepsRunAgainOnRequest(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	c.do("POST /v1/flows?id=f", lines(`{"step":"a","kind":"fail","payload":"broken"}`, `{"step":"b","kind":"echo","payload":7,"after":["a"],"when":"failed"}`)).want(201)
+	c.endOf("f", "failed").without("outdated")
+	first := c.do("GET /v1/flows/f/steps/b", "").field("id")
+	c.do("POST /v1/flows/f/retry", "").want(200, `"outdated":true`)
+	c.endOf("f", "failed").want(200, `"outdated":true`)
+	c.do("GET /v1/flows?state=outdated", "").want(200, `"flows":[]`)
+	c.do("POST /v1/flows/f/retry?outdated=true", "").want(200)
+	c.endOf("f", "failed").without("outdated")
+	c.do("GET /v1/flows/f/steps/b", "").want(200, `"result":7`).without(first)
+}
+
 func TestAFlowIsStartedReadAndChanged(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

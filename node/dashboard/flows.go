@@ -37,6 +37,7 @@ func flowRoutes() []route {
 		{"GET /flows/{id}/steps/{step}", access.Read, withFlow(stepPage)},
 		{"POST /flows/{id}/retry", access.Operate, withFlow(retryFlow)},
 		{"POST /flows/{id}/steps/{step}/skip", access.Operate, withFlow(skipInFlow)},
+		{"POST /flows/{id}/retry-outdated", access.Operate, withFlow(retryOutdated)},
 		{"POST /flows/{id}/cancel", access.Operate, withFlow(cancelFlow)},
 		{"POST /flows/{id}/remove", access.Operate, withFlow(removeFlow)},
 	}
@@ -286,6 +287,16 @@ func skipInFlow(r *request, f *flows.Flow) error {
 	}
 	_, err := r.operator().SkipInFlow(r.ctx, f, step, index)
 	return r.finishAct(err, flowURL(f.ID))
+}
+
+func retryOutdated(r *request, f *flows.Flow) error {
+	if !r.confirmed() {
+		return r.ask(question{
+			Title: "Run the outdated steps of flow " + f.ID + " again?", Button: "Run them again",
+			Text: "Failed jobs are retried. Then these steps are decided again, and run with all their jobs: " + strings.Join(f.StepsAfterFailure(), ", ") + ".",
+		})
+	}
+	return r.finishAct(r.operator().RetryOutdatedFlow(r.ctx, f), flowURL(f.ID))
 }
 
 func cancelFlow(r *request, f *flows.Flow) error {

@@ -130,6 +130,26 @@ func TestTheDeadJobOfACancelledFlowIsNotRetried(t *testing.T) {
 	c.post("/jobs/retry", "job", "default/"+id, "confirmed", "yes").want(409, "its flow order was cancelled")
 }
 
+func TestAnOutdatedStepIsShownAndRunsAgain(t *testing.T) {
+	t.Parallel()
+	c, ctx := newSite(t).start("n1"), t.Context()
+	d := must(flows.NewDraft(c.jobs, "f", 0))
+	check(t, d.Step(ctx, flows.Definition{Name: "send", Request: queue.Request{Kind: "fail"}}))
+	check(t, d.Step(ctx, flows.Definition{Name: "alarm", Request: queue.Request{Kind: "echo"}, After: []string{"send"}, When: flows.Failed}))
+	check(t, cmp.Or(d.Job(ctx, "send", []byte("no")), d.Job(ctx, "alarm", nil)))
+	f := must(d.Start(ctx))
+	c.awaitEnd(f)
+	check(t, f.Retry(ctx))
+	c.awaitEnd(f)
+	c.get("/flows/f").want(200, "since a failed job was retried after their start: alarm", "/flows/f/retry-outdated")
+	c.until("/flows", "with outdated steps")
+	c.as("read").post("/flows/f/retry-outdated", "confirmed", "yes").want(403)
+	c.post("/flows/f/retry-outdated").want(200, "with all their jobs: alarm").confirm().want(200, "Retried flow f")
+	if c.awaitEnd(f); len(f.OutdatedSteps()) > 0 || f.Steps[1].Completed != 1 {
+		t.Errorf("%+v", f.Steps)
+	}
+}
+
 func (c client) metrics() string {
 	r := must(http.NewRequestWithContext(c.t.Context(), "GET", c.url+"/metrics", nil))
 	r.Header.Set("Authorization", "Bearer "+c.token)

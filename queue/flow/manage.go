@@ -35,6 +35,7 @@ const (
 	Skipped   = flows.Skipped   // a step whose When is not met
 	Open      = flows.Open      // a job that has not ended
 	Ended     = flows.Ended     // only for Step.When
+	Outdated  = flows.Outdated  // only for List: a completed flow that has an outdated step
 )
 
 // Get returns a flow, or ErrNoFlow.
@@ -124,6 +125,14 @@ func SkipJob(ctx context.Context, c *queue.Client, id, step string, index int) e
 		_, err := f.Skip(ctx, step, &index)
 		return err
 	})
+}
+
+// RetryOutdated is Retry, and also runs the outdated steps again, with new job ids. A step is outdated
+// (StepInfo.Outdated) if it has started after a failure, and a retry has taken that failure back. Its
+// When is decided again. The flow may have completed. queue.ErrWrongState: there is nothing to run, or
+// the error names what prevents it.
+func RetryOutdated(ctx context.Context, c *queue.Client, id string) error {
+	return change(ctx, c, id, (*flows.Flow).RetryOutdated)
 }
 
 // Cancel cancels the jobs of a flow, and starts no more steps. The flow is Cancelled when its jobs

@@ -159,3 +159,24 @@ def test_a_result_is_sent_if_an_older_node_names_no_flow(app: kelpie.App) -> Non
     for id, sent in (f"flow:{1:024x}:2:0", True), ("flow:mine", False):
         job = kelpie.Job({"id": id}, lambda *_: None, lambda _: {})
         assert (b"result" in (run(app._hooks, app._handlers["one"], job).settlement or b"")) == sent
+
+
+def test_a_node_warns_of_a_step_that_is_always_skipped(node: str) -> None:
+    app = kelpie.App(node)
+    steps = [
+        Step.batch("main", "echo"),
+        Step.batch("fallback", "echo", after="main", when="failed"),
+        Step.batch("ship", "echo", after=["main", "fallback"]),
+    ]
+    with pytest.warns(RuntimeWarning, match="step ship is always skipped"):
+        app.start_flow(steps)
+
+
+def test_an_outdated_step_runs_again_on_request(node: str) -> None:
+    app = kelpie.App(node)
+    send = Step.batch("send", "fail", ["no"], max_attempts=1)
+    flow = app.start_flow([send, Step.batch("alarm", "echo", [1], after="send", when="failed")])
+    for retry, outdated in [(flow.retry, True), (flow.retry_outdated, False)]:
+        flow.wait(60)
+        retry()
+        assert [step.outdated for step in flow.wait(60).steps] == [False, outdated]

@@ -40,6 +40,8 @@ export interface StepInfo {
   held?: number;
   /** Absent if no job was skipped. */
   skipped?: number;
+  /** It has started after a failure that a retry has taken back. */
+  outdated?: boolean;
   /** Names the older nodes that hold the step up. */
   waitsFor: string | undefined;
 }
@@ -125,6 +127,14 @@ export class FlowHandle {
   async skip(step: string, { index, signal }: Abortable & { index?: number | undefined } = {}): Promise<boolean> {
     const path = `/steps/${segment("step", step)}/skip${index === undefined ? "" : `?index=${index}`}`;
     return await this.#change("POST", path, "/problems/wrong-state", signal);
+  }
+
+  /**
+   * Retries the flow, and runs its outdated steps again.
+   * @throws an ApiError with the status 409 if there is nothing to run
+   */
+  async retryOutdated({ signal }: Abortable = {}): Promise<void> {
+    await send(this.#api, "POST", `${this.#path}/retry?outdated=true`, signal);
   }
 
   /** Cancels the jobs, and starts no more steps. It returns false if the flow has completed. */
@@ -215,9 +225,10 @@ function infoOf({ id, state, cancelling = false, started_at, finished_at, steps 
     cancelling,
     startedAt: new Date(started_at),
     finishedAt: finished_at ? new Date(finished_at) : undefined,
-    steps: steps.map(({ step, kind, queue, after, state, jobs, completed, failed, held, skipped, waits_for }) => {
+    steps: steps.map((sent) => {
+      const { step, kind, queue, after, state, jobs, completed, failed, held, skipped, outdated, waits_for } = sent;
       const counts = { jobs, completed, failed, ...(held && { held }), ...(skipped && { skipped }) };
-      return { step, kind, queue, after, state, ...counts, waitsFor: waits_for || undefined };
+      return { step, kind, queue, after, state, ...counts, ...(outdated && { outdated }), waitsFor: waits_for || undefined };
     }),
   };
 }

@@ -118,3 +118,24 @@ test("a list goes on after an empty page", async (t) => {
     },
   ]);
 });
+
+test("a warning about a flow is logged once, and outdated steps can run again", async (t) => {
+  const step = { step: "a", kind: "a", queue: "q", after: [], state: "completed", jobs: 1, outdated: true };
+  const flow = { id: "f", state: "completed", started_at: "2030-01-02T00:00:00Z", steps: [step], warnings: ["odd"] };
+  const calls: (string | undefined)[] = [];
+  const url = await serve(t, 1, (call) => {
+    calls.push(call.request.url);
+    call.reply(200, flow);
+  });
+  const warn = t.mock.method(console, "warn", () => {});
+  const kelpie = new Kelpie({ url, requestTimeout: "1m", retryFor: "1m" });
+  await kelpie.startFlow([Step.batch("a", "a")], { id: "f" });
+  const handle = await kelpie.startFlow([Step.batch("a", "a")], { id: "f" });
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments),
+    [["kelpie: flow f: odd"]],
+  );
+  assert.equal((await handle.get()).steps[0]?.outdated, true);
+  await handle.retryOutdated();
+  assert.equal(calls.at(-1), "/v1/flows/f/retry?outdated=true");
+});

@@ -1,8 +1,6 @@
 package rules
 
 import (
-	"crypto/sha256"
-	"encoding/base64"
 	"fmt"
 	"slices"
 	"strconv"
@@ -23,7 +21,7 @@ func (n Number) String() string { return strconv.Itoa(int(n)) }
 // Job is a job as the record of its flow has it.
 type Job struct {
 	Number    Number
-	Hash      string // of an added job
+	Hash      string // of an added job, or of one that runs again
 	Completed bool
 	Data      string // the payload, or the result once it has completed
 	Error     string // "" unless it has failed
@@ -161,10 +159,13 @@ func (f *Flow) checkAdded(from int, added []Added) string {
 }
 
 func (f *Flow) add(adder *Job, found Found, d *Decisions) {
+	if len(found.Added) == 0 {
+		return
+	}
+	prefix := f.prefixFor(adder.Number.Step())
 	for position, one := range found.Added {
 		to := f.Find(one.Step)
-		sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d", adder.Name(), found.Fence, position))
-		job := Job{Number: NumberOf(to, f.Status.Steps[to].Jobs), Hash: base64.RawURLEncoding.EncodeToString(sum[:16]), Data: one.Payload}
+		job := Job{Number: NumberOf(to, f.Status.Steps[to].Jobs), Hash: prefix + hashOf("%s %s %d", adder.Name(), found.Fence, position), Data: one.Payload}
 		d.Writes = append(d.Writes, Write{Add, job})
 		f.Status.Steps[to].Jobs++
 		f.Bytes += len(one.Payload)

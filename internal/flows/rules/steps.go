@@ -95,6 +95,10 @@ type Progress struct {
 	Failed    int   `json:"f,omitempty"` // in this round
 	Held      int   `json:"h,omitempty"` // those of Failed that wait behind a dead job
 	Skipped   int   `json:"k,omitempty"` // those of Completed that a user has given up
+
+	Outdated bool   `json:"outdated,omitempty"`
+	Kept     int    `json:"kept,omitempty"`  // those of Completed whose payloads are kept
+	Rerun    *Rerun `json:"rerun,omitempty"` // it is blocked until that is done
 }
 
 // Flow is the record of a flow.
@@ -136,6 +140,8 @@ func (f *Flow) States() []State {
 		switch when := f.Plan.Steps[i].When; {
 		case f.Status.Steps[i].StartedAt != 0:
 			states[i] = f.Status.Steps[i].state()
+		case f.Status.Steps[i].Rerun != nil:
+			states[i] = Blocked
 		case f.Cancelling:
 			states[i] = Skipped
 		case blocked:
@@ -173,7 +179,7 @@ func (f *Flow) Advance(now int64) {
 	}
 	before := f.State
 	switch {
-	case count[Running] > 0, f.Scan.Required:
+	case count[Running] > 0, f.Scan.Required, f.NextRerun() >= 0:
 		if before == Failed { // its next scan may be an hour away
 			f.ScanSoon(now)
 		}
@@ -196,7 +202,7 @@ func (f *Flow) ExpiresAt() int64 {
 	if f.State == Failed && f.Stop.Groups {
 		return math.MaxInt64
 	}
-	if f.State == Failed {
+	if f.State == Failed || f.State == Completed && f.HasOutdated() {
 		return f.FinishedAt + max(f.Retention, FailedRetention.Milliseconds())
 	}
 	return f.FinishedAt + f.Retention

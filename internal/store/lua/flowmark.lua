@@ -1,23 +1,23 @@
 -- flowmark: retries, cancels or removes a flow, skips failed jobs of it, or has the sweeper check its jobs
 -- KEYS  1 record HASH  2 failures ZSET  3 ids HASH  4 due ZSET  5 poke LIST  6 all ZSET  7 running ZSET  8 completed ZSET
---       9 failed ZSET  10 cancelled ZSET  11 errors HASH
--- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, cancel, remove, skip or check)  4 token (random)
+--       9 failed ZSET  10 cancelled ZSET  11 errors HASH  12 outdated ZSET
+-- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, rerun, cancel, remove, skip or check)  4 token (random)
 --       then, for skip, per item: the number of a job
 -- REPLY OK ms skipped (how many of the jobs are) | GONE ms | WRONG ms state (it forbids the act; also cancelling) | OLD ms
 -- AGAIN OK: the record keeps the token of the last call of each act
 -- WHY   It needs no revision, or a client would never win against a busy sweeper. It changes the revision, so the
 --       sweeper reads the mark before its next save. The sweeper ends the jobs of a removed failed flow at once, as after a
---       cancel. rules/holds.go has the marks in the errors of jobs.
+--       cancel. rules/holds.go has the marks in the errors of jobs. A rerun is a retry that includes the outdated steps.
 local uid, act, token = ARGV[2], ARGV[3], ARGV[4]
 if ms - ARGV[1] > 300000 then return {'OLD', int(ms)} end
 local state, id, order, round, cancelling, last = unpack(call('HMGET', record, 'state', 'id', 'order', 'round', 'cancel', act))
 check_keys('HLEN', ids, errors)
-check_keys('ZCARD', failures, due, all, running, completed, failed, cancelled)
+check_keys('ZCARD', failures, due, all, running, completed, failed, cancelled, outdated)
 local poked = call('LLEN', poke) > 0
 local done = last == token or act == 'cancel' and cancelling and state ~= 'removed'
 if not done and (not state or state == 'removed') then return {'GONE', int(ms)} end
 local allowed = state ~= 'running'
-if act ~= 'remove' then allowed = state ~= 'completed' and not cancelling end
+if act ~= 'remove' then allowed = (state ~= 'completed' or act == 'rerun') and not cancelling end
 if not done and not allowed then return {'WRONG', int(ms), state == 'running' and cancelling and 'cancelling' or state} end
 
 local marked, skipped = {}, 0
@@ -44,8 +44,10 @@ elseif not done and act == 'remove' then
   move_flow(uid, id, order, state, 'removed')
 elseif not done then
   call('HSET', record, 'revision', token, act, token, 'mark', token)
-  if act == 'retry' then
-    call('HSET', record, 'round', int(math.max(ms, (round or 0) + 1)))
+  if act == 'retry' or act == 'rerun' then
+    round = int(math.max(ms, (round or 0) + 1))
+    call('HSET', record, 'round', round)
+    if act == 'rerun' then call('HSET', record, 'rerun_round', round) end
     call('UNLINK', failures)
   end
   call('ZADD', due, int(ms), uid)

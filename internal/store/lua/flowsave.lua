@@ -1,12 +1,14 @@
 -- flowsave: applies the decisions of a pass to a flow
 -- KEYS  1 record HASH  2 entries HASH  3 open ZSET  4 errors HASH  5 failures ZSET  6 ids HASH  7 due ZSET  8 all ZSET
 --       9 running ZSET  10 completed ZSET  11 failed ZSET  12 cancelled ZSET  13 queues SET  14 copies ZSET
---       15 failing ZSET
+--       15 failing ZSET  16 outdated ZSET
 -- ARGV  1 uid  2 revision (that the pass has read; '' for a flow that never started)  3 new_revision
 --       4 state (also removed: hidden until it is deleted, and deleted)  5 status  6 due_ms (of the next pass)
 --       7 items (for each job: <verb><number> <size of member> <size of value> <member in open><value>)
+--       8 has_outdated (1: a step is outdated)
 --       verbs: A added and C completed (value: its entry)  F failed (value: its error)  O open again
---       S skipped (value: its entry; it keeps its error)
+--       S skipped (value: its entry; it keeps its error)  K a kept payload (value: its entry)
+--       X not open any more under this id
 --       R recorded results that their queue still has (only member: the queue and the ids)
 -- REPLY OK ms | CHANGED ms
 -- AGAIN CHANGED
@@ -21,7 +23,7 @@ check_keys('HLEN', entries)
 check_keys('ZCARD', open, failures)
 if state ~= old_state then
   check_keys('HLEN', ids)
-  check_keys('ZCARD', all, running, completed, failed, cancelled)
+  check_keys('ZCARD', all, running, completed, failed, cancelled, outdated)
   check_keys('SCARD', queues)
 end
 
@@ -38,7 +40,8 @@ while at <= #items do
   local member, value = string.sub(items, from, from + member_size - 1), string.sub(items, from + member_size, at - 1)
   if verb == 'A' or verb == 'C' then push(values, number, value) end
   if verb == 'A' then push(added, number, member) end
-  if verb == 'C' then push(done, member) end
+  if verb == 'K' then push(values, number, value) end
+  if verb == 'C' or verb == 'X' then push(done, member) end
   if verb == 'F' then
     push(new_errors, number, value)
     push(ranks, number, number)
@@ -73,6 +76,7 @@ else
   call('HSET', record, 'revision', ARGV[3], 'status', ARGV[5])
   call('ZADD', due, ARGV[6], uid)
   move_flow(uid, id, order, old_state, state)
+  if state == 'completed' and ARGV[8] == '1' then call('ZADD', outdated, order, uid) end
 end
 if may_fail and state == 'running' and call('ZCARD', failures) > 0 then
   call('ZADD', failing, order, uid)

@@ -378,6 +378,7 @@ local function move_flow(uid, id, order, from, to)
   local lists = {running = running, completed = completed, failed = failed, cancelled = cancelled}
   call('HSET', record, 'state', to)
   call('ZREM', lists[from], uid)
+  if from == 'completed' then call('ZREM', outdated, uid) end
   if to == 'removed' then
     call('ZREM', all, uid)
     call('HDEL', ids, id)

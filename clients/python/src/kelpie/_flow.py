@@ -35,6 +35,8 @@ class StepInfo:
     held: int = 0
     """Those of the failed jobs that wait behind a dead strict job of this flow."""
     skipped: int = 0
+    outdated: bool = False
+    """It has started after a failure that a retry has taken back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +106,14 @@ class FlowHandle:
         """Like `skip`, for asyncio."""
         return await in_thread(lambda: self.skip(step, index))
 
+    def retry_outdated(self) -> None:
+        """Retry, and run the outdated steps again. Raise Conflict if there is nothing to run."""
+        self._backend.request("POST", self._path + "/retry?outdated=true", None)
+
+    async def aretry_outdated(self) -> None:
+        """Like `retry_outdated`, for asyncio."""
+        await in_thread(self.retry_outdated)
+
     def cancel(self) -> bool:
         """Cancel the jobs, and start no more steps. Return False if the flow has completed."""
         return self._change("POST", "/cancel", "/problems/wrong-state")
@@ -166,6 +176,7 @@ def _info(flow: Record) -> FlowInfo:
             completed=step["completed"],
             failed=step["failed"],
             waits_for=step["waits_for"],
+            outdated=step.get("outdated", False),
             held=step.get("held", 0),
             skipped=step.get("skipped", 0),
         )

@@ -85,19 +85,33 @@ func commandFor(verb, id string, more ...string) string {
 const actionHelp = "\n\nThe command asks nothing, and is in the audit log. The JSON is "
 
 func newRetry() *cobra.Command {
-	return onFlow(&cobra.Command{
+	var outdated bool
+	cmd := onFlow(&cobra.Command{
 		Use:   "retry ID",
 		Short: "Run the failed jobs of a flow again",
 		Long: `Run the failed jobs of a running or failed flow again, with the same ids. Skipped steps are
-decided again. Completed jobs do not run again.` + actionHelp + `that of "kelpie flows show".`,
-		Example: "  kelpie flows retry album-17 && kelpie flows wait album-17",
+decided again. Completed jobs do not run again.
+
+A step with "when: ended" or "when: failed" that has started after a failure is outdated once a
+retry takes that failure back, and so are the steps after it. They keep their old results.
+--outdated decides them again, and runs them with new job ids, also in a completed flow.` + actionHelp + `that of "kelpie flows show".`,
+		Example: "  kelpie flows retry album-17 && kelpie flows wait album-17\n  kelpie flows retry album-17 --outdated",
 	}, connect.Write, func(c call) error {
-		if err := c.act(admin.Operator.RetryFlow, "only a running or failed flow can be retried"); err != nil {
+		act, hint := admin.Operator.RetryFlow, "only a running or failed flow can be retried"
+		if outdated {
+			act, hint = admin.Operator.RetryOutdatedFlow, commandFor("show", c.flow.ID)+" names the outdated steps"
+		} else if c.flow.State == flows.Completed && len(c.flow.OutdatedSteps()) > 0 {
+			hint = commandFor("retry", c.flow.ID, "--outdated") + " runs its outdated steps again"
+		}
+		if err := c.act(act, hint); err != nil {
 			return err
 		}
 		defer warn(c.cmd, c.client, c.flow)
 		return c.report(view.FlowOf(c.flow.Info), stateText(c.flow.Info))
 	})
+	cmd.Flags().BoolVar(&outdated, "outdated", false, "also run the outdated steps again")
+	cli.CommandLineOnly(cmd, "outdated")
+	return cmd
 }
 
 func newCancel() *cobra.Command {

@@ -35,7 +35,7 @@ func newList() *cobra.Command {
 		Use:   "list",
 		Short: "List flows, the newest first",
 		Long: `List flows, the newest first. STEPS and JOBS say how many have completed, of all that
-are not skipped.
+are not skipped. --state outdated lists the completed flows that have an outdated step.
 
 The JSON is an array of what "kelpie flows show" prints.`,
 		Example: "  kelpie flows list\n  kelpie flows list --state failed --json | jq -r '.[].id'",
@@ -43,7 +43,7 @@ The JSON is an array of what "kelpie flows show" prints.`,
 		RunE:    f.Run(connect.Read, f.check, f.list),
 	}
 	f.AddFlags(cmd)
-	states := cli.Map(flows.States, func(s flows.State) string { return string(s) })
+	states := cli.Map(append(slices.Clip(flows.States), flows.Outdated), func(s flows.State) string { return string(s) })
 	cmd.Flags().Var(cli.ValueFlag(&f.state, "STATE", "", func(s string) (flows.State, error) {
 		if !slices.Contains(states, s) {
 			return "", errors.New("must be " + cli.JoinWords(states, "or"))
@@ -123,6 +123,13 @@ func stateText(f flows.Info) string {
 	return string(f.State)
 }
 
+func stepStateText(s flows.StepInfo) string {
+	if s.Outdated {
+		return string(s.State) + " (outdated)"
+	}
+	return string(s.State)
+}
+
 func newShow() *cobra.Command {
 	return onFlow(&cobra.Command{
 		Use:   "show ID",
@@ -132,7 +139,7 @@ func newShow() *cobra.Command {
 A running step says since when it runs, what its oldest job waits for, and what helps.
 
 The JSON is {id, state, started_at, finished_at, steps[{step, kind, queue, after, when, state,
-jobs, completed, failed, waits_for}]}, and cancelling, warnings, inputs, adds_to, batch, held and skipped where they apply.
+jobs, completed, failed, waits_for}]}, and cancelling, warnings, outdated, inputs, adds_to, batch, held and skipped where they apply.
 waits_for names the nodes of an older release that hold a step back. A step also has started_at and
 finished_at, and while it runs wait {job, for, since, stuck, advice}.`,
 		Example: "  kelpie flows show album-17\n  kelpie flows show album-17 --json | jq -r .state",
@@ -180,7 +187,7 @@ func show(c call) error {
 		if s.When != "" && s.When != flows.Completed {
 			after += " (when " + string(s.When) + ")"
 		}
-		_ = l.Add(nil, s.Name, s.Kind, s.Queue, string(s.State), strconv.Itoa(s.Jobs), strconv.Itoa(s.Completed), strconv.Itoa(s.Failed), after)
+		_ = l.Add(nil, s.Name, s.Kind, s.Queue, stepStateText(s), strconv.Itoa(s.Jobs), strconv.Itoa(s.Completed), strconv.Itoa(s.Failed), after)
 	}
 	return l.End(c.cmd.ErrOrStderr(), "")
 }

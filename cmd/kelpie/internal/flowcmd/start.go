@@ -152,6 +152,7 @@ func warn(cmd *cobra.Command, c *queue.Client, f *flows.Flow) {
 	for _, text := range f.Warnings {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text)
 	}
+	warnOfOutdated(cmd, f)
 	var open []queue.Request
 	for _, s := range f.Steps {
 		if f.State == flows.Running && (s.State == flows.Blocked || s.State == flows.Running) {
@@ -162,5 +163,11 @@ func warn(cmd *cobra.Command, c *queue.Client, f *flows.Flow) {
 		jobs.WarnOfUnserved(cmd.Context(), cmd.ErrOrStderr(), c, open)
 		connect.WarnOfNodesBefore(cmd.Context(), cmd.ErrOrStderr(), c, flows.Format,
 			"hold back steps with inputs or adds_to, and all flows while one of them is the sweeper")
+	}
+}
+
+func warnOfOutdated(cmd *cobra.Command, f *flows.Flow) {
+	if steps := f.OutdatedSteps(); len(steps) > 0 && f.State != flows.Cancelled && !f.Cancelling {
+		jobs.WarnOfOutdated(cmd.ErrOrStderr(), f.ID, steps)
 	}
 }

@@ -39,6 +39,7 @@ func wait(c call, timeout time.Duration) error {
 		defer time.AfterFunc(timeout, expire).Stop()
 	}
 	warn(c.cmd, c.client, c.flow)
+	named := len(c.flow.OutdatedSteps())
 	stop := cli.Background(c.showProgress)
 	err := c.flow.Wait(limit)
 	stop()
@@ -48,6 +49,9 @@ func wait(c call, timeout time.Duration) error {
 		return fmt.Errorf("%w; flow %s goes on", context.Cause(c.ctx), f.ID)
 	case err != nil && limit.Err() == nil:
 		return err
+	}
+	if len(f.OutdatedSteps()) > named {
+		warnOfOutdated(c.cmd, c.flow)
 	}
 	c.out.Strict = true // exit code 0 says that it has completed
 	return cmp.Or(c.out.Result(view.FlowOf(f), cli.OneLine(f.ID)+" "+string(f.State)), failure(f))

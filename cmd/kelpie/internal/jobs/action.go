@@ -96,10 +96,12 @@ func (a *actionFlags) run(cmd *cobra.Command, args []string) error {
 	r := actionRun{actionFlags: a, cmd: cmd, client: c, operator: connect.Operator(cmd, c), out: cli.NewOutput(cmd, a.json), printIDs: a.ids, done: tally{}}
 	r.out.Strict = !a.confirm.DryRun
 	r.list = r.out.Listing("ID", "QUEUE", "STATE")
+	ctx, resumed := store.WithResumedFlows(cmd.Context())
+	defer r.warnOfFlows(ctx, resumed)
 	if byID {
-		return (&actionByID{actionRun: r, changes: r.operator.Batch(a.action)}).run(cmd.Context(), args)
+		return (&actionByID{actionRun: r, changes: r.operator.Batch(a.action)}).run(ctx, args)
 	}
-	return (&bulkAction{actionRun: r, queues: queues}).run(cmd.Context())
+	return (&bulkAction{actionRun: r, queues: queues}).run(ctx)
 }
 
 // check finds arguments that do not fit together, before Redis is asked.
