@@ -121,6 +121,7 @@ var ruleCases = map[string]struct {
 	"a group is paused briefly": {func(s *scene) { s.pauseGroups(time.Hour, 4) }, "", ""},
 	"a paused group, no jobs":   {func(s *scene) { s.pauseGroups(3*time.Hour, 0) }, "", ""},
 	"a group is blocked":        {func(s *scene) { s.block(0) }, "blocked:mail", "kelpie jobs retry -q mail 'job$0'; to go on without it: kelpie jobs remove -q mail 'job$0'"},
+	"its head has expired":      {func(s *scene) { s.block(0); s.q.groups.blocked[0].NoRetry = "it has expired" }, "blocked:mail", "since it has expired. to go on without it: kelpie jobs remove"},
 	"groups are blocked":        {func(s *scene) { s.block(1, 7) }, "blocked:mail", "2 groups in mail are blocked: g1, g0. Job job$1 of group g1 is dead"},
 
 	"no node":           {func(s *scene) { s.fallBehind(); clear(s.node.Queues) }, "unserved:mail", "No node serves"},
