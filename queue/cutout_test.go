@@ -57,7 +57,7 @@ func TestAMissingProtectionIsFound(t *testing.T) {
 func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, from, to string }{
-		"the state that was asked for":     {"cancel", "from ~= '' and from ~= state", "false"},
+		"the state that was asked for":     {"cancel", "from ~= '' and not string.find(from, state, 1, true)", "false"},
 		"the twin in a batch":              {"cancel", "if seen[id] then return 'E' end\n", ""},
 		"force":                            {"remove", "state == 'active' and not force", "false"},
 		"the mark that goes with an entry": {"remove", "deactivate(stopped, stopped)", "deactivate(stopped, {})"},
