@@ -47,7 +47,7 @@ type wall struct {
 // drivers are the SQL drivers that go.mod requires, and withDrivers the packages that may import them.
 var (
 	drivers     = []string{"github.com/jackc/pgx/v5", "github.com/go-sql-driver/mysql", "modernc.org/sqlite"}
-	withDrivers = []string{"cmd/kelpie/internal/databases", "examples", "chaos/bench"}
+	withDrivers = []string{"cmd/kelpie/internal/databases", "examples", "chaos/bench", "chaos/features"}
 )
 
 const ownDriver = "a Go program brings its own SQL driver"

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 

@@ -1,0 +1,47 @@
+package features
+
+import (
+	"os/exec"
+	"regexp"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
+)
+
+const flowlook = "internal/store/lua/flowlook.lua"
+
+// bugs take one protection away each. finding is what the model must say.
+var bugs = []struct {
+	name, finding string
+	edits         []testkit.Edit
+}{
+	{"a cancelled flow keeps its dead jobs", "its flow is cancelled|of a cancelled flow blocks", []testkit.Edit{
+		{File: flowlook, Old: "place == dead and (cancelling or match(flags, 's'))", New: "place == dead and match(flags, 's')"},
+		{File: "queue/retry.go", Old: "OverFlows(ctx, ids)", New: "OverFlows(ctx, nil)"}}},
+	{"a retry of a flow deletes its dead head", "overtakes", []testkit.Edit{
+		{File: flowlook, Old: "if place == dead and string.find(options(body), ' qs', 1, true) then", New: "if false then"}}},
+	{"a cancel of many jobs begins at the front", "behind the gap", []testkit.Edit{
+		{File: "queue/strictbulk.go", Old: "case strict:", New: "case strict && false:"}}},
+	{"the overview misses stuck jobs", "the overview is silent", []testkit.Edit{
+		{File: "internal/overview/rules.go", Old: "all = append(all, s.stuckProblems(all)...)", New: ""}}},
+	{"a bad row holds nothing back", "which was sent before it", []testkit.Edit{
+		{File: "queue/outbox/holds.go", Old: "h.blocked[key] = r.key.seq", New: "_ = key"}}},
+}
+
+func TestTheModelFindsAMissingProtection(t *testing.T) {
+	for _, b := range bugs {
+		t.Run(b.name, func(t *testing.T) {
+			files, err := testkit.Apply("../..", b.edits...)
+			if testkit.Check(t, err); testing.Short() {
+				return // the bug fits the code
+			}
+			search := exec.CommandContext(t.Context(), testkit.BuildTests(t, files), "-test.run", "Rules", "-seeds", "300", "-until", b.finding)
+			out, _ := search.CombinedOutput()
+			finding := regexp.MustCompile(".*(" + b.finding + ").*").Find(out)
+			if finding == nil {
+				t.Fatalf("no seed finds it:\n%s", out)
+			}
+			t.Logf("%s", finding)
+		})
+	}
+}

@@ -1,0 +1,236 @@
+package features
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	_ "modernc.org/sqlite"
+
+	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/queue/outbox"
+)
+
+var (
+	ctx    = context.Background()
+	queues = []string{"a", "b"}
+	table  = outbox.Table{Dialect: outbox.SQLite}
+	work   = queue.Define[int]("work") // the payload is the number of the model's job
+)
+
+const epoch = 1
+
+// world is one run of the model.
+type world struct {
+	t       *testing.T
+	random  *rand.Rand
+	redis   *redis.Client
+	db      *sql.DB
+	now     atomic.Int64      // ms
+	hashes  map[string]string // of the scripts that read the model's clock, by those of the real ones
+	changed sync.Map          // the queues in which a script has run since their log was read
+	full    bool
+
+	client   *queue.Client  // of producers, workers and checks
+	operator admin.Operator // its calls and those of runner can be interrupted
+	runner   *flows.Runner
+	relay    *outbox.Relay
+	session  *store.Session
+	sessions int
+	claims   []*queue.Claim
+
+	interrupt bool // workers run between the calls of operator and runner
+	callsLeft int  // until these two fail, if it is positive
+	cut       bool
+
+	ledger
+	finding string // the broken rule
+}
+
+func newWorld(t *testing.T, seed int) *world {
+	server := redistest.Dedicated(t, redistest.WithArgs("maxmemory-policy", "noeviction"))
+	w := &world{t: t, random: rand.New(rand.NewPCG(uint64(seed), 42)), redis: server.Client(t), hashes: map[string]string{}, ledger: newLedger()}
+	for _, s := range store.AllScripts() {
+		text := strings.Replace(s.Text, "call('TIME')", "call('HMGET', 'clock', 's', 'us')", 1)
+		w.hashes[s.Lua.Hash()] = testkit.Must(w.redis.ScriptLoad(ctx, text).Result())
+	}
+	connect := func(interruptible bool) *queue.Client {
+		rdb := server.Client(t)
+		rdb.AddHook(hook{w, interruptible})
+		c := testkit.Must(queue.New(rdb, queue.Options{}))
+		t.Cleanup(func() { _ = c.Close() })
+		return c
+	}
+	w.client, w.operator = connect(false), admin.Operator{Client: connect(true), Name: "model", Recorded: func([]store.Act, error) {}}
+	w.runner = flows.NewRunner(w.operator.Client, nil)
+	w.db = testkit.Must(sql.Open("sqlite", ":memory:"))
+	w.db.SetMaxOpenConns(1) // each connection would have a database of its own
+	t.Cleanup(func() { _ = w.db.Close() })
+	testkit.Must(w.db.Exec(testkit.Must(table.Schema())))
+	w.now.Store(time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli())
+	w.pass(0)
+	w.ok(w.client.Store().Register(ctx, queues...))
+	for _, q := range queues {
+		w.ok(w.client.Store().KeepLog(ctx, q, true))
+	}
+	w.restartRelay()
+	w.newSession()
+	return w
+}
+
+func (w *world) time() time.Time { return time.UnixMilli(w.now.Load()) }
+
+// withRoom lifts the limit of a full Redis for the model's own writes.
+func (w *world) withRoom(write func()) {
+	defer w.fill(w.full)
+	w.fill(false)
+	write()
+}
+
+func (w *world) fill(full bool) {
+	if full != w.full {
+		w.full = full
+		w.ok(w.redis.ConfigSet(ctx, "maxmemory", store.Flag(full)).Err())
+	}
+}
+
+// pass moves the clock.
+func (w *world) pass(d time.Duration) {
+	now := w.now.Add(d.Milliseconds())
+	w.withRoom(func() { w.ok(w.redis.HSet(ctx, "clock", "s", now/1000, "us", now%1000*1000).Err()) })
+	for _, c := range []*queue.Client{w.client, w.operator.Client} { // else Redis refuses their calls as too old
+		c.Store().ClockOf(store.SharedName).Saw(now)
+		for _, q := range queues {
+			c.Store().ClockOf(q).Saw(now)
+		}
+	}
+}
+
+func (w *world) restartRelay() {
+	w.relay = testkit.Must(outbox.NewRelay(w.db, table, w.client, outbox.RelayOptions{Logger: slog.New(slog.DiscardHandler)}))
+}
+
+func (w *world) newSession() {
+	w.sessions++
+	w.session, w.claims = testkit.Must(w.client.Store().Session(fmt.Sprint("node-", w.sessions))), nil
+	w.beat()
+}
+
+// beat makes the session a live node that serves all queues, relays the outbox and is the sweeper.
+func (w *world) beat() {
+	info := queue.NodeInfo{
+		Name: "node", Queues: map[string]int{"a": 1, "b": 1}, Kinds: []string{work.Name()}, Workers: 100, Active: len(w.claims),
+		MinorFormat: store.MinorFormat, Since: time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), Outboxes: []queue.OutboxInfo{w.relay.Info()},
+	}
+	testkit.Must(w.client.Store().Heartbeat(ctx, store.Heartbeat{Session: w.session.ID(), Info: testkit.Must(json.Marshal(info))}))
+	w.withRoom(func() {
+		w.ok(w.redis.Set(ctx, w.client.Store().SweeperKey(), strings.Repeat("x", store.LockTokenLength)+w.session.ID(), 0).Err())
+	})
+}
+
+// disturbed lets workers run between the calls of act, and sometimes ends it at one of them.
+func (w *world) disturbed(act func()) {
+	if !w.calm {
+		w.interrupt, w.callsLeft = true, oneOf(w, 0, 0, 0, 0, 1+w.random.IntN(8))
+	}
+	act()
+	w.interrupt, w.callsLeft, w.cut = false, 0, false
+	w.follow()
+}
+
+// hook gives a client the model's clock.
+type hook struct {
+	*world
+	interruptible bool
+}
+
+func (hook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h hook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		return h.process([]redis.Cmder{cmd}, func() error { return next(ctx, cmd) })
+	}
+}
+
+func (h hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		return h.process(cmds, func() error { return next(ctx, cmds) })
+	}
+}
+
+var errCut = errors.Join(errors.New("the model has ended this call"), io.ErrUnexpectedEOF)
+
+func (h hook) process(cmds []redis.Cmder, send func() error) error {
+	if h.interruptible && h.interrupt {
+		if h.callsLeft--; h.callsLeft == 0 || h.cut {
+			h.cut = true
+			for _, cmd := range cmds {
+				cmd.SetErr(errCut)
+			}
+			return errCut
+		}
+		if h.chance(40) {
+			for _, q := range queues {
+				h.fetch(q)
+			}
+		}
+	}
+	for _, cmd := range cmds {
+		if args := cmd.Args(); cmd.Name() == "evalsha" && h.hashes[args[1].(string)] != "" {
+			args[1] = h.hashes[args[1].(string)]
+		}
+	}
+	err := send()
+	for _, cmd := range cmds {
+		if clock, ok := cmd.(*redis.TimeCmd); ok {
+			clock.SetVal(h.time())
+		} else if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") && len(args) > 3 {
+			_, tag, _ := strings.Cut(fmt.Sprint(args[3]), "{")
+			q, _, _ := strings.Cut(tag, "}")
+			h.changed.Store(q, true)
+		}
+	}
+	return err
+}
+
+func oneOf[T any](w *world, from ...T) T { return from[w.random.IntN(len(from))] }
+
+func (w *world) chance(percent int) bool { return w.random.IntN(100) < percent }
+
+func (w *world) ok(err error) {
+	if err != nil {
+		w.t.Helper()
+		w.t.Fatalf("error: %v", err)
+	}
+}
+
+// obey ends the run if a rule is broken.
+func (w *world) obey(holds bool, format string, args ...any) {
+	if !holds {
+		w.t.Helper()
+		w.finding = fmt.Sprintf(format, args...)
+		w.t.Fatal(w.finding)
+	}
+}
+
+func (w *world) log(format string, args ...any) {
+	if *oneSeed > 0 {
+		w.t.Logf(w.time().UTC().Format("02 15:04:05.000 ")+format, args...)
+	}
+}
