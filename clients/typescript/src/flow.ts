@@ -228,7 +228,8 @@ function infoOf({ id, state, cancelling = false, started_at, finished_at, steps 
     steps: steps.map((sent) => {
       const { step, kind, queue, after, state, jobs, completed, failed, held, skipped, outdated, waits_for } = sent;
       const counts = { jobs, completed, failed, ...(held && { held }), ...(skipped && { skipped }) };
-      return { step, kind, queue, after, state, ...counts, ...(outdated && { outdated }), waitsFor: waits_for || undefined };
+      const notes = { ...(outdated && { outdated }), waitsFor: waits_for || undefined };
+      return { step, kind, queue, after, state, ...counts, ...notes };
     }),
   };
 }
