@@ -36,7 +36,7 @@ func (it *Item) forgetGroup(base *queue.Request) {
 	faults, readable := errors.AsType[FieldErrors](it.Err)
 	hides := func(e FieldError) bool {
 		misspelt := rankOf(e.Field, InJob) < 0
-		return e.Field == "group" || e.Field == "queue" || misspelt && it.Request.Group == base.Group
+		return e.Field == "group" || e.Field == "queue" || misspelt && (it.Request.Group == base.Group || it.Request.Queue == base.Queue)
 	}
 	if !readable || len(faults) == maxFieldErrors || slices.ContainsFunc(faults, hides) || it.Request.Group == store.HostGroup {
 		it.Request.Group = store.UnknownGroup

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -87,10 +88,11 @@ func (r *row) readGroup() {
 	take := func(name string, value []byte) {
 		switch {
 		case value[0] != '"':
-		case name == "order" && input.Unquote(value) == "strict":
-			r.request.Order = queue.OrderStrict
 		case name == "group" && store.CheckGroup(input.Unquote(value)) == nil:
 			r.request.Group = input.Unquote(value)
+		case name == "order" && !slices.Contains([]queue.Order{"", queue.OrderSkipDead}, queue.Order(input.Unquote(value))),
+			name != "id" && name != "unique" && input.Unquote(value) == "strict": // the value or the name may be misspelt
+			r.request.Order = queue.OrderStrict
 		}
 	}
 	if text := bytes.TrimSpace(bytes.TrimPrefix(r.options, []byte("\ufeff"))); bytes.HasPrefix(text, []byte("{")) && json.Valid(text) {

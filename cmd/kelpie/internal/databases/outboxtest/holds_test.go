@@ -41,6 +41,8 @@ func aBadStrictRowHoldsBackItsGroup(f *fixture) {
 	for i, bad := range []struct{ kind, queue, payload, options string }{
 		{"ping", "default", "", `{"timeout":30,"group":"%s","order":"strict"}`},
 		{"ping", "default", "", `{"group":"%s", "order" : "strict",}`},
+		{"ping", "default", "", `{"group":"%s","order":"Strict"}`},
+		{"ping", "default", "", `{"group":"%s","ordr":"strict"}`},
 		{"no kind", "default", "", `{"group":"%s","order":"strict"}`},
 		{"ping", "", "", `{"group":"%s","order":"strict"}`},
 		{"ping", "default", strings.Repeat("x", queue.DefaultMaxPayload+1), `{"group":"%s","order":"strict"}`},
