@@ -1,6 +1,7 @@
 package features
 
 import (
+	"bytes"
 	"os/exec"
 	"regexp"
 	"testing"
@@ -28,20 +29,20 @@ var bugs = []struct {
 		{File: "queue/outbox/holds.go", Old: "h.blocked[key] = r.key.seq", New: "_ = key"}}},
 }
 
-func TestTheModelFindsAMissingProtection(t *testing.T) {
+func TestTheMixedModelFindsPlantedBugs(t *testing.T) {
 	for _, b := range bugs {
 		t.Run(b.name, func(t *testing.T) {
 			files, err := testkit.Apply("../..", b.edits...)
 			if testkit.Check(t, err); testing.Short() {
 				return // the bug fits the code
 			}
-			search := exec.CommandContext(t.Context(), testkit.BuildTests(t, files), "-test.run", "Rules", "-seeds", "300", "-until", b.finding)
+			search := exec.CommandContext(t.Context(), testkit.BuildTests(t, files), "-test.run", "Rules", "-test.v", "-seeds", "300", "-until", b.finding)
 			out, _ := search.CombinedOutput()
 			finding := regexp.MustCompile(".*(" + b.finding + ").*").Find(out)
 			if finding == nil {
 				t.Fatalf("no seed finds it:\n%s", out)
 			}
-			t.Logf("%s", finding)
+			t.Logf("seed %d: %s", bytes.Count(out, []byte("=== RUN"))-1, finding)
 		})
 	}
 }
