@@ -163,6 +163,27 @@ func TestOtherJobsGoOnWhenAllLanesAreInUse(t *testing.T) {
 	s.wantNoKeys("in the end", "unsorted")
 }
 
+func TestJobsWithoutAGroupKeepAnotherLaneIfAnOldNodeHasGivenTheirsAway(t *testing.T) {
+	s := withLanes(t, 5)
+	n := s.session("n-1")
+	s.add(JobOptions{Group: "old"})
+	s.ok(s.rdb.HSet(s.ctx, s.key("groups"), "old", "0 1 0 0 0 0", "lane 0", "old").Err())
+	s.ok(s.c.Groups(q).Pause(s.ctx, "old"))
+	for i := range 6 {
+		s.add(JobOptions{Group: fmt.Sprint("g", i)})
+		s.ok(s.c.Groups(q).Pause(s.ctx, fmt.Sprint("g", i)))
+		s.sortAll(n)
+		s.sortAll(n)
+	}
+	for range 2 {
+		id := s.add(JobOptions{})
+		s.sortAll(n)
+		if got := s.completeAll(n); !slices.Equal(got, []string{id}) || !s.queueInfo().NoFreeLane {
+			t.Fatalf("%v have run, want %s at the limit of groups", got, id)
+		}
+	}
+}
+
 func TestAGroupWithOnlyAUsedRateNeedsNoLane(t *testing.T) {
 	s := withLanes(t, 5)
 	n := s.session("n-1")

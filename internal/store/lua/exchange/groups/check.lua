@@ -21,6 +21,20 @@ local function sample_lanes(offset)
   return floor(used * LANE_COUNT / #fields), free
 end
 
+-- are_lanes_scarce says whether half of all lanes were in use at the last check.
+local function are_lanes_scarce() return (check.lanes or tonumber(match(stored.lanes or '0', '^%d+'))) >= LANE_COUNT / 2 end
+
+-- needs_spare_lane says whether the jobs without a group must keep another lane in place of lane 0.
+-- Release 1.4 gives that one to any group.
+local function needs_spare_lane() return are_lanes_scarce() and (call('HGET', groups, 'lane 0') or '-') ~= '-' end
+
+-- take_lane gives a group a free lane, and a turn behind all others.
+local function take_lane(g, lane)
+  last_turn = last_turn + 1
+  g.lane, g.low, g.turn = int(lane), lanes_start + lane * lane_size, last_turn
+  call('HSET', groups, 'lane ' .. g.lane, g.name)
+end
+
 -- check_all does what is due. A difference of the sizes shows at once that slots are stale.
 local function check_all()
   if not check.due and slot_count <= queue.running then return end
@@ -85,7 +99,12 @@ local function check_all()
   if not check.due then return end
   check.at = int(ms)
   check.lanes = floor(call('HLEN', groups) / 2) -- right, but for settings and groups without a lane
-  if check.lanes > LANE_COUNT / 16 then check.lanes = sample_lanes(0) end
+  local free
+  if check.lanes > LANE_COUNT / 16 then check.lanes, free = sample_lanes(0) end
+  if free and needs_spare_lane() then
+    touch_all({'-'})
+    if not known_groups['-'].lane then take_lane(known_groups['-'], free) end
+  end
   check_groups()
   check_lanes()
 end

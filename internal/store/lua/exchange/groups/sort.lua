@@ -46,14 +46,11 @@ local function sort_inbox()
     if none_free and name == '-' and call('HEXISTS', groups, 'lane 0') == 0 then return 0 end
   end
 
-  -- give_lane gives a group a lane, and a turn behind all others. It says whether it has found one.
+  -- give_lane says whether it has found a lane for a group.
   local function give_lane(g)
     local lane = free_lane(g.name)
-    if not lane then return false end
-    last_turn = last_turn + 1
-    g.lane, g.low, g.turn = int(lane), lanes_start + lane * lane_size, last_turn
-    call('HSET', groups, 'lane ' .. g.lane, g.name)
-    return true
+    if lane then take_lane(g, lane) end
+    return lane
   end
 
   -- find_lanes puts the lanes of groups without a head into lows, and loads only the other groups.

@@ -21,8 +21,7 @@ local function store_groups()
   -- the check goes on at once, and finds more such groups.
   local unused = {}
   local function give_up_lane(g)
-    check.lanes = check.lanes or tonumber(match(stored.lanes or '0', '^%d+'))
-    if check.lanes < LANE_COUNT / 2 then return end
+    if not are_lanes_scarce() then return end
     append(unused, 'lane ' .. g.lane)
     g.lane = nil
     if g.counted and check.lanes >= LANE_COUNT * 0.75 then check.at, unfinished = '0', true end
@@ -32,7 +31,7 @@ local function store_groups()
   local function record_of(g, state, waits)
     if g.full <= us then g.full = 0 end
     if g.hold <= us then g.hold = 0 end
-    if not (waits or g.head or g.running > 0) then
+    if not (waits or g.head or g.running > 0 or g.name == '-' and g.lane and needs_spare_lane()) then
       if not (g.hold > 0 or g.full > 0) then return end
       if g.lane then give_up_lane(g) end
     end

@@ -71,8 +71,8 @@ local function open_pass()
     before_fifo.last_moved = rank_unsorted(list[at], first_number + at - before - 1)
   end
 
-  -- may_have_room says whether it is time to begin again. A pass costs about 10 µs a job, so it may
-  -- take a twentieth of the time, unless many lanes are free.
+  -- may_have_room says whether it is time to begin again. A pass reads every unsorted job, so the
+  -- next one waits 0.2 ms for each, unless many lanes are free.
   local function may_have_room()
     local left, waited = backlog(waiting, fifo, gaps) - call('ZCOUNT', waiting, int(lanes_start), '+inf'), math.abs(ms - began)
     if left <= 0 or waited >= left / 5 + 60000 then return true end
