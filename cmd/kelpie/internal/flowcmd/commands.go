@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -102,11 +103,16 @@ retry takes that failure back, and so are the steps after it. They keep their ol
 			act, hint = admin.Operator.RetryOutdatedFlow, commandFor("show", c.flow.ID)+" names the outdated steps"
 		} else if c.flow.State == flows.Completed && len(c.flow.OutdatedSteps()) > 0 {
 			hint = commandFor("retry", c.flow.ID, "--outdated") + " runs its outdated steps again"
+		} else if steps := flows.NeedlessCompensations(c.flow.Info); len(steps) > 0 {
+			step := steps[max(slices.IndexFunc(steps, func(s flows.StepInfo) bool { return s.Failed > 0 }), 0)]
+			hint = commandFor("skip", c.flow.ID, step.Name) + ` gives it up; "kelpie dead retry" runs a dead job all the same`
 		}
+		started := flows.StartedCompensations(c.flow.Info, "")
 		if err := c.act(act, hint); err != nil {
 			return err
 		}
 		defer warn(c.cmd, c.client, c.flow)
+		defer c.warnOfStarted(started)
 		return c.report(view.FlowOf(c.flow.Info), stateText(c.flow.Info))
 	})
 	cmd.Flags().BoolVar(&outdated, "outdated", false, "also run the outdated steps again")

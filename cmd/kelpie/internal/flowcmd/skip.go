@@ -42,6 +42,7 @@ func skip(c call, step string, index *int) error {
 	if err := c.checkStep(step); err != nil {
 		return err
 	}
+	started := flows.StartedCompensations(c.flow.Info, step)
 	n, err := connect.Operator(c.cmd, c.client).SkipInFlow(c.ctx, c.flow, step, index)
 	if errors.Is(err, queue.ErrWrongState) || errors.Is(err, queue.ErrNoJob) && !errors.Is(err, store.ErrNoFlow) {
 		return cli.WithHint(commandFor("jobs", c.flow.ID, step, "--failed")+" lists the failed jobs", err)
@@ -49,6 +50,7 @@ func skip(c call, step string, index *int) error {
 		return err
 	}
 	defer warn(c.cmd, c.client, c.flow)
+	defer c.warnOfStarted(started)
 	return c.report(view.FlowOf(c.flow.Info), fmt.Sprintf("%s, with %s", stateText(c.flow.Info), cli.CountJobs(int64(n), "skipped")))
 }
 

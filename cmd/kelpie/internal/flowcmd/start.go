@@ -153,6 +153,7 @@ func warn(cmd *cobra.Command, c *queue.Client, f *flows.Flow) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", text)
 	}
 	warnOfOutdated(cmd, f)
+	warnOfNeedless(cmd, f)
 	var open []queue.Request
 	for _, s := range f.Steps {
 		if f.State == flows.Running && (s.State == flows.Blocked || s.State == flows.Running) {
