@@ -76,7 +76,7 @@ func (w *world) changeFlow() {
 		return
 	}
 	run := oneOf(w, w.flows[max(len(w.flows)-6, 0):]...)
-	w.actOnFlow(run, oneOf(w, "retry", "retry", "retry", "skip", "cancel", "remove"))
+	w.actOnFlow(run, oneOf(w, "retry", "retry", "retry", "outdated", "skip", "cancel", "remove"))
 }
 
 func (w *world) actOnFlow(run *flowRun, verb string) {
@@ -89,6 +89,9 @@ func (w *world) actOnFlow(run *flowRun, verb string) {
 		case "retry":
 			run.retried = true
 			return w.operator.RetryFlow(ctx, f)
+		case "outdated":
+			run.retried = true
+			return w.operator.RetryOutdatedFlow(ctx, f)
 		case "skip":
 			run.retried, run.skipped = true, true
 			_, err = w.operator.SkipInFlow(ctx, f, oneOf(w, "first", "first", "next"), nil)

@@ -4,9 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"strings"
@@ -174,16 +172,20 @@ func (h hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessP
 	}
 }
 
-var errCut = errors.Join(errors.New("the model has ended this call"), io.ErrUnexpectedEOF)
+// refusal is an error of Redis. After one of the network, a client would send the call again.
+type refusal struct{}
+
+func (refusal) Error() string { return "ERR the model has ended this call" }
+func (refusal) RedisError()   {}
 
 func (h hook) process(cmds []redis.Cmder, send func() error) error {
 	if h.interruptible && h.interrupt {
 		if h.callsLeft--; h.callsLeft == 0 || h.cut {
 			h.cut = true
 			for _, cmd := range cmds {
-				cmd.SetErr(errCut)
+				cmd.SetErr(refusal{})
 			}
-			return errCut
+			return refusal{}
 		}
 		if h.chance(40) {
 			for _, q := range queues {
