@@ -145,6 +145,7 @@ func (w *world) apply(q string, m store.LogMove) {
 			j.place = 0
 		}
 	case m.What == "revive" && j.flow != nil:
+		w.obey(!j.flow.cancelled, "order: %v is retried, and its flow is cancelled", j)
 		j.flow.retried = true
 	case m.What == "drop":
 		w.obey(j.Order != queue.OrderStrict || j.over || w.isGivenUp(j), "order: the limit of dead jobs has dropped %v", j)
