@@ -58,7 +58,7 @@ func (w *world) moves() (all []func()) {
 	add(3, func() { w.mendRows(50); w.relayRows() })
 	add(8, w.changeJob)
 	add(5, w.changeMany)
-	add(8, w.changeFlow)
+	add(12, w.changeFlow)
 	add(3, w.changeLimits)
 	add(3, func() { w.pause(oneOf(w, queues...), oneOf(w, groups...), w.chance(30)) })
 	add(3, func() { w.fill(w.chance(30)); w.log("Redis is full: %v", w.full) })

@@ -76,7 +76,10 @@ func (w *world) changeFlow() {
 		return
 	}
 	run := oneOf(w, w.flows[max(len(w.flows)-6, 0):]...)
-	w.actOnFlow(run, oneOf(w, "retry", "retry", "retry", "outdated", "skip", "cancel", "remove"))
+	if dead := w.jobsThat(func(j *job) bool { return j.flow != nil && j.state == queue.Dead }); len(dead) > 0 && w.chance(80) {
+		run = oneOf(w, dead...).flow
+	}
+	w.actOnFlow(run, oneOf(w, "retry", "retry", "retry", "cancel", "outdated", "skip", "cancel", "remove"))
 }
 
 func (w *world) actOnFlow(run *flowRun, verb string) {
