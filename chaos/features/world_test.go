@@ -188,6 +188,7 @@ func (h hook) process(cmds []redis.Cmder, send func() error) error {
 			return refusal{}
 		}
 		if h.chance(40) {
+			h.pass(oneOf(h.world, 0, time.Second)) // a fetch checks its blocked groups once a second
 			for _, q := range queues {
 				h.fetch(q)
 			}
