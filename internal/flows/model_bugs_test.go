@@ -57,6 +57,8 @@ local us = `}}},
 	{name: "a completion by an older node is accepted", effect: "starts early", seed: 1, edits: []edit{
 		{"flowlook", "or own(adds, id, body)", "or own(adds, id, body) or ''"}}},
 	{name: "inputs are read without the check", effect: "is open", seed: 285, read: allStarted},
+	{name: "outdated steps are forgotten", effect: "is not outdated", seed: 173, edits: []edit{
+		{"flowsave", "'status', ARGV[5])", `'status', (string.gsub(ARGV[5], '"outdated":true', '"outdated":false')))`}}},
 	{name: "a cancel reserves no id", effect: "after the cancel", seed: 34, edits: []edit{
 		{"flowlook", "in ipairs(missing) do", "in ipairs({}) do"}}},
 	{name: "calls have no age", effect: "after the cancel", seed: 134, edits: []edit{
