@@ -31,6 +31,7 @@ type history struct {
 	lostWrites, retried, revived, failures, oldNode bool
 
 	held     map[string]bool // ids that are saved as held, and that nobody has freed
+	wasHead  map[string]bool // ids of strict jobs that have started
 	freedAt  int64
 	skipped  bool
 	operated bool // an operator has cancelled or removed a job
@@ -49,6 +50,7 @@ type completed struct {
 
 func newHistory() history {
 	return history{
+		wasHead:     map[string]bool{},
 		reruns:      reruns{read: map[string]string{}, done: map[string]bool{}},
 		completions: map[string][]completed{}, results: map[string]completed{},
 		stored: map[string]int{}, turns: map[string]bool{}, excused: map[string]bool{}, held: map[string]bool{},

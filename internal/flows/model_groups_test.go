@@ -90,9 +90,10 @@ func (w *world) checkOrder(c *store.Claim) {
 	if s.Request.Group == "" || w.lostWrites {
 		return
 	}
-	if w.held[c.ID] {
+	if w.held[c.ID] && !w.wasHead[c.ID] { // a revived head goes on when the job that has passed it is removed
 		w.fail("%s starts, but it is held", c.Payload)
 	}
+	w.wasHead[c.ID] = true
 	for _, id := range must(w.redis.ZRange(background, w.store.Key(c.Queue, "dead"), 0, -1).Result()) {
 		_, name, _ := store.FlowOfJob(id)
 		if of := w.step("s" + name); of.Request.Group != "" && (of == s || s.When == Completed) {

@@ -291,7 +291,7 @@ func (w *world) settleDown() {
 	w.setOldNode(false)
 	w.freeze()
 	for round := 0; w.wrong == ""; round++ {
-		if round == 400 {
+		if round == 400 && !w.rerunning || round == 1200 { // reruns repeat much of the work
 			w.fail("the flow hangs in the state %s", w.state)
 		}
 		w.wait(1)

@@ -203,3 +203,18 @@ func TestAFlowThatAnOlderProgramHasRemovedLeavesTheOutdatedOnes(t *testing.T) {
 		q.redis.HSet(background, q.store.Keys.Flow(q.uid, "record"), "state", "removed")
 	}
 }
+
+func TestARetriedJobPassesTheDeadJobThatHadPassedIt(t *testing.T) {
+	strict := func(s modelStep) modelStep {
+		s.Request.Group, s.Request.Order = "g", queue.OrderStrict
+		return s
+	}
+	later := delayedStep("s2", 1, time.Hour)
+	q := newRerun(t, stepAfter("s0", 1, Completed), strict(stepAfter("s1", 2, Ended, "s0")), later, strict(stepAfter("s3", 1, Ended, "s2")))
+	q.wantRun(failing("s1.0"), "s0.0 s1.0", "")
+	q.onJob(store.RescheduleScript, "flow:u:2:0", 0, "")
+	q.wantRun(failing("s3.0"), "s2.0 s3.0", "")
+	must(0, q.flow.Retry(background))
+	q.wantRun(failing("s3.0"), "s3.0 s1.0 s1.1", "")
+	q.want("failed, completed 1+0/1, completed 2+0/2, completed 1+0/1, failed 0+1/1")
+}

@@ -201,7 +201,12 @@ local function keep_stop(stop)
   for i = 1, #stop.open, 2 do
     local at, id, passes = stop.open[i], stop.open[i + 1], nil
     letters[at], firsts[at], passes = obstacle(stop, fates, id)
-    if passes and not fates[id] and fates[heads[#heads]] == 'dead' then heads[#heads + 1], fates[id] = id, 'open' end
+    if passes and fates[heads[#heads]] == 'dead' then
+      for k = #heads, 2, -1 do -- a revived job may be in the list already; the first head keeps its place too
+        if heads[k] == id then table.remove(heads, k) end
+      end
+      heads[#heads + 1], fates[id] = id, 'open'
+    end
   end
   if #heads > 0 and heads[#heads] ~= stop.head then make_head(stop, heads[#heads]) end
   if #heads > 1 or #heads == 1 and fates[heads[1]] ~= 'open' then
