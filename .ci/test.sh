@@ -54,12 +54,14 @@ fi
 # the command line run hundreds.
 export GORACE="${GORACE:-} atexit_sleep_ms=0"
 
-# The seeds are fixed, so that each run tests the same cases. -count=1 turns off the cache
-# of results, which does not notice another Redis.
+# The seeds are fixed, so that each run tests the same cases.
+export RAPID_SEED="${RAPID_SEED:-1}"
+
+# -count=1 turns off the cache of results, which does not notice another Redis.
 if [ "${1:-}" = quick ]; then
 	shift
 	. .ci/quick.sh
-	export KELPIE_TEST_SEEDS="${KELPIE_TEST_SEEDS:-30}" RAPID_SEED="${RAPID_SEED:-1}"
+	export KELPIE_TEST_SEEDS="${KELPIE_TEST_SEEDS:-30}"
 	packages=$(quick_packages) || exit 1
 	# shellcheck disable=SC2086 # a list of words
 	{

@@ -75,7 +75,7 @@ func (m *model) reclaim(epoch int64, session, culprit string, ids []string) int 
 // stall notes a crash. It costs an attempt, and so do those before it, where the job
 // caused it, has one attempt only, or saw five more nodes die than it has attempts.
 func (m *model) stall(j *modelJob, guilty bool) (over bool) {
-	j.tried, j.stalls, j.unserved, j.count = true, j.stalls+1, 0, j.count+1
+	j.tried, j.stalls, j.unserved, j.count = true, j.stalls+1, "0", j.count+1
 	last := j.max == 1 || j.stalls >= j.max+5
 	if !guilty && !last {
 		m.erred(j, lineFree)

@@ -38,25 +38,26 @@ type modelSender struct {
 }
 
 type modelJob struct {
-	place                          State
-	class, max                     int
-	chosen                         bool
-	retention                      int64 // ms
-	header                         bool  // the payload is gone
-	await                          bool
-	headerOnly                     bool   // its retention does not keep the payload
-	key                            string // unique
-	due, expires                   int64  // ms: its first due time, and how much later an attempt may start
-	inLine                         bool   // waits in fifo
-	rank                           int64  // else: in waiting, within its class
-	score                          int64  // ms: due, end or until
-	token                          string
-	marked                         bool // shall end as cancelled
-	tried                          bool
-	spent, stalls, unserved, count int
-	urgent                         bool   // a suspect that was postponed: it comes back before others
-	lines                          []byte // of its last errors, the newest first
-	erredAt                        int64  // ms, the newest of them
+	place                State
+	class, max           int
+	chosen               bool
+	retention            int64 // ms
+	header               bool  // the payload is gone
+	await                bool
+	headerOnly           bool   // its retention does not keep the payload
+	key                  string // unique
+	due, expires         int64  // ms: its first due time, and how much later an attempt may start
+	inLine               bool   // waits in fifo
+	rank                 int64  // else: in waiting, within its class
+	score                int64  // ms: due, end or until
+	token                string
+	marked               bool // shall end as cancelled
+	tried                bool
+	spent, stalls, count int
+	unserved             string // a count, or the mark of a job that snoozes
+	urgent               bool   // a suspect that was postponed: it comes back before others
+	lines                []byte // of its last errors, the newest first
+	erredAt              int64  // ms, the newest of them
 }
 
 // The kinds of a line: a failure, a crash that counts as an attempt, one that does not.
@@ -298,7 +299,7 @@ func (m *model) revive(sender string, turn, age int64, ids []string, o RetryOpti
 				m.toWaiting(id)
 			}
 			m.take(id)
-			j.spent, j.stalls, j.unserved = 0, 0, 0
+			j.spent, j.stalls, j.unserved = 0, 0, "0"
 			m.count["revived"]++
 		}
 	}
@@ -402,7 +403,7 @@ func (m *model) settle(e modelEnd, j *modelJob) {
 		if j.tried = true; e.tries.Errors > j.count {
 			m.erred(j, lineError)
 		}
-		j.spent, j.stalls, j.unserved, j.count = e.tries.Spent, e.tries.Stalls, e.tries.NoHandler, e.tries.Errors
+		j.spent, j.stalls, j.unserved, j.count = e.tries.Spent, e.tries.Stalls, strings.Fields(e.tries.String())[2], e.tries.Errors
 	}
 	if j.marked {
 		m.cancel(e.id)

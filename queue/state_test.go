@@ -47,7 +47,7 @@ func (m *model) state() map[string]string {
 			marked = append(marked, id)
 		}
 		if j.tried {
-			tried = append(tried, fmt.Sprintf("%s=%d %d %d %d", id, j.spent, j.stalls, j.unserved, j.count))
+			tried = append(tried, fmt.Sprintf("%s=%d %d %s %d", id, j.spent, j.stalls, cmp.Or(j.unserved, "0"), j.count))
 		}
 	}
 	out["active"], out["bodies"], out["tries"], out["cancels"] = strings.Join(active, " "), strings.Join(bodies, " "), strings.Join(tried, ", "), strings.Join(marked, " ")
