@@ -27,8 +27,9 @@ type Flows struct {
 	failed []failedFlow    // newest first, but those that still run before the others
 	runs   map[string]bool // which of them still run
 
-	Searched bool        // the first search for stuck flows has ended
-	stuck    []stuckFlow // oldest first
+	Searched  bool        // the first search for stuck flows has ended
+	Unchecked bool        // it has begun, and has not seen all running flows
+	stuck     []stuckFlow // oldest first
 
 	outdated []outdatedFlow // newest first
 }

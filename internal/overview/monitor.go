@@ -222,6 +222,7 @@ func Read(ctx context.Context, c *queue.Client, limit time.Duration) (*Snapshot,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r, start := newReader(batchingClient(ctx, c, &budget{})), time.Now()
+	r.flowSearch.whole = true
 	err := r.poll(ctx, nil)
 	if err == nil {
 		err = r.work(ctx, func(done int) bool { return done < len(tasks) || time.Since(start) < limit })

@@ -70,6 +70,11 @@ func (w *world) repeat(n int, d time.Duration, f func()) {
 	}
 }
 
+// noteLongWait counts a job that has started after over 10 minutes, as a node does.
+func (w *world) noteLongWait() {
+	w.redis.HSet(w.Store().Key("mail", "minutes"), fmt.Sprint(w.now.Unix()/60, " w7"), "1")
+}
+
 // problems are those of a first look, without those of the missing sweeper and of miniredis.
 func (w *world) problems() []Problem {
 	info := `{"queues":{"mail":1},"kinds":["send"],"workers":4,"heartbeat_ms":1000,"minor_format":5` + w.node + `}`
@@ -245,6 +250,25 @@ var stuckCases = map[string]func(w *world){
 		w.add(1, queue.JobOptions{})
 		w.repeat(16, time.Minute, func() { w.add(1, queue.JobOptions{}); w.run(1, nil) })
 		w.want("stuck:mail:priority", "jobs above its priority of 1 go first")
+	},
+	"a low priority starves behind a backlog that stays as long as it is": func(w *world) {
+		w.add(1, queue.JobOptions{Priority: new(1)})
+		w.add(12, queue.JobOptions{})
+		w.repeat(30, time.Minute, func() { w.add(1, queue.JobOptions{}); w.run(1, nil) })
+		w.noteLongWait()
+		w.want("stuck:mail:priority", "jobs above its priority of 1 go first")
+	},
+	"a backlog starts its jobs beside new ones of a high priority": func(w *world) {
+		w.add(20, queue.JobOptions{})
+		w.repeat(30, time.Minute, func() { w.add(1, queue.JobOptions{}); w.run(1, nil) })
+		w.add(1, queue.JobOptions{Priority: new(9)})
+		w.noteLongWait()
+		w.want("", "")
+	},
+	"a low priority waits behind a backlog that shrinks": func(w *world) {
+		w.add(1, queue.JobOptions{Priority: new(1)})
+		w.add(30, queue.JobOptions{})
+		w.repeat(6, 10*time.Minute, func() { w.want("", ""); w.run(2, nil) })
 	},
 	"workers work a backlog off": func(w *world) {
 		w.add(30, queue.JobOptions{})

@@ -17,6 +17,9 @@ const (
 	flowStepPause  = 2 * time.Second
 )
 
+// UncheckedFlows is what the overview says while Flows.Unchecked is true.
+const UncheckedFlows = "Not all running flows are checked yet, so one of them may be stuck."
+
 // stuckFlow is a running flow that has not advanced, with a step that is stuck.
 type stuckFlow struct {
 	failedFlow
@@ -30,6 +33,7 @@ func (f stuckFlow) key() string {
 
 // flowSearch is the state of the search for stuck flows.
 type flowSearch struct {
+	whole bool // all steps of the first pass follow each other without a pause
 	steps int
 	after int64     // the last running flow that it has seen in this pass
 	at    time.Time // of its last step, by Redis's clock
@@ -41,7 +45,7 @@ type flowSearch struct {
 func (r *reader) readStuckFlows(ctx context.Context) (bool, error) {
 	known, search := &r.known.Flows, &r.flowSearch
 	if known.Counts[flows.Running] == 0 {
-		known.stuck, known.Searched = nil, known.Counts != nil
+		known.stuck, known.Searched, known.Unchecked = nil, known.Counts != nil, false
 		return false, nil
 	}
 	var named []string
@@ -56,13 +60,14 @@ func (r *reader) readStuckFlows(ctx context.Context) (bool, error) {
 	if search.after != 0 {
 		pause = flowStepPause
 	}
-	if known.Searched && r.known.At.Sub(search.at).Abs() < pause && slices.Equal(named, search.named) {
+	hurries := !known.Searched && (search.whole || search.steps < firstFlowSteps)
+	if !hurries && r.known.At.Sub(search.at).Abs() < pause && slices.Equal(named, search.named) {
 		return false, nil
 	}
 	search.steps, search.at, search.named = search.steps+1, r.known.At, named
 	page, next, err := flows.OldestRunning(ctx, r.client, search.after, flowsPerStep)
-	search.after, known.Searched = next, known.Searched || next == 0 || search.steps >= firstFlowSteps
-	if err != nil {
+	search.after, known.Searched = next, known.Searched || next == 0
+	if known.Unchecked = !known.Searched; err != nil {
 		return true, err
 	}
 	ids := slices.Concat(named, view.Map(known.stuck, func(f stuckFlow) string { return f.id }))

@@ -100,16 +100,41 @@ func TestAFlowThatDoesNotAdvanceIsAProblem(t *testing.T) {
 	}
 }
 
-func TestAStuckJobNamesItsFlowBehindManyOthers(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t)
-	w.startFlow("last", 1, queue.JobOptions{})
-	w.sweep(0)
+// putBehindOthers lists more flows before the only running one than the first steps of a search read.
+func (w *world) putBehindOthers() {
 	running := w.Store().Keys.Flow("", "running")
 	must(w.redis.ZAdd(running, 1e6, must(w.redis.ZMembers(running))[0]))
 	for i := range 2 * firstFlowSteps * flowsPerStep {
 		must(w.redis.ZAdd(running, float64(i+1), fmt.Sprint("other", i)))
 	}
+}
+
+func TestOneLookFindsAStuckFlowBehindManyOthers(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.startFlow("last", 1, queue.JobOptions{})
+	w.putBehindOthers()
+	w.jump(15 * time.Minute)
+	w.want("flow-lag flow-stuck:mail:send", "Flow last")
+
+	// A monitor takes its time, and says so.
+	for range firstFlowSteps + 1 {
+		if s := w.snapshot(); !s.Flows.Unchecked || s.Flows.Searched || has(s.Problems, "flow-stuck:mail:send") {
+			t.Fatalf("after %d steps: %+v", w.reader.flowSearch.steps, s.Flows)
+		}
+		w.jump(flowStepPause)
+	}
+	if s := w.snapshot(); s.Flows.Unchecked || !s.Flows.Searched || !has(s.Problems, "flow-stuck:mail:send") {
+		t.Errorf("after the last step: %+v", s.Flows)
+	}
+}
+
+func TestAStuckJobNamesItsFlowBehindManyOthers(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.startFlow("last", 1, queue.JobOptions{})
+	w.sweep(0)
+	w.putBehindOthers()
 	w.sweep(20 * time.Minute)
 	w.want("stuck:mail:worker flow-stuck:mail:send", "Flow last")
 	if s := w.snapshot(); w.reader.flowSearch.steps > firstFlowSteps || len(s.For(onlyQueue("other")).Flows.stuck) > 0 {

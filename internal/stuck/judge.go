@@ -21,6 +21,7 @@ const (
 	afterFailedHead = 5 * time.Minute
 	reportWithin    = 5 * time.Second // of a timeout; also the longest delay of a suspect
 	shortHold       = time.Minute
+	waitsKept       = 5 * time.Minute // how long a start counts in scene.longWaits
 )
 
 // Cause is what a job waits for, in one word.
@@ -249,10 +250,15 @@ func (s *scene) advances(j *job) bool {
 	before := func(peer job) bool { // groups take turns, whatever the age of their jobs
 		return peer.Priority <= j.Priority && (peer.DueAt() <= j.DueAt() || s.Grouped && peer.Kind == j.Kind)
 	}
+	above := func(front job) bool { // then the long waits are those of its priority
+		return front.Priority > j.Priority && s.since(latest(front.advanced(), front.freed)) >= waitsKept
+	}
 	switch {
 	case s.since(s.claimed) >= After:
 		return false
-	case s.went > s.came+s.came/10, s.longWaits > 0: // a backlog shrinks, or its jobs start
+	case s.went > s.came+s.came/10: // the backlog shrinks, so the job gets nearer to the front
+		return true
+	case s.longWaits > 0 && !slices.ContainsFunc(s.fronts, above):
 		return true
 	case j.tries.Errors+j.tries.Snoozes > 0 && !s.outranked(j): // the end of its last delay is not known
 		return true

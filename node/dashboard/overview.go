@@ -72,6 +72,9 @@ func overviewLead(s *overview.Snapshot) string {
 	if s.Counting.Any() {
 		text += " Some numbers are still being counted."
 	}
+	if s.Flows.Unchecked {
+		text += " " + overview.UncheckedFlows
+	}
 	return text
 }
 

@@ -80,7 +80,8 @@ func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
 		return f.Explain(err)
 	}
 	return out.Result(topJSON{
-		view.Time(s.At), s.Headline(), s.Counting.Any(), append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
+		view.Time(s.At), s.Headline(), s.Counting.Any() || s.Flows.Unchecked,
+		append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
 		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View), s.Masters, s.Away,
 	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
 }
@@ -114,6 +115,9 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 	}
 	if s.Err != nil {
 		lines = append(lines, wrap(" ", s.Err.Error(), width)...)
+	}
+	if s.Flows.Unchecked {
+		lines = append(lines, wrap(" ", overview.UncheckedFlows, width)...)
 	}
 	for _, p := range s.Problems[:min(len(s.Problems), problems)] {
 		lines = slices.Concat(lines, wrap("!", p.Title+" "+p.Detail+" ["+p.Key+"]", width), wrap("  >", p.Advice, width))

@@ -303,6 +303,8 @@ func (d *doctor) judgeProblems(s *overview.Snapshot) (all []finding) {
 		return append(all[:most], warn(`"kelpie top --json" lists all`, "and %d more", len(all)-most))
 	case s.Counting.Any():
 		return append(all, warn(`"kelpie top" reads all`, "the time was too short to read all queues and dead jobs"))
+	case s.Flows.Unchecked: // many waiting flows are no fault
+		return append(all, fine(`the time was too short to check all running flows; "kelpie top --once" checks more`))
 	case len(s.Silenced) > 0:
 		return append(all, fine(`%d silenced; "kelpie silence" lists the silences`, len(s.Silenced)))
 	case len(all) == 0:
