@@ -301,7 +301,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The oldest row of outbox {{ $labels.outbox }} has waited for {{ $value | humanizeDuration }}.
-          description: '"kelpie outbox status" shows whether the rows get fewer. If not, they come faster than a relay moves them, or the database is slow. In PostgreSQL, look for a long transaction.'
+          description: '"kelpie outbox status" needs the URL of the database, in --outbox or the configuration file. It shows whether the rows get fewer. If not, they come faster than a relay moves them, or the database is slow. In PostgreSQL, look for a long transaction.'
 
       - alert: KelpieOutboxBadRows
         expr: max by (job, outbox) (kelpie_outbox_bad_rows) > 0
@@ -309,7 +309,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} rows of outbox {{ $labels.outbox }} cannot become jobs.'
-          description: '"kelpie outbox status" shows their errors. Correct each row and set its error to NULL, or delete it.'
+          description: '"kelpie outbox status" needs the URL of the database, in --outbox or the configuration file. It shows their errors. Correct each row and set its error to NULL, or delete it.'
 
       - alert: KelpieOutboxHeldRows
         expr: max by (job, outbox) (kelpie_outbox_held_rows) > 0

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -30,7 +32,22 @@ const (
 )
 
 // AdviceBadRows is shared with "kelpie doctor".
-const AdviceBadRows = `"kelpie outbox status" shows their errors; correct each row and set its error to NULL, or delete it`
+func AdviceBadRows(name string) string {
+	return statusCommand(name) + " shows their errors; correct each row and set its error to NULL, or delete it"
+}
+
+// statusCommand names the command that shows the rows of an outbox. The name of an outbox has no user
+// and no password, so only that of SQLite is a whole URL. A table follows it behind a #.
+func statusCommand(name string) string {
+	var table string
+	if at := strings.LastIndexByte(name, '#'); at >= 0 && strings.Contains(name, "://") && !strings.Contains(name[at:], "/") {
+		name, table = name[:at], " --outbox-table "+view.ShellQuote(name[at+1:])
+	}
+	if path, ok := strings.CutPrefix(name, "sqlite://"); ok {
+		return `"kelpie outbox status --outbox ` + view.ShellQuote((&url.URL{Scheme: "sqlite", Path: path}).String()) + table + `"`
+	}
+	return `"kelpie outbox status --outbox URL` + table + `" with the URL of its database`
+}
 
 // relays are the reports of all nodes about one outbox.
 type relays struct {
@@ -122,7 +139,7 @@ func (r *relays) bad(name string) (p Problem) {
 	if r.rows.Bad == 0 {
 		return p
 	}
-	p = Problem{Key: ":bad", Jobs: r.rows.Bad, Advice: AdviceBadRows, Detail: "A bad row makes no job."}
+	p = Problem{Key: ":bad", Jobs: r.rows.Bad, Advice: AdviceBadRows(name), Detail: "A bad row makes no job."}
 	if p.Title = fmt.Sprintf("Outbox %s has %s.", name, count(r.rows.Bad, "bad row")); r.rows.Held > 0 && r.rows.Reserved == 0 {
 		p.Detail += fmt.Sprintf(" Bad rows hold back %s of their strict groups.", count(r.rows.Held, "later row"))
 	}
@@ -141,13 +158,13 @@ func (r *relays) held(name string) (p Problem) {
 	var advice []string
 	if r.rows.Bad > 0 && r.rows.Held > r.rows.Reserved {
 		p.Detail += " A bad row of a strict group holds back the later rows of that group."
-		advice = append(advice, `"kelpie outbox status" shows the bad rows; correct each one that blocks a group and set its error to NULL, or delete it`)
+		advice = append(advice, statusCommand(name)+` shows the bad rows; correct each one that blocks a group and set its error to NULL, or delete it`)
 	}
 	if r.rows.Reserved > 0 {
 		p.Detail += fmt.Sprintf(" The id of a cancelled job that Redis still keeps stops %s, and the later rows of a strict group wait too.", count(r.rows.Reserved, "row"))
 		advice = append(advice, `the log of the relay names the row and its id; give the row another id, or delete it`)
 	}
-	p.Advice = cmp.Or(strings.Join(advice, "; "), `"kelpie outbox status" shows the rows`)
+	p.Advice = cmp.Or(strings.Join(advice, "; "), statusCommand(name)+" shows the rows")
 	return p
 }
 
@@ -166,7 +183,7 @@ func (r *relays) delay(name string) (p Problem) {
 	var details []string
 	if oldest := time.Duration(r.rows.OldestMS) * time.Millisecond; oldest >= OutboxAfter {
 		p.Title, p.Jobs = "Outbox "+name+" falls behind.", r.rows.Pending
-		p.Advice = `"kelpie outbox status" shows whether the rows get fewer; if not, run "kelpie doctor" on a node with this outbox`
+		p.Advice = statusCommand(name) + ` shows whether the rows get fewer; if not, run "kelpie doctor" on a node with this outbox`
 		details = append(details, fmt.Sprintf("It has %s, and the oldest has waited for %s.", count(r.rows.Pending, "pending row"), span(oldest)))
 		if r.full != "" {
 			p.Advice = AdviceFull(r.full)

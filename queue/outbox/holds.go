@@ -82,9 +82,22 @@ func (h *holds) block(r *row, group string) {
 // groupField finds group and order in broken JSON.
 var groupField = regexp.MustCompile(`"(group|order)"\s*:\s*("[^"\\]*")`)
 
+// resemblesGroup reports whether a name has at least four of the five letters of "group". No other
+// option has. A wrong guess only delays a group until the bad row is corrected.
+func resemblesGroup(name string) bool {
+	found := 0
+	for _, letter := range "group" {
+		if strings.ContainsRune(strings.ToLower(name), letter) {
+			found++
+		}
+	}
+	return found >= 4
+}
+
 // readGroup sets the group of the request and whether it is strict, also if other options are bad.
 func (r *row) readGroup() {
 	r.request.Group, r.request.Order = "", ""
+	var misspelt string // the value of an unknown field that resembles "group"
 	take := func(name string, value []byte) {
 		switch {
 		case value[0] != '"':
@@ -93,6 +106,8 @@ func (r *row) readGroup() {
 		case name == "order" && !slices.Contains([]queue.Order{"", queue.OrderSkipDead}, queue.Order(input.Unquote(value))),
 			name != "id" && name != "unique" && input.Unquote(value) == "strict": // the value or the name may be misspelt
 			r.request.Order = queue.OrderStrict
+		case misspelt == "" && resemblesGroup(name) && store.CheckGroup(input.Unquote(value)) == nil:
+			misspelt = input.Unquote(value)
 		}
 	}
 	if text := bytes.TrimSpace(bytes.TrimPrefix(r.options, []byte("\ufeff"))); bytes.HasPrefix(text, []byte("{")) && json.Valid(text) {
@@ -105,6 +120,9 @@ func (r *row) readGroup() {
 				take(string(field[1]), field[2])
 			}
 		}
+	}
+	if r.request.Group == "" && r.request.Order == queue.OrderStrict {
+		r.request.Group = misspelt
 	}
 	if r.request.Group == store.HostGroup {
 		_ = input.PrepareWebhook(&r.request)

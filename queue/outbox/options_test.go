@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -58,6 +59,30 @@ func TestInsertRefusesWhatARelayWouldRefuse(t *testing.T) {
 	} {
 		if _, err := tt.table.Insert(tt.requests...); !errors.Is(err, queue.ErrBadInput) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want bad input with %s", err, want)
+		}
+	}
+}
+
+func TestABadRowNamesTheGroupThatItBlocks(t *testing.T) {
+	tests := map[string]string{
+		`{"grop":"a","order":"strict"}`:                 "a",
+		`{"Group":"a","ordr":"strict"}`:                 "a",
+		`{"order":"strict","group_id":"a"}`:             "a",
+		`{"timout":"30s","gruop":"a","order":"strict"}`: "a",
+		`{"grop":"b","group":"a","order":"strict"}`:     "a",
+		`{"grop":"a"}`:                     "",
+		`{"grop":"a","order":"skip-dead"}`: "",
+		`{"tenant":"a","order":"strict"}`:  "",
+	}
+	for _, o := range input.Options {
+		if o.Name != "group" {
+			tests[`{"`+o.Name+`":"a","order":"strict"}`] = ""
+		}
+	}
+	for options, want := range tests {
+		r := row{options: []byte(options)}
+		if r.readGroup(); r.request.Group != want {
+			t.Errorf("%s blocks the group %q, want %q", options, r.request.Group, want)
 		}
 	}
 }

@@ -48,11 +48,11 @@ func checkOutbox(ctx context.Context, o outboxcmd.Outbox) (all []finding) {
 			o.Name, cli.Plural(int(s.Pending), "pending row", "pending rows"), cli.RoughDuration(oldest)))
 	}
 	if s.Bad > 0 {
-		all = append(all, warn(overview.AdviceBadRows, "%s has %s", o.Name, cli.Plural(int(s.Bad), "bad row", "bad rows")))
+		all = append(all, warn(overview.AdviceBadRows(o.Name), "%s has %s", o.Name, cli.Plural(int(s.Bad), "bad row", "bad rows")))
 	}
 	if s.Held > 0 {
 		all = append(all, warn(`correct or delete the bad rows whose error begins with "blocks group"`, "%s holds back %s behind bad rows of strict groups, the oldest for %s",
-			o.Name, cli.Plural(int(s.Held), "row", "rows"), cli.RoughDuration(time.Duration(s.HeldMS)*time.Millisecond)))
+			o.Name, cli.Plural(int(s.Held), "row", "rows"), cli.FormatDuration(time.Duration(s.HeldMS)*time.Millisecond)))
 	}
 	for _, warning := range s.Warnings {
 		what, remedy, _ := strings.Cut(warning, ": ")

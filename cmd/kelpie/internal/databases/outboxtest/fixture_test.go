@@ -241,6 +241,7 @@ func (f *fixture) key(what string) string { return f.client.Store().Key(queue.De
 type steps struct {
 	driver.Conn  // nil: a relay uses no transaction and no prepared statement
 	db           *sql.DB
+	beforeQuery  func()
 	afterRead    func(query string)
 	beforeDelete func() error // an error fails the statement
 }
@@ -274,6 +275,9 @@ func (s steps) ExecContext(ctx context.Context, query string, args []driver.Name
 }
 
 func (s steps) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
+	if s.beforeQuery != nil {
+		s.beforeQuery()
+	}
 	rows, err := s.db.QueryContext(ctx, query, values(args)...)
 	if s.afterRead == nil || !strings.HasPrefix(query, "SELECT seq, uuid") || !strings.Contains(query, "LIMIT") {
 		return stepRows{rows, func() {}}, err

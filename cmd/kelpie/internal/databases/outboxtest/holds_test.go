@@ -46,6 +46,7 @@ func aBadStrictRowHoldsBackItsGroup(f *fixture) {
 		{"no kind", "default", "", `{"group":"%s","order":"strict"}`},
 		{"ping", "", "", `{"group":"%s","order":"strict"}`},
 		{"ping", "default", strings.Repeat("x", queue.DefaultMaxPayload+1), `{"group":"%s","order":"strict"}`},
+		{"ping", "default", "", `{"grop":"%s","order":"strict"}`},
 	} {
 		group := fmt.Sprint("account:", i, ":")
 		f.insert(strict(group+"open", group))
@@ -177,12 +178,16 @@ func rowsWithOneUUIDAreCountedAsDuplicates(f *fixture) {
 // Each read takes so long that the relay rests for at least a second.
 func aRestingRelayFindsNewAndCorrectedRows(f *fixture) {
 	f.insert(`{"timeout":30}`)
-	var reads atomic.Int64
-	f.intercept(steps{afterRead: func(string) { time.Sleep(5 * time.Millisecond); reads.Add(1) }})
+	var reads, queries atomic.Int64
+	f.intercept(steps{
+		beforeQuery: func() { queries.Add(1) },
+		afterRead:   func(string) { time.Sleep(5 * time.Millisecond); reads.Add(1) },
+	})
 	f.failsWith(queue.ErrBadInput)
 	began, before := time.Now(), reads.Load()
+	queries.Store(0)
 	f.background(f.relay.Run)
-	time.Sleep(300 * time.Millisecond)
+	f.await("the idle relay has polled several times", func() bool { return queries.Load() >= 8 })
 	if n, most := reads.Load()-before, 1+int64(time.Since(began)/time.Second); n > most {
 		f.Errorf("an idle relay has read the table %d times, want at most %d", n, most)
 	}
