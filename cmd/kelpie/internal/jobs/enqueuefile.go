@@ -176,7 +176,11 @@ func (b *fileEnqueue) end(err error) error {
 	case b.stored == 0:
 		return cli.BadDataf("no job was stored: %s", b.failures())
 	}
-	return cli.Failedf("%d jobs are stored; %s", b.stored, b.failures())
+	return cli.Failedf("%s", b.partlyStored())
+}
+
+func (b *fileEnqueue) partlyStored() string {
+	return cli.Plural(b.stored, "job is", "jobs are") + " stored; " + b.failures()
 }
 
 func (b *fileEnqueue) failures() string {
@@ -198,9 +202,9 @@ func (b *fileEnqueue) abort(err error) error {
 	if b.stored > 0 {
 		code, hint = cli.ExitFailed, strings.TrimPrefix(hint, connect.NothingWritten)
 	}
-	rest := fmt.Sprintf("stopped after %s with %d jobs stored, the rest was not sent", b.last.To(b.last), b.stored)
+	rest := fmt.Sprintf("stopped after %s with %s stored, the rest was not sent", b.last.To(b.last), cli.Plural(b.stored, "job", "jobs"))
 	if b.noRoom && b.stored > 0 { // the refused jobs come before the last line
-		rest = fmt.Sprintf("%d jobs are stored; %s, and after %s the rest was not sent", b.stored, b.failures(), b.last.To(b.last))
+		rest = fmt.Sprintf("%s, and after %s the rest was not sent", b.partlyStored(), b.last.To(b.last))
 	}
 	return cli.Errorf(code, hint, "%w; %s", err, rest)
 }

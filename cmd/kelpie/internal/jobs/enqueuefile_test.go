@@ -72,6 +72,11 @@ func TestBulkStopsAtAFaultOfRedisAndSaysWhere(t *testing.T) {
 			"kelpie: lines 1001 to 2000: Redis at redis.example:6379 is out of memory: " + full.Err.Error() + "\n",
 			"; 1000 jobs are stored; the 1000 lines named above are not, and after line 2000 the rest was not sent",
 		},
+		"one stored job is singular": {
+			after(1, full), cli.ExitFailed, 1,
+			"kelpie: lines 2 to 1000: Redis at redis.example:6379 is out of memory: " + full.Err.Error() + "\n",
+			"; 1 job is stored; the 999 lines named above are not",
+		},
 		"an unknown result is called that": {
 			after(1500, unknown), cli.ExitFailed, 1500,
 			"kelpie: lines 1501 to 2000: it is not known whether the job was stored: result unknown: connection reset by peer\n",
@@ -149,7 +154,7 @@ func TestBulkEndsWithItsContextWhileItWaitsForInput(t *testing.T) {
 	<-sent
 	cancel(cli.Interrupted{Signal: syscall.SIGINT})
 	err := cli.MarkInterrupted(ctx, <-done)
-	if cli.CodeOf(err) != 130 || !strings.Contains(err.Error(), "stopped after line 1 with 1 jobs stored") || out.String() != "j0\n" {
+	if cli.CodeOf(err) != 130 || !strings.Contains(err.Error(), "stopped after line 1 with 1 job stored") || out.String() != "j0\n" {
 		t.Errorf("error %v with code %d, ids %q", err, cli.CodeOf(err), out)
 	}
 }
