@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import time
 from datetime import date
 from typing import Any
 
@@ -180,3 +181,25 @@ def test_an_outdated_step_runs_again_on_request(node: str) -> None:
         flow.wait(60)
         retry()
         assert [step.outdated for step in flow.wait(60).steps] == [False, outdated]
+
+
+def test_a_step_has_its_times_and_says_what_it_waits_for(node: str) -> None:
+    steps = [
+        Step.batch("first", "echo", [1]),
+        Step.batch("later", "echo", [2], after="first", delay=3600),
+        Step.batch("last", "echo", [3], after="later"),
+    ]
+    flow = kelpie.App(node).start_flow(steps)
+    deadline = time.monotonic() + 60
+    while True:
+        first, later, last = flow.get().steps
+        if later.wait and later.wait.reason.startswith("its due time"):
+            break
+        assert time.monotonic() < deadline, later
+        time.sleep(0.01)
+    assert first.started_at is not None
+    assert first.finished_at is not None
+    assert first.started_at <= first.finished_at <= later.wait.since
+    assert (later.wait.job, later.wait.stuck) == (next(flow.jobs("later")).id, False)
+    assert (first.wait, later.finished_at, last.started_at, last.wait) == (None, None, None, None)
+    flow.cancel()

@@ -44,6 +44,22 @@ export interface StepInfo {
   outdated?: boolean;
   /** Names the older nodes that hold the step up. */
   waitsFor: string | undefined;
+  startedAt?: Date;
+  finishedAt?: Date;
+  /** Only `FlowHandle.get` sets it, and only with the role read. */
+  wait?: StepWait;
+}
+
+/** What the oldest open job of a running step waits for, or one that is stuck. */
+export interface StepWait {
+  job: string;
+  /** For people. It completes the words "It waits for". */
+  reason: string;
+  /** When the job last advanced. */
+  since: Date;
+  stuck: boolean;
+  /** What an operator can do. */
+  advice: string | undefined;
 }
 
 /** A job of a step. Inputs have ended, so they are never open. */
@@ -69,7 +85,14 @@ interface SentFlow {
   warnings?: string[];
   started_at: string;
   finished_at?: string | null;
-  steps: (Omit<StepInfo, "waitsFor"> & { waits_for?: string })[];
+  steps: SentStep[];
+}
+
+interface SentStep extends Omit<StepInfo, "waitsFor" | "startedAt" | "finishedAt" | "wait"> {
+  waits_for?: string;
+  started_at?: string;
+  finished_at?: string;
+  wait?: { job: string; for: string; since: string; stuck: boolean; advice?: string };
 }
 
 interface Abortable {
@@ -229,7 +252,17 @@ function infoOf({ id, state, cancelling = false, started_at, finished_at, steps 
       const { step, kind, queue, after, state, jobs, completed, failed, held, skipped, outdated, waits_for } = sent;
       const counts = { jobs, completed, failed, ...(held && { held }), ...(skipped && { skipped }) };
       const notes = { ...(outdated && { outdated }), waitsFor: waits_for || undefined };
-      return { step, kind, queue, after, state, ...counts, ...notes };
+      return { step, kind, queue, after, state, ...counts, ...notes, ...progressOf(sent) };
+    }),
+  };
+}
+
+function progressOf({ started_at, finished_at, wait }: SentStep): Partial<StepInfo> {
+  return {
+    ...(started_at && { startedAt: new Date(started_at) }),
+    ...(finished_at && { finishedAt: new Date(finished_at) }),
+    ...(wait && {
+      wait: { job: wait.job, reason: wait.for, since: new Date(wait.since), stuck: wait.stuck, advice: wait.advice },
     }),
   };
 }

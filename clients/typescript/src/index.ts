@@ -20,7 +20,7 @@ export {
   Unauthorized,
   Unavailable,
 } from "./errors.js";
-export type { FlowHandle, FlowInfo, FlowJob, FlowOptions, FlowState, StepInfo } from "./flow.js";
+export type { FlowHandle, FlowInfo, FlowJob, FlowOptions, FlowState, StepInfo, StepWait } from "./flow.js";
 export type { JobHandle, JobState } from "./handle.js";
 export type { Backoff, JobOptions } from "./options.js";
 export { Outbox, type OutboxOptions, type Statement } from "./outbox.js";

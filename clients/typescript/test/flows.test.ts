@@ -139,3 +139,20 @@ test("a warning about a flow is logged once, and outdated steps can run again", 
   await handle.retryOutdated();
   assert.equal(calls.at(-1), "/v1/flows/f/retry?outdated=true");
 });
+
+test("a step has its times and says what it waits for", async (t) => {
+  const [start, end] = ["2030-01-02T00:00:00Z", "2030-01-03T00:00:00Z"];
+  const wait = { job: "j", for: "a free worker", since: end, stuck: true, advice: "add nodes" };
+  const steps = [{ started_at: start, finished_at: end }, { started_at: end, wait }, {}];
+  const url = await serve(t, 1, (call) => call.reply(200, { id: "f", state: "running", started_at: start, steps }));
+  const flow = await new Kelpie({ url, requestTimeout: "1m", retryFor: "1m" }).flow("f").get();
+  const waits = { job: "j", reason: "a free worker", since: new Date(end), stuck: true, advice: "add nodes" };
+  assert.deepEqual(
+    flow.steps.map((step) => [step.startedAt, step.finishedAt, step.wait]),
+    [
+      [new Date(start), new Date(end), undefined],
+      [new Date(end), undefined, waits],
+      [undefined, undefined, undefined],
+    ],
+  );
+});

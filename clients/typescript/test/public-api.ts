@@ -85,7 +85,7 @@ export function listApi(files: Map<string, string>): string[] {
 }
 
 // Programs only read objects of these types, so a new field need not be optional.
-const results = ["FlowInfo", "FlowJob", "Job", "RecordedJob", "Schedule", "Statement", "StepInfo"];
+const results = ["FlowInfo", "FlowJob", "Job", "RecordedJob", "Schedule", "Statement", "StepInfo", "StepWait"];
 
 const subject = (line: string) => /^[^ (<?:]*/.exec(line)?.[0] ?? "";
 

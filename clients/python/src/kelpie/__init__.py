@@ -22,7 +22,7 @@ from ._errors import (
     Unauthorized,
     Unavailable,
 )
-from ._flow import FlowHandle, FlowInfo, StepInfo
+from ._flow import FlowHandle, FlowInfo, StepInfo, StepWait
 from ._flow_job import FlowJob
 from ._handle import JobHandle
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, current_job
@@ -67,6 +67,7 @@ __all__ = [
     "Statement",
     "Step",
     "StepInfo",
+    "StepWait",
     "Stopped",
     "Task",
     "TooLarge",

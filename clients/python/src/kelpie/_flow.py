@@ -21,6 +21,20 @@ FlowState: TypeAlias = Literal["running", "completed", "failed", "cancelled"]
 
 
 @dataclass(frozen=True, slots=True)
+class StepWait:
+    """What the oldest open job of a running step waits for, or one that is stuck."""
+
+    job: str
+    reason: str
+    """For people. It completes the words "It waits for"."""
+    since: datetime
+    """When the job last advanced."""
+    stuck: bool
+    advice: str
+    """What an operator can do, or empty."""
+
+
+@dataclass(frozen=True, slots=True)
 class StepInfo:
     step: str
     kind: str
@@ -37,6 +51,10 @@ class StepInfo:
     skipped: int = 0
     outdated: bool = False
     """It has started after a failure that a retry has taken back."""
+    started_at: datetime | None = None
+    finished_at: datetime | None = None
+    wait: StepWait | None = None
+    """Only `FlowHandle.get` sets it, and only with the role read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,6 +182,15 @@ def _pages(backend: Backend, path: str, query: dict[str, Any]) -> Iterator[Recor
         query["cursor"] = page["next"]
 
 
+def _time(record: Record, name: str) -> datetime | None:
+    return parse_time(record[name]) if record.get(name) else None
+
+
+def _step_wait(wait: Record) -> StepWait:
+    since = parse_time(wait["since"])
+    return StepWait(wait["job"], wait["for"], since, wait["stuck"], wait.get("advice", ""))
+
+
 def _info(flow: Record) -> FlowInfo:
     steps = [
         StepInfo(
@@ -179,9 +206,12 @@ def _info(flow: Record) -> FlowInfo:
             outdated=step.get("outdated", False),
             held=step.get("held", 0),
             skipped=step.get("skipped", 0),
+            started_at=_time(step, "started_at"),
+            finished_at=_time(step, "finished_at"),
+            wait=_step_wait(step["wait"]) if step.get("wait") else None,
         )
         for step in flow["steps"]
     ]
     started, cancelling = parse_time(flow["started_at"]), flow.get("cancelling", False)
-    finished = parse_time(flow["finished_at"]) if flow.get("finished_at") else None
+    finished = _time(flow, "finished_at")
     return FlowInfo(flow["id"], flow["state"], started, finished, steps, cancelling)
