@@ -101,7 +101,8 @@ func (f *Flow) Decide(j Job, found Found, d *Decisions) {
 	held := was == Failed && j.WasHeld()
 	found = f.hold(found, held)
 	skips := j.Skipped() && !f.Cancelling && found.State != Open && found.State != Completed && found.Behind == ""
-	if was == Failed && !skips && (found.State == "" || found.State == Failed && held == (found.Behind != "")) {
+	same := held == (found.Behind != "") && (!held || found.Error == j.Error) // another dead job may hold it now
+	if was == Failed && !skips && (found.State == "" || found.State == Failed && same) {
 		return
 	}
 	if was == Failed { // it is counted anew
