@@ -48,7 +48,9 @@ local function outcome(id, place, body)
   return 'C', result or '', added
 end
 
--- stop_of reads how the flow of a job stops its group. heads is empty if it does not.
+-- stop_of reads how the flow of a job stops its group. heads has the dead head and the jobs that pass it, and is empty
+-- if the flow does not stop the group. stored says that the field 'flow <group>' belongs to this flow. front, order and
+-- head are the parts of the group's record. The loop over the jobs below fills in the other fields.
 local stops, stop_list = {}, {}
 local function stop_of(name, id)
   if stops[name] then return stops[name] end
@@ -102,6 +104,7 @@ local function expire(id)
   return true
 end
 
+-- look returns the letter and the details of a job, after it has done what the flags ask for.
 local skipped = {}
 local function look(id, flags)
   if call('HEXISTS', jobs, id) == 0 then return 'M' end
@@ -130,23 +133,24 @@ end
 local letters, firsts, seconds, missing = {}, {}, {}, {}
 for i = 3, #ARGV, 2 do
   if bytes >= most then break end
+  local id, at = ARGV[i], #letters + 1
   local flags, group, steps = match(ARGV[i + 1], '^(%S*) ?(%S*) ?(%S*)$')
-  local stop, at = group ~= '' and stop_of(group, ARGV[i]), #letters + 1
-  local letter, first, second = look(ARGV[i], flags)
+  local stop = group ~= '' and stop_of(group, id)
+  local letter, first, second = look(id, flags)
   if letter == 'M' and cancelling then
-    missing[#missing + 1] = ARGV[i]
+    append(missing, id)
     letter = 'R'
   end
   letters[at], firsts[at], seconds[at] = letter, first, second
   bytes = bytes + #(first or '') + #(second or '')
   if stop and #stop.heads > 0 then
-    stop.flags[ARGV[i]], stop.open_steps, stop.ended = flags, steps, match(flags, 'e')
-    if letter == 'O' then append(stop.open, at, ARGV[i]) end
+    stop.flags[id], stop.open_steps, stop.ended = flags, steps, match(flags, 'e')
+    if letter == 'O' then append(stop.open, at, id) end
   end
 end
 
--- fate says whether a head is dead, removed, open or over.
-local function fate(id)
+-- head_state says whether a head is dead, removed, open or over. One that is over stops no job.
+local function head_state(id)
   local body = call('HGET', jobs, id)
   if skipped[id] then return 'over' end
   if whereabouts(id) then return 'open' end
@@ -154,27 +158,29 @@ local function fate(id)
   return (not body or placeholder(body) and not call('ZSCORE', completed, id)) and 'removed' or 'over'
 end
 
--- drop_ended leaves the heads that still stop a group, and returns their fates.
+-- drop_ended keeps the heads that still stop a group, and returns the states of all. A removed head stops the group
+-- until the jobs behind it have ended.
 local function drop_ended(stop)
-  local heads, fates = {}, {}
+  local heads, head_states = {}, {}
   for i, id in ipairs(stop.heads) do
     local _, step = flow_and_step(id)
-    fates[id] = fate(id)
-    local cleared = fates[id] == 'removed' and not match(stop.open_steps, ',' .. step .. ',') and (i > 1 or stop.ended)
-    if fates[id] ~= 'over' and not cleared then append(heads, id) end
+    head_states[id] = head_state(id)
+    local none_behind = not match(stop.open_steps, ',' .. step .. ',') and (i > 1 or stop.ended)
+    if head_states[id] ~= 'over' and not (head_states[id] == 'removed' and none_behind) then append(heads, id) end
   end
   stop.heads = heads
-  return fates
+  return head_states
 end
 
 -- obstacle returns the letter of an open job in a stopped group, the dead job before it, and whether it may pass that.
-local function obstacle(stop, fates, id)
+local function obstacle(stop, head_states, id)
   local _, step = flow_and_step(id)
-  local passes, dead_job, own_step = match(stop.flags[id], 'w'), nil, false
+  local passes = match(stop.flags[id], 'w')
+  local dead_job, own_step -- the dead head of its own step, or else the last one
   for i, head in ipairs(stop.heads) do
     local _, other = flow_and_step(head)
-    if fates[head] == 'removed' and (other == step or i == 1 and not passes) and not fates[id] then return 'X' end
-    if fates[head] == 'dead' and not own_step then dead_job, own_step = head, other == step end
+    if head_states[head] == 'removed' and (other == step or i == 1 and not passes) and not head_states[id] then return 'X' end
+    if head_states[head] == 'dead' and not own_step then dead_job, own_step = head, other == step end
   end
   local place = dead_job and whereabouts(id)
   if place ~= waiting and place ~= fifo then return 'O' end
@@ -196,20 +202,20 @@ end
 
 -- keep_stop judges the open jobs of a stopped group, and says whether it stays stopped.
 local function keep_stop(stop)
-  local fates = drop_ended(stop)
+  local head_states = drop_ended(stop)
   local heads = stop.heads
   for i = 1, #stop.open, 2 do
     local at, id, passes = stop.open[i], stop.open[i + 1], nil
-    letters[at], firsts[at], passes = obstacle(stop, fates, id)
-    if passes and fates[heads[#heads]] == 'dead' then
+    letters[at], firsts[at], passes = obstacle(stop, head_states, id)
+    if passes and head_states[heads[#heads]] == 'dead' then
       for k = #heads, 2, -1 do -- a revived job may be in the list already; the first head keeps its place too
         if heads[k] == id then table.remove(heads, k) end
       end
-      heads[#heads + 1], fates[id] = id, 'open'
+      heads[#heads + 1], head_states[id] = id, 'open'
     end
   end
   if #heads > 0 and heads[#heads] ~= stop.head then make_head(stop, heads[#heads]) end
-  if #heads > 1 or #heads == 1 and fates[heads[1]] ~= 'open' then
+  if #heads > 1 or #heads == 1 and head_states[heads[1]] ~= 'open' then
     append(fields, 'flow ' .. stop.name, int(ms + DAY_MS) .. ' ' .. table.concat(heads, ' '))
     return true
   end
