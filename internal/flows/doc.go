@@ -48,7 +48,7 @@
 //
 // If the Redis of a queue loses writes, its jobs can run again. The first recorded completion counts.
 // If the Redis of the flows loses writes, the ends are read again and no job repeats. A start,
-// retry or cancel can be lost.
+// retry or cancel can be lost. Jobs from the lost start of a step can block a group: see orphans.go.
 //
 // # Outdated steps
 //

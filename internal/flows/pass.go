@@ -82,6 +82,7 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	p.KeepPayloads(jobs, &p.Decisions)
 	p.advance(ctx)
 	p.MarkOutdated(p.Status.Steps) // a step may have started behind an outdated one
+	orphans := p.findOrphans(ctx)
 	p.planSleep(ctx, jobs)
 	next := p.rerunPass(p.nextPass(ctx))
 	if hidden {
@@ -92,6 +93,7 @@ func (p *pass) run(ctx context.Context, uid string, hints []string) (Outcome, er
 	if saved, err := p.save(ctx, p.Writes, p.copies, next); !saved {
 		return Outcome{Again: err == nil, Hints: hints}, err
 	}
+	p.cancelOrphans(ctx, orphans)
 	p.send(ctx)
 	p.runner.report(p.failure)
 	p.runner.setbacks.note(p, time.Now())

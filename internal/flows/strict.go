@@ -30,19 +30,27 @@ func (p *pass) cancelLastFirst(ctx context.Context) bool {
 			p.failure = err
 			return false
 		}
-		for len(ids) > 0 {
-			if !p.onQueue(ctx, name, func(ctx context.Context) error {
-				args := []any{""}
-				for _, id := range ids[:min(len(ids), rules.PageJobs)] {
-					args = append(args, id)
-				}
-				reply, err := p.sender.call(ctx, store.CancelScript, name, p.ages[name], args)
-				handled, _, _ := strings.Cut(reply.Str(2), "L")
-				ids = ids[len(handled):]
-				return err
-			}) {
-				return false
+		if !p.cancelInOrder(ctx, name, ids) {
+			return false
+		}
+	}
+	return true
+}
+
+// cancelInOrder cancels jobs page by page, and reports whether it has handled all.
+func (p *pass) cancelInOrder(ctx context.Context, queue string, ids []string) bool {
+	for len(ids) > 0 {
+		if !p.onQueue(ctx, queue, func(ctx context.Context) error {
+			args := []any{""}
+			for _, id := range ids[:min(len(ids), rules.PageJobs)] {
+				args = append(args, id)
 			}
+			reply, err := p.sender.call(ctx, store.CancelScript, queue, p.ages[queue], args)
+			handled, _, _ := strings.Cut(reply.Str(2), "L")
+			ids = ids[len(handled):]
+			return err
+		}) {
+			return false
 		}
 	}
 	return true

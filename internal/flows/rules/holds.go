@@ -63,6 +63,21 @@ func (f *Flow) OpenInGroup(step int) (open []int, holds bool) {
 	return open, holds
 }
 
+// MayHaveOrphans returns the ordered steps with inputs that have not started, and for which a job from a
+// lost start could wait for ever: the step is skipped, or the flow has open jobs in a group.
+func (f *Flow) MayHaveOrphans() (steps []int) {
+	states, waitsInGroup := f.States(), false
+	for i, state := range states {
+		waitsInGroup = waitsInGroup || state == Running && f.Plan.Steps[i].Group() != ""
+	}
+	for i, state := range states {
+		if s := &f.Plan.Steps[i]; len(s.Inputs) > 0 && s.IsOrdered() && (state == Skipped || state == Blocked && waitsInGroup) {
+			steps = append(steps, i)
+		}
+	}
+	return steps
+}
+
 // MayPass reports whether it is the turn of a job to go before a dead head. After a request of a user
 // the scan comes first: it may revive or remove that head.
 func (f *Flow) MayPass(n Number) bool {
