@@ -176,9 +176,6 @@ func scheduleEntry(what string, s queue.Schedule) store.Act {
 }
 
 func (o Operator) RetryFlow(ctx context.Context, f *flows.Flow) error {
-	if err := f.CheckRetry(ctx); err != nil {
-		return err
-	}
 	return o.finish(ctx, f.Retry(ctx), store.Act{What: store.ActRetryFlow, Target: f.ID})
 }
 

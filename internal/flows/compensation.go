@@ -47,17 +47,35 @@ func NeedlessCompensations(f Info) (steps []StepInfo) {
 	return steps
 }
 
-// CheckRetry returns an ErrWrongState if Retry would run a failed job of a needless compensation again.
-func (f *Flow) CheckRetry(ctx context.Context) error {
+// RunningCompensation returns the name of one that has open jobs while a step before it has a failed
+// job, or "". The steps that need its completion count as a part of it.
+func RunningCompensation(f Info) string {
+	if f.Cancelling {
+		return ""
+	}
+	caused, undoes := behind(f.Steps, func(s StepInfo) bool { return s.Failed > 0 }), map[string]bool{}
+	for _, s := range f.Steps {
+		undoes[s.Name] = s.When == Failed || s.When == Completed && slices.ContainsFunc(s.After, func(before string) bool { return undoes[before] })
+		if undoes[s.Name] && caused[s.Name] && s.State == Running {
+			return s.Name
+		}
+	}
+	return ""
+}
+
+// checkRetry returns an ErrWrongState if a compensation still runs, or if a retry would run a failed job
+// of a needless one again.
+func (f *Flow) checkRetry(ctx context.Context) error {
+	if name := RunningCompensation(f.Info); name != "" {
+		return fmt.Errorf("%w: step %s still handles the failure, and could undo the work of the retry; let it end first", store.ErrWrongState, name)
+	}
 	for _, s := range NeedlessCompensations(f.Info) {
 		_, err := f.toSkip(ctx, s.Name, nil) // s.Failed still counts the jobs that were skipped a moment ago
-		if errors.Is(err, store.ErrWrongState) {
-			continue
-		}
 		if err == nil {
-			err = fmt.Errorf("%w: step %s (when: failed) would run again, but no step before it has a failed job; skip its jobs first", store.ErrWrongState, s.Name)
+			return fmt.Errorf("%w: step %s (when: failed) would run again, but no step before it has a failed job; skip its jobs first", store.ErrWrongState, s.Name)
+		} else if !errors.Is(err, store.ErrWrongState) {
+			return err
 		}
-		return store.WrapError("retry flow "+f.ID, err)
 	}
 	return nil
 }

@@ -164,12 +164,23 @@ func Get(ctx context.Context, c *queue.Client, id string) (*Flow, error) {
 // List returns flows in a state, or in any for "", the newest first. before is 0 or the next of
 // the page before. next is 0 on the last page. The steps have no WaitsFor.
 func List(ctx context.Context, c *queue.Client, state State, before int64, limit int) (page []*Flow, next int64, err error) {
-	s, key, from := c.Store(), "all", "+inf"
+	key := "all"
 	if state != "" {
 		if key = string(state); !slices.Contains(States, state) && state != Outdated {
 			return nil, 0, badInput("state %q: must be running, completed, failed, cancelled or outdated", store.Shorten(key, 20))
 		}
 	}
+	return list(ctx, c, key, state, before, limit)
+}
+
+// ListFailing is List for the running flows that have a failed job.
+func ListFailing(ctx context.Context, c *queue.Client, before int64, limit int) (page []*Flow, next int64, err error) {
+	return list(ctx, c, "failing", Running, before, limit)
+}
+
+// list reads a page of an index, and keeps the flows that still have the state.
+func list(ctx context.Context, c *queue.Client, key string, state State, before int64, limit int) (page []*Flow, next int64, err error) {
+	s, from := c.Store(), "+inf"
 	if before > 0 {
 		from = "(" + strconv.FormatInt(before, 10)
 	}
@@ -235,8 +246,28 @@ func (f *Flow) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Retry runs the failed jobs of a running or failed flow again.
-func (f *Flow) Retry(ctx context.Context) error { return f.mark(ctx, "retry") }
+// Retry runs the failed jobs of a running or failed flow again. It is refused if a compensation could
+// then undo their work.
+func (f *Flow) Retry(ctx context.Context) error {
+	for {
+		if err := f.checkRetry(ctx); err != nil {
+			return store.WrapError("retry flow "+f.ID, err)
+		}
+		started := 0
+		for _, p := range f.record.saved {
+			if p.StartedAt != 0 {
+				started++
+			}
+		}
+		reply, err := f.send(ctx, "retry", started)
+		if reply.Status() != "CHANGED" {
+			return store.WrapError("retry flow "+f.ID, err)
+		}
+		if err := f.read(ctx); err != nil { // a step has started since the check
+			return err
+		}
+	}
+}
 
 // Cancel cancels the jobs, and starts no more steps.
 func (f *Flow) Cancel(ctx context.Context) error { return f.mark(ctx, "cancel") }
@@ -251,8 +282,8 @@ func (f *Flow) mark(ctx context.Context, act string) error {
 }
 
 // send calls flowmark.lua.
-func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Reply, error) {
-	reply, err := request(ctx, f.record.store, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text()}, numbers...)...)
+func (f *Flow) send(ctx context.Context, act string, args ...any) (store.Reply, error) {
+	reply, err := request(ctx, f.record.store, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text()}, args...)...)
 	switch state := reply.Str(2); reply.Status() {
 	case "GONE":
 		err = store.ErrNoFlow

@@ -24,7 +24,7 @@ type Job struct {
 	Error  string // of a failed job
 
 	Held    bool // it counts as failed, since it waits behind a dead strict job of its flow
-	Skipped bool // it has failed, and a user has given it up. It does not fail its step
+	Skipped bool // it is Failed and a user has given it up, or it is Open and its step is skipped. It does not fail its step
 }
 
 // Jobs returns a page of the jobs of a step, from an index on. next is 0 on the last page.
@@ -76,12 +76,14 @@ func (r *record) failures(ctx context.Context, step, from int) (numbers []rules.
 }
 
 func (r *record) describe(jobs []rules.Job) []Job {
-	out := make([]Job, len(jobs))
+	out, steps := make([]Job, len(jobs)), r.States()
 	for i := range jobs {
 		j := &jobs[i]
 		out[i] = Job{Step: r.Plan.Steps[j.Number.Step()].Name, Index: j.Number.Index(), ID: r.jobID(j), State: r.StateOf(j)}
 		if r.Status.Steps[j.Number.Step()].Rerun != nil { // its old result does not count
 			out[i].State = Open
+		} else if steps[j.Number.Step()] == Skipped {
+			out[i].Skipped = true
 		} else if j.Completed && j.Skipped() {
 			out[i].State, out[i].Error, out[i].Skipped = Failed, j.Why(), true
 		} else if out[i].State == Failed {

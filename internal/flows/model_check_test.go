@@ -205,7 +205,7 @@ func (w *world) checkInputs(c *store.Claim, inputs []Job) {
 	for _, name := range s.Inputs {
 		n := 0
 		for ; n < len(inputs) && inputs[n].Step == name; n++ {
-			if in := inputs[n]; in.Index != n || s.When == Completed && in.State != Completed && !in.Skipped {
+			if in := inputs[n]; in.Index != n || s.When == Completed && in.State != Completed && (in.State != Failed || !in.Skipped) {
 				w.fail("input %d of %s is %s, with the index %d", n, c.Payload, in.State, in.Index)
 			}
 		}
@@ -256,7 +256,10 @@ func (w *world) audit() {
 		w.checkResults(jobs, added)
 		w.checkOutdated(f, s, jobs)
 		for _, j := range jobs {
-			if j.Skipped {
+			if j.State == Open && j.Skipped != (s.State == Skipped) {
+				w.fail("%s is %s, but skipped is %v for its job %d", s.Name, s.State, j.Skipped, j.Index)
+			}
+			if j.Skipped && j.State == Failed {
 				j.State = Skipped
 			}
 			if count[j.State]++; j.Held {

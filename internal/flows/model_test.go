@@ -134,9 +134,6 @@ func (b *bench) run(t *testing.T, seed uint64, met map[string]int) string {
 	case themeCancel:
 		w.victim, w.faults = "", 5
 	}
-	if w.rerunning && w.grouped { // a failover and a removed job can leave a group behind a job whose step has not started
-		w.victim = ""
-	}
 	w.plan(seed%(10*themes) == 0 && !w.grouped) // a strict batch runs job by job
 	w.storm()
 	w.settleDown()
@@ -304,8 +301,7 @@ func (w *world) settleDown() {
 			w.sweep(0)
 		}
 		if f, err := Get(background, w.client, "model"); err == nil && f.State == Failed {
-			w.retried = true
-			must(0, f.Retry(background))
+			w.retryInTheCalm(f)
 		}
 		if w.rerunning {
 			w.rerunInTheCalm()
@@ -326,6 +322,19 @@ func (w *world) settleDown() {
 			w.deliver()
 		}
 	}
+}
+
+// retryInTheCalm retries a failed flow, and follows the advice of a refusal.
+func (w *world) retryInTheCalm(f *Flow) {
+	if w.grouped && w.lostWrites && f.record.Scan.At <= w.now { // that scan frees a group whose removed head the flow has lost
+		return
+	}
+	for _, s := range NeedlessCompensations(f.Info) {
+		if n, _ := f.Skip(background, s.Name, nil); n > 0 { // its failed jobs may all be held
+			w.meet("needless compensation", s.Name)
+		}
+	}
+	must(0, f.Retry(background))
 }
 
 // workOff runs all jobs that can run, and recovers those that no worker has.

@@ -52,9 +52,11 @@ func (f *Flow) toSkip(ctx context.Context, step string, index *int) (numbers []a
 		if err != nil {
 			return nil, err
 		}
-		for _, j := range r.describe(jobs) {
+		for i, j := range r.describe(jobs) {
 			switch from = j.Index + 1; {
-			case j.Skipped:
+			case j.Skipped && j.State == Open:
+				why = "step " + step + " is skipped, so its jobs do not run"
+			case jobs[i].Skipped(): // also before the sweeper has acted on that
 				why = fmt.Sprintf("job %d of step %s is skipped already", j.Index, step)
 			case j.State != Failed:
 				why = fmt.Sprintf("job %d of step %s is %s, and only a failed job can be skipped", j.Index, step, j.State)

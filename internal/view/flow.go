@@ -59,7 +59,7 @@ type FlowJob struct {
 	Result       json.RawMessage `json:"result,omitempty" doc:"The result of a completed job, if it is JSON."`
 	ResultBase64 []byte          `json:"result_base64,omitempty" doc:"Any other result."`
 	Error        string          `json:"error,omitempty" doc:"Why it has failed."`
-	Skipped      bool            `json:"skipped,omitempty" doc:"It has failed and was skipped, so it does not fail its step."`
+	Skipped      bool            `json:"skipped,omitempty" doc:"It does not run: it has failed and was given up, or it is open and its step is skipped."`
 }
 
 // FlowJobOf returns the JSON of a job of a flow.

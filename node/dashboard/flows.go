@@ -81,16 +81,27 @@ func (s flowSummary) Current() *flows.StepInfo {
 type flowList struct {
 	flows []*flows.Flow
 	next  string // STATE~BEFORE, or "" at the end
+
+	counts map[flows.State]int64 // for the tabs
 }
+
+// failing stands, in a list of states, for the running flows that have a failed job.
+const failing flows.State = "failing"
 
 // listFlows reads one page, state by state. before applies to the first state.
 func listFlows(ctx context.Context, c *queue.Client, states []flows.State, before int64) (l flowList, _ error) {
+	totals, err := flows.Survey(ctx, c.Store())
+	if err != nil {
+		return l, err
+	}
+	l.counts = totals.Flows
+	l.counts[flows.Failed] += totals.Failing
 	for _, state := range states {
 		if len(l.flows) >= flowsPerPage {
 			l.next = string(state) + "~0"
 			break
 		}
-		found, next, err := flows.List(ctx, c, state, before, flowsPerPage-len(l.flows))
+		found, next, err := listState(ctx, c, state, before, flowsPerPage-len(l.flows))
 		if l.flows, before = append(l.flows, found...), 0; err != nil || next != 0 {
 			l.next = fmt.Sprint(state, "~", next)
 			return l, err
@@ -99,9 +110,18 @@ func listFlows(ctx context.Context, c *queue.Client, states []flows.State, befor
 	return l, nil
 }
 
+func listState(ctx context.Context, c *queue.Client, state flows.State, before int64, limit int) ([]*flows.Flow, int64, error) {
+	if state == failing {
+		return flows.ListFailing(ctx, c, before, limit)
+	}
+	return flows.List(ctx, c, state, before, limit)
+}
+
 func flowsPage(r *request) (err error) {
 	states := listedFlowStates
-	if state := flows.State(r.value("state")); slices.Contains(states, state) {
+	if state := flows.State(r.value("state")); state == flows.Failed {
+		states = []flows.State{flows.Failed, failing}
+	} else if slices.Contains(states, state) {
 		states = []flows.State{state}
 	} else if state != "" {
 		return fail(http.StatusBadRequest, "State %.40q must be one of %v.", state, states)
@@ -120,6 +140,9 @@ func flowsPage(r *request) (err error) {
 			return err
 		}
 	}
+	if r.snapshot().Flows.Counts == nil { // they may include flows that the caller may not see
+		l.counts = nil
+	}
 	var rows []flowSummary
 	for _, f := range where(l.flows, r.mayUseFlow) {
 		rows = append(rows, summaryOf(f))
@@ -131,8 +154,9 @@ func flowsPage(r *request) (err error) {
 		Rows     []flowSummary
 		Next     string
 		States   []flows.State
+		Counts   map[flows.State]int64
 		Problems []overview.Problem
-	}{rows, l.next, listedFlowStates, problems})
+	}{rows, l.next, listedFlowStates, l.counts, problems})
 }
 
 func (r *request) mayUseFlow(f *flows.Flow) bool { return overview.MayUseFlow(r.caller, f.Queues()) }

@@ -158,6 +158,19 @@ func (c client) metrics() string {
 	return string(must(io.ReadAll(res.Body)))
 }
 
+func TestTheTabFailedHasRunningFlowsWithAFailedJob(t *testing.T) {
+	t.Parallel()
+	c, ctx := newSite(t).start("n1"), t.Context()
+	c.awaitEnd(c.startFlow("ended-badly", flowStep{"a", "", "fail", "no", 1}))
+	c.startFlow("only-slow", flowStep{"a", "mail", "echo", "", 1})
+	d := must(flows.NewDraft(c.jobs, "half-broken", 0))
+	check(t, d.Step(ctx, flows.Definition{Name: "a", Request: queue.Request{Kind: "fail"}}))
+	check(t, d.Step(ctx, flows.Definition{Name: "b", Request: queue.Request{Kind: "echo", JobOptions: queue.JobOptions{Queue: "mail"}}}))
+	check(t, cmp.Or(d.Job(ctx, "a", []byte("no")), d.Job(ctx, "b", nil)))
+	must(d.Start(ctx))
+	c.until("/flows?state=failed", "Failed 2", "Running 2", "ended-badly", "half-broken running").without("only-slow")
+}
+
 func TestFailedFlowsAreListedFirst(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")

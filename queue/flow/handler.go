@@ -34,7 +34,7 @@ type Input[Out any] struct {
 	Result Out    // the zero value if the job gave none
 	Error  string // why it has failed
 
-	Skipped bool // it has failed, and a user has given it up
+	Skipped bool // it is Failed and a user has given it up, or it is Open and its step is skipped
 }
 
 // Results yields the jobs of a step that the step of j has in Inputs, in the order of their indexes.

@@ -2,8 +2,9 @@
 -- KEYS  1 record HASH  2 failures ZSET  3 ids HASH  4 due ZSET  5 poke LIST  6 all ZSET  7 running ZSET  8 completed ZSET
 --       9 failed ZSET  10 cancelled ZSET  11 errors HASH  12 outdated ZSET
 -- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, rerun, cancel, remove, skip or check)  4 token (random)
---       then, for skip, per item: the number of a job
+--       then, for skip, per item: the number of a job; for retry one item: how many steps the client has seen as started
 -- REPLY OK ms skipped (how many of the jobs are) | GONE ms | WRONG ms state (it forbids the act; also cancelling) | OLD ms
+--       | CHANGED ms (a step has started since, so the client must check its retry again)
 -- AGAIN OK: the record keeps the token of the last call of each act
 -- WHY   It needs no revision, or a client would never win against a busy sweeper. It changes the revision, so the
 --       sweeper reads the mark before its next save. The sweeper ends the jobs of a removed failed flow at once, as after a
@@ -19,9 +20,13 @@ if not done and (not state or state == 'removed') then return {'GONE', int(ms)} 
 local allowed = state ~= 'running'
 if act ~= 'remove' then allowed = (state ~= 'completed' or act == 'rerun') and not cancelling end
 if not done and not allowed then return {'WRONG', int(ms), state == 'running' and cancelling and 'cancelling' or state} end
+if not done and act == 'retry' then
+  local _, started = string.gsub(call('HGET', record, 'status'), '"t":', '') -- Progress.StartedAt
+  if started ~= tonumber(ARGV[5]) then return {'CHANGED', int(ms)} end
+end
 
 local marked, skipped = {}, 0
-for i = 5, #ARGV do
+for i = 5, act == 'skip' and #ARGV or 0 do
   local failed_in, text = match(call('HGET', errors, ARGV[i]) or '', '^(%d+) (.*)$')
   if text and match(text, '^ skipped ') then
     skipped = skipped + 1

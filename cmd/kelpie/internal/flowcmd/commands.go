@@ -91,7 +91,8 @@ func newRetry() *cobra.Command {
 		Use:   "retry ID",
 		Short: "Run the failed jobs of a flow again",
 		Long: `Run the failed jobs of a running or failed flow again, with the same ids. Skipped steps are
-decided again. Completed jobs do not run again.
+decided again. Completed jobs do not run again. The retry is refused while a step with
+"when: failed" still handles the failure.
 
 A step with "when: ended" or "when: failed" that has started after a failure is outdated once a
 retry takes that failure back, and so are the steps after it. They keep their old results.
@@ -103,6 +104,8 @@ retry takes that failure back, and so are the steps after it. They keep their ol
 			act, hint = admin.Operator.RetryOutdatedFlow, commandFor("show", c.flow.ID)+" names the outdated steps"
 		} else if c.flow.State == flows.Completed && len(c.flow.OutdatedSteps()) > 0 {
 			hint = commandFor("retry", c.flow.ID, "--outdated") + " runs its outdated steps again"
+		} else if step := flows.RunningCompensation(c.flow.Info); step != "" {
+			hint = c.adviseToEnd(step)
 		} else if steps := flows.NeedlessCompensations(c.flow.Info); len(steps) > 0 {
 			step := steps[max(slices.IndexFunc(steps, func(s flows.StepInfo) bool { return s.Failed > 0 }), 0)]
 			hint = commandFor("skip", c.flow.ID, step.Name) + ` gives it up; "kelpie dead retry" runs a dead job all the same`

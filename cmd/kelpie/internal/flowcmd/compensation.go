@@ -1,7 +1,9 @@
 package flowcmd
 
 import (
+	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -21,14 +23,23 @@ func warnOfNeedless(cmd *cobra.Command, f *flows.Flow) {
 	for _, s := range flows.NeedlessCompensations(f.Info) {
 		state, advice := "has failed", commandFor("skip", f.ID, s.Name)+" gives it up"
 		if s.State == flows.Running {
-			ids := "JOB..."
-			if page, _, _ := f.Jobs(cmd.Context(), s.Name, false, 0); s.Jobs == 1 && len(page) == 1 {
-				ids = page[0].ID
-			} else {
-				advice += "; " + commandFor("jobs", f.ID, s.Name) + " lists its jobs"
-			}
-			state, advice = "still runs", fmt.Sprintf(`"kelpie jobs cancel -q %s %s" stops it, and then %s`, cli.ShellQuote(s.Queue), ids, advice)
+			state, advice = "still runs", adviseToStop(cmd.Context(), f, s)
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: step %s (when: failed) %s, but no step before it has a failed job now; %s\n", s.Name, state, cli.OneLine(advice))
 	}
+}
+
+// adviseToStop says how to stop a step that runs.
+func adviseToStop(ctx context.Context, f *flows.Flow, s flows.StepInfo) string {
+	ids, list := "JOB...", "; "+commandFor("jobs", f.ID, s.Name)+" lists its jobs"
+	if page, _, _ := f.Jobs(ctx, s.Name, false, 0); s.Jobs == 1 && len(page) == 1 {
+		ids, list = page[0].ID, ""
+	}
+	return fmt.Sprintf(`"kelpie jobs cancel -q %s %s" stops it, and then %s gives it up%s`, cli.ShellQuote(s.Queue), ids, commandFor("skip", f.ID, s.Name), list)
+}
+
+// adviseToEnd says what to do about a step that keeps a flow from a retry.
+func (c call) adviseToEnd(step string) string {
+	s := c.flow.Steps[slices.IndexFunc(c.flow.Steps, func(s flows.StepInfo) bool { return s.Name == step })]
+	return commandFor("show", c.flow.ID) + " says what it waits for; " + adviseToStop(c.ctx, c.flow, s)
 }
