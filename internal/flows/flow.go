@@ -253,13 +253,7 @@ func (f *Flow) Retry(ctx context.Context) error {
 		if err := f.checkRetry(ctx); err != nil {
 			return store.WrapError("retry flow "+f.ID, err)
 		}
-		started := 0
-		for _, p := range f.record.saved {
-			if p.StartedAt != 0 {
-				started++
-			}
-		}
-		reply, err := f.send(ctx, "retry", started)
+		reply, err := f.send(ctx, "retry")
 		if reply.Status() != "CHANGED" {
 			return store.WrapError("retry flow "+f.ID, err)
 		}
@@ -282,8 +276,14 @@ func (f *Flow) mark(ctx context.Context, act string) error {
 }
 
 // send calls flowmark.lua.
-func (f *Flow) send(ctx context.Context, act string, args ...any) (store.Reply, error) {
-	reply, err := request(ctx, f.record.store, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text()}, args...)...)
+func (f *Flow) send(ctx context.Context, act string, numbers ...any) (store.Reply, error) {
+	started := 0
+	for _, p := range f.record.saved {
+		if p.StartedAt != 0 {
+			started++
+		}
+	}
+	reply, err := request(ctx, f.record.store, store.FlowMarkScript, f.record.UID, append([]any{act, rand.Text(), started}, numbers...)...)
 	switch state := reply.Str(2); reply.Status() {
 	case "GONE":
 		err = store.ErrNoFlow

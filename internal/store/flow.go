@@ -101,7 +101,7 @@ func (c *Store) ResumeFlows(ctx context.Context, ids []string) {
 			noteResumed(ctx, uid)
 			age, err := c.ServerTime(ctx, FlowsName)
 			if err == nil {
-				_, err = c.RunOnFlow(ctx, FlowMarkScript, uid, age, uid, "check", rand.Text())
+				_, err = c.RunOnFlow(ctx, FlowMarkScript, uid, age, uid, "check", rand.Text(), 0)
 			}
 			if err != nil {
 				return

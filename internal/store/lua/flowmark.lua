@@ -2,7 +2,8 @@
 -- KEYS  1 record HASH  2 failures ZSET  3 ids HASH  4 due ZSET  5 poke LIST  6 all ZSET  7 running ZSET  8 completed ZSET
 --       9 failed ZSET  10 cancelled ZSET  11 errors HASH  12 outdated ZSET
 -- ARGV  1 age_ms (as in enqueue)  2 uid  3 act (retry, rerun, cancel, remove, skip or check)  4 token (random)
---       then, for skip, per item: the number of a job; for retry one item: how many steps the client has seen as started
+--       5 seen (how many steps the client has seen as started; only a retry checks it)
+--       then, for skip, per item: the number of a job
 -- REPLY OK ms skipped (how many of the jobs are) | GONE ms | WRONG ms state (it forbids the act; also cancelling) | OLD ms
 --       | CHANGED ms (a step has started since, so the client must check its retry again)
 -- AGAIN OK: the record keeps the token of the last call of each act
@@ -21,12 +22,12 @@ local allowed = state ~= 'running'
 if act ~= 'remove' then allowed = (state ~= 'completed' or act == 'rerun') and not cancelling end
 if not done and not allowed then return {'WRONG', int(ms), state == 'running' and cancelling and 'cancelling' or state} end
 if not done and act == 'retry' then
-  local _, started = string.gsub(call('HGET', record, 'status'), '"t":', '') -- Progress.StartedAt
+  local _, started = string.gsub(call('HGET', record, 'status'), '"t".%d', '') -- Progress.StartedAt
   if started ~= tonumber(ARGV[5]) then return {'CHANGED', int(ms)} end
 end
 
 local marked, skipped = {}, 0
-for i = 5, act == 'skip' and #ARGV or 0 do
+for i = 6, #ARGV do
   local failed_in, text = match(call('HGET', errors, ARGV[i]) or '', '^(%d+) (.*)$')
   if text and match(text, '^ skipped ') then
     skipped = skipped + 1
