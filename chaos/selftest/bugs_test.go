@@ -273,7 +273,7 @@ func flowBugs() []Bug {
 	}, {
 		Name: "flow-cancel-reserves-nothing", Says: "a cancel does not reserve the ids of missing jobs",
 		Scenario: "flow-echoes", Invariants: []string{"flows"},
-		Edits: []Edit{{look, "    missing[#missing + 1] = ARGV[i]\n", ""}},
+		Edits: []Edit{{look, "    append(missing, id)\n", ""}},
 	}, {
 		Name: "flow-redo-unasked", Says: "a failed job of this round may be deleted and run again",
 		Scenario: "flow-echoes", Invariants: []string{"flows"},
