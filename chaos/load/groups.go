@@ -23,9 +23,9 @@ func (p *planner) drawGroup(d *draft) {
 	if p.w.Grouped == 0 {
 		return
 	}
-	// A job that has expired in a throttled group is replaced by the next one with its key, and
-	// Enqueue does not report that.
-	if d.OnDuplicate == history.Refuse {
+	// A job that has expired in a throttled group is replaced by the next one with its key, or
+	// loses the key to it. Neither Enqueue nor the log says that it had expired.
+	if d.Unique != "" {
 		d.Expires = 0
 	}
 	if !p.share(p.w.Grouped) {
