@@ -59,7 +59,7 @@ local us = `}}},
 	{name: "inputs are read without the check", effect: "is open", seed: 285, read: allStarted},
 	{name: "outdated steps are forgotten", effect: "is not outdated", seed: 173, edits: []edit{
 		{"flowsave", "'status', ARGV[5])", `'status', (string.gsub(ARGV[5], '"outdated":true', '"outdated":false')))`}}},
-	{name: "a cancel reserves no id", effect: "after the cancel", seed: 34, edits: []edit{
+	{name: "a cancel reserves no id", effect: "after the cancel", seed: 54, edits: []edit{
 		{"flowlook", "in ipairs(missing) do", "in ipairs({}) do"}}},
 	{name: "calls have no age", effect: "after the cancel", seed: 134, edits: []edit{
 		{"enqueue", "ms - age_ms > 300000", "false"}}},
