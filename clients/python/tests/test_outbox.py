@@ -29,7 +29,7 @@ def send(to: str) -> None: ...
         (
             kelpie.Outbox("postgres", table="Jobs", placeholder="$1"),
             '"Jobs"',
-            "($1, $2, $3, $4, $5), ($6, $7, $8, $9, $10)",
+            "(CAST($1 AS uuid), $2, $3, $4, $5), (CAST($6 AS uuid), $7, $8, $9, $10)",
         ),
     ],
 )

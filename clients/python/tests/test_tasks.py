@@ -72,10 +72,14 @@ def test_mypy_sees_arguments_options_and_results() -> None:
         text: str = handle.result()
         wrong: int = handle.result()  # type: ignore[assignment]
         assert (text, str(wrong), awaited.queue) == ("a@1", "a@1", "default")
-        resize.enqueue(1)  # type: ignore[arg-type]
-        resize.options(delay=1).enqueue("a", width="1")  # type: ignore[arg-type]
-        asyncio.run(ping.options(delay=1).aenqueue(1))  # type: ignore[arg-type]
-        resize.request(None)  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match="argument file does not fit"):
+            resize.enqueue(1)  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match="argument width does not fit"):
+            resize.options(delay=1).enqueue("a", width="1")  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match="argument self does not fit"):
+            asyncio.run(ping.options(delay=1).aenqueue(1))  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match="expected str, got NoneType"):
+            resize.request(None)  # type: ignore[arg-type]
         with pytest.raises(TypeError, match=r"task image\.resize: missing a required argument"):
             resize.enqueue()  # type: ignore[call-arg]
         with pytest.raises(TypeError, match="unknown option 'countdown'"):

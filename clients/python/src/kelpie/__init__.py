@@ -27,7 +27,7 @@ from ._flow_job import FlowJob
 from ._handle import JobHandle
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, current_job
 from ._outbox import Outbox, Statement
-from ._request import Duration, JobOptions, Request
+from ._request import Duration, JobOptions, Request, partition
 from ._step import Step
 from ._task import AsyncTask, Enqueuer, Task
 from ._worker.supervisor import Worker
@@ -75,4 +75,5 @@ __all__ = [
     "Unavailable",
     "Worker",
     "current_job",
+    "partition",
 ]

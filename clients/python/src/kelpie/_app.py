@@ -7,6 +7,7 @@ import json
 import os
 import uuid
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
 
 from ._client import Backend, Client, segment
@@ -20,6 +21,7 @@ from ._request import (
     JobOptions,
     Request,
     check_request,
+    cron_text,
     duration_text,
     job_fields,
     keeps_result,
@@ -131,6 +133,8 @@ class App:
         if not isinstance(kind, str):
             raise TypeError(f"kind {kind!r}: must be a string; a task has its own enqueue")
         fields = job_fields(options)
+        if handler := self._handlers.get(kind):
+            handler.warn_of_payload(None if payload is NO_PAYLOAD else payload)
         return new_request(kind, payload, fields, current_traceparent(), keeps_result(fields))
 
     def enqueue(
@@ -234,16 +238,19 @@ class App:
     def set_schedule(
         self,
         name: str,
-        cron: str,
+        cron: str | timedelta,
         request: Request[Any],
         *,
         zone: str | None = None,
         missed: Literal["once", "skip", "all"] | None = None,
         overlap: Literal["allow", "skip", "replace"] | None = None,
     ) -> None:
-        """Create or replace a schedule that enqueues the job at each tick of `cron`."""
+        """Create or replace a schedule that enqueues the job at each tick of `cron`.
+
+        A timedelta means `@every`.
+        """
         check_request(request)
-        given = {"cron": cron, "zone": zone, "missed": missed, "overlap": overlap}
+        given = {"cron": cron_text(cron), "zone": zone, "missed": missed, "overlap": overlap}
         body = json.loads(request.body) | {k: v for k, v in given.items() if v is not None}
         self.request("PUT", f"/v1/schedules/{segment(name)}", body)
 

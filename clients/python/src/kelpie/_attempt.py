@@ -14,6 +14,7 @@ import traceback
 from typing import Any, NamedTuple
 
 from ._codec import encode
+from ._digits import DIGITS
 from ._errors import DecodeError
 from ._hooks import Hooks
 from ._job import Discard, Job, RetryIn, Snooze, running
@@ -138,11 +139,11 @@ def _call_for_future(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
 
 
 def _arguments(handler: Handler, job: Job) -> Any:
-    decode, payload = handler.decode_arguments, job.payload
+    payload, digits = job.payload, job._fields.get(DIGITS)
     try:
         if payload is None and "payload" not in job._fields and job._fields.get("payload_base64"):
             raise DecodeError("it is not JSON that Python can read")
-        return decode({} if payload is None else payload)
+        return handler.decode_arguments({} if payload is None else payload, digits)
     except Exception as error:  # also from the constructor of a dataclass
         cause = error if isinstance(error, DecodeError) else _headline(error)
         raise _BadPayload(f"the payload does not fit task {handler.kind}: {cause}") from None
@@ -162,6 +163,7 @@ def _completed(handler: Handler, job: Job, result: Any) -> Outcome:
         raise Discard(f"the result is not JSON: {error}") from None
     if len(text) > MAX_RESULT:
         raise Discard(f"the result is too large: {len(text)} bytes, and the limit is 64 KiB")
+    handler.check_result(result)
     return Outcome(b'{"outcome":"completed","result":%b}' % text)
 
 

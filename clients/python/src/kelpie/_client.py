@@ -196,7 +196,7 @@ class Client:
             wait = min(max(deadline - began, 0), _WAIT)
             target = f"{path}?wait={duration_text(wait)}"
             answer = node.send("GET", target, None, self._timeout, wait=wait, interrupt=interrupt)
-            record: Record = answer.json(dict)
+            record: Record = answer.records(dict)
             if record.get("state") not in ends and time.monotonic() - began < wait / 2:
                 raise NodeFailure(f"{node.address}: the node stops", applied=False)
             return record
@@ -252,7 +252,7 @@ class Client:
 
         def send(node: Node) -> Record:
             answer = node.send("POST", "/v1/lease/inputs", encode(request), self._timeout)
-            page: Record = answer.json(dict)
+            page: Record = answer.records(dict)
             if not isinstance(page.get("inputs"), list):
                 raise answer.unexpected()
             return page

@@ -9,6 +9,7 @@ import json
 import re
 import types
 import typing
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -53,6 +54,11 @@ def encode(value: Any) -> bytes:
     return _ENCODER.encode(value).encode("utf-8", "backslashreplace")
 
 
+def as_json(value: Any) -> Any:
+    """Return the value as a worker parses it."""
+    return json.loads(encode(value).decode())
+
+
 def unchanged(value: Any) -> Any:
     return value
 
@@ -61,9 +67,9 @@ def decoder(hint: Any) -> Decoder:
     """Return a function that converts parsed JSON to the type, or raises DecodeError."""
     origin, args = get_origin(hint) or hint, get_args(hint)
     if origin is Union or origin is types.UnionType:
-        return _union([decoder(arg) for arg in args], str(hint))
+        return _members(args, str(hint))
     if origin is Literal:
-        return _union([_literal(arg) for arg in args], str(hint))
+        return _first([_literal(arg) for arg in args], str(hint))
     if hasattr(hint, "__supertype__"):  # NewType
         return decoder(hint.__supertype__)
     if hasattr(hint, "__value__"):  # the statement "type", which may refer to itself
@@ -89,7 +95,8 @@ def _class(cls: Any, args: tuple[Any, ...]) -> Decoder:
     if cls is tuple and args and args[-1] is not ...:
         return _tuple([decoder(arg) for arg in args])
     if issubclass(cls, Mapping):
-        return _mapping(*(args if len(args) == 2 else (str, Any)))
+        plain = _mapping(*(args if len(args) == 2 else (str, Any)))
+        return (lambda value: cls(plain(value))) if cls in (OrderedDict, Counter) else plain
     if cls is Iterable or (issubclass(cls, Collection) and not issubclass(cls, str)):
         return _collection(cls, decoder(args[0] if args else Any))
     return _scalar(cls.__name__, (str, int, float), cls if issubclass(cls, str | int) else _refuse)
@@ -164,7 +171,7 @@ def _literal(literal: Any) -> Decoder:
     return _scalar("literal", (type(plain),), lambda v: literal if v == plain else _refuse(v))
 
 
-def _union(choices: list[Decoder], name: str) -> Decoder:
+def _first(choices: list[Decoder], name: str) -> Decoder:
     def decode(value: Any) -> Any:
         for choice in choices:
             try:
@@ -174,6 +181,58 @@ def _union(choices: list[Decoder], name: str) -> Decoder:
         raise _mismatch(name, value)
 
     return decode
+
+
+def _members(hints: tuple[Any, ...], name: str) -> Decoder:
+    """Decode a union by the member that changes the JSON least, and else by the first."""
+    # A datetime would also take the text of a date.
+    ordered = sorted(hints, key=lambda hint: hint is not date) if datetime in hints else hints
+    choices = [decoder(hint) for hint in ordered if hint is not types.NoneType]
+    takes_none = types.NoneType in hints
+
+    def decode(value: Any) -> Any:
+        if value is None and takes_none:
+            return None
+        if len(choices) == 1:
+            return choices[0](value)
+        fits, failure = [], None
+        for choice in choices:
+            try:
+                decoded = choice(value)
+            except DecodeError:
+                continue
+            except Exception as error:  # from the constructor of a dataclass
+                failure = failure or error
+                continue
+            if not any(distance := _distance_of(value, decoded)):
+                return decoded
+            fits.append((distance, decoded))
+        if not fits:
+            raise failure or _mismatch(name, value)
+        return min(fits, key=lambda fit: fit[0])[1]
+
+    return decode
+
+
+def _distance_of(value: Any, decoded: Any) -> tuple[int, int]:
+    try:
+        return (0, 0) if decoded is value else _distance(value, as_json(decoded))
+    except (TypeError, ValueError):  # a default that is not JSON
+        return 0, 1
+
+
+def _distance(sent: Any, back: Any) -> tuple[int, int]:
+    """Count the lost parts, and those that are new or of another type. Spelling may differ."""
+    if type(sent) is not type(back):
+        return 0, 1
+    if type(sent) is dict:
+        parts = [_distance(one, back[name]) for name, one in sent.items() if name in back]
+    elif type(sent) is list:
+        parts = list(map(_distance, sent, back))
+    else:
+        return 0, 0
+    parts.append((len(sent) - len(parts), len(back) - len(parts)))
+    return sum(lost for lost, _ in parts), sum(other for _, other in parts)
 
 
 def _collection(cls: Any, item: Decoder) -> Decoder:
@@ -200,7 +259,7 @@ def _named_tuple(cls: Any) -> Decoder:
 def _mapping(key_hint: Any, item_hint: Any) -> Decoder:
     key, item = decoder(key_hint), decoder(item_hint)
     # JSON has only strings as keys.
-    key = _union([key, _scalar("key", (str,), lambda text: key(json.loads(text)))], str(key_hint))
+    key = _first([key, _scalar("key", (str,), lambda text: key(json.loads(text)))], str(key_hint))
     if key_hint in (str, Any):
         if item is unchanged:
             return _dict

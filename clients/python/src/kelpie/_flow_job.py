@@ -24,7 +24,7 @@ class FlowJob:
     """The parsed JSON, or bytes if the result is not JSON."""
     error: str = ""
     skipped: bool = False
-    """It has failed and was skipped, so it does not fail its step."""
+    """It has failed and was skipped, so it does not fail its step, or its step is skipped."""
 
 
 def result_of(record: dict[str, Any]) -> Any:

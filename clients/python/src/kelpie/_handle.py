@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar
 
 from ._client import Backend, Record
 from ._codec import Decoder, unchanged
+from ._digits import DIGITS, decode_exactly
 from ._errors import JobCancelled, JobDead, ResultNotKept
 from ._flow_job import result_of
 from ._request import Duration, Request, seconds
@@ -72,7 +73,7 @@ class JobHandle(Generic[R]):
         if job["state"] == "cancelled":
             how = "has expired" if reason == "expired" else "was cancelled"
             raise JobCancelled(f"job {self.id} {how}")
-        result: R = self._decode(result_of(job))
+        result: R = decode_exactly(self._decode, result_of(job), job.get(DIGITS))
         return result
 
 

@@ -11,8 +11,9 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from ._codec import parse_time
+from ._digits import DIGITS, decode_exactly
 from ._errors import BadInput, DecodeError, KelpieError, NotFound
-from ._flow_job import Added, FlowJob, flow_job
+from ._flow_job import Added, FlowJob, flow_job, result_of
 from ._request import Duration, seconds
 from ._threads import each_in_thread, in_thread
 
@@ -231,13 +232,17 @@ class Job:
 
     def _results(self, step: str, task: Enqueuer[..., R]) -> Iterator[list[R]]:
         decode = task._handler.decode_result
-        for page in self._pages(step):
+        for page in self._records(step):
+            done = [job for job in page if job["state"] == "completed"]
             try:
-                yield [decode(job.result) for job in page if job.state == "completed"]
+                yield [decode_exactly(decode, result_of(job), job.get(DIGITS)) for job in done]
             except DecodeError as error:
                 raise Discard(f"step {step}: {error}") from None
 
     def _pages(self, step: str | None) -> Iterator[list[FlowJob]]:
+        return ([flow_job(job) for job in page] for page in self._records(step))
+
+    def _records(self, step: str | None) -> Iterator[list[dict[str, Any]]]:
         if not self._fields.get("inputs"):
             raise Discard("the job has no inputs: it must be in a step with inputs")
         request = {"lease": self._fields["lease"]} | ({"step": step} if step else {})
@@ -247,7 +252,7 @@ class Job:
                 page = self._read_inputs(request)
             except KelpieError as error:
                 raise _unreadable(self, error) from error
-            yield [flow_job(job) for job in page["inputs"]]
+            yield page["inputs"]
             if not page.get("next"):
                 return
             request["cursor"] = page["next"]

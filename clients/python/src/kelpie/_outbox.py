@@ -54,6 +54,7 @@ class Outbox:
             rule = "must be name or schema.name, each 1 to 63 of A-Z a-z 0-9 _ and no digit first"
             raise ValueError(f"table {table!r}: {rule}")
         quote = "`" if dialect == "mysql" else '"'
+        self._dialect = dialect
         self._table = ".".join(quote + part + quote for part in table.split("."))
         self._placeholder = placeholder or ("?" if dialect == "sqlite" else "%s")
 
@@ -70,7 +71,9 @@ class Outbox:
         for job in jobs:
             check_request(job)
             row_id = str(_new_uuid())
-            marks = (self._mark(len(args) + n + 1) for n in range(len(_COLUMNS)))
+            marks = [self._mark(len(args) + n + 1) for n in range(len(_COLUMNS))]
+            if self._dialect == "postgres":  # some drivers bind each string as text
+                marks[0] = f"CAST({marks[0]} AS uuid)"
             rows.append(f"({', '.join(marks)})")
             args += row_id, job.kind, job.queue, *_payload_and_options(job)
             ids.append(job.id or row_id)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+import zlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from enum import Enum
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
+from uuid import UUID
 
 from ._codec import Decoder, encode, unchanged
 
@@ -45,9 +48,9 @@ class JobOptions(TypedDict, total=False):
     """The job is due at this time, which needs a time zone."""
     expires: Duration | None
     """Cancel the job if an attempt would start so long after it was due."""
-    id: str | None
+    id: str | int | UUID | None
     """A second job with this id raises JobExists, until 10 minutes after the end of the first."""
-    unique: str | None
+    unique: str | int | UUID | None
     """A key that only one job of this kind and queue has at a time."""
     unique_for: Duration | None
     """Hold the key at least so long."""
@@ -55,7 +58,7 @@ class JobOptions(TypedDict, total=False):
     """Hold the key only until the job starts."""
     on_duplicate: Literal["refuse", "replace", "update"] | None
     """What happens if the key is held. The default is refuse."""
-    group: str | None
+    group: str | int | UUID | None
     """A key such as a tenant. The groups of a queue share its workers fairly."""
     order: Literal["strict", "skip-dead"] | None
     """The jobs of the group run one after the other. With strict, a dead job blocks the group."""
@@ -96,6 +99,31 @@ def _time_text(at: datetime) -> str:
     return at.isoformat()
 
 
+def _key_text(key: Any) -> Any:
+    """Keys of rows are often numbers. What is no text after this, a node refuses."""
+    if isinstance(key, Enum):
+        key = key.value
+    return str(key) if isinstance(key, int | UUID) and not isinstance(key, bool) else key
+
+
+def partition(queue: str, key: str | int | UUID) -> str:
+    """Return one of the queues `queue-1of8` to `queue-8of8`, always the same one for a key.
+
+    A Redis Cluster spreads these eight evenly over its masters.
+    """
+    if not isinstance(text := _key_text(key), str):
+        raise TypeError(f"key: must be a string, an int or a UUID, not {type(key).__name__}")
+    return f"{check_name('queue', queue)}-{zlib.crc32(text.encode()) % 8 + 1}of8"
+
+
+def cron_text(cron: str | timedelta) -> str:
+    if not isinstance(cron, timedelta):
+        return cron
+    if cron.microseconds or cron <= timedelta(0):
+        raise ValueError(f"cron {cron}: an interval must be whole seconds, and above 0")
+    return f"@every {cron // timedelta(seconds=1)}s"
+
+
 def _header_text(text: str) -> str:
     if not re.fullmatch(r"[ -~]*", text):
         raise ValueError("must be printable ASCII")
@@ -106,6 +134,7 @@ _DURATIONS = ("timeout", "backoff_base", "backoff_max", "retention", "expires", 
 _CONVERTERS: dict[str, Callable[[Any], Any]] = {
     **dict.fromkeys(JobOptions.__annotations__, unchanged),
     **dict.fromkeys(_DURATIONS, duration_text),
+    **dict.fromkeys(("id", "unique", "group"), _key_text),
     "delay": delay_text,
     "at": _time_text,
     "idempotency_key": _header_text,

@@ -68,8 +68,9 @@ class Step:
 
         For another program, `task` is a kind, and each payload is any JSON value.
         """
+        handler = None
         if isinstance(task, Enqueuer):
-            options = {**task._options, **options}
+            options, handler = {**task._options, **options}, task._handler
             task = task.kind
         if not isinstance(task, str):
             raise TypeError(f"step {name}: expected a task or a kind, got {type(task).__name__}")
@@ -77,7 +78,10 @@ class Step:
             raise TypeError(f"step {name}: expected a list of payloads, got one payload")
         fields = {"kind": task, "batch": True, **job_fields(options)}
         lines = [_definition(name, fields, when, after, inputs, adds_to)]
-        lines += (encode({"step": name, "payload": check_payload(one)}) for one in payloads)
+        for payload in map(check_payload, payloads):
+            if handler:
+                handler.check_payload(payload)
+            lines.append(encode({"step": name, "payload": payload}))
         return Step(name, b"\n".join(lines))
 
 

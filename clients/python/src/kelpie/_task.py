@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import functools
 import inspect
-import sys
-import typing
 from collections.abc import Callable, Coroutine
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
 
-from ._codec import Decoder, decoder, object_decoder
-from ._errors import DecodeError
 from ._handle import JobHandle
 from ._request import JobOptions, Request, check_name, job_fields, keeps_result, new_request
+from ._signature import Signature
 from ._threads import in_thread
 from ._trace import current_traceparent
 
@@ -28,8 +23,8 @@ R = TypeVar("R")
 DEFAULT_ATTEMPTS = 3
 
 
-class Handler:
-    """The function of a kind, and the conversion of its arguments and its result."""
+class Handler(Signature):
+    """The function of a kind, with its options."""
 
     def __init__(self, fn: Callable[..., Any], kind: str, options: JobOptions) -> None:
         fields = job_fields(options)
@@ -40,75 +35,13 @@ class Handler:
         self.queue: str = fields["queue"]
         self.keeps_result = keeps_result(fields)
         self.is_async = inspect.iscoroutinefunction(fn)
-        self._signature = _signature(fn)
-        self._rest: str | None = None  # the name of **kwargs
         if inspect.isgeneratorfunction(fn) or inspect.isasyncgenfunction(fn):
             raise TypeError(f"task {kind}: must not be a generator")
-        for p in self._signature.parameters.values():
-            if p.kind in (p.POSITIONAL_ONLY, p.VAR_POSITIONAL):
-                raise TypeError(f"task {kind}: a payload names its arguments, so {p} is impossible")
-            if p.kind is p.VAR_KEYWORD:
-                self._rest = p.name
+        super().__init__(fn, kind)
 
     def attempts_of(self, max_attempts: int) -> int:
         """Return the attempts of a job that was enqueued with so many."""
         return 1 if self.runs_once and max_attempts == DEFAULT_ATTEMPTS else max_attempts
-
-    def payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        try:
-            payload = self._signature.bind(*args, **kwargs).arguments
-        except TypeError as error:
-            raise TypeError(f"task {self.kind}: {error}") from None
-        if self._rest:
-            payload.update(payload.pop(self._rest, {}))
-        return payload
-
-    @functools.cached_property
-    def decode_arguments(self) -> Decoder:
-        """Made at its first use, because an annotation may name a class that comes later."""
-        parameters = dict(self._signature.parameters)
-        rest: Decoder = _unknown_argument
-        if self._rest:
-            rest = decoder(self._resolve(parameters.pop(self._rest).annotation))
-        hints = {name: self._resolve(p.annotation) for name, p in parameters.items()}
-        for name, p in parameters.items():
-            if p.default is None:
-                hints[name] = typing.Optional[hints[name]]  # noqa: UP045
-        required = [name for name, p in parameters.items() if p.default is p.empty]
-        return object_decoder(hints, required, rest)
-
-    def decode_result(self, result: Any) -> Any:
-        try:
-            return self._result_decoder(result)
-        except DecodeError as error:
-            raise DecodeError(f"the result does not fit task {self.kind}: {error}") from None
-
-    @functools.cached_property
-    def _result_decoder(self) -> Decoder:
-        return decoder(self._resolve(self._signature.return_annotation))
-
-    def _resolve(self, annotation: Any) -> Any:
-        if annotation is inspect.Parameter.empty:
-            return Any
-        names = getattr(inspect.unwrap(self.fn), "__globals__", {})
-        holder = SimpleNamespace(__annotations__={"hint": annotation})
-        try:
-            return typing.get_type_hints(holder, names)["hint"]
-        except NameError as error:
-            hint = "its module must have the names in its annotations at run time"
-            raise TypeError(f"task {self.kind}: {error}; {hint}") from None
-
-
-def _signature(fn: Callable[..., Any]) -> inspect.Signature:
-    if sys.version_info >= (3, 14):  # an annotation may name a class that comes later
-        import annotationlib
-
-        return inspect.signature(fn, annotation_format=annotationlib.Format.FORWARDREF)
-    return inspect.signature(fn)
-
-
-def _unknown_argument(value: Any) -> Any:
-    raise DecodeError("the task has no such argument")
 
 
 class Enqueuer(Generic[P, R]):

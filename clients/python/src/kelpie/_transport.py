@@ -12,11 +12,12 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
+from ._digits import parse_records
 from ._errors import APIError, DecodeError, TooLarge, refusal
 from ._http import Connection, encode_request
 
@@ -80,10 +81,15 @@ class Answer:
     status: int
     media: str
     body: bytes
+    headers: Mapping[str, str] = field(default_factory=dict)  # with names in lower case
 
-    def json(self, expected: type[T]) -> T:
+    def records(self, expected: type[T]) -> T:
+        """Like `json`, for jobs whose payloads or results will be decoded."""
+        return self.json(expected, parse_records)
+
+    def json(self, expected: type[T], parse: Callable[[bytes], Any] = json.loads) -> T:
         try:
-            value = json.loads(self.body)
+            value = parse(self.body)
         except (json.JSONDecodeError, UnicodeDecodeError):
             raise self.unexpected() from None
         except (ValueError, RecursionError) as error:  # a huge number, or very deep nesting
@@ -158,7 +164,7 @@ class Node:
                     connection, is_interrupted=bool(interrupt and interrupt.event.is_set())
                 )
         media = response.headers.get("content-type", "").partition(";")[0]
-        answer = Answer(self.address, response.status, media, response.body)
+        answer = Answer(self.address, response.status, media, response.body, response.headers)
         return _checked(answer, response.headers.get("retry-after", ""))
 
     def _connection(self, timeout: float) -> Connection:

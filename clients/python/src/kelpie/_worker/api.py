@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
 import math
 import re
@@ -12,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 
 from .._codec import encode
+from .._digits import parse_records
 from .._errors import APIError, BadInput, DecodeError
 from .._transport import MAX_BODY, Answer, Interrupt, Node, NodeFailure, Transport, pause_after
 from .ledger import MAX_BATCH
@@ -147,7 +147,7 @@ def batches(entries: Iterable[tuple[T, bytes]]) -> Iterator[list[tuple[T, bytes]
 def parse_jobs(answer: Answer) -> list[Any]:
     """Parse the answer of a poll, so that a payload that Python cannot read spoils only its job."""
     with contextlib.suppress(DecodeError):
-        return answer.json(list)
+        return answer.records(list)
     jobs, depth, start, payload_at = [], 0, 0, 0
     for token in _STRING_OR_BRACKET.finditer(answer.body):
         if token[0] in (b"[", b"{"):
@@ -168,7 +168,7 @@ def _parse_job(answer: Answer, start: int, payload_at: int, end: int) -> Any:
     without_payload = answer.body[start:payload_at] + b'"payload_base64":"unreadable"}'
     for text in answer.body[start:end], without_payload:  # a node writes the payload last
         try:
-            return json.loads(text)
+            return parse_records(text)
         except (ValueError, RecursionError):
             continue
     raise answer.unexpected()

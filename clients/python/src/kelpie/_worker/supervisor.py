@@ -153,7 +153,7 @@ class Worker:
         try:
             addresses = ",".join(node.address for node in transport.nodes)
             for handler in handlers:
-                handler.decode_arguments  # noqa: B018 - a bad annotation must fail now
+                handler.resolve()
         except (TypeError, ValueError) as error:
             raise TargetError(str(error)) from None
         queues = self._queues or sorted({handler.queue for handler in handlers})

@@ -1,0 +1,103 @@
+"""Finds out before a job is sent whether its values will arrive as they are."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+import typing
+import warnings
+from collections import deque
+from types import FrameType
+from typing import Any, get_args, get_origin
+
+from ._codec import Decoder, as_json
+
+_PLAIN = (int, bool, type(None))
+
+
+def is_plain(value: Any) -> bool:
+    """Whether JSON certainly keeps the value. This spares most arguments the round trip."""
+    return value.isascii() if type(value) is str else type(value) in _PLAIN
+
+
+def change_of(value: Any, decode: Decoder) -> str | None:
+    """Say how encoding and decoding change a value. Their errors pass."""
+    return _change(value, decode(value if is_plain(value) else as_json(value)))
+
+
+def _change(sent: Any, got: Any) -> str | None:
+    if sent is got:
+        return None
+    name = type(sent).__name__
+    if type(sent) is not type(got):
+        if type(sent) is int and type(got) is float and sent == got:  # typing allows it
+            return None
+        return f"{name} arrives as {type(got).__name__}"
+    ours, theirs = _parts(sent), _parts(got)
+    if ours is None or theirs is None:
+        if _equal(sent, got):
+            return None
+        if hasattr(sent, "get_secret_value"):
+            return f"{name} arrives as asterisks, unless its field has a serializer"
+        return f"{name} arrives with another value"
+    if len(ours) != len(theirs):
+        return f"{name} arrives with other items"
+    if isinstance(sent, set | frozenset):
+        members = {member: member for member in got}
+        if not all(member in members for member in sent):
+            return f"{name} arrives with other items"
+        theirs = [members[member] for member in ours]
+    return next(filter(None, map(_change, ours, theirs)), None)
+
+
+def _parts(value: Any) -> list[Any] | None:
+    """Return what a container holds. `==` would miss that True has become 1."""
+    cls = type(value)
+    if cls is str or cls is float or cls is int:
+        return None
+    if isinstance(value, dict):
+        return [*value, *value.values()]
+    if isinstance(value, list | tuple | set | frozenset | deque):
+        return list(value)
+    if dataclasses.is_dataclass(cls):
+        fields = dataclasses.fields(cls)
+        return [getattr(value, f.name, None) for f in fields if f.init or f.compare]
+    if hasattr(cls, "model_fields"):
+        known = [getattr(value, name, None) for name in cls.model_fields]
+        return [*known, getattr(value, "model_extra", None)]
+    return None
+
+
+def _equal(sent: Any, got: Any) -> bool:
+    try:
+        return bool(sent == got)
+    except (TypeError, ValueError, ArithmeticError):  # an array, or a signalling NaN
+        return repr(sent) == repr(got)
+
+
+def resolve_all(hint: Any, seen: set[Any] | None = None) -> None:
+    """Raise NameError if an annotation in the classes of a type names something unknown."""
+    seen = set() if seen is None else seen
+    inner, cls = list(get_args(hint)), get_origin(hint) or hint
+    if hasattr(hint, "__supertype__"):
+        inner.append(hint.__supertype__)
+    elif hasattr(cls, "__value__") and cls not in seen:
+        seen.add(cls)
+        inner.append(cls.__value__)
+    elif isinstance(cls, type) and cls not in seen:
+        seen.add(cls)
+        if hasattr(cls, "model_rebuild"):
+            cls.model_rebuild()
+        elif dataclasses.is_dataclass(cls) or typing.is_typeddict(cls) or hasattr(cls, "_fields"):
+            inner += typing.get_type_hints(cls).values()
+    for one in inner:
+        resolve_all(one, seen)
+
+
+def warn(text: str) -> None:
+    """Warn at the line of the application that has called this package."""
+    frame: FrameType | None = sys._getframe()
+    level = 1
+    while frame and frame.f_globals.get("__package__") == __package__:
+        frame, level = frame.f_back, level + 1
+    warnings.warn(f"kelpie: {text}", RuntimeWarning, stacklevel=level)

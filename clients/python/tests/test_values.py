@@ -1,0 +1,256 @@
+"""A task gets the value that was sent, or the caller is told."""
+
+from __future__ import annotations
+
+import json
+import warnings
+from dataclasses import dataclass, field
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from uuid import UUID
+
+import pydantic
+import pytest
+from programs import python
+
+import kelpie
+from kelpie._codec import decoder
+from kelpie._digits import DIGITS, decode_exactly, parse_records
+from kelpie.testing import Recorder
+
+if TYPE_CHECKING:
+    from fractions import Fraction
+
+pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
+
+
+@dataclass
+class Charge:
+    order: int
+    cents: int
+
+
+@dataclass
+class Refund:
+    order: int
+    cents: int
+    reason: str = ""
+
+
+@dataclass
+class Tip(Charge):
+    pass
+
+
+@dataclass
+class Counted:
+    seen: int = field(init=False, default=0)
+
+
+@dataclass
+class Share:
+    part: Fraction
+
+
+class Paid(pydantic.BaseModel):
+    total: Decimal
+
+
+class Repaid(Paid):
+    reason: str
+
+
+class Login(pydantic.BaseModel):
+    token: pydantic.SecretStr
+
+
+def task_for(app: kelpie.App, hint: Any, seen: list[Any]) -> kelpie.Task[[Any], None]:
+    def take(x: Any) -> None:
+        seen.append(x)
+
+    take.__annotations__["x"] = hint
+    return app.task(take)
+
+
+def counted() -> Counted:
+    value = Counted()
+    value.seen = 1
+    return value
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Charge | Refund, Refund(17, 500, "broken")),
+        (Refund | Charge, Charge(17, 500)),
+        (list[Charge | Refund | None], [Refund(17, 500), None, Charge(1, 2)]),
+        (Paid | Repaid, Repaid(total=Decimal("1.10"), reason="broken")),
+        (float | int, 1),
+        (int | float, 1.0),
+        (datetime | date, date(2030, 1, 2)),
+        (dict[str, Any], {"a": [1, 1.5, None, "é"]}),
+    ],
+)
+def test_a_value_arrives_without_a_warning(app: kelpie.App, hint: Any, value: Any) -> None:
+    seen: list[Any] = []
+    with Recorder(app) as recorder:
+        task_for(app, hint, seen).enqueue(value)
+        recorder.drain()
+    assert repr(seen) == repr([value])
+
+
+def test_an_int_is_a_good_float(app: kelpie.App) -> None:
+    assert task_for(app, float, []).payload(5) == {"x": 5}
+
+
+@pytest.mark.parametrize(
+    ("hint", "plain", "value"),
+    [
+        (UUID | str, str(UUID(int=10)).upper(), UUID(int=10)),
+        (Charge | Refund, {"order": 1, "cents": 2, "reason": "a", "new": 3}, Refund(1, 2, "a")),
+        (Charge | Refund, {"order": 1, "cents": 2, "new": 3}, Charge(1, 2)),
+    ],
+)
+def test_a_union_reads_other_languages(hint: Any, plain: Any, value: Any) -> None:
+    assert decoder(hint)(plain) == value
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "text"),
+    [
+        (Any, Decimal("9.90"), "Decimal arrives as str"),
+        (Any, b"\xff", "bytes arrives as str"),
+        (dict, {"at": [datetime(2030, 1, 2)]}, "datetime arrives as str"),
+        (dict, {1: "a"}, "int arrives as str"),
+        (list, (1, 2), "tuple arrives as list"),
+        (float, 2**53 + 1, "int arrives as float"),
+        (Charge, Tip(1, 2), "Tip arrives as Charge"),
+        (Charge | Tip, Tip(1, 2), "Tip arrives as Charge"),
+        (Counted, counted(), "int arrives with another value"),
+        (Login, Login(token=pydantic.SecretStr("s3cret")), "SecretStr arrives as asterisks"),
+        ("Fraction", 1, "it cannot be checked: name 'Fraction' is not defined"),
+        (Share, {"part": 1}, "it cannot be checked: name 'Fraction' is not defined"),
+    ],
+)
+def test_a_change_warns_once(app: kelpie.App, hint: Any, value: Any, text: str) -> None:
+    task = task_for(app, hint, [])
+    with Recorder(app) as recorder, warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        task.enqueue(value)
+        task.enqueue(value)
+    (warning,) = caught
+    assert str(warning.message).startswith(f"kelpie: task take: argument x: {text}")
+    assert (warning.filename, len(recorder.jobs)) == (__file__, 2)
+
+
+def test_a_warning_that_is_an_error_stops_each_call(app: kelpie.App) -> None:
+    task = task_for(app, Any, [])
+    for _ in range(2):
+        with pytest.raises(RuntimeWarning):
+            task.request(Decimal(1))
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [(int, "s3cret"), (int, None), (date, datetime(2030, 1, 2)), (Paid, {}), (Any, object())],
+)
+def test_a_job_that_would_be_dead_is_refused(app: kelpie.App, hint: Any, value: Any) -> None:
+    task = task_for(app, hint, [])
+    for call in task.request, task.payload, lambda x: kelpie.Step.batch("a", task, [{"x": x}]):
+        with pytest.raises(TypeError, match=r"^task take: argument x") as raised:
+            call(value)
+        assert "s3cret" not in str(raised.value)
+
+
+def test_a_payload_for_a_kind_of_the_app_only_warns(app: kelpie.App) -> None:
+    task_for(app, int, [])
+    with pytest.warns(RuntimeWarning, match="argument x does not fit"):
+        assert b'"17"' in app.job_request("take", {"x": "17"}).body
+    app.job_request("other", {"x": Decimal(1)})
+
+
+def test_a_result_that_changes_is_logged_once(
+    app: kelpie.App, caplog: pytest.LogCaptureFixture
+) -> None:
+    @app.task(keep_result=True)
+    def total() -> Any:
+        return Decimal("9.90")
+
+    with Recorder(app) as recorder:
+        handles = [total.enqueue(), total.enqueue()]
+        recorder.drain()
+    assert [handle.result() for handle in handles] == ["9.90"] * 2
+    assert caplog.messages == ["task total: its result: Decimal arrives as str"]
+
+
+LONG = "1234567890.123456789"
+
+
+@pytest.mark.parametrize(
+    ("hint", "text", "value"),
+    [
+        (Decimal, LONG, Decimal(LONG)),
+        (Decimal | None, "1.10", Decimal("1.10")),
+        (tuple[Decimal, float, Any], f"[{LONG},{LONG},1.10]", (Decimal(LONG), float(LONG), 1.1)),
+        (Paid, f'{{"total":{LONG}}}', Paid(total=Decimal(LONG))),
+        (int, "9007199254740993.0", 9007199254740993),
+    ],
+)
+def test_a_number_keeps_its_digits(hint: Any, text: str, value: Any) -> None:
+    (job,) = parse_records(f'[{{"payload":{text}}}]'.encode())
+    assert repr(decode_exactly(decoder(hint), job["payload"], job.get(DIGITS))) == repr(value)
+
+
+PRICES = """
+from __future__ import annotations
+import dataclasses, decimal, typing, kelpie
+if typing.TYPE_CHECKING:
+    from fractions import Fraction
+app = kelpie.App()
+
+@dataclasses.dataclass
+class Share:
+    part: Fraction
+
+@app.task(queue="prices")
+def split(shares: list[Share]) -> Fraction: ...
+
+@app.task(queue="prices")
+def price(total: decimal.Decimal) -> None:
+    print(repr(total))
+"""
+
+
+def test_a_worker_reads_annotations_at_its_start_and_keeps_digits(project: Path) -> None:
+    (project / "prices.py").write_text(PRICES)
+    app = kelpie.App()
+    body = f'{{"kind":"price","payload":{{"total":{LONG}}}}}'.encode()
+    app._client.transport.nodes[0].send("POST", "/v1/queues/prices/jobs", body, 120)
+    output = python("-m", "kelpie", "worker", "prices:app", "--burst")
+    assert f"Decimal('{LONG}')" in output
+    for what in "argument shares", "its result":
+        assert f"task split: {what} cannot be decoded: name 'Fraction' is not defined" in output
+
+
+def test_keys_may_be_numbers(app: kelpie.App) -> None:
+    job = app.job_request("a", group=17, unique=UUID(int=1))
+    assert json.loads(job.body)["group"] == "17"
+    assert '"group":"17"' in str(kelpie.Outbox("sqlite").insert(job).args[4])
+    assert app.job_request("a", id=17).id == "17"
+
+
+def test_a_schedule_takes_an_interval(app: kelpie.App) -> None:
+    with Recorder(app) as recorder:
+        app.set_schedule("a", timedelta(days=1), app.job_request("a"))
+        for wrong in timedelta(0), timedelta(seconds=1.5):
+            with pytest.raises(ValueError, match="whole seconds"):
+                app.set_schedule("a", wrong, app.job_request("a"))
+    assert recorder.schedules["a"]["cron"] == "@every 86400s"
+
+
+def test_a_key_has_the_same_partition_in_each_language() -> None:
+    names = [kelpie.partition("mail", key) for key in ("", "123456789", 123456789, "é")]
+    assert names == ["mail-1of8", "mail-7of8", "mail-7of8", "mail-7of8"]
+    assert len({kelpie.partition("mail", n) for n in range(100)}) == 8
