@@ -3,7 +3,6 @@ package load
 import (
 	"time"
 
-	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
