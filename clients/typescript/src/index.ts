@@ -25,5 +25,6 @@ export type { JobHandle, JobState } from "./handle.js";
 export type { Backoff, JobOptions } from "./options.js";
 export { Outbox, type OutboxOptions, type Statement } from "./outbox.js";
 export { Discard, RetryIn, Snooze } from "./outcomes.js";
+export { partition } from "./partition.js";
 export type { Schedule, ScheduleOptions } from "./schedule.js";
 export { type BatchOptions, Step, type StepLinks } from "./step.js";
