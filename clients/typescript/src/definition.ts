@@ -1,3 +1,4 @@
+import { brand } from "./brand.js";
 import { parseJson, toJson } from "./json.js";
 import { checkNames, type JobOptions, jobFields, keepsResult, mergeOptions } from "./options.js";
 
@@ -66,6 +67,8 @@ export class JobDefinition<Input, Result = unknown, Data = Input> implements Def
     return { kind: this.kind, data, options: mergeOptions(this.options, options), definition: this };
   }
 }
+
+brand({ JobDefinition });
 
 /**
  * Defines a kind of job, with the defaults of its options. Producers and workers share the definition.

@@ -1,3 +1,4 @@
+import { brand } from "./brand.js";
 import type { JobHandle } from "./handle.js";
 
 /** The base of the errors of this package. A wrong argument throws a TypeError instead. */
@@ -26,8 +27,8 @@ export class ApiError extends KelpieError {
   /** The state of the job, after a conflict. */
   readonly state: string | undefined;
 
-  constructor(problem: Problem) {
-    super(problem.detail);
+  constructor(problem: Problem, message = problem.detail) {
+    super(message);
     this.status = problem.status;
     this.type = problem.type;
     this.detail = problem.detail;
@@ -46,9 +47,13 @@ export class Forbidden extends ApiError {
   override name = "Forbidden";
 }
 
-/** 409: another job has this id. */
+/** 409: another job has this id, or had it in the last 10 minutes. To drop duplicates, use `unique`. */
 export class JobExists extends ApiError {
   override name = "JobExists";
+
+  constructor(problem: Problem) {
+    super(problem, `${problem.detail} (to drop duplicates without an error, use the option unique in place of id)`);
+  }
 }
 
 /** 409: another flow has this id. */
@@ -149,3 +154,7 @@ export class ResultNotKept extends KelpieError {
 export class TimeoutError extends KelpieError {
   override name = "TimeoutError";
 }
+
+brand({ KelpieError, ApiError, Unauthorized, Forbidden, JobExists, FlowExists, TooLarge, BadInput });
+brand({ Unavailable, QueueFull, OutcomeUnknown, EnqueueManyError });
+brand({ JobDead, JobCancelled, JobGone, ResultNotKept, TimeoutError });

@@ -1,3 +1,4 @@
+import { brand } from "./brand.js";
 import { type Duration, millis } from "./duration.js";
 
 /** Throw it in a handler if another attempt would not help. The job is dead at once. */
@@ -28,3 +29,5 @@ export class Snooze extends Error {
     this.delay = millis("delay", delay);
   }
 }
+
+brand({ Discard, RetryIn, Snooze });

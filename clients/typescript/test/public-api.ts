@@ -14,11 +14,11 @@ export function releasedLines(): string[] {
 export function readPackage(): Map<string, string> {
   const { name, exports } = JSON.parse(read("package.json")) as {
     name: string;
-    exports: Record<string, { types?: string }>;
+    exports: Record<string, { require?: { types: string } }>;
   };
-  const entries = new Map(Object.entries(exports).map(([path, { types }]) => [types, name + path.slice(1)]));
-  const files = readdirSync(new URL("../dist", import.meta.url), { recursive: true, encoding: "utf8" });
-  const paths = files.filter((file) => file.endsWith(".d.ts")).map((file) => `./dist/${file}`);
+  const entries = new Map(Object.entries(exports).map(([path, to]) => [to.require?.types, name + path.slice(1)]));
+  const files = readdirSync(new URL("../dist/cjs", import.meta.url), { recursive: true, encoding: "utf8" });
+  const paths = files.filter((file) => file.endsWith(".d.ts")).map((file) => `./dist/cjs/${file}`);
   return new Map(paths.sort().map((path) => [entries.get(path) ?? path, read(path)]));
 }
 
