@@ -1,3 +1,4 @@
+import { chooseTransport } from "./choose-transport.js";
 import { type ConnectionOptions, connectionOf } from "./connection.js";
 import type { Arguments, Definition, JobDefinition, JobRequest, Overrides } from "./definition.js";
 import { type Duration, millis } from "./duration.js";
@@ -9,17 +10,15 @@ import { parseJson, toJson } from "./json.js";
 import { type Connection, Nodes } from "./nodes.js";
 import { checkNames, type JobOptions, queueOf } from "./options.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
-import { socketTransport } from "./socket-transport.js";
 import type { Step } from "./step.js";
 import { handlerTrace, traceHeader } from "./trace.js";
-import { fetchTransport } from "./transport.js";
 
 export interface KelpieOptions extends ConnectionOptions {
   /** How long a call is repeated while no node answers. Default 10 s. */
   retryFor?: Duration | undefined;
   /** Returns the W3C trace context of the caller. Default: that of the job whose handler runs. */
   traceparent?: (() => string | undefined) | undefined;
-  /** Replaces the global fetch. Workers do not use it. */
+  /** Sends each call with this function, which ignores `ca`, `cert` and `proxy`. Workers do not use it. */
   fetch?: typeof fetch | undefined;
 }
 
@@ -42,6 +41,10 @@ const optionNames: Record<keyof KelpieOptions, true> = {
   url: true,
   token: true,
   ca: true,
+  cert: true,
+  key: true,
+  proxy: true,
+  headers: true,
   requestTimeout: true,
   retryFor: true,
   traceparent: true,
@@ -57,7 +60,7 @@ export class Kelpie {
   constructor(options: KelpieOptions = {}) {
     checkNames(options, optionNames);
     const connection = connectionOf(options);
-    const transport = connection.ca && !options.fetch ? socketTransport(connection.ca) : fetchTransport(options.fetch);
+    const { transport } = chooseTransport(connection, options.fetch);
     this.#connection = connection;
     this.#api = { nodes: new Nodes(connection, transport), retryFor: millis("retryFor", options.retryFor ?? 10_000) };
     this.#traceparent = options.traceparent;

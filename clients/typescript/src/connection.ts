@@ -8,6 +8,14 @@ export interface ConnectionOptions {
   token?: string | undefined;
   /** The certificate of a private CA, as PEM. It replaces the usual authorities. Default: the file KELPIE_CA. */
   ca?: string | Uint8Array | undefined;
+  /** A client certificate as PEM, for a gateway that demands one. It needs `key`. */
+  cert?: string | Uint8Array | undefined;
+  /** The private key of `cert` as PEM, without a passphrase. */
+  key?: string | Uint8Array | undefined;
+  /** A forward proxy, such as http://user:password@proxy:3128. Default: none. HTTP_PROXY is not read. */
+  proxy?: string | undefined;
+  /** More headers for each request, such as the key of a gateway. */
+  headers?: Readonly<Record<string, string>> | undefined;
   /** How long a node may take to answer. Default 3 s. */
   requestTimeout?: Duration | undefined;
 }
@@ -24,10 +32,61 @@ export function connectionOf(options: ConnectionOptions): Connection {
   if (token && !/^[!-~]+$/.test(token)) throw new TypeError("token or KELPIE_TOKEN: must be one word such as klp_...");
   const pem =
     options.ca ?? (env.KELPIE_CA ? process.getBuiltinModule("node:fs").readFileSync(env.KELPIE_CA) : undefined);
-  const ca = typeof pem === "object" ? new TextDecoder().decode(pem) : pem;
-  if (ca !== undefined && !ca.includes("-----BEGIN"))
-    throw new TypeError("ca: must be the content of a PEM file, and KELPIE_CA its name");
+  const ca = pemOf(pem, "ca: must be the content of a PEM file, and KELPIE_CA its name");
+  const cert = pemOf(options.cert, "cert: must be the content of a PEM file");
+  const key = pemOf(options.key, "key: must be the content of a PEM file");
+  if (!cert !== !key) throw new TypeError("cert and key: give both");
+  if (cert) checkPair(cert, key);
+  const { proxy } = options;
+  if (proxy && !isProxy(proxy)) {
+    throw new TypeError("proxy: must be an address such as http://proxy:3128, with a percent-encoded password if any");
+  }
   const requestTimeout = millis("requestTimeout", options.requestTimeout ?? 3000);
   if (requestTimeout === 0) throw new TypeError("requestTimeout 0: must be positive");
-  return { urls: [...new Set(urls.map((one) => one.replace(/(\/v1)?\/*$/, "")))], token, ca, requestTimeout };
+  const headers = headersOf(options.headers ?? {}, token);
+  const nodes = [...new Set(urls.map((one) => one.replace(/(\/v1)?\/*$/, "")))];
+  return { urls: nodes, headers, ca, cert, key, proxy, requestTimeout };
+}
+
+function pemOf(content: string | Uint8Array | undefined, rule: string): string | undefined {
+  const text = typeof content === "object" ? new TextDecoder().decode(content) : content;
+  if (text !== undefined && !text.includes("-----BEGIN")) throw new TypeError(rule);
+  return text;
+}
+
+function checkPair(cert: string, key: string | undefined): void {
+  try {
+    process.getBuiltinModule("node:tls").createSecureContext({ cert, key });
+  } catch (cause) {
+    throw new TypeError("cert and key: must belong together, and the key must have no passphrase", { cause });
+  }
+}
+
+function isProxy(address: string): boolean {
+  try {
+    const { protocol, username, password } = new URL(address);
+    decodeURIComponent(`${username}:${password}`);
+    return protocol === "http:";
+  } catch {
+    return false;
+  }
+}
+
+const ownHeaders = /^(accept|accept-encoding|connection|content-.*|host|idempotency-key|transfer-encoding)$/;
+
+/** Returns the headers of all requests, with names in lower case. */
+function headersOf(given: Readonly<Record<string, string>>, token: string | undefined): Record<string, string> {
+  if (typeof given !== "object" || Symbol.iterator in given) throw new TypeError("headers: must be a plain object");
+  const headers: Record<string, string> = { accept: "application/json" };
+  if (token) headers.authorization = `Bearer ${token}`;
+  for (const [spelling, value] of Object.entries(given)) {
+    const name = spelling.toLowerCase();
+    if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name)) throw new TypeError("headers: each name must be a word such as x-api-key");
+    if (ownHeaders.test(name) || Object.hasOwn(headers, name)) throw new TypeError(`header ${name}: is set already`);
+    if (typeof value !== "string" || !/^[ -~]*$/.test(value)) {
+      throw new TypeError(`header ${name}: must be a text of printable ASCII`);
+    }
+    headers[name] = value;
+  }
+  return headers;
 }

@@ -126,7 +126,8 @@ export async function waitForEnd<T extends { state: string }>(
     const wait = Math.ceil(Math.min(Math.max(deadline - began, 0), longestWait));
     const call = { method: "GET", path: wait > 0 ? `${path}?wait=${wait}ms` : path, wait, signal, read };
     const found = await nodes.repeat(call, deadline - began, tries).catch((error: unknown) => {
-      throw error instanceof Unavailable ? new TimeoutError(`${tooLate}; ${error.message}`, { cause: error }) : error;
+      if (!(error instanceof Unavailable) || nodes.allRedirect(tries)) throw error;
+      throw new TimeoutError(`${tooLate}; ${error.message}`, { cause: error });
     });
     if (ends.includes(found.state)) return found;
     if (performance.now() - began < wait / 2) {

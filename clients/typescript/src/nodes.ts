@@ -3,13 +3,13 @@
 
 import { sleep } from "./duration.js";
 import { type ApiError, errorOf, OutcomeUnknown, type Problem, QueueFull, Unavailable } from "./errors.js";
-import type { HttpResponse, Transport } from "./transport.js";
+import { type HttpResponse, NotSent, type Route, type Transport } from "./transport.js";
 
 /** How to reach the nodes. It is plain data, because a worker passes it to its thread. */
-export interface Connection {
+export interface Connection extends Route {
   urls: string[];
-  token: string | undefined;
-  ca: string | undefined;
+  /** Of each request. The token is among them. */
+  headers: Record<string, string>;
   requestTimeout: number;
 }
 
@@ -42,6 +42,8 @@ export class Tries {
   /** The last refusal that came from a node. */
   problem: Problem | undefined;
   retryAfter = 0;
+  /** How many nodes have answered the last round with a redirect. */
+  redirects = 0;
   /** No request begins after this time of performance.now(). */
   deadline = Number.POSITIVE_INFINITY;
 
@@ -71,14 +73,17 @@ export class Nodes {
   redisAwayAt = 0;
   readonly #connection: Connection;
   readonly #transport: Transport;
-  readonly #headers: Record<string, string> = { accept: "application/json" };
   #current: number;
 
   constructor(connection: Connection, transport: Transport) {
     this.#connection = connection;
     this.#transport = transport;
     this.#current = Math.floor(Math.random() * connection.urls.length);
-    if (connection.token) this.#headers.authorization = `Bearer ${connection.token}`;
+  }
+
+  /** The node that gets the next call. */
+  get current(): string {
+    return this.#connection.urls[this.#current] as string;
   }
 
   /** Repeats a call until a node answers or `patience` is over. It throws an ApiError for a refusal. */
@@ -88,7 +93,7 @@ export class Nodes {
       const answer = await this.round(call, tries);
       if (answer !== failed) return answer;
       call.signal?.throwIfAborted();
-      if (call.unsafe && tries.uncertain) break;
+      if ((call.unsafe && tries.uncertain) || this.allRedirect(tries)) break;
       await tries.pause(call.signal);
       if (performance.now() + 1 >= tries.deadline) break;
     }
@@ -103,6 +108,7 @@ export class Nodes {
     const first = this.#current;
     const refusals: ApiError[] = [];
     tries.retryAfter = 0;
+    tries.redirects = 0;
     for (let i = 0; i < urls.length && !call.signal?.aborted; i++) {
       tries.node = urls[(first + i) % urls.length] as string;
       try {
@@ -120,6 +126,11 @@ export class Nodes {
     return failed;
   }
 
+  /** The addresses are wrong, so a repeat would not help. */
+  allRedirect(tries: Tries): boolean {
+    return tries.redirects === this.#connection.urls.length;
+  }
+
   /** Goes on to the next node, unless another call has done so. */
   leave(node: string): void {
     const { urls } = this.#connection;
@@ -130,7 +141,11 @@ export class Nodes {
     const { node } = tries;
     const { method, path, signal, wait = 0, timeout: limit = this.#connection.requestTimeout } = call;
     const body = typeof call.body === "function" ? call.body(node) : call.body;
-    const headers = { ...this.#headers, ...(body && { "content-type": "application/json" }), ...call.headers };
+    const headers = {
+      ...this.#connection.headers,
+      ...(body && { "content-type": "application/json" }),
+      ...call.headers,
+    };
     const timeout = Math.min(wait + limit, Math.max(tries.deadline - performance.now(), 0) + lastChance);
     let response: HttpResponse;
     let problem: Problem;
@@ -140,7 +155,7 @@ export class Nodes {
       problem = problemOf(response);
     } catch (error) {
       const cause = ((error as Error)?.cause ?? error ?? {}) as { code?: string; message?: string };
-      tries.uncertain ||= !notSent.test(cause.code ?? "");
+      tries.uncertain ||= !(error instanceof NotSent || notSent.test(cause.code ?? ""));
       // The message of a SyntaxError quotes the answer, which can have payloads.
       tries.failures[node] = error instanceof SyntaxError ? "the answer is cut" : cause.message || String(cause.code);
       return failed;
@@ -151,6 +166,7 @@ export class Nodes {
     }
     tries.uncertain ||= status < 300 || (status >= 500 && !(type && status === 503));
     if (type) tries.problem = problem;
+    if (isRedirect(response)) tries.redirects++;
     if (type === "/problems/unavailable") this.redisAwayAt = performance.now();
     tries.retryAfter = Math.min(Math.max(tries.retryAfter, Number(response.retryAfter) * 1000 || 0), longestRetryAfter);
     tries.failures[node] = problem.detail;
@@ -164,8 +180,17 @@ function isAnswer({ status, contentType }: HttpResponse): boolean {
   return status === 204 || (status >= 200 && status < 300 && contentType.startsWith("application/"));
 }
 
+function isRedirect({ status, location }: HttpResponse): boolean {
+  return status >= 300 && status < 400 && location !== undefined;
+}
+
 /** The problem of a proxy has no type. */
-function problemOf({ status, contentType, text }: HttpResponse): Problem {
+function problemOf(response: HttpResponse): Problem {
+  const { status, contentType, text, location } = response;
+  if (isRedirect(response)) {
+    const target = location?.replace(/[?#].*/, ""); // the query of a login page can have secrets
+    return { status, type: "", detail: `status ${status} redirects to ${target}, and the client follows no redirect` };
+  }
   const problem: Partial<Problem> = contentType.startsWith("application/problem+json") ? JSON.parse(text) : {};
   if (problem.type?.startsWith("/problems/")) return { ...(problem as Problem), status };
   return { status, type: "", detail: `status ${status} with ${contentType || "no content"}, not from Kelpie's API` };

@@ -11,6 +11,7 @@ export class ResponseReader {
   #state: "head" | "body" | "size" | "chunk" | "chunkEnd" | "trailer" | "untilClose" | "done" = "head";
   #status = 0;
   #headers: Record<string, string> = {};
+  #location: string | undefined;
   #left = 0; // bytes of the body or the chunk
   #line = ""; // the start of a head or a line whose end has not arrived
   readonly #body: Buffer[] = [];
@@ -58,20 +59,22 @@ export class ResponseReader {
     }
     const text = this.#line.slice(0, end);
     this.#line = "";
-    if (this.#state === "head") this.#readHead(text.toLowerCase());
+    if (this.#state === "head") this.#readHead(text);
     else if (this.#state === "size") this.#expect(Number.parseInt(text, 16), "chunk", "trailer");
     else if (this.#state === "chunkEnd") this.#state = "size";
     else if (text === "") this.#state = "done";
     return at + end + mark.length - before;
   }
 
-  #readHead(head: string): void {
+  #readHead(text: string): void {
+    const head = text.toLowerCase();
     const [, minor, status] = statusLine.exec(head) ?? [];
     if (!status) throw new Error("the answer is not HTTP");
     this.#status = Number(status);
     if (this.#status < 200) return; // the real head follows
     const headers = this.#headers;
     for (let h = usedHeaders.exec(head); h; h = usedHeaders.exec(head)) headers[h[1] as string] = h[2] as string;
+    if (status.startsWith("3")) this.#location = /\r\nlocation:[ \t]*([!-~]*)/i.exec(text)?.[1];
     this.reusable = minor === "1" && !headers.connection?.includes("close");
     if (this.method === "HEAD" || this.#status === 204 || this.#status === 304) this.#state = "done";
     else if (headers["transfer-encoding"]?.includes("chunked")) this.#state = "size";
@@ -92,6 +95,6 @@ export class ResponseReader {
   #response(): HttpResponse {
     const body = this.#body.length === 1 ? (this.#body[0] as Buffer) : Buffer.concat(this.#body);
     const { "content-type": contentType = "", "retry-after": retryAfter } = this.#headers;
-    return { status: this.#status, contentType, retryAfter, text: body.toString() };
+    return { status: this.#status, contentType, retryAfter, location: this.#location, text: body.toString() };
   }
 }

@@ -3,20 +3,24 @@
 // bundlers for other runtimes accept the main entry.
 
 import type { Socket } from "node:net";
+import { dial, proxyLogin } from "./dial.js";
 import { after } from "./duration.js";
 import { ResponseReader } from "./response-reader.js";
-import { type HttpRequest, type HttpResponse, noAnswer, type Transport } from "./transport.js";
+import { type HttpRequest, type HttpResponse, NotSent, noAnswer, type Route, type Transport } from "./transport.js";
 
 const longestIdle = 4000; // common servers close an idle connection after 5 s
+
+/** Clients share these, so that a program which makes a client for each call keeps its connections. */
+const directPools = new Map<string, Pool>();
 
 /**
  * With `hangUpTime`, an abort closes only the sending half of the connection, and an answer that comes
  * within so many milliseconds still counts.
  */
-export function socketTransport(ca: string | undefined, hangUpTime = 0): Transport {
-  const pools = new Map<string, Pool>();
+export function socketTransport({ ca, cert, key, proxy }: Route, hangUpTime = 0): Transport {
+  const pools = ca || cert || proxy ? new Map<string, Pool>() : directPools;
   return (request) => {
-    const pool = pools.get(request.node) ?? new Pool(new URL(request.node), ca);
+    const pool = pools.get(request.node) ?? new Pool(new URL(request.node), { ca, cert, key, proxy });
     pools.set(request.node, pool);
     return pool.take().send(request, hangUpTime);
   };
@@ -24,99 +28,143 @@ export function socketTransport(ca: string | undefined, hangUpTime = 0): Transpo
 
 /** The connections to one node. */
 class Pool {
+  /** The last one was used last. */
   readonly idle: Connection[] = [];
-  /** Each read of each connection goes here, and is handled before the next one. */
-  readonly buffer = Buffer.allocUnsafeSlow(64 << 10);
-  readonly base: string;
-  readonly host: string;
+  /** What stands before and after the path in each request. */
+  readonly beforePath: string;
+  readonly afterPath: string;
+  #sweep: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
     readonly url: URL,
-    readonly ca: string | undefined,
+    readonly route: Route,
   ) {
-    this.base = url.pathname === "/" ? "" : url.pathname;
-    this.host = url.host;
+    const proxy = url.protocol === "http:" && route.proxy; // with TLS the proxy sees no request
+    this.beforePath = (proxy ? url.origin : "") + (url.pathname === "/" ? "" : url.pathname);
+    this.afterPath = ` HTTP/1.1\r\nhost: ${url.host}\r\n${proxy ? proxyLogin(proxy) : ""}`;
   }
 
   take(): Connection {
-    for (let kept = this.idle.pop(); kept; kept = this.idle.pop()) {
-      if (performance.now() - kept.idleSince < longestIdle) return kept;
-      kept.socket.destroy();
-    }
-    return new Connection(this);
+    this.#closeOld(); // the timer is late if the process was frozen
+    return this.idle.pop() ?? new Connection(this);
   }
+
+  keep(connection: Connection): void {
+    connection.idleSince = performance.now();
+    this.idle.push(connection);
+    this.#sweepLater();
+  }
+
+  #sweepLater(): void {
+    this.#sweep ??= after(longestIdle, () => {
+      this.#sweep = undefined;
+      this.#closeOld();
+      if (this.idle.length > 0) this.#sweepLater();
+    }).unref();
+  }
+
+  #closeOld(): void {
+    const limit = performance.now() - longestIdle;
+    while (this.idle[0] && this.idle[0].idleSince <= limit) this.idle[0].close(new Error("the connection was idle"));
+  }
+}
+
+interface Call {
+  reader: ResponseReader;
+  resolve(response: HttpResponse): void;
+  reject(error: Error): void;
+  /** Removes its timer and its listener. */
+  release(): void;
 }
 
 /** Carries one request at a time. */
 class Connection {
-  readonly socket: Socket;
   idleSince = 0;
   readonly #pool: Pool;
-  #call: { reader: ResponseReader; end(outcome: HttpResponse | Error): void } | undefined;
+  #socket!: Socket;
+  #connected = false;
+  #unsent = ""; // the request that waits for the connection
+  #call: Call | undefined;
 
   constructor(pool: Pool) {
-    const net = process.getBuiltinModule("node:net");
-    const secure = pool.url.protocol === "https:";
-    const host = pool.url.hostname.replace(/^\[|\]$/g, "");
-    const onread = { buffer: pool.buffer, callback: (length: number) => this.#read(length) };
-    const options = { host, port: Number(pool.url.port || (secure ? 443 : 80)), onread };
-    const names = { ca: pool.ca, servername: net.isIP(host) ? undefined : host };
     this.#pool = pool;
-    this.socket = secure
-      ? process.getBuiltinModule("node:tls").connect({ ...options, ...names })
-      : net.connect(options);
-    const closed = (): void => this.#close(this.#call?.reader.end() ?? new Error("the connection was closed"));
-    this.socket.setNoDelay().unref(); // the timer of a call keeps the process alive
-    this.socket.on("end", closed).on("close", closed);
-    this.socket.on("error", (error) => this.#close(error));
-  }
-
-  send({ method, path, headers, body = "", timeout, signal }: HttpRequest, hangUpTime: number): Promise<HttpResponse> {
-    let head = `${method} ${this.#pool.base}${path} HTTP/1.1\r\nhost: ${this.#pool.host}\r\n`;
-    for (const name in headers) head += `${name}: ${headers[name]}\r\n`;
-    this.socket.write(`${head}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`);
-    return new Promise((resolve, reject) => {
-      let timer = after(timeout, () => this.#close(noAnswer(timeout)));
-      const abort = (): void => {
-        this.socket.end();
-        clearTimeout(timer);
-        timer = after(hangUpTime, () => this.#close(new Error("the call was aborted")));
-      };
-      const end = (outcome: HttpResponse | Error): void => {
-        this.#call = undefined;
-        clearTimeout(timer);
-        signal?.removeEventListener("abort", abort);
-        if (outcome instanceof Error) reject(outcome);
-        else resolve(outcome);
-      };
-      signal?.addEventListener("abort", abort);
-      this.#call = { reader: new ResponseReader(method), end };
+    const closed = (): void => {
+      const response = this.#call?.reader.end();
+      if (response) this.#endCall()?.resolve(response);
+      this.close(new Error("the connection was closed"));
+    };
+    dial(pool.url, pool.route, {
+      opened: (socket) => {
+        this.#socket = socket.setNoDelay().unref(); // the timer of a call keeps the process alive
+        socket.on("end", closed).on("close", closed);
+        socket.on("error", (error) => this.close(error));
+      },
+      ready: () => {
+        this.#connected = true;
+        this.#socket.write(this.#unsent);
+        this.#unsent = "";
+      },
+      read: (bytes) => this.#read(bytes),
     });
   }
 
-  #read(length: number): boolean {
-    try {
-      const call = this.#call;
-      if (!call) throw new Error("an answer without a request");
-      const response = call.reader.push(this.#pool.buffer.subarray(0, length));
-      if (!response) return true;
-      if (call.reader.reusable && this.socket.writable && this.socket.writableLength === 0) {
-        this.idleSince = performance.now();
-        this.#pool.idle.push(this);
-        call.end(response);
-      } else {
-        this.#close(response);
-      }
-    } catch (error) {
-      this.#close(error as Error);
-    }
-    return true;
+  send(request: HttpRequest, hangUpTime: number): Promise<HttpResponse> {
+    const { method, timeout, signal } = request;
+    if (this.#connected) this.#socket.write(this.#textOf(request));
+    else this.#unsent = this.#textOf(request);
+    return new Promise((resolve, reject) => {
+      let timer = after(timeout, () => this.close(noAnswer(timeout)));
+      const abort = (): void => {
+        const close = (): void => this.close(new Error("the call was aborted"));
+        clearTimeout(timer);
+        timer = after(hangUpTime, close);
+        if (this.#connected) this.#socket.end();
+        else close();
+      };
+      const release = (): void => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", abort);
+      };
+      signal?.addEventListener("abort", abort);
+      this.#call = { reader: new ResponseReader(method), resolve, reject, release };
+    });
   }
 
-  #close(outcome: HttpResponse | Error): void {
+  /** A call that is under way fails with the error. */
+  close(error: Error): void {
     const at = this.#pool.idle.indexOf(this);
     if (at >= 0) this.#pool.idle.splice(at, 1);
-    this.#call?.end(outcome);
-    this.socket.destroy();
+    this.#endCall()?.reject(this.#connected ? error : new NotSent(error.message, { cause: error }));
+    this.#socket.destroy();
+  }
+
+  #textOf({ method, path, headers, body = "" }: HttpRequest): string {
+    let head = `${method} ${this.#pool.beforePath}${path}${this.#pool.afterPath}`;
+    for (const name in headers) head += `${name}: ${headers[name]}\r\n`;
+    // Some firewalls refuse a request without an agent, and some a GET with a length.
+    if (!headers["user-agent"]) head += "user-agent: node\r\n";
+    if (body || /^(POST|PUT|PATCH)$/.test(method)) head += `content-length: ${Buffer.byteLength(body)}\r\n`;
+    return `${head}\r\n${body}`;
+  }
+
+  #read(bytes: Buffer): void {
+    try {
+      const reader = this.#call?.reader;
+      if (!reader) throw new Error("an answer without a request");
+      const response = reader.push(bytes);
+      if (!response) return;
+      this.#endCall()?.resolve(response);
+      if (reader.reusable && this.#socket.writable && this.#socket.writableLength === 0) this.#pool.keep(this);
+      else this.#socket.destroy();
+    } catch (error) {
+      this.close(error as Error);
+    }
+  }
+
+  #endCall(): Call | undefined {
+    const call = this.#call;
+    this.#call = undefined;
+    call?.release();
+    return call;
   }
 }

@@ -1,7 +1,15 @@
-// One HTTP request. Producers use fetch, which every runtime has. Workers use socket-transport.ts,
-// and so do producers with a private CA, which fetch cannot take.
+// One HTTP request, and the transport by fetch, which every runtime has. Workers use
+// socket-transport.ts. For producers, choose-transport.ts decides.
 
 import { after } from "./duration.js";
+
+/** What a connection needs besides the address of the node. Only the socket transport can use it. */
+export interface Route {
+  ca?: string | undefined;
+  cert?: string | undefined;
+  key?: string | undefined;
+  proxy?: string | undefined;
+}
 
 export interface HttpRequest {
   /** The address of the node, without a slash at its end. */
@@ -19,10 +27,14 @@ export interface HttpResponse {
   status: number;
   contentType: string;
   retryAfter: string | undefined;
+  location: string | undefined;
   text: string;
 }
 
 export type Transport = (request: HttpRequest) => Promise<HttpResponse>;
+
+/** No connection was made, so the request has certainly not taken effect. */
+export class NotSent extends Error {}
 
 export const noAnswer = (timeout: number): Error => new Error(`no answer in ${Math.round(timeout)} ms`);
 
@@ -40,6 +52,7 @@ export function fetchTransport(custom?: typeof fetch): Transport {
         status: response.status,
         contentType: response.headers.get("content-type") ?? "",
         retryAfter: response.headers.get("retry-after") ?? undefined,
+        location: response.headers.get("location") ?? undefined,
         text: await response.text(),
       };
     } finally {

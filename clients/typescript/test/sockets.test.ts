@@ -1,4 +1,4 @@
-// The HTTP of workers and of clients with a private CA, against a server that writes raw bytes.
+// The socket transport, against a server that writes raw bytes.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -57,12 +57,15 @@ test("a connection is kept, and an answer counts after a hang-up", async (t) => 
   t.after(() => server.close());
   const host = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   const stop = new AbortController();
-  const send = socketTransport(undefined, 60_000);
+  const send = socketTransport({}, 60_000);
   const call = { node: `http://${host}/jobs`, method: "POST", path: "/v1", headers: { a: "b" }, timeout: 60_000 };
 
   const first = send({ ...call, body: "é", signal: undefined });
   const [socket, text] = await requests.take();
-  assert.equal(text, `POST /jobs/v1 HTTP/1.1\r\nhost: ${host}\r\na: b\r\ncontent-length: 2\r\n\r\né`);
+  assert.equal(
+    text,
+    `POST /jobs/v1 HTTP/1.1\r\nhost: ${host}\r\na: b\r\nuser-agent: node\r\ncontent-length: 2\r\n\r\né`,
+  );
   socket.write(`${ok}Content-Length: 1\r\n\r\n1`);
   assert.equal((await first).text, "1");
 

@@ -42,7 +42,7 @@ export class Session {
     this.#settings = settings;
     this.#definitions = handlers.definitions;
     this.#requestTimeout = connection.requestTimeout;
-    this.#readInputs = inputsFrom(new Nodes(connection, socketTransport(connection.ca)), logger);
+    this.#readInputs = inputsFrom(new Nodes(connection, socketTransport(connection)), logger);
     this.#slots = new Slots(handlers, settings, {
       ended: (ended, outcome) => {
         this.#leases.push(ended);

@@ -14,7 +14,7 @@ import { Settler } from "./settler.js";
 const hangUpTime = 500;
 
 const data: ThreadData = workerData;
-const leases = new Leases(data, new Nodes(data.connection, socketTransport(data.connection.ca, hangUpTime)));
+const leases = new Leases(data, new Nodes(data.connection, socketTransport(data.connection, hangUpTime)));
 const heartbeats = new Heartbeats(leases);
 const settler = new Settler(leases, heartbeats);
 const poller = new Poller(leases, settler);

@@ -1,0 +1,61 @@
+// A call of fetch costs Node ten times the CPU of one by the socket transport. But mocks, tracers
+// and proxies hook into fetch, so a producer keeps it while the application has such a hook.
+
+import { socketTransport } from "./socket-transport.js";
+import { fetchTransport, type Route, type Transport } from "./transport.js";
+
+export interface Choice {
+  transport: Transport;
+  /** Whether the next call goes by the socket transport. A hook can come and go at any time. */
+  usesSockets(): boolean;
+}
+
+/** The places of the global dispatcher, in different versions of undici. */
+const dispatchers = [1, 2].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
+const verdicts = new WeakMap<object, boolean>();
+
+export function chooseTransport(route: Route, custom: typeof fetch | undefined): Choice {
+  const byFetch = fetchTransport(custom);
+  const needsSockets = Boolean(route.ca || route.cert || route.proxy);
+  if (custom || !(needsSockets || isNode())) return { transport: byFetch, usesSockets: () => false };
+  const bySocket = socketTransport(route);
+  if (needsSockets) return { transport: bySocket, usesSockets: () => true };
+  const traced = process.getBuiltinModule("node:diagnostics_channel").channel("undici:request:create");
+  const usesSockets = (): boolean => !traced.hasSubscribers && isFetchUntouched();
+  return { transport: (request) => (usesSockets() ? bySocket : byFetch)(request), usesSockets };
+}
+
+/** Other runtimes imitate `process`, but not all of node:net. */
+function isNode(): boolean {
+  const agent = (globalThis as { navigator?: { userAgent?: string } }).navigator?.userAgent ?? "Node.js";
+  return agent.startsWith("Node.js") && typeof globalThis.process?.getBuiltinModule === "function";
+}
+
+/** What these checks do not recognise counts as a hook, which costs only speed. */
+function isFetchUntouched(): boolean {
+  const globals = globalThis as { [key: symbol]: object | undefined };
+  return passes(globalThis.fetch, isNodesFetch) && dispatchers.every((key) => passes(globals[key], isDefaultAgent));
+}
+
+function passes(hook: object | undefined, isOriginal: (hook: object) => boolean): boolean {
+  if (!hook) return true;
+  if (!verdicts.has(hook)) verdicts.set(hook, isOriginal(hook));
+  return verdicts.get(hook) === true;
+}
+
+/** The application may have replaced fetch before it has loaded this package, so only the source tells. */
+function isNodesFetch(fetch: object): boolean {
+  return String(fetch).includes("internal/deps/undici");
+}
+
+/** Node sets an Agent without options as soon as anything uses fetch or its classes. */
+function isDefaultAgent(agent: object): boolean {
+  const fields = Object.getOwnPropertySymbols(agent);
+  const field = (name: string) => Reflect.get(agent, fields.find((key) => key.description === name) ?? "");
+  return (
+    agent.constructor?.name === "Agent" &&
+    Reflect.get(agent, "dispatch") === Object.getPrototypeOf(agent).dispatch &&
+    field("factory")?.name === "defaultFactory" &&
+    Object.values(field("options") ?? {}).every((value) => value === undefined || value === Number.POSITIVE_INFINITY)
+  );
+}
