@@ -1,6 +1,7 @@
 package features
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/admin"
@@ -45,10 +46,11 @@ func (w *world) changeMany() {
 
 // changeGroup acts on all jobs of a group, or for "" of the queue.
 func (w *world) changeGroup(a admin.JobAction, q, group string) {
+	earlier := map[*job]int{} // the selection that each job had before
 	w.act(a.Name+" all of "+q+"/"+group, func() error {
 		for _, j := range w.jobs {
 			if a.Name != admin.Retry.Name && j.state == queue.Waiting && j.Queue == q && (group == "" || j.Group == group) {
-				j.selection = w.action
+				earlier[j], j.selection = j.selection, w.action
 			}
 		}
 		plan := admin.Plan{Action: a, Filter: queue.Filter{Group: group}, Parts: admin.Parts([]string{q}, a.States...)}
@@ -59,6 +61,12 @@ func (w *world) changeGroup(a admin.JobAction, q, group string) {
 		}
 		return nil
 	})
+	// An action that ended before it reached a group has left no gap there.
+	for j, selection := range earlier {
+		if !slices.ContainsFunc(w.groups[j.groupKey()], func(e *job) bool { return e.gapOf == w.actions }) {
+			j.selection = selection
+		}
+	}
 }
 
 // cancelLongGroup gives up more jobs of a strict group than one step of an action takes.
