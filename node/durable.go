@@ -24,7 +24,7 @@ func (l *leaseService) makeDurable(ctx context.Context, s *session, r pull.Reque
 	var reports []store.Report
 	for _, c := range claims {
 		if a := s.attemptOf(pull.LeaseOf(c)); a != nil {
-			terms := &store.LeaseTerms{Silence: r.Silence, Deadline: a.claimedAt.Add(c.Timeout)}
+			terms := &store.LeaseTerms{Silence: r.Silence, Deadline: a.claimedAt.Add(c.Timeout + pull.LateStart)}
 			attempts, reports = append(attempts, a), append(reports, store.Report{ID: c.ID, Token: c.Token(), Worker: r.Worker, Terms: terms})
 		}
 	}
@@ -33,14 +33,15 @@ func (l *leaseService) makeDurable(ctx context.Context, s *session, r pull.Reque
 		acks, err = s.Report(ctx, claims[0].Queue, reports)
 		return err
 	})
-	for i, a := range attempts {
+	for i, a := range slices.Backward(attempts) { // each goes before the one that was returned last
 		if err != nil || ctx.Err() != nil || acks[i] == store.AckStale || a.cause() != nil {
-			a.cancel(errUndelivered)
+			s.endLease(pull.LeaseOf(a.claim), errUndelivered)
 			continue
 		}
 		a.terms.Store(&reports[i])
 		kept = append(kept, a.claim)
 	}
+	slices.Reverse(kept)
 	return kept, err
 }
 

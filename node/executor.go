@@ -253,6 +253,7 @@ type attempt struct {
 	decided         atomic.Bool
 	leased          bool                         // a pull worker runs the job
 	worker          string                       // its name, if this node gave it the job
+	shared          func() bool                  // the end of pull.Board.Track
 	kinds           []string                     // that it asked for
 	terms           atomic.Pointer[store.Report] // nil unless Redis has them: the lease then outlives the session
 	claimedAt       time.Time                    // of a leased job, by Redis's clock

@@ -179,6 +179,7 @@ func (f *fetcher) buildRequest() *request {
 	if f.session.mayClaim() && !f.mustReconcile {
 		if r.offer = f.puller.Load().offer(); r.offer != nil {
 			r.exchange.Want, r.exchange.Kinds, r.exchange.Suspects = r.offer.Want, r.offer.Kinds, r.offer.Suspects
+			r.exchange.Ahead, r.exchange.NotAhead = r.offer.Ahead, r.offer.NotAhead
 			return r
 		}
 		r.reservation = pool.reserve(f.slots, most)
@@ -381,7 +382,7 @@ func (f *fetcher) takeBack(r *request) {
 	}
 	f.jobs.putBack(r.exchange.Settle)
 	f.mustReconcile = true // also after a definite failure: the connection may have broken
-	f.replyLost = f.replyLost || unknown && r.exchange.Want > 0
+	f.replyLost = f.replyLost || unknown && r.exchange.Want+r.exchange.Ahead > 0
 	f.goodbyeUnknown = f.goodbyeUnknown || r.exchange.Bye && unknown
 	if f.unreleased = append(f.unreleased, r.reservation); !unknown || !f.session.node.pool.paused.Load() {
 		f.releaseReservations() // other queues need not wait for the share of one that fails

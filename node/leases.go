@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -74,7 +73,7 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 	}
 	claims, err := s.poll(ctx, r, queues)
 	if ctx.Err() != nil { // the worker is gone
-		for _, c := range claims {
+		for _, c := range slices.Backward(claims) { // each goes before the one that was returned last
 			s.endLease(pull.LeaseOf(c), errUndelivered)
 		}
 		return nil, nil
@@ -196,94 +195,6 @@ func (l *leaseService) Heartbeat(ctx context.Context, beats []pull.Heartbeat) ([
 	})
 }
 
-func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]store.Ack, error) {
-	answers, byQueue := map[pull.Lease]store.Ack{}, map[string][]pull.Settlement{}
-	for _, one := range all {
-		if _, twice := answers[one.Lease]; twice {
-			continue
-		}
-		if answers[one.Lease] = l.answers.get(one.Lease); answers[one.Lease] == 0 {
-			byQueue[one.Queue] = append(byQueue[one.Queue], one)
-		}
-	}
-	var first error
-	for _, some := range byQueue {
-		err := l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error { return l.settle(ctx, s, some, answers) })
-		if first = cmp.Or(first, err); affectsAllQueues(l.node.redis.data.Store(), err) || first != nil && ctx.Err() != nil {
-			break
-		}
-	}
-	if first != nil {
-		return nil, first
-	}
-	acks := make([]store.Ack, len(all))
-	for i, one := range all {
-		acks[i] = answers[one.Lease]
-	}
-	return acks, nil
-}
-
-// settle sends settlements of one queue, and adds what Redis said to answers.
-func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.Settlement, answers map[pull.Lease]store.Ack) error {
-	n, name := l.node, some[0].Queue
-	claims, err := l.claimsOf(ctx, s, some)
-	if err != nil {
-		return err
-	}
-	results, workers := make([]*store.Result, len(some)), make([]string, len(some))
-	for i, c := range claims {
-		if a := n.session.Load().attemptOf(some[i].Lease); a != nil { // only the node of the lease knows the name
-			workers[i] = a.worker
-		}
-		c.MarkReported()
-		c.SetSpan(some[i].Span)
-		c.HoldGroup(some[i].HoldGroup)
-		if results[i] = c.Settle(n.cfg.Name, cmp.Or(setOutput(c, some[i]), some[i].Err)); some[i].Release {
-			results[i] = c.Released()
-		}
-	}
-	acks, err := s.SettleResumed(ctx, name, results)
-	log := n.log.With().Str("queue", name).Logger()
-	now, _ := n.redis.data.Store().ClockOf(name).Recent() // from this reply
-	for i, ack := range acks {
-		if answers[some[i].Lease] = ack; ack != store.AckStale {
-			l.answers.put(some[i].Lease, ack)
-			traceSettlement(some[i].Lease, results[i])
-		}
-		if ack == store.AckSettled { // a worker may repeat its call
-			n.onError.report(results[i])
-			if workers[i] != "" {
-				n.breakers.count(workers[i], results[i])
-			}
-		}
-		n.session.Load().endLease(some[i].Lease, errSettled)
-		n.metrics.pulledMeters(claims[i]).settled(results[i], ack, time.UnixMilli(now))
-		logResult(&log, results[i], ack)
-	}
-	if queue.IsUnknown(err) { // if Redis has them, the worker's repeat is stale
-		for _, result := range results[len(acks):] {
-			n.onError.report(result)
-		}
-	}
-	return err
-}
-
-// setOutput gives a claim the added jobs and the result of its settlement. Its error makes the job
-// dead: another attempt would fail in the same way.
-func setOutput(c *queue.Claim, s pull.Settlement) error {
-	for _, job := range s.Add {
-		if err := store.AddJob(c, job.Step, job.Payload); err != nil {
-			return err
-		}
-	}
-	if len(s.Result) > 0 {
-		if err := c.SetResult(s.Result); err != nil {
-			return queue.Discard(err)
-		}
-	}
-	return nil
-}
-
 // Inputs asks Redis for the token, because a lease is not signed.
 func (l *leaseService) Inputs(ctx context.Context, lease pull.Lease, step, cursor string) (page []flows.Job, next string, err error) {
 	err = l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) error {
@@ -299,52 +210,4 @@ func (l *leaseService) Inputs(ctx context.Context, lease pull.Lease, step, curso
 		return err
 	})
 	return page, next, err
-}
-
-// claimsOf returns the claims of settlements of one queue. It asks Redis only for those that
-// this node has not leased.
-func (l *leaseService) claimsOf(ctx context.Context, s *store.Store, some []pull.Settlement) ([]*queue.Claim, error) {
-	session, claims := l.node.session.Load(), make([]*queue.Claim, len(some))
-	var ids, tokens []string
-	for i, one := range some {
-		if a := session.attemptOf(one.Lease); a != nil {
-			claims[i] = store.Resumed(a.claim)
-		} else {
-			ids, tokens = append(ids, one.ID), append(tokens, one.Token)
-		}
-	}
-	others, err := s.Resume(ctx, some[0].Queue, ids, tokens)
-	if err != nil {
-		return nil, err
-	}
-	for i := range claims {
-		if claims[i] == nil {
-			claims[i], others = others[0], others[1:]
-		}
-	}
-	return claims, nil
-}
-
-// answerCache keeps the answers to settlements for at least a minute, so that a repeat gets the
-// same one. At more than 100,000 settlements a minute it keeps the last 100,000.
-type answerCache struct {
-	mu       sync.Mutex
-	new, old map[pull.Lease]store.Ack
-	since    time.Time
-}
-
-// get returns 0 for an unknown lease.
-func (c *answerCache) get(l pull.Lease) store.Ack {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return max(c.new[l], c.old[l])
-}
-
-func (c *answerCache) put(l pull.Lease, ack store.Ack) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Since(c.since) > time.Minute || len(c.new) >= 100_000 {
-		c.old, c.new, c.since = c.new, map[pull.Lease]store.Ack{}, time.Now()
-	}
-	c.new[l] = ack
 }

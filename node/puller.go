@@ -188,6 +188,8 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	}
 	a := newAttempt(s.node.values, c, s.node.metrics.pulledMeters(c), time.Now())
 	a.leased, a.claimedAt, a.worker, a.kinds = true, at, r.Worker, r.Kinds
+	end := sync.OnceValue(s.pulls.board.Track(r.Worker, c))
+	a.ends, a.shared = a.ends.Add(pull.LateStart), end
 	a.startSpan(s.node.cfg.Name)
 	p.leased.Add(1)
 	s.pulls.leases.Store(pull.LeaseOf(c), a)
@@ -195,9 +197,8 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	if !r.Durable { // else the name is stored with the terms
 		p.nameWorkers(namedLease{a, r.Worker})
 	}
-	end := sync.OnceValue(s.pulls.board.Track(r.Worker, c))
 	watchLease(a, min(r.Silence, watchAfter), func() {
-		result := p.awaitEnd(a, r, end)
+		result := p.awaitEnd(a, r)
 		end()
 		a.meters.ended(a)
 		endSpan(a.span, result)
@@ -215,8 +216,7 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 }
 
 // awaitEnd waits until a lease is over. It returns the result if the worker has sent none.
-// shared is the end of pull.Board.Track.
-func (p *puller) awaitEnd(a *attempt, r pull.Request, shared func() bool) *store.Result {
+func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 	node, c := p.session.node, a.claim
 	if a.cause() == nil {
 		defer p.polls.Hold(r.Kinds)()
@@ -239,7 +239,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request, shared func() bool) *store
 			wait = r.Silence - max(age, 0)
 		default:
 			node.metrics.silent.Inc()
-			return store.Stall(c, node.cfg.Name, shared(), silenceOf(r.Worker, r.Silence))
+			return store.Stall(c, node.cfg.Name, a.shared(), silenceOf(r.Worker, r.Silence))
 		}
 	}
 	switch cause := a.cause(); {

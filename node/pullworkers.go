@@ -52,7 +52,7 @@ type workerNotes struct {
 
 	asked  map[store.WorkerKind]time.Time // circuit breakers count the workers of a kind by these
 	stored map[store.WorkerKind]time.Time // when each was last taken
-	heldAt time.Time                      // when the workers of open leases were last noted
+	heldAt time.Time                      // of the last addPresent; only puller.serve uses it
 }
 
 type namedLease struct {
@@ -99,7 +99,10 @@ func (p *puller) storePolls(ctx context.Context, s *store.Store) {
 	if polled := p.notes.takePolls(); polled != nil {
 		_ = s.MarkPolls(ctx, p.queue, polled)
 	}
-	if asked := p.notes.takeKinds(&p.jobs.attempts); asked != nil {
+	if time.Since(p.notes.heldAt) >= pollsEvery {
+		p.notes.addPresent(p.polls.Workers(), p.jobs.attempts.all())
+	}
+	if asked := p.notes.takeKinds(); asked != nil {
 		_ = s.MarkWorkerKinds(ctx, p.queue, asked)
 	}
 }
@@ -121,20 +124,25 @@ func (n *workerNotes) addKinds(worker string, kinds []string) {
 	}
 }
 
-// takeKinds returns the noted kinds: those of a new worker at once, and the others every
-// pollsEvery. It adds the workers of open leases, since a busy worker does not poll.
-func (n *workerNotes) takeKinds(running *attempts) (asked map[store.WorkerKind]time.Time) {
+// addPresent notes the workers of open polls, and those of open leases: a busy worker does not poll.
+func (n *workerNotes) addPresent(polling map[string][]string, running []*attempt) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if time.Since(n.heldAt) >= pollsEvery {
-		n.heldAt = time.Now()
-		maps.DeleteFunc(n.stored, func(_ store.WorkerKind, at time.Time) bool { return time.Since(at) >= pollsEvery })
-		for _, a := range running.all() {
-			if a.worker != "" {
-				n.addKinds(a.worker, a.kinds)
-			}
+	n.heldAt, n.stored = time.Now(), nil
+	for worker, kinds := range polling {
+		n.addKinds(worker, kinds)
+	}
+	for _, a := range running {
+		if a.worker != "" {
+			n.addKinds(a.worker, a.kinds)
 		}
 	}
+}
+
+// takeKinds returns the noted kinds: those of a new worker at once, and the others every pollsEvery.
+func (n *workerNotes) takeKinds() (asked map[store.WorkerKind]time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if n.stored == nil {
 		n.stored = map[store.WorkerKind]time.Time{}
 	}

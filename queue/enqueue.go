@@ -59,12 +59,18 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 		return "", err
 	}
 	r.exempt = r.chosen && store.HasExemption(ctx)
+	result := c.enqueuePrepared(ctx, &r)
+	return result.ID, result.Err
+}
+
+// enqueuePrepared stores one job. A lone caller sends it on its own goroutine.
+func (c *Client) enqueuePrepared(ctx context.Context, r *Request) Result {
 	r.startSpan(ctx)
-	m := c.enqueueOne(&r)
+	m := c.enqueueOne(r)
 	outcomes, err := c.sender(r.Queue).do(ctx, m)
 	result := m.result(0, outcomes, err)
 	c.giveBack(m)
-	return result.ID, result.Err
+	return result
 }
 
 // EnqueueMany adds jobs and returns a result for each, in the same order. Jobs of one
@@ -76,7 +82,14 @@ func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
 // error of the same kind. If the name of that group or its queue is invalid, all later strict jobs
 // fail. ErrExists, ErrReserved and ErrDuplicate stop no group.
 func (c *Client) EnqueueMany(ctx context.Context, requests []Request) []Result {
-	if len(requests) > 1 && hasStrictJobs(requests) {
+	if len(requests) == 1 {
+		r := requests[0]
+		if err := r.prepare(c.opts.MaxPayload); err != nil {
+			return []Result{{ID: r.ID, Err: err}}
+		}
+		return []Result{c.enqueuePrepared(ctx, &r)}
+	}
+	if hasStrictJobs(requests) && store.HasStops(ctx) {
 		return c.enqueueInOrder(ctx, requests)
 	}
 	results := make([]Result, len(requests))

@@ -225,7 +225,7 @@ func (a *machine) overtaken(t *rapid.T) {
 
 // exchangeOf settles what was ever claimed, by whom it may be.
 func (a *machine) exchangeOf(t *rapid.T, name string) {
-	x := store.Fetch{Want: rapid.IntRange(0, 4).Draw(t, "want"), Suspects: room(t),
+	x := store.Fetch{Want: rapid.IntRange(0, 4).Draw(t, "want"), Ahead: pick(t, "ahead", 0, 0, 1, 5), Suspects: room(t),
 		Bye: rapid.IntRange(0, 19).Draw(t, "bye") == 19}
 	var ends []modelEnd
 	for range min(len(a.claims), rapid.IntRange(0, 3).Draw(t, "settles")) {
@@ -247,7 +247,11 @@ func (a *machine) exchangeOf(t *rapid.T, name string) {
 		a.claims = append(a.claims, out.Claims...)
 	}
 	turn := a.nodes[name].Sequence(q).N
-	a.did(t, "exchange", func() string { return said(a.m.exchange(name, turn, x.Want, x.Bye, x.Suspects, ends)) })
+	a.did(t, "exchange", func() string {
+		a.m.ahead = x.Ahead
+		defer func() { a.m.ahead = 0 }()
+		return said(a.m.exchange(name, turn, x.Want, x.Bye, x.Suspects, ends))
+	})
 	if err != nil {
 		return
 	}

@@ -12,6 +12,8 @@ import (
 // model is what a queue should be, without Redis: the state machine test runs
 // every action on both and compares all keys after each.
 type model struct {
+	ahead int // of the exchange that runs
+
 	us      int64 // Redis's clock
 	jobs    map[string]*modelJob
 	holders map[string]int64 // last turn; -1 gone
@@ -360,10 +362,10 @@ func (m *model) exchange(session string, turn int64, want int, bye bool, room st
 		}
 	}
 	if last < 0 {
-		word, want = "GONE", 0
+		word, want, m.ahead = "GONE", 0, 0
 	} else if m.took(session, turn); bye {
 		m.part(session)
-		want = 0
+		want, m.ahead = 0, 0
 	}
 	for _, id := range late {
 		m.toWaiting(id)
@@ -430,11 +432,17 @@ func (m *model) settle(e modelEnd, j *modelJob) {
 	}
 }
 
-func (m *model) claim(session string, want int, room store.Room) (claims []string) {
-	if want <= 0 {
-		return nil
+// withAhead adds the jobs that a pull worker gets beyond those for its slots.
+func (m *model) withAhead(forSlots int) int {
+	if m.limit > 0 {
+		return forSlots
 	}
-	if want = m.allowed(want); want <= 0 {
+	return forSlots + max(min(m.ahead, (len(m.waits())-forSlots)/2), 0)
+}
+
+func (m *model) claim(session string, want int, room store.Room) (claims []string) {
+	forSlots := want
+	if want = m.allowed(m.withAhead(forSlots)); want <= 0 {
 		return nil
 	}
 	fence, postponed := max(m.fence, m.us-1), int64(0)
@@ -446,6 +454,9 @@ func (m *model) claim(session string, want int, room store.Room) (claims []strin
 			return true
 		}
 		j := m.jobs[id]
+		if len(claims) >= forSlots && (j.spent+1 >= j.max || j.stalls > 0 || j.expires > 0) {
+			return false
+		}
 		j.inLine = false
 		switch {
 		case j.tried && j.spent >= j.max:
@@ -472,7 +483,7 @@ func (m *model) claim(session string, want int, room store.Room) (claims []strin
 	}
 	m.candidates(want, take)
 	if len(claims) == 0 && postponed > 0 {
-		postponed = 0
+		postponed, want = 0, m.allowed(m.withAhead(forSlots))
 		m.candidates(want+500, take)
 	}
 	return claims

@@ -12,9 +12,12 @@ import (
 // that producers notice a broken queue.
 func isSingle(commands ...*command) bool {
 	m := commands[0]
-	return len(commands) == 1 && len(m.jobs) == 1 && !m.jobs[0].chosen && !m.unique && m.replicas == 0 && m.rows == nil &&
+	return len(commands) == 1 && len(m.jobs) == 1 && (!m.jobs[0].chosen || m.jobs[0].keyed != nil) && !m.unique && m.replicas == 0 && m.rows == nil &&
 		(m.jobs[0].Order == "" || m.jobs[0].Delay == 0 && m.jobs[0].At.IsZero()) // see numbered in transitions.lua
 }
+
+// How many of the optional keys of push.lua a call needs. A chosen id needs all.
+const scheduleKeys, capacityKeys = 5, 6
 
 // pushCall is what a sender keeps between its calls of push.lua. go-redis gets pointers into it,
 // which needs no allocation.
@@ -54,10 +57,13 @@ func (l *sender) push(ctx context.Context, r *Request, age int64) (store.Reply, 
 		p.start = store.PushScript.Head(l.c.store.Keys, l.queue)
 	}
 	p.args = append(p.args[:0], p.start...)
-	if optional := len(store.PushScript.Optional); p.allKeys {
-		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, optional)
-	} else if schedule != nil {
-		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, optional-1) // the last one is for a capacity
+	switch {
+	case r.chosen:
+		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, len(store.PushScript.Optional))
+	case p.allKeys:
+		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, capacityKeys)
+	case schedule != nil:
+		p.args = store.PushScript.AddOptional(p.args, l.c.store.Keys, l.queue, scheduleKeys)
 	}
 	p.args = append(append(p.args, &l.c.id, &p.before, &p.after, &p.lastSecond, &p.counter, &r.ID, &p.head, &p.tail), schedule...)
 	reply, err := store.PushScript.Call(ctx, l.c.store.Redis, p.args)

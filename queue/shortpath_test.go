@@ -48,6 +48,12 @@ func (w *twin) enqueue(kind string, o JobOptions) any {
 	return outcome
 }
 
+// enqueueKeyed stores a job under an idempotency key, which may have been used before.
+func (w *twin) enqueueKeyed(id string, o JobOptions) any {
+	w.c.sender(q).keysChecked = w.short
+	return w.c.EnqueueMany(w.ctx, []Request{{Kind: "a", JobOptions: o, keyed: &store.Keyed{ID: id, Digest: "d"}}})[0]
+}
+
 // fetch ends the oldest attempts with these errors. With twice it will report the last again.
 func (w *twin) fetch(x store.Fetch, ends []error, twice, poll bool) any {
 	for i, c := range w.held[:min(len(ends), len(w.held))] {
@@ -84,7 +90,10 @@ func drawCall(t *rapid.T) func(*twin) any {
 		if rarely("options") {
 			o.Priority, o.Delay, o.Retention = Priority(pick(t, "priority", 5, 9, 0)), pick(t, "delay", 0, time.Second, time.Hour), pick(t, "retention", 0, time.Hour)
 		}
-		switch pick(t, "feature", "", "", "", "", "await", "unique", "expires", "", "") {
+		switch pick(t, "feature", "", "", "", "", "await", "unique", "expires", "keyed", "keyed") {
+		case "keyed":
+			id := pick(t, "id", "k1", "k2")
+			return func(w *twin) any { return w.enqueueKeyed(id, o) }
 		case "await":
 			o.Await = true
 		case "unique":
@@ -97,6 +106,11 @@ func drawCall(t *rapid.T) func(*twin) any {
 		x, ends := store.Fetch{Want: pick(t, "want", 1, 5, 0, 2, 17)}, make([]error, rapid.IntRange(0, 3).Draw(t, "results"))
 		if rarely("limits") {
 			x.Kinds = map[string]int{"a": pick(t, "of a", 0, 1)}
+		} else if rarely("names its kinds") {
+			x.Kinds = map[string]int{store.AnyKind: 0, "a": x.Want, "b": pick(t, "of b", x.Want, 0)}
+		}
+		if rarely("ahead") {
+			x.Ahead = 3
 		}
 		if rarely("bytes") {
 			x.Bytes = pick(t, "bytes", 1, 60)
@@ -117,6 +131,7 @@ func drawCall(t *rapid.T) func(*twin) any {
 		func(w *twin) any { return w.c.LimitCapacity(w.ctx, q, 2) },
 		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, fmt.Sprint("j", w.jobs))) },
 		func(w *twin) any { return w.rdb.HSet(w.ctx, w.key("meta"), "ends", w.now.UnixMilli()+1).Err() }, // a listener, until time passes
+		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, "k1")) },
 		func(w *twin) any { return w.c.Limit(w.ctx, q, 1) },
 		func(w *twin) any { return w.c.Pause(w.ctx, q) })
 }
@@ -165,6 +180,16 @@ var shortCalls = map[string]struct {
 		s.add(JobOptions{}) // the client learns that the queue needs all keys
 		s.one(n)
 		return enqueueWith(JobOptions{Queue: q})(s, n)
+	}},
+	"enqueue with an idempotency key": {18, func(s *space, _ *store.Session) func() error {
+		return func() error {
+			return s.c.EnqueueMany(s.ctx, []Request{{Kind: "k", JobOptions: JobOptions{Queue: q}, keyed: &store.Keyed{ID: "k1"}}})[0].Err
+		}
+	}},
+	"claim named kinds": {13, func(s *space, n *store.Session) func() error {
+		s.add(JobOptions{})
+		x := store.Fetch{Want: 5, Ahead: 20, Kinds: map[string]int{store.AnyKind: 0, "k": 25}}
+		return func() error { _, err := n.Fetch(s.ctx, q, x); return err }
 	}},
 	"claim": {13, func(s *space, n *store.Session) func() error {
 		s.add(JobOptions{})

@@ -37,7 +37,7 @@ func (w *world) result(c *queue.Claim) *store.Result {
 // fetch reports most results of a queue and claims jobs. It returns how many of both.
 func (w *world) fetch(q string) int {
 	w.follow()
-	x := store.Fetch{Want: 5, Suspects: store.Room{Free: 1 << 20, All: 1}}
+	x := store.Fetch{Want: 5, Ahead: 5, Suspects: store.Room{Free: 1 << 20, All: 1}}
 	w.claims = slices.DeleteFunc(w.claims, func(c *queue.Claim) bool {
 		if c.Queue != q || !w.calm && w.chance(10) {
 			return false

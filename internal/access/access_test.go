@@ -63,15 +63,17 @@ func TestAWrongFileNamesLineAndCause(t *testing.T) {
 	secret, line := NewToken(shop)
 	hash := strings.Fields(line)[3]
 	for text, want := range map[string]string{
-		"\n" + secret:              "line 2: has a token instead of its hash",
-		"a read, work * " + hash:   "line 1: must be NAME ROLES QUEUES",
-		"a admin * " + hash:        `role "admin" must be enqueue,`,
-		"a read '*' " + hash:       `queue "'*'" must be`,
-		"http-open read * " + hash: "is reserved",
-		line[:len(line)-2]:         "64 hexadecimal digits",
-		line + "\n" + line:         "line 2: has the same hash as line 1",
-		strings.Repeat("x\n", 9):   "and 4 more",
-		strings.Repeat("#", 2<<20): "at most 1 MiB",
+		"\n" + secret:                      "line 2: has a token instead of its hash",
+		"a read * " + hash + " requests=0": `line 1: "requests=0": requests must be a number from 1 to 1000000`,
+		"a read * " + hash + " 5000":       "requests=N may follow",
+		"a read, work * " + hash:           "line 1: must be NAME ROLES QUEUES",
+		"a admin * " + hash:                `role "admin" must be enqueue,`,
+		"a read '*' " + hash:               `queue "'*'" must be`,
+		"http-open read * " + hash:         "is reserved",
+		line[:len(line)-2]:                 "64 hexadecimal digits",
+		line + "\n" + line:                 "line 2: has the same hash as line 1",
+		strings.Repeat("x\n", 9):           "and 4 more",
+		strings.Repeat("#", 2<<20):         "at most 1 MiB",
 	} {
 		_, err := New(Options{TokenFile: newFile(t, text)})
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), secret[:20]) {

@@ -10,6 +10,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -38,7 +39,15 @@ type Caller struct {
 	Roles  []Role
 	Queues []string // names, in which * stands for any text
 	IsUser bool     // it has no token, see ForApplication
+
+	Requests int // that a token may send to a node in a second; 0: DefaultRequests
 }
+
+// Limits of Caller.Requests.
+const (
+	DefaultRequests = 1000
+	maxRequests     = 1_000_000
+)
 
 // Label names the caller in a message.
 func (c *Caller) Label() string {
@@ -74,7 +83,11 @@ func NewToken(c Caller) (secret, line string) {
 	for i, r := range c.Roles {
 		roles[i] = string(r)
 	}
-	return secret, fmt.Sprintf("%s %s %s sha256:%x", c.Name, strings.Join(roles, ","), strings.Join(c.Queues, ","), sha256.Sum256([]byte(secret)))
+	line = fmt.Sprintf("%s %s %s sha256:%x", c.Name, strings.Join(roles, ","), strings.Join(c.Queues, ","), sha256.Sum256([]byte(secret)))
+	if c.Requests > 0 {
+		line += " " + requestsField + strconv.Itoa(c.Requests)
+	}
+	return secret, line
 }
 
 var (
@@ -108,6 +121,18 @@ func ParseQueue(s string) (string, error) {
 		return "", errors.New("must be 1 to 100 of A-Z a-z 0-9 . _ - and *, which stands for any text")
 	}
 	return s, nil
+}
+
+// requestsField begins the optional last field of a line.
+const requestsField = "requests="
+
+// ParseRequests reads Caller.Requests.
+func ParseRequests(s string) (int, error) {
+	n, err := strconv.Atoi(s)
+	if err != nil || n < 1 || n > maxRequests {
+		return 0, fmt.Errorf("must be a number from 1 to %d", maxRequests)
+	}
+	return n, nil
 }
 
 // token is a line of the token file.
@@ -148,14 +173,14 @@ func parseTokens(text []byte) (tokens []token, err error) {
 	return tokens, err
 }
 
-// parseLine reads NAME ROLES QUEUES sha256:HASH. Its errors never contain a token.
+// parseLine reads NAME ROLES QUEUES sha256:HASH [requests=N]. Its errors never contain a token.
 func parseLine(line string) (token, error) {
 	fields := strings.Fields(line)
 	switch {
 	case anyToken.MatchString(line):
 		return token{}, errors.New(`has a token instead of its hash: use the line that "kelpie token new" prints`)
-	case len(fields) != 4:
-		return token{}, errors.New("must be NAME ROLES QUEUES sha256:HASH, without spaces after commas")
+	case len(fields) != 4 && (len(fields) != 5 || !strings.HasPrefix(fields[4], requestsField)):
+		return token{}, errors.New("must be NAME ROLES QUEUES sha256:HASH, without spaces after commas; requests=N may follow")
 	}
 	digits, ok := strings.CutPrefix(fields[3], "sha256:")
 	hash, err := hex.DecodeString(digits)
@@ -165,6 +190,11 @@ func parseLine(line string) (token, error) {
 	c := &Caller{}
 	if c.Name, err = ParseName(fields[0]); err != nil {
 		return token{}, fmt.Errorf("name %.40q %w", fields[0], err)
+	}
+	if len(fields) == 5 {
+		if c.Requests, err = ParseRequests(strings.TrimPrefix(fields[4], requestsField)); err != nil {
+			return token{}, fmt.Errorf("%.40q: requests %w", fields[4], err)
+		}
 	}
 	if c.Roles, err = parseList("role", fields[1], ParseRole); err == nil {
 		c.Queues, err = parseList("queue", fields[2], ParseQueue)

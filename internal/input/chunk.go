@@ -18,8 +18,9 @@ const (
 type Item struct {
 	Place   Place
 	Request queue.Request
-	Err     error // the job is bad
-	Warning error // about a job that is stored all the same
+	Key     string // its own idempotency key, see NewKeyedJobs
+	Err     error  // the job is bad
+	Warning error  // about a job that is stored all the same
 
 	StopsGroup bool // it is not stored, and later jobs of its group may depend on it; see Stops
 }
@@ -32,7 +33,10 @@ type Chunk struct {
 }
 
 // NewJobs reads from r.
-func NewJobs(r io.Reader) *Jobs { return &Jobs{Lines: NewLines(r)} }
+func NewJobs(r io.Reader) *Jobs { return &Jobs{Lines: NewLines(r), scope: InJob} }
+
+// NewKeyedJobs is NewJobs for jobs that may have their own idempotency keys.
+func NewKeyedJobs(r io.Reader) *Jobs { return &Jobs{Lines: NewLines(r), scope: InJob | withKey} }
 
 // Chunk returns the jobs that can be read without waiting, and at least one: if a program
 // writes one line a minute each job is stored at once. base has their defaults. The chunk
@@ -53,7 +57,8 @@ func (t *Jobs) Chunk(base queue.Request, spare []Item) Chunk {
 		default:
 			c.Items = append(c.Items, Item{Place: t.place, Request: base})
 			it := &c.Items[len(c.Items)-1] // a local variable would be allocated for each line
-			if it.Err = t.locate(text, Job(text, &it.Request)); it.Err == nil {
+			it.Key, err = readJob(text, &it.Request, t.scope)
+			if it.Err = t.locate(text, err); it.Err == nil {
 				it.Warning = PrepareWebhook(&it.Request)
 			} else {
 				it.forgetGroup(&base)

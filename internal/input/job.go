@@ -58,17 +58,39 @@ func clip(s string) string { return store.Shorten(s, 120) }
 // Job reads one job into r, which has its defaults. It is stricter than encoding/json: a field
 // must be spelt exactly, and can be there once. r does not refer to text afterwards.
 func Job(text []byte, r *queue.Request) error {
+	_, err := readJob(text, r, InJob)
+	return err
+}
+
+// keyField is the idempotency key of a job in the HTTP API.
+const keyField = "idempotency_key"
+
+// KeyedJob is Job for a job that may have an idempotency key. It returns the key also if another
+// field is wrong.
+func KeyedJob(text []byte, r *queue.Request) (key string, err error) {
+	return readJob(text, r, InJob|withKey)
+}
+
+func readJob(text []byte, r *queue.Request, in Scope) (key string, err error) {
 	if err := checkText(text); err != nil {
-		return err
+		return "", err
 	}
-	fields, faults := make(fieldValues, 0, 8).read(text, InJob)
+	fields, faults := make(fieldValues, 0, 8).read(text, in)
 	if fill(r, fields, &faults); r.Kind == "" && fields.get("kind") == nil {
 		faults.add("kind", "kind is missing")
 	}
-	if faults != nil {
-		return faults
+	if raw := fields.get(keyField); raw != nil {
+		if raw[0] == '"' {
+			key = strings.Trim(Unquote(raw), " \t") // as in a header
+		}
+		if key == "" {
+			faults.add(keyField, "%s %s: must be a string that is not empty", keyField, clip(string(raw)))
+		}
 	}
-	return nil
+	if faults != nil {
+		return key, faults
+	}
+	return key, nil
 }
 
 // baseFields are the fields of a job besides its options.
@@ -82,6 +104,9 @@ func FieldNames(in Scope) []string {
 	}
 	for _, o := range OptionsIn(in) {
 		names = append(names, o.Name)
+	}
+	if in&withKey != 0 {
+		names = append(names, keyField)
 	}
 	return names
 }
@@ -99,6 +124,9 @@ func rankOf(name string, in Scope) int {
 	}
 	if i := slices.Index(stepFields, name); i >= 0 && in == InStep {
 		return len(baseFields) + len(Options) + i
+	}
+	if name == keyField && in&withKey != 0 {
+		return len(baseFields) + len(Options)
 	}
 	return -1
 }

@@ -16,6 +16,7 @@ const (
 	InJob Scope = 1 << iota
 	InStep
 	InSchedule
+	withKey // beside InJob: it may have keyField
 
 	everywhere = InJob | InStep | InSchedule
 )

@@ -102,6 +102,7 @@ func (l *Lines) Ready() bool {
 // the last form has only the bracket, so that an incomplete line does not spoil the next ones.
 type Jobs struct {
 	*Lines
+	scope  Scope
 	array  bool // inside a JSON array
 	place  Place
 	start  int64 // of the current line, as bytes counts

@@ -16,8 +16,12 @@ func (it *Item) inBatch() store.BatchJob {
 }
 
 // Admit takes each item before it is sent, in the order of the input. It gives an error to one that
-// must not be stored.
+// must not be stored. An item with its own key is a caller of its own: it stops no other one, and
+// none stops it.
 func (s *Stops) Admit(it *Item) {
+	if it.Key != "" {
+		return
+	}
 	if it.Err != nil {
 		it.StopsGroup = s.stops.Fail(it.inBatch(), store.ErrBadInput)
 	} else if it.Err = s.stops.Check(it.inBatch()); it.Err != nil {
@@ -27,7 +31,7 @@ func (s *Stops) Admit(it *Item) {
 
 // Sent takes the result of an item that was sent.
 func (s *Stops) Sent(it *Item, err error) {
-	it.StopsGroup = store.LeavesGap(err) && s.stops.Fail(it.inBatch(), err)
+	it.StopsGroup = it.Key == "" && store.LeavesGap(err) && s.stops.Fail(it.inBatch(), err)
 }
 
 // forgetGroup marks the group of a bad job as unknown, if the error may hide it. base has the

@@ -3,7 +3,6 @@ package pull
 import (
 	"container/list"
 	"context"
-	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -19,8 +18,9 @@ const (
 
 	otherKindsPause = 100 * time.Millisecond // after a request that found only other kinds
 	lookTimeout     = 10 * time.Second       // for a poll that does not wait for jobs
+	lastLookTimeout = time.Second            // for a poll whose wait is over
 	remembered      = time.Minute            // a kind counts as wanted so long after the last poll
-	maxKinds        = 100                    // remembered for a queue; further ones count as all kinds
+	maxKinds        = 1000                   // remembered for a queue; further ones count as all kinds
 )
 
 // Board has the open polls of a node. It does no I/O. The zero value is ready, and all methods,
@@ -41,6 +41,8 @@ type Queue struct {
 	changed  func()
 	groups   []*group // the first one is served next
 	mayHave  bool     // jobs may wait in Redis
+	holds    bool     // the last reply has left jobs behind for a known cause
+	needSlot bool     // it has left jobs behind that are not given ahead
 	inFlight int      // offers
 	wanted   map[string]time.Time
 	held     map[string]int // open leases, by the kinds that their workers asked for
@@ -59,9 +61,11 @@ type poll struct {
 	Request
 	look     bool // it ends when each of its queues has answered once
 	reserved bool // by an offer
-	places   map[*Queue]place
-	done     chan struct{} // claims and err are final
+	queues   []*Queue
+	places   map[*Queue]place // in the queues that it still asks
+	done     chan struct{}    // claims and err are final
 	claims   []*store.Claim
+	waiting  store.HeldBack // in the queues that have answered a look
 	err      error
 }
 
@@ -77,17 +81,36 @@ func (b *Board) NewQueue(changed func()) *Queue {
 }
 
 // Poll returns jobs of one of the queues, or none when r.Wait is over or ctx has ended. With a
-// short wait it asks each queue at least once.
+// short wait it asks each queue at least once. Only a free slot waits for a job.
 func (b *Board) Poll(ctx context.Context, r Request, queues []*Queue) ([]*store.Claim, error) {
 	if r.Kinds = slices.Compact(slices.Sorted(slices.Values(r.Kinds))); len(r.Kinds) == 0 {
 		r.Kinds = []string{store.AnyKind}
+	}
+	if r.Ahead > 0 && r.slots() == 0 {
+		if r.Wait, r.Waiting = 0, nil; len(b.filter(queues, (*Queue).needsSlot)) > 0 {
+			return nil, nil
+		}
 	}
 	if r.Wait < time.Second {
 		if claims, err := b.wait(ctx, &poll{Request: r, look: true}, queues, lookTimeout); len(claims) > 0 || err != nil || r.Wait == 0 {
 			return claims, err
 		}
 	}
-	return b.wait(ctx, &poll{Request: r}, queues, r.Wait)
+	claims, err := b.wait(ctx, &poll{Request: r}, queues, r.Wait)
+	if len(claims) > 0 || err != nil || r.Waiting == nil || ctx.Err() != nil {
+		return claims, err
+	}
+	if queues = b.filter(queues, func(q *Queue) bool { return q.holds }); len(queues) > 0 { // the last reply may be old
+		claims, _ = b.wait(ctx, &poll{Request: r, look: true}, queues, lastLookTimeout) // the poll is answered in any case
+	}
+	return claims, nil
+}
+
+// filter returns the queues for which keep is true. It holds mu.
+func (b *Board) filter(queues []*Queue, keep func(*Queue) bool) []*Queue {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(queues), func(q *Queue) bool { return !keep(q) })
 }
 
 func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.Duration) ([]*store.Claim, error) {
@@ -105,7 +128,9 @@ func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.D
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.end(p, err)
+	if b.end(p, err); p.Waiting != nil {
+		*p.Waiting = p.waiting
+	}
 	return p.claims, p.err
 }
 
@@ -120,7 +145,7 @@ func (b *Board) add(p *poll, queues []*Queue) error {
 	case b.polls == nil:
 		b.polls = map[*poll]bool{}
 	}
-	b.polls[p], p.done, p.places = true, make(chan struct{}), map[*Queue]place{}
+	b.polls[p], p.done, p.queues, p.places = true, make(chan struct{}), queues, map[*Queue]place{}
 	for _, i := range rand.Perm(len(queues)) { // so that no queue is always the first
 		if _, twice := p.places[queues[i]]; !twice {
 			queues[i].add(p)
@@ -170,6 +195,22 @@ func (b *Board) HasPoll(worker string) bool {
 		}
 	}
 	return false
+}
+
+// Workers returns the kinds of the open polls by their workers.
+func (q *Queue) Workers() map[string][]string {
+	q.board.mu.Lock()
+	defer q.board.mu.Unlock()
+	kinds := map[string][]string{}
+	for _, g := range q.groups {
+		seen := map[string]bool{}
+		for e := g.polls.Front(); e != nil; e = e.Next() {
+			if name := e.Value.(*poll).Worker; !seen[name] {
+				seen[name], kinds[name] = true, append(kinds[name], g.kinds...)
+			}
+		}
+	}
+	return kinds
 }
 
 func (q *Queue) add(p *poll) {
@@ -271,123 +312,4 @@ func (q *Queue) due(g *group, now time.Time) time.Duration {
 		}
 	}
 	return Never
-}
-
-// Offer is one request for jobs on behalf of some polls. It must end with Deliver or Fail.
-type Offer struct {
-	Want  int
-	Kinds map[string]int // as store.Fetch takes them
-
-	Suspects store.Room // one at most
-	Taker    string     // the worker that gets it
-
-	taker *poll
-	queue *Queue
-	group *group
-	polls []*poll
-}
-
-// Offer reserves polls for a request of up to most jobs. It returns nil if none is due.
-func (q *Queue) Offer(now time.Time, most int) *Offer {
-	q.board.mu.Lock()
-	defer q.board.mu.Unlock()
-	at := slices.IndexFunc(q.groups, func(g *group) bool { return q.due(g, now) <= 0 })
-	if at < 0 {
-		return nil
-	}
-	o := &Offer{queue: q, group: q.groups[at]}
-	q.groups = append(slices.Delete(q.groups, at, at+1), o.group)
-	q.mayHave, q.inFlight = false, q.inFlight+1
-	for e := o.group.polls.Front(); e != nil && o.Want < most; e = e.Next() {
-		if p := e.Value.(*poll); !p.reserved {
-			p.reserved, o.polls, o.Want = true, append(o.polls, p), min(o.Want+p.Max, most)
-		}
-	}
-	o.chooseTaker()
-	if o.Kinds = o.group.kindMax; o.group.kinds[0] != store.AnyKind {
-		o.Kinds = map[string]int{store.AnyKind: 0}
-		for _, kind := range o.group.kinds {
-			o.Kinds[kind] = o.Want
-			if most, limited := o.group.kindMax[kind]; limited {
-				o.Kinds[kind] = most
-			}
-		}
-	}
-	return o
-}
-
-// Deliver spreads claims evenly over the polls. They are those of the reply that can run. It
-// calls start for each before the worker gets it, and returns those for which no poll is left.
-// A suspect goes to the poll of Taker, which gets nothing else.
-func (o *Offer) Deliver(reply *store.FetchReply, claims []*store.Claim, start func(*store.Claim, Request)) (left []*store.Claim) {
-	q, b := o.queue, o.queue.board
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	free := slices.DeleteFunc(slices.Clone(o.polls), func(p *poll) bool { return !b.polls[p] })
-	if slices.ContainsFunc(claims, (*store.Claim).IsSuspect) {
-		free = slices.DeleteFunc(free, func(p *poll) bool { return p == o.taker })
-	}
-	for _, c := range claims {
-		var p *poll
-		switch {
-		case c.IsSuspect() && b.polls[o.taker]:
-			p = o.taker
-		case c.IsSuspect() || len(free) == 0:
-			left = append(left, c)
-			continue
-		default:
-			if p, free = free[0], free[1:]; len(p.claims)+1 < p.Max {
-				free = append(free, p)
-			}
-		}
-		start(c, p.Request)
-		p.claims = append(p.claims, c)
-	}
-	for _, p := range o.polls {
-		if b.polls[p] && p.look && len(reply.Claims) == 0 {
-			q.remove(p)
-		}
-		if len(p.claims) > 0 || len(p.places) == 0 {
-			b.end(p, nil)
-		}
-	}
-	// Jobs of other kinds keep the wake token there, so only a pause helps.
-	if len(reply.Passed) > 0 {
-		o.group.restUntil = time.Now().Add(time.Duration(len(q.groups)) * otherKindsPause)
-	} else if reply.Backlog == 0 {
-		for _, g := range q.groups {
-			g.restUntil = time.Time{}
-		}
-	}
-	o.release(reply.Backlog > 0 && len(reply.Claims)+len(reply.Passed) > 0)
-	return left
-}
-
-// Fail ends an offer whose request failed. Polls that only look get the error. The others go on
-// waiting.
-func (o *Offer) Fail(err error) {
-	b := o.queue.board
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, p := range o.polls {
-		if p.look && !errors.Is(err, store.ErrOvertaken) {
-			b.end(p, err)
-		}
-	}
-	o.release(true)
-}
-
-// release gives the polls that are still open back to all their queues.
-func (o *Offer) release(mayHave bool) {
-	o.queue.mayHave, o.queue.inFlight = o.queue.mayHave || mayHave, o.queue.inFlight-1
-	touched := map[*Queue]bool{o.queue: true}
-	for _, p := range o.polls {
-		p.reserved = false
-		for q := range p.places {
-			touched[q] = true
-		}
-	}
-	for q := range touched {
-		q.changed()
-	}
 }

@@ -13,6 +13,10 @@
 // A worker may poll again while its jobs run, also for other queues and at other nodes. Only its
 // name connects these polls. A name holds one suspect at a time, so that the next crash shows
 // whether this job is the cause.
+//
+// A worker with short jobs may ask ahead, for jobs that wait until it has a free slot. They are
+// leased like all others. Redis decides which jobs may wait, and the worker releases those that it
+// does not start soon.
 package pull
 
 import (
@@ -33,6 +37,10 @@ const (
 	MaxPolls  = 10_000
 	MaxQueues = 1_000
 )
+
+// LateStart is how long a node waits beyond the timeout of a leased job. A worker counts the timeout
+// from the start of its handler, which may be up to 1 s late, and its result needs time too.
+const LateStart = 2 * time.Second
 
 // Errors of Service.Lease.
 var (
@@ -60,6 +68,7 @@ type Request struct {
 	Kinds   []string // none: all kinds
 	Once    []string // the kinds that the worker defines with one attempt
 	Max     int
+	Ahead   int           // so many of Max will wait for a slot
 	Wait    time.Duration // for the first job
 	Silence time.Duration // after which the worker counts as crashed
 	Worker  string        // the polls with one name are those of one worker
@@ -68,7 +77,12 @@ type Request struct {
 
 	NoSuspects bool // only jobs that have seen fewer than two crashes
 	Durable    bool // the leases outlive the session of this node
+
+	Waiting *store.HeldBack // if it is set, an empty answer says here why jobs wait
 }
+
+// slots returns how many jobs the worker can start at once.
+func (r *Request) slots() int { return r.Max - r.Ahead }
 
 // Heartbeat says that a worker still runs a job.
 type Heartbeat struct {
@@ -81,6 +95,7 @@ type Heartbeat struct {
 type Settlement struct {
 	Lease
 	Release bool             // hand the job back
+	Crash   error            // the process that ran the job has died
 	Err     error            // else what a Go handler would return
 	Result  []byte           // of a completed job
 	Add     []store.AddedJob // to the flow of a completed job

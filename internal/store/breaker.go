@@ -12,9 +12,9 @@ import (
 const (
 	// placeKept is how long the place of an open circuit breaker lasts unless its holder asks again.
 	placeKept = 10 * time.Second
-	// workerKept is how long a pull worker counts for a kind after its last poll began. A poll
-	// lasts a minute at most, and nodes store polls every 10 s.
-	workerKept = 75 * time.Second
+	// workerKept is how long a pull worker counts for a kind after it was noted. Nodes note the
+	// workers of open polls and leases every 10 s.
+	workerKept = 20 * time.Second
 )
 
 // IsFailure reports an error, a panic or a timeout. Discard and an undecodable input are none:

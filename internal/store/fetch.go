@@ -93,6 +93,12 @@ type Fetch struct {
 	// at most 500 of them or 1 MiB of payloads. They keep their place. AnyKind with the
 	// limit 0 excludes all kinds that are not named.
 	Kinds map[string]int
+
+	// Ahead asks for further jobs, which will wait for a slot of a pull worker. They follow the
+	// first Want claims. ahead_rules in lua/exchange/claim.lua says which jobs may wait. A grouped
+	// queue gives none.
+	Ahead    int
+	NotAhead []string // kinds that must not wait
 }
 
 // FetchReply is the reply to a Fetch.
@@ -108,6 +114,8 @@ type FetchReply struct {
 	Passed   []string      // kinds at their limit with waiting jobs, if fewer jobs were claimed than wanted
 	Again    time.Duration // the session must send a Fetch within this time, also if it wants no job; 0: no need
 	At       time.Time     // by Redis's clock
+
+	heldBack HeldBack
 }
 
 // MaxSettle is how many results a Fetch may carry.
@@ -148,7 +156,7 @@ func (s *Session) exchange(ctx context.Context, queue string, t *Sequence, n int
 	if optional > 0 {
 		command = ExchangeScript.AddOptional(command, s.c.Keys, queue, optional)
 	}
-	command = append(command, &s.id, n, max(x.Want, 0), Flag(x.Bye), x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
+	command = append(command, &s.id, n, max(x.Want, 0), x.mode(), x.room(), cmp.Or(x.Bytes, MaxBatchBytes), x.bounds())
 	for _, one := range x.Settle {
 		command = one.args(command)
 	}
@@ -235,11 +243,19 @@ func (s *Result) act() any {
 	return letter + " " + strconv.FormatInt(delay, 10) + " " + class + " " + s.tries
 }
 
+// mode is Bye and Ahead as the script takes them.
+func (x Fetch) mode() string {
+	if x.Ahead <= 0 || x.Bye {
+		return Flag(x.Bye)
+	}
+	return "a" + strconv.Itoa(x.Ahead) + " " + strings.Join(x.NotAhead, " ") + " "
+}
+
 // bounds is Kinds as the script takes it.
 func (x Fetch) bounds() string {
 	var b strings.Builder
 	for kind, n := range x.Kinds {
-		fmt.Fprintf(&b, "%s %d ", kind, max(n, 0))
+		b.WriteString(" " + kind + "=" + strconv.Itoa(max(n, 0)))
 	}
 	return b.String()
 }
@@ -266,6 +282,7 @@ const (
 	replyTries
 	replyLimit
 	replyAgain
+	replyThrottled
 )
 
 // parseReply reads the reply to a request with settled results. op is the call that sent them.
@@ -300,6 +317,7 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 	} else if s.c.optionalKeys(queue) > 0 {
 		s.c.grouped.Delete(queue)
 	}
+	out.heldBack = parseHeldBack(out, r)
 	if next := r.Str(replyNextDue); next != "" {
 		out.Next = max(time.Duration(ParseInt(next)-r.Int(replyTime))*time.Millisecond, 0)
 	}

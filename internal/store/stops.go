@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -14,6 +15,16 @@ type Stops struct {
 	mu    sync.Mutex
 	first map[stopKey]stop
 }
+
+type withoutStopsKey struct{}
+
+// WithoutStops says that each job of a batch has its own caller, so that none stops another.
+func WithoutStops(ctx context.Context) context.Context {
+	return context.WithValue(ctx, withoutStopsKey{}, true)
+}
+
+// HasStops reports whether ctx does not come from WithoutStops.
+func HasStops(ctx context.Context) bool { return ctx.Value(withoutStopsKey{}) == nil }
 
 // BatchJob is what Stops must know of a job.
 type BatchJob struct {

@@ -189,6 +189,13 @@ type Line struct {
 	QueueFull bool   `json:"queue_full,omitempty"` // the error is that the queue is at its capacity
 
 	StopsGroup bool `json:"stops_group,omitempty" doc:"The job is missing in its group. If the order is strict, send no later job of that group before this one."`
+
+	Replayed bool        `json:"replayed,omitempty" doc:"The idempotency_key of the line belongs to the job with this id."`
+	Differs  bool        `json:"differs,omitempty" doc:"That job has another payload, group or order. The new job is not stored."`
+	Warning  string      `json:"warning,omitempty" doc:"With an idempotency_key: why the job will probably fail."`
+	Status   int         `json:"status,omitempty" doc:"With an error, if the request has a line with an idempotency_key: the status of the problem."`
+	Type     string      `json:"type,omitempty" doc:"The type of that problem."`
+	State    queue.State `json:"state,omitempty" doc:"The present state of the job that has the id."`
 }
 
 // KeyHeld is the JSON of an enqueue whose key was held.

@@ -2,11 +2,12 @@ package api_test
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/node"
-	"github.com/kelpiehq/kelpie/node/api"
 )
 
 func TestAnUpgradeOpensNothing(t *testing.T) {
@@ -103,11 +104,18 @@ func TestOnlyListedOriginsMayCall(t *testing.T) {
 }
 
 func TestRequestsAreLimitedAndCountedByToken(t *testing.T) {
-	usual := *api.RequestsPerSecond
-	t.Cleanup(func() { *api.RequestsPerSecond = usual })
-	*api.RequestsPerSecond = 1
-	c := newSite(t).start("n1")
-	c.problem(c.until("GET /v1/nodes", "too-many"), 429, "too-many-requests", "token all")
+	t.Parallel()
+	s := newSite(t)
+	secret, line := access.NewToken(access.Caller{Name: "slow", Roles: access.Roles, Queues: []string{"*"}, Requests: 1})
+	lines := string(must(os.ReadFile(s.tokenFile))) + "\n" + line
+	check(t, os.WriteFile(s.tokenFile, []byte(lines), 0o600))
+	s.tokens["slow"] = secret
+	c := s.start("n1").as("slow")
+	c.problem(c.until("GET /v1/nodes", "too-many"), 429, "too-many-requests", "token slow may send 1 requests a second")
+	check(t, os.WriteFile(s.tokenFile, []byte(lines+"000000"), 0o600))
+	for range 5 {
+		c.do("GET /v1/nodes", "").want(200)
+	}
 	c.as("read").do("GET /v1/queues/none", "", "X-Request-Id", "r1").want(404, `"request_id":"r1"`)
 	c.token += "x"
 	c.do("GET /v1/nodes", "").want(401)

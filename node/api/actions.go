@@ -76,13 +76,15 @@ func actionRoutes() []route {
 }
 
 // jobProblem is the problem of a change of one job, with its present state after a conflict.
-func (c *call) jobProblem(id string, err error) error {
+func (c *call) jobProblem(id string, err error) error { return c.jobProblemIn(c.queue(), id, err) }
+
+func (c *call) jobProblemIn(name, id string, err error) error {
 	p := problemOf(err, true)
 	switch p.Status {
 	case http.StatusNotFound:
 		return noJob(id)
 	case http.StatusConflict:
-		r, _ := c.readJob(c.queue(), id) // the state is optional
+		r, _ := c.readJob(name, id) // the state is optional
 		p.ID, p.State = id, r.State
 	case outcomeUnknown.status:
 		p.ID = id

@@ -10,20 +10,23 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// newJob describes what input.Job reads.
+// newJob describes what input.KeyedJob reads.
 type newJob struct {
 	Kind  string `json:"kind" doc:"Says which handler runs the job."`
 	Queue string `json:"queue,omitempty" doc:"Default: the queue of the path or the query, else default."`
+	Key   string `json:"idempotency_key,omitempty" doc:"In place of the header Idempotency-Key, for this job alone. Among many jobs it gets the answer of a single enqueue, and its failure stops no other job."`
 	payloadFields
 }
 
@@ -93,7 +96,8 @@ func enqueueOne(c *call) error {
 		return err
 	}
 	r := queue.Request{JobOptions: queue.JobOptions{Queue: c.queue()}}
-	if err := input.Job(text, &r); err != nil {
+	key, err := input.KeyedJob(text, &r)
+	if err != nil {
 		return badJob(err)
 	}
 	if r.Queue != c.queue() {
@@ -103,7 +107,7 @@ func enqueueOne(c *call) error {
 	if err := input.PrepareWebhook(&r); err != nil {
 		warning = err.Error()
 	}
-	o := c.applyKey(&r, 0)
+	o := c.applyKey(&r, key, 0)
 	if o.set(c.client.EnqueueMany(c.traced(), []queue.Request{r})[0]); o.err != nil {
 		return c.jobProblem(o.ID, uniqueAdvice(&r, o))
 	}
@@ -148,6 +152,9 @@ type jobStream struct {
 
 	unknown bool // a job that failed may be stored
 	full    int  // jobs that a full queue has refused
+
+	hasKeys bool     // a job has had its own key
+	outage  *problem // Redis did not answer for such a job in an earlier chunk
 }
 
 func enqueueMany(c *call) error {
@@ -167,7 +174,7 @@ func enqueueMany(c *call) error {
 	s.body.Reset(s)
 	defer func() { s.body.Reset(nil); streamMemories.Put(s.streamMemory) }()
 	base := queue.Request{JobOptions: queue.JobOptions{Queue: cmp.Or(c.query.Get("queue"), queue.DefaultQueue)}}
-	for jobs := input.NewJobs(s.body); ; {
+	for jobs := input.NewKeyedJobs(s.body); ; {
 		s.budget = chunkBudget
 		chunk := jobs.Chunk(base, s.items)
 		if s.budget <= 0 {
@@ -190,28 +197,48 @@ func enqueueMany(c *call) error {
 	}
 }
 
-// store sends the good jobs and writes a line for each job. It returns a failure of Redis.
+// store sends the good jobs and writes a line for each job. It returns a failure of Redis that ends
+// the request.
 func (s *jobStream) store(items []input.Item) (failure error) {
+	defer clear(items)
+	s.items = items
+	for len(items) > 0 {
+		hasKey := items[0].Key != ""
+		n := slices.IndexFunc(items, func(it input.Item) bool { return (it.Key != "") != hasKey })
+		if n < 0 {
+			n = len(items)
+		}
+		s.hasKeys = s.hasKeys || hasKey
+		failure, items = cmp.Or(failure, s.storeRun(items[:n])), items[n:]
+	}
+	return failure
+}
+
+// storeRun is store for jobs of which all or none have their own keys.
+func (s *jobStream) storeRun(items []input.Item) (failure error) {
 	requests, outcomes := s.requests[:0], s.outcomes[:0]
 	defer func() {
-		clear(items)
 		clear(requests)
 		clear(outcomes)
-		s.items, s.requests, s.outcomes = items, requests, outcomes
+		s.requests, s.outcomes = requests, outcomes
 	}()
 	for i := range items {
 		it := &items[i]
 		if it.Err != nil {
 			it.Err = badJob(it.Err)
-		} else {
-			it.Err = s.mayUse(it.Request.Queue)
+		} else if it.Err = s.mayUse(it.Request.Queue); it.Err == nil && s.outage != nil { // each chunk would wait as long
+			it.Err = s.outage
 		}
 		if s.stops.Admit(it); it.Err == nil {
-			outcomes = append(outcomes, s.applyKey(&it.Request, it.Place.N))
+			outcomes = append(outcomes, s.applyKey(&it.Request, it.Key, it.Place.N))
 			requests = append(requests, it.Request)
 		}
 	}
-	for i, res := range s.client.EnqueueMany(context.WithoutCancel(s.traced()), requests) {
+	ctx := context.WithoutCancel(s.traced())
+	if items[0].Key != "" {
+		ctx = store.WithoutStops(ctx)
+	}
+	for i, res := range s.client.EnqueueMany(ctx, requests) {
 		outcomes[i].set(res)
 	}
 	s.checkRepeats(outcomes)
@@ -219,24 +246,22 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 	var line view.Line
 	lines, rest := json.NewEncoder(&s.out), outcomes
 	for _, it := range items {
-		var stored view.Stored
+		var o outcome
 		if it.Err == nil {
-			o := rest[0]
-			if rest = rest[1:]; o.differs { // most often the caller has sent only a part of its jobs again
+			if o, rest = rest[0], rest[1:]; o.differs && it.Key == "" { // most often the caller has sent only a part of its jobs again
 				o.refuse(usedKey("another job at this place of a request"))
 			}
-			stored, it.Err = o.Stored, uniqueAdvice(&it.Request, o)
+			it.Err = uniqueAdvice(&it.Request, o)
 			s.stops.Sent(&it, o.err)
 		}
-		line = view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: stored.ID, Existed: stored.Existed, KeyHeld: stored.KeyHeld}
+		line = view.Line{Line: it.Place.Line, Element: it.Place.Element, ID: o.ID, Existed: o.Existed, KeyHeld: o.KeyHeld}
+		if it.Key != "" {
+			s.describeSingle(&line, it, o)
+		}
 		if it.Err == nil {
 			s.totals.Stored++
-		} else {
-			p := s.failed(it)
-			line.Error, line.QueueFull, line.StopsGroup = p.Detail, p.Type == queueFull.path(), it.StopsGroup
-			if failure == nil && p.Status >= http.StatusInternalServerError || p.Status == outcomeUnknown.status {
-				failure = p
-			}
+		} else if p := s.failed(it, &line); it.Key == "" && (failure == nil && p.Status >= http.StatusInternalServerError || p.Status == outcomeUnknown.status) {
+			failure = p
 		}
 		if s.media == mediaJSON && s.totals.Stored+s.totals.Failed > 1 {
 			s.out.WriteByte(',')
@@ -248,9 +273,30 @@ func (s *jobStream) store(items []input.Item) (failure error) {
 	return failure
 }
 
-// failed counts a job that was not stored, and returns its problem.
-func (s *jobStream) failed(it input.Item) *problem {
+// describeSingle adds to the line of a job with its own key what a single enqueue would answer.
+func (s *jobStream) describeSingle(line *view.Line, it input.Item, o outcome) {
+	if it.Err == nil {
+		if line.Replayed, line.Differs = o.Existed, o.differs; it.Warning != nil {
+			line.Warning = it.Warning.Error()
+		}
+		return
+	}
+	p := problemOf(it.Err, true)
+	if o.ID != "" {
+		p = problemOf(s.jobProblemIn(o.queue, o.ID, p), true)
+	}
+	line.ID, line.State, line.Existed = p.ID, p.State, false
+	if p.Type == unavailable.path() && errors.Is(o.err, queue.ErrUnreachable) || p.Type == outcomeUnknown.path() {
+		s.outage = unavailable.errorf("Redis did not answer for an earlier job of this request. %s", unavailable.advice)
+	}
+}
+
+// failed counts a job that was not stored, and adds its problem to its line.
+func (s *jobStream) failed(it input.Item, line *view.Line) *problem {
 	p, place := problemOf(it.Err, true), it.Place.To(it.Place)
+	if line.Error, line.QueueFull, line.StopsGroup = p.Detail, p.Type == queueFull.path(), it.StopsGroup; s.hasKeys {
+		line.Status, line.Type = p.Status, p.Type
+	}
 	if s.totals.Failed++; s.first == nil {
 		s.first = &problem{Type: p.Type, Title: p.Title, Status: p.Status, Detail: "no job was stored; " + place + ": " + p.Detail}
 	} else if s.first.Type != p.Type { // job-exists must not hide that other jobs are wrong
@@ -266,9 +312,9 @@ func (s *jobStream) failed(it input.Item) *problem {
 
 // end sends the totals. If no job was stored and the answer has not begun, it is a problem. If jobs
 // may be stored, the caller needs the lines with their ids. It also needs them to tell the jobs
-// that met a full queue from those with another error.
+// that met a full queue from those with another error, and for jobs with their own keys.
 func (s *jobStream) end(err error) error {
-	nothing := s.status == 0 && s.totals.Stored == 0 && !s.unknown
+	nothing := s.status == 0 && s.totals.Stored == 0 && !s.unknown && !s.hasKeys
 	if err != io.EOF {
 		s.skipRest()
 		if nothing {

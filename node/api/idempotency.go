@@ -30,7 +30,10 @@ type outcome struct {
 // tells the jobs of one key apart. All releases must derive the same id, because a repeat can
 // reach a node of another one.
 func (c *call) keyed(r *queue.Request, place any) *store.Keyed {
-	key := c.r.Header.Get(keyHeader)
+	return c.keyedBy(c.r.Header.Get(keyHeader), r, place)
+}
+
+func (c *call) keyedBy(key string, r *queue.Request, place any) *store.Keyed {
 	merges := r.OnDuplicate == queue.DuplicateReplace || r.OnDuplicate == queue.DuplicateUpdate // such a job may end up under another id
 	if key == "" || r.ID != "" || merges {
 		return nil
@@ -46,9 +49,15 @@ func (c *call) keyed(r *queue.Request, place any) *store.Keyed {
 	return &store.Keyed{ID: "k-" + hex.EncodeToString(sum[:16]), Digest: store.DigestOf(head, r.Payload)}
 }
 
-// applyKey prepares job number n of the request for its enqueue.
-func (c *call) applyKey(r *queue.Request, n int) outcome {
-	o := outcome{queue: r.Queue, kind: r.Kind, keyed: c.keyed(r, n)}
+// applyKey prepares job number n of the request for its enqueue. A job with its own key is like
+// the job of a single enqueue, which has the number 0.
+func (c *call) applyKey(r *queue.Request, own string, n int) outcome {
+	o := outcome{queue: r.Queue, kind: r.Kind}
+	if own != "" {
+		o.keyed = c.keyedBy(own, r, 0)
+	} else {
+		o.keyed = c.keyed(r, n)
+	}
 	r.SetKeyed(o.keyed)
 	return o
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -25,8 +26,9 @@ const (
 
 type leaseRequest struct {
 	Queues []string `json:"queues" minItems:"1" maxItems:"100" doc:"They have equal rank. One answer has jobs of one queue."`
-	Kinds  []string `json:"kinds,omitempty" maxItems:"100" doc:"Default: all kinds."`
+	Kinds  []string `json:"kinds,omitempty" maxItems:"1000" doc:"Default: all kinds."`
 	Max    int      `json:"max,omitempty" minimum:"1" maximum:"100" doc:"At most so many jobs. Default 1."`
+	Ahead  int      `json:"ahead,omitempty" minimum:"0" maximum:"100" doc:"So many of max will wait for a free slot. They come last in the answer. Release those that have not started after 100 ms."`
 	Wait   string   `json:"wait,omitempty" doc:"How long to wait for the first job, up to 1m. Default 0s."`
 	Lease  string   `json:"lease,omitempty" doc:"How long the worker may be silent, 1s to 1h. Default 30s."`
 	Worker string   `json:"worker,omitempty" maxLength:"100" doc:"The name of the process. A name holds one suspect at a time. Default: that of the token."`
@@ -45,7 +47,7 @@ type leasedJob struct {
 	MaxAttempts   int             `json:"max_attempts"`
 	Options       leasedOptions   `json:"options" doc:"The timeout and the backoff of the job, unless they are the default."`
 	DueAt         time.Time       `json:"due_at" doc:"The first due time, such as the tick of a schedule."`
-	Deadline      time.Time       `json:"deadline" doc:"The timeout of the attempt. Heartbeats do not extend it."`
+	Deadline      time.Time       `json:"deadline" doc:"The timeout of an attempt that starts at once. The node waits 2 s longer for the result. Heartbeats do not extend it."`
 	Lease         string          `json:"lease" doc:"Names this attempt at any node."`
 	Fence         int64           `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
 	Suspect       bool            `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
@@ -101,9 +103,9 @@ type leaseProgress struct {
 
 type leaseSettlement struct {
 	Lease   string          `json:"lease"`
-	Outcome string          `json:"outcome" enum:"completed,failed,dead,snoozed,released" doc:"snoozed and released spend no attempt."`
+	Outcome string          `json:"outcome" enum:"completed,failed,dead,snoozed,released,crashed" doc:"snoozed and released spend no attempt. crashed: the process that ran the job has died; it counts like a lease that runs out."`
 	Result  json.RawMessage `json:"result,omitempty" doc:"With completed: any JSON. If it is over 64 KiB, the job is dead."`
-	Error   string          `json:"error,omitempty" doc:"With failed and dead: the cause."`
+	Error   string          `json:"error,omitempty" doc:"With failed, dead and crashed: the cause."`
 	After   string          `json:"after,omitempty" doc:"With snoozed, or with failed instead of the backoff: when the job runs again."`
 
 	Add addedJobs `json:"add,omitzero" doc:"With completed: jobs to add to the flow, at most 10,000 and 1 MiB. If one is wrong, the job is dead."`
@@ -121,7 +123,8 @@ func leaseRoutes() []route {
 	example := pull.Lease{Queue: "mail", ID: "1", Token: "1 node-a"}.String()
 	return []route{{
 		pattern: "POST /v1/lease", id: "lease", summary: "Take jobs as a worker",
-		doc:   "Answers [] if no job comes in time. Settle each job, and send heartbeats until then.",
+		doc: "Answers [] if no job comes in time. If jobs wait all the same, the header Kelpie-Waiting has their number, and Kelpie-Held-By the cause: " +
+			"rate, limit, groups, pause or kinds. Settle each job, and send heartbeats until then.",
 		roles: needs(access.Work), body: leaseRequest{}, example: `{"queues":["mail"],"max":5}`, answers: answers{200: []leasedJob{}}, serve: lease,
 	}, {
 		pattern: "POST /v1/lease/heartbeat", id: "heartbeat", summary: "Keep up to 100 leases, and report progress",
@@ -169,8 +172,12 @@ func (c *call) readLeaseRequest() (r pull.Request, err error) {
 	for _, kind := range in.Once {
 		wrong.check("body", "once", kind, named("kind")(kind))
 	}
+	if most := max(in.Max, 1); in.Ahead > most {
+		wrong.add("body.ahead", "ahead %d: must be at most max, which is %d", in.Ahead, most)
+	}
 	r = pull.Request{
 		Queues: in.Queues, Kinds: in.Kinds, Once: in.Once, Max: max(in.Max, 1), Worker: cmp.Or(in.Worker, c.caller.Name), Durable: in.Durable,
+		Ahead: in.Ahead, Waiting: &store.HeldBack{},
 		NoSuspects: in.Suspects != nil && !*in.Suspects,
 		Wait:       parseField(&wrong, "wait", in.Wait, durationIn(0, time.Minute)),
 		Silence:    cmp.Or(parseField(&wrong, "lease", in.Lease, durationIn(time.Second, time.Hour)), defaultLease),
@@ -194,6 +201,10 @@ func lease(c *call) error {
 		return tooMany.errorf("%v", err)
 	case err != nil:
 		return problemOf(err, false) // the node hands back what it may have claimed
+	}
+	if len(claims) == 0 && r.Waiting.Jobs > 0 {
+		c.w.Header().Set("Kelpie-Waiting", strconv.Itoa(r.Waiting.Jobs))
+		c.w.Header().Set("Kelpie-Held-By", r.Waiting.HeldBy)
 	}
 	jobs := make([][]byte, len(claims))
 	for i, claim := range claims {
@@ -304,6 +315,8 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 		out.Err = queue.Discard(cause)
 	case "snoozed":
 		out.Err = queue.Snooze(after)
+	case "crashed":
+		out.Crash = cause
 	default:
 		out.Release = true
 	}

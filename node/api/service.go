@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -70,14 +71,17 @@ type service struct {
 	schemas  schemas
 	spec     *document
 	origins  *http.CrossOriginProtection
-	limiters sync.Map // token name -> *rate.Limiter
+	limiters sync.Map // limiterKey -> *rate.Limiter
 	waiters  atomic.Int64
 	ends     endHub
 	excerpts excerpts
 }
 
-// requestsPerSecond is the limit of one token on one node.
-var requestsPerSecond = 1000
+// limiterKey names the tokens that share a limit of requests.
+type limiterKey struct {
+	name      string
+	perSecond int
+}
 
 func newService(server *Server) *service {
 	s := &service{Server: server, mux: http.NewServeMux(), routes: allRoutes(), schemas: schemas{}, origins: http.NewCrossOriginProtection()}
@@ -104,7 +108,7 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch origin := s.allowedOrigin(r); {
 	case origin != "":
 		h.Set("Access-Control-Allow-Origin", origin)
-		h.Set("Access-Control-Expose-Headers", "Location, Retry-After, Idempotency-Replayed")
+		h.Set("Access-Control-Expose-Headers", "Location, Retry-After, Idempotency-Replayed, Kelpie-Waiting, Kelpie-Held-By")
 		h.Set("Vary", "Origin")
 		if r.Method == http.MethodOptions {
 			h.Set("Access-Control-Allow-Methods", strings.Join(methods, ", "))
@@ -207,12 +211,14 @@ func (c *call) limitRate() error {
 	if c.caller.Name == access.OpenName || c.caller.IsUser || c.route.roles[0] == access.Work {
 		return nil
 	}
-	l, ok := c.limiters.Load(c.caller.Name)
+	key := limiterKey{c.caller.Name, cmp.Or(c.caller.Requests, access.DefaultRequests)}
+	l, ok := c.limiters.Load(key)
 	if !ok {
-		l, _ = c.limiters.LoadOrStore(c.caller.Name, rate.NewLimiter(rate.Limit(requestsPerSecond), requestsPerSecond))
+		l, _ = c.limiters.LoadOrStore(key, rate.NewLimiter(rate.Limit(key.perSecond), key.perSecond))
 	}
 	if !l.(*rate.Limiter).Allow() {
-		return tooMany.errorf("token %s may send %d requests a second to a node; POST /v1/jobs takes many jobs in one request", c.caller.Name, requestsPerSecond)
+		return tooMany.errorf("token %s may send %d requests a second to a node; POST /v1/jobs takes many jobs in one request, "+
+			"and requests=N at the end of its line in the token file sets another limit", key.name, key.perSecond)
 	}
 	return nil
 }

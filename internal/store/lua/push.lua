@@ -1,7 +1,7 @@
--- push: one new job with a generated id -> waiting or delayed. It is the short path of enqueue
+-- push: one new job with a generated id, or that of an idempotency key -> waiting or delayed. It is the short path of enqueue
 -- KEYS  1 jobs HASH  2 fifo LIST  3 senders HASH  4 meta HASH  5 minutes HASH  6 wake LIST
 --       optional, for a limit, the log, a group, a priority or a due time: 7 active HASH  8 log LIST  9 waiting ZSET  10 delayed ZSET  11 poke LIST
---       and for a capacity: 12 gaps SET
+--       and for a capacity: 12 gaps SET  and for an idempotency key: 13 dead ZSET  14 completed ZSET  15 cancelled ZSET
 -- ARGV  1 client  2 before (its value in senders, as it knows it)  3 after (its next value)
 --       4 last_second (of the minute of the client's last answer)  5 counter (the field of that minute in minutes)
 --       6 id  7 head  8 tail (the body before and behind the time)
@@ -10,14 +10,17 @@
 --       | -1 (the same, since the queue needs the optional keys)
 -- AGAIN 0, since the value in senders has changed
 -- WHY   Each argument, function, table and conversion of a number costs about 1 % of the call. So this script has no
---       prelude, and a plain job needs none of them. No key can have the id, so only the keys that are written are
---       checked. The first write checks its own key, and a broken key minutes only loses a count. Only the first
+--       prelude, and a plain job needs none of them. No key can have a generated id, so only the keys that are
+--       written are checked. Any trace of another id leaves the job to enqueue, and so does a missing right to look for
+--       it. The first write checks its own key, and a broken key minutes only loses a count. Only the first
 --       waiting job pushes a wake token, since a claim that leaves jobs behind pushes the next. A removed queue is empty.
 local call = redis.call
 local client, before, after, last_second, counter, id, head, tail, class_, delay_ms, at_ms = unpack(ARGV)
 if call('HGET', senders, client) ~= before then return 0 end
 local now = call('TIME')
 if now[1] > last_second then return 0 end
+if dead and (call('HEXISTS', jobs, id) == 1 or redis.pcall('SMISMEMBER', gaps, id)[1] ~= 0
+  or redis.pcall('ZSCORE', dead, id) or redis.pcall('ZSCORE', completed, id) or redis.pcall('ZSCORE', cancelled, id)) then return 0 end
 local micro = #now[2] == 6 and now[2] or ('00000' .. now[2]):sub(-6)
 local milli = micro:sub(1, 3)
 local place, due = class_ and class_ ~= '4' and waiting or fifo, '-'

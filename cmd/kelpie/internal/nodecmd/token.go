@@ -28,8 +28,11 @@ No role contains another one:
   payload  read payloads
   operate  change queues, jobs, nodes and schedules; with read: see sessions
 
-The flags --name, --role, --queue and --file have no environment variables. The JSON is
-{name, roles, queues, token, line}.`
+A token may send 1000 requests a second to each node, not counting those of pull workers. All
+programs with that token share them. --requests sets another limit.
+
+The flags --name, --role, --queue, --requests and --file have no environment variables. The JSON
+is {name, roles, queues, token, line}.`
 
 const tokenExample = `  kelpie token new --name shop --role enqueue --queue 'mail,shop-*'
   kelpie token new --name ops --role read,payload,operate --queue '*' --file /etc/kelpie/tokens`
@@ -75,8 +78,9 @@ func newTokenNew() *cobra.Command {
 	flags.Var(cli.ValueFlag(&f.caller.Name, "NAME", "", access.ParseName), "name", "name of the program or person that gets the token")
 	flags.Var(cli.ListFlag(&f.caller.Roles, "ROLES", "", access.ParseRole), "role", "enqueue, cancel, work, read, payload or operate; repeatable")
 	flags.Var(cli.ListFlag(&f.caller.Queues, "NAMES", "", access.ParseQueue), "queue", "queues that the token may use; * stands for any text and needs quotes; repeatable")
+	flags.Var(cli.ValueFlag(&f.caller.Requests, "N", "", access.ParseRequests), "requests", "requests a second that the token may send to each node (default 1000)")
 	flags.StringVar(&f.file, "file", "", "token `FILE` to append the line to; it is created if it is missing")
-	cli.CommandLineOnly(cmd, "name", "role", "queue", "file")
+	cli.CommandLineOnly(cmd, "name", "role", "queue", "requests", "file")
 	cli.JSONFlag(cmd, &f.json, "a JSON object")
 	return cmd
 }
@@ -105,6 +109,9 @@ func (f *tokenFlags) run(cmd *cobra.Command, _ []string) error {
 	}
 	if err == nil && f.caller.Has(access.Cancel) {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: nodes of release 1.3 refuse a token with the role cancel, and do not start with its line; upgrade all nodes first")
+	}
+	if err == nil && f.caller.Requests > 0 {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: nodes before release 1.5 refuse a token with --requests, and do not start with its line; upgrade all nodes first")
 	}
 	return err
 }

@@ -21,9 +21,31 @@ end
 
 -- kind_limits returns how many claims are left for some kinds, and whether any kind has a limit.
 local function kind_limits()
-  local left = {}
-  for kind, count in string.gmatch(ARGV[ARG_KIND_LIMITS], '(%S+) (%d+)') do left[kind] = tonumber(count) end
-  return left, next(left) ~= nil
+  if ARGV[ARG_KIND_LIMITS] == '' then return nil, false end
+  local function look_up(left, kind)
+    local count = kind_limit(kind)
+    left[kind] = count
+    return count
+  end
+  return setmetatable({}, {__index = look_up}), true
+end
+
+-- ahead_rules returns how many jobs a pull worker gets beyond those for its free slots, and a function
+-- that says whether a job may be one of them. Half of the backlog stays for other workers. The job must
+-- lose nothing by its wait, also if the worker crashes or fails all jobs: it has a further attempt, has
+-- seen no crash, does not expire, and has a long timeout.
+local MIN_AHEAD_TIMEOUT_MS = 10000
+local function ahead_rules(queue, for_slots)
+  local asked, other_kinds = match(ARGV[ARG_MODE], '^a(%d+)(.*)$')
+  local function may_wait(body, record)
+    local kind, allowed, rest = match(body, '^%d+ (%S+) (%d+) %d %d+([^\n]*)')
+    local spent, stalls = match(record or '0 0', '^(%d+) (%d+)')
+    if not kind or stalls ~= '0' or spent + 1 >= tonumber(allowed) then return false end
+    if string.find(other_kinds, ' ' .. kind .. ' ', 1, true) or string.find(rest, ' x', 1, true) then return false end
+    return tonumber(match(rest, ' t(%d+)') or MIN_AHEAD_TIMEOUT_MS) >= MIN_AHEAD_TIMEOUT_MS
+  end
+  local half = queue.limit and 0 or floor((backlog(waiting, fifo, gaps) - for_slots) / 2)
+  return math.max(math.min(tonumber(asked), half), 0), may_wait
 end
 
 -- drop_orphan deletes a waiting id that has no body.
@@ -87,14 +109,16 @@ local function candidates(queue, count)
   return list, before_fifo, fifo_end
 end
 
--- new_scan returns the state of one pass through the candidates. If it may have to skip some of
+-- new_scan returns the state of one pass through the candidates. If it will have to skip some of
 -- them, it takes LOOK_AHEAD more than are wanted.
 local LOOK_AHEAD = 500
 local function new_scan(queue, wanted, look_far)
   local left, has_limits = kind_limits()
-  local list, before_fifo, fifo_end = candidates(queue, wanted + ((queue.gappy or look_far or has_limits) and LOOK_AHEAD or 0))
+  local is_long = queue.gappy or look_far
+  local list, before_fifo, fifo_end = candidates(queue, wanted + (is_long and LOOK_AHEAD or 0))
   return {
     ids = list, before_fifo = before_fifo, fifo_end = fifo_end, look_far = look_far,
+    may_grow = has_limits and not is_long and #list == wanted, -- more candidates may be behind these
     left = has_limits and left, -- claims by kind
     passed = {}, -- the kinds that had no claim left, as a list and as a set
     skipped_bytes = 0, -- of the bodies that were read in vain
@@ -182,6 +206,11 @@ local FIRST_SLICE, MAX_SLICE = 4, 64
 local function claim(queue, wanted, look_far)
   local claims, tokens, claimed = {}, {}, 0
   local got = {jobs = claims, count = 0, since = '', tries = {}, passed = {}}
+  local for_slots, may_wait = wanted, nil
+  if asks_ahead then
+    wanted, may_wait = ahead_rules(queue, for_slots)
+    wanted = wanted + for_slots
+  end
   wanted = may_claim(queue, wanted)
   if wanted <= 0 then return got end
   local fence = math.max(queue.fence, us - 1)
@@ -190,15 +219,25 @@ local function claim(queue, wanted, look_far)
 
   local scan = new_scan(queue, wanted, look_far)
   local list, entry, bytes_left, is_full = scan.ids, queue.entry, tonumber(ARGV[ARG_BYTES]), false
+  local checks_ahead = wanted > for_slots
   local is_simple = queue.sound and not queue.gappy and not scan.left -- then each new job can start
   local examined, slice_size, slice_start, slice_end, bodies, records = 0, FIRST_SLICE, 0, 0, nil, nil
-  for position = 1, #list do
+  for position = 1, scan.may_grow and wanted + LOOK_AHEAD or #list do
     if position > slice_end then
+      if position > #list and scan.may_grow and claimed < for_slots then -- other kinds are in the way
+        list, scan.before_fifo, scan.fifo_end = candidates(queue, wanted + LOOK_AHEAD)
+        scan.ids, scan.may_grow = list, false
+      end
+      if position > #list then break end
       slice_start, slice_end = slice_end, math.min(slice_end + slice_size, #list)
       slice_size = math.min(slice_size * 4, MAX_SLICE)
       bodies, records = read_slice(queue, scan, position, slice_end)
     end
     local id, body, record = list[position], bodies[position - slice_start], records[position - slice_start]
+    if checks_ahead and claimed >= for_slots and body and not may_wait(body, record) then
+      local is_gap = scan.is_gap and scan.is_gap[id] and position > scan.before_fifo and position <= scan.fifo_end
+      if not is_gap then break end -- no job overtakes it
+    end
     if is_simple and body and not record or may_start(queue, scan, position, body, record) then
       bytes_left = bytes_left - #body - (record and #record or 0)
       is_full = claimed > 0 and bytes_left < 0
@@ -218,7 +257,7 @@ local function claim(queue, wanted, look_far)
   dequeue(queue, scan, examined, claims)
   queue.running = queue.running + claimed
   got.count, got.fence = claimed, fence
-  if not is_full and claimed < wanted then got.passed = scan.passed end -- else the next exchange may find more
+  if not is_full and claimed < wanted and claimed < for_slots then got.passed = scan.passed end -- else the next exchange may find more
   return got
 end
 

@@ -15,6 +15,7 @@ local function reply(queue, verdicts, got)
   add_count('stalled', counts.stalled or 0)
   if #set > 0 then call('HSET', meta, unpack(set)) end
   local queued = (queue.ranked and call('ZCARD', waiting) or 0) + call('LLEN', fifo) -- with gaps
+  local throttled = got.throttled and queued > 0 and int(queue.gappy and queued - call('SCARD', gaps) or queued) .. ' ' .. got.cause or nil
   if got.throttled then queued, queue.gappy = 0, false end -- or the nodes would ask without a pause
   if queued > 0 and not queue.woken then ring(queue.paused, queue.limit, queue.running) end
   local earliest = (queue.delayed or queue.postponed > 0) and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
@@ -30,6 +31,6 @@ local function reply(queue, verdicts, got)
     end
   end
   return {gone and 'GONE' or 'OK', int(ms), verdicts, got.jobs, queue.paused or '', mine,
-    queue.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, queue.limit or '', got.again}
+    queue.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, queue.limit or '', got.again, throttled}
 end
 

@@ -12,7 +12,7 @@ local function short()
   end
   local line = call('LRANGE', fifo, '0', wanted > 16 and '16' or ARGV[ARG_WANTED]) -- one more than is wanted
   local count = math.min(#line, wanted)
-  if count > 16 or count + done == 0 or count > 1 and bounds ~= '' then return end
+  if count > 16 or count + done == 0 or asks_ahead and #line > count then return end
   local fresh = call('EXISTS', waiting, gaps, cancels, delayed, tries) == 0
   if not fresh and call('EXISTS', waiting, gaps, cancels) > 0 then return end
   local next_due = not fresh and call('ZRANGE', delayed, '0', '0', 'WITHSCORES')[2]
@@ -39,8 +39,12 @@ local function short()
       claims[2 * j - 1], claims[2 * j] = id, body
     end
     if bounds ~= '' then
-      local full = string.find(' ' .. bounds, ' ' .. (match(bodies[1], '^%d+ (%S+)') or '') .. ' 0 ', 1, true)
-      if full or string.find(bounds, '*', 1, true) then return end
+      local last_kind
+      for j = 1, count do
+        local kind = match(claims[2 * j], '^%d+ (%S+)') or ''
+        if kind ~= last_kind and (kind_limit(kind) or kind_limit('*') or count) < count then return end
+        last_kind = kind
+      end
     end
     first_fence = int(fence + 1)
     local before = fence

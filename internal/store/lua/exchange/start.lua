@@ -5,10 +5,11 @@
 --       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH
 --       for a grouped queue, or a result with a hold: 23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH  27 unsorted SET
 --       for jobs of flows that have inputs or add jobs: 28 adds HASH
--- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 wanted (claims, 1,000 at most are given)  4 mode (1: bye, the last turn; w: a long poll)
+-- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 wanted (claims, 1,000 at most are given)  4 mode (1: bye, the last turn; w: a long poll;
+--       'a<n> <kind> ... ': up to n more claims, which will wait for a slot of a pull worker, and none of these kinds)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
---       6 bytes (bound of the bodies, at least one job)  7 kind_limits ('<kind> <n> ...': at most n claims of that kind; '' none;
---       with '* 0' no claims of other kinds)
+--       6 bytes (bound of the bodies, at least one job)  7 kind_limits (' <kind>=<n> ...': at most n claims of that kind; '' none;
+--       with ' *=0' no claims of other kinds)
 --       then 3 per settlement: id  token  act ('<verb> <delay_ms> <class> <tries>', or a verb alone where all is 0 and '')
 --       verb: a letter, as below; in lower case when the result is sent again after an unknown outcome
 --       tries: the whole new value, '@' after its first newline stands for now; '' leaves it
@@ -21,6 +22,7 @@
 --       passed (kinds that had no claim left, where nothing else was found for one that was wanted) fence (of the first
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
 --       again (only of a grouped queue: the session must call within so many ms, also if it wants no job)
+--       throttled ('<jobs> <rate or groups>', if that is why the backlog is 0)
 --       (an empty part may be '', or missing at the end)
 --       | MORE ms (nothing was done: the queue is grouped, so the same turn must come with all keys)
 --       | STALE ms never (1: nor was this turn ever carried out; '' that is not known)
@@ -56,7 +58,7 @@ local VERDICT_CANCELLED = 'X' -- settled, but the job has ended as cancelled
 local VERDICT_STALE = 'S' -- refused: another attempt has the job, or it has ended
 
 local session, turn, wanted = ARGV[ARG_SESSION], tonumber(ARGV[ARG_TURN]), math.min(tonumber(ARGV[ARG_WANTED]), 1000)
-local poll = ARGV[ARG_MODE] == MODE_POLL
+local poll, asks_ahead = ARGV[ARG_MODE] == MODE_POLL, #ARGV[ARG_MODE] > 1
 local holder = call('HGET', holders, session)
 local gone = holder and string.sub(holder, 1, 4) == 'gone' -- the session was declared dead
 if poll and not holder then return {'STALE', int(ms), '1'} end
@@ -67,4 +69,11 @@ local holder_after = not gone and not poll and session ~= NO_SESSION
 local ids = {} -- of the results; held has their current tokens
 for i = ARG_RESULTS, #ARGV, RESULT_SIZE do ids[(i - RESULT_ID) / RESULT_SIZE] = ARGV[i] end
 local held = #ids > 0 and call('HMGET', active, unpack(ids)) or ids
+
+-- kind_limit returns how many claims the call allows for a kind, or false if it does not name it.
+-- A pull worker may name 1,000 kinds, so the text is only searched.
+local function kind_limit(kind)
+  local _, at = string.find(ARGV[ARG_KIND_LIMITS], ' ' .. kind .. '=', 1, true)
+  return at ~= nil and tonumber(match(ARGV[ARG_KIND_LIMITS], '%d+', at))
+end
 

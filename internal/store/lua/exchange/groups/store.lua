@@ -99,8 +99,8 @@ local function store_groups()
   note_oldest(throttled_lanes)
 end
 
--- store_queue writes the fields of meta. It returns whether all jobs are throttled, and in how
--- many ms the session must call again. A queue that no longer needs groups becomes a plain one.
+-- store_queue writes the fields of meta. It returns whether all jobs are throttled, in how many ms the
+-- session must call again, and 'rate' if time alone frees a job. A queue that no longer needs groups becomes a plain one.
 local function store_queue()
   -- keep_alarm returns in how many ms this session must call again. Only the session in the field
   -- alarm of meta calls for the next timer, at a time (µs). All others call once a second, in case it dies.
@@ -133,7 +133,7 @@ local function store_queue()
   if check.due and not stored.rate and queue.running == 0 and call('EXISTS', groups, waiting, fifo, delayed) == 0 then
     call('HDEL', meta, 'grouped', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'throttled', 'oldest_lane', 'lanes', 'unsorted', 'rate_fence')
     call('UNLINK', turns, timers, slots, unsorted)
-    return true, '1000'
+    return true, '1000', 'groups'
   end
   local fields = {}
   local any, at = call('ZCARD', turns) > 0, tonumber(call('ZRANGE', timers, '0', '0', 'WITHSCORES')[2] or paused_score)
@@ -155,7 +155,7 @@ local function store_queue()
   end
   local again = keep_alarm(unfinished and us or at, fields)
   many('HSET', meta, fields)
-  return not any, int(again)
+  return not any, int(again), at < tonumber(paused_score) and 'rate' or 'groups'
 end
 
 -- The steps of a grouped queue, in their order.
@@ -166,6 +166,6 @@ if queue.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LI
 if not all_sorted then fetch_heads() end
 local picked = pick(wanted)
 store_groups()
-picked.throttled, picked.again = store_queue()
+picked.throttled, picked.again, picked.cause = store_queue()
 queue.ranked = true
 return reply(queue, verdicts, picked)

@@ -1,0 +1,47 @@
+package store
+
+import (
+	"slices"
+	"strings"
+)
+
+// HeldBack says how many jobs wait although a Fetch has got none, and why.
+type HeldBack struct {
+	Jobs   int
+	HeldBy string // one of heldBy, unless Jobs is 0
+}
+
+// heldBy has the causes. Those that end by themselves come first.
+var heldBy = []string{"rate", "limit", "groups", "pause", "kinds"}
+
+// HeldBackOf returns the jobs that a reply has left behind for a known cause.
+func HeldBackOf(r *FetchReply) HeldBack { return r.heldBack }
+
+// parseHeldBack reads HeldBack from a reply. out has its other parts.
+func parseHeldBack(out *FetchReply, r Reply) HeldBack {
+	throttled, cause, _ := strings.Cut(r.Str(replyThrottled), " ")
+	jobs := out.Backlog
+	if throttled != "" {
+		jobs = int(ParseInt(throttled))
+	}
+	switch {
+	case jobs <= 0:
+	case out.Paused:
+		return HeldBack{jobs, "pause"}
+	case cause != "":
+		return HeldBack{jobs, cause}
+	case len(out.Passed) > 0:
+		return HeldBack{jobs, "kinds"}
+	case r.Str(replyLimit) != "":
+		return HeldBack{jobs, "limit"}
+	}
+	return HeldBack{}
+}
+
+// Add counts the jobs of another queue. Of two causes it keeps the one that ends sooner.
+func (w *HeldBack) Add(other HeldBack) {
+	if w.Jobs == 0 || other.Jobs > 0 && slices.Index(heldBy, other.HeldBy) < slices.Index(heldBy, w.HeldBy) {
+		w.HeldBy = other.HeldBy
+	}
+	w.Jobs += other.Jobs
+}

@@ -1,0 +1,144 @@
+package node
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func askAhead(slots, ahead int) func(*pull.Request) {
+	return func(r *pull.Request) { r.Max, r.Ahead, r.Wait, r.Durable = slots+ahead, ahead, 0, true }
+}
+
+func idsOf(claims []*queue.Claim) (ids []string) {
+	for _, c := range claims {
+		ids = append(ids, c.ID)
+	}
+	return ids
+}
+
+// settleAll ends leases in one call, each like how.
+func (s *started) settleAll(t *testing.T, claims []*queue.Claim, how pull.Settlement) {
+	t.Helper()
+	var all []pull.Settlement
+	for _, c := range claims {
+		how.Lease = pull.LeaseOf(c)
+		all = append(all, how)
+	}
+	if acks, err := s.leases.Settle(t.Context(), all); err != nil || slices.Contains(acks, store.AckStale) {
+		t.Fatalf("answers %s: %v", acks, err)
+	}
+}
+
+func TestAheadReleasedJobsKeepTheirOrderAndSpendNothing(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	a, b := h.gateway("a"), h.gateway("b")
+	h.enqueueRaw(400, "", queue.JobOptions{})
+	first, second := a.lease(t, askAhead(2, 98)), a.lease(t, askAhead(0, 50))
+	want := idsOf(slices.Concat(first, second))
+	slices.Reverse(second)
+	b.settleAll(t, second, pull.Settlement{Release: true})
+	a.settleAll(t, first, pull.Settlement{Release: true})
+	again := slices.Concat(b.lease(t, askAhead(100, 0)), b.lease(t, askAhead(50, 0)))
+	if got := idsOf(again); len(want) != 150 || !slices.Equal(got, want) {
+		t.Errorf("after their release the jobs came as\n%v, want 150:\n%v", got, want)
+	}
+	if slices.ContainsFunc(again, func(c *queue.Claim) bool { return c.Attempt != 1 || c.Stalls() > 0 }) {
+		t.Error("a released job has spent an attempt or seen a crash")
+	}
+}
+
+func TestAheadGivesNoKindWithOneAttemptOrAnOpenBreaker(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	h.announce(n, "w2", "raw")
+	h.failAsWorker(n, func() {})
+	n.awaitOpen(t, "w1", true)
+	h.enqueueRaw(20, "", queue.JobOptions{})
+	if got := n.lease(t, func(r *pull.Request) { askAhead(1, 5)(r); r.Worker, r.Once = "w2", []string{"raw"} }); len(got) != 1 {
+		t.Errorf("%d jobs of a kind with one attempt, want 1", len(got))
+	}
+	eventually(t, patience, "the breaker gives a probe", func() bool {
+		if got := n.lease(t, askAhead(0, 5)); len(got) > 0 {
+			t.Fatalf("%d jobs ahead with an open breaker", len(got))
+		}
+		return len(n.lease(t, askAhead(1, 5))) == 1
+	})
+	if got := n.lease(t, func(r *pull.Request) { askAhead(1, 5)(r); r.Worker = "w2" }); len(got) != 6 {
+		t.Errorf("%d jobs for a healthy worker, want 6", len(got))
+	}
+}
+
+// The worker has two slots and asks ahead. It dies with all its jobs whenever it starts the killer.
+func TestAheadOnlyTheJobThatKillsItsWorkerIsDead(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	killer := h.enqueue("raw", "")
+	h.enqueueRaw(60, "", queue.JobOptions{})
+	crashes := 0
+	eventually(t, patience, "all jobs have ended", func() bool {
+		claims := n.lease(t, askAhead(2, 20))
+		for i, c := range claims {
+			if i >= 2 && c.Stalls() > 0 || c.IsSuspect() && len(claims) > 1 {
+				t.Fatalf("job %d of %d has seen %d crashes", i, len(claims), c.Stalls())
+			}
+		}
+		var how pull.Settlement
+		if slices.Contains(idsOf(claims), killer) {
+			crashes, how.Crash = crashes+1, errors.New("its process ended with signal 9")
+		}
+		n.settleAll(t, claims, how)
+		return h.completed() == 60 && h.job(killer).State == queue.Dead
+	})
+	if f := h.job(killer).Errors[0]; crashes != 3 || f.Reason != queue.ReasonStalled || f.Error != "its process ended with signal 9" {
+		t.Errorf("after %d crashes: %+v", crashes, f)
+	}
+}
+
+func TestPullALateStartGetsItsTimeAndALateFailureIsATimeout(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	id := h.enqueue("thumb", "1", queue.JobOptions{Timeout: time.Millisecond, MaxAttempts: 1})
+	c := n.lease(t, nil)[0]
+	if a := n.session.Load().attemptOf(pull.LeaseOf(c)); a != nil && a.ends.Sub(a.began) != c.Timeout+pull.LateStart {
+		t.Errorf("the node waits %v for the result", a.ends.Sub(a.began))
+	}
+	<-time.After(c.Timeout)
+	n.settle(t, c, errors.New("the handler was too slow"))
+	eventually(t, patience, "it is dead", func() bool { return h.job(id).State == queue.Dead })
+	if f := h.job(id).Errors[0]; f.Reason != queue.ReasonTimeout {
+		t.Errorf("failure %+v", f)
+	}
+}
+
+// A worker counts for breakers only for a short time after it was noted, and a poll can last longer.
+func TestPullAnOpenPollKeepsItsWorkerKnown(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	go func() {
+		_, _ = n.leases.Lease(t.Context(), pull.Request{Queues: []string{"default"}, Kinds: []string{"raw"}, Max: 1, Wait: time.Hour, Worker: "w1"})
+	}()
+	n.awaitPolls(t, 1)
+	var notes workerNotes
+	notes.addPoll("w1", []string{"raw"})
+	notes.addPoll("gone", []string{"raw"})
+	notes.takeKinds()
+	p, err := n.session.Load().pullerOf("default")
+	if err != nil {
+		t.Fatal(err)
+	}
+	notes.addPresent(p.polls.Workers(), nil)
+	if got := notes.takeKinds(); len(got) != 1 || got[store.WorkerKind{Worker: "w1", Kind: "raw"}].IsZero() {
+		t.Errorf("noted %v, want only w1", got)
+	}
+}
