@@ -61,6 +61,6 @@ func ExampleTable_Insert() {
 	fmt.Println(s.SQL) // for example tx.Exec(ctx, s.SQL, s.Args...) of pgx
 	fmt.Println(s.Args[1:]...)
 	// Output:
-	// INSERT INTO "kelpie_outbox" (uuid, kind, queue, payload, options) VALUES ($1, $2, $3, $4, $5)
+	// INSERT INTO "kelpie_outbox" (uuid, kind, queue, payload, options) VALUES (CAST($1 AS uuid), $2, $3, $4, $5)
 	// mail.send default {"To":"ada@example.org"} {"delay":"1m30s"}
 }

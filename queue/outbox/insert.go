@@ -89,7 +89,11 @@ func (t table) insert(rows []newRow) Statement {
 	}
 	q, tuples, ids := t.query(), make([]string, len(rows)), make([]string, len(rows))
 	for i, row := range rows {
-		tuples[i], ids[i] = q.add(row.values...), row.id
+		first := q.add(row.values[0])
+		if t.Dialect == Postgres { // some drivers bind each string as text
+			first = "CAST(" + first + " AS uuid)"
+		}
+		tuples[i], ids[i] = first+", "+q.add(row.values[1:]...), row.id
 	}
 	text := "INSERT INTO " + t.quoted + " (uuid, kind, queue, payload, options) VALUES (" + strings.Join(tuples, "), (") + ")"
 	return Statement{text, q.args, ids}
