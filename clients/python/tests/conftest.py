@@ -1,3 +1,4 @@
+import itertools
 import os
 import re
 import subprocess
@@ -6,6 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from programs import PATIENCE
 
 import kelpie
 
@@ -16,8 +18,8 @@ def app() -> kelpie.App:
 
 
 @pytest.fixture(scope="session")
-def node() -> Iterator[str]:
-    """The address of a `kelpie dev`."""
+def dev() -> Iterator[list[str]]:
+    """The addresses of the API and the Redis of a `kelpie dev`."""
     binary = os.environ.get("KELPIE_TEST_BINARY")
     if not binary:
         pytest.skip("KELPIE_TEST_BINARY names no built kelpie")
@@ -26,10 +28,18 @@ def node() -> Iterator[str]:
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment) as dev:
         try:
             assert dev.stdout
-            addresses = (re.search(r"Dashboard: (http://[\d.:]+)", line) for line in dev.stdout)
-            yield next(filter(None, addresses))[1]
+            found = (re.search(r"(http|redis)://[\d.:]+", line) for line in dev.stdout)
+            addresses = [address[0] for address in itertools.islice(filter(None, found), 2)]
+            # It prints them before it listens.
+            kelpie.App(addresses[0], token="", retry_for=PATIENCE).request("GET", "/v1/queues")
+            yield addresses
         finally:
             dev.terminate()
+
+
+@pytest.fixture(scope="session")
+def node(dev: list[str]) -> str:
+    return dev[0]
 
 
 @pytest.fixture
