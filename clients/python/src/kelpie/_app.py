@@ -6,7 +6,15 @@ import functools
 import json
 import os
 import uuid
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Coroutine,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
 
@@ -63,6 +71,10 @@ class App:
         ca_file: The certificate of a private CA, as PEM. The default is KELPIE_CA.
         request_timeout: How long a node may take to answer before the next one is tried.
         retry_for: How long a call is repeated.
+        proxy: The URL of an HTTP proxy. True obeys HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+        headers: Further headers for each request, such as those that a gateway demands.
+        cert_file: A client certificate, as PEM.
+        key_file: Its private key, unless that is in the same file.
     """
 
     def __init__(
@@ -73,10 +85,26 @@ class App:
         ca_file: str | os.PathLike[str] | None = None,
         request_timeout: Duration = 3,
         retry_for: Duration = 10,
+        proxy: str | bool = False,
+        headers: Mapping[str, str] | None = None,
+        cert_file: str | os.PathLike[str] | None = None,
+        key_file: str | os.PathLike[str] | None = None,
     ) -> None:
         if not seconds(request_timeout) > 0:
             raise ValueError(f"request_timeout {request_timeout}: must be above 0")
-        self._settings = Settings(api, token, ca_file, seconds(request_timeout), seconds(retry_for))
+        if key_file and not cert_file:
+            raise ValueError("key_file: needs cert_file")
+        self._settings = Settings(
+            api,
+            token,
+            ca_file,
+            seconds(request_timeout),
+            seconds(retry_for),
+            proxy,
+            dict(headers or {}),
+            cert_file,
+            key_file,
+        )
         self._client = Client(self._settings)
         self._backend: Backend = self._client
         self._handlers: dict[str, Handler] = {}
@@ -147,11 +175,13 @@ class App:
         self, kind: str, payload: Any = NO_PAYLOAD, **options: Unpack[JobOptions]
     ) -> JobHandle[Any]:
         """Like `enqueue`, for asyncio."""
-        job = self.job_request(kind, payload, **options)
-        return await in_thread(lambda: self._enqueue(job))
+        return await self._aenqueue(self.job_request(kind, payload, **options))
 
     def _enqueue(self, job: Request[R]) -> JobHandle[R]:
         return handle_of(self._backend, job, self._backend.enqueue(job))
+
+    async def _aenqueue(self, job: Request[R]) -> JobHandle[R]:
+        return handle_of(self._backend, job, await self._backend.aenqueue(job))
 
     def enqueue_many(
         self, requests: Iterable[Request[R]], *, idempotency_key: str | None = None

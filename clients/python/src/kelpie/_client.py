@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
+import os
 import time
-import uuid
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol, TypeAlias, TypeVar
@@ -27,8 +28,19 @@ from ._errors import (
     Unavailable,
 )
 from ._request import Request, duration_text
+from ._sharing import Sharing
 from ._stops import Stops
-from ._transport import MAX_BODY, Interrupt, Node, NodeFailure, Settings, Transport
+from ._threads import in_thread
+from ._transport import (
+    BATCH_BYTES,
+    BATCH_JOBS,
+    MAX_BODY,
+    Interrupt,
+    Node,
+    NodeFailure,
+    Settings,
+    Transport,
+)
 
 T = TypeVar("T")
 Record: TypeAlias = dict[str, Any]
@@ -39,8 +51,6 @@ log = logging.getLogger("kelpie")
 ENDED = ("completed", "dead", "cancelled")
 _FLOW_ENDED = ("completed", "failed", "cancelled")
 _FLOW_RATE = 100_000  # bytes a second; a node that stores a flow more slowly counts as silent
-_BATCH_JOBS = 1000
-_BATCH_BYTES = 1_000_000  # nginx accepts 1 MiB by default
 # A node refuses this job. It keeps the places of the other jobs, on which their keys depend.
 _PLACEHOLDER = b'{"kind":""}'
 _WAIT = 10.0  # of one request; a node that hangs delays a result so long
@@ -50,6 +60,8 @@ class Backend(Protocol):
     """Where the calls of an App go: to the nodes, or to the test helper."""
 
     def enqueue(self, job: Request[Any]) -> Record: ...
+
+    async def aenqueue(self, job: Request[Any]) -> Record: ...
 
     def enqueue_many(
         self, jobs: Sequence[Request[Any]], key: str | None
@@ -81,6 +93,7 @@ class Client:
     def __init__(self, settings: Settings) -> None:
         self.transport = Transport(settings)
         self._timeout = settings.request_timeout
+        self._sharing = Sharing(self.transport)
 
     def _call(
         self,
@@ -98,12 +111,40 @@ class Client:
             hint = f"; a repeat with {key_name}={key!r} is safe" if key else ""
             raise OutcomeUnknown(f"the call may have been applied: {last}{hint}", key) from None
 
-    def enqueue(self, job: Request[Any], *, is_repeat: bool = False) -> Record:
+    def enqueue(self, job: Request[Any]) -> Record:
+        key, sharing, caller = job.idempotency_key or _new_key(), self._shared(), object()
+        shared = None
+        try:
+            shared = sharing.enter(caller, job, key)
+            first = shared.result() if shared else []
+            return first if isinstance(first, dict) else self._alone(job, key, first)
+        finally:
+            sharing.leave(caller)
+            if shared:
+                shared.cancel()  # after an exception from a signal
+
+    async def aenqueue(self, job: Request[Any]) -> Record:
+        key, sharing, caller = job.idempotency_key or _new_key(), self._shared(), object()
+        try:
+            shared = sharing.enter(caller, job, key)
+            first = await asyncio.wrap_future(shared) if shared else []
+            if isinstance(first, dict):
+                return first
+            return await in_thread(lambda: self._alone(job, key, first))
+        finally:
+            sharing.leave(caller)
+
+    def _shared(self) -> Sharing:
+        """A forked process has none of the callers and senders of its parent."""
+        if self._sharing.pid != os.getpid():
+            self._sharing = Sharing(self.transport)
+        return self._sharing
+
+    def _alone(self, job: Request[Any], key: str, failures: list[NodeFailure]) -> Record:
+        """Send a job in requests of its own. `failures` are those of its tries so far."""
         if len(job.body) >= MAX_BODY:
             raise _too_large(job)
-        path, key = f"/v1/queues/{segment(job.queue)}/jobs", job.idempotency_key or _new_key()
-        headers = _headers(key, job)
-        failures: list[NodeFailure] = []
+        path, headers = f"/v1/queues/{segment(job.queue)}/jobs", _headers(key, job)
 
         def send(node: Node) -> Record:
             return node.send("POST", path, job.body, self._timeout, headers=headers).json(dict)
@@ -111,7 +152,7 @@ class Client:
         try:
             return self._call(send, failures, key)
         except JobExists:
-            if job.id and (is_repeat or _applied(failures)):
+            if job.id and _applied(failures):
                 return {"id": job.id}
             raise
 
@@ -170,7 +211,7 @@ class Client:
                 # Nodes ignore the key for a job with an id, and a line has no type of error. A
                 # call for the job alone tells whether it exists.
                 try:
-                    outcomes[n] = self.enqueue(job, is_repeat=True)
+                    outcomes[n] = self._alone(job, _new_key(), list(failures))
                 except (APIError, QueueFull) as error:
                     outcomes[n] = error
                     if not isinstance(error, Conflict):
@@ -203,12 +244,15 @@ class Client:
 
         while True:
             until = min(deadline, time.monotonic() + _WAIT)
+            failures: list[NodeFailure] = []
             try:
-                record = self.transport.call(send, until, [], interrupt)
+                record = self.transport.call(send, until, failures, interrupt)
                 if record.get("state") in ends:
                     return record
                 state = f"it is {record.get('state')}"
             except NodeFailure as failure:
+                if self.transport.all_redirect(failures):
+                    raise _refusal(failures) from None
                 state = str(failure)
                 if not interrupt.event.is_set():
                     log.warning("cannot read %s: %s", what, failure)
@@ -304,7 +348,7 @@ def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
     size = 0
     for job in jobs:
         size += len(job.body) + 1
-        is_full = len(batch) == _BATCH_JOBS or size > _BATCH_BYTES
+        is_full = len(batch) == BATCH_JOBS or size > BATCH_BYTES
         if batch and (is_full or job.traceparent != batch[0].traceparent):
             yield batch
             batch, size = [], len(job.body) + 1
@@ -333,7 +377,7 @@ def _applied(failures: list[NodeFailure]) -> bool:
 
 
 def _new_key() -> str:
-    return uuid.uuid4().hex
+    return os.urandom(16).hex()
 
 
 def _headers(key: str, job: Request[Any]) -> dict[str, str]:

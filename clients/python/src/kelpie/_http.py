@@ -15,6 +15,9 @@ import ssl
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from ._proxy import Proxy
+
+_WITH_BODY = ("POST", "PUT", "PATCH")
 _MAX_LINE, _MAX_HEADERS = 64 << 10, 200
 _REQUEST_LINE = re.compile(r"[A-Z]+ [!-~]+")
 _STATUS_LINE = re.compile(r"HTTP/1\.([01]) (\d{3})\b")
@@ -27,28 +30,53 @@ class Response(NamedTuple):
     body: bytes
 
 
-def encode_request(method: str, path: str, headers: Mapping[str, str], body: bytes) -> bytes:
-    if not _REQUEST_LINE.fullmatch(line := f"{method} {path}"):
-        raise ValueError(f"{line!r}: percent-encode spaces and characters outside of ASCII")
-    lines = [f"{line} HTTP/1.1", f"Content-Length: {len(body)}"]
+def encode_headers(headers: Mapping[str, str]) -> str:
     for name, value in headers.items():
         if not (value.isascii() and value.isprintable()):
             raise ValueError(f"header {name}: must be printable ASCII")
-        lines.append(f"{name}: {value}")
-    return b"%b\r\n\r\n%b" % ("\r\n".join(lines).encode(), body)
+    return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+
+
+def encode_request(method: str, path: str, headers: Mapping[str, str], body: bytes) -> bytes:
+    if not _REQUEST_LINE.fullmatch(line := f"{method} {path}"):
+        raise ValueError(f"{line!r}: percent-encode spaces and characters outside of ASCII")
+    # Some load balancers refuse a GET with a length, and some proxies a POST without one.
+    length = f"Content-Length: {len(body)}\r\n" if body or method in _WITH_BODY else ""
+    return f"{line} HTTP/1.1\r\n{length}{encode_headers(headers)}\r\n".encode() + body
 
 
 class Connection:
     """A broken or incomplete answer raises OSError."""
 
-    def __init__(self, host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> None:
-        self.socket = socket.create_connection((host, port), timeout)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls:
-            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
+    def __init__(
+        self,
+        host: str,
+        port: int,
+        tls: ssl.SSLContext | None,
+        timeout: float,
+        proxy: Proxy | None = None,
+    ) -> None:
+        self.socket = socket.create_connection(proxy[:2] if proxy else (host, port), timeout)
+        try:
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if tls and proxy:
+                self._tunnel(f"[{host}]:{port}" if ":" in host else f"{host}:{port}", proxy)
+            if tls:
+                self.socket = tls.wrap_socket(self.socket, server_hostname=host)
+        except BaseException:
+            self.socket.close()
+            raise
         self.keeps_alive = False  # after the last exchange
         self._reader = self.socket.makefile("rb")
         self._pid = os.getpid()
+
+    def _tunnel(self, target: str, proxy: Proxy) -> None:
+        headers = {"Host": target, **proxy.headers}
+        self.socket.sendall(encode_request("CONNECT", target, headers, b""))
+        with self.socket.makefile("rb") as self._reader:  # in TLS the client speaks first
+            _, status, _ = self._head()
+        if status >= 300:
+            raise ConnectionError(f"the proxy refuses the connection with status {status}")
 
     def is_usable(self) -> bool:
         """An idle connection is readable only if the other side has closed it."""
@@ -66,11 +94,7 @@ class Connection:
         # A server may refuse a large body before it has read all of it.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             self.socket.sendall(request)
-        version, status = "", 100
-        while status < 200:
-            if not (start := _STATUS_LINE.match(self._line())):
-                raise ConnectionError("the answer is not HTTP")
-            version, status, headers = start[1], int(start[2]), self._headers()
+        version, status, headers = self._head()
         if headers.get("content-type", "").startswith("text/event-stream"):
             raise ValueError("a stream of events has no end, so request() cannot read it")
         if status in (204, 304) or request.startswith(b"HEAD "):
@@ -88,6 +112,13 @@ class Connection:
     def close(self) -> None:
         self._reader.close()
         self.socket.close()
+
+    def _head(self) -> tuple[str, int, dict[str, str]]:
+        """Read the minor version, the status and the headers of the final answer."""
+        while start := _STATUS_LINE.match(self._line()):
+            if (head := (start[1], int(start[2]), self._headers()))[1] >= 200:
+                return head
+        raise ConnectionError("the answer is not HTTP")
 
     def _line(self) -> str:
         line = self._reader.readline(_MAX_LINE)

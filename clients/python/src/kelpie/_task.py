@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
 from ._handle import JobHandle
 from ._request import JobOptions, Request, check_name, job_fields, keeps_result, new_request
 from ._signature import Signature
-from ._threads import in_thread
 from ._trace import current_traceparent
 
 if TYPE_CHECKING:
@@ -87,8 +86,7 @@ class Enqueuer(Generic[P, R]):
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
         """Like `enqueue`, for asyncio."""
-        job = self.request(*args, **kwargs)
-        return await in_thread(lambda: self._app._enqueue(job))
+        return await self._app._aenqueue(self.request(*args, **kwargs))
 
 
 class Task(Enqueuer[P, R]):

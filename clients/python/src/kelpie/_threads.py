@@ -22,6 +22,15 @@ async def in_thread(call: Callable[[], T]) -> T:
     return await asyncio.wrap_future(_pool("call", 32, os.getpid()).submit(call))
 
 
+def start_sender(send: Callable[..., None], *arguments: object) -> bool:
+    """Return False if no thread can start, as during the exit of the interpreter."""
+    try:
+        _pool("send", 32, os.getpid()).submit(send, *arguments)
+    except RuntimeError:
+        return False
+    return True
+
+
 async def each_in_thread(pages: Iterator[list[T]]) -> AsyncIterator[T]:
     """Yield the items of pages that are read by blocking calls."""
     while (page := await in_thread(lambda: next(pages, None))) is not None:

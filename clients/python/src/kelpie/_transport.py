@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import socket
 import ssl
 import threading
@@ -20,11 +21,20 @@ from urllib.parse import urlsplit
 from ._digits import parse_records
 from ._errors import APIError, DecodeError, TooLarge, refusal
 from ._http import Connection, encode_request
+from ._proxy import proxy_for
 
 T = TypeVar("T")
 
 MAX_BODY = 2 << 20
+BATCH_JOBS = 1000
+BATCH_BYTES = 1_000_000  # nginx accepts 1 MiB by default
 _MAX_IDLE = 32  # connections to one node
+# In TLS 1.3 a client hears of it only after it has sent its request.
+_REFUSED_CERTIFICATE = re.compile(r"_ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")
+_OWN_HEADERS = (
+    *("Accept", "Accept-Encoding", "Connection", "Content-Length", "Content-Type"),
+    *("Idempotency-Key", "Traceparent", "Transfer-Encoding"),
+)
 
 
 @dataclass(frozen=True, repr=False)
@@ -36,6 +46,10 @@ class Settings:
     ca_file: str | os.PathLike[str] | None
     request_timeout: float
     retry_for: float
+    proxy: str | bool = False
+    headers: Mapping[str, str] = field(default_factory=dict)
+    cert_file: str | os.PathLike[str] | None = None
+    key_file: str | os.PathLike[str] | None = None
 
 
 class NodeFailure(Exception):
@@ -46,6 +60,10 @@ class NodeFailure(Exception):
         self.applied = applied  # the node may have applied the call
         self.pause = pause  # from Retry-After
         self.problem = problem  # the type, if the answer came from a node
+
+
+class Redirect(NodeFailure):
+    """A repeat would get the same answer. Following it could give the token to another host."""
 
 
 class Interrupt:
@@ -106,30 +124,38 @@ class Answer:
 
     def unexpected(self, pause: float = 0) -> NodeFailure:
         message = f"{self.address}: unexpected answer with status {self.status} ({self.media})"
+        if 300 <= self.status < 400 and (location := self.headers.get("location")):
+            message = f"{self.address}: redirects to {location.partition('?')[0]:.200}"
+            return Redirect(f"{message}; name the final address in api", applied=False)
         return NodeFailure(message, applied=not 300 <= self.status < 500, pause=pause)
 
 
 class Node:
     """One address. Threads share it without a lock, so a fork cannot leave it locked."""
 
-    def __init__(self, address: str, token: str, ca_file: str | os.PathLike[str] | None) -> None:
+    def __init__(self, address: str, headers: Mapping[str, str], settings: Settings) -> None:
         url = urlsplit(address)
         if "@" in address:
             raise ValueError("api: an address cannot have a password; pass a token")
         if url.scheme not in ("http", "https") or not url.hostname:
             raise ValueError(f"api {address!r}: must be a URL such as http://127.0.0.1:9746")
         self.address = address
-        self._tls = ssl.create_default_context(cafile=ca_file) if url.scheme == "https" else None
+        self._tls = _tls_context(settings) if url.scheme == "https" else None
         self._host, self._port = url.hostname, url.port or (443 if self._tls else 80)
-        self._base_path = url.path.rstrip("/")
+        self._proxy = proxy_for(url, settings.proxy)
+        base = url.path.rstrip("/")
+        if self._proxy and not self._tls:  # with TLS the proxy only passes the bytes on
+            base, headers = f"http://{url.netloc}{base}", {**headers, **self._proxy.headers}
+        # A last /v1 is most often that of the routes. But an API can also be mounted there.
+        ends_in_v1 = url.path.rstrip("/").endswith("/v1")
+        self._bases = (base, base.removesuffix("/v1")) if ends_in_v1 else (base,)
         self._headers = {
             "Host": url.netloc,
             "User-Agent": "kelpie-python",
             "Accept": "application/json",
             "Content-Type": "application/json",
+            **headers,
         }
-        if token:
-            self._headers["Authorization"] = f"Bearer {token}"
         self._idle: deque[Connection] = deque()
 
     def send(
@@ -145,7 +171,19 @@ class Node:
     ) -> Answer:
         """Send one request. Raise NodeFailure if a repeat can help, and else APIError."""
         all_headers = {**self._headers, **headers} if headers else self._headers
-        request = encode_request(method, self._base_path + path, all_headers, body or b"")
+        bases = self._bases
+        request = encode_request(method, bases[0] + path, all_headers, body or b"")
+        answer = self._exchange(request, timeout, wait, interrupt)
+        if len(bases) > 1 and _is_unknown_route(answer):
+            request = encode_request(method, bases[1] + path, all_headers, body or b"")
+            answer = self._exchange(request, timeout, wait, interrupt)
+            if "json" in answer.media and not _is_unknown_route(answer):
+                self._bases = bases[::-1]
+        return _checked(answer)
+
+    def _exchange(
+        self, request: bytes, timeout: float, wait: float, interrupt: Interrupt | None
+    ) -> Answer:
         connection, sent = None, False
         try:
             connection = self._connection(timeout)
@@ -155,7 +193,8 @@ class Node:
             response = connection.exchange(request, timeout + wait)
         except OSError as error:
             self.close()  # the other connections are probably broken too
-            raise NodeFailure(f"{self.address}: {error}", applied=sent) from None
+            applied = sent and not _REFUSED_CERTIFICATE.search(str(error))
+            raise NodeFailure(f"{self.address}: {error}", applied=applied) from None
         finally:
             if interrupt:
                 interrupt.watch(None)
@@ -164,15 +203,14 @@ class Node:
                     connection, is_interrupted=bool(interrupt and interrupt.event.is_set())
                 )
         media = response.headers.get("content-type", "").partition(";")[0]
-        answer = Answer(self.address, response.status, media, response.body, response.headers)
-        return _checked(answer, response.headers.get("retry-after", ""))
+        return Answer(self.address, response.status, media, response.body, response.headers)
 
     def _connection(self, timeout: float) -> Connection:
         while connection := self._take_idle():
             if connection.is_usable():
                 return connection
             connection.close()
-        return Connection(self._host, self._port, self._tls, timeout)
+        return Connection(self._host, self._port, self._tls, timeout, self._proxy)
 
     def _take_idle(self) -> Connection | None:
         try:
@@ -191,8 +229,45 @@ class Node:
             connection.close()
 
 
-def _checked(answer: Answer, retry_after: str) -> Answer:
-    status = answer.status
+def _tls_context(settings: Settings) -> ssl.SSLContext:
+    ca_file = settings.ca_file or os.environ.get("KELPIE_CA") or None
+    try:
+        context = ssl.create_default_context(cafile=ca_file)
+    except OSError as error:
+        raise ValueError(f"ca_file {ca_file}: {error}") from None
+    if settings.cert_file:
+        try:  # without a password, OpenSSL would ask for one at the terminal
+            context.load_cert_chain(settings.cert_file, settings.key_file, password="")
+        except OSError as error:
+            files = f"cert_file {settings.cert_file}, key_file {settings.key_file}"
+            raise ValueError(f"{files}: must be PEM without a password: {error}") from None
+    return context
+
+
+def _common_headers(settings: Settings) -> dict[str, str]:
+    given = settings.token
+    token = (os.environ.get("KELPIE_TOKEN", "") if given is None else given).strip()
+    if not (token.isascii() and token.isprintable()):
+        raise ValueError("token: has a character that no token has")
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
+    for name, value in settings.headers.items():
+        if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII):
+            raise ValueError("headers: a name has a character that HTTP does not allow")
+        if not (isinstance(value, str) and value.isascii() and value.isprintable()):
+            raise ValueError(f"headers: {name} must be a string of printable ASCII")
+        if name.title() in (*_OWN_HEADERS, *headers):
+            raise ValueError(f"headers: {name} is set already")
+        headers[name.title()] = value
+    return headers
+
+
+def _is_unknown_route(answer: Answer) -> bool:
+    is_from_node = answer.media == "application/problem+json"
+    return answer.status == 404 and (not is_from_node or b"there is no route" in answer.body)
+
+
+def _checked(answer: Answer) -> Answer:
+    status, retry_after = answer.status, answer.headers.get("retry-after", "")
     if status < 300 and answer.media != "text/html":
         return answer
     if status == 409 and answer.media == "application/json":  # all leases are lost
@@ -226,14 +301,15 @@ class Transport:
         given = self.settings
         api = given.api or os.environ.get("KELPIE_API") or "http://127.0.0.1:9746"
         addresses = api.strip(", ").split(",") if isinstance(api, str) else api
-        token = (os.environ.get("KELPIE_TOKEN", "") if given.token is None else given.token).strip()
-        if not (token.isascii() and token.isprintable()):
-            raise ValueError("token: has a character that no token has")
-        ca_file = given.ca_file or os.environ.get("KELPIE_CA") or None
-        try:
-            return [Node(address.strip(), token, ca_file) for address in addresses]
-        except OSError as error:
-            raise ValueError(f"ca_file {ca_file}: {error}") from None
+        headers = _common_headers(given)
+        return [Node(address.strip(), headers, given) for address in addresses]
+
+    def current(self) -> Node:
+        return self.nodes[self._current % len(self.nodes)]
+
+    def leave(self, node: Node) -> None:
+        """Let the next call begin behind a node that has failed."""
+        self._current = self.nodes.index(node) + 1
 
     def round(self) -> Iterator[Node]:
         """Yield each node once. A caller that asks for the next one has failed at the last."""
@@ -261,11 +337,15 @@ class Transport:
                 except NodeFailure as failure:
                     failures.append(failure)
                     late = len(failures) >= len(self.nodes) and time.monotonic() >= deadline
-                    if late or (stopped and stopped.is_set()):
+                    if late or self.all_redirect(failures) or (stopped and stopped.is_set()):
                         self._current += 1
                         raise
             pause = min(pause_after(failures[-len(self.nodes) :]), deadline - time.monotonic())
             (stopped or threading.Event()).wait(pause)
+
+    def all_redirect(self, failures: Sequence[NodeFailure]) -> bool:
+        last = failures[-len(self.nodes) :]
+        return sum(isinstance(failure, Redirect) for failure in last) == len(self.nodes)
 
     def close(self) -> None:
         for node in vars(self).get("nodes", ()):

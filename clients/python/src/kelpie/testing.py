@@ -220,6 +220,9 @@ class _Memory:
         self._recorder.jobs.append(recorded)
         return {"id": recorded.id}
 
+    async def aenqueue(self, job: Request[Any]) -> Record:
+        return self.enqueue(job)
+
     def enqueue_many(
         self, jobs: Sequence[Request[Any]], key: str | None
     ) -> list[Record | KelpieError]:

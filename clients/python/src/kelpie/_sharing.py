@@ -1,0 +1,141 @@
+"""Lets concurrent enqueues share a request.
+
+While two enqueues are under way, further ones wait in a line for their queue. A thread sends all
+that wait as one request, with the idempotency key of each. That is their first try. A job that it
+has not stored goes on alone with the same key, so retries and errors are those of a single call.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+import time
+from collections import deque
+from concurrent.futures import Future
+from typing import Any, NamedTuple, TypeAlias
+
+from ._codec import encode
+from ._errors import APIError
+from ._request import Request
+from ._threads import start_sender
+from ._transport import BATCH_BYTES, BATCH_JOBS, Node, NodeFailure, Transport
+
+Try: TypeAlias = dict[str, Any] | list[NodeFailure]
+"""The stored job, or else the failures with which its caller goes on."""
+_Line: TypeAlias = tuple[str, str | None]  # a queue, and the traceparent of the request
+
+_ALONE = 2
+_MAX_SHARED = 64 << 10  # bytes of a job; a larger one would only delay the others
+_OLD_FOR = 60  # seconds; the node may have been upgraded by then
+
+
+class _Call(NamedTuple):
+    text: bytes
+    future: Future[Try]
+
+
+class Sharing:
+    """The enqueues of one process. A lone caller takes no lock and needs no thread."""
+
+    def __init__(self, transport: Transport) -> None:
+        self.pid = os.getpid()
+        self._transport = transport
+        self._callers: set[object] = set()
+        self._joining: set[int] = set()  # threads that may hold the lock
+        self._lock = threading.Lock()
+        self._lines: dict[_Line, deque[_Call]] = {}  # each has a sender
+        self._old_until: dict[Node, float] = {}
+
+    def enter(self, caller: object, job: Request[Any], key: str) -> Future[Try] | None:
+        """Return the first try of a job, or None if it goes alone. A cancel withdraws the job."""
+        self._callers.add(caller)
+        if len(self._callers) <= _ALONE or len(job.body) > _MAX_SHARED:
+            return None
+        if b'"wait_replicas":' in job.body or self._is_old(self._transport.current()):
+            return None
+        if (thread := threading.get_ident()) in self._joining:  # a signal handler enqueues
+            return None
+        # A header loses the spaces around it.
+        call = _Call(b'%b,"idempotency_key":%b}\n' % (job.body[:-1], encode(key.strip())), Future())
+        try:
+            self._joining.add(thread)
+            return call.future if self._join((job.queue, job.traceparent), call) else None
+        finally:
+            self._joining.discard(thread)
+
+    def leave(self, caller: object) -> None:
+        self._callers.discard(caller)
+
+    def _join(self, line: _Line, call: _Call) -> bool:
+        with self._lock:
+            if (waiting := self._lines.get(line)) is None:
+                # In this order, an exception from a signal leaves no line without a sender.
+                if not start_sender(self._send_next, line, waiting := deque[_Call]()):
+                    return False
+                self._lines[line] = waiting
+            waiting.append(call)
+        return True
+
+    def _is_old(self, node: Node) -> bool:
+        return time.monotonic() < self._old_until.get(node, -math.inf)
+
+    def _send_next(self, line: _Line, waiting: deque[_Call]) -> None:
+        with self._lock:
+            calls = _take(waiting)
+        try:
+            tries, is_healthy = self._send(calls, line[1]) if calls else ([], True)
+        except BaseException as error:  # each caller needs an answer
+            tries, is_healthy = [[NodeFailure(repr(error), applied=True)] for _ in calls], False
+        for call, one in zip(calls, tries, strict=True):
+            call.future.set_result(one)
+        with self._lock:
+            if waiting and is_healthy and start_sender(self._send_next, line, waiting):
+                return
+            if self._lines.get(line) is waiting:
+                del self._lines[line]
+            while waiting:  # they must not wait for one time-out after another
+                for call in _take(waiting):
+                    call.future.set_result([])
+
+    def _send(self, calls: list[_Call], traceparent: str | None) -> tuple[list[Try], bool]:
+        """Return the try of each call, and whether the node has answered."""
+        node, timeout = self._transport.current(), self._transport.settings.request_timeout
+        headers = {"Accept": "application/jsonl", "Content-Type": "application/jsonl"}
+        if traceparent:
+            headers["traceparent"] = traceparent
+        body = b"".join(call.text for call in calls)
+        try:
+            lines = node.send("POST", "/v1/jobs", body, timeout, headers=headers).lines()
+            totals = lines.pop() if lines else {}
+            if "stored" not in totals or (len(lines) != len(calls) and "error" not in totals):
+                raise NodeFailure(f"{node.address}: the answer was cut", applied=True)
+        except NodeFailure as failure:
+            self._transport.leave(node)
+            return [[failure] for _ in calls], False
+        except APIError as error:  # no job was stored
+            if "idempotency_key" in error.detail:  # a node before release 1.5
+                self._old_until[node] = time.monotonic() + _OLD_FOR
+            return [[] for _ in calls], not self._is_old(node)
+        tries = [_try_of(node, line) for line in lines[: len(calls)]]
+        return tries + [[] for _ in calls[len(lines) :]], True  # the node has not read the rest
+
+
+def _take(waiting: deque[_Call]) -> list[_Call]:
+    """Take the calls of one request. Those that were cancelled are not sent."""
+    calls: list[_Call] = []
+    size = 0
+    while waiting and len(calls) < BATCH_JOBS and size < BATCH_BYTES - _MAX_SHARED:
+        if (call := waiting.popleft()).future.set_running_or_notify_cancel():
+            calls.append(call)
+            size += len(call.text)
+    return calls
+
+
+def _try_of(node: Node, line: dict[str, Any]) -> Try:
+    if "error" not in line:
+        return line
+    status = line.get("status", 500)
+    if status < 500 or status == 503:
+        return []
+    return [NodeFailure(f"{node.address}: {line['error']}", applied=True)]
