@@ -1,4 +1,4 @@
-// Compiles src into dist. The code of the worker's thread becomes one string in a module, because
+// Compiles src into dist. The code of each thread of the worker becomes a string in a module, because
 // the bundler of an application would leave a separate file behind.
 import { spawnSync } from "node:child_process";
 import { readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -8,14 +8,19 @@ import { buildSync } from "esbuild";
 for (const folder of ["dist", "build"]) rmSync(folder, { recursive: true, force: true });
 if (spawnSync("tsc", { shell: true, stdio: "inherit" }).status !== 0) process.exit(1);
 
-const [thread] = buildSync({
-  entryPoints: ["dist/worker/thread/main.js"],
-  bundle: true,
-  platform: "node",
-  format: "cjs",
-  write: false,
-}).outputFiles;
-writeFileSync("dist/worker/thread-source.js", `export const threadSource = ${JSON.stringify(thread.text)};\n`);
+const sources = Object.entries({ threadSource: "main", handlerSource: "handler", reaperSource: "reaper" });
+const lines = sources.map(([name, entry]) => {
+  const entryPoints = [`dist/worker/thread/${entry}.js`];
+  const [{ text }] = buildSync({
+    entryPoints,
+    bundle: true,
+    platform: "node",
+    format: "cjs",
+    write: false,
+  }).outputFiles;
+  return `export const ${name} = ${JSON.stringify(text)};\n`;
+});
+writeFileSync("dist/worker/thread-source.js", lines.join(""));
 rmSync("dist/worker/thread", { recursive: true });
 
 // The CommonJS build is for tools with a loader of their own, such as Jest. It comes last, and has all of dist.

@@ -5,6 +5,13 @@ import type { Logger } from "./settings.js";
 const defaultAttempts = 3;
 const defaults = { timeout: "1800000ms", backoff: "quadratic", backoff_base: "1000ms", backoff_max: "86400000ms" };
 
+/** Gives a job with the default attempts only one, if its kind is among these. */
+export function limitAttempts(job: LeasedJob, once: string[]): void {
+  if (job.max_attempts !== defaultAttempts || !once.includes(job.kind)) return;
+  job.max_attempts = 1;
+  job.limited = true;
+}
+
 /** Holds jobs against the options of their definitions. A job keeps its own: only one attempt replaces the default. */
 export class Definitions {
   /** The kinds with one attempt. */
@@ -24,10 +31,7 @@ export class Definitions {
 
   /** Limits the attempts if the node has not, as before release 1.5. It warns once for each kind. */
   apply(job: LeasedJob): LeasedJob {
-    if (job.max_attempts === defaultAttempts && this.once.includes(job.kind)) {
-      job.max_attempts = 1;
-      job.limited = true;
-    }
+    limitAttempts(job, this.once);
     const defined = this.#unwarned.get(job.kind);
     if (!defined) return job;
     const { kind, id, max_attempts, options } = job;

@@ -1,10 +1,11 @@
-import { AsyncLocalStorage } from "node:async_hooks";
 import { type Definition, validate } from "../definition.js";
 import { queueOf } from "../options.js";
 import { Discard, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
+import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
-import type { Attempt, Job } from "./job.js";
+import { HandlerThreads } from "./handler-threads.js";
+import { type Attempt, framesOf, type Job, TimedOut } from "./job.js";
 import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import type { Logger } from "./settings.js";
@@ -27,13 +28,14 @@ class BadPayload extends Discard {
   override name = "BadPayload";
 }
 
-const traces = new AsyncLocalStorage<string>();
+const unknownKindPause = 5000; // a node has given the job out because the poll could not name all kinds
 
 /** @internal Runs one attempt: schema, middleware, handler and result. Workers and the test helper share it. */
 export class Handlers {
   readonly definitions: Definitions;
   readonly #routes = new Map<string, Route>();
   readonly #middleware: Middleware[] = [];
+  readonly #threads: HandlerThreads[] = [];
   readonly #onError: ErrorHook | undefined;
   readonly #logger: Logger;
 
@@ -41,7 +43,7 @@ export class Handlers {
     this.definitions = new Definitions(logger);
     this.#onError = onError;
     this.#logger = logger;
-    handlerTrace.current = () => traces.getStore();
+    handlerTrace.current = () => currentJob.getStore()?.traceparent;
   }
 
   use(middleware: Middleware): void {
@@ -49,12 +51,28 @@ export class Handlers {
     this.#middleware.push(middleware);
   }
 
-  add(definition: Definition, handler: Route["handler"]): void {
+  add(definition: Definition, handler: Route["handler"] | URL): void {
     if (!definition?.kind) throw new TypeError("job: must come from defineJob");
-    if (typeof handler !== "function") throw new TypeError(`handler of ${definition.kind}: must be a function`);
+    if (typeof handler !== "function" && !(handler instanceof URL)) {
+      throw new TypeError(`handler of ${definition.kind}: must be a function, or the URL of a module`);
+    }
     if (this.#routes.has(definition.kind)) throw new TypeError(`kind ${definition.kind}: has a handler already`);
-    this.#routes.set(definition.kind, { definition, handler });
+    this.#routes.set(definition.kind, {
+      definition,
+      handler: handler instanceof URL ? this.#inThread(definition, handler) : handler,
+    });
     this.definitions.add(definition.kind, definition.options);
+  }
+
+  #inThread({ keepsResult }: Definition, module: URL): Route["handler"] {
+    const threads = new HandlerThreads(module, keepsResult);
+    this.#threads.push(threads);
+    return (_, job) => threads.run(job as Job as Attempt);
+  }
+
+  /** Ends the idle threads of handlers. */
+  async endThreads(): Promise<void> {
+    await Promise.all(this.#threads.map((threads) => threads.close()));
   }
 
   kinds(): string[] {
@@ -67,24 +85,34 @@ export class Handlers {
 
   /** Never rejects. */
   run(job: Attempt): Promise<Outcome> {
-    // Node 20 slows all promises down from the first use of the storage on.
-    return job.traceparent ? traces.run(job.traceparent, () => this.#run(job)) : this.#run(job);
+    return runAs(job, () => this.#run(job));
+  }
+
+  /** Tells the hook or the log that the time of an attempt is over, and returns its outcome. */
+  timedOut(job: Attempt): Outcome {
+    const error = new TimedOut(job.place);
+    if (job.attempt >= job.maxAttempts) this.#logger.error(`job ${job.id} (${job.kind}) is dead: ${error.stack}`);
+    if (job.attempt < job.maxAttempts || this.#onError) void this.report(error, job);
+    return thrown(job, error);
   }
 
   async #run(job: Attempt): Promise<Outcome> {
+    const route = this.#routes.get(job.kind);
+    if (!route) return thrown(job, new Snooze(unknownKindPause));
     if (job.isLimited && job.attempt > 1) return repeated;
     try {
-      const route = this.#routes.get(job.kind);
-      if (!route) throw new Error(`this worker has no handler for ${job.kind}`);
       const { definition, handler } = route;
       if (job.hasBinaryPayload) throw new BadPayload("the payload is not JSON");
       if (definition.schema) job.data = await validate(definition.schema, job.data).catch(badPayload);
       const result = await (this.#middleware.length > 0 ? this.#chain(job, handler) : call(handler, job));
-      if (job.knowsStop) return interrupted(job);
+      if (job.knowsStop) return interrupted(job, job.stopped?.message);
       return withAdded(job, completed(definition.keepsResult || job.isInFlow ? result : undefined));
     } catch (error) {
-      if (job.stopped) return interrupted(job);
-      if (!(error instanceof Snooze)) void this.#report(error, job);
+      if (job.stopped) {
+        if (error !== job.stopped) job.place ??= framesOf(error);
+        return interrupted(job, job.stopped.message);
+      }
+      if (!(error instanceof Snooze)) void this.report(error, job);
       return thrown(job, error);
     }
   }
@@ -101,7 +129,8 @@ export class Handlers {
     return step(0);
   }
 
-  async #report(error: unknown, job: Attempt): Promise<void> {
+  /** Never rejects. */
+  async report(error: unknown, job: Attempt): Promise<void> {
     if (!this.#onError) {
       const why = error instanceof BadPayload ? "its payload does not fit" : headline(error);
       this.#logger.warn(`job ${job.id} (${job.kind}) failed in attempt ${job.attempt} of ${job.maxAttempts}: ${why}`);

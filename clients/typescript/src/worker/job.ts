@@ -1,9 +1,10 @@
+import { brand } from "../brand.js";
 import { type Duration, millis, sleep } from "../duration.js";
 import { KelpieError } from "../errors.js";
 import { type FlowJob, flowJobOf } from "../flow.js";
 import { Discard } from "../outcomes.js";
 import { Added, type ReadInputs } from "./flow-io.js";
-import type { LeasedJob, Report } from "./protocol.js";
+import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
 
 const stopTexts = {
   cancelled: "the job was cancelled",
@@ -21,6 +22,23 @@ export class JobStopped extends KelpieError {
   constructor(readonly reason: StopReason) {
     super(stopTexts[reason]);
   }
+}
+
+/** What `onError` gets when an attempt has used up its timeout. Its stack is the handler's, if that is known. */
+export class TimedOut extends KelpieError {
+  override name = "TimedOut";
+
+  constructor(place = "") {
+    super("the time for this attempt is over");
+    this.stack = `TimedOut: ${this.message}${place}`;
+  }
+}
+
+brand({ JobStopped, TimedOut });
+
+/** @internal Returns the frames of a stack, each after a line break. */
+export function framesOf(error: unknown): string {
+  return (error instanceof Error && /\n\s+at .*/s.exec(String(error.stack))?.[0]) || "";
 }
 
 /** One attempt of a job, as handlers and middleware see it. */
@@ -93,6 +111,15 @@ export class Attempt implements Job {
   readonly fence: number;
   readonly suspect: boolean;
   readonly traceparent: string | undefined;
+  /** Where the handler was when it had to stop, as frames of a stack. */
+  place: string | undefined;
+  /** Names it in memory that the threads share. */
+  serial = 0;
+  /** It has sent progress or a line. */
+  hasReported = false;
+  /** Its handler has returned. */
+  hasReturned = false;
+  readonly #startedAt = Date.now();
   readonly #leased: LeasedJob;
   readonly #report: (lease: string, report: Report) => void;
   readonly #readInputs: ReadInputs;
@@ -130,6 +157,10 @@ export class Attempt implements Job {
     this.#data = data;
   }
 
+  get leased(): LeasedJob {
+    return this.#leased;
+  }
+
   get lease(): string {
     return this.#leased.lease;
   }
@@ -162,7 +193,8 @@ export class Attempt implements Job {
   }
 
   get deadline(): Date {
-    return new Date(this.#leased.deadline);
+    const timeout = timeoutOf(this.#leased);
+    return new Date(timeout === undefined ? this.#leased.deadline : this.#startedAt + timeout);
   }
 
   get stopped(): JobStopped | undefined {
@@ -184,11 +216,27 @@ export class Attempt implements Job {
     this.check();
     if (typeof percent !== "number") throw new TypeError("percent: must be a number from 0 to 100");
     const progress = { percent: Math.min(Math.max(percent || 0, 0), 100), text: String(text).slice(0, longestText) };
-    this.#report(this.lease, { progress });
+    this.report({ progress });
   }
 
   log(line: string): void {
-    this.#report(this.lease, { log: String(line).slice(0, longestText) });
+    this.report({ log: String(line).slice(0, longestText) });
+  }
+
+  report(report: Report): void {
+    this.hasReported = true;
+    this.#report(this.lease, report);
+  }
+
+  readInputs(request: Parameters<ReadInputs>[0]): ReturnType<ReadInputs> {
+    return this.#readInputs(request);
+  }
+
+  /** Takes over what a handler has done with its copy of the job in another thread. */
+  adopt(hold: number, added: string[] = []): void {
+    this.#hold = Math.max(this.#hold, hold);
+    this.#added ??= new Added(this.#leased.adds_to ?? []);
+    this.#added.entries.push(...added);
   }
 
   holdGroup(duration: Duration): void {
@@ -226,12 +274,21 @@ export class Attempt implements Job {
   }
 
   sleep(duration: Duration): Promise<void> {
-    return sleep(millis("duration", duration), this.signal);
+    return this.#sleep(millis("duration", duration));
+  }
+
+  async #sleep(ms: number): Promise<void> {
+    try {
+      await sleep(ms, this.signal);
+    } catch {
+      this.check(); // here the stack has the functions that await this one
+    }
   }
 
   check(): void {
     if (!this.#stopped) return;
     this.#checked = true;
+    this.place ??= framesOf(new Error());
     throw this.#stopped;
   }
 

@@ -1,42 +1,83 @@
-import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker as Thread } from "node:worker_threads";
-import type { FromThread, ThreadData, ToThread } from "./protocol.js";
+import { MessageChannel, type MessagePort, Worker as Thread } from "node:worker_threads";
+import { currentJob, currentSerial, serialHook } from "./current.js";
+import { type Attempt, framesOf } from "./job.js";
+import type { FromThread, Interrupts, ThreadData, ToThread } from "./protocol.js";
 import { threadSource } from "./thread-source.js";
 
-/** The main thread's end of the thread that does the HTTP calls. */
+export interface LinkEvents {
+  receive(message: FromThread): void;
+  /** The thread has died. */
+  fail(error: Error): void;
+  /** The process ends now, because a handler blocks it. */
+  exiting(blocker: Attempt | undefined): void;
+}
+
+/** The thread that all workers of the process share. */
+interface Shared {
+  thread: Thread;
+  users: Set<LinkEvents>;
+  interrupts: string;
+}
+
+let shared: Shared | undefined;
+
+/** A worker's end of the thread that does the HTTP calls. */
 export class Link {
   readonly #port: MessagePort;
-  readonly #thread: Thread;
-  readonly #receive: (message: FromThread) => void;
+  readonly #shared: Shared;
+  readonly #events: LinkEvents;
 
-  constructor(data: Omit<ThreadData, "port">, receive: (message: FromThread) => void, fail: (error: Error) => void) {
+  constructor(data: Omit<ThreadData, "port" | "interrupts" | "currentSerial">, events: LinkEvents) {
     const { port1, port2: port } = new MessageChannel();
-    // The loaders and agents of the application have no work in the thread.
-    const { NODE_OPTIONS, ...env } = process.env;
-    this.#thread = new Thread(threadSource, {
-      eval: true,
-      execArgv: [],
-      resourceLimits: { maxYoungGenerationSizeMb: 6 }, // V8 would let it grow to 48 MB
-      env,
-      workerData: { ...data, port } satisfies ThreadData,
-      transferList: [port],
-    }).on("error", fail);
-    this.#receive = receive;
-    this.#port = port1.on("message", receive);
+    shared ??= startThread();
+    shared.users.add(events);
+    const { thread, interrupts } = shared;
+    thread.postMessage({ ...data, port, interrupts, currentSerial } satisfies ThreadData, [port]);
+    serialHook.enable();
+    this.#shared = shared;
+    this.#events = events;
+    this.#port = port1.on("message", events.receive);
   }
 
   send(message: ToThread): void {
     this.#port.postMessage(message);
   }
 
-  /** Handles the messages that have arrived while the event loop was busy. */
-  catchUp(): void {
-    for (let next = receiveMessageOnPort(this.#port); next; next = receiveMessageOnPort(this.#port)) {
-      this.#receive(next.message);
-    }
-  }
-
   async close(): Promise<void> {
+    const { thread, users, interrupts } = this.#shared;
     this.#port.close();
-    await this.#thread.terminate();
+    users.delete(this.#events);
+    if (users.size > 0) return;
+    if (shared === this.#shared) shared = undefined;
+    if (!shared) serialHook.disable();
+    Reflect.deleteProperty(globalThis, Symbol.for(interrupts));
+    await thread.terminate();
   }
+}
+
+function startThread(): Shared {
+  // The loaders and agents of the application have no work in the thread.
+  const { NODE_OPTIONS, ...env } = process.env;
+  const resourceLimits = { maxYoungGenerationSizeMb: 6 }; // V8 would let it grow to 48 MB
+  const thread = new Thread(threadSource, { eval: true, execArgv: [], resourceLimits, env });
+  const users = new Set<LinkEvents>();
+  const interrupts = `kelpie.thread.${thread.threadId}`;
+  thread.on("error", (error) => {
+    if (shared?.thread === thread) shared = undefined;
+    for (const user of users) user.fail(error);
+  });
+  Reflect.set(globalThis, Symbol.for(interrupts), {
+    look() {
+      const job = currentJob.getStore();
+      if (!job) return undefined;
+      const place = framesOf(new Error()).replace(/^(\n.*){2}/, ""); // without this function and its caller
+      job.place = place;
+      return { lease: job.lease, place };
+    },
+    exit() {
+      for (const user of users) user.exiting(currentJob.getStore());
+      process.exit(70);
+    },
+  } satisfies Interrupts);
+  return { thread, users, interrupts };
 }

@@ -4,42 +4,50 @@
 import { durationText } from "../duration.js";
 import { byteLength, toJson } from "../json.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
-import type { Attempt } from "./job.js";
+import { type Attempt, framesOf } from "./job.js";
 import type { Outcome } from "./protocol.js";
 
 const largestResult = 64 << 10;
 const longestError = 4096; // that a node keeps
 const mostCauses = 3;
 
+export const done: Outcome = '"outcome":"completed"';
 export const released: Outcome = '"outcome":"released"';
 export const repeated: Outcome = '"outcome":"dead","error":"may run only once, and a worker had it before"';
 
 /** Throws a Discard for a result that cannot be stored: another attempt would fail in the same way. */
-export function completed(result: unknown): Outcome {
+export function resultText(result: unknown): string | undefined {
   let text: string | undefined;
   try {
     if (result !== undefined) text = toJson(result, { bigint: false });
   } catch (error) {
     throw new Discard(`the result is not JSON: ${headline(error)}`);
   }
-  if (text === undefined) return '"outcome":"completed"';
-  const bytes = byteLength(text);
+  const bytes = text === undefined ? 0 : byteLength(text);
   if (bytes > largestResult) throw new Discard(`the result has ${bytes} bytes, over the limit of 64 KiB`);
-  return `"outcome":"completed","result":${text}`;
+  return text;
 }
 
-export function thrown(job: Attempt, error: unknown): Outcome {
+export function completed(result: unknown): Outcome {
+  const text = resultText(result);
+  return text === undefined ? done : `${done},"result":${text}`;
+}
+
+/** What an outcome needs to know of its job. Both threads make outcomes. */
+export type Terms = Pick<Attempt, "isLimited" | "maxAttempts">;
+
+export function thrown(job: Terms, error: unknown): Outcome {
   if (error instanceof Snooze) return outcome({ outcome: "snoozed", after: durationText("delay", error.delay) });
   const after = error instanceof RetryIn ? durationText("delay", error.delay) : undefined;
   return outcome({ outcome: error instanceof Discard ? "dead" : failed(job), error: describe(error), after });
 }
 
 /** For a handler that the worker has stopped. A job that may run only once must not start again. */
-export function interrupted(job: Attempt): Outcome {
-  return job.maxAttempts === 1 ? outcome({ outcome: failed(job), error: job.stopped?.message }) : released;
+export function interrupted(job: Terms, why: string | undefined): Outcome {
+  return job.maxAttempts === 1 ? outcome({ outcome: failed(job), error: why }) : released;
 }
 
-function failed({ isLimited }: Attempt): string {
+function failed({ isLimited }: Terms): string {
   return isLimited ? "dead" : "failed";
 }
 
@@ -72,8 +80,7 @@ export function headline(error: unknown): string {
 function describe(error: unknown): string {
   const parts: string[] = [];
   for (let next = error; parts.length <= mostCauses; next = next.cause) {
-    const frames = next instanceof Error ? /\n\s+at .*/s.exec(String(next.stack))?.[0] : undefined;
-    parts.push(headline(next) + (frames ?? ""));
+    parts.push(headline(next) + framesOf(next));
     if (!(next instanceof Error) || next.cause === undefined) break;
   }
   return parts.join("\ncaused by ").slice(0, longestError);

@@ -1,23 +1,44 @@
-// A worker has two threads. The main one runs the handlers and counts the slots. The other one
-// does the HTTP of leases: polls, heartbeats and results. So a handler that blocks the event loop
-// loses no lease, not even that of a job which arrives meanwhile. The threads exchange these messages.
+// The main thread runs the handlers and counts the slots. A second thread, which all workers of a
+// process share, does the HTTP of leases and watches the clock. So a handler that blocks the event
+// loop loses no lease, holds back no result, and keeps no job from other workers. The threads share
+// a number for each job (cell.ts), and exchange these messages.
 
 import type { MessagePort } from "node:worker_threads";
 import type { Problem } from "../errors.js";
 import type { Connection } from "../nodes.js";
+import type { Cells } from "./cell.js";
 import type { StopReason } from "./job.js";
 
+/** Adds a worker to the thread, until the port closes. */
 export interface ThreadData {
   port: MessagePort;
   connection: Connection;
   name: string;
-  queues: string[];
   kinds: string[];
   once: string[];
-  concurrency: number;
   lease: number;
   heartbeat: number;
   durable: boolean;
+  stuckTimeout: number;
+  shutdownTimeout: number;
+  manageProcess: boolean;
+  /** The key in the global symbol registry under which the main thread has its Interrupts. */
+  interrupts: string;
+  /** See current.ts. */
+  currentSerial: Int32Array;
+}
+
+/** What the thread can call in the main one while a handler blocks that. */
+export interface Interrupts {
+  /** Tells which handler runs. It returns nothing for other code. */
+  look(): Blocker | undefined;
+  exit(): void;
+}
+
+export interface Blocker {
+  lease: string;
+  /** The frames of its stack. */
+  place: string;
 }
 
 /** A job in the answer to a poll. */
@@ -47,7 +68,11 @@ export interface LeasedJob {
 }
 
 export interface Poll {
+  queues: readonly string[];
+  /** Free slots. */
   max: number;
+  /** Further jobs, which wait for a slot. */
+  ahead: number;
   suspects: boolean;
 }
 
@@ -60,22 +85,49 @@ export interface Report {
 export type Outcome = string;
 
 export type ToThread =
-  /** `outcomes` belong to `leases`. Each poll gets one "jobs", perhaps an empty one. */
-  | { type: "work"; leases: string[]; outcomes: Outcome[]; poll: Poll | undefined }
+  /** Each poll gets one "jobs", perhaps an empty one. */
+  | { type: "poll"; lane: number; poll: Poll }
+  /** Cells say that jobs have completed. A poll implies it. */
+  | { type: "collect" }
+  | { type: "settle"; lease: string; outcome: Outcome }
   | { type: "report"; lease: string; report: Report }
-  /** End the open poll. */
-  | { type: "close" }
+  /** While it is paused, the thread gives back all jobs that have not started. */
+  | { type: "pause"; paused: boolean }
+  /** A pause for good. With force the open polls are given up. */
+  | { type: "close"; force: boolean }
   /** Answer "finished" when all outcomes are settled. */
-  | { type: "finish" };
+  | { type: "finish" }
+  | { type: "pong" };
 
 export type FromThread =
   /** The body of the answer: text passes between threads faster than objects. */
-  | { type: "jobs"; text: string }
-  | { type: "stop"; lease: string; reason: StopReason }
+  | { type: "jobs"; lane: number; text: string; cells: Cells | undefined }
+  | { type: "givenBack" }
+  | { type: "stop"; lease: string; reason: StopReason | "timeout" }
   | { type: "warning"; text: string }
   /** The worker cannot go on. */
   | { type: "refused"; problem: Problem }
-  | { type: "finished" };
+  | { type: "finished" }
+  | { type: "ping" };
 
 /** The most leases in one call. */
 export const maxLeases = 100;
+
+/**
+ * A worker that stops waits for the answer to its poll, so polls are short. It must not hang up: some
+ * proxies keep the poll open, and others drop an answer that is on its way.
+ */
+export const longestPoll = 2000;
+
+/** A job that has not started after so long goes back. A node allows for a start that is 1 s late. */
+export const waitForStart = 900;
+
+/** Milliseconds for the finally blocks of handlers, after the shutdown timeout. */
+export const stopGrace = 1000;
+
+const defaultTimeout = 1_800_000;
+
+/** In milliseconds. Nodes before release 1.5 do not tell it. */
+export function timeoutOf({ options }: LeasedJob): number | undefined {
+  return options && (options.timeout ? Number.parseInt(options.timeout, 10) : defaultTimeout);
+}

@@ -3,16 +3,15 @@ import { errorOf, KelpieError } from "../errors.js";
 import { parseJson } from "../json.js";
 import { type Connection, Nodes } from "../nodes.js";
 import { socketTransport } from "../socket-transport.js";
-import type { Definitions } from "./definitions.js";
-import { inputsFrom, type ReadInputs } from "./flow-io.js";
+import { Cell, type Cells } from "./cell.js";
+import { inputsFrom } from "./flow-io.js";
 import type { Handlers } from "./handlers.js";
 import { Attempt } from "./job.js";
+import type { Lane } from "./lane.js";
 import { Link } from "./link.js";
-import { type FromThread, type LeasedJob, maxLeases, type Outcome, type Report } from "./protocol.js";
+import { type FromThread, type LeasedJob, longestPoll, type Report, stopGrace } from "./protocol.js";
 import type { Settings } from "./settings.js";
 import { Slots } from "./slots.js";
-
-const stopGrace = 1000; // for the finally blocks of handlers, after the shutdown timeout
 
 /** One run of a worker: it fills free slots until it is closed, and then drains. */
 export class Session {
@@ -22,79 +21,113 @@ export class Session {
   abandoned = false;
   readonly #settings: Settings;
   readonly #requestTimeout: number;
+  readonly #handlers: Handlers;
+  readonly #lanes: Lane[];
   readonly #slots: Slots;
   readonly #link: Link;
-  readonly #definitions: Definitions;
-  readonly #readInputs: ReadInputs;
-  #leases: string[] = []; // that have ended since the last flush
-  #outcomes: Outcome[] = [];
+  readonly #waiters = new Set<() => void>();
   #flushDue = false;
-  #polling = false;
+  #collectDue = false; // a job has ended since the last poll
+  #paused = false;
   #closing = false;
   #forced = false;
   #finished = false; // the thread has settled everything, or has died
-  #wake: (() => void) | undefined;
 
-  constructor(connection: Connection, handlers: Handlers, settings: Settings) {
-    const { name, concurrency, lease, heartbeat, durable, logger } = settings;
-    const queues = [...(settings.queues ?? handlers.queues())];
-    const kinds = handlers.kinds();
+  constructor(connection: Connection, handlers: Handlers, settings: Settings, lanes: Lane[]) {
+    const { name, lease, heartbeat, durable, stuckTimeout, shutdownTimeout, manageProcess, logger } = settings;
+    const readInputs = inputsFrom(new Nodes(connection, socketTransport(connection)), logger);
+    const report = (lease: string, report: Report): void => this.#link.send({ type: "report", lease, report });
     this.#settings = settings;
-    this.#definitions = handlers.definitions;
+    this.#handlers = handlers;
+    this.#lanes = lanes;
     this.#requestTimeout = connection.requestTimeout;
-    this.#readInputs = inputsFrom(new Nodes(connection, socketTransport(connection)), logger);
     this.#slots = new Slots(handlers, settings, {
-      ended: (ended, outcome) => {
-        this.#leases.push(ended);
-        this.#outcomes.push(outcome);
-        this.#flushSoon();
-      },
-      allStuck: () => this.#fail(new KelpieError("all slots are stuck in handlers that ignore job.signal"), true),
+      attempt: (job) => new Attempt(handlers.definitions.apply(job), report, readInputs),
+      settle: (lease, outcome) => this.#link.send({ type: "settle", lease, outcome }),
+      changed: (lane) => this.#changed(lane),
     });
+    const times = { lease, heartbeat, stuckTimeout, shutdownTimeout };
     this.#link = new Link(
-      { connection, name, queues, kinds, once: handlers.definitions.once, concurrency, lease, heartbeat, durable },
-      (message) => this.#receive(message),
-      (error) => {
-        this.#finished = true;
-        this.#polling = false;
-        this.#fail(error, true);
+      { connection, name, kinds: handlers.kinds(), once: handlers.definitions.once, durable, manageProcess, ...times },
+      {
+        receive: (message) => this.#receive(message),
+        exiting: (blocker) => this.#slots.reportTimeouts(blocker),
+        fail: (error) => {
+          this.#finished = true;
+          this.#fail(error, true);
+        },
       },
     );
-    logger.info(`worker ${name} runs ${concurrency} jobs at a time from ${queues.join(", ")}`);
+    const shares = lanes.map(({ concurrency, queues }) => `${concurrency} jobs at a time from ${queues.join(", ")}`);
+    logger.info(`worker ${name} runs ${shares.join("; ")}`);
   }
 
   /** Resolves when the worker has drained. */
   async run(): Promise<void> {
     const { shutdownTimeout, logger } = this.#settings;
     const slots = this.#slots;
-    const idle = (): boolean => slots.taken === 0 && !this.#polling;
     this.#flush();
     await this.#until(() => this.#closing);
 
     const deadline = performance.now() + shutdownTimeout;
     if (slots.taken > 0) logger.info(`worker stops; it waits up to ${shutdownTimeout} ms for ${slots.taken} jobs`);
-    await this.#until(() => idle() || this.#forced, shutdownTimeout);
+    await this.#until(() => !this.#isWorking() || this.#forced, shutdownTimeout);
 
     slots.stopAll();
-    await this.#until(idle, stopGrace);
+    await this.#until(() => slots.taken === 0, stopGrace);
     this.abandoned = slots.taken > 0;
     slots.abandon();
 
-    this.#flush();
+    // The jobs of a poll that nobody reads would count as crashed.
+    await this.#until(() => !this.#isPolling() || this.#forced, this.#requestTimeout + longestPoll);
+    await this.#until(() => !this.#isPolling() || this.#finished, stopGrace);
+
     this.#link.send({ type: "finish" });
     await this.#until(() => this.#finished || this.#forced, deadline - performance.now());
     await this.#until(() => this.#finished, this.#requestTimeout);
     if (!this.#finished) logger.warn("no node has taken the last results; their jobs will run again");
-    await this.#link.close();
+    this.#finished = true;
+    this.#wake();
+    await Promise.all([this.#link.close(), this.#handlers.endThreads()]);
   }
 
   /** Takes no more jobs. With force it does not wait for handlers. */
   close(force: boolean): void {
     this.#forced ||= force;
-    if (!this.#closing) this.#link.send({ type: "close" });
     this.#closing = true;
-    this.#slots.releaseUnstarted();
-    this.#wake?.();
+    this.#link.send({ type: "close", force });
+    this.#wake();
+  }
+
+  /** Resolves when no job runs and no poll is open, or at `resume`. */
+  pause(): Promise<void> {
+    this.#paused = true;
+    this.#link.send({ type: "pause", paused: true });
+    return this.#until(() => !this.#paused || this.#finished || !(this.#isWorking() || this.#isPolling()));
+  }
+
+  resume(): void {
+    this.#paused = false;
+    this.#link.send({ type: "pause", paused: false });
+    for (const lane of this.#lanes) this.#advance(lane);
+  }
+
+  setConcurrency(at: number, concurrency: number): void {
+    const lane = this.#lanes[at] as Lane;
+    lane.concurrency = concurrency;
+    this.#changed(lane);
+  }
+
+  #isTaking(): boolean {
+    return !this.#paused && !this.#closing;
+  }
+
+  #isWorking(): boolean {
+    return this.#lanes.some(({ taken, stuck }) => taken > stuck);
+  }
+
+  #isPolling(): boolean {
+    return this.#lanes.some(({ poll }) => poll);
   }
 
   #fail(error: Error, force: boolean): void {
@@ -104,11 +137,22 @@ export class Session {
 
   #receive(message: FromThread): void {
     switch (message.type) {
-      case "jobs":
-        this.#start(parseJson(message.text) as LeasedJob[]);
+      case "jobs": {
+        const lane = this.#lanes[message.lane] as Lane;
+        const jobs = parseJson(message.text) as LeasedJob[];
+        lane.receive(jobs.map((job, i) => ({ job, cell: new Cell(message.cells as Cells, i) })));
+        this.#advance(lane);
+        break;
+      }
+      case "givenBack":
+        for (const lane of this.#lanes) lane.dropGivenBack();
+        this.#flushSoon();
         break;
       case "stop":
         this.#slots.stop(message.lease, message.reason);
+        break;
+      case "ping":
+        this.#link.send({ type: "pong" });
         break;
       case "warning":
         this.#settings.logger.warn(message.text);
@@ -118,44 +162,64 @@ export class Session {
         break;
       case "finished":
         this.#finished = true;
-        this.#wake?.();
+        this.#wake();
     }
   }
 
-  #start(jobs: LeasedJob[]): void {
-    this.#polling = false;
-    for (const job of jobs) {
-      this.#slots.reserve(new Attempt(this.#definitions.apply(job), this.#report, this.#readInputs));
+  #changed(lane: Lane): void {
+    if (lane.stuck >= lane.concurrency && !this.#closing) {
+      this.#fail(new KelpieError("all slots are stuck in handlers that ignore job.signal"), false);
     }
-    if (this.#closing) this.#slots.releaseUnstarted();
-    for (const job of jobs) {
-      this.#link.catchUp(); // the job may have been stopped while a handler blocked
-      this.#slots.start(job.lease);
-    }
+    this.#collectDue = true;
+    lane.unpark();
+    this.#advance(lane);
+  }
+
+  /**
+   * Each job starts in a callback of its own. Node runs the promises of one before the next, so a handler
+   * that blocks holds back no result, and the clock of the jobs behind it has not begun.
+   */
+  #advance(lane: Lane): void {
     this.#flushSoon();
+    for (; lane.starting < Math.min(lane.concurrency - lane.taken, lane.waiting.length); lane.starting++) {
+      setImmediate(this.#startNext, lane);
+    }
   }
 
-  readonly #report = (lease: string, report: Report): void => this.#link.send({ type: "report", lease, report });
+  readonly #startNext = (lane: Lane): void => {
+    lane.starting--;
+    if (!this.#isTaking() || lane.taken >= lane.concurrency) return;
+    const { taken } = lane;
+    const ticket = lane.waiting.shift();
+    if (ticket) this.#slots.start(ticket, lane);
+    if (lane.taken === taken) this.#advance(lane);
+  };
 
-  /** All jobs that end in one turn of the event loop share a message, and their slots a poll. */
+  /** All jobs that end in one turn of the event loop share a poll. */
   #flushSoon(): void {
     if (this.#flushDue) return;
     this.#flushDue = true;
-    setImmediate(() => this.#flush());
+    setImmediate(this.#flush);
   }
 
-  #flush(): void {
+  readonly #flush = (): void => {
     this.#flushDue = false;
-    const max =
-      this.#polling || this.#closing ? 0 : Math.min(this.#settings.concurrency - this.#slots.taken, maxLeases);
-    const poll = max > 0 ? { max, suspects: !this.#slots.hasSuspect } : undefined;
-    if (poll || this.#leases.length > 0) {
-      this.#link.send({ type: "work", leases: this.#leases, outcomes: this.#outcomes, poll });
-      this.#polling ||= max > 0;
-      this.#leases = [];
-      this.#outcomes = [];
+    for (const [at, lane] of this.#lanes.entries()) {
+      const poll = this.#isTaking() && lane.nextPoll(this.#settings.ahead, this.#slots.hasSuspect);
+      if (!poll) continue;
+      this.#link.send({ type: "poll", lane: at, poll });
+      this.#collectDue = false;
     }
-    this.#wake?.();
+    // While jobs wait, more will end in a moment.
+    if (this.#collectDue && this.#lanes.every(({ waiting }) => waiting.length === 0)) {
+      this.#link.send({ type: "collect" });
+      this.#collectDue = false;
+    }
+    this.#wake();
+  };
+
+  #wake(): void {
+    for (const waiter of this.#waiters) waiter();
   }
 
   /** Waits until a condition holds, or the time is over. */
@@ -163,12 +227,15 @@ export class Session {
     return new Promise((resolve) => {
       const end = (): void => {
         clearTimeout(timer);
-        this.#wake = undefined;
+        this.#waiters.delete(check);
         resolve();
       };
+      const check = (): void => {
+        if (done()) end();
+      };
       const timer = ms === undefined ? undefined : after(Math.max(ms, 0), end);
-      this.#wake = () => done() && end();
-      this.#wake();
+      this.#waiters.add(check);
+      check();
     });
   }
 }

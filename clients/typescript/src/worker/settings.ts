@@ -13,8 +13,13 @@ export interface Logger {
 export interface WorkerOptions {
   /** How many jobs run at a time. Default 10. */
   concurrency?: number | undefined;
-  /** Default: the queues of the definitions that have a handler. */
-  queues?: readonly string[] | undefined;
+  /**
+   * A list of queues that share `concurrency`, or the concurrency of each one: `{ thumbs: 3, video: 1 }`.
+   * Default: the queues of the definitions that have a handler.
+   */
+  queues?: readonly string[] | Readonly<Record<string, number>> | undefined;
+  /** With short jobs the worker takes up to 20 ms of work more than it has slots for. Default true. */
+  ahead?: boolean | undefined;
   /** Learns of each failed attempt. Default: a line in the log. */
   onError?: ErrorHook | undefined;
   /** Default: lines on stderr. */
@@ -41,7 +46,8 @@ export interface WorkerOptions {
 /** @internal */
 export interface Settings {
   concurrency: number;
-  queues: readonly string[] | undefined;
+  queues: WorkerOptions["queues"];
+  ahead: boolean;
   onError: ErrorHook | undefined;
   logger: Logger;
   name: string;
@@ -56,12 +62,23 @@ export interface Settings {
 const print = (message: string): void => console.error(`kelpie: ${message}`);
 let workers = 0; // of this process
 
+/** @internal */
+export function concurrencyFault(name: string, slots: number): string | false {
+  return !(Number.isInteger(slots) && slots > 0) && `${name} ${slots}: must be a whole number from 1`;
+}
+
+/** @internal Returns the queues that have slots of their own. */
+export function ownConcurrency(queues: Settings["queues"]): [queue: string, slots: number][] {
+  return typeof queues === "object" && queues && !Array.isArray(queues) ? Object.entries(queues) : [];
+}
+
 /** @internal Fills in the defaults, and throws a TypeError that names all mistakes. */
 export function settingsOf(options: WorkerOptions): Settings {
   const lease = millis("lease", options.lease ?? 10_000);
   const settings: Settings = {
     concurrency: options.concurrency ?? 10,
     queues: options.queues,
+    ahead: options.ahead ?? true,
     onError: options.onError,
     logger: options.logger ?? { info: print, warn: print, error: print },
     name: options.name ?? `${hostname().slice(0, 80)}:${process.pid}${++workers > 1 ? `:${workers}` : ""}`,
@@ -74,11 +91,16 @@ export function settingsOf(options: WorkerOptions): Settings {
   };
   checkNames(options, settings);
   const { concurrency, heartbeat, queues } = settings;
+  const own = ownConcurrency(queues);
   const faults = [
-    !(Number.isInteger(concurrency) && concurrency > 0) && `concurrency ${concurrency}: must be a whole number from 1`,
+    concurrencyFault("concurrency", concurrency),
     (lease < 1000 || lease > 3_600_000) && `lease ${lease} ms: must be 1 s to 1 hour`,
     (heartbeat < 1 || heartbeat > lease / 2) && `heartbeat ${heartbeat} ms: must be 1 ms to half of the lease`,
-    queues !== undefined && !(Array.isArray(queues) && queues.length > 0) && "queues: must be a list of names",
+    queues !== undefined &&
+      (typeof queues !== "object" || Object.keys(queues ?? {}).length === 0) &&
+      "queues: must be a list of names, or an object with the concurrency of each queue",
+    ...own.map(([queue, slots]) => concurrencyFault(`queues.${queue}`, slots)),
+    own.length > 0 && options.concurrency !== undefined && "concurrency: leave it out if each queue has its own",
   ].filter(Boolean);
   if (faults.length > 0) throw new TypeError(faults.join("; "));
   return settings;

@@ -1,31 +1,38 @@
 import { after } from "../duration.js";
+import { type Cell, State } from "./cell.js";
 import type { Handlers } from "./handlers.js";
 import type { Attempt, StopReason } from "./job.js";
-import { interrupted, released, withHold } from "./outcome.js";
-import type { Outcome } from "./protocol.js";
+import type { Lane, Ticket } from "./lane.js";
+import { done, interrupted, withHold } from "./outcome.js";
+import { endPrograms, forgetPrograms, watchPrograms } from "./programs.js";
+import { type LeasedJob, type Outcome, waitForStart } from "./protocol.js";
 import type { Settings } from "./settings.js";
+
+const placeWait = 100; // a handler that ends soon after its time-out shows where it was
 
 interface Slot {
   job: Attempt;
-  /** Queue and id. */
-  key: string;
-  started: boolean;
-  /** A newer attempt of the same job, which starts after this one. */
-  next: Slot | undefined;
+  cell: Cell;
+  lane: Lane;
+  /** The thread has its outcome. */
+  settled: boolean;
+  timedOut: boolean;
   stuckTimer: NodeJS.Timeout | undefined;
   stuck: boolean;
 }
 
 export interface SlotEvents {
-  /** The slot of this lease is free. */
-  ended(lease: string, outcome: Outcome): void;
-  allStuck(): void;
+  attempt(job: LeasedJob): Attempt;
+  settle(lease: string, outcome: Outcome): void;
+  /** A handler has returned or is stuck. */
+  changed(lane: Lane): void;
 }
 
-/** The attempts of a worker. Each takes a slot from its arrival until its handler returns. */
+/** The handlers of a worker. Each takes a slot of its lane until it returns. */
 export class Slots {
   #byLease = new Map<string, Slot>();
-  #running = new Map<string, Slot>(); // by key
+  #byJob = new Map<string, Slot>(); // the newest attempt
+  readonly #stopped = new Set<Slot>(); // and not yet stuck
   readonly #handlers: Handlers;
   readonly #settings: Settings;
   readonly #events: SlotEvents;
@@ -35,6 +42,7 @@ export class Slots {
     this.#handlers = handlers;
     this.#settings = settings;
     this.#events = events;
+    watchPrograms();
   }
 
   get taken(): number {
@@ -45,53 +53,46 @@ export class Slots {
     return this.#suspects > 0;
   }
 
-  /** Gives a job a slot. It can be stopped from now on. */
-  reserve(job: Attempt): void {
-    const key = `${job.queue} ${job.id}`;
-    this.#byLease.set(job.lease, { job, key, started: false, next: undefined, stuckTimer: undefined, stuck: false });
-    if (job.suspect) this.#suspects++;
-  }
-
-  /** Starts a job that still has its slot, or queues it behind an older attempt of the same job. */
-  start(lease: string): void {
-    const slot = this.#byLease.get(lease);
-    if (!slot) return;
-    const older = this.#running.get(slot.key);
-    if (older) {
-      if (older.next) this.stop(older.next.job.lease, "lost");
-      older.next = slot;
-      this.stop(older.job.lease, "lost");
-      this.#checkStuck();
+  /** Starts a job, unless it was given back or must wait for a stopped handler. */
+  start(ticket: Ticket, lane: Lane): void {
+    const { job: leased, cell } = ticket;
+    // After the whole process was frozen, this thread may wake before the one that gives the job back.
+    if (cell.state === State.givenBack || Date.now() - cell.arrival > waitForStart) return;
+    const key = `${leased.queue} ${leased.id}`;
+    const older = this.#byJob.get(key);
+    if (older) this.stop(older.job.lease, "lost");
+    if (this.#stopped.size > 0 && [...this.#stopped].some(({ job }) => mustPrecede(job, leased))) {
+      cell.move(State.waiting, State.parked);
+      lane.parked.push(ticket);
       return;
     }
-    slot.started = true;
-    this.#running.set(slot.key, slot);
-    void this.#handlers.run(slot.job).then((outcome) => {
-      this.#running.delete(slot.key);
+    if (!cell.take(State.running)) return;
+    const job = this.#events.attempt(leased);
+    job.serial = cell.serial;
+    const slot: Slot = { job, cell, lane, settled: false, timedOut: false, stuckTimer: undefined, stuck: false };
+    this.#byLease.set(job.lease, slot);
+    this.#byJob.set(key, slot);
+    lane.taken++;
+    if (job.suspect) this.#suspects++;
+    const began = performance.now();
+    void this.#handlers.run(job).then((outcome) => {
+      lane.ahead.ran(performance.now() - began);
+      if (this.#byJob.get(key) === slot) this.#byJob.delete(key);
+      forgetPrograms(job);
       this.#free(slot, outcome);
-      if (slot.next) this.start(slot.next.job.lease);
     });
   }
 
-  /** Stops a handler, or releases a job that has not started. */
-  stop(lease: string, reason: StopReason): void {
+  stop(lease: string, reason: StopReason | "timeout"): void {
     const slot = this.#byLease.get(lease);
     if (!slot || slot.job.stopped) return;
-    if (!slot.started) {
-      this.#free(slot, released);
-      return;
-    }
-    const { stuckTimeout, logger } = this.#settings;
-    slot.stuckTimer = after(stuckTimeout, () => {
-      slot.stuck = true;
-      logger.error(`job ${slot.job.id} (${slot.job.kind}) is stuck: it has ignored job.signal for ${stuckTimeout} ms`);
-      this.#checkStuck();
-    });
-    slot.job.stop(reason);
-  }
-
-  releaseUnstarted(): void {
-    for (const slot of this.#byLease.values()) if (!slot.started) this.#free(slot, released);
+    const { job } = slot;
+    slot.timedOut = reason === "timeout" || slot.cell.state === State.timedOut || (reason === "lost" && isOver(job));
+    if (slot.timedOut) setTimeout(() => this.#settle(slot, undefined), placeWait);
+    slot.stuckTimer = after(this.#settings.stuckTimeout, () => this.#stuck(slot));
+    this.#stopped.add(slot);
+    endPrograms(job);
+    job.stop(reason === "timeout" ? "lost" : reason);
   }
 
   stopAll(): void {
@@ -100,24 +101,68 @@ export class Slots {
 
   /** Gives up the jobs of stopped handlers that still run. */
   abandon(): void {
-    for (const slot of this.#byLease.values()) this.#free(slot, interrupted(slot.job));
+    for (const slot of this.#byLease.values()) {
+      endPrograms(slot.job);
+      this.#free(slot, interrupted(slot.job, slot.job.stopped?.message));
+    }
+  }
+
+  /** Tells of the time-outs that a blocked event loop has not seen. */
+  reportTimeouts(blocker: Attempt | undefined): void {
+    for (const slot of this.#byLease.values()) {
+      slot.timedOut ||= slot.cell.state === State.timedOut || (slot.job === blocker && isOver(slot.job));
+      if (slot.timedOut) this.#settle(slot, undefined);
+    }
+  }
+
+  #stuck(slot: Slot): void {
+    const { job, lane } = slot;
+    const { stuckTimeout, logger } = this.#settings;
+    logger.error(`job ${job.id} (${job.kind}) is stuck: it has ignored job.signal for ${stuckTimeout} ms`);
+    endPrograms(job); // it may have started more
+    slot.stuck = true;
+    lane.stuck++;
+    this.#stopped.delete(slot);
+    this.#events.changed(lane);
   }
 
   #free(slot: Slot, outcome: Outcome): void {
-    if (!this.#byLease.delete(slot.job.lease)) return;
+    const { job, cell, lane } = slot;
+    if (!this.#byLease.delete(job.lease)) return;
     if (this.#byLease.size === 0) {
       // In V8 the discarded tables of an old Map keep its later entries alive until a full collection.
       this.#byLease = new Map();
-      this.#running = new Map();
+      this.#byJob = new Map();
     }
-    if (slot.job.suspect) this.#suspects--;
-    clearTimeout(slot.stuckTimer);
-    this.#events.ended(slot.job.lease, withHold(slot.job, outcome));
+    lane.taken--;
+    if (slot.stuck) lane.stuck--;
+    if (job.suspect) this.#suspects--;
+    if (job.stopped) {
+      clearTimeout(slot.stuckTimer);
+      this.#stopped.delete(slot);
+    }
+    const isPlain = outcome === done && !job.hold && !job.hasReported && !job.stopped;
+    if (!isPlain || !cell.move(State.running, State.completed)) {
+      if (!cell.move(State.running, State.ended)) slot.timedOut = cell.move(State.timedOut, State.ended);
+      this.#settle(slot, outcome);
+    }
+    this.#events.changed(lane);
   }
 
-  /** A slot that waits behind a stuck handler is stuck too. */
-  #checkStuck(): void {
-    const stuck = [...this.#byLease.values()].filter((slot) => this.#running.get(slot.key)?.stuck);
-    if (stuck.length >= this.#settings.concurrency) this.#events.allStuck();
+  #settle(slot: Slot, outcome: Outcome | undefined): void {
+    if (slot.settled) return;
+    slot.settled = true;
+    const { job, timedOut } = slot;
+    this.#events.settle(job.lease, withHold(job, timedOut || !outcome ? this.#handlers.timedOut(job) : outcome));
   }
+}
+
+/** Reports whether a job must not start beside a stopped one: it is the same job, or next in its ordered group. */
+function mustPrecede(stopped: Attempt, { queue, id, group, order }: LeasedJob): boolean {
+  return stopped.queue === queue && (stopped.id === id || (order !== undefined && stopped.group === group));
+}
+
+/** A node before release 1.5 keeps the time itself, and only says that the lease is lost. */
+function isOver(job: Attempt): boolean {
+  return Date.parse(job.leased.deadline) <= Date.now();
 }

@@ -1,9 +1,10 @@
 import type { Kelpie } from "../client.js";
 import type { Definition } from "../definition.js";
 import { type Handler, Handlers, type Middleware } from "./handlers.js";
-import { exitFor, exitSoon, listenForSignals } from "./process.js";
+import { Lane } from "./lane.js";
+import { exitFor, exitIfAbandoned, manage } from "./process.js";
 import { Session } from "./session.js";
-import { type Settings, settingsOf, type WorkerOptions } from "./settings.js";
+import { concurrencyFault, ownConcurrency, type Settings, settingsOf, type WorkerOptions } from "./settings.js";
 
 /**
  * Runs jobs. A job runs at least once, so write handlers that can run twice.
@@ -16,7 +17,8 @@ export class Worker {
   readonly #kelpie: Kelpie;
   readonly #settings: Settings;
   #running: { session: Session; drained: Promise<void> } | undefined;
-  #signalled = false;
+  readonly #concurrency = new Map<string, number>(); // from setConcurrency
+  #paused = false;
 
   constructor(kelpie: Kelpie, options: WorkerOptions = {}) {
     if (typeof kelpie?.connection !== "function") throw new TypeError("the first argument must be a Kelpie");
@@ -33,7 +35,10 @@ export class Worker {
   }
 
   /** Sets the handler of a kind. It can throw Discard, RetryIn or Snooze; any other error fails the attempt. */
-  handle<Data, Result>(job: Definition<Result, Data>, handler: NoInfer<Handler<Data, Result>>): this {
+  handle<Data, Result>(job: Definition<Result, Data>, handler: NoInfer<Handler<Data, Result>>): this;
+  /** The default export of the module is the handler. It runs in a thread, which a time-out or another stop ends. */
+  handle(job: Definition, module: URL): this;
+  handle(job: Definition, handler: Handler<never, unknown> | URL): this {
     this.#checkIdle();
     this.handlers.add(job, handler);
     return this;
@@ -44,23 +49,48 @@ export class Worker {
     this.#checkIdle();
     if (this.handlers.kinds().length === 0) throw new TypeError("the worker has no handler: call handle() first");
     const { manageProcess, logger } = this.#settings;
-    const session = new Session(this.#kelpie.connection(), this.handlers, this.#settings);
-    const onSignal = (force: boolean): void => {
-      this.#signalled = true;
-      session.close(force);
-    };
-    const stopListening = manageProcess ? listenForSignals(onSignal) : undefined;
-    this.#running = { session, drained: session.run() };
-    await this.#running.drained;
+    const session = new Session(this.#kelpie.connection(), this.handlers, this.#settings, this.#lanes());
+    if (this.#paused) void session.pause();
+    const drained = session.run();
+    this.#running = { session, drained };
+    await (manageProcess ? manage({ close: (force) => session.close(force), drained }) : drained);
     this.#running = undefined;
-    stopListening?.();
 
     if (session.failure) {
       if (!manageProcess) throw session.failure;
       logger.error(`the worker cannot go on: ${session.failure.message}`);
-      exitFor(session.failure);
+      await exitFor(session.failure);
     }
-    if (session.abandoned && this.#signalled) exitSoon();
+    if (manageProcess) exitIfAbandoned(session.abandoned);
+  }
+
+  /** Takes no more jobs until `resume()`, and resolves when the running ones have ended. It works before `run()` too. */
+  async pause(): Promise<void> {
+    this.#paused = true;
+    await this.#running?.session.pause();
+  }
+
+  resume(): void {
+    this.#paused = false;
+    this.#running?.session.resume();
+  }
+
+  /** Changes how many jobs of a queue run at a time. It stops no handler. The queue must have slots of its own. */
+  setConcurrency(queue: string, concurrency: number): void {
+    const fault = concurrencyFault("concurrency", concurrency);
+    if (fault) throw new TypeError(fault);
+    const at = this.#lanes().findIndex(({ queues }) => queues.length === 1 && queues[0] === queue);
+    if (at < 0) throw new TypeError(`queue ${queue}: has no slots of its own; set queues: { "${queue}": 1 }`);
+    this.#concurrency.set(queue, concurrency);
+    this.#running?.session.setConcurrency(at, concurrency);
+  }
+
+  #lanes(): Lane[] {
+    const { queues = this.handlers.queues(), concurrency } = this.#settings;
+    const lane = (names: string[], slots: number): Lane =>
+      new Lane(names, (names.length === 1 && this.#concurrency.get(names[0] as string)) || slots);
+    if (Array.isArray(queues)) return [lane([...queues], concurrency)];
+    return ownConcurrency(queues).map(([queue, slots]) => lane([queue], slots));
   }
 
   /**

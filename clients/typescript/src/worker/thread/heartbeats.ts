@@ -18,11 +18,13 @@ interface Beat {
 /** Keeps all leases alive, sends progress and logs, and learns which handlers must stop. */
 export class Heartbeats {
   readonly #leases: Leases;
+  readonly #stop: (lease: Lease, reason: StopReason) => void;
   #round: Promise<unknown> | undefined; // the open calls; log lines keep their order by waiting for them
   #due = false; // a tick has found a round open, which may have been for a few leases only
 
-  constructor(leases: Leases) {
+  constructor(leases: Leases, stop: (lease: Lease, reason: StopReason) => void) {
     this.#leases = leases;
+    this.#stop = stop;
   }
 
   report(text: string, { progress, log }: Report): void {
@@ -99,11 +101,5 @@ export class Heartbeats {
       if (status === "cancelled" || status === "lost") this.#stop(lease, status);
       if (status === "lost") held.delete(lease.text);
     }
-  }
-
-  #stop(lease: Lease, reason: StopReason): void {
-    if (lease.stopped || lease.ended) return;
-    lease.stopped = true;
-    this.#leases.send({ type: "stop", lease: lease.text, reason });
   }
 }

@@ -1,15 +1,28 @@
 import type { ApiError } from "../../errors.js";
 import { type Call, failed, type Nodes, type Tries } from "../../nodes.js";
+import type { Cell } from "../cell.js";
+import type { Terms } from "../outcome.js";
 import type { FromThread, Report, ThreadData } from "../protocol.js";
 
 /** A job that this worker holds, from the answer to its poll until it is settled or lost. */
-export interface Lease {
+export interface Lease extends Terms {
   readonly text: string;
+  readonly id: string;
+  readonly kind: string;
+  readonly cell: Cell;
+  /** Unknown with a node before release 1.5. */
+  readonly timeout: number | undefined;
+  /** Until when it may wait for its start. */
+  readonly startBy: number;
+  /** When the thread first saw it running. */
+  startedAt: number | undefined;
+  /** Where its handler blocks the main thread. */
+  place: string | undefined;
   /** When the last request began that a node has answered for this lease, by performance.now(). */
   confirmedAt: number;
   /** The main thread was told to stop the handler. */
   stopped: boolean;
-  /** Its outcome waits to be settled. */
+  /** It has its outcome. */
   ended: boolean;
   /** What no node has confirmed yet. */
   progress: Report["progress"];
@@ -32,10 +45,6 @@ export class Leases {
     readonly data: ThreadData,
     readonly nodes: Nodes,
   ) {}
-
-  add(text: string, confirmedAt: number): void {
-    this.held.set(text, { text, confirmedAt, stopped: false, ended: false, progress: undefined, log: undefined });
-  }
 
   send(message: FromThread): void {
     this.data.port.postMessage(message);

@@ -1,38 +1,31 @@
-// The thread of a worker that does all HTTP. ../protocol.ts says why.
+// The thread that does all HTTP for the workers of a process. ../protocol.ts says why.
 
-import { workerData } from "node:worker_threads";
-import { Nodes } from "../../nodes.js";
-import { socketTransport } from "../../socket-transport.js";
-import type { ThreadData, ToThread } from "../protocol.js";
-import { Heartbeats } from "./heartbeats.js";
-import { Leases } from "./leases.js";
-import { Poller } from "./poller.js";
-import { Settler } from "./settler.js";
+import { parentPort } from "node:worker_threads";
+import { sleep } from "../../duration.js";
+import { longestPoll, type ThreadData } from "../protocol.js";
+import { Client } from "./client.js";
+import { print } from "./guard.js";
+import { exitMain } from "./interrupt.js";
 
-// After the worker has closed its poll, jobs that are on their way still arrive, and it releases them.
-// Otherwise they would count as crashed.
-const hangUpTime = 500;
+const lastCalls = longestPoll + 2000;
+const clients = new Set<Client>();
+let ending = false;
 
-const data: ThreadData = workerData;
-const leases = new Leases(data, new Nodes(data.connection, socketTransport(data.connection, hangUpTime)));
-const heartbeats = new Heartbeats(leases);
-const settler = new Settler(leases, heartbeats);
-const poller = new Poller(leases, settler);
+function isHealthy(serial: number): boolean {
+  const all = [...clients].flatMap(({ leases }) => [...leases.held.values()]);
+  return all.some(({ cell, stopped }) => cell.serial === serial && !stopped);
+}
 
-data.port.on("message", (message: ToThread) => {
-  switch (message.type) {
-    case "work":
-      if (message.poll) void poller.poll(message.poll);
-      settler.add(message.leases, message.outcomes);
-      break;
-    case "report":
-      heartbeats.report(message.lease, message.report);
-      break;
-    case "close":
-      poller.close();
-      break;
-    case "finish":
-      void settler.fewerThan(1).then(() => leases.send({ type: "finished" }));
-  }
+async function end(interrupts: string): Promise<void> {
+  if (ending) return;
+  ending = true;
+  print("the worker cannot go on: a handler blocks the event loop");
+  await Promise.race([Promise.all([...clients].map((client) => client.abandon())), sleep(lastCalls)]);
+  exitMain(interrupts);
+}
+
+parentPort?.on("message", (data: ThreadData) => {
+  const client = new Client(data, { isHealthy, end: () => void end(data.interrupts) });
+  clients.add(client);
+  data.port.on("close", () => clients.delete(client));
 });
-setInterval(() => heartbeats.tick(), data.heartbeat);

@@ -1,70 +1,93 @@
-import { durationText } from "../../duration.js";
+import { setMaxListeners } from "node:events";
+import { durationText, sleep } from "../../duration.js";
 import type { ApiError } from "../../errors.js";
 import { failed, Tries } from "../../nodes.js";
-import { type LeasedJob, maxLeases, type Poll } from "../protocol.js";
+import { type LeasedJob, longestPoll, maxLeases, type Poll } from "../protocol.js";
 import type { Leases } from "./leases.js";
 import type { Settler } from "./settler.js";
+import type { Watch } from "./watch.js";
 
-const usualWait = 5000; // a node that hangs delays jobs by this much and the request timeout
 const waitWithoutSuspects = 1000; // the suspect of this worker may end meanwhile
-const newFields = ["durable", "suspects", "once"]; // release 1.3 refuses all, and 1.4 the last
+const overdue = 1000; // after its wait no node holds a poll any more
+const newFields = ["durable", "suspects", "once", "ahead"]; // release 1.3 refuses all, and 1.4 the last two
+const mostKinds = 1000;
+const mostKindsOfOldNodes = 100;
 const askAgainAfter = 60_000; // the node may have been upgraded
+const mostUnsettled = 4 * maxLeases;
 
-/** Asks for jobs, one poll at a time. */
+/** Asks for jobs. */
 export class Poller {
   readonly #leases: Leases;
   readonly #settler: Settler;
+  readonly #watch: Watch;
   readonly #closed = new AbortController();
+  readonly #hangUp = new AbortController();
+  readonly #open = new Set<Tries>();
   readonly #refused = new Map<string, { fields: string[]; until: number }>(); // by node
 
-  constructor(leases: Leases, settler: Settler) {
+  constructor(leases: Leases, settler: Settler, watch: Watch) {
     this.#leases = leases;
     this.#settler = settler;
+    this.#watch = watch;
+    setMaxListeners(0, this.#closed.signal, this.#hangUp.signal); // one for each lane
   }
 
   /** Always answers the main thread, which then counts its free slots again. */
-  async poll(poll: Poll): Promise<void> {
-    const mostUnsettled = this.#leases.data.concurrency + 2 * maxLeases;
-    const { signal } = this.#closed;
+  async poll(lane: number, poll: Poll): Promise<void> {
+    const closed = this.#closed.signal;
     const tries = new Tries();
-    const wait = poll.suspects ? usualWait : waitWithoutSuspects;
-    const body = (node: string): string => this.#body(node, poll, wait);
-    let text = "[]";
+    const wait = poll.max === 0 ? 0 : poll.suspects ? longestPoll : waitWithoutSuspects;
+    let omitted: string[] = [];
+    const body = (node: string): string => {
+      omitted = this.#omitted(node);
+      return this.#body(omitted, poll, wait);
+    };
+    const read = (text: string) => ({ text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max) });
+    let jobs: ReturnType<typeof read> = { text: "[]", cells: undefined };
+    this.#open.add(tries);
     try {
       if (this.#settler.unsettled >= mostUnsettled) await this.#settler.fewerThan(mostUnsettled);
-      const answer = await this.#leases.post({ path: "/v1/lease", body, wait, signal, read: this.#read }, tries);
-      if (answer === failed) await tries.pause(signal);
-      else text = answer;
+      closed.throwIfAborted();
+      const call = { path: "/v1/lease", body, wait, signal: this.#hangUp.signal, read };
+      const answer = await this.#leases.post(call, tries);
+      if (answer === failed) await tries.pause(closed);
+      else jobs = answer;
     } catch (error) {
-      if (!signal.aborted && !this.#omitRefused(tries.node, error as ApiError)) this.#leases.refuse(error as ApiError);
+      const refusal = error as ApiError;
+      if (!closed.aborted && !this.#omitRefused(tries.node, omitted, refusal)) this.#leases.refuse(refusal);
     }
-    this.#leases.send({ type: "jobs", text });
+    this.#open.delete(tries);
+    this.#leases.send({ type: "jobs", lane, ...jobs });
   }
 
-  close(): void {
+  /** Waits until no poll is open. */
+  async idle(): Promise<void> {
+    while (this.#open.size > 0) await sleep(20);
+  }
+
+  /** Begins no more requests. With force it does not wait for the open ones. */
+  close(force: boolean): void {
     this.#closed.abort();
+    for (const tries of this.#open) tries.deadline = 0;
+    if (force) this.#hangUp.abort();
+    else setTimeout(() => this.#hangUp.abort(), longestPoll + overdue);
   }
 
-  readonly #read = (text: string): string => {
-    const now = performance.now();
-    for (const job of JSON.parse(text) as LeasedJob[]) this.#leases.add(job.lease, now);
-    return text;
-  };
-
-  #body(node: string, { max, suspects }: Poll, wait: number): string {
-    const { queues, kinds, once, name, lease, durable } = this.#leases.data;
+  #body(omitted: string[], { queues, max, ahead, suspects }: Poll, wait: number): string {
+    const { kinds, once, name, lease, durable } = this.#leases.data;
     const body: Record<string, unknown> = {
       queues,
-      kinds,
+      kinds: kinds.length > mostKinds ? undefined : kinds,
       once: once.length > 0 ? once : undefined,
-      max,
+      max: Math.max(omitted.includes("ahead") ? max : max + ahead, 1),
+      ahead: ahead || undefined,
       wait: `${wait}ms`,
       lease: durationText("lease", lease),
       worker: name,
       durable: durable || undefined,
       suspects: suspects && undefined,
     };
-    for (const field of this.#omitted(node)) body[field] = undefined;
+    for (const field of omitted) body[field] = undefined;
     return JSON.stringify(body);
   }
 
@@ -74,9 +97,9 @@ export class Poller {
   }
 
   /** Reports whether the node has refused a new field. Its next polls go without that field. */
-  #omitRefused(node: string, { errors = [] }: ApiError): boolean {
-    const known = this.#omitted(node);
-    const fields = newFields.filter((f) => !known.includes(f) && errors.some((e) => e.location === `body.${f}`));
+  #omitRefused(node: string, known: string[], { errors = [] }: ApiError): boolean {
+    const optional = this.#leases.data.kinds.length > mostKindsOfOldNodes ? [...newFields, "kinds"] : newFields;
+    const fields = optional.filter((f) => !known.includes(f) && errors.some((e) => e.location === `body.${f}`));
     if (fields.length === 0) return false;
     if (!this.#refused.has(node) && fields.includes("durable")) {
       this.#leases.send({ type: "warning", text: `${node} is of an earlier release: its leases end when it stops` });
@@ -85,7 +108,8 @@ export class Poller {
       const risk = "after a crash it repeats jobs with the default attempts, also if their definition has one attempt";
       this.#leases.send({ type: "warning", text: `${node} is of an earlier release: ${risk}` });
     }
-    this.#refused.set(node, { fields: [...known, ...fields], until: performance.now() + askAgainAfter });
+    const all = [...new Set([...this.#omitted(node), ...fields])];
+    this.#refused.set(node, { fields: all, until: performance.now() + askAgainAfter });
     return true;
   }
 }

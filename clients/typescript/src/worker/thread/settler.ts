@@ -1,6 +1,7 @@
 import type { ApiError } from "../../errors.js";
 import { takeBatch } from "../../json.js";
 import { failed, Tries } from "../../nodes.js";
+import { State } from "../cell.js";
 import { maxLeases, type Outcome } from "../protocol.js";
 import type { Heartbeats } from "./heartbeats.js";
 import { type Lease, type Leases, statuses } from "./leases.js";
@@ -26,6 +27,8 @@ export class Settler {
   #unsettled = 0;
   #calls = 0;
   #resting = false;
+  #closed = false;
+  #releasing = false; // calls that release jobs must not overtake each other
 
   constructor(leases: Leases, heartbeats: Heartbeats) {
     this.#leases = leases;
@@ -36,15 +39,17 @@ export class Settler {
     return this.#unsettled;
   }
 
-  add(leases: string[], outcomes: Outcome[]): void {
-    for (const [i, text] of leases.entries()) {
-      const lease = this.#leases.held.get(text);
-      if (!lease) continue; // it is lost
-      lease.ended = true;
-      this.#unsettled++;
-      this.#queue.push(entry(lease, outcomes[i] as Outcome));
-    }
-    this.#pump();
+  /** Only the first outcome of a lease counts. `send` must follow. */
+  add(lease: Lease, outcome: Outcome): void {
+    if (lease.ended || !this.#leases.held.has(lease.text)) return;
+    lease.ended = true;
+    this.#unsettled++;
+    this.#queue.push(entry(lease, outcome));
+  }
+
+  /** Drops the outcomes that no node has taken. */
+  close(): void {
+    this.#closed = true;
   }
 
   /** Waits until fewer outcomes are unsettled. */
@@ -52,14 +57,19 @@ export class Settler {
     while (this.#unsettled >= count) await new Promise<void>((wake) => this.#waiters.push(wake));
   }
 
-  #pump(): void {
+  send(): void {
     const queue = this.#queue;
     while (queue.length >= maxLeases ? this.#calls < mostCalls : queue.length > 0 && !this.#calls && !this.#resting) {
+      if (this.#closed || this.#releasing) return;
+      const batch = takeBatch(queue, maxLeases, ({ text }) => text);
+      const releases = batch.some(({ lease }) => lease.cell.state === State.givenBack);
+      this.#releasing = releases;
       this.#calls++;
       this.#rest();
-      void this.#settle(takeBatch(queue, maxLeases, ({ text }) => text)).then(() => {
+      void this.#settle(batch).then(() => {
+        if (releases) this.#releasing = false;
         this.#calls--;
-        this.#pump();
+        this.send();
       });
     }
   }
@@ -69,7 +79,7 @@ export class Settler {
     this.#resting = true;
     setTimeout(() => {
       this.#resting = false;
-      this.#pump();
+      this.send();
     }, spacing);
   }
 

@@ -1,0 +1,55 @@
+// The messages between a worker and the thread of a handler.
+
+import { Discard, RetryIn, Snooze } from "../outcomes.js";
+import type { InputsPage, ReadInputs } from "./flow-io.js";
+import type { StopReason } from "./job.js";
+import { headline } from "./outcome.js";
+import type { LeasedJob, Report } from "./protocol.js";
+
+/** @internal */
+export type ToHandler =
+  | { type: "run"; job: LeasedJob; keepsResult: boolean }
+  | { type: "stop"; reason: StopReason }
+  | { type: "inputs"; call: number; page?: InputsPage; error?: SentError };
+
+/** @internal */
+export type FromHandler =
+  /** Its place under /proc. */
+  | { type: "task"; task: string }
+  | { type: "program"; pid: number; running: boolean }
+  | { type: "report"; lease: string; report: Report }
+  | { type: "inputs"; call: number; request: Parameters<ReadInputs>[0] }
+  /** The result is JSON. */
+  | { type: "end"; result?: string; error?: SentError; hold: number; added?: string[]; place?: string };
+
+/** @internal A copy between threads would lose the class of an error. */
+export interface SentError {
+  outcome: "discard" | "retry" | "snooze" | undefined;
+  delay: number;
+  name: string;
+  message: string;
+  stack: string | undefined;
+  cause: SentError | undefined;
+}
+
+const mostCauses = 3;
+
+/** @internal */
+export function packError(thrown: unknown, depth = 0): SentError {
+  const error = thrown instanceof Error ? thrown : Object.assign(new Error(headline(thrown)), { stack: undefined });
+  const delayed = error instanceof Snooze ? "snooze" : error instanceof RetryIn ? "retry" : undefined;
+  return {
+    outcome: error instanceof Discard ? "discard" : delayed,
+    delay: delayed ? (error as Snooze).delay : 0,
+    name: error.name === "Error" ? error.constructor.name : String(error.name),
+    message: String(error.message),
+    stack: error.stack,
+    cause: error.cause !== undefined && depth < mostCauses ? packError(error.cause, depth + 1) : undefined,
+  };
+}
+
+/** @internal */
+export function unpackError({ outcome, delay, cause, ...fields }: SentError): Error {
+  const make = { discard: () => new Discard(), retry: () => new RetryIn(delay), snooze: () => new Snooze(delay) };
+  return Object.assign(outcome ? make[outcome]() : new Error(), fields, cause && { cause: unpackError(cause) });
+}

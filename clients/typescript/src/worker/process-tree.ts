@@ -1,0 +1,90 @@
+// Finds and ends programs together with the programs that they have started.
+
+import { execFileSync } from "node:child_process";
+import { readdirSync, readFileSync } from "node:fs";
+import { sleep } from "../duration.js";
+
+const killAfter = 500;
+
+interface Entry {
+  pid: number;
+  parent: number;
+  group: number;
+}
+
+function read(path: string): string {
+  try {
+    return readFileSync(path, "latin1");
+  } catch {
+    return ""; // the process has ended, or the system has no such file
+  }
+}
+
+/** It is empty on a system that has neither /proc nor ps. */
+function allProcesses(): Entry[] {
+  const entry = ([pid, parent, group]: string[]) => ({
+    pid: Number(pid),
+    parent: Number(parent),
+    group: Number(group),
+  });
+  try {
+    if (process.platform === "linux") {
+      const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
+      return pids.map((pid) =>
+        entry([
+          pid,
+          ...read(`/proc/${pid}/stat`)
+            .replace(/^.*\) \S+ /s, "")
+            .split(" ", 2),
+        ]),
+      );
+    }
+    const lines = execFileSync("ps", ["-A", "-o", "pid=,ppid=,pgid="], { encoding: "latin1" }).trim().split("\n");
+    return lines.map((line) => entry(line.trim().split(/\s+/)));
+  } catch {
+    return [];
+  }
+}
+
+export function withDescendants(roots: Iterable<number>, all = allProcesses()): number[] {
+  const found = new Set(roots);
+  for (const pid of found) for (const entry of all) if (entry.parent === pid) found.add(entry.pid);
+  return [...found];
+}
+
+/** Returns the children of this process that are not detached. */
+function attached(all: Entry[]): number[] {
+  return all.filter(({ pid, parent, group }) => parent === process.pid && group !== pid).map(({ pid }) => pid);
+}
+
+/** Returns the programs that a thread has started, also with execSync. Only Linux tells them. */
+export function programsOfThread(task: string): number[] {
+  const children = read(`/proc/${task}/children`).split(" ").filter(Boolean).map(Number);
+  return children.length === 0 ? [] : attached(allProcesses()).filter((pid) => children.includes(pid));
+}
+
+/** Returns those that still exist. */
+function signal(pids: number[], name: NodeJS.Signals | 0): number[] {
+  return pids.filter((pid) => {
+    try {
+      return process.kill(pid, name);
+    } catch {
+      return false;
+    }
+  });
+}
+
+/** Sends SIGTERM, and half a second later SIGKILL to the rest. */
+export async function endProcesses(pids: number[]): Promise<void> {
+  let left = signal(pids, "SIGTERM");
+  for (const end = performance.now() + killAfter; left.length > 0 && performance.now() < end; left = signal(left, 0)) {
+    await sleep(20);
+  }
+  if (left.length > 0) signal(withDescendants(left), "SIGKILL");
+}
+
+/** Kills all programs of this process that are not detached. */
+export function killPrograms(): void {
+  const all = allProcesses();
+  signal(withDescendants(attached(all), all), "SIGKILL");
+}

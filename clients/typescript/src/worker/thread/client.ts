@@ -1,0 +1,98 @@
+import { Nodes } from "../../nodes.js";
+import { socketTransport } from "../../socket-transport.js";
+import { interrupted } from "../outcome.js";
+import type { ThreadData, ToThread } from "../protocol.js";
+import { tellSignals } from "../signals.js";
+import { Guard, type Process } from "./guard.js";
+import { Heartbeats } from "./heartbeats.js";
+import { listenForSignals } from "./interrupt.js";
+import { Leases } from "./leases.js";
+import { Poller } from "./poller.js";
+import { Settler } from "./settler.js";
+import { Watch } from "./watch.js";
+
+const hangUpTime = 500; // after the worker has given up a poll, jobs that are on their way still arrive
+
+/** The part of one worker that lives in the thread. */
+export class Client {
+  readonly leases: Leases;
+  readonly #heartbeats: Heartbeats;
+  readonly #settler: Settler;
+  readonly #watch: Watch;
+  readonly #guard: Guard;
+  readonly #poller: Poller;
+  #closing = false;
+
+  constructor(data: ThreadData, process: Process) {
+    const leases = new Leases(data, new Nodes(data.connection, socketTransport(data.connection, hangUpTime)));
+    this.leases = leases;
+    this.#heartbeats = new Heartbeats(leases, (lease, reason) => this.#watch.stop(lease, reason));
+    this.#settler = new Settler(leases, this.#heartbeats);
+    this.#guard = new Guard(leases, process);
+    this.#watch = new Watch(leases, this.#settler, () => this.#guard.check(this.#watch.open));
+    this.#poller = new Poller(leases, this.#settler, this.#watch);
+
+    const beat = setInterval(() => this.#heartbeats.tick(), data.heartbeat);
+    const onSignal = tellSignals((force) => this.#guard.close(force));
+    const stopListening = data.manageProcess ? listenForSignals(onSignal) : undefined;
+    data.port.on("message", (message: ToThread) => this.#receive(message));
+    data.port.on("close", () => {
+      clearInterval(beat);
+      stopListening?.();
+      this.#poller.close(true);
+      this.#settler.close();
+      this.#watch.close();
+    });
+  }
+
+  /** Hands back all jobs, because the process ends. */
+  async abandon(): Promise<void> {
+    this.#close(false);
+    for (const lease of this.#watch.open) {
+      this.#settler.add(lease, interrupted(lease, "the worker has ended, because a handler blocked its event loop"));
+    }
+    this.#settler.send();
+    await this.#poller.idle();
+    await this.#settler.fewerThan(1);
+  }
+
+  #close(force: boolean): void {
+    this.#closing = true;
+    this.#poller.close(force);
+    this.#guard.close(force);
+    this.#watch.pause(true);
+  }
+
+  #receive(message: ToThread): void {
+    switch (message.type) {
+      case "poll":
+        void this.#poller.poll(message.lane, message.poll);
+        this.#watch.check();
+        break;
+      case "collect":
+        this.#watch.check();
+        break;
+      case "settle": {
+        const lease = this.leases.held.get(message.lease);
+        if (lease) this.#settler.add(lease, message.outcome);
+        this.#settler.send();
+        break;
+      }
+      case "report":
+        this.#heartbeats.report(message.lease, message.report);
+        break;
+      case "pause":
+        this.#watch.pause(message.paused || this.#closing);
+        break;
+      case "close":
+        this.#close(message.force);
+        break;
+      case "pong":
+        this.#guard.pong();
+        break;
+      case "finish":
+        this.#watch.check();
+        void this.#settler.fewerThan(1).then(() => this.leases.send({ type: "finished" }));
+    }
+  }
+}

@@ -1,0 +1,87 @@
+import { writeSync } from "node:fs";
+import { stopGrace } from "../protocol.js";
+import { lookAtMain } from "./interrupt.js";
+import type { Lease, Leases } from "./leases.js";
+
+const lookAfter = 100;
+const lookEvery = 1000;
+const pingEvery = 200;
+
+/** All workers of the thread. */
+export interface Process {
+  /** Reports whether a worker holds the job with this number, and has not stopped its handler. */
+  isHealthy(serial: number): boolean;
+  end(): void;
+}
+
+/** Notices a handler that blocks the main thread although it must stop. */
+export class Guard {
+  readonly #leases: Leases;
+  readonly #process: Process;
+  #deadline = Number.POSITIVE_INFINITY; // of the shutdown
+  #pingedAt = Number.NEGATIVE_INFINITY;
+  #lookedAt = Number.NEGATIVE_INFINITY;
+  #answered = true;
+  #told = false;
+
+  constructor(leases: Leases, process: Process) {
+    this.#leases = leases;
+    this.#process = process;
+  }
+
+  /** The worker has been told to stop. */
+  close(force: boolean): void {
+    this.#deadline = Math.min(this.#deadline, performance.now() + (force ? 0 : this.#leases.data.shutdownTimeout));
+  }
+
+  pong(): void {
+    this.#answered = true;
+    this.#told = false;
+  }
+
+  /** It gets the jobs that wait or run. */
+  check(open: Lease[]): void {
+    const now = performance.now();
+    const isOverdue = now >= this.#deadline;
+    const stopped = open.filter((lease) => lease.stopped);
+    if (stopped.length === 0 && !isOverdue) return;
+    const silence = now - this.#pingedAt;
+    if (this.#answered) {
+      if (silence < pingEvery) return;
+      this.#answered = false;
+      this.#pingedAt = now;
+      this.#leases.send({ type: "ping" });
+      return;
+    }
+    const { stuckTimeout, manageProcess, currentSerial } = this.#leases.data;
+    if (!isOverdue && this.#process.isHealthy(Atomics.load(currentSerial, 0))) {
+      this.#pingedAt = now; // a job may block for as long as its timeout allows
+      return;
+    }
+    if (silence >= lookAfter && now - this.#lookedAt >= lookEvery) this.#look(open, now);
+    if (this.#told || silence < (isOverdue ? stopGrace : Math.max(stuckTimeout, stopGrace))) return;
+    this.#told = true;
+    for (const { id, kind, place = "" } of isOverdue ? open : stopped) {
+      const what = `it must stop, but the event loop has been blocked for ${Math.round(silence)} ms`;
+      print(`job ${id} (${kind}) is stuck: ${what}${place}`);
+    }
+    if (manageProcess) this.#process.end();
+  }
+
+  #look(open: Lease[], now: number): void {
+    this.#lookedAt = now;
+    lookAtMain(this.#leases.data.interrupts, (blocker) => {
+      const lease = open.find(({ text }) => text === blocker?.lease);
+      if (lease) lease.place = blocker?.place;
+    });
+  }
+}
+
+/** The logger and process.stderr need the main thread. */
+export function print(line: string): void {
+  try {
+    writeSync(2, `kelpie: ${line}\n`);
+  } catch {
+    // stderr is full or closed
+  }
+}

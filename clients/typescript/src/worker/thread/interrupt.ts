@@ -1,0 +1,62 @@
+// Reaches the process while a handler blocks its main thread. The inspector runs a function between
+// two steps of any JavaScript, but not inside a native call such as execSync. It opens no port.
+
+import { constants } from "node:os";
+import { killPrograms } from "../process-tree.js";
+import type { Blocker, Interrupts } from "../protocol.js";
+import { stopSignals } from "../signals.js";
+
+const patience = 900;
+
+function callMain(key: string, name: keyof Interrupts, answer: (value: unknown) => void): void {
+  try {
+    const session = new (process.getBuiltinModule("node:inspector").Session)();
+    session.connectToMainThread();
+    const timer = setTimeout(() => session.disconnect(), patience);
+    const expression = `globalThis[Symbol.for(${JSON.stringify(key)})].${name}()`;
+    session.post("Runtime.evaluate", { expression, returnByValue: true, silent: true }, (error, reply) => {
+      clearTimeout(timer);
+      setImmediate(() => session.disconnect());
+      answer(error ? undefined : reply.result.value);
+    });
+  } catch {
+    answer(undefined); // this Node has no inspector, or does not permit it
+  }
+}
+
+export function lookAtMain(key: string, answer: (blocker: Blocker | undefined) => void): void {
+  callMain(key, "look", (value) => answer(value as Blocker | undefined));
+}
+
+/** Ends the process and its programs: with the code 70 if the main thread can be interrupted. */
+export function exitMain(key: string): void {
+  killPrograms();
+  callMain(key, "exit", () => {});
+  setTimeout(() => process.kill(process.pid, "SIGKILL"), 2 * patience);
+}
+
+interface SignalHandle {
+  onsignal(): void;
+  start(signal: number): void;
+  close(): void;
+}
+
+/** process.on gives signals only to the main thread. The returned function stops listening. */
+export function listenForSignals(listener: (signal: string) => void): () => void {
+  const handles: SignalHandle[] = [];
+  try {
+    process.noDeprecation = true; // of this thread
+    const internals = process as unknown as { binding(name: string): { Signal: new () => SignalHandle } };
+    for (const signal of stopSignals) {
+      const handle = new (internals.binding("signal_wrap").Signal)();
+      handle.onsignal = () => listener(signal);
+      handle.start(constants.signals[signal]);
+      handles.push(handle);
+    }
+  } catch {
+    // Without that binding a blocked process ends at the timeout of its job.
+  }
+  return () => {
+    for (const handle of handles) handle.close();
+  };
+}

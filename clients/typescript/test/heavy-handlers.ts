@@ -1,0 +1,57 @@
+// Handlers for heavy.test.ts. The default export runs in a thread, and picks one by the payload.
+
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync, writeSync } from "node:fs";
+import { threadId } from "node:worker_threads";
+import { Discard, type Job, JobStopped, Snooze } from "@kelpiehq/client/worker";
+
+export interface Task {
+  what: keyof typeof handlers;
+  file: string;
+}
+
+function wait(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** A shell with a child. Both ignore SIGTERM. The file gets the id of the child. */
+const stubborn = (file: string): string[] => ["-c", `trap '' TERM; sleep 600 & echo $! >"$0"; wait`, file];
+
+const handlers = {
+  thread: () => threadId,
+  report(_: string, job: Job) {
+    job.log("hello");
+    job.holdGroup(5);
+    return job.attempt;
+  },
+  discard() {
+    throw new Discard("why");
+  },
+  snooze() {
+    throw new Snooze(7);
+  },
+  fail() {
+    throw new RangeError("boom", { cause: new Error("deeper") });
+  },
+  exit: () => process.exit(3),
+  async tidy(file: string, job: Job) {
+    job.log("started");
+    await job.sleep("1h").catch((error) => writeFileSync(file, `${error instanceof JobStopped} ${error.reason}`));
+  },
+  spin(_: string, job: Job) {
+    writeSync(1, `${job.id}\n`);
+    for (;;) wait(10); // leaves the CPU to other tests
+  },
+  program: (file: string) => once(spawn("sh", stubborn(file)), "exit").then(() => {}),
+  blockingProgram: (file: string) => void execFileSync("sh", stubborn(file)),
+  /** Blocks in a native call, after an await, until the file exists. */
+  async block(file: string, job: Job) {
+    await job.sleep(1);
+    writeSync(1, `${job.id}\n`);
+    execFileSync("sh", ["-c", 'until [ -e "$0" ]; do sleep 0.05; done', file]);
+  },
+  hang: () => new Promise(() => {}),
+};
+
+export default ({ what, file }: Task, job: Job): unknown => handlers[what](file, job);
