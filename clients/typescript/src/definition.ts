@@ -1,6 +1,7 @@
 import { brand } from "./brand.js";
 import { parseJson, toJson } from "./json.js";
 import { checkNames, type JobOptions, jobFields, keepsResult, mergeOptions } from "./options.js";
+import { checkData } from "./values.js";
 
 /** The part of Standard Schema that Kelpie uses. Zod, Valibot and ArkType have it. */
 export interface StandardSchema<Input = unknown, Output = Input> {
@@ -101,7 +102,7 @@ export async function validate<Data>(schema: StandardSchema<unknown, Data>, payl
 }
 
 /** @internal Like validate, for callers that cannot wait. */
-export function validateNow(schema: StandardSchema, payload: unknown): void {
+export function validateNow(schema: StandardSchema, payload: unknown): unknown {
   const judge = (value: unknown): Validated<unknown> => {
     const checked = schema["~standard"].validate(value);
     if (!("then" in checked)) return checked;
@@ -109,7 +110,7 @@ export function validateNow(schema: StandardSchema, payload: unknown): void {
     throw new TypeError("the schema is asynchronous: check the data yourself, and pass { kind, data, options }");
   };
   const checked = judge(payload);
-  dataOf(checked.issues && payload === undefined ? judge({}) : checked);
+  return dataOf(checked.issues && payload === undefined ? judge({}) : checked);
 }
 
 function dataOf<Data>(checked: Validated<Data>): Data {
@@ -134,21 +135,33 @@ export async function encodeJob(request: JobRequest, more?: Record<string, unkno
   const { fields, payload } = encodeParts(request);
   const head = JSON.stringify({ ...fields, ...more });
   const schema = request.definition?.schema;
-  if (schema) await validate(schema, payload && parseJson(payload));
+  const warnOfChanges = checkData(request.kind, request.data);
+  warnOfChanges(schema && { value: await validate(schema, payload && parseJson(payload)) });
   return payload === undefined ? head : `${head.slice(0, -1)},"payload":${payload}}`;
 }
 
-/** @internal Returns the JSON of the payload of a job whose step has the kind and the options. */
+/** @internal Returns the JSON of the payload of a job that a handler adds to a step. */
 export function encodeData(data: unknown): string | undefined {
+  const payload = stepPayload(data);
+  checkData("from job.add", data)(); // the schema of its kind is not known here
+  return payload;
+}
+
+/** @internal Returns the JSON of the payload of a job in a batch. */
+export async function encodePayload(
+  kind: string,
+  data: unknown,
+  schema: StandardSchema | undefined,
+): Promise<string | undefined> {
+  const payload = stepPayload(data);
+  const warnOfChanges = checkData(kind, data);
+  warnOfChanges(schema && { value: await validate(schema, payload && parseJson(payload)) });
+  return payload;
+}
+
+function stepPayload(data: unknown): string | undefined {
   if ((data as JobRequest | undefined)?.definition instanceof JobDefinition) {
     throw new TypeError("pass the data, not a request: the step has the kind and the options");
   }
   return toJson(data, { bigint: true });
-}
-
-/** @internal Like encodeData, with the check of a schema. */
-export async function encodePayload(data: unknown, schema: StandardSchema | undefined): Promise<string | undefined> {
-  const payload = encodeData(data);
-  if (schema) await validate(schema, payload && parseJson(payload));
-  return payload;
 }

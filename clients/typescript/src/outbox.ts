@@ -4,10 +4,13 @@ import { encodeParts, type JobRequest, validateNow } from "./definition.js";
 import { byteLength, parseJson } from "./json.js";
 import { checkNames } from "./options.js";
 import { handlerTrace, traceHeader } from "./trace.js";
+import { checkData } from "./values.js";
 
 export interface OutboxOptions {
   /** Its name, or schema.name. Default "kelpie_outbox". */
   table?: string | undefined;
+  /** The style of the driver. Default "$1" for PostgreSQL, and else "?". Knex always needs "?". */
+  placeholder?: "?" | "$1" | undefined;
   /** Returns the W3C trace context of the caller. Default: that of the job whose handler runs. */
   traceparent?: (() => string | undefined) | undefined;
 }
@@ -16,6 +19,8 @@ export interface OutboxOptions {
 export interface Statement {
   sql: string;
   args: (string | null)[];
+  /** The SQL around the arguments, for a template tag such as Drizzle's: `sql(strings, ...args)`. */
+  strings: TemplateStringsArray;
   /** Of the jobs, in their order. A duplicate of a unique job never gets its id. */
   ids: string[];
 }
@@ -27,12 +32,14 @@ const largestPayload = 1 << 20;
 export class Outbox {
   readonly #table: string;
   readonly #numbered: boolean;
+  readonly #castsUuid: boolean;
   readonly #traceparent: OutboxOptions["traceparent"];
 
-  /** MariaDB is "mysql". The placeholders are $1 for PostgreSQL, and else question marks. */
+  /** MariaDB is "mysql". */
   constructor(dialect: "postgres" | "mysql" | "sqlite", options: OutboxOptions = {}) {
-    checkNames(options, { table: true, traceparent: true });
-    const { table = "kelpie_outbox" } = options;
+    checkNames(options, { table: true, placeholder: true, traceparent: true });
+    const { table = "kelpie_outbox", placeholder = dialect === "postgres" ? "$1" : "?" } = options;
+    if (placeholder !== "?" && placeholder !== "$1") throw new TypeError(`placeholder ${placeholder}: must be ? or $1`);
     if (!["postgres", "mysql", "sqlite"].includes(dialect)) {
       throw new TypeError(`dialect ${dialect}: must be postgres, mysql or sqlite`);
     }
@@ -41,7 +48,8 @@ export class Outbox {
       throw new TypeError(`table ${JSON.stringify(table)}: ${rule}`);
     }
     this.#table = table.replace(/\w+/g, dialect === "mysql" ? "`$&`" : '"$&"');
-    this.#numbered = dialect === "postgres";
+    this.#numbered = placeholder === "$1";
+    this.#castsUuid = dialect === "postgres"; // some drivers bind each string as text
     this.#traceparent = options.traceparent;
   }
 
@@ -61,14 +69,13 @@ export class Outbox {
     const rows = requests.map((request) => {
       const uuid = crypto.randomUUID();
       ids.push(request.options?.id ?? uuid);
-      const marks = [uuid, ...columnsOf(request, trace)].map((value) => {
-        args.push(value);
-        return this.#numbered ? `$${args.length}` : "?";
-      });
-      return `(${marks.join(", ")})`;
+      args.push(uuid, ...columnsOf(request, trace));
+      return `(${this.#castsUuid ? "CAST(? AS uuid)" : "?"}, ?, ?, ?, ?)`;
     });
-    const sql = `INSERT INTO ${this.#table} (uuid, kind, queue, payload, options) VALUES ${rows.join(", ")}`;
-    return { sql, args, ids };
+    const text = `INSERT INTO ${this.#table} (uuid, kind, queue, payload, options) VALUES ${rows.join(", ")}`;
+    const parts = text.split("?");
+    const sql = this.#numbered ? parts.reduce((before, part, n) => `${before}$${n}${part}`) : text;
+    return { sql, args, strings: Object.assign(parts, { raw: [...parts] }), ids };
   }
 }
 
@@ -79,7 +86,8 @@ function columnsOf(request: JobRequest, trace: object): (string | null)[] {
   const bytes = byteLength(payload ?? "");
   if (bytes > largestPayload) throw new TypeError(`payload of ${bytes} bytes: must be at most 1 MiB`);
   const schema = request.definition?.schema;
-  if (schema) validateNow(schema, payload && parseJson(payload));
+  const warnOfChanges = checkData(request.kind, request.data);
+  warnOfChanges(schema && { value: validateNow(schema, payload && parseJson(payload)) });
   const { kind, queue = "default", ...rest } = fields;
   const options = JSON.stringify({ ...rest, ...trace });
   return [String(kind), String(queue), payload ?? null, options === "{}" ? null : options];

@@ -70,7 +70,7 @@ export class Step {
     const all = [...payloads]; // a start may be repeated
     return new Step(name, async () => {
       const lines = [JSON.stringify(fields)];
-      for (const data of all) lines.push(stepLine(name, await encodePayload(data, schema)));
+      for (const data of all) lines.push(stepLine(name, await encodePayload(kind, data, schema)));
       return lines.join("\n");
     });
   }

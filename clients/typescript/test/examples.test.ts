@@ -2,19 +2,17 @@
 // tarball if KELPIE_TEST_TYPESCRIPT names a project with it, as in make test-clients.
 
 import assert from "node:assert/strict";
-import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { promisify } from "node:util";
 import { Kelpie } from "@kelpiehq/client";
 import { build } from "esbuild";
+import { cleanEnv, printed, skip, start, startNode } from "./dev-node.js";
 
-const binary = process.env.KELPIE_TEST_BINARY;
-const skip = !binary && "set KELPIE_TEST_BINARY to a built kelpie";
 const exec = promisify(execFile);
-const { NODE_TEST_CONTEXT, KELPIE_TOKEN, ...cleanEnv } = process.env;
 
 /** Writes files into a new folder of the project, which has the tools of this package, and checks their types. */
 async function checkTypes(files: [name: string, code: string][]): Promise<string> {
@@ -35,29 +33,6 @@ async function compile(page: string): Promise<string> {
   const entryPoints = blocks.map(([, name]) => `${folder}/${name}`);
   await build({ entryPoints, outdir: folder, bundle: true, minify: true, platform: "node", format: "esm" });
   return folder;
-}
-
-function start(t: TestContext, file: string, args: string[], env?: object): ChildProcess {
-  const child = spawn(file, args, { env: { ...cleanEnv, ...env }, stdio: ["ignore", "pipe", "ignore"] });
-  t.after(() => void child.kill());
-  return child;
-}
-
-/** Waits until the output matches, and returns the first group. */
-function printed(child: ChildProcess, pattern: RegExp): Promise<string> {
-  return new Promise((resolve, reject) => {
-    let output = "";
-    child.on("error", reject).on("close", () => reject(new Error(`it has ended after this output: ${output}`)));
-    child.stdout?.on("data", (chunk) => {
-      output += chunk;
-      const found = pattern.exec(output)?.[1];
-      if (found) resolve(found);
-    });
-  });
-}
-
-function startNode(t: TestContext): Promise<string> {
-  return printed(start(t, binary as string, ["dev", "--http", "127.0.0.1:0"]), /(http:\/\/127\.0\.0\.1:\d+)\//);
 }
 
 test("the README enqueues, works and tests", { skip }, async (t) => {

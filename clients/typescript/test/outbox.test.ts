@@ -14,9 +14,16 @@ test("the statement of an outbox fits its database", () => {
   for (const [box, table, values] of [
     [outbox, '"kelpie_outbox"', marks],
     [new Outbox("mysql", { table: "shop.order" }), "`shop`.`order`", marks],
-    [new Outbox("postgres", { table: "Jobs" }), '"Jobs"', "($1, $2, $3, $4, $5), ($6, $7, $8, $9, $10)"],
+    [
+      new Outbox("postgres", { table: "Jobs" }),
+      '"Jobs"',
+      "(CAST($1 AS uuid), $2, $3, $4, $5), (CAST($6 AS uuid), $7, $8, $9, $10)",
+    ],
+    [new Outbox("postgres", { placeholder: "?" }), '"kelpie_outbox"', marks.replaceAll("(?", "(CAST(? AS uuid)")],
   ] as const) {
-    const { sql } = box.insert([tick.request(), tick.request()]);
+    const { sql, strings, args } = box.insert([tick.request(), tick.request()]);
+    assert.equal(String.raw(strings, ...args.map((_, i) => (sql.includes("$") ? `$${i + 1}` : "?"))), sql);
+    assert.deepEqual([...strings], strings.raw);
     assert.equal(sql, `INSERT INTO ${table} (uuid, kind, queue, payload, options) VALUES ${values}`);
   }
 });
@@ -53,6 +60,8 @@ test("an outbox refuses mistakes", () => {
   assert.throws(() => outbox.insert(slow.request("a")), /asynchronous/);
   // @ts-expect-error an unknown dialect
   assert.throws(() => new Outbox("oracle"), /dialect oracle/);
+  // @ts-expect-error an unknown placeholder
+  assert.throws(() => new Outbox("mysql", { placeholder: "%s" }), /placeholder %s/);
   // @ts-expect-error a wrong type
   assert.throws(() => outbox.insert(send.request({ to: 1 })), /does not fit its schema: to:/);
   // @ts-expect-error a definition is no request

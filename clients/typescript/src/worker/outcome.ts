@@ -5,6 +5,7 @@ import { durationText } from "../duration.js";
 import { byteLength, toJson } from "../json.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { type Attempt, framesOf } from "./job.js";
+import { checkResult } from "../values.js";
 import type { Outcome } from "./protocol.js";
 
 const largestResult = 64 << 10;
@@ -20,6 +21,7 @@ export function resultText(result: unknown): string | undefined {
   let text: string | undefined;
   try {
     if (result !== undefined) text = toJson(result, { bigint: false });
+    checkResult(result);
   } catch (error) {
     throw new Discard(`the result is not JSON: ${headline(error)}`);
   }
