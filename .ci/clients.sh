@@ -123,7 +123,11 @@ step_python() {
 	cd "$src/clients/python"
 	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$tools/pytest" --quiet -ra
 }
-step_typescript() { cd "$src/clients/typescript" && no_skips npm test --silent; }
+step_typescript() {
+	node_tools commonjs
+	cd "$src/clients/typescript"
+	no_skips npm test --silent
+}
 
 step_conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v ./clients/conformance; }
 
