@@ -10,6 +10,7 @@ import { parseJson, toJson } from "./json.js";
 import { type Connection, Nodes } from "./nodes.js";
 import { checkNames, type JobOptions, queueOf } from "./options.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
+import { Sharing } from "./sharing.js";
 import type { Step } from "./step.js";
 import { handlerTrace, traceHeader } from "./trace.js";
 
@@ -55,14 +56,16 @@ const optionNames: Record<keyof KelpieOptions, true> = {
 export class Kelpie {
   readonly #connection: Connection;
   readonly #api: Api;
+  readonly #sharing: Sharing;
   readonly #traceparent: KelpieOptions["traceparent"];
 
   constructor(options: KelpieOptions = {}) {
     checkNames(options, optionNames);
     const connection = connectionOf(options);
-    const { transport } = chooseTransport(connection, options.fetch);
+    const { transport, usesSockets } = chooseTransport(connection, options.fetch);
     this.#connection = connection;
     this.#api = { nodes: new Nodes(connection, transport), retryFor: millis("retryFor", options.retryFor ?? 10_000) };
+    this.#sharing = new Sharing(this.#api.nodes, this.#api.retryFor, usesSockets);
     this.#traceparent = options.traceparent;
   }
 
@@ -88,7 +91,8 @@ export class Kelpie {
     const { idempotencyKey, traceparent, signal, ...options } = all;
     if (typeof job !== "string" && !job?.request) throw new TypeError("job: must come from defineJob, or be a kind");
     const request = typeof job === "string" ? { kind: job, data, options } : job.request(data, options);
-    return enqueueOne(this.#api, request, this.#envelope({ idempotencyKey, traceparent, signal }));
+    const envelope = this.#envelope({ idempotencyKey, traceparent, signal });
+    return enqueueOne(this.#api, request, envelope, { sharing: this.#sharing });
   }
 
   /**

@@ -17,6 +17,7 @@ import { type Api, JobHandle, segment } from "./handle.js";
 import { byteLength, takeBatch } from "./json.js";
 import { Tries } from "./nodes.js";
 import { keepsResult, queueOf } from "./options.js";
+import { batchJobs, jsonLines, readLines, type Sharing, type Stored } from "./sharing.js";
 import { Stops } from "./stops.js";
 
 /** What the requests of one call have in common. */
@@ -26,17 +27,6 @@ export interface Envelope {
   signal: AbortSignal | undefined;
 }
 
-/** The answer for one job. */
-interface Stored {
-  id: string;
-  duplicate?: boolean;
-  not_kept?: boolean;
-  differs?: boolean;
-  error?: string;
-  queue_full?: boolean;
-  stops_group?: boolean;
-}
-
 interface Entry {
   request: JobRequest;
   text: string;
@@ -44,7 +34,6 @@ interface Entry {
 }
 
 const largestBody = 2 << 20; // a node may reset the connection for a larger one
-const batchJobs = 1000;
 /** A node refuses this job. It keeps the places of the other jobs, on which their keys depend. */
 const placeholder = '{"kind":""}';
 
@@ -52,7 +41,7 @@ export async function enqueueOne<Result>(
   api: Api,
   request: JobRequest<Result>,
   envelope: Envelope,
-  tries = new Tries(),
+  { sharing, tries = new Tries() }: { sharing?: Sharing; tries?: Tries },
 ): Promise<JobHandle<Result>> {
   const { options = {} } = request;
   const call = {
@@ -63,7 +52,8 @@ export async function enqueueOne<Result>(
     signal: envelope.signal,
     read: (text: string): Stored => JSON.parse(text),
   };
-  const stored = await api.nodes.repeat(call, api.retryFor, tries).catch((error: unknown): Stored => {
+  const first = sharing && !options.waitReplicas ? () => sharing.round(call, tries) : undefined;
+  const stored = await api.nodes.repeat(call, api.retryFor, tries, first).catch((error: unknown): Stored => {
     if (error instanceof JobExists && tries.uncertain && options.id) return { id: options.id };
     throw error;
   });
@@ -113,12 +103,7 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops:
     method: "POST",
     path: "/v1/jobs",
     body: `${batch.map((entry) => (stops.check(entry.request) ? placeholder : entry.text)).join("\n")}\n`,
-    headers: {
-      ...envelope.headers,
-      "idempotency-key": envelope.key,
-      "content-type": "application/jsonl",
-      accept: "application/jsonl",
-    },
+    headers: { ...envelope.headers, ...jsonLines, "idempotency-key": envelope.key },
     signal: envelope.signal,
     read: (text: string) => readLines(text, batch.length),
   };
@@ -140,7 +125,7 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops:
       entry.outcome = new QueueFull(line.error);
     } else if (tries.uncertain && entry.request.options?.id) {
       // A line has only the text of its error. The call for one job tells whether the job exists.
-      entry.outcome = await enqueueOne(api, entry.request, envelope, tries).catch((error: unknown) => {
+      entry.outcome = await enqueueOne(api, entry.request, envelope, { tries }).catch((error: unknown) => {
         if (error instanceof ApiError) return error;
         throw error;
       });
@@ -151,15 +136,6 @@ async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops:
       stops.fail(entry.request, entry.outcome);
     }
   }
-}
-
-/** Throws if the answer is cut, or the node has not read all jobs. The batch is then sent again. */
-function readLines(text: string, jobs: number): Stored[] {
-  const lines = text.trimEnd().split("\n");
-  const totals: { stored?: number; error?: string } = JSON.parse(lines.pop() as string);
-  if (totals.error) throw new Error(totals.error);
-  if (totals.stored === undefined || lines.length !== jobs) throw new Error("the answer is cut");
-  return lines.map((line) => JSON.parse(line));
 }
 
 async function encodeWithinLimit(request: JobRequest): Promise<string> {

@@ -71,7 +71,7 @@ export interface FlowJob<Result = unknown> {
   /** One that is not JSON comes as a Uint8Array. */
   result: Result | undefined;
   error: string | undefined;
-  /** Present if it has failed and was skipped, so that it does not fail its step. */
+  /** Present if it has failed and was skipped, so that it does not fail its step, or if its step is skipped. */
   skipped?: true;
 }
 

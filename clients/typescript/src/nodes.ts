@@ -47,6 +47,12 @@ export class Tries {
   /** No request begins after this time of performance.now(). */
   deadline = Number.POSITIVE_INFINITY;
 
+  /** Takes over what has happened to a request that carried this call. */
+  adopt(other: Tries): void {
+    const failures = Object.assign(this.failures, other.failures);
+    Object.assign(this, other, { failures });
+  }
+
   describe(): string {
     return Object.entries(this.failures)
       .map(([node, why]) => `${node}: ${why}`)
@@ -66,7 +72,9 @@ export const failed = Symbol("failed");
 const lastChance = 500; // milliseconds for a request that would end after the deadline
 const longestRetryAfter = 30_000;
 const wrongAddress = ["/problems/api-off", "/problems/no-node"];
-const notSent = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|VERIFY/;
+const notSent =
+  /^(ECONNREFUSED|ConnectionRefused|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|VERIFY/;
+const notSentInDeno = /client error \(Connect\)/; // its errors have no code
 
 export class Nodes {
   /** When a node last said that Redis is away, by performance.now(). Leases begin anew when it is back. */
@@ -86,11 +94,19 @@ export class Nodes {
     return this.#connection.urls[this.#current] as string;
   }
 
-  /** Repeats a call until a node answers or `patience` is over. It throws an ApiError for a refusal. */
-  async repeat<T>(call: Call<T>, patience: number, tries = new Tries()): Promise<T> {
+  /**
+   * Repeats a call until a node answers or `patience` is over. It throws an ApiError for a refusal.
+   * @param first replaces the first round
+   */
+  async repeat<T>(
+    call: Call<T>,
+    patience: number,
+    tries = new Tries(),
+    first?: () => Promise<T | typeof failed>,
+  ): Promise<T> {
     tries.deadline = performance.now() + patience;
-    for (;;) {
-      const answer = await this.round(call, tries);
+    for (let round = first; ; round = undefined) {
+      const answer = await (round ? round() : this.round(call, tries));
       if (answer !== failed) return answer;
       call.signal?.throwIfAborted();
       if ((call.unsafe && tries.uncertain) || this.allRedirect(tries)) break;
@@ -155,7 +171,11 @@ export class Nodes {
       problem = problemOf(response);
     } catch (error) {
       const cause = ((error as Error)?.cause ?? error ?? {}) as { code?: string; message?: string };
-      tries.uncertain ||= !(error instanceof NotSent || notSent.test(cause.code ?? ""));
+      tries.uncertain ||= !(
+        error instanceof NotSent ||
+        notSent.test(cause.code ?? "") ||
+        notSentInDeno.test(cause.message ?? "")
+      );
       // The message of a SyntaxError quotes the answer, which can have payloads.
       tries.failures[node] = error instanceof SyntaxError ? "the answer is cut" : cause.message || String(cause.code);
       return failed;

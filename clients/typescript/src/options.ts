@@ -20,7 +20,7 @@ export interface JobOptions {
   delay?: Duration | undefined;
   /** The job is due at this time. */
   at?: Date | undefined;
-  /** A second job with this id is refused until 10 minutes after the end of the first. */
+  /** A second job with this id is refused until 10 minutes after the end of the first. See also `unique`. */
   id?: string | undefined;
   /** 0 to 9. Higher runs first. Default 5. */
   priority?: number | undefined;

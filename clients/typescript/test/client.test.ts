@@ -9,6 +9,7 @@ import {
   Kelpie,
   type KelpieOptions,
   OutcomeUnknown,
+  partition,
 } from "@kelpiehq/client";
 import { type Exchange, Inbox, serve } from "./fake-node.js";
 
@@ -95,7 +96,7 @@ test("job-exists is success only after a lost answer", async (t) => {
   const exists = (call: Exchange): void => call.refuse(409, "job-exists");
   void answer(calls, drop, exists, exists);
   assert.equal((await kelpie.enqueue(resize, cat, { id: "a" })).id, "a");
-  await assert.rejects(kelpie.enqueue(resize, cat, { id: "a" }), { name: "JobExists" });
+  await assert.rejects(kelpie.enqueue(resize, cat, { id: "a" }), { name: "JobExists", message: /option unique/ });
 });
 
 test("refusals have a type and their detail", async (t) => {
@@ -211,6 +212,12 @@ test("a mistake names its option, and quotes no secret", () => {
     [() => new Kelpie({ url: "http://me:secret@localhost" }), /^url(?!.*secret)/],
     [() => new Kelpie({ token: "secret\nx" }), /^token(?!.*secret)/],
     [() => new Kelpie({ ca: "/etc/ca.pem" }), /^ca/],
+    [() => new Kelpie({ cert: "-----BEGIN CERTIFICATE-----" }), /^cert and key: give both/],
+    [() => new Kelpie({ cert: "-----BEGIN", key: "-----BEGIN secret" }), /^cert and key: must(?!.*secret)/],
+    [() => new Kelpie({ proxy: "socks5://me:secret@proxy" }), /^proxy(?!.*secret)/],
+    [() => new Kelpie({ headers: { "X-Key": "secret\r\na: b" } }), /^header x-key(?!.*secret)/],
+    [() => new Kelpie({ headers: { "Content-Length": "1" } }), /^header content-length/],
+    [() => partition("mail", 17 as never), /^queue and key/],
     [() => defineJob("a", { timeout: "5 minutes" }), /^timeout 5 minutes/],
     [() => defineJob("a", { attempts: 3 } as object), /^unknown option attempts.*maxAttempts/],
     [() => defineJob("a").request(undefined, { keepResult: true } as object), /^keepResult/],
@@ -225,6 +232,14 @@ test("a wrong call is refused before it is sent", async () => {
   await assert.rejects(kelpie.enqueueMany([{ kind: "a", payload: 1 } as never]), /unknown option payload/);
   await assert.rejects(kelpie.request("GET", "/v1/queues", {}), /a GET has none/);
   await assert.rejects(kelpie.job(resize, "..").cancel(), /^TypeError: id "\.\."/);
+});
+
+test("partition agrees with the CRC-32 of zlib", () => {
+  const keys = ["", "a", "17", "tenant-1", "tenant-2", "Zoë", "🐕", "123456789"];
+  assert.deepEqual(
+    keys.map((key) => partition("mail", key)),
+    [1, 4, 3, 8, 6, 3, 8, 7].map((n) => `mail-${n}of8`),
+  );
 });
 
 test("KELPIE_CA names a file with a certificate", (t) => {

@@ -1,0 +1,175 @@
+// Lets concurrent enqueues share a request. While two requests for a queue are under way, further
+// enqueues wait, and then travel as lines with their own idempotency keys. That is their first round.
+// A job that it has not stored goes on alone, so retries and errors are those of a single call.
+
+import { ApiError } from "./errors.js";
+import { takeBatch } from "./json.js";
+import { type Call, failed, type Nodes, Tries } from "./nodes.js";
+
+/** The answer for one job. */
+export interface Stored {
+  id: string;
+  duplicate?: boolean;
+  not_kept?: boolean;
+  differs?: boolean;
+  error?: string;
+  status?: number;
+  queue_full?: boolean;
+  stops_group?: boolean;
+}
+
+/** The enqueue of one job. */
+export interface Single extends Call<Stored> {
+  body: string;
+  headers: Record<string, string>;
+}
+
+type Outcome = Stored | typeof failed;
+
+interface Waiter {
+  line: string;
+  tries: Tries;
+  /** Without an outcome the job goes alone. */
+  done(outcome?: Outcome): void;
+}
+
+/** The enqueues with the same queue and trace. A request has one trace, and a slow queue must delay no other. */
+interface Lane {
+  name: string;
+  traceparent: string | undefined;
+  requests: number;
+  waiting: Waiter[];
+  flushIsDue: boolean;
+}
+
+export const batchJobs = 1000;
+export const jsonLines = { "content-type": "application/jsonl", accept: "application/jsonl" };
+const mostRequests = 2;
+const longestShared = 64 << 10; // a larger job would only delay the others
+const oldFor = 60_000; // the node may have been upgraded by then
+
+/** The fake timers of an application's tests must not stop its enqueues. Only Node shares requests. */
+const soon = globalThis.process?.getBuiltinModule?.("node:timers")?.setImmediate;
+
+export class Sharing {
+  readonly #nodes: Nodes;
+  readonly #retryFor: number;
+  readonly #isOn: () => boolean;
+  readonly #lanes = new Map<string, Lane>();
+  /** Nodes that refuse a line with a key, and until when they get single calls. */
+  readonly #oldUntil = new Map<string, number>();
+
+  constructor(nodes: Nodes, retryFor: number, isOn: () => boolean) {
+    this.#nodes = nodes;
+    this.#retryFor = retryFor;
+    this.#isOn = isOn;
+  }
+
+  /** Like Nodes.round. */
+  async round(call: Single, tries: Tries): Promise<Outcome> {
+    if (call.body.length > longestShared || call.signal?.aborted || !this.#isOn() || this.#nodeIsOld()) {
+      return this.#nodes.round(call, tries);
+    }
+    const { traceparent } = call.headers;
+    const name = `${call.path} ${traceparent}`;
+    const lane = this.#lanes.get(name) ?? { name, traceparent, requests: 0, waiting: [], flushIsDue: false };
+    this.#lanes.set(name, lane);
+    if (lane.flushIsDue || lane.requests >= mostRequests) {
+      return (await join(lane, call, tries)) ?? this.#nodes.round(call, tries);
+    }
+    lane.requests++;
+    let outcome: Outcome | undefined;
+    try {
+      outcome = await this.#nodes.round(call, tries);
+      return outcome;
+    } finally {
+      this.#ended(lane, 1, outcome === failed && !call.signal?.aborted);
+    }
+  }
+
+  #nodeIsOld(): boolean {
+    return this.#oldUntil.size > 0 && performance.now() < (this.#oldUntil.get(this.#nodes.current) ?? 0);
+  }
+
+  #ended(lane: Lane, jobs: number, hasFailed: boolean): void {
+    lane.requests--;
+    if (hasFailed) release(lane); // they must not wait for one time-out after another
+    if (lane.flushIsDue) return;
+    // Callers often enqueue again at once, so the next request waits for them.
+    lane.flushIsDue = jobs > 1 || lane.waiting.length > 0;
+    if (lane.flushIsDue) soon(() => this.#flush(lane));
+    else if (lane.requests === 0) this.#lanes.delete(lane.name);
+  }
+
+  #flush(lane: Lane): void {
+    lane.flushIsDue = false;
+    if (this.#nodeIsOld() || !this.#isOn()) release(lane);
+    while (lane.waiting.length > 0 && lane.requests < mostRequests) {
+      // With two halves, the node works on one while this process works on the other.
+      const share = Math.ceil(lane.waiting.length / (mostRequests - lane.requests));
+      const batch = takeBatch(lane.waiting, Math.min(share, batchJobs), (waiter) => waiter.line);
+      lane.requests++;
+      void this.#send(lane, batch);
+    }
+    if (lane.requests === 0) this.#lanes.delete(lane.name);
+  }
+
+  async #send(lane: Lane, batch: Waiter[]): Promise<void> {
+    const { traceparent } = lane;
+    const call = {
+      method: "POST",
+      path: "/v1/jobs",
+      body: batch.map((waiter) => waiter.line).join(""),
+      headers: { ...jsonLines, ...(traceparent && { traceparent }) },
+      read: (text: string) => readLines(text, batch.length),
+    };
+    const shared = new Tries();
+    shared.deadline = performance.now() + this.#retryFor;
+    const lines = await this.#nodes.round(call, shared).catch((error: unknown): Stored[] => {
+      const isOld = error instanceof ApiError && error.detail.includes("idempotency_key");
+      if (isOld) this.#oldUntil.set(shared.node, performance.now() + oldFor);
+      return []; // each caller gets its own refusal
+    });
+    // A gateway may refuse only this route, so a failure without Retry-After costs no pause.
+    const mustPause = lines === failed && (shared.retryAfter > 0 || performance.now() >= shared.deadline);
+    for (const [i, { tries, done }] of batch.entries()) {
+      const line = lines === failed ? undefined : lines[i];
+      const { status = 0 } = line ?? {};
+      tries.adopt(shared);
+      tries.uncertain ||= status >= 500 && status !== 503;
+      if (line && !line.error) done(line);
+      else done(mustPause ? failed : undefined);
+    }
+    this.#ended(lane, batch.length, lines === failed);
+  }
+}
+
+/** An abort ends the wait, and withdraws a job that has not been sent. */
+function join(lane: Lane, { body, headers, signal }: Single, tries: Tries): Promise<Outcome | undefined> {
+  return new Promise((resolve) => {
+    const abort = (): void => {
+      lane.waiting = lane.waiting.filter((other) => other.done !== done);
+      resolve(failed);
+    };
+    const done = (outcome?: Outcome): void => {
+      signal?.removeEventListener("abort", abort);
+      resolve(outcome);
+    };
+    signal?.addEventListener("abort", abort, { once: true });
+    const line = `${body.slice(0, -1)},"idempotency_key":${JSON.stringify(headers["idempotency-key"])}}\n`;
+    lane.waiting.push({ line, tries, done });
+  });
+}
+
+function release(lane: Lane): void {
+  for (const waiter of lane.waiting.splice(0)) waiter.done();
+}
+
+/** Throws if the answer is cut, or the node has not read all jobs. They are then sent again. */
+export function readLines(text: string, jobs: number): Stored[] {
+  const lines = text.trimEnd().split("\n");
+  const totals: { stored?: number; error?: string } = JSON.parse(lines.pop() as string);
+  if (totals.error) throw new Error(totals.error);
+  if (totals.stored === undefined || lines.length !== jobs) throw new Error("the answer is cut");
+  return lines.map((line) => JSON.parse(line));
+}
