@@ -4,8 +4,8 @@
 import { durationText } from "../duration.js";
 import { byteLength, toJson } from "../json.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
-import { type Attempt, framesOf } from "./job.js";
 import { checkResult } from "../values.js";
+import { type Attempt, framesOf } from "./job.js";
 import type { Outcome } from "./protocol.js";
 
 const largestResult = 64 << 10;
