@@ -98,7 +98,7 @@ assert post("ada").status_code == 201
 WATCH_CONNECTION = """
 from django.db import connection
 from shop.jobs import app
-from shop.worker import connections
+import shop.worker
 
 @app.middleware
 def inner(job):
@@ -115,6 +115,46 @@ def test_django(project: Path) -> None:
     log = python("-m", "kelpie", "worker", "shop.worker:app", "watch", "--burst", "--concurrency=1")
     assert re.findall(r"To: (\w+)", log) == ["ada", "bob"]
     assert re.findall(r"before the job: (\w+)", log) == ["False", "False"]
+
+
+LOSE_CONNECTION = """
+from shop.worker import app
+from asgiref.sync import sync_to_async
+from django.contrib.auth.models import User
+from django.db import connection
+
+@app.task(queue="lossy", max_attempts=1)
+async def count():
+    print("users:", await User.objects.acount())
+    await sync_to_async(lambda: connection.connection.close())()
+"""
+
+IN_A_TEST_CASE = """
+import lossy
+from django.contrib.auth.models import User
+from django.core.management import call_command
+from django.db import transaction
+from kelpie.testing import Recorder
+from shop.jobs import app, welcome
+
+call_command("migrate")
+with transaction.atomic(), Recorder(app) as recorder:
+    welcome.enqueue(User.objects.create_user("ada", "ada@example.org").pk)
+    recorder.drain()
+lossy.count.enqueue()
+lossy.count.enqueue()
+"""
+
+
+def test_django_keeps_the_transaction_of_a_test_and_replaces_a_lost_connection(
+    project: Path,
+) -> None:
+    extract(GUIDE, project)
+    (project / "shop/settings.py").write_text(SETTINGS)
+    (project / "lossy.py").write_text(LOSE_CONNECTION)
+    assert "To: ada" in python("-c", IN_A_TEST_CASE)
+    log = python("-m", "kelpie", "worker", "lossy", "--queues=lossy", "--burst", "--concurrency=1")
+    assert log.count("users: 1") == 2
 
 
 ORDER = """

@@ -109,7 +109,7 @@ def test_client_and_worker_pass_a_proxy_and_a_gateway(server: Server, pem: Path)
     with Server(tls) as gateway:
         app = new_app(gateway.address, proxy=proxy, headers={"x-key": "k"}, **files)
         assert app.enqueue("a").id == "1"
-        assert LeaseAPI(Transport(app._settings), 120).poll({}, 0, Interrupt()) == []
+        assert LeaseAPI(Transport(app._settings), 120).poll({}, 0, Interrupt()).jobs == []
         with pytest.raises(kelpie.Unavailable, match="CERTIFICATE_REQUIRED"):
             new_app(gateway.address, ca_file=pem / "cert").enqueue("a")
         with pytest.raises(kelpie.Unavailable, match=r"proxy refuses .* 407"):

@@ -151,7 +151,7 @@ def test_an_interrupted_poll_still_reads_its_jobs() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         threading.Thread(target=answer_late).start()
         app = kelpie.App(f"http://127.0.0.1:{listener.getsockname()[1]}")
-        assert LeaseAPI(Transport(app._settings), 10).poll({}, 120, interrupt) == [{"id": "1"}]
+        assert LeaseAPI(Transport(app._settings), 10).poll({}, 120, interrupt).jobs == [{"id": "1"}]
 
 
 def test_an_old_node_gets_polls_without_the_fields_that_it_refuses(server: Server) -> None:
@@ -172,4 +172,4 @@ def test_an_outcome_that_is_refused_spoils_no_other(server: Server) -> None:
     loops = Loops(api, ledger, {}, lease=10, heartbeat=1, burst=False, on_done=print)
     loops._settle_queue(ledger.take_ended())
     sent = [(e["lease"], e["outcome"]) for c in server.calls[2:] for e in json.loads(c["body"])]
-    assert (sent, ledger.is_empty()) == ([("a", "dead"), ("b", "released")], True)
+    assert (sent, ledger.is_empty()) == ([("b", "dead"), ("a", "released")], True)

@@ -12,6 +12,8 @@ import pytest
 from programs import PATIENCE, python, worker
 
 import kelpie
+from kelpie._worker.api import Polled
+from kelpie._worker.burst import Burst
 
 JOBS = """
 import asyncio, os, sys
@@ -92,6 +94,34 @@ def test_a_bad_job_spoils_no_other(app: kelpie.App, queue: str) -> None:
         leave.result(0)
 
 
+def test_a_burst_waits_for_a_rate_and_names_what_it_leaves(app: kelpie.App, queue: str) -> None:
+    jobs = [app.enqueue("pid", queue=queue, keep_result=True) for _ in range(4)]
+    app.request("PATCH", f"/v1/queues/{queue}", {"rate": "5/s"})
+    burst("jobs")
+    assert all(job.result(0) for job in jobs)
+    app.request("PATCH", f"/v1/queues/{queue}", {"paused": True})
+    app.enqueue("pid", queue=queue)
+    assert "leaves 1 waiting jobs: their queue is paused" in burst("jobs")
+
+
+def test_a_burst_waits_for_the_next_step_of_a_flow() -> None:
+    waiting = Burst()
+    waiting.note([{"flow": "f"}])
+    assert [waiting.is_over(Polled([]), now) for now in (10, 12, 14)] == [False, False, True]
+
+
+@pytest.mark.parametrize(("tasks", "state"), [(120, "waiting"), (1001, "delayed")])
+def test_a_worker_with_many_tasks_spends_no_attempt_of_other_kinds(
+    app: kelpie.App, queue: str, project: Path, tasks: int, state: str
+) -> None:
+    more = f"from jobs import *\nfor n in range({tasks}): app.task(f'k{{n}}')(lambda: None)"
+    (project / "more.py").write_text(more)
+    job = app.enqueue("foreign", queue=queue, max_attempts=1)
+    burst("jobs", "more", f"--queues={queue}")
+    record = app.request("GET", f"/v1/queues/{queue}/jobs/{job.id}")
+    assert (record["state"], record["attempts"]) == (state, 0)
+
+
 def test_ctrl_c_reaches_only_the_parent(app: kelpie.App, queue: str) -> None:
     job = app.enqueue("wait", queue=queue)
     with worker("jobs:app", "--grace=0") as process:
@@ -152,6 +182,8 @@ def test_a_duplicate_has_the_first_id(app: kelpie.App, queue: str) -> None:
         (["nowhere:app"], 78, "there is no module nowhere"),
         (["jobs:wait"], 78, "has no kelpie.App named wait"),
         (["jobs", "--lease=0.5", "--processes=0"], 2, "at least 1; lease 0.5: must be"),
+        (["jobs", "--max-jobs-per-process=0", "--max-memory=500"], 2, "at least 1; max_memory 500"),
+        (["jobs", "--max-memory=much"], 2, "must be a size such as 500M"),
         (["jobs", "--queues=cluster"], 78, "all nodes refuse the worker"),
     ],
 )
@@ -159,6 +191,16 @@ def test_a_mistake_is_named(queue: str, arguments: list[str], exit_code: int, me
     output = burst(*arguments, exit_code=exit_code)
     assert message in output
     assert "Traceback" not in output
+
+
+@pytest.mark.parametrize(
+    ("module", "function"),
+    [("gevent.monkey", "is_module_patched"), ("eventlet.patcher", "is_monkey_patched")],
+)
+def test_green_threads_are_refused(queue: str, project: Path, module: str, function: str) -> None:
+    answer = f"types.SimpleNamespace({function}=lambda name: name.startswith('thread'))"
+    (project / "green.py").write_text(f"import sys, types\nsys.modules[{module!r}] = {answer}")
+    assert "has replaced the threads of Python" in burst("jobs", "green", exit_code=78)
 
 
 def test_a_broken_lifespan_ends_the_worker(queue: str, monkeypatch: pytest.MonkeyPatch) -> None:

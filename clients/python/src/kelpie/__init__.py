@@ -25,7 +25,7 @@ from ._errors import (
 from ._flow import FlowHandle, FlowInfo, StepInfo, StepWait
 from ._flow_job import FlowJob
 from ._handle import JobHandle
-from ._job import Discard, Job, RetryIn, Snooze, Stopped, current_job
+from ._job import Discard, Job, RetryIn, Snooze, Stopped, TimedOut, current_job
 from ._outbox import Outbox, Statement
 from ._request import Duration, JobOptions, Request, partition
 from ._step import Step
@@ -70,6 +70,7 @@ __all__ = [
     "StepWait",
     "Stopped",
     "Task",
+    "TimedOut",
     "TooLarge",
     "Unauthorized",
     "Unavailable",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import inspect
 import os
+import re
 import sys
 from collections.abc import Sequence
 
@@ -19,6 +20,12 @@ _NUMBERS = (
     ("heartbeat", float, "SECONDS", "time between heartbeats"),
     ("stuck-after", float, "SECONDS", "how long a handler may ignore its stop"),
 )
+
+
+def _size(text: str) -> int:
+    if not (size := re.fullmatch(r"(\d+(?:\.\d+)?)([KMG])(?:I?B)?|(\d+)", text.upper())):
+        raise argparse.ArgumentTypeError(f"{text}: must be a size such as 500M or 2G")
+    return int(size[3] or float(size[1]) * 1024 ** ("KMG".index(size[2]) + 1))
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -42,6 +49,15 @@ def _parser() -> argparse.ArgumentParser:
         default = defaults[flag.replace("-", "_")].default
         text += " (default %(default)s)"
         add(f"--{flag}", type=convert, metavar=metavar, default=default, help=text)
+    add("--max-jobs-per-process", type=int, metavar="N", help="replace a process after N jobs")
+    add(
+        "--max-memory",
+        type=_size,
+        metavar="SIZE",
+        help="replace a process that has more memory after a job, such as 500M",
+    )
+    add("--preload", action="store_true", help="load the app once, and fork the processes")
+    add("--no-ahead", dest="ahead", action="store_false", help="lease jobs only for free slots")
     add("--burst", action="store_true", help="exit when no job waits")
     add("--name", help="the name that operators see (default HOST:PID)")
     add("--log-level", choices=["debug", "info", "warning", "error"], default="info")

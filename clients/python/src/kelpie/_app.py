@@ -145,7 +145,7 @@ class App:
         return fn
 
     def on_error(self, fn: E) -> E:
-        """Call `fn(job, error)` after each attempt whose handler, payload or result has failed."""
+        """Call `fn(job, error)` after each attempt that has failed, timed out or crashed."""
         self._hooks.add_error_hook(fn)
         return fn
 

@@ -10,8 +10,10 @@ import contextlib
 import inspect
 import logging
 import re
+import threading
 import traceback
-from typing import Any, NamedTuple
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any, NamedTuple, TypeAlias
 
 from ._codec import encode
 from ._digits import DIGITS
@@ -35,6 +37,8 @@ class Outcome(NamedTuple):
     """Why the attempt has failed."""
 
 
+InThread: TypeAlias = Callable[[Callable[[], Outcome]], Awaitable[Outcome]]
+
 COMPLETED = Outcome(b'{"outcome":"completed"}')
 INTERRUPTED = Outcome(None)
 RELEASED = b'{"outcome":"released"}'
@@ -52,31 +56,54 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
         return INTERRUPTED if job._knows_stop else _with_hold(job, _with_added(job, outcome))
     except BaseException as error:
         outcome = _judge(job, error)
-        for hook in hooks.on_error if outcome.error else ():
-            try:
-                hook(job, error)
-            except BaseException:
-                log.exception("on_error has failed for job %s", job.id)
+        if outcome.error:
+            call_error_hooks(hooks, job, error)
         return _with_hold(job, outcome)
     finally:
         running.reset(token)
 
 
-async def arun(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
+async def arun(
+    hooks: Hooks, handler: Handler, job: Job, in_thread: InThread = asyncio.to_thread
+) -> Outcome:
     """Run any handler. A plain one runs in a thread, so this task must not be cancelled then."""
     token = running.set(job)
     try:
-        outcome = await _acall(hooks, handler, job)
+        try:
+            job._thread = threading.current_thread() if handler.is_async else None
+            outcome = await _acall(hooks, handler, job, in_thread)
+        finally:
+            job._thread = None
         return INTERRUPTED if job._knows_stop else _with_hold(job, _with_added(job, outcome))
     except BaseException as error:
         outcome = _judge(job, error)
-        for hook in hooks.on_error if outcome.error else ():
-            try:
-                if inspect.isawaitable(pending := hook(job, error)):
-                    await pending
-            except BaseException:
-                log.exception("on_error has failed for job %s", job.id)
+        if outcome.error:
+            await acall_error_hooks(hooks, job, error)
         return _with_hold(job, outcome)
+    finally:
+        running.reset(token)
+
+
+def call_error_hooks(hooks: Hooks, job: Job, error: BaseException) -> None:
+    for hook in hooks.on_error:
+        with _around_hook(job):
+            hook(job, error)
+
+
+async def acall_error_hooks(hooks: Hooks, job: Job, error: BaseException) -> None:
+    for hook in hooks.on_error:
+        with _around_hook(job):
+            if inspect.isawaitable(pending := hook(job, error)):
+                await pending
+
+
+@contextlib.contextmanager
+def _around_hook(job: Job) -> Iterator[None]:
+    token = running.set(job)
+    try:
+        yield
+    except BaseException:
+        log.exception("on_error has failed for job %s", job.id)
     finally:
         running.reset(token)
 
@@ -101,19 +128,23 @@ def without_hold(settlement: bytes) -> bytes:
 
 def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     parent = job.traceparent if is_traced() and not hooks.need_loop else None
-    if not parent and not hooks.middleware:
-        return _completed(handler, job, handler.fn(**_arguments(handler, job)))
-    with contextlib.ExitStack() as stack:
-        if parent:
-            stack.enter_context(parent_span(parent))
-        for make, is_async in hooks.middleware:
-            if not is_async:
-                stack.enter_context(make(job))
-        return _completed(handler, job, handler.fn(**_arguments(handler, job)))
-    return COMPLETED  # a middleware has swallowed the error
+    try:
+        job._thread = threading.current_thread()
+        if not parent and not hooks.middleware:
+            return _completed(handler, job, handler.fn(**_arguments(handler, job)))
+        with contextlib.ExitStack() as stack:
+            if parent:
+                stack.enter_context(parent_span(parent))
+            for make, is_async in hooks.middleware:
+                if not is_async:
+                    stack.enter_context(make(job))
+            return _completed(handler, job, handler.fn(**_arguments(handler, job)))
+        return COMPLETED  # a middleware has swallowed the error
+    finally:
+        job._thread = None
 
 
-async def _acall(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
+async def _acall(hooks: Hooks, handler: Handler, job: Job, in_thread: InThread) -> Outcome:
     parent = job.traceparent if is_traced() else None
     if handler.is_async and not parent and not hooks.middleware:
         return _completed(handler, job, await handler.fn(**_arguments(handler, job)))
@@ -127,7 +158,7 @@ async def _acall(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
                 stack.enter_context(make(job))
         if handler.is_async:
             return _completed(handler, job, await handler.fn(**_arguments(handler, job)))
-        return await asyncio.to_thread(_call_for_future, hooks, handler, job)
+        return await in_thread(lambda: _call_for_future(hooks, handler, job))
     return COMPLETED
 
 
@@ -171,20 +202,27 @@ def _judge(job: Job, error: BaseException) -> Outcome:
     if isinstance(error, Snooze):
         return Outcome(encode({"outcome": "snoozed", "after": delay_text(error.delay)}))
     is_final = isinstance(error, Discard | _BadPayload)
-    if job.stopped and not is_final:
+    if job._stop and not is_final:
         return INTERRUPTED
     settlement = {"outcome": "dead" if is_final else "failed", "error": _describe(error)}
     if isinstance(error, RetryIn):
         settlement["after"] = delay_text(error.delay)
-    is_dead = is_final or job.attempt >= job.max_attempts
+    trace = None if is_final or isinstance(error, RetryIn) else error
+    log_failure(job._fields, _headline(error), is_final, trace)
+    return Outcome(encode(settlement), error)
+
+
+def log_failure(
+    job: dict[str, Any], text: str, is_final: bool = False, trace: BaseException | None = None
+) -> None:
+    attempts = job["attempt"], job["max_attempts"]
+    is_dead = is_final or attempts[0] >= attempts[1]
     log.log(
         logging.ERROR if is_dead else logging.WARNING,
         "job %s (%s) %s in attempt %d of %d: %s",
-        *(job.id, job.kind, "is dead" if is_dead else "failed", job.attempt, job.max_attempts),
-        _headline(error),
-        exc_info=None if is_final or isinstance(error, RetryIn) else error,
+        *(job["id"], job["kind"], "is dead" if is_dead else "failed", *attempts, text),
+        exc_info=trace,
     )
-    return Outcome(encode(settlement), error)
 
 
 def _headline(error: BaseException) -> str:

@@ -64,16 +64,30 @@ class Snooze(Exception):
 
 
 class Stopped(BaseException):
-    """The handler must end: its job was cancelled or lost, or the worker stops.
+    """The handler must end: its job was cancelled, timed out or lost, or the worker stops.
 
     Like asyncio.CancelledError it is no Exception, so `except Exception` lets it pass.
     """
 
 
+class TimedOut(KelpieError):
+    """What error hooks get after a time-out. Its message says where the handler was."""
+
+
 class Job:
     """One attempt of a job."""
 
-    __slots__ = ("_added", "_fields", "_hold", "_knows_stop", "_read_inputs", "_report", "_stop")
+    __slots__ = (
+        "_added",
+        "_fields",
+        "_hold",
+        "_knows_stop",
+        "_read_inputs",
+        "_report",
+        "_stop",
+        "_thread",
+        "_watches_stop",
+    )
 
     def __init__(self, fields: dict[str, Any], report: Report, read_inputs: ReadInputs) -> None:
         self._fields = fields
@@ -83,6 +97,8 @@ class Job:
         self._hold = 0.0  # seconds
         self._stop = ""
         self._knows_stop = False  # then a return does not mean that the work is done
+        self._watches_stop = False  # the handler reads `stopped`, so it will end by itself
+        self._thread: threading.Thread | None = None  # while Stopped may be raised in it
 
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, kind={self.kind!r}, attempt={self.attempt})"
@@ -156,13 +172,15 @@ class Job:
     @property
     def stopped(self) -> bool:
         """Whether the handler must end. If it then returns, the job does not complete."""
+        self._watches_stop = True
         if self._stop:
             self._knows_stop = True
         return self._knows_stop
 
     def check(self) -> None:
         """Raise Stopped if the handler must end."""
-        if self.stopped:
+        if self._stop:
+            self._knows_stop = True
             raise Stopped(self._stop)
 
     def sleep(self, duration: Duration) -> None:

@@ -8,7 +8,7 @@ import math
 import re
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from .._codec import encode
 from .._digits import parse_records
@@ -20,7 +20,8 @@ T = TypeVar("T")
 
 log = logging.getLogger("kelpie")
 
-_NEWER_FIELDS = ("durable", "suspects", "once")  # release 1.3 refuses all, and 1.4 the last
+_NEWER_FIELDS = ("durable", "suspects", "once", "ahead")  # release 1.4 knows the first two
+_OLD_MAX_KINDS = 100  # before release 1.5
 _OMIT_FOR = 60  # seconds; the node may have been upgraded by then
 _WITHOUT_ONCE = (
     "%s is of an earlier release: after a crash it repeats jobs with the default attempts,"
@@ -39,6 +40,13 @@ class NoNode(Exception):
         self.pause = pause
 
 
+class Polled(NamedTuple):
+    jobs: list[Any]
+    waiting: str = ""
+    """After an empty answer: how many jobs wait nevertheless, and what holds them back."""
+    held_by: str = ""
+
+
 class LeaseAPI:
     """Its calls raise NoNode, or an APIError if all nodes refuse."""
 
@@ -51,14 +59,18 @@ class LeaseAPI:
         self._warned_at = -math.inf
         self.redis_away_at = -math.inf
         """When a node last said that Redis is away. Each lease begins anew when it is back."""
+        self.is_behind_proxy = False
+        """Whether the last poll has passed a proxy that names itself."""
 
-    def poll(self, request: dict[str, Any], wait: float, interrupt: Interrupt) -> list[Any]:
-        def send(node: Node) -> list[Any]:
-            if interrupt.event.is_set():
-                return []
+    def poll(self, request: dict[str, Any], wait: float, interrupt: Interrupt) -> Polled:
+        def send(node: Node) -> Polled:
             omitted, until = self._omitted.get(node, ([], 0))
             omitted = omitted if time.monotonic() < until else []
             body = {name: value for name, value in request.items() if name not in omitted}
+            if "ahead" in omitted:
+                body["max"] -= request.get("ahead", 0)
+            if interrupt.event.is_set() or body.get("max") == 0:
+                return Polled([])
             try:
                 answer = node.send(
                     "POST", "/v1/lease", encode(body), self._timeout, wait=wait, interrupt=interrupt
@@ -66,6 +78,8 @@ class LeaseAPI:
             except BadInput as error:
                 wrong = {fault.get("location") for fault in error.problem.get("errors", ())}
                 refused = [f for f in _NEWER_FIELDS if f in body and f"body.{f}" in wrong]
+                if "body.kinds" in wrong and len(body.get("kinds", ())) > _OLD_MAX_KINDS:
+                    refused.append("kinds")
                 if not refused:
                     raise
                 if "once" in refused and node not in self._omitted:
@@ -74,9 +88,13 @@ class LeaseAPI:
                 return send(node)
             except NodeFailure:
                 if interrupt.event.is_set():
-                    return []
+                    return Polled([])
                 raise
-            return parse_jobs(answer)
+            header = answer.headers.get
+            self.is_behind_proxy = bool(header("server") or header("via"))
+            return Polled(
+                parse_jobs(answer), header("kelpie-waiting", ""), header("kelpie-held-by", "")
+            )
 
         return self._round(send)
 

@@ -3,118 +3,98 @@
 from __future__ import annotations
 
 import logging
-import marshal
 import math
 import threading
 from collections.abc import Iterable
-from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple
 
-from .._attempt import RELEASED
-from .._codec import encode
-from .._job import MAX_LOG_LINES, Progress
-from .child import Outcomes, Reports
+from .._attempt import COMPLETED, RELEASED
+from .._job import MAX_LOG_LINES
+from . import endings
+from .lease import START_WITHIN, Lease
+from .protocol import MAX_AHEAD, Message
+from .slots import Child, Slots
 
 log = logging.getLogger("kelpie")
 
 MAX_BATCH = 100  # jobs of a poll, and entries of a heartbeat or a settlement
 _MAX_UNSETTLED = 3 * MAX_BATCH  # with so many outcomes that no node has accepted, polls pause
 _FAILED = b'{"outcome":"failed"'
-_REPEAT = b'{"outcome":"dead","error":"may run only once, and a worker had it before"}'
+_MARK_DELAY = 0.01  # far more than a write to shared memory needs to reach another core
+_OUTCOME_DELAY = 0.1  # an outcome that takes longer is held up by another handler
+_CLEAN_UP = 0.25  # how long the report of a time-out waits for the handler to end
 
 
-class Child(Protocol):
-    def send(self, verb: str, argument: object = None) -> None: ...
+class Room(NamedTuple):
+    """How many jobs a poll asks for."""
 
-
-class Lease:
-    __slots__ = (
-        "child",
-        "has_log",
-        "is_limited",
-        "job",
-        "key",
-        "log",
-        "lost",
-        "name",
-        "once",
-        "progress",
-        "renewed_at",
-        "settlement",
-        "stop_reason",
-        "stopped_at",
-    )
-
-    def __init__(self, job: dict[str, Any], now: float) -> None:
-        self.name: str = job["lease"]
-        self.key: tuple[str, str] = job["queue"], job["id"]
-        self.once: bool = job["max_attempts"] == 1
-        self.is_limited: bool = "limited" in job  # to one attempt, and its node does not know
-        try:
-            self.job = marshal.dumps(job)  # until a child gets it
-        except ValueError:  # the payload is nested too deeply
-            del job["payload"]
-            self.job = marshal.dumps({**job, "payload_base64": "unreadable"})
-        self.renewed_at = now
-        self.child: Child | None = None  # while it runs
-        self.settlement: bytes | None = None  # when it has ended
-        self.lost = False
-        self.stop_reason = ""
-        self.stopped_at = math.inf
-        self.progress: Progress | None = None  # not sent yet, like log
-        self.log: list[str] | None = None
-        self.has_log = False
-
-
-@dataclass
-class _Slots:
-    leases: set[Lease] = field(default_factory=set)
-    is_ready: bool = False
-    is_retired: bool = False  # it gets no more jobs, and ends after those that it has
+    free: int
+    ahead: int
 
 
 class Ledger:
     """All methods are safe for concurrent use."""
 
-    def __init__(self, concurrency: int, processes: int) -> None:
+    def __init__(self, concurrency: int, processes: int, max_jobs: int | None = None) -> None:
         self._concurrency = concurrency
         self._capacity = concurrency * processes
+        self._max_jobs = max_jobs or math.inf
         self._lock = threading.Lock()
         self._room = threading.Condition(self._lock)
         self._has_ended = threading.Condition(self._lock)
-        self._children: dict[Child, _Slots] = {}
+        self._children: dict[Child, Slots] = {}
         self._leases: dict[str, Lease] = {}  # in all states
         self._waiting: list[Lease] = []
-        self._running: dict[tuple[str, str], Lease] = {}
+        self._running: dict[tuple[str, str, str], Lease] = {}  # those in children, by key
+        self._hook_calls: list[Lease] = []  # that no child has
         self._ended: list[Lease] = []  # and not in a call
         self._suspects: set[Lease] = set()
         self._draining = False
         self._closed = False
         self.was_ready = False  # a child has been ready
+        self.has_error_hooks = False
 
     def is_empty(self) -> bool:
+        with self._lock:
+            return not self._leases and not self._hook_calls and not self._count_sent()
+
+    def is_settled(self) -> bool:
         return not self._leases
 
     def has_running(self) -> bool:
-        return bool(self._running)
+        with self._lock:
+            return self._count_sent() > 0
+
+    def has_hook_calls(self) -> bool:
+        return bool(self._hook_calls)
 
     def has_suspect(self) -> bool:
         return bool(self._suspects)
 
-    def await_room(self) -> int:
-        """Wait until slots are free, and return their number. Return 0 if the worker drains."""
+    def await_room(self, ahead: bool = False, only_ahead: bool = False) -> Room | None:
+        """Wait for a free slot, or with `only_ahead` also until few jobs wait for one.
+
+        Return None if the worker drains.
+        """
         with self._lock:
             while not self._draining:
-                unsettled = len(self._leases) - len(self._running) - len(self._waiting)
-                free = self._free(self._usable()) - len(self._waiting)
-                if free > 0 and unsettled < _MAX_UNSETTLED:
-                    return free
+                usable = self._usable()
+                waiting = sum(lease.key not in self._running for lease in self._waiting)
+                free = min(max(self._free(usable) - waiting, 0), MAX_BATCH)
+                wanted = 0
+                if ahead and not waiting and not self._suspects:
+                    wanted = min(sum(slots.wanted_ahead() for slots in usable), MAX_AHEAD)
+                missing = max(wanted - sum(slots.held_ahead() for slots in usable), 0)
+                is_low = only_ahead and missing > 0 and missing >= wanted / 2
+                unsettled = len(self._leases) - self._count_sent() - len(self._waiting)
+                if (free or is_low) and unsettled < _MAX_UNSETTLED:
+                    return Room(free, min(missing, MAX_BATCH - free))
                 self._room.wait()
-            return 0
+            return None
 
-    def add(self, jobs: list[dict[str, Any]], now: float) -> None:
-        """Take the answer of a poll."""
-        leases = [Lease(job, now) for job in jobs]
+    def add(self, jobs: list[dict[str, Any]], now: float, free: int = MAX_BATCH) -> None:
+        """Take the answer of a poll for so many free slots."""
+        leases = [Lease(job, now, n >= free) for n, job in enumerate(jobs)]
         with self._lock:
             waiting = {lease.key: lease for lease in self._waiting}
             for lease, job in zip(leases, jobs, strict=True):
@@ -122,36 +102,51 @@ class Ledger:
                 if job.get("suspect"):
                     self._suspects.add(lease)
                 for older in waiting.get(lease.key), self._running.get(lease.key):
-                    if older:
+                    if older and older.id == lease.id:
                         self._lose(older, now)
                 if lease.is_limited and job["attempt"] > 1:
-                    self._end(lease, _REPEAT)
+                    self._settle(lease, endings.REPEAT)
                 elif self._draining:
-                    self._end(lease, RELEASED)
+                    self._settle(lease, RELEASED)
                 else:
                     self._waiting.append(lease)
-            self._dispatch()
+            self._dispatch(now)
 
-    def receive(self, child: Child, reports: Reports, outcomes: Outcomes) -> None:
+    def receive(self, child: Child, message: Message, now: float) -> None:
         """Take a message of a child."""
         with self._lock:
             slots = self._children.get(child)
             if not slots:
                 return
             slots.is_ready = self.was_ready = True
+            reports, notes, outcomes, slots.mean_time = message
             for name, (progress, lines) in reports.items():
                 if lease := self._leases.get(name):
                     lease.progress = progress or lease.progress
                     if lines:
                         lease.log = [*(lease.log or ()), *lines][-MAX_LOG_LINES:]
                         lease.has_log = True
-            for name, settlement in outcomes:
-                lease = self._leases[name]
-                slots.leases.remove(lease)
-                del self._running[lease.key]
-                self._end(lease, settlement or _interrupted(lease))
-            self._dispatch()
+            slots.take_notes(notes, now)
+            for cell, settlement in outcomes:
+                if lease := slots.confirm(cell):
+                    self._end(lease, settlement)
+            self._dispatch(now)
             self._room.notify()
+
+    def check(self, now: float, stuck_after: float) -> list[Child]:
+        """Give back, time out and interrupt what is late. Return the children that must end."""
+        with self._lock:
+            for lease in [lease for lease in self._waiting if now > lease.start_by]:
+                self._waiting.remove(lease)
+                is_behind = lease.key in self._running
+                self._settle(lease, endings.BEHIND_OLDER if is_behind else RELEASED)
+            for slots in self._children.values():
+                for lease in list(slots.leases.values()):
+                    self._check(slots, lease, now, stuck_after)
+                slots.ping(now)
+            self._dispatch(now)
+            self._room.notify()
+            return [child for child, slots in self._children.items() if slots.is_finished(now)]
 
     def alive(self) -> list[Lease]:
         """Return the leases that need heartbeats."""
@@ -183,18 +178,20 @@ class Ledger:
                 if status == "lost":
                     self._lose(lease, now)
                 elif status == "cancelled":
+                    lease.is_cancelled = True
                     self._stop(lease, "the job was cancelled", now)
 
-    def await_ended(self) -> list[Lease]:
-        """Wait for leases to settle, and take them. Return none after `close`."""
+    def await_ended(self, linger: float = 0) -> list[Lease]:
+        """Wait for a lease to settle, and `linger` for a full batch. Return none after `close`."""
         with self._lock:
-            while not self._ended and not self._closed:
-                self._has_ended.wait()
-            return [] if self._closed else self._take_ended()
+            self._has_ended.wait_for(lambda: self._ended or self._closed)
+            self._has_ended.wait_for(lambda: len(self._ended) >= MAX_BATCH, linger)
+        return [] if self._closed else self.take_ended()
 
     def take_ended(self) -> list[Lease]:
         with self._lock:
-            return self._take_ended()
+            ended, self._ended = self._ended, []
+            return ended
 
     def unsettled(self, leases: Iterable[Lease]) -> list[Lease]:
         return [lease for lease in leases if lease.name in self._leases]
@@ -217,7 +214,7 @@ class Ledger:
         with self._lock:
             self._draining = True
             for lease in self._waiting:
-                self._end(lease, RELEASED)
+                self._settle(lease, RELEASED)
             self._waiting = []
             for child in self._children:
                 child.send("drain")
@@ -230,7 +227,7 @@ class Ledger:
 
     def add_child(self, child: Child) -> None:
         with self._lock:
-            self._children[child] = _Slots()
+            self._children[child] = Slots(child, self._concurrency, self._max_jobs)
 
     def count_active_children(self) -> int:
         with self._lock:
@@ -239,104 +236,146 @@ class Ledger:
     def is_ready(self, child: Child) -> bool:
         return self._children[child].is_ready
 
-    def is_idle(self, child: Child) -> bool:
-        """Whether the child is ready and runs nothing."""
+    def retire(self, child: Child) -> bool:
+        """Give the child no more jobs. Return whether it is ready and runs nothing."""
         with self._lock:
-            return self._children[child].is_ready and not self._children[child].leases
+            slots = self._children[child]
+            slots.is_retired = True
+            return slots.is_ready and not slots.leases
 
-    def retire_stuck(self, limit: float) -> list[Child]:
-        """Retire each child with a handler that was stopped before `limit`.
-
-        Return the retired children that have no other handlers left.
-        """
-        drained = []
+    def remove_child(self, child: Child, *, crash: str = "", stacks: str = "") -> None:
+        """End the jobs of a child that is gone. `crash` says how, unless the worker killed it."""
         with self._lock:
-            for child, slots in self._children.items():
-                stuck = [lease for lease in slots.leases if lease.stopped_at < limit]
-                if stuck and not slots.is_retired:
-                    slots.is_retired = True
-                    log.error("job %s ignores its stop: replacing its process", stuck[0].key[1])
-                if slots.is_retired and len(stuck) == len(slots.leases):
-                    drained.append(child)
-        return drained
-
-    def remove_child(self, child: Child, *, crashed: bool) -> None:
-        with self._lock:
-            for lease in self._children.pop(child).leases:
-                del self._running[lease.key]
-                lease.lost |= crashed
-                self._end(lease, _interrupted(lease))
-            self._dispatch()
+            for cell, lease in self._children.pop(child).leases.items():
+                mark, lease.stack = child.marks[cell], lease.stack or stacks
+                if mark <= 0:
+                    self._end(lease, COMPLETED.settlement if mark else RELEASED)
+                elif crash and not lease.is_timed_out and not lease.settlement:
+                    self._end(lease, None, crash)
+                else:
+                    self._end(lease, None)
             self._room.notify()
 
     # The callers of the following methods hold the lock.
 
-    def _usable(self) -> list[tuple[Child, set[Lease]]]:
-        return [(c, s.leases) for c, s in self._children.items() if s.is_ready and not s.is_retired]
+    def _usable(self) -> list[Slots]:
+        return [slots for slots in self._children.values() if slots.is_usable()]
 
-    def _free(self, usable: list[tuple[Child, set[Lease]]]) -> int:
+    def _count_sent(self) -> int:
+        return sum(len(slots.leases) for slots in self._children.values())
+
+    def _free(self, usable: list[Slots]) -> int:
         """The jobs of a retired child count too, although its replacement runs."""
-        free = sum(self._concurrency - len(leases) for _, leases in usable)
-        return min(free, self._capacity - len(self._running))
+        busy = sum(slots.busy() for slots in self._children.values())
+        return min(sum(slots.free() for slots in usable), self._capacity - busy)
 
-    def _dispatch(self) -> None:
-        if not self._waiting:
+    def _dispatch(self, now: float) -> None:
+        if not self._waiting and not self._hook_calls:
             return
         usable = self._usable()
-        free, waiting, self._waiting = self._free(usable), self._waiting, []
-        batches: dict[Child, list[bytes]] = {child: [] for child, _ in usable}
-        for lease in waiting:
-            if free <= 0 or lease.key in self._running:  # an older attempt must end first
-                self._waiting.append(lease)
+        free, leases = self._free(usable), self._hook_calls + self._waiting
+        for call in self._hook_calls:
+            call.start_by = now + START_WITHIN
+        self._hook_calls, self._waiting, choices = [], [], list(usable)
+        for lease in leases:
+            slots = choices[0] if len(choices) == 1 else min(choices, key=_load, default=None)
+            must_wait = slots and len(slots.leases) >= self._concurrency
+            fits = lease.is_ahead if must_wait else free > 0
+            if not slots or not fits or (lease.key in self._running and not lease.failure):
+                (self._hook_calls if lease.failure else self._waiting).append(lease)
                 continue
-            child, leases = usable[0] if len(usable) == 1 else min(usable, key=lambda u: len(u[1]))
-            leases.add(lease)
-            batches[child].append(lease.job)
-            lease.child, lease.job, self._running[lease.key] = child, b"", lease
-            free -= 1
-        for child, batch in batches.items():
-            if batch:
-                child.send("run", batch)
+            slots.add(lease)
+            free -= not must_wait
+            if not lease.failure:
+                self._running[lease.key] = lease
+            if not slots.has_cell():
+                choices.remove(slots)
+        for slots in usable:
+            slots.flush()
+
+    def _check(self, slots: Slots, lease: Lease, now: float, stuck_after: float) -> None:
+        mark = slots.child.marks[lease.cell]
+        if mark <= 0:
+            if now > (_OUTCOME_DELAY - mark if mark else lease.start_by + _MARK_DELAY):
+                slots.take_back(lease)
+                self._end(lease, COMPLETED.settlement if mark else RELEASED)
+            return
+        if not lease.stop_reason and now > mark + lease.timeout:
+            lease.is_timed_out = True
+            self._stop(lease, endings.TIME_IS_OVER, now)
+        if lease.is_timed_out and lease.stack is not None and now > lease.stopped_at + _CLEAN_UP:
+            self._decide(lease, None)
+        if now > lease.stopped_at + stuck_after and lease not in slots.stuck:
+            log.error("job %s ignores its stop: ending its process", lease.id)
+            slots.interrupt(lease, now)
+            if not lease.is_ordered:  # its next attempt may start
+                self._leave(lease)
 
     def _lose(self, lease: Lease, now: float) -> None:
         if lease.settlement is None and not lease.lost:
             lease.lost = True
+            if lease.slots and not lease.stop_reason and lease.is_past_deadline():
+                lease.is_timed_out = lease.slots.child.marks[lease.cell] > 0
             self._stop(lease, "the job has timed out, or its lease is lost", now)
 
     def _stop(self, lease: Lease, reason: str, now: float) -> None:
-        if lease.settlement is not None or lease.stop_reason:
+        if lease.stop_reason or (lease.settlement and not lease.failure):
             return
-        log.warning("stopping job %s: %s", lease.key[1], reason)
+        log.warning("stopping job %s: %s", lease.id, reason)
         lease.stop_reason, lease.stopped_at = reason, now
-        if lease.child:
-            lease.child.send("stop", (lease.name, reason))
+        if lease.slots:
+            lease.slots.child.send("stop", (lease.cell, reason))
         else:
             self._waiting.remove(lease)
-            self._end(lease, RELEASED)
+            self._settle(lease, RELEASED)
             self._room.notify()
 
-    def _end(self, lease: Lease, settlement: bytes) -> None:
+    def _leave(self, lease: Lease) -> None:
+        if self._running.get(lease.key) is lease:
+            del self._running[lease.key]
+
+    def _end(self, lease: Lease, settlement: bytes | None, crash: str = "") -> None:
+        """The lease has left its child."""
+        assert lease.slots
+        lease.slots.stuck.discard(lease)
+        lease.slots = None
+        self._leave(lease)
+        if lease.failure and settlement == RELEASED:
+            self._hook_calls.append(lease)
+        self._decide(lease, settlement, crash)
+
+    def _decide(self, lease: Lease, settlement: bytes | None, crash: str = "") -> None:
+        """Settle a lease, unless that is done. None means that its handler has no outcome."""
+        is_timed_out, lease.is_timed_out = lease.is_timed_out, False
+        if lease.settlement:
+            return
+        failure = None
+        if is_timed_out and (lease.lost or not settlement):
+            settlement, failure = endings.timed_out(lease)
+        elif crash:
+            settlement, failure = endings.crashed(lease, crash)
+            lease.lost |= lease.has_old_node  # which sees the crash when the lease ends
+        elif not settlement:
+            settlement, failure = endings.interrupted(lease)
+        self._settle(lease, settlement)
+        if failure and self.has_error_hooks:
+            self._hook_calls.append(lease.for_hooks(failure))
+
+    def _settle(self, lease: Lease, settlement: bytes) -> None:
         if lease.is_limited and settlement.startswith(_FAILED):
             settlement = b'{"outcome":"dead"' + settlement.removeprefix(_FAILED)
-        lease.child, lease.settlement = None, settlement
+        lease.settlement = settlement
         if lease.lost:
             self._forget(lease)
             return
-        if not self._ended:
-            self._has_ended.notify()
         self._ended.append(lease)
+        if len(self._ended) in (1, MAX_BATCH):
+            self._has_ended.notify()
 
     def _forget(self, lease: Lease) -> None:
         del self._leases[lease.name]
         self._suspects.discard(lease)
 
-    def _take_ended(self) -> list[Lease]:
-        ended, self._ended = self._ended, []
-        return ended
 
-
-def _interrupted(lease: Lease) -> bytes:
-    """A job that has started and may run only once must not return to its queue."""
-    if not lease.once:
-        return RELEASED
-    return encode({"outcome": "failed", "error": f"may run only once, and {lease.stop_reason}"})
+def _load(slots: Slots) -> int:
+    return len(slots.leases)

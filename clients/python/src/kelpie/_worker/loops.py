@@ -9,19 +9,25 @@ from collections.abc import Callable
 from json.encoder import encode_basestring_ascii
 from typing import Any
 
-from .._attempt import without_hold
+from .._attempt import RELEASED, without_hold
 from .._codec import encode
 from .._errors import APIError, BadInput, TooLarge
 from .._request import duration_text
 from .._transport import Interrupt
-from .api import LeaseAPI, NoNode, batches
+from .api import LeaseAPI, NoNode, Polled, batches
+from .burst import Burst
 from .definitions import Definitions
-from .ledger import MAX_BATCH, Lease, Ledger
+from .endings import CRASHED
+from .lease import Lease
+from .ledger import Ledger, Room
 
 log = logging.getLogger("kelpie")
 
 _LINGER = 0.01  # how long outcomes may wait for others while the queue has a backlog
 _BURST_PAUSE = 0.05
+_MAX_WAIT = 5  # of a poll; a worker that stops may have to wait for its answer
+_HANG_UP_AFTER = 0.25
+_FREE_SLOT_EVERY = 0.05
 
 
 class Loops:
@@ -38,14 +44,16 @@ class Loops:
         burst: bool,
         on_done: Callable[[Exception | None], None],
         definitions: Definitions | None = None,
+        ahead: bool = False,
     ) -> None:
         self._api = api
         self._ledger = ledger
         self._request = {**request, "lease": duration_text(lease), "durable": True}
         self._definitions = definitions or Definitions({})
-        self._wait = 0 if burst else min(max(lease / 2, 1), 20)
+        self.wait = 0 if burst else min(max(lease / 2, 1), _MAX_WAIT)
         self._interval = heartbeat
-        self._burst = burst
+        self._burst = Burst() if burst else None
+        self._ahead = ahead
         self._on_done = on_done
         self._interrupt = Interrupt()
         self._closed = threading.Event()
@@ -58,7 +66,16 @@ class Loops:
         self._thread(self._settle_forever)
 
     def stop_polling(self) -> None:
-        self._interrupt.set()
+        """Send no new poll. The open one still gets its answer, so that its jobs are released.
+
+        A node answers at once if the sending side is closed. But a proxy may take that for an
+        abort and drop an answer with jobs. So this is done only on a quiet, direct connection.
+        """
+        self._interrupt.event.set()
+        if not self._api.is_behind_proxy:
+            hang_up = threading.Timer(_HANG_UP_AFTER, self._interrupt.set)
+            hang_up.daemon = True
+            hang_up.start()
 
     def is_polling(self) -> bool:
         return self._poller.is_alive()
@@ -80,29 +97,44 @@ class Loops:
         return thread
 
     def _poll_forever(self) -> None:
-        stopped = self._interrupt.event
-        while (room := self._ledger.await_room()) and not stopped.is_set():
-            request, wait = {**self._request, "max": min(room, MAX_BATCH)}, self._wait
-            if self._ledger.has_suspect():
-                # A short wait, so that the next suspect can come soon after this one has ended.
-                request["suspects"], wait = False, min(wait, 1)
-            request["wait"] = duration_text(wait)
-            was_empty = self._ledger.is_empty()
+        stopped, ahead, only_ahead, asked_free_at = self._interrupt.event, False, False, 0.0
+        while (room := self._ledger.await_room(ahead, only_ahead)) and not stopped.is_set():
+            was_empty = self._burst and self._ledger.is_empty()
             try:
-                jobs = self._api.poll(request, wait, self._interrupt)
+                polled = self._poll(room)
             except NoNode as failure:
                 stopped.wait(failure.pause)
                 continue
-            self._has_backlog = len(jobs) == request["max"]
+            jobs, now = polled.jobs, time.monotonic()
+            self._has_backlog = len(jobs) >= max(room.free, 1)
             for job in jobs:
                 self._definitions.apply(job)
             if jobs:
-                self._ledger.add(jobs, time.monotonic())
-            elif self._burst and was_empty:  # else a handler may have enqueued a job meanwhile
-                self._on_done(None)
-                return
-            elif self._burst:
-                stopped.wait(_BURST_PAUSE)
+                self._ledger.add(jobs, now, room.free)
+                ahead = self._ahead and "options" in jobs[0]  # since release 1.5
+            # A poll without a free slot pays off only while the nodes give jobs ahead. Some queues
+            # never do, so they need a free slot now and then.
+            asked_free_at = now if room.free else asked_free_at
+            is_fair = len(self._request["queues"]) == 1 or now - asked_free_at < _FREE_SLOT_EVERY
+            only_ahead = len(jobs) > room.free and is_fair
+            if self._burst:
+                self._burst.note(jobs)
+                # Unless the worker was empty, a handler may have enqueued a job meanwhile.
+                if not jobs and was_empty and self._burst.is_over(polled, now):
+                    self._on_done(None)
+                    return
+                stopped.wait(_BURST_PAUSE if room.free and not jobs else 0)
+
+    def _poll(self, room: Room) -> Polled:
+        request = {**self._request, "max": room.free + room.ahead}
+        wait = self.wait if room.free else 0
+        if room.ahead:
+            request["ahead"] = room.ahead
+        if self._ledger.has_suspect():
+            # A short wait, so that the next suspect can come soon after this one has ended.
+            request["suspects"], wait = False, min(wait, 1)
+        request["wait"] = duration_text(wait)
+        return self._api.poll(request, wait, self._interrupt)
 
     def _heartbeat_forever(self) -> None:
         began = time.monotonic()
@@ -132,14 +164,12 @@ class Loops:
     def _settle_forever(self) -> None:
         left: list[Lease] = []
         while not self._closed.is_set():
-            ended = left + self._ledger.take_ended() if left else self._ledger.await_ended()
-            if self._has_backlog and len(ended) < MAX_BATCH:
-                time.sleep(_LINGER)
-                ended += self._ledger.take_ended()
+            linger = _LINGER if self._has_backlog else 0
+            ended = left + self._ledger.take_ended() if left else self._ledger.await_ended(linger)
             # On a Redis Cluster one queue can be away. It must not hold up the others.
             by_queue: dict[str, list[Lease]] = {}
             for lease in ended:
-                by_queue.setdefault(lease.key[0], []).append(lease)
+                by_queue.setdefault(lease.queue, []).append(lease)
             left, pause = [], 0.0
             for leases in by_queue.values():
                 try:
@@ -154,6 +184,9 @@ class Loops:
         if any(lease.has_log for lease in leases):
             with self._logs_in_flight:
                 self._send_heartbeats([lease for lease in leases if lease.log])
+        # Each call puts its released jobs before those of earlier calls, so the newest go first.
+        released = [lease for lease in reversed(leases) if lease.settlement == RELEASED]
+        leases = [lease for lease in leases if lease.settlement != RELEASED] + released
         for batch in batches((lease, _entry(lease)) for lease in leases):
             self._settle(batch)
 
@@ -169,8 +202,11 @@ class Loops:
             if (plain := without_hold(text)) != text:
                 self._settle([(lease, plain)])
                 return
-            log.error("the nodes refuse the outcome of job %s: %s", lease.key[1], error)
-            if not is_last_try:
+            # A node before release 1.5 refuses a crash. It sees one when the lease ends.
+            is_crash = bool(lease.settlement and lease.settlement.startswith(CRASHED))
+            if not is_crash:
+                log.error("the nodes refuse the outcome of job %s: %s", lease.id, error)
+            if not is_crash and not is_last_try:
                 lease.settlement = encode({"outcome": "dead", "error": f"refused: {error}"})
                 self._settle([(lease, _entry(lease))], is_last_try=True)
                 return
@@ -179,7 +215,7 @@ class Loops:
         else:
             for (lease, _), status in zip(batch, statuses, strict=True):
                 if status == "lost":
-                    log.info("job %s was settled before, or its lease is lost", lease.key[1])
+                    log.info("job %s was settled before, or its lease is lost", lease.id)
         self._ledger.forget(lease for lease, _ in batch)
 
 

@@ -8,37 +8,55 @@ import multiprocessing
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from multiprocessing import resource_tracker
 from queue import SimpleQueue
+from typing import Any
 
-from . import child
-from .child import Outcomes, Reports
-from .target import Target
+from . import child, programs, stacks
+from .protocol import (
+    INTERRUPT_SIGNAL,
+    MAX_AHEAD,
+    STACKS_SIGNAL,
+    STOP_SIGNALS,
+    Marks,
+    Message,
+    Setup,
+)
+
+_DUMP_TIME = 0.05
 
 
 class Process:
-    """Starts a child, with a thread for each direction of its pipe.
-
-    Only the thread that supervises may create it, because Linux ends a child with that thread.
-    """
+    """Starts a child, with a thread for each direction of its pipe."""
 
     def __init__(
         self,
-        target: Target,
-        concurrency: int,
-        on_message: Callable[[Process, Reports, Outcomes], None],
+        setup: Setup,
+        on_message: Callable[[Process, Message, float], None],
         on_end: Callable[[], None],
     ) -> None:
-        context = multiprocessing.get_context("spawn")
-        self._pipe, theirs = context.Pipe()
+        context: Any = multiprocessing.get_context("forkserver" if setup.preload else "spawn")
+        self.marks: Marks = context.RawArray("d", setup.concurrency + MAX_AHEAD)
+        self._pipe, pipe = context.Pipe()
+        lifeline, self._lifeline = context.Pipe(duplex=False)
+        self._dump, dump = context.Pipe(duplex=False)
         self._process = context.Process(
-            target=child.main, args=(theirs, target, concurrency, os.getpid()), name="kelpie"
+            target=child.main, args=(setup, self.marks, pipe, lifeline, dump), name="kelpie"
         )
-        with theirs, _stop_signals_blocked():
+        with pipe, lifeline, dump, _stop_signals_blocked():
+            if setup.preload:
+                from .preload import start_server
+
+                start_server(setup.target)
             self._process.start()
-        self.pid = self._process.pid
-        self._messages: SimpleQueue[tuple[str, object] | None] = SimpleQueue()
+        self.pid: int = self._process.pid
+        self.stacks = ""  # of its handlers, after `kill`
+        self._is_killed = False
+        self._has_one_slot = setup.concurrency == 1
+        self._programs: list[programs.Program] = []
+        self._messages: SimpleQueue[tuple[str, Any] | None] = SimpleQueue()
         self._reader = threading.Thread(target=self._read, args=(on_message, on_end), daemon=True)
         self._writer = threading.Thread(target=self._write, daemon=True)
 
@@ -51,31 +69,57 @@ class Process:
         self._messages.put((verb, argument))
 
     def kill(self) -> None:
+        """Ask where its handlers are, which works without the GIL, and kill it."""
+        if self.exit_code() is not None:
+            return
+        # The signal can cut a system call short, so a handler that now returns has not succeeded.
+        self._is_killed, self.marks = True, list(self.marks)
+        if self._signal(STACKS_SIGNAL) and self._dump.poll(4 * _DUMP_TIME):
+            time.sleep(_DUMP_TIME)
+            dump = os.read(self._dump.fileno(), 1 << 16)
+            self.stacks = stacks.of_dump(dump.decode(errors="replace"))
+        self._programs = programs.with_descendants([self.pid])[1:]  # some may have left its group
         self._process.kill()
+        self._process.join()
 
     def exit_code(self) -> int | None:
-        return self._process.exitcode
+        code: int | None = self._process.exitcode
+        return code
 
     def close(self) -> None:
-        """Wait for the end of the child, and for its last messages."""
-        self._process.join()
+        """End the programs of a child that has ended, and wait for its last messages."""
         self._messages.put(None)
+        programs.end(self._programs, group=self.pid)
         for thread in self._reader, self._writer:
             thread.join(0.5)  # a process that a handler has forked may hold the pipe open
         if not self._reader.is_alive() and not self._writer.is_alive():
             self._pipe.close()
+        self._lifeline.close()
+        self._dump.close()
+
+    def _signal(self, number: int) -> bool:
+        with contextlib.suppress(OSError):
+            if number:
+                os.kill(self.pid, number)
+                return True
+        return False
 
     def _write(self) -> None:
         with contextlib.suppress(OSError):
             while message := self._messages.get():
-                self._pipe.send_bytes(marshal.dumps(message))  # type: ignore[arg-type]
+                self._pipe.send_bytes(marshal.dumps(message))
+                verb, argument = message
+                if verb == "stop" and self._has_one_slot and self.marks[argument[0]] > 0:
+                    self._signal(INTERRUPT_SIGNAL)
 
     def _read(
-        self, on_message: Callable[[Process, Reports, Outcomes], None], on_end: Callable[[], None]
+        self, on_message: Callable[[Process, Message, float], None], on_end: Callable[[], None]
     ) -> None:
         with contextlib.suppress(EOFError, OSError):
             while True:
-                on_message(self, *marshal.loads(self._pipe.recv_bytes()))
+                message = marshal.loads(self._pipe.recv_bytes())
+                if not self._is_killed:
+                    on_message(self, message, time.monotonic())
         on_end()
 
 
@@ -86,7 +130,7 @@ def _stop_signals_blocked() -> Iterator[None]:
         yield
         return
     resource_tracker.ensure_running()  # its start would unblock the signals
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, child.STOP_SIGNALS)
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
     try:
         yield
     finally:

@@ -19,20 +19,22 @@ from .._errors import APIError, Forbidden, Unauthorized
 from .._request import Duration, check_name, seconds
 from .._transport import Transport
 from .api import LeaseAPI
-from .child import STOP_SIGNALS
 from .definitions import Definitions
-from .ledger import MAX_BATCH, Ledger
+from .ledger import Ledger
 from .loops import Loops
 from .process import Process
+from .protocol import STOP_SIGNALS, Setup
 from .target import Target, TargetError
 
 log = logging.getLogger("kelpie")
 
 FAILED, REFUSED, BAD_SETTINGS = 1, 77, 78
 
-_TICK = 0.1
+_MAX_KINDS = 1000  # of a poll
+_TICK = 0.05
 _RESTART_PAUSE = 1.0  # after a child that ended before it was ready
 _LAST_HANDLERS = 1.0  # for handlers to return, after the grace
+_LAST_HOOKS = 4.0  # also after the grace: for those handlers, and for their error hooks
 _LAST_LIFESPANS = 3.0
 
 
@@ -54,6 +56,10 @@ class Worker:
         stuck_after: How long a handler may ignore its stop before its process is replaced.
         name: The default is HOST:PID. Each worker needs its own.
         log_level: Log to stderr, unless the app has set up logging. None changes nothing.
+        ahead: While jobs are short, lease some more than there are free slots.
+        max_jobs_per_process: Replace a process after so many jobs.
+        max_memory: Replace a process that has more resident bytes than this after a job.
+        preload: Load the app once and fork the processes, so that they share its memory.
     """
 
     def __init__(
@@ -71,6 +77,10 @@ class Worker:
         stuck_after: Duration = 10,
         name: str | None = None,
         log_level: str | None = "info",
+        ahead: bool = True,
+        max_jobs_per_process: int | None = None,
+        max_memory: int | None = None,
+        preload: bool = False,
     ) -> None:
         if not isinstance(app, str):
             raise TypeError('children import the app, so name it, as in Worker("shop.jobs:app")')
@@ -92,10 +102,21 @@ class Worker:
             ),
             f"stuck_after {stuck_after}: must be above 0": self._stuck_after > 0,
             f"name {name}: must have at most 100 characters": len(self._name) <= 100,
+            f"max_jobs_per_process {max_jobs_per_process}: must be at least 1": (
+                max_jobs_per_process is None or max_jobs_per_process >= 1
+            ),
+            f"max_memory {max_memory}: must be at least 1 MiB, in bytes": (
+                max_memory is None or max_memory >= 1 << 20
+            ),
+            "max_memory and preload: need Linux or another Unix": (
+                os.name == "posix" or not (max_memory or preload)
+            ),
         }
         if broken := [rule for rule, holds in rules.items() if not holds]:
             raise ValueError("; ".join(broken))
-        self._ledger = Ledger(concurrency, processes)
+        self._ahead = ahead
+        self._setup = Setup(self._target, concurrency, max_memory, preload)
+        self._ledger = Ledger(concurrency, processes, max_jobs_per_process)
         self._children: list[Process] = []
         self._ending: dict[Process, float] = {}  # children that we end, with the time of the kill
         self._start_at = 0.0
@@ -119,6 +140,7 @@ class Worker:
             raise RuntimeError("a Worker runs only once")
         self._has_run = True
         app = self._target.load()
+        self._ledger.has_error_hooks = bool(app._hooks.on_error)
         transport = Transport(app._settings)
         self._api = LeaseAPI(transport, self._lease)
         loops = Loops(
@@ -130,6 +152,7 @@ class Worker:
             burst=self._burst,
             on_done=self._done,
             definitions=Definitions(app._handlers),
+            ahead=self._ahead,
         )
         with self._signals():
             try:
@@ -158,10 +181,10 @@ class Worker:
             raise TargetError(str(error)) from None
         queues = self._queues or sorted({handler.queue for handler in handlers})
         request = {"queues": queues, "worker": self._name}
-        if len(handlers) <= MAX_BATCH:
+        if len(handlers) <= _MAX_KINDS:
             request["kinds"] = sorted(app._handlers)
         else:
-            log.warning("a poll names at most 100 kinds, so this worker takes jobs of all kinds")
+            log.warning("a poll names at most 1,000 kinds, so this worker takes jobs of all kinds")
         if once := sorted(handler.kind for handler in handlers if handler.runs_once):
             request["once"] = once
         log.info(
@@ -199,9 +222,7 @@ class Worker:
         if time.monotonic() < self._start_at:
             return
         for _ in range(self._processes - self._ledger.count_active_children()):
-            child = Process(
-                self._target, self._concurrency, self._ledger.receive, lambda: self._wake.put(None)
-            )
+            child = Process(self._setup, self._ledger.receive, lambda: self._wake.put(None))
             self._children.append(child)
             self._ledger.add_child(child)
             child.connect()
@@ -212,35 +233,38 @@ class Worker:
         now = time.monotonic()
         if now - self._api.redis_away_at > self._lease:
             self._ledger.stop_renewed_before(now - self._lease, "no node has answered", now)
-        drained = self._ledger.retire_stuck(now - self._stuck_after)
+        finished = self._ledger.check(now, self._stuck_after)
         for child in list(self._children):
-            if child in drained:
-                self._end(child)
-            if now >= self._ending.get(child, math.inf):
-                child.kill()
             if child.exit_code() is not None:
                 self._remove(child)
+            elif now >= self._ending.get(child, math.inf):
+                child.kill()
+                self._remove(child)
+            elif child in finished:
+                self._end(child)
 
     def _end(self, child: Process) -> None:
         """Let an idle child leave its lifespans. Kill any other."""
         if child not in self._ending:
-            child.send("exit")
-            patience = _LAST_LIFESPANS if self._ledger.is_idle(child) else 0
-            self._ending[child] = time.monotonic() + patience
+            is_idle = self._ledger.retire(child)
+            if is_idle:
+                child.send("exit")
+            self._ending[child] = time.monotonic() + (_LAST_LIFESPANS if is_idle else 0)
 
     def _remove(self, child: Process) -> None:
         child.close()
         self._children.remove(child)
-        crashed = self._ending.pop(child, None) is None
-        if crashed and self._ledger.is_ready(child):
-            code = child.exit_code()
-            log.error("process %s ended with %s: the leases of its jobs expire", child.pid, code)
-        elif crashed:
-            log.error("process %s ended with %s before it was ready", child.pid, child.exit_code())
+        crash, code = "", child.exit_code() or 0
+        if self._ending.pop(child, None) is None:
+            crash = f"signal {-code}" if code < 0 else f"exit code {code}"
+        if crash and self._ledger.is_ready(child):
+            log.error("process %s ended with %s", child.pid, crash)
+        elif crash:
+            log.error("process %s ended with %s before it was ready", child.pid, crash)
             self._start_at = time.monotonic() + _RESTART_PAUSE
             if not self._ledger.was_ready:
                 self._exit_code = FAILED
-        self._ledger.remove_child(child, crashed=crashed)
+        self._ledger.remove_child(child, crash=crash, stacks=child.stacks)
 
     def _shut_down(self, loops: Loops, request_timeout: float) -> None:
         ledger = self._ledger
@@ -250,18 +274,25 @@ class Worker:
             log.info("stopping: jobs have %g s to end; a second signal ends them now", self._grace)
         self._await(lambda: ledger.is_empty() or self._stops > 1, self._grace)
         ledger.stop_renewed_before(math.inf, "the worker stops", time.monotonic())
-        self._await(lambda: not ledger.has_running(), _LAST_HANDLERS)
+        self._stuck_after = min(self._stuck_after, _LAST_HANDLERS)
+        self._await(lambda: not ledger.has_running() and not ledger.has_hook_calls(), _LAST_HOOKS)
         for child in self._children:
             self._end(child)
+        self._await(lambda: not self._children, _LAST_LIFESPANS + 1, hooks=False)
         self._await(
-            lambda: not loops.is_polling() and ledger.is_empty() and not self._children,
-            max(request_timeout + 1, _LAST_LIFESPANS),  # enough to leave one silent node
+            lambda: not loops.is_polling() or self._stops > 1,
+            loops.wait + request_timeout,
+            hooks=False,
         )
-        if not ledger.is_empty():
+        self._await(ledger.is_settled, request_timeout + 1, hooks=False)  # leaves one silent node
+        if not ledger.is_settled():
             log.warning("some jobs are not settled: they return when their leases expire")
         log.info("worker %s has stopped", self._name)
 
-    def _await(self, condition: Callable[[], bool], limit: float) -> None:
+    def _await(self, condition: Callable[[], bool], limit: float, hooks: bool = True) -> None:
+        """With `hooks`, children are still replaced if error hooks wait for one."""
         deadline = time.monotonic() + limit
         while not condition() and time.monotonic() < deadline:
+            if hooks and self._ledger.has_hook_calls():
+                self._replace_children()
             self._supervise(0.01)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import logging
+import sys
 from dataclasses import dataclass
 from types import ModuleType
 
@@ -27,6 +28,7 @@ class Target:
             raise TargetError(f"module {name} has no kelpie.App named {attribute or 'app'}")
         for module in self.modules:
             _import(module)
+        _refuse_green_threads()
         if self.log_level:
             logger = logging.getLogger("kelpie")
             logger.setLevel(self.log_level.upper())
@@ -35,6 +37,20 @@ class Target:
                 layout = "%(asctime)s %(levelname)s [%(process)d] %(name)s: %(message)s"
                 logging.basicConfig(level=self.log_level.upper(), format=layout)
         return app
+
+
+def _refuse_green_threads() -> None:
+    """The worker needs real threads, and would hang without a word."""
+    gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
+    for name, is_patched in (
+        ("gevent", gevent and gevent.is_module_patched("threading")),
+        ("eventlet", eventlet and eventlet.is_monkey_patched("thread")),
+    ):
+        if is_patched:
+            raise TargetError(
+                f"{name} has replaced the threads of Python, which a worker needs: patch in the"
+                " start-up code of your web server, and not in a module that the worker imports"
+            )
 
 
 def _import(name: str) -> ModuleType:

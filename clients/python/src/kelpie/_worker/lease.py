@@ -1,0 +1,84 @@
+"""One attempt of a job, as the parent sees it."""
+
+from __future__ import annotations
+
+import copy
+import marshal
+import math
+import time
+from typing import TYPE_CHECKING, Any
+
+from .._codec import parse_time
+from .._job import Progress
+from .protocol import Failure
+
+if TYPE_CHECKING:
+    from .slots import Slots
+
+START_WITHIN = 0.7  # seconds; a node allows for a start that is 1 s late
+_START_AHEAD_WITHIN = 0.1
+_DEFAULT_TIMEOUT = 1800.0
+_HOOK_TIMEOUT = 60.0
+
+
+class Lease:
+    """Most leases never change the following defaults, so they are attributes of the class."""
+
+    slots: Slots | None = None  # while a child has it
+    cell = 0
+    settlement: bytes | None = None  # when its outcome is decided
+    lost = False
+
+    progress: Progress | None = None  # not sent yet, like log
+    log: list[str] | None = None
+    has_log = False
+
+    stop_reason = ""
+    stopped_at = math.inf
+    stuck_at = math.inf
+    is_cancelled = False
+    is_timed_out = False  # and not reported yet
+    stack: str | None = None  # where its handler was at the stop
+    alive_at = 0.0  # when its handler could last run, in a child with a stuck one
+
+    failure: Failure | None = None  # if it stands only for a call of the error hooks
+
+    def __init__(self, job: dict[str, Any], now: float, is_ahead: bool = False) -> None:
+        self.name: str = job["lease"]
+        self.queue: str = job["queue"]
+        self.id: str = job["id"]
+        # Two jobs with the same key must not run side by side.
+        self.key = (self.queue, "", job["group"]) if "order" in job else (self.queue, self.id, "")
+        self.once: bool = job["max_attempts"] == 1
+        self.is_limited: bool = "limited" in job  # to one attempt, and its node does not know
+        self.is_ahead = is_ahead
+        self.start_by = now + (_START_AHEAD_WITHIN if is_ahead else START_WITHIN)
+        self.renewed_at = now
+        options = job.get("options")
+        self.has_old_node = options is None  # before release 1.5; only the node knows the timeout
+        self.timeout = math.inf if options is None else _DEFAULT_TIMEOUT
+        if options and "timeout" in options:
+            self.timeout = float(options["timeout"].removesuffix("ms")) / 1000
+        try:
+            self.job = marshal.dumps(job)
+        except ValueError:  # the payload is nested too deeply
+            del job["payload"]
+            self.job = marshal.dumps({**job, "payload_base64": "unreadable"})
+
+    @property
+    def is_ordered(self) -> bool:
+        return not self.key[1]
+
+    def fields(self) -> dict[str, Any]:
+        fields: dict[str, Any] = marshal.loads(self.job)
+        return fields
+
+    def is_past_deadline(self) -> bool:
+        return parse_time(self.fields()["deadline"]).timestamp() <= time.time()
+
+    def for_hooks(self, failure: Failure) -> Lease:
+        """Return a lease that no node knows. It takes a slot while the error hooks run."""
+        call = copy.copy(self)
+        call.failure, call.timeout, call.is_ahead, call.slots = failure, _HOOK_TIMEOUT, True, None
+        call.stop_reason, call.stopped_at, call.stuck_at = "", math.inf, math.inf
+        return call

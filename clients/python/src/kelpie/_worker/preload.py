@@ -1,0 +1,42 @@
+"""For --preload: a fork server of multiprocessing loads the app, and forks the children.
+
+The parent cannot fork them itself, because it has threads. The server can only be told to import
+a module, so it imports this one, which finds the app in the environment. For that, the package
+must be complete by then: no module may import this one at its top.
+"""
+
+from __future__ import annotations
+
+import base64
+import gc
+import multiprocessing
+import os
+import pickle
+from multiprocessing import forkserver, spawn
+
+from .target import Target
+
+_VARIABLE = "_KELPIE_PRELOAD"
+
+
+def start_server(target: Target) -> None:
+    """Start the fork server, unless it runs."""
+    parent = spawn.get_preparation_data("kelpie")
+    del parent["authkey"]
+    multiprocessing.set_forkserver_preload([__name__])
+    os.environ[_VARIABLE] = base64.b64encode(pickle.dumps((parent, target))).decode()
+    try:
+        forkserver.ensure_running()
+    finally:
+        del os.environ[_VARIABLE]
+
+
+def _load(text: str) -> None:
+    parent, target = pickle.loads(base64.b64decode(text))
+    spawn.prepare(parent)  # sys.path and the main module
+    target.load()
+    gc.freeze()  # a collection would write to all objects, and so copy their pages
+
+
+if _VARIABLE in os.environ:
+    _load(os.environ.pop(_VARIABLE))

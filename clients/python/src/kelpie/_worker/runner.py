@@ -1,0 +1,249 @@
+"""The slots of a child. Plain handlers run in threads, and async ones on one event loop.
+
+With one slot, plain handlers run in the main thread, where a signal can interrupt them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import logging
+import marshal
+import mmap
+import os
+import signal
+import sys
+import threading
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from multiprocessing.connection import Connection
+from queue import SimpleQueue
+from time import monotonic
+from typing import Any, TypeVar
+
+from .._app import App
+from .._attempt import COMPLETED, RELEASED, acall_error_hooks, arun, call_error_hooks, run
+from .._job import Stopped, TimedOut
+from .outbox import Outbox
+from .protocol import UNKNOWN_TIME, Failure, Marks, Order, Setup
+from .running import RunningJob
+
+T = TypeVar("T")
+
+log = logging.getLogger("kelpie")
+
+_COMPLETED = COMPLETED.settlement
+_UNKNOWN_KIND = b'{"outcome":"snoozed","after":"10000ms"}'
+_ERRORS = {error.__name__: error for error in (TimedOut, Stopped, ChildProcessError)}
+
+
+class Runner:
+    def __init__(self, app: App, setup: Setup, pipe: Connection, marks: Marks) -> None:
+        self._handlers = app._handlers
+        self._hooks = app._hooks
+        self._read_inputs = app._client.inputs
+        self._concurrency = setup.concurrency
+        self._max_memory = setup.max_memory
+        self._pipe = pipe
+        self._marks = marks
+        self._outbox = Outbox(pipe)
+        self._jobs: dict[int, RunningJob] = {}  # by cell
+        self._lock = threading.Lock()  # for the next two
+        self._waiting: deque[RunningJob] = deque()
+        self._free = setup.concurrency
+        self._for_threads: SimpleQueue[Callable[[], object] | None] = SimpleQueue()
+        self._tasks: set[asyncio.Task[None]] = set()  # the loop has only weak references
+        self._unknown_kinds: set[str] = set()
+        self._draining = False
+
+    def run(self) -> None:
+        """Run jobs until the parent says "exit"."""
+        has_plain = not all(handler.is_async for handler in self._handlers.values())
+        if not has_plain or self._concurrency > 1:
+            asyncio.run(self._serve(threads=self._concurrency if has_plain else 0))
+            return
+        served: Future[None] = Future()
+        served.add_done_callback(lambda _: self._for_threads.put(None))
+        context = contextvars.copy_context()
+        _start(functools.partial(_fill, served, context, lambda: asyncio.run(self._serve(0))))
+        self._run_forever()
+        served.result()
+
+    async def _serve(self, threads: int) -> None:
+        self._loop, self._exit = asyncio.get_running_loop(), asyncio.Event()
+        if self._hooks.need_loop:  # the async hooks of each job may need a thread
+            self._loop.set_default_executor(ThreadPoolExecutor(self._concurrency + 32))
+        async with self._hooks.async_lifespan():
+            for _ in range(threads):
+                _start(self._run_forever)
+            _start(self._outbox.send_forever)
+            _start(self._read_forever)
+            await self._exit.wait()
+
+    def _read_forever(self) -> None:
+        while True:
+            try:
+                verb, argument = marshal.loads(self._pipe.recv_bytes())
+            except (EOFError, OSError):  # the parent is gone, and the leases with it
+                if hasattr(os, "killpg"):
+                    os.killpg(os.getpid(), signal.SIGKILL)
+                os._exit(1)
+            if verb == "run":
+                self._accept(argument)
+            elif verb == "stop" and (job := self._jobs.get(argument[0])):
+                self._outbox.note("stack", (job.cell, job.stack()))
+                job.stop(argument[1], is_alone=self._concurrency == 1)
+            elif verb == "interrupt" and (job := self._jobs.get(argument)):
+                job.interrupt()
+            elif verb == "ping":
+                self._note_alive(False)
+                self._loop.call_soon_threadsafe(self._note_alive, True)
+            elif verb == "drain":
+                self._draining = True
+            elif verb == "exit":
+                self._loop.call_soon_threadsafe(self._exit.set)
+
+    def _note_alive(self, on_loop: bool) -> None:
+        jobs = self._jobs.copy()
+        self._outbox.note("alive", [cell for cell in jobs if jobs[cell].on_loop == on_loop])
+
+    def _accept(self, orders: list[Order]) -> None:
+        jobs = []
+        for cell, start_by, text, failure in orders:
+            fields: dict[str, Any] = marshal.loads(text)
+            if not (handler := self._handlers.get(fields["kind"])):
+                self._refuse(cell, fields["kind"])
+                continue
+            job = self._jobs[cell] = RunningJob(fields, self._outbox.report, self._read_inputs)
+            job.cell, job.start_by, job.failure, job.handler = cell, start_by, failure, handler
+            job.on_loop = handler.is_async or self._hooks.need_loop
+            jobs.append(job)
+        with self._lock:
+            self._waiting += jobs
+            first = [self._waiting.popleft() for _ in range(min(self._free, len(self._waiting)))]
+            self._free -= len(first)
+        self._hand_over(first)
+
+    def _refuse(self, cell: int, kind: str) -> None:
+        """The poll has named no kinds, or the code has changed since."""
+        if kind not in self._unknown_kinds:
+            self._unknown_kinds.add(kind)
+            log.warning("this worker has no task of kind %s, and snoozes its jobs", kind)
+        self._outbox.add(cell, _UNKNOWN_KIND)
+
+    def _hand_over(self, jobs: list[RunningJob]) -> None:
+        """Pass jobs that have a slot to the threads or to the loop."""
+        for job in jobs:
+            if not job.on_loop:
+                self._for_threads.put(functools.partial(self._run_from, job))
+        if for_loop := [job for job in jobs if job.on_loop]:
+            self._loop.call_soon_threadsafe(self._start_tasks, for_loop)
+
+    def _begin(self, job: RunningJob) -> bool:
+        """Mark a job as started, if it may start. protocol.py explains the order."""
+        self._marks[job.cell] = job.started_at = monotonic()
+        is_wanted = not job._stop and (not self._draining or job.failure)
+        if is_wanted and monotonic() <= job.start_by:
+            return True
+        self._marks[job.cell] = 0
+        self._outbox.mean_time = max(self._outbox.mean_time, UNKNOWN_TIME)
+        del self._jobs[job.cell]
+        self._outbox.add(job.cell, RELEASED)
+        return False
+
+    def _finish(self, job: RunningJob, settlement: bytes | None) -> None:
+        """Let the parent know the outcome before the next handler can block this process."""
+        now, outbox = monotonic(), self._outbox
+        outbox.mean_time += (now - job.started_at - outbox.mean_time) / 8
+        del self._jobs[job.cell]
+        if self._max_memory and not self._draining and (used := _memory()) > self._max_memory:
+            self._draining = True
+            outbox.note("full", used)
+        if job.has_lost_programs:
+            settlement = None
+        if settlement is _COMPLETED and not outbox.reports:
+            self._marks[job.cell] = -now
+            outbox.add(job.cell, settlement)
+        else:
+            outbox.send(job.cell, settlement)
+
+    def _pass_slot(self) -> RunningJob | None:
+        with self._lock:
+            if self._waiting:
+                return self._waiting.popleft()
+            self._free += 1
+            return None
+
+    def _run_forever(self) -> None:
+        while call := self._for_threads.get():
+            call()
+
+    def _run_from(self, job: RunningJob | None) -> None:
+        """Run a job, and in its slot those that wait."""
+        while job and not job.on_loop:
+            if not self._begin(job):
+                pass
+            elif job.failure:
+                call_error_hooks(self._hooks, job, _error(job.failure))
+                self._finish(job, _COMPLETED)
+            else:
+                self._finish(job, run(self._hooks, job.handler, job).settlement)
+            job = self._pass_slot()
+        if job:
+            self._hand_over([job])
+
+    def _start_tasks(self, jobs: list[RunningJob]) -> None:
+        for job in jobs:
+            # Without an empty context, a job would see the variables of the job before it.
+            task = contextvars.Context().run(self._loop.create_task, self._arun(job))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+
+    async def _arun(self, job: RunningJob) -> None:
+        if not self._begin(job):
+            pass
+        elif job.failure:
+            await acall_error_hooks(self._hooks, job, _error(job.failure))
+            self._finish(job, _COMPLETED)
+        else:
+            job.task = asyncio.current_task() if job.handler.is_async else None
+            outcome = await arun(self._hooks, job.handler, job, self._in_thread)
+            job.task = None
+            self._finish(job, outcome.settlement)
+        following = self._pass_slot()
+        if following:
+            (self._start_tasks if following.on_loop else self._hand_over)([following])
+
+    async def _in_thread(self, call: Callable[[], T]) -> T:
+        result: Future[T] = Future()
+        self._for_threads.put(functools.partial(_fill, result, contextvars.copy_context(), call))
+        return await asyncio.wrap_future(result)
+
+
+def _start(target: Callable[[], None]) -> None:
+    threading.Thread(target=target, daemon=True).start()
+
+
+def _fill(future: Future[T], context: contextvars.Context, call: Callable[[], T]) -> None:
+    if future.set_running_or_notify_cancel():
+        try:
+            future.set_result(context.run(call))
+        except BaseException as error:
+            future.set_exception(error)
+
+
+def _error(failure: Failure) -> BaseException:
+    return _ERRORS[failure[0]](failure[1])
+
+
+def _memory() -> int:
+    """Return the resident memory of this process, or outside of Linux its peak."""
+    if sys.platform == "linux":
+        with open("/proc/self/statm", "rb", buffering=0) as file:
+            return int(file.read().split()[1]) * mmap.PAGESIZE
+    import resource
+
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    return peak if sys.platform == "darwin" else peak * 1024

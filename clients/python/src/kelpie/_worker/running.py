@@ -1,0 +1,114 @@
+"""A job in a child, and the ways to end its handler."""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import signal
+import subprocess
+import threading
+import time
+from typing import Any
+
+from .._job import Job, Stopped, running, stop
+from .._task import Handler
+from . import programs, stacks
+from .protocol import INTERRUPT_SIGNAL, Failure
+
+_READER_TIME = 0.2  # for the thread that reads the pipe, after a signal of the parent
+
+
+class RunningJob(Job):
+    cell: int
+    start_by: float
+    failure: Failure | None
+    handler: Handler
+    on_loop: bool
+    started_at = 0.0
+    task: asyncio.Task[None] | None = None  # of an async handler that has started
+    has_lost_programs = False  # then its handler may take their end for a success
+    _programs: tuple[subprocess.Popen[Any], ...] = ()
+    _is_stuck = False
+    _is_signalled = False  # the next signal may raise Stopped
+    _was_interrupted = False
+
+    def stack(self) -> str:
+        if self.task and not self._blocks_loop():
+            return stacks.of_coroutine(self.task.get_coro())
+        thread = self._thread
+        return stacks.of_thread(thread.ident) if thread else ""
+
+    def stop(self, reason: str, is_alone: bool) -> None:
+        """Tell the handler to end. If it is alone in its process, interrupt it."""
+        started = self._find_programs()
+        self._is_signalled = is_alone
+        stop(self, reason)
+        if is_alone and self.started_at:
+            _signal_main_thread()
+        if task := self.task:
+            task.get_loop().call_soon_threadsafe(self._cancel, task)
+        _end(started)
+
+    def interrupt(self) -> None:
+        """Raise Stopped in a handler that is stuck. A blocked call ends only in the main thread."""
+        started, thread = self._find_programs(), self._thread
+        self._is_stuck = True
+        if thread is threading.main_thread() and INTERRUPT_SIGNAL:
+            self._is_signalled = True
+            _signal_main_thread()
+        elif thread and thread.ident and (not self.task or self._blocks_loop()):
+            self._knows_stop = True
+            ident, error = ctypes.c_ulong(thread.ident), ctypes.py_object(Stopped)
+            ctypes.pythonapi.PyThreadState_SetAsyncExc(ident, error)
+        _end(started)
+
+    def _blocks_loop(self) -> bool:
+        task = self.task
+        return task is not None and asyncio.current_task(task.get_loop()) is task
+
+    def _cancel(self, task: asyncio.Task[None]) -> None:
+        if not self._was_interrupted:
+            self._knows_stop = True
+            task.cancel()
+
+    def _find_programs(self) -> list[programs.Program]:
+        pids = {program.pid for program in self._programs if program.returncode is None}
+        if (thread := self._thread) and not self.task:
+            pids.update(programs.of_thread(thread.native_id, time.monotonic() - self.started_at))
+        self.has_lost_programs |= bool(pids)
+        return programs.with_descendants(pids)
+
+
+def _signal_main_thread() -> None:
+    if INTERRUPT_SIGNAL and (main := threading.main_thread().ident):
+        signal.pthread_kill(main, INTERRUPT_SIGNAL)
+
+
+def _end(started: list[programs.Program]) -> None:
+    if started:
+        threading.Thread(target=programs.end, args=(started,), daemon=True).start()
+
+
+def note_program(program: subprocess.Popen[Any]) -> None:
+    if isinstance(job := running.get(), RunningJob):
+        job._programs = (*(known for known in job._programs if known.returncode is None), program)
+
+
+def on_interrupt_signal(*_: object) -> None:
+    """Raise Stopped in the handler that the main thread runs, unless that ends by itself.
+
+    The parent also sends the signal, since a regular expression heeds it but keeps the GIL.
+    """
+    job = running.get()
+    if not isinstance(job, RunningJob):
+        return
+    deadline = time.monotonic() + _READER_TIME
+    while not job._stop and time.monotonic() < deadline:
+        time.sleep(0.002)
+    if not job._stop or not job._is_signalled:
+        return
+    job._is_signalled = False
+    ends_itself = job._knows_stop or job._watches_stop
+    if job._thread is threading.main_thread() and (job._is_stuck or not ends_itself):
+        job._knows_stop = job._was_interrupted = True
+        raise Stopped(job._stop)

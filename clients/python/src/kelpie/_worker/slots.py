@@ -1,0 +1,123 @@
+"""The jobs of one child, as the parent sees them."""
+
+from __future__ import annotations
+
+import logging
+import math
+from typing import Protocol
+
+from .lease import Lease
+from .protocol import MAX_AHEAD, UNKNOWN_TIME, Marks, Notes, Order
+
+log = logging.getLogger("kelpie")
+
+_REACH = 0.02  # seconds of work that a child holds beyond its slots
+_PING_EVERY = 0.5
+_FROZEN_AFTER = 5.0  # without an answer to the pings
+_LAST_CHANCE = 1.0  # for a stuck handler to end after Stopped
+
+
+class Child(Protocol):
+    marks: Marks
+
+    def send(self, verb: str, argument: object = None) -> None: ...
+
+
+class Slots:
+    def __init__(self, child: Child, concurrency: int, max_jobs: float) -> None:
+        self.child = child
+        self.leases: dict[int, Lease] = {}  # by cell
+        self.jobs_left = max_jobs
+        self.mean_time = UNKNOWN_TIME
+        self.is_ready = False
+        self.is_retired = False  # it gets no more jobs, and ends after those that it has
+        self.stuck: set[Lease] = set()
+        self._concurrency = concurrency
+        self._free_cells = list(range(len(child.marks)))
+        self._unconfirmed: set[int] = set()  # cells whose jobs the parent has taken back
+        self._orders: list[Order] = []
+        self._pinged_at = -math.inf
+
+    def is_usable(self) -> bool:
+        """A child that has not confirmed its last jobs is blocked, or has no free slot."""
+        return self.is_ready and not self.is_retired and not self._unconfirmed
+
+    def has_cell(self) -> bool:
+        return bool(self._free_cells) and not self.is_retired
+
+    def busy(self) -> int:
+        """Stuck handlers do not count, or they could take all capacity of the worker."""
+        return min(len(self.leases) - len(self.stuck), self._concurrency)
+
+    def free(self) -> int:
+        return int(min(max(self._concurrency - len(self.leases), 0), self.jobs_left))
+
+    def held_ahead(self) -> int:
+        return max(len(self.leases) - self._concurrency, 0)
+
+    def wanted_ahead(self) -> int:
+        if self.mean_time > _REACH:
+            return 0
+        wanted = self._concurrency * _REACH / max(self.mean_time, 1e-6)
+        return int(min(wanted, MAX_AHEAD, self.held_ahead() + self.jobs_left - self.free()))
+
+    def add(self, lease: Lease) -> None:
+        """The child gets the lease with the next `flush`."""
+        lease.slots = self
+        lease.cell = cell = self._free_cells.pop()
+        self.leases[cell] = lease
+        self.child.marks[cell] = 0
+        self._orders.append((cell, lease.start_by, lease.job, lease.failure))
+        if not lease.failure:
+            self.jobs_left -= 1
+            self.is_retired = self.jobs_left <= 0
+
+    def flush(self) -> None:
+        if self._orders:
+            self.child.send("run", self._orders)
+            self._orders = []
+
+    def take_back(self, lease: Lease) -> None:
+        """Remove a lease before the child has sent its outcome."""
+        del self.leases[lease.cell]
+        self._unconfirmed.add(lease.cell)
+
+    def confirm(self, cell: int) -> Lease | None:
+        """Free the cell of an outcome. Return its lease, unless that was taken back."""
+        self._free_cells.append(cell)
+        self._unconfirmed.discard(cell)
+        return self.leases.pop(cell, None)
+
+    def take_notes(self, notes: Notes, now: float) -> None:
+        for verb, argument in notes:
+            if verb == "full":
+                log.info("a process has %d MiB of memory: replacing it", argument >> 20)
+                self.is_retired = True
+            elif verb == "stack" and argument[0] in self.leases:
+                self.leases[argument[0]].stack = argument[1]
+            elif verb == "alive":
+                for cell in self.leases.keys() & argument:
+                    self.leases[cell].alive_at = now
+
+    def interrupt(self, lease: Lease, now: float) -> None:
+        """Give up on a handler that ignores its stop."""
+        if not self.stuck:
+            for other in self.leases.values():
+                other.alive_at = now
+        lease.stuck_at, self.is_retired = now, True
+        self.stuck.add(lease)
+        self.child.send("interrupt", lease.cell)
+
+    def ping(self, now: float) -> None:
+        if self.stuck and now - self._pinged_at > _PING_EVERY:
+            self._pinged_at = now
+            self.child.send("ping")
+
+    def is_finished(self, now: float) -> bool:
+        """Whether it is retired, and has only stuck handlers and those that they block."""
+        return self.is_retired and all(
+            now - lease.stuck_at > _LAST_CHANCE
+            if lease in self.stuck
+            else self.stuck and now - lease.alive_at > _FROZEN_AFTER
+            for lease in self.leases.values()
+        )

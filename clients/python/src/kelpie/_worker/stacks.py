@@ -1,0 +1,53 @@
+"""Says where a handler is, in the layout of a traceback."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+import traceback
+from collections.abc import Iterable, Iterator
+from types import FrameType
+from typing import Any
+
+from .. import _attempt
+
+_WORKER = os.path.dirname(__file__) + os.sep
+_DUMPED_FRAME = re.compile(r'File "(.*)", line (\d+) in (.*)')
+
+
+def of_thread(ident: int | None) -> str:
+    frame = sys._current_frames().get(ident or 0)
+    return _format(traceback.extract_stack(frame)) if frame else ""
+
+
+def of_coroutine(coroutine: Any) -> str:
+    return _format(traceback.StackSummary.extract(_awaited(coroutine)))
+
+
+def of_dump(dump: str) -> str:
+    """Return the stacks of all handlers in the output of faulthandler."""
+    threads = [thread for thread in dump.split("\n\n") if _attempt.__file__ in thread]
+    return "\n".join(
+        _format(
+            traceback.FrameSummary(file, int(line), function)
+            for file, line, function in reversed(_DUMPED_FRAME.findall(thread))
+        )
+        for thread in threads
+    )
+
+
+def _awaited(coroutine: Any) -> Iterator[tuple[FrameType, int]]:
+    while frame := getattr(coroutine, "cr_frame", None):
+        yield frame, frame.f_lineno
+        coroutine = coroutine.cr_await
+
+
+def _format(frames: Iterable[traceback.FrameSummary]) -> str:
+    own: list[traceback.FrameSummary] = []
+    for frame in frames:
+        if frame.filename == _attempt.__file__:
+            own = []
+        elif not frame.filename.startswith(_WORKER):
+            own.append(frame)
+    return "".join(traceback.format_list(own))
