@@ -1,4 +1,4 @@
-"""Measure Kelpie's workers beside Celery and BullMQ, or check that their memory is flat.
+"""Measure Kelpie's clients beside Celery and BullMQ, or check that a worker's memory is flat.
 
 make bench-clients runs this in a copy of the folder, with the packages installed. It needs Linux.
 chaos/bench/README.md has the method and the results.
@@ -13,89 +13,20 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from signal import SIGKILL, SIGTERM, signal
 from statistics import median
 from threading import Timer
 
 from redis import Redis, RedisError
+from systems import BARS, KELPIE_COMPLETED, SYSTEMS, System
 
 HERE = Path(__file__).parent
 KELPIE = os.environ["KELPIE_TEST_BINARY"]
 RUN_LIMIT = 600  # seconds; then the worker is killed
 MEMORY_JOBS = 500_000
 MEMORY_GROWTH = 8 << 20  # bytes over 300,000 jobs: a leak of 28 bytes a job is more
-
-
-@dataclass(frozen=True)
-class System:
-    """A worker, and the way its jobs get into Redis."""
-
-    name: str
-    jobs: int  # of one run, a multiple of 2,500: about four seconds
-    worker: list[str]
-    enqueue: list[str]  # reads a line for each job
-    keys: list[str]  # the lists and hashes that have a job until it is acknowledged
-    is_kelpie: bool = False
-    flow: tuple[str, ...] = ()  # times a flow whose size is a further argument
-
-
-def kelpie(name: str, jobs: int, *worker: str) -> System:
-    enqueue = [KELPIE, "enqueue", "--queue", "bench", "--kind", "mail", "--file", "-"]
-    return System(name, jobs, list(worker), enqueue, ["kelpie:{bench}:jobs"], is_kelpie=True)
-
-
-def python(concurrency: int, jobs: int) -> System:
-    worker = f"-m kelpie worker with_kelpie:app --processes 1 --concurrency {concurrency}"
-    return kelpie(f"python-{concurrency}", jobs, os.environ["KELPIE_TEST_PYTHON"], *worker.split())
-
-
-def typescript(concurrency: int, jobs: int) -> System:
-    folder, slots = os.environ["KELPIE_TEST_TYPESCRIPT"], str(concurrency)
-    system = kelpie(f"typescript-{slots}", jobs, "node", f"{folder}/with_kelpie.mjs", slots)
-    return replace(system, flow=("node", f"{folder}/flow_kelpie.mjs", slots))
-
-
-def celery(pool: str, concurrency: int, prefetch: int) -> System:
-    worker = (
-        "-W ignore -m celery --app with_celery --quiet worker"
-        " --without-gossip --without-mingle --without-heartbeat"
-        f" --pool {pool} --concurrency {concurrency} --prefetch-multiplier {prefetch}"
-    )
-    enqueue = [sys.executable, "with_celery.py"]
-    return System(
-        f"celery-{pool}", 2500, [sys.executable, *worker.split()], enqueue, ["bench", "unacked"]
-    )
-
-
-def bullmq(concurrency: int) -> System:
-    program = ["node", "with_bullmq.mjs"]
-    keys = ["bull:bench:wait", "bull:bench:active"]
-    system = System(f"bullmq-{concurrency}", 20_000, [*program, str(concurrency)], program, keys)
-    return replace(system, flow=("node", "flow_bullmq.mjs", str(concurrency)))
-
-
-SYSTEMS = [
-    celery("prefork", 2, 50),
-    celery("solo", 1, 100),
-    python(10, 7500),
-    python(100, 20_000),
-    bullmq(10),
-    typescript(10, 12_500),
-    bullmq(100),
-    typescript(100, 30_000),
-]
-
-# Kelpie's worker, its peer, and the ratio that it should reach.
-BARS = [
-    ("python-10", "celery-prefork", 3),
-    ("python-10", "celery-solo", 3),
-    ("python-100", "celery-prefork", 3),
-    ("python-100", "celery-solo", 3),
-    ("typescript-10", "bullmq-10", 1),
-    ("typescript-100", "bullmq-100", 1),
-]
 
 
 def payload(n: int) -> str:
@@ -151,8 +82,15 @@ class Run:
     """The figures of a run, without the first fifth of its jobs."""
 
     rate: float  # jobs a second
-    cpu: dict[str, float]  # microseconds a job, of worker, node and Redis
-    memory: list[int]  # resident bytes of the worker's processes, after every 500 jobs
+    cpu: dict[str, float]  # microseconds a job, of client, node and Redis
+    memory: list[int]  # resident bytes of the client's processes, after every 500 jobs
+
+
+def make_token() -> str:
+    """Write the token file of the node. The limit of requests is out of the way."""
+    flags = "--name bench --role enqueue,work --queue bench --requests 1000000 --file tokens"
+    command = [KELPIE, "token", "new", *flags.split()]
+    return subprocess.check_output(command, stderr=subprocess.DEVNULL, text=True).strip()
 
 
 @contextmanager
@@ -160,36 +98,38 @@ def kelpie_node() -> Iterator[int]:
     """Run a node for the clients, and yield its pid."""
     address = f"127.0.0.1:{free_port()}"
     api = os.environ["KELPIE_API"] = f"http://{address}"
-    flags = f"--workers off --gossip 127.0.0.1:0 --log-level error --http-open --http {address}"
+    flags = f"--workers off --gossip 127.0.0.1:0 --log-level error --http {address}"
+    flags += " --http-tokens tokens"
     with running(KELPIE, "node", *flags.split()) as node:
         wait_until("it was ready", node, lambda: urllib.request.urlopen(f"{api}/readyz").read())
         yield node.pid
 
 
-def drain(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
-    """Fill an empty Redis, let a new worker empty it, and check that each job ran once."""
+def measure(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
+    """Let a producer fill an empty Redis, or a worker empty a full one. Each job counts once."""
 
     def stored() -> int:
         sizes = {b"list": "LLEN", b"hash": "HLEN"}
         ask: Callable[..., bytes] = redis.execute_command
-        return sum(int(ask(sizes.get(ask("TYPE", key), "EXISTS"), key)) for key in system.keys)
+        held = sum(int(ask(sizes.get(ask("TYPE", key), "EXISTS"), key)) for key in system.keys)
+        return held - int(ask("ZCARD", KELPIE_COMPLETED))
 
     assert jobs // 5 % 500 == 0, "the clock starts at a line of tally"
     redis.flushall()
     Path("seen").write_bytes(bytes(jobs))
+    Path("payloads").write_text("".join(f"{payload(n)}\n" for n in range(jobs)))
     with ExitStack() as stack:
-        pids = {"worker": [], "node": [], "Redis": [redis_pid]}
+        pids = {"client": [], "node": [], "Redis": [redis_pid]}
         if system.is_kelpie:
             pids["node"] = [stack.enter_context(kelpie_node())]
 
-        form = '{{"payload":{}}}\n' if system.is_kelpie else "{}\n"
-        lines = "".join(form.format(payload(n)) for n in range(jobs))
-        subprocess.run(system.enqueue, input=lines.encode(), stdout=subprocess.DEVNULL, check=True)
-        if stored() != jobs:
-            sys.exit(f"{system.name}: Redis has {stored()} of {jobs} jobs")
+        if system.fill:
+            subprocess.run(system.fill, check=True)
+            if stored() != jobs:
+                sys.exit(f"{system.name}: Redis has {stored()} of {jobs} jobs")
 
-        worker = stack.enter_context(running(*system.worker))
-        limit = Timer(RUN_LIMIT, os.killpg, (worker.pid, SIGKILL))
+        client = stack.enter_context(running(*system.command))
+        limit = Timer(RUN_LIMIT, os.killpg, (client.pid, SIGKILL))
         limit.start()
         stack.callback(limit.cancel)
 
@@ -198,18 +138,21 @@ def drain(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
 
         memory = []
         began, before = sample()
-        marks = (line for line in worker.stdout or () if line.startswith(b"handled "))
+        marks = (line for line in client.stdout or () if line.startswith(b"handled "))
         for handled, _ in zip(range(500, jobs + 1, 500), marks, strict=False):
             if handled == jobs // 5:
-                pids["worker"] = family(worker.pid)
+                pids["client"] = family(client.pid)
                 began, before = sample()
             if handled >= jobs // 5:
-                memory.append(stat(pids["worker"], 24) * os.sysconf("SC_PAGE_SIZE"))
-        wait_until("all jobs were acknowledged", worker, lambda: stored() == 0)
+                memory.append(stat(pids["client"], 24) * os.sysconf("SC_PAGE_SIZE"))
+        if system.fill:
+            wait_until("all jobs were acknowledged", client, lambda: stored() == 0)
         ended, after = sample()
+        if not system.fill and (client.wait() or stored() != jobs):
+            sys.exit(f"{system.name}: Redis has {stored()} of {jobs} jobs")
 
     if (once := Path("seen").read_bytes().count(1)) != jobs:
-        sys.exit(f"{system.name}: only {once} of {jobs} jobs ran exactly once")
+        sys.exit(f"{system.name}: only {once} of {jobs} jobs counted exactly once")
     timed = jobs - jobs // 5
     tick = 1e6 / os.sysconf("SC_CLK_TCK")
     cpu = {name: (after[name] - before[name]) * tick / timed for name in pids}
@@ -227,7 +170,7 @@ def compare(systems: list[System], rounds: int, run: Callable[[System, int], Run
             )
 
     print(
-        "| system | jobs/s | range | µs of CPU a job | worker | node | Redis |\n"
+        "| system | jobs/s | range | µs of CPU a job | client | node | Redis |\n"
         + "| --- " * 7
         + "|"
     )
@@ -308,6 +251,7 @@ def main() -> None:
     os.chdir(HERE)
     for file in HERE.glob("*.mjs"):  # Node finds a package from the folder of the program
         Path(os.environ["KELPIE_TEST_TYPESCRIPT"], file.name).write_text(file.read_text())
+    os.environ["KELPIE_TOKEN"] = make_token()
     port = free_port()
     os.environ["BENCH_REDIS"] = os.environ["KELPIE_REDIS"] = f"redis://127.0.0.1:{port}"
     flags = ["--bind", "127.0.0.1", "--port", str(port), "--save", "", "--loglevel", "warning"]
@@ -322,7 +266,7 @@ def main() -> None:
         )
 
         def run(system: System, jobs: int) -> Run:
-            return drain(system, jobs, redis, server.pid)
+            return measure(system, jobs, redis, server.pid)
 
         if args.flow:
             compare_flows(systems, args.rounds, args.flow, redis)

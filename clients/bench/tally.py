@@ -1,7 +1,9 @@
 """What a Python handler of the benchmark does with a job. tally.mjs is the same for Node."""
 
+import json
 import mmap
 import os
+from typing import Any
 
 # One byte for each job, shared by all processes of the worker.
 with open("seen", "r+b") as file:
@@ -13,3 +15,9 @@ def count(n: int) -> None:
     seen[n] += 1
     if n % 500 == 499:
         os.write(1, b"handled %d\n" % (n + 1))
+
+
+def payloads() -> list[dict[str, Any]]:
+    """Return the jobs that a producer enqueues."""
+    with open("payloads") as lines:
+        return [json.loads(line) for line in lines]

@@ -1,7 +1,13 @@
-// Kelpie's TypeScript worker. The argument is its concurrency.
+// Kelpie's TypeScript worker and producer. See modes.mjs.
 import { defineJob, Kelpie } from "@kelpiehq/client";
 import { Worker } from "@kelpiehq/client/worker";
-import { count } from "./tally.mjs";
+import { run } from "./modes.mjs";
 
-const worker = new Worker(new Kelpie(), { concurrency: Number(process.argv[2]) });
-await worker.handle(defineJob("mail", { queue: "bench" }), async ({ n }) => count(n)).run();
+const kelpie = new Kelpie();
+const mail = defineJob("mail", { queue: "bench" });
+
+await run({
+  work: (concurrency, handler) => new Worker(kelpie, { concurrency }).handle(mail, handler).run(),
+  enqueue: (data) => kelpie.enqueue(mail, data),
+  enqueueMany: (payloads) => kelpie.enqueueMany(payloads.map((data) => mail.request(data))),
+});
