@@ -80,6 +80,13 @@ test("the flow of the guide runs, and so does its test", { skip }, async (t) => 
   assert.equal((await exec(process.execPath, [`${folder}/publish.js`], { env })).stdout, "completed\n25\n");
 });
 
+test("the handler of the guide runs in a thread", { skip }, async (t) => {
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("../../docs/typescript.md")]);
+  start(t, process.execPath, [`${folder}/hasher.js`], { KELPIE_API });
+  const job = await new Kelpie({ url: KELPIE_API }).enqueue("hash", { text: "a" }, { queue: "cpu", keepResult: true });
+  assert.match(String(await job.result()), /^[0-9a-f]{8}$/);
+});
+
 test("a wrong argument fails tsc", async () => {
   const marked = readFileSync("test/types.ts", "utf8");
   await checkTypes([["types.ts", marked]]);
