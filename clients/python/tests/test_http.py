@@ -31,12 +31,15 @@ def exchange(answer: bytes) -> tuple[int, bytes, bool]:
     [
         (SIZED, (200, b"ab", True)),
         (CHUNKED, (200, b"ab", True)),
+        (SIZED.replace(b"\r", b""), (200, b"ab", True)),
+        (OK + b"A: %b\r\n" % (b"a" * 20_000) + SIZED[len(OK) :], (200, b"ab", True)),
         (b"HTTP/1.1 100 Continue\r\n\r\n" + SIZED, (200, b"ab", True)),
         (b"HTTP/1.1 204 No Content\r\n\r\n", (204, b"", True)),
         (OK + b"Connection: close\r\nContent-Length: 0\r\n\r\n", (200, b"", False)),
         (SIZED.replace(b"1.1", b"1.0"), (200, b"ab", False)),
         (OK + b"\r\nab", (200, b"ab", False)),
     ],
+    ids=lambda value: repr(value)[:60],
 )
 def test_an_answer_is_read(answer: bytes, expected: tuple[int, bytes, bool]) -> None:
     assert exchange(answer) == expected

@@ -88,6 +88,18 @@ def test_mypy_sees_arguments_options_and_results() -> None:
             resize.options(delay="1m")  # type: ignore[arg-type]
 
 
+def test_arguments_are_bound_as_in_a_call(app: kelpie.App) -> None:
+    @app.task
+    def take(a: int, b: int = 0, *, c: int = 0) -> None: ...
+
+    payload: Any = take.payload
+    assert list(payload(c=3, b=2, a=1).items()) == [("a", 1), ("b", 2), ("c", 3)]
+    assert payload(1, c=3) == {"a": 1, "c": 3}
+    for args, name in [((1, 2, 3), "c"), ((1,), "a"), ((1,), "d"), ((), "b")]:
+        with pytest.raises(TypeError, match="task take: "):
+            payload(*args, **{name: 1})
+
+
 def test_mistakes_fail_where_they_are_made() -> None:
     def variadic(*files: str) -> None: ...
 

@@ -144,7 +144,7 @@ class Client:
         """Send a job in requests of its own. `failures` are those of its tries so far."""
         if len(job.body) >= MAX_BODY:
             raise _too_large(job)
-        path, headers = f"/v1/queues/{segment(job.queue)}/jobs", _headers(key, job)
+        path, headers = f"/v1/queues/{job.queue}/jobs", _headers(key, job)
 
         def send(node: Node) -> Record:
             return node.send("POST", path, job.body, self._timeout, headers=headers).json(dict)

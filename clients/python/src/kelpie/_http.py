@@ -21,6 +21,7 @@ _WITH_BODY = ("POST", "PUT", "PATCH")
 _MAX_LINE, _MAX_HEADERS = 64 << 10, 200
 _REQUEST_LINE = re.compile(r"[A-Z]+ [!-~]+")
 _STATUS_LINE = re.compile(r"HTTP/1\.([01]) (\d{3})\b")
+_HEADER_LINES = re.compile(rb"(?:[^\r\n]+\r\n)*\r\n")
 _CHUNK_SIZE = re.compile(r"[0-9a-fA-F]{1,8}\b")
 
 
@@ -30,10 +31,14 @@ class Response(NamedTuple):
     body: bytes
 
 
-def encode_headers(headers: Mapping[str, str]) -> str:
-    for name, value in headers.items():
-        if not (value.isascii() and value.isprintable()):
-            raise ValueError(f"header {name}: must be printable ASCII")
+def _is_printable(text: str) -> bool:
+    return text.isascii() and text.isprintable()
+
+
+def _encode_headers(headers: Mapping[str, str]) -> str:
+    if not _is_printable("".join(headers.values())):
+        name = next(name for name, value in headers.items() if not _is_printable(value))
+        raise ValueError(f"header {name}: must be printable ASCII")
     return "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
 
 
@@ -42,7 +47,7 @@ def encode_request(method: str, path: str, headers: Mapping[str, str], body: byt
         raise ValueError(f"{line!r}: percent-encode spaces and characters outside of ASCII")
     # Some load balancers refuse a GET with a length, and some proxies a POST without one.
     length = f"Content-Length: {len(body)}\r\n" if body or method in _WITH_BODY else ""
-    return f"{line} HTTP/1.1\r\n{length}{encode_headers(headers)}\r\n".encode() + body
+    return f"{line} HTTP/1.1\r\n{length}{_encode_headers(headers)}\r\n".encode() + body
 
 
 class Connection:
@@ -90,7 +95,8 @@ class Connection:
 
     def exchange(self, request: bytes, timeout: float) -> Response:
         self.keeps_alive = False
-        self.socket.settimeout(timeout)
+        if timeout != self.socket.gettimeout():  # spares a system call
+            self.socket.settimeout(timeout)
         # A server may refuse a large body before it has read all of it.
         with contextlib.suppress(BrokenPipeError, ConnectionResetError):
             self.socket.sendall(request)
@@ -127,12 +133,17 @@ class Connection:
         return line.decode("latin-1").rstrip("\r\n")
 
     def _headers(self) -> dict[str, str]:
-        headers: dict[str, str] = {}
+        fields = [line.partition(":") for line in self._header_lines()]
+        return {name.lower(): value.strip() for name, _, value in fields}
+
+    def _header_lines(self) -> list[str]:
+        if block := _HEADER_LINES.match(self._reader.peek()):  # mostly all have arrived
+            return self._reader.read(block.end()).decode("latin-1").split("\r\n")[:-2]
+        lines: list[str] = []
         for _ in range(_MAX_HEADERS):
             if not (line := self._line()):
-                return headers
-            name, _colon, value = line.partition(":")
-            headers[name.lower()] = value.strip()
+                return lines
+            lines.append(line)
         raise ConnectionError("the answer has too many headers")
 
     def _exactly(self, length: int) -> bytes:

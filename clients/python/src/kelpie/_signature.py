@@ -11,7 +11,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from ._check import change_of, resolve_all, warn
+from ._check import change_of, is_plain, resolve_all, warn
 from ._codec import Decoder, as_json, decoder, encode, object_decoder
 from ._digits import decode_exactly
 from ._errors import DecodeError
@@ -36,20 +36,32 @@ class Signature:
                 raise TypeError(f"task {kind}: a payload names its arguments, so {p} is impossible")
             if p.kind is p.VAR_KEYWORD:
                 self._rest = self._named.pop(p.name).name
-        self._required = [name for name, p in self._named.items() if p.default is p.empty]
+        self._required = {name for name, p in self._named.items() if p.default is p.empty}
+        self._positional = [name for name, p in self._named.items() if p.kind is not p.KEYWORD_ONLY]
+        self._hints: dict[str, Any] = {}
         self._decoders: dict[str, Decoder] = {}
         self._warned: set[str] = set()
 
     def payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Name the arguments of a call, and check them."""
+        payload = self._bind(args, kwargs)
+        for name, value in payload.items():
+            if not (type(value) is self._hints.get(name) and is_plain(value)):
+                self._check_argument(name, value)
+        return payload
+
+    def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """The names have the order of the parameters, so equal calls have equal payloads."""
+        given = dict(zip(self._positional, args, strict=False), **kwargs)
+        has_all = len(given) == len(args) + len(kwargs)
+        if has_all and self._required <= given.keys() <= self._named.keys():  # `bind` is slow
+            return {name: given[name] for name in self._named if name in given}
         try:
             payload = self._signature.bind(*args, **kwargs).arguments
         except TypeError as error:
             raise TypeError(f"task {self._kind}: {error}") from None
         if self._rest:
             payload.update(payload.pop(self._rest, {}))
-        for name, value in payload.items():
-            self._check_argument(name, value)
         return payload
 
     def check_payload(self, payload: Any) -> None:
@@ -127,7 +139,9 @@ class Signature:
 
     def _decoder(self, name: str) -> Decoder:
         if name not in self._decoders:
-            self._decoders[name] = decoder(self._hint(name))
+            self._decoders[name] = decoder(hint := self._hint(name))
+            if name in self._named:
+                self._hints[name] = hint
         return self._decoders[name]
 
     def _hint(self, name: str) -> Any:

@@ -93,6 +93,10 @@ class Interrupt:
             self._socket = sock
 
 
+def _parse(body: bytes) -> Any:
+    return json.loads(body.decode())  # with bytes it would first guess the encoding
+
+
 @dataclass(slots=True)
 class Answer:
     address: str
@@ -105,7 +109,7 @@ class Answer:
         """Like `json`, for jobs whose payloads or results will be decoded."""
         return self.json(expected, parse_records)
 
-    def json(self, expected: type[T], parse: Callable[[bytes], Any] = json.loads) -> T:
+    def json(self, expected: type[T], parse: Callable[[bytes], Any] = _parse) -> T:
         try:
             value = parse(self.body)
         except (json.JSONDecodeError, UnicodeDecodeError):
@@ -118,7 +122,7 @@ class Answer:
 
     def lines(self) -> list[Any]:
         try:
-            return [json.loads(line) for line in self.body.splitlines()]
+            return [_parse(line) for line in self.body.splitlines()]
         except ValueError:
             raise self.unexpected() from None
 
