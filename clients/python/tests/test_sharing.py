@@ -186,7 +186,9 @@ def test_other_queues_traces_and_replicas_do_not_wait(gateway: Gateway, node: st
         gateway.app.enqueue("a", queue=gateway.queue, wait_replicas=0)
     assert gateway.requests == [("jobs", 1), ("jobs", 1), ("queues", 1)]
     poll = {"queues": [gateway.queue], "worker": "test"}
-    (job,) = kelpie.App(node, request_timeout=PATIENCE).request("POST", "/v1/lease", poll)
+    direct = kelpie.App(node, request_timeout=PATIENCE)
+    (job,) = direct.request("POST", "/v1/lease", poll)
+    direct.request("POST", "/v1/lease/settle", [{"lease": job["lease"], "outcome": "completed"}])
     assert (job["id"], job["traceparent"][:35]) == (traced.id, trace[:35])
 
 
