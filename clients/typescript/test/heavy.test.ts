@@ -109,6 +109,7 @@ test("a handler that loops for ever is named with its place, and ends the proces
   assert.deepEqual(await site.outcomes(2), { loop: "failed", beside: "released" });
   const [code, stderr] = await site.exit;
   assert.equal(code, 70);
+  assert.doesNotMatch(stderr, /debugger|Warning/);
   assert.match(stderr, /job loop \(work\) is stuck: /);
   assert.match(stderr, /onError: TimedOut: .*\n(\s+at .*\n)*\s+at .*spin /);
 });
@@ -165,9 +166,13 @@ test("a handler in a thread has the job and all outcomes", async (t) => {
 
 test("a time-out ends the thread of a handler that loops, and frees its slot", async (t) => {
   const site = await Heavy.start(t, { concurrency: 1 });
-  await site.inThread("thread"); // loads the module
-  const { outcome, error } = await site.inThread("spin", timeout(100));
-  assert.deepEqual([outcome, String(error).split(":")[0]], ["failed", "TimedOut"]);
+  // On a slow machine the worker can miss the place.
+  for (let tries = 1, error = ""; !/\n\s+at .*spin /.test(error); tries++) {
+    assert.ok(tries <= 20, `no place in ${error}`);
+    await site.inThread("thread"); // loads the module
+    error = String((await site.inThread("spin", timeout(100))).error);
+    assert.match(error, /^TimedOut: /);
+  }
   assert.equal((await site.inThread("thread")).outcome, "completed");
   const [code, stderr] = await site.stop();
   assert.equal(code, 0);

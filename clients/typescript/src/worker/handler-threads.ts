@@ -7,8 +7,11 @@ import type { Attempt, JobStopped } from "./job.js";
 import { programsOfThread } from "./process-tree.js";
 import { endPrograms, noteProgram } from "./programs.js";
 import { handlerSource } from "./thread-source.js";
+import { readStack } from "./thread-stack.js";
 
 const endAfter = 500; // for the finally blocks of a stopped handler
+const lookAfter = 50; // by then a handler that sees its stop has mostly returned
+let threads = 0;
 
 /** @internal Runs the default export of a module in threads. Each has one job at a time, and is kept for the next. */
 export class HandlerThreads {
@@ -43,6 +46,7 @@ export class HandlerThreads {
 class HandlerThread {
   hasEnded = false;
   readonly #thread: Thread;
+  readonly #name = `kelpie handler ${++threads}`;
   #task = "";
   #running: { job: Attempt; resolve(result: unknown): void; reject(error: unknown): void } | undefined;
 
@@ -53,17 +57,25 @@ class HandlerThread {
       this.#running?.reject(error);
     };
     // The thread outlives its first job.
-    this.#thread = currentJob.exit(() => new Thread(handlerSource, { eval: true, workerData: module }));
+    this.#thread = currentJob.exit(
+      () => new Thread(handlerSource, { eval: true, workerData: module, name: this.#name }),
+    );
     this.#thread.on("message", (message: FromHandler) => this.#receive(message));
     this.#thread.on("error", died).on("exit", (code) => died(new Error(`its thread has ended with code ${code}`)));
   }
 
   async run(job: Attempt, keepsResult: boolean): Promise<unknown> {
-    let timer: NodeJS.Timeout | undefined;
+    let timers: NodeJS.Timeout[] = [];
+    let endLook: (() => void) | undefined;
+    const look = (): void => {
+      endLook = readStack(this.#name, (frames) => {
+        job.place ??= frames;
+      });
+    };
     const stop = (): void => {
       this.#send({ type: "stop", reason: (job.stopped as JobStopped).reason });
       endPrograms(job, programsOfThread(this.#task));
-      timer = setTimeout(() => this.#running?.reject(job.stopped), endAfter);
+      timers = [setTimeout(look, lookAfter), setTimeout(() => this.#running?.reject(job.stopped), endAfter)];
     };
     job.signal.addEventListener("abort", stop);
     this.#thread.ref();
@@ -76,7 +88,8 @@ class HandlerThread {
       this.#running = undefined;
       this.#thread.unref();
       job.signal.removeEventListener("abort", stop);
-      clearTimeout(timer);
+      timers.forEach(clearTimeout);
+      endLook?.();
     }
   }
 

@@ -1,3 +1,4 @@
+import { closeSync } from "node:fs";
 import { MessageChannel, type MessagePort, Worker as Thread } from "node:worker_threads";
 import { currentJob, currentSerial, serialHook } from "./current.js";
 import { type Attempt, framesOf } from "./job.js";
@@ -55,11 +56,20 @@ export class Link {
   }
 }
 
-function startThread(): Shared {
+function newThread(): Thread {
   // The loaders and agents of the application have no work in the thread.
   const { NODE_OPTIONS, ...env } = process.env;
   const resourceLimits = { maxYoungGenerationSizeMb: 6 }; // V8 would let it grow to 48 MB
-  const thread = new Thread(threadSource, { eval: true, execArgv: [], resourceLimits, env });
+  const options = { eval: true, resourceLimits, env };
+  try {
+    return new Thread(threadSource, { ...options, execArgv: ["--expose-internals", "--no-warnings"] }); // for signals
+  } catch {
+    return new Thread(threadSource, { ...options, execArgv: [] });
+  }
+}
+
+function startThread(): Shared {
+  const thread = newThread();
   const users = new Set<LinkEvents>();
   const interrupts = `kelpie.thread.${thread.threadId}`;
   thread.on("error", (error) => {
@@ -76,6 +86,7 @@ function startThread(): Shared {
     },
     exit() {
       for (const user of users) user.exiting(currentJob.getStore());
+      process.once("exit", () => closeSync(2)); // Node would add that it waits for a debugger
       process.exit(70);
     },
   } satisfies Interrupts);

@@ -8,7 +8,7 @@ import { endPrograms, forgetPrograms, watchPrograms } from "./programs.js";
 import { type LeasedJob, type Outcome, waitForStart } from "./protocol.js";
 import type { Settings } from "./settings.js";
 
-const placeWait = 100; // a handler that ends soon after its time-out shows where it was
+const placeWait = 250; // after a time-out, to learn where the handler was
 
 interface Slot {
   job: Attempt;

@@ -48,11 +48,12 @@ export class Client {
   /** Hands back all jobs, because the process ends. */
   async abandon(): Promise<void> {
     this.#close(false);
+    await this.#poller.idle(); // first, so that the process ends right after it has given up its jobs
+    this.#watch.check();
     for (const lease of this.#watch.open) {
       this.#settler.add(lease, interrupted(lease, "the worker has ended, because a handler blocked its event loop"));
     }
     this.#settler.send();
-    await this.#poller.idle();
     await this.#settler.fewerThan(1);
   }
 

@@ -41,20 +41,26 @@ interface SignalHandle {
   close(): void;
 }
 
-/** process.on gives signals only to the main thread. The returned function stops listening. */
+interface Internals {
+  internalBinding(name: "signal_wrap"): { Signal: new () => SignalHandle };
+}
+
+/**
+ * process.on gives signals only to the main thread, so this uses an internal class of Node 20 to 26. The
+ * returned function stops listening.
+ */
 export function listenForSignals(listener: (signal: string) => void): () => void {
   const handles: SignalHandle[] = [];
   try {
-    process.noDeprecation = true; // of this thread
-    const internals = process as unknown as { binding(name: string): { Signal: new () => SignalHandle } };
+    const internals = process.getBuiltinModule("internal/test/binding") as Internals;
     for (const signal of stopSignals) {
-      const handle = new (internals.binding("signal_wrap").Signal)();
+      const handle = new (internals.internalBinding("signal_wrap").Signal)();
       handle.onsignal = () => listener(signal);
       handle.start(constants.signals[signal]);
       handles.push(handle);
     }
   } catch {
-    // Without that binding a blocked process ends at the timeout of its job.
+    // Without that class a blocked process ends at the timeout of its job.
   }
   return () => {
     for (const handle of handles) handle.close();

@@ -7,7 +7,7 @@ import { Client } from "./client.js";
 import { print } from "./guard.js";
 import { exitMain } from "./interrupt.js";
 
-const lastCalls = longestPoll + 2000;
+const lastCalls = longestPoll + 3000;
 const clients = new Set<Client>();
 let ending = false;
 
