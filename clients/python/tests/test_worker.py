@@ -200,7 +200,7 @@ def test_a_mistake_is_named(queue: str, arguments: list[str], exit_code: int, me
 def test_green_threads_are_refused(queue: str, project: Path, module: str, function: str) -> None:
     answer = f"types.SimpleNamespace({function}=lambda name: name.startswith('thread'))"
     (project / "green.py").write_text(f"import sys, types\nsys.modules[{module!r}] = {answer}")
-    assert "has replaced the threads of Python" in burst("jobs", "green", exit_code=78)
+    assert "has replaced the threads or sockets" in burst("jobs", "green", exit_code=78)
 
 
 def test_a_broken_lifespan_ends_the_worker(queue: str, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -40,16 +40,16 @@ class Target:
 
 
 def _refuse_green_threads() -> None:
-    """The worker needs real threads, and would hang without a word."""
+    """The worker needs real threads and blocking pipes. Without them it would hang or crash."""
     gevent, eventlet = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
     for name, is_patched in (
-        ("gevent", gevent and gevent.is_module_patched("threading")),
-        ("eventlet", eventlet and eventlet.is_monkey_patched("thread")),
+        ("gevent", gevent and any(map(gevent.is_module_patched, ["threading", "socket"]))),
+        ("eventlet", eventlet and any(map(eventlet.is_monkey_patched, ["thread", "socket"]))),
     ):
         if is_patched:
             raise TargetError(
-                f"{name} has replaced the threads of Python, which a worker needs: patch in the"
-                " start-up code of your web server, and not in a module that the worker imports"
+                f"{name} has replaced the threads or sockets of Python, which a worker needs: patch"
+                " in the start-up code of your web server, not in a module that the worker imports"
             )
 
 
