@@ -45,6 +45,7 @@ Outcomes: TypeAlias = list[tuple[int, bytes | None]]
 Message: TypeAlias = tuple[Reports, Notes, Outcomes, float]
 """The number is how long a handler takes on average."""
 
+AHEAD_TIME = 0.02  # seconds of work that a child holds beyond its slots
 MAX_AHEAD = 200
 UNKNOWN_TIME = 0.1  # of a handler; so about a dozen short jobs must end before a worker asks ahead
 

@@ -27,7 +27,7 @@ from .._app import App
 from .._attempt import COMPLETED, RELEASED, acall_error_hooks, arun, call_error_hooks, run
 from .._job import Stopped, TimedOut
 from .outbox import Outbox
-from .protocol import UNKNOWN_TIME, Failure, Marks, Order, Setup
+from .protocol import AHEAD_TIME, UNKNOWN_TIME, Failure, Marks, Order, Setup
 from .running import RunningJob
 
 T = TypeVar("T")
@@ -156,7 +156,9 @@ class Runner:
     def _finish(self, job: RunningJob, settlement: bytes | None) -> None:
         """Let the parent know the outcome before the next handler can block this process."""
         now, outbox = monotonic(), self._outbox
-        outbox.mean_time += (now - job.started_at - outbox.mean_time) / 8
+        # The mean covers 8 jobs, or more if they are short. So one wait for the GIL counts little.
+        weight = min(1 / 8, outbox.mean_time / AHEAD_TIME)
+        outbox.mean_time += (now - job.started_at - outbox.mean_time) * weight
         del self._jobs[job.cell]
         if self._max_memory and not self._draining and (used := _memory()) > self._max_memory:
             self._draining = True

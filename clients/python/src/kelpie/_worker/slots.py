@@ -7,11 +7,10 @@ import math
 from typing import Protocol
 
 from .lease import Lease
-from .protocol import MAX_AHEAD, UNKNOWN_TIME, Marks, Notes, Order
+from .protocol import AHEAD_TIME, MAX_AHEAD, UNKNOWN_TIME, Marks, Notes, Order
 
 log = logging.getLogger("kelpie")
 
-_REACH = 0.02  # seconds of work that a child holds beyond its slots
 _PING_EVERY = 0.5
 _FROZEN_AFTER = 5.0  # without an answer to the pings
 _LAST_CHANCE = 1.0  # for a stuck handler to end after Stopped
@@ -56,9 +55,9 @@ class Slots:
         return max(len(self.leases) - self._concurrency, 0)
 
     def wanted_ahead(self) -> int:
-        if self.mean_time > _REACH:
+        if self.mean_time > AHEAD_TIME:
             return 0
-        wanted = self._concurrency * _REACH / max(self.mean_time, 1e-6)
+        wanted = self._concurrency * AHEAD_TIME / max(self.mean_time, 1e-6)
         return int(min(wanted, MAX_AHEAD, self.held_ahead() + self.jobs_left - self.free()))
 
     def add(self, lease: Lease) -> None:
