@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"hash/maphash"
 	"slices"
 	"sync"
 	"time"
@@ -13,7 +14,7 @@ import (
 )
 
 func (l *leaseService) Settle(ctx context.Context, all []pull.Settlement) ([]store.Ack, error) {
-	answers, byQueue := map[pull.Lease]store.Ack{}, map[string][]pull.Settlement{}
+	answers, byQueue := make(map[pull.Lease]store.Ack, len(all)), map[string][]pull.Settlement{}
 	for _, one := range all {
 		if _, twice := answers[one.Lease]; twice {
 			continue
@@ -161,22 +162,32 @@ func (l *leaseService) claimsOf(ctx context.Context, s *store.Store, some []pull
 // same one. At more than 100,000 settlements a minute it keeps the last 100,000.
 type answerCache struct {
 	mu       sync.Mutex
-	new, old map[pull.Lease]store.Ack
+	new, old map[leaseHash]store.Ack
 	since    time.Time
+}
+
+// leaseHash stands for a lease. It is smaller, and has no pointers that the garbage collector must follow.
+type leaseHash [2]uint64
+
+var leaseSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
+
+func hashOf(l pull.Lease) leaseHash {
+	return leaseHash{maphash.Comparable(leaseSeeds[0], l), maphash.Comparable(leaseSeeds[1], l)}
 }
 
 // get returns 0 for an unknown lease.
 func (c *answerCache) get(l pull.Lease) store.Ack {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return max(c.new[l], c.old[l])
+	h := hashOf(l)
+	return max(c.new[h], c.old[h])
 }
 
 func (c *answerCache) put(l pull.Lease, ack store.Ack) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.since) > time.Minute || len(c.new) >= 100_000 {
-		c.old, c.new, c.since = c.new, map[pull.Lease]store.Ack{}, time.Now()
+		c.old, c.new, c.since = c.new, map[leaseHash]store.Ack{}, time.Now()
 	}
-	c.new[l] = ack
+	c.new[hashOf(l)] = ack
 }

@@ -71,6 +71,9 @@ func (c *call) unmarshal(text []byte, v any) error {
 type bodyCheck struct {
 	named map[string]*jsonschema.Schema
 	faults
+
+	last  *jsonschema.Schema // of an object; the elements of a list share it
+	names []string           // of its fields, sorted
 }
 
 func (b *bodyCheck) fail(path []byte, format string, args ...any) {
@@ -101,7 +104,10 @@ func (b *bodyCheck) value(s *jsonschema.Schema, path, text []byte) {
 // object reports the fields in the order of their names, and unknown ones last. As in
 // encoding/json, the case of a name does not matter, and a field can be there twice.
 func (b *bodyCheck) object(s *jsonschema.Schema, path, text []byte) {
-	names := slices.Sorted(maps.Keys(s.Properties))
+	if b.last != s {
+		b.last, b.names = s, slices.Sorted(maps.Keys(s.Properties))
+	}
+	names := b.names
 	values := make([][]byte, len(names))
 	field := func(i int) {
 		if required := isRequired(s, names[i]); values[i] == nil && required {

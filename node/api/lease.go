@@ -206,31 +206,47 @@ func lease(c *call) error {
 		c.w.Header().Set("Kelpie-Waiting", strconv.Itoa(r.Waiting.Jobs))
 		c.w.Header().Set("Kelpie-Held-By", r.Waiting.HeldBy)
 	}
-	jobs := make([][]byte, len(claims))
-	for i, claim := range claims {
-		jobs[i] = encodeLeased(claim)
-	}
-	return c.send(http.StatusOK, mediaJSON, fmt.Appendf(nil, "[%s]\n", bytes.Join(jobs, []byte(","))))
+	return c.send(http.StatusOK, mediaJSON, encodeLeased(claims))
 }
 
-// encodeLeased keeps the bytes of the payload, which an encoder would compact.
-func encodeLeased(c *queue.Claim) []byte {
+// encodeLeased writes a list of leasedJob. It keeps the bytes of each payload, which an encoder would compact.
+func encodeLeased(claims []*queue.Claim) []byte {
+	const usualSize = 384 // of a job without its payload
+	size := 0
+	for _, c := range claims {
+		size += usualSize + len(c.Payload)
+	}
+	var job leasedJob
+	out := bytes.NewBuffer(append(make([]byte, 0, size), '['))
+	encoder, now := json.NewEncoder(out), time.Now()
+	for i, c := range claims {
+		if i > 0 {
+			out.WriteByte(',')
+		}
+		isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
+		if job = leasedJobOf(c, now); !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {
+			job.PayloadBase64 = append([]byte{}, c.Payload...)
+		}
+		_ = encoder.Encode(&job) // plain fields
+		out.Truncate(out.Len() - len("}\n"))
+		if isJSON {
+			out.WriteString(`,"payload":`)
+			out.Write(c.Payload)
+		}
+		out.WriteByte('}')
+	}
+	return append(out.Bytes(), "]\n"...)
+}
+
+// leasedJobOf leaves out the payload.
+func leasedJobOf(c *queue.Claim, now time.Time) leasedJob {
 	mark := store.MarkOf(c)
-	job := leasedJob{
+	return leasedJob{
 		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
-		DueAt: c.DueAt, Deadline: time.Now().Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
+		DueAt: c.DueAt, Deadline: now.Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
 		Options: optionsOf(c), Suspect: c.IsSuspect(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
 		leasedStep: leasedStep{mark.Flow, mark.Step, mark.Inputs, mark.AddsTo},
 	}
-	isJSON := utf8.Valid(c.Payload) && json.Valid(c.Payload)
-	if !isJSON || len(bytes.TrimSpace(c.Payload)) < len(c.Payload) {
-		job.PayloadBase64 = append([]byte{}, c.Payload...)
-	}
-	b, _ := json.Marshal(job) // plain fields
-	if isJSON {
-		b = fmt.Appendf(b[:len(b)-1], `,"payload":%s}`, c.Payload)
-	}
-	return b
 }
 
 // readLeases decodes the entries of a call, and returns the lease of each.
@@ -246,13 +262,15 @@ func readLeases[T any](c *call, entries *[]T, text func(T) string) (leases []pul
 		return nil, err
 	}
 	var wrong faults
+	leases = make([]pull.Lease, len(*entries))
 	for i, entry := range *entries {
 		l, err := pull.ParseLease(text(entry))
 		if err == nil && c.hidden(l.Queue) {
 			return nil, c.mayUse(l.Queue)
 		}
-		wrong.check(fmt.Sprintf("body[%d]", i), "lease", text(entry), err)
-		leases = append(leases, l)
+		if leases[i] = l; err != nil {
+			wrong.check(fmt.Sprintf("body[%d]", i), "lease", text(entry), err)
+		}
 	}
 	return leases, wrong.err()
 }
@@ -280,7 +298,7 @@ func settle(c *call) error {
 	var wrong faults
 	all := make([]pull.Settlement, len(in))
 	for i, s := range in {
-		all[i] = s.parse(&wrong, fmt.Sprintf("body[%d]", i))
+		all[i] = s.parse(&wrong, "body["+strconv.Itoa(i)+"]")
 		all[i].Lease = leases[i]
 	}
 	if err := wrong.err(); err != nil {
@@ -294,8 +312,10 @@ func settle(c *call) error {
 // the job again.
 func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	cause := errors.New(cmp.Or(s.Error, "the worker named no error"))
-	after, err := durationIn(0, store.MaxDelay)(s.After)
+	var after time.Duration
+	var err error
 	if s.After != "" && s.Outcome == "failed" || s.Outcome == "snoozed" {
+		after, err = durationIn(0, store.MaxDelay)(s.After)
 		wrong.check(at, "after", s.After, err)
 	}
 	if s.HoldGroup != "" {
