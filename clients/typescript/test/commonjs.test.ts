@@ -34,8 +34,11 @@ export async function halves(kelpie: Kelpie): Promise<unknown[]> {
 
 // @ts-expect-error the types are real
 void (() => half.request({ n: "1" }));
+`;
 
-if (require.main === module) void halves(new Kelpie()).then((results) => console.log(JSON.stringify(results)));
+const main = `
+const { Kelpie } = require("@kelpiehq/client");
+require("./app.js").halves(new Kelpie()).then((results) => console.log(JSON.stringify(results)));
 `;
 
 const suite = `
@@ -72,7 +75,7 @@ import("@kelpiehq/client").then((other) => {
 test("a CommonJS project compiles, runs, and passes its tests in Jest", { skip }, async (t) => {
   const cwd = mkdtempSync(`${installed}/commonjs-`);
   symlinkSync(tools, `${cwd}/node_modules`);
-  const files = { "package.json": "{}", "app.ts": app, "app.test.js": suite, "copies.js": twoCopies };
+  const files = { "package.json": "{}", "app.ts": app, "main.js": main, "app.test.js": suite, "copies.js": twoCopies };
   for (const [name, text] of Object.entries(files)) writeFileSync(`${cwd}/${name}`, text);
   const env = { ...cleanEnv, KELPIE_API: await startNode(t) };
   const node = (args: string): Promise<{ stdout: string; stderr: string }> =>
@@ -80,12 +83,12 @@ test("a CommonJS project compiles, runs, and passes its tests in Jest", { skip }
       assert.fail(`node ${args}: ${stdout}${stderr}`),
     );
 
-  const tsc = "node_modules/typescript/bin/tsc app.ts --strict --target es2022 --lib es2022 --types node";
+  const tsc = "node_modules/typescript/bin/tsc app.ts --strict --target es2022 --typeRoots none";
   await Promise.all([
-    node(`${tsc} --module commonjs --skipDefaultLibCheck`),
-    node(`${tsc} --module nodenext --noEmit --skipLibCheck`),
+    node(`${tsc} --module commonjs --lib es2022,dom --skipDefaultLibCheck`),
+    node(`${tsc} --module nodenext --lib es2022 --skipLibCheck --noEmit`),
   ]);
-  for (const args of ["app.js", "--no-experimental-require-module app.js"]) {
+  for (const args of ["main.js", "--no-experimental-require-module main.js"]) {
     assert.equal((await node(args)).stdout, "[1,true,2,3]\n");
   }
   await node("--no-experimental-require-module copies.js");

@@ -152,7 +152,7 @@ function casesOf(): { plain: unknown[]; refused: unknown[]; changed: { name: str
   const repeated = <T>(list: T[]): T[] => Array.from({ length: rounds }, () => list).flat();
   return {
     plain: [...Array(rounds * 3)].map(() => plain.map((leaf) => around(leaf))),
-    refused: repeated(refused).map((leaf) => [around(leaf)]),
+    refused: repeated(refused).map((leaf) => around([leaf])), // a bare function could become a toJSON
     changed: repeated(changed).map(([name, leaf]) => ({ name, data: around(leaf) })),
   };
 }
