@@ -3,7 +3,7 @@
 #
 #   build           make clients: the wheel and the tarball in dist/
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
-#                   The steps old-clients and old-nodes run only if they are named
+#                   The steps proxies, old-clients and old-nodes run only if they are named
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
@@ -129,7 +129,9 @@ step_typescript() {
 	no_skips npm test --silent
 }
 
-step_conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v ./clients/conformance; }
+conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v "$@" ./clients/conformance; }
+step_conformance() { conformance -skip BehindAProxy; }
+step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
 
 # The next two steps run the conformance suite of the last release, which uses nothing newer.
 enter_release() {
@@ -147,11 +149,14 @@ step_old_clients() {
 	sh .ci/clients.sh test conformance
 }
 
-# The packages of this tree with nodes of that release.
+# The packages of this tree with nodes of that release. In 1.4 three tests expect that a worker keeps
+# a job for as long as it cannot start it. Rule 25 gives it back, so these come from this tree.
 step_old_nodes() {
 	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
+	changed='Row10ANewAttemptStartsAfterTheOldOne|Row14AStopReleasesJobsThatHaveNotStarted|CallsKeepTheLimitsOfTheNode'
+	conformance -run "$changed"
 	enter_release
-	step_conformance
+	conformance -skip "$changed"
 }
 
 function_of() { echo "step_$1" | tr - _; }
@@ -172,7 +177,7 @@ build)
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
-	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, old-clients and old-nodes"; done
+	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, proxies, old-clients and old-nodes"; done
 	build
 	install
 	for step; do

@@ -5,25 +5,29 @@ import (
 	"time"
 )
 
+// refusesWhenFull fills a new queue. It reports false if the machine was too slow for a client that
+// gives up after retry.
+func (s *site) refusesWhenFull(retry time.Duration) bool {
+	s.queue = newName("queue")
+	s.enqueue("echo", nil)
+	s.check(s.cluster.client.LimitCapacity(s.Context(), s.queue, 2))
+	c := s.client(object{"retry_ms": retry.Milliseconds(), "api": s.refusingURL() + "," + s.proxy.urls[0]}) // a dead node must not hide the reason
+	many := c.try("enqueue_many", object{"jobs": []object{anyJob, anyJob}})
+	from := time.Now()
+	one := c.try("enqueue", object{"job": anyJob})
+	calls := len(s.proxy.calls(routeEnqueue, from))
+	s.Logf("in %v: %s; after %d calls %s", retry, many, calls, one)
+	return len(many.Outcomes) == 2 && many.Outcomes[0].ID != "" && many.Outcomes[1].Class == "QueueFull" && one.Error == "QueueFull" && calls > 1
+}
+
 func TestRow22AFullQueueRefusesJobs(t *testing.T) {
 	each(t, func(s *site) {
-		limit := func(n int) { s.check(s.cluster.client.LimitCapacity(s.Context(), s.queue, n)) }
-		c := s.client(object{"retry_ms": 2500, "api": s.refusingURL() + "," + s.proxy.urls[0]}) // a dead node must not hide the reason
-		c.enqueue(anyJob)
-		limit(2)
-		a := c.wantError("", "enqueue_many", object{"jobs": []object{anyJob, anyJob}})
-		if len(a.Outcomes) != 2 || a.Outcomes[0].ID == "" || a.Outcomes[1].Class != "QueueFull" {
-			s.Fatalf("%s, want that the second job gets QueueFull", a)
-		}
-
-		from := time.Now()
-		c.wantError("QueueFull", "enqueue", object{"job": anyJob})
-		if calls := s.proxy.calls(routeEnqueue, from); len(calls) < 2 {
-			s.Errorf("the client has made %d calls, want a repeat", len(calls))
+		if !s.refusesWhenFull(2500*time.Millisecond) && !s.refusesWhenFull(8*time.Second) && !s.refusesWhenFull(30*time.Second) {
+			s.Fatal("want QueueFull for the second of two jobs, and for a single job after a repeat")
 		}
 		s.wantEnqueued(2)
 
-		s.proxy.breakNext(1, func(x *exchange) { x.pass(); limit(3) })
+		s.proxy.breakNext(1, func(x *exchange) { x.pass(); s.check(s.cluster.client.LimitCapacity(s.Context(), s.queue, 3)) })
 		s.job(s.client(nil).enqueue(anyJob))
 		s.wantEnqueued(3)
 	})

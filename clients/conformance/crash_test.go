@@ -11,10 +11,10 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// leasedAt returns the node that gave a worker the first lease of a job.
+// leasedAt returns the node that gave a worker the lease of a running job.
 func (s *site) leasedAt(id string) int {
 	s.Helper()
-	lease := s.leases(id)[0]
+	lease := s.lastLease(id)
 	return s.proxy.await("the lease", routePoll, func(c call) bool { return strings.Contains(c.answer, lease) }).node
 }
 
@@ -45,7 +45,7 @@ func TestALongJobOutlivesItsNode(t *testing.T) {
 			s.cluster.stop(s.T, i)
 			s.cluster.start(s.T, i)
 		}
-		s.awaitHeartbeats(s.leases(second)[0], 3)
+		s.awaitHeartbeats(s.lastLease(second), 3)
 		s.open(g)
 		s.wantOneRun(w, first)
 		s.wantOneRun(w, second)

@@ -1,7 +1,10 @@
 // Drives @kelpiehq/client for the conformance suite. README.md has the protocol.
-import { existsSync, readFileSync, writeSync } from "node:fs";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { isMainThread } from "node:worker_threads";
 import { Discard, defineJob, Kelpie, Outbox, RetryIn, Snooze, Step } from "@kelpiehq/client";
 import { Worker } from "@kelpiehq/client/worker";
 
@@ -76,6 +79,9 @@ async function withSqlite(file, use) {
   }
 }
 
+const outcomeOf = (one) =>
+  one instanceof Error ? { error: one.message, class: one.name, key: one.key } : { id: one.id };
+
 const commands = {
   async enqueue({ job }) {
     const { kind, data, options } = requestOf(job);
@@ -86,6 +92,10 @@ const commands = {
   async enqueue_many({ jobs }) {
     const all = await kelpie.enqueueMany(jobs.map(requestOf), { traceparent: jobs[0]?.traceparent });
     return { ids: all.map(({ id }) => id) };
+  },
+  async enqueue_each({ jobs }) {
+    const calls = jobs.map((job) => commands.enqueue({ job }).catch((error) => error));
+    return { outcomes: (await Promise.all(calls)).map(outcomeOf) };
   },
   result: async ({ id, timeout_ms }) => ({ result: (await handleOf(id).result({ timeout: timeout_ms })) ?? null }),
   cancel: async ({ id }) => void (await handleOf(id).cancel()),
@@ -123,7 +133,6 @@ async function client() {
       write((await commands[command.op](command)) ?? {});
     } catch (error) {
       const { name, message, status, detail, key } = error;
-      const outcomeOf = (one) => (one instanceof Error ? { error: one.message, class: one.name } : { id: one.id });
       const outcomes = error.outcomes?.map(outcomeOf);
       write({ error: name, message, status, detail, key, outcomes });
     }
@@ -153,6 +162,13 @@ const failures = {
   snooze: (ms) => new Snooze(ms),
 };
 
+const wait = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
+/** It is also the handler of the kind `thread`, for which the worker loads this file in a thread. */
+export default function loop() {
+  for (;;) wait(10); // leaves the CPU to other tests
+}
+
 const handlers = {
   echo: ({ value = null }) => value,
   typed: ({ n }) => n,
@@ -174,8 +190,22 @@ const handlers = {
     return job.fence;
   },
   block({ ms = 0 }, job) {
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+    wait(ms);
     return job.fence;
+  },
+  freeze({ pipe }, job) {
+    writeFileSync(pipe, Buffer.alloc(1 << 20));
+    return job.fence;
+  },
+  loop,
+  hang: (_, job) => (job.attempt === 1 ? new Promise(() => {}) : job.fence),
+  async program(_, job) {
+    const child = spawn("sleep", ["600"], { stdio: "inherit" });
+    emit("program", job, { program: child.pid });
+    return (await once(child, "exit"))[1];
+  },
+  async leak() {
+    for (const leaked = []; ; await sleep(1)) leaked.push(new Array(1 << 20).fill(0));
   },
   fail({ how = "error", ms = 0 }) {
     throw failures[how](ms);
@@ -213,6 +243,8 @@ async function work() {
     heartbeat: settings.heartbeat_ms,
     shutdownTimeout: settings.grace_ms,
     stuckTimeout: settings.stuck_ms,
+    ahead: settings.ahead,
+    onError: settings.hook && ((error, job) => emit("error", job, { error: error.name, message: error.stack })),
   }).use(async (job, next) => {
     emit("start", job, { attempt: job.attempt, traceparent: job.traceparent });
     try {
@@ -227,7 +259,9 @@ async function work() {
     const definition = defineJob(kind, { queue, schema, keepResult: kind !== "quiet" && kind !== "add", ...defined });
     worker.handle(definition, (data, job) => handler(data ?? {}, job));
   }
+  if (settings.thread) worker.handle(defineJob("thread", { queue }), new URL(import.meta.url));
+  for (let i = 0; i < (settings.more_kinds ?? 0); i++) worker.handle(defineJob(`more${i}`, { queue }), handlers.spawn);
   await worker.run();
 }
 
-await (process.argv[2] === "worker" ? work() : client());
+if (isMainThread) await (process.argv[2] === "worker" ? work() : client());

@@ -10,9 +10,13 @@ import math
 import os
 import signal
 import sqlite3
+import subprocess
 import sys
+import threading
 import time
+import traceback
 from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import wraps
 from typing import Any
 
@@ -42,8 +46,8 @@ def write(line: dict[str, Any]) -> None:
         text = text[os.write(1, text) :]
 
 
-def emit(event: str, **more: Any) -> None:
-    job = kelpie.current_job()
+def emit(event: str, job: kelpie.Job | None = None, **more: Any) -> None:
+    job = job or kelpie.current_job()
     write({"event": event, "id": job.id, "fence": job.fence, "pid": os.getpid(), **more})
 
 
@@ -144,6 +148,28 @@ def crash() -> None:
     os.kill(os.getpid(), signal.SIGKILL)
 
 
+@task
+def freeze(pipe: str) -> int:
+    with open(pipe, "wb") as file:
+        ctypes.PyDLL(None).write(file.fileno(), bytes(1 << 20), ctypes.c_size_t(1 << 20))
+    return kelpie.current_job().fence
+
+
+@task
+def loop() -> None:
+    while True:
+        time.sleep(0.01)  # leaves the CPU to other tests
+
+
+leaked: list[bytes] = []
+
+
+@task
+def leak() -> int:
+    leaked.append(b"x" * (150 << 20))
+    return kelpie.current_job().fence
+
+
 def is_closed(gate: str | None) -> bool:
     return gate is not None and not os.path.exists(gate)
 
@@ -170,12 +196,14 @@ async def asleep(ms: int = 0, until: str | None = None) -> int:
 
 def ignore(until: str | None = None) -> int:
     with events() as job:
-        while is_closed(until) and not job.stopped:
-            time.sleep(0.02)
+        with contextlib.suppress(kelpie.Stopped):
+            while is_closed(until):
+                job.sleep(0.02)
         if job.stopped:
             emit("stop")
         while is_closed(until):
-            time.sleep(0.02)
+            with contextlib.suppress(kelpie.Stopped):
+                time.sleep(0.02)
         return job.fence
 
 
@@ -187,6 +215,34 @@ async def aignore(until: str | None = None) -> int:
             except asyncio.CancelledError:
                 emit("stop")
         return job.fence
+
+
+def hang() -> int:
+    with events() as job:
+        if job.attempt == 1:
+            time.sleep(600)
+        return job.fence
+
+
+async def ahang() -> int:
+    with events() as job:
+        if job.attempt == 1:
+            await asyncio.sleep(600)
+        return job.fence
+
+
+def program() -> str:
+    with events():
+        child = subprocess.Popen(["sleep", "600"])
+        emit("program", program=child.pid)
+        return signal.Signals(-child.wait()).name
+
+
+async def aprogram() -> str:
+    with events():
+        child = await asyncio.create_subprocess_exec("sleep", "600")
+        emit("program", program=child.pid)
+        return signal.Signals(-await child.wait()).name
 
 
 def spawn() -> str:
@@ -217,12 +273,26 @@ async def acollect() -> dict[str, Any]:
 STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (sleep, asleep),
     (ignore, aignore),
+    (hang, ahang),
+    (program, aprogram),
     (spawn, aspawn),
     (collect, acollect),
 ]
 for plain, on_loop in STYLES:
     declare = app.task(plain.__name__, queue=QUEUE, keep_result=True, **DEFINED)
     declare(on_loop if IS_ASYNC else plain)
+
+for number in range(SETTINGS.get("more_kinds", 0)):
+    app.task(f"more{number}", queue=QUEUE)(spawn)
+
+
+def report(job: kelpie.Job, error: BaseException) -> None:
+    stack = "".join(traceback.format_exception(error))
+    emit("error", job, error=type(error).__name__, message=stack)
+
+
+if SETTINGS.get("hook"):
+    app.on_error(report)
 
 
 def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:
@@ -277,6 +347,27 @@ def flow_answer(command: dict[str, Any]) -> dict[str, Any]:
             raise ValueError(f"unknown command {other}")
 
 
+def enqueue_each(jobs: list[dict[str, Any]]) -> list[Any]:
+    """Enqueue all jobs at once, each with its own call. Return their handles or errors."""
+
+    async def gather() -> list[Any]:
+        calls = (app.aenqueue(**job) for job in jobs)
+        return list(await asyncio.gather(*calls, return_exceptions=True))
+
+    if IS_ASYNC:
+        return asyncio.run(gather())
+    all_ready = threading.Barrier(len(jobs))
+    with ThreadPoolExecutor(len(jobs), initializer=all_ready.wait) as pool:
+        futures = [pool.submit(app.enqueue, **job) for job in jobs]
+        return [future.exception() or future.result() for future in futures]
+
+
+def outcome_of(one: Any) -> dict[str, Any]:
+    if isinstance(one, kelpie.JobHandle):
+        return {"id": one.id}
+    return {"error": str(one), "class": type(one).__name__, "key": getattr(one, "key", None)}
+
+
 handles: dict[str, kelpie.JobHandle[Any]] = {}
 
 
@@ -289,6 +380,9 @@ def answer(command: dict[str, Any]) -> dict[str, Any]:
         case "enqueue_many":
             requests = (app.job_request(**job_arguments(job)) for job in command["jobs"])
             return {"ids": [handle.id for handle in call(app, "enqueue_many", requests)]}
+        case "enqueue_each":
+            outcomes = enqueue_each([job_arguments(job) for job in command["jobs"]])
+            return {"outcomes": [outcome_of(one) for one in outcomes]}
         case "result":
             handle = handles.get(command["id"]) or app.job(QUEUE, command["id"])
             return {"result": call(handle, "result", **pick(command, timeout="timeout_ms"))}
@@ -325,12 +419,7 @@ def describe(error: Exception) -> dict[str, Any]:
     if isinstance(error, kelpie.OutcomeUnknown):
         line["key"] = error.key
     if isinstance(error, kelpie.BatchError):
-        line["outcomes"] = [
-            {"id": one.id}
-            if isinstance(one, kelpie.JobHandle)
-            else {"error": str(one), "class": type(one).__name__}
-            for one in error.outcomes
-        ]
+        line["outcomes"] = [outcome_of(one) for one in error.outcomes]
     return line
 
 
@@ -339,7 +428,8 @@ def main() -> int:
         counts = pick(SETTINGS, concurrency="concurrency", processes="processes")
         leases = pick(SETTINGS, lease="lease_ms", heartbeat="heartbeat_ms")
         stops = pick(SETTINGS, grace="grace_ms", stuck_after="stuck_ms")
-        return kelpie.Worker("__main__:app", **counts, **leases, **stops).run()
+        more = pick(SETTINGS, ahead="ahead", max_memory="max_memory")
+        return kelpie.Worker("__main__:app", **counts, **leases, **stops, **more).run()
     for line in sys.stdin.buffer:
         try:
             write(answer(json.loads(line)))

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -28,13 +29,13 @@ const secret = "4111-1111-secret"
 type line struct {
 	Event, ID, Traceparent string
 	Fence                  int64
-	Attempt, PID           int
+	Attempt, PID, Program  int
 
 	IDs                         []string
 	Result                      json.RawMessage
 	Error, Message, Detail, Key string
 	Status                      int
-	Outcomes                    []struct{ ID, Error, Class string }
+	Outcomes                    []struct{ ID, Error, Class, Key string }
 
 	at   time.Time
 	text string
@@ -70,6 +71,15 @@ func (s *site) worker(settings object) *driver {
 	}, settings)
 }
 
+// shortStuck is a short time for stuck_ms. A Node worker also exits if its event loop is silent for
+// that long, which a busy machine must not cause.
+func (s *site) shortStuck() time.Duration {
+	if s.language.isNode() {
+		return 2 * time.Second
+	}
+	return 300 * time.Millisecond
+}
+
 // defaultWorker starts a worker with the times of the package.
 func (s *site) defaultWorker(concurrency int) *driver {
 	return s.startDriver("worker", object{"concurrency": concurrency, "processes": 1}, nil)
@@ -88,18 +98,20 @@ func (s *site) startDriver(mode string, settings, changes object) *driver {
 	d.cmd = exec.Command(s.install(dir), s.language.file, mode)
 	d.cmd.Dir = dir
 	d.cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "KELPIE_API=" + api, "KELPIE_TOKEN=" + token, "DRIVER_SETTINGS=" + encode(settings)}
+	if size := settings["heap_mb"]; size != nil {
+		d.cmd.Env = append(d.cmd.Env, fmt.Sprint("NODE_OPTIONS=--max-old-space-size=", size))
+	}
 	d.start()
 	s.Cleanup(func() {
-		d.group.Kill()
-		<-d.exited
-		<-d.closed
+		d.kill()
 		log := d.logText()
 		if strings.Contains(log, token) || strings.Contains(log, secret) {
 			s.Error("the log has a token or a payload")
 		}
 		if s.Failed() {
+			lines := d.output()
 			s.Logf("%s %s %d, the last lines:\n%.300v\nits log:\n%s", s.language.name, mode, d.cmd.Process.Pid,
-				d.lines[max(0, len(d.lines)-12):], log[max(0, len(log)-2000):])
+				lines[max(0, len(lines)-12):], log[max(0, len(log)-2000):])
 		}
 	})
 	return d
@@ -146,6 +158,45 @@ func (d *driver) start() {
 		defer r.Close()
 		d.read(r)
 	}()
+}
+
+// kill ends the driver. Children and programs with a process group of their own must then end by
+// themselves. They all hold the driver's stdout.
+func (d *driver) kill() {
+	d.group.Kill()
+	<-d.exited
+	select {
+	case <-d.closed:
+		return
+	case <-time.After(patience):
+	}
+	d.site.Error("a process has outlived its driver")
+	for _, pid := range d.processes() {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+	}
+}
+
+// processes returns the driver and all that it has started: they work in its directory. Only Linux shows that.
+func (d *driver) processes() (pids []int) {
+	all, _ := os.ReadDir("/proc")
+	for _, entry := range all {
+		dir, _ := os.Readlink(filepath.Join("/proc", entry.Name(), "cwd"))
+		if pid, err := strconv.Atoi(entry.Name()); err == nil && dir == d.cmd.Dir {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// isAlive reports whether a process runs. One that only waits for its parent to reap it does not.
+func isAlive(pid int) bool {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)) // only Linux has it
+	return syscall.Kill(pid, 0) == nil && !strings.Contains(string(stat), ") Z ")
+}
+
+func (s *site) awaitEnd(what string, pid int) {
+	s.Helper()
+	s.eventually("the end of "+what, func() bool { return !isAlive(pid) })
 }
 
 func (d *driver) read(r io.Reader) {

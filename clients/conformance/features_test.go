@@ -143,8 +143,8 @@ func TestATraceGoesThroughJobs(t *testing.T) {
 	})
 }
 
-// newCA returns the file of a new CA, and a certificate of it for 127.0.0.1.
-func (s *site) newCA() (file string, server tls.Certificate) {
+// newCA returns the file of a new CA, and a certificate of it for an address.
+func (s *site) newCA(address net.IP) (file string, server tls.Certificate) {
 	sign := func(c, parent *x509.Certificate, parentKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		s.check(err)
@@ -159,7 +159,7 @@ func (s *site) newCA() (file string, server tls.Certificate) {
 		return c, key
 	}
 	ca, caKey := sign(&x509.Certificate{Subject: pkix.Name{CommonName: "CA"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}, nil, nil)
-	leaf, key := sign(&x509.Certificate{Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{{127, 0, 0, 1}}}, ca, caKey)
+	leaf, key := sign(&x509.Certificate{Subject: pkix.Name{CommonName: "node"}, IPAddresses: []net.IP{address}}, ca, caKey)
 	file = filepath.Join(s.group.Dir(), "ca.pem")
 	s.check(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw}), 0o600))
 	return file, tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key}
@@ -167,7 +167,7 @@ func (s *site) newCA() (file string, server tls.Certificate) {
 
 func TestAPrivateCAIsAcceptedOnlyIfItIsNamed(t *testing.T) {
 	each(t, func(s *site) {
-		ca, certificate := s.newCA()
+		ca, certificate := s.newCA(net.IP{127, 0, 0, 1})
 		s.proxy = newProxy(s.T, s.cluster, certificate)
 		s.client(object{"retry_ms": 500}).wantError("", "enqueue", object{"job": anyJob})
 		if len(s.proxy.all(routeEnqueue)) > 0 {
@@ -176,7 +176,7 @@ func TestAPrivateCAIsAcceptedOnlyIfItIsNamed(t *testing.T) {
 		w, g := s.worker(object{"ca": ca}), s.newGate()
 		id := s.client(object{"ca": ca}).enqueue(object{"kind": "sleep", "payload": object{"until": g}, "keep_result": true})
 		w.await("start", id)
-		s.awaitHeartbeats(s.leases(id)[0], 1)
+		s.awaitHeartbeats(s.lastLease(id), 1)
 		s.open(g)
 		s.wantOneRun(w, id)
 	})

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -87,7 +88,7 @@ func TestRow08ABadEntrySpoilsNoBatch(t *testing.T) {
 			s.Errorf("after a negative delay the failure is %+v", f)
 		}
 		s.wantResult(quiet, nil)
-		if e := s.settlement(s.leases(quiet)[0]); e.Result != nil {
+		if e := s.settlement(s.lastLease(quiet)); e.Result != nil {
 			s.Errorf("a task that keeps no result has sent %s", e.Result)
 		}
 
@@ -105,10 +106,17 @@ func TestCallsKeepTheLimitsOfTheNode(t *testing.T) {
 			ids = append(ids, s.enqueue("result", object{"what": "text", "size": 60_000 * (i / 110)}))
 		}
 		w := s.worker(object{"concurrency": len(ids)})
-		for _, id := range ids {
-			w.await("end", id)
-		}
-		s.awaitHeartbeats(s.leases(ids[len(ids)-1])[0], 2) // a lease lives until it is settled
+		// A slow worker gives jobs back. They cannot return before the proxy heals.
+		var last line
+		w.awaitOutput("the end of the handlers", func() bool {
+			ends := slices.DeleteFunc(slices.Clone(w.output()), func(l line) bool { return l.Event != "end" })
+			if len(ends) == 0 {
+				return false
+			}
+			last = ends[len(ends)-1]
+			return len(ends) == len(ids) || time.Since(last.at) > 5*time.Second
+		})
+		s.awaitHeartbeats(s.lastLease(last.ID), 2) // a lease lives until it is settled
 		s.proxy.heal()
 		for i, id := range ids {
 			s.wantResult(id, strings.Repeat("x", 60_000*(i/110)))
@@ -151,7 +159,7 @@ func TestProgressAndLogReachRedis(t *testing.T) {
 		if p := s.job(id).Progress; p.Percent != 40 || p.Text != "sleeping" {
 			s.Errorf("the progress is %+v", p)
 		}
-		s.awaitHeartbeats(s.leases(id)[0], 3)
+		s.awaitHeartbeats(s.lastLease(id), 3)
 		s.open(g)
 		s.wantOneRun(w, id)
 		if log := s.job(id).Log; len(log) != 1 || log[0] != "sleeping" {
@@ -166,7 +174,7 @@ func TestABlockedHandlerStopsNoHeartbeat(t *testing.T) {
 		for ms := 1500; ms < 20_000; ms *= 2 { // a slow machine needs a longer time
 			id := s.enqueue("block", object{"ms": ms})
 			s.wantOneRun(w, id)
-			if s.heartbeats(s.leases(id)[0], w.await("start", id).at, w.await("end", id).at) >= 6 {
+			if s.heartbeats(s.lastLease(id), w.await("start", id).at, w.await("end", id).at) >= 6 {
 				return
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -42,6 +43,8 @@ var languages = []language{
 }
 
 func (l language) isPython() bool    { return l.file == "driver.py" }
+func (l language) isNode() bool      { return !l.isPython() }
+func (l language) hasLoop() bool     { return l.name != "threads" } // all its handlers share one event loop
 func (l language) isInstalled() bool { return os.Getenv(l.variable) != "" }
 
 // suite has the processes and files that all tests share.
@@ -93,7 +96,17 @@ func each(t *testing.T, test func(*site)) { eachOn(t, sharedCluster, test) }
 // eachOn runs a test for each language, on the cluster that open returns.
 func eachOn(t *testing.T, open func(*testing.T) *cluster, test func(*site)) {
 	t.Parallel()
-	for _, l := range languages {
+	runEach(t, languages, open, test)
+}
+
+// eachOf is each for the languages to which a test applies.
+func eachOf(t *testing.T, applies func(language) bool, test func(*site)) {
+	t.Parallel()
+	runEach(t, slices.DeleteFunc(slices.Clone(languages), func(l language) bool { return !applies(l) }), sharedCluster, test)
+}
+
+func runEach(t *testing.T, some []language, open func(*testing.T) *cluster, test func(*site)) {
+	for _, l := range some {
 		t.Run(l.name, func(t *testing.T) {
 			if !l.isInstalled() {
 				t.Skipf("%s is not set: run make test-clients", l.variable)

@@ -63,6 +63,7 @@ type exchange struct {
 	r       *http.Request
 	header  http.Header // of the node's answer
 	changed <-chan struct{}
+	spoiled bool // the test has changed the body so that the node refuses it
 }
 
 // newProxy starts a proxy. With a certificate it speaks TLS.
@@ -219,7 +220,7 @@ func (x *exchange) forward() {
 	}
 	x.status, x.header, x.answer = response.StatusCode, response.Header, answer.String()
 	x.record()
-	if strings.HasPrefix(x.route, routePoll) && (x.status == http.StatusUnprocessableEntity || x.status == http.StatusRequestEntityTooLarge) {
+	if !x.spoiled && strings.HasPrefix(x.route, routePoll) && (x.status == http.StatusUnprocessableEntity || x.status == http.StatusRequestEntityTooLarge) {
 		x.proxy.t.Errorf("the node refuses a call of the worker: %s\n%.300s", x.answer, x.body)
 	}
 }

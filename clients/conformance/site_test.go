@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -80,6 +81,30 @@ func (s *site) enqueue(kind string, payload any, options ...queue.JobOptions) st
 	return id
 }
 
+// enqueueAll stores n equal jobs with one call.
+func (s *site) enqueueAll(n int, kind string, payload object, options queue.JobOptions) []string {
+	s.Helper()
+	return s.store(slices.Repeat([]queue.Request{s.request(kind, payload, options)}, n))
+}
+
+func (s *site) request(kind string, payload object, options queue.JobOptions) queue.Request {
+	options.Queue, options.Retention = s.queue, time.Hour
+	r := queue.Request{Kind: kind, JobOptions: options}
+	if payload != nil {
+		r.Payload = []byte(encode(payload))
+	}
+	return r
+}
+
+func (s *site) store(requests []queue.Request) (ids []string) {
+	s.Helper()
+	for _, r := range s.cluster.client.EnqueueMany(s.Context(), requests) {
+		s.check(r.Err)
+		ids = append(ids, r.ID)
+	}
+	return ids
+}
+
 var oneAttempt = queue.JobOptions{MaxAttempts: 1}
 
 // job reads a job from Redis.
@@ -141,6 +166,26 @@ func (s *site) wantOneRun(w *driver, id string) {
 	w.wantEvents(id, "start end")
 }
 
+// starts returns the start events of a job in these workers.
+func starts(id string, workers ...*driver) (all []line) {
+	for _, w := range workers {
+		all = append(all, w.events("start", id)...)
+	}
+	return all
+}
+
+// wantUnharmed waits until jobs have completed, each with one start and without an error.
+func (s *site) wantUnharmed(ids []string, workers ...*driver) {
+	s.Helper()
+	for _, id := range ids {
+		r := s.awaitState(id, queue.Completed)
+		s.eventually("the start of job "+id, func() bool { return len(starts(id, workers...)) > 0 })
+		if all := starts(id, workers...); len(all) > 1 || r.ErrorCount > 0 || r.Stalls > 0 {
+			s.Errorf("job %s has the starts %v and the errors %+v", id, all, r.Errors)
+		}
+	}
+}
+
 // wantDead waits until a job is dead after so many attempts, and returns its last failure.
 func (s *site) wantDead(id string, attempts int) queue.Failure {
 	s.Helper()
@@ -183,6 +228,25 @@ func (s *site) leases(id string) (some []string) {
 		}
 	}
 	return some
+}
+
+// lastLease returns the lease under which a job runs. A busy worker may have given earlier ones back.
+func (s *site) lastLease(id string) string {
+	all := s.leases(id)
+	return all[len(all)-1]
+}
+
+// poll is the body of a poll.
+type poll struct {
+	Kinds               []string
+	Max, Ahead          int
+	Worker, Lease, Wait string
+	Durable             bool
+}
+
+func (c call) poll() (p poll) {
+	_ = json.Unmarshal([]byte(c.body), &p) // the proxy has checked it
+	return p
 }
 
 // entry is a part of a heartbeat or a settle call.

@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -104,7 +105,7 @@ func TestRow05AWorkerExitsIfAllNodesRefuseItsToken(t *testing.T) {
 			}
 			return len(refused) == nodes || len(refused) > 0 && time.Since(from) > 3*time.Second // it may remember the other two
 		})
-		s.awaitHeartbeats(s.leases(id)[0], 3)
+		s.awaitHeartbeats(s.lastLease(id), 3)
 		s.open(g)
 		s.wantOneRun(w, id)
 		w.wantExit(77)
@@ -170,9 +171,18 @@ func (s *site) leaseAgain(id string) (lease string) {
 		x.reply(200, "application/json", encode(statuses))
 	})
 	s.proxy.await("a heartbeat", routeHeartbeat, func(c call) bool { return c.at.After(from) && c.ended && c.status == 0 })
-	s.cluster.call(s.T, routeSettle, encode([]object{{"lease": s.leases(id)[0], "outcome": "released"}}))
-	s.eventually("the second lease", func() bool { return len(s.leases(id)) > 1 })
-	return s.leases(id)[1]
+	before := s.leases(id)
+	s.cluster.call(s.T, routeSettle, encode([]object{{"lease": before[len(before)-1], "outcome": "released"}}))
+	s.eventually("the next lease", func() bool { return len(s.leases(id)) > len(before) })
+	return s.leases(id)[len(before)]
+}
+
+// wantGivenBack waits until the worker gives a lease back in a way that spends no attempt.
+func (s *site) wantGivenBack(lease string) {
+	s.Helper()
+	if e := s.settlement(lease); e.Outcome != "released" && e.Outcome != "snoozed" {
+		s.Errorf("the outcome is %s, want released or snoozed", e.Outcome)
+	}
 }
 
 func TestRow10ANewAttemptStartsAfterTheOldOne(t *testing.T) {
@@ -181,21 +191,55 @@ func TestRow10ANewAttemptStartsAfterTheOldOne(t *testing.T) {
 		id, g := s.running(w, "ignore")
 		lease := s.leaseAgain(id)
 		w.await("stop", id)
-		s.proxy.heal() // now the old lease is lost, but not the new one
-		s.awaitHeartbeats(lease, 5)
+		s.proxy.heal()
+		s.wantGivenBack(lease)
+		time.Sleep(pause)
 		w.wantEvents(id, "start stop")
 		s.open(g)
 		w.wantEvents(id, "start stop end start end")
-		s.wantResult(id, w.events("start", id)[1].Fence)
-		if n := len(s.leases(id)); n != 2 {
-			s.Errorf("the job had %d leases, want 2", n)
+		if r := s.wantResult(id, w.events("start", id)[1].Fence); r.ErrorCount > 0 {
+			s.Errorf("the wait has spent attempts: %+v", r.Errors)
 		}
+	})
+}
+
+func TestRow10ANewAttemptDoesNotWaitForAStuckOne(t *testing.T) {
+	each(t, func(s *site) {
+		w := s.worker(object{"concurrency": 3, "stuck_ms": s.shortStuck().Milliseconds()})
+		s.running(w, "sleep") // keeps Python's child alive
+		id, g := s.running(w, "ignore")
+		s.leaseAgain(id)
+		s.proxy.heal()
+		w.awaitOutput("the second start", func() bool { return len(starts(id, w)) > 1 })
+		both := starts(id, w)
+		if s.language.isPython() && both[0].PID == both[1].PID {
+			s.Error("the new attempt runs in the stuck child")
+		}
+		s.open(g)
+		if r := s.wantResult(id, both[1].Fence); r.ErrorCount > 0 {
+			s.Errorf("the wait has spent attempts: %+v", r.Errors)
+		}
+	})
+}
+
+func TestRow10AnOrderedJobWaitsForAStoppedHandlerOfItsGroup(t *testing.T) {
+	each(t, func(s *site) {
+		w := s.worker(object{"concurrency": 2})
+		ordered := queue.JobOptions{MaxAttempts: 1, Group: "account", Order: queue.OrderSkipDead}
+		first, g := s.running(w, "ignore", ordered)
+		next := s.enqueue("sleep", nil, ordered)
+		s.cluster.call(s.T, routeSettle, encode([]object{{"lease": s.lastLease(first), "outcome": "dead", "error": "too late"}}))
+		w.await("stop", first)
+		time.Sleep(pause)
+		w.wantEvents(next, "")
+		s.open(g)
+		s.wantOneRun(w, next)
 	})
 }
 
 func TestRow11AStuckHandlerCostsNoCapacityForEver(t *testing.T) {
 	each(t, func(s *site) {
-		w := s.worker(object{"concurrency": 2, "stuck_ms": 300})
+		w := s.worker(object{"concurrency": 2, "stuck_ms": s.shortStuck().Milliseconds()})
 		neighbour, g := s.running(w, "sleep", oneAttempt)
 		stuck, _ := s.running(w, "ignore")
 		s.cancel(stuck)
@@ -206,7 +250,7 @@ func TestRow11AStuckHandlerCostsNoCapacityForEver(t *testing.T) {
 		s.wantOneRun(w, neighbour)
 
 		if s.language.isPython() {
-			s.eventually("the end of the child", func() bool { return syscall.Kill(pid, 0) != nil })
+			s.awaitEnd("the child", pid)
 			s.awaitState(stuck, queue.Cancelled)
 			s.running(w, "sleep")
 			s.running(w, "sleep")
@@ -263,7 +307,7 @@ func TestRow14AStopLetsHandlersFinish(t *testing.T) {
 		id, g := s.running(w, "sleep", oneAttempt)
 		s.terminate(w)
 		from := time.Now()
-		s.awaitHeartbeats(s.leases(id)[0], 5)
+		s.awaitHeartbeats(s.lastLease(id), 5)
 		s.open(g)
 		w.wantExit(0)
 		s.wantOneRun(w, id)
@@ -295,15 +339,59 @@ func TestRow14AStopReleasesJobsThatHaveNotStarted(t *testing.T) {
 		lease := s.leaseAgain(id)
 		w.await("stop", id)
 		w.signal(syscall.SIGTERM)
-		if e := s.settlement(lease); e.Outcome != "released" {
-			s.Errorf("the outcome is %s, want released", e.Outcome)
-		}
+		s.wantGivenBack(lease)
 		s.open(g)
 		w.wantExit(0)
 		w.wantEvents(id, "start stop end")
 		if r := s.job(id); r.Attempts > 0 || !r.FinishedAt.IsZero() {
 			s.Errorf("the job is %s with %d attempts spent", r.State, r.Attempts)
 		}
+	})
+}
+
+// stopsBeforeAnswer stops a worker while an answer with a job is on its way. It reports false if the
+// machine was so slow that the worker may have given up on the answer.
+func (s *site) stopsBeforeAnswer() bool {
+	s.queue = newName("queue")
+	id := s.enqueue("sleep", nil, oneAttempt)
+	held, deliver := context.WithCancel(s.Context())
+	defer deliver()
+	s.proxy.breakRoute(routePoll, func(x *exchange) {
+		x.forward()
+		<-held.Done()
+		x.send(x.answer)
+	})
+	w := s.worker(nil)
+	c := s.proxy.await("a lease", routePoll, func(c call) bool { return strings.Contains(c.answer, id) })
+	if wait, err := time.ParseDuration(c.poll().Wait); err != nil || wait > 5*time.Second {
+		s.Errorf("a poll waits for %v, want at most 5 s: %v", wait, err)
+	}
+	from := time.Now()
+	w.signal(syscall.SIGTERM)
+	time.Sleep(2 * pause)
+	deliver()
+	w.wantExit(0)
+	s.proxy.heal()
+	if time.Since(from) > 3*time.Second && s.job(id).State == queue.Active {
+		return false
+	}
+	s.wantUnharmed([]string{id}, w, s.worker(nil))
+	return true
+}
+
+// Some proxies do not tell the node that a worker has closed its poll.
+func TestRow14AStopWaitsForTheAnswerToItsLastPoll(t *testing.T) {
+	each(t, func(s *site) { s.eventually("a stop that releases the job of the last poll", s.stopsBeforeAnswer) })
+}
+
+func TestRow14AStopEndsABlockedWorker(t *testing.T) {
+	each(t, func(s *site) {
+		w, p := s.worker(object{"concurrency": 2, "grace_ms": 300, "stuck_ms": 300, "lease_ms": 5000}), s.newPipe()
+		id := s.enqueue("freeze", object{"pipe": p.Name()}, oneAttempt)
+		s.awaitFrozen(p)
+		w.signal(syscall.SIGTERM)
+		w.exitCode()
+		s.awaitState(id, queue.Dead)
 	})
 }
 
@@ -316,7 +404,7 @@ func (s *site) wantInterrupted(w *driver, interrupt func()) {
 	w.exitCode()
 	w.wantEvents(again, "start stop end")
 	w.wantEvents(once, "start stop end")
-	if e := s.settlement(s.leases(again)[0]); e.Outcome != "released" || s.job(again).Attempts > 0 {
+	if e := s.settlement(s.lastLease(again)); e.Outcome != "released" || s.job(again).Attempts > 0 {
 		s.Errorf("the outcome is %s, want released", e.Outcome)
 	}
 	s.wantDead(once, 1)
@@ -354,18 +442,43 @@ func TestRow15TheLeasesOfAKilledWorkerExpire(t *testing.T) {
 	})
 }
 
-func TestRow15TheLeaseOfACrashedHandlerExpires(t *testing.T) {
+// wantCrash lets a handler kill its process, and returns the error of its job.
+func (s *site) wantCrash() (id, text string) {
+	s.Helper()
+	id = s.enqueue("crash", nil, oneAttempt)
+	r := s.awaitState(id, queue.Dead)
+	if r.Errors[0].Reason != queue.ReasonStalled {
+		s.Errorf("the failure is %+v, want a stall", r.Errors[0])
+	}
+	return id, r.Errors[0].Error
+}
+
+func TestRow15AHandlerCrashesItsProcess(t *testing.T) {
 	each(t, func(s *site) {
-		w := s.worker(object{"lease_ms": 2000})
-		id := s.enqueue("crash", nil, oneAttempt)
-		if r := s.awaitState(id, queue.Dead); r.Errors[0].Reason != queue.ReasonStalled {
-			s.Errorf("the failure is %+v, want a stall", r.Errors[0])
-		}
-		if s.language.isPython() {
-			s.wantWorking()
-		} else {
+		if !s.language.isPython() {
+			w := s.worker(object{"lease_ms": 2000})
+			s.wantCrash()
 			w.wantExit(-1)
+			return
 		}
+		w := s.worker(object{"hook": true}) // the test is over before its lease
+		id, text := s.wantCrash()
+		if !strings.Contains(text, "signal 9") {
+			s.Errorf("the error is %q, want the signal", text)
+		}
+		w.await("error", id)
+		s.eventually("the job in the log", func() bool { return strings.Contains(w.logText(), id) })
+		s.wantWorking()
+	})
+}
+
+func TestRow15TheProgramsOfAKilledPythonWorkerEnd(t *testing.T) {
+	eachOf(t, language.isPython, func(s *site) {
+		w := s.worker(object{"concurrency": 2})
+		pid := w.await("program", s.enqueue("program", nil)).Program
+		w.signal(syscall.SIGKILL)
+		s.awaitEnd("the program", pid)
+		w.wantExit(-1)
 	})
 }
 
@@ -398,11 +511,11 @@ func TestRow16AWorkerRunsOneSuspectAtATime(t *testing.T) {
 			x.pass()
 		})
 		w := s.worker(object{"concurrency": 4})
-		starts := func() int { return len(w.events("start", a)) + len(w.events("start", b)) }
-		w.awaitOutput("the start of a suspect", func() bool { return starts() > 0 })
+		started := func() int { return len(starts(a, w)) + len(starts(b, w)) }
+		w.awaitOutput("the start of a suspect", func() bool { return started() > 0 })
 		s.wantWorking()
 		time.Sleep(pause)
-		if starts() != 1 {
+		if started() != 1 {
 			s.Error("both suspects run")
 		}
 		s.open(g)
@@ -437,10 +550,7 @@ func oldNode(x *exchange) {
 	x.send(strings.NewReplacer(`{"id":`, unknown+`"id":`, `{"lease":`, unknown+`"lease":`).Replace(x.answer))
 }
 
-func isDurable(c call) bool {
-	var poll struct{ Durable bool }
-	return json.Unmarshal([]byte(c.body), &poll) == nil && poll.Durable
-}
+func isDurable(c call) bool { return c.poll().Durable }
 
 func TestRow18AnOldNodeGetsNoNewFields(t *testing.T) {
 	each(t, func(s *site) {
@@ -465,7 +575,7 @@ func TestRow18AnOldNodeGetsNoNewFields(t *testing.T) {
 			s.Errorf("the old node got %d polls with durable, want 1", len(refused))
 		}
 		id, g := s.running(w, "sleep")
-		s.awaitHeartbeats(s.leases(id)[0], 3)
+		s.awaitHeartbeats(s.lastLease(id), 3)
 		from := time.Now()
 		only(1, (*exchange).pass)
 		s.open(g)
@@ -478,16 +588,8 @@ func TestRow18AnOldNodeGetsNoNewFields(t *testing.T) {
 
 func TestAPollNamesItsWorkerItsKindsAndItsFreeSlots(t *testing.T) {
 	each(t, func(s *site) {
-		type poll struct {
-			Kinds         []string
-			Max           int
-			Worker, Lease string
-		}
-		await := func(slots int) (p poll) {
-			s.proxy.await(fmt.Sprintf("a poll for %d jobs", slots), routePoll, func(c call) bool {
-				return json.Unmarshal([]byte(c.body), &p) == nil && p.Max == slots
-			})
-			return p
+		await := func(slots int) poll {
+			return s.proxy.await(fmt.Sprintf("a poll for %d jobs", slots), routePoll, func(c call) bool { return c.poll().Max == slots }).poll()
 		}
 		foreign := s.enqueue("foreign", nil)
 		w := s.defaultWorker(5)
