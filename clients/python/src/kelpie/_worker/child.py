@@ -52,7 +52,8 @@ def _set_signals(stacks: Connection) -> None:
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     os.register_at_fork(after_in_child=_reset_signals)
     signal.signal(INTERRUPT_SIGNAL, on_interrupt_signal)
-    faulthandler.register(STACKS_SIGNAL, stacks.fileno())
+    # The default action follows. Otherwise a handler could take its cut system call for a success.
+    faulthandler.register(STACKS_SIGNAL, stacks.fileno(), chain=True)
 
 
 def _ignore(*_: object) -> None:

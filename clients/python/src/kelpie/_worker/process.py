@@ -25,7 +25,7 @@ from .protocol import (
     Setup,
 )
 
-_DUMP_TIME = 0.05
+_DUMP_TIME = 1.0
 
 
 class Process:
@@ -53,7 +53,6 @@ class Process:
             self._process.start()
         self.pid: int = self._process.pid
         self.stacks = ""  # of its handlers, after `kill`
-        self._is_killed = False
         self._has_one_slot = setup.concurrency == 1
         self._programs: list[programs.Program] = []
         self._messages: SimpleQueue[tuple[str, Any] | None] = SimpleQueue()
@@ -72,15 +71,15 @@ class Process:
         """Ask where its handlers are, which works without the GIL, and kill it."""
         if self.exit_code() is not None:
             return
-        # The signal can cut a system call short, so a handler that now returns has not succeeded.
-        self._is_killed, self.marks = True, list(self.marks)
-        if self._signal(STACKS_SIGNAL) and self._dump.poll(4 * _DUMP_TIME):
-            time.sleep(_DUMP_TIME)
-            dump = os.read(self._dump.fileno(), 1 << 16)
-            self.stacks = stacks.of_dump(dump.decode(errors="replace"))
         self._programs = programs.with_descendants([self.pid])[1:]  # some may have left its group
+        has_dump, deadline = self._signal(STACKS_SIGNAL), time.monotonic() + _DUMP_TIME
+        while has_dump and self.exit_code() is None and time.monotonic() < deadline:
+            time.sleep(0.005)
         self._process.kill()
         self._process.join()
+        if has_dump and self._dump.poll():
+            dump = os.read(self._dump.fileno(), 1 << 16)
+            self.stacks = stacks.of_dump(dump.decode(errors="replace"))
 
     def exit_code(self) -> int | None:
         code: int | None = self._process.exitcode
@@ -117,9 +116,7 @@ class Process:
     ) -> None:
         with contextlib.suppress(EOFError, OSError):
             while True:
-                message = marshal.loads(self._pipe.recv_bytes())
-                if not self._is_killed:
-                    on_message(self, message, time.monotonic())
+                on_message(self, marshal.loads(self._pipe.recv_bytes()), time.monotonic())
         on_end()
 
 

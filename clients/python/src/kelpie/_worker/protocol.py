@@ -26,7 +26,6 @@ no longer start. So a job is started or given back, never both.
 from __future__ import annotations
 
 import signal
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
@@ -50,14 +49,13 @@ MAX_AHEAD = 200
 UNKNOWN_TIME = 0.1  # of a handler; so about a dozen short jobs must end before a worker asks ahead
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
-# Applications rarely use these two, and without a handler they do nothing. Windows has neither.
-INTERRUPT_SIGNAL: int = getattr(signal, "SIGURG", 0)
-STACKS_SIGNAL: int = getattr(signal, "SIGWINCH", 0)
+# Applications rarely use these two. Windows has neither.
+INTERRUPT_SIGNAL: int = getattr(signal, "SIGURG", 0)  # does nothing without a handler
+STACKS_SIGNAL: int = getattr(signal, "SIGVTALRM", 0)  # the child writes its stacks, and dies
 
 
 class Marks(Protocol):
     def __len__(self) -> int: ...
-    def __iter__(self) -> Iterator[float]: ...
     def __getitem__(self, cell: int, /) -> float: ...
     def __setitem__(self, cell: int, mark: float, /) -> None: ...
 

@@ -15,7 +15,7 @@ from .._task import Handler
 from . import programs, stacks
 from .protocol import INTERRUPT_SIGNAL, Failure
 
-_READER_TIME = 0.2  # for the thread that reads the pipe, after a signal of the parent
+_READER_TIME = 1.0  # for the thread that reads the pipe, after a signal of the parent
 
 
 class RunningJob(Job):
