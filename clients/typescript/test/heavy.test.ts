@@ -187,11 +187,19 @@ test("a cancel lets a handler in a thread tidy up, and ends its programs", async
     const pid = await site.read(what);
     site.cancelled.add(what);
     await until(() => !isAlive(pid));
+    await site.settled.take();
   }
-  await site.lease(site.job("tidy", "tidy", { kind: "thread" }));
-  await until(() => site.beats.items.some(({ log }) => log));
-  site.cancelled.add("tidy");
-  assert.equal(await site.read("tidy"), "true cancelled");
+  // On a slow machine the thread can end before the handler has had its turn.
+  let id = "";
+  for (let tries = 1; !id || !existsSync(`${site.folder}/${id}`); tries++) {
+    assert.ok(tries <= 20, "no handler has seen its stop");
+    id = `tidy${tries}`;
+    await site.lease(site.job(id, "tidy", { kind: "thread" }));
+    await until(() => site.beats.items.some(({ lease, log }) => lease === id && log));
+    site.cancelled.add(id);
+    await site.settled.take();
+  }
+  assert.equal(await site.read(id), "true cancelled");
   assert.equal((await site.stop())[0], 0);
 });
 

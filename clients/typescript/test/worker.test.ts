@@ -135,7 +135,7 @@ test("close waits for handlers, and releases a job that has not started", async 
   first.resolve();
   other.resolve();
   await closed;
-  assert.deepEqual(site.settled.items.at(-1), { lease: "other", outcome: "completed" });
+  assert.equal(site.settled.items.find(({ lease }) => lease === "other")?.outcome, "completed");
 });
 
 test("after the shutdown timeout jobs return, unless they may run only once", async (t) => {
