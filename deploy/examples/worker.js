@@ -66,12 +66,19 @@ async function run(job) {
     end = { outcome: onError, error: inspect(error).slice(0, 100_000) };
   }
   over = true;
+  await settle(job, end);
+}
+
+async function settle(job, end) {
   const [{ status }] = await call("/v1/lease/settle", [{ lease: job.lease, ...end }]);
   console.log(job.id, status === "ok" ? end.outcome : status);
 }
 
+// A signal does not end a poll: behind a proxy it could stay open, and lease a job to nobody.
 let stopping = false;
 for (const signal of ["SIGTERM", "SIGINT"]) process.on(signal, () => (stopping = true));
 (async () => {
-  while (!stopping) for (const job of await call("/v1/lease", poll, () => stopping)) await run(job);
+  while (!stopping) {
+    for (const job of await call("/v1/lease", poll, () => stopping)) await (stopping ? settle(job, { outcome: "released" }) : run(job));
+  }
 })();

@@ -61,13 +61,18 @@ function run(array $job): void {
     } catch (Throwable $error) {
         $end = ['outcome' => $onError, 'error' => substr((string) $error, 0, 100_000)];
     }
+    settle($job, $end);
+}
+
+function settle(array $job, array $end): void {
     [$answer] = call('/v1/lease/settle', [['lease' => $job['lease']] + $end]);
     echo $job['id'], ' ', $answer['status'] === 'ok' ? $end['outcome'] : $answer['status'], "\n";
 }
 
+// A signal does not end a poll: behind a proxy it could stay open, and lease a job to nobody.
 $stopping = false;
 if (extension_loaded('pcntl')) { // without it a signal ends the worker at once, and the job comes back after its lease
     pcntl_async_signals(true);
     foreach ([SIGTERM, SIGINT] as $signal) pcntl_signal($signal, function () use (&$stopping) { $stopping = true; });
 }
-while (!$stopping) foreach (call('/v1/lease', $poll, $stopping) as $job) run($job);
+while (!$stopping) foreach (call('/v1/lease', $poll, $stopping) as $job) $stopping ? settle($job, ['outcome' => 'released']) : run($job);

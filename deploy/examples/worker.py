@@ -59,12 +59,19 @@ def run(job):
         error = traceback.format_exc()
         end = {"outcome": on_error, "error": error[:50_000] + error[50_000:][-50_000:]}
     over.set()
+    settle(job, end)
+
+def settle(job, end):
     [answer] = call("/v1/lease/settle", [{"lease": job["lease"], **end}])
     print(job["id"], end["outcome"] if answer["status"] == "ok" else answer["status"], flush=True)
 
+# A signal does not end a poll: behind a proxy it could stay open, and lease a job to nobody.
 stopping = threading.Event()
 for number in signal.SIGTERM, signal.SIGINT:
     signal.signal(number, lambda *_: stopping.set())
 while not stopping.is_set():
     for job in call("/v1/lease", POLL, stopping.is_set):
-        run(job)
+        if stopping.is_set():
+            settle(job, {"outcome": "released"})
+        else:
+            run(job)

@@ -58,11 +58,16 @@ def run(job)
     ending = { outcome: on_error, error: "#{error.class}: #{error.message}\n#{error.backtrace.join("\n")}".force_encoding("UTF-8").scrub[0, 100_000] }
   end
   heartbeats.kill
+  settle(job, ending)
+end
+
+def settle(job, ending)
   status = call("/v1/lease/settle", [{ lease: job["lease"], **ending }]).first["status"]
   puts "#{job["id"]} #{status == "ok" ? ending[:outcome] : status}"
 end
 
 $stdout.sync = true
+# A signal does not end a poll: behind a proxy it could stay open, and lease a job to nobody.
 stopping = false
 %w[TERM INT].each { |signal| trap(signal) { stopping = true } }
-call("/v1/lease", POLL, -> { stopping }).each { |job| run(job) } until stopping
+call("/v1/lease", POLL, -> { stopping }).each { |job| stopping ? settle(job, { outcome: "released" }) : run(job) } until stopping

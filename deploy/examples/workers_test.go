@@ -30,6 +30,9 @@ func TestMain(m *testing.M) {
 	redistest.Main(m)
 }
 
+// examples has the file for each interpreter.
+var examples = map[string]string{"python3": "worker.py", "php": "worker.php", "node": "worker.js", "ruby": "worker.rb"}
+
 // site is a running node with its API.
 type site struct {
 	*testing.T
@@ -123,6 +126,10 @@ func (s *site) count(id string, pages int) {
 func (s *site) startWorker(interpreter, file, token string) *process.Child {
 	broken := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	s.Cleanup(broken.Close)
+	return s.startWorkerAt(broken.URL+","+s.url, interpreter, file, token)
+}
+
+func (s *site) startWorkerAt(addresses, interpreter, file, token string) *process.Child {
 	group, err := process.Open(process.Options{})
 	s.must(err)
 	s.Cleanup(func() { s.must(group.Close()) })
@@ -130,7 +137,7 @@ func (s *site) startWorker(interpreter, file, token string) *process.Child {
 	s.must(err)
 	worker, err := group.Start(process.Command{
 		Name: "worker", Program: interpreter, Args: []string{path},
-		Env: []string{"KELPIE_API=" + broken.URL + "," + s.url, "KELPIE_TOKEN=" + token, "no_proxy=127.0.0.1"},
+		Env: []string{"KELPIE_API=" + addresses, "KELPIE_TOKEN=" + token, "no_proxy=127.0.0.1"},
 	})
 	s.must(err)
 	s.Cleanup(func() { s.Log(worker.LogTail(20)) })
@@ -139,7 +146,7 @@ func (s *site) startWorker(interpreter, file, token string) *process.Child {
 
 func TestExampleWorkers(t *testing.T) {
 	t.Parallel()
-	for interpreter, file := range map[string]string{"python3": "worker.py", "php": "worker.php", "node": "worker.js", "ruby": "worker.rb"} {
+	for interpreter, file := range examples {
 		t.Run(interpreter, func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath(interpreter); err != nil {
@@ -150,11 +157,11 @@ func TestExampleWorkers(t *testing.T) {
 			s.checkFailure()
 			s.checkCancelAndLoss(worker)
 
-			s.count("last", 5)
-			s.awaitState("texts", "last", queue.Active, queue.Completed)
+			s.count("last", 25) // it outlasts the first heartbeat
+			s.await("texts", "last", "has started", func(r queue.Record) bool { return hasProgress(r) || r.State == queue.Completed })
 			worker.Term()
-			if r := s.awaitState("texts", "last", queue.Completed); string(bytes.ReplaceAll(r.Result, []byte(" "), nil)) != `{"words":15}` {
-				t.Errorf("the result is %s, want 15 words", r.Result)
+			if r := s.awaitState("texts", "last", queue.Completed); string(bytes.ReplaceAll(r.Result, []byte(" "), nil)) != `{"words":75}` {
+				t.Errorf("the result is %s, want 75 words", r.Result)
 			}
 			redistest.Eventually(t, "the worker ends after SIGTERM", worker.HasEnded)
 			s.must(worker.Err())
@@ -219,12 +226,16 @@ func (s *site) checkFailure() {
 	}
 }
 
+func hasProgress(r queue.Record) bool {
+	return r.Progress != nil && strings.HasPrefix(r.Progress.Text, "page ")
+}
+
 // checkCancelAndLoss uses jobs that take much longer than the test waits.
 func (s *site) checkCancelAndLoss(worker *process.Child) {
 	for _, status := range []string{"cancelled", "lost"} {
 		id := "to-be-" + status
 		s.count(id, 3000)
-		s.await("texts", id, "reports progress", func(r queue.Record) bool { return r.Progress != nil && strings.HasPrefix(r.Progress.Text, "page ") })
+		s.await("texts", id, "reports progress", hasProgress)
 		var err error
 		if status == "lost" {
 			_, err = s.jobs.Remove(s.Context(), "texts", id, true)
