@@ -112,13 +112,11 @@ func (r *run) work(ctx context.Context) error {
 		return err
 	}
 	for i := range r.plan.Settings.Queues {
-		if r.plan.Settings.Work.Grouped > 0 {
-			operators.Go(func() {
-				if err := r.operateGroups(ctx, i); err != nil {
-					r.fail(err)
-				}
-			})
-		}
+		operators.Go(func() {
+			if err := r.operateQueue(ctx, i); err != nil {
+				r.fail(err)
+			}
+		})
 	}
 	if err := r.runFaults(ctx); err != nil {
 		return err

@@ -20,8 +20,8 @@
 // from Redis, and for some seconds after that. An outage of Redis, or a full Redis,
 // is no explanation, and so it may not cost an attempt.
 //
-// A pull worker may lose a job by its silence only if it was killed or stopped. With durable
-// leases, the end of a node is no reason to lose one.
+// A pull worker may lose a job by its silence only if it was killed or frozen, and not after
+// SIGTERM. With durable leases, the end of a node is no reason to lose one.
 //
 // A job may be lost only if Redis lost writes after it had accepted the job, and
 // only within the window of Run.Loss. A kill of a Redis that syncs each write
@@ -90,7 +90,7 @@ func Judge(h *history.History) *Verdict {
 		j.checkProducers, j.checkHandlers, j.checkFinalState, j.checkCounters, j.checkAllEnded,
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers, j.checkDurable,
-		j.checkBreakers, j.checkGroups, j.checkFlows, j.checkAnnounced, j.checkRefused,
+		j.checkBreakers, j.checkGroups, j.checkFlows, j.checkAnnounced, j.checkRefused, j.checkAhead,
 		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()

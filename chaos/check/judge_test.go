@@ -378,6 +378,13 @@ var broken = map[string]struct {
 		w.pass(time.Second)
 		w.call("enqueue", "x", history.OK, chosen)
 	}},
+	"a job with one attempt that is held ahead": {Ahead, func(w *world) {
+		w.enqueue("x", 0)
+		w.last().Moves[0].Max = 1
+		w.holdAhead("x")
+		w.start("x")
+		w.finish("x", "C")
+	}},
 	"a revival that the log does not know": {Linearizing, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")

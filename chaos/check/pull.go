@@ -12,6 +12,10 @@ var verbsOf = map[string][]string{
 	"completed": {"C"}, "failed": {"R", "D"}, "dead": {"D"}, "snoozed": {"S"}, "released": {"L"},
 }
 
+func (j *judge) claimOfMark(m history.Mark) *attempt {
+	return j.claimOf(claimKey{key{m.Queue, m.ID}, m.Fence, m.Node}, m.T)
+}
+
 // checkAnswers compares the answers that pull workers got for their results with the log.
 func (j *judge) checkAnswers() {
 	if j.h.Final == nil { // the log may be incomplete
@@ -21,7 +25,7 @@ func (j *judge) checkAnswers() {
 		if m.E != history.Answer {
 			continue
 		}
-		a := j.claimOf(claimKey{key{m.Queue, m.ID}, m.Fence, m.Node}, m.T)
+		a := j.claimOfMark(m)
 		if a == nil { // checkClaim reports it
 			continue
 		}
@@ -55,17 +59,18 @@ func (j *judge) leaseExpired(a *attempt) bool {
 
 // checkSilentWorkers checks that a fault explains each lease that expired.
 func (j *judge) checkSilentWorkers() {
+	workers := map[*attempt]string{}
+	for _, m := range j.h.Marks {
+		if m.Worker != "" {
+			workers[j.claimOfMark(m)] = m.Worker
+		}
+	}
 	for _, a := range j.log.attempts {
 		if !j.leaseExpired(a) {
 			continue
 		}
 		j.checked(Condemned, 1)
-		worker := ""
-		for _, r := range j.runs.byJob[a.key] {
-			if r.claim == a {
-				worker = r.Worker
-			}
-		}
+		worker := workers[a]
 		_, culprit := j.causeOfSilence(a, worker)
 		if culprit == nil && worker == "" && j.h.Run.Settings.PullDurable { // the answer may have died with its node
 			culprit = j.faults.causeOfDeath(a.session, j.bornAt(a.session), j.at(history.Step{US: a.end.us, T: never - clockSlop}))
@@ -93,13 +98,13 @@ func (j *judge) checkDurable() {
 	}
 }
 
-// causeOfSilence explains why a node ended the attempt of a pull worker. worker is "" if the
-// attempt never started; then a fault of any worker explains it.
+// causeOfSilence explains why a node ended the attempt of a pull worker. worker is "" if no
+// ledger has the attempt; then a fault of any worker explains it.
 func (j *judge) causeOfSilence(a *attempt, worker string) (string, *fault) {
 	from, to := j.at(history.Step{US: a.us}), j.at(history.Step{US: a.end.us, T: never})
 	for _, b := range slices.Backward(j.faults.all) {
 		h := b.hits[0]
-		if h.Aim == "worker" && (worker == "" || worker == h.Target) && h.T-clockSlop <= to && b.end >= from-clockSlop {
+		if h.Aim == "worker" && h.Signal != "TERM" && (worker == "" || worker == h.Target) && h.T-clockSlop <= to && b.end >= from-clockSlop {
 			return fmt.Sprintf("the job was taken from worker %s, which was hit by %s", h.Target, b.kind), b
 		}
 	}

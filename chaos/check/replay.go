@@ -126,7 +126,8 @@ func (j *judge) at(s history.Step) int64 {
 }
 
 func (j *judge) replay() *replay {
-	slots := j.h.Run.Settings.Workers * max(1, j.h.Run.Settings.PullWorkers) // all pull workers may ask one node
+	settings := j.h.Run.Settings
+	slots := (settings.Workers + settings.PullAhead) * max(1, settings.PullWorkers) // all pull workers may ask one node
 	r := &replay{
 		space: life.New(slots), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
 		stored: map[key]*stored{}, born: map[string]int64{}, over: map[string]int64{},

@@ -51,7 +51,7 @@ func (j *judge) readRuns() *runs {
 			r.all = append(r.all, one)
 			r.byJob[at.key] = append(r.byJob[at.key], one)
 			going[at] = append(going[at], one)
-		} else if list := going[at]; len(list) > 0 && m.E != history.Answer {
+		} else if list := going[at]; len(list) > 0 && m.E == "end" {
 			list[0].ended, list[0].outcome, list[0].cause = m.T, m.Outcome, m.Cause
 			list[0].Flow = m.Flow // with what it read and added
 			going[at] = list[1:]
@@ -197,7 +197,7 @@ func (j *judge) checkConcurrency() {
 	}
 	running, told := map[process]int{}, map[process]bool{}
 	for _, m := range j.h.Marks {
-		if m.E == history.Answer {
+		if m.E != "start" && m.E != "end" {
 			continue
 		}
 		p := process{cmp.Or(m.Worker, m.Node), m.PID}

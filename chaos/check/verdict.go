@@ -135,6 +135,7 @@ const (
 	Flows       = "flows"
 	Announced   = "announced"
 	Capacity    = "capacity"
+	Ahead       = "ahead"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -170,6 +171,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},
 	{Flows, "every flow ended, and each step counted each of its jobs once, as it ended in its queue"},
 	{Announced, "the nodes reported a loss of data only if Redis lost writes, and each loss once where the scenario requires it"},
+	{Ahead, "no pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
 }
 
 // Names of the events that a scenario can require, see Coverage.
@@ -222,6 +224,14 @@ const (
 	OrphansDone    = "completions after a takeover"
 	OrphansExpired = "expiries after a takeover"
 
+	// Of pull workers that ask ahead.
+	HeldAhead    = "jobs held ahead"
+	GivenBack    = "jobs given back" // that returned to their queue
+	KillsAhead   = "kills with jobs ahead"
+	StopsAhead   = "graceful stops with jobs ahead"
+	FreezesAhead = "freezes with jobs ahead"
+	LimitsAhead  = "limits set with jobs ahead" // also rates
+
 	// Of groups.
 	GroupsFull    = "groups at their limit" // starts that took the last slot of a group
 	RatesUsed     = "rates used up"         // starts that took the last token of a group or a queue
@@ -246,6 +256,7 @@ var Coverages = []string{
 	Cancels, Removals, Revivals, Pauses, Limits, FullQueues, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
 	FullStarts, FullElections,
+	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
 }

@@ -27,7 +27,7 @@ var processKinds = []Kind{
 	},
 	{
 		Name: "term", Says: "SIGTERM; a new process once it has ended and For is over",
-		Aims: linkAims, holds: []resource{process}, inject: signal(sigterm),
+		Aims: slices.Concat(linkAims, []string{Worker}), holds: []resource{process}, inject: signal(sigterm),
 	},
 	{
 		Name: "term-kill", Says: "SIGTERM, and kill -9 Delay later, in the middle of the drain; a new process after For",

@@ -65,6 +65,10 @@ type Settings struct {
 	PullWorkers int           `json:"pull_workers,omitempty"`
 	PullLease   time.Duration `json:"pull_lease,omitempty"`   // how long one of them may be silent
 	PullDurable bool          `json:"pull_durable,omitempty"` // their leases outlive their nodes
+
+	// With PullAhead a worker divides its slots among the queues, and asks each queue for so many
+	// jobs beyond them.
+	PullAhead int `json:"pull_ahead,omitempty"`
 }
 
 // Work describes the jobs of a run. Shares are per thousand jobs; the remaining jobs are
@@ -104,8 +108,16 @@ type Work struct {
 	Grouped   int `json:"grouped,omitempty"`   // share with a group; the run also changes limits and rates
 	Flows     int `json:"flows,omitempty"`     // number of flows, beside the other jobs
 
+	GroupedQueue string `json:"grouped_queue,omitempty"` // the only queue with groups; default: all have some
+	LimitedQueue string `json:"limited_queue,omitempty"` // the run sets and removes its limit and its rate
+
 	WaitReplicas int `json:"wait_replicas,omitempty"` // of each enqueue; without their confirmation its outcome is unknown
 	InFlight     int `json:"in_flight,omitempty"`     // calls of a producer at a time; default 32
+}
+
+// HasGroups reports whether jobs of a queue get groups.
+func (w Work) HasGroups(queue string) bool {
+	return w.Grouped > 0 && (w.GroupedQueue == "" || w.GroupedQueue == queue)
 }
 
 // Fault is one planned fault. The plan depends only on the seed.
@@ -189,11 +201,11 @@ const (
 	Unknown = "unknown" // it may have been applied
 )
 
-// Mark is a line of a ledger: the start or the end of a handler, or the answer to the result of
-// a pull worker.
+// Mark is a line of a ledger: the start or the end of a handler, or what else a pull worker did
+// with a job.
 type Mark struct {
 	T       int64  `json:"t"`
-	E       string `json:"e"` // start, end, answer
+	E       string `json:"e"` // start, end, answer, ahead, back
 	ID      string `json:"id"`
 	Queue   string `json:"q"`
 	Op      string `json:"op"` // "<client>/<n>" of the call that made the job, from its payload
@@ -214,8 +226,12 @@ type Mark struct {
 	Again  bool   `json:"again,omitempty"`  // answer: an earlier call may have settled the job
 }
 
-// Answer is the Mark.E of an answer.
-const Answer = "answer"
+// Values of Mark.E that only pull workers write.
+const (
+	Answer    = "answer" // to a result
+	HeldAhead = "ahead"  // the job came beyond the free slots of its poll
+	GivenBack = "back"   // the worker will release the job without a start
+)
 
 // Step is a line of log.jsonl: what one call of a script changed.
 type Step struct {

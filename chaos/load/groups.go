@@ -19,7 +19,7 @@ const holding = 30
 
 // drawGroup draws a group, an order and a hold. Work without groups draws nothing.
 func (p *planner) drawGroup(d *draft) {
-	if p.w.Grouped == 0 {
+	if !p.w.HasGroups(d.Queue) {
 		return
 	}
 	// A job that has expired in a throttled group is replaced by the next one with its key, or

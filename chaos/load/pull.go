@@ -27,12 +27,16 @@ const TokenVariable = "CHAOS_TOKEN"
 // pullPause is the wait after a failed call, and for a free slot.
 const pullPause = 10 * time.Millisecond
 
+// longestAhead is how long a job may wait for a slot.
+const longestAhead = 100 * time.Millisecond
+
 // puller is a pull worker. It shares no code with the API.
 type puller struct {
 	worker   *Worker
 	settings history.Settings
 	nodes    []string
 	client   *http.Client
+	stop     context.Context // ends with SIGTERM
 	fail     context.CancelCauseFunc
 }
 
@@ -45,9 +49,12 @@ type leased struct {
 	Payload          json.RawMessage
 }
 
-// Pull leases and runs the jobs of the run in dir, until ctx ends or a node gives an answer
+// Pull leases and runs the jobs of the run in dir, until stop ends or a node gives an answer
 // that no fault explains. Each call goes to a random one of nodes, which are "NAME=URL".
-func Pull(ctx context.Context, dir, name string, nodes []string) error {
+//
+// When stop ends, the worker waits for its open polls, gives back the jobs that have not started,
+// and finishes the others.
+func Pull(stop context.Context, dir, name string, nodes []string) error {
 	var run history.Run
 	if err := history.Load(filepath.Join(dir, history.RunFile), &run); err != nil {
 		return err
@@ -57,32 +64,116 @@ func Pull(ctx context.Context, dir, name string, nodes []string) error {
 		return err
 	}
 	s := run.Settings
-	p := &puller{worker: w, settings: s, nodes: nodes, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: s.Workers}}}
-	defer p.client.CloseIdleConnections()
-	ctx, p.fail = context.WithCancelCause(ctx)
+	transport := &http.Transport{MaxIdleConnsPerHost: s.Workers + s.PullAhead*len(s.Queues)}
+	defer transport.CloseIdleConnections()
+	ctx, fail := context.WithCancelCause(context.WithoutCancel(stop))
+	defer fail(nil)
+	p := &puller{worker: w, settings: s, nodes: nodes, client: &http.Client{Transport: transport}, stop: stop, fail: fail}
+	if s.PullAhead == 0 {
+		p.serve(ctx, s.Queues, s.Workers)
+	} else {
+		var loops sync.WaitGroup
+		for _, name := range s.Queues {
+			loops.Go(func() { p.serve(ctx, []string{name}, max(s.Workers/len(s.Queues), 1)) })
+		}
+		loops.Wait()
+	}
+	return errors.Join(context.Cause(ctx), w.Close())
+}
+
+// serve leases jobs of some queues, and runs n of them at a time.
+func (p *puller) serve(ctx context.Context, queues []string, n int) {
 	var running sync.WaitGroup
-	var busy atomic.Int64
-	for ctx.Err() == nil {
-		free := min(s.Workers-int(busy.Load()), 100)
-		if free == 0 {
+	defer running.Wait()
+	var held atomic.Int64 // jobs that have a slot or wait for one
+	slots := make(chan struct{}, n)
+	for ctx.Err() == nil && p.stop.Err() == nil {
+		room := min(n+p.settings.PullAhead-int(held.Load()), 100)
+		free := max(room-p.settings.PullAhead, 0)
+		jobs, node := p.poll(ctx, queues, free, room-free)
+		if len(jobs) == 0 {
 			_ = history.Sleep(ctx, pullPause)
-			continue
 		}
-		var jobs []leased
-		poll := map[string]any{
-			"queues": s.Queues, "kinds": []string{Kind.Name()}, "max": free, "wait": "2s", "lease": s.PullLease.String(), "worker": name,
-		}
-		if s.PullDurable { // older nodes refuse the field
-			poll["durable"] = true
-		}
-		node, _ := p.call(ctx, "/v1/lease", poll, &jobs)
-		busy.Add(int64(len(jobs)))
-		for _, l := range jobs {
-			running.Go(func() { p.run(ctx, l, node); busy.Add(-1) })
+		held.Add(int64(len(jobs)))
+		for i, l := range jobs {
+			if i < free {
+				slots <- struct{}{}
+			}
+			running.Go(func() {
+				defer held.Add(-1)
+				job, m := p.read(l, node)
+				if i >= free && !p.awaitSlot(slots, m) {
+					p.giveBack(ctx, l, m)
+					return
+				}
+				defer func() { <-slots }()
+				if p.stop.Err() != nil {
+					p.giveBack(ctx, l, m)
+					return
+				}
+				p.run(ctx, l, job, m)
+			})
 		}
 	}
-	running.Wait()
-	return errors.Join(context.Cause(ctx), w.Close())
+}
+
+// poll asks for jobs for the free slots, and for some that will wait. It returns them with their node.
+func (p *puller) poll(ctx context.Context, queues []string, free, ahead int) (jobs []leased, node string) {
+	if free+ahead == 0 {
+		return nil, ""
+	}
+	request := map[string]any{
+		"queues": queues, "kinds": []string{Kind.Name()}, "max": free + ahead, "wait": "2s",
+		"lease": p.settings.PullLease.String(), "worker": p.worker.node,
+	}
+	if p.settings.PullDurable { // older nodes refuse these fields
+		request["durable"] = true
+	}
+	if ahead > 0 {
+		request["ahead"] = ahead
+	}
+	node, _ = p.call(ctx, "/v1/lease", request, &jobs)
+	return jobs, node
+}
+
+// read returns the job of a lease, and what its lines in the ledger have in common.
+func (p *puller) read(l leased, node string) (*queue.Job[[]byte], history.Mark) {
+	job := &queue.Job[[]byte]{In: l.Payload}
+	job.ID, job.Queue, job.Attempt, job.Fence = l.ID, l.Queue, l.Attempt, l.Fence
+	m := markOf(job, node)
+	m.Worker = p.worker.node
+	return job, m
+}
+
+// awaitSlot takes a slot for a job that came ahead. It returns false if the job must be given back.
+func (p *puller) awaitSlot(slots chan struct{}, m history.Mark) bool {
+	deadline := time.Now().Add(longestAhead)
+	p.note(history.HeldAhead, m)
+	select {
+	case slots <- struct{}{}:
+		if time.Now().Before(deadline) { // else the process was frozen
+			return true
+		}
+		<-slots
+	case <-time.After(time.Until(deadline)):
+	case <-p.stop.Done():
+	}
+	return false
+}
+
+// giveBack releases a job that has not started.
+func (p *puller) giveBack(ctx context.Context, l leased, m history.Mark) {
+	_, settled := p.keep(ctx, l.Lease)
+	defer settled()
+	p.note(history.GivenBack, m)
+	p.settle(ctx, m, map[string]any{"lease": l.Lease, "outcome": "released"})
+}
+
+func (p *puller) note(event string, m history.Mark) {
+	m.T, m.E = history.Now(), event
+	if err := p.worker.ledger.Write(m); err != nil {
+		p.fail(err)
+	}
 }
 
 // outcomes maps the outcomes of the handler to those of the API.
@@ -92,25 +183,17 @@ var outcomes = map[string]string{
 
 // run runs and settles a job. It sends the result also if the lease is lost, so that Kelpie
 // must refuse it.
-func (p *puller) run(ctx context.Context, l leased, node string) {
-	job := &queue.Job[[]byte]{In: l.Payload}
-	job.ID, job.Queue, job.Attempt, job.Fence = l.ID, l.Queue, l.Attempt, l.Fence
-	m := markOf(job, node)
-	m.Worker = p.worker.node
-
-	limited, cancel := context.WithDeadlineCause(ctx, l.Deadline, queue.ErrTimeout)
-	attempt, stop := context.WithCancelCause(limited)
-	unsettled, settled := context.WithCancel(ctx) // on a busy machine a result may take longer than the lease
-	var beating sync.WaitGroup
-	defer beating.Wait()
+func (p *puller) run(ctx context.Context, l leased, job *queue.Job[[]byte], m history.Mark) {
+	kept, settled := p.keep(ctx, l.Lease)
 	defer settled()
-	beating.Go(func() { stop(p.heartbeats(unsettled, l.Lease)) })
+	attempt, cancel := context.WithDeadlineCause(kept, l.Deadline, queue.ErrTimeout)
 	outcome, err := p.worker.handle(attempt, job, m)
 	cancel()
 
 	if outcome == cut && errors.Is(context.Cause(attempt), queue.ErrTimeout) {
 		outcome = string(Fail)
 	}
+	task, _ := Verify(job.In) // the handler has read it
 	result := map[string]any{"lease": l.Lease, "outcome": outcomes[outcome]}
 	switch Act(outcome) {
 	case OK:
@@ -118,17 +201,30 @@ func (p *puller) run(ctx context.Context, l leased, node string) {
 	case Fail, Discard:
 		result["error"] = err.Error()
 	case Snooze:
-		task, _ := Verify(job.In) // the handler has read it
 		result["after"] = task.Nap.String()
 	}
+	if task.Hold > 0 {
+		result["hold_group"] = task.Hold.String()
+	}
+	p.settle(ctx, m, result)
+}
+
+// settle sends a result, and writes the answer to the ledger.
+func (p *puller) settle(ctx context.Context, m history.Mark, result map[string]any) {
 	var answer [1]struct{ Status string }
-	if m.Via, m.Again = p.call(ctx, "/v1/lease/settle", []any{result}, &answer); m.Via == "" {
-		return
+	if m.Via, m.Again = p.call(ctx, "/v1/lease/settle", []any{result}, &answer); m.Via != "" {
+		m.Outcome, m.Status = fmt.Sprint(result["outcome"]), answer[0].Status
+		p.note(history.Answer, m)
 	}
-	m.T, m.E, m.Outcome, m.Status = history.Now(), history.Answer, outcomes[outcome], answer[0].Status
-	if err := p.worker.ledger.Write(m); err != nil {
-		p.fail(err)
-	}
+}
+
+// keep sends heartbeats until settled is called: on a busy machine a result may take longer than
+// the lease. kept ends when the handler must stop.
+func (p *puller) keep(ctx context.Context, lease string) (kept context.Context, settled func()) {
+	kept, stop := context.WithCancelCause(ctx)
+	var beating sync.WaitGroup
+	beating.Go(func() { stop(p.heartbeats(kept, lease)) })
+	return kept, func() { stop(nil); beating.Wait() }
 }
 
 // heartbeats keeps a lease until ctx ends, and returns why the handler must stop.

@@ -92,6 +92,30 @@ var featureScenarios = []Scenario{
 		},
 		needs: needs{"faults": every, "kills mid-job": 1, "sweeper kills": 1},
 	},
+	{
+		Name: "pull-ahead", Says: "pull workers that ask ahead are killed, stopped and frozen, while limits and rates change: no job is lost, no limit is exceeded, and a job that is given back spends nothing",
+		Settings: cluster(2, 2_100, 18*sec, pulled(5, 0), durable, askAhead), Bars: bars(),
+		plan: func(p *planner) {
+			for range 2 { // two workers at a time, since not each freeze meets a job that was held ahead
+				repeat(sec, 2*sec, stopWorker)(p)
+				p.cursor = sec
+			}
+			repeat(800*ms, 1200*ms, inTurn(lasts("term", "worker", 0, 0), lasts("kill", "worker", 0, 300*ms)))(p)
+		},
+		needs: needs{
+			"jobs held ahead": 200, "jobs given back": 50, "kills with jobs ahead": 1, "graceful stops with jobs ahead": 1,
+			"freezes with jobs ahead": 1, "limits set with jobs ahead": 1, "expired leases": 1, "groups at their limit": 1, "rates used up": 10,
+		},
+	},
+}
+
+// askAhead lets pull workers ask a plain, a limited and a grouped queue for jobs ahead. Each queue has
+// a backlog from the first second on. Some of these jobs get a slot in time, and some do not.
+func askAhead(s *history.Settings) {
+	s.Queues, s.Workers, s.PullAhead = []string{"plain", "limited", "grouped"}, 6, 3
+	dueTogether(250, sec)(s)
+	handlers(100*ms, 250*ms)(s)
+	s.Work.LimitedQueue, s.Work.GroupedQueue, s.Work.Grouped, s.Work.Impatient = "limited", "grouped", 500, 0
 }
 
 // pulled lets n pull workers run the jobs. The share long of the jobs outlasts a lease, and
