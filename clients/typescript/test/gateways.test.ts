@@ -74,16 +74,17 @@ function selfSigned(): { cert: string; key: string } {
   const hex = (text: string): Buffer => Buffer.from(text, "hex");
   const der = (tag: number, ...parts: Buffer[]): Buffer => {
     const body = Buffer.concat(parts);
-    return Buffer.from([tag, ...(body.length < 128 ? [] : [0x81]), body.length, ...body]);
+    const long = body.length < 256 ? [0x81] : [0x82, body.length >> 8];
+    return Buffer.from([tag, ...(body.length < 128 ? [] : long), body.length & 0xff, ...body]);
   };
-  const { publicKey, privateKey } = generateKeyPairSync("ed25519");
-  const ed25519 = hex("300506032b6570");
+  const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  const ecdsa = hex("300a06082a8648ce3d040302"); // with SHA-256
   const name = hex("300c310a300806035504030c0161"); // CN=a
   const validity = der(0x30, der(0x17, Buffer.from("200101000000Z")), der(0x18, Buffer.from("99991231235959Z")));
   const address = hex("a3133011300f0603551d110408300687047f000001");
   const spki = publicKey.export({ type: "spki", format: "der" });
-  const signed = der(0x30, hex("a003020102020101"), ed25519, name, validity, name, spki, address);
-  const cert = new X509Certificate(der(0x30, signed, ed25519, der(3, hex("00"), sign(null, signed, privateKey))));
+  const signed = der(0x30, hex("a003020102020101"), ecdsa, name, validity, name, spki, address);
+  const cert = new X509Certificate(der(0x30, signed, ecdsa, der(3, hex("00"), sign("sha256", signed, privateKey))));
   return { cert: cert.toString(), key: String(privateKey.export({ type: "pkcs8", format: "pem" })) };
 }
 
