@@ -58,7 +58,10 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_CONNECT(self) -> None:
         self.server.seen.append((self.path, self.headers))
-        self.send_response(200 if self.headers["Proxy-Authorization"] else 407)
+        if not self.headers["Proxy-Authorization"]:
+            self.send_error(407)
+            return
+        self.send_response(200)
         self.end_headers()
         with socket.create_connection(("127.0.0.1", int(self.path.split(":")[1]))) as target:
             other = {target: self.connection, self.connection: target}
