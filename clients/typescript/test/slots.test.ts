@@ -11,7 +11,8 @@ import { leased, Site, statuses, stopOf, timeout } from "./site.js";
 type Poll = { queues: string[]; max: number; ahead?: number };
 
 let count = 0;
-const quickJobs = (length: number): object[] => Array.from({ length }, () => leased(`q${count++}`, { kind: "quick" }));
+const quickJobs = (length: number): object[] =>
+  Array.from({ length }, () => leased(`q${count++}`, { kind: "quick", options: {} }));
 const handleQuick = (worker: Worker): Worker => worker.handle(defineJob("quick", { queue: "q" }), () => {});
 
 /** Feeds short jobs until the worker asks ahead, and returns that poll. */
@@ -113,6 +114,14 @@ test("it does not ask ahead if that is off, or at a node that refuses it", async
       const { max, ahead } = await site.lease(...quickJobs(1));
       assert.deepEqual([max, ahead], [1, undefined]);
     }
+  }
+});
+
+test("it does not ask ahead after jobs from a node before release 1.5", async (t) => {
+  const site = await Site.start(t, { concurrency: 1 }, handleQuick);
+  for (let i = 0; i < 30; i++) {
+    const { max, ahead } = await site.lease(leased(`old${i}`, { kind: "quick" }));
+    assert.deepEqual([max, ahead], [1, undefined]);
   }
 });
 

@@ -76,7 +76,7 @@ export class Slots {
     if (job.suspect) this.#suspects++;
     const began = performance.now();
     void this.#handlers.run(job).then((outcome) => {
-      lane.ahead.ran(performance.now() - began);
+      if (leased.options) lane.ahead.ran(performance.now() - began); // a node before release 1.5 gives nothing ahead
       if (this.#byJob.get(key) === slot) this.#byJob.delete(key);
       forgetPrograms(job);
       this.#free(slot, outcome);
