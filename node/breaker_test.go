@@ -239,13 +239,17 @@ func (h *testCluster) failAsWorker(n *started, beforeLast func()) (first string)
 	return first
 }
 
-// announce lets a pull worker ask once for a kind.
+// announce lets a pull worker ask once for a kind. It then counts until the end of the test.
 func (h *testCluster) announce(n *started, worker, kind string) {
 	eventually(h.t, patience, "the worker is known", func() bool {
 		n.lease(h.t, func(r *pull.Request) { r.Worker, r.Kinds, r.Wait = worker, []string{kind}, 0 })
 		names, _ := h.client.Store().WorkersOfKind(h.t.Context(), "default", kind)
 		return slices.Contains(names, worker)
 	})
+	later := map[store.WorkerKind]time.Time{{Worker: worker, Kind: kind}: time.Now().Add(time.Hour)}
+	if err := h.client.Store().MarkWorkerKinds(h.t.Context(), "default", later); err != nil {
+		h.t.Fatal(err)
+	}
 }
 
 func TestBreakerOfAPullWorkerThatAsksAhead(t *testing.T) {
