@@ -67,7 +67,7 @@ func undefined(t *testing.T, text string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	builtIn := strings.Fields("redis KEYS ARGV string table math unpack tonumber type ipairs pairs next")
+	builtIn := strings.Fields("redis KEYS ARGV string table math unpack tonumber type ipairs pairs next setmetatable")
 	return slices.DeleteFunc(globals(compiled), func(name string) bool { return slices.Contains(builtIn, name) })
 }
 
