@@ -7,7 +7,11 @@ import { setTimeout } from "node:timers/promises";
 
 export async function run({ work, enqueue, enqueueMany }) {
   const [mode, n, ms] = [process.argv[2], Number(process.argv[3]), Number(process.argv[4])];
-  const payloads = () => readFileSync("payloads", "utf8").trim().split("\n").map((line) => JSON.parse(line));
+  const payloads = () =>
+    readFileSync("payloads", "utf8")
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line));
   if (mode === "fill") {
     for (const left = payloads(); left.length > 0; ) await enqueueMany(left.splice(0, 1000));
     return;
