@@ -6,7 +6,6 @@ import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
-import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -33,6 +32,7 @@ class Heavy extends LeaseNode {
   readonly blocking = new Inbox<string>();
   readonly cancelled = new Set<string>();
   readonly folder = mkdtempSync(`${tmpdir()}/kelpie-`);
+  stderr = "";
   child!: ChildProcess;
   exit!: Promise<[code: unknown, stderr: string]>;
 
@@ -45,10 +45,13 @@ class Heavy extends LeaseNode {
     };
     const program = fileURLToPath(new URL("heavy-worker.js", import.meta.url));
     const env = { ...process.env, KELPIE_API: String(await site.listen(t)) };
-    const child = spawn(process.execPath, [program, String(workers), JSON.stringify(options)], { env });
+    const child = spawn(process.execPath, [program, String(workers), JSON.stringify(options)], { env, detached: true });
+    child.stderr.on("data", (chunk) => {
+      site.stderr += chunk;
+    });
     createInterface(child.stdout).on("line", site.blocking.put);
     site.child = child;
-    site.exit = Promise.all([once(child, "exit").then(([code, signal]) => code ?? signal), text(child.stderr)]);
+    site.exit = once(child, "close").then(([code, signal]) => [code ?? signal, site.stderr]);
     t.after(async () => {
       child.kill("SIGKILL");
       await site.exit;
@@ -62,8 +65,17 @@ class Heavy extends LeaseNode {
   }
 
   async inThread(what: Task["what"], more?: object): Promise<Entry> {
-    await this.lease(this.job(`${what}${performance.now()}`, what, { kind: "thread", ...more }));
+    await this.deliver(this.job(`${what}${performance.now()}`, what, { kind: "thread", ...more }));
     return this.settled.take();
+  }
+
+  cancel(id: string): void {
+    this.mustStart.delete(id);
+    this.cancelled.add(id);
+  }
+
+  open(id: string): void {
+    writeFileSync(`${this.folder}/${id}.go`, "");
   }
 
   /** Waits until the handler of a job has written its file. */
@@ -89,7 +101,7 @@ class Heavy extends LeaseNode {
 test("all workers of a process share one thread and one signal listener", async (t) => {
   const site = await Heavy.start(t, {}, 12);
   await until(() => site.polls.items.length === 12);
-  await site.lease(leased("a", { kind: "threads" }));
+  await site.deliver(leased("a", { kind: "threads" }));
   assert.equal((await site.settled.take()).result, 1);
   const [code, stderr] = await site.stop();
   assert.equal(code, 0);
@@ -98,13 +110,15 @@ test("all workers of a process share one thread and one signal listener", async 
 
 test("while a handler blocks, earlier results go out and later jobs go back", async (t) => {
   const site = await Heavy.start(t);
-  await site.lease(site.job("before", "thread"), site.job("first", "spin"), site.job("behind", "thread", timeout(1)));
+  await site.deliver(site.job("before", "thread"), site.job("first", "spin"), site.job("behind", "thread", timeout(1)));
+  site.mustStart.delete("behind");
   assert.deepEqual(await site.outcomes(2), { before: "completed", behind: "released" });
 });
 
 test("a handler that loops for ever is named with its place, and ends the process", async (t) => {
   const site = await Heavy.start(t, { stuckTimeout: 1 });
-  await site.lease(site.job("beside", "hang"), site.job("loop", "spin", timeout(1)));
+  await site.deliver(site.job("beside", "hang"), site.job("loop", "spin", timeout(1)));
+  await site.blocking.take();
   site.endPolls();
   assert.deepEqual(await site.outcomes(2), { loop: "failed", beside: "released" });
   const [code, stderr] = await site.exit;
@@ -114,9 +128,16 @@ test("a handler that loops for ever is named with its place, and ends the proces
   assert.match(stderr, /onError: TimedOut: .*\n(\s+at .*\n)*\s+at .*spin /);
 });
 
+test("onError hears of a job with one attempt that dies with a blocked process", async (t) => {
+  const site = await Heavy.start(t, { shutdownTimeout: 1 });
+  await site.deliver(site.job("a", "spin", { max_attempts: 1 }));
+  await site.blocking.take();
+  assert.match((await site.stop())[1], /job a \(work\) is dead: .*onError: JobStopped/s);
+});
+
 test("SIGTERM ends a process that a handler blocks", async (t) => {
   const site = await Heavy.start(t, { shutdownTimeout: 1 });
-  await site.lease(site.job("a", "spin"));
+  await site.deliver(site.job("a", "spin"));
   await site.blocking.take();
   assert.equal((await site.stop())[0], 70);
   assert.deepEqual(site.settled.items, [{ lease: "a", outcome: "released" }]);
@@ -124,9 +145,9 @@ test("SIGTERM ends a process that a handler blocks", async (t) => {
 
 test("a job may block within its time, although its neighbour must stop", async (t) => {
   const site = await Heavy.start(t, { stuckTimeout: 1 });
-  await site.lease(site.job("neighbour", "tidy"), site.job("healthy", "block"));
+  await site.deliver(site.job("neighbour", "tidy"), site.job("healthy", "block"));
   await site.blocking.take();
-  site.cancelled.add("neighbour");
+  site.cancel("neighbour");
   await sleep(1500); // the worker would give up after 1 s
   writeFileSync(`${site.folder}/healthy`, "");
   assert.deepEqual(await site.outcomes(2), { healthy: "completed", neighbour: "released" });
@@ -135,13 +156,91 @@ test("a job may block within its time, although its neighbour must stop", async 
 
 test("a stop ends the programs of its job, and the death of the worker all others", async (t) => {
   const site = await Heavy.start(t);
-  await site.lease(site.job("a", "program"), site.job("b", "program"));
+  await site.deliver(site.job("a", "program"), site.job("b", "program"));
   const [a, b] = [await site.read("a"), await site.read("b")];
-  site.cancelled.add("a");
+  site.cancel("a");
   await until(() => !isAlive(a));
   assert.ok(isAlive(b));
+  await until(() => /job a \(work\) must stop, so the worker ends its program sh /.test(site.stderr));
   site.child.kill("SIGKILL");
   await until(() => !isAlive(b));
+});
+
+test("a stop ends a program that the handler has started after an await", async (t) => {
+  const site = await Heavy.start(t);
+  await site.deliver(site.job("beside", "hang"), site.job("a", "lateProgram"));
+  const pid = await site.read("a");
+  site.cancel("a");
+  await until(() => !isAlive(pid));
+});
+
+test("a stop spares the program that a limiter has started for another job", async (t) => {
+  const site = await Heavy.start(t, { stuckTimeout: 600 });
+  await site.deliver(site.job("a", "limitedThenHang"), site.job("b", "limited"));
+  await until(() => site.beats.items.some(({ lease, log }) => lease === "b" && log));
+  site.open("a");
+  await site.read("b");
+  site.cancel("a");
+  await until(() => site.stderr.includes("is stuck"));
+  site.open("b");
+  assert.deepEqual(await site.outcomes(1), { b: "completed" });
+});
+
+for (const what of ["napWithHelper", "hangWithHelper"] as const) {
+  test(`a program that jobs share outlives the stop of the first, but not the worker: ${what}`, async (t) => {
+    const site = await Heavy.start(t);
+    await site.deliver(site.job("a", what), site.job("b", what), site.job("c", "program"));
+    const [helper, , other] = [await site.read("a"), await site.read("b"), await site.read("c")];
+    site.cancel("a");
+    site.cancel("c"); // its program ends after the wait that the helper has too
+    await until(() => !isAlive(other));
+    assert.ok(isAlive(helper));
+    site.child.kill("SIGKILL");
+    await until(() => !isAlive(helper));
+  });
+}
+
+test("Ctrl-C lets the programs of handlers finish", async (t) => {
+  const site = await Heavy.start(t, { shutdownTimeout: "1h" });
+  await site.deliver(site.job("a", "gated"), site.job("b", "gated", { kind: "thread" }));
+  await Promise.all([site.read("a"), site.read("b")]);
+  site.endPolls();
+  process.kill(-Number(site.child.pid), "SIGINT");
+  for (const id of ["a", "b"]) site.open(id);
+  assert.deepEqual(await site.outcomes(2), { a: "completed", b: "completed" });
+  assert.equal((await site.exit)[0], 0);
+});
+
+test("the programs of a thread end if the worker is killed", async (t) => {
+  const kinds: Task["what"][] = process.platform === "linux" ? ["program", "blockingProgram"] : ["program"];
+  // On a slow machine the worker can be killed before it has seen a program.
+  for (let wait = 400; ; wait *= 2) {
+    const site = await Heavy.start(t);
+    await site.deliver(...kinds.map((what) => site.job(what, what, { kind: "thread" })));
+    const pids = await Promise.all(kinds.map((what) => site.read(what)));
+    await sleep(wait);
+    site.child.kill("SIGKILL");
+    const end = performance.now() + 10 * wait;
+    await until(() => !pids.some(isAlive) || performance.now() > end);
+    const left = pids.filter(isAlive);
+    if (left.length === 0) return;
+    spawnSync("sh", ["-c", `kill -9 ${left.join(" ")}`]);
+    assert.ok(wait < 3000, "a program has outlived its worker");
+  }
+});
+
+test("a late error in a thread is logged, and fails no later job", async (t) => {
+  const site = await Heavy.start(t, { concurrency: 1 });
+  const { result: thread } = await site.inThread("thread");
+  await site.deliver(site.job("a", "throwLater", { kind: "thread" }));
+  await site.settled.take();
+  await site.deliver(site.job("b", "gated", { kind: "thread" }));
+  await site.read("b");
+  writeFileSync(`${site.folder}/a`, "");
+  await until(() => /job a \(thread\) has thrown after its end: Error: too late/.test(site.stderr));
+  site.open("b");
+  assert.deepEqual(await site.outcomes(1), { b: "completed" });
+  assert.notEqual((await site.inThread("thread")).result, thread);
 });
 
 test("a handler in a thread has the job and all outcomes", async (t) => {
@@ -183,9 +282,9 @@ test("a cancel lets a handler in a thread tidy up, and ends its programs", async
   const site = await Heavy.start(t);
   const programs: Task["what"][] = process.platform === "linux" ? ["program", "blockingProgram"] : ["program"];
   for (const what of programs) {
-    await site.lease(site.job(what, what, { kind: "thread" }));
+    await site.deliver(site.job(what, what, { kind: "thread" }));
     const pid = await site.read(what);
-    site.cancelled.add(what);
+    site.cancel(what);
     await until(() => !isAlive(pid));
     await site.settled.take();
   }
@@ -194,9 +293,9 @@ test("a cancel lets a handler in a thread tidy up, and ends its programs", async
   for (let tries = 1; !id || !existsSync(`${site.folder}/${id}`); tries++) {
     assert.ok(tries <= 20, "no handler has seen its stop");
     id = `tidy${tries}`;
-    await site.lease(site.job(id, "tidy", { kind: "thread" }));
+    await site.deliver(site.job(id, "tidy", { kind: "thread" }));
     await until(() => site.beats.items.some(({ lease, log }) => lease === id && log));
-    site.cancelled.add(id);
+    site.cancel(id);
     await site.settled.take();
   }
   assert.equal(await site.read(id), "true cancelled");

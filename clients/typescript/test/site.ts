@@ -44,6 +44,8 @@ export class LeaseNode {
   readonly polls = new Inbox<Exchange>();
   readonly beats = new Inbox<Entry>();
   readonly settled = new Inbox<Entry>();
+  /** The jobs of `deliver` by their leases. */
+  readonly mustStart = new Map<string, object>();
   onPoll = this.polls.put;
   onBeat = (call: Exchange): void => statuses(call, "ok");
   onSettle = (call: Exchange): void => this.accept(call);
@@ -59,14 +61,27 @@ export class LeaseNode {
     return poll.json();
   }
 
+  /** Like `lease`, for jobs that must start. On a slow machine the worker gives them back, and gets them again. */
+  deliver(...jobs: object[]): Promise<Record<string, unknown>> {
+    for (const job of jobs) this.mustStart.set((job as Entry).lease, job);
+    return this.lease(...jobs);
+  }
+
   /** From now on each poll gets no job. */
   endPolls(): void {
+    this.mustStart.clear();
     this.onPoll = (poll) => void setTimeout(() => poll.reply(200, []), 10);
     this.polls.items.splice(0).forEach(this.onPoll);
   }
 
   accept(call: Exchange): void {
-    call.json<Entry[]>().forEach(this.settled.put);
+    const again: object[] = [];
+    for (const entry of call.json<Entry[]>()) {
+      const job = entry.outcome === "released" && this.mustStart.get(entry.lease);
+      if (job) again.unshift(job);
+      else this.settled.put(entry);
+    }
+    if (again.length > 0) void this.lease(...again);
     statuses(call, "ok");
   }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { defineJob, Kelpie } from "@kelpiehq/client";
-import { TimedOut, Worker, type WorkerOptions } from "@kelpiehq/client/worker";
+import { type JobStopped, TimedOut, Worker, type WorkerOptions } from "@kelpiehq/client/worker";
 import { type Exchange, Inbox } from "./fake-node.js";
 import { leased, Site, statuses, stopOf, timeout } from "./site.js";
 
@@ -29,7 +29,8 @@ test("each queue has its own slots, whose number can change", async (t) => {
   const polls = [await site.polls.take(), await site.polls.take()].sort((a, b) => a.text.localeCompare(b.text));
   const summary = (poll: Exchange): string => `${poll.json<Poll>().queues} ${poll.json<Poll>().max}`;
   assert.deepEqual(polls.map(summary), ["thumbs 3", "video 1"]);
-  polls[1]?.reply(200, [leased("a", { queue: "video" })]);
+  site.polls.put(polls[1] as Exchange);
+  await site.deliver(leased("a", { queue: "video" }));
   const first = await site.started.take();
 
   site.worker.setConcurrency("video", 3);
@@ -54,7 +55,7 @@ test("wrong slots are refused", () => {
 
 test("a pause waits for handlers, and gives back the jobs of the open poll", async (t) => {
   const site = await Site.start(t);
-  await site.lease(leased("a"));
+  await site.deliver(leased("a"));
   const [running, poll] = [await site.started.take(), await site.polls.take()];
   let isPaused = false;
   const paused = site.worker.pause().then(() => {
@@ -69,7 +70,7 @@ test("a pause waits for handlers, and gives back the jobs of the open poll", asy
   assert.deepEqual([site.polls.items, site.started.items], [[], []]);
 
   site.worker.resume();
-  assert.equal((await site.lease(leased("c"))).max, 2);
+  assert.equal((await site.deliver(leased("c"))).max, 2);
   (await site.started.take()).resolve();
 });
 
@@ -132,7 +133,7 @@ test("without kinds at an old node it snoozes the jobs of other kinds", async (t
   const poll = await site.polls.take();
   assert.equal(poll.json<{ kinds: string[] }>().kinds.length, 101);
   poll.refuse(422, "bad-input", { errors: [{ location: "body.kinds" }] });
-  assert.equal((await site.lease(leased("a", { kind: "foreign", max_attempts: 1 }))).kinds, undefined);
+  assert.equal((await site.deliver(leased("a", { kind: "foreign", max_attempts: 1 }))).kinds, undefined);
   assert.equal((await site.settled.take()).outcome, "snoozed");
 });
 
@@ -143,7 +144,7 @@ test("onError hears once of a time-out, with the place where the handler waits",
       await job.sleep("1h");
     }),
   );
-  await site.lease(leased("a", { kind: "nap", ...timeout(1) }));
+  await site.deliver(leased("a", { kind: "nap", ...timeout(1) }));
   const error = await errors.take();
   assert.ok(error instanceof TimedOut);
   assert.match(String(error.stack), /at async napping /);
@@ -155,10 +156,22 @@ test("onError hears once of a time-out, with the place where the handler waits",
   assert.deepEqual([errors.items, site.settled.items], [[], []]);
 });
 
+test("onError and the log hear of a job that a shutdown leaves dead, and of no other", async (t) => {
+  const errors: string[] = [];
+  const onError: WorkerOptions["onError"] = (error, job) => errors.push(`${job.id} ${(error as JobStopped).reason}`);
+  const site = await Site.start(t, { onError, shutdownTimeout: 1 });
+  await site.deliver(leased("a", { max_attempts: 1 }), leased("b"));
+  const running = [await site.started.take(), await site.started.take()];
+  for (const one of running) void stopOf(one).then(one.resolve);
+  await site.close();
+  assert.deepEqual(errors, ["a shutdown"]);
+  assert.deepEqual(site.logged.items, ["job a (work) is dead: it has one attempt, and the worker was shut down"]);
+});
+
 test("onError also hears of a time-out that an old node has noticed", async (t) => {
   const errors = new Inbox<unknown>();
   const site = await Site.start(t, { onError: errors.put });
-  await site.lease(leased("a", { deadline: new Date(0) }));
+  await site.deliver(leased("a", { deadline: new Date(0) }));
   const hung = await site.started.take();
   site.onBeat = (call) => statuses(call, "lost");
   assert.ok((await errors.take()) instanceof TimedOut);
@@ -167,10 +180,10 @@ test("onError also hears of a time-out that an old node has noticed", async (t) 
 
 test("the retry of a handler that hangs spends nothing while it waits", async (t) => {
   const site = await Site.start(t, { stuckTimeout: "1h" });
-  await site.lease(leased("a", { ...timeout(1), max_attempts: 3 }));
+  await site.deliver(leased("a", { ...timeout(1), max_attempts: 3 }));
   const hung = await site.started.take();
   assert.equal((await site.settled.take()).outcome, "failed");
-  await site.lease(leased("b", { id: "a", attempt: 2 }));
+  await site.deliver(leased("b", { id: "a", attempt: 2 }));
   assert.deepEqual(await site.settled.take(), { lease: "b", outcome: "snoozed", after: "1000ms" });
   assert.deepEqual(site.started.items, []);
   hung.resolve();
@@ -178,10 +191,10 @@ test("the retry of a handler that hangs spends nothing while it waits", async (t
 
 test("the retry of a stuck handler starts beside it", async (t) => {
   const site = await Site.start(t, { stuckTimeout: 1 });
-  await site.lease(leased("a", { ...timeout(1), max_attempts: 3 }));
+  await site.deliver(leased("a", { ...timeout(1), max_attempts: 3 }));
   const hung = await site.started.take();
   assert.match(await site.logged.take(), /is stuck/);
-  await site.lease(leased("b", { id: "a", attempt: 2 }));
+  await site.deliver(leased("b", { id: "a", attempt: 2 }));
   const retry = await site.started.take();
   assert.equal(retry.job.attempt, 2);
   for (const one of [hung, retry]) one.resolve();
@@ -189,11 +202,11 @@ test("the retry of a stuck handler starts beside it", async (t) => {
 
 test("an ordered job does not start beside a stopped handler of its group", async (t) => {
   const site = await Site.start(t, { concurrency: 3, stuckTimeout: "1h" });
-  await site.lease(leased("a", { ...timeout(1), group: "g", order: "skip-dead" }));
+  await site.deliver(leased("a", { ...timeout(1), group: "g", order: "skip-dead" }));
   const stopped = await site.started.take();
   await stopOf(stopped);
   await site.settled.take();
-  await site.lease(
+  await site.deliver(
     leased("next", { group: "g", order: "skip-dead" }),
     leased("other", { group: "h", order: "strict" }),
   );
@@ -205,7 +218,7 @@ test("an ordered job does not start beside a stopped handler of its group", asyn
 
 test("a stop waits for the answer to the open poll, and gives its jobs back", async (t) => {
   const site = await Site.start(t);
-  await site.lease(leased("a"));
+  await site.deliver(leased("a"));
   const [running, poll] = [await site.started.take(), await site.polls.take()];
   const closed = site.worker.close();
   running.resolve();

@@ -17,6 +17,8 @@ export type FromHandler =
   /** Its place under /proc. */
   | { type: "task"; task: string }
   | { type: "program"; pid: number; running: boolean }
+  /** Code of an earlier job has thrown, and nothing has caught that. */
+  | { type: "lateError"; text: string }
   | { type: "report"; lease: string; report: Report }
   | { type: "inputs"; call: number; request: Parameters<ReadInputs>[0] }
   /** The result is JSON. */

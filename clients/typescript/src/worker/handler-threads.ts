@@ -4,36 +4,41 @@ import { parseJson } from "../json.js";
 import { currentJob } from "./current.js";
 import { type FromHandler, packError, type ToHandler, unpackError } from "./handler-protocol.js";
 import type { Attempt, JobStopped } from "./job.js";
+import { describe } from "./outcome.js";
 import { programsOfThread } from "./process-tree.js";
-import { endPrograms, noteProgram } from "./programs.js";
+import { endThreadPrograms, noteThreadPrograms } from "./programs.js";
+import type { Logger } from "./settings.js";
 import { handlerSource } from "./thread-source.js";
 import { readStack } from "./thread-stack.js";
 
 const endAfter = 500; // for the finally blocks of a stopped handler
 const lookAfter = 50; // by then a handler that sees its stop has mostly returned
+const noteEvery = 250; // nothing announces the program of an execSync
 let threads = 0;
 
 /** @internal Runs the default export of a module in threads. Each has one job at a time, and is kept for the next. */
 export class HandlerThreads {
   readonly #module: string;
   readonly #keepsResult: boolean;
+  readonly #logger: Logger;
   readonly #idle: HandlerThread[] = [];
 
-  constructor(module: URL, keepsResult: boolean) {
+  constructor(module: URL, keepsResult: boolean, logger: Logger) {
     if (module.protocol === "file:" && !existsSync(module)) throw new TypeError(`handler ${module}: no such file`);
     this.#module = module.href;
     this.#keepsResult = keepsResult;
+    this.#logger = logger;
   }
 
   async run(job: Attempt): Promise<unknown> {
     job.check();
     let thread = this.#idle.pop();
-    while (thread?.hasEnded) thread = this.#idle.pop();
-    thread ??= new HandlerThread(this.#module);
+    while (thread?.hasEnded || thread?.isSpoiled) thread = this.#idle.pop();
+    thread ??= new HandlerThread(this.#module, this.#logger);
     try {
       return await thread.run(job, this.#keepsResult || job.isInFlow);
     } finally {
-      if (job.stopped) await thread.end(job);
+      if (job.stopped || thread.isSpoiled) await thread.end();
       else this.#idle.push(thread);
     }
   }
@@ -45,23 +50,38 @@ export class HandlerThreads {
 
 class HandlerThread {
   hasEnded = false;
+  /** An uncaught error may have left its module broken, so it gets no more jobs. */
+  isSpoiled = false;
   readonly #thread: Thread;
   readonly #name = `kelpie handler ${++threads}`;
+  readonly #programs = new Set<number>();
   #task = "";
   #running: { job: Attempt; resolve(result: unknown): void; reject(error: unknown): void } | undefined;
 
-  constructor(module: string) {
+  constructor(module: string, logger: Logger) {
     const died = (error: unknown): void => {
       this.hasEnded = true;
-      if (this.#running) endPrograms(this.#running.job);
+      this.#task = ""; // the system may give its number to another thread
+      this.#endPrograms();
+      this.#programs.clear();
+      this.#notePrograms();
       this.#running?.reject(error);
     };
     // The thread outlives its first job.
     this.#thread = currentJob.exit(
       () => new Thread(handlerSource, { eval: true, workerData: module, name: this.#name }),
     );
-    this.#thread.on("message", (message: FromHandler) => this.#receive(message));
-    this.#thread.on("error", died).on("exit", (code) => died(new Error(`its thread has ended with code ${code}`)));
+    this.#thread.on("message", (message: FromHandler) => {
+      if (message.type !== "lateError") return this.#receive(message);
+      logger.error(message.text);
+      this.isSpoiled = true;
+      if (!this.#running) void this.end();
+    });
+    this.#thread.on("error", (error) => {
+      if (!this.#running) logger.error(`the thread of ${module} has failed between jobs: ${describe(error)}`);
+      died(error);
+    });
+    this.#thread.on("exit", (code) => died(new Error(`its thread has ended with code ${code}`)));
   }
 
   async run(job: Attempt, keepsResult: boolean): Promise<unknown> {
@@ -74,11 +94,12 @@ class HandlerThread {
     };
     const stop = (): void => {
       this.#send({ type: "stop", reason: (job.stopped as JobStopped).reason });
-      endPrograms(job, programsOfThread(this.#task));
+      this.#endPrograms();
       timers = [setTimeout(look, lookAfter), setTimeout(() => this.#running?.reject(job.stopped), endAfter)];
     };
     job.signal.addEventListener("abort", stop);
     this.#thread.ref();
+    const noting = setInterval(() => this.#notePrograms(), noteEvery);
     try {
       return await new Promise((resolve, reject) => {
         this.#running = { job, resolve, reject };
@@ -89,15 +110,27 @@ class HandlerThread {
       this.#thread.unref();
       job.signal.removeEventListener("abort", stop);
       timers.forEach(clearTimeout);
+      clearInterval(noting);
+      noteThreadPrograms(this, [...this.#programs]);
       endLook?.();
     }
   }
 
-  /** A thread inside a native call ends only after that, so the programs of its job go first. */
-  async end(job?: Attempt): Promise<void> {
+  /** A thread inside a native call ends only after that, so its programs go first. */
+  async end(): Promise<void> {
     const ended = this.#thread.terminate();
-    if (job) endPrograms(job, programsOfThread(this.#task));
+    this.#endPrograms();
     await ended;
+  }
+
+  #notePrograms(): void {
+    noteThreadPrograms(this, [...this.#programs, ...programsOfThread(this.#task)]);
+  }
+
+  /** All of them end with the thread, also those of its earlier jobs. */
+  #endPrograms(): void {
+    this.#notePrograms();
+    endThreadPrograms(this);
   }
 
   #send(message: ToHandler): void {
@@ -106,12 +139,14 @@ class HandlerThread {
 
   #receive(message: FromHandler): void {
     if (message.type === "task") this.#task = message.task;
+    if (message.type === "program") {
+      if (message.running) this.#programs.add(message.pid);
+      else this.#programs.delete(message.pid);
+      this.#notePrograms();
+    }
     if (!this.#running) return;
     const { job, resolve, reject } = this.#running;
     switch (message.type) {
-      case "program":
-        noteProgram(message.pid, message.running ? job : undefined);
-        break;
       case "report":
         if (message.lease === job.lease) job.report(message.report);
         break;

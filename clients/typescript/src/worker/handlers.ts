@@ -5,7 +5,7 @@ import { handlerTrace } from "../trace.js";
 import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
 import { HandlerThreads } from "./handler-threads.js";
-import { type Attempt, framesOf, type Job, TimedOut } from "./job.js";
+import { type Attempt, framesOf, type Job, type JobStopped, TimedOut } from "./job.js";
 import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import type { Logger } from "./settings.js";
@@ -65,7 +65,7 @@ export class Handlers {
   }
 
   #inThread({ keepsResult }: Definition, module: URL): Route["handler"] {
-    const threads = new HandlerThreads(module, keepsResult);
+    const threads = new HandlerThreads(module, keepsResult, this.#logger);
     this.#threads.push(threads);
     return (_, job) => threads.run(job as Job as Attempt);
   }
@@ -85,7 +85,7 @@ export class Handlers {
 
   /** Never rejects. */
   run(job: Attempt): Promise<Outcome> {
-    return runAs(job, () => this.#run(job));
+    return runAs(job, () => this.runKelpieHandler(job));
   }
 
   /** Tells the hook or the log that the time of an attempt is over, and returns its outcome. */
@@ -96,7 +96,14 @@ export class Handlers {
     return thrown(job, error);
   }
 
-  async #run(job: Attempt): Promise<Outcome> {
+  /** Tells the log and the hook that a stop has cost a job its only attempt. */
+  stoppedForGood(job: Attempt, error: JobStopped): void {
+    this.#logger.error(`job ${job.id} (${job.kind}) is dead: it has one attempt, and ${error.message}`);
+    if (this.#onError) void this.report(error, job);
+  }
+
+  /** programs.ts looks for this name in stacks. A minifier would change one that begins with #. */
+  private async runKelpieHandler(job: Attempt): Promise<Outcome> {
     const route = this.#routes.get(job.kind);
     if (!route) return thrown(job, new Snooze(unknownKindPause));
     if (job.isLimited && job.attempt > 1) return repeated;

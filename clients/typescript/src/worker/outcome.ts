@@ -79,7 +79,7 @@ export function headline(error: unknown): string {
 }
 
 /** Type and message come first, because nodes group dead jobs by the start of their error. */
-function describe(error: unknown): string {
+export function describe(error: unknown): string {
   const parts: string[] = [];
   for (let next = error; parts.length <= mostCauses; next = next.cause) {
     parts.push(headline(next) + framesOf(next));

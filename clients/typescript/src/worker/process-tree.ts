@@ -20,24 +20,21 @@ function read(path: string): string {
   }
 }
 
+function entry([pid, parent, group]: string[]): Entry {
+  return { pid: Number(pid), parent: Number(parent), group: Number(group) };
+}
+
+function linuxEntry(pid: string): Entry {
+  const fields = read(`/proc/${pid}/stat`).replace(/^.*\) \S+ /s, "");
+  return entry([pid, ...fields.split(" ", 2)]);
+}
+
 /** It is empty on a system that has neither /proc nor ps. */
 function allProcesses(): Entry[] {
-  const entry = ([pid, parent, group]: string[]) => ({
-    pid: Number(pid),
-    parent: Number(parent),
-    group: Number(group),
-  });
   try {
     if (process.platform === "linux") {
       const pids = readdirSync("/proc").filter((name) => /^\d+$/.test(name));
-      return pids.map((pid) =>
-        entry([
-          pid,
-          ...read(`/proc/${pid}/stat`)
-            .replace(/^.*\) \S+ /s, "")
-            .split(" ", 2),
-        ]),
-      );
+      return pids.map(linuxEntry);
     }
     const lines = execFileSync("ps", ["-A", "-o", "pid=,ppid=,pgid="], { encoding: "latin1" }).trim().split("\n");
     return lines.map((line) => entry(line.trim().split(/\s+/)));
@@ -57,10 +54,9 @@ function attached(all: Entry[]): number[] {
   return all.filter(({ pid, parent, group }) => parent === process.pid && group !== pid).map(({ pid }) => pid);
 }
 
-/** Returns the programs that a thread has started, also with execSync. Only Linux tells them. */
+/** Returns the programs that a thread has started with calls such as execSync. Only Linux tells them. */
 export function programsOfThread(task: string): number[] {
-  const children = read(`/proc/${task}/children`).split(" ").filter(Boolean).map(Number);
-  return children.length === 0 ? [] : attached(allProcesses()).filter((pid) => children.includes(pid));
+  return attached(read(`/proc/${task}/children`).split(" ").filter(Boolean).map(linuxEntry));
 }
 
 /** Returns those that still exist. */
@@ -83,7 +79,7 @@ export async function endProcesses(pids: number[]): Promise<void> {
   if (left.length > 0) signal(withDescendants(left), "SIGKILL");
 }
 
-/** Kills all programs of this process that are not detached. */
+/** Kills the programs in the group of this process. The reaper ends the other programs of handlers. */
 export function killPrograms(): void {
   const all = allProcesses();
   signal(withDescendants(attached(all), all), "SIGKILL");

@@ -51,7 +51,7 @@ export class Session {
       { connection, name, kinds: handlers.kinds(), once: handlers.definitions.once, durable, manageProcess, ...times },
       {
         receive: (message) => this.#receive(message),
-        exiting: (blocker) => this.#slots.reportTimeouts(blocker),
+        exiting: (blocker) => this.#slots.reportExit(blocker),
         fail: (error) => {
           this.#finished = true;
           this.#fail(error, true);

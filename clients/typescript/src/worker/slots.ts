@@ -1,10 +1,10 @@
 import { after } from "../duration.js";
 import { type Cell, State } from "./cell.js";
 import type { Handlers } from "./handlers.js";
-import type { Attempt, StopReason } from "./job.js";
+import { type Attempt, JobStopped, type StopReason } from "./job.js";
 import type { Lane, Ticket } from "./lane.js";
 import { done, interrupted, withHold } from "./outcome.js";
-import { endPrograms, forgetPrograms, watchPrograms } from "./programs.js";
+import { endPrograms, noteReturn, noteStart, watchPrograms } from "./programs.js";
 import { type LeasedJob, type Outcome, waitForStart } from "./protocol.js";
 import type { Settings } from "./settings.js";
 
@@ -75,10 +75,11 @@ export class Slots {
     lane.taken++;
     if (job.suspect) this.#suspects++;
     const began = performance.now();
+    noteStart();
     void this.#handlers.run(job).then((outcome) => {
       if (leased.options) lane.ahead.ran(performance.now() - began); // a node before release 1.5 gives nothing ahead
       if (this.#byJob.get(key) === slot) this.#byJob.delete(key);
-      forgetPrograms(job);
+      noteReturn(job);
       this.#free(slot, outcome);
     });
   }
@@ -91,7 +92,7 @@ export class Slots {
     if (slot.timedOut) setTimeout(() => this.#settle(slot, undefined), placeWait);
     slot.stuckTimer = after(this.#settings.stuckTimeout, () => this.#stuck(slot));
     this.#stopped.add(slot);
-    endPrograms(job);
+    endPrograms(job, this.#settings.logger);
     job.stop(reason === "timeout" ? "lost" : reason);
   }
 
@@ -102,16 +103,19 @@ export class Slots {
   /** Gives up the jobs of stopped handlers that still run. */
   abandon(): void {
     for (const slot of this.#byLease.values()) {
-      endPrograms(slot.job);
+      endPrograms(slot.job, this.#settings.logger);
       this.#free(slot, interrupted(slot.job, slot.job.stopped?.message));
     }
   }
 
-  /** Tells of the time-outs that a blocked event loop has not seen. */
-  reportTimeouts(blocker: Attempt | undefined): void {
+  /** The process ends because it is blocked. Tells of the time-outs that it has not seen, and of the jobs that die. */
+  reportExit(blocker: Attempt | undefined): void {
     for (const slot of this.#byLease.values()) {
       slot.timedOut ||= slot.cell.state === State.timedOut || (slot.job === blocker && isOver(slot.job));
       if (slot.timedOut) this.#settle(slot, undefined);
+      else if (slot.job.maxAttempts === 1 && !isTakenAway(slot.job)) {
+        this.#handlers.stoppedForGood(slot.job, new JobStopped("shutdown"));
+      }
     }
   }
 
@@ -119,7 +123,7 @@ export class Slots {
     const { job, lane } = slot;
     const { stuckTimeout, logger } = this.#settings;
     logger.error(`job ${job.id} (${job.kind}) is stuck: it has ignored job.signal for ${stuckTimeout} ms`);
-    endPrograms(job); // it may have started more
+    endPrograms(job, this.#settings.logger); // it may have started more
     slot.stuck = true;
     lane.stuck++;
     this.#stopped.delete(slot);
@@ -153,6 +157,7 @@ export class Slots {
     if (slot.settled) return;
     slot.settled = true;
     const { job, timedOut } = slot;
+    if (!timedOut && isDeadByStop(job, outcome)) this.#handlers.stoppedForGood(job, job.stopped as JobStopped);
     this.#events.settle(job.lease, withHold(job, timedOut || !outcome ? this.#handlers.timedOut(job) : outcome));
   }
 }
@@ -160,6 +165,16 @@ export class Slots {
 /** Reports whether a job must not start beside a stopped one: it is the same job, or next in its ordered group. */
 function mustPrecede(stopped: Attempt, { queue, id, group, order }: LeasedJob): boolean {
   return stopped.queue === queue && (stopped.id === id || (order !== undefined && stopped.group === group));
+}
+
+/** A node has decided about such a job, whatever its outcome is. */
+function isTakenAway({ stopped }: Attempt): boolean {
+  return stopped?.reason === "cancelled" || stopped?.reason === "lost";
+}
+
+function isDeadByStop(job: Attempt, outcome: Outcome | undefined): boolean {
+  if (!job.stopped || job.maxAttempts !== 1 || isTakenAway(job)) return false;
+  return outcome === interrupted(job, job.stopped.message);
 }
 
 /** A node before release 1.5 keeps the time itself, and only says that the lease is lost. */
