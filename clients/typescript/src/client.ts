@@ -65,7 +65,7 @@ export class Kelpie {
     const { transport, usesSockets } = chooseTransport(connection, options.fetch);
     this.#connection = connection;
     this.#api = { nodes: new Nodes(connection, transport), retryFor: millis("retryFor", options.retryFor ?? 10_000) };
-    this.#sharing = new Sharing(this.#api.nodes, this.#api.retryFor, usesSockets);
+    this.#sharing = new Sharing(this.#api.nodes, usesSockets);
     this.#traceparent = options.traceparent;
   }
 

@@ -2,6 +2,7 @@ import { type Duration, millis, sleep } from "./duration.js";
 import { ApiError, JobCancelled, JobDead, JobGone, ResultNotKept, TimeoutError, Unavailable } from "./errors.js";
 import { parseJson } from "./json.js";
 import { type Nodes, Tries } from "./nodes.js";
+import { warnOfNames } from "./options.js";
 
 export type JobState = "waiting" | "delayed" | "active" | "completed" | "dead" | "cancelled";
 
@@ -115,8 +116,9 @@ export async function waitForEnd<T extends { state: string }>(
   what: string,
   path: string,
   ends: string[],
-  { timeout = Number.POSITIVE_INFINITY, signal }: WaitOptions,
+  { timeout = Number.POSITIVE_INFINITY, signal, ...others }: WaitOptions,
 ): Promise<T> {
+  warnOfNames("a wait", others, ["timeout", "signal"]);
   const deadline = performance.now() + millis("timeout", timeout);
   const tooLate = `${what} has not ended in time`;
   const read = (text: string): T => parseJson(text) as T;

@@ -47,10 +47,10 @@ export class Tries {
   /** No request begins after this time of performance.now(). */
   deadline = Number.POSITIVE_INFINITY;
 
-  /** Takes over what has happened to a request that carried this call. */
+  /** Takes over why another request has failed. Its deadline and its uncertainty stay its own. */
   adopt(other: Tries): void {
     const failures = Object.assign(this.failures, other.failures);
-    Object.assign(this, other, { failures });
+    Object.assign(this, other, { failures, deadline: this.deadline, uncertain: this.uncertain });
   }
 
   describe(): string {

@@ -2,6 +2,7 @@
 // one in `fields`; enqueues, schedules and the test helper all use them.
 
 import { type Duration, durationText } from "./duration.js";
+import { warnOnce } from "./values.js";
 
 /** The wait between attempts. */
 export interface Backoff {
@@ -82,6 +83,13 @@ const fields: FieldTable<JobOptions> = {
   order: (order) => ({ order }),
   waitReplicas: (replicas) => ({ wait_replicas: replicas }),
 };
+
+/** For calls that have accepted any option in a release. */
+export function warnOfNames(call: string, options: object, known: string[]): void {
+  for (const name of Object.keys(options)) {
+    if (!known.includes(name)) warnOnce(`${call}: unknown option ${name}: must be one of ${known.join(", ")}`);
+  }
+}
 
 /** Refuses unknown options, which plain JavaScript would drop without a word. */
 export function checkNames(options: object, known: object): void {

@@ -1,6 +1,7 @@
 // Lets concurrent enqueues share a request. While two requests for a queue are under way, further
 // enqueues wait, and then travel as lines with their own idempotency keys. That is their first round.
 // A job that it has not stored goes on alone, so retries and errors are those of a single call.
+// Only after the 429 of a token's limit do the jobs wait together, because single calls would use it up.
 
 import { ApiError } from "./errors.js";
 import { takeBatch } from "./json.js";
@@ -40,28 +41,29 @@ interface Lane {
   requests: number;
   waiting: Waiter[];
   flushIsDue: boolean;
+  /** It sends nothing before this time of performance.now(). Otherwise it is 0. */
+  heldUntil: number;
 }
 
 export const batchJobs = 1000;
 export const jsonLines = { "content-type": "application/jsonl", accept: "application/jsonl" };
 const mostRequests = 2;
 const longestShared = 64 << 10; // a larger job would only delay the others
+const longestHold = 1000; // a node asks for 1 s
 const oldFor = 60_000; // the node may have been upgraded by then
 
 /** The fake timers of an application's tests must not stop its enqueues. Only Node shares requests. */
-const soon = globalThis.process?.getBuiltinModule?.("node:timers")?.setImmediate;
+const { setImmediate: soon, setTimeout: later } = globalThis.process?.getBuiltinModule?.("node:timers") ?? {};
 
 export class Sharing {
   readonly #nodes: Nodes;
-  readonly #retryFor: number;
   readonly #isOn: () => boolean;
   readonly #lanes = new Map<string, Lane>();
   /** Nodes that refuse a line with a key, and until when they get single calls. */
   readonly #oldUntil = new Map<string, number>();
 
-  constructor(nodes: Nodes, retryFor: number, isOn: () => boolean) {
+  constructor(nodes: Nodes, isOn: () => boolean) {
     this.#nodes = nodes;
-    this.#retryFor = retryFor;
     this.#isOn = isOn;
   }
 
@@ -72,8 +74,24 @@ export class Sharing {
     }
     const { traceparent } = call.headers;
     const name = `${call.path} ${traceparent}`;
-    const lane = this.#lanes.get(name) ?? { name, traceparent, requests: 0, waiting: [], flushIsDue: false };
+    const lane = this.#lanes.get(name) ?? {
+      name,
+      traceparent,
+      requests: 0,
+      waiting: [],
+      flushIsDue: false,
+      heldUntil: 0,
+    };
     this.#lanes.set(name, lane);
+    for (;;) {
+      const outcome = await this.#roundIn(lane, call, tries);
+      const waitsWithLane = lane.heldUntil > 0 && lane.heldUntil < tries.deadline && !call.signal?.aborted;
+      if (outcome !== failed || !waitsWithLane) return outcome;
+    }
+  }
+
+  async #roundIn(lane: Lane, call: Single, tries: Tries): Promise<Outcome> {
+    if (lane.heldUntil >= tries.deadline) return this.#nodes.round(call, tries);
     if (lane.flushIsDue || lane.requests >= mostRequests) {
       return (await join(lane, call, tries)) ?? this.#nodes.round(call, tries);
     }
@@ -83,7 +101,7 @@ export class Sharing {
       outcome = await this.#nodes.round(call, tries);
       return outcome;
     } finally {
-      this.#ended(lane, 1, outcome === failed && !call.signal?.aborted);
+      this.#ended(lane, 1, outcome === failed && !call.signal?.aborted ? tries : undefined);
     }
   }
 
@@ -91,9 +109,10 @@ export class Sharing {
     return this.#oldUntil.size > 0 && performance.now() < (this.#oldUntil.get(this.#nodes.current) ?? 0);
   }
 
-  #ended(lane: Lane, jobs: number, hasFailed: boolean): void {
+  #ended(lane: Lane, jobs: number, failure: Tries | undefined): void {
     lane.requests--;
-    if (hasFailed) release(lane); // they must not wait for one time-out after another
+    if (failure && isOverLimit(failure) && jobs + lane.waiting.length > 1) this.#hold(lane, failure);
+    else if (failure && !lane.heldUntil) release(lane); // they must not wait for one time-out after another
     if (lane.flushIsDue) return;
     // Callers often enqueue again at once, so the next request waits for them.
     lane.flushIsDue = jobs > 1 || lane.waiting.length > 0;
@@ -101,12 +120,28 @@ export class Sharing {
     else if (lane.requests === 0) this.#lanes.delete(lane.name);
   }
 
-  #flush(lane: Lane): void {
+  /** The jobs that wait count as refused too, and join again if they have the time. */
+  #hold(lane: Lane, refused: Tries): void {
+    if (lane.heldUntil) return;
+    lane.heldUntil = performance.now() + refused.retryAfter;
+    lane.flushIsDue = true;
+    later(() => {
+      lane.heldUntil = 0;
+      this.#flush(lane, Math.min(lane.requests + 1, mostRequests));
+    }, refused.retryAfter);
+    for (const { tries, done } of lane.waiting.splice(0)) {
+      tries.adopt(refused);
+      done(failed);
+    }
+  }
+
+  #flush(lane: Lane, requests = mostRequests): void {
+    if (lane.heldUntil) return;
     lane.flushIsDue = false;
     if (this.#nodeIsOld() || !this.#isOn()) release(lane);
-    while (lane.waiting.length > 0 && lane.requests < mostRequests) {
+    while (lane.waiting.length > 0 && lane.requests < requests) {
       // With two halves, the node works on one while this process works on the other.
-      const share = Math.ceil(lane.waiting.length / (mostRequests - lane.requests));
+      const share = Math.ceil(lane.waiting.length / (requests - lane.requests));
       const batch = takeBatch(lane.waiting, Math.min(share, batchJobs), (waiter) => waiter.line);
       lane.requests++;
       void this.#send(lane, batch);
@@ -124,7 +159,7 @@ export class Sharing {
       read: (text: string) => readLines(text, batch.length),
     };
     const shared = new Tries();
-    shared.deadline = performance.now() + this.#retryFor;
+    shared.deadline = Math.min(...batch.map(({ tries }) => tries.deadline));
     const lines = await this.#nodes.round(call, shared).catch((error: unknown): Stored[] => {
       const isOld = error instanceof ApiError && error.detail.includes("idempotency_key");
       if (isOld) this.#oldUntil.set(shared.node, performance.now() + oldFor);
@@ -136,11 +171,11 @@ export class Sharing {
       const line = lines === failed ? undefined : lines[i];
       const { status = 0 } = line ?? {};
       tries.adopt(shared);
-      tries.uncertain ||= status >= 500 && status !== 503;
+      tries.uncertain ||= shared.uncertain || (status >= 500 && status !== 503);
       if (line && !line.error) done(line);
       else done(mustPause ? failed : undefined);
     }
-    this.#ended(lane, batch.length, lines === failed);
+    this.#ended(lane, batch.length, lines === failed ? shared : undefined);
   }
 }
 
@@ -159,6 +194,10 @@ function join(lane: Lane, { body, headers, signal }: Single, tries: Tries): Prom
     const line = `${body.slice(0, -1)},"idempotency_key":${JSON.stringify(headers["idempotency-key"])}}\n`;
     lane.waiting.push({ line, tries, done });
   });
+}
+
+function isOverLimit({ problem, retryAfter }: Tries): boolean {
+  return problem?.type === "/problems/too-many-requests" && retryAfter > 0 && retryAfter <= longestHold;
 }
 
 function release(lane: Lane): void {

@@ -78,9 +78,12 @@ function nameOf(value: unknown): string {
 
 function warn(owner: string, value: unknown, path: Path, advice: string): void {
   const subject = `${owner}: ${nameOf(value)}`;
+  warnOnce(subject, `${subject} in ${path.join(".")} arrives as another type, because it travels as JSON. ${advice}`);
+}
+
+export function warnOnce(subject: string, message = subject): void {
   if (warned.has(subject) || warned.size === mostWarnings) return;
   warned.add(subject);
-  const message = `${subject} in ${path.join(".")} arrives as another type, because it travels as JSON. ${advice}`;
   if (typeof globalThis.process?.emitWarning === "function") process.emitWarning(message, "KelpieWarning");
   else console.warn(message);
 }

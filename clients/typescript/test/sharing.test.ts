@@ -51,7 +51,7 @@ async function busy(t: TestContext, options?: KelpieOptions) {
     }
     return keys;
   };
-  return { enqueue, next, singles, finish };
+  return { calls, enqueue, next, singles, finish };
 }
 
 test("each caller of a shared request gets its own outcome", async (t) => {
@@ -81,7 +81,7 @@ test("each caller of a shared request gets its own outcome", async (t) => {
 for (const [fault, respond] of Object.entries<(call: Exchange) => void>({
   "a lost answer": (call) => call.drop(),
   "a cut answer": (call) => replyLines(call, { id: "1" }),
-  "a 429": (call) => call.refuse(429, "too-many-requests"),
+  "the 429 of a gateway": (call) => call.reply(429, "<html>", "text/html"),
   "the refusal of a gateway": (call) => call.reply(403, "<html>", "text/html"),
 })) {
   test(`after ${fault} each job goes alone, with its key`, async (t) => {
@@ -97,6 +97,25 @@ for (const [fault, respond] of Object.entries<(call: Exchange) => void>({
     await finish();
   });
 }
+
+test("over the limit of the token the jobs stay together, with their keys", async (t) => {
+  const { calls, enqueue, next, finish } = await busy(t);
+  const jobs = [enqueue("a"), enqueue("b")];
+  const refused = await next();
+  refused.refuse(429, "too-many-requests");
+  const again = await calls.take();
+  assert.deepEqual(linesOf(again), linesOf(refused));
+  replyLines(again, { id: "a" }, { id: "b" });
+  assert.deepEqual(await Promise.all(jobs), ["a", "b"]);
+  await finish();
+});
+
+test("jobs over the limit of the token fail after retryFor", async (t) => {
+  const url = await serve(t, 1, (call) => call.refuse(429, "too-many-requests"));
+  const kelpie = new Kelpie({ url, retryFor: 100 });
+  const fails = () => assert.rejects(kelpie.enqueue("a", 1), ({ name }) => /^(Unavailable|OutcomeUnknown)$/.test(name));
+  await Promise.all(Array.from({ length: 50 }, fails));
+});
 
 test("a node that refuses the key of a line gets single calls", async (t) => {
   const { enqueue, next, singles, finish } = await busy(t);

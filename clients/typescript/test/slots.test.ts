@@ -47,10 +47,34 @@ test("each queue has its own slots, whose number can change", async (t) => {
 test("wrong slots are refused", () => {
   const worker = (options: WorkerOptions): Worker => new Worker(new Kelpie(), options);
   assert.throws(() => worker({ queues: { a: 0 } }), /queues.a 0: must be a whole number/);
+  assert.throws(() => worker({ ahead: "false" as never }), /ahead: must be true or false/);
   assert.throws(() => worker({ queues: {} }), /queues: must be/);
   assert.throws(() => worker({ queues: { a: 1 }, concurrency: 2 }), /concurrency: leave it out/);
   assert.throws(() => worker({ queues: ["a", "b"] }).setConcurrency("a", 1), /queue a: has no slots of its own/);
   assert.throws(() => worker({ queues: ["a"] }).setConcurrency("a", 1.5), /concurrency 1.5: must be/);
+});
+
+test("a misspelt queue or option gives a warning", async (t) => {
+  const warnings: string[] = [];
+  const logger = { info: () => {}, warn: (text: string) => void warnings.push(text), error: () => {} };
+  await Site.start(t, { queues: ["q-1of8", "extra"], logger });
+  const site = await Site.start(t, { queues: { qq: 1 }, logger });
+  assert.deepEqual(warnings, [
+    "no definition has the queue qq, and the worker does not serve q; check the option queues",
+  ]);
+
+  const emit = t.mock.method(process, "emitWarning", () => {});
+  site.endPolls();
+  await site.worker.close({ forse: true } as never);
+  await assert.rejects(
+    new Kelpie()
+      .job(defineJob("a", { keepResult: true }), "id")
+      .result({ timout: 1, signal: AbortSignal.abort() } as never),
+  );
+  assert.deepEqual(
+    emit.mock.calls.map((call) => String(call.arguments[0]).split(": ")[1]),
+    ["unknown option forse", "unknown option timout"],
+  );
 });
 
 test("a pause waits for handlers, and gives back the jobs of the open poll", async (t) => {

@@ -38,7 +38,7 @@ brand({ JobStopped, TimedOut });
 
 /** @internal Returns the frames of a stack, each after a line break. */
 export function framesOf(error: unknown): string {
-  return (error instanceof Error && /\n\s+at .*/s.exec(String(error.stack))?.[0]) || "";
+  return (error instanceof Error && /\n +at .*/s.exec(String(error.stack))?.[0]) || "";
 }
 
 /** One attempt of a job, as handlers and middleware see it. */

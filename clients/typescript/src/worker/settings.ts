@@ -94,6 +94,7 @@ export function settingsOf(options: WorkerOptions): Settings {
   const own = ownConcurrency(queues);
   const faults = [
     concurrencyFault("concurrency", concurrency),
+    typeof settings.ahead !== "boolean" && "ahead: must be true or false",
     (lease < 1000 || lease > 3_600_000) && `lease ${lease} ms: must be 1 s to 1 hour`,
     (heartbeat < 1 || heartbeat > lease / 2) && `heartbeat ${heartbeat} ms: must be 1 ms to half of the lease`,
     queues !== undefined &&

@@ -1,5 +1,6 @@
 import type { Kelpie } from "../client.js";
 import type { Definition } from "../definition.js";
+import { warnOfNames } from "../options.js";
 import { type Handler, Handlers, type Middleware } from "./handlers.js";
 import { Lane } from "./lane.js";
 import { exitFor, exitIfAbandoned, manage } from "./process.js";
@@ -49,6 +50,7 @@ export class Worker {
     this.#checkIdle();
     if (this.handlers.kinds().length === 0) throw new TypeError("the worker has no handler: call handle() first");
     const { manageProcess, logger } = this.#settings;
+    this.#warnOfQueues();
     const session = new Session(this.#kelpie.connection(), this.handlers, this.#settings, this.#lanes());
     if (this.#paused) void session.pause();
     const drained = session.run();
@@ -85,6 +87,18 @@ export class Worker {
     this.#running?.session.setConcurrency(at, concurrency);
   }
 
+  /** A producer may choose another queue than the definition, so this is no error. */
+  #warnOfQueues(): void {
+    const defined = this.handlers.queues();
+    const polled = this.#lanes().flatMap(({ queues }) => queues.map((queue) => queue.replace(/-\dof8$/, "")));
+    const unknown = polled.filter((queue) => !defined.includes(queue));
+    const unserved = defined.filter((queue) => queue !== "default" && !polled.includes(queue));
+    if (unknown.length === 0 || unserved.length === 0) return;
+    this.#settings.logger.warn(
+      `no definition has the queue ${unknown.join(", ")}, and the worker does not serve ${unserved.join(", ")}; check the option queues`,
+    );
+  }
+
   #lanes(): Lane[] {
     const { queues = this.handlers.queues(), concurrency } = this.#settings;
     const lane = (names: string[], slots: number): Lane =>
@@ -97,7 +111,8 @@ export class Worker {
    * Takes no more jobs, and waits for the running ones up to `shutdownTimeout`. Then, or with force at
    * once, it stops their handlers and returns the jobs to their queues.
    */
-  async close({ force = false }: { force?: boolean | undefined } = {}): Promise<void> {
+  async close({ force = false, ...others }: { force?: boolean | undefined } = {}): Promise<void> {
+    warnOfNames("close", others, ["force"]);
     this.#running?.session.close(force);
     await this.#running?.drained;
   }
