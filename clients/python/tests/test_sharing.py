@@ -25,11 +25,12 @@ OLD_NODE = {"detail": 'no job was stored; line 1: unknown field "idempotency_key
 class Gateway:
     def __init__(self, address: str) -> None:
         self.app = kelpie.App(address, request_timeout=PATIENCE, retry_for=0)
-        self.queue = uuid.uuid4().hex
+        self.address, self.queue = address, uuid.uuid4().hex
         self.requests: list[tuple[str, int]] = []  # path and jobs, without those that were held
         self.held: SimpleQueue[None] = SimpleQueue()
         self.gates = {"alone": threading.Event(), "shared": threading.Event()}
         self.lost_answers = 0
+        self.throttled = 0
         self.is_old = False
 
     def enqueue(self, n: int, **options: Any) -> "asyncio.Task[kelpie.JobHandle[Any]]":
@@ -86,7 +87,10 @@ def started_gateway(node: str) -> Iterator[Gateway]:
             elif body:
                 gateway.requests.append((self.path.split("/")[2], len(body.splitlines())))
             status, media, text = 422, "application/problem+json", json.dumps(OLD_NODE).encode()
-            if not (gateway.is_old and self.path == "/v1/jobs"):
+            if body and not gate and gateway.throttled:
+                gateway.throttled -= 1
+                status, text = 429, b'{"detail":"too many requests"}'
+            elif not (gateway.is_old and self.path == "/v1/jobs"):
                 with contextlib.closing(http.client.HTTPConnection(node[7:])) as upstream:
                     headers = {k: v for k, v in self.headers.items() if k != "Host"}
                     upstream.request(self.command, self.path, body, headers)
@@ -170,6 +174,30 @@ def test_an_unknown_outcome_has_the_key_of_its_job(gateway: Gateway) -> None:
     app, queue = gateway.app, gateway.queue
     again = [app.enqueue("a", n, queue=queue, idempotency_key=e.key) for n, e in enumerate(errors)]
     assert before == gateway.stored() == {handle.id: n for n, handle in enumerate(again)}
+
+
+def test_throttled_calls_stay_together(gateway: Gateway, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kelpie._sharing.pause_after", lambda _: 0)
+    gateway.app = kelpie.App(gateway.address, request_timeout=PATIENCE, retry_for=PATIENCE)
+    gateway.throttled = 2
+    handles = gateway.together(*[{}] * 20)
+    assert gateway.requests == [("jobs", 20)] * 3
+    assert gateway.stored() == {handle.id: n for n, handle in enumerate(handles)}
+
+
+def test_throttled_calls_fail_after_retry_for(gateway: Gateway) -> None:
+    gateway.app = kelpie.App(gateway.address, request_timeout=PATIENCE, retry_for=0.2)
+    gateway.throttled = 1000
+    errors = gateway.together(*[{}] * 40)
+    assert {type(error) for error in errors} == {kelpie.Unavailable}
+    assert gateway.requests.count(("queues", 1)) == 40
+
+
+def test_calls_that_wait_for_a_thread_give_up_with_those_before_them(gateway: Gateway) -> None:
+    gateway.lost_answers = 1000
+    errors = gateway.together(*[{}] * 40)
+    assert {type(error) for error in errors} == {kelpie.OutcomeUnknown}
+    assert gateway.requests.count(("queues", 1)) <= 32
 
 
 def test_a_cancelled_call_is_not_sent(gateway: Gateway) -> None:

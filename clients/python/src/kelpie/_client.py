@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import os
 import time
 import warnings
@@ -94,6 +95,7 @@ class Client:
         self.transport = Transport(settings)
         self._timeout = settings.request_timeout
         self._sharing = Sharing(self.transport)
+        self._silence = (-math.inf, "")  # when a call last gave up without an answer, and why
 
     def _call(
         self,
@@ -101,23 +103,39 @@ class Client:
         failures: list[NodeFailure],
         key: str | None = None,
         key_name: str = "idempotency_key",
+        deadline: float | None = None,
     ) -> T:
-        deadline = time.monotonic() + self.transport.settings.retry_for
         try:
-            return self.transport.call(send, deadline, failures)
+            return self._repeat(send, deadline or self._deadline(), failures)
         except NodeFailure as last:
             if not _applied(failures):
                 raise _refusal(failures) from None
             hint = f"; a repeat with {key_name}={key!r} is safe" if key else ""
             raise OutcomeUnknown(f"the call may have been applied: {last}{hint}", key) from None
 
+    def _repeat(self, send: Callable[[Node], T], deadline: float, failures: list[NodeFailure]) -> T:
+        """Calls that have waited for a thread must not wait for one time-out after another."""
+        silent_at, cause = self._silence
+        if silent_at > deadline:
+            failures.append(NodeFailure(cause, applied=False))
+            raise failures[-1]
+        try:
+            return self.transport.call(send, deadline, failures)
+        except NodeFailure as last:
+            if not last.status:
+                self._silence = time.monotonic(), str(last)
+            raise
+
+    def _deadline(self) -> float:
+        return time.monotonic() + self.transport.settings.retry_for
+
     def enqueue(self, job: Request[Any]) -> Record:
         key, sharing, caller = job.idempotency_key or _new_key(), self._shared(), object()
-        shared = None
+        shared, deadline = None, self._deadline()
         try:
-            shared = sharing.enter(caller, job, key)
+            shared = sharing.enter(caller, job, key, deadline)
             first = shared.result() if shared else []
-            return first if isinstance(first, dict) else self._alone(job, key, first)
+            return first if isinstance(first, dict) else self._alone(job, key, first, deadline)
         finally:
             sharing.leave(caller)
             if shared:
@@ -125,12 +143,13 @@ class Client:
 
     async def aenqueue(self, job: Request[Any]) -> Record:
         key, sharing, caller = job.idempotency_key or _new_key(), self._shared(), object()
+        deadline = self._deadline()  # the wait for a thread counts too
         try:
-            shared = sharing.enter(caller, job, key)
+            shared = sharing.enter(caller, job, key, deadline)
             first = await asyncio.wrap_future(shared) if shared else []
             if isinstance(first, dict):
                 return first
-            return await in_thread(lambda: self._alone(job, key, first))
+            return await in_thread(lambda: self._alone(job, key, first, deadline))
         finally:
             sharing.leave(caller)
 
@@ -140,7 +159,9 @@ class Client:
             self._sharing = Sharing(self.transport)
         return self._sharing
 
-    def _alone(self, job: Request[Any], key: str, failures: list[NodeFailure]) -> Record:
+    def _alone(
+        self, job: Request[Any], key: str, failures: list[NodeFailure], deadline: float
+    ) -> Record:
         """Send a job in requests of its own. `failures` are those of its tries so far."""
         if len(job.body) >= MAX_BODY:
             raise _too_large(job)
@@ -150,7 +171,7 @@ class Client:
             return node.send("POST", path, job.body, self._timeout, headers=headers).json(dict)
 
         try:
-            return self._call(send, failures, key)
+            return self._call(send, failures, key, deadline=deadline)
         except JobExists:
             if job.id and _applied(failures):
                 return {"id": job.id}
@@ -211,7 +232,7 @@ class Client:
                 # Nodes ignore the key for a job with an id, and a line has no type of error. A
                 # call for the job alone tells whether it exists.
                 try:
-                    outcomes[n] = self._alone(job, _new_key(), list(failures))
+                    outcomes[n] = self._alone(job, _new_key(), list(failures), self._deadline())
                 except (APIError, QueueFull) as error:
                     outcomes[n] = error
                     if not isinstance(error, Conflict):

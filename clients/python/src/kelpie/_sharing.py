@@ -3,6 +3,7 @@
 While two enqueues are under way, further ones wait in a line for their queue. A thread sends all
 that wait as one request, with the idempotency key of each. That is their first try. A job that it
 has not stored goes on alone with the same key, so retries and errors are those of a single call.
+Only after a 429 do the jobs stay together, since more requests would make that worse.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from ._codec import encode
 from ._errors import APIError
 from ._request import Request
 from ._threads import start_sender
-from ._transport import BATCH_BYTES, BATCH_JOBS, Node, NodeFailure, Transport
+from ._transport import BATCH_BYTES, BATCH_JOBS, Node, NodeFailure, Transport, pause_after
 
 Try: TypeAlias = dict[str, Any] | list[NodeFailure]
 """The stored job, or else the failures with which its caller goes on."""
@@ -33,6 +34,7 @@ _OLD_FOR = 60  # seconds; the node may have been upgraded by then
 class _Call(NamedTuple):
     text: bytes
     future: Future[Try]
+    deadline: float
 
 
 class Sharing:
@@ -47,7 +49,9 @@ class Sharing:
         self._lines: dict[_Line, deque[_Call]] = {}  # each has a sender
         self._old_until: dict[Node, float] = {}
 
-    def enter(self, caller: object, job: Request[Any], key: str) -> Future[Try] | None:
+    def enter(
+        self, caller: object, job: Request[Any], key: str, deadline: float
+    ) -> Future[Try] | None:
         """Return the first try of a job, or None if it goes alone. A cancel withdraws the job."""
         self._callers.add(caller)
         if len(self._callers) <= _ALONE or len(job.body) > _MAX_SHARED:
@@ -57,7 +61,8 @@ class Sharing:
         if (thread := threading.get_ident()) in self._joining:  # a signal handler enqueues
             return None
         # A header loses the spaces around it.
-        call = _Call(b'%b,"idempotency_key":%b}\n' % (job.body[:-1], encode(key.strip())), Future())
+        text = b'%b,"idempotency_key":%b}\n' % (job.body[:-1], encode(key.strip()))
+        call = _Call(text, Future(), deadline)
         try:
             self._joining.add(thread)
             return call.future if self._join((job.queue, job.traceparent), call) else None
@@ -87,9 +92,16 @@ class Sharing:
             tries, is_healthy = self._send(calls, line[1]) if calls else ([], True)
         except BaseException as error:  # each caller needs an answer
             tries, is_healthy = [[NodeFailure(repr(error), applied=True)] for _ in calls], False
+        again, now = [], time.monotonic()
         for call, one in zip(calls, tries, strict=True):
-            call.future.set_result(one)
+            if _is_throttled(one) and now < call.deadline:
+                again.append(call)
+            else:
+                call.future.set_result(one)
+        if again and isinstance(failures := tries[0], list):
+            time.sleep(min(pause_after(failures), again[0].deadline - now))
         with self._lock:
+            waiting.extendleft(reversed(again))
             if waiting and is_healthy and start_sender(self._send_next, line, waiting):
                 return
             if self._lines.get(line) is waiting:
@@ -100,7 +112,16 @@ class Sharing:
 
     def _send(self, calls: list[_Call], traceparent: str | None) -> tuple[list[Try], bool]:
         """Return the try of each call, and whether the node has answered."""
-        node, timeout = self._transport.current(), self._transport.settings.request_timeout
+        for node in self._transport.round():  # each node has its own limit
+            tries, is_healthy = self._send_to(node, calls, traceparent)
+            if not _is_throttled(tries[0]):
+                return tries, is_healthy
+        return tries, True
+
+    def _send_to(
+        self, node: Node, calls: list[_Call], traceparent: str | None
+    ) -> tuple[list[Try], bool]:
+        timeout = self._transport.settings.request_timeout
         headers = {"Accept": "application/jsonl", "Content-Type": "application/jsonl"}
         if traceparent:
             headers["traceparent"] = traceparent
@@ -126,10 +147,15 @@ def _take(waiting: deque[_Call]) -> list[_Call]:
     calls: list[_Call] = []
     size = 0
     while waiting and len(calls) < BATCH_JOBS and size < BATCH_BYTES - _MAX_SHARED:
-        if (call := waiting.popleft()).future.set_running_or_notify_cancel():
+        call = waiting.popleft()
+        if call.future.running() or call.future.set_running_or_notify_cancel():
             calls.append(call)
             size += len(call.text)
     return calls
+
+
+def _is_throttled(one: Try) -> bool:
+    return isinstance(one, list) and any(failure.status == 429 for failure in one)
 
 
 def _try_of(node: Node, line: dict[str, Any]) -> Try:

@@ -55,11 +55,14 @@ class Settings:
 class NodeFailure(Exception):
     """A node gave no answer, or one that asks for a repeat."""
 
-    def __init__(self, message: str, *, applied: bool, pause: float = 0, problem: str = "") -> None:
+    def __init__(
+        self, message: str, *, applied: bool, pause: float = 0, problem: str = "", status: int = 0
+    ) -> None:
         super().__init__(message)
         self.applied = applied  # the node may have applied the call
         self.pause = pause  # from Retry-After
         self.problem = problem  # the type, if the answer came from a node
+        self.status = status
 
 
 class Redirect(NodeFailure):
@@ -131,7 +134,9 @@ class Answer:
         if 300 <= self.status < 400 and (location := self.headers.get("location")):
             message = f"{self.address}: redirects to {location.partition('?')[0]:.200}"
             return Redirect(f"{message}; name the final address in api", applied=False)
-        return NodeFailure(message, applied=not 300 <= self.status < 500, pause=pause)
+        return NodeFailure(
+            message, applied=not 300 <= self.status < 500, pause=pause, status=self.status
+        )
 
 
 class Node:
@@ -289,6 +294,7 @@ def _checked(answer: Answer) -> Answer:
         applied=status not in (429, 503),
         pause=pause,
         problem=problem.get("type", ""),
+        status=status,
     )
 
 
