@@ -18,12 +18,15 @@ import kelpie
 
 JOBS = """
 import asyncio, ctypes, multiprocessing, os, re, signal, subprocess, threading, time
+from concurrent.futures import ThreadPoolExecutor
 import kelpie
 
 app = kelpie.App()
 task = app.task(queue=os.environ["QUEUE"], keep_result=True)
 loaded_by = os.getpid()
 kept = []
+threads = ThreadPoolExecutor()
+PROGRAM = ["sh", "-c", "echo program $$; exec sleep 600"]
 
 def say(*words):
     os.write(1, " ".join(map(str, words)).encode() + b"\\n")
@@ -41,8 +44,50 @@ def hang(how: str):
             while True: time.sleep(0.01)
         elif how == "system":
             os.system("echo program $$; exec sleep 600")
+        elif how == "pool":
+            threads.submit(subprocess.run, PROGRAM).result()
+        elif how == "read":
+            subprocess.Popen(PROGRAM, stderr=subprocess.PIPE).stderr.read()
     finally:
         say("finally")
+
+@task
+async def in_executor():
+    await asyncio.get_running_loop().run_in_executor(None, subprocess.run, PROGRAM)
+
+@task
+def start_helper():
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
+    kept.append(subprocess.Popen(["cat"], start_new_session=True, **pipes))
+    say("program", kept[0].pid)
+    kelpie.current_job().sleep(600)
+
+@task
+def use_helper():
+    say("waits")
+    open("go").close()  # a FIFO
+    kept[0].stdin.write(b"hello\\n")
+    return kept[0].stdout.readline().decode()
+
+@task
+def break_worker(part: str):
+    from kelpie._worker import programs, runner
+    def fail(*args):
+        raise OSError("broken on purpose")
+    if part == "programs":
+        programs.of_thread = fail
+        say("broken")
+        kelpie.current_job().sleep(600)
+    runner.monotonic = fail
+
+@task
+async def abreak_worker(part: str):
+    break_worker(part)
+
+@task
+def map_system():
+    with multiprocessing.get_context("fork").Pool(1) as pool:
+        return pool.map(os.system, ["true"])
 
 @task
 async def ahang(how: str):
@@ -94,6 +139,7 @@ def report(job, error):
 
 @app.lifespan
 def life():
+    if os.path.exists("slow"): time.sleep(3)
     yield
     say("lifespan ends", os.getpid())
 
@@ -192,7 +238,14 @@ def test_a_task_that_reads_stopped_is_not_interrupted(site: Site) -> None:
 
 @pytest.mark.parametrize(
     ("kind", "payload", "slots"),
-    [("shell", {}, ONE_SLOT), ("shell", {}, THREADS), ("hang", {"how": "system"}, THREADS)],
+    [
+        ("shell", {}, ONE_SLOT),
+        ("shell", {}, THREADS),
+        ("hang", {"how": "system"}, THREADS),
+        ("hang", {"how": "pool"}, THREADS),
+        ("hang", {"how": "read"}, THREADS),
+        ("in_executor", {}, THREADS),
+    ],
 )
 def test_a_cancel_ends_the_programs_of_the_task(
     site: Site, kind: str, payload: dict[str, str], slots: str
@@ -202,6 +255,54 @@ def test_a_cancel_ends_the_programs_of_the_task(
         program = await_line(process, "program")
         job.cancel()
         await_end(program)
+
+
+def test_a_cancel_spares_a_program_that_other_jobs_may_use(site: Site) -> None:
+    os.mkfifo("go")
+    first = site.enqueue("start_helper")
+    with worker("jobs", THREADS, "--heartbeat=0.05") as process:
+        helper = await_line(process, "program")
+        second = site.enqueue("use_helper")
+        await_line(process, "waits")
+        first.cancel()
+        later = site.enqueue("pids").result(PATIENCE)  # it needs the slot of the first
+        Path("go").write_text("")
+        assert second.result(PATIENCE) == "hello\n"
+        assert await_line(process, "lifespan ends").split()[-1] != str(later[0])
+        await_end(helper)
+
+
+def test_a_task_can_send_os_system_to_a_pool(site: Site) -> None:
+    job = site.enqueue("map_system")
+    burst(ONE_SLOT)
+    assert job.result(0) == [0]
+
+
+def test_a_stop_reaches_the_task_although_the_search_for_programs_fails(site: Site) -> None:
+    before, job = site.enqueue("pids"), site.enqueue("break_worker", {"part": "programs"})
+    with worker("jobs", ONE_SLOT, "--heartbeat=0.05", f"--stuck-after={PATIENCE}") as process:
+        await_line(process, "broken")
+        job.cancel()
+        assert site.enqueue("pids").result(PATIENCE) == before.result(PATIENCE)
+
+
+@pytest.mark.parametrize("kind", ["break_worker", "abreak_worker"])
+def test_a_process_that_loses_a_slot_to_an_error_is_replaced(site: Site, kind: str) -> None:
+    site.enqueue(kind, {"part": "finish"})
+    output = burst(THREADS)
+    assert "OSError: broken on purpose" in output
+    assert f"hook {kind} ChildProcessError" in output
+
+
+def test_a_worker_that_stops_waits_for_a_process_to_call_the_hook(site: Site) -> None:
+    os.mkfifo("go")
+    site.enqueue("use_helper")
+    with worker("jobs", THREADS, "--grace=0", "--preload") as process:
+        await_line(process, "waits")
+        Path("slow").touch()
+        process.terminate()
+        await_line(process, "hook use_helper Stopped")
+        process.wait(PATIENCE)
 
 
 def test_the_programs_end_with_a_killed_worker(site: Site) -> None:

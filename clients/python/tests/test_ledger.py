@@ -293,3 +293,24 @@ def test_an_unreadable_payload_spoils_only_its_job() -> None:
     ]
     with pytest.raises(NodeFailure):
         parse_jobs(Answer("", 200, "application/json", b'[{"id":"a"},{"payload":[{}]'))
+
+
+def test_an_idle_child_that_does_not_answer_is_replaced() -> None:
+    ledger = Ledger(3, 1)
+    child = Child(ledger)
+    ledger.add(jobs("a"), 0)
+    assert outcomes_at(ledger, 1) == {"a": "released"}
+    assert ledger.check(1 + STUCK_AFTER, STUCK_AFTER) == []
+    assert ledger.check(2 + STUCK_AFTER, STUCK_AFTER) == [child]
+
+
+def test_a_time_out_says_if_its_stacks_may_be_those_of_other_jobs() -> None:
+    ledger = Ledger(3, 1)
+    child = Child(ledger)
+    ledger.add(jobs("a", "b", options={"timeout": "1000ms"}), 0)
+    child.mark(a=0.1, b=0.1)
+    ledger.check(2, STUCK_AFTER)
+    child.tell_stack("a", "its own")
+    ledger.remove_child(child, stacks="of all")
+    errors = {name: settlement["error"] for name, settlement in settlements(ledger).items()}
+    assert ["other jobs" in errors[name] for name in "ab"] == [False, True]

@@ -8,10 +8,10 @@ import signal
 import sys
 from multiprocessing.connection import Connection
 
-from . import programs
+from . import programs, started
 from .protocol import INTERRUPT_SIGNAL, STACKS_SIGNAL, STOP_SIGNALS, Marks, Setup
 from .runner import Runner
-from .running import note_program, on_interrupt_signal
+from .running import on_interrupt_signal, programs_of_running_job
 
 
 def main(
@@ -24,12 +24,14 @@ def main(
             os.set_inheritable(connection.fileno(), False)
         _end_with_parent(lifeline)
         _set_signals(stacks)
-    programs.watch(note_program)
+    started.watch(programs_of_running_job)
     if hasattr(sys.stdout, "reconfigure"):  # a child may be killed, and its buffer with it
         sys.stdout.reconfigure(line_buffering=True)
     app = setup.target.load()
     with app._hooks.lifespan():
-        Runner(app, setup, pipe, marks).run()
+        runner = Runner(app, setup, pipe, marks)
+        runner.run()
+    programs.end(runner.spared)
 
 
 def _end_with_parent(lifeline: Connection) -> None:

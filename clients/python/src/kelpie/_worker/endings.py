@@ -26,6 +26,8 @@ class Ending(NamedTuple):
 
 def timed_out(lease: Lease) -> Ending:
     message = TIME_IS_OVER
+    if lease.has_all_stacks:
+        message += "\n\nIts process did not answer. These stacks may belong to other jobs in it."
     if lease.stack:
         message += f"\n\nTraceback (most recent call last):\n{lease.stack[-3000:]}"
     return _failed(lease, "TimedOut", message, f"TimedOut: {message}")

@@ -39,6 +39,7 @@ class Lease:
     is_cancelled = False
     is_timed_out = False  # and not reported yet
     stack: str | None = None  # where its handler was at the stop
+    has_all_stacks = False  # `stack` shows all handlers of its process
     alive_at = 0.0  # when its handler could last run, in a child with a stuck one
 
     failure: Failure | None = None  # if it stands only for a call of the error hooks

@@ -68,6 +68,11 @@ class Ledger:
     def has_hook_calls(self) -> bool:
         return bool(self._hook_calls)
 
+    def unfinished_hook_calls(self) -> list[Lease]:
+        with self._lock:
+            sent = [lease for slots in self._children.values() for lease in slots.leases.values()]
+            return self._hook_calls + [lease for lease in sent if lease.failure]
+
     def has_suspect(self) -> bool:
         return bool(self._suspects)
 
@@ -144,6 +149,7 @@ class Ledger:
                 for lease in list(slots.leases.values()):
                     self._check(slots, lease, now, stuck_after)
                 slots.ping(now)
+                slots.retire_if_silent(now, stuck_after)
             self._dispatch(now)
             self._room.notify()
             return [child for child, slots in self._children.items() if slots.is_finished(now)]
@@ -246,8 +252,13 @@ class Ledger:
     def remove_child(self, child: Child, *, crash: str = "", stacks: str = "") -> None:
         """End the jobs of a child that is gone. `crash` says how, unless the worker killed it."""
         with self._lock:
-            for cell, lease in self._children.pop(child).leases.items():
-                mark, lease.stack = child.marks[cell], lease.stack or stacks
+            leases = self._children.pop(child).leases
+            for cell, lease in leases.items():
+                mark = child.marks[cell]
+                if stacks and not lease.stack:
+                    lease.stack, lease.has_all_stacks = stacks, len(leases) > 1
+                if lease.failure and mark > 0:
+                    log.error("on_error for job %s has ended with its process", lease.id)
                 if mark <= 0:
                     self._end(lease, COMPLETED.settlement if mark else RELEASED)
                 elif crash and not lease.is_timed_out and not lease.settlement:

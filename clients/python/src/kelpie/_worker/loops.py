@@ -20,6 +20,7 @@ from .definitions import Definitions
 from .endings import CRASHED
 from .lease import Lease
 from .ledger import Ledger, Room
+from .threads import guarded_thread
 
 log = logging.getLogger("kelpie")
 
@@ -42,7 +43,7 @@ class Loops:
         lease: float,
         heartbeat: float,
         burst: bool,
-        on_done: Callable[[Exception | None], None],
+        on_done: Callable[[BaseException | None], None],
         definitions: Definitions | None = None,
         ahead: bool = False,
     ) -> None:
@@ -86,13 +87,7 @@ class Loops:
         self._ledger.close()
 
     def _thread(self, loop: Callable[[], None]) -> threading.Thread:
-        def run() -> None:
-            try:
-                loop()
-            except Exception as error:
-                self._on_done(error)
-
-        thread = threading.Thread(target=run, name=f"kelpie{loop.__name__}", daemon=True)
+        thread = guarded_thread(loop.__name__.lstrip("_"), loop, self._on_done)
         thread.start()
         return thread
 

@@ -7,7 +7,6 @@ import marshal
 import multiprocessing
 import os
 import signal
-import threading
 import time
 from collections.abc import Callable, Iterator
 from multiprocessing import resource_tracker
@@ -24,6 +23,7 @@ from .protocol import (
     Message,
     Setup,
 )
+from .threads import guarded_thread
 
 _DUMP_TIME = 1.0
 
@@ -36,6 +36,7 @@ class Process:
         setup: Setup,
         on_message: Callable[[Process, Message, float], None],
         on_end: Callable[[], None],
+        on_error: Callable[[BaseException], None],
     ) -> None:
         context: Any = multiprocessing.get_context("forkserver" if setup.preload else "spawn")
         self.marks: Marks = context.RawArray("d", setup.concurrency + MAX_AHEAD)
@@ -56,8 +57,8 @@ class Process:
         self._has_one_slot = setup.concurrency == 1
         self._programs: list[programs.Program] = []
         self._messages: SimpleQueue[tuple[str, Any] | None] = SimpleQueue()
-        self._reader = threading.Thread(target=self._read, args=(on_message, on_end), daemon=True)
-        self._writer = threading.Thread(target=self._write, daemon=True)
+        self._reader = guarded_thread("read", lambda: self._read(on_message, on_end), on_error)
+        self._writer = guarded_thread("write", self._write, on_error)
 
     def connect(self) -> None:
         self._reader.start()
@@ -114,9 +115,12 @@ class Process:
     def _read(
         self, on_message: Callable[[Process, Message, float], None], on_end: Callable[[], None]
     ) -> None:
-        with contextlib.suppress(EOFError, OSError):
-            while True:
-                on_message(self, marshal.loads(self._pipe.recv_bytes()), time.monotonic())
+        while True:
+            try:
+                message = self._pipe.recv_bytes()
+            except (EOFError, OSError):
+                break
+            on_message(self, marshal.loads(message), time.monotonic())
         on_end()
 
 

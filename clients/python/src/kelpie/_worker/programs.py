@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import os
 import signal
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 _PATIENCE = 0.5  # between SIGTERM and SIGKILL
+_PYTHON = "/proc/self/exe"
 _KILL: int = getattr(signal, "SIGKILL", signal.SIGTERM)
 
 
@@ -23,38 +22,26 @@ class Program(NamedTuple):
     """In clock ticks. It tells a process from a later one with the same pid."""
 
 
-def watch(on_start: Callable[[subprocess.Popen[Any]], None]) -> None:
-    """Report each program that subprocess or asyncio starts, in the context of the caller."""
-    start = subprocess.Popen.__init__
-
-    @functools.wraps(start)
-    def start_and_report(self: subprocess.Popen[Any], *args: Any, **kwargs: Any) -> None:
-        start(self, *args, **kwargs)
-        on_start(self)
-
-    subprocess.Popen.__init__ = start_and_report  # type: ignore[method-assign]
-
-
 def of_thread(native_id: int | None, seconds: float) -> list[int]:
-    """Return the programs that a thread has started in the last seconds, as with os.system.
+    """Return the programs that a thread has started in the last seconds, by any means.
 
     Python processes are left out. A multiprocessing.Pool hangs if others end its processes.
     """
     if sys.platform != "linux":
         return []
     since = int((time.clock_gettime(time.CLOCK_BOOTTIME) - seconds) * os.sysconf("SC_CLK_TCK"))
-    python = os.path.realpath("/proc/self/exe")
-    return [
-        pid
-        for pid in _children("self", str(native_id))
-        if (_born(pid) or 0) >= since and os.path.realpath(f"/proc/{pid}/exe") != python
-    ]
+    found = []
+    for pid in children("self", str(native_id)):
+        with contextlib.suppress(OSError):  # it has ended, or runs as another user
+            if (_born(pid) or 0) >= since and not os.path.samefile(f"/proc/{pid}/exe", _PYTHON):
+                found.append(pid)
+    return found
 
 
 def with_descendants(pids: Iterable[int]) -> list[Program]:
     found = []
     for pid in pids:
-        found += [Program(pid, _born(pid)), *with_descendants(_children(str(pid), "*"))]
+        found += [Program(pid, _born(pid)), *with_descendants(children(str(pid), "*"))]
     return found
 
 
@@ -79,13 +66,13 @@ def end(programs: list[Program], group: int | None = None) -> None:
         send(_KILL)
 
 
-def _children(pid: str, thread: str) -> list[int]:
-    children: list[int] = []
+def children(pid: str, thread: str) -> list[int]:
+    found: list[int] = []
     with contextlib.suppress(OSError):  # a process can end at any time
         for path in Path(f"/proc/{pid}/task").glob(f"{thread}/children"):
             with contextlib.suppress(OSError):
-                children += map(int, path.read_bytes().split())
-    return children
+                found += map(int, path.read_bytes().split())
+    return found
 
 
 def _born(pid: int) -> int | None:

@@ -6,6 +6,7 @@ With one slot, plain handlers run in the main thread, where a signal can interru
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import functools
 import logging
@@ -16,7 +17,7 @@ import signal
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from multiprocessing.connection import Connection
 from queue import SimpleQueue
@@ -26,9 +27,11 @@ from typing import Any, TypeVar
 from .._app import App
 from .._attempt import COMPLETED, RELEASED, acall_error_hooks, arun, call_error_hooks, run
 from .._job import Stopped, TimedOut
+from . import programs
 from .outbox import Outbox
 from .protocol import AHEAD_TIME, UNKNOWN_TIME, Failure, Marks, Order, Setup
 from .running import RunningJob
+from .threads import guarded_thread
 
 T = TypeVar("T")
 
@@ -57,6 +60,7 @@ class Runner:
         self._tasks: set[asyncio.Task[None]] = set()  # the loop has only weak references
         self._unknown_kinds: set[str] = set()
         self._draining = False
+        self.spared: list[programs.Program] = []  # of stopped jobs; they end with the process
 
     def run(self) -> None:
         """Run jobs until the parent says "exit"."""
@@ -93,10 +97,12 @@ class Runner:
             if verb == "run":
                 self._accept(argument)
             elif verb == "stop" and (job := self._jobs.get(argument[0])):
-                self._outbox.note("stack", (job.cell, job.stack()))
-                job.stop(argument[1], is_alone=self._concurrency == 1)
+                with _optional("find the stack", job):
+                    self._outbox.note("stack", (job.cell, job.stack()))
+                is_alone = self._concurrency == 1
+                self._stop(job, functools.partial(job.stop, argument[1], is_alone))
             elif verb == "interrupt" and (job := self._jobs.get(argument)):
-                job.interrupt()
+                self._stop(job, job.interrupt)
             elif verb == "ping":
                 self._note_alive(False)
                 self._loop.call_soon_threadsafe(self._note_alive, True)
@@ -104,6 +110,37 @@ class Runner:
                 self._draining = True
             elif verb == "exit":
                 self._loop.call_soon_threadsafe(self._exit.set)
+
+    def _stop(self, job: RunningJob, tell_handler: Callable[[], None]) -> None:
+        """The programs are chosen first, since the handler may start others to clean up."""
+        pids: set[int] = set()
+        with _optional("find the programs", job):
+            pids = self._programs_to_end(job)
+        job.programs().has_lost_some |= bool(pids)
+        tell_handler()
+        with _optional("end the programs", job):
+            job.programs().end(pids)
+        if pids:
+            log.info("ending the programs of job %s: %s", job.id, ", ".join(map(str, pids)))
+
+    def _programs_to_end(self, job: RunningJob) -> set[int]:
+        own, shared = job.sort_programs()
+        if not shared:
+            return own
+        self._retire(f"job {job.id} leaves a program that other jobs may use")
+        if any(other.started_at and not other._stop for other in self._others(job)):
+            self.spared += programs.with_descendants(shared)
+            return own
+        return own | shared
+
+    def _others(self, job: RunningJob) -> list[RunningJob]:
+        return [other for other in self._jobs.copy().values() if other is not job]
+
+    def _retire(self, reason: str) -> None:
+        """Start no more jobs, and let the parent replace this process."""
+        if not self._draining:
+            self._draining = True
+            self._outbox.note("retire", reason)
 
     def _note_alive(self, on_loop: bool) -> None:
         jobs = self._jobs.copy()
@@ -161,9 +198,8 @@ class Runner:
         outbox.mean_time += (now - job.started_at - outbox.mean_time) * weight
         del self._jobs[job.cell]
         if self._max_memory and not self._draining and (used := _memory()) > self._max_memory:
-            self._draining = True
-            outbox.note("full", used)
-        if job.has_lost_programs:
+            self._retire(f"it has {used >> 20} MiB of memory")
+        if job.started and job.started.has_lost_some:
             settlement = None
         if settlement is _COMPLETED and not outbox.reports:
             self._marks[job.cell] = -now
@@ -201,7 +237,12 @@ class Runner:
             # Without an empty context, a job would see the variables of the job before it.
             task = contextvars.Context().run(self._loop.create_task, self._arun(job))
             self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            task.add_done_callback(self._forget_task)
+
+    def _forget_task(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()):
+            _crash(error)
 
     async def _arun(self, job: RunningJob) -> None:
         if not self._begin(job):
@@ -225,7 +266,26 @@ class Runner:
 
 
 def _start(target: Callable[[], None]) -> None:
-    threading.Thread(target=target, daemon=True).start()
+    guarded_thread("child", target, _crash).start()
+
+
+def _crash(error: BaseException) -> None:
+    """A process that lacks one of its threads would stall. The parent replaces one that ends."""
+    if isinstance(error, Stopped):  # just after a stuck handler has ended; the process is retired
+        return
+    try:
+        log.error("a process of the worker has failed", exc_info=error)
+    finally:
+        os._exit(1)
+
+
+@contextlib.contextmanager
+def _optional(action: str, job: RunningJob) -> Iterator[None]:
+    """For a part of a stop that is not worth the other jobs of the process."""
+    try:
+        yield
+    except Exception:
+        log.exception("cannot %s of job %s", action, job.id)
 
 
 def _fill(future: Future[T], context: contextvars.Context, call: Callable[[], T]) -> None:
@@ -241,9 +301,9 @@ def _error(failure: Failure) -> BaseException:
 
 
 def _memory() -> int:
-    """Return the resident memory of this process, or outside of Linux its peak."""
+    """Return the resident memory of this process, or without /proc its peak."""
     if sys.platform == "linux":
-        with open("/proc/self/statm", "rb", buffering=0) as file:
+        with contextlib.suppress(OSError), open("/proc/self/statm", "rb", buffering=0) as file:
             return int(file.read().split()[1]) * mmap.PAGESIZE
     import resource
 

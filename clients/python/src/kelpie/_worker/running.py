@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import signal
-import subprocess
 import threading
 import time
-from typing import Any
 
 from .._job import Job, Stopped, running, stop
 from .._task import Handler
 from . import programs, stacks
 from .protocol import INTERRUPT_SIGNAL, Failure
+from .started import Started
 
 _READER_TIME = 1.0  # for the thread that reads the pipe, after a signal of the parent
 
@@ -26,8 +25,7 @@ class RunningJob(Job):
     on_loop: bool
     started_at = 0.0
     task: asyncio.Task[None] | None = None  # of an async handler that has started
-    has_lost_programs = False  # then its handler may take their end for a success
-    _programs: tuple[subprocess.Popen[Any], ...] = ()
+    started: Started | None = None  # few jobs need it
     _is_stuck = False
     _is_signalled = False  # the next signal may raise Stopped
     _was_interrupted = False
@@ -40,18 +38,16 @@ class RunningJob(Job):
 
     def stop(self, reason: str, is_alone: bool) -> None:
         """Tell the handler to end. If it is alone in its process, interrupt it."""
-        started = self._find_programs()
         self._is_signalled = is_alone
         stop(self, reason)
         if is_alone and self.started_at:
             _signal_main_thread()
         if task := self.task:
             task.get_loop().call_soon_threadsafe(self._cancel, task)
-        _end(started)
 
     def interrupt(self) -> None:
         """Raise Stopped in a handler that is stuck. A blocked call ends only in the main thread."""
-        started, thread = self._find_programs(), self._thread
+        thread = self._thread
         self._is_stuck = True
         if thread is threading.main_thread() and INTERRUPT_SIGNAL:
             self._is_signalled = True
@@ -60,7 +56,17 @@ class RunningJob(Job):
             self._knows_stop = True
             ident, error = ctypes.c_ulong(thread.ident), ctypes.py_object(Stopped)
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ident, error)
-        _end(started)
+
+    def sort_programs(self) -> tuple[set[int], set[int]]:
+        """Return its own programs, and those that it has started and other jobs may use."""
+        of_thread = []
+        if (thread := self._thread) and not self.task:
+            of_thread = programs.of_thread(thread.native_id, time.monotonic() - self.started_at)
+        return self.programs().sort(of_thread)
+
+    def programs(self) -> Started:
+        started: Started = self.started or vars(self).setdefault("started", Started())  # atomic
+        return started
 
     def _blocks_loop(self) -> bool:
         task = self.task
@@ -71,27 +77,15 @@ class RunningJob(Job):
             self._knows_stop = True
             task.cancel()
 
-    def _find_programs(self) -> list[programs.Program]:
-        pids = {program.pid for program in self._programs if program.returncode is None}
-        if (thread := self._thread) and not self.task:
-            pids.update(programs.of_thread(thread.native_id, time.monotonic() - self.started_at))
-        self.has_lost_programs |= bool(pids)
-        return programs.with_descendants(pids)
-
 
 def _signal_main_thread() -> None:
     if INTERRUPT_SIGNAL and (main := threading.main_thread().ident):
         signal.pthread_kill(main, INTERRUPT_SIGNAL)
 
 
-def _end(started: list[programs.Program]) -> None:
-    if started:
-        threading.Thread(target=programs.end, args=(started,), daemon=True).start()
-
-
-def note_program(program: subprocess.Popen[Any]) -> None:
-    if isinstance(job := running.get(), RunningJob):
-        job._programs = (*(known for known in job._programs if known.returncode is None), program)
+def programs_of_running_job() -> Started | None:
+    job = running.get()
+    return job.programs() if isinstance(job, RunningJob) else None
 
 
 def on_interrupt_signal(*_: object) -> None:

@@ -36,6 +36,7 @@ class Slots:
         self._unconfirmed: set[int] = set()  # cells whose jobs the parent has taken back
         self._orders: list[Order] = []
         self._pinged_at = -math.inf
+        self._silent_since = math.inf
 
     def is_usable(self) -> bool:
         """A child that has not confirmed its last jobs is blocked, or has no free slot."""
@@ -89,8 +90,8 @@ class Slots:
 
     def take_notes(self, notes: Notes, now: float) -> None:
         for verb, argument in notes:
-            if verb == "full":
-                log.info("a process has %d MiB of memory: replacing it", argument >> 20)
+            if verb == "retire":
+                log.info("replacing a process: %s", argument)
                 self.is_retired = True
             elif verb == "stack" and argument[0] in self.leases:
                 self.leases[argument[0]].stack = argument[1]
@@ -111,6 +112,14 @@ class Slots:
         if self.stuck and now - self._pinged_at > _PING_EVERY:
             self._pinged_at = now
             self.child.send("ping")
+
+    def retire_if_silent(self, now: float, stuck_after: float) -> None:
+        """A child that is blocked outside of any job has no time-out that would end it."""
+        is_silent = self._unconfirmed and not self.leases and not self.is_retired
+        self._silent_since = min(self._silent_since, now) if is_silent else math.inf
+        if now - self._silent_since > max(stuck_after, _FROZEN_AFTER):
+            log.error("replacing a process: it runs no job, and does not answer")
+            self.is_retired = True
 
     def is_finished(self, now: float) -> bool:
         """Whether it is retired, and has only stuck handlers and those that they block."""

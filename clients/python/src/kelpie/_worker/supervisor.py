@@ -35,6 +35,7 @@ _TICK = 0.05
 _RESTART_PAUSE = 1.0  # after a child that ended before it was ready
 _LAST_HANDLERS = 1.0  # for handlers to return, after the grace
 _LAST_HOOKS = 4.0  # also after the grace: for those handlers, and for their error hooks
+_LATE_HOOKS = 20.0  # after that: error hooks may need a new process, which must import the app
 _LAST_LIFESPANS = 3.0
 
 
@@ -97,7 +98,7 @@ class Worker:
             f"processes {processes}: must be at least 1": processes >= 1,
             f"grace {grace}: must not be negative": self._grace >= 0,
             f"lease {lease}: must be 1 to 3600 seconds": 1 <= self._lease <= 3600,
-            f"heartbeat {heartbeat}: must be above 0, and at most half of the lease": (
+            f"heartbeat {heartbeat}: must be above 0, and at most half of lease {lease}": (
                 0 < self._heartbeat <= self._lease / 2
             ),
             f"stuck_after {stuck_after}: must be above 0": self._stuck_after > 0,
@@ -180,6 +181,8 @@ class Worker:
         except (TypeError, ValueError) as error:
             raise TargetError(str(error)) from None
         queues = self._queues or sorted({handler.queue for handler in handlers})
+        if unused := sorted(set(queues) - {handler.queue for handler in handlers}):
+            log.warning("no task is declared for these queues: %s", ",".join(unused))
         request = {"queues": queues, "worker": self._name}
         if len(handlers) <= _MAX_KINDS:
             request["kinds"] = sorted(app._handlers)
@@ -204,7 +207,7 @@ class Worker:
             for number, handler in before.items():
                 signal.signal(number, handler)
 
-    def _done(self, error: Exception | None) -> None:
+    def _done(self, error: BaseException | None) -> None:
         if self._exit_code:
             return
         if error is None:
@@ -222,7 +225,9 @@ class Worker:
         if time.monotonic() < self._start_at:
             return
         for _ in range(self._processes - self._ledger.count_active_children()):
-            child = Process(self._setup, self._ledger.receive, lambda: self._wake.put(None))
+            child = Process(
+                self._setup, self._ledger.receive, lambda: self._wake.put(None), self._done
+            )
             self._children.append(child)
             self._ledger.add_child(child)
             child.connect()
@@ -276,6 +281,7 @@ class Worker:
         ledger.stop_renewed_before(math.inf, "the worker stops", time.monotonic())
         self._stuck_after = min(self._stuck_after, _LAST_HANDLERS)
         self._await(lambda: not ledger.has_running() and not ledger.has_hook_calls(), _LAST_HOOKS)
+        self._await(lambda: not ledger.unfinished_hook_calls() or self._stops > 1, _LATE_HOOKS)
         for child in self._children:
             self._end(child)
         self._await(lambda: not self._children, _LAST_LIFESPANS + 1, hooks=False)
@@ -287,6 +293,8 @@ class Worker:
         self._await(ledger.is_settled, request_timeout + 1, hooks=False)  # leaves one silent node
         if not ledger.is_settled():
             log.warning("some jobs are not settled: they return when their leases expire")
+        for call in ledger.unfinished_hook_calls():
+            log.error("on_error was not called for job %s: no process was ready", call.id)
         log.info("worker %s has stopped", self._name)
 
     def _await(self, condition: Callable[[], bool], limit: float, hooks: bool = True) -> None:

@@ -1,0 +1,146 @@
+"""Notes which programs a job starts, and which of them are only its own.
+
+A job may start a program for all jobs, such as a browser. Nothing shows who uses that. But a
+program whose end the job waits for is its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import os
+import subprocess
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
+from typing import Any
+
+from . import programs
+
+_in_pool: ContextVar[Started | None] = ContextVar("kelpie.programs", default=None)
+
+
+class Started:
+    """The programs of one job. Each change is a single operation, so threads need no lock."""
+
+    def __init__(self) -> None:
+        self.has_lost_some = False  # then its handler may take their end for a success
+        self._running: dict[int, subprocess.Popen[Any]] = {}
+        self._awaited: list[int] = []
+        self._shells: dict[int, list[int]] = {}  # threads in os.system, with their older programs
+        self._at_stop: set[int] = set()
+
+    def add(self, program: subprocess.Popen[Any]) -> None:
+        for pid, known in self._running.copy().items():
+            if known.returncode is not None:
+                self._running.pop(pid, None)
+        self._running[program.pid] = program
+
+    def claim(self, pid: int) -> None:
+        """The job begins to wait for the end of a program."""
+        self._awaited.append(pid)
+        if pid in self._at_stop and pid in self._pids():
+            self.end({pid})
+
+    def unclaim(self, pid: int) -> None:
+        with contextlib.suppress(ValueError):  # another job has entered the `with` block
+            self._awaited.remove(pid)
+
+    @contextlib.contextmanager
+    def in_shell(self) -> Iterator[None]:
+        thread = threading.get_native_id()
+        self._shells[thread] = programs.children("self", str(thread))
+        try:
+            yield
+        finally:
+            del self._shells[thread]
+
+    def sort(self, of_thread: list[int]) -> tuple[set[int], set[int]]:
+        """At a stop, return the job's own programs, and those that other jobs may use."""
+        self._at_stop = pids = self._pids().union(of_thread)
+        own = pids.intersection(self._awaited.copy())
+        for thread, older in self._shells.copy().items():
+            own |= set(programs.children("self", str(thread))).difference(older)
+        return own, pids - own
+
+    def end(self, pids: set[int]) -> None:
+        if pids:
+            self.has_lost_some = True
+            found = programs.with_descendants(pids)
+            threading.Thread(target=programs.end, args=(found,), daemon=True).start()
+
+    def _pids(self) -> set[int]:
+        return {pid for pid, known in self._running.copy().items() if known.returncode is None}
+
+
+def watch(of_running_job: Callable[[], Started | None]) -> None:
+    """Wrap the calls of the standard library that start programs and wait for them."""
+
+    def current() -> Started | None:
+        return of_running_job() or _in_pool.get()
+
+    @contextlib.contextmanager
+    def awaiting(pid: int) -> Iterator[None]:
+        started = current() or Started()
+        started.claim(pid)
+        try:
+            yield
+        finally:
+            started.unclaim(pid)
+
+    def start(call: Any, program: Any, /, *args: Any, **kwargs: Any) -> None:
+        call(program, *args, **kwargs)
+        if started := current():
+            started.add(program)
+
+    def enter(call: Any, program: Any, /) -> Any:
+        if started := current():
+            started.claim(program.pid)
+        return call(program)
+
+    def leave(call: Any, program: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if started := current():
+            started.unclaim(program.pid)
+        return call(program, *args, **kwargs)
+
+    def wait(call: Any, program: Any, /, *args: Any, **kwargs: Any) -> Any:
+        with awaiting(program.pid):
+            return call(program, *args, **kwargs)
+
+    async def await_end(call: Any, program: Any, /, *args: Any, **kwargs: Any) -> Any:
+        with awaiting(program.pid):
+            return await call(program, *args, **kwargs)
+
+    def system(call: Any, /, *args: Any, **kwargs: Any) -> Any:
+        with (current() or Started()).in_shell():
+            return call(*args, **kwargs)
+
+    def submit(call: Any, pool: Any, fn: Any, /, *args: Any, **kwargs: Any) -> Any:
+        if type(pool) is ThreadPoolExecutor and (started := current()):  # a subclass may pickle
+            fn = functools.partial(_call_for, started, fn)
+        return call(pool, fn, *args, **kwargs)
+
+    _wrap(subprocess.Popen, __init__=start, __enter__=enter, __exit__=leave)
+    _wrap(subprocess.Popen, wait=wait, communicate=wait)
+    _wrap(asyncio.subprocess.Process, wait=await_end, communicate=await_end)
+    _wrap(os, system=system)
+    os.system.__module__ = "os"  # where pickle finds it, as for Pool.map(os.system, ...)
+    _wrap(ThreadPoolExecutor, submit=submit)
+
+
+def _wrap(owner: object, **wrappers: Callable[..., Any]) -> None:
+    def around(call: Any, wrapper: Callable[..., Any]) -> Any:
+        return functools.wraps(call)(lambda *args, **kwargs: wrapper(call, *args, **kwargs))
+
+    for name, wrapper in wrappers.items():
+        setattr(owner, name, around(getattr(owner, name), wrapper))
+
+
+def _call_for(started: Started, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    token = _in_pool.set(started)
+    try:
+        return fn(*args, **kwargs)
+    finally:
+        _in_pool.reset(token)
