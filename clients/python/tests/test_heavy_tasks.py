@@ -359,3 +359,8 @@ def test_with_preload_all_processes_share_one_import(site: Site, as_main: bool) 
     assert len({first, second, loader}) == 3
     assert loader == same_loader
     await_end(f"program {loader}")
+
+
+def test_a_queue_without_a_task_gets_a_warning(site: Site) -> None:
+    output = burst(f"--queues={site.queue},{site.queue}-typo")
+    assert f"no task is declared for these queues: {site.queue}-typo\n" in output
