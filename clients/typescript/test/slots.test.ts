@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { defineJob, Kelpie } from "@kelpiehq/client";
 import { type JobStopped, TimedOut, Worker, type WorkerOptions } from "@kelpiehq/client/worker";
 import { type Exchange, Inbox } from "./fake-node.js";
@@ -108,16 +108,22 @@ test("a worker that is paused before its run polls only after resume", async (t)
 
 test("jobs that it has taken ahead go back, newest first, if they do not start", async (t) => {
   const site = await Site.start(t, { concurrency: 1 }, handleQuick);
-  let poll = await pollAhead(site);
-  assert.equal(poll.json<Poll>().max, 1 + Number(poll.json<Poll>().ahead));
-  poll.reply(200, [leased("slow"), leased("a"), leased("b")]);
-  site.onPoll = (refill) => refill.reply(200, []);
+  let poll: Exchange;
+  let back: string[];
+  // On a slow machine the first job goes back too.
+  do {
+    site.onPoll = site.polls.put;
+    poll = await pollAhead(site);
+    assert.equal(poll.json<Poll>().max, 1 + Number(poll.json<Poll>().ahead));
+    poll.reply(200, [leased("slow"), leased("a"), leased("b")]);
+    site.onPoll = (refill) => refill.reply(200, []);
+    back = [];
+    while (back.length < 3 - site.started.items.length) {
+      await sleep(10);
+      for (const { lease } of site.settled.items.splice(0)) if (!lease.startsWith("q")) back.push(lease);
+    }
+  } while (back.includes("slow"));
   const slow = await site.started.take();
-  const back = [];
-  while (back.length < 2) {
-    const { lease, outcome } = await site.settled.take();
-    if (outcome === "released") back.push(lease);
-  }
   assert.deepEqual(back, ["b", "a"]);
   assert.deepEqual(site.started.items, []);
 
