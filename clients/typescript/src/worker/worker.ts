@@ -111,7 +111,8 @@ export class Worker {
    * Takes no more jobs, and waits for the running ones up to `shutdownTimeout`. Then, or with force at
    * once, it stops their handlers and returns the jobs to their queues.
    */
-  async close({ force = false, ...others }: { force?: boolean | undefined } = {}): Promise<void> {
+  async close(options: { force?: boolean | undefined } = {}): Promise<void> {
+    const { force = false, ...others } = options;
     warnOfNames("close", others, ["force"]);
     this.#running?.session.close(force);
     await this.#running?.drained;
