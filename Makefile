@@ -54,7 +54,7 @@ bench: need-go ## the benchmarks, each beside its reference (ARGS="-benchtime 5s
 bench-peers: need-go ## asynq and River beside Kelpie, and the ratios, 40 minutes (ARGS="-quick" or "-runs 5 drain enqueue")
 	@sh .ci/peers.sh $(ARGS)
 
-bench-clients: need-go ## Celery and BullMQ beside the clients, 4 minutes (Linux; ARGS=--memory: is a worker's memory flat? ARGS="--flow 100000": a batch with a callback)
+bench-clients: need-go ## Celery and BullMQ beside the clients, 4 to 8 minutes (Linux; ARGS=--memory: is a worker's memory flat? ARGS="--flow 100000": a batch with a callback)
 	@sh .ci/clients.sh bench $(ARGS)
 
 bench-check: need-go ## vet, staticcheck and tests of chaos/bench, a module of its own: nothing else needs the peers
