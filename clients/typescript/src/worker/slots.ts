@@ -31,7 +31,7 @@ export interface SlotEvents {
 /** The handlers of a worker. Each takes a slot of its lane until it returns. */
 export class Slots {
   #byLease = new Map<string, Slot>();
-  #byJob = new Map<string, Slot>(); // the newest attempt
+  #byJob = new Map<string, Slot>(); // the newest for each keyOf
   readonly #stopped = new Set<Slot>(); // and not yet stuck
   readonly #handlers: Handlers;
   readonly #settings: Settings;
@@ -58,10 +58,10 @@ export class Slots {
     const { job: leased, cell } = ticket;
     // After the whole process was frozen, this thread may wake before the one that gives the job back.
     if (cell.state === State.givenBack || Date.now() - cell.arrival > waitForStart) return;
-    const key = `${leased.queue} ${leased.id}`;
+    const key = keyOf(leased);
     const older = this.#byJob.get(key);
     if (older) this.stop(older.job.lease, "lost");
-    if (this.#stopped.size > 0 && [...this.#stopped].some(({ job }) => mustPrecede(job, leased))) {
+    if (this.#stopped.size > 0 && [...this.#stopped].some(({ job }) => keyOf(job.leased) === key)) {
       cell.move(State.waiting, State.parked);
       lane.parked.push(ticket);
       return;
@@ -162,9 +162,9 @@ export class Slots {
   }
 }
 
-/** Reports whether a job must not start beside a stopped one: it is the same job, or next in its ordered group. */
-function mustPrecede(stopped: Attempt, { queue, id, group, order }: LeasedJob): boolean {
-  return stopped.queue === queue && (stopped.id === id || (order !== undefined && stopped.group === group));
+/** Of the jobs with one key a node leases one at a time: the attempts of a job, or the jobs of an ordered group. */
+function keyOf({ queue, id, group, order }: LeasedJob): string {
+  return order === undefined ? `${queue} job ${id}` : `${queue} group ${group}`;
 }
 
 /** A node has decided about such a job, whatever its outcome is. */
