@@ -181,7 +181,7 @@ test("onError hears once of a time-out, with the place where the handler waits",
   assert.match(await site.logged.take(), /^job a \(nap\) is dead: TimedOut: /);
   const { outcome, error: text } = await site.settled.take();
   assert.equal(outcome, "failed");
-  assert.match(String(text), /^TimedOut: the time for this attempt is over/);
+  assert.match(String(text), /^TimedOut: the handler did not return in time/);
   await site.close();
   assert.deepEqual([errors.items, site.settled.items], [[], []]);
 });
@@ -244,6 +244,16 @@ test("an ordered job does not start beside a stopped handler of its group", asyn
   assert.equal(other.job.id, "other");
   assert.deepEqual(await site.settled.take(), { lease: "next", outcome: "snoozed", after: "1000ms" });
   for (const one of [stopped, other]) one.resolve();
+});
+
+test("the next job of an ordered group shows that the running one is lost", async (t) => {
+  const site = await Site.start(t, { stuckTimeout: "1h" });
+  await site.deliver(leased("a", { group: "g", order: "skip-dead" }));
+  const lost = await site.started.take();
+  await site.deliver(leased("next", { group: "g", order: "skip-dead" }));
+  assert.equal(await stopOf(lost), "lost");
+  assert.deepEqual(site.started.items, []);
+  lost.resolve();
 });
 
 test("a stop waits for the answer to the open poll, and gives its jobs back", async (t) => {

@@ -29,7 +29,7 @@ export class TimedOut extends KelpieError {
   override name = "TimedOut";
 
   constructor(place = "") {
-    super("the time for this attempt is over");
+    super("the handler did not return in time");
     this.stack = `TimedOut: ${this.message}${place}`;
   }
 }

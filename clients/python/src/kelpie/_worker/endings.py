@@ -25,7 +25,7 @@ class Ending(NamedTuple):
 
 
 def timed_out(lease: Lease) -> Ending:
-    message = TIME_IS_OVER
+    message = "the task did not return in time"
     if lease.has_all_stacks:
         message += "\n\nIts process did not answer. These stacks may belong to other jobs in it."
     if lease.stack:
