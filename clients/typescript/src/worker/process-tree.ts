@@ -1,7 +1,7 @@
 // Finds and ends programs together with the programs that they have started.
 
 import { execFileSync } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { sleep } from "../duration.js";
 
 const killAfter = 500;
@@ -43,9 +43,23 @@ function allProcesses(): Entry[] {
   }
 }
 
-export function withDescendants(roots: Iterable<number>, all = allProcesses()): number[] {
+/** On a busy machine a list of all processes would block the event loop for long. */
+function linuxChildren(pid: number): number[] {
+  try {
+    const lists = readdirSync(`/proc/${pid}/task`).map((task) => read(`/proc/${pid}/task/${task}/children`));
+    return lists.join(" ").split(" ").filter(Boolean).map(Number);
+  } catch {
+    return []; // it has ended
+  }
+}
+
+export function withDescendants(roots: Iterable<number>): number[] {
+  const all = existsSync("/proc/thread-self/children") ? undefined : allProcesses();
   const found = new Set(roots);
-  for (const pid of found) for (const entry of all) if (entry.parent === pid) found.add(entry.pid);
+  for (const pid of found) {
+    const children = all?.filter(({ parent }) => parent === pid).map((child) => child.pid) ?? linuxChildren(pid);
+    for (const child of children) found.add(child);
+  }
   return [...found];
 }
 
@@ -81,6 +95,5 @@ export async function endProcesses(pids: number[]): Promise<void> {
 
 /** Kills the programs in the group of this process. The reaper ends the other programs of handlers. */
 export function killPrograms(): void {
-  const all = allProcesses();
-  signal(withDescendants(attached(all), all), "SIGKILL");
+  signal(withDescendants(attached(allProcesses())), "SIGKILL");
 }
