@@ -112,16 +112,17 @@ class Runner:
                 self._loop.call_soon_threadsafe(self._exit.set)
 
     def _stop(self, job: RunningJob, tell_handler: Callable[[], None]) -> None:
-        """The programs are chosen first, since the handler may start others to clean up."""
-        pids: set[int] = set()
+        """The programs are found first: the handler may start others, or kill their parents."""
+        found: list[programs.Program] = []
         with _optional("find the programs", job):
-            pids = self._programs_to_end(job)
-        job.programs().has_lost_some |= bool(pids)
+            found = programs.with_descendants(self._programs_to_end(job))
+        job.programs().has_lost_some |= bool(found)
         tell_handler()
         with _optional("end the programs", job):
-            job.programs().end(pids)
-        if pids:
-            log.info("ending the programs of job %s: %s", job.id, ", ".join(map(str, pids)))
+            job.programs().end(found)
+        if found:
+            pids = ", ".join(str(program.pid) for program in found)
+            log.info("ending the programs of job %s: %s", job.id, pids)
 
     def _programs_to_end(self, job: RunningJob) -> set[int]:
         own, shared = job.sort_programs()

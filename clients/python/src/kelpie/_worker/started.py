@@ -42,7 +42,7 @@ class Started:
         """The job begins to wait for the end of a program."""
         self._awaited.append(pid)
         if pid in self._at_stop and pid in self._pids():
-            self.end({pid})
+            self.end(programs.with_descendants([pid]))
 
     def unclaim(self, pid: int) -> None:
         with contextlib.suppress(ValueError):  # another job has entered the `with` block
@@ -65,10 +65,9 @@ class Started:
             own |= set(programs.children("self", str(thread))).difference(older)
         return own, pids - own
 
-    def end(self, pids: set[int]) -> None:
-        if pids:
+    def end(self, found: list[programs.Program]) -> None:
+        if found:
             self.has_lost_some = True
-            found = programs.with_descendants(pids)
             threading.Thread(target=programs.end, args=(found,), daemon=True).start()
 
     def _pids(self) -> set[int]:
