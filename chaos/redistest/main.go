@@ -118,7 +118,8 @@ func Both(t *testing.T, f func(t *testing.T, rdb *redis.Client, kind string)) {
 		NotOnCluster(t, "it has a server of its own")
 		rdb := redisserver.NewClient(miniredis.RunT(t).Addr(), "")
 		t.Cleanup(func() { _ = rdb.Close() })
-		f(t, rdb, "miniredis")
+		// Under the race detector on a busy machine, one of its scripts can take many seconds.
+		f(t, rdb.WithTimeout(time.Minute), "miniredis")
 	})
 }
 
