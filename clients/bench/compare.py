@@ -13,7 +13,7 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from signal import SIGKILL, SIGTERM, signal
 from statistics import median
@@ -214,6 +214,9 @@ def compare_flows(systems: list[System], rounds: int, jobs: int, redis: Redis) -
 
 def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:
     """Compare the second fifth of the jobs with the last one."""
+    program, *arguments = system.command
+    if program == "node":  # V8 enlarges its young generation once, which would look like a leak
+        system = replace(system, command=(program, "--min-semi-space-size=16", *arguments))
     memory = run(system, MEMORY_JOBS).memory
     fifth = len(memory) // 4
     early, late = median(memory[:fifth]), median(memory[-fifth:])
