@@ -73,7 +73,10 @@ const (
 	ReasonReplaced    = store.ReasonReplaced    // a newer job took its unique key; the job is cancelled
 )
 
-// Reasons lists all reasons of a Failure.
+// ReasonInterrupted is the reason of each entry of Record.Interruptions.
+const ReasonInterrupted = store.ReasonInterrupted
+
+// Reasons lists all reasons of an error.
 var Reasons = store.Reasons
 
 // Snooze is an error for a handler to return: the job runs again after d, and the

@@ -177,6 +177,7 @@ type Record struct {
 	Forgotten       bool      // the payload is deleted: the job is kept only for its chosen id or for Await
 	Errors          []Failure // newest first, at most 10
 	ErrorCount      int       // of all errors, also those that are not in Errors
+	Interruptions   []Failure // by a stop or a drain, newest first, at most 10. They are no errors
 	Holder          string    // session that runs it, while active
 	Worker          string    // name of the pull worker that runs it, while active
 	Fence           int64     // of the current attempt
@@ -234,7 +235,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 	if tried != "" {
 		t := store.ParseHistory(tried)
 		r.Attempts, r.Stalls, r.Failures = t.Spent, t.Stalls, max(t.Spent-t.Stalls+t.FreeStalls(), 0)
-		r.Errors, r.ErrorCount = t.Failures(), t.Errors
+		r.Errors, r.ErrorCount, r.Interruptions = t.Failures(), t.Errors, t.Interruptions()
 	}
 	return r, h
 }

@@ -105,6 +105,10 @@ func (s *Snapshot) explainStuck(p *Problem, q *Queue) {
 		p.Detail, p.Advice = p.Detail+" "+why, cmp.Or(advice, w.Advice)
 	}
 	p.Title = fmt.Sprintf("%s in %s has not advanced for %s.", subject, q.Name, span(w.Age))
+	if w.Cause == stuck.Interrupted {
+		p.Title = fmt.Sprintf("%s in %s was interrupted %d times without progress.", subject, q.Name, w.Interruptions)
+		p.Detail = "It starts from the same point after each stop of its node or worker, and waits for " + w.For + "."
+	}
 	if len(others) > 3 {
 		p.Detail += " The same holds for " + strings.Join(others[:3], ", ") + " and others."
 	} else if len(others) > 0 {

@@ -109,6 +109,23 @@ func (w *world) limitQueue(l queue.Limits) {
 }
 
 var stuckCases = map[string]func(w *world){
+	"three interruptions in a row": func(w *world) {
+		w.add(1, queue.JobOptions{ID: "long"})
+		for range 3 {
+			w.want("", "")
+			c := w.exchange(store.Fetch{Want: 1})[0]
+			w.exchange(store.Fetch{Settle: []*store.Result{c.Interrupted("n1", queue.ErrShutdown)}})
+		}
+		const title = "Job long of kind send in mail was interrupted 3 times without progress."
+		w.want("stuck:mail:interrupted", title)
+		if r := must(w.Job(w.ctx, "mail", "long")); len(r.Interruptions) != 3 || r.Attempts+r.ErrorCount+len(r.Errors) != 0 {
+			w.t.Fatalf("got %+v, want three interruptions and no error", r)
+		}
+		c := w.exchange(store.Fetch{Want: 1})[0]
+		w.want("stuck:mail:interrupted", title)
+		w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", queue.Snooze(time.Second))}})
+		w.want("", "")
+	},
 	"a failing head": func(w *world) {
 		w.add(3, strict)
 		head := w.run(1, queue.RetryIn(10*time.Hour, errDown))[0].ID

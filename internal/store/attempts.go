@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +20,8 @@ import (
 //	<attempts spent> <stalls> <unserved> <errors in all>
 //	<ms> <attempt> <node>[;[<traceparent>][;<start ms>]] <reason> <JSON string>
 //
+// The lines of interruptions follow those of the errors: see interruptions.go.
+//
 // Older releases accept no further count. So a job that snoozes has 0<s> in place of unserved, with
 // the time of the first snooze since its last failure, and 00<s> from the second snooze on.
 
@@ -27,12 +30,12 @@ const (
 	MaxErrorText = 4 << 10 // bytes, before encoding
 )
 
-// Failure is one failed attempt.
+// Failure is one failed or interrupted attempt.
 type Failure struct {
 	Attempt int
 	At      time.Time
 	Node    string
-	Reason  string // failed, timeout, panic, refused, undecodable, stalled, expired or replaced
+	Reason  string // failed, timeout, panic, refused, undecodable, stalled, expired or replaced; or interrupted
 	Error   string
 }
 
@@ -56,7 +59,7 @@ type AttemptHistory struct {
 	Spent, Stalls, NoHandler, Errors int
 	Snoozes                          int   // since its last failure: 0, 1, or 2 for more
 	SnoozedAt                        int64 // ms, of the first of them
-	lines                            []string
+	lines, interruptions             []string
 	span                             string // traceparent of the current attempt
 	start                            int64  // ms, of the current attempt
 }
@@ -73,8 +76,15 @@ func ParseHistory(s string) (t AttemptHistory) {
 		t.NoHandler, _ = strconv.Atoi(number)
 	}
 	t.Spent, t.Stalls, t.NoHandler, t.Errors = max(t.Spent, 0), max(t.Stalls, 0), max(t.NoHandler, 0), max(t.Errors, 0)
-	if rest != "" {
-		t.lines = strings.Split(rest, "\n")
+	if rest == "" {
+		return t
+	}
+	for line := range strings.SplitSeq(rest, "\n") {
+		if _, ok := inARow(line); ok {
+			t.interruptions = append(t.interruptions, line)
+		} else {
+			t.lines = append(t.lines, line)
+		}
 	}
 	return t
 }
@@ -97,7 +107,7 @@ func (t AttemptHistory) with(node, reason, text string) AttemptHistory {
 	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, node, reason, quoted)
 	t.lines, t.Errors = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...), t.Errors+1
 	t.NoHandler, t.Snoozes = 0, 0
-	return t
+	return t.withoutRow()
 }
 
 // unservedOnce returns the value after a node without a handler had the job.
@@ -112,7 +122,7 @@ func (t AttemptHistory) snoozed() string {
 		t.SnoozedAt = t.start
 	}
 	t.NoHandler, t.Snoozes = 0, min(t.Snoozes+1, 2)
-	return t.String()
+	return t.withoutRow().String()
 }
 
 // Starts returns when the failed attempts began, by the time (ms) of their failure. Older releases
@@ -144,10 +154,7 @@ func (t AttemptHistory) String() string {
 		unserved = strings.Repeat("0", t.Snoozes) + strconv.FormatInt(t.SnoozedAt/1000, 10)
 	}
 	s := strings.Join([]string{strconv.Itoa(t.Spent), strconv.Itoa(t.Stalls), unserved, strconv.Itoa(t.Errors)}, " ")
-	if len(t.lines) > 0 {
-		s += "\n" + strings.Join(t.lines, "\n")
-	}
-	return s
+	return strings.Join(slices.Concat([]string{s}, t.lines, t.interruptions), "\n")
 }
 
 // Failures reads the lines; one that cannot be read is shown as it is.

@@ -142,6 +142,8 @@ func (c *Claim) hasTokens() bool { return !c.expired && c.store.optionalKeys(c.Q
 // again, so it is dead as after a crash.
 func (c *Claim) Interrupted(node string, cause error) *Result {
 	switch {
+	case c.MaxAttempts != 1 && errors.Is(cause, ErrShutdown):
+		return Stopped(c, node)
 	case c.MaxAttempts != 1:
 		return c.Released()
 	case errors.Is(cause, ErrShutdown):

@@ -37,6 +37,7 @@ const (
 	Timeout     Cause = "timeout"
 	Snooze      Cause = "snooze"
 	Suspect     Cause = "suspect"
+	Interrupted Cause = "interrupted" // only from a Search
 	Paused      Cause = "paused"
 	NoNode      Cause = "node"
 	NoHandler   Cause = "handler"
@@ -66,6 +67,7 @@ type Wait struct {
 	Advice           string // what to do on the command line, or ""
 	Head             string // the job that it waits for, or ""
 	Behind           int64  // the waiting jobs of its group
+	Interruptions    int    // in a row, with the cause Interrupted
 }
 
 // View returns the JSON of the wait, or nil without a Cause.

@@ -14,6 +14,8 @@
 // A Search does not read all jobs. If a job is stuck, then so is the next one of its priority or
 // its group, or the first delayed one, or an active one. Jobs that snooze are the exception: the
 // exchange notes one of them in the field snoozer of meta. Groups and active jobs are read in pages.
+//
+// A Search also finds jobs that stops interrupt again and again: see interrupted.go.
 package stuck
 
 import (
@@ -201,6 +203,7 @@ func (s *Search) Step(ctx context.Context, st *store.Store, served queue.Served,
 	if err != nil {
 		return err
 	}
+	interrupted := scene.interrupted(jobs)
 	jobs = slices.DeleteFunc(jobs, func(j job) bool { return j.state == queue.Waiting && scene.since(millis(j.DueAt())) < afterFailedHead })
 	all, err := scene.judgeAll(ctx, st, served, jobs)
 	if err != nil {
@@ -208,7 +211,7 @@ func (s *Search) Step(ctx context.Context, st *store.Store, served queue.Served,
 	}
 	// A scan that has ended begins again, until the other one ends too.
 	s.at.ended = [2]bool{s.at.ended[0] || next.active == "0", s.at.ended[1] || next.groups == "0"}
-	s.Found, s.at.cursors = oldest(all), next
+	s.Found, s.at.cursors = oldest(append(all, interrupted...)), next
 	if s.at.ended == [2]bool{true, true} {
 		s.at, s.done = progress{}, true
 	}
@@ -223,6 +226,8 @@ func oldest(all []Wait) (kept []Wait) {
 		key := "job " + w.Job
 		if w.Cause.OfGroup() {
 			key = w.Group
+		} else if w.Cause == Interrupted { // it can wait for something else too
+			key = "interrupted " + w.Job
 		}
 		if w.Stuck && !listed[key] && ofCause[w.Cause] < MostOfCause {
 			kept, listed[key] = append(kept, w), true

@@ -122,8 +122,16 @@ local function search_groups()
   return page[1]
 end
 
+-- search_interrupted finds the jobs that the exchange has noted after three interruptions in a row.
+local function search_interrupted()
+  for id in string.gmatch(call('HGET', meta, 'interrupted') or '', '%S+') do
+    if call('HEXISTS', tries, id) == 1 then found[#found + 1] = describe(id) end
+  end
+end
+
 local group_cursor = '0'
 if searches then
+  search_interrupted()
   search_delayed()
   group_cursor = search_groups()
 end
