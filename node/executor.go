@@ -59,6 +59,8 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) (handBack bool) {
 	}
 	node.defined[c.Kind].apply(c, &x.log)
 	a := newAttempt(node.values, c, x.metersOf(c), now)
+	a.session = x.session
+	store.SetMover(c, a)
 	a.startSpan(node.cfg.Name)
 	x.begin(a, at)
 	x.log.Info().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).Msg("started")
@@ -246,6 +248,7 @@ type attempt struct {
 	context.Context // ends with a cause
 	cancel          context.CancelCauseFunc
 	claim           *queue.Claim
+	session         *session // nil for a leased job
 	meters          *meters
 	span            trace.Span // nil if traces are off
 	began           time.Time

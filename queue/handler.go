@@ -101,7 +101,7 @@ type Outcome = store.Outcome
 // The results of OutcomeOf.
 const (
 	OutcomeComplete = store.OutcomeComplete // nil
-	OutcomeSnooze   = store.OutcomeSnooze   // Snooze: this is no failure
+	OutcomeSnooze   = store.OutcomeSnooze   // Snooze, a wait for a signal, and ErrMove: this is no failure
 	OutcomeRetry    = store.OutcomeRetry    // RetryIn, RetryAfter and all other errors
 	OutcomeDead     = store.OutcomeDead     // Discard and Undecodable
 )

@@ -189,6 +189,9 @@ type Record struct {
 	Order           Order
 	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
 
+	Saved    Saved  // its values, signals and open waits; empty in lists
+	WaitsFor string // the signal that a delayed job waits for, until DueAt
+
 	// The last attempt of a job that has ended and is kept. See Node and StartedAt.
 	LastNode  string
 	LastStart time.Time
@@ -294,6 +297,10 @@ func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
 		r.Progress, r.Worker, _ = store.ParseProgress(progress.Val(), where.Token)
 		if !r.onlyID() {
 			r.Result, r.Log = h.ParseResult(result.Val()), h.ParseLog(log.Val())
+		}
+		if h.Saved {
+			err := c.readSaved(ctx, &r)
+			return r, err
 		}
 		return r, nil
 	}

@@ -149,7 +149,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 	if err != nil {
 		return nil, err
 	}
-	out := batch[:0]
+	out, withValues := batch[:0], []string(nil)
 	for i, f := range batch {
 		size := list.Int(3*i + 1)
 		if size < 0 {
@@ -164,11 +164,18 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 		record.setLastAttempt(heads.Str(i), h)
 		f.record = record
 		out = append(out, f)
+		if s == Delayed && h.Saved {
+			withValues = append(withValues, f.id)
+		}
 	}
 	if s == Active && len(out) > 0 {
 		return out, c.addWorkers(ctx, queue, out)
 	}
-	return out, nil
+	signals, err := c.store.WaitsFor(ctx, queue, withValues)
+	for i := range out {
+		out[i].record.WaitsFor = signals[out[i].id]
+	}
+	return out, err
 }
 
 // addWorkers reads which pull workers hold active jobs.

@@ -29,6 +29,9 @@ type RetryOptions struct {
 	// Priority replaces the priority of the jobs, also for their later attempts. Write
 	// queue.Priority(1) to let new jobs go first.
 	Priority *int
+
+	// FromStart deletes the saved values and the signals of the jobs. Without it they go on where they were.
+	FromStart bool
 }
 
 func (o RetryOptions) check() error {
@@ -62,7 +65,7 @@ func (c *Client) RetryWith(ctx context.Context, queue string, ids []string, o Re
 		}
 		return results
 	}
-	r := &retry{client: c, queue: queue, priority: o.Priority, spread: cmp.Or(store.SpreadOf(ctx), store.NewSpread(o.Over, int64(len(ids))))}
+	r := &retry{client: c, queue: queue, options: o, spread: cmp.Or(store.SpreadOf(ctx), store.NewSpread(o.Over, int64(len(ids))))}
 	for rest := ids; len(rest) > 0; rest = ids[len(results):] {
 		results = append(results, r.batch(ctx, rest[:min(len(rest), RetryBatch)])...)
 	}
@@ -89,7 +92,7 @@ func (c *Client) RetryAllWith(ctx context.Context, queue string, f Filter, o Ret
 			yield(Progress{}, err)
 			return
 		}
-		r := &retry{client: c, queue: queue, priority: o.Priority, spread: store.NewSpread(o.Over, jobs)}
+		r := &retry{client: c, queue: queue, options: o, spread: store.NewSpread(o.Over, jobs)}
 		act := func(ctx context.Context, _ State, ids []string) (string, error) { return r.send(ctx, ids) }
 		c.bulk(ctx, bulk{"revive", queue, Dead, f, []State{Dead}, "O", act})(func(p Progress, err error) bool {
 			r.nameFlows(p.Failed)
@@ -109,11 +112,11 @@ var retryRefusals = map[byte]error{
 
 // retry is a retry in one queue.
 type retry struct {
-	client   *Client
-	queue    string
-	priority *int
-	spread   *store.Spread
-	over     map[string]error // by id: the jobs whose flows were cancelled or removed
+	client  *Client
+	queue   string
+	options RetryOptions
+	spread  *store.Spread
+	over    map[string]error // by id: the jobs whose flows were cancelled or removed
 }
 
 // batch may return results for the first ids only: large bodies take several steps.
@@ -171,8 +174,11 @@ func (r *retry) send(ctx context.Context, ids []string) (string, error) {
 // revive sends one command, and returns a letter for each id.
 func (r *retry) revive(ctx context.Context, ids []string) (string, error) {
 	priority := ""
-	if r.priority != nil {
-		priority = strconv.Itoa(*r.priority)
+	if r.options.Priority != nil {
+		priority = strconv.Itoa(*r.options.Priority)
+	}
+	if r.options.FromStart {
+		priority += "v"
 	}
 	m := &command{script: store.ReviveScript, args: slices.Concat([]any{priority}, r.spread.Args(r.queue), anys(ids))}
 	outcomes, err := r.client.sender(r.queue).do(ctx, m)

@@ -58,6 +58,7 @@ type Claim struct {
 	tries   AttemptHistory
 	expired bool  // at the time of the claim
 	broken  error // the body cannot be read
+	mover   Mover
 	output  atomic.Pointer[output]
 }
 
@@ -104,6 +105,7 @@ type Result struct {
 	again bool          // sent before, with an unknown result
 	hold  time.Duration // of its group, as it was when the result was sent
 
+	signal    string // that a snooze waits for
 	isFailure bool
 	unstarted bool // it returns its tokens of the rates
 }
@@ -176,12 +178,18 @@ func (c *Claim) Settle(node string, err error) *Result {
 		return &Result{Verb: OutcomeComplete, claim: c}
 	}
 	o, _ := errors.AsType[*handlerResult](err)
-	tries := c.tries
+	tries := c.history()
 	tries.start = c.Fence / 1000 // a fence is the time of its claim in µs
 	reason := ReasonFailed
 	switch {
 	case err == errExpired && c.expired:
 		return c.Expired(node)
+	case o != nil && o.signal != "":
+		return c.waits(node, o)
+	case o != nil && o.stopped:
+		return Stopped(c, node)
+	case o != nil && o.verb == OutcomeRelease:
+		return c.Released()
 	case o != nil && o.verb == OutcomeSnooze:
 		return &Result{Verb: OutcomeSnooze, Delay: min(o.delay, MaxDelay), claim: c, tries: tries.snoozed()}
 	case o != nil && o.verb == OutcomeDead:
@@ -333,7 +341,9 @@ func (c *Claim) judge(node string, cause, err error) *Result {
 	case errors.Is(cause, ErrCancelled):
 		return c.Released() // Redis has the mark that ends the job
 	case errors.Is(cause, ErrShutdown), errors.Is(cause, ErrSessionLost):
-		if o, ok := errors.AsType[*handlerResult](err); ok && o.verb == OutcomeSnooze {
+		if o, ok := errors.AsType[*handlerResult](err); ok && o.signal != "" {
+			return c.waits(node, o)
+		} else if ok && o.verb == OutcomeSnooze {
 			return c.Released()
 		}
 		return c.Interrupted(node, cause)
@@ -387,12 +397,17 @@ type handlerResult struct {
 	delay time.Duration
 	exact bool // ignore the job's backoff
 	err   error
+
+	signal  string // that a snooze waits for
+	stopped bool   // a release is an interruption
 }
 
 func (o *handlerResult) Error() string {
 	switch {
 	case o.err != nil:
 		return o.err.Error()
+	case o.signal != "":
+		return "waits for the signal " + o.signal
 	case o.verb == OutcomeSnooze:
 		return fmt.Sprintf("snoozed for %v", o.delay)
 	}

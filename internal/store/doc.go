@@ -20,7 +20,7 @@
 // # Writing a script
 //
 //   - A script gets a variable for each key of its header, and the functions of prelude.lua,
-//     transitions.lua and lanes.lua that it uses.
+//     transitions.lua, lanes.lua and values.lua that it uses.
 //   - Give letters and numbers a name, outside of any block: local VERB_DEAD = 'D'. A name in
 //     capitals with an underscore is replaced by its value when the script is loaded.
 //   - Lua allows 200 local variables in a function. A test keeps 30 of them free in the exchange.
@@ -116,6 +116,6 @@
 //   - A job that was rescheduled out of fifo and is due again runs before the jobs in fifo.
 //     Reschedule leaves a waiting job where it is if the new time is not later than now.
 //   - The log shows a job that revive delays as two moves, revive and reschedule.
-//   - A full Redis refuses new jobs, flows and schedules, and revive and reschedule. Other scripts
+//   - A full Redis refuses new jobs, flows and schedules, signals, and revive and reschedule. Other scripts
 //     begin their writes with an opener, and other writes go through Store.Force: see full.go.
 package store

@@ -194,7 +194,7 @@ func (s *Result) optionalKeys() int {
 	case s.hold > 0 || s.unstarted:
 		return groupKeys
 	case s.hasExtra():
-		return 4
+		return 5
 	case s.claim.header.Retention > 0 || s.Verb == OutcomeDead || s.Verb == OutcomeLastStall:
 		return 2 // the job may be kept, with its last attempt
 	case s.claim.header.Unique != "":
@@ -235,6 +235,9 @@ func (s *Result) act() any {
 		if delay = keep; headerOnly {
 			class = "h"
 		}
+	}
+	if s.signal != "" {
+		class += "?" + s.signal
 	}
 	letter := string(rune(s.Verb))
 	if s.again {

@@ -27,8 +27,11 @@ const (
 
 // Stopped releases a started job whose node or worker stops or drains, and records that.
 func Stopped(c *Claim, node string) *Result {
-	t, text := c.tries, "stopped without saving a new value"
+	t, text := c.history(), "stopped without saving a new value"
 	row := t.InterruptionsInARow() + 1
+	if HasAdvanced(c) {
+		row, text = 0, "stopped after saving a new value"
+	}
 	line := fmt.Sprintf("@ %d %s %s%d %q", t.Spent+1, node, interruptedMark, row, text)
 	t.interruptions = append([]string{line}, t.interruptions[:min(len(t.interruptions), maxInterruptions-1)]...)
 	t.NoHandler = 0

@@ -61,7 +61,7 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ i][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ z]
+//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ i][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ v][ z]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
@@ -70,7 +70,8 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // its order: see groups.go. f belongs to a job of a flow: see flow.go. k belongs to an idempotency key:
 // see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
 // reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
-// may write one. i marks a job of a flow whose result is the input of another step (format 1.5).
+// may write one. i marks a job of a flow whose result is the input of another step (format 1.5), and
+// v a job with saved values, a wait or a signal: see saved.go.
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -91,6 +92,7 @@ type Header struct {
 	Order       Order
 	Flow        *FlowMark // nil unless the job belongs to a flow
 	IsInput     bool      // a step of that flow reads its result
+	Saved       bool      // its entry in saved counts
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
 	Removed     bool // this is no job, but the reserved id of one
@@ -150,6 +152,7 @@ func (h *Header) option(o string) (err error) {
 		h.Await, h.HeaderOnly = true, value == "h"
 	case 'f':
 		h.Flow = parseFlowMark(value)
+		h.Saved = h.Saved || h.Flow != nil && h.Flow.Round > 0
 	case 'g':
 		h.Group = value
 	case 'q':
@@ -170,6 +173,8 @@ func (h *Header) option(o string) (err error) {
 		h.Backoff, err = parseBackoff(value)
 	case 'x':
 		h.Expires, err = parseMillis(value)
+	case 'v':
+		h.Saved = true
 	case 'z':
 		h.Removed = true
 	case 'u':

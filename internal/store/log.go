@@ -38,6 +38,8 @@ type LogMove struct {
 	Until   int64  // Redis ms until which a finished job is kept; 0: deleted at once
 	Spent   int    // attempts spent after the move: claim, settle, spentout, reclaim, revive
 	Key     string // key, duplicate, release: the hash of a unique key; tick: the name of the schedule; else see logForms
+	Number  int64  // save: rises within an attempt
+	Sum     string // save: the first 12 digits of the value's SHA-1
 	Max     int    // store: attempts allowed; limit: active jobs allowed
 }
 
@@ -70,10 +72,14 @@ var logForms = map[string]logForm{
 	"bye":        {fields: "id"},               // the session left cleanly
 	"gone":       {fields: "id"},               // the session may no longer claim from this queue
 	"reclaim":    {"id to fence session spent due until", Active, ""},
-	"forget":     {fields: "id from"},         // the retention expired
-	"drop":       {"id to until", Dead, ""},   // dead was full; a chosen id stays reserved in "to"
-	"redo":       {fields: "id from"},         // a failed job of a flow was deleted, to be enqueued again
-	"reserve":    {"id until", "", Cancelled}, // a cancelled flow has reserved the id of a missing job
+	"forget":     {fields: "id from"},                              // the retention expired
+	"drop":       {"id to until", Dead, ""},                        // dead was full; a chosen id stays reserved in "to"
+	"redo":       {fields: "id from"},                              // a failed job of a flow was deleted, to be enqueued again
+	"reserve":    {"id until", "", Cancelled},                      // a cancelled flow has reserved the id of a missing job
+	"save":       {fields: "id fence session key number sum verb"}, // key is the name; verb NEW or SAME
+	"wait":       {fields: "id key due"},                           // before each snooze whose signal has not come
+	"signal":     {fields: "id key verb"},                          // verb CAME, or NULL after the deadline
+	"wake":       {"id", Delayed, Waiting},                         // its signal has come
 	"revive":     {"id spent", Dead, Waiting},
 	"reschedule": {fields: "id from to due"},
 	"cancel":     {"id from until", "", Cancelled},
@@ -211,7 +217,11 @@ func (m *LogMove) set(field, value string) (err error) {
 		m.Session = value
 	case "verb":
 		m.Verb = strings.ToUpper(value)
-		m.Again = m.Verb != value
+		m.Again = len(value) == 1 && m.Verb != value
+	case "sum":
+		m.Sum = value
+	case "number":
+		m.Number, err = strconv.ParseInt(value, 10, 64)
 	case "fence":
 		m.Fence, err = strconv.ParseInt(value, 10, 64)
 	case "shown":

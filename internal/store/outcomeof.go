@@ -13,6 +13,8 @@ func OutcomeOf(err error) (Outcome, time.Duration) {
 		return OutcomeComplete, 0
 	case errors.Is(err, errUndecodable) && (!chosen || o.verb == OutcomeRetry):
 		return OutcomeDead, 0
+	case chosen && o.verb == OutcomeRelease: // no failure, and released programs know only four outcomes
+		return OutcomeSnooze, 0
 	case chosen:
 		return o.verb, min(o.delay, MaxDelay)
 	}

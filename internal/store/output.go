@@ -51,6 +51,8 @@ type output struct {
 
 	added      []AddedJob // to the job's flow
 	addedBytes int        // of their payloads
+
+	resuming
 }
 
 // change calls f with the locked output. It does nothing for an Info without a claim.
@@ -135,6 +137,9 @@ func (s *Result) outputSize() (n int) {
 		if n = len(s.value(o)); o.reported {
 			n += 1 + len(o.unsent())*MaxLogLine
 		}
+		if o.used {
+			n++
+		}
 		n += o.addedBytes + 32*len(o.added)
 	})
 	return n
@@ -152,7 +157,9 @@ func (s *Result) value(o *output) []byte {
 func (o *output) unsent() []string { return last(o.log, o.logged-o.sent.logged) }
 
 // hasExtra reports whether the exchange needs the keys of the output for this Result.
-func (s *Result) hasExtra() bool { return s.claim.header.Await || s.outputSize() > 0 }
+func (s *Result) hasExtra() bool {
+	return s.claim.header.Await || s.claim.header.Saved || s.outputSize() > 0
+}
 
 // extra encodes the output for the exchange script. See ARGV in lua/exchange/start.lua.
 func (s *Result) extra() (text string) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// definition is a paragraph of lua/prelude.lua, lua/transitions.lua or lua/lanes.lua.
+// definition is a paragraph of lua/prelude.lua, lua/transitions.lua, lua/lanes.lua or lua/values.lua.
 type definition struct {
 	text string
 	uses []string // the words of its code
@@ -16,7 +16,7 @@ type definition struct {
 var preludeStart, definitions = readPrelude()
 
 func readPrelude() (string, map[string]*definition) {
-	all, byName := paragraphs(read("prelude")+"\n"+read("transitions")+"\n"+read("lanes")), map[string]*definition{}
+	all, byName := paragraphs(read("prelude")+"\n"+read("transitions")+"\n"+read("lanes")+"\n"+read("values")), map[string]*definition{}
 	for _, text := range all[1:] {
 		d := &definition{text, codeWords(text)}
 		for _, name := range declared(text) {

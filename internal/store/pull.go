@@ -89,8 +89,8 @@ func (c *Claim) Stalled(node string, why error) *Result { return Stall(c, node, 
 // worker. Then this crash and its earlier ones each spend an attempt. A worker holds only one
 // suspect, so its other jobs have seen at most one crash. shared says that one of them has.
 func Stall(c *Claim, node string, shared bool, why error) *Result {
-	t := c.tries
-	if c.IsSuspect() && !shared || t.Stalls > 2 || c.MaxAttempts == 1 {
+	t := c.history()
+	if t.Stalls >= 2 && !shared || t.Stalls > 2 || c.MaxAttempts == 1 {
 		free := t.FreeStalls()
 		t.Spent, t.lines = t.Spent+free, slices.Clone(t.lines)
 		for i, line := range t.lines {

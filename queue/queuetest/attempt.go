@@ -12,6 +12,7 @@ import (
 
 // attempt is a claimed job whose handler is running.
 type attempt struct {
+	space    *Space
 	claim    *queue.Claim
 	deadline time.Time // by the Space's clock
 	ctx      context.Context
@@ -21,13 +22,22 @@ type attempt struct {
 }
 
 func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
-	a := &attempt{claim: c, deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
+	a := &attempt{space: s, claim: c, deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
+	store.SetMover(c, a)
 	ctx, a.cancel = context.WithCancelCause(ctx)
 	a.ctx, a.stop = context.WithTimeoutCause(ctx, c.Timeout, queue.ErrTimeout)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.attempts[a] = true
 	return a
+}
+
+// Leaves implements store.Mover.
+func (a *attempt) Leaves() bool { return false }
+
+// HalfOver implements store.Mover, by the Space's clock.
+func (a *attempt) HalfOver() bool {
+	return a.space.moveAtSave || a.deadline.Sub(a.space.Now()) <= a.claim.Timeout/2
 }
 
 func (s *Space) free(a *attempt) {

@@ -23,6 +23,9 @@ type Options struct {
 	Now func() time.Time
 	// Middleware runs around the handlers of Work and Drain, as node.Config.Middleware does.
 	Middleware []queue.Middleware
+	// MoveAtSave moves a job each time that it saves a new value: Save returns queue.ErrMove. So Drain
+	// shows whether a handler goes on correctly from each of its saves.
+	MoveAtSave bool
 }
 
 // nodeName is the node name in failure records.
@@ -45,6 +48,7 @@ type Space struct {
 
 	reporting  sync.Mutex // keeps reports in their order
 	middleware []queue.Middleware
+	moveAtSave bool
 
 	settling sync.Mutex    // held while runner works
 	runner   *flows.Runner // nil until the first flow starts
@@ -68,6 +72,7 @@ func New(t testing.TB, o ...Options) *Space {
 			s.now = one.Now
 		}
 		s.middleware = append(s.middleware, one.Middleware...)
+		s.moveAtSave = s.moveAtSave || one.MoveAtSave
 	}
 	t.Cleanup(s.close)
 	if err := s.open(); err != nil {

@@ -1,7 +1,7 @@
 -- cancel: waiting or delayed -> cancelled; active: a mark, and the attempt ends as cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 cancels SET  12 senders HASH  13 meta HASH  14 minutes HASH  15 log LIST
---       16 ends STREAM  17 timers ZSET  18 wake LIST
+--       16 ends STREAM  17 timers ZSET  18 wake LIST  19 saved HASH
 -- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 from (the states that a job may have, '' for any)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: W or D ended, it was waiting or delayed; A marked, it is active; E it has
 --       ended; M it is elsewhere than asked; N no such job; L later (too many bytes for one step) | STALE ms | OLD ms
@@ -12,7 +12,7 @@ local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local from = ARGV[4]
 local logged, listened_until, paused = unpack(call('HMGET', meta, 'log', 'ends', 'paused'))
-check_keys('HLEN', jobs, tries, active, minutes)
+check_keys('HLEN', jobs, tries, active, minutes, saved)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, timers)
 check_keys('SCARD', gaps, cancels)
 check_keys('LLEN', fifo, wake)

@@ -1,6 +1,6 @@
 -- What the scripts share. Each script begins with this paragraph, which reads the time of
 -- Redis, and with the keys of its header. It gets the other paragraphs, and those of
--- transitions.lua and lanes.lua, where it first uses them: see prelude.go. A function takes keys as arguments
+-- transitions.lua, lanes.lua and values.lua, where it first uses them: see prelude.go. A function takes keys as arguments
 -- only if a script may call it for several queues.
 local call, fmt, match, floor = redis.call, string.format, string.match, math.floor
 local now = call('TIME')
@@ -90,12 +90,13 @@ end
 
 -- keyholder reads a value of unique: '<id>[ <until ms>][ w]'. If the key is held it returns
 -- the id, the place of the job if it is the job that holds it, and ' <until ms>' if the time
--- holds it. With w a job holds its key only until its first attempt. So a value that stays
+-- holds it. With w a job holds its key only until its first attempt, value or signal. So a value that stays
 -- behind blocks nobody, and no script has to delete it in time.
 local function keyholder(value)
   local id, until_, mark = match(value, '^(%S*) ?(%d*) ?(w?)')
   local place = whereabouts(id)
-  if place and mark == 'w' and (place == active or not match(call('HGET', tries, id) or '0 0 ', '^0 0 ')) then place = nil end
+  if place and mark == 'w' and (place == active or not match(call('HGET', tries, id) or '0 0 ', '^0 0 ')
+    or has_values(call('HGET', jobs, id))) then place = nil end
   local timed = until_ ~= '' and tonumber(until_) > ms and ' ' .. until_
   if place or timed then return id, place, timed end
 end

@@ -1,7 +1,7 @@
 -- reclaim: what a dead session holds -> waiting, delayed, dead or cancelled
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 delayed ZSET  6 active HASH  7 holders HASH  8 dead ZSET
 --       9 cancelled ZSET  10 cancels SET  11 meta HASH  12 minutes HASH  13 wake LIST  14 poke LIST  15 log LIST
---       16 ends STREAM  17 completed ZSET  18 lines HASH
+--       16 ends STREAM  17 completed ZSET  18 lines HASH  19 saved HASH
 -- ARGV  1 epoch  2 session  3 node  4 culprit (the job that killed the node, '' if that is not known)  then per job: id
 -- REPLY OK ms moved (id place ...) looked (ids, from the first on, that were looked at) known (1: the session was marked
 --       gone before) | FENCED ms epoch
@@ -15,7 +15,7 @@ local last_epoch, paused, limit, logged, listened_until = unpack(call('HMGET', m
 if tonumber(last_epoch or 0) > tonumber(epoch) then return {'FENCED', int(ms), last_epoch} end
 local holder = call('HGET', holders, session)
 local running, marks, poked = call('HLEN', active), call('SCARD', cancels), call('LLEN', poke)
-check_keys('HLEN', jobs, tries, minutes, lines)
+check_keys('HLEN', jobs, tries, minutes, lines, saved)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled)
 check_keys('LLEN', fifo, wake)
 local entry, listening = opened(logged), has_listener(listened_until)

@@ -1,8 +1,9 @@
 -- revive: dead -> waiting or delayed, with all attempts again
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 active HASH  7 dead ZSET  8 senders HASH
 --       9 meta HASH  10 minutes HASH  11 wake LIST  12 log LIST  13 delayed ZSET  14 completed ZSET  15 cancelled ZSET
---       16 unique HASH  17 lines HASH  18 poke LIST  19 timers ZSET
--- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 priority ('' keeps it)  5 step_us (between due times; 0: all wait
+--       16 unique HASH  17 lines HASH  18 poke LIST  19 timers ZSET  20 saved HASH
+-- ARGV  1 client  2 turn  3 age_ms (as in enqueue)  4 priority ('' keeps it), and v to delete the saved values
+--       5 step_us (between due times; 0: all wait
 --       at once)  6 start_ms (of the spread, 0: now)  7 offset_us (of the first job from the start)  then per job: id
 -- REPLY OK ms outcomes, one letter per id: O revived, N not dead, D another job has its unique key, X it has expired,
 --       E it would expire before it is due, S a newer job has replaced it, L later (too many bytes for one step).
@@ -14,10 +15,11 @@
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local paused, limit, logged = unpack(call('HMGET', meta, 'paused', 'limit', 'log'))
-local priority, step, offset = ARGV[4], tonumber(ARGV[5]), tonumber(ARGV[7])
+local priority, from_start = match(ARGV[4], '^(%d?)(v?)$')
+local step, offset = tonumber(ARGV[5]), tonumber(ARGV[7])
 local start = ARGV[6] == '0' and ms or tonumber(ARGV[6])
 local running, poked = call('HLEN', active), call('LLEN', poke)
-check_keys('HLEN', jobs, tries, minutes, unique, lines)
+check_keys('HLEN', jobs, tries, minutes, unique, lines, saved)
 check_keys('ZCARD', waiting, delayed, dead, completed, cancelled, timers)
 check_keys('LLEN', fifo, wake)
 check_keys('SCARD', gaps)
@@ -63,6 +65,15 @@ local function with_priority(id, body)
   return body
 end
 
+-- without_values returns the body of a job that starts from zero.
+local function without_values(id, body)
+  local header, payload = match(body, '^([^\n]*)(.*)$')
+  body = string.gsub(header, '^(%d+ %S+ .-) v', '%1') .. payload
+  append(new_bodies, id, body)
+  plan(old_data, 'HDEL', saved, id)
+  return body
+end
+
 local unlogged = {} -- jobs that have only the token of their last attempt in lines
 local grouped = false
 local seen, outcomes, ids, classes, records, bytes = {}, {}, {}, {}, {}, 0
@@ -76,6 +87,7 @@ for i = 8, #ARGV do
     or due and overdue(body, due) and 'E' or 'O'
   if outcomes[#outcomes] == 'O' then
     body = with_priority(id, body)
+    if from_start == 'v' and has_values(body) then body = without_values(id, body) end
     seen[id], ids[#ids + 1], classes[#classes + 1] = true, id, class(body)
     grouped = grouped or group_of(body) ~= '-'
     local record = call('HGET', tries, id)

@@ -154,6 +154,23 @@ local function note_snoozer(id, record, due)
   if since and since * 1000 + 900000 <= due then plan(new_place, 'HSET', meta, 'snoozer', id) end
 end
 
+-- open_wait opens the wait of a job for a signal, and returns when (ms) the job is due. The signal may
+-- have come while the job ran. A wait that is open keeps its deadline.
+local function open_wait(id, name, deadline, entry)
+  local text, new_body = saved_of(call('HGET', jobs, id) or '', call('HGET', saved, id))
+  local state = line_of(text, name)
+  if state then
+    deadline = tonumber(match(state, '^%?(%d+)') or '')
+    if not deadline then return ms end
+  else
+    plan(new_place, 'HSET', saved, id, stamped(text) .. '\n' .. name .. ' ?' .. int(deadline) .. ' ')
+    if new_body then plan(new_place, 'HSET', jobs, id, new_body) end
+    plan(new_place, 'HSET', meta, 'saves', '1')
+  end
+  if entry then note(entry, 'wait', id, name, int(deadline)) end
+  return deadline
+end
+
 -- postpone_all is postpone for a list (score id ...).
 local function postpone_all(list) plan_all(new_place, 'ZADD', delayed, list) end
 
@@ -258,14 +275,17 @@ local function erase(id)
   plan(old_data, 'HDEL', jobs, id)
 end
 
--- erase_output deletes the result, the log lines and the added jobs of a job.
-local has_results, has_lines, has_adds
-local function erase_output(id)
+-- erase_output deletes the result, the log lines and the added jobs of a job, and its saved values
+-- unless it goes on with them.
+local has_results, has_lines, has_adds, has_saved
+local function erase_output(id, goes_on)
   if has_results == nil then
     has_results = call('HLEN', results) > 0
     has_lines = call('HLEN', lines) > 0
     has_adds = call('HLEN', adds) > 0
+    has_saved = call('HLEN', saved) > 0
   end
+  if has_saved and not goes_on then plan(old_data, 'HDEL', saved, id) end
   if has_adds then plan(old_data, 'HDEL', adds, id) end
   if has_results then plan(old_data, 'HDEL', results, id) end
   if has_lines then plan(old_data, 'HDEL', lines, id) end
@@ -301,6 +321,7 @@ end
 -- finish is finish_with for a script that has read the body. listening says that somebody
 -- listens for the ends of all jobs.
 local function finish(id, state, body, listening)
+  if saved and state ~= 'dead' and has_values(body) then plan(old_data, 'HDEL', saved, id) end
   return finish_with(id, state, listening or awaited(body), kept(body))
 end
 
@@ -358,10 +379,13 @@ local function remove_job(id, body, place, score)
   return discard(id, body, place, ended or ms)
 end
 
--- forget_failed deletes an ended job of a flow and frees its id, so that the job can run again.
+-- forget_failed deletes an ended job of a flow and frees its id, so that the job can run again. Its
+-- values stay, and their new time keeps trim.lua from deleting them before the job is back.
 local function forget_failed(id, place)
+  local text = has_values(call('HGET', jobs, id)) and call('HGET', saved, id)
+  if text then plan(new_place, 'HSET', saved, id, stamped(text)) end
   erase(id)
-  erase_output(id)
+  erase_output(id, text)
   plan(old_place, 'ZREM', place, id)
 end
 

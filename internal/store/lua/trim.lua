@@ -2,6 +2,7 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 holders HASH
 --       9 senders HASH  10 dead ZSET  11 completed ZSET  12 cancelled ZSET  13 meta HASH  14 minutes HASH  15 log LIST
 --       16 unique HASH  17 results HASH  18 progress HASH  19 lines HASH  20 relayed ZSET  21 adds HASH  22 groups HASH
+--       23 saved HASH
 -- ARGV  1 epoch  2 dead_limit (of a queue that sets none)  3..5 cursors of holders, senders, minutes
 -- REPLY OK ms forgotten dropped (ids taken out of dead) swept cursors (3, 0: at the end) excess (jobs above the limit
 --       that a further call must look at) keys (fields in unique) young (dropped before their 7 days) | FENCED ms epoch
@@ -11,8 +12,8 @@
 --       job, its header stays for the rest of 10 minutes: another process may still repeat the enqueue. The script
 --       reads the memory itself, so it judges the master that has the queue, and stops as soon as there is room.
 local WEEK_MS, DAY_MS = 604800000, 86400000
-local last_epoch, logged, last_cursor, listened_until, dead_limit, young_drops =
-  unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'young_drops'))
+local last_epoch, logged, last_cursor, listened_until, dead_limit, young_drops, saves =
+  unpack(call('HMGET', meta, 'epoch', 'log', 'unique_cursor', 'ends', 'dead_limit', 'young_drops', 'saves'))
 if tonumber(last_epoch or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), last_epoch} end
 local length, missing = call('LLEN', fifo), call('SCARD', gaps)
 check_keys('HLEN', jobs, tries, active, groups)
@@ -133,6 +134,22 @@ local output = forgotten < 100 and call('EXISTS', results, progress, lines, adds
   lines = leftover(lines, function(id) return call('HEXISTS', jobs, id) == 1 end),
 }
 
+-- old_values returns those of a sample of saved whose jobs have ended, 10 minutes after their last write: a retried
+-- flow enqueues its job again. Many jobs may wait for days, so a small sample comes first.
+local function old_values(size)
+  local out, bytes = {}, 0
+  for _, id in ipairs(call('HRANDFIELD', saved, size)) do
+    if bytes < most and not whereabouts(id) and not call('ZSCORE', dead, id) then
+      local text = call('HGET', saved, id)
+      bytes = bytes + #text
+      if before(match(text, '^%d+ (%d+)') or 0, memory) then out[#out + 1] = id end
+    end
+  end
+  return #out > 0 and size == '3' and old_values('200') or out
+end
+local values = saves and forgotten < 100 and call('HLEN', saved) > 0 and old_values('3') or {}
+swept = swept + #values
+
 call('ZREM', waiting, '') -- opener
 write_moves()
 many('HDEL', holders, oldholders)
@@ -140,6 +157,7 @@ many('HDEL', senders, oldsenders)
 many('HDEL', minutes, oldminutes)
 many('HDEL', unique, oldkeys)
 many('ZREM', relayed, oldreceipts)
+many('HDEL', saved, values)
 if output then
   many('HDEL', results, output.results)
   many('HDEL', adds, output.adds)

@@ -4,8 +4,8 @@ local counters = {'completed', 'failed', 'retried', 'dead', 'cancelled', 'stale'
 -- open checks all keys and returns what the steps need to know of the queue. The steps keep
 -- its fields running, ranked, tried and postponed up to date.
 local function open()
-  local fields = call('HMGET', meta, 'fence', 'paused', 'limit', 'log', 'ends', 'claimed', 'grouped', unpack(counters))
-  local fence, paused, limit, logged, listened_until, claimed, grouped = unpack(fields)
+  local fields = call('HMGET', meta, 'fence', 'paused', 'limit', 'log', 'ends', 'claimed', 'grouped', 'saves', unpack(counters))
+  local fence, paused, limit, logged, listened_until, claimed, grouped, saves = unpack(fields)
   local running, marks, later = call('HLEN', active), call('SCARD', cancels), call('ZCARD', delayed)
   local tried, gap_count = call('HLEN', tries) > 0, call('SCARD', gaps)
   local ranked = call('ZCARD', waiting)
@@ -15,6 +15,7 @@ local function open()
   if unique then call('HLEN', unique) end
   if lines then call('HLEN', lines) end
   if results then call('HLEN', results) call('HLEN', progress) end
+  if saved and saves then call('HLEN', saved) end
   if groups then call('HLEN', groups) call('HLEN', slots) call('ZCARD', turns) end
   local group_fields = grouped and groups
     and call('HMGET', meta, 'group_active', 'group_rate', 'rate', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'lanes', 'unsorted')
@@ -42,6 +43,7 @@ local function open()
     grouped = grouped, timed = groups and call('ZCARD', timers) > 0,
     holds = groups and {}, -- by id: for how many ms a settled attempt holds its group, or minus its fence if it has not started
   }
+  if saves then queue.saves = true end -- jobs of this queue have saved or waited
   if group_fields then queue.group_fields, queue.has_unsorted = group_fields, has_unsorted end
   return queue
 end

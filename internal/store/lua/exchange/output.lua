@@ -1,11 +1,13 @@
 -- output stores results, added jobs and last log lines of the settled attempts, and deletes their progress.
+-- It deletes the saved values of those that have ended, unless they are dead.
 -- Stale attempts are not in queue.settled.
 local function output(queue)
-  local reported, unkept = {}, {}
+  local reported, unkept, ended = {}, {}, queue.saves and {}
   for _, job in ipairs(queue.settled) do
     local id, state = job.id, job.state
     local flags, enqueued, total, text, from = match(job.extra, '^(%a*) (%d+) (%d+)([^\t]*)\t()')
     if match(flags, 'p') then reported[#reported + 1] = id end
+    if ended and (state == 'completed' or state == 'cancelled') then ended[#ended + 1] = id end
     if (state == 'completed' or state == 'cancelled') and not job.time then -- the job is deleted
       unkept[#unkept + 1] = id
     else
@@ -20,5 +22,6 @@ local function output(queue)
   end
   many('HDEL', progress, reported)
   many('HDEL', lines, unkept)
+  if ended then many('HDEL', saved, ended) end
 end
 

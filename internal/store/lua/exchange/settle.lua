@@ -70,7 +70,7 @@ local function move_unfinished(queue, id, announced, is_unique)
     queue.ranked = true
     admit_first(id, outcome.class_)
     -- Package stuck finds the last 20 jobs with three interruptions in a row in meta: see interruptions.go.
-    if outcome.record and tonumber(match(outcome.record, '\n%d+ %d+ %S+ interrupted:(%d+) ') or 0) >= 3 then
+    if outcome.record and tonumber(match(outcome.record, '\n%d+ %d+ %S+ interrupted%p(%d+) ') or 0) >= 3 then
       local list = {id}
       for other in string.gmatch(queue.interrupted or call('HGET', meta, 'interrupted') or '', '%S+') do
         if #list < 20 and other ~= id and call('HEXISTS', tries, other) == 1 then append(list, other) end
@@ -82,10 +82,12 @@ local function move_unfinished(queue, id, announced, is_unique)
   end
   -- The rest is delayed: VERB_RETRY, VERB_SNOOZE, VERB_UNSERVED and VERB_STALL.
   if verb == VERB_RETRY then counts.retried = counts.retried + 1 end
-  if verb == VERB_SNOOZE then note_snoozer(id, outcome.record, ms + outcome.delay_ms) end
+  local due, class_, signal = ms + outcome.delay_ms, match(outcome.class_, '^(%d*)%??(.*)$')
+  if signal ~= '' then due = open_wait(id, signal, due, queue.entry) end
+  if verb == VERB_SNOOZE then note_snoozer(id, outcome.record, due) end
   queue.postponed = queue.postponed + 1
-  postpone(id, ms + outcome.delay_ms, outcome.class_)
-  return 'delayed', ms + outcome.delay_ms
+  postpone(id, due, class_)
+  return 'delayed', due
 end
 
 -- keep_attempt collects what later steps store of an attempt: its output, and its token if the job has

@@ -2,9 +2,9 @@
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH
 --       8 holders HASH  9 dead ZSET  10 completed ZSET  11 cancelled ZSET  12 cancels SET  13 meta HASH  14 minutes HASH
 --       15 wake LIST  16 poke LIST  17 log LIST  18 ends STREAM  optional, for results of unique jobs: 19 unique HASH
---       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH
---       for a grouped queue, or a result with a hold: 23 groups HASH  24 turns ZSET  25 timers ZSET  26 slots HASH  27 unsorted SET
---       for jobs of flows that have inputs or add jobs: 28 adds HASH
+--       for jobs that are kept: 20 lines HASH  and for output: 21 results HASH  22 progress HASH  23 saved HASH
+--       for a grouped queue, or a result with a hold: 24 groups HASH  25 turns ZSET  26 timers ZSET  27 slots HASH  28 unsorted SET
+--       for jobs of flows that have inputs or add jobs: 29 adds HASH
 -- ARGV  1 session ('-': none, for results of pull workers)  2 turn  3 wanted (claims, 1,000 at most are given)  4 mode (1: bye, the last turn; w: a long poll;
 --       'a<n> <kind> ... ': up to n more claims, which will wait for a slot of a pull worker, and none of these kinds)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
@@ -12,6 +12,7 @@
 --       with ' *=0' no claims of other kinds)
 --       then 3 per settlement: id  token  act ('<verb> <delay_ms> <class> <tries>', or a verb alone where all is 0 and '')
 --       verb: a letter, as below; in lower case when the result is sent again after an unknown outcome
+--       class: in a snooze that waits for a signal, '?<name>' follows it
 --       tries: the whole new value, '@' after its first newline stands for now; '' leaves it
 --       The act of a unique job begins with '#' and its field in unique
 --       Before all that, an attempt with output has '+<size> ' and so many bytes: '<flags> <enqueued ms> <total>', log lines

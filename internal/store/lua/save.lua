@@ -1,0 +1,70 @@
+-- save: reads the values and signals of an active job, or stores one value
+-- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 active HASH  5 cancels SET  6 saved HASH  7 meta HASH  8 log LIST
+-- ARGV  1 id  2 token  3 name (a read ends before it)  4 number (rises within an attempt)  5 value (JSON)
+-- REPLY OK ms verdict (O; X the job is marked to be cancelled; S stale; W the name is that of a wait or a signal; F the
+--       values are too large; M too many names; A the job may add jobs to its flow) and, for O, the job's value of
+--       saved after a read, or 1 if the stored value is new
+-- AGAIN the same; a lower number changes nothing
+-- WHY   Only the token of the current attempt may write, so a worker that was replaced changes nothing. It works when
+--       Redis is full, like a result. A read ends each overdue wait, so that a name has only one outcome.
+local id, token, name, number, value = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+if call('HGET', active, id) ~= token then return {'OK', int(ms), 'S'} end
+if call('SISMEMBER', cancels, id) == 1 then return {'OK', int(ms), 'X'} end
+local text = call('HGET', saved, id)
+if not text and not name then return {'OK', int(ms), 'O', ''} end
+local fence, session = halves(token)
+local logged, marked = unpack(call('HMGET', meta, 'log', 'saves'))
+local entry = opened(logged)
+
+-- Only the first save of an attempt reads the body.
+local new_body
+local saver, advanced = match(text or '', '^(%d+) %d+ (.)')
+if saver ~= fence then
+  local body = call('HGET', jobs, id) or ''
+  if name and match(options(body), ' f%d+/[^/]*/i?/[^/]') then return {'OK', int(ms), 'A'} end
+  text, new_body = saved_of(body, text)
+  advanced = '-'
+end
+
+-- after_read returns the entry without its overdue waits.
+local function after_read()
+  local ended = string.gsub(text, '\n(%S+) %?(%d+) ', function(wait, deadline)
+    if tonumber(deadline) > ms then return end
+    if entry then note(entry, 'signal', id, wait, 'null') end
+    return '\n' .. wait .. ' ! null'
+  end)
+  return ended ~= text and stamped(ended) or text
+end
+
+-- forgiven returns the job's value of tries after a new value, if that changes it. AttemptHistory.advanced has the same rule.
+local function forgiven(record)
+  local reset = string.gsub(record, '(\n%d+ %d+ %S+ interrupted%p)%d+', '%10', 1)
+  if tonumber(match(record, '^%d+ %d+ %d+ (%d+)') or 0) < 100 then reset = string.gsub(reset, '^(%d+) %d+', '%1 0') end
+  return reset ~= record and reset
+end
+
+local new_text, new_record, answer
+if name then
+  local state, old, others = line_of(text, name)
+  local writer, last, was_new = match(state or '=0.0', '^=(%d+)%.(%d+)(%+?)$')
+  if not writer then return {'OK', int(ms), 'W'} end
+  if writer == fence and tonumber(last) >= tonumber(number) then return {'OK', int(ms), 'O', #was_new} end
+  local refusal, is_new = no_room(others, '=', value, not state), old ~= value
+  if refusal then return {'OK', int(ms), refusal} end
+  new_text = fence .. ' ' .. int(ms) .. ' ' .. (is_new and '+' or advanced) .. (match(others, '\n.*') or '')
+    .. '\n' .. name .. ' =' .. fence .. '.' .. number .. (is_new and '+ ' or ' ') .. value
+  new_record, answer = is_new and advanced == '-' and forgiven(call('HGET', tries, id) or ''), is_new and 1 or 0
+  if entry then note(entry, 'save', id, fence, session, name, number, string.sub(redis.sha1hex(value), 1, 12), is_new and 'new' or 'same') end
+else
+  new_text = after_read()
+  answer = new_text
+  if new_text == text then return {'OK', int(ms), 'O', text} end
+end
+
+call('ZREM', waiting, '') -- opener
+call('HSET', saved, id, new_text)
+if new_body then call('HSET', jobs, id, new_body) end
+if new_record then call('HSET', tries, id, new_record) end
+if not marked then call('HSET', meta, 'saves', '1') end
+tell(entry, 'save', '-', '0')
+return {'OK', int(ms), 'O', answer}

@@ -1,0 +1,36 @@
+-- has_values says whether the entry of a job in saved counts: see saved.go.
+local function has_values(body)
+  local all = options(body)
+  return string.find(all, ' v', 1, true) or match(all, ' f[1-9]')
+end
+
+-- saved_of returns text, the entry of a job in saved, if it counts, and else an empty one. If the
+-- header must be marked before a write, the new body follows.
+local function saved_of(body, text)
+  if has_values(body) then return text or '0 0 -' end
+  return '0 0 -', (string.gsub(body, '\n', ' v\n', 1))
+end
+
+-- stamped returns an entry of saved with the present time as that of its last write.
+local function stamped(text) return (string.gsub(text, '^(%d+) %d+', '%1 ' .. int(ms))) end
+
+-- line_of returns the state and the JSON of a name in an entry of saved, and the entry without its line.
+local function line_of(text, name)
+  local from = string.find(text, '\n' .. name .. ' ', 1, true)
+  if not from then return nil, nil, text end
+  local stop = string.find(text, '\n', from + 1, true) or #text + 1
+  local state, value = match(string.sub(text, from + #name + 2, stop - 1), '^(%S+) (.*)$')
+  return state, value, string.sub(text, 1, from - 1) .. string.sub(text, stop)
+end
+
+-- no_room returns why an entry of saved cannot take a value (mark '=') or a signal ('!'): M it has
+-- 200 names, F the values or the signals would be over 64 KiB.
+local function no_room(text, mark, value, is_new_name)
+  if not is_new_name and #text + #value <= 65536 then return end
+  local names, bytes = 0, #value
+  for first, json in string.gmatch(text, '\n%S+ (%S)%S* ([^\n]*)') do
+    names = names + 1
+    if first == mark then bytes = bytes + #json end
+  end
+  return is_new_name and names >= 200 and 'M' or bytes > 65536 and 'F'
+end

@@ -1,0 +1,215 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// The hash saved has the values, waits and signals of jobs, by id. The first line of an entry is
+//
+//	<fence of the last save> <ms of the last write> <+ if that attempt has saved a new value, else ->
+//
+// Then each name has one of these lines:
+//
+//	<name> =<fence>.<number>[+] <JSON>   a value; + if it differs from the one before
+//	<name> ?<deadline ms>                an open wait, with a space behind it
+//	<name> ! <JSON>                      a signal, or null after the deadline
+//
+// An entry counts only while the header of its job has the option v. So whatever writes a new header
+// drops the values, in every release. The job of a retried flow is the exception: it gets a new header
+// and goes on. A job waits for a name if it is delayed until the deadline of that name.
+
+// Limits of a job's values and signals. lua/values.lua has them too.
+const (
+	MaxNames = 200
+	MaxSaved = 64 << 10 // bytes of all values; the signals may have as many
+)
+
+// Saved has the values, signals and open waits of a job, by name. Each map may be nil.
+type Saved struct {
+	Values  map[string]json.RawMessage
+	Signals map[string]json.RawMessage // null: the wait has timed out
+	Waits   map[string]time.Time       // the deadlines
+
+	written  time.Time
+	advanced int64 // the fence of the last attempt that has saved, if it has saved a new value
+}
+
+// All returns the values and the signals. It is never nil.
+func (s Saved) All() map[string]json.RawMessage {
+	all := map[string]json.RawMessage{}
+	maps.Copy(all, s.Values)
+	maps.Copy(all, s.Signals)
+	return all
+}
+
+// LastWrite returns when a value, wait or signal was last stored.
+func LastWrite(s Saved) time.Time { return s.written }
+
+// WaitUntil returns the name of the wait with this deadline, or "".
+func WaitUntil(s Saved, due time.Time) string {
+	for name, deadline := range s.Waits {
+		if deadline.Equal(due) {
+			return name
+		}
+	}
+	return ""
+}
+
+// ParseSaved reads an entry of saved. It skips lines that it cannot read.
+func ParseSaved(text string) (s Saved) {
+	head, rest, _ := strings.Cut(text, "\n")
+	if f := strings.Fields(head); len(f) == 3 {
+		if s.written = time.UnixMilli(ParseInt(f[1])).UTC(); f[2] == "+" {
+			s.advanced = ParseInt(f[0])
+		}
+	}
+	for line := range strings.SplitSeq(rest, "\n") {
+		switch f := strings.SplitN(line, " ", 3); {
+		case len(f) < 3:
+		case strings.HasPrefix(f[1], "="):
+			put(&s.Values, f[0], json.RawMessage(f[2]))
+		case strings.HasPrefix(f[1], "?"):
+			put(&s.Waits, f[0], time.UnixMilli(ParseInt(f[1][1:])).UTC())
+		case f[1] == "!":
+			put(&s.Signals, f[0], json.RawMessage(f[2]))
+		}
+	}
+	return s
+}
+
+func put[V any](m *map[string]V, name string, v V) {
+	if *m == nil {
+		*m = map[string]V{}
+	}
+	(*m)[name] = v
+}
+
+var (
+	errTooManyNames = fmt.Errorf("a job can have %d names of values and signals%w", MaxNames, BadInput)
+	errNameOfBoth   = fmt.Errorf("this name is used for both a value and a signal%w", BadInput)
+	errValuesSize   = fmt.Errorf("the values of a job are over the limit of %d KiB: store the data elsewhere and save its key%w", MaxSaved>>10, silent{ErrTooLarge})
+	errSignalsSize  = fmt.Errorf("the signals of a job are over the limit of %d KiB: store the data elsewhere and send its key%w", MaxSaved>>10, silent{ErrTooLarge})
+)
+
+// saveRefusals and signalRefusals are the letters of save.lua and signal.lua that store nothing.
+var (
+	saveRefusals = map[string]error{
+		"W": errNameOfBoth, "F": errValuesSize, "M": errTooManyNames,
+		"A": fmt.Errorf("a step with adds_to cannot save: the jobs that it has added would be lost when it goes on%w", BadInput),
+	}
+	signalRefusals = map[string]error{
+		"F": errSignalsSize, "M": errTooManyNames,
+		"N": fmt.Errorf("%w: it has ended, or is not in this queue yet", ErrNoJob),
+		"E": fmt.Errorf("the job has got another signal of this name%w", silent{ErrExists}),
+		"T": fmt.Errorf("the wait for this signal has timed out%w", silent{ErrExists}),
+		"V": fmt.Errorf("the job has saved a value of this name%w", silent{ErrExists}),
+	}
+)
+
+// encodeValue returns v as one line of JSON. tooLarge is the error above MaxSaved.
+func encodeValue(v any, tooLarge error) ([]byte, error) {
+	var b bytes.Buffer
+	encoder := json.NewEncoder(&b)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(v)
+	if wrapper, ok := errors.AsType[*json.MarshalerError](err); ok {
+		err = wrapper.Err
+	}
+	switch line := bytes.TrimSpace(b.Bytes()); {
+	case err != nil:
+		return nil, fmt.Errorf("not JSON: %v%w", err, BadInput)
+	case !utf8.Valid(line):
+		return nil, fmt.Errorf("not JSON: the text is not UTF-8%w", BadInput)
+	case len(line) > MaxSaved:
+		return nil, tooLarge
+	default:
+		return line, nil
+	}
+}
+
+// LoadSaved returns the values and signals of an active job. The answers are those of Report.
+func (c *Store) LoadSaved(ctx context.Context, queue, id, token string) (Saved, Ack, error) {
+	r, err := c.Run(ctx, SaveScript, queue, id, token)
+	ack, err := ackOf(r, err)
+	return ParseSaved(r.Str(3)), ack, Wrap("load", queue, id, err)
+}
+
+// Save stores a value of an active job, unless the attempt has stored one with this name and at least
+// this number. It works on a full Redis. ErrBadInput and ErrTooLarge: a repeat would fail too.
+func (c *Store) Save(ctx context.Context, queue, id, token string, number int64, name string, value []byte) (isNew bool, _ Ack, _ error) {
+	line, err := encodeValue(json.RawMessage(value), errValuesSize)
+	if err = cmp.Or(CheckName("name", name), err); err != nil {
+		return false, 0, fmt.Errorf("save %s: %w", Shorten(name, 120), err)
+	}
+	r, err := c.Run(ctx, SaveScript, queue, id, token, name, number, line)
+	if why := saveRefusals[r.Str(2)]; why != nil {
+		return false, 0, fmt.Errorf("save %s: %w", name, why)
+	}
+	ack, err := ackOf(r, err)
+	return r.Int(3) == 1, ack, Wrap("save", queue, id, err)
+}
+
+func ackOf(r Reply, err error) (Ack, error) {
+	if len(r.Str(2)) != 1 {
+		return 0, cmp.Or(err, fmt.Errorf("%w: reply not understood", ErrUnknown))
+	}
+	return Ack(r.Str(2)[0]), nil
+}
+
+// Signal stores a signal, and wakes the job if it waits for it. See queue.Client.Signal.
+func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error {
+	switch raw := v.(type) {
+	case nil:
+		v = true
+	case []byte:
+		v = json.RawMessage(raw)
+	}
+	line, err := encodeValue(v, errSignalsSize)
+	if string(line) == "null" {
+		err = fmt.Errorf("a signal cannot be null, which stands for a timeout%w", BadInput)
+	}
+	if err = cmp.Or(CheckName("name", name), err); err == nil {
+		var r Reply
+		if r, err = c.Run(ctx, SignalScript, queue, id, name, line); err != nil {
+			return Wrap("signal "+name, queue, id, err)
+		}
+		err = signalRefusals[r.Str(2)]
+	}
+	if err != nil {
+		return &OpError{Op: "signal " + Shorten(name, 120), Queue: queue, Job: id, Err: err}
+	}
+	return nil
+}
+
+// WaitsFor returns, by id, the signals that delayed jobs wait for. Their headers must have Saved.
+func (c *Store) WaitsFor(ctx context.Context, queue string, ids []string) (map[string]string, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	pipe, scores := c.Redis.Pipeline(), make([]*redis.FloatCmd, len(ids))
+	entries := pipe.HMGet(ctx, c.Keys.Of(queue, "saved"), ids...)
+	for i, id := range ids {
+		scores[i] = pipe.ZScore(ctx, c.Keys.Of(queue, "delayed"), id)
+	}
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, Wrap("read waits", queue, "", err)
+	}
+	names := map[string]string{}
+	for i, id := range ids {
+		if name := WaitUntil(ParseSaved(Reply(entries.Val()).Str(i)), time.UnixMilli(int64(scores[i].Val()))); name != "" {
+			names[id] = name
+		}
+	}
+	return names, nil
+}
