@@ -12,7 +12,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -22,7 +21,7 @@ type nodeFlags struct {
 	connect.Connection
 	json    bool
 	wait    bool
-	timeout time.Duration
+	timeout time.Duration // 0: auto
 }
 
 func newNodesDrain() *cobra.Command {
@@ -35,9 +34,11 @@ its next heartbeat. Its running jobs continue, however long they take. The node 
 everything else as before, until it is restarted or "kelpie nodes resume" is called. After
 a restart it takes jobs again.
 
-With --wait the command returns when the last of their jobs has ended. On time-out the exit
-code is 1, and stderr names the jobs that still run. The nodes stay drained then, and also
-after Ctrl-C. Draining a drained node is not an error. All sessions of a name are drained.
+With --wait the command returns when the last of their jobs has ended. It shows these jobs
+on stderr once a minute. It waits until a minute after the last of their timeouts, and for
+at least 2 minutes; --timeout sets another limit. At the limit the exit code is 1, and stderr
+names the jobs that still run. The nodes stay drained then, and also after Ctrl-C. Draining
+a drained node is not an error. All sessions of a name are drained.
 
 The JSON is an array like that of "kelpie nodes".`,
 		Example: `  kelpie nodes drain vm1 --wait && ssh vm1 systemctl restart kelpie
@@ -48,7 +49,7 @@ The JSON is an array like that of "kelpie nodes".`,
 	}
 	f.AddFlags(cmd)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "return when the last of their jobs has ended")
-	cmd.Flags().Var(cli.PositiveFlag(&f.timeout, "2m"), "timeout", "time limit for --wait")
+	cmd.Flags().Var(cli.ValueFlag(&f.timeout, "DURATION", "auto", parseDrainLimit), "timeout", "time limit for --wait; auto is as long as the jobs may take")
 	cli.CommandLineOnly(cmd, "wait", "timeout")
 	cli.JSONFlag(cmd, &f.json, "a JSON array")
 	return cmd
@@ -115,7 +116,7 @@ func (f *nodeFlags) drain(cmd *cobra.Command, c *queue.Client, names []string) e
 		return f.printJSON(cmd, c, names)
 	}
 	w := newDrainWait(cmd, infos)
-	err = waitForNodes(cmd.Context(), &f.Connection, c, f.timeout, w.missing)
+	err = f.await(cmd, c, w)
 	w.bar.Clear()
 	if err != nil {
 		return w.stopped(cmd.Context(), c, err)
@@ -251,28 +252,12 @@ func (w *drainWait) stopped(ctx context.Context, c *queue.Client, err error) err
 		return err
 	}
 	if ctx.Err() == nil {
-		const most = 5
-		if list := w.running(ctx, c); len(list) > most {
-			err = fmt.Errorf("%w: %s and %d more", err, strings.Join(list[:most], ", "), len(list)-most)
+		list := cli.Map(w.running(ctx, c), func(r queue.Record) string { return r.ID + " (" + r.Kind + ")" })
+		if len(list) > jobsShown {
+			err = fmt.Errorf("%w: %s and %d more", err, strings.Join(list[:jobsShown], ", "), len(list)-jobsShown)
 		} else if len(list) > 0 {
 			err = fmt.Errorf("%w: %s", err, strings.Join(list, ", "))
 		}
 	}
 	return cli.WithHint(fmt.Sprintf("they take no new jobs; %q changes that", "kelpie nodes resume "+strings.Join(w.names, " ")), err)
-}
-
-// running lists the active jobs of the nodes, as far as they can be read.
-func (w *drainWait) running(ctx context.Context, c *queue.Client) (list []string) {
-	queues, _ := c.QueueNames(ctx)
-	for _, q := range queues {
-		for r, err := range c.Jobs(ctx, q, queue.Active) {
-			if err != nil {
-				break
-			}
-			if slices.Contains(w.names, store.NodeName(r.Holder)) {
-				list = append(list, r.ID+" ("+r.Kind+")")
-			}
-		}
-	}
-	return list
 }
