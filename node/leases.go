@@ -211,3 +211,19 @@ func (l *leaseService) Inputs(ctx context.Context, lease pull.Lease, step, curso
 	})
 	return page, next, err
 }
+
+func (l *leaseService) LoadSaved(ctx context.Context, lease pull.Lease) (saved store.Saved, ack store.Ack, err error) {
+	err = l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) (err error) {
+		saved, ack, err = s.LoadSaved(ctx, lease.Queue, lease.ID, lease.Token)
+		return err
+	})
+	return saved, ack, err
+}
+
+func (l *leaseService) Save(ctx context.Context, lease pull.Lease, number int64, name string, value []byte) (isNew bool, ack store.Ack, err error) {
+	err = l.call(ctx, l.calls, func(ctx context.Context, s *store.Store) (err error) {
+		isNew, ack, err = s.Save(ctx, lease.Queue, lease.ID, lease.Token, number, name, value)
+		return err
+	})
+	return isNew, ack, err
+}

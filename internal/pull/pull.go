@@ -54,12 +54,14 @@ var (
 var ErrLost = errors.New("the lease is lost: stop working on the job")
 
 // Service is what a node does for pull workers. Heartbeat and Settle answer for each entry.
-// Inputs is flows.Inputs for a lease of any node.
+// Inputs, LoadSaved and Save are those of packages flows and store, for a lease of any node.
 type Service interface {
 	Lease(context.Context, Request) ([]*store.Claim, error)
 	Heartbeat(context.Context, []Heartbeat) ([]store.Ack, error)
 	Settle(context.Context, []Settlement) ([]store.Ack, error)
 	Inputs(ctx context.Context, l Lease, step, cursor string) (page []flows.Job, next string, err error)
+	LoadSaved(context.Context, Lease) (store.Saved, store.Ack, error)
+	Save(ctx context.Context, l Lease, number int64, name string, value []byte) (isNew bool, _ store.Ack, _ error)
 }
 
 // Request asks for jobs.
@@ -100,7 +102,8 @@ type Settlement struct {
 	Result  []byte           // of a completed job
 	Add     []store.AddedJob // to the flow of a completed job
 
-	HoldGroup time.Duration // as in Info.HoldGroup
+	HoldGroup   time.Duration // as in Info.HoldGroup
+	Interrupted bool          // with Release: the handler had started, and its worker stops
 }
 
 // Lease names one attempt of a job. It is not signed: Redis compares the token.

@@ -86,6 +86,7 @@ var pathParams = []param{
 	{in: "path", name: "group", doc: "Name of the group, percent-encoded. The jobs without a group form the group -.", check: checkGroup},
 	{in: "path", name: "node", doc: "Name of the node.", check: named("node")},
 	{in: "path", name: "name", doc: "Name of the schedule.", check: named("schedule")},
+	{in: "path", name: "signal", doc: "Name of the signal.", check: named("signal")},
 }
 
 func (rt *route) allParams() (all []param) {
@@ -147,7 +148,7 @@ func (c *call) checkEncoding() error {
 	return nil
 }
 
-// readBody returns the body as UTF-8. An empty one is {}. It ignores Content-Type, which
+// readBody returns the body as UTF-8. An empty one is route.emptyBody. It ignores Content-Type, which
 // "curl -d" sets wrongly.
 func (c *call) readBody() ([]byte, error) {
 	if err := c.checkEncoding(); err != nil {
@@ -169,7 +170,7 @@ func (c *call) readBody() ([]byte, error) {
 		return nil, unreadable(err)
 	}
 	if text = bytes.TrimSpace(text); len(text) == 0 {
-		text = []byte("{}")
+		text = []byte(cmp.Or(c.route.emptyBody, "{}"))
 	}
 	return text, nil
 }

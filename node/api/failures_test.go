@@ -74,7 +74,7 @@ func (c client) prepare(s *sample, pattern string) {
 	case s.id == "removeQueue":
 		name = "empty"
 	}
-	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{group}", s.id, "{node}", "n1", "{step}", "a").Replace(pattern)
+	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{group}", s.id, "{node}", "n1", "{step}", "a", "{signal}", "a").Replace(pattern)
 }
 
 // prepareFlow starts a flow that has failed, or for cancelFlow one that stays running.
@@ -110,7 +110,7 @@ func (c client) works(s sample) {
 
 // needsMemory are the operations that a full Redis refuses. All others work, so that an
 // operator can look and make room.
-var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "rescheduleJob", "retryJob", "retryJobs", "startFlow"}
+var needsMemory = []string{"enqueue", "enqueueMany", "runSchedule", "rescheduleJob", "retryJob", "retryJobs", "signalJob", "startFlow"}
 
 var failures = map[string]struct {
 	cause func(client)
@@ -180,11 +180,15 @@ func wrongRequests(c client, s sample) {
 		c.problem(c.do(s.call, `{"colour":"red"}`), 422, "bad-input", "takes no body")
 		return
 	}
-	c.problem(c.do(s.call, strings.Replace(s.body, "{", `{"colour":"red",`, 1)), 422, "bad-input", "unknown field", "colour")
 	c.problem(c.do(s.call, s.body[:len(s.body)-1]), 422, "bad-input", "JSON")
 	c.problem(c.do(s.call, "kind=a&queue=b"), 422, "bad-input", "JSON")
 	c.problem(c.do(s.call, "{\"kind\":\"M\xfcller\"}"), 422, "bad-input", "UTF-8")
-	for _, body := range []string{"null", "7", "[null]"} {
+	c.problem(c.do(s.call, "null"), 422, "bad-input", "not null")
+	if s.id == "signalJob" { // it takes any other value
+		return
+	}
+	c.problem(c.do(s.call, strings.Replace(s.body, "{", `{"colour":"red",`, 1)), 422, "bad-input", "unknown field", "colour")
+	for _, body := range []string{"7", "[null]"} {
 		c.problem(c.do(s.call, body), 422, "bad-input")
 	}
 }

@@ -38,11 +38,8 @@ func leaseInputs(c *call) error {
 	if err := c.decode(&in); err != nil {
 		return err
 	}
-	l, err := pull.ParseLease(in.Lease)
+	l, err := c.parseLease(in.Lease)
 	if err != nil {
-		return badField("body.lease", "lease %.120q: %v", in.Lease, err)
-	}
-	if err := c.mayUse(l.Queue); err != nil {
 		return err
 	}
 	page, next, err := c.source.Workers.Inputs(c.ctx, l, in.Step, in.Cursor)

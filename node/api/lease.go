@@ -108,6 +108,9 @@ type leaseSettlement struct {
 	Error   string          `json:"error,omitempty" doc:"With failed, dead and crashed: the cause."`
 	After   string          `json:"after,omitempty" doc:"With snoozed, or with failed instead of the backoff: when the job runs again."`
 
+	Signal      string `json:"signal,omitempty" doc:"With snoozed: the job waits for this signal, and after is the timeout. If the name is wrong, the job is dead."`
+	Interrupted bool   `json:"interrupted,omitempty" doc:"With released: the handler had started, and its worker stops. The job records that."`
+
 	Add addedJobs `json:"add,omitzero" doc:"With completed: jobs to add to the flow, at most 10,000 and 1 MiB. If one is wrong, the job is dead."`
 
 	HoldGroup string `json:"hold_group,omitempty" doc:"With any outcome: no job of this job's group starts for so long. More than 24h counts as 24h."`
@@ -118,9 +121,11 @@ type leaseStatus struct {
 	Status string `json:"status" enum:"ok,cancelled,lost" doc:"Unless it is ok, stop working on the job."`
 }
 
+var exampleLease = pull.Lease{Queue: "mail", ID: "1", Token: "1 node-a"}
+
 func leaseRoutes() []route {
 	statuses := answers{200: []leaseStatus{}, 409: []leaseStatus{}}
-	example := pull.Lease{Queue: "mail", ID: "1", Token: "1 node-a"}.String()
+	example := exampleLease.String()
 	return []route{{
 		pattern: "POST /v1/lease", id: "lease", summary: "Take jobs as a worker",
 		doc: "Answers [] if no job comes in time. If jobs wait all the same, the header Kelpie-Waiting has their number, and Kelpie-Held-By the cause: " +
@@ -249,6 +254,15 @@ func leasedJobOf(c *queue.Claim, now time.Time) leasedJob {
 	}
 }
 
+// parseLease reads the lease of a call that has only one.
+func (c *call) parseLease(text string) (pull.Lease, error) {
+	l, err := pull.ParseLease(text)
+	if err != nil {
+		return l, badField("body.lease", "lease %.120q: %v", text, err)
+	}
+	return l, c.mayUse(l.Queue)
+}
+
 // readLeases decodes the entries of a call, and returns the lease of each.
 func readLeases[T any](c *call, entries *[]T, text func(T) string) (leases []pull.Lease, err error) {
 	body, err := c.readJSON()
@@ -334,11 +348,13 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 	case "dead":
 		out.Err = queue.Discard(cause)
 	case "snoozed":
-		out.Err = queue.Snooze(after)
+		if out.Err = queue.Snooze(after); s.Signal != "" {
+			out.Err = store.Wait(s.Signal, after)
+		}
 	case "crashed":
 		out.Crash = cause
 	default:
-		out.Release = true
+		out.Release, out.Interrupted = true, s.Interrupted
 	}
 	return out
 }

@@ -81,7 +81,7 @@ func describe(routes []route, all schemas) *document {
 func (rt *route) operation(all schemas) operation {
 	op := operation{
 		ID: rt.id, Summary: rt.summary, Description: rt.doc,
-		RequestBody: bodyDescription{Required: rt.body != nil, Content: all.contentOf(rt.body)},
+		RequestBody: bodyDescription{Required: rt.body != nil && rt.emptyBody == "", Content: all.contentOf(rt.body)},
 		Responses:   map[string]bodyDescription{"default": {Description: "A problem", Content: all.contentOf(media{mediaProblem, problem{}})}},
 	}
 	for _, role := range rt.roles {

@@ -21,7 +21,7 @@ type problem struct {
 	Status    int         `json:"status"`
 	Detail    string      `json:"detail" doc:"A sentence for people."`
 	Errors    faults      `json:"errors,omitempty" doc:"The fields that are wrong, 20 at most."`
-	ID        string      `json:"id,omitempty" doc:"The job or flow that exists, or that may have been stored."`
+	ID        string      `json:"id,omitempty" doc:"The job or flow that exists, or that may have been stored. Or the job that a signal did not find."`
 	State     queue.State `json:"state,omitempty" doc:"The present state of that job."`
 	RequestID string      `json:"request_id" doc:"From the header X-Request-Id, or random."`
 }
@@ -69,6 +69,7 @@ var (
 	wrongMethod    = problemType{405, "wrong-method", "Wrong method", "The header Allow lists the methods of this path."}
 	jobExists      = problemType{409, "job-exists", "The job exists", "Nothing was stored. If you repeated a call, the first one succeeded. An id is taken until 10 minutes after the end of its job."}
 	flowExists     = problemType{409, "flow-exists", "The flow exists", "Nothing was started. If you repeated a call, the first one succeeded. An id is taken until its flow is deleted."}
+	signalExists   = problemType{409, "signal-exists", "The signal has an outcome", "Nothing was stored. Another signal with this name came first, or the wait has timed out."}
 	wrongState     = problemType{409, "wrong-state", "Not possible in this state", "Nothing was changed. Read the job, flow, queue or schedule again."}
 	countChanged   = problemType{409, "count-changed", "More jobs match than expected", `Nothing was changed. Count again without "expect", and send the new number if it is right.`}
 	tooLarge       = problemType{413, "too-large", "Too large", "Store large data elsewhere and send its key. POST /v1/jobs takes any number of jobs."}
@@ -86,7 +87,7 @@ var (
 
 	problemTypes = []problemType{
 		unauthorized, forbidden, apiOff, noNode, notFound, flowGone, wrongMethod, jobExists, flowExists, wrongState, countChanged, tooLarge, badInput, tooMany,
-		queueFull, internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed,
+		queueFull, internal, redisRefused, unavailable, redisFull, draining, interrupted, outcomeUnknown, unconfirmed, signalExists,
 	}
 )
 

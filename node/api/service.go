@@ -27,6 +27,7 @@ type route struct {
 	params           []param       // beside the wildcards that pathParams describes
 	body             any           // a value of the type of the request; nil: it has none
 	example          string        // of a body
+	emptyBody        string        // what an empty body stands for, if the route allows one; default {}
 	maxBody          int64         // bytes; default input.MaxLine
 	answers          answers
 	serve            func(*call) error // an error becomes a problem, so it must not follow a write
@@ -59,6 +60,7 @@ func allRoutes() []route {
 		flowRoutes(),
 		historyRoutes(),
 		leaseRoutes(),
+		savedRoutes(),
 		eventRoutes(),
 	)
 }
