@@ -21,6 +21,7 @@
 //	KELPIE_JOB_TIMEOUT_MS    of this attempt
 //	KELPIE_RESULT            a file for the result of the job, up to 64 KiB; read after exit 0
 //	KELPIE_PROGRESS          a named pipe for lines such as {"percent":40,"text":"page 4","log":"no title"}
+//	KELPIE_SAVED             a file with one JSON object: the saved values and signals of the job
 //	TRACEPARENT              the span of the program, if traces are on
 //
 // A job of a flow also gets the following, and the files only if its step declares them:
@@ -31,10 +32,17 @@
 //
 // If such a file cannot be made or read, the attempt fails. A bad line makes the job dead.
 //
+// # Saved values and waits
+//
+// The line {"save":{"page":18}} in $KELPIE_PROGRESS saves a value. Values are saved in order, and
+// all before Run returns. If the job must move to another node, the program is stopped at its next
+// save. The line {"wait":"approved","timeout":"72h"} and then exit 75 make the job wait for a signal.
+//
 // # Results
 //
 //	exit 0              completed
 //	exit 65             dead at once (EX_DATAERR): another attempt would not help
+//	exit 75             waits for a signal (EX_TEMPFAIL), if the program has written a line "wait"
 //	any other exit      another attempt after the backoff, dead after the last one
 //	a signal            the same; SIGKILL may come from the kernel, short of memory
 //	cannot be started   the same
@@ -73,6 +81,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/logbridge"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
@@ -114,13 +123,21 @@ func Kind(name string) queue.Kind[[]byte] { return queue.Define[[]byte](name) }
 
 // Run makes one attempt of job. It returns nil, queue.Discard or a plain error: see
 // Results in the package documentation. If ctx ends first, the error wraps its cause.
-// It returns queue.Snooze if the inputs of a flow's job cannot be read now.
+// It returns queue.Snooze if the inputs of a flow's job cannot be read now, and the errors
+// of Save and WaitFor for the lines of the program.
 // Run returns after the program has exited, and leaves no goroutine behind.
 func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("not started: %w", context.Cause(ctx))
 	}
-	files, err := openReportFiles(&job.Info)
+	saved, err := store.SavedOf(ctx, &job.Info)
+	if err != nil {
+		return err
+	}
+	running, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	saves := &saver{ctx: ctx, job: &job.Info, stop: stop, saved: saved}
+	files, err := openReportFiles(saves)
 	if warned := h.noFiles.Swap(err != nil); err != nil && !warned {
 		h.log.Warn().Err(err).Msg("results and progress of programs are dropped: set TMPDIR to a writable folder")
 	}
@@ -129,17 +146,22 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 	if err != nil {
 		return err
 	}
+	savedEnv, err := saves.prepare(files)
+	if err != nil {
+		return err
+	}
 	ctx, span := h.startSpan(ctx)
-	p, err := h.start(job, append(h.environment(ctx, job.Info, files), flowEnv...))
+	p, err := h.start(job, slices.Concat(h.environment(ctx, job.Info, files), flowEnv, savedEnv))
 	if err != nil {
 		endSpan(span, nil, err)
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), err)
 	}
-	cause := p.await(ctx, h.grace)
+	cause := p.await(running, h.grace)
 	if errors.Is(p.readErr, os.ErrDeadlineExceeded) {
 		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a detached child process still holds the output pipe; output truncated")
 	}
-	err = p.outcome(cause)
+	files.finish()
+	err = saves.outcome(p, cause)
 	endSpan(span, p, err)
 	if err == nil {
 		h.logSuccess(&job.Info, &p.output)

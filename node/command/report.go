@@ -22,16 +22,16 @@ type reportFiles struct {
 	add              string // path, if the step of a flow declares it
 	dir              string
 	pipe             *os.File
-	lastLine         string // close writes it, to end the reader after all lines of the program
+	lastLine         string // finish writes it, to end the reader after all lines of the program
 	done             chan struct{}
 }
 
 // noReportFiles drops what a program reports.
 var noReportFiles = &reportFiles{result: os.DevNull, progress: os.DevNull}
 
-// openReportFiles makes the files and passes progress on to job until close. With an error it
+// openReportFiles makes the files and passes their lines on until finish. With an error it
 // returns noReportFiles.
-func openReportFiles(job *queue.Info) (*reportFiles, error) {
+func openReportFiles(saves *saver) (*reportFiles, error) {
 	temp, err := filepath.Abs(os.TempDir()) // the program may have another working directory
 	if err != nil {
 		return noReportFiles, err
@@ -47,38 +47,75 @@ func openReportFiles(job *queue.Info) (*reportFiles, error) {
 	if err != nil {
 		return noReportFiles, errors.Join(err, os.RemoveAll(dir))
 	}
-	go f.readProgress(job)
+	go f.readProgress(saves)
 	return f, nil
 }
 
 // maxProgressLine is how many bytes of a line are read.
 const maxProgressLine = 16 << 10
 
-func (f *reportFiles) readProgress(job *queue.Info) {
+// endMark follows the last byte of the program. A line that ends with it had no newline.
+const endMark = "\x00"
+
+func (f *reportFiles) readProgress(saves *saver) {
 	defer close(f.done)
+	defer saves.flush()
 	var current queue.JobProgress
-	for r, skip := bufio.NewReaderSize(f.pipe, maxProgressLine), false; ; {
+	for r := bufio.NewReaderSize(f.pipe, maxProgressLine+len("\r\n")); ; {
+		if next, _ := r.Peek(r.Buffered()); bytes.IndexByte(next, '\n') < 0 { // the read may block
+			saves.flush()
+		}
 		line, more, err := r.ReadLine()
 		if err != nil || string(line) == f.lastLine {
 			return
 		}
-		if line = bytes.TrimPrefix(line, []byte("\ufeff")); len(line) > 0 && !skip {
-			report(job, &current, line)
+		line, cutOff := bytes.CutSuffix(bytes.TrimPrefix(line, []byte("\ufeff")), []byte(endMark))
+		switch {
+		case more || len(line) > maxProgressLine:
+			saves.job.Log(string(line))
+			if object := isObject(line); skipLine(r, line, more) && object {
+				saves.fail(badLine(`a line with "save" or "wait" is over the limit of 16 KiB`))
+			}
+		case len(line) > 0:
+			err := report(saves, &current, line)
+			if cutOff { // the program may have been killed in the middle of it
+				saves.cutOff = err
+			} else if err != nil {
+				saves.fail(err)
+			}
 		}
-		skip = more
+	}
+}
+
+func isObject(line []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(line), []byte("{")) }
+
+// skipLine reads the rest of a long line, and reports whether the line has a savedKey.
+func skipLine(r *bufio.Reader, part []byte, more bool) (found bool) {
+	for {
+		if found = found || savedKey.Match(part); !more {
+			return found
+		}
+		overlap := bytes.Clone(part[len(part)-64:]) // a key may lie in two parts
+		part, more, _ = r.ReadLine()                // the next read repeats an error
+		part = append(overlap, part...)
 	}
 }
 
 // report passes one line on. A line that is no report goes to the job's log as it is, where its
-// author finds it.
-func report(job *queue.Info, current *queue.JobProgress, line []byte) {
+// author finds it. The error says that it was meant for the saver.
+func report(saves *saver, current *queue.JobProgress, line []byte) error {
 	var r struct {
 		Percent   *float64
 		Text, Log *string
+		savedFields
 	}
-	if json.Unmarshal(line, &r) != nil || r.Percent == nil && r.Text == nil && r.Log == nil {
+	job, err := saves.job, json.Unmarshal(line, &r)
+	if taken := saves.take(r.savedFields); err != nil || !taken && r.Percent == nil && r.Text == nil && r.Log == nil {
 		job.Log(string(line))
-		return
+		if _, broken := errors.AsType[*json.SyntaxError](err); broken && isObject(line) && savedKey.Match(line) {
+			return badLine("the line %.200s is no JSON: %v", line, err)
+		}
+		return nil
 	}
 	if r.Log != nil {
 		job.Log(*r.Log)
@@ -92,6 +129,7 @@ func report(job *queue.Info, current *queue.JobProgress, line []byte) {
 	if r.Percent != nil || r.Text != nil {
 		job.Progress(current.Percent/100, current.Text)
 	}
+	return nil
 }
 
 // takeResult makes the content of the result file the result of job.
@@ -132,13 +170,27 @@ func openRegular(path string) (*os.File, error) {
 	return file, nil
 }
 
-// close reads the rest of the progress and deletes the files.
-func (f *reportFiles) close() {
-	if f == noReportFiles {
+// finish returns when all lines of the program are passed on.
+func (f *reportFiles) finish() {
+	if f.pipe == nil {
 		return
 	}
-	if _, err := f.pipe.WriteString("\n" + f.lastLine + "\n"); err == nil {
-		<-f.done
+	if file, err := openRegular(f.progress); err == nil { // the program has replaced the pipe, as mv does
+		if info, err := file.Stat(); err == nil {
+			_, _ = io.CopyN(f.pipe, file, info.Size()) // a process that left the group may write for ever
+		}
+		_ = file.Close()
 	}
-	_, _ = f.pipe.Close(), os.RemoveAll(f.dir)
+	if _, err := f.pipe.WriteString(endMark + "\n" + f.lastLine + "\n"); err != nil {
+		_ = f.pipe.Close() // that ends the reader too
+	}
+	<-f.done
+	_, f.pipe = f.pipe.Close(), nil
+}
+
+// close deletes the files.
+func (f *reportFiles) close() {
+	if f.finish(); f != noReportFiles {
+		_ = os.RemoveAll(f.dir)
+	}
 }

@@ -43,6 +43,7 @@ job. 65 moves it to dead at once. Any other code, and a signal, cause another at
 is used. End a shell script with "exec": otherwise its child processes continue
 when the node is killed.
 A program can write its result to $KELPIE_RESULT and its progress to $KELPIE_PROGRESS.
+A line such as {"save":{"page":18}} there saves a value, which later attempts find in $KELPIE_SAVED.
 In a flow it gets KELPIE_FLOW and KELPIE_STEP, reads $KELPIE_INPUTS and adds jobs to $KELPIE_ADD.
 "kelpie jobs show" has the output of a failed program. With --command-log job it has the last
 20 lines of every program, also while it runs. With --command-log all the log of the node has them.
