@@ -169,7 +169,7 @@ func (s *session) watchTaken(name string, leases []*takenLease) {
 			if err != nil {
 				return false
 			}
-			result, left := s.checkTaken(l, reports[l.claim.ID], now, back)
+			result, left := s.checkTaken(ctx, l, reports[l.claim.ID], now, back)
 			if result != nil {
 				results = append(results, result)
 			}
@@ -185,12 +185,18 @@ func (s *session) watchTaken(name string, leases []*takenLease) {
 
 // checkTaken returns how long a lease has left, or 0 and the result if the worker has sent none.
 // now is the time of Redis, which has been reachable for back.
-func (s *session) checkTaken(l *takenLease, last store.Reported, now time.Time, back time.Duration) (_ *store.Result, left time.Duration) {
+func (s *session) checkTaken(ctx context.Context, l *takenLease, last store.Reported, now time.Time, back time.Duration) (_ *store.Result, left time.Duration) {
 	c, node := l.claim, s.node.cfg.Name
 	untilSilent := l.Terms.Silence - min(now.Sub(cmp.Or(last.At, l.At)), back)
 	untilTimeout := l.Terms.Deadline.Sub(now)
 	if left = min(untilSilent, untilTimeout); left > 0 && last.Token == l.Token {
 		return nil, left
+	}
+	if last.Token == l.Token && c.Stalls() > 0 { // the worker may have saved a new value since the takeover
+		var err error
+		if c, err = store.Refresh(ctx, c); err != nil {
+			return nil, time.Second
+		}
 	}
 	s.pulls.taken.Delete(claimOf(c))
 	switch shared := l.shared(); {

@@ -239,7 +239,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 			wait = r.Silence - max(age, 0)
 		default:
 			node.metrics.silent.Inc()
-			return store.Stall(c, node.cfg.Name, a.shared(), silenceOf(r.Worker, r.Silence))
+			return store.Stall(p.refreshed(c), node.cfg.Name, a.shared(), silenceOf(r.Worker, r.Silence))
 		}
 	}
 	switch cause := a.cause(); {
@@ -248,7 +248,26 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 	case cause == errUndelivered:
 		return store.Unstarted(c)
 	}
-	return c.Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))
+	return p.refreshed(c).Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))
+}
+
+// refreshed returns a claim with its present count of crashes: the worker may have saved a new
+// value at any node. It waits for Redis until the session stops its handlers.
+func (p *puller) refreshed(c *queue.Claim) *queue.Claim {
+	for leases := p.session.node.leases; c.Stalls() > 0; {
+		var fresh *queue.Claim
+		err := leases.call(context.Background(), leases.calls, func(ctx context.Context, _ *store.Store) (err error) {
+			fresh, err = store.Refresh(ctx, c)
+			return err
+		})
+		if err == nil {
+			return fresh
+		}
+		if !sleep(p.session.handlersCtx, time.Second) {
+			break
+		}
+	}
+	return c
 }
 
 // dropSettled ends the attempts whose jobs were settled at other nodes.

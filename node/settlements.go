@@ -54,6 +54,11 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		if a != nil { // only the node of the lease knows the name
 			workers[i] = a.worker
 		}
+		if one := some[i]; one.Interrupted || a != nil && c.Stalls() > 0 && !one.Release { // the claims of other nodes were read just now
+			if c, err = store.Refresh(ctx, c); err != nil {
+				return err
+			}
+		}
 		c.SetClock(s)
 		results[i] = resultOf(n.cfg.Name, c, some[i], a)
 	}
@@ -99,6 +104,8 @@ func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt) *store
 	c.SetSpan(s.Span)
 	c.HoldGroup(s.HoldGroup)
 	switch {
+	case s.Release && s.Interrupted:
+		return store.Stopped(c, node)
 	case s.Release:
 		return c.Released()
 	case s.Crash != nil: // without a, the other jobs of the worker are not known, and one may be the cause
