@@ -167,8 +167,8 @@ var completed = store.OutcomeComplete.String()
 
 // started records how long a job waited. at is the time of the claim, by Redis's clock.
 func (k *meters) started(c *queue.Claim, at time.Time) {
-	if c.Attempt > 1 {
-		return // later attempts are due when their backoff is over, which is not kept
+	if c.Attempt > 1 || store.HasSaved(c) {
+		return // it is not kept when a backoff or a wait has ended, or when the job has moved
 	}
 	since := c.EnqueuedAt
 	if c.DueAt.After(since) {

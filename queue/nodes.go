@@ -294,6 +294,7 @@ type Wait string
 const (
 	WaitsForNothing Wait = ""        // it runs, or has ended
 	WaitsForTime    Wait = "time"    // its due time
+	WaitsForSignal  Wait = "signal"  // the signal that Record.WaitsFor names
 	WaitsForHandler Wait = "handler" // a live node of its queue with a handler for its kind
 	WaitsForNode    Wait = "node"    // a live node that serves its queue
 	WaitsForResume  Wait = "resume"  // its queue is paused
@@ -344,6 +345,8 @@ func (r *Record) waitsFor(now time.Time, served Served, q QueueInfo) Wait {
 	noHandler := served.Queue(r.Queue) && !served.Kind(r.Queue, r.Kind)
 	if r.State == Delayed {
 		switch {
+		case r.WaitsFor != "":
+			return WaitsForSignal
 		case noHandler: // nodes without a handler keep postponing it
 			return WaitsForHandler
 		case r.Stalls >= 2 && r.DueAt.Sub(now) <= soon:

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"iter"
 	"slices"
 	"strconv"
@@ -43,6 +44,9 @@ func RetryWith(o queue.RetryOptions) JobAction {
 	}
 	if o.Priority != nil {
 		words = append(words, "priority "+strconv.Itoa(*o.Priority))
+	}
+	if o.FromStart {
+		words = append(words, "from the start")
 	}
 	return JobAction{
 		Name: store.ActRetry, States: []queue.State{queue.Dead}, Words: strings.Join(words, ", "), Over: o.Over,
@@ -116,6 +120,11 @@ func (b *Batch) Record(ctx context.Context) {
 func (o Operator) Reschedule(ctx context.Context, q, id string, delay time.Duration, at time.Time) (time.Time, error) {
 	due, err := o.Client.Reschedule(ctx, q, id, delay, at)
 	return due, o.finish(ctx, err, store.Act{What: store.ActReschedule, Queue: q, Target: id, Count: 1, Detail: "due " + view.Time(due).String()})
+}
+
+// Signal sends a signal to a job. The audit log gets its name, and never its value.
+func (o Operator) Signal(ctx context.Context, q, id, name string, value json.RawMessage) error {
+	return o.finish(ctx, o.Client.Signal(ctx, q, id, name, value), store.Act{What: store.ActSignal, Queue: q, Target: id, Count: 1, Detail: name})
 }
 
 // RunNow makes a job due at once.

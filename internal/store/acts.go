@@ -28,6 +28,7 @@ const (
 	ActCancel         = "cancel"
 	ActRemove         = "remove"
 	ActReschedule     = "reschedule"
+	ActSignal         = "signal"
 	ActPause          = "pause"
 	ActResume         = "resume"
 	ActCreateQueue    = "create queue"

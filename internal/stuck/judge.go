@@ -27,9 +27,10 @@ const (
 // Cause is what a job waits for, in one word.
 type Cause string
 
-// The causes. Time, Attempt and Throttle are excuses, so a job with one of them is never stuck.
+// The causes. Time, Signal, Attempt and Throttle are excuses, so a job with one of them is never stuck.
 const (
 	Time     Cause = "time"
+	Signal   Cause = "signal"
 	Attempt  Cause = "attempt"
 	Throttle Cause = "throttle"
 
@@ -140,6 +141,9 @@ func (s *scene) delayed(j *job) finding {
 	switch {
 	case s.since(j.at) > time.Minute:
 		return finding{Overdue, "the sweeper, which has not promoted it at its due time", `"kelpie sweeper" says why`, j.at, After}
+	case j.signal != "":
+		what := fmt.Sprintf("the signal %s, at most until %s", j.signal, view.Time(j.at))
+		return finding{cause: Signal, what: what, since: j.advanced(), advice: "to send it: " + view.SignalCommand(s.Name, j.id, j.signal)}
 	case asked:
 	case j.tries.NoHandler > 0:
 		return s.noHandler(j)
@@ -306,11 +310,13 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 	f = finding{cause: Head, what: fmt.Sprintf("job %s, the head of %s", head.id, group), since: j.advanced(), after: After}
 	failures := head.tries.Failures()
 	switch spent := head.tries.Spent; {
-	case head.state == queue.Active && s.since(head.at) >= afterFailedHead, head.state != queue.Delayed && spent+head.tries.Snoozes == 0:
+	case head.signal != "", head.state == queue.Active && s.since(head.at) >= afterFailedHead, head.state != queue.Delayed && spent+head.tries.Snoozes == 0:
 		own := s.judge(&head)
 		f.cause, f.advice, f.after = Throttle, own.Advice, s.unless(!own.Stuck)
 		if own.Stuck {
 			f.cause, f.what = Head, f.what+", which waits for "+own.For
+		} else if own.Cause == Signal {
+			f.what += ", which waits for " + own.For
 		}
 		return f, false
 	case head.tries.Snoozes > 0:

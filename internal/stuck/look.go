@@ -5,6 +5,7 @@
 // unless a user has asked for the wait:
 //
 //   - a due time, which includes the time of a retry and of one snooze
+//   - an open wait for a signal, also for the jobs of its ordered group
 //   - a pause of under an hour
 //   - a job that runs within its timeout
 //   - a limit or a rate under which jobs do start
@@ -51,6 +52,8 @@ type job struct {
 	at    time.Time // when a delayed job is due, an active one has started, or another one has ended
 	node  string    // of an active job
 	freed time.Time // when its group was last throttled
+
+	signal string // the name that a delayed job waits for
 }
 
 func parseJobs(list store.Reply) (all []job) {
@@ -106,7 +109,26 @@ func look(ctx context.Context, st *store.Store, name string, at cursors, ids []s
 			found, next, at = slices.Concat(s.fronts, parseJobs(r.List(10))), cursors{r.Str(5), r.Str(6)}, cursors{}
 		}
 	}
-	return s, append(jobs, found...), next, nil
+	jobs = append(jobs, found...)
+	return s, jobs, next, readSignals(ctx, st, name, jobs)
+}
+
+// readSignals notes which delayed jobs wait for a signal. Jobs that have saved nothing cost no command.
+func readSignals(ctx context.Context, st *store.Store, name string, jobs []job) error {
+	var ids []string
+	for _, j := range jobs {
+		if j.state == queue.Delayed && j.Saved {
+			ids = append(ids, j.id)
+		}
+	}
+	if ids == nil {
+		return nil
+	}
+	signals, err := st.WaitsFor(ctx, name, ids)
+	for i := range jobs {
+		jobs[i].signal = signals[jobs[i].id]
+	}
+	return err
 }
 
 func parseScene(name string, r store.Reply) *scene {

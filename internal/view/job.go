@@ -36,6 +36,7 @@ type JobHead struct {
 	ExpiresAt   Time        `json:"expires_at,omitzero"`
 	Flow        string      `json:"flow,omitempty" doc:"The id of its flow."`
 	Step        string      `json:"step,omitempty" doc:"Its step in that flow."`
+	Signal      string      `json:"signal,omitempty" doc:"The name of the signal that a delayed job waits for."`
 	Backoff
 	Grouping
 }
@@ -83,29 +84,27 @@ func headOf(r queue.Record) JobHead {
 		EnqueuedAt: Time(r.EnqueuedAt), DueAt: Time(r.DueAt), FinishedAt: Time(r.FinishedAt),
 		Node: r.Node(), Worker: r.Worker, Session: r.Holder, Fence: r.Fence, StartedAt: Time(r.StartedAt()),
 		Unique: r.Unique, ExpiresAt: Time(r.ExpiresAt), Backoff: BackoffOf(r.Backoff), Grouping: Grouping{r.Group, r.Order},
-		Flow: r.Flow, Step: r.Step,
+		Flow: r.Flow, Step: r.Step, Signal: r.WaitsFor,
 	}
 }
 
-func failuresOf(r queue.Record) []Failure {
-	out := make([]Failure, len(r.Errors))
-	for i, f := range r.Errors {
-		out[i] = Failure{f.Attempt, Time(f.At), f.Node, f.Reason, f.Error}
-	}
-	return out
+func failuresOf(all []queue.Failure) []Failure {
+	return Map(all, func(f queue.Failure) Failure { return Failure{f.Attempt, Time(f.At), f.Node, f.Reason, f.Error} })
 }
 
 // Job is a complete job.
 type Job struct {
 	JobHead
-	WaitsFor      queue.Wait      `json:"waits_for" doc:"What a waiting or delayed job waits for: time, handler, node, resume, limit, group, breaker, suspect or worker."`
+	WaitsFor      queue.Wait      `json:"waits_for" doc:"What a waiting or delayed job waits for: time, signal, handler, node, resume, limit, group, breaker, suspect or worker."`
 	HeldBack      string          `json:"held_back,omitempty" doc:"Says for people how its group or the rate of its queue holds a waiting job back."`
 	Wait          *Wait           `json:"wait,omitempty" doc:"What a job waits for and since when, unless it has ended or runs within its timeout."`
 	ErrorCount    int             `json:"error_count"`
 	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON. Only with the role payload."`
 	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"Any other payload."`
 	Errors        []Failure       `json:"errors" doc:"The last 10 failed attempts, newest first."`
+	Interruptions []Failure       `json:"interruptions,omitempty" doc:"The last times that a stop of its node or worker has interrupted it, newest first. They spend no attempt."`
 	Output
+	Saved
 }
 
 // Output is the result, the progress and the log of a job.
@@ -135,7 +134,8 @@ func OutputOf(r queue.Record) Output {
 
 // JobOf returns a complete job.
 func JobOf(r queue.Record, waits queue.Wait) Job {
-	j := Job{JobHead: headOf(r), WaitsFor: waits, ErrorCount: r.ErrorCount, Errors: failuresOf(r), Output: OutputOf(r)}
+	j := Job{JobHead: headOf(r), WaitsFor: waits, ErrorCount: r.ErrorCount, Errors: failuresOf(r.Errors), Output: OutputOf(r)}
+	j.Interruptions, j.Saved = failuresOf(r.Interruptions), SavedOf(r)
 	if r.Broken == "" && utf8.Valid(r.Payload) && json.Valid(r.Payload) {
 		j.Payload = r.Payload
 	} else {
@@ -169,7 +169,9 @@ type JobItem struct {
 }
 
 // JobItemOf returns a job for a list.
-func JobItemOf(r queue.Record) JobItem { return JobItem{headOf(r), r.PayloadSize, failuresOf(r)} }
+func JobItemOf(r queue.Record) JobItem {
+	return JobItem{headOf(r), r.PayloadSize, failuresOf(r.Errors)}
+}
 
 // Stored is the JSON of one job that was stored.
 type Stored struct {
@@ -215,6 +217,8 @@ type Due struct {
 	ID    string `json:"id"`
 	Queue string `json:"queue"`
 	DueAt Time   `json:"due_at"`
+
+	Warning string `json:"warning,omitempty" doc:"The job waits for a signal, and a new due time does not end that wait."`
 }
 
 // DeadGroup is the JSON of a group of dead jobs.

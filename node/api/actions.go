@@ -33,6 +33,8 @@ type selection struct {
 
 	Over     string `json:"over,omitempty" doc:"Only for a retry: spreads the due times evenly over this duration, such as 2h."`
 	Priority *int   `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"Only for a retry: replaces the priority of the jobs. Below 5, new jobs go first."`
+
+	FromStart bool `json:"from_start,omitempty" doc:"Only for a retry: deletes the saved values and signals of the jobs."`
 }
 
 type jobCount struct {
@@ -60,9 +62,12 @@ func actionRoutes() []route {
 		pattern: "POST" + job + "/cancel", id: "cancelJob", summary: "Cancel a job", doc: "An active job stays active until its handler has stopped.",
 		roles: needs(access.Operate, access.Cancel), answers: answers{200: jobState{}}, serve: cancelJob,
 	}, {
-		pattern: "POST" + job + "/retry", id: "retryJob", summary: "Retry a dead job", doc: "It gets all its attempts again.",
-		params: []param{{in: "query", name: "priority", doc: "Replaces its priority: 0 to 9.", values: strings.Split("0123456789", "")}},
-		roles:  operate, answers: answers{200: jobState{}}, serve: retryJob,
+		pattern: "POST" + job + "/retry", id: "retryJob", summary: "Retry a dead job", doc: "It gets all its attempts again, and goes on with its saved values.",
+		params: []param{
+			{in: "query", name: "priority", doc: "Replaces its priority: 0 to 9.", values: strings.Split("0123456789", "")},
+			{in: "query", name: "from_start", doc: "true deletes its saved values and signals.", values: []string{"true", "false"}},
+		},
+		roles: operate, answers: answers{200: jobState{}}, serve: retryJob,
 	}, {
 		pattern: "POST" + job + "/reschedule", id: "rescheduleJob", summary: "Change when a waiting or delayed job is due",
 		roles: operate, body: newDueTime{}, example: `{"delay":"10m"}`, answers: answers{200: view.Due{}}, serve: rescheduleJob,
@@ -103,14 +108,16 @@ func cancelJob(c *call) error {
 
 func retryJob(c *call) error {
 	id := c.r.PathValue("id")
-	var o queue.RetryOptions
+	o := queue.RetryOptions{FromStart: c.query.Get("from_start") == "true"}
 	if p, err := strconv.Atoi(c.query.Get("priority")); err == nil { // the router has checked a given one
 		o.Priority = &p
 	}
 	_, err := c.operator().ChangeJob(c.ctx, admin.RetryWith(o), c.queue(), id)
 	if errors.Is(err, queue.ErrNoJob) { // among the dead ones
 		var r queue.Record
-		if r, err = c.findJob(); err == nil {
+		if r, err = c.findJob(); r.WaitsFor != "" {
+			err = wrongState.errorf("job %s is not dead: it waits for the signal %s, which /signals/%[2]s sends", id, r.WaitsFor)
+		} else if err == nil {
 			err = wrongState.errorf("job %s is %s, and only a dead job can be retried; /reschedule runs a delayed job earlier", id, r.State)
 		}
 	}
@@ -134,11 +141,12 @@ func rescheduleJob(c *call) error {
 		return all.err()
 	}
 	id := c.r.PathValue("id")
+	before, _ := c.readJob(c.queue(), id) // only for the warning
 	due, err := c.operator().Reschedule(c.ctx, c.queue(), id, delay, at)
 	if err != nil {
 		return c.jobProblem(id, err)
 	}
-	return c.reply(http.StatusOK, view.Due{ID: id, Queue: c.queue(), DueAt: view.Time(due)})
+	return c.reply(http.StatusOK, view.Due{ID: id, Queue: c.queue(), DueAt: view.Time(due), Warning: view.WaitWarning(before)})
 }
 
 func removeJob(c *call) error {
@@ -167,7 +175,7 @@ func bulkRoute(verb string, a admin.JobAction) route {
 // withOptions gives a retry the options of the body, which other actions refuse.
 func (s selection) withOptions(a admin.JobAction) (admin.JobAction, error) {
 	var all faults
-	o := queue.RetryOptions{Over: parseField(&all, "over", s.Over, input.Duration), Priority: s.Priority}
+	o := queue.RetryOptions{Over: parseField(&all, "over", s.Over, input.Duration), Priority: s.Priority, FromStart: s.FromStart}
 	switch {
 	case all != nil:
 		return a, all.err()
@@ -177,6 +185,8 @@ func (s selection) withOptions(a admin.JobAction) (admin.JobAction, error) {
 		return a, badField("body.over", "over: only a retry takes it")
 	case s.Priority != nil:
 		return a, badField("body.priority", "priority: only a retry takes it")
+	case s.FromStart:
+		return a, badField("body.from_start", "from_start: only a retry takes it")
 	}
 	return a, nil
 }

@@ -125,7 +125,7 @@ func noJob(id string) error {
 func getJob(c *call) error {
 	r, err := c.findJob()
 	if wait, _ := input.Duration(c.query.Get("wait")); err == nil && wait > 0 {
-		r.Payload = nil // thousands of calls may wait
+		r.Payload, r.Saved = nil, queue.Saved{} // thousands of calls may wait
 		r, err = c.awaitEnd(r, wait)
 	}
 	if err != nil {
@@ -149,7 +149,7 @@ func getJob(c *call) error {
 	}
 	job.Wait = wait.View()
 	if job.Session = c.session(job.Session); !c.caller.Has(access.Payload) || r.Forgotten {
-		job.Payload, job.PayloadBase64 = nil, nil
+		job.Payload, job.PayloadBase64, job.Values, job.Signals = nil, nil, nil, nil
 	}
 	text, err := job.JSON(encode)
 	if err != nil {

@@ -38,7 +38,7 @@ func auditPage(r *request) error {
 
 var pastTense = map[string]string{
 	"retry": "retried", "cancel": "cancelled", "remove": "removed", "reschedule": "rescheduled", "pause": "paused", "resume": "resumed",
-	"skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
+	"signal": "sent a signal to", "skip": "skipped", "create": "created", "forget": "forgot", "limit": "changed the limit of", "drain": "drained", "run": "ran", "silence": "silenced", "unsilence": "ended the silence of",
 }
 
 // actText describes an action without its subject: "retried 182 jobs in mail".
@@ -49,7 +49,7 @@ func actText(a store.Act) string {
 	}
 	object := strings.TrimSpace(noun + " " + a.Target)
 	switch a.What {
-	case store.ActRetry, store.ActCancel, store.ActRemove, store.ActReschedule:
+	case store.ActRetry, store.ActCancel, store.ActRemove, store.ActReschedule, store.ActSignal:
 		if object = plural(a.Count, "job"); a.Target != "" && a.Count <= 1 {
 			object = "job " + a.Target
 		}

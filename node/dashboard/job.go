@@ -19,14 +19,15 @@ import (
 
 type jobView struct {
 	jobRow
-	Gone          bool
-	HeldBack      string
-	Wait          stuck.Wait
-	starts        map[int64]time.Time // of the failed attempts
-	Input, Output content
-	Timeline      []phase
-	Start, End    time.Time // of the timeline
-	Deadline      time.Time // of the current attempt
+	Gone            bool
+	HeldBack        string
+	Wait            stuck.Wait
+	starts          map[int64]time.Time // of the failed attempts
+	Input, Output   content
+	Values, Signals content
+	Timeline        []phase
+	Start, End      time.Time // of the timeline
+	Deadline        time.Time // of the current attempt
 }
 
 // jobOfPath drops the space that pathPart adds to some ids.
@@ -40,6 +41,8 @@ func jobPage(r *request) error {
 	v, err := overview.Cached(r.ctx, r.monitor, jobURL(name, id), func(ctx context.Context, c *queue.Client) (jobView, error) {
 		j, err := c.Job(ctx, name, id)
 		v := jobView{Input: contentOf(j.Payload), Output: contentOf(j.Result)}
+		saved := view.SavedOf(j)
+		v.Values, v.Signals, j.Saved = contentOf(jsonObject(saved.Values)), contentOf(jsonObject(saved.Signals)), queue.Saved{Waits: j.Saved.Waits}
 		j.Payload, j.Result, j.Log = nil, nil, view.Map(j.Log, func(line string) string { return excerpt(line, 2<<10) })
 		for i := range j.Errors {
 			j.Errors[i].Error = excerpt(j.Errors[i].Error, 8<<10)
@@ -82,6 +85,12 @@ func (v *jobView) Crashed() string {
 	return view.Crashed(v.Errors)
 }
 
+// SignalCommand returns the command that ends the wait of the job.
+func (v *jobView) SignalCommand() string { return view.SignalCommand(v.Queue, v.ID, v.WaitsFor) }
+
+// HasSaved reports whether a retry from the start would delete something.
+func (v *jobView) HasSaved() bool { return v.Values.Size+v.Signals.Size+len(v.Saved.Waits) > 0 }
+
 // download sends the exact bytes of a payload or result as a file, which a browser never interprets.
 func download(what string, bytesOf func(queue.Record) []byte) func(*request) error {
 	return func(r *request) error {
@@ -91,7 +100,7 @@ func download(what string, bytesOf func(queue.Record) []byte) func(*request) err
 			return err
 		}
 		if len(bytesOf(j)) == 0 {
-			return fail(http.StatusNotFound, "Job %s has no %s.", id, what)
+			return fail(http.StatusNotFound, "Job %s has no %s.", id, strings.Replace(what, "saved", "saved values", 1))
 		}
 		r.w.Header().Set("Content-Disposition", "attachment; filename="+what)
 		r.send(http.StatusOK, "application/octet-stream", bytesOf(j))

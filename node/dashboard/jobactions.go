@@ -71,7 +71,7 @@ func (a jobAction) serve(r *request) error {
 		return err
 	case plan.Total() == 0:
 		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note)
-	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "": // it destroys nothing
+	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "" && !r.fromStart(): // it destroys nothing
 	case asks:
 		q := a.question(r, plan, warning)
 		now, err := r.client.Store().Now(r.ctx)
@@ -94,7 +94,7 @@ func (a jobAction) serve(r *request) error {
 // retryAction reads the options of a retry from the answer to its question.
 func (r *request) retryAction() (admin.JobAction, error) {
 	form := limitForm{request: r}
-	o := queue.RetryOptions{Priority: form.number("priority", 0, 9)}
+	o := queue.RetryOptions{Priority: form.number("priority", 0, 9), FromStart: r.fromStart()}
 	if text := r.value("over"); text != "" {
 		var err error
 		if o.Over, err = input.Duration(text); err != nil {
@@ -103,6 +103,8 @@ func (r *request) retryAction() (admin.JobAction, error) {
 	}
 	return admin.RetryWith(o), form.err
 }
+
+func (r *request) fromStart() bool { return r.value("from_start") == "yes" }
 
 // jobsInForm is how many jobs the form of a question can name. Each takes 11 bytes.
 const jobsInForm = 5000
@@ -199,6 +201,9 @@ func (a jobAction) question(r *request, plan admin.Plan, warning string) questio
 			field{"Spread over", "over", r.value("over"), "such as 2h. If empty, all wait at once."},
 			field{"Priority", "priority", r.value("priority"), "0 to 9. Below 5, new jobs go first. If empty, they keep theirs."})
 	}
+	if !q.Harm {
+		q.Boxes = []field{{"From the start", "from_start", r.value("from_start"), "Deletes saved values and signals, so all work is done again."}}
+	}
 	if warning != "" {
 		q.Text, q.Harm = warning+" "+q.Text, true
 	}
@@ -258,7 +263,8 @@ func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 func runJobNow(r *request) error {
 	name, id := r.jobOfPath()
 	if !r.confirmed() {
-		return r.ask(question{Title: "Run this job now?", Text: "Job " + id + " will not wait for its due time.", Button: "Run now"})
+		j, _ := r.client.Job(r.ctx, name, id) // only for the warning
+		return r.ask(question{Title: "Run this job now?", Text: cmp.Or(view.WaitWarning(j), "Job "+id+" will not wait for its due time."), Button: "Run now"})
 	}
 	if err := r.operator().RunNow(r.ctx, name, id); err != nil {
 		return err

@@ -28,6 +28,8 @@ func jobRoutes() []route {
 		{"GET" + job, access.Read, jobPage},
 		{"GET" + job + "/payload", access.Payload, download("payload", func(j queue.Record) []byte { return j.Payload })},
 		{"GET" + job + "/result", access.Read, download("result", func(j queue.Record) []byte { return j.Result })},
+		{"GET" + job + "/saved", access.Payload, download("saved", func(j queue.Record) []byte { return jsonObject(view.SavedOf(j).Values) })},
+		{"GET" + job + "/signals", access.Payload, download("signals", func(j queue.Record) []byte { return jsonObject(view.SavedOf(j).Signals) })},
 		{"POST" + job + "/run", access.Operate, runJobNow},
 		{"POST /jobs/retry", access.Operate, retryJobs.serve},
 		{"POST /jobs/cancel", access.Operate, cancelJobs.serve},
@@ -197,6 +199,9 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	case queue.Active:
 		return "for " + duration(now.Sub(j.StartedAt())) + " on " + cmp.Or(j.Worker, j.Node())
 	case queue.Delayed:
+		if j.WaitsFor != "" {
+			return "for the signal " + j.WaitsFor + ", at most until " + r.zone.clock(j.DueAt)
+		}
 		return "until " + r.zone.clock(j.DueAt) + ", " + cmp.Or(obstacle(r.snapshot(), j), "in "+duration(j.DueAt.Sub(now)))
 	case queue.Waiting:
 		since := j.DueAt

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"bytes"
 	"encoding/json"
 	"html/template"
 	"regexp"
@@ -34,6 +35,16 @@ func contentOf(raw []byte) content {
 	shown := excerpt(text, maxContent)
 	c.HTML, c.Cut = template.HTML(template.HTMLEscapeString(shown)), shown != text
 	return c
+}
+
+// jsonObject returns valid values as one object, or nil if there are none.
+func jsonObject(values map[string]json.RawMessage) []byte {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	if e.SetEscapeHTML(false); len(values) == 0 || e.Encode(values) != nil {
+		return nil
+	}
+	return bytes.TrimSpace(b.Bytes())
 }
 
 // excerpt returns as much of visible(s) as fits into a number of bytes of HTML.

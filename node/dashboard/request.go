@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -100,6 +101,7 @@ type question struct {
 	Harm                bool       // the action cannot be undone
 	Hidden              url.Values // more fields, such as the count that the user saw
 	Fields              []field
+	Boxes               []field // checkboxes; one with a Value is checked
 }
 
 // field is an input of a question: Label [Value] After.
@@ -115,7 +117,7 @@ func (r *request) ask(q question) error {
 	maps.Copy(hidden, q.Hidden)
 	hidden.Set("confirmed", "yes")
 	hidden.Set("back", r.back())
-	for _, f := range q.Fields {
+	for _, f := range slices.Concat(q.Fields, q.Boxes) {
 		hidden.Del(f.Name)
 	}
 	q.Hidden = hidden

@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -231,6 +232,8 @@ func (n *actionByID) checkState(r queue.Record) error {
 		return nil
 	case n.action.Name == store.ActRemove && r.State == queue.Active:
 		return wrongState{fmt.Sprintf("job %s is active: --force takes it from its handler", r.ID)}
+	case n.action.Name == store.ActRetry && r.WaitsFor != "":
+		return wrongState{fmt.Sprintf("job %s is not dead: it waits for the signal %s; to send it: %s", r.ID, r.WaitsFor, view.SignalCommand(r.Queue, r.ID, r.WaitsFor))}
 	}
 	return wrongState{fmt.Sprintf("job %s is %s, not %s", r.ID, r.State, joinStates(n.action.States))}
 }

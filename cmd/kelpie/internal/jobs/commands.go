@@ -17,13 +17,13 @@ import (
 func NewJobs() *cobra.Command {
 	return cli.Group(&cobra.Command{
 		Use:   "jobs",
-		Short: "List jobs, show, await, reschedule, cancel, remove or retry them",
+		Short: "List jobs, show, await, signal, reschedule, cancel, remove or retry them",
 		Example: `  kelpie jobs list --queue mail --state delayed
   kelpie jobs show 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs reschedule 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f --delay 10m
   kelpie jobs cancel 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs remove --queue mail --state dead --since 24h --dry-run`,
-	}, newList(), newShow(), newWait(), newReschedule(), newCancel(), newRemove(),
+	}, newList(), newShow(), newWait(), newSignal(), newReschedule(), newCancel(), newRemove(),
 		newRetry("kelpie jobs retry", "Move dead jobs back to waiting with new attempts (same as dead retry)"))
 }
 
@@ -48,10 +48,11 @@ func newList() *cobra.Command {
 		Long: `List the jobs of all queues and states, or only some of them. Waiting jobs are in the
 order in which they run, or group by group. Delayed ones are sorted by due time, active ones
 by how long they run, and ended ones by when they ended. Completed and cancelled jobs are
-known only for their retention time.
+known only for their retention time. A job that waits for a signal is delayed[signal:NAME].
 
-The JSON is an array of what "jobs show" prints, without waits_for and error_count and
-with payload_size in place of the payload. A list of any length is written as it is read.`,
+The JSON is an array of what "jobs show" prints, without waits_for, error_count, saved values,
+signals and interruptions, and with payload_size in place of the payload. A list of any length
+is written as it is read.`,
 		Example: `  kelpie jobs list --queue mail --state waiting,delayed
   kelpie jobs list --state active
   kelpie jobs list --queue images --group tenant-17
@@ -117,7 +118,7 @@ func newShow() *cobra.Command {
 	var j jobFlags
 	cmd := &cobra.Command{
 		Use:   "show ID",
-		Short: "Show one job with its payload, progress, result and errors",
+		Short: "Show one job with its payload, progress, saved values, result and errors",
 		Long: `Show one job. Without --queue all queues are searched for it.
 
 The JSON is one object: id, kind, queue, state, attempts, failures, stalls,
@@ -126,14 +127,16 @@ it is active), node, started_at (of the current or last attempt), finished_at (R
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
 payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
 If the job has them: flow, step, group, order, held_back (how its group or a rate holds it back), worker
-(the pull worker that runs it), result or result_base64, progress{percent, text} and log[].
+(the pull worker that runs it), result or result_base64, progress{percent, text}, log[],
+saved{NAME: value}, signals{NAME: value, or null after a timeout}, open_waits{NAME: deadline},
+signal (the name that it waits for) and interruptions[] (by stops; like errors).
 
-waits_for says why the job does not run yet: time (its due time), handler (no node of its
-queue has one for its kind), node (none serves its queue), resume (its queue is paused),
-limit (of its queue), group (see held_back), breaker (a circuit breaker pauses its kind), suspect
-(it ran when two nodes died, and few such jobs run at a time), worker (all are busy), or "" for a
-job that runs or has ended. wait{job, for, since, stuck, advice} says it for people: since when,
-whether the job is stuck (see docs/top.md), and what helps.`,
+waits_for says why the job does not run yet: time (its due time), signal (see "kelpie jobs
+signal"), handler (no node of its queue has one for its kind), node (none serves its queue),
+resume (its queue is paused), limit (of its queue), group (see held_back), breaker (a circuit
+breaker pauses its kind), suspect (it ran when two nodes died, and few such jobs run at a time),
+worker (all are busy), or "" for a job that runs or has ended. wait{job, for, since, stuck,
+advice} says it for people: since when, whether the job is stuck (see docs/top.md), and what helps.`,
 		Example: `  kelpie jobs show 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f
   kelpie jobs show order-17 --queue mail --json | jq .payload`,
 		Args: cli.ExactArgs(1, "the id of a job"),
@@ -159,7 +162,10 @@ func newReschedule() *cobra.Command {
 that time has passed the job is due at once, and stderr says so. A job that is active or
 has ended cannot be rescheduled (exit 1).
 
-The JSON is one object: id, queue, due_at.`,
+The deadline of a wait for a signal stays. A job that runs earlier finds no signal and
+waits again, so the command warns. "kelpie jobs signal" ends the wait.
+
+The JSON is one object: id, queue, due_at, and that warning.`,
 		Example: `  kelpie jobs reschedule order-17 --delay 10m
   kelpie jobs reschedule order-17 --at 2027-01-31T08:30:00.250Z`,
 		Args: cli.ExactArgs(1, "the id of a job"),
@@ -243,6 +249,9 @@ func newRetry(path, short string) *cobra.Command {
 		Long: `Move dead jobs back to waiting. They get all their attempts again, and keep their errors.
 A job in another state cannot be retried (exit 1).
 
+A job goes on with the values that it has saved, and with its signals. --from-start deletes
+both, so all its work is done again. That cannot be undone.
+
 Many jobs at once can flood a service, and new jobs wait behind them. With --over they are
 delayed, and become due one by one in the order in which they died, or in that of their ids.
 A filter spreads the jobs of each queue over the whole time. The head of a strict group
@@ -251,6 +260,7 @@ before it is due stays dead. --priority below 5 lets new jobs go first.
 
 ` + actionHelp + "\n\n" + actionJSONHelp,
 		Example: "  " + path + ` order-17 order-18
+  ` + path + ` export-9 --from-start
   ` + path + ` --queue mail --error 'connection refused' --since 2h
   ` + path + ` --queue mail --all --over 2h --priority 1 --yes`,
 		RunE: cli.Run(a.run),
@@ -258,7 +268,8 @@ before it is due stays dead. --priority below 5 lets new jobs go first.
 	a.flags(cmd)
 	cmd.Flags().Var(cli.DurationFlag(&o.Over, ""), "over", "spread the due times evenly over this time, such as 2h (default: all at once)")
 	cmd.Flags().Var(cli.IntFlag(&o.Priority, checkPriority), "priority", "give the jobs this priority: 0 to 9, higher runs first (default: they keep theirs)")
-	cli.CommandLineOnly(cmd, "over", "priority")
+	cmd.Flags().BoolVar(&o.FromStart, "from-start", false, "delete the saved values and signals of the jobs (default: they go on where they were)")
+	cli.CommandLineOnly(cmd, "over", "priority", "from-start")
 	return cmd
 }
 

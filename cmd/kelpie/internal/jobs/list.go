@@ -305,6 +305,9 @@ func (j *jobFlags) reschedule(cmd *cobra.Command, c *queue.Client, args []string
 	if ago := time.Since(j.at); !j.at.IsZero() && ago > maxClockSkew && !oneStream(cmd) {
 		warnOfPast(cmd.ErrOrStderr(), ago)
 	}
-	v := view.Due{ID: id, Queue: r.Queue, DueAt: cli.JSONTime(due)}
+	v := view.Due{ID: id, Queue: r.Queue, DueAt: cli.JSONTime(due), Warning: view.WaitWarning(r)}
+	if v.Warning != "" && !j.json {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.OneLine(v.Warning))
+	}
 	return cli.NewOutput(cmd, j.json).Result(v, v.DueAt.String())
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -48,8 +49,12 @@ func jobRow(r queue.Record) []string {
 	if r.Unique != "" {
 		kind += "[" + cli.Shorten(r.Unique, 40) + "]"
 	}
+	state := string(r.State)
+	if r.WaitsFor != "" {
+		state += "[signal:" + cli.Shorten(r.WaitsFor, 40) + "]"
+	}
 	return []string{
-		r.ID, r.Queue, kind, string(r.State), strconv.Itoa(r.Priority),
+		r.ID, r.Queue, kind, state, strconv.Itoa(r.Priority),
 		attemptsCell(r), cli.JSONTime(whenOf(r)).String(), strconv.Itoa(r.PayloadSize), last,
 	}
 }
@@ -127,18 +132,37 @@ func jobText(w io.Writer, r queue.Record, held string, wait stuck.Wait) {
 		line("progress", strings.TrimSpace(fmt.Sprintf("%.4g%% %s", p.Percent, p.Text)))
 	}
 	some("result", strings.TrimSpace(cli.Preview(r.Result)))
-	label := "log"
-	for _, text := range r.Log {
-		line(label, text)
-		label = ""
-	}
-	for i, f := range r.Errors {
-		name := ""
-		if i == 0 {
-			name = fmt.Sprintf("errors (%d)", r.ErrorCount)
+	jobLists(r, line)
+}
+
+// jobLists prints the parts of a job that can have many lines. Only the first one has the name.
+func jobLists(r queue.Record, line func(name, value string)) {
+	list := func(name string, values []string) {
+		for _, value := range values {
+			line(name, value)
+			name = ""
 		}
-		line(name, fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, f.Reason, store.CutError(f.Error, 500)))
 	}
+	list("saved", byName(r.Saved.Values, func(v json.RawMessage) string { return "= " + cli.Preview(v) }))
+	list("signals", byName(r.Saved.Signals, func(v json.RawMessage) string {
+		if string(v) == "null" {
+			return "= null (the wait has timed out)"
+		}
+		return "= " + cli.Preview(v)
+	}))
+	list("open waits", byName(r.Saved.Waits, func(deadline time.Time) string { return "until " + cli.JSONTime(deadline).String() }))
+	list("log", r.Log)
+	list("interrupted", cli.Map(r.Interruptions, func(f queue.Failure) string {
+		return fmt.Sprintf("%s attempt %d on %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, store.CutError(f.Error, 500))
+	}))
+	list(fmt.Sprintf("errors (%d)", r.ErrorCount), cli.Map(r.Errors, func(f queue.Failure) string {
+		return fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, f.Reason, store.CutError(f.Error, 500))
+	}))
+}
+
+// byName returns a line for each entry, sorted by name.
+func byName[T any](entries map[string]T, text func(T) string) []string {
+	return cli.Map(slices.Sorted(maps.Keys(entries)), func(name string) string { return name + " " + text(entries[name]) })
 }
 
 // SinceText says since when a job waits, and whether it is stuck. It is "" for one that does not wait.
