@@ -270,6 +270,75 @@ async def acollect() -> dict[str, Any]:
         return collected(job, [one async for one in job.ainputs()])
 
 
+def value_of(call: dict[str, Any]) -> Any:
+    if "size" in call:
+        return "x" * call["size"]
+    return math.nan if call.get("nan") else call.get("value")
+
+
+def fence_once() -> int:
+    emit("once")
+    return kelpie.current_job().fence
+
+
+def run_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
+    match call["op"]:
+        case "save":
+            job.save(call["name"], value_of(call))
+        case "load":
+            return job.load(call["name"])
+        case "once":
+            return job.once(call["name"], fence_once)
+        case "wait_for":
+            return job.wait_for(call["name"], call["ms"] / 1000)
+        case "sleep":
+            job.sleep(call.get("ms", 0) / 1000)
+            while is_closed(call.get("until")):
+                job.sleep(0.02)
+        case "fail" if job.attempt == 1:
+            raise kelpie.RetryIn(0)
+    return None
+
+
+async def arun_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
+    match call["op"]:
+        case "save":
+            await job.asave(call["name"], value_of(call))
+        case "load":
+            return await job.aload(call["name"])
+        case "once":
+            return await job.aonce(call["name"], lambda: asyncio.sleep(0, fence_once()))
+        case "wait_for":
+            return await job.async_wait_for(call["name"], call["ms"] / 1000)
+        case "sleep":
+            await asyncio.sleep(call.get("ms", 0) / 1000)
+            while is_closed(call.get("until")):
+                await asyncio.sleep(0.02)
+        case "fail" if job.attempt == 1:
+            raise kelpie.RetryIn(0)
+    return None
+
+
+def script(calls: list[dict[str, Any]], catch: bool = False) -> Any:
+    with events() as job, contextlib.suppress(*[BaseException] * catch):
+        values = []
+        for call in calls:
+            values.append(run_call(job, call))
+            emit("call")
+        return values
+    return "caught"
+
+
+async def ascript(calls: list[dict[str, Any]], catch: bool = False) -> Any:
+    with events() as job, contextlib.suppress(*[BaseException] * catch):
+        values = []
+        for call in calls:
+            values.append(await arun_call(job, call))
+            emit("call")
+        return values
+    return "caught"
+
+
 STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (sleep, asleep),
     (ignore, aignore),
@@ -277,6 +346,7 @@ STYLES: list[tuple[Callable[..., Any], Callable[..., Any]]] = [
     (program, aprogram),
     (spawn, aspawn),
     (collect, acollect),
+    (script, ascript),
 ]
 for plain, on_loop in STYLES:
     declare = app.task(plain.__name__, queue=QUEUE, keep_result=True, **DEFINED)
@@ -388,6 +458,9 @@ def answer(command: dict[str, Any]) -> dict[str, Any]:
             return {"result": call(handle, "result", **pick(command, timeout="timeout_ms"))}
         case "cancel":
             call(app.job(QUEUE, command["id"]), "cancel")
+        case "signal":
+            value = pick(command, value="value")
+            call(app.job(QUEUE, command["id"]), "signal", command["name"], **value)
         case "set_schedule":
             request = app.job_request(**job_arguments(command["job"]))
             app.set_schedule(command["name"], command["cron"], request)

@@ -256,7 +256,9 @@ def test_a_drain_releases_all_but_a_started_job_that_may_run_only_once() -> None
     assert (outcomes(ledger), free(ledger)) == ({"c": "released", "d": "released"}, 0)
     ledger.stop_renewed_before(1, "the worker stops", 1)
     child.end(a=None, b=None)
-    assert outcomes(ledger) == {"a": "released", "b": "failed"}
+    settled = settlements(ledger)
+    assert settled["a"] == {"outcome": "released", "interrupted": True}
+    assert settled["b"]["outcome"] == "failed"
 
 
 def test_reports_outlast_a_failed_heartbeat() -> None:

@@ -19,14 +19,15 @@ from ._codec import encode
 from ._digits import DIGITS
 from ._errors import DecodeError
 from ._hooks import Hooks
-from ._job import Discard, Job, RetryIn, Snooze, running
-from ._request import delay_text
+from ._job import Discard, Job, RetryIn, Snooze, Stopped, running
+from ._request import Duration, delay_text
 from ._task import Handler
 from ._trace import is_traced, parent_span
 
 log = logging.getLogger("kelpie")
 
 MAX_RESULT = 64 << 10
+OLD_NODE_PAUSE = 2  # seconds until a job runs again that needs a newer node
 _FLOW_JOB_ID = re.compile(r"flow:[0-9a-f]{24}:\d+:")  # a node of 1.3 names no flow in a lease
 
 
@@ -40,8 +41,9 @@ class Outcome(NamedTuple):
 InThread: TypeAlias = Callable[[Callable[[], Outcome]], Awaitable[Outcome]]
 
 COMPLETED = Outcome(b'{"outcome":"completed"}')
-INTERRUPTED = Outcome(None)
 RELEASED = b'{"outcome":"released"}'
+STOPPED = b'{"outcome":"released","interrupted":true}'
+"""A stop of the worker has interrupted or moved a handler."""
 
 
 class _BadPayload(DecodeError):
@@ -53,7 +55,9 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     token = running.set(job)
     try:
         outcome = _call(hooks, handler, job)
-        return INTERRUPTED if job._knows_stop else _with_hold(job, _with_added(job, outcome))
+        return _with_hold(
+            job, Outcome(job._ending) if job._knows_stop else _with_added(job, outcome)
+        )
     except BaseException as error:
         outcome = _judge(job, error)
         if outcome.error:
@@ -74,7 +78,9 @@ async def arun(
             outcome = await _acall(hooks, handler, job, in_thread)
         finally:
             job._thread = None
-        return INTERRUPTED if job._knows_stop else _with_hold(job, _with_added(job, outcome))
+        return _with_hold(
+            job, Outcome(job._ending) if job._knows_stop else _with_added(job, outcome)
+        )
     except BaseException as error:
         outcome = _judge(job, error)
         if outcome.error:
@@ -126,6 +132,20 @@ def without_hold(settlement: bytes) -> bytes:
     return re.sub(rb',"hold_group":"\d+ms"}$', b"}", settlement)
 
 
+def snoozed(delay: Duration, **more: str) -> bytes:
+    return encode({"outcome": "snoozed", "after": delay_text(delay), **more})
+
+
+@contextlib.contextmanager
+def _leaving(job: Job) -> Iterator[None]:
+    """For middleware, a handler that moves or waits has returned."""
+    try:
+        yield
+    except Stopped:
+        if not job._ending:
+            raise
+
+
 def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     parent = job.traceparent if is_traced() and not hooks.need_loop else None
     try:
@@ -138,6 +158,7 @@ def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
             for make, is_async in hooks.middleware:
                 if not is_async:
                     stack.enter_context(make(job))
+            stack.enter_context(_leaving(job))
             return _completed(handler, job, handler.fn(**_arguments(handler, job)))
         return COMPLETED  # a middleware has swallowed the error
     finally:
@@ -156,6 +177,7 @@ async def _acall(hooks: Hooks, handler: Handler, job: Job, in_thread: InThread) 
                 await stack.enter_async_context(make(job))
             elif handler.is_async:
                 stack.enter_context(make(job))
+        stack.enter_context(_leaving(job))
         if handler.is_async:
             return _completed(handler, job, await handler.fn(**_arguments(handler, job)))
         return await in_thread(lambda: _call_for_future(hooks, handler, job))
@@ -200,10 +222,12 @@ def _completed(handler: Handler, job: Job, result: Any) -> Outcome:
 
 def _judge(job: Job, error: BaseException) -> Outcome:
     if isinstance(error, Snooze):
-        return Outcome(encode({"outcome": "snoozed", "after": delay_text(error.delay)}))
+        return Outcome(job._ending or snoozed(error.delay))
     is_final = isinstance(error, Discard | _BadPayload)
     if job._stop and not is_final:
-        return INTERRUPTED
+        if job._ending and isinstance(error, Exception):
+            log.warning("job %s has raised an error after: %s", job.id, job._stop, exc_info=error)
+        return Outcome(job._ending)
     settlement = {"outcome": "dead" if is_final else "failed", "error": _describe(error)}
     if isinstance(error, RetryIn):
         settlement["after"] = delay_text(error.delay)

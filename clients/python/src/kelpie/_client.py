@@ -36,6 +36,7 @@ from ._transport import (
     BATCH_BYTES,
     BATCH_JOBS,
     MAX_BODY,
+    REDIS_AWAY,
     Interrupt,
     Node,
     NodeFailure,
@@ -54,6 +55,7 @@ _FLOW_ENDED = ("completed", "failed", "cancelled")
 _FLOW_RATE = 100_000  # bytes a second; a node that stores a flow more slowly counts as silent
 # A node refuses this job. It keeps the places of the other jobs, on which their keys depend.
 _PLACEHOLDER = b'{"kind":""}'
+_LAST_TRY = 1.0  # seconds for a save of a handler that must end
 _WAIT = 10.0  # of one request; a node that hangs delays a result so long
 
 
@@ -71,6 +73,8 @@ class Backend(Protocol):
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record: ...
 
     def cancel(self, queue: str, id: str) -> bool: ...
+
+    def signal(self, queue: str, id: str, name: str, value: bytes) -> None: ...
 
     def request(self, method: str, path: str, body: Any) -> Any: ...
 
@@ -293,6 +297,29 @@ class Client:
                 raise
         return True
 
+    def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
+        path = f"{_job_path(queue, id)}/signals/{segment(name)}"
+        failures: list[NodeFailure] = []
+
+        def send(node: Node) -> None:
+            try:
+                node.send("POST", path, value, self._timeout).json(dict)
+            except NotFound as error:
+                if "there is no route" not in error.detail:
+                    raise
+                cause = f"{node.address}: a node before release 1.5 takes no signals"
+                raise NodeFailure(cause, applied=False, status=404) from None
+
+        try:
+            with _gone_if_not_found():
+                self._call(send, failures)
+        except JobGone as error:
+            if _applied(failures):
+                raise OutcomeUnknown(
+                    f"the job may have got the signal and ended: {error}"
+                ) from None
+            raise
+
     def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
         """The query has an id, so a repeat starts no second flow."""
         path, timeout = f"/v1/flows?{urlencode(query)}", self._timeout + len(file) / _FLOW_RATE
@@ -326,6 +353,32 @@ class Client:
             return self.transport.call(send, 0, [])
         except NodeFailure as last:
             raise Unavailable(f"no node answered: {last}") from None
+
+    def saved(self, request: dict[str, Any], is_last_try: bool) -> Record:
+        """Read the values of a lease, or save one. Each node is tried once.
+
+        If some nodes refuse the call and the others are away, a repeat would only let the job
+        time out. So this raises the refusal, unless a node says that Redis is away.
+        """
+        body, timeout = encode(request), _LAST_TRY if is_last_try else self._timeout
+        refusal: APIError | None = None
+        failures: list[NodeFailure] = []
+        for node in self.transport.round():
+            try:
+                answer = node.send("POST", "/v1/lease/saved", body, timeout)
+                record: Record = answer.json(dict)
+                if record.get("status") not in ("ok", "cancelled", "lost"):
+                    raise answer.unexpected()
+                return record
+            except (BadInput, TooLarge):
+                raise
+            except APIError as error:  # a node before release 1.5, or one that lacks the token
+                refusal = error
+            except NodeFailure as failure:
+                failures.append(failure)
+        if refusal and not any(failure.problem in REDIS_AWAY for failure in failures):
+            raise refusal
+        raise Unavailable(f"no node answered: {failures[-1]}")
 
     def request(self, method: str, path: str, body: Any) -> Any:
         if not path.startswith("/"):

@@ -9,11 +9,11 @@ from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
 from ._client import Backend, Record
-from ._codec import Decoder, unchanged
+from ._codec import Decoder, encode, unchanged
 from ._digits import DIGITS, decode_exactly
 from ._errors import JobCancelled, JobDead, ResultNotKept
 from ._flow_job import result_of
-from ._request import Duration, Request, seconds
+from ._request import Duration, Request, check_name, seconds
 from ._threads import in_thread, in_wait_thread
 from ._transport import Interrupt
 
@@ -24,7 +24,7 @@ _LATE = 3  # seconds after its timeout at which an async wait gives up on its th
 
 
 class JobHandle(Generic[R]):
-    """Waits for a job, or cancels it. `App.job(queue, id)` makes one in another process."""
+    """Waits for a job, signals or cancels it. `App.job(queue, id)` makes one elsewhere."""
 
     __slots__ = ("_backend", "_decode", "_not_kept", "duplicate", "id", "queue")
 
@@ -61,6 +61,18 @@ class JobHandle(Generic[R]):
     async def acancel(self) -> bool:
         """Like `cancel`, for asyncio."""
         return await in_thread(self.cancel)
+
+    def signal(self, name: str, value: Any = True) -> None:
+        """Send the job a signal, before or while it waits for it. The value must not be None.
+
+        Raises Conflict if the name has another value or has timed out, and JobGone if the job has
+        ended.
+        """
+        self._backend.signal(self.queue, self.id, check_name("signal", name), encode(value))
+
+    async def asignal(self, name: str, value: Any = True) -> None:
+        """Like `signal`, for asyncio."""
+        await in_thread(lambda: self.signal(name, value))
 
     def _wait(self, deadline: float, interrupt: Interrupt) -> R:
         if self._not_kept:

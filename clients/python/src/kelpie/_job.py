@@ -5,19 +5,20 @@ from __future__ import annotations
 import itertools
 import logging
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias, TypeVar
 
 from ._codec import parse_time
 from ._digits import DIGITS, decode_exactly
 from ._errors import BadInput, DecodeError, KelpieError, NotFound
 from ._flow_job import Added, FlowJob, flow_job, result_of
 from ._request import Duration, seconds
-from ._threads import each_in_thread, in_thread
+from ._threads import each_in_thread, in_thread, in_wait_thread
 
 if TYPE_CHECKING:
+    from ._saved import Saved
     from ._task import Enqueuer
 
 R = TypeVar("R")
@@ -37,6 +38,7 @@ _INPUTS_PAUSE = 2  # seconds until a job whose inputs could not be read runs aga
 
 # Stops are rare, so all sleeping handlers share one condition.
 _stops = threading.Condition()
+_NOT_SAVED: Any = object()
 running: ContextVar[Job | None] = ContextVar("kelpie.job", default=None)
 
 
@@ -66,7 +68,8 @@ class Snooze(Exception):
 class Stopped(BaseException):
     """The handler must end: its job was cancelled, timed out or lost, or the worker stops.
 
-    Like asyncio.CancelledError it is no Exception, so `except Exception` lets it pass.
+    It also ends a handler whose job moves at a save, or waits for a signal. Like
+    asyncio.CancelledError it is no Exception, so `except Exception` lets it pass.
     """
 
 
@@ -79,11 +82,13 @@ class Job:
 
     __slots__ = (
         "_added",
+        "_ending",
         "_fields",
         "_hold",
         "_knows_stop",
         "_read_inputs",
         "_report",
+        "_saved",
         "_stop",
         "_thread",
         "_watches_stop",
@@ -95,6 +100,8 @@ class Job:
         self._read_inputs = read_inputs
         self._added = Added(fields["adds_to"]) if "adds_to" in fields else None
         self._hold = 0.0  # seconds
+        self._saved: Saved | None = None  # few jobs need it
+        self._ending: bytes | None = None  # the settlement, if the attempt has ended itself
         self._stop = ""
         self._knows_stop = False  # then a return does not mean that the work is done
         self._watches_stop = False  # the handler reads `stopped`, so it will end by itself
@@ -185,8 +192,7 @@ class Job:
 
     def sleep(self, duration: Duration) -> None:
         """Block, and raise Stopped as soon as the handler must end. Not for `async def`."""
-        with _stops:
-            _stops.wait_for(lambda: self._stop, seconds(duration))
+        await_stop(self, seconds(duration))
         self.check()
 
     def progress(self, percent: float, text: str = "") -> None:
@@ -208,6 +214,58 @@ class Job:
         hold = seconds(duration)
         if self.group and hold > self._hold:
             self._hold = min(hold, _MAX_HOLD)
+
+    def save(self, name: str, value: Any) -> None:
+        """Store a value for later attempts. Not for `async def`.
+
+        It then raises Stopped if the handler must end, or if the job moves to another worker.
+        """
+        self._values().save(name, value)
+
+    async def asave(self, name: str, value: Any) -> None:
+        """Like `save`, for asyncio."""
+        await in_wait_thread(lambda: self.save(name, value))
+
+    def load(self, name: str, default: Any = None, *, as_type: Any = None) -> Any:
+        """Return a saved value as `as_type` or the class of `default`. Not for `async def`."""
+        return self._values().load(name, default, as_type)
+
+    async def aload(self, name: str, default: Any = None, *, as_type: Any = None) -> Any:
+        """Like `load`, for asyncio."""
+        return await in_wait_thread(lambda: self.load(name, default, as_type=as_type))
+
+    def once(self, name: str, fn: Callable[[], R], *, as_type: Any = None) -> R:
+        """Return the saved result of `fn`, or call it and save its result. Not for `async def`.
+
+        A crash before the save repeats `fn`. The result is plain JSON, unless `as_type` is given.
+        """
+        with self._values().once(name):
+            result: R = self.load(name, _NOT_SAVED, as_type=as_type or Any)
+            if result is _NOT_SAVED:
+                result = self._values().save_result(name, fn(), as_type)
+            return result
+
+    async def aonce(self, name: str, fn: Callable[[], Awaitable[R]], *, as_type: Any = None) -> R:
+        """Like `once`, for asyncio."""
+        with self._values().once(name):
+            result: R = await self.aload(name, _NOT_SAVED, as_type=as_type or Any)
+            if result is _NOT_SAVED:
+                new = await fn()
+                result = await in_wait_thread(
+                    lambda: self._values().save_result(name, new, as_type)
+                )
+            return result
+
+    def wait_for(self, name: str, timeout: Duration, *, as_type: Any = None) -> Any:
+        """Return a signal, or None if the timeout has passed without it. Not for `async def`.
+
+        Until then it raises Stopped, and the job waits without a worker. Its handler starts again.
+        """
+        return self._values().wait_for(name, timeout, as_type)
+
+    async def async_wait_for(self, name: str, timeout: Duration, *, as_type: Any = None) -> Any:
+        """Like `wait_for`, for asyncio."""
+        return await in_wait_thread(lambda: self.wait_for(name, timeout, as_type=as_type))
 
     def add(self, step: str, payload: Any) -> None:
         """Add a job with a `task.payload(...)` to a step in `adds_to`, without waiting.
@@ -247,6 +305,23 @@ class Job:
     async def aresult(self, step: str, task: Enqueuer[..., R]) -> R:
         """Like `result`, for asyncio."""
         return await in_thread(lambda: self.result(step, task))
+
+    def _values(self) -> Saved:
+        with _stops:
+            self._saved = self._saved or self._new_saved()
+            return self._saved
+
+    # The worker and the Recorder override the next three methods.
+
+    def _new_saved(self) -> Saved:
+        raise LookupError("only a worker or a Recorder keeps values")
+
+    def _move(self, is_new: bool) -> bytes | None:
+        """Return the settlement of a job that must move after a save."""
+        return None
+
+    def _has_lost_programs(self) -> bool:
+        return False
 
     def _results(self, step: str, task: Enqueuer[..., R]) -> Iterator[list[R]]:
         decode = task._handler.decode_result
@@ -294,6 +369,18 @@ def stop(job: Job, reason: str) -> None:
     with _stops:
         job._stop = reason
         _stops.notify_all()
+
+
+def await_stop(job: Job, timeout: float) -> None:
+    with _stops:
+        _stops.wait_for(lambda: job._stop, timeout)
+
+
+def leave(job: Job, settlement: bytes, reason: str) -> NoReturn:
+    """End the attempt with this settlement, also if its handler catches Stopped."""
+    job._ending, job._knows_stop = job._ending or settlement, True
+    stop(job, reason)
+    raise Stopped(reason)
 
 
 def current_job() -> Job:

@@ -28,6 +28,7 @@ T = TypeVar("T")
 MAX_BODY = 2 << 20
 BATCH_JOBS = 1000
 BATCH_BYTES = 1_000_000  # nginx accepts 1 MiB by default
+REDIS_AWAY = ("/problems/unavailable", "/problems/outcome-unknown")
 _MAX_IDLE = 32  # connections to one node
 # In TLS 1.3 a client hears of it only after it has sent its request.
 _REFUSED_CERTIFICATE = re.compile(r"_ALERT_\w*(CERTIFICATE|UNKNOWN_CA)")

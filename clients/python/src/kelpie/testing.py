@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import itertools
 import json
+import math
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,17 +20,20 @@ from typing import Any
 from urllib.parse import unquote
 
 from ._app import App
-from ._attempt import Outcome, arun, run
+from ._attempt import STOPPED, Outcome, arun, run
 from ._client import ENDED, Record
-from ._codec import encode
-from ._errors import BadInput, FlowExists, JobGone, KelpieError
+from ._codec import as_json, encode
+from ._errors import BadInput, Conflict, FlowExists, JobGone, KelpieError, TooLarge
 from ._job import Job, Progress
 from ._request import Request, check_request
+from ._saved import MAX_SIZE, Saved
 from ._step import Names, step_names
 from ._task import Handler
 from ._transport import Interrupt
 
 __all__ = ["RecordedJob", "Recorder"]
+
+_MAX_NAMES = 200
 
 
 @dataclass
@@ -55,6 +59,13 @@ class RecordedJob:
     adds_to: list[str] = field(default_factory=list)
     added: list[tuple[str, Any]] = field(default_factory=list)
     """The step and the payload of each job that its completing attempt has added."""
+    saved: dict[str, Any] = field(default_factory=dict)
+    """Its values as parsed JSON. Set some before a drain to test how it resumes."""
+    signals: dict[str, Any] = field(default_factory=dict)
+    """None stands for a wait that has timed out."""
+    waits_for: str | None = None
+    """The name of the signal that the delayed job waits for."""
+    interruptions: int = 0
 
 
 class Recorder:
@@ -95,19 +106,28 @@ class Recorder:
             job.inputs[name] = [_input(name, *one) for one in enumerate(results)]
         return job
 
-    def drain(self, *, raise_errors: bool = True) -> None:
+    def time_out_waits(self) -> None:
+        """Let the timeout of each job pass that waits for a signal. `drain` runs these jobs."""
+        for job in self.jobs:
+            if job.waits_for:
+                _deliver(job, job.waits_for, None)
+
+    def drain(self, *, raise_errors: bool = True, interrupt_at: int | None = None) -> None:
         """Run all jobs of the app's tasks, and those that they enqueue, within its lifespans.
 
         Plain handlers run in this thread, unless the app has async middleware or error hooks.
         Delays are skipped and retries follow at once. Jobs that are snoozed or enqueued with a
         delay meanwhile wait for the next drain. The error of a dead job is raised.
+
+        With `interrupt_at`, a handler ends after so many saves, as if its worker stopped. Its job
+        goes on in the next drain.
         """
         hooks = self._app._hooks
         with hooks.lifespan(), contextlib.closing(asyncio.new_event_loop()) as loop:
             lifespan = hooks.async_lifespan()
             loop.run_until_complete(lifespan.__aenter__())
             try:
-                for recorded, handler, job in self._attempts():
+                for recorded, handler, job in self._attempts(interrupt_at):
                     if handler.is_async or hooks.need_loop:
                         outcome = loop.run_until_complete(arun(hooks, handler, job))
                     else:
@@ -116,23 +136,75 @@ class Recorder:
             finally:
                 loop.run_until_complete(lifespan.__aexit__(None, None, None))
 
-    async def adrain(self, *, raise_errors: bool = True) -> None:
+    async def adrain(self, *, raise_errors: bool = True, interrupt_at: int | None = None) -> None:
         """Like `drain`, on the running event loop. Plain handlers run in a thread."""
         hooks = self._app._hooks
         with hooks.lifespan():
             async with hooks.async_lifespan():
-                for recorded, handler, job in self._attempts():
+                for recorded, handler, job in self._attempts(interrupt_at):
                     _settle(recorded, job, await arun(hooks, handler, job), raise_errors)
 
-    def _attempts(self) -> Iterator[tuple[RecordedJob, Handler, Job]]:
+    def _attempts(self, interrupt_at: int | None) -> Iterator[tuple[RecordedJob, Handler, Job]]:
+        if interrupt_at is not None and interrupt_at < 1:
+            raise ValueError(f"interrupt_at {interrupt_at}: must be at least 1")
         handlers = self._app._handlers
         for recorded in self.jobs:
-            if recorded.state == "delayed" and recorded.kind in handlers:
+            if recorded.state == "delayed" and recorded.kind in handlers and not recorded.waits_for:
                 recorded.state = "waiting"
-        for recorded in self.jobs:  # handlers add to it
-            while recorded.state == "waiting" and recorded.kind in handlers:
-                handler = handlers[recorded.kind]
-                yield recorded, handler, _lease(recorded, handler, next(self._fences))
+        moved: set[int] = set()
+
+        def is_ready(job: RecordedJob) -> bool:
+            return job.state == "waiting" and job.kind in handlers and id(job) not in moved
+
+        while any(map(is_ready, self.jobs)):  # a handler may signal an earlier job
+            for recorded in self.jobs:  # handlers add to it
+                while is_ready(recorded):
+                    handler = handlers[recorded.kind]
+                    job = _lease(recorded, handler, next(self._fences))
+                    job.recorded, job.saves_left = recorded, interrupt_at or math.inf
+                    yield recorded, handler, job
+                    if job._ending == STOPPED:
+                        moved.add(id(recorded))
+
+
+class _Attempt(Job):
+    """Answers in place of POST /v1/lease/saved."""
+
+    recorded: RecordedJob
+    saves_left: float
+
+    def _new_saved(self) -> Saved:
+        return Saved(self, lambda request, _: self._answer(request))
+
+    def _move(self, is_new: bool) -> bytes | None:
+        self.saves_left -= 1
+        return STOPPED if self.saves_left <= 0 else None
+
+    def _answer(self, request: dict[str, Any]) -> Record:
+        job = self.recorded
+        if job.state == "cancelled":
+            return {"status": "cancelled"}
+        if "name" not in request:
+            saved = as_json(job.saved | job.signals)
+            return {"status": "ok", "saved": saved, "signals": list(job.signals)}
+        if request["name"] in job.signals:
+            raise BadInput("the name is used for both a value and a wait", 422)
+        job.saved = _within_limits(job.saved | {request["name"]: request["value"]}, job.signals)
+        return {"status": "ok"}
+
+
+def _within_limits(values: dict[str, Any], others: dict[str, Any]) -> dict[str, Any]:
+    if len(values) + len(others) > _MAX_NAMES:
+        raise BadInput("a job has at most 200 names", 422)
+    if sum(len(encode(value)) for value in values.values()) > MAX_SIZE:
+        raise TooLarge("a job has at most 64 KiB of values, and 64 KiB of signals", 413)
+    return values
+
+
+def _deliver(job: RecordedJob, name: str, value: Any) -> None:
+    job.signals = _within_limits(job.signals | {name: value}, job.saved)
+    if job.waits_for == name:
+        job.state, job.waits_for = "waiting", None
 
 
 def _input(step: str, index: int, result: Any) -> Record:
@@ -142,7 +214,7 @@ def _input(step: str, index: int, result: Any) -> Record:
     return job | {"state": "completed", "result": result}
 
 
-def _lease(recorded: RecordedJob, handler: Handler, fence: int) -> Job:
+def _lease(recorded: RecordedJob, handler: Handler, fence: int) -> _Attempt:
     def report(lease: str, progress: Progress | None, line: str | None) -> None:
         if progress:
             recorded.progress = progress["percent"], progress["text"]
@@ -177,7 +249,7 @@ def _lease(recorded: RecordedJob, handler: Handler, fence: int) -> Job:
         "traceparent": recorded.traceparent,
         "payload": json.loads(json.dumps(recorded.payload)),  # a handler may change it
     }
-    return Job(fields, report, read_inputs)
+    return _Attempt(fields, report, read_inputs)
 
 
 def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: bool) -> None:
@@ -193,8 +265,11 @@ def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: boo
             recorded.state = "dead"
             if raise_errors:
                 raise outcome.error
+    elif settlement["outcome"] == "released":
+        recorded.interruptions += 1
     elif settlement["outcome"] == "snoozed":
-        recorded.state = "delayed"
+        if settlement.get("signal") not in recorded.signals:
+            recorded.state, recorded.waits_for = "delayed", settlement.get("signal")
     else:
         recorded.state, recorded.result = "completed", settlement.get("result")
         recorded.added = [(one["step"], one["payload"]) for one in settlement.get("add", ())]
@@ -238,8 +313,20 @@ class _Memory:
     def cancel(self, queue: str, id: str) -> bool:
         job = self._find(queue, id)
         if job.state not in ENDED:
-            job.state = "cancelled"
+            job.state, job.waits_for = "cancelled", None
         return job.state == "cancelled"
+
+    def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
+        job, parsed = self._find(queue, id), json.loads(value)
+        if parsed is None:
+            raise BadInput("a signal must not be null", 422)
+        if job.state in ("completed", "cancelled"):
+            raise JobGone(f"job {id} has ended")
+        if name in job.saved:
+            raise BadInput(f"the name {name} is that of a value", 422)
+        if job.signals.get(name, parsed) != parsed:
+            raise Conflict(f"the signal {name} has another value, or has timed out", 409)
+        _deliver(job, name, parsed)
 
     def request(self, method: str, path: str, body: Any) -> Any:
         route, _, name = path.rpartition("/")

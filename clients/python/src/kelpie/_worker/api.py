@@ -13,7 +13,16 @@ from typing import Any, NamedTuple, TypeVar
 from .._codec import encode
 from .._digits import parse_records
 from .._errors import APIError, BadInput, DecodeError
-from .._transport import MAX_BODY, Answer, Interrupt, Node, NodeFailure, Transport, pause_after
+from .._transport import (
+    MAX_BODY,
+    REDIS_AWAY,
+    Answer,
+    Interrupt,
+    Node,
+    NodeFailure,
+    Transport,
+    pause_after,
+)
 from .ledger import MAX_BATCH
 
 T = TypeVar("T")
@@ -28,16 +37,16 @@ _WITHOUT_ONCE = (
     " also if their task has one attempt"
 )
 _WARN_EVERY = 10
-_REDIS_AWAY = ("/problems/unavailable", "/problems/outcome-unknown")
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
 
 
 class NoNode(Exception):
     """No node has accepted the call, but a repeat after `pause` can succeed."""
 
-    def __init__(self, pause: float) -> None:
+    def __init__(self, pause: float, is_refused: bool = False) -> None:
         super().__init__(pause)
         self.pause = pause
+        self.is_refused = is_refused  # by some nodes as bad input, and the others are away
 
 
 class Polled(NamedTuple):
@@ -125,7 +134,7 @@ class LeaseAPI:
                 failures.append(error)
             except NodeFailure as failure:
                 failures.append(failure)
-                if failure.problem in _REDIS_AWAY:
+                if failure.problem in REDIS_AWAY:
                     self.redis_away_at = time.monotonic()
             else:
                 if self._warned_at > -math.inf:
@@ -137,7 +146,7 @@ class LeaseAPI:
         if time.monotonic() - self._warned_at > _WARN_EVERY:
             self._warned_at = time.monotonic()
             log.warning("no node is available, trying on: %s", "; ".join(map(str, failures)))
-        raise NoNode(pause_after(failures))
+        raise NoNode(pause_after(failures), any(isinstance(f, BadInput) for f in failures))
 
 
 def _statuses(node: Node, path: str, entries: list[bytes], timeout: float) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import NamedTuple
 
-from .._attempt import RELEASED, log_failure
+from .._attempt import RELEASED, STOPPED, log_failure
 from .._codec import encode
 from .lease import Lease
 from .protocol import Failure
@@ -16,6 +16,7 @@ CRASHED = b'{"outcome":"crashed"'
 REPEAT = b'{"outcome":"dead","error":"may run only once, and a worker had it before"}'
 BEHIND_OLDER = b'{"outcome":"snoozed","after":"1000ms"}'  # a release would come back at once
 TIME_IS_OVER = "the time for this attempt is over"
+WORKER_STOPS = "the worker stops"
 
 
 class Ending(NamedTuple):
@@ -35,8 +36,10 @@ def timed_out(lease: Lease) -> Ending:
 
 def interrupted(lease: Lease) -> Ending:
     """A job that has started and may run only once must not return to its queue."""
-    if not lease.once or lease.lost or lease.is_cancelled:
+    if lease.lost or lease.is_cancelled:
         return Ending(RELEASED)
+    if not lease.once:
+        return Ending(STOPPED if lease.stop_reason == WORKER_STOPS else RELEASED)
     message = f"may run only once, and {lease.stop_reason or 'a stuck handler blocks its process'}"
     return _failed(lease, "Stopped", message, message)
 

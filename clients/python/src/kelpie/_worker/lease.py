@@ -21,6 +21,12 @@ _DEFAULT_TIMEOUT = 1800.0
 _HOOK_TIMEOUT = 60.0
 
 
+def timeout_of(options: dict[str, Any]) -> float:
+    if "timeout" in options:
+        return float(options["timeout"].removesuffix("ms")) / 1000
+    return _DEFAULT_TIMEOUT
+
+
 class Lease:
     """Most leases never change the following defaults, so they are attributes of the class."""
 
@@ -57,9 +63,7 @@ class Lease:
         self.renewed_at = now
         options = job.get("options")
         self.has_old_node = options is None  # before release 1.5; only the node knows the timeout
-        self.timeout = math.inf if options is None else _DEFAULT_TIMEOUT
-        if options and "timeout" in options:
-            self.timeout = float(options["timeout"].removesuffix("ms")) / 1000
+        self.timeout = math.inf if options is None else timeout_of(options)
         try:
             self.job = marshal.dumps(job)
         except ValueError:  # the payload is nested too deeply

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import threading
 import time
@@ -9,7 +10,7 @@ from collections.abc import Callable
 from json.encoder import encode_basestring_ascii
 from typing import Any
 
-from .._attempt import RELEASED, without_hold
+from .._attempt import OLD_NODE_PAUSE, RELEASED, STOPPED, without_hold
 from .._codec import encode
 from .._errors import APIError, BadInput, TooLarge
 from .._request import duration_text
@@ -29,6 +30,7 @@ _BURST_PAUSE = 0.05
 _MAX_WAIT = 5  # of a poll; a worker that stops may have to wait for its answer
 _HANG_UP_AFTER = 0.25
 _FREE_SLOT_EVERY = 0.05
+_RELEASES = (RELEASED, STOPPED)
 
 
 class Loops:
@@ -180,15 +182,21 @@ class Loops:
             with self._logs_in_flight:
                 self._send_heartbeats([lease for lease in leases if lease.log])
         # Each call puts its released jobs before those of earlier calls, so the newest go first.
-        released = [lease for lease in reversed(leases) if lease.settlement == RELEASED]
-        leases = [lease for lease in leases if lease.settlement != RELEASED] + released
+        released = [lease for lease in reversed(leases) if lease.settlement in _RELEASES]
+        leases = [lease for lease in leases if lease.settlement not in _RELEASES] + released
         for batch in batches((lease, _entry(lease)) for lease in leases):
             self._settle(batch)
 
     def _settle(self, batch: list[tuple[Lease, bytes]], *, is_last_try: bool = False) -> None:
         try:
             statuses = self._api.settle([text for _, text in batch])
+        except NoNode as failure:
+            if not failure.is_refused or not self._settle_before_saving(batch):
+                raise
+            return
         except (BadInput, TooLarge) as error:  # one entry spoils a call, or a proxy has a limit
+            if isinstance(error, BadInput) and self._settle_before_saving(batch):
+                return
             if len(batch) > 1:
                 self._settle(batch[: len(batch) // 2])
                 self._settle(batch[len(batch) // 2 :])
@@ -212,6 +220,25 @@ class Loops:
                 if status == "lost":
                     log.info("job %s was settled before, or its lease is lost", lease.id)
         self._ledger.forget(lease for lease, _ in batch)
+
+    def _settle_before_saving(self, batch: list[tuple[Lease, bytes]]) -> bool:
+        """Send a batch as a node of release 1.4 takes it. Return False if that changes nothing."""
+        older = [(lease, _before_saving(text)) for lease, text in batch]
+        if older == batch:
+            return False
+        self._settle(older)
+        return True
+
+
+def _before_saving(text: bytes) -> bytes:
+    if b'"signal":' not in text and b'"interrupted":' not in text:
+        return text
+    entry = json.loads(text)
+    if entry.pop("signal", None):
+        entry["after"] = duration_text(OLD_NODE_PAUSE)
+    elif not entry.pop("interrupted", None):  # the word is in its result
+        return text
+    return encode(entry)
 
 
 def _entry(lease: Lease) -> bytes:

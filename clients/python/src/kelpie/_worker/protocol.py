@@ -7,7 +7,7 @@ a job by its cell, which is an index into the marks. The parent sends:
     ("stop", (cell, reason))          the handler must end
     ("interrupt", cell)               it is stuck: raise Stopped in it
     ("ping", None)                    which handlers can still run?
-    ("drain", None), ("exit", None)   start no more jobs; leave the lifespans
+    ("drain", None), ("exit", None)   start no more jobs, and move jobs at a save; leave lifespans
 
 The child sends a Message. Its first one means that it is ready. Each job gets one outcome, also
 if the child does not start it. Only then may the parent use its cell again.

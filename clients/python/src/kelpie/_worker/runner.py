@@ -30,7 +30,7 @@ from .._job import Stopped, TimedOut
 from . import programs
 from .outbox import Outbox
 from .protocol import AHEAD_TIME, UNKNOWN_TIME, Failure, Marks, Order, Setup
-from .running import RunningJob
+from .running import Host, RunningJob
 from .threads import guarded_thread
 
 T = TypeVar("T")
@@ -47,6 +47,7 @@ class Runner:
         self._handlers = app._handlers
         self._hooks = app._hooks
         self._read_inputs = app._client.inputs
+        self._host = Host(app._client.saved)
         self._concurrency = setup.concurrency
         self._max_memory = setup.max_memory
         self._pipe = pipe
@@ -107,7 +108,7 @@ class Runner:
                 self._note_alive(False)
                 self._loop.call_soon_threadsafe(self._note_alive, True)
             elif verb == "drain":
-                self._draining = True
+                self._draining = self._host.is_stopping = True
             elif verb == "exit":
                 self._loop.call_soon_threadsafe(self._exit.set)
 
@@ -156,6 +157,7 @@ class Runner:
                 continue
             job = self._jobs[cell] = RunningJob(fields, self._outbox.report, self._read_inputs)
             job.cell, job.start_by, job.failure, job.handler = cell, start_by, failure, handler
+            job.host = self._host
             job.on_loop = handler.is_async or self._hooks.need_loop
             jobs.append(job)
         with self._lock:

@@ -7,17 +7,30 @@ import ctypes
 import signal
 import threading
 import time
+from dataclasses import dataclass
 
+from .._attempt import RELEASED, STOPPED
 from .._job import Job, Stopped, running, stop
+from .._saved import Call, Saved
 from .._task import Handler
 from . import programs, stacks
+from .lease import timeout_of
 from .protocol import INTERRUPT_SIGNAL, Failure
 from .started import Started
 
 _READER_TIME = 1.0  # for the thread that reads the pipe, after a signal of the parent
 
 
+@dataclass
+class Host:
+    """What the jobs of a child share."""
+
+    call_saved: Call
+    is_stopping: bool = False  # the whole worker, not only this process
+
+
 class RunningJob(Job):
+    host: Host
     cell: int
     start_by: float
     failure: Failure | None
@@ -67,6 +80,22 @@ class RunningJob(Job):
     def programs(self) -> Started:
         started: Started = self.started or vars(self).setdefault("started", Started())  # atomic
         return started
+
+    def _new_saved(self) -> Saved:
+        return Saved(self, self.host.call_saved)
+
+    def _move(self, is_new: bool) -> bytes | None:
+        if self.host.is_stopping:
+            return STOPPED
+        spent = time.monotonic() - self.started_at
+        if "options" in self._fields:
+            left = timeout_of(self._fields["options"]) - spent
+        else:  # before release 1.5 only the clock of the node tells
+            left = self.deadline.timestamp() - time.time()
+        return RELEASED if is_new and spent >= left else None
+
+    def _has_lost_programs(self) -> bool:
+        return self.started is not None and self.started.has_lost_some
 
     def _blocks_loop(self) -> bool:
         task = self.task

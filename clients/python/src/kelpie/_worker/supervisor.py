@@ -20,6 +20,7 @@ from .._request import Duration, check_name, seconds
 from .._transport import Transport
 from .api import LeaseAPI
 from .definitions import Definitions
+from .endings import WORKER_STOPS
 from .ledger import Ledger
 from .loops import Loops
 from .process import Process
@@ -278,7 +279,7 @@ class Worker:
         if ledger.has_running():
             log.info("stopping: jobs have %g s to end; a second signal ends them now", self._grace)
         self._await(lambda: ledger.is_empty() or self._stops > 1, self._grace)
-        ledger.stop_renewed_before(math.inf, "the worker stops", time.monotonic())
+        ledger.stop_renewed_before(math.inf, WORKER_STOPS, time.monotonic())
         self._stuck_after = min(self._stuck_after, _LAST_HANDLERS)
         self._await(lambda: not ledger.has_running() and not ledger.has_hook_calls(), _LAST_HOOKS)
         self._await(lambda: not ledger.unfinished_hook_calls() or self._stops > 1, _LATE_HOOKS)
