@@ -99,6 +99,7 @@ const commands = {
   },
   result: async ({ id, timeout_ms }) => ({ result: (await handleOf(id).result({ timeout: timeout_ms })) ?? null }),
   cancel: async ({ id }) => void (await handleOf(id).cancel()),
+  signal: ({ id, name, value }) => handleOf(id).signal(name, value),
   set_schedule: async ({ name, cron, job }) => void (await kelpie.setSchedule(name, cron, requestOf(job))),
   remove_schedule: ({ name }) => kelpie.removeSchedule(name),
   request: async ({ method, path, body }) => ({ result: (await kelpie.request(method, path, body)) ?? null }),
@@ -169,15 +170,34 @@ export default function loop() {
   for (;;) wait(10); // leaves the CPU to other tests
 }
 
+async function sleepUntil({ ms = 0, until }, job) {
+  if (ms > 0) await job.sleep(ms);
+  while (until && !existsSync(until)) await job.sleep(20);
+}
+
+const calls = {
+  save: ({ name, value = null, size, nan }, job) => job.save(name, nan ? Number.NaN : size ? "x".repeat(size) : value),
+  load: ({ name }, job) => job.load(name),
+  once: ({ name }, job) =>
+    job.once(name, () => {
+      emit("once", job);
+      return job.fence;
+    }),
+  wait_for: ({ name, ms }, job) => job.waitFor(name, ms),
+  sleep: sleepUntil,
+  fail(_, job) {
+    if (job.attempt === 1) throw new RetryIn(0);
+  },
+};
+
 const handlers = {
   echo: ({ value = null }) => value,
   typed: ({ n }) => n,
-  async sleep({ ms = 0, until }, job) {
+  async sleep(data, job) {
     try {
       job.progress(40, "sleeping");
       job.log("sleeping");
-      if (ms > 0) await job.sleep(ms);
-      while (until && !existsSync(until)) await job.sleep(20);
+      await sleepUntil(data, job);
     } catch (error) {
       emit("stop", job);
       throw error;
@@ -227,6 +247,19 @@ const handlers = {
   quiet: () => Number.NaN,
   spawn: async () => (await kelpie.enqueue("echo", undefined, { queue, keepResult: true })).id,
   crash: () => process.kill(process.pid, "SIGKILL"),
+  async script(data, job) {
+    const values = [];
+    try {
+      for (const call of data.calls) {
+        values.push((await calls[call.op](call, job)) ?? null);
+        emit("call", job);
+      }
+    } catch (error) {
+      if (data.catch) return "caught";
+      throw error;
+    }
+    return values;
+  },
 };
 
 const integerN = {

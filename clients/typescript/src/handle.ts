@@ -1,8 +1,18 @@
 import { type Duration, millis, sleep } from "./duration.js";
-import { ApiError, JobCancelled, JobDead, JobGone, ResultNotKept, TimeoutError, Unavailable } from "./errors.js";
-import { parseJson } from "./json.js";
-import { type Nodes, Tries } from "./nodes.js";
+import {
+  ApiError,
+  JobCancelled,
+  JobDead,
+  JobGone,
+  OutcomeUnknown,
+  ResultNotKept,
+  TimeoutError,
+  Unavailable,
+} from "./errors.js";
+import { parseJson, toJson } from "./json.js";
+import { lacksRoute, type Nodes, Tries } from "./nodes.js";
 import { warnOfNames } from "./options.js";
+import { checkData } from "./values.js";
 
 export type JobState = "waiting" | "delayed" | "active" | "completed" | "dead" | "cancelled";
 
@@ -86,6 +96,29 @@ export class JobHandle<Result = unknown> {
       if (error instanceof ApiError && error.status === 409) return error.state === "cancelled";
       if (error instanceof ApiError && error.status === 404 && tries.uncertain) return true; // the lost call deleted it
       return gone(error);
+    }
+  }
+
+  /**
+   * Sends a signal to `waitFor` in the job's handler, before or during the wait. The value is JSON, but not
+   * null. Sending the same signal again changes nothing.
+   * @throws JobGone if the job has ended, an ApiError with the status 409 if the name has another outcome
+   */
+  async signal(
+    name: string,
+    value: unknown = true,
+    { signal }: { signal?: AbortSignal | undefined } = {},
+  ): Promise<void> {
+    const body = toJson(value, { bigint: true });
+    checkData(`with the signal ${name}`, value, "value")();
+    const path = `${this.#path()}/signals/${segment("name", name)}`;
+    const call = { method: "POST", path, body, signal, isOld: lacksRoute, read: parseJson };
+    const tries = new Tries();
+    try {
+      await this.#api.nodes.repeat(call, this.#api.retryFor, tries);
+    } catch (error) {
+      if (!(error instanceof ApiError && error.status === 404 && tries.uncertain)) gone(error);
+      throw new OutcomeUnknown(`job ${this.id} has ended, perhaps after it got the signal ${name}`);
     }
   }
 

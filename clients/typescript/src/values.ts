@@ -11,16 +11,16 @@ const mostWarnings = 1000;
  * Checks the data of a job, after toJson has accepted it. Call the returned function with what the
  * schema, if there is one, will give the handler.
  */
-export function checkData(kind: string, data: unknown): (parsed?: { value: unknown }) => void {
+export function checkData(kind: string, data: unknown, root = "data"): (parsed?: { value: unknown }) => void {
   const changes: [unknown, Path][] = [];
   findChanges(data, [], (value, path) => {
-    if (isLost(value)) throw new TypeError(`${nameOf(value)} in ${["data", ...path].join(".")} is not JSON`);
+    if (isLost(value)) throw new TypeError(`${nameOf(value)} in ${[root, ...path].join(".")} is not JSON`);
     changes.push([value, [...path]]);
   });
   return (parsed) => {
     for (const [value, path] of changes) {
       if (parsed && !staysJson(parsed.value, path)) continue;
-      warn(`job ${kind}`, value, ["data", ...path], "Send plain data, or let a schema convert it back.");
+      warn(`job ${kind}`, value, [root, ...path], "Send plain data, or let a schema convert it back.");
     }
   };
 }

@@ -73,10 +73,11 @@ test("the web server of the guide hands a job to its worker", { skip }, async (t
   assert.deepEqual(await once(worker, "exit"), [0, null]);
 });
 
-test("the flow of the guide runs, and so does its test", { skip }, async (t) => {
+test("the flow of the guide runs, and so do the tests of the guide", { skip }, async (t) => {
   const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("../../docs/typescript.md")]);
   const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
   await exec(process.execPath, [`${folder}/albums.test.js`], { env });
+  await exec(process.execPath, [`${folder}/orders.test.js`], { env });
   assert.equal((await exec(process.execPath, [`${folder}/publish.js`], { env })).stdout, "completed\n25\n");
 });
 

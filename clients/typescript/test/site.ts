@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import type { TestContext } from "node:test";
 import { defineJob, Kelpie } from "@kelpiehq/client";
-import { type Job, Worker, type WorkerOptions } from "@kelpiehq/client/worker";
+import { type ResumableJob, Worker, type WorkerOptions } from "@kelpiehq/client/worker";
 import { type Exchange, Inbox, serve } from "./fake-node.js";
 
 export interface Entry {
@@ -11,7 +11,7 @@ export interface Entry {
 
 /** A handler that has started, and returns or throws when the test says so. */
 export interface Started {
-  job: Job;
+  job: ResumableJob;
   resolve(result?: unknown): void;
   reject(error: unknown): void;
 }
@@ -44,6 +44,7 @@ export class LeaseNode {
   readonly polls = new Inbox<Exchange>();
   readonly beats = new Inbox<Entry>();
   readonly settled = new Inbox<Entry>();
+  readonly saves = new Inbox<Exchange>();
   /** The jobs of `deliver` by their leases. */
   readonly mustStart = new Map<string, object>();
   onPoll = this.polls.put;
@@ -88,6 +89,7 @@ export class LeaseNode {
   #receive(call: Exchange): void {
     if (call.request.url === "/v1/lease") this.onPoll(call);
     else if (call.request.url === "/v1/lease/settle") this.onSettle(call);
+    else if (call.request.url === "/v1/lease/saved") this.saves.put(call);
     else {
       call.json<Entry[]>().forEach(this.beats.put);
       this.onBeat(call);

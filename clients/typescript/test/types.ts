@@ -1,7 +1,7 @@
 // The type checker is the test: each marked line must fail it. Nothing here runs.
 
 import { defineJob, type Kelpie, Step } from "@kelpiehq/client";
-import type { Worker } from "@kelpiehq/client/worker";
+import type { Handler, Job, ResumableJob, Worker } from "@kelpiehq/client/worker";
 import { z } from "zod";
 
 const resize = defineJob<{ file: string }, string>("resize");
@@ -50,4 +50,26 @@ export function consumer(worker: Worker): void {
   worker.handle(resize, () => 1);
   // @ts-expect-error an unknown field
   worker.handle(resize, ({ width }) => width);
+}
+
+/** A mock of Job needs no methods for saved values. */
+export function mocked(
+  worker: Worker,
+  job: Omit<ResumableJob<{ file: string }>, "save" | "load" | "once" | "waitFor">,
+): void {
+  const handler: Handler<{ file: string }, string> = ({ file }) => file;
+  handler(job.data, job satisfies Job);
+  worker.handle(resize, handler);
+}
+
+export function resuming(worker: Worker): void {
+  worker.handle(resize, async (_, job) => {
+    let page = await job.load("page", 0);
+    page++;
+    // @ts-expect-error without a fallback there may be no value
+    page = await job.load<number>("page");
+    // @ts-expect-error the wait may time out
+    (await job.waitFor("approved", "1h", z.object({ by: z.string() }))).by;
+    return job.once("name", async () => `page ${page}`);
+  });
 }

@@ -3,9 +3,9 @@ import { encodeJob, type JobDefinition, type JobRequest } from "../definition.js
 import type { Connection } from "../nodes.js";
 import { checkNames } from "../options.js";
 import type { Worker } from "../worker/worker.js";
-import { Memory, type RecordedJob, type TestStep } from "./memory.js";
+import { type DrainOptions, Memory, type RecordedJob, type TestStep } from "./memory.js";
 
-export type { RecordedJob, TestStep };
+export type { DrainOptions, RecordedJob, TestStep };
 
 /**
  * A Kelpie for tests, without a server. It records jobs, and runs them through the real encoding,
@@ -45,10 +45,11 @@ export class TestKelpie extends Kelpie {
 
   /**
    * Runs the jobs that the worker has handlers for, one at a time, also those that they enqueue. Delays
-   * and retries take no time. A snoozed job waits for the next call.
+   * and retries take no time. A snoozed job waits for the next call, and a job in `waitFor` for its signal.
    */
-  drain(worker: Worker): Promise<void> {
-    return this.#memory.drain(worker.handlers);
+  drain(worker: Worker, options?: DrainOptions): Promise<void> {
+    checkNames(options ?? {}, { interruptions: true, timeOutWaits: true });
+    return this.#memory.drain(worker.handlers, options ?? {});
   }
 
   /** Forgets all jobs and flows. */

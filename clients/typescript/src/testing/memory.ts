@@ -6,6 +6,9 @@ import type { ReadInputs } from "../worker/flow-io.js";
 import type { Handlers } from "../worker/handlers.js";
 import { Attempt } from "../worker/job.js";
 import type { LeasedJob, Report } from "../worker/protocol.js";
+import type { CallSaved } from "../worker/saved.js";
+import { moveOf } from "../worker/saved-io.js";
+import { parseAll, SavedMemory } from "./saved.js";
 
 /** A job in a TestKelpie. */
 export interface RecordedJob<Data = unknown, Result = unknown> {
@@ -28,6 +31,17 @@ export interface RecordedJob<Data = unknown, Result = unknown> {
   hold: number;
   /** The jobs that its completing attempt has added to its flow. */
   added: { step: string; data: unknown }[];
+  /** The values that it has saved, if any. */
+  saved?: Record<string, unknown>;
+  /** The name of the signal that it waits for. */
+  waitsFor?: string | undefined;
+}
+
+export interface DrainOptions {
+  /** Each job moves at so many of its next saves, as if its worker stopped, and starts again. Default 0. */
+  interruptions?: number | undefined;
+  /** Each wait without a signal times out at once. By default its job stays delayed. */
+  timeOutWaits?: boolean | undefined;
 }
 
 /** What the job of a step gets from its flow. */
@@ -42,6 +56,7 @@ interface Entry {
   /** The enqueued JSON. Each attempt reads it anew. */
   text: string;
   traceparent: string | undefined;
+  saved: SavedMemory;
   attempt?: Attempt;
   step?: TestStep & { name: string };
 }
@@ -58,10 +73,11 @@ interface Settlement {
   outcome: string;
   result?: unknown;
   error?: string;
+  signal?: string;
   add?: { step: string; payload?: unknown }[];
 }
 
-const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(\/cancel)?)?$/;
+const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(\/cancel|\/signals\/([^/]+))?)?$/;
 const usualTimeout = 30 * 60_000;
 
 /** @internal The jobs of a TestKelpie, behind the few routes of the API that producers use. */
@@ -97,34 +113,43 @@ export class Memory {
       const totals = { stored: lines.filter((line) => !line.error).length };
       return answer(200, [...lines, totals].map((line) => JSON.stringify(line)).join("\n"), "jsonl");
     }
-    const [, queue, id, cancel] = jobPath.exec(pathname) ?? [];
+    const [, queue, id, action, signal] = jobPath.exec(pathname) ?? [];
     if (queue && !id && method === "POST") {
       const line = this.#store(String(body), traceparent);
       return line.error ? problem(409, "job-exists", line.error) : answer(201, JSON.stringify(line));
     }
-    if (!queue || !id || method !== (cancel ? "POST" : "GET")) {
+    if (!queue || !id || method !== (action ? "POST" : "GET")) {
       return problem(405, "wrong-method", `a TestKelpie has no ${method} ${pathname}: use kelpie dev`);
     }
     const entry = this.#entries.get(decodeURIComponent(`${queue} ${id}`));
     if (!entry) return problem(404, "not-found", `no such job: ${id}`);
     const { job } = entry;
-    if (cancel) {
+    if (signal) return takeSignal(entry, decodeURIComponent(signal), String(body));
+    if (action) {
       if (job.state === "completed" || job.state === "dead") return problem(409, "wrong-state", "the job has ended");
       job.state = "cancelled";
+      if (job.waitsFor) job.waitsFor = undefined;
       entry.attempt?.stop("cancelled");
     }
     const errors = job.errors.toReversed().map((error) => ({ reason: "error", error }));
     return answer(200, toJson({ state: job.state, result: job.result, errors }, { bigint: true }));
   }
 
-  async drain(handlers: Handlers): Promise<void> {
+  async drain(handlers: Handlers, { interruptions = 0, timeOutWaits }: DrainOptions): Promise<void> {
     const kinds = handlers.kinds();
-    for (const entry of this.#entries.values()) {
-      // A Map also visits the entries that handlers add meanwhile.
-      if (!kinds.includes(entry.job.kind)) continue;
-      if (entry.job.state === "delayed") entry.job.state = "waiting";
-      while (entry.job.state === "waiting") await this.#run(entry, handlers);
-    }
+    const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
+    do {
+      for (const entry of this.#entries.values()) {
+        // A Map also visits the entries that handlers add meanwhile.
+        const { job } = entry;
+        if (!kinds.includes(job.kind)) continue;
+        if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
+        const callSaved = calls.get(entry) ?? savedOf(entry, interruptions);
+        calls.set(entry, callSaved);
+        while (job.state === "waiting") await this.#run(entry, handlers, callSaved);
+        if (timeOutWaits && job.waitsFor) endWait(entry, job.waitsFor, "null");
+      }
+    } while (this.jobs().some(({ kind, state }) => state === "waiting" && kinds.includes(kind))); // woken by a signal
   }
 
   #startFlow(id: string, file: string): Response {
@@ -150,11 +175,11 @@ export class Memory {
       hold: 0,
       added: [],
     };
-    this.#entries.set(`${queue} ${id}`, { job, text, traceparent, step });
+    this.#entries.set(`${queue} ${id}`, { job, text, traceparent, step, saved: new SavedMemory() });
     return { id };
   }
 
-  async #run(entry: Entry, handlers: Handlers): Promise<void> {
+  async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved): Promise<void> {
     const { job, text, traceparent, step } = entry;
     const maxAttempts = Number(job.fields.max_attempts ?? 3);
     const leased = {
@@ -177,19 +202,57 @@ export class Memory {
       if (progress) job.progress = progress;
       if (log !== undefined) job.log.push(log);
     };
-    entry.attempt = new Attempt(handlers.definitions.apply(leased), report, inputsOf(step?.inputs ?? {}));
+    const readInputs = inputsOf(step?.inputs ?? {});
+    entry.attempt = new Attempt(handlers.definitions.apply(leased), { report, readInputs, callSaved });
     job.state = "active";
     job.runs++;
     const settled = parseJson(`{${await handlers.run(entry.attempt)}}`);
     job.hold = entry.attempt.hold;
     if (entry.attempt.stopped) return;
-    const { outcome, result, error, add = [] } = settled as Settlement;
+    const { outcome, result, error, signal, add = [] } = settled as Settlement;
     job.added = add.map(({ step, payload }) => ({ step, data: payload }));
     if (error !== undefined) job.errors.push(error);
     if (outcome === "completed") Object.assign(job, { state: "completed", result });
+    else if (signal) openWait(entry, signal);
     else if (outcome === "snoozed") job.state = "delayed";
     else job.state = outcome === "dead" || job.errors.length >= maxAttempts ? "dead" : "waiting";
   }
+}
+
+function savedOf({ job, saved }: Entry, interruptions: number): CallSaved {
+  let saves = 0;
+  return async (attempt, write) => {
+    if (attempt.stopped) return { stop: attempt.stopped.reason };
+    if (!write) return { stored: saved.read() };
+    const refusal = saved.save(write);
+    if (refusal) return { refusal: `cannot save ${write.name}: ${refusal}` };
+    job.saved = parseAll(saved.values);
+    return moveOf(attempt, false, ++saves <= interruptions);
+  };
+}
+
+function openWait({ job, saved }: Entry, name: string): void {
+  job.state = "waiting";
+  if (saved.signals.has(name)) return; // it came during the attempt
+  saved.waits.add(name);
+  Object.assign(job, { state: "delayed", waitsFor: name });
+}
+
+/** Returns why a node would refuse the signal. */
+function endWait({ job, saved }: Entry, name: string, text: string): string | undefined {
+  const refusal = saved.signal(name, text);
+  if (!refusal && job.waitsFor === name) Object.assign(job, { state: "waiting", waitsFor: undefined });
+  return refusal;
+}
+
+function takeSignal(entry: Entry, name: string, text: string): Response {
+  const { job, saved } = entry;
+  if (text === "null") return problem(422, "bad-input", "a signal must not be null");
+  if (job.state === "completed" || job.state === "cancelled") return problem(404, "not-found", "the job has ended");
+  if (saved.values.has(name)) return problem(422, "bad-input", `the name ${name} is that of a value`);
+  if ((saved.signals.get(name) ?? text) !== text) return problem(409, "wrong-state", `${name} has another outcome`);
+  const refusal = endWait(entry, name, text);
+  return refusal ? problem(413, "too-large", refusal) : answer(200, "{}");
 }
 
 function inputsOf(results: NonNullable<TestStep["inputs"]>): ReadInputs {

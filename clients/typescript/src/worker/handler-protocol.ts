@@ -4,13 +4,15 @@ import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import type { InputsPage, ReadInputs } from "./flow-io.js";
 import type { StopReason } from "./job.js";
 import { headline } from "./outcome.js";
-import type { LeasedJob, Report } from "./protocol.js";
+import type { LeasedJob, Outcome, Report } from "./protocol.js";
+import { JobSuspended, type SavedAnswer, type Write } from "./saved.js";
 
 /** @internal */
 export type ToHandler =
   | { type: "run"; job: LeasedJob; keepsResult: boolean }
   | { type: "stop"; reason: StopReason }
-  | { type: "inputs"; call: number; page?: InputsPage; error?: SentError };
+  /** Of a call "inputs" or "saved". */
+  | { type: "answer"; call: number; value?: InputsPage | SavedAnswer; error?: SentError };
 
 /** @internal */
 export type FromHandler =
@@ -21,13 +23,23 @@ export type FromHandler =
   | { type: "lateError"; text: string }
   | { type: "report"; lease: string; report: Report }
   | { type: "inputs"; call: number; request: Parameters<ReadInputs>[0] }
-  /** The result is JSON. */
-  | { type: "end"; result?: string; error?: SentError; hold: number; added?: string[]; place?: string };
+  | { type: "saved"; call: number; write: Write | undefined }
+  /** The result is JSON. With isEnding, no middleware can catch the error. */
+  | {
+      type: "end";
+      result?: string;
+      error?: SentError;
+      isEnding?: boolean;
+      hold: number;
+      added?: string[];
+      place?: string;
+    };
 
 /** @internal A copy between threads would lose the class of an error. */
 export interface SentError {
   outcome: "discard" | "retry" | "snooze" | undefined;
   delay: number;
+  suspension: Outcome | undefined;
   name: string;
   message: string;
   stack: string | undefined;
@@ -43,6 +55,7 @@ export function packError(thrown: unknown, depth = 0): SentError {
   return {
     outcome: error instanceof Discard ? "discard" : delayed,
     delay: delayed ? (error as Snooze).delay : 0,
+    suspension: error instanceof JobSuspended ? error.outcome : undefined,
     name: error.name === "Error" ? error.constructor.name : String(error.name),
     message: String(error.message),
     stack: error.stack,
@@ -51,7 +64,8 @@ export function packError(thrown: unknown, depth = 0): SentError {
 }
 
 /** @internal */
-export function unpackError({ outcome, delay, cause, ...fields }: SentError): Error {
+export function unpackError({ outcome, delay, suspension, cause, ...fields }: SentError): Error {
+  if (suspension) return new JobSuspended(suspension);
   const make = { discard: () => new Discard(), retry: () => new RetryIn(delay), snooze: () => new Snooze(delay) };
   return Object.assign(outcome ? make[outcome]() : new Error(), fields, cause && { cause: unpackError(cause) });
 }

@@ -152,14 +152,18 @@ class HandlerThread {
         break;
       case "inputs":
         job.readInputs(message.request).then(
-          (page) => this.#send({ type: "inputs", call: message.call, page }),
-          (error) => this.#send({ type: "inputs", call: message.call, error: packError(error) }),
+          (value) => this.#send({ type: "answer", call: message.call, value }),
+          (error) => this.#send({ type: "answer", call: message.call, error: packError(error) }),
         );
+        break;
+      case "saved":
+        void job.callSaved(message.write).then((value) => this.#send({ type: "answer", call: message.call, value }));
         break;
       case "end":
         job.adopt(message.hold, message.added);
         job.place ??= message.place;
-        if (message.error) reject(unpackError(message.error));
+        if (message.error && message.isEnding) reject(job.end(unpackError(message.error)));
+        else if (message.error) reject(unpackError(message.error));
         else resolve(message.result === undefined ? undefined : parseJson(message.result));
     }
   }

@@ -5,14 +5,21 @@ import { handlerTrace } from "../trace.js";
 import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
 import { HandlerThreads } from "./handler-threads.js";
-import { type Attempt, framesOf, type Job, type JobStopped, TimedOut } from "./job.js";
+import { type Attempt, framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
 import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
+import { JobSuspended } from "./saved.js";
 import type { Logger } from "./settings.js";
 
 export type Handler<Data, Result> = (data: Data, job: Job<Data>) => Result | Promise<Result>;
 
-/** Runs around each handler. `next` resolves with the handler's result, or rejects with its error. */
+/** A handler that may save values and wait for signals. Each Handler is one. */
+export type ResumableHandler<Data, Result> = (data: Data, job: ResumableJob<Data>) => Result | Promise<Result>;
+
+/**
+ * Runs around each handler. `next` resolves with the handler's result, or rejects with its error. If the job
+ * moves or waits, it resolves with the JobSuspended.
+ */
 export type Middleware = (job: Job, next: () => Promise<unknown>) => unknown;
 
 /** Learns of each failed attempt. The worker does not wait for it. */
@@ -20,7 +27,7 @@ export type ErrorHook = (error: unknown, job: Job) => unknown;
 
 interface Route {
   definition: Definition;
-  handler: Handler<never, unknown>;
+  handler: ResumableHandler<never, unknown>;
 }
 
 /** Its message is not logged, because a schema may quote the payload. */
@@ -111,13 +118,15 @@ export class Handlers {
       const { definition, handler } = route;
       if (job.hasBinaryPayload) throw new BadPayload("the payload is not JSON");
       if (definition.schema) job.data = await validate(definition.schema, job.data).catch(badPayload);
-      const result = await (this.#middleware.length > 0 ? this.#chain(job, handler) : call(handler, job));
-      if (job.knowsStop) return interrupted(job, job.stopped?.message);
+      const result = await (this.#middleware.length > 0 ? this.#chain(job, handler) : job.call(handler));
+      job.throwEnding(); // a middleware may have caught it
+      if (job.knowsStop) return interrupted(job, job.stopped as JobStopped);
       return withAdded(job, completed(definition.keepsResult || job.isInFlow ? result : undefined));
     } catch (error) {
+      if (isSuspension(job, error)) return error.outcome;
       if (job.stopped) {
         if (error !== job.stopped) job.place ??= framesOf(error);
-        return interrupted(job, job.stopped.message);
+        return interrupted(job, job.stopped);
       }
       if (!(error instanceof Snooze)) void this.report(error, job);
       return thrown(job, error);
@@ -130,7 +139,14 @@ export class Handlers {
     const step = async (i: number): Promise<unknown> => {
       const middleware = this.#middleware[i];
       if (middleware) await middleware(job, () => step(i + 1));
-      else result = await call(handler, job);
+      else {
+        try {
+          result = await job.call(handler);
+        } catch (error) {
+          if (!isSuspension(job, error)) throw error;
+          result = error; // a middleware would record a rejection as a failure
+        }
+      }
       return result;
     };
     return step(0);
@@ -151,8 +167,8 @@ export class Handlers {
   }
 }
 
-function call(handler: Route["handler"], job: Job): unknown {
-  return handler(job.data as never, job as Job<never>);
+function isSuspension(job: Attempt, error: unknown): error is JobSuspended {
+  return error instanceof JobSuspended && error === job.ending;
 }
 
 function badPayload(error: unknown): never {

@@ -1,10 +1,12 @@
 import { brand } from "../brand.js";
+import type { StandardSchema } from "../definition.js";
 import { type Duration, millis, sleep } from "../duration.js";
 import { KelpieError } from "../errors.js";
 import { type FlowJob, flowJobOf } from "../flow.js";
 import { Discard } from "../outcomes.js";
 import { Added, type ReadInputs } from "./flow-io.js";
 import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
+import { type CallSaved, Saved, type SavedAnswer, type Write } from "./saved.js";
 
 const stopTexts = {
   cancelled: "the job was cancelled",
@@ -94,11 +96,44 @@ export interface Job<Data = unknown> {
   check(): void;
 }
 
+/**
+ * The Job that a worker gives a handler. It can save values and wait for signals. A call may throw
+ * JobSuspended or Discard: let that pass. A schema checks a stored value, and fails the attempt if it does not fit.
+ */
+export interface ResumableJob<Data = unknown> extends Job<Data> {
+  /** Stores a JSON value for later attempts. Then the job moves if its worker stops or half of its timeout is over. */
+  save(name: string, value: unknown): Promise<void>;
+  /** Returns the last saved value, or else the fallback. */
+  load<Value = unknown>(name: string): Promise<Value | undefined>;
+  load<Value>(name: string, fallback: Value, schema?: StandardSchema<unknown, Value>): Promise<Value>;
+  /**
+   * Returns the saved value, or else calls the function and saves its result. The result comes back from JSON,
+   * and undefined as null. After a crash before the save the function runs again.
+   */
+  once<Value>(name: string, f: () => Value | Promise<Value>, schema?: StandardSchema<unknown, Value>): Promise<Value>;
+  /**
+   * Returns the value of the signal, or null if the timeout has passed. While there is neither, the attempt
+   * ends and the job waits without a worker. Its handler then starts again at the first line.
+   */
+  waitFor<Value = unknown>(
+    name: string,
+    timeout: Duration,
+    schema?: StandardSchema<unknown, Value>,
+  ): Promise<Value | null>;
+}
+
+/** @internal How an attempt reaches its job. */
+export interface JobIo {
+  report(lease: string, report: Report): void;
+  readInputs: ReadInputs;
+  callSaved: CallSaved;
+}
+
 const longestText = 1024; // that a node keeps
 const longestHold = 86_400_000;
 
 /** @internal A Job. It makes its signal and its dates only on demand: most handlers use neither. */
-export class Attempt implements Job {
+export class Attempt implements ResumableJob {
   readonly id: string;
   readonly queue: string;
   readonly kind: string;
@@ -119,10 +154,13 @@ export class Attempt implements Job {
   hasReported = false;
   /** Its handler has returned. */
   hasReturned = false;
+  /** How many saves it has sent. */
+  saves = 0;
   readonly #startedAt = Date.now();
   readonly #leased: LeasedJob;
-  readonly #report: (lease: string, report: Report) => void;
-  readonly #readInputs: ReadInputs;
+  readonly #io: JobIo;
+  #saved: Saved | undefined;
+  #ending: Error | undefined;
   #added: Added | undefined;
   #data: unknown; // private, so that a logged job shows no payload
   #stopped: JobStopped | undefined;
@@ -130,7 +168,7 @@ export class Attempt implements Job {
   #checked = false; // check() has thrown
   #hold = 0;
 
-  constructor(leased: LeasedJob, report: (lease: string, report: Report) => void, readInputs: ReadInputs) {
+  constructor(leased: LeasedJob, io: JobIo) {
     this.id = leased.id;
     this.queue = leased.queue;
     this.kind = leased.kind;
@@ -144,8 +182,7 @@ export class Attempt implements Job {
     this.suspect = leased.suspect === true;
     this.traceparent = leased.traceparent;
     this.#leased = leased;
-    this.#report = report;
-    this.#readInputs = readInputs;
+    this.#io = io;
     this.#data = leased.payload;
   }
 
@@ -197,6 +234,14 @@ export class Attempt implements Job {
     return new Date(timeout === undefined ? this.#leased.deadline : this.#startedAt + timeout);
   }
 
+  get isPastHalfTime(): boolean {
+    return Date.now() >= (this.#startedAt + this.deadline.getTime()) / 2;
+  }
+
+  get ending(): Error | undefined {
+    return this.#ending;
+  }
+
   get stopped(): JobStopped | undefined {
     return this.#stopped;
   }
@@ -225,11 +270,57 @@ export class Attempt implements Job {
 
   report(report: Report): void {
     this.hasReported = true;
-    this.#report(this.lease, report);
+    this.#io.report(this.lease, report);
   }
 
   readInputs(request: Parameters<ReadInputs>[0]): ReturnType<ReadInputs> {
-    return this.#readInputs(request);
+    return this.#io.readInputs(request);
+  }
+
+  callSaved(write: Write | undefined): Promise<SavedAnswer> {
+    return this.#io.callSaved(this, write);
+  }
+
+  /** Decides how the attempt ends, whatever its handler catches or returns. It returns the first such error. */
+  end(error: Error): Error {
+    this.#ending ??= error;
+    return this.#ending;
+  }
+
+  /** Runs a handler and waits for its saves. It throws the error of `end`, if there is one. */
+  async call(handler: (data: never, job: ResumableJob<never>) => unknown): Promise<unknown> {
+    this.throwEnding(); // a middleware may call it again
+    try {
+      return await handler(this.#data as never, this as ResumableJob as ResumableJob<never>);
+    } finally {
+      if (this.#saved) await this.#saved.finish();
+      this.throwEnding();
+    }
+  }
+
+  throwEnding(): void {
+    if (this.#ending) throw this.#ending;
+  }
+
+  save(name: string, value: unknown): Promise<void> {
+    return this.#openSaved().save(name, value);
+  }
+
+  load<Value>(name: string, fallback?: Value, schema?: StandardSchema<unknown, Value>): Promise<Value> {
+    return this.#openSaved().load(name, fallback, schema) as Promise<Value>;
+  }
+
+  once<Value>(name: string, f: () => Value | Promise<Value>, schema?: StandardSchema<unknown, Value>): Promise<Value> {
+    return this.#openSaved().once(name, f, schema) as Promise<Value>;
+  }
+
+  waitFor<Value>(name: string, timeout: Duration, schema?: StandardSchema<unknown, Value>): Promise<Value | null> {
+    return this.#openSaved().waitFor(name, timeout, schema) as Promise<Value | null>;
+  }
+
+  #openSaved(): Saved {
+    this.#saved ??= new Saved(this);
+    return this.#saved;
   }
 
   /** Takes over what a handler has done with its copy of the job in another thread. */
@@ -249,7 +340,7 @@ export class Attempt implements Job {
     let cursor: string | undefined;
     do {
       this.check();
-      const page = await this.#readInputs({ lease: this.lease, step, cursor });
+      const page = await this.readInputs({ lease: this.lease, step, cursor });
       yield* page.inputs.map(flowJobOf<Result>);
       cursor = page.next;
     } while (cursor);

@@ -5,7 +5,7 @@ import { durationText } from "../duration.js";
 import { byteLength, toJson } from "../json.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { checkResult } from "../values.js";
-import { type Attempt, framesOf } from "./job.js";
+import { type Attempt, framesOf, type JobStopped } from "./job.js";
 import type { Outcome } from "./protocol.js";
 
 const largestResult = 64 << 10;
@@ -14,6 +14,10 @@ const mostCauses = 3;
 
 export const done: Outcome = '"outcome":"completed"';
 export const released: Outcome = '"outcome":"released"';
+/** The handler had started, and its worker stops. */
+export const releasedAtStop: Outcome = `${released},"interrupted":true`;
+/** No node can give the job its saved values, or open its wait. */
+export const postponed: Outcome = '"outcome":"snoozed","after":"2000ms"';
 export const repeated: Outcome = '"outcome":"dead","error":"may run only once, and a worker had it before"';
 
 /** Throws a Discard for a result that cannot be stored: another attempt would fail in the same way. */
@@ -45,8 +49,9 @@ export function thrown(job: Terms, error: unknown): Outcome {
 }
 
 /** For a handler that the worker has stopped. A job that may run only once must not start again. */
-export function interrupted(job: Terms, why: string | undefined): Outcome {
-  return job.maxAttempts === 1 ? outcome({ outcome: failed(job), error: why }) : released;
+export function interrupted(job: Terms, { reason, message }: Pick<JobStopped, "reason" | "message">): Outcome {
+  if (job.maxAttempts === 1) return outcome({ outcome: failed(job), error: message });
+  return reason === "shutdown" ? releasedAtStop : released;
 }
 
 function failed({ isLimited }: Terms): string {

@@ -6,10 +6,11 @@ import { socketTransport } from "../socket-transport.js";
 import { Cell, type Cells } from "./cell.js";
 import { inputsFrom } from "./flow-io.js";
 import type { Handlers } from "./handlers.js";
-import { Attempt } from "./job.js";
+import { Attempt, type JobIo } from "./job.js";
 import type { Lane } from "./lane.js";
 import { Link } from "./link.js";
-import { type FromThread, type LeasedJob, longestPoll, type Report, stopGrace } from "./protocol.js";
+import { type FromThread, type LeasedJob, longestPoll, stopGrace } from "./protocol.js";
+import { savedFrom } from "./saved-io.js";
 import type { Settings } from "./settings.js";
 import { Slots } from "./slots.js";
 
@@ -35,14 +36,21 @@ export class Session {
 
   constructor(connection: Connection, handlers: Handlers, settings: Settings, lanes: Lane[]) {
     const { name, lease, heartbeat, durable, stuckTimeout, shutdownTimeout, manageProcess, logger } = settings;
-    const readInputs = inputsFrom(new Nodes(connection, socketTransport(connection)), logger);
-    const report = (lease: string, report: Report): void => this.#link.send({ type: "report", lease, report });
+    const nodes = new Nodes(connection, socketTransport(connection));
+    const io: JobIo = {
+      report: (lease, report) => this.#link.send({ type: "report", lease, report }),
+      readInputs: inputsFrom(nodes, logger),
+      callSaved: savedFrom(nodes, logger, {
+        isStopping: () => this.#closing,
+        stop: (lease, reason) => this.#slots.stop(lease, reason),
+      }),
+    };
     this.#settings = settings;
     this.#handlers = handlers;
     this.#lanes = lanes;
     this.#requestTimeout = connection.requestTimeout;
     this.#slots = new Slots(handlers, settings, {
-      attempt: (job) => new Attempt(handlers.definitions.apply(job), report, readInputs),
+      attempt: (job) => new Attempt(handlers.definitions.apply(job), io),
       settle: (lease, outcome) => this.#link.send({ type: "settle", lease, outcome }),
       changed: (lane) => this.#changed(lane),
     });

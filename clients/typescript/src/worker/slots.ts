@@ -104,7 +104,7 @@ export class Slots {
   abandon(): void {
     for (const slot of this.#byLease.values()) {
       endPrograms(slot.job, this.#settings.logger);
-      this.#free(slot, interrupted(slot.job, slot.job.stopped?.message));
+      this.#free(slot, interrupted(slot.job, slot.job.stopped as JobStopped));
     }
   }
 
@@ -174,7 +174,7 @@ function isTakenAway({ stopped }: Attempt): boolean {
 
 function isDeadByStop(job: Attempt, outcome: Outcome | undefined): boolean {
   if (!job.stopped || job.maxAttempts !== 1 || isTakenAway(job)) return false;
-  return outcome === interrupted(job, job.stopped.message);
+  return outcome === interrupted(job, job.stopped);
 }
 
 /** A node before release 1.5 keeps the time itself, and only says that the lease is lost. */

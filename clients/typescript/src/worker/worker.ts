@@ -1,7 +1,7 @@
 import type { Kelpie } from "../client.js";
 import type { Definition } from "../definition.js";
 import { warnOfNames } from "../options.js";
-import { type Handler, Handlers, type Middleware } from "./handlers.js";
+import { type Handler, Handlers, type Middleware, type ResumableHandler } from "./handlers.js";
 import { Lane } from "./lane.js";
 import { exitFor, exitIfAbandoned, manage } from "./process.js";
 import { Session } from "./session.js";
@@ -36,10 +36,11 @@ export class Worker {
   }
 
   /** Sets the handler of a kind. It can throw Discard, RetryIn or Snooze; any other error fails the attempt. */
+  handle<Data, Result>(job: Definition<Result, Data>, handler: NoInfer<ResumableHandler<Data, Result>>): this;
   handle<Data, Result>(job: Definition<Result, Data>, handler: NoInfer<Handler<Data, Result>>): this;
   /** The default export of the module is the handler. It runs in a thread, which a time-out or another stop ends. */
   handle(job: Definition, module: URL): this;
-  handle(job: Definition, handler: Handler<never, unknown> | URL): this {
+  handle(job: Definition, handler: ResumableHandler<never, unknown> | URL): this {
     this.#checkIdle();
     this.handlers.add(job, handler);
     return this;

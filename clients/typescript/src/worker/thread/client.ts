@@ -50,9 +50,8 @@ export class Client {
     this.#close(false);
     await this.#poller.idle(); // first, so that the process ends right after it has given up its jobs
     this.#watch.check();
-    for (const lease of this.#watch.open) {
-      this.#settler.add(lease, interrupted(lease, "the worker has ended, because a handler blocked its event loop"));
-    }
+    const message = "the worker has ended, because a handler blocked its event loop";
+    for (const lease of this.#watch.open) this.#settler.add(lease, interrupted(lease, { reason: "shutdown", message }));
     this.#settler.send();
     await this.#settler.fewerThan(1);
   }

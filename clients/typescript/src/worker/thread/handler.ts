@@ -3,35 +3,42 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { existsSync, readlinkSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
-import type { InputsPage, ReadInputs } from "../flow-io.js";
 import { type FromHandler, packError, type SentError, type ToHandler, unpackError } from "../handler-protocol.js";
-import { Attempt } from "../job.js";
+import { Attempt, type JobIo } from "../job.js";
 import { describe, resultText } from "../outcome.js";
 import { onSpawn } from "../spawns.js";
 
 const send = (message: FromHandler): void => parentPort?.postMessage(message);
-const reads = new Map<number, (page: InputsPage | undefined, error: SentError | undefined) => void>();
+const answers = new Map<number, (value: unknown, error: SentError | undefined) => void>();
 const origin = new AsyncLocalStorage<Attempt>();
 let calls = 0;
 let current: Attempt | undefined;
 
-const readInputs: ReadInputs = (request) =>
-  new Promise((resolve, reject) => {
-    reads.set(++calls, (page, error) => (error ? reject(unpackError(error)) : resolve(page as InputsPage)));
-    send({ type: "inputs", call: calls, request });
+function ask<T>(message: FromHandler & { call: number }): Promise<T> {
+  return new Promise((resolve, reject) => {
+    answers.set(message.call, (value, error) => (error ? reject(unpackError(error)) : resolve(value as T)));
+    send(message);
   });
+}
+
+const io: JobIo = {
+  report: (lease, report) => send({ type: "report", lease, report }),
+  readInputs: (request) => ask({ type: "inputs", call: ++calls, request }),
+  // The main thread would take a late call for one of the next job.
+  callSaved: async (job, write) => (job.hasReturned ? { stop: "lost" } : ask({ type: "saved", call: ++calls, write })),
+};
 
 async function run(job: Attempt, keepsResult: boolean): Promise<void> {
-  let end: { result: string | undefined } | { error: SentError };
+  let end: { result: string | undefined } | { error: SentError; isEnding: boolean };
   try {
     const exported = (await import(workerData)).default;
     const handler = exported?.default ?? exported; // a compiler puts the default of CommonJS one level deeper
     if (typeof handler !== "function") throw new TypeError(`${workerData}: its default export must be a function`);
     job.check();
-    const result = await origin.run(job, handler, job.data, job);
+    const result = await origin.run(job, () => job.call(handler));
     end = { result: keepsResult ? resultText(result) : undefined };
   } catch (error) {
-    end = { error: packError(error) };
+    end = { error: packError(error), isEnding: job.ending !== undefined };
   }
   job.hasReturned = true;
   send({ type: "end", ...end, hold: job.hold, added: job.added, place: job.place });
@@ -54,14 +61,14 @@ process.on("uncaughtException", (error) => {
 parentPort?.on("message", (message: ToHandler) => {
   switch (message.type) {
     case "run":
-      current = new Attempt(message.job, (lease, report) => send({ type: "report", lease, report }), readInputs);
+      current = new Attempt(message.job, io);
       void run(current, message.keepsResult);
       break;
     case "stop":
       current?.stop(message.reason);
       break;
-    case "inputs":
-      reads.get(message.call)?.(message.page, message.error);
-      reads.delete(message.call);
+    case "answer":
+      answers.get(message.call)?.(message.value, message.error);
+      answers.delete(message.call);
   }
 });

@@ -53,7 +53,7 @@ export class Leases {
   /** Asks each node at most once. It throws a refusal, that of the token only if all nodes agree. */
   async post<T>(call: Omit<Call<T>, "method">, tries: Tries): Promise<T | typeof failed> {
     const answer = await this.nodes.round({ method: "POST", askAll: true, ...call }, tries);
-    if (answer !== failed || call.signal?.aborted) return answer;
+    if (answer !== failed || call.signal?.aborted || tries.metOld) return answer;
     const now = performance.now();
     if (now - this.#warnedAt > warnEvery) {
       this.#warnedAt = now;

@@ -1,0 +1,44 @@
+import { byteLength, parseJson } from "../json.js";
+import type { Stored, Write } from "../worker/saved.js";
+
+const mostNames = 200;
+const mostBytes = 64 << 10;
+
+/** @internal The values, signals and open waits of a job in a TestKelpie. Values and signals are JSON. */
+export class SavedMemory {
+  readonly values = new Map<string, string>();
+  readonly signals = new Map<string, string>();
+  readonly waits = new Set<string>();
+
+  read(): Stored {
+    const saved = parseAll([...this.values, ...this.signals]);
+    return { saved, signals: [...this.signals.keys()], waits: [...this.waits] };
+  }
+
+  /** Returns why a node would refuse the value. */
+  save({ name, text }: Write): string | undefined {
+    if (this.signals.has(name) || this.waits.has(name)) return `the name ${name} is used for both a value and a wait`;
+    return this.#put(this.values, name, text);
+  }
+
+  /** Returns why a node would refuse the signal. */
+  signal(name: string, text: string): string | undefined {
+    const refusal = this.#put(this.signals, name, text);
+    if (!refusal) this.waits.delete(name);
+    return refusal;
+  }
+
+  #put(texts: Map<string, string>, name: string, text: string): string | undefined {
+    const names = new Set([name, ...this.values.keys(), ...this.signals.keys(), ...this.waits]);
+    if (names.size > mostNames) return `a job has at most ${mostNames} names`;
+    const bytes = byteLength([...new Map(texts).set(name, text).values()].join(""));
+    if (bytes > mostBytes) return "a job has at most 64 KiB of values and 64 KiB of signals";
+    texts.set(name, text);
+    return undefined;
+  }
+}
+
+/** @internal */
+export function parseAll(texts: Iterable<[name: string, text: string]>): Record<string, unknown> {
+  return Object.fromEntries([...texts].map(([name, text]) => [name, parseJson(text)]));
+}

@@ -1,0 +1,85 @@
+// The calls of a worker that read and save the values of its jobs.
+
+import { BadInput, TooLarge } from "../errors.js";
+import { parseJson } from "../json.js";
+import { failed, lacksRoute, type Nodes, Tries } from "../nodes.js";
+import type { Attempt, StopReason } from "./job.js";
+import { postponed, released, releasedAtStop } from "./outcome.js";
+import type { CallSaved, SavedAnswer, Stored, Write } from "./saved.js";
+import type { Logger } from "./settings.js";
+
+/** @internal */
+export interface SavedEvents {
+  isStopping(): boolean;
+  /** A node has said that the handler must stop. */
+  stop(lease: string, reason: StopReason): void;
+}
+
+interface Reply extends Stored {
+  status: "ok" | "cancelled" | "lost";
+  new?: boolean;
+}
+
+const lastTry = 500; // for a stopped handler; the request may take as long again
+const warnEvery = 30_000;
+
+/** @internal It repeats a call until a node answers or the handler is stopped. */
+export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): CallSaved {
+  let warnedAt = Number.NEGATIVE_INFINITY;
+  const warn = (job: Attempt, why: string): void => {
+    if (performance.now() - warnedAt < warnEvery) return;
+    warnedAt = performance.now();
+    logger.warn(`job ${job.id} (${job.kind}) cannot reach its saved values now, and waits: ${why}`);
+  };
+
+  async function ask(job: Attempt, body: string): Promise<Reply | typeof failed> {
+    const call = { method: "POST", path: "/v1/lease/saved", body, askAll: true, isOld: lacksRoute, read };
+    for (const tries = new Tries(); ; await tries.pause(job.signal).catch(() => {})) {
+      const isLast = job.stopped !== undefined;
+      if (isLast) tries.deadline = performance.now() + lastTry;
+      const reply = await nodes.round(call, tries);
+      if (reply !== failed || isLast) return reply;
+      warn(job, tries.describe());
+      if (tries.metOld) return failed;
+    }
+  }
+
+  return async (job, write) => {
+    let reply: Reply | typeof failed = failed;
+    try {
+      reply = await ask(job, bodyOf(job, write));
+    } catch (error) {
+      const { message } = error as Error;
+      if (error instanceof BadInput || error instanceof TooLarge) {
+        return { refusal: `cannot ${write ? `save ${write.name}` : "read the saved values"}: ${message}` };
+      }
+      warn(job, message);
+    }
+    if (reply !== failed && reply.status !== "ok") {
+      events.stop(job.lease, reply.status);
+      return { stop: reply.status };
+    }
+    if (job.stopped) return { stop: job.stopped.reason };
+    if (reply === failed) return { suspend: postponed };
+    return write ? moveOf(job, reply.new === true, events.isStopping()) : { stored: reply };
+  };
+}
+
+/** @internal Decides whether a job moves after a save. */
+export function moveOf(job: Attempt, isNew: boolean, isStopping: boolean): SavedAnswer {
+  if (job.maxAttempts === 1) return {};
+  if (isStopping) return { suspend: releasedAtStop };
+  return isNew && job.isPastHalfTime ? { suspend: released } : {};
+}
+
+/** The number lets a node ignore a late copy of an earlier save. */
+function bodyOf(job: Attempt, write: Write | undefined): string {
+  const value = write ? `,"number":${++job.saves},"name":"${write.name}","value":${write.text}` : "";
+  return `{"lease":${JSON.stringify(job.lease)}${value}}`;
+}
+
+function read(text: string): Reply {
+  const reply = parseJson(text) as Reply;
+  if (!["ok", "cancelled", "lost"].includes(reply?.status)) throw new Error("the answer has no status");
+  return reply;
+}
