@@ -140,7 +140,7 @@ test("SIGTERM ends a process that a handler blocks", async (t) => {
   await site.deliver(site.job("a", "spin"));
   await site.blocking.take();
   assert.equal((await site.stop())[0], 70);
-  assert.deepEqual(site.settled.items, [{ lease: "a", outcome: "released" }]);
+  assert.deepEqual(site.settled.items, [{ lease: "a", outcome: "released", interrupted: true }]);
 });
 
 test("a job may block within its time, although its neighbour must stop", async (t) => {
