@@ -18,7 +18,7 @@ import (
 const (
 	// ReasonInterrupted is the reason of each interruption.
 	ReasonInterrupted = "interrupted"
-	// TooManyInterruptions in a row are a problem. lua/exchange/settle.lua has this number too.
+	// TooManyInterruptions in a row are a problem. lua/notes.lua has this number too.
 	TooManyInterruptions = 3
 
 	maxInterruptions = 10

@@ -80,8 +80,8 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(files)-4 != len(AllScripts())-1 {
-		t.Errorf("%d files in lua/ and %d scripts: each file but prelude, transitions, lanes and values is one script, and exchange has a directory", len(files), len(AllScripts()))
+	if len(files)-len(sharedFiles) != len(AllScripts())-1 {
+		t.Errorf("%d files in lua/ and %d scripts: each file but the shared ones is one script, and exchange has a directory", len(files), len(AllScripts()))
 	}
 	for _, s := range AllScripts() {
 		t.Run(s.Name, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestEveryScriptIsWhatItsHeaderSays(t *testing.T) {
 		})
 	}
 	t.Run("prelude", func(t *testing.T) {
-		body := comment.ReplaceAllString(Source("prelude")+Source("transitions")+Source("lanes")+Source("values"), "")
+		body := comment.ReplaceAllString(Source("prelude")+Source("transitions")+Source("lanes")+Source("values")+Source("notes"), "")
 		if n := strings.Count(body, "'TIME'"); n != 1 {
 			t.Errorf("TIME is read %d times, want once", n)
 		}

@@ -5,7 +5,10 @@ import (
 	"strings"
 )
 
-// definition is a paragraph of lua/prelude.lua, lua/transitions.lua, lua/lanes.lua or lua/values.lua.
+// sharedFiles are the files in lua/ that are no scripts, but have functions for all of them.
+var sharedFiles = []string{"prelude", "transitions", "lanes", "values", "notes"}
+
+// definition is a paragraph of one of them.
 type definition struct {
 	text string
 	uses []string // the words of its code
@@ -16,7 +19,11 @@ type definition struct {
 var preludeStart, definitions = readPrelude()
 
 func readPrelude() (string, map[string]*definition) {
-	all, byName := paragraphs(read("prelude")+"\n"+read("transitions")+"\n"+read("lanes")+"\n"+read("values")), map[string]*definition{}
+	var texts []string
+	for _, file := range sharedFiles {
+		texts = append(texts, read(file))
+	}
+	all, byName := paragraphs(strings.Join(texts, "\n")), map[string]*definition{}
 	for _, text := range all[1:] {
 		d := &definition{text, codeWords(text)}
 		for _, name := range declared(text) {

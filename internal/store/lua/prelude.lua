@@ -1,6 +1,6 @@
 -- What the scripts share. Each script begins with this paragraph, which reads the time of
 -- Redis, and with the keys of its header. It gets the other paragraphs, and those of
--- transitions.lua, lanes.lua and values.lua, where it first uses them: see prelude.go. A function takes keys as arguments
+-- the other shared files, where it first uses them: see prelude.go. A function takes keys as arguments
 -- only if a script may call it for several queues.
 local call, fmt, match, floor = redis.call, string.format, string.match, math.floor
 local now = call('TIME')

@@ -66,11 +66,12 @@ local function with_priority(id, body)
 end
 
 -- without_values returns the body of a job that starts from zero.
+local restarted = {}
 local function without_values(id, body)
   local header, payload = match(body, '^([^\n]*)(.*)$')
   body = string.gsub(header, '^(%d+ %S+ .-) v', '%1') .. payload
   append(new_bodies, id, body)
-  plan(old_data, 'HDEL', saved, id)
+  append(restarted, id)
   return body
 end
 
@@ -117,6 +118,7 @@ write_moves()
 many('HSET', unique, taken)
 many('HSET', tries, records)
 many('HDEL', lines, unlogged)
+many('HDEL', saved, restarted)
 call('HSET', senders, ARGV[1], ARGV[2] .. ' ' .. int(ms) .. ' ' .. all)
 if grouped then call('HSET', meta, 'grouped', '1') end
 if step > 0 and #ids > 0 and poked == 0 then call('LPUSH', poke, '1') end

@@ -147,30 +147,6 @@ local function postpone(id, due, class_)
   plan(new_place, 'ZADD', delayed, delayed_score(due, class_), id)
 end
 
--- note_snoozer names a job in meta that has snoozed again and again for 15 minutes when it is due.
--- Package stuck finds it there, behind any number of delayed jobs. record is its value of tries.
-local function note_snoozer(id, record, due)
-  local since = match(record or '', '^%d+ %d+ 00(%d+)')
-  if since and since * 1000 + 900000 <= due then plan(new_place, 'HSET', meta, 'snoozer', id) end
-end
-
--- open_wait opens the wait of a job for a signal, and returns when (ms) the job is due. The signal may
--- have come while the job ran. A wait that is open keeps its deadline.
-local function open_wait(id, name, deadline, entry)
-  local text, new_body = saved_of(call('HGET', jobs, id) or '', call('HGET', saved, id))
-  local state = line_of(text, name)
-  if state then
-    deadline = tonumber(match(state, '^%?(%d+)') or '')
-    if not deadline then return ms end
-  else
-    plan(new_place, 'HSET', saved, id, stamped(text) .. '\n' .. name .. ' ?' .. int(deadline) .. ' ')
-    if new_body then plan(new_place, 'HSET', jobs, id, new_body) end
-    plan(new_place, 'HSET', meta, 'saves', '1')
-  end
-  if entry then note(entry, 'wait', id, name, int(deadline)) end
-  return deadline
-end
-
 -- postpone_all is postpone for a list (score id ...).
 local function postpone_all(list) plan_all(new_place, 'ZADD', delayed, list) end
 

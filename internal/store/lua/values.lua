@@ -34,3 +34,20 @@ local function no_room(text, mark, value, is_new_name)
   end
   return is_new_name and names >= 200 and 'M' or bytes > 65536 and 'F'
 end
+
+-- open_wait opens the wait of a job for a signal, and returns when (ms) the job is due. The signal may
+-- have come while the job ran. A wait that is open keeps its deadline.
+local function open_wait(id, name, deadline, entry)
+  local text, new_body = saved_of(call('HGET', jobs, id) or '', call('HGET', saved, id))
+  local state = line_of(text, name)
+  if state then
+    deadline = tonumber(match(state, '^%?(%d+)') or '')
+    if not deadline then return ms end
+  else
+    plan(new_place, 'HSET', saved, id, stamped(text) .. '\n' .. name .. ' ?' .. int(deadline) .. ' ')
+    if new_body then plan(new_place, 'HSET', jobs, id, new_body) end
+    plan(new_place, 'HSET', meta, 'saves', '1')
+  end
+  if entry then note(entry, 'wait', id, name, int(deadline)) end
+  return deadline
+end

@@ -69,15 +69,7 @@ local function move_unfinished(queue, id, announced, is_unique)
   if verb == VERB_RELEASE or verb == VERB_STALL and outcome.delay_ms == 0 then
     queue.ranked = true
     admit_first(id, outcome.class_)
-    -- Package stuck finds the last 20 jobs with three interruptions in a row in meta: see interruptions.go.
-    if outcome.record and tonumber(match(outcome.record, '\n%d+ %d+ %S+ interrupted%p(%d+) ') or 0) >= 3 then
-      local list = {id}
-      for other in string.gmatch(queue.interrupted or call('HGET', meta, 'interrupted') or '', '%S+') do
-        if #list < 20 and other ~= id and call('HEXISTS', tries, other) == 1 then append(list, other) end
-      end
-      queue.interrupted = table.concat(list, ' ')
-      plan(new_place, 'HSET', meta, 'interrupted', queue.interrupted)
-    end
+    if outcome.record then note_interrupted(queue, id, outcome.record) end
     return 'waiting'
   end
   -- The rest is delayed: VERB_RETRY, VERB_SNOOZE, VERB_UNSERVED and VERB_STALL.
