@@ -385,6 +385,16 @@ var broken = map[string]struct {
 		w.start("x")
 		w.finish("x", "C")
 	}},
+	"a job that skips its items": {Resume, func(w *world) {
+		w.startResumable()
+		w.load(0)
+		w.finish("x", "C")
+	}},
+	"a job that goes on without its signal": {Signals, func(w *world) {
+		w.startResumable()
+		w.mark("x", history.Signalled, "").Status = history.Came
+		w.finish("x", "C")
+	}},
 	"a revival that the log does not know": {Linearizing, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")

@@ -127,6 +127,7 @@ func (j *judge) countPulls(have map[string]int) {
 	}
 	for _, m := range j.h.Marks {
 		switch {
+		case m.E != history.Answer:
 		case m.Status == "lost" && !m.Again && !j.log.removed[key{m.Queue, m.ID}]:
 			have[LostLeases]++
 		case m.Status == "ok" && m.Via != m.Node:

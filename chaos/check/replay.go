@@ -211,7 +211,7 @@ func (r *replay) apply(s history.Step, m history.Move, t int64) {
 		r.holds[s.Queue] = append(r.holds[s.Queue], hold{t, s.US, m.What, m.Max})
 	case history.TakeKey, history.Duplicate:
 		r.useKey(m, k)
-	case history.Rewrite, history.Expedite:
+	case history.Rewrite, history.Expedite, history.Wake:
 		delete(r.promoted, k)
 	case history.Fire:
 		if m.ID != history.NoJob {

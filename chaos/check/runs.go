@@ -339,7 +339,10 @@ func (j *judge) cause(a, b *run) (string, *fault) {
 	case a.cause == "timeout" && (c.end.verb == "R" || c.end.verb == "D"):
 		return "the handler kept running after its timeout", nil
 	case a.Worker != "" && !c.end.pulled:
-		return j.causeOfSilence(c, a.Worker)
+		if text, culprit := j.causeOfSilence(c, a.Worker); culprit != nil || c.end.verb != "L" {
+			return text, culprit
+		}
+		return j.causeOfHandBack(a, until) // its node has stopped
 	case c.end.verb == "L", c.end.verb == "K":
 		return j.causeOfHandBack(a, until)
 	}

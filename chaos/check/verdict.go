@@ -136,6 +136,8 @@ const (
 	Announced   = "announced"
 	Capacity    = "capacity"
 	Ahead       = "ahead"
+	Resume      = "resume"
+	Signals     = "signals"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -172,6 +174,8 @@ var Rules = []struct{ Name, Sentence string }{
 	{Flows, "every flow ended, and each step counted each of its jobs once, as it ended in its queue"},
 	{Announced, "the nodes reported a loss of data only if Redis lost writes, and each loss once where the scenario requires it"},
 	{Ahead, "no pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
+	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
+	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
 }
 
 // Names of the events that a scenario can require, see Coverage.
@@ -239,6 +243,19 @@ const (
 	HeadsAgain    = "heads started again"
 	GroupsBlocked = "blocked groups" // by a dead head
 
+	// Of jobs that save and wait.
+	Saves         = "saves"
+	RefusedSaves  = "refused saves" // of attempts that had lost their job
+	ResumedJobs   = "resumed jobs"  // attempts that began after the first item
+	MovedJobs     = "jobs moved at a save"
+	CrashesReset  = "counts of crashes reset"       // of dead jobs, by a new value
+	CrashesKept   = "counts of crashes kept"        // of dead jobs
+	EndedWaits    = "ended waits"                   // jobs that went on after their wait
+	RepeatedWaits = "repeated waits"                // for a name whose wait was open
+	RacingSignals = "signals before the wait began" // but after the handler had looked for them
+	WakingSignals = "signals that woke a job"
+	LateSignals   = "signals after the timeout"
+
 	// Of flows.
 	FlowsEnded     = "ended flows"              // that lost no writes
 	FlowsInLoss    = "flows during lost writes" // that ended
@@ -259,6 +276,7 @@ var Coverages = []string{
 	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,
+	Saves, RefusedSaves, ResumedJobs, MovedJobs, CrashesReset, CrashesKept, EndedWaits, RepeatedWaits, RacingSignals, WakingSignals, LateSignals,
 }
 
 // Names of the measures.
@@ -284,6 +302,7 @@ const (
 	TickLateP50       = "tick_late_p50_ms"   // from a tick until its job was claimed
 	TickLateP99       = "tick_late_p99_ms"   //
 	TickLateMax       = "tick_late_max_ms"   //
+	ItemsRepeated     = "items_repeated"     // of jobs that save after each item
 
 	// Of the queues of other shards, during the fault of a shard.
 	OthersPause     = "other_shards_pause_ms"  // the longest time in which one of them started no job

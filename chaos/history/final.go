@@ -37,6 +37,7 @@ type QueueFinal struct {
 	Keys    map[string]string   `json:"keys,omitempty"` // hash of a unique key -> its value
 
 	GroupKeys []string `json:"group_keys,omitempty"` // the keys of groups that exist
+	Saved     []string `json:"saved,omitempty"`      // the ids that have values, waits or signals
 }
 
 // Sizes of one read, and how often a queue is read that still changes.
@@ -144,6 +145,11 @@ func (r *reader) read(ctx context.Context) (held QueueFinal, err error) {
 			held.GroupKeys = append(held.GroupKeys, key)
 		}
 	}
+	saved := map[string]string{}
+	if err := r.pairs(ctx, "saved", bodyPage, r.rdb.HScan, into(saved)); err != nil {
+		return held, err
+	}
+	held.Saved = slices.Sorted(maps.Keys(saved))
 	if held.Cancels, err = r.set(ctx, "cancels"); err != nil {
 		return held, err
 	}

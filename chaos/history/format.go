@@ -1,10 +1,6 @@
 package history
 
-import (
-	"crypto/sha256"
-	"encoding/hex"
-	"time"
-)
+import "time"
 
 // Run is the plan of a run. It is written before anything starts, and again at
 // the end with Ended set.
@@ -113,6 +109,8 @@ type Work struct {
 
 	WaitReplicas int `json:"wait_replicas,omitempty"` // of each enqueue; without their confirmation its outcome is unknown
 	InFlight     int `json:"in_flight,omitempty"`     // calls of a producer at a time; default 32
+
+	Resume ResumeWork `json:"resume,omitzero"`
 }
 
 // HasGroups reports whether jobs of a queue get groups.
@@ -220,6 +218,9 @@ type Mark struct {
 	Hold time.Duration `json:"hold,omitempty"` // start: the handler holds its group so long, ns
 	Flow *FlowRun      `json:"flow,omitempty"`
 
+	Item  int `json:"item,omitempty"` // of a job that saves, see Loaded
+	Items int `json:"items,omitempty"`
+
 	Worker string `json:"worker,omitempty"` // the pull worker that ran it; Node leased the job
 	Via    string `json:"via,omitempty"`    // answer: the node that answered
 	Status string `json:"status,omitempty"` // answer: ok, cancelled or lost; Outcome is as it was sent
@@ -264,6 +265,8 @@ type Move struct {
 	Spent   int    `json:"spent"`           // attempts spent after the move: claim, settle, reclaim, spentout, revive
 	Max     int    `json:"max,omitempty"`   // store: attempts allowed; limit: active jobs
 	Key     string `json:"key,omitempty"`   // key, duplicate, release: hash of the unique key; tick: name of the schedule; group, hold: name of the group; rates, settings: the values
+	Number  int64  `json:"n,omitempty"`     // save: it rises within an attempt
+	Sum     string `json:"sum,omitempty"`   // save: the start of the SHA-1 of the value
 }
 
 // NoJob is the ID of a tick that made no job.
@@ -387,13 +390,4 @@ type Tick struct {
 	T     int64 `json:"t"`
 	After int64 `json:"after"`
 	US    int64 `json:"us"`
-}
-
-// SumSize is the length of a checksum: 16 hexadecimal digits.
-const SumSize = 16
-
-// Sum returns the checksum of a payload.
-func Sum(payload []byte) string {
-	sum := sha256.Sum256(payload)
-	return hex.EncodeToString(sum[:SumSize/2])
 }

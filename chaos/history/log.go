@@ -136,6 +136,7 @@ func step(q string, now int64, e store.LogEntry) Step {
 		s.Moves = append(s.Moves, Move{
 			What: m.What, ID: m.ID, From: string(m.From), To: string(m.To), Fence: m.Fence, Session: m.Session,
 			Shown: m.Shown, Verb: m.Verb, Again: m.Again, Due: m.Due, Until: m.Until, Spent: m.Spent, Max: m.Max, Key: m.Key,
+			Number: m.Number, Sum: m.Sum,
 		})
 	}
 	return s

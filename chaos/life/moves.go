@@ -17,6 +17,7 @@ var moves = map[string]func(*Queue, history.Move){
 	history.TakeKey: (*Queue).takeKey, history.Duplicate: (*Queue).duplicate, history.Rewrite: (*Queue).replace,
 	history.Release: (*Queue).release, history.Fire: (*Queue).tick,
 	history.Full: (*Queue).full, history.Redo: (*Queue).redo, history.Reserve: (*Queue).reserve,
+	history.SaveValue: (*Queue).save, history.Wake: (*Queue).wake,
 	history.Orphan: (*Queue).repair, history.Stray: (*Queue).repair,
 	history.Bye: (*Queue).endSession, history.Gone: (*Queue).endSession, history.Condemn: (*Queue).endSession,
 }

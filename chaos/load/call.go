@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
@@ -138,7 +139,8 @@ func (p *producer) change(ctx context.Context, it Item) (ending, error) {
 		return ending{}, err
 	}
 	end := do(ctx, op)
-	return ending{called: true, phase: end.Phase}, p.calls.Write(end)
+	final := end.Error == Exists || strings.Contains(end.Error, queue.ErrNoJob.Error())
+	return ending{called: true, phase: end.Phase, final: final}, p.calls.Write(end)
 }
 
 func (p *producer) changeJob(ctx context.Context, op history.Op) history.Op {
@@ -148,6 +150,8 @@ func (p *producer) changeJob(ctx context.Context, op history.Op) history.Op {
 	switch op.Verb {
 	case Revive:
 		err = p.jobs.Retry(ctx, op.Queue, []string{op.ID})[0].Err
+	case history.Signal:
+		err = p.jobs.Signal(ctx, op.Queue, op.ID, signalName, op.ID)
 	case Cancel:
 		state, err = p.jobs.Cancel(ctx, op.Queue, op.ID)
 	case Remove:

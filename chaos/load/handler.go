@@ -50,7 +50,7 @@ func (w *Worker) Close() error { return errors.Join(w.ledger.Close(), w.calls.Cl
 // Handle is the handler of Kind. If the ledger cannot be written, the attempt fails
 // before it does anything.
 func (w *Worker) Handle(ctx context.Context, job *queue.Job[[]byte]) error {
-	_, err := w.handle(ctx, job, markOf(job, w.node))
+	_, err := w.handle(ctx, job, markOf(job, w.node), job)
 	return err
 }
 
@@ -59,7 +59,7 @@ func markOf(job *queue.Job[[]byte], node string) history.Mark {
 }
 
 // handle runs a job between two lines of the ledger, which it makes from m.
-func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.Mark) (outcome string, err error) {
+func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.Mark, s saver) (outcome string, err error) {
 	task, bad := Verify(job.In)
 	m.Op = task.Op
 	start, end := m, m
@@ -95,9 +95,12 @@ func (w *Worker) handle(ctx context.Context, job *queue.Job[[]byte], m history.M
 		end.Outcome = string(Fail)
 		return end.Outcome, bad
 	}
-	if end.Flow != nil {
+	switch {
+	case end.Flow != nil:
 		end.Outcome, err = w.performInFlow(ctx, task, job, end.Flow)
-	} else {
+	case task.Wait > 0 || task.Items > 0:
+		end.Outcome, err = resumer{s, task, w.ledger, m}.perform(ctx)
+	default:
 		end.Outcome, err = w.perform(ctx, task, job)
 	}
 	return end.Outcome, err

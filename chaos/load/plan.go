@@ -155,6 +155,11 @@ func (p *planner) job(i int) {
 	case moved || later:
 		d.Delay = p.between(min(100*time.Millisecond, p.w.Later), p.w.Later)
 	}
+	if p.resumes(d) {
+		p.drawCall(d)
+		p.items = append(p.items, d)
+		return
+	}
 	revived := p.drawOutcome(d)
 	twin := p.share(p.w.Twins) && !moved && !revived && d.Due == 0
 	if twin {

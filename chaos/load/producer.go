@@ -204,6 +204,8 @@ func (p *producer) callUntilDone(ctx context.Context, items []Item) {
 // shouldRepeat reports whether the call of an item is to be repeated.
 func (p *producer) shouldRepeat(it Item, e ending) bool {
 	switch {
+	case it.Verb == history.Signal: // its job waits for it
+		return e.phase != history.OK && !e.final
 	case !e.called || e.phase == history.OK:
 		return false
 	case it.whole(): // to do it twice is harmless

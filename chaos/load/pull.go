@@ -187,7 +187,7 @@ func (p *puller) run(ctx context.Context, l leased, job *queue.Job[[]byte], m hi
 	kept, settled := p.keep(ctx, l.Lease)
 	defer settled()
 	attempt, cancel := context.WithDeadlineCause(kept, l.Deadline, queue.ErrTimeout)
-	outcome, err := p.worker.handle(attempt, job, m)
+	outcome, err := p.worker.handle(attempt, job, m, &leaseSaver{puller: p, lease: l.Lease, alive: ctx})
 	cancel()
 
 	if outcome == cut && errors.Is(context.Cause(attempt), queue.ErrTimeout) {
@@ -202,6 +202,12 @@ func (p *puller) run(ctx context.Context, l leased, job *queue.Job[[]byte], m hi
 		result["error"] = err.Error()
 	case Snooze:
 		result["after"] = task.Nap.String()
+	}
+	if errors.Is(err, errWaits) {
+		result["after"], result["signal"] = task.Wait.String(), signalName
+	}
+	if errors.Is(err, queue.ErrMove) {
+		result["interrupted"] = true
 	}
 	if task.Hold > 0 {
 		result["hold_group"] = task.Hold.String()

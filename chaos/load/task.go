@@ -73,6 +73,11 @@ type Task struct {
 	Children int           `json:"children,omitempty"` // number of jobs that Child enqueues
 	Pad      string        `json:"pad,omitempty"`      // a filler
 
+	// Of a job that saves or waits.
+	Wait  time.Duration `json:"wait,omitempty"`  // it first waits for its signal, at most so long, ns
+	Items int           `json:"items,omitempty"` // each takes Run, and is followed by a save
+	Stuck bool          `json:"stuck,omitempty"` // its cursor stays at 0
+
 	// Of a job of a flow.
 	Flow        history.FlowJob `json:"flow,omitzero"`
 	Adds        []string        `json:"adds,omitempty"`         // each attempt adds a job to each of these steps

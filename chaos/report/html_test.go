@@ -58,7 +58,7 @@ func TestThePageShowsTheNumbersOfTheVerdict(t *testing.T) {
 	h.Samples[7].Error = "timeout"
 	_, _, text := written(t, h, v)
 	for _, want := range []string{
-		"FAIL: Chaos run kills, seed 42", "30 hold, 1 are broken", "12 faults, 1 kills", "settlement: 3 violations",
+		"FAIL: Chaos run kills, seed 42", fmt.Sprintf("%d hold, 1 are broken", len(check.Rules)-1), "12 faults, 1 kills", "settlement: 3 violations",
 		"settlement FAIL 56,789 3", "lost PASS 1,234 0", "settlement: mail/7 was settled twice",
 		"kills mid-job 12 15 too few", "retries 1,500 -", "recovery after a kill, p95 3.46 s 3 s FAIL", "from the last fault until all jobs had ended - 20 s UNKNOWN",
 		"settled jobs a second 318.25", "of_a_later_judge 7", "4 12 s kill n7 9 1 s 2 s 2.5 s yes", "≤ 2 ms 810",

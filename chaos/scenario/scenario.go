@@ -66,7 +66,7 @@ type Options struct {
 
 // All returns the scenarios in the order of a list for people.
 func All() []Scenario {
-	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, shardScenarios, loadScenarios, featureScenarios, breakerScenarios, flowScenarios, judgeScenarios)
+	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, shardScenarios, loadScenarios, featureScenarios, breakerScenarios, flowScenarios, resumeScenarios, judgeScenarios)
 }
 
 // Find returns the scenario of that name.

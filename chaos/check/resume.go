@@ -1,0 +1,163 @@
+package check
+
+import (
+	"crypto/sha1"
+	"encoding/hex"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
+)
+
+// savedLog is what the log says about the cursors of jobs. Each job saves one name.
+type savedLog struct {
+	atClaim map[*attempt]string         // the checksum of the job's value; "": it had none
+	saves   map[*attempt][]history.Move // in order
+}
+
+// isCursor reports whether a checksum of the log is that of a cursor.
+func isCursor(sum string, cursor int) bool {
+	if sum == "" {
+		return cursor == 0
+	}
+	whole := sha1.Sum([]byte(strconv.Itoa(cursor)))
+	return strings.HasPrefix(hex.EncodeToString(whole[:]), sum)
+}
+
+// has reports whether an attempt has stored a cursor.
+func (l savedLog) has(a *attempt, cursor int) bool {
+	return slices.ContainsFunc(l.saves[a], func(m history.Move) bool { return isCursor(m.Sum, cursor) })
+}
+
+// checkResume compares the loads, items and saves of handlers with the log. The model of a job
+// checks the token of each save. Redis must lose no writes in such a run.
+func (j *judge) checkResume() {
+	if j.h.Run.Settings.Work.Resume == (history.ResumeWork{}) || j.h.Final == nil {
+		return
+	}
+	log, done := j.readSaves(), map[key]map[int]int{}
+	items, unsaved := map[key]int{}, map[*attempt]int{}
+	for _, m := range j.h.Marks {
+		a := j.claimOfMark(m)
+		if a == nil { // checkClaim reports it
+			continue
+		}
+		switch {
+		case m.E == history.Loaded:
+			j.checked(Resume, 1)
+			if items[a.key] = m.Items; !isCursor(log.atClaim[a], m.Item) {
+				j.violated(Resume, "%s loaded cursor %d with fence %d, which is not its last saved one", a.key, m.Item, a.fence)
+			}
+			j.events[ResumedJobs] += min(m.Item, 1)
+		case m.E == history.ItemDone:
+			if done[a.key] == nil {
+				done[a.key] = map[int]int{}
+			}
+			if done[a.key][m.Item]++; !log.has(a, m.Item+1) {
+				unsaved[a]++
+			}
+		case m.E == history.Saved && m.Status == "lost":
+			j.events[RefusedSaves]++
+		case m.E == history.Saved && !log.has(a, m.Item):
+			j.violated(Resume, "%s was told that cursor %d of fence %d is saved, but the log has no such save", a.key, m.Item, a.fence)
+		}
+	}
+	j.checkItems(items, done)
+	j.checkUnsaved(log, unsaved)
+	j.checkSavedAtRest(items)
+}
+
+// readSaves checks that the saves of an attempt are stored in order, and that only a changed
+// value counts as new.
+func (j *judge) readSaves() savedLog {
+	log, last := savedLog{map[*attempt]string{}, map[*attempt][]history.Move{}}, map[key]string{}
+	for _, s := range j.h.Steps {
+		for _, m := range s.Moves {
+			k := key{s.Queue, m.ID}
+			a := j.log.byToken[token{k, m.Fence, m.Session}]
+			if m.What == history.Claim {
+				log.atClaim[a] = last[k]
+			}
+			if m.What != history.SaveValue {
+				continue
+			}
+			j.checked(Resume, 1)
+			if before := log.saves[a]; len(before) > 0 && before[len(before)-1].Number >= m.Number {
+				j.violated(Resume, "%s stored save %d of fence %d after save %d", k, m.Number, m.Fence, before[len(before)-1].Number)
+			}
+			if (m.Verb == history.NewValue) != (m.Sum != last[k]) {
+				j.violated(Resume, "%s went from checksum %q to %q, and that counted as %s", k, last[k], m.Sum, m.Verb)
+			}
+			log.saves[a], last[k] = append(log.saves[a], m), m.Sum
+			j.events[Saves]++
+		}
+	}
+	return log
+}
+
+// checkItems checks that each job did all its items, and counts the repeats.
+func (j *judge) checkItems(items map[key]int, done map[key]map[int]int) {
+	j.v.Measures[ItemsRepeated] = 0
+	for _, k := range sorted(items) {
+		j.checked(Resume, items[k])
+		for item := range items[k] {
+			if done[k][item] == 0 {
+				j.violated(Resume, "%s never did item %d of %d", k, item, items[k])
+				break
+			}
+			j.v.Measures[ItemsRepeated] += float64(done[k][item] - 1)
+		}
+	}
+}
+
+// checkUnsaved checks that an attempt left at most one item to repeat, and only if the job was
+// taken from it. Rule condemned checks that a fault explains this.
+func (j *judge) checkUnsaved(log savedLog, unsaved map[*attempt]int) {
+	for _, r := range j.runs.all {
+		a := r.claim
+		if a == nil || a.end == nil {
+			continue
+		}
+		released := a.end.verb == "L"
+		taken := a.end.verb == "" || j.leaseExpired(a) || released && !a.end.pulled && (r.Worker != "" || r.cause == "session lost")
+		switch n := unsaved[a]; {
+		case n > 1 || n == 1 && !taken:
+			j.violated(Resume, "%s did %d items with fence %d that it did not save, and that attempt ended with verb %q", a.key, n, a.fence, a.end.verb)
+		case released && !taken && len(log.saves[a]) > 0:
+			j.events[MovedJobs]++
+		}
+	}
+}
+
+// checkSavedAtRest checks that only dead jobs keep values, and that their count of crashes is
+// that of the model.
+func (j *judge) checkSavedAtRest(savers map[key]int) {
+	if !j.h.Final.Settled {
+		return
+	}
+	for _, name := range j.h.Run.Settings.Queues {
+		q := j.h.Final.Queues[name]
+		for _, id := range q.Saved {
+			if !slices.Contains(q.Places[life.Dead], id) {
+				j.violated(Resume, "%s/%s has ended, and its values are left", name, id)
+			}
+		}
+		for _, id := range q.Places[life.Dead] {
+			k := key{name, id}
+			if _, saves := savers[k]; !saves {
+				continue
+			}
+			all, want := j.log.byJob[k], j.log.space.Queue(name).Job(id).Stalls
+			if _, rest, _ := strings.Cut(q.Tries[id], " "); spentOf(rest) != want {
+				j.violated(Resume, "%s counts %d crashes, but %d came after its last new value", k, spentOf(rest), want)
+			}
+			if want > 0 {
+				j.events[CrashesKept]++
+			} else if j.crashes(all[len(all)-1]) > 0 {
+				j.events[CrashesReset]++
+			}
+		}
+	}
+}

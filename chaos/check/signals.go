@@ -1,0 +1,101 @@
+package check
+
+import (
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
+)
+
+// longestWake is how long a job may stay delayed when it waits and has its signal, in µs.
+const longestWake = 2_000_000
+
+// wait is what the log says about the wait of a job. Each job waits for one name.
+type wait struct {
+	deadline int64  // ms; 0: it has not begun
+	outcome  string // history.Came, history.TimedOut or ""
+	snoozed  bool
+	since    int64 // US from which it is delayed though it has its signal; 0: it is not
+}
+
+// checkSignals checks the waits in the log, and compares them with what handlers and senders were told.
+func (j *judge) checkSignals() {
+	if j.h.Run.Settings.Work.Resume == (history.ResumeWork{}) || j.h.Final == nil {
+		return
+	}
+	waits := map[key]wait{}
+	for _, s := range j.h.Steps {
+		for _, m := range s.Moves {
+			k := key{s.Queue, m.ID}
+			waits[k] = j.followWait(k, waits[k], s, m)
+		}
+	}
+	for _, k := range sorted(waits) {
+		if waits[k].since > 0 {
+			j.violated(Signals, "%s has its signal, and stayed delayed", k)
+		}
+	}
+	wentOn := map[key]bool{}
+	for _, m := range j.h.Marks {
+		if k := (key{m.Queue, m.ID}); m.E == history.Signalled {
+			j.checked(Signals, 1)
+			if wentOn[k] = true; m.Status != waits[k].outcome {
+				j.violated(Signals, "%s went on with outcome %q, but the log has %q", k, m.Status, waits[k].outcome)
+			}
+		}
+	}
+	j.events[EndedWaits] = len(wentOn)
+	for _, c := range j.calls.all {
+		if c.Verb == history.Signal {
+			j.checkSender(c, waits[c.key()].outcome)
+		}
+	}
+}
+
+// followWait applies a move to the wait of its job.
+func (j *judge) followWait(k key, w wait, s history.Step, m history.Move) wait {
+	switch {
+	case m.What == history.Wait && w.deadline == 0:
+		w.deadline = m.Due
+	case m.What == history.Wait:
+		if j.events[RepeatedWaits]++; m.Due != w.deadline {
+			j.violated(Signals, "%s waited again, and its deadline moved by %d ms", k, m.Due-w.deadline)
+		}
+	case m.What == history.Signal:
+		j.checkOutcome(k, w, s, m)
+		w.outcome = m.Verb
+	case m.To != "":
+		w.snoozed = m.What == history.Settle && m.Verb == "S" && m.To == life.Delayed
+		if w.since > 0 && s.US-w.since > longestWake {
+			j.violated(Signals, "%s stayed delayed for %d ms with its signal", k, (s.US-w.since)/1000)
+		}
+		if w.since = 0; m.What == history.Settle && m.Verb == "S" && w.outcome == history.Came {
+			j.events[RacingSignals]++
+		}
+	}
+	if w.snoozed && w.outcome == history.Came && w.since == 0 {
+		w.since = s.US
+	}
+	return w
+}
+
+func (j *judge) checkOutcome(k key, w wait, s history.Step, m history.Move) {
+	j.checked(Signals, 1)
+	switch {
+	case w.outcome != "":
+		j.violated(Signals, "%s got outcome %s after %s", k, m.Verb, w.outcome)
+	case m.Verb == history.TimedOut && (w.deadline == 0 || s.US/1000 < w.deadline):
+		j.violated(Signals, "the wait of %s timed out before its deadline", k)
+	case m.Verb == history.Came && w.snoozed:
+		j.events[WakingSignals]++
+	}
+}
+
+// checkSender compares the reply to a signal with the outcome of the wait.
+func (j *judge) checkSender(c *call, outcome string) {
+	j.checked(Signals, 1)
+	switch {
+	case c.phase == history.OK && outcome != history.Came, c.err == exists && outcome != history.TimedOut:
+		j.violated(Signals, "the signal of %s for %s ended as %s %s, but the log has outcome %q", c, c.key(), c.phase, c.err, outcome)
+	case c.err == exists:
+		j.events[LateSignals]++
+	}
+}
