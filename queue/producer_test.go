@@ -58,6 +58,11 @@ func TestTheUserOfApplicationsMayOnlyEnqueue(t *testing.T) {
 		t.Error(err)
 	}
 	enqueuesInEveryWay(t, c, all)
+	s := &space{t: t, ctx: t.Context(), rdb: admin, c: all}
+	waiting, n := s.add(JobOptions{Priority: Priority(9)}), s.session("n-1")
+	s.wait(n, s.one(n))
+	s.ok(c.Signal(s.ctx, q, waiting, "go", nil))
+	s.wantState(waiting, Waiting)
 	if refused := admin.Do(t.Context(), "acl", "log").Val(); fmt.Sprint(refused) != "[]" {
 		t.Errorf("Redis refused %v", refused)
 	}
