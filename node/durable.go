@@ -192,11 +192,8 @@ func (s *session) checkTaken(ctx context.Context, l *takenLease, last store.Repo
 	if left = min(untilSilent, untilTimeout); left > 0 && last.Token == l.Token {
 		return nil, left
 	}
-	if last.Token == l.Token && c.Stalls() > 0 { // the worker may have saved a new value since the takeover
-		var err error
-		if c, err = store.Refresh(ctx, c); err != nil {
-			return nil, time.Second
-		}
+	if last.Token == l.Token && store.NeedsRefresh(c) && store.Refresh(ctx, c) != nil { // the worker may have saved since the takeover
+		return nil, time.Second
 	}
 	s.pulls.taken.Delete(claimOf(c))
 	switch shared := l.shared(); {

@@ -171,8 +171,10 @@ func (x *executor) checkOverruns(now time.Time) {
 func (x *executor) releaseAll() {
 	for _, a := range x.attempts.all() {
 		a.cancel(queue.ErrShutdown)
-		if !a.isDurable() {
-			x.finishWithoutHandler(a, a.claim.Interrupted(x.session.node.cfg.Name, queue.ErrShutdown))
+		if node := x.session.node.cfg.Name; !a.leased {
+			x.finishWithoutHandler(a, a.claim.Interrupted(node, queue.ErrShutdown))
+		} else if !a.isDurable() {
+			x.finishWithoutHandler(a, givenUp(a.claim, node))
 		}
 	}
 }

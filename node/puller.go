@@ -239,7 +239,10 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 			wait = r.Silence - max(age, 0)
 		default:
 			node.metrics.silent.Inc()
-			return store.Stall(p.refreshed(c), node.cfg.Name, a.shared(), silenceOf(r.Worker, r.Silence))
+			if store.NeedsRefresh(c) && !p.refresh(c) {
+				return givenUp(c, node.cfg.Name)
+			}
+			return store.Stall(c, node.cfg.Name, a.shared(), silenceOf(r.Worker, r.Silence))
 		}
 	}
 	switch cause := a.cause(); {
@@ -247,27 +250,29 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 		return nil
 	case cause == errUndelivered:
 		return store.Unstarted(c)
+	case (cause == queue.ErrShutdown || store.NeedsRefresh(c)) && !p.refresh(c):
+		return givenUp(c, node.cfg.Name)
 	}
-	return p.refreshed(c).Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))
+	return c.Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))
 }
 
-// refreshed returns a claim with its present count of crashes: the worker may have saved a new
-// value at any node. It waits for Redis until the session stops its handlers.
-func (p *puller) refreshed(c *queue.Claim) *queue.Claim {
-	for leases := p.session.node.leases; c.Stalls() > 0; {
-		var fresh *queue.Claim
-		err := leases.call(context.Background(), leases.calls, func(ctx context.Context, _ *store.Store) (err error) {
-			fresh, err = store.Refresh(ctx, c)
-			return err
-		})
-		if err == nil {
-			return fresh
-		}
-		if !sleep(p.session.handlersCtx, time.Second) {
-			break
+// refresh is store.Refresh. It waits for Redis until the session stops its handlers.
+func (p *puller) refresh(c *queue.Claim) (ok bool) {
+	for leases := p.session.node.leases; ; {
+		err := leases.call(context.Background(), leases.calls, func(ctx context.Context, _ *store.Store) error { return store.Refresh(ctx, c) })
+		if err == nil || !sleep(p.session.handlersCtx, time.Second) {
+			return err == nil
 		}
 	}
-	return c
+}
+
+// givenUp is the result of a leased job if its node stops and does not know what the worker has
+// saved. It records no interruption, because that could undo a reset of the job's crashes.
+func givenUp(c *queue.Claim, node string) *store.Result {
+	if c.MaxAttempts == 1 {
+		return c.Interrupted(node, queue.ErrShutdown)
+	}
+	return c.Released()
 }
 
 // dropSettled ends the attempts whose jobs were settled at other nodes.

@@ -54,8 +54,9 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		if a != nil { // only the node of the lease knows the name
 			workers[i] = a.worker
 		}
-		if one := some[i]; one.Interrupted || a != nil && c.Stalls() > 0 && !one.Release { // the claims of other nodes were read just now
-			if c, err = store.Refresh(ctx, c); err != nil {
+		outdated := a != nil && store.NeedsRefresh(c) // the claims of other nodes were read just now
+		if one := some[i]; one.Interrupted || one.Waits || outdated && !one.Release {
+			if err := store.Refresh(ctx, c); err != nil {
 				return err
 			}
 		}

@@ -255,17 +255,17 @@ func (t AttemptHistory) advanced() AttemptHistory {
 	return t.withoutRow()
 }
 
-// Refresh returns a copy of the claim of a pull worker that knows what the worker has saved, at any node.
-func Refresh(ctx context.Context, c *Claim) (*Claim, error) {
+// Refresh tells the claim of a pull worker what the worker has saved, at any node.
+func Refresh(ctx context.Context, c *Claim) error {
 	text, err := c.store.Redis.HGet(ctx, c.store.Keys.Of(c.Queue, "saved"), c.ID).Result()
 	if err != nil && !IsNil(err) {
-		return nil, Wrap("load", c.Queue, c.ID, err)
+		return Wrap("load", c.Queue, c.ID, err)
 	}
-	fresh, s := Resumed(c), ParseSaved(text)
+	s := ParseSaved(text)
 	if advanced := s.advanced == c.Fence; advanced || c.header.Saved { // else the entry may be that of another job
-		fresh.change(func(o *output) { o.seen, o.advanced = s, advanced })
+		c.change(func(o *output) { o.seen, o.advanced = s, advanced })
 	}
-	return fresh, nil
+	return nil
 }
 
 // NeedsRefresh reports whether the history of a claim has anything that a new value resets.

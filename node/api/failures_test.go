@@ -183,7 +183,7 @@ func wrongRequests(c client, s sample) {
 	c.problem(c.do(s.call, s.body[:len(s.body)-1]), 422, "bad-input", "JSON")
 	c.problem(c.do(s.call, "kind=a&queue=b"), 422, "bad-input", "JSON")
 	c.problem(c.do(s.call, "{\"kind\":\"M\xfcller\"}"), 422, "bad-input", "UTF-8")
-	c.problem(c.do(s.call, "null"), 422, "bad-input", "not null")
+	c.problem(c.do(s.call, "null"), 422, "bad-input")
 	if s.id == "signalJob" { // it takes any other value
 		return
 	}

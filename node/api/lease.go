@@ -349,7 +349,7 @@ func (s leaseSettlement) parse(wrong *faults, at string) (out pull.Settlement) {
 		out.Err = queue.Discard(cause)
 	case "snoozed":
 		if out.Err = queue.Snooze(after); s.Signal != "" {
-			out.Err = store.Wait(s.Signal, after)
+			out.Err, out.Waits = store.Wait(s.Signal, after), true
 		}
 	case "crashed":
 		out.Crash = cause

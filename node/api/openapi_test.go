@@ -31,6 +31,9 @@ func (c client) document() document {
 		d := document{must(openapi3.NewLoader().LoadFromData([]byte(text))), http.NewServeMux(), map[string]*routers.Route{}}
 		for _, s := range d.Components.Schemas {
 			s.Value.AdditionalProperties.Has = new(false) // today's answers have only today's fields
+			for _, field := range s.Value.Properties {
+				allowNull(field)
+			}
 		}
 		for path, item := range d.Paths.Map() {
 			for method, op := range item.Operations() {
@@ -41,6 +44,17 @@ func (c client) document() document {
 		loaded.document = d
 	})
 	return loaded.document
+}
+
+// allowNull lets a schema without a type accept null, as OpenAPI 3.1 says. The validator follows 3.0 there.
+func allowNull(ref *openapi3.SchemaRef) {
+	if ref == nil {
+		return
+	}
+	if s := ref.Value; s.Type.IsEmpty() && len(s.AnyOf)+len(s.OneOf)+len(s.AllOf) == 0 {
+		s.Nullable = true
+	}
+	allowNull(ref.Value.AdditionalProperties.Schema)
 }
 
 // check holds an answer against the document, and the request too if it was accepted.

@@ -60,6 +60,9 @@ while (leases.length < 2) {
   leases.push(...jobs.map(({ lease }) => ({ lease })));
 }
 same((await ok(api.POST("/v1/lease/heartbeat", { body: leases }))).map((s) => s.status), ["ok", "ok"]);
+await ok(api.POST("/v1/queues/{queue}/jobs/{id}/signals/{signal}", { params: { path: { queue: "pulled", id: "p1", signal: "go" } }, body: { by: "ada" } }));
+same((await ok(api.POST("/v1/lease/saved", { body: { ...leases[0], number: 1, name: "page", value: 18 } }))).new, true);
+same((await ok(api.POST("/v1/lease/saved", { body: leases[0] }))).saved, { go: { by: "ada" }, page: 18 });
 await ok(api.POST("/v1/lease/settle", { body: leases.map((l) => ({ ...l, outcome: "dead" as const, error: "no" })) }));
 same((await ok(api.GET("/v1/dead/groups"))).groups.map((g) => g.jobs), [2]);
 same((await ok(api.POST("/v1/queues/{queue}/jobs/{id}/retry", job("pulled", "p1")))).state, "waiting");
