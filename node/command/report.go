@@ -73,8 +73,8 @@ func (f *reportFiles) readProgress(saves *saver) {
 		switch {
 		case more || len(line) > maxProgressLine:
 			saves.job.Log(string(line))
-			if object := isObject(line); skipLine(r, line, more) && object {
-				saves.fail(badLine(`a line with "save" or "wait" is over the limit of 16 KiB`))
+			if saveLine.Match(readRest(r, line, more)) {
+				saves.fail(badLine(`a line "save" is over the limit of 16 KiB`))
 			}
 		case len(line) > 0:
 			err := report(saves, &current, line)
@@ -87,22 +87,20 @@ func (f *reportFiles) readProgress(saves *saver) {
 	}
 }
 
-func isObject(line []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(line), []byte("{")) }
-
-// skipLine reads the rest of a long line, and reports whether the line has a savedKey.
-func skipLine(r *bufio.Reader, part []byte, more bool) (found bool) {
-	for {
-		if found = found || savedKey.Match(part); !more {
-			return found
+// readRest reads to the end of a long line, and returns about its first MiB.
+func readRest(r *bufio.Reader, start []byte, more bool) []byte {
+	line := bytes.Clone(start)
+	for more {
+		var part []byte
+		if part, more, _ = r.ReadLine(); len(line) < 1<<20 { // the next read repeats an error
+			line = append(line, part...)
 		}
-		overlap := bytes.Clone(part[len(part)-64:]) // a key may lie in two parts
-		part, more, _ = r.ReadLine()                // the next read repeats an error
-		part = append(overlap, part...)
 	}
+	return line
 }
 
 // report passes one line on. A line that is no report goes to the job's log as it is, where its
-// author finds it. The error says that it was meant for the saver.
+// author finds it. The error says that it is a broken line "save".
 func report(saves *saver, current *queue.JobProgress, line []byte) error {
 	var r struct {
 		Percent   *float64
@@ -112,8 +110,8 @@ func report(saves *saver, current *queue.JobProgress, line []byte) error {
 	job, err := saves.job, json.Unmarshal(line, &r)
 	if taken := saves.take(r.savedFields); err != nil || !taken && r.Percent == nil && r.Text == nil && r.Log == nil {
 		job.Log(string(line))
-		if _, broken := errors.AsType[*json.SyntaxError](err); broken && isObject(line) && savedKey.Match(line) {
-			return badLine("the line %.200s is no JSON: %v", line, err)
+		if _, broken := errors.AsType[*json.SyntaxError](err); broken && saveLine.Match(line) {
+			return badLine("the line %.200s is not JSON: %v", line, err)
 		}
 		return nil
 	}

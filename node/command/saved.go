@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -26,9 +27,17 @@ type saver struct {
 	saved  store.Saved     // at the start of the program
 	name   string          // of value
 	value  json.RawMessage // read but not yet saved, or nil
-	wait   error           // the result after exit 75
+	wait   *waitLine       // the last one
 	cutOff error           // the fault of a last line without a newline
 	err    error           // no value is saved after it
+}
+
+// waitLine is a line "wait". One with a fault counts only after exit 75: a program may write it for
+// another reason.
+type waitLine struct {
+	name    string
+	timeout time.Duration
+	fault   error
 }
 
 // prepare writes the values and signals of the job to a file, and returns its variable. Without
@@ -56,10 +65,8 @@ func (s *saver) prepare(f *reportFiles) (env []string, err error) {
 type savedFields struct{ Save, Wait, Timeout json.RawMessage }
 
 // take acts on a line, and reports whether it was one for the saver.
-func (s *saver) take(line savedFields) bool {
-	if line.Save != nil && line.Save[0] != '{' {
-		s.fail(badLine(`"save" must be an object such as {"page":18}, not %.100s`, line.Save))
-	} else if line.Save != nil {
+func (s *saver) take(line savedFields) (taken bool) {
+	if taken = bytes.HasPrefix(line.Save, []byte("{")); taken {
 		for name, value := range input.Fields(line.Save) {
 			if name != s.name { // else the new value replaces one that Redis need not see
 				s.flush()
@@ -67,28 +74,33 @@ func (s *saver) take(line savedFields) bool {
 			s.name, s.value = name, value
 		}
 	}
-	if line.Wait == nil || line.Wait[0] != '"' {
-		return line.Save != nil
+	if bytes.HasPrefix(line.Wait, []byte(`"`)) {
+		s.wait = parseWait(input.Unquote(line.Wait), line.Timeout)
+		return taken || s.wait.fault == nil
+	}
+	return taken
+}
+
+func parseWait(name string, timeout json.RawMessage) *waitLine {
+	if err := store.CheckName("name", name); err != nil {
+		return &waitLine{fault: badLine("wait: %w", err)}
 	}
 	var text string
-	_ = json.Unmarshal(line.Timeout, &text) // "" is no duration
-	name := input.Unquote(line.Wait)
-	if timeout, err := input.Duration(text); err != nil {
-		s.fail(badLine(`the wait for %.100q needs a "timeout" such as "72h"`, name))
-	} else if s.saved.Signals[name] != nil { // the job would run again at once, for ever
-		s.fail(badLine("the program waits for %q, but $KELPIE_SAVED already has the outcome of that wait", name))
-	} else {
-		s.wait = store.Wait(name, timeout)
+	_ = json.Unmarshal(timeout, &text) // "" is no duration
+	d, err := input.Duration(text)
+	if err != nil {
+		return &waitLine{fault: badLine(`the wait for %s needs a "timeout" such as "72h"`, name)}
 	}
-	return true
+	return &waitLine{name: name, timeout: d}
 }
 
 func badLine(format string, args ...any) error {
 	return queue.Discard(fmt.Errorf("$KELPIE_PROGRESS: "+format, args...))
 }
 
-// savedKey finds a field for the saver in a line that cannot be parsed, also with wrong quotes.
-var savedKey = regexp.MustCompile(`[{,]\s*["']?(save["']?\s*:|wait["']?\s*:\s*["'a-zA-Z])`)
+// saveLine finds a line "save" that cannot be parsed, also one with wrong quotes: an object with a
+// field save, whose value is the first object in it.
+var saveLine = regexp.MustCompile(`^\s*\{(("([^"\\]|\\.)*"|[^"{])*,)?\s*["']?save["']?\s*:\s*\{`)
 
 // flush saves the value that was read last.
 func (s *saver) flush() {
@@ -113,18 +125,32 @@ func (s *saver) fail(err error) {
 
 // outcome is p.outcome with the effect of the lines.
 func (s *saver) outcome(p *process, cause error) error {
-	err := p.outcome(cause)
+	err, waits := p.outcome(cause), p.cmd.ProcessState.ExitCode() == exitWait
 	switch {
 	case cause != nil && s.ctx.Err() != nil:
 	case s.err != nil:
 		return s.err
 	case cause != nil:
-	case s.cutOff != nil && (err == nil || p.cmd.ProcessState.ExitCode() == exitWait):
+	case s.cutOff != nil && (err == nil || waits):
 		return s.cutOff
-	case s.wait != nil && err == nil:
+	case s.wait != nil && waits:
+		return s.beginWait(*s.wait)
+	case s.wait != nil && s.wait.fault == nil && err == nil:
 		return queue.Discard(errors.New(`exit 0 after a line "wait": a program that waits must exit with 75`))
-	case s.wait != nil && p.cmd.ProcessState.ExitCode() == exitWait:
-		return s.wait
 	}
 	return err
+}
+
+// beginWait returns the error that makes the job wait.
+func (s *saver) beginWait(w waitLine) error {
+	if w.fault != nil {
+		return w.fault
+	}
+	if s.saved.Signals[w.name] != nil { // the job would run again at once, for ever
+		return badLine("the program waits for %s, but $KELPIE_SAVED already has the outcome of that wait", w.name)
+	}
+	if _, err := s.job.WaitFor(s.ctx, w.name, w.timeout, nil); err != nil {
+		return err
+	}
+	return store.Wait(w.name, w.timeout) // the outcome came while the program ran, so the job runs again at once
 }
