@@ -121,7 +121,8 @@ func countingBugs() []Bug {
 		Name: "hand-back-spends", Says: "a job that is handed back has spent an attempt",
 		Scenario: "hand-over", Invariants: []string{"graceful"},
 		Edits: []Edit{{"internal/store/claim.go", "return &Result{Verb: OutcomeRelease, claim: c} }",
-			"return &Result{Verb: OutcomeRelease, claim: c, tries: c.tries.failed(\"node\", ReasonFailed, \"handed back\")} }"}},
+			"return &Result{Verb: OutcomeRelease, claim: c, tries: c.tries.failed(\"node\", ReasonFailed, \"handed back\")} }"},
+			{"internal/store/interruptions.go", "tries: t.String()}", "tries: t.failed(node, ReasonFailed, text)}"}},
 	}, {
 		Name: "only-attempt-returns", Says: "a node that stops hands back a started job with one attempt",
 		Scenario: "hand-over", Invariants: []string{"once"},
