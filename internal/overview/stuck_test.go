@@ -126,6 +126,31 @@ var stuckCases = map[string]func(w *world){
 		w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", queue.Snooze(time.Second))}})
 		w.want("", "")
 	},
+	"a new value ends a row of interruptions": func(w *world) {
+		w.add(1, queue.JobOptions{ID: "long"})
+		start := func() *store.Claim { return w.exchange(store.Fetch{Want: 1})[0] }
+		stop := func(c *store.Claim) {
+			w.exchange(store.Fetch{Settle: []*store.Result{c.Interrupted("n1", queue.ErrShutdown)}})
+		}
+		for range 4 { // only the first of these values is new
+			w.want("", "")
+			c := start()
+			check(c.Save(w.ctx, "page", 1))
+			stop(c)
+		}
+		w.want("stuck:mail:interrupted", "interrupted 3 times")
+		c := start()
+		check(c.Save(w.ctx, "page", 2))
+		w.want("", "")
+		stop(c)
+		stop(start())
+		stop(start())
+		w.want("", "")
+		stop(start())
+		w.want("stuck:mail:interrupted", "interrupted 3 times")
+		w.run(1, nil)
+		w.want("", "")
+	},
 	"a failing head": func(w *world) {
 		w.add(3, strict)
 		head := w.run(1, queue.RetryIn(10*time.Hour, errDown))[0].ID
