@@ -20,7 +20,7 @@ func (s *scene) interrupted(jobs []job) (all []Wait) {
 			Job: j.id, Kind: j.Kind, Group: j.group(), Cause: Interrupted, Interruptions: n,
 			For:   fmt.Sprint("an attempt that can run to its end; the last one was on ", list[0].Node),
 			Since: since, Age: max(s.since(since), 0), Stuck: true,
-			Advice: "before you stop a node, let its jobs finish: kelpie nodes drain NODE --wait; give a pull worker more time to stop; " +
+			Advice: "before you stop a node, let its jobs finish: kelpie nodes drain NODE --wait --timeout auto; give a pull worker more time to stop; " +
 				"or let the handler save its progress; to give the job up: " + s.command("cancel", j.id),
 		})
 	}

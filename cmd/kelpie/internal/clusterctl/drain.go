@@ -21,27 +21,28 @@ type nodeFlags struct {
 	connect.Connection
 	json    bool
 	wait    bool
-	timeout time.Duration // 0: auto
+	timeout time.Duration
+	auto    bool // the running jobs extend the timeout
 }
 
 func newNodesDrain() *cobra.Command {
-	f := &nodeFlags{}
+	f := &nodeFlags{timeout: defaultDrainWait}
 	cmd := &cobra.Command{
 		Use:   "drain NODE...",
 		Short: "Let nodes finish their jobs and take no new ones, such as before a restart",
 		Long: `Tell nodes to take no new jobs, from any machine that reaches Redis. A node learns it with
-its next heartbeat. Its running jobs continue, however long they take. The node does
-everything else as before, until it is restarted or "kelpie nodes resume" is called. After
-a restart it takes jobs again.
+its next heartbeat. Its running jobs continue, however long they take. A job that saves its
+progress moves to another node at its next save. The node does everything else as before,
+until it is restarted or "kelpie nodes resume" is called. After a restart it takes jobs again.
 
 With --wait the command returns when the last of their jobs has ended. It shows these jobs
-on stderr once a minute. It waits until a minute after the last of their timeouts, and for
-at least 2 minutes; --timeout sets another limit. At the limit the exit code is 1, and stderr
-names the jobs that still run. The nodes stay drained then, and also after Ctrl-C. Draining
-a drained node is not an error. All sessions of a name are drained.
+on stderr once a minute. On time-out the exit code is 1, and stderr names the jobs that still
+run. The nodes stay drained then, and also after Ctrl-C. With --timeout auto it waits as long
+as the jobs may take: until a minute after the last of their timeouts, and for at least
+2 minutes. Draining a drained node is not an error. All sessions of a name are drained.
 
 The JSON is an array like that of "kelpie nodes".`,
-		Example: `  kelpie nodes drain vm1 --wait && ssh vm1 systemctl restart kelpie
+		Example: `  kelpie nodes drain vm1 --wait --timeout auto && ssh vm1 systemctl restart kelpie
   kelpie nodes drain vm1 vm2
   kelpie nodes resume vm1 vm2`,
 		Args: cli.NamesNeeded("node"),
@@ -49,7 +50,7 @@ The JSON is an array like that of "kelpie nodes".`,
 	}
 	f.AddFlags(cmd)
 	cmd.Flags().BoolVar(&f.wait, "wait", false, "return when the last of their jobs has ended")
-	cmd.Flags().Var(cli.ValueFlag(&f.timeout, "DURATION", "auto", parseDrainLimit), "timeout", "time limit for --wait; auto is as long as the jobs may take")
+	cmd.Flags().Var(cli.ValueFlag(&f.timeout, "DURATION", "2m", f.parseTimeout), "timeout", "time limit for --wait; auto is as long as the jobs may take")
 	cli.CommandLineOnly(cmd, "wait", "timeout")
 	cli.JSONFlag(cmd, &f.json, "a JSON array")
 	return cmd
@@ -185,6 +186,7 @@ type drainWait struct {
 	total   int64 // jobs at the start
 	bar     cli.ProgressBar
 	present map[string]bool // nodes that were there at the last look
+	until   time.Time       // by this machine's clock, all jobs that were listed must have ended
 }
 
 // drainAck counts the heartbeats of a session since it was told to drain.

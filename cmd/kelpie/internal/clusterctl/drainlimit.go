@@ -1,10 +1,8 @@
 package clusterctl
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -15,58 +13,52 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Tests shorten these.
-var (
-	leastDrainWait = 2 * time.Minute
-	afterTimeout   = time.Minute // for a handler to return after its timeout
-)
-
 const (
-	firstListAfter = time.Second // most jobs end before, and need not be shown
-	listEvery      = time.Minute
-	jobsShown      = 5
+	defaultDrainWait = 2 * time.Minute
+	afterTimeout     = time.Minute // for a handler to return after its timeout
+	firstListAfter   = time.Second // most jobs end before, and need not be shown
+	listEvery        = time.Minute
+	jobsShown        = 5
 )
 
-func parseDrainLimit(s string) (time.Duration, error) {
-	if s == "auto" {
-		return 0, nil
+func (f *nodeFlags) parseTimeout(s string) (time.Duration, error) {
+	if f.auto = s == "auto"; f.auto {
+		return defaultDrainWait, nil
 	}
 	return cli.ParsePositive(s)
 }
 
-// await waits for the last job of the nodes, and shows the jobs from time to time. Without --timeout
-// each list of them can extend the limit. That limit also holds while Redis is away.
+// await waits for the last job of the nodes, and shows the jobs from time to time.
 func (f *nodeFlags) await(cmd *cobra.Command, c *queue.Client, w *drainWait) error {
-	ctx, cancel := context.WithCancel(cmd.Context())
-	defer cancel()
-	began, limit := time.Now(), leastDrainWait
-	timer := time.AfterFunc(limit, cancel)
-	defer timer.Stop()
-	if f.timeout > 0 {
-		timer.Stop()
-	}
-	busy, nextList := "Redis does not answer", began.Add(firstListAfter)
-	err := waitForNodes(ctx, &f.Connection, c, cmp.Or(f.timeout, math.MaxInt64), func(infos []queue.NodeInfo) (_ string, err error) {
-		if busy, err = w.missing(infos); busy == "" || time.Now().Before(nextList) {
-			return busy, err
-		}
-		if now, err := c.Store().Now(ctx); err == nil {
-			jobs := w.running(ctx, c)
+	ctx, nextList := cmd.Context(), time.Now().Add(firstListAfter)
+	check := func(infos []queue.NodeInfo) (string, error) {
+		busy, err := w.missing(infos)
+		if busy != "" && time.Now().After(nextList) {
+			jobs := w.look(ctx, c)
 			w.bar.Clear()
-			f.say(cmd, "waiting for %s%s", busy, describeRunning(jobs, now))
+			f.say(cmd, "waiting for %s%s", busy, jobs)
 			nextList = time.Now().Add(listEvery)
-			if waited := time.Since(began); f.timeout == 0 && len(jobs) > 0 {
-				limit = max(limit, waited+timeoutAt(jobs[0]).Sub(now)+afterTimeout)
-				timer.Reset(limit - waited)
-			}
 		}
-		return busy, nil
-	})
-	if err != nil && ctx.Err() != nil && cmd.Context().Err() == nil {
-		f.say(cmd, "the timeouts of the jobs are over; if a handler ignores its timeout, only a restart of its node ends it")
-		return cli.Failedf("after %s: %s", cli.FormatDuration(limit), busy)
+		return busy, err
 	}
-	return err
+	if !f.auto {
+		return waitForNodes(ctx, &f.Connection, c, f.timeout, check, nil)
+	}
+	return waitForNodes(ctx, &f.Connection, c, f.timeout, check, func() time.Duration {
+		w.look(ctx, c)
+		return time.Until(w.until).Round(time.Second)
+	})
+}
+
+// look notes how long the running jobs may take, and describes them. While Redis is away the last note holds.
+func (w *drainWait) look(ctx context.Context, c *queue.Client) string {
+	jobs := w.running(ctx, c)
+	now, err := c.Store().Now(ctx)
+	if err != nil || len(jobs) == 0 {
+		return ""
+	}
+	w.until = time.Now().Add(timeoutAt(jobs[0]).Sub(now) + afterTimeout)
+	return describeRunning(jobs, now)
 }
 
 func timeoutAt(r queue.Record) time.Time { return r.StartedAt().Add(r.Timeout) }
@@ -75,7 +67,7 @@ func timeoutAt(r queue.Record) time.Time { return r.StartedAt().Add(r.Timeout) }
 func describeRunning(jobs []queue.Record, now time.Time) (text string) {
 	for _, r := range jobs[:min(len(jobs), jobsShown)] {
 		text += fmt.Sprintf("\n  %s (%s) in %s has run for %s of at most %s",
-			r.ID, r.Kind, r.Queue, cli.FormatDuration(max(now.Sub(r.StartedAt()), 0)), cli.FormatDuration(r.Timeout))
+			r.ID, r.Kind, r.Queue, cli.FormatDuration(max(now.Sub(r.StartedAt()), 0).Truncate(time.Second)), cli.FormatDuration(r.Timeout))
 	}
 	if len(jobs) > jobsShown {
 		text += fmt.Sprintf("\n  and %d more", len(jobs)-jobsShown)

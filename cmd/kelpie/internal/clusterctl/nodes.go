@@ -114,7 +114,7 @@ To list a node that has the name of a command write "kelpie nodes -- drain".`,
 
 func listNodes(cmd *cobra.Command, s *connect.Connection, c *queue.Client, w *nodeWait, names []string, withLost bool, out *cli.Output) error {
 	if w.want != nil {
-		if err := waitForNodes(cmd.Context(), s, c, w.timeout, w.missing(names)); err != nil {
+		if err := waitForNodes(cmd.Context(), s, c, w.timeout, w.missing(names), nil); err != nil {
 			return err
 		}
 	}
@@ -236,7 +236,8 @@ func (l liveness) alive(n queue.NodeInfo) bool {
 type nodeCheck func([]queue.NodeInfo) (missing string, err error)
 
 // waitForNodes repeats a check until nothing is missing. It goes on while Redis fails.
-func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, timeout time.Duration, check nodeCheck) error {
+// When the time is over, more can extend it. It may be nil.
+func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, timeout time.Duration, check nodeCheck, more func() time.Duration) error {
 	deadline := time.After(timeout)
 	tick := time.Tick(100 * time.Millisecond)
 	for {
@@ -253,6 +254,12 @@ func waitForNodes(ctx context.Context, s *connect.Connection, c *queue.Client, t
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-deadline:
+			if more != nil {
+				if d := more(); d > 0 {
+					deadline, timeout = time.After(d), timeout+d
+					continue
+				}
+			}
 			if err != nil {
 				return s.Explain(err)
 			}
