@@ -1,5 +1,6 @@
 """Saved values and signals, through the test helper."""
 
+import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
 
@@ -78,7 +79,9 @@ def test_a_wait_times_out_also_if_its_handler_catches_it(app: kelpie.App) -> Non
         (lambda job: job.save("a", object()), kelpie.Discard, "not JSON"),
         (lambda job: job.save("a", "x" * 65536), kelpie.Discard, "too large"),
         (lambda job: [job.once("a", int), job.once("a", int)], kelpie.Discard, "two calls"),
-        (lambda job: [job.save("a", 1), job.wait_for("a", 1)], kelpie.Discard, "and a wait"),
+        (lambda job: [job.save("a", 1), job.wait_for("a", 1)], kelpie.Discard, "and a signal"),
+        (lambda job: job.once("a", lambda: asyncio.sleep(0)), kelpie.Discard, "aonce"),
+        (lambda job: job.wait_for("a", "72h"), TypeError, "timeout of the wait for a"),
         (lambda job: [job.save("a", "x"), job.load("a", 0)], kelpie.DecodeError, "--from-start"),
     ],
 )

@@ -151,7 +151,7 @@ test("a name has one outcome, and a bad signal is refused", async () => {
   const job = await kelpie.enqueue(anything, null, { maxAttempts: 1 });
   await job.signal("a", 1);
   await job.signal("a", 1);
-  await assert.rejects(job.signal("a", 2), { status: 409 });
+  await assert.rejects(job.signal("a", 2), { status: 409, type: "/problems/signal-exists" });
   await assert.rejects(job.signal("b", null), BadInput);
   await assert.rejects(job.signal("b", "x".repeat(64 << 10)), TooLarge);
   await assert.rejects(job.signal("b", new Map()), TypeError);
@@ -160,7 +160,7 @@ test("a name has one outcome, and a bad signal is refused", async () => {
   });
   await kelpie.drain(worker, { timeOutWaits: true });
   await assert.rejects(job.result(), /got null/);
-  await assert.rejects(job.signal("late"), { status: 409 });
+  await assert.rejects(job.signal("late"), { status: 409, type: "/problems/signal-exists" });
 
   const cancelled = await kelpie.enqueue(anything, null);
   await cancelled.cancel();

@@ -311,10 +311,13 @@ class Job:
             self._saved = self._saved or self._new_saved()
             return self._saved
 
-    # The worker and the Recorder override the next three methods.
+    # The worker and the Recorder override the next four methods.
 
     def _new_saved(self) -> Saved:
         raise LookupError("only a worker or a Recorder keeps values")
+
+    def _advance(self) -> None:
+        """Take note that the job has saved a new value."""
 
     def _move(self, is_new: bool) -> bytes | None:
         """Return the settlement of a job that must move after a save."""

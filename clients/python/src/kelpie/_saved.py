@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import inspect
 import itertools
 import logging
+import math
 import threading
+import time
 from collections.abc import Callable, Iterator
 from typing import Any, NoReturn, TypeAlias
 
 from ._attempt import OLD_NODE_PAUSE, RELEASED, snoozed
 from ._check import change_of, warn
 from ._codec import as_json, decoder, encode
-from ._errors import APIError, BadInput, DecodeError, TooLarge, Unavailable
+from ._errors import APIError, BadInput, DecodeError, NotFound, TooLarge, Unavailable
 from ._job import Discard, Job, await_stop, leave
-from ._request import Duration, check_name
+from ._request import Duration, check_name, seconds
 from ._transport import pause_after
 
 log = logging.getLogger("kelpie")
@@ -27,10 +30,13 @@ It raises Unavailable if a repeat can help.
 """
 
 MAX_SIZE = 64 << 10
+_WARN_EVERY = 30
 
 
 class Saved:
     """Its methods block. Several threads may call them."""
+
+    _warned_at = -math.inf  # for all jobs of the process
 
     def __init__(self, job: Job, call: Call) -> None:
         self._job = job
@@ -67,8 +73,10 @@ class Saved:
             answer = self._send({"number": next(self._numbers), "name": name, "value": value})
             if self._values is not None:
                 self._values[name] = value
+        if is_new := answer.get("new", False):
+            job._advance()
         job.check()
-        if job.max_attempts > 1 and (release := job._move(answer.get("new", False))):
+        if job.max_attempts > 1 and (release := job._move(is_new)):
             leave(job, release, "the job moves, and goes on from its saved values")
 
     @contextlib.contextmanager
@@ -87,6 +95,9 @@ class Saved:
 
     def save_result(self, name: str, result: Any, as_type: Any) -> Any:
         """Return the result of a `once` as later attempts will load it."""
+        if inspect.iscoroutine(result):
+            result.close()
+            raise Discard(f"once {name} has an async function: use await job.aonce")
         self.save(name, result)
         loaded = _decoded(name, as_json(result), as_type)
         if as_type is None and (change := change_of(result, decoder(Any))):
@@ -94,6 +105,10 @@ class Saved:
         return loaded
 
     def wait_for(self, name: str, timeout: Duration, as_type: Any) -> Any:
+        try:
+            seconds(timeout)
+        except TypeError as error:
+            raise TypeError(f"the timeout of the wait for {name} {error}") from None
         values = self._read(name)
         if name not in values:
             self._job.check()
@@ -126,7 +141,8 @@ class Saved:
                 answer = self._call({"lease": job._fields["lease"], **request}, is_last)
                 break
             except (BadInput, TooLarge) as error:
-                raise Discard(f"cannot save {request.get('name')}: {error}") from None
+                what = f"save {request.get('name')}: "
+                raise Discard(f"cannot {what}{error.detail.removeprefix(what)}") from None
             except APIError as error:
                 self._snooze(error)
             except Unavailable:
@@ -141,7 +157,10 @@ class Saved:
 
     def _snooze(self, error: APIError) -> NoReturn:
         self._job.check()
-        log.warning("job %s is snoozed, since no node serves its values: %s", self._job.id, error)
+        if time.monotonic() - Saved._warned_at > _WARN_EVERY:
+            Saved._warned_at = time.monotonic()
+            why = "this needs a node of release 1.5" if isinstance(error, NotFound) else error
+            log.warning("job %s is snoozed, since no node serves its values: %s", self._job.id, why)
         leave(self._job, snoozed(OLD_NODE_PAUSE), "no node serves the values of the job")
 
 
@@ -153,7 +172,7 @@ def _check_name(name: str) -> None:
 
 
 def _used_twice(name: str) -> Discard:
-    return Discard(f"the name {name} is used for both a value and a wait")
+    return Discard(f"the name {name} is used for both a value and a signal")
 
 
 def _decoded(name: str, value: Any, as_type: Any) -> Any:

@@ -188,7 +188,7 @@ class _Attempt(Job):
             saved = as_json(job.saved | job.signals)
             return {"status": "ok", "saved": saved, "signals": list(job.signals)}
         if request["name"] in job.signals:
-            raise BadInput("the name is used for both a value and a wait", 422)
+            raise BadInput("the name is used for both a value and a signal", 422)
         job.saved = _within_limits(job.saved | {request["name"]: request["value"]}, job.signals)
         return {"status": "ok"}
 
@@ -325,7 +325,8 @@ class _Memory:
         if name in job.saved:
             raise BadInput(f"the name {name} is that of a value", 422)
         if job.signals.get(name, parsed) != parsed:
-            raise Conflict(f"the signal {name} has another value, or has timed out", 409)
+            detail = f"the signal {name} has another value, or has timed out"
+            raise Conflict(detail, 409, {"type": "/problems/signal-exists"})
         _deliver(job, name, parsed)
 
     def request(self, method: str, path: str, body: Any) -> Any:

@@ -250,7 +250,7 @@ function takeSignal(entry: Entry, name: string, text: string): Response {
   if (text === "null") return problem(422, "bad-input", "a signal must not be null");
   if (job.state === "completed" || job.state === "cancelled") return problem(404, "not-found", "the job has ended");
   if (saved.values.has(name)) return problem(422, "bad-input", `the name ${name} is that of a value`);
-  if ((saved.signals.get(name) ?? text) !== text) return problem(409, "wrong-state", `${name} has another outcome`);
+  if ((saved.signals.get(name) ?? text) !== text) return problem(409, "signal-exists", `${name} has another outcome`);
   const refusal = endWait(entry, name, text);
   return refusal ? problem(413, "too-large", refusal) : answer(200, "{}");
 }

@@ -17,7 +17,7 @@ export class SavedMemory {
 
   /** Returns why a node would refuse the value. */
   save({ name, text }: Write): string | undefined {
-    if (this.signals.has(name) || this.waits.has(name)) return `the name ${name} is used for both a value and a wait`;
+    if (this.signals.has(name) || this.waits.has(name)) return `the name ${name} is used for both a value and a signal`;
     return this.#put(this.values, name, text);
   }
 

@@ -13,6 +13,8 @@ export interface SavedEvents {
   isStopping(): boolean;
   /** A node has said that the handler must stop. */
   stop(lease: string, reason: StopReason): void;
+  /** The job has saved a new value. */
+  advance(lease: string): void;
 }
 
 interface Reply extends Stored {
@@ -51,7 +53,8 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     } catch (error) {
       const { message } = error as Error;
       if (error instanceof BadInput || error instanceof TooLarge) {
-        return { refusal: `cannot ${write ? `save ${write.name}` : "read the saved values"}: ${message}` };
+        const what = write ? `save ${write.name}: ` : "read the saved values: ";
+        return { refusal: `cannot ${what}${message.replace(what, "")}` };
       }
       warn(job, message);
     }
@@ -61,6 +64,7 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     }
     if (job.stopped) return { stop: job.stopped.reason };
     if (reply === failed) return { suspend: postponed };
+    if (reply.new) events.advance(job.lease);
     return write ? moveOf(job, reply.new === true, events.isStopping()) : { stored: reply };
   };
 }

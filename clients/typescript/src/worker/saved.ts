@@ -200,7 +200,7 @@ export class Saved {
   }
 
   #discardClash(name: string): never {
-    return this.#discard(`the name ${name} is used for both a value and a wait`);
+    return this.#discard(`the name ${name} is used for both a value and a signal`);
   }
 
   #discard(why: string): never {

@@ -43,6 +43,7 @@ export class Session {
       callSaved: savedFrom(nodes, logger, {
         isStopping: () => this.#closing,
         stop: (lease, reason) => this.#slots.stop(lease, reason),
+        advance: (lease) => this.#slots.advance(lease),
       }),
     };
     this.#settings = settings;

@@ -19,6 +19,8 @@ interface Slot {
   timedOut: boolean;
   stuckTimer: NodeJS.Timeout | undefined;
   stuck: boolean;
+  /** Until it saves a new value. */
+  suspect: boolean;
 }
 
 export interface SlotEvents {
@@ -69,11 +71,21 @@ export class Slots {
     if (!cell.take(State.running)) return;
     const job = this.#events.attempt(leased);
     job.serial = cell.serial;
-    const slot: Slot = { job, cell, lane, settled: false, timedOut: false, stuckTimer: undefined, stuck: false };
+    const { suspect } = job;
+    const slot: Slot = {
+      job,
+      cell,
+      lane,
+      settled: false,
+      timedOut: false,
+      stuckTimer: undefined,
+      stuck: false,
+      suspect,
+    };
     this.#byLease.set(job.lease, slot);
     this.#byJob.set(key, slot);
     lane.taken++;
-    if (job.suspect) this.#suspects++;
+    if (suspect) this.#suspects++;
     const began = performance.now();
     noteStart();
     void this.#handlers.run(job).then((outcome) => {
@@ -94,6 +106,14 @@ export class Slots {
     this.#stopped.add(slot);
     endPrograms(job, this.#settings.logger);
     job.stop(reason === "timeout" ? "lost" : reason);
+  }
+
+  /** The job has saved a new value, so it is no suspect any more. */
+  advance(lease: string): void {
+    const slot = this.#byLease.get(lease);
+    if (!slot?.suspect) return;
+    slot.suspect = false;
+    this.#suspects--;
   }
 
   stopAll(): void {
@@ -140,7 +160,7 @@ export class Slots {
     }
     lane.taken--;
     if (slot.stuck) lane.stuck--;
-    if (job.suspect) this.#suspects--;
+    if (slot.suspect) this.#suspects--;
     if (job.stopped) {
       clearTimeout(slot.stuckTimer);
       this.#stopped.delete(slot);

@@ -34,6 +34,7 @@ class Lease:
     cell = 0
     settlement: bytes | None = None  # when its outcome is decided
     lost = False
+    has_advanced = False  # it came as a suspect, and has saved a new value
 
     progress: Progress | None = None  # not sent yet, like log
     log: list[str] | None = None

@@ -74,7 +74,8 @@ class Ledger:
             return self._hook_calls + [lease for lease in sent if lease.failure]
 
     def has_suspect(self) -> bool:
-        return bool(self._suspects)
+        with self._lock:
+            return any(not lease.has_advanced for lease in self._suspects)
 
     def await_room(self, ahead: bool = False, only_ahead: bool = False) -> Room | None:
         """Wait for a free slot, or with `only_ahead` also until few jobs wait for one.

@@ -243,4 +243,7 @@ def _before_saving(text: bytes) -> bytes:
 
 def _entry(lease: Lease) -> bytes:
     assert lease.settlement
-    return b'{"lease":%b,%b' % (encode_basestring_ascii(lease.name).encode(), lease.settlement[1:])
+    text = lease.settlement
+    if lease.has_old_node and text.startswith(STOPPED[:-1]):  # which would refuse it
+        text = _before_saving(text)
+    return b'{"lease":%b,%b' % (encode_basestring_ascii(lease.name).encode(), text[1:])

@@ -47,12 +47,12 @@ class Runner:
         self._handlers = app._handlers
         self._hooks = app._hooks
         self._read_inputs = app._client.inputs
-        self._host = Host(app._client.saved)
         self._concurrency = setup.concurrency
         self._max_memory = setup.max_memory
         self._pipe = pipe
         self._marks = marks
         self._outbox = Outbox(pipe)
+        self._host = Host(app._client.saved, self._outbox.note)
         self._jobs: dict[int, RunningJob] = {}  # by cell
         self._lock = threading.Lock()  # for the next two
         self._waiting: deque[RunningJob] = deque()

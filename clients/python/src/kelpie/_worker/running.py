@@ -7,6 +7,7 @@ import ctypes
 import signal
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from .._attempt import RELEASED, STOPPED
@@ -26,6 +27,7 @@ class Host:
     """What the jobs of a child share."""
 
     call_saved: Call
+    note: Callable[[str, object], None]  # to the parent
     is_stopping: bool = False  # the whole worker, not only this process
 
 
@@ -83,6 +85,10 @@ class RunningJob(Job):
 
     def _new_saved(self) -> Saved:
         return Saved(self, self.host.call_saved)
+
+    def _advance(self) -> None:
+        if self._fields.get("suspect"):
+            self.host.note("advanced", self.cell)
 
     def _move(self, is_new: bool) -> bytes | None:
         if self.host.is_stopping:

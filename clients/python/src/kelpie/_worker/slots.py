@@ -95,6 +95,8 @@ class Slots:
                 self.is_retired = True
             elif verb == "stack" and argument[0] in self.leases:
                 self.leases[argument[0]].stack = argument[1]
+            elif verb == "advanced" and argument in self.leases:
+                self.leases[argument].has_advanced = True
             elif verb == "alive":
                 for cell in self.leases.keys() & argument:
                     self.leases[cell].alive_at = now

@@ -11,7 +11,8 @@ import { type Lease, type Leases, statuses } from "./leases.js";
 const spacing = 10;
 const mostCalls = 2;
 const hold = /,"hold_group":"\d+ms"$/; // release 1.3 refuses it
-const wait = /^"outcome":"snoozed","after":"\d+ms","signal":"[^"]+"/; // release 1.4 refuses it, and releasedAtStop
+const wait = /^"outcome":"snoozed","after":"\d+ms","signal":"[^"]+"/; // release 1.4 refuses it
+const atStop = new RegExp(`^${releasedAtStop}`); // and this too
 
 interface Entry {
   lease: Lease;
@@ -47,7 +48,8 @@ export class Settler {
     if (lease.ended || !this.#leases.held.has(lease.text)) return;
     lease.ended = true;
     this.#unsettled++;
-    this.#queue.push(entry(lease, outcome));
+    const hasOldNode = lease.timeout === undefined;
+    this.#queue.push(entry(lease, hasOldNode ? outcome.replace(atStop, released) : outcome));
   }
 
   /** Drops the outcomes that no node has taken. */
@@ -109,8 +111,8 @@ export class Settler {
     if (refusal.status !== 413 && refusal.status !== 422) {
       this.#leases.refuse(refusal);
       this.#forget(batch);
-    } else if (refusal.status === 422 && batch.some(({ outcome }) => outcome.startsWith(releasedAtStop))) {
-      await this.#settle(replaced(batch, new RegExp(`^${releasedAtStop}`), released));
+    } else if (refusal.status === 422 && batch.some(({ outcome }) => atStop.test(outcome))) {
+      await this.#settle(replaced(batch, atStop, released));
     } else if (batch.length > 1) {
       await this.#settle(batch.slice(0, batch.length >> 1));
       await this.#settle(batch.slice(batch.length >> 1));
