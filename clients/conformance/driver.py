@@ -52,13 +52,14 @@ def emit(event: str, job: kelpie.Job | None = None, **more: Any) -> None:
 
 
 @contextlib.contextmanager
-def events() -> Iterator[kelpie.Job]:
+def events(reports_stop: bool = True) -> Iterator[kelpie.Job]:
     job = kelpie.current_job()
     emit("start", attempt=job.attempt, traceparent=job.traceparent)
     try:
         yield job
     except (kelpie.Stopped, asyncio.CancelledError):
-        emit("stop")
+        if reports_stop:
+            emit("stop")
         raise
     finally:
         emit("end")
@@ -320,7 +321,7 @@ async def arun_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
 
 
 def script(calls: list[dict[str, Any]], catch: bool = False) -> Any:
-    with events() as job, contextlib.suppress(*[BaseException] * catch):
+    with events(reports_stop=False) as job, contextlib.suppress(*[BaseException] * catch):
         values = []
         for call in calls:
             values.append(run_call(job, call))
@@ -330,7 +331,7 @@ def script(calls: list[dict[str, Any]], catch: bool = False) -> Any:
 
 
 async def ascript(calls: list[dict[str, Any]], catch: bool = False) -> Any:
-    with events() as job, contextlib.suppress(*[BaseException] * catch):
+    with events(reports_stop=False) as job, contextlib.suppress(*[BaseException] * catch):
         values = []
         for call in calls:
             values.append(await arun_call(job, call))
