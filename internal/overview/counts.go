@@ -98,7 +98,7 @@ func (q *queueState) urgency(now time.Time) time.Duration {
 	return age
 }
 
-var countKeys = strings.Fields("meta jobs waiting fifo gaps delayed active completed dead cancelled minutes groups turns")
+var countKeys = strings.Fields("meta jobs waiting fifo gaps delayed active completed dead cancelled minutes groups turns saved")
 
 // readCounts counts the most urgent of these queues.
 func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {

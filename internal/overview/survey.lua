@@ -31,10 +31,10 @@ function read.version(meta)
 end
 
 -- counts returns what parseCounts reads.
-function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes, groups, turns)
+function read.counts(meta, jobs, waiting, fifo, gaps, delayed, active, completed, dead, cancelled, minutes, groups, turns, saved)
   local waits, due = backlog(waiting, fifo, gaps), call('ZRANGE', delayed, 0, 0, 'WITHSCORES')[2]
   local since, cost, kind = nil, 0, nil
-  if waits > 0 then since, cost, kind = waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns) end
+  if waits > 0 then since, cost, kind = waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns, saved) end
   local throttled, bytes = nil, 0
   if waits > 0 then throttled, bytes = throttled_since(jobs, waiting, meta) end
   work = work + 25 + cost + (throttled and 15 + bytes / 400 or 0)

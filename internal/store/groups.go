@@ -87,7 +87,7 @@ type GroupInfo struct {
 	Name            string
 	State           GroupState
 	Waiting, Active int64         // a new job counts when a node has sorted it into its group
-	OldestWaiting   time.Duration // since it was enqueued or due
+	OldestWaiting   time.Duration // since it was enqueued, due or resumed
 	Until           time.Time     // no job starts before it, because of a hold or the rate; else zero
 	Head            string        // id of the ordered job that the others wait for
 	NoRetry         string        // why that job cannot be retried although it is dead, such as "it has expired"; else ""

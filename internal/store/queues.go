@@ -26,7 +26,7 @@ type QueueInfo struct {
 	Waiting, Delayed, Active, Dead, Completed, Cancelled int64
 	Paused                                               bool
 	Limit                                                int64         // active jobs at a time, over all nodes; 0: none
-	OldestWaiting                                        time.Duration // since it was enqueued, due or last throttled; without throttled jobs
+	OldestWaiting                                        time.Duration // since it was enqueued, due, resumed or last throttled; without throttled jobs
 	NextDue                                              time.Duration // until the first delayed job is due, negative if overdue; 0 without any
 	Totals                                               Totals
 	LastMinute                                           Flow

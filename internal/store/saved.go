@@ -53,8 +53,20 @@ func (s Saved) All() map[string]json.RawMessage {
 	return all
 }
 
-// LastWrite returns when a value, wait or signal was last stored.
-func LastWrite(s Saved) time.Time { return s.written }
+// ResumedAt returns when a job that does not run has last moved, or began or ended a wait. That is
+// its last write, or a deadline that has passed since. It is zero if the job has saved nothing.
+func ResumedAt(s Saved, now time.Time) time.Time {
+	at := s.written
+	for _, deadline := range s.Waits {
+		if deadline.After(at) && !deadline.After(now) {
+			at = deadline
+		}
+	}
+	return at
+}
+
+// OnlyRepeats reports whether a job has never waited, and its last attempt that saved had no new value.
+func OnlyRepeats(s Saved) bool { return s.advanced == 0 && len(s.Signals)+len(s.Waits) == 0 }
 
 // WaitUntil returns the name of the wait with this deadline, or "".
 func WaitUntil(s Saved, due time.Time) string {

@@ -118,9 +118,9 @@ func (s *scene) judge(j *job) Wait {
 
 // advanced returns when a job that does not run has last advanced by itself.
 func (j *job) advanced() time.Time {
-	at := millis(j.DueAt())
-	if failures := j.tries.Failures(); len(failures) > 0 {
-		at = latest(at, failures[0].At)
+	at := latest(millis(j.DueAt()), j.lastError().At, j.resumed)
+	if stops := j.tries.Interruptions(); len(stops) > 0 {
+		at = latest(at, stops[0].At)
 	}
 	if j.tries.Snoozes > 0 {
 		at = latest(at, millis(j.tries.SnoozedAt))
@@ -143,6 +143,9 @@ func (s *scene) delayed(j *job) finding {
 		return finding{Overdue, "the sweeper, which has not promoted it at its due time", `"kelpie sweeper" says why`, j.at, After}
 	case j.signal != "":
 		what := fmt.Sprintf("the signal %s, at most until %s", j.signal, view.Time(j.at))
+		if end := millis(j.DueAt()).Add(j.Expires); j.Expires > 0 && end.Before(j.at) {
+			what += fmt.Sprintf("; but it does not go on after its expiry at %s", view.Time(end))
+		}
 		return finding{cause: Signal, what: what, since: j.advanced(), advice: "to send it: " + view.SignalCommand(s.Name, j.id, j.signal)}
 	case asked:
 	case j.tries.NoHandler > 0:
@@ -254,7 +257,7 @@ func (s *scene) outranked(j *job) bool {
 // to the front, since that would slow each claim. So it looks for signs.
 func (s *scene) advances(j *job) bool {
 	before := func(peer job) bool { // groups take turns, whatever the age of their jobs
-		return peer.Priority <= j.Priority && (peer.DueAt() <= j.DueAt() || s.Grouped && peer.Kind == j.Kind)
+		return peer.Priority <= j.Priority && (peer.DueAt() <= max(j.DueAt(), j.resumed.UnixMilli()) || s.Grouped && peer.Kind == j.Kind)
 	}
 	above := func(front job) bool { // then the long waits are those of its priority
 		return front.Priority > j.Priority && s.since(latest(front.advanced(), front.freed)) >= waitsKept
@@ -307,10 +310,11 @@ func (s *scene) inGroup(j *job) (f finding, stopped bool) {
 // behindHead returns the finding for a job behind a head, and whether that head is in trouble. The
 // due time of a head excuses only the head itself.
 func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled bool) {
-	f = finding{cause: Head, what: fmt.Sprintf("job %s, the head of %s", head.id, group), since: j.advanced(), after: After}
+	f = finding{cause: Head, what: fmt.Sprintf("job %s, the head of %s", head.id, group), since: latest(j.advanced(), head.resumed), after: After}
 	failures := head.tries.Failures()
+	recovered := head.tries.Spent == 0 || head.resumed.After(head.lastError().At)
 	switch spent := head.tries.Spent; {
-	case head.signal != "", head.state == queue.Active && s.since(head.at) >= afterFailedHead, head.state != queue.Delayed && spent+head.tries.Snoozes == 0:
+	case head.signal != "", head.state == queue.Active && s.since(head.at) >= afterFailedHead, head.state != queue.Delayed && recovered && head.tries.Snoozes == 0:
 		own := s.judge(&head)
 		f.cause, f.advice, f.after = Throttle, own.Advice, s.unless(!own.Stuck)
 		if own.Stuck {

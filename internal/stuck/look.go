@@ -1,8 +1,8 @@
 // Package stuck says what a job or a flow waits for, and finds those that do not advance.
 //
-// A job advances when it becomes due, starts an attempt or fails one. A waiting job also advances
-// while the jobs before it start. After 15 minutes without that it is stuck, whatever the cause,
-// unless a user has asked for the wait:
+// A job advances when it becomes due, starts an attempt, fails one or saves a new value, and when
+// its wait for a signal ends. A waiting job also advances while the jobs before it start. After 15
+// minutes without that it is stuck, whatever the cause, unless a user has asked for the wait:
 //
 //   - a due time, which includes the time of a retry and of one snooze
 //   - an open wait for a signal, also for the jobs of its ordered group
@@ -41,7 +41,7 @@ var lookScript = sync.OnceValue(func() *store.Script {
 	return &store.Script{Name: "look", Lua: redis.NewScript(store.WithPrelude(lookSource))}
 })
 
-var lookKeys = strings.Fields("jobs tries waiting fifo gaps delayed active dead completed cancelled meta minutes groups turns timers")
+var lookKeys = strings.Fields("jobs tries waiting fifo gaps delayed active dead completed cancelled meta minutes groups turns timers saved")
 
 // job is a job as look.lua has found it.
 type job struct {
@@ -53,16 +53,26 @@ type job struct {
 	node  string    // of an active job
 	freed time.Time // when its group was last throttled
 
-	signal string // the name that a delayed job waits for
+	signal  string    // the name that a delayed job waits for
+	resumed time.Time // when it has last saved a new value, or began or ended a wait
 }
 
-func parseJobs(list store.Reply) (all []job) {
+// parseJobs reads the list of jobs at a position in a reply of look.lua.
+func parseJobs(reply store.Reply, position int) (all []job) {
+	list := reply.List(position)
 	for i := range list {
 		r := list.List(i)
 		j := job{id: r.Str(0), state: queue.State(r.Str(1)), tries: store.ParseHistory(r.Str(4)), at: millis(r.Int(2)), freed: millis(r.Int(5))}
 		j.Header, _, _ = store.ParseBody([]byte(r.Str(3) + "\n")) // a job that cannot be read counts as old
 		if fence, session := store.SplitToken(r.Str(2)); j.state == queue.Active {
 			j.at, j.node = millis(store.ParseInt(fence)/1000), store.NodeName(session)
+		}
+		saved := store.ParseSaved(r.Str(6))
+		if j.state == queue.Delayed {
+			j.signal = store.WaitUntil(saved, j.at)
+		}
+		if !store.OnlyRepeats(saved) {
+			j.resumed = store.ResumedAt(saved, millis(reply.Int(1)))
 		}
 		all = append(all, j)
 	}
@@ -102,33 +112,14 @@ func look(ctx context.Context, st *store.Store, name string, at cursors, ids []s
 		if err != nil {
 			return nil, nil, next, store.Wrap("read", name, "", err)
 		}
-		if jobs = append(jobs, parseJobs(r.List(7))...); s != nil {
+		if jobs = append(jobs, parseJobs(r, 7)...); s != nil {
 			continue
 		}
 		if s = parseScene(name, r); at != (cursors{}) {
-			found, next, at = slices.Concat(s.fronts, parseJobs(r.List(10))), cursors{r.Str(5), r.Str(6)}, cursors{}
+			found, next, at = slices.Concat(s.fronts, parseJobs(r, 10)), cursors{r.Str(5), r.Str(6)}, cursors{}
 		}
 	}
-	jobs = append(jobs, found...)
-	return s, jobs, next, readSignals(ctx, st, name, jobs)
-}
-
-// readSignals notes which delayed jobs wait for a signal. Jobs that have saved nothing cost no command.
-func readSignals(ctx context.Context, st *store.Store, name string, jobs []job) error {
-	var ids []string
-	for _, j := range jobs {
-		if j.state == queue.Delayed && j.Saved {
-			ids = append(ids, j.id)
-		}
-	}
-	if ids == nil {
-		return nil
-	}
-	signals, err := st.WaitsFor(ctx, name, ids)
-	for i := range jobs {
-		jobs[i].signal = signals[jobs[i].id]
-	}
-	return err
+	return s, append(jobs, found...), next, nil
 }
 
 func parseScene(name string, r store.Reply) *scene {
@@ -139,7 +130,7 @@ func parseScene(name string, r store.Reply) *scene {
 	s := &scene{
 		QueueInfo: store.QueueInfoOf(name, meta), now: millis(r.Int(1)),
 		claimed: millis(store.ParseInt(meta["fence"]) / 1000), freed: millis(store.ParseInt(meta["freed"])),
-		came: r.List(4).Int(0), went: r.List(4).Int(1), longWaits: r.List(4).Int(2), fronts: parseJobs(r.List(8)), peers: parseJobs(r.List(9)),
+		came: r.List(4).Int(0), went: r.List(4).Int(1), longWaits: r.List(4).Int(2), fronts: parseJobs(r, 8), peers: parseJobs(r, 9),
 		groups: map[string]queue.GroupInfo{}, heads: map[string]job{},
 	}
 	s.Active = r.Int(3)

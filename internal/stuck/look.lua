@@ -1,10 +1,11 @@
 -- look: some open jobs of a queue, and what shows whether it advances; reads only
 -- KEYS  1 jobs HASH  2 tries HASH  3 waiting ZSET  4 fifo LIST  5 gaps SET  6 delayed ZSET  7 active HASH  8 dead ZSET
 --       9 completed ZSET  10 cancelled ZSET  11 meta HASH  12 minutes HASH  13 groups HASH  14 turns ZSET  15 timers ZSET
+--       16 saved HASH
 -- ARGV  1 active_cursor ('' for no search)  2 group_cursor, then per job: id
 -- REPLY OK ms meta active_jobs counts (enqueued, ended, started after a long wait) active_cursor group_cursor
 --       asked (the first of these jobs, as far as the bytes go) fronts (the next jobs) peers (some active jobs)
---       found (by the search). Each job is a list: id place score-or-token header tries freed
+--       found (by the search). Each job is a list: id place score-or-token header tries freed saved (without the JSON)
 -- AGAIN the same
 -- WHY   Go judges the jobs. The search only leaves out those that are too young to be stuck.
 local old, old_behind_head, old_pause = ms - 900000, ms - 300000, ms - 3600000
@@ -24,7 +25,9 @@ local function describe(id)
     return {id, '', int(math.max(ended, 0))}, ''
   end
   local body, record = call('HGET', jobs, id), call('HGET', tries, id) or ''
-  bytes = bytes + #body + #record
+  local values = has_values(body) and call('HGET', saved, id) or ''
+  bytes = bytes + #body + #record + #values
+  values = string.gsub(values, '(\n%S+ %S+ )[^\n]*', '%1')
   local header, newest, older = match(body, '^[^\n]*'), match(record, '^([^\n]*\n?[^\n]*)(.*)$')
   older = string.gsub(older, ' "[^\n]*', ' ""')
   local name = group_of(body)
@@ -32,7 +35,7 @@ local function describe(id)
   local timer = freed == '1' and tonumber(call('ZSCORE', timers, name) or 0) -- no node has judged the group since then
   if timer and timer <= us then freed = int(floor(timer / 1000)) end
   local at = place == active and call('HGET', active, id) or int(floor(score or 0))
-  return {id, places[place], at, string.sub(header, 1, 1300), newest .. older, freed or ''}, header
+  return {id, places[place], at, string.sub(header, 1, 1300), newest .. older, freed or '', values}, header
 end
 
 local function first_in_lane(record)

@@ -42,7 +42,8 @@ func jobPage(r *request) error {
 		j, err := c.Job(ctx, name, id)
 		v := jobView{Input: contentOf(j.Payload), Output: contentOf(j.Result)}
 		saved := view.SavedOf(j)
-		v.Values, v.Signals, j.Saved = contentOf(jsonObject(saved.Values)), contentOf(jsonObject(saved.Signals)), queue.Saved{Waits: j.Saved.Waits}
+		v.Values, v.Signals = contentOf(jsonObject(saved.Values)), contentOf(jsonObject(saved.Signals))
+		j.Saved.Values, j.Saved.Signals = nil, nil
 		j.Payload, j.Result, j.Log = nil, nil, view.Map(j.Log, func(line string) string { return excerpt(line, 2<<10) })
 		for i := range j.Errors {
 			j.Errors[i].Error = excerpt(j.Errors[i].Error, 8<<10)
@@ -157,6 +158,9 @@ func timeline(j *queue.Record, starts map[int64]time.Time, now time.Time) (all [
 	}
 	switch j.State {
 	case queue.Waiting:
+		if at := store.ResumedAt(j.Saved, now); at.After(last) {
+			add("wait", "ran or waited", "", at)
+		}
 		add("wait", "waiting", "", now)
 	case queue.Delayed:
 		add("wait", "delayed", "", j.DueAt)

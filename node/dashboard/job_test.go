@@ -17,6 +17,8 @@ func TestTimelineShowsEveryPhase(t *testing.T) {
 
 		"waited 2 h, 1: failed 1 s, waiting 6 s": {State: queue.Waiting, Errors: []queue.Failure{{Attempt: 1, At: at(7204), Reason: "failed"}}},
 
+		"ran or waited 2 h, waiting 10 s": {State: queue.Waiting, Saved: queue.Saved{Waits: map[string]time.Time{"approved": at(7200)}}},
+
 		"1: failed 2 h, delayed 30 s": {State: queue.Delayed, DueAt: at(7231), Errors: failed},
 		"1: completed 3 s":            {State: queue.Completed, DueAt: at(600), FinishedAt: at(3)}, // it was rescheduled
 		"cancelled 0 s":               {State: queue.Cancelled, FinishedAt: at(-5)},                // the clock was set back

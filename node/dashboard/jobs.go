@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -207,6 +208,9 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 		since := j.DueAt
 		if len(j.Errors) > 0 {
 			since = j.Errors[0].At
+		}
+		if at := store.ResumedAt(j.Saved, now); at.After(since) {
+			since = at
 		}
 		return strings.TrimSuffix("since "+r.zone.clock(since)+", "+obstacle(r.snapshot(), j), ", ")
 	case queue.Dead:

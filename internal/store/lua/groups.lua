@@ -1,6 +1,7 @@
 -- groups: the state of some groups; reads only
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 fifo LIST  4 delayed ZSET  5 active HASH  6 dead ZSET  7 completed ZSET
 --       8 cancelled ZSET  9 meta HASH  10 groups HASH  11 slots HASH  12 tries HASH  13 unique HASH  14 unsorted SET
+--       15 saved HASH
 -- ARGV  per item: name
 -- REPLY OK ms groups, from the first on as far as the bytes go. Each is a list: state, waiting jobs, active jobs, since (when its
 --       oldest waiting job was enqueued or due, in ms; 0 without one), until (µs; the end of its hold, or its next token), head,
@@ -18,9 +19,9 @@ local function oldest_in_lane(g)
     local id, score = unpack(call('ZRANGEBYSCORE', waiting, int(from), to, 'WITHSCORES', 'LIMIT', '0', '1'))
     if not id then return since end
     local body = call('HGET', jobs, id) or ''
-    local due = due_at(body)
+    local due, size = ready_at(saved, id, body)
     if due and (not since or due < since) then since = due end
-    bytes = bytes + #body
+    bytes = bytes + #body + size
     from = score - score % lane_part + lane_part
   end
 end

@@ -116,20 +116,20 @@ local function options(body) return match(body, '^%d+ %S+ %d+ %d %d+([^\n]*)') o
 -- due_at returns when (ms) a job was first due, or nil if its body cannot be read.
 local function due_at(body) return tonumber(match(options(body), ' d(%d+)') or match(body, '^%d+ %S+ %d+ %d (%d+)') or '') end
 
--- waitingsince returns when the oldest waiting job was enqueued or due, or nil; about how
+-- waitingsince returns when the oldest waiting job was enqueued, due or resumed, or nil; about how
 -- many microseconds that took; and the kind of that job. The head of each class is its oldest. It
 -- does not look behind a hundred gaps: a claim drops them first. It leaves throttled jobs out, and
 -- the time for which a job was throttled.
-local function waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns)
+local function waitingsince(jobs, waiting, fifo, gaps, meta, groups, turns, saved)
   local ids = call('LRANGE', fifo, 0, call('SCARD', gaps) > 0 and 99 or 0)
   local gap, from, cost, since = gapped(gaps, ids), '-inf', #ids / 2, nil
   local kind
   local function look(id, freed)
     local body = call('HGET', jobs, id) or ''
-    local t = due_at(body)
+    local t, bytes = ready_at(saved, id, body)
     if t and freed then t = math.max(t, freed) end
     if t and (not since or t < since) then since, kind = t, match(body, '^%d+ (%S+) ') end
-    cost = cost + #body / 400
+    cost = cost + #body / 400 + bytes / 100
   end
   for i = 1, #ids do
     if not gap[ids[i]] then look(ids[i]) break end

@@ -4,6 +4,17 @@ local function has_values(body)
   return string.find(all, ' v', 1, true) or match(all, ' f[1-9]')
 end
 
+-- ready_at is due_at for a waiting job, unless it has moved or its wait has ended since then. ResumedAt has the same rule.
+local function ready_at(saved, id, body)
+  local at = due_at(body)
+  local text = at and has_values(body) and call('HGET', saved, id)
+  if not text then return at, 0 end
+  for deadline in string.gmatch(text, '\n%S+ %?(%d+) ') do
+    if tonumber(deadline) <= ms then at = math.max(at, tonumber(deadline)) end
+  end
+  return math.max(at, tonumber(match(text, '^%d+ (%d+)') or 0)), #text
+end
+
 -- saved_of returns text, the entry of a job in saved, if it counts, and else an empty one. If the
 -- header must be marked before a write, the new body follows.
 local function saved_of(body, text)

@@ -19,6 +19,7 @@ var pages = []struct{ name, path, text string }{
 	{"job", "/queues/reports/jobs/" + hangingID, "62 %: page 124 of 200"},
 	{"job-completed", "/queues/thumbnails/jobs/thumb-7714", `"bytes": 48213`},
 	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "1 line, newest last"},
+	{"job-signal", "/queues/orders/jobs/order-77", "for the signal approved"},
 	{"queues", "/queues", "thumbnails"},
 	{"queue", "/queues/reports", "reports"},
 	{"queue-pulled", "/queues/exports", "web-1:4711"},
@@ -41,6 +42,7 @@ func TestPages(t *testing.T) {
 
 func lookAtPages(b browser) {
 	b.addPullWorker(b.t)
+	b.addLongJob(b.t)
 	job := queue.Request{Kind: "invoice.pdf", JobOptions: queue.JobOptions{Queue: "invoices"}}
 	check(b.t, b.jobs.SetSchedule(b.t.Context(), queue.Schedule{Name: "open-invoices", Cron: "@every 2s", Job: job}))
 	for _, p := range pages {

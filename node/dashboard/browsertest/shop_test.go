@@ -252,6 +252,19 @@ func (s *shop) addWork(t *testing.T) {
 	s.await(t, "thumbnails", "thumb-7714", queue.Completed)
 }
 
+// addLongJob adds a job that a stop has interrupted, and that has values, a signal and an open wait.
+func (s *shop) addLongJob(t *testing.T) {
+	ctx, session := t.Context(), must(s.store.Session("vm2-long"))
+	s.add(t, 1, "order.ship", queue.JobOptions{Queue: "orders", ID: "order-77"})
+	check(t, s.jobs.Signal(ctx, "orders", "order-77", "paid", map[string]string{"note": hostile}))
+	c := must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
+	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{store.Stopped(c, "vm2")}}))
+	c = must(session.Fetch(ctx, "orders", store.Fetch{Want: 1})).Claims[0]
+	check(t, c.Save(ctx, "item", 17))
+	check(t, c.Save(ctx, "charge", "ch_"+strings.Repeat("W", 200)))
+	must(session.Fetch(ctx, "orders", store.Fetch{Settle: []*store.Result{c.Settle("vm2", store.Wait("approved", 72*time.Hour))}, Bye: true}))
+}
+
 func (s *shop) addSchedules(t *testing.T) {
 	for _, row := range [][4]string{
 		{"nightly-invoices", "0 2 * * *", "invoices", "invoice.pdf"},

@@ -123,8 +123,10 @@ func signalError(r queue.Record, name string, err error) error {
 		return cli.NotFoundf("", "job %s is %s, so it takes no signal", r.ID, r.State)
 	case errors.Is(err, queue.ErrNoJob):
 		return unknownJob(r.Queue, r.ID)
+	case errors.Is(err, queue.ErrExists) && r.Saved.Values[name] != nil:
+		return cli.Errorf(cli.ExitFailed, "a signal needs a name of its own", "job %s has saved a value of this name: %s", r.ID, name)
 	case errors.Is(err, queue.ErrExists) && old != nil && string(old) != "null":
-		return cli.Errorf(cli.ExitFailed, once, "job %s already has the signal %s, with the value %s", r.ID, name, cli.Shorten(string(old), 80))
+		return cli.Errorf(cli.ExitFailed, once, "job %s already has the signal %s, with the value %s", r.ID, name, cli.Shorten(cli.OneLine(string(old)), 80))
 	case errors.Is(err, queue.ErrExists):
 		return cli.Errorf(cli.ExitFailed, once, "the wait of job %s for the signal %s has timed out", r.ID, name)
 	}
