@@ -171,10 +171,8 @@ func (x *executor) checkOverruns(now time.Time) {
 func (x *executor) releaseAll() {
 	for _, a := range x.attempts.all() {
 		a.cancel(queue.ErrShutdown)
-		if node := x.session.node.cfg.Name; !a.leased {
-			x.finishWithoutHandler(a, a.claim.Interrupted(node, queue.ErrShutdown))
-		} else if !a.isDurable() {
-			x.finishWithoutHandler(a, givenUp(a.claim, node))
+		if !a.isDurable() {
+			x.finishWithoutHandler(a, a.givenUp(x.session.node.cfg.Name))
 		}
 	}
 }

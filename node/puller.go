@@ -240,7 +240,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 		default:
 			node.metrics.silent.Inc()
 			if store.NeedsRefresh(c) && !p.refresh(c) {
-				return givenUp(c, node.cfg.Name)
+				return a.givenUp(node.cfg.Name)
 			}
 			return store.Stall(c, node.cfg.Name, a.shared(), silenceOf(r.Worker, r.Silence))
 		}
@@ -251,7 +251,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 	case cause == errUndelivered:
 		return store.Unstarted(c)
 	case (cause == queue.ErrShutdown || store.NeedsRefresh(c)) && !p.refresh(c):
-		return givenUp(c, node.cfg.Name)
+		return a.givenUp(node.cfg.Name)
 	}
 	return c.Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))
 }
@@ -266,13 +266,13 @@ func (p *puller) refresh(c *queue.Claim) (ok bool) {
 	}
 }
 
-// givenUp is the result of a leased job if its node stops and does not know what the worker has
-// saved. It records no interruption, because that could undo a reset of the job's crashes.
-func givenUp(c *queue.Claim, node string) *store.Result {
-	if c.MaxAttempts == 1 {
-		return c.Interrupted(node, queue.ErrShutdown)
+// givenUp is the result of an attempt that its stopping node gives up. A leased job records no
+// interruption here: without a refresh, that could undo a reset of its crashes.
+func (a *attempt) givenUp(node string) *store.Result {
+	if a.leased && a.claim.MaxAttempts != 1 {
+		return a.claim.Released()
 	}
-	return c.Released()
+	return a.claim.Interrupted(node, queue.ErrShutdown)
 }
 
 // dropSettled ends the attempts whose jobs were settled at other nodes.
