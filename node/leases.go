@@ -227,3 +227,16 @@ func (l *leaseService) Save(ctx context.Context, lease pull.Lease, number int64,
 	})
 	return isNew, ack, err
 }
+
+func (l *leaseService) Drains(lease pull.Lease) bool {
+	_, holder := store.SplitToken(lease.Token)
+	if s := l.node.session.Load(); s != nil && s.id == holder {
+		return s.draining()
+	}
+	for _, m := range l.node.alive() {
+		if m.Meta.Session == holder {
+			return m.Meta.Draining
+		}
+	}
+	return false
+}

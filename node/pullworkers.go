@@ -18,7 +18,7 @@ const (
 )
 
 // assignSuspect reports whether a worker may get a suspect. Redis decides, because the worker may
-// hold one from another node. Until its suspect has ended, this node claims no further one for it.
+// hold one from another node. Until its suspect has ended or advanced, this node claims no further one for it.
 func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
 	s := p.session
 	ctx, cancel := context.WithTimeout(s.handlersCtx, time.Second)
@@ -34,7 +34,7 @@ func (p *puller) assignSuspect(worker string, c *queue.Claim) bool {
 		}
 		for began, lasts := time.Now(), true; lasts && sleep(s.handlersCtx, min(10*time.Millisecond+time.Since(began)/8, time.Second)); {
 			ctx, cancel := context.WithTimeout(s.handlersCtx, callTimeout)
-			lasts, _ = s.node.redis.data.Store().IsHeld(ctx, held) // after an error the next assignment decides
+			lasts, _ = s.node.redis.data.Store().IsStillSuspect(ctx, held) // after an error the next assignment decides
 			cancel()
 		}
 	}()

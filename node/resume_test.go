@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -48,4 +49,35 @@ func TestAJobMovesAtItsNextSave(t *testing.T) {
 	if r := h.job(id); r.Attempts != 0 || r.ErrorCount != 0 || len(r.Interruptions) != 2 {
 		t.Errorf("%d attempts spent, errors %v, interruptions %v", r.Attempts, r.Errors, r.Interruptions)
 	}
+}
+
+func TestANewValueFreesThePlaceOfASuspect(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	a, b := h.gateway("a"), h.gateway("b")
+	h.crashed(a, "q0", 2)
+	next := h.crashed(a, "q1", 2)
+	first := a.lease(t, pollOf("w", "q0", time.Hour))[0]
+	places := newPool(Config{Workers: 1})
+	places.commitSuspects(places.reserveSuspects(), []*queue.Claim{first})
+	testkit.Check(t, first.Save(t.Context(), "item", 1))
+	if room := places.reserveSuspects(); room.Free != 1 {
+		t.Errorf("on a node: %+v", room)
+	}
+	if got := b.lease(t, pollOf("w", "q1", time.Hour)); len(got) != 1 || got[0].ID != next {
+		t.Errorf("the worker got %d jobs", len(got))
+	}
+}
+
+func TestEachNodeTellsAPullWorkerOfADrain(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	a, b := h.gateway("a"), h.gateway("b")
+	lease := pull.LeaseOf(h.leaseDurable(a, time.Hour, queue.JobOptions{}))
+	drains := func(n *started) bool { return (&leaseService{node: n.Node}).Drains(lease) }
+	if drains(a) || drains(b) {
+		t.Error("the job must move before the drain")
+	}
+	h.mark("a", h.client.DrainNodes)
+	eventually(t, patience, "both nodes move the job", func() bool { return drains(a) && drains(b) })
 }

@@ -328,8 +328,10 @@ func (p *pool) reserveSuspects() store.Room {
 	defer p.mu.Unlock()
 	r := store.Room{All: min(max(p.size/4, 1), maxSuspects)}
 	r.Free = r.All - p.suspects.reserved
-	for _, places := range p.suspects.running {
-		r.Free -= places
+	for c, places := range p.suspects.running {
+		if !store.HasAdvanced(c) { // a job that saves a new value is no suspect
+			r.Free -= places
+		}
 	}
 	r.Free = max(r.Free, 0) // there may have been more workers
 	p.suspects.reserved += r.Free

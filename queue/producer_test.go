@@ -148,7 +148,7 @@ func refusesTheRest(t *testing.T, c *Client) {
 	}
 }
 
-// The keys of that user are those of the script, and the two that a client reads or
+// The keys of that user are those of the script, that of signals, and the two that a client reads or
 // writes beside it. Only a relay needs the last optional key.
 func TestTheUserOfApplicationsHasTheKeysOfAnEnqueue(t *testing.T) {
 	t.Parallel()
@@ -159,7 +159,7 @@ func TestTheUserOfApplicationsHasTheKeysOfAnEnqueue(t *testing.T) {
 		}
 	}
 	keys := store.Keys{Prefix: "p"}
-	want := append(keys.List("*", slices.Concat(store.EnqueueScript.Keys, store.EnqueueScript.Optional[:2])), keys.Shared("format"), keys.Shared("queues"), keys.Of(store.FlowsName, "*"))
+	want := append(keys.List("*", slices.Concat(store.EnqueueScript.Keys, store.EnqueueScript.Optional[:2])), keys.Of("*", "saved"), keys.Shared("format"), keys.Shared("queues"), keys.Of(store.FlowsName, "*"))
 	if !slices.Equal(have, want) {
 		t.Errorf("deploy/users.acl has the keys\n%v\nfor the user enqueue, who needs\n%v", have, want)
 	}

@@ -269,6 +269,8 @@ func TestEachEndDeletesTheValues(t *testing.T) {
 			"an attempt that does not load": func(c *Claim) { s.settle(n, c.Released()); s.settle(n, s.one(n).Settle("n", nil)) },
 			"expiry": func(c *Claim) {
 				s.wait(n, c)
+				s.pass(2 * time.Minute)
+				s.wantError("too late", s.c.Signal(s.ctx, q, c.ID, "go", nil), ErrNoJob)
 				s.pass(time.Hour)
 				s.promote(epoch)
 				s.settle(n, s.one(n).Expired("n"))

@@ -123,6 +123,7 @@ var (
 	signalRefusals = map[string]error{
 		"F": errSignalsSize, "M": errTooManyNames,
 		"N": fmt.Errorf("%w: it has ended, or is not in this queue yet", ErrNoJob),
+		"X": fmt.Errorf("%w: it has expired, and will not start again", ErrNoJob),
 		"E": fmt.Errorf("the job has got another signal of this name%w", silent{ErrExists}),
 		"T": fmt.Errorf("the wait for this signal has timed out%w", silent{ErrExists}),
 		"V": fmt.Errorf("the job has saved a value of this name%w", silent{ErrExists}),

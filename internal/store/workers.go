@@ -14,18 +14,20 @@ import (
 // HeldJob names the attempt that a pull worker holds.
 type HeldJob struct{ Queue, ID, Token string }
 
-// IsHeld reports whether the attempt still has its job.
-func (c *Store) IsHeld(ctx context.Context, j HeldJob) (bool, error) {
-	token, err := c.Redis.HGet(ctx, c.Keys.Of(j.Queue, "active"), j.ID).Result()
-	if IsNil(err) {
-		return false, nil
+// IsStillSuspect reports whether the attempt of a suspect goes on, and has saved no new value.
+func (c *Store) IsStillSuspect(ctx context.Context, j HeldJob) (bool, error) {
+	pipe := c.Redis.Pipeline()
+	token, text := pipe.HGet(ctx, c.Keys.Of(j.Queue, "active"), j.ID), pipe.HGet(ctx, c.Keys.Of(j.Queue, "saved"), j.ID)
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return false, Wrap("read", j.Queue, j.ID, err)
 	}
-	return err == nil && token == j.Token, Wrap("read", j.Queue, j.ID, err)
+	fence, _ := SplitToken(j.Token)
+	return token.Val() == j.Token && ParseSaved(text.Val()).advanced != ParseInt(fence), nil
 }
 
 // AssignSuspect makes a claim the suspect of a worker, unless the worker holds another one from
 // any queue and node. It returns the suspect that the worker has afterwards, and whether that is
-// the claim. The end of an attempt frees its worker, so nothing has to be released.
+// the claim. The end of an attempt or a new value frees its worker, so nothing has to be released.
 func (c *Store) AssignSuspect(ctx context.Context, worker string, claim *Claim) (held HeldJob, assigned bool, err error) {
 	keys := []string{c.Keys.Shared("suspect:" + worker), c.Keys.Shared("sessions")}
 	lease, keep := claim.Queue+" "+claim.ID+" "+claim.token, Millis(claim.Timeout+time.Minute)
@@ -40,7 +42,7 @@ func (c *Store) AssignSuspect(ctx context.Context, worker string, claim *Claim) 
 		ended = r.Str(2)
 		if f := strings.SplitN(ended, " ", 3); len(f) == 3 {
 			held = HeldJob{f[0], f[1], f[2]}
-			if lasts, err := c.IsHeld(ctx, held); lasts || err != nil {
+			if lasts, err := c.IsStillSuspect(ctx, held); lasts || err != nil {
 				return held, false, err
 			}
 		}

@@ -25,6 +25,7 @@ type savedAnswer struct {
 	Signals []string                   `json:"signals,omitzero" doc:"After a read: the names in saved that are signals."`
 	Waits   []string                   `json:"waits,omitzero" doc:"After a read: the names of the open waits."`
 	New     *bool                      `json:"new,omitempty" doc:"After a save: the value differs from the one before it."`
+	Move    bool                       `json:"move,omitempty" doc:"After a save: the node of the lease drains or stops. Release the job as interrupted, unless it has one attempt."`
 }
 
 type sentSignal struct {
@@ -62,7 +63,7 @@ func leaseSaved(c *call) error {
 		return badField("body", "a save needs number, name and value, and a read none of them")
 	}
 	isNew, ack, err := c.source.Workers.Save(c.ctx, l, in.Number, *in.Name, in.Value)
-	return c.replySaved(savedAnswer{New: &isNew}, ack, err)
+	return c.replySaved(savedAnswer{New: &isNew, Move: ack == store.AckSettled && c.source.Workers.Drains(l)}, ack, err)
 }
 
 // sortedKeys never returns nil.
@@ -91,7 +92,7 @@ func signalJob(c *call) error {
 	case errors.Is(err, queue.ErrExists):
 		return signalExists.errorf("%v", err)
 	case errors.Is(err, queue.ErrNoJob):
-		p := notFound.errorf("no such job: %s has ended, or is not in queue %s yet", out.ID, out.Queue)
+		p := notFound.errorf("no such job: %s has ended or expired, or is not in queue %s yet", out.ID, out.Queue)
 		p.ID = out.ID // the 404 of a node without this route has none
 		return p
 	case err != nil:

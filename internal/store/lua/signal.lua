@@ -2,8 +2,8 @@
 -- KEYS  1 jobs HASH  2 waiting ZSET  3 fifo LIST  4 gaps SET  5 delayed ZSET  6 active HASH  7 dead ZSET  8 completed ZSET
 --       9 cancelled ZSET  10 meta HASH  11 wake LIST  12 log LIST  13 saved HASH
 -- ARGV  1 id  2 name  3 value (JSON)
--- REPLY OK ms outcome: O stored, N the job has ended or is unknown, E the name has another signal, T its wait has timed
---       out, V it is that of a value, F the signals are too large, M too many names
+-- REPLY OK ms outcome: O stored, N the job has ended or is unknown, X it has expired,
+--       E the name has another signal, T its wait has timed out, V it is that of a value, F the signals are too large, M too many names
 -- AGAIN O for the same JSON, as long as the job has not ended
 -- WHY   The exchange looks for the signal when it opens a wait, so none is lost in between. The first write adds data: if
 --       Redis is full it refuses this one, and nothing has moved.
@@ -17,6 +17,7 @@ local entry = opened(logged)
 local place, score = whereabouts(id)
 local body = (place or call('ZSCORE', dead, id)) and call('HGET', jobs, id)
 if not body then return {'OK', int(ms), 'N'} end
+if place ~= active and overdue(body) then return {'OK', int(ms), 'X'} end
 
 local text, new_body = saved_of(body, call('HGET', saved, id))
 local state, old, others = line_of(text, name)

@@ -1,0 +1,70 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Snooze ends an attempt without spending it: the job runs again after d with
+// the same attempt number.
+func Snooze(d time.Duration) error {
+	return &handlerResult{verb: OutcomeSnooze, delay: max(d, 0), exact: true}
+}
+
+// RetryIn fails the attempt because of err and runs the job again after exactly
+// d, unless this was its last attempt.
+func RetryIn(d time.Duration, err error) error {
+	return &handlerResult{verb: OutcomeRetry, delay: max(d, 0), exact: true, err: err}
+}
+
+// RetryAfter fails the attempt because of err. The job runs again after d or its own
+// backoff, whichever is longer. It suits a Retry-After header.
+func RetryAfter(d time.Duration, err error) error {
+	return &handlerResult{verb: OutcomeRetry, delay: max(d, 0), err: err}
+}
+
+// Discard fails the attempt because of err. The job is dead at once, even if it has
+// attempts left.
+func Discard(err error) error { return &handlerResult{verb: OutcomeDead, err: err} }
+
+// handlerResult is an error with which a handler chooses what happens to its job.
+type handlerResult struct {
+	verb  Outcome
+	delay time.Duration
+	exact bool // ignore the job's backoff
+	err   error
+
+	signal  string // that a snooze waits for
+	stopped bool   // a release is an interruption
+}
+
+func (o *handlerResult) Error() string {
+	switch {
+	case o.err != nil:
+		return o.err.Error()
+	case o.signal != "":
+		return "waits for the signal " + o.signal
+	case o.verb == OutcomeSnooze:
+		return fmt.Sprintf("snoozed for %v", o.delay)
+	}
+	return "discarded"
+}
+
+func (o *handlerResult) Unwrap() error { return o.err }
+
+// OutcomeOf returns what the error of a handler asks for. Claim.Settle also considers the job.
+func OutcomeOf(err error) (Outcome, time.Duration) {
+	o, chosen := errors.AsType[*handlerResult](err)
+	switch {
+	case err == nil:
+		return OutcomeComplete, 0
+	case errors.Is(err, errUndecodable) && (!chosen || o.verb == OutcomeRetry):
+		return OutcomeDead, 0
+	case chosen && o.verb == OutcomeRelease: // no failure, and released programs know only four outcomes
+		return OutcomeSnooze, 0
+	case chosen:
+		return o.verb, min(o.delay, MaxDelay)
+	}
+	return OutcomeRetry, 0
+}
