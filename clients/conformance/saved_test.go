@@ -180,6 +180,23 @@ func TestRow30AJobMovesAtASaveWhenItsWorkerStops(t *testing.T) {
 	})
 }
 
+func TestRow30AJobMovesAtASaveWhenItsNodeDrains(t *testing.T) {
+	eachOn(t, ownCluster, func(s *site) {
+		w := s.worker(nil)
+		id := s.enqueue("script", savingOn())
+		w.await("call", id)
+		drained := s.job(id).Holder
+		s.check(s.cluster.client.DrainNodes(s.Context(), drained))
+		s.eventually("another node has the job", func() bool {
+			r := s.job(id)
+			return r.State == queue.Active && r.Holder != drained
+		})
+		s.wantInterruptions(id, 1)
+		s.wantNoAttemptSpent(id, w)
+		s.cancel(id)
+	})
+}
+
 func TestRow30AStopAfterTheGraceIsAnInterruption(t *testing.T) {
 	each(t, func(s *site) {
 		w := s.worker(object{"grace_ms": 0})

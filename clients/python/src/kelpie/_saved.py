@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, NoReturn, TypeAlias
 
-from ._attempt import OLD_NODE_PAUSE, RELEASED, snoozed
+from ._attempt import OLD_NODE_PAUSE, RELEASED, STOPPED, snoozed
 from ._check import change_of, warn
 from ._codec import as_json, decoder, encode
 from ._errors import APIError, BadInput, DecodeError, NotFound, TooLarge, Unavailable
@@ -76,7 +76,7 @@ class Saved:
         if is_new := answer.get("new", False):
             job._advance()
         job.check()
-        if job.max_attempts > 1 and (release := job._move(is_new)):
+        if job.max_attempts > 1 and (release := STOPPED if answer.get("move") else job._move(is_new)):
             leave(job, release, "the job moves, and goes on from its saved values")
 
     @contextlib.contextmanager

@@ -20,6 +20,8 @@ export interface SavedEvents {
 interface Reply extends Stored {
   status: "ok" | "cancelled" | "lost";
   new?: boolean;
+  /** The node of the lease drains or stops. */
+  move?: boolean;
 }
 
 const lastTry = 500; // for a stopped handler; the request may take as long again
@@ -65,7 +67,7 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     if (job.stopped) return { stop: job.stopped.reason };
     if (reply === failed) return { suspend: postponed };
     if (reply.new) events.advance(job.lease);
-    return write ? moveOf(job, reply.new === true, events.isStopping()) : { stored: reply };
+    return write ? moveOf(job, reply.new === true, reply.move === true || events.isStopping()) : { stored: reply };
   };
 }
 
