@@ -120,6 +120,9 @@ same((await ok(api.POST("/v1/flows/{id}/retry", album))).state, "running");
 await ok(api.POST("/v1/flows/{id}/cancel", album));
 same(await endOfAlbum(), "cancelled");
 await ok(api.DELETE("/v1/flows/{id}", album));
+await ok(api.POST("/v1/flows", { params: { query: { id: "broken" } }, body: [{ step: "a", kind: "fail" }] }));
+same((await ok(api.GET("/v1/flows/{id}", { params: { path: { id: "broken" }, query: { wait: "30s" } } }))).state, "failed");
+await ok(api.POST("/v1/flows/{id}/steps/{step}/skip", { params: { path: { id: "broken", step: "a" } } }));
 
 // Events and nodes.
 const events = (await ok(api.GET("/v1/events", { parseAs: "stream" }))).getReader();
