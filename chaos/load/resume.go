@@ -139,35 +139,37 @@ type leaseSaver struct {
 	number int
 }
 
-// call returns the job's values and signals, if the request is a read.
-func (s *leaseSaver) call(request map[string]any) (map[string]json.RawMessage, error) {
-	var answer struct {
-		Status string
-		Saved  map[string]json.RawMessage
-	}
+// savedAnswer is the answer of POST /v1/lease/saved.
+type savedAnswer struct {
+	Status string
+	Saved  map[string]json.RawMessage // of a read
+	Move   bool                       // of a save: the node of the lease drains
+}
+
+func (s *leaseSaver) call(request map[string]any) (answer savedAnswer, err error) {
 	request["lease"] = s.lease
 	s.puller.call(s.alive, "/v1/lease/saved", request, &answer)
 	switch answer.Status {
 	case "ok":
-		return answer.Saved, nil
+		return answer, nil
 	case "lost":
-		return nil, queue.ErrSessionLost
+		return answer, queue.ErrSessionLost
 	}
-	return nil, fmt.Errorf("the values of the job: status %q", answer.Status)
+	return answer, fmt.Errorf("the values of the job: status %q", answer.Status)
 }
 
 func (s *leaseSaver) Load(_ context.Context, name string, v any) (bool, error) {
-	saved, err := s.call(map[string]any{})
-	if saved[name] == nil {
+	answer, err := s.call(map[string]any{})
+	if answer.Saved[name] == nil {
 		return false, err
 	}
-	return true, json.Unmarshal(saved[name], v)
+	return true, json.Unmarshal(answer.Saved[name], v)
 }
 
 func (s *leaseSaver) Save(_ context.Context, name string, v any) error {
 	s.number++
-	_, err := s.call(map[string]any{"number": s.number, "name": name, "value": v})
-	if err == nil && s.puller.stop.Err() != nil {
+	answer, err := s.call(map[string]any{"number": s.number, "name": name, "value": v})
+	if err == nil && (answer.Move || s.puller.stop.Err() != nil) {
 		return queue.ErrMove
 	}
 	return err
