@@ -76,7 +76,9 @@ class Saved:
         if is_new := answer.get("new", False):
             job._advance()
         job.check()
-        if job.max_attempts > 1 and (release := STOPPED if answer.get("move") else job._move(is_new)):
+        if job.max_attempts == 1:
+            return
+        if release := STOPPED if answer.get("move") else job._move(is_new):
             leave(job, release, "the job moves, and goes on from its saved values")
 
     @contextlib.contextmanager
