@@ -137,7 +137,7 @@ test("onError hears of a job with one attempt that dies with a blocked process",
 
 test("SIGTERM ends a process that a handler blocks", async (t) => {
   const site = await Heavy.start(t, { shutdownTimeout: 1 });
-  await site.deliver(site.job("a", "spin"));
+  await site.deliver(site.job("a", "spin", { options: {} }));
   await site.blocking.take();
   assert.equal((await site.stop())[0], 70);
   assert.deepEqual(site.settled.items, [{ lease: "a", outcome: "released", interrupted: true }]);
