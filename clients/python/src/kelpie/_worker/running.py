@@ -131,6 +131,8 @@ def on_interrupt_signal(*_: object) -> None:
     job = running.get()
     if not isinstance(job, RunningJob):
         return
+    if job.task and not job._is_stuck and not asyncio.current_task(job.task.get_loop()):
+        return  # a callback of the loop has the job's context, and an error there loses a wake-up
     deadline = time.monotonic() + _READER_TIME
     while not job._stop and time.monotonic() < deadline:
         time.sleep(0.002)
