@@ -113,7 +113,7 @@ func (j *judge) checkItems(items map[key]int, done map[key]map[int]int) {
 }
 
 // checkUnsaved checks that an attempt left at most one item to repeat, and only if the job was
-// taken from it. Rule condemned checks that a fault explains this.
+// taken from it. Another rule checks that a fault explains this.
 func (j *judge) checkUnsaved(log savedLog, unsaved map[*attempt]int) {
 	for _, r := range j.runs.all {
 		a := r.claim
