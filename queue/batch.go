@@ -338,6 +338,7 @@ func (r *Request) appendOptions(b []byte) []byte {
 	if r.span != nil {
 		b = tracing.AppendTraceparent(append(b, " p"...), r.span.SpanContext())
 	}
+	b = store.AppendMeta(b, r.Meta)
 	if r.Unique != "" {
 		b = r.appendPolicy(b)
 	}
@@ -349,6 +350,6 @@ func (r *Request) sameTerms(o *Request) bool {
 	return r.Kind == o.Kind && r.MaxAttempts == o.MaxAttempts && *r.Priority == *o.Priority && r.chosen == o.chosen &&
 		r.Timeout == o.Timeout && r.Retention == o.Retention && r.Backoff == o.Backoff && r.keyed == o.keyed &&
 		r.Delay == o.Delay && r.At.Equal(o.At) && r.Expires == o.Expires && r.Await == o.Await && r.sameSpan(o) &&
-		r.Group == o.Group && r.Order == o.Order && r.exempt == o.exempt &&
+		r.Group == o.Group && r.Order == o.Order && r.Meta == o.Meta && r.exempt == o.exempt &&
 		(r.Unique == "") == (o.Unique == "") && r.UniqueFor == o.UniqueFor && r.UniqueWhile == o.UniqueWhile && r.OnDuplicate == o.OnDuplicate
 }

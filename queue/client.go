@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -34,6 +35,7 @@ type Client struct {
 	gate    sync.RWMutex // held while running grows, and while closed closes
 	closed  chan struct{}
 	once    sync.Once
+	hooks   atomic.Pointer[[]EnqueueHook]
 
 	direct  bool      // the Redis client obeys the deadlines of contexts, so callers may send themselves
 	singles sync.Pool // finished commands of one job, for reuse

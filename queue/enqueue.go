@@ -55,7 +55,7 @@ type Result struct {
 //     error is also ErrExists or ErrDuplicate.
 //   - Any other error: nothing was stored.
 func (c *Client) Enqueue(ctx context.Context, r Request) (string, error) {
-	if err := r.prepare(c.opts.MaxPayload); err != nil {
+	if err := c.prepare(ctx, &r); err != nil {
 		return "", err
 	}
 	r.exempt = r.chosen && store.HasExemption(ctx)
@@ -84,7 +84,7 @@ func (c *Client) enqueuePrepared(ctx context.Context, r *Request) Result {
 func (c *Client) EnqueueMany(ctx context.Context, requests []Request) []Result {
 	if len(requests) == 1 {
 		r := requests[0]
-		if err := r.prepare(c.opts.MaxPayload); err != nil {
+		if err := c.prepare(ctx, &r); err != nil {
 			return []Result{{ID: r.ID, Err: err}}
 		}
 		return []Result{c.enqueuePrepared(ctx, &r)}
@@ -154,7 +154,7 @@ func (c *Client) chunk(ctx context.Context, requests []Request, at []int, result
 		if len(k.jobs) == chunkItems || len(k.jobs) > 0 && k.bytes+len(r.Payload) > store.MaxBatchBytes {
 			return k, at[n:]
 		}
-		err := r.prepare(c.opts.MaxPayload)
+		err := c.prepare(ctx, &r)
 		results[i] = Result{ID: r.ID, Err: err}
 		if err == nil {
 			r.startSpan(ctx)

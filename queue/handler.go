@@ -33,7 +33,7 @@ type (
 
 	// Info describes a job and its present attempt: ID, Kind, Queue, Attempt (from 1),
 	// MaxAttempts, Fence (rises with every attempt in the queue), Priority, EnqueuedAt,
-	// DueAt, Timeout, Payload, Group, Order, Flow and Step.
+	// DueAt, Timeout, Payload, Group, Order, Meta, Flow and Step.
 	Info = store.Info
 
 	// Failure is one failed attempt: Attempt, At, Node, Reason (one of Reasons), Error.

@@ -49,6 +49,10 @@ type JobOptions struct {
 	// due time. It does not stop a handler that runs. Default: never.
 	Expires time.Duration
 
+	// Meta is a few short pairs of text, such as a request id. Several JobOptions are combined
+	// key by key. See also Client.OnEnqueue.
+	Meta Meta
+
 	// Group is a key such as a tenant: 1 to 100 printable ASCII characters without space. The groups
 	// of a queue share its workers fairly, and each can have a limit and a rate: see Client.Groups.
 	Group string
@@ -92,6 +96,7 @@ func (o *JobOptions) apply(over *JobOptions) {
 	override(&o.Expires, over.Expires)
 	override(&o.Group, over.Group)
 	override(&o.Order, over.Order)
+	o.Meta = store.MergeMeta(o.Meta, over.Meta)
 	override(&o.Unique, over.Unique)
 	override(&o.UniqueFor, over.UniqueFor)
 	override(&o.UniqueWhile, over.UniqueWhile)
@@ -154,7 +159,7 @@ func (o *JobOptions) check() error {
 		return fmt.Errorf("wait replicas %d: must be 0 to %d%w", o.WaitReplicas, math.MaxInt16, store.BadInput)
 	}
 	o.Delay, o.Priority = max(o.Delay, 0), &priorities[*o.Priority]
-	return cmp.Or(o.checkUnique(), o.checkGroup(), store.CheckBackoff(o.Backoff))
+	return cmp.Or(o.checkUnique(), o.checkGroup(), store.CheckBackoff(o.Backoff), store.CheckMeta(o.Meta))
 }
 
 // Record is all that Redis knows about a job.
@@ -187,6 +192,7 @@ type Record struct {
 	Await           bool      // as it was enqueued
 	Group           string    // "" if it has none
 	Order           Order
+	Meta            Meta
 	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
 
 	Saved    Saved  // its values, signals and open waits; empty in lists
@@ -222,7 +228,7 @@ func newRecord(queue, id string, body []byte, tried string) (Record, store.Heade
 	r := Record{
 		ID: id, Queue: queue, Kind: h.Kind, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		Timeout: h.Timeout, Retention: h.Retention, Backoff: h.Backoff,
-		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(), Await: h.Await, Group: h.Group, Order: h.Order,
+		Payload: payload, PayloadSize: len(payload), Unique: h.Unique.Text(), Await: h.Await, Group: h.Group, Order: h.Order, Meta: h.Meta,
 	}
 	if err != nil {
 		r.Broken, r.Payload, r.PayloadSize = err.Error(), body, len(body)

@@ -122,7 +122,7 @@ func scheduleOf(d store.ScheduleDefinition) Schedule {
 		Name: d.Name, Cron: d.Cron, Zone: d.Zone, Missed: MissedPolicy(d.Missed), Overlap: OverlapPolicy(d.Overlap),
 		Job: Request{Kind: h.Kind, Payload: d.Payload, JobOptions: JobOptions{
 			Queue: d.Queue, Priority: &h.Priority, MaxAttempts: h.MaxAttempts, Backoff: h.Backoff, Timeout: h.Timeout, Retention: h.Retention,
-			Expires: h.Expires, Await: h.Await, Group: h.Group, Order: h.Order,
+			Expires: h.Expires, Await: h.Await, Group: h.Group, Order: h.Order, Meta: h.Meta,
 		}},
 	}
 }

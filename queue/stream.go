@@ -90,7 +90,7 @@ type streamed struct {
 func (s *stream) add(r Request, err error) {
 	one, at := streamed{size: len(r.Payload)}, s.reported+len(s.out)
 	if err == nil {
-		err = r.prepare(s.c.opts.MaxPayload)
+		err = s.c.prepare(s.ctx, &r)
 	}
 	if one.id = r.ID; err == nil {
 		r.startSpan(s.ctx)

@@ -94,7 +94,7 @@ func (d *Draft) ID() string { return d.flow.ID }
 // Size counts the steps and jobs so far.
 func (d *Draft) Size() int { return len(d.addsTo) + d.jobs }
 
-// Step defines the next step. Its jobs get the trace of ctx. It does no I/O.
+// Step defines the next step. Its jobs get the trace of ctx, and the metadata of the client's hooks. It does no I/O.
 func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	step := rules.Step{Name: def.Name, Kind: def.Request.Kind, Batch: def.Batch, When: cmp.Or(def.When, Completed)}
 	switch err = checkStepName(def.Name); {
@@ -105,6 +105,7 @@ func (d *Draft) Step(ctx context.Context, def Definition) (err error) {
 	case len(d.addsTo) == rules.MaxSteps:
 		return badInput("step %s: a flow can have %d steps; use a batch for jobs that differ only in their payloads", def.Name, rules.MaxSteps)
 	}
+	d.client.RunHooks(ctx, &def.Request)
 	if step.Queue, step.Terms, err = termsOf(def.Request); err == nil {
 		err = d.link(&step, def)
 	}

@@ -90,4 +90,7 @@ var Options = []Option{
 		Doc:  "A key such as a tenant. The groups of a queue share its workers fairly."},
 	{Name: "order", In: everywhere, Value: choice("ORDER", []string{"strict", "skip-dead"}, asName, func(j *job) *queue.Order { return &j.Order }),
 		Help: "run the jobs of the group one after the other: strict stops at a dead job, skip-dead goes on"},
+	{Name: "meta", In: everywhere, Value: metadata(),
+		Help: "metadata, such as a request id or a tenant; repeat it for up to 16 pairs",
+		Doc:  "Up to 16 short pairs of text, such as a request id or a tenant. Handlers read them, and lists can be filtered by them."},
 }

@@ -1,6 +1,7 @@
 package input
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -139,4 +140,58 @@ func boolean(raw []byte) (bool, error) {
 		return false, errors.New("must be true or false")
 	}
 	return raw[0] == 't', nil
+}
+
+// metadata adds pairs to those that the job has, so that a flag can be repeated.
+func metadata() Value {
+	add := func(j *job, pairs map[string]string) error {
+		j.Meta = store.MergeMeta(j.Meta, queue.MetaOf(pairs))
+		return store.MetaFault(j.Meta)
+	}
+	return Value{
+		Word: "KEY=VALUE", Schema: `{"type":"object","additionalProperties":{"type":"string"}}`,
+		Set: func(j *job, text string) error {
+			key, value, ok := strings.Cut(text, "=")
+			if !ok {
+				return errors.New("must be KEY=VALUE, such as tenant=acme")
+			}
+			return add(j, map[string]string{key: value})
+		},
+		SetJSON: func(j *job, raw []byte) error {
+			pairs, err := stringPairs(raw)
+			return cmp.Or(err, add(j, pairs))
+		},
+		Get: func(j *job) any {
+			if j.Meta.IsZero() {
+				return nil
+			}
+			return j.Meta
+		},
+	}
+}
+
+// stringPairs reads an object of strings. A pair with the value null counts as not given.
+func stringPairs(raw []byte) (map[string]string, error) {
+	pairs := map[string]string{}
+	if string(raw) == "[]" { // PHP writes an empty object so
+		return nil, nil
+	}
+	if raw[0] != '{' {
+		return nil, errors.New(`must be an object such as {"tenant":"acme"}`)
+	}
+	for key, value := range Fields(raw) {
+		_, twice := pairs[key]
+		switch {
+		case twice:
+			return nil, fmt.Errorf("key %q is given twice", store.Shorten(key, 80))
+		case string(value) == "null":
+		case value[0] != '"':
+			return nil, fmt.Errorf("the value of %q must be a string", store.Shorten(key, 80))
+		case len(pairs) == store.MaxMetaPairs:
+			return nil, fmt.Errorf("must have at most %d pairs", store.MaxMetaPairs)
+		default:
+			pairs[key] = Unquote(value)
+		}
+	}
+	return pairs, nil
 }

@@ -80,7 +80,7 @@ func newClaim(from *Store, queue, session, id string, fence int64, body []byte, 
 		ID: id, Kind: h.Kind, Queue: queue, Fence: fence,
 		Attempt: c.tries.Spent + 1, MaxAttempts: h.MaxAttempts, Priority: h.Priority,
 		EnqueuedAt: time.UnixMilli(h.Enqueued).UTC(), DueAt: time.UnixMilli(h.DueAt()).UTC(),
-		Timeout: h.Timeout, Payload: payload, Group: h.Group, Order: h.Order, backoff: h.Backoff, claim: c,
+		Timeout: h.Timeout, Payload: payload, Group: h.Group, Order: h.Order, Meta: h.Meta, backoff: h.Backoff, claim: c,
 	}
 	if h.Flow != nil {
 		c.Flow, c.Step = h.Flow.Flow, h.Flow.Step

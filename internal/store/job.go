@@ -24,6 +24,7 @@ type Info struct {
 	Payload         []byte        // exactly as enqueued
 	Group           string        // "" if it has none
 	Order           Order
+	Meta            Meta   // pairs of text that were set at the enqueue
 	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
 
 	backoff Backoff  // zero: the default
@@ -50,7 +51,7 @@ func (c *Claim) Detached() Info {
 	return Info{
 		ID: c.ID, Kind: c.Kind, Queue: c.Queue, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Priority: c.Priority,
 		EnqueuedAt: c.EnqueuedAt, DueAt: c.DueAt, Timeout: c.Timeout, Payload: c.Payload, Group: c.Group, Order: c.Order, backoff: c.backoff,
-		Flow: c.Flow, Step: c.Step,
+		Flow: c.Flow, Step: c.Step, Meta: c.Meta,
 	}
 }
 
@@ -61,7 +62,7 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // A body is a header, a newline and the unchanged payload:
 //
 //	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ i][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ v][ z]
+//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ m<metadata>][ i][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ v][ z]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
 // values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
@@ -71,7 +72,7 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
 // reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
 // may write one. i marks a job of a flow whose result is the input of another step (format 1.5), and
-// v a job with saved values, a wait or a signal: see saved.go.
+// v a job with saved values, a wait or a signal: see saved.go. m is the metadata: see meta.go.
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -90,6 +91,7 @@ type Header struct {
 	Digest      string
 	Group       string
 	Order       Order
+	Meta        Meta
 	Flow        *FlowMark // nil unless the job belongs to a flow
 	IsInput     bool      // a step of that flow reads its result
 	Saved       bool      // its entry in saved counts
@@ -163,6 +165,8 @@ func (h *Header) option(o string) (err error) {
 		h.IsInput = true
 	case 'k':
 		h.Digest = value
+	case 'm':
+		h.Meta = Meta{value}
 	case 'p':
 		h.Traceparent = value
 	case 't':

@@ -72,14 +72,15 @@ func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 // ScheduleDetail is the JSON of one schedule.
 type ScheduleDetail struct {
 	Schedule
-	Priority      int             `json:"priority"`
-	MaxAttempts   int             `json:"max_attempts"`
-	TimeoutMS     int64           `json:"timeout_ms"`
-	RetentionMS   int64           `json:"retention_ms"`
-	ExpiresMS     int64           `json:"expires_ms"`
-	Payload       json.RawMessage `json:"payload,omitempty"`
-	PayloadBase64 []byte          `json:"payload_base64,omitempty"`
-	Await         bool            `json:"await,omitempty"`
+	Priority      int               `json:"priority"`
+	MaxAttempts   int               `json:"max_attempts"`
+	TimeoutMS     int64             `json:"timeout_ms"`
+	RetentionMS   int64             `json:"retention_ms"`
+	ExpiresMS     int64             `json:"expires_ms"`
+	Payload       json.RawMessage   `json:"payload,omitempty"`
+	PayloadBase64 []byte            `json:"payload_base64,omitempty"`
+	Meta          map[string]string `json:"meta,omitempty" doc:"Only with the role payload."`
+	Await         bool              `json:"await,omitempty"`
 	Backoff
 	Grouping
 }
@@ -90,7 +91,7 @@ func ScheduleDetailOf(s queue.ScheduleInfo, problem string) ScheduleDetail {
 	d := ScheduleDetail{
 		Schedule: ScheduleOf(s, problem), Priority: *j.Priority, MaxAttempts: j.MaxAttempts,
 		TimeoutMS: j.Timeout.Milliseconds(), RetentionMS: j.Retention.Milliseconds(), ExpiresMS: j.Expires.Milliseconds(),
-		Await: j.Await, Backoff: BackoffOf(j.Backoff), Grouping: Grouping{j.Group, j.Order},
+		Await: j.Await, Meta: j.Meta.Map(), Backoff: BackoffOf(j.Backoff), Grouping: Grouping{j.Group, j.Order},
 	}
 	if utf8.Valid(j.Payload) && json.Valid(j.Payload) {
 		d.Payload = j.Payload

@@ -40,20 +40,21 @@ type leaseRequest struct {
 }
 
 type leasedJob struct {
-	ID            string          `json:"id"`
-	Queue         string          `json:"queue"`
-	Kind          string          `json:"kind"`
-	Attempt       int             `json:"attempt"`
-	MaxAttempts   int             `json:"max_attempts"`
-	Options       leasedOptions   `json:"options" doc:"The timeout and the backoff of the job, unless they are the default."`
-	DueAt         time.Time       `json:"due_at" doc:"The first due time, such as the tick of a schedule."`
-	Deadline      time.Time       `json:"deadline" doc:"The timeout of an attempt that starts at once. The node waits 2 s longer for the result. Heartbeats do not extend it."`
-	Lease         string          `json:"lease" doc:"Names this attempt at any node."`
-	Fence         int64           `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
-	Suspect       bool            `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
-	Traceparent   string          `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
-	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON."`
-	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
+	ID            string            `json:"id"`
+	Queue         string            `json:"queue"`
+	Kind          string            `json:"kind"`
+	Attempt       int               `json:"attempt"`
+	MaxAttempts   int               `json:"max_attempts"`
+	Options       leasedOptions     `json:"options" doc:"The timeout and the backoff of the job, unless they are the default."`
+	DueAt         time.Time         `json:"due_at" doc:"The first due time, such as the tick of a schedule."`
+	Deadline      time.Time         `json:"deadline" doc:"The timeout of an attempt that starts at once. The node waits 2 s longer for the result. Heartbeats do not extend it."`
+	Lease         string            `json:"lease" doc:"Names this attempt at any node."`
+	Fence         int64             `json:"fence" doc:"Rises with each attempt. Use it to protect side effects."`
+	Suspect       bool              `json:"suspect,omitempty" doc:"The job has seen two crashes. If the worker goes silent again, it counts as the cause."`
+	Traceparent   string            `json:"traceparent,omitempty" doc:"W3C trace context: the parent for the spans of the worker."`
+	Meta          map[string]string `json:"meta,omitempty" doc:"The metadata of the job."`
+	Payload       json.RawMessage   `json:"payload,omitempty" doc:"The payload, if it is JSON."`
+	PayloadBase64 []byte            `json:"payload_base64,omitzero" doc:"The payload, if it is not JSON or has white space around it."`
 	view.Grouping
 	leasedStep
 }
@@ -249,7 +250,7 @@ func leasedJobOf(c *queue.Claim, now time.Time) leasedJob {
 	return leasedJob{
 		ID: c.ID, Queue: c.Queue, Kind: c.Kind, Attempt: c.Attempt, MaxAttempts: c.MaxAttempts, Fence: c.Fence, Traceparent: c.Traceparent(),
 		DueAt: c.DueAt, Deadline: now.Add(c.Timeout).UTC().Truncate(time.Millisecond), Lease: pull.LeaseOf(c).String(),
-		Options: optionsOf(c), Suspect: c.IsSuspect(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
+		Options: optionsOf(c), Suspect: c.IsSuspect(), Meta: c.Meta.Map(), Grouping: view.Grouping{Group: c.Group, Order: c.Order},
 		leasedStep: leasedStep{mark.Flow, mark.Step, mark.Inputs, mark.AddsTo},
 	}
 }

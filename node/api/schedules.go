@@ -116,7 +116,7 @@ func showSchedule(c *call, s queue.ScheduleInfo) error {
 		s.Runs = nil
 	}
 	if !c.caller.Has(access.Payload) {
-		s.Job.Payload = nil
+		s.Job.Payload, s.Job.Meta = nil, queue.Meta{}
 	}
 	return c.reply(http.StatusOK, view.ScheduleDetailOf(s, problem))
 }

@@ -12,6 +12,7 @@
 //	KELPIE_JOB_KIND
 //	KELPIE_JOB_QUEUE
 //	KELPIE_JOB_GROUP         empty if the job has none
+//	KELPIE_JOB_META          its metadata as a JSON object; {} if it has none
 //	KELPIE_JOB_ATTEMPT       1 + the attempts spent so far
 //	KELPIE_JOB_MAX_ATTEMPTS
 //	KELPIE_JOB_FENCE         rises with every claim in the queue: a database can use it to refuse
@@ -210,8 +211,9 @@ func inherited(env []string) []string {
 }
 
 func (h *Handler) environment(ctx context.Context, j queue.Info, files *reportFiles) []string {
+	meta, _ := j.Meta.MarshalJSON()   // cannot fail for strings
 	env := append(slices.Clip(h.env), // Clip makes append copy, since jobs share h.env
-		"KELPIE_JOB_ID="+j.ID, "KELPIE_JOB_KIND="+j.Kind, "KELPIE_JOB_QUEUE="+j.Queue, "KELPIE_JOB_GROUP="+j.Group,
+		"KELPIE_JOB_ID="+j.ID, "KELPIE_JOB_KIND="+j.Kind, "KELPIE_JOB_QUEUE="+j.Queue, "KELPIE_JOB_GROUP="+j.Group, "KELPIE_JOB_META="+string(meta),
 		"KELPIE_JOB_ATTEMPT="+strconv.Itoa(j.Attempt), "KELPIE_JOB_MAX_ATTEMPTS="+strconv.Itoa(j.MaxAttempts),
 		"KELPIE_JOB_FENCE="+strconv.FormatInt(j.Fence, 10), "KELPIE_JOB_ENQUEUED_AT="+j.EnqueuedAt.UTC().Format(time.RFC3339Nano),
 		"KELPIE_JOB_DUE_AT="+j.DueAt.UTC().Format(time.RFC3339Nano),

@@ -64,7 +64,7 @@ func (t Table) Insert(requests ...queue.Request) (Statement, error) {
 	return t.InsertContext(context.Background(), requests...)
 }
 
-// InsertContext is Insert for jobs that join the trace of ctx.
+// InsertContext is Insert for jobs that join the trace of ctx. The hooks get ctx too.
 func (t Table) InsertContext(ctx context.Context, requests ...queue.Request) (Statement, error) {
 	if len(requests) > maxInsertRows {
 		return Statement{}, fmt.Errorf("%d jobs in one statement: must be at most %d%w", len(requests), maxInsertRows, store.BadInput)
@@ -106,6 +106,9 @@ func (t Table) encodeAll(ctx context.Context, requests []queue.Request) (table, 
 	}
 	rows, traceparent := make([]newRow, len(requests)), tracing.Traceparent(ctx)
 	for i, r := range requests {
+		for _, hook := range t.allHooks() {
+			r.Meta = store.MergeMeta(queue.MetaOf(hook(ctx, r)), r.Meta)
+		}
 		if rows[i], err = v.encode(r, traceparent); err != nil {
 			if len(requests) > 1 {
 				err = fmt.Errorf("job %d: %w", i+1, err)

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Dialect is the SQL of a database.
@@ -28,6 +30,24 @@ type Table struct {
 	Dialect    Dialect
 	Name       string // such as "outbox" or "shop.outbox"; default DefaultTable
 	MaxPayload int    // bytes; Insert refuses larger ones. The client of the relay must allow as many. Default 1 MiB
+
+	hooks *[]queue.EnqueueHook // a pointer keeps the Table comparable
+}
+
+// OnEnqueue returns a copy of the table with a further hook, which sets the metadata of each job
+// that is inserted. It gets the context of Enqueue or InsertContext.
+func (t Table) OnEnqueue(hook queue.EnqueueHook) Table {
+	if hook != nil {
+		t.hooks = new(append(slices.Clip(t.allHooks()), hook))
+	}
+	return t
+}
+
+func (t Table) allHooks() []queue.EnqueueHook {
+	if t.hooks == nil {
+		return nil
+	}
+	return *t.hooks
 }
 
 // dialect is what differs between the databases.

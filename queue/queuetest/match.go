@@ -83,6 +83,11 @@ func Order(o queue.Order) Match {
 	return field("order", o, func(j job) queue.Order { return j.Order })
 }
 
+// Meta matches jobs whose metadata has this pair.
+func Meta(key, value string) Match {
+	return field("meta "+key, value, func(j job) string { return j.Meta.Get(key) })
+}
+
 // Priority matches jobs with this priority.
 func Priority(p int) Match {
 	return field("priority", p, func(j job) int { return j.Priority })

@@ -15,7 +15,7 @@ for i = 1, #ARGV do
   heads[i] = match(logged, '^[^\n]*')
   bytes = bytes + (body and #body or 0) + #record + #logged
   local header = body and match(body, '^[^\n]*') or ''
-  out[#out + 1] = string.sub(header, 1, 1300)
+  out[#out + 1] = string.sub(header, 1, 3000)
   out[#out + 1] = body and math.max(#body - #header - 1, 0) or -1
   out[#out + 1] = record
 end

@@ -51,6 +51,9 @@ func scheduleText(s queue.ScheduleInfo) string {
 	if s.Job.Order != "" {
 		add("order", string(s.Job.Order))
 	}
+	if !s.Job.Meta.IsZero() {
+		add("meta", s.Job.Meta.String())
+	}
 	add("priority", fmt.Sprint(*s.Job.Priority))
 	add("max attempts", fmt.Sprint(s.Job.MaxAttempts))
 	if text := view.BackoffOf(s.Job.Backoff).Text(); text != "" {
