@@ -10,7 +10,8 @@
 //
 // It runs the same Lua scripts as production, so states, attempts, delays, priorities, custom
 // ids, pauses and limits behave the same. The return value of a handler is interpreted by the
-// same code as on a node. Options.Middleware takes the middleware of your nodes.
+// same code as on a node. Options.Middleware takes the middleware of your nodes. With the option
+// Twice each job runs twice, which shows whether its handler is idempotent.
 //
 // # Nothing runs in the background
 //

@@ -26,10 +26,15 @@ type Options struct {
 	// MoveAtSave moves a job each time that it saves a new value: Save returns queue.ErrMove. So Drain
 	// shows whether a handler goes on correctly from each of its saves.
 	MoveAtSave bool
+
+	twice bool // see Twice
 }
 
 // nodeName is the node name in failure records.
 const nodeName = "queuetest"
+
+// sessionID is the session that holds all active jobs.
+const sessionID = nodeName + "-1"
 
 // epoch is the sweeper epoch. It is constant, since only the Space sweeps.
 const epoch = 1
@@ -49,6 +54,7 @@ type Space struct {
 	reporting  sync.Mutex // keeps reports in their order
 	middleware []queue.Middleware
 	moveAtSave bool
+	twice      bool
 
 	settling sync.Mutex    // held while runner works
 	runner   *flows.Runner // nil until the first flow starts
@@ -73,6 +79,7 @@ func New(t testing.TB, o ...Options) *Space {
 		}
 		s.middleware = append(s.middleware, one.Middleware...)
 		s.moveAtSave = s.moveAtSave || one.MoveAtSave
+		s.twice = s.twice || one.twice
 	}
 	t.Cleanup(s.close)
 	if err := s.open(); err != nil {
@@ -102,7 +109,7 @@ func (s *Space) open() error {
 	if s.jobs, err = queue.New(s.own, queue.Options{}); err != nil {
 		return err
 	}
-	s.session, err = s.jobs.Store().Session(nodeName + "-1")
+	s.session, err = s.jobs.Store().Session(sessionID)
 	return err
 }
 

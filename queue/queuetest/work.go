@@ -128,7 +128,7 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 			if handlers[c.Kind].once {
 				store.LimitToOne(c)
 			}
-			return s.run(t, ctx, c, store.Chain(handlers[c.Kind].handler, s.middleware))
+			return s.run(t, ctx, c, store.Chain(handlers[c.Kind].handler, s.middleware), false)
 		}
 	}
 	return nil, nil
@@ -213,8 +213,8 @@ func (s *Space) whyNone(ctx context.Context, name string, handlers map[string]Ha
 	return fmt.Errorf("queue %s: too many jobs of other kinds are ahead of the first one with a handler", name)
 }
 
-// run runs one attempt and records its result.
-func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.Handler) (*Outcome, error) {
+// run runs one attempt and records its result. isSecond says that Twice repeats it.
+func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.Handler, isSecond bool) (*Outcome, error) {
 	a := s.begin(t.Context(), c)
 	defer s.free(a)
 	ended := make(chan error, 1) // buffered, so that an abandoned handler can finish
@@ -222,6 +222,14 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 	result, returned, err := s.await(ctx, a, ended)
 	if err != nil {
 		return nil, err
+	}
+	if !isSecond {
+		if again, err := s.secondRun(ctx, result); err != nil {
+			return nil, err
+		} else if again != nil {
+			s.free(a)
+			return s.run(t, ctx, again, h, true)
+		}
 	}
 	x, err := s.fetch(ctx, c.Queue, store.Fetch{Settle: []*store.Result{result}})
 	if err != nil {
