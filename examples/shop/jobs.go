@@ -41,12 +41,6 @@ func (b Biller) Handle(ctx context.Context, j *queue.Job[Invoice]) error {
 	return err
 }
 
-// printInvoice takes the place of your mail service.
-func printInvoice(_ context.Context, in Invoice) error {
-	_, err := fmt.Printf("invoice for order %d to %s\n", in.Order, in.To)
-	return err
-}
-
 // logAttempt is a middleware: it runs around every handler.
 func logAttempt(ctx context.Context, job *queue.Info, next func(context.Context) error) error {
 	began := time.Now()

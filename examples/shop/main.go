@@ -83,7 +83,7 @@ func run(ctx context.Context, s settings) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error)
-	go func() { ended <- runNode(ctx, s, orders.relay, Biller{Send: printInvoice}) }()
+	go func() { ended <- runNode(ctx, s, orders.relay, Biller{Send: orders.Invoice}) }()
 	go func() { ended <- serve(ctx, s.listen, routes) }()
 	err = <-ended
 	stop()

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"time"
 
 	_ "modernc.org/sqlite"
 
@@ -14,6 +15,11 @@ import (
 
 // box is the table in which jobs wait until a relay moves them to Redis.
 var box = outbox.Table{Dialect: outbox.SQLite}
+
+const tables = `
+CREATE TABLE IF NOT EXISTS orders (id integer PRIMARY KEY, address text NOT NULL);
+CREATE TABLE IF NOT EXISTS invoices (number integer PRIMARY KEY, order_id integer NOT NULL UNIQUE);
+`
 
 // Orders is the database of the shop.
 type Orders struct {
@@ -33,7 +39,7 @@ func openOrders(ctx context.Context, file string, client *queue.Client) (*Orders
 		return nil, err
 	}
 	o := &Orders{db: db}
-	_, err = db.ExecContext(ctx, "CREATE TABLE IF NOT EXISTS orders (id integer PRIMARY KEY, address text NOT NULL);"+schema)
+	_, err = db.ExecContext(ctx, tables+schema)
 	if err == nil {
 		o.relay, err = outbox.NewRelay(db, box, client, outbox.RelayOptions{})
 	}
@@ -68,6 +74,20 @@ func (o *Orders) Place(ctx context.Context, in Invoice) error {
 		return err
 	}
 	o.relay.Wake() // saves the wait for the next poll
+	return nil
+}
+
+// Invoice issues the invoice of an order. It is safe to repeat, since the table takes an order only once.
+func (o *Orders) Invoice(ctx context.Context, in Invoice) error {
+	time.Sleep(300 * time.Millisecond) // render the invoice here
+	added, err := o.db.ExecContext(ctx, "INSERT INTO invoices (order_id) VALUES (?) ON CONFLICT DO NOTHING", in.Order)
+	if err != nil {
+		return err
+	}
+	if n, err := added.RowsAffected(); err != nil || n == 0 {
+		return err
+	}
+	fmt.Printf("invoice for order %d to %s\n", in.Order, in.To)
 	return nil
 }
 

@@ -46,6 +46,22 @@ func enqueue(t *testing.T, client *queue.Client, in Invoice) {
 	}
 }
 
+func TestAJobThatRunsTwiceIssuesOneInvoice(t *testing.T) {
+	s := queuetest.New(t, queuetest.Twice)
+	orders, err := openOrders(t.Context(), filepath.Join(t.TempDir(), "shop.db"), s.Client())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer orders.Close()
+	enqueue(t, s.Client(), Invoice{17, "ada@example.org"})
+	o := queuetest.Work(t, s, SendInvoice, Biller{Send: orders.Invoice}.Handle)
+	var n int
+	err = orders.db.QueryRow("SELECT count(*) FROM invoices").Scan(&n)
+	if err != nil || n != 1 || o.State != queue.Completed {
+		t.Errorf("%d invoices, %v, after %v", n, err, o)
+	}
+}
+
 func TestAFullMailboxDelaysTheInvoice(t *testing.T) {
 	s := queuetest.New(t, queuetest.Options{Middleware: []queue.Middleware{logAttempt}})
 	enqueue(t, s.Client(), Invoice{17, "ada@example.org"})
