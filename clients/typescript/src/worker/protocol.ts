@@ -8,6 +8,13 @@ import type { Problem } from "../errors.js";
 import type { Connection } from "../nodes.js";
 import type { Cells } from "./cell.js";
 import type { StopReason } from "./job.js";
+import type { Systemd } from "./systemd.js";
+
+/** Where a server listens. Without a host, on all addresses. */
+export interface Address {
+  host: string | undefined;
+  port: number;
+}
 
 /** Adds a worker to the thread, until the port closes. */
 export interface ThreadData {
@@ -22,6 +29,8 @@ export interface ThreadData {
   stuckTimeout: number;
   shutdownTimeout: number;
   manageProcess: boolean;
+  systemd: Systemd | undefined;
+  health: Address | undefined;
   /** The key in the global symbol registry under which the main thread has its Interrupts. */
   interrupts: string;
   /** See current.ts. */
@@ -104,9 +113,10 @@ export type FromThread =
   | { type: "jobs"; lane: number; text: string; cells: Cells | undefined }
   | { type: "givenBack" }
   | { type: "stop"; lease: string; reason: StopReason | "timeout" }
-  | { type: "warning"; text: string }
+  | { type: "info" | "warning"; text: string }
   /** The worker cannot go on. */
   | { type: "refused"; problem: Problem }
+  | { type: "failed"; text: string }
   | { type: "finished" }
   | { type: "ping" };
 

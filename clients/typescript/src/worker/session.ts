@@ -13,6 +13,7 @@ import { type FromThread, type LeasedJob, longestPoll, stopGrace } from "./proto
 import { savedFrom } from "./saved-io.js";
 import type { Settings } from "./settings.js";
 import { Slots } from "./slots.js";
+import { takeSystemd } from "./systemd.js";
 
 /** One run of a worker: it fills free slots until it is closed, and then drains. */
 export class Session {
@@ -56,8 +57,9 @@ export class Session {
       changed: (lane) => this.#changed(lane),
     });
     const times = { lease, heartbeat, stuckTimeout, shutdownTimeout };
+    const service = { manageProcess, health: settings.health, systemd: settings.systemd ? takeSystemd() : undefined };
     this.#link = new Link(
-      { connection, name, kinds: handlers.kinds(), once: handlers.definitions.once, durable, manageProcess, ...times },
+      { connection, name, kinds: handlers.kinds(), once: handlers.definitions.once, durable, ...service, ...times },
       {
         receive: (message) => this.#receive(message),
         exiting: (blocker) => this.#slots.reportExit(blocker),
@@ -163,11 +165,17 @@ export class Session {
       case "ping":
         this.#link.send({ type: "pong" });
         break;
+      case "info":
+        this.#settings.logger.info(message.text);
+        break;
       case "warning":
         this.#settings.logger.warn(message.text);
         break;
       case "refused":
         this.#fail(errorOf(message.problem), false);
+        break;
+      case "failed":
+        this.#fail(new KelpieError(message.text), false);
         break;
       case "finished":
         this.#finished = true;

@@ -2,6 +2,7 @@ import { hostname } from "node:os";
 import { type Duration, millis } from "../duration.js";
 import { checkNames } from "../options.js";
 import type { ErrorHook } from "./handlers.js";
+import type { Address } from "./protocol.js";
 
 /** console, pino and winston fit. */
 export interface Logger {
@@ -41,6 +42,10 @@ export interface WorkerOptions {
    * With false it does neither: you call `close()`, and `run()` rejects instead.
    */
   manageProcess?: boolean | undefined;
+  /** Report readiness, the watchdog and a stop to systemd, if NOTIFY_SOCKET is set. Default: `manageProcess`. */
+  systemd?: boolean | undefined;
+  /** Serve /livez and /readyz at this HOST:PORT. Default: KELPIE_HEALTH, or "off". */
+  health?: string | undefined;
 }
 
 /** @internal */
@@ -57,6 +62,8 @@ export interface Settings {
   shutdownTimeout: number;
   stuckTimeout: number;
   manageProcess: boolean;
+  systemd: boolean;
+  health: Address | undefined;
 }
 
 const print = (message: string): void => console.error(`kelpie: ${message}`);
@@ -72,9 +79,15 @@ export function ownConcurrency(queues: Settings["queues"]): [queue: string, slot
   return typeof queues === "object" && queues && !Array.isArray(queues) ? Object.entries(queues) : [];
 }
 
+function addressOf(text: string): Address | undefined {
+  const [, host, v6, port] = /^(?:([\w.-]*)|\[([\w:.%-]+)\]):(\d+)$/.exec(text) ?? [];
+  return Number(port) <= 65_535 ? { host: host || v6, port: Number(port) } : undefined;
+}
+
 /** @internal Fills in the defaults, and throws a TypeError that names all mistakes. */
 export function settingsOf(options: WorkerOptions): Settings {
   const lease = millis("lease", options.lease ?? 10_000);
+  const health = (options.health ?? process.env.KELPIE_HEALTH) || "off";
   const settings: Settings = {
     concurrency: options.concurrency ?? 10,
     queues: options.queues,
@@ -88,6 +101,8 @@ export function settingsOf(options: WorkerOptions): Settings {
     shutdownTimeout: millis("shutdownTimeout", options.shutdownTimeout ?? 25_000),
     stuckTimeout: millis("stuckTimeout", options.stuckTimeout ?? 10_000),
     manageProcess: options.manageProcess ?? true,
+    systemd: options.systemd ?? options.manageProcess ?? true,
+    health: addressOf(health),
   };
   checkNames(options, settings);
   const { concurrency, heartbeat, queues } = settings;
@@ -95,6 +110,8 @@ export function settingsOf(options: WorkerOptions): Settings {
   const faults = [
     concurrencyFault("concurrency", concurrency),
     typeof settings.ahead !== "boolean" && "ahead: must be true or false",
+    typeof (options.systemd ?? true) !== "boolean" && "systemd: must be true or false",
+    health !== "off" && !settings.health && `health or KELPIE_HEALTH ${health}: must be HOST:PORT or off`,
     (lease < 1000 || lease > 3_600_000) && `lease ${lease} ms: must be 1 s to 1 hour`,
     (heartbeat < 1 || heartbeat > lease / 2) && `heartbeat ${heartbeat} ms: must be 1 ms to half of the lease`,
     queues !== undefined &&

@@ -9,6 +9,7 @@ import { listenForSignals } from "./interrupt.js";
 import { Leases } from "./leases.js";
 import { Poller } from "./poller.js";
 import { Settler } from "./settler.js";
+import { Vitals } from "./vitals.js";
 import { Watch } from "./watch.js";
 
 const hangUpTime = 500; // after the worker has given up a poll, jobs that are on their way still arrive
@@ -16,6 +17,8 @@ const hangUpTime = 500; // after the worker has given up a poll, jobs that are o
 /** The part of one worker that lives in the thread. */
 export class Client {
   readonly leases: Leases;
+  readonly vitals: Vitals;
+  readonly #process: Process;
   readonly #heartbeats: Heartbeats;
   readonly #settler: Settler;
   readonly #watch: Watch;
@@ -26,6 +29,8 @@ export class Client {
   constructor(data: ThreadData, process: Process) {
     const leases = new Leases(data, new Nodes(data.connection, socketTransport(data.connection, hangUpTime)));
     this.leases = leases;
+    this.vitals = new Vitals(leases, process);
+    this.#process = process;
     this.#heartbeats = new Heartbeats(leases, (lease, reason) => this.#watch.stop(lease, reason));
     this.#settler = new Settler(leases, this.#heartbeats);
     this.#guard = new Guard(leases, process);
@@ -33,11 +38,14 @@ export class Client {
     this.#poller = new Poller(leases, this.#settler, this.#watch);
 
     const beat = setInterval(() => this.#heartbeats.tick(), data.heartbeat);
-    const onSignal = tellSignals((force) => this.#guard.close(force));
+    const pingEvery = Math.min(1000, (data.systemd?.watchdog ?? 0) / 8 || 1000);
+    const ping = data.systemd || data.health ? setInterval(() => this.vitals.ping(), pingEvery) : undefined;
+    const onSignal = tellSignals((force) => this.#drain(force));
     const stopListening = data.manageProcess ? listenForSignals(onSignal) : undefined;
     data.port.on("message", (message: ToThread) => this.#receive(message));
     data.port.on("close", () => {
       clearInterval(beat);
+      clearInterval(ping);
       stopListening?.();
       this.#poller.close(true);
       this.#settler.close();
@@ -56,10 +64,17 @@ export class Client {
     await this.#settler.fewerThan(1);
   }
 
+  /** A signal comes here also while a handler blocks the main thread. */
+  #drain(force: boolean): void {
+    this.#guard.close(force);
+    this.vitals.draining = true;
+    this.#process.changed();
+  }
+
   #close(force: boolean): void {
     this.#closing = true;
     this.#poller.close(force);
-    this.#guard.close(force);
+    this.#drain(force);
     this.#watch.pause(true);
   }
 
@@ -82,6 +97,7 @@ export class Client {
         this.#heartbeats.report(message.lease, message.report);
         break;
       case "pause":
+        this.vitals.paused = message.paused;
         this.#watch.pause(message.paused || this.#closing);
         break;
       case "close":
@@ -89,6 +105,7 @@ export class Client {
         break;
       case "pong":
         this.#guard.pong();
+        this.vitals.pong();
         break;
       case "finish":
         this.#watch.check();

@@ -11,6 +11,8 @@ const pingEvery = 200;
 export interface Process {
   /** Reports whether a worker holds the job with this number, and has not stopped its handler. */
   isHealthy(serial: number): boolean;
+  /** A worker has begun to drain. */
+  changed(): void;
   end(): void;
 }
 

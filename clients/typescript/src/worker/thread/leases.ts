@@ -39,6 +39,10 @@ const warnEvery = 30_000;
 /** The leases of a worker, and what polls, heartbeats and results share. */
 export class Leases {
   readonly held = new Map<string, Lease>();
+  /** A node has answered a call. */
+  hasAnswer = false;
+  /** Why the last call got no answer. */
+  outage: string | undefined;
   #warnedAt = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -53,7 +57,12 @@ export class Leases {
   /** Asks each node at most once. It throws a refusal, that of the token only if all nodes agree. */
   async post<T>(call: Omit<Call<T>, "method">, tries: Tries): Promise<T | typeof failed> {
     const answer = await this.nodes.round({ method: "POST", askAll: true, ...call }, tries);
+    if (answer !== failed) {
+      this.hasAnswer = true;
+      this.outage = undefined;
+    }
     if (answer !== failed || call.signal?.aborted || tries.metOld) return answer;
+    this.outage = `no node is available: ${tries.describe()}`;
     const now = performance.now();
     if (now - this.#warnedAt > warnEvery) {
       this.#warnedAt = now;

@@ -5,10 +5,13 @@ import { sleep } from "../../duration.js";
 import { longestPoll, type ThreadData } from "../protocol.js";
 import { Client } from "./client.js";
 import { print } from "./guard.js";
+import { serveHealth } from "./health.js";
 import { exitMain } from "./interrupt.js";
+import { Notifier } from "./notifier.js";
 
 const lastCalls = longestPoll + 3000;
 const clients = new Set<Client>();
+let notifier: Notifier | undefined;
 let ending = false;
 
 function isHealthy(serial: number): boolean {
@@ -25,7 +28,21 @@ async function end(interrupts: string): Promise<void> {
 }
 
 parentPort?.on("message", (data: ThreadData) => {
-  const client = new Client(data, { isHealthy, end: () => void end(data.interrupts) });
+  const client = new Client(data, {
+    isHealthy,
+    changed: () => notifier?.check(),
+    end: () => void end(data.interrupts),
+  });
   clients.add(client);
-  data.port.on("close", () => clients.delete(client));
+  const endHealth = data.health && serveHealth(data.health, client.vitals);
+  if (data.systemd) {
+    notifier ??= new Notifier(data.systemd);
+    notifier.workers.add(client.vitals);
+    notifier.check();
+  }
+  data.port.on("close", () => {
+    clients.delete(client);
+    notifier?.workers.delete(client.vitals);
+    endHealth?.();
+  });
 });

@@ -36,7 +36,9 @@ export class Poller {
   async poll(lane: number, poll: Poll): Promise<void> {
     const closed = this.#closed.signal;
     const tries = new Tries();
-    const wait = poll.max === 0 ? 0 : poll.suspects ? longestPoll : waitWithoutSuspects;
+    const { data, hasAnswer, outage } = this.#leases;
+    const isAwaited = (data.systemd || data.health) && (!hasAnswer || outage); // the answer makes the worker ready
+    const wait = poll.max === 0 || isAwaited ? 0 : poll.suspects ? longestPoll : waitWithoutSuspects;
     let omitted: string[] = [];
     const body = (node: string): string => {
       omitted = this.#omitted(node);
