@@ -60,6 +60,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--no-ahead", dest="ahead", action="store_false", help="lease jobs only for free slots")
     add("--burst", action="store_true", help="exit when no job waits")
     add("--name", help="the name that operators see (default HOST:PID)")
+    add("--health", metavar="HOST:PORT", help="serve /livez and /readyz (or set KELPIE_HEALTH)")
     add("--log-level", choices=["debug", "info", "warning", "error"], default="info")
     return parser
 

@@ -6,6 +6,7 @@ import contextlib
 import logging
 import math
 import re
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple, TypeVar
@@ -37,6 +38,7 @@ _WITHOUT_ONCE = (
     " also if their task has one attempt"
 )
 _WARN_EVERY = 10
+_STUCK_AFTER = 60  # seconds beyond the time-outs of a call
 _STRING_OR_BRACKET = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
 
 
@@ -66,6 +68,9 @@ class LeaseAPI:
         self._heartbeat_failed = False
         self._omitted: dict[Node, tuple[list[str], float]] = {}  # only polls use it
         self._warned_at = -math.inf
+        self._calls: dict[int, float] = {}  # when each thread began its call to a node
+        self.trouble = "no node has answered yet"
+        """Why the last call has failed, or empty."""
         self.redis_away_at = -math.inf
         """When a node last said that Redis is away. Each lease begins anew when it is back."""
         self.is_behind_proxy = False
@@ -125,9 +130,21 @@ class LeaseAPI:
     def settle(self, entries: list[bytes]) -> list[str]:
         return self._round(lambda node: _statuses(node, "/v1/lease/settle", entries, self._timeout))
 
+    def is_stuck(self, now: float) -> bool:
+        """Whether a thread hangs in a call in spite of its time-outs, as in a write to the log."""
+        began = min(self._calls.copy().values(), default=now)
+        return now - began > 4 * self._timeout + _STUCK_AFTER
+
     def _round(self, send: Callable[[Node], T]) -> T:
+        try:
+            return self._try_each(send)
+        finally:
+            self._calls.pop(threading.get_ident(), None)
+
+    def _try_each(self, send: Callable[[Node], T]) -> T:
         failures: list[NodeFailure | APIError] = []
         for node in self._transport.round():
+            self._calls[threading.get_ident()] = time.monotonic()
             try:
                 result = send(node)
             except APIError as error:  # another node may know the token
@@ -137,12 +154,14 @@ class LeaseAPI:
                 if failure.problem in REDIS_AWAY:
                     self.redis_away_at = time.monotonic()
             else:
+                self.trouble = ""
                 if self._warned_at > -math.inf:
                     self._warned_at = -math.inf
                     log.info("%s answers", node.address)
                 return result
         if all(isinstance(failure, APIError) for failure in failures):
             raise failures[-1]
+        self.trouble = "no node is available"
         if time.monotonic() - self._warned_at > _WARN_EVERY:
             self._warned_at = time.monotonic()
             log.warning("no node is available, trying on: %s", "; ".join(map(str, failures)))

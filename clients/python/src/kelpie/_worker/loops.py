@@ -34,7 +34,11 @@ _RELEASES = (RELEASED, STOPPED)
 
 
 class Loops:
-    """`on_done` gets None when a burst is over, or the error that must end the worker."""
+    """`on_done` gets None when a burst is over, or the error that must end the worker.
+
+    With `is_watched`, polls do not wait for jobs until a node has answered, so that readiness is
+    known at once.
+    """
 
     def __init__(
         self,
@@ -48,6 +52,7 @@ class Loops:
         on_done: Callable[[BaseException | None], None],
         definitions: Definitions | None = None,
         ahead: bool = False,
+        is_watched: bool = False,
     ) -> None:
         self._api = api
         self._ledger = ledger
@@ -57,6 +62,7 @@ class Loops:
         self._interval = heartbeat
         self._burst = Burst() if burst else None
         self._ahead = ahead
+        self._is_watched = is_watched
         self._on_done = on_done
         self._interrupt = Interrupt()
         self._closed = threading.Event()
@@ -124,7 +130,7 @@ class Loops:
 
     def _poll(self, room: Room) -> Polled:
         request = {**self._request, "max": room.free + room.ahead}
-        wait = self.wait if room.free else 0
+        wait = self.wait if room.free and not (self._is_watched and self._api.trouble) else 0
         if room.ahead:
             request["ahead"] = room.ahead
         if self._ledger.has_suspect():

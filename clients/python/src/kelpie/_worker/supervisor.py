@@ -25,6 +25,7 @@ from .ledger import Ledger
 from .loops import Loops
 from .process import Process
 from .protocol import STOP_SIGNALS, Setup
+from .systemd import Notifier
 from .target import Target, TargetError
 
 log = logging.getLogger("kelpie")
@@ -38,6 +39,8 @@ _LAST_HANDLERS = 1.0  # for handlers to return, after the grace
 _LAST_HOOKS = 4.0  # also after the grace: for those handlers, and for their error hooks
 _LATE_HOOKS = 20.0  # after that: error hooks may need a new process, which must import the app
 _LAST_LIFESPANS = 3.0
+_SILENCE = 10.0  # of the main loop, after which the worker is not ready
+_STUCK = "stuck: a loop of the worker does not continue"
 
 
 class Worker:
@@ -62,6 +65,7 @@ class Worker:
         max_jobs_per_process: Replace a process after so many jobs.
         max_memory: Replace a process that has more resident bytes than this after a job.
         preload: Load the app once and fork the processes, so that they share its memory.
+        health: Serve /livez and /readyz at this HOST:PORT. The default is KELPIE_HEALTH, or "off".
     """
 
     def __init__(
@@ -83,6 +87,7 @@ class Worker:
         max_jobs_per_process: int | None = None,
         max_memory: int | None = None,
         preload: bool = False,
+        health: str | None = None,
     ) -> None:
         if not isinstance(app, str):
             raise TypeError('children import the app, so name it, as in Worker("shop.jobs:app")')
@@ -116,6 +121,7 @@ class Worker:
         }
         if broken := [rule for rule, holds in rules.items() if not holds]:
             raise ValueError("; ".join(broken))
+        self._health = health and _health_address(health)
         self._ahead = ahead
         self._setup = Setup(self._target, concurrency, max_memory, preload)
         self._ledger = Ledger(concurrency, processes, max_jobs_per_process)
@@ -126,6 +132,10 @@ class Worker:
         self._stops = 0
         self._exit_code: int | None = None
         self._has_run = False
+        self._notifier: Notifier | None = None
+        self._is_watched = False  # by systemd or a health check
+        self._has_process = False  # one was ready, and none has failed to start since
+        self._checked = (time.monotonic(), "starting")  # when, and why the worker takes no jobs
 
     def stop(self) -> None:
         """Stop as after SIGTERM, from any thread. A second call skips the grace."""
@@ -136,12 +146,33 @@ class Worker:
         """Work until a stop, and return the exit code.
 
         It is 0 after a stop or a burst, 77 if all nodes refuse the token, 78 if they refuse the
-        poll, and 1 if the children cannot start. In the main thread, SIGTERM and SIGINT stop it.
+        poll, and 1 if the children cannot start or the health address is taken. In the main thread,
+        SIGTERM and SIGINT stop it, and it reports to systemd.
         """
         if self._has_run:
             raise RuntimeError("a Worker runs only once")
         self._has_run = True
+        if threading.current_thread() is threading.main_thread():
+            self._notifier = Notifier()
         app = self._target.load()
+        if self._health is None:  # the app may have loaded a .env file
+            try:
+                self._health = _health_address(os.environ.get("KELPIE_HEALTH") or "off")
+            except ValueError as error:
+                raise TargetError(f"KELPIE_HEALTH: {error}") from None
+        self._is_watched = bool(self._health or (self._notifier and self._notifier.address))
+        with contextlib.ExitStack() as stack:
+            if self._health:
+                from .health import serving
+
+                try:
+                    stack.enter_context(serving(self._health, self._trouble))
+                except OSError as error:
+                    log.error("cannot listen on the health address %s: %s", self._health, error)
+                    return BAD_SETTINGS if isinstance(error, PermissionError) else FAILED
+            return self._work(app)
+
+    def _work(self, app: App) -> int:
         self._ledger.has_error_hooks = bool(app._hooks.on_error)
         transport = Transport(app._settings)
         self._api = LeaseAPI(transport, self._lease)
@@ -155,6 +186,7 @@ class Worker:
             on_done=self._done,
             definitions=Definitions(app._handlers),
             ahead=self._ahead,
+            is_watched=self._is_watched,
         )
         with self._signals():
             try:
@@ -248,6 +280,26 @@ class Worker:
                 self._remove(child)
             elif child in finished:
                 self._end(child)
+        if self._is_watched:
+            self._report(now)
+
+    def _report(self, now: float) -> None:
+        """Only the main loop calls it, so the watchdog also notices if that is stuck."""
+        self._has_process |= any(map(self._ledger.is_ready, self._children))
+        is_stuck, trouble = self._api.is_stuck(now), self._api.trouble
+        if is_stuck:
+            trouble = _STUCK
+        elif self._stops or self._exit_code is not None:
+            trouble = "draining"
+        elif not self._has_process:
+            trouble = "no process has loaded the tasks"
+        self._checked = now, trouble
+        if self._notifier:
+            self._notifier.update(now, trouble, is_stuck)
+
+    def _trouble(self) -> str:
+        at, trouble = self._checked
+        return _STUCK if time.monotonic() - at > _SILENCE else trouble
 
     def _end(self, child: Process) -> None:
         """Let an idle child leave its lifespans. Kill any other."""
@@ -267,13 +319,16 @@ class Worker:
             log.error("process %s ended with %s", child.pid, crash)
         elif crash:
             log.error("process %s ended with %s before it was ready", child.pid, crash)
-            self._start_at = time.monotonic() + _RESTART_PAUSE
+            self._start_at, self._has_process = time.monotonic() + _RESTART_PAUSE, False
             if not self._ledger.was_ready:
                 self._exit_code = FAILED
         self._ledger.remove_child(child, crash=crash, stacks=child.stacks)
 
     def _shut_down(self, loops: Loops, request_timeout: float) -> None:
         ledger = self._ledger
+        if self._notifier:  # the sum of the following waits, and some time for the exit
+            waits = _LAST_HOOKS + _LATE_HOOKS + _LAST_LIFESPANS + loops.wait + 2 * request_timeout
+            self._notifier.stopping(self._grace + waits + 5)
         ledger.drain()
         loops.stop_polling()
         if ledger.has_running():
@@ -305,3 +360,13 @@ class Worker:
             if hooks and self._ledger.has_hook_calls():
                 self._replace_children()
             self._supervise(0.01)
+
+
+def _health_address(address: str) -> str:
+    """Return an empty text for "off". Raise ValueError for a wrong address."""
+    if address == "off":
+        return ""
+    from .health import parse_address
+
+    parse_address(address)
+    return address
