@@ -215,6 +215,8 @@ type Filter struct {
 	Error        string    // part of the last error's text; case does not matter
 	Cause        string    // of the last error: a code that DeadGroups returned
 	Since, Until time.Time // from and before: when the job ended (dead, completed, cancelled), is due (delayed) or was enqueued (waiting, active)
+	Payload      string    // part of the payload, byte for byte; at most 256 bytes. See Client.Search
+	Meta         Meta      // the job has all these pairs
 	IDs          []string  // any of these
 	Limit        int       // maximum number of jobs; 0: no limit
 
@@ -225,7 +227,7 @@ type Filter struct {
 
 // reads reports whether the filter needs the record of each job.
 func (f *Filter) reads() bool {
-	return len(f.Kinds) > 0 || f.Group != "" || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || !f.Since.IsZero() || !f.Until.IsZero()
+	return len(f.Kinds) > 0 || f.Group != "" || len(f.Reasons) > 0 || f.Error != "" || f.Cause != "" || !f.Since.IsZero() || !f.Until.IsZero() || f.searches()
 }
 
 // check returns an error for the first invalid field.
@@ -256,12 +258,11 @@ func (f *Filter) check() error {
 	case f.Limit < 0:
 		return fmt.Errorf("limit %d: must not be negative%w", f.Limit, store.BadInput)
 	}
-	return nil
+	return f.checkSearch()
 }
 
-// Fits reports whether a job from Client.Jobs matches the filter. It ignores IDs and
-// Limit.
-func (f *Filter) Fits(r *Record) bool {
+// fitsSearched is Fits for a job whose payload Client.search has checked.
+func (f *Filter) fitsSearched(r *Record) bool {
 	var last Failure
 	if len(r.Errors) > 0 {
 		last = r.Errors[0]
@@ -275,6 +276,7 @@ func (f *Filter) Fits(r *Record) bool {
 		(f.Group == "" || f.Group == cmp.Or(r.Group, NoGroup)) &&
 		(len(f.Reasons) == 0 || slices.Contains(f.Reasons, last.Reason)) &&
 		(f.Error == "" || containsFold(last.Error, f.Error)) &&
+		hasPairs(r.Meta, f.Meta) &&
 		(f.Cause == "" || f.Cause == causeOf(r)) &&
 		(f.Since.IsZero() || !at.Before(f.Since.Add(since))) && (f.Until.IsZero() || !at.IsZero() && at.Before(f.Until.Add(until)))
 }

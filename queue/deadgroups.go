@@ -39,7 +39,7 @@ type DeadGroups struct {
 }
 
 // DeadGroups groups the dead jobs of some queues, or of all queues, by their cause. It
-// reads a page at a time and no payloads, and ignores IDs and Limit of the filter. If a
+// reads a page at a time, as Search does, and ignores IDs and Limit of the filter. If a
 // key of a queue has the wrong type, or its master is away, DeadGroups returns an error
 // that names it, together with the groups of the other queues.
 func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (DeadGroups, error) {
@@ -71,12 +71,9 @@ func (c *Client) DeadGroups(ctx context.Context, f Filter, queues ...string) (De
 // groupDead adds the groups of one queue.
 func (c *Client) groupDead(ctx context.Context, queue string, f *Filter, out *DeadGroups) error {
 	groups := map[string]*DeadGroup{}
-	for r, err := range c.Jobs(ctx, queue, Dead) {
+	for r, err := range c.Search(ctx, queue, Dead, *f) {
 		if err != nil {
 			return err
-		}
-		if !f.Fits(&r) {
-			continue
 		}
 		code, text := CauseOf(r.Kind, lastError(&r))
 		g := groups[code]

@@ -179,6 +179,7 @@ type Record struct {
 	Backoff         Backoff
 	Payload         []byte    // nil in lists
 	PayloadSize     int       // bytes
+	PayloadStart    string    // in lists: its first 120 bytes
 	Forgotten       bool      // the payload is deleted: the job is kept only for its chosen id or for Await
 	Errors          []Failure // newest first, at most 10
 	ErrorCount      int       // of all errors, also those that are not in Errors

@@ -17,7 +17,10 @@ import (
 // page is how many jobs a listing or a bulk operation handles in one step.
 const page = 100
 
-// Jobs lists the jobs of a queue in one state, without their payloads. Waiting jobs come
+// payloadStart is the length of Record.PayloadStart.
+const payloadStart = 120
+
+// Jobs lists the jobs of a queue in one state, with only the start of their payloads. Waiting jobs come
 // in the order in which they will run, or group by group, delayed jobs by due time, active jobs by the start
 // of their attempt, dead jobs by the time of their end, and completed and cancelled jobs
 // by the time when they will be deleted.
@@ -26,12 +29,17 @@ const page = 100
 // their state during the listing. A job that does not is listed once. A job that leaves
 // the state may be missing, and one that returns to it may be listed twice.
 func (c *Client) Jobs(ctx context.Context, queue string, s State) iter.Seq2[Record, error] {
+	return c.list(ctx, queue, s, &Filter{}, func(*Record) bool { return true })
+}
+
+// list yields the jobs that a search with f finds and that keep accepts.
+func (c *Client) list(ctx context.Context, queue string, s State, f *Filter, keep func(*Record) bool) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		if err := checkState(queue, s); err != nil {
+		if err := cmp.Or(checkState(queue, s), f.check()); err != nil {
 			yield(Record{}, err)
 			return
 		}
-		for p, err := range c.pages(ctx, queue, s, store.WholeState(s), position{}) {
+		for p, err := range c.search(ctx, queue, f, c.groupPages(ctx, queue, s, store.WholeState(s), position{}, f)) {
 			if err == nil {
 				p.ids, err = c.peek(ctx, queue, s, p.ids)
 			}
@@ -39,8 +47,8 @@ func (c *Client) Jobs(ctx context.Context, queue string, s State) iter.Seq2[Reco
 				yield(Record{}, store.Wrap("list", queue, "", err))
 				return
 			}
-			for _, f := range p.ids {
-				if !yield(f.record, nil) {
+			for _, m := range p.ids {
+				if keep(&m.record) && !yield(m.record, nil) {
 					return
 				}
 			}
@@ -59,11 +67,15 @@ type match struct {
 type idPage struct {
 	ids    []match
 	failed []Result // requested ids that were not found
+
+	// The last page of a step of a search has these two.
+	missed int    // jobs that the step has dropped
+	last   *match // the last job that it has read
 }
 
 // pages lists the ids of the jobs in a state, span by span. Each page starts after the
 // last id of the previous one, so jobs that leave meanwhile do not shift the rest.
-func (c *Client) pages(ctx context.Context, queue string, s State, spans []store.Span, after position) iter.Seq2[idPage, error] {
+func (c *Client) pages(ctx context.Context, queue string, s State, spans []store.Span, after position, size int) iter.Seq2[idPage, error] {
 	if s == Active {
 		return c.activePages(ctx, queue)
 	}
@@ -73,13 +85,13 @@ func (c *Client) pages(ctx context.Context, queue string, s State, spans []store
 				after = position{}
 			}
 			for score, id, more := strconv.FormatFloat(after.score, 'f', -1, 64), after.id, true; more; {
-				r, err := c.store.Run(ctx, store.PageScript, queue, part.Place, part.From, part.To, score, id, page)
+				r, err := c.store.Run(ctx, store.PageScript, queue, part.Place, part.From, part.To, score, id, size)
 				if err != nil {
 					yield(idPage{}, err)
 					return
 				}
 				list := r.List(2)
-				batch := make([]match, 0, page)
+				batch := make([]match, 0, size)
 				for i := 0; i+1 < len(list); i += 2 {
 					id = list.Str(i)
 					n, _ := strconv.ParseFloat(list.Str(i+1), 64) // Redis formats scores, so they parse
@@ -95,14 +107,14 @@ func (c *Client) pages(ctx context.Context, queue string, s State, spans []store
 
 // groupPages is pages for a filter. Of the jobs that are sorted into groups it lists only those
 // of the filter's group, if it has one.
-func (c *Client) groupPages(ctx context.Context, queue string, s State, spans []store.Span, after position, group string) iter.Seq2[idPage, error] {
-	last := spans[len(spans)-1]
+func (c *Client) groupPages(ctx context.Context, queue string, s State, spans []store.Span, after position, f *Filter) iter.Seq2[idPage, error] {
+	last, group, size := spans[len(spans)-1], f.Group, f.pageSize()
 	if group == "" || last.Place != store.AllLanes.Place || last.To != store.AllLanes.To {
-		return c.pages(ctx, queue, s, spans, after)
+		return c.pages(ctx, queue, s, spans, after, size)
 	}
 	inbox := append(slices.Clone(spans[:len(spans)-1]), store.Span{Place: last.Place, From: last.From, To: fmt.Sprint(int64(store.LanesStart - 1))})
 	return func(yield func(idPage, error) bool) {
-		for p, err := range c.pages(ctx, queue, s, inbox, after) {
+		for p, err := range c.pages(ctx, queue, s, inbox, after, size) {
 			if !yield(p, err) || err != nil {
 				return
 			}
@@ -112,7 +124,7 @@ func (c *Client) groupPages(ctx context.Context, queue string, s State, spans []
 			yield(idPage{}, err)
 			return
 		}
-		c.pages(ctx, queue, s, lane, after)(yield)
+		c.pages(ctx, queue, s, lane, after, size)(yield)
 	}
 }
 
@@ -141,11 +153,7 @@ func (c *Client) activePages(ctx context.Context, queue string) iter.Seq2[idPage
 // peek reads the headers of jobs, in several steps if the bodies are large. It drops ids that
 // have no body, and the reserved ids of removed jobs.
 func (c *Client) peek(ctx context.Context, queue string, s State, batch []match) ([]match, error) {
-	ids := make([]any, len(batch))
-	for i, f := range batch {
-		ids[i] = f.id
-	}
-	list, heads, err := c.store.Peek(ctx, queue, ids)
+	list, heads, starts, err := c.store.Peek(ctx, queue, anys(idsOf(batch)), payloadStart)
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +167,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 		if h.Removed {
 			continue
 		}
-		record.Payload, record.PayloadSize = nil, int(size)
+		record.Payload, record.PayloadSize, record.PayloadStart = nil, int(size), starts.Str(i)
 		record.place(s, f.score, f.token, h)
 		record.setLastAttempt(heads.Str(i), h)
 		f.record = record
@@ -180,11 +188,7 @@ func (c *Client) peek(ctx context.Context, queue string, s State, batch []match)
 
 // addWorkers reads which pull workers hold active jobs.
 func (c *Client) addWorkers(ctx context.Context, queue string, jobs []match) error {
-	ids := make([]string, len(jobs))
-	for i, j := range jobs {
-		ids[i] = j.id
-	}
-	values, err := c.store.Redis.HMGet(ctx, c.store.Keys.Of(queue, "progress"), ids...).Result()
+	values, err := c.store.Redis.HMGet(ctx, c.store.Keys.Of(queue, "progress"), idsOf(jobs)...).Result()
 	for i, v := range values {
 		value, _ := v.(string)
 		_, jobs[i].record.Worker, _ = store.ParseProgress(value, jobs[i].token)
@@ -248,11 +252,11 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 			yield(filtered{}, err)
 			return
 		}
-		pages := c.groupPages(ctx, queue, s, start.Spans(s), position{}, f.Group)
+		pages := c.groupPages(ctx, queue, s, start.Spans(s), position{}, &f)
 		if len(f.IDs) > 0 {
 			pages = c.named(ctx, queue, s, f.IDs)
 		}
-		for p, err := range pages {
+		for p, err := range c.search(ctx, queue, &f, pages) {
 			var part filtered
 			if err == nil {
 				part, err = c.filterPage(ctx, queue, s, f, start, p)
@@ -266,7 +270,7 @@ func (c *Client) walk(ctx context.Context, queue string, s State, f Filter) iter
 
 // filterPage keeps the jobs that match the filter and predate the snapshot.
 func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter, b store.Snapshot, p idPage) (filtered, error) {
-	out := filtered{looked: int64(len(p.ids) + len(p.failed)), failed: p.failed, start: b}
+	out := filtered{looked: int64(len(p.ids) + len(p.failed) + p.missed), failed: p.failed, start: b}
 	list := p.ids
 	inLane := len(list) > 0 && list[0].score >= store.LanesStart
 	setsAside := b.Grouped && store.SetAsideOf(ctx) != nil
@@ -275,7 +279,7 @@ func (c *Client) filterPage(ctx context.Context, queue string, s State, f Filter
 		if list, err = c.peek(ctx, queue, s, list); err != nil {
 			return out, err
 		}
-		list = slices.DeleteFunc(list, func(one match) bool { return !f.Fits(&one.record) || !predates(&one, b) })
+		list = slices.DeleteFunc(list, func(one match) bool { return !f.fitsSearched(&one.record) || !predates(&one, b) })
 	}
 	for _, one := range list {
 		out.fit = append(out.fit, one.id)

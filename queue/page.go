@@ -5,14 +5,20 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// maxPageReads is how many jobs one call of JobPage reads at most.
-const maxPageReads = 10_000
+// Limits of one call of JobPage.
+const (
+	maxPageReads = 10_000 // jobs, without those that a search drops
+	maxPageSteps = 200    // of a search
+	maxPageTime  = 2 * time.Second
+)
 
 // position is a place in a listing: after a job in one span of a state.
 type position struct {
@@ -41,8 +47,9 @@ func parseCursor(cursor string) (p position, err error) {
 
 // JobPage returns up to Filter.Limit (default 100) jobs in some states (default all), and the
 // cursor of the next page. The first cursor and the one after the last page are "". Any client
-// can use a cursor. Order and promises are those of Jobs. A call reads at most 10,000 jobs, so
-// with a filter a page can be empty before the end. It ignores Filter.IDs.
+// can use a cursor. Order and promises are those of Jobs. A call reads at most 10,000 jobs, and a
+// search of payloads or metadata ends after 100,000 jobs or 2 s. So with a filter a page can be empty
+// before the end. It ignores Filter.IDs.
 //
 // ErrNoQueue: there is no such queue.
 func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor string, states ...State) (jobs []Record, next string, err error) {
@@ -53,10 +60,16 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 	if err == nil {
 		err = c.checkBulk(ctx, queue, Waiting, f, States)
 	}
-	reads := 0
+	reads, steps, began, limit := 0, 0, time.Now(), cmp.Or(f.Limit, page)
 	take := func(p position, r *Record) bool {
-		fits := !f.reads() || f.Fits(r)
-		if reads++; reads > maxPageReads || fits && len(jobs) == cmp.Or(f.Limit, page) {
+		if r == nil {
+			if at, steps = p, steps+1; len(jobs) == limit || steps == maxPageSteps || time.Since(began) > maxPageTime {
+				next = at.cursor()
+			}
+			return next == ""
+		}
+		fits := !f.reads() || f.fitsSearched(r)
+		if reads++; reads > maxPageReads || fits && len(jobs) == limit {
 			next = at.cursor()
 			return false
 		}
@@ -70,22 +83,24 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 			switch order := cmp.Or(cmp.Compare(i, at.state), cmp.Compare(j, at.span)); {
 			case err != nil, next != "", order < 0, len(states) > 0 && !slices.Contains(states, s):
 			case order == 0:
-				err = c.readSpan(ctx, queue, at, f.Group, take)
+				err = c.readSpan(ctx, queue, at, &f, take)
 			default:
-				err = c.readSpan(ctx, queue, position{state: i, span: j}, f.Group, take)
+				err = c.readSpan(ctx, queue, position{state: i, span: j}, &f, take)
 			}
 		}
 	}
 	return jobs, next, store.Wrap("list", queue, "", err)
 }
 
-// readSpan passes the jobs of a span after a position to take, until that returns false.
-func (c *Client) readSpan(ctx context.Context, queue string, from position, group string, take func(position, *Record) bool) error {
+// readSpan passes the jobs of a span after a position to take, until that returns false. After each
+// step of a search it passes the position of its end, without a job.
+func (c *Client) readSpan(ctx context.Context, queue string, from position, f *Filter, take func(position, *Record) bool) error {
 	s := States[from.state]
-	for p, err := range c.groupPages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from, group) {
-		if s == Active { // its pages always start with the first job
-			p.ids = slices.DeleteFunc(p.ids, func(m match) bool { return m.score < from.score || m.score == from.score && m.id <= from.id })
-		}
+	pages := c.groupPages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from, f)
+	if s == Active { // its pages always start with the first job
+		pages = skipTo(from, pages)
+	}
+	for p, err := range c.search(ctx, queue, f, pages) {
 		if err == nil {
 			p.ids, err = c.peek(ctx, queue, s, p.ids)
 		}
@@ -97,6 +112,19 @@ func (c *Client) readSpan(ctx context.Context, queue string, from position, grou
 				return nil
 			}
 		}
+		if p.last != nil && !take(position{from.state, from.span, p.last.score, p.last.id}, nil) {
+			return nil
+		}
 	}
 	return nil
+}
+
+// skipTo drops the jobs up to a position.
+func skipTo(from position, pages iter.Seq2[idPage, error]) iter.Seq2[idPage, error] {
+	return func(yield func(idPage, error) bool) {
+		pages(func(p idPage, err error) bool {
+			p.ids = slices.DeleteFunc(p.ids, func(m match) bool { return m.score < from.score || m.score == from.score && m.id <= from.id })
+			return yield(p, err)
+		})
+	}
 }

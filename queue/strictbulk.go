@@ -85,12 +85,12 @@ func (c *Client) addPromoted(ctx context.Context, b bulk, a *store.SetAside, sta
 	for _, group := range a.Groups {
 		groups[group] = true
 	}
-	pages := c.groupPages(ctx, b.queue, Waiting, store.WholeState(Waiting), position{}, b.filter.Group)
+	pages := c.groupPages(ctx, b.queue, Waiting, store.WholeState(Waiting), position{}, &b.filter)
 	if len(b.filter.IDs) > 0 {
 		pages = c.named(ctx, b.queue, Waiting, b.filter.IDs)
 	}
 	start.ByTime = true
-	for p, err := range pages {
+	for p, err := range c.search(ctx, b.queue, &b.filter, pages) {
 		if err == nil {
 			p.ids, err = c.peek(ctx, b.queue, Waiting, slices.DeleteFunc(p.ids, func(m match) bool { return a.Groups[m.id] != "" }))
 		}
@@ -99,7 +99,7 @@ func (c *Client) addPromoted(ctx context.Context, b bulk, a *store.SetAside, sta
 		}
 		for _, m := range p.ids {
 			r := &m.record // one with errors was retried, and not promoted
-			if more > 0 && r.Order == OrderStrict && groups[r.Group] && len(r.Errors) == 0 && b.filter.Fits(r) && predates(&m, start) {
+			if more > 0 && r.Order == OrderStrict && groups[r.Group] && len(r.Errors) == 0 && b.filter.fitsSearched(r) && predates(&m, start) {
 				a.Groups[m.id] = r.Group
 				more--
 			}

@@ -14,8 +14,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Selection is a filter for jobs as an operator writes it. Each field has a row in Fields. The
-// tags describe it in the HTTP API.
+// Selection is a filter for jobs as an operator writes it. The tags describe it in the HTTP API.
+// Each field has a row in Fields, except those of a search: see search.go.
 type Selection struct {
 	Kind   string `json:"kind,omitempty" doc:"Only these kinds, between commas."`
 	Group  string `json:"group,omitempty" doc:"Only the jobs of this group; - selects those without one."`
@@ -24,6 +24,9 @@ type Selection struct {
 	Cause  string `json:"cause,omitempty" doc:"Only the jobs of one group of /v1/dead/groups."`
 	Since  string `json:"since,omitempty" doc:"Only jobs that ended, are due or were enqueued from this time on; 90m means 90 minutes ago."`
 	Until  string `json:"until,omitempty" doc:"Only jobs before this time; see since."`
+
+	Payload string   `json:"payload,omitempty" doc:"Only jobs whose payload contains this text, byte for byte. Needs the role payload."`
+	Meta    []string `json:"meta,omitempty" doc:"Only jobs with all these pairs of metadata, each as KEY=VALUE. Needs the role payload."`
 }
 
 // Field describes a field of Selection.
@@ -87,7 +90,7 @@ func IsAge(text string) bool {
 	return err == nil
 }
 
-// Select returns the selection that has text(name) in each field.
+// Select returns the selection that has text(name) in each of Fields.
 func Select(text func(name string) string) (s Selection) {
 	for _, f := range Fields {
 		*f.In(&s) = text(f.Name)
@@ -125,7 +128,7 @@ func (s Selection) Faults() (all []Fault) {
 			}
 		}
 	}
-	return all
+	return append(all, s.searchFaults()...)
 }
 
 // Resolve is Filter by the clocks of Redis. It reads them only if the selection has an age.
@@ -149,11 +152,18 @@ func (s Selection) Filter(now time.Time, ahead store.Ahead) queue.Filter {
 	return queue.Filter{
 		Kinds: split(s.Kind), Group: s.Group, Reasons: split(s.Reason), Error: s.Error, Cause: strings.ToLower(s.Cause),
 		Since: when(s.Since), Until: when(s.Until), Shift: ahead.Shift(IsAge(s.Since), IsAge(s.Until)),
+		Payload: s.Payload, Meta: s.meta(),
 	}
 }
 
-// Words describes a selection, such as `kind a or b, error "full", since 90m ago`.
-func (s Selection) Words() string {
+// Words describes a selection, such as `kind a or b, error "full", since 90m ago`. It leaves
+// out the texts of a search, so it suits the audit log.
+func (s Selection) Words() string { return s.words(s.SearchWords(false)) }
+
+// FullWords is Words with the texts of a search, for the operator who has given them.
+func (s Selection) FullWords() string { return s.words(s.SearchWords(true)) }
+
+func (s Selection) words(search []string) string {
 	if s.Cause = strings.ToLower(s.Cause); s.Error != "" {
 		s.Error = strconv.Quote(s.Error)
 	}
@@ -168,5 +178,5 @@ func (s Selection) Words() string {
 			parts = append(parts, f.Name+" "+strings.Join(values, " or "))
 		}
 	}
-	return strings.Join(parts, ", ")
+	return strings.Join(append(parts, search...), ", ")
 }

@@ -41,7 +41,7 @@ func (c *Store) Resume(ctx context.Context, queue string, ids, tokens []string) 
 	}
 	claims := make([]*Claim, 0, len(ids))
 	for len(claims) < len(ids) {
-		r, err := c.Run(ctx, PeekScript, queue, args[len(claims):]...)
+		r, err := c.Run(ctx, PeekScript, queue, append([]any{0}, args[len(claims):]...)...)
 		if err == nil && len(r.List(2)) == 0 {
 			err = fmt.Errorf("script peek: no records for %d jobs", len(ids))
 		}

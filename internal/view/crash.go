@@ -41,13 +41,13 @@ func Crashed(failures []queue.Failure) string {
 // It is "" if there is none. It ignores errors: the retry itself reports them.
 func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Filter) string {
 	warning := func(r *queue.Record) string {
-		if crashed := Crashed(r.Errors); crashed != "" && r.State == queue.Dead && f.Fits(r) {
+		if crashed := Crashed(r.Errors); crashed != "" && r.State == queue.Dead {
 			return "Job " + r.ID + " probably crashed " + crashed + ". A retry can do that again."
 		}
 		return ""
 	}
 	for _, id := range f.IDs {
-		if r, _ := c.Job(ctx, name, id); warning(&r) != "" {
+		if r, _ := c.Job(ctx, name, id); f.Fits(&r) && warning(&r) != "" {
 			return warning(&r)
 		}
 	}
@@ -57,7 +57,7 @@ func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Fil
 	if q, _ := c.Queue(ctx, name); q.Totals.Stalled == 0 { // no need to read all dead jobs
 		return ""
 	}
-	for r := range c.Jobs(ctx, name, queue.Dead) {
+	for r := range c.Search(ctx, name, queue.Dead, f) {
 		if text := warning(&r); text != "" {
 			return text
 		}

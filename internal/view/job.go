@@ -95,14 +95,15 @@ func failuresOf(all []queue.Failure) []Failure {
 // Job is a complete job.
 type Job struct {
 	JobHead
-	WaitsFor      queue.Wait      `json:"waits_for" doc:"What a waiting or delayed job waits for: time, signal, handler, node, resume, limit, group, breaker, suspect or worker."`
-	HeldBack      string          `json:"held_back,omitempty" doc:"Says for people how its group or the rate of its queue holds a waiting job back."`
-	Wait          *Wait           `json:"wait,omitempty" doc:"What a job waits for and since when, unless it has ended or runs within its timeout."`
-	ErrorCount    int             `json:"error_count"`
-	Payload       json.RawMessage `json:"payload,omitempty" doc:"The payload, if it is JSON. Only with the role payload."`
-	PayloadBase64 []byte          `json:"payload_base64,omitzero" doc:"Any other payload."`
-	Errors        []Failure       `json:"errors" doc:"The last 10 failed attempts, newest first."`
-	Interruptions []Failure       `json:"interruptions,omitempty" doc:"The last times that a stop of its node or worker has interrupted it, newest first. They spend no attempt."`
+	WaitsFor      queue.Wait        `json:"waits_for" doc:"What a waiting or delayed job waits for: time, signal, handler, node, resume, limit, group, breaker, suspect or worker."`
+	HeldBack      string            `json:"held_back,omitempty" doc:"Says for people how its group or the rate of its queue holds a waiting job back."`
+	Wait          *Wait             `json:"wait,omitempty" doc:"What a job waits for and since when, unless it has ended or runs within its timeout."`
+	ErrorCount    int               `json:"error_count"`
+	Payload       json.RawMessage   `json:"payload,omitempty" doc:"The payload, if it is JSON. Only with the role payload."`
+	PayloadBase64 []byte            `json:"payload_base64,omitzero" doc:"Any other payload."`
+	Meta          map[string]string `json:"meta,omitempty" doc:"Its metadata. Only with the role payload."`
+	Errors        []Failure         `json:"errors" doc:"The last 10 failed attempts, newest first."`
+	Interruptions []Failure         `json:"interruptions,omitempty" doc:"The last times that a stop of its node or worker has interrupted it, newest first. They spend no attempt."`
 	Output
 	Saved
 }
@@ -135,7 +136,7 @@ func OutputOf(r queue.Record) Output {
 // JobOf returns a complete job.
 func JobOf(r queue.Record, waits queue.Wait) Job {
 	j := Job{JobHead: headOf(r), WaitsFor: waits, ErrorCount: r.ErrorCount, Errors: failuresOf(r.Errors), Output: OutputOf(r)}
-	j.Interruptions, j.Saved = failuresOf(r.Interruptions), SavedOf(r)
+	j.Interruptions, j.Saved, j.Meta = failuresOf(r.Interruptions), SavedOf(r), r.Meta.Map()
 	if r.Broken == "" && utf8.Valid(r.Payload) && json.Valid(r.Payload) {
 		j.Payload = r.Payload
 	} else {
@@ -160,17 +161,18 @@ func (j Job) JSON(encode func(any) ([]byte, error)) (json.RawMessage, error) {
 	return b, err
 }
 
-// JobItem is a job in a list, without its payload: that would make the list as large as the
-// queue.
+// JobItem is a job in a list. Whole payloads would make the list as large as the queue.
 type JobItem struct {
 	JobHead
-	PayloadSize int       `json:"payload_size"`
-	Errors      []Failure `json:"errors"`
+	PayloadSize  int               `json:"payload_size"`
+	PayloadStart string            `json:"payload_start,omitempty" doc:"Its first 120 bytes as text for people, with escapes such as \\x1b, and … if there is more. Only with the role payload."`
+	Meta         map[string]string `json:"meta,omitempty" doc:"Its metadata. Only with the role payload."`
+	Errors       []Failure         `json:"errors"`
 }
 
 // JobItemOf returns a job for a list.
 func JobItemOf(r queue.Record) JobItem {
-	return JobItem{headOf(r), r.PayloadSize, failuresOf(r.Errors)}
+	return JobItem{headOf(r), r.PayloadSize, PayloadStart(r), r.Meta.Map(), failuresOf(r.Errors)}
 }
 
 // Stored is the JSON of one job that was stored.

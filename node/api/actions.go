@@ -12,6 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -29,7 +30,8 @@ type newDueTime struct {
 
 type selection struct {
 	admin.Selection
-	Expect *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
+	Expect  *int64 `json:"expect,omitempty" minimum:"0" doc:"The number of jobs that you counted. Without it nothing is changed."`
+	Counted string `json:"counted,omitempty" doc:"With expect: the field counted of the count. The call then changes no other jobs."`
 
 	Over     string `json:"over,omitempty" doc:"Only for a retry: spreads the due times evenly over this duration, such as 2h."`
 	Priority *int   `json:"priority,omitempty" minimum:"0" maximum:"9" doc:"Only for a retry: replaces the priority of the jobs. Below 5, new jobs go first."`
@@ -41,6 +43,8 @@ type jobCount struct {
 	Queue string      `json:"queue"`
 	State queue.State `json:"state"`
 	Jobs  int64       `json:"jobs" doc:"Send this number as expect to act on the jobs."`
+
+	Counted string `json:"counted,omitempty" doc:"After a search with 1 to 5,000 hits: send this with expect, so that only these jobs are changed."`
 
 	Warning string `json:"warning,omitempty" doc:"Why the filter may select more jobs than you meant."`
 
@@ -198,6 +202,9 @@ func actOnMany(c *call, a admin.JobAction) error {
 		err = c.unmarshal(text, &in)
 	}
 	if err == nil {
+		err = c.checkBodySearch(text, in.Selection)
+	}
+	if err == nil {
 		a, err = in.withOptions(a)
 	}
 	if err != nil {
@@ -212,15 +219,24 @@ func actOnMany(c *call, a admin.JobAction) error {
 		return err
 	}
 	name, state := c.queue(), queue.State(c.r.PathValue("state"))
-	plan, err := c.operator().Count(c.ctx, admin.Plan{Action: a, Filter: f, Parts: admin.Parts([]string{name}, state), Words: in.words()})
+	plan := admin.Plan{Action: a, Filter: f, Parts: admin.Parts([]string{name}, state), Words: in.words()}
+	if in.Searches() {
+		plan.Counted = store.NewIDSet(countedLimit)
+	}
+	plan, err = c.operator().Count(c.ctx, plan)
 	count := jobCount{Queue: name, State: state, Jobs: plan.Total(), Warning: warning}
 	switch {
 	case err != nil:
 		return problemOf(err, false)
 	case in.Expect == nil:
+		if plan.Counted != nil {
+			count.Counted = plan.Counted.String()
+		}
 		return c.reply(http.StatusOK, count)
 	case plan.Exceeds(*in.Expect):
 		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", count.Jobs, *in.Expect)
+	case in.Counted != "":
+		plan.Counted = store.ParseIDSet(in.Counted)
 	}
 	return c.apply(plan, count)
 }
@@ -234,7 +250,7 @@ func (c *call) checkEmptyGroup(body []byte, in selection, a admin.JobAction) (wa
 		return "", nil
 	}
 	const rule = `leave the field out for all groups, or send "-" for the jobs without one`
-	alone := !slices.ContainsFunc(admin.Fields, func(f admin.Field) bool { return f.Name != "group" && sent[f.Name] != nil })
+	alone := !in.Searches() && !slices.ContainsFunc(admin.Fields, func(f admin.Field) bool { return f.Name != "group" && sent[f.Name] != nil })
 	if alone && in.Expect != nil && a.Name != admin.Retry.Name {
 		start, err := c.client.Store().Snapshot(c.ctx, c.queue())
 		if err != nil {
@@ -257,7 +273,7 @@ func (s selection) words() string {
 			parts = append(parts, f.Name+" "+text)
 		}
 	}
-	return strings.Join(append(parts, last...), ", ")
+	return strings.Join(slices.Concat(parts, s.SearchWords(false), last), ", ")
 }
 
 // apply carries out a plan. It sends a line after the first step, then one each second.

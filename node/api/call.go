@@ -53,6 +53,7 @@ type param struct {
 	check         func(string) error // says "must be ..."; may be nil
 	values        []string           // instead of check, if it takes one of these
 	list          bool               // it takes several values between commas
+	repeats       bool               // it may be given several times, and a comma is part of a value
 }
 
 func named(what string) func(string) error {
@@ -114,7 +115,7 @@ func (c *call) checkParams() (err error) {
 		}
 		if p.list {
 			values = c.list(p.name)
-		} else if len(values) > 1 {
+		} else if len(values) > 1 && !p.repeats {
 			all.add("query."+p.name, "%s: give it once", p.name)
 		}
 		for _, v := range values {

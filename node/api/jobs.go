@@ -30,6 +30,8 @@ const (
 type jobList struct {
 	Jobs []view.JobItem `json:"jobs"`
 	Next *string        `json:"next" doc:"The cursor of the next page; null at the end. With a filter, a page before the end can be empty."`
+
+	Error string `json:"error,omitempty" doc:"In a list of several queues: names those that cannot be read."`
 }
 
 // jobOutcome is what a caller without the role read sees of a job.
@@ -51,6 +53,7 @@ type deadGroups struct {
 
 var (
 	cursorParam = param{in: "query", name: "cursor", doc: "The field next of the previous page."}
+	stateParam  = param{in: "query", name: "state", doc: "Some of " + join(queue.States, ", ") + ". Default: all.", check: oneOf(queue.States...), list: true}
 	queuesParam = param{in: "query", name: "queues", doc: "Only these queues, between commas.", check: named("queue"), list: true}
 )
 
@@ -78,9 +81,13 @@ func jobRoutes() []route {
 		roles: needs(access.Payload), answers: answers{200: media{name: mediaBytes}}, serve: getPayload,
 	}, {
 		pattern: "GET /v1/queues/{queue}/jobs", id: "listJobs", summary: "List jobs, 50 at a time",
-		params: append(filterParams(), cursorParam,
-			param{in: "query", name: "state", doc: "Some of " + join(queue.States, ", ") + ". Default: all.", check: oneOf(queue.States...), list: true}),
-		roles: needs(access.Read), answers: answers{200: jobList{}}, serve: listJobs,
+		params: append(filterParams(), cursorParam, stateParam),
+		roles:  needs(access.Read), answers: answers{200: jobList{}}, serve: listJobs,
+	}, {
+		pattern: "GET /v1/jobs", id: "listAllJobs", summary: "List or search the jobs of all queues, 50 at a time",
+		doc:    "A search with payload or meta reads every job. A call ends after a few seconds, also without a hit: go on until next is null.",
+		params: append(filterParams(), cursorParam, stateParam, queuesParam),
+		roles:  needs(access.Read), answers: answers{200: jobList{}}, serve: listAllJobs,
 	}, {
 		pattern: "GET /v1/dead/groups", id: "listDeadGroups", summary: "Group dead jobs by queue, kind and error",
 		doc:   "The cause of a group selects its jobs in lists and actions.",
@@ -151,6 +158,9 @@ func getJob(c *call) error {
 	if job.Session = c.session(job.Session); !c.caller.Has(access.Payload) || r.Forgotten {
 		job.Payload, job.PayloadBase64, job.Values, job.Signals = nil, nil, nil, nil
 	}
+	if !c.caller.Has(access.Payload) {
+		job.Meta = nil
+	}
 	text, err := job.JSON(encode)
 	if err != nil {
 		return err
@@ -217,19 +227,11 @@ func listJobs(c *call) error {
 		return err
 	}
 	f.Limit = jobsPerPage
-	states := view.Map(c.list("state"), func(s string) queue.State { return queue.State(s) })
-	records, next, err := c.client.JobPage(c.ctx, c.queue(), f, c.query.Get("cursor"), states...)
+	jobs, next, err := c.client.JobPage(c.ctx, c.queue(), f, c.query.Get("cursor"), c.listedStates()...)
 	if err != nil {
 		return err
 	}
-	out := jobList{Jobs: view.Map(records, view.JobItemOf)}
-	for i := range out.Jobs {
-		out.Jobs[i].Session = c.session(out.Jobs[i].Session)
-	}
-	if next != "" {
-		out.Next = &next
-	}
-	return c.reply(http.StatusOK, out)
+	return c.replyJobs(jobs, next, nil)
 }
 
 func listDeadGroups(c *call) error {
@@ -252,13 +254,18 @@ func listDeadGroups(c *call) error {
 func filterParams() (all []param) {
 	for f := range reflect.TypeFor[admin.Selection]().Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		all = append(all, param{in: "query", name: name, doc: f.Tag.Get("doc")})
+		all = append(all, param{in: "query", name: name, doc: f.Tag.Get("doc"), repeats: f.Type.Kind() == reflect.Slice})
 	}
 	return all
 }
 
 func (c *call) queryFilter() (queue.Filter, error) {
-	return c.filter("query", admin.Select(c.query.Get))
+	s := admin.Select(c.query.Get)
+	s.Payload, s.Meta = c.query.Get("payload"), c.query["meta"]
+	if err := c.checkSearch("query", s, c.query.Has("payload"), c.query.Has("meta")); err != nil {
+		return queue.Filter{}, err
+	}
+	return c.filter("query", s)
 }
 
 var (

@@ -88,7 +88,11 @@ func (rt *route) operation(all schemas) operation {
 		op.Security = append(op.Security, map[string][]string{"token": {string(role)}})
 	}
 	for _, p := range rt.allParams() {
-		op.Parameters = append(op.Parameters, parameter{p.in, p.name, p.doc, p.in == "path", &jsonschema.Schema{Type: "string", Enum: enumOf(p.values)}})
+		schema := &jsonschema.Schema{Type: "string", Enum: enumOf(p.values)}
+		if p.repeats {
+			schema = &jsonschema.Schema{Type: "array", Items: schema}
+		}
+		op.Parameters = append(op.Parameters, parameter{p.in, p.name, p.doc, p.in == "path", schema})
 	}
 	for _, content := range op.RequestBody.Content {
 		if content.Example = json.RawMessage(rt.example); content.Schema.Items != nil && rt.example[0] != '[' {

@@ -77,7 +77,7 @@ func (o *Output) PrintJSON(v any) error {
 		return err
 	}
 	if o.Screen {
-		b = escaped(b)
+		b = view.EscapeControls(b)
 	}
 	return o.PrintAll(string(b) + "\n")
 }
@@ -94,25 +94,7 @@ func EncodeJSON(v any) ([]byte, error) {
 	if err := e.Encode(v); err != nil {
 		return nil, err
 	}
-	return escaped(bytes.TrimSuffix(buf.Bytes(), []byte("\n"))), nil
-}
-
-// escaped replaces control characters by JSON escapes. Those below 0x20 are space between
-// values, or escaped already.
-func escaped(b []byte) []byte {
-	control := func(r rune) bool { return r > ' ' && (isControl(r) || unicode.Is(unicode.Bidi_Control, r)) }
-	if !bytes.ContainsFunc(b, control) {
-		return b
-	}
-	var out bytes.Buffer
-	for _, r := range string(b) {
-		if control(r) {
-			fmt.Fprintf(&out, `\u%04x`, r)
-		} else {
-			out.WriteRune(r)
-		}
-	}
-	return out.Bytes()
+	return view.EscapeControls(bytes.TrimSuffix(buf.Bytes(), []byte("\n"))), nil
 }
 
 // Listing writes a list to stdout item by item: a JSON array with one item a line, or a
@@ -208,15 +190,12 @@ func printable(s string) string {
 		switch {
 		case unicode.Is(unicode.Bidi_Control, r):
 			return -1
-		case isControl(r), r == unicode.ReplacementChar:
+		case view.IsControl(r), r == unicode.ReplacementChar:
 			return ' '
 		}
 		return r
 	}, s)
 }
-
-// isControl reports control characters, and those that end a line or a paragraph.
-func isControl(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) }
 
 // FormatCount is a number with separators: 12,345.
 func FormatCount(n int64) string {

@@ -36,8 +36,8 @@ type actionFlags struct {
 }
 
 const actionHelp = `Give the ids of the jobs, as arguments or in a --file, one a line. Or select jobs by
---kind, --group, --reason, --error, --cause, --since and --until; a job must match all that
-are given. Or give --all. Without --queue all queues are searched.
+--kind, --group, --reason, --error, --cause, --since, --until, --payload and --meta; a job
+must match all that are given. Or give --all. Without --queue all queues are searched.
 
 With a filter or a file the jobs are counted first, and you are asked to confirm. Without
 a terminal --yes is needed. --dry-run only counts. The work is done in batches. After

@@ -79,9 +79,10 @@ func (m *bulkAction) run(ctx context.Context) error {
 		plan.Counted = store.NewIDSet(math.MaxInt64)
 	}
 	m.total = -1
-	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) {
-		counted, err := m.operator.Count(ctx, plan)
-		if err != nil {
+	searching, bar := m.filter.searchBar(ctx, m.cmd, m.client, m.queues, m.states...)
+	if !m.confirm.Yes || m.confirm.DryRun || cli.IsTerminal(m.cmd.ErrOrStderr()) && !bar.Shown() {
+		counted, err := m.operator.Count(searching, plan)
+		if bar.Clear(); err != nil {
 			return m.Explain(err)
 		}
 		if m.confirm.DryRun {
@@ -97,8 +98,11 @@ func (m *bulkAction) run(ctx context.Context) error {
 			plan = counted
 		}
 	}
-	m.bar = cli.NewCountBar(m.cmd, m.action.Name, m.total)
-	if err := m.change(ctx, plan); err != nil {
+	if m.total >= 0 {
+		searching, bar = ctx, cli.NewCountBar(m.cmd, m.action.Name, m.total)
+	}
+	m.bar = bar
+	if err := m.change(searching, plan); err != nil {
 		return m.abort(ctx, err)
 	}
 	return m.end(ctx)
@@ -119,8 +123,8 @@ func (m *bulkAction) question(plan admin.Plan) string {
 		found[p.State] += p.Jobs
 	}
 	text := cli.Capitalize(m.action.Name) + " " + found.String() + " of " + m.where()
-	if plan.Words != "" {
-		text += " (" + plan.Words + ")"
+	if words := m.filter.selection().FullWords(); words != "" {
+		text += " (" + words + ")"
 	}
 	return strings.TrimSuffix(text+", "+m.action.Words, ", ") + "?"
 }
@@ -151,7 +155,9 @@ func (m *bulkAction) change(ctx context.Context, plan admin.Plan) error {
 
 // report prints the result of one batch.
 func (m *bulkAction) report(step admin.Step) error {
-	m.bar.Set(m.done.sum())
+	if m.total >= 0 { // else the bar is that of a search
+		m.bar.Set(m.done.sum())
+	}
 	for _, r := range step.Failed {
 		m.bar.Clear()
 		_ = m.refuse(step.Queue, r.ID, r.Err) // Flush returns the error, here and below

@@ -44,16 +44,21 @@ func newList() *cobra.Command {
 	l := listFlags{empty: "no such jobs"}
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List jobs by queue and state, without their payloads",
+		Short: "List jobs by queue and state, or find them by their data",
 		Long: `List the jobs of all queues and states, or only some of them. Waiting jobs are in the
 order in which they run, or group by group. Delayed ones are sorted by due time, active ones
 by how long they run, and ended ones by when they ended. Completed and cancelled jobs are
 known only for their retention time. A job that waits for a signal is delayed[signal:NAME].
 
+--payload and --meta find a job by its data. There is no index, so Redis reads every job, in
+short steps. --queue and --state save time. Ctrl-C prints the jobs found so far.
+
 The JSON is an array of what "jobs show" prints, without waits_for, error_count, saved values,
-signals and interruptions, and with payload_size in place of the payload. A list of any length
-is written as it is read.`,
+signals and interruptions, and with payload_size and payload_start (120 bytes, as text for
+people) in place of the payload. A list of any length is written as it is read.`,
 		Example: `  kelpie jobs list --queue mail --state waiting,delayed
+  kelpie jobs list --payload 4711
+  kelpie jobs list --meta tenant=acme --state dead
   kelpie jobs list --state active
   kelpie jobs list --queue images --group tenant-17
   kelpie jobs list --kind email.send --since 1h
@@ -126,7 +131,7 @@ max_attempts, priority, timeout, retention, enqueued_at, due_at, session, fence 
 it is active), node, started_at (of the current or last attempt), finished_at (RFC 3339 with milliseconds,
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
 payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
-If the job has them: flow, step, group, order, held_back (how its group or a rate holds it back), worker
+If the job has them: meta{KEY: value}, flow, step, group, order, held_back (how its group or a rate holds it back), worker
 (the pull worker that runs it), result or result_base64, progress{percent, text}, log[],
 saved{NAME: value}, signals{NAME: value, or null after a timeout}, open_waits{NAME: deadline},
 signal (the name that it waits for) and interruptions[] (by stops; like errors).

@@ -15,10 +15,12 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// filter holds the flags that select jobs: one for each of admin.Fields, and --limit.
+// filter holds the flags that select jobs: one for each of admin.Fields, those of a search, and --limit.
 type filter struct {
-	values map[string]pflag.Value
-	limit  *int
+	values  map[string]pflag.Value
+	payload string
+	meta    []string
+	limit   *int
 }
 
 func (f *filter) flags(cmd *cobra.Command) {
@@ -32,6 +34,7 @@ func (f *filter) flags(cmd *cobra.Command) {
 		f.values[field.Name] = v
 		cmd.Flags().VarP(v, field.Name, map[string]string{"kind": "k"}[field.Name], field.Help)
 	}
+	f.searchFlags(cmd)
 	cmd.Flags().Var(cli.IntFlag(&f.limit, checkLimit), "limit", "at most N jobs (default: no limit)")
 }
 
@@ -47,12 +50,14 @@ func (f *filter) selection() admin.Selection {
 	if f.values == nil {
 		return admin.Selection{}
 	}
-	return admin.Select(func(name string) string { return f.values[name].String() })
+	s := admin.Select(func(name string) string { return f.values[name].String() })
+	s.Payload, s.Meta = f.payload, f.meta
+	return s
 }
 
 // given reports whether the command line has a filter.
-func (*filter) given(cmd *cobra.Command) bool {
-	return slices.ContainsFunc(admin.Fields, func(field admin.Field) bool { return cmd.Flags().Changed(field.Name) })
+func (f *filter) given(cmd *cobra.Command) bool {
+	return f.selection().Searches() || slices.ContainsFunc(admin.Fields, func(field admin.Field) bool { return cmd.Flags().Changed(field.Name) })
 }
 
 // check refuses times in the wrong order, if they can be compared without the clock of Redis.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -74,22 +75,34 @@ func (l *listFlags) list(cmd *cobra.Command, c *queue.Client, _ []string) error 
 	list := out.Listing(columns...)
 	queues, away := c.Store().Reachable(ctx, queues)
 	broken := []error{l.Explain(away)}
+	searches, bar := l.filter.selection().Searches(), cli.ProgressBar{}
+	if !l.json || !out.Screen { // JSON is not written in whole lines
+		ctx, bar = l.filter.searchBar(ctx, cmd, c, queues, l.states...)
+	}
+	if searches {
+		l.empty += searchHint
+	}
 	for r, err := range l.jobs(ctx, c, queues, f) {
+		bar.Clear()
 		if errors.Is(err, queue.ErrWrongType) { // other queues can still be read
 			broken = append(broken, err)
 			continue
+		}
+		if err != nil && searches { // the hits so far may be all that the operator needs
+			return list.EndPartial(l.Explain(cmp.Or(context.Cause(ctx), err)), cmd.ErrOrStderr(), "")
 		}
 		if err != nil {
 			_ = out.Flush()
 			return l.Explain(err)
 		}
-		if f.Limit > 0 && list.N >= f.Limit {
-			break
-		}
 		if err := list.Add(view.JobItemOf(r), row(r)...); err != nil {
 			return err
 		}
+		if list.N == f.Limit {
+			break
+		}
 	}
+	bar.Clear()
 	return list.EndPartial(errors.Join(broken...), cmd.ErrOrStderr(), l.empty)
 }
 
@@ -101,9 +114,8 @@ func (l *listFlags) jobs(ctx context.Context, c *queue.Client, queues []string, 
 		onlyActive := slices.Equal(l.states, []queue.State{queue.Active})
 		for _, q := range queues {
 			for _, state := range l.states {
-				for r, err := range jobsOfGroup(ctx, c, q, state, f.Group) {
+				for r, err := range c.Search(ctx, q, state, f) {
 					switch {
-					case err == nil && !f.Fits(&r):
 					case err == nil && onlyActive:
 						active = append(active, r)
 					case !yield(r, err):
@@ -117,28 +129,6 @@ func (l *listFlags) jobs(ctx context.Context, c *queue.Client, queues []string, 
 			if !yield(r, nil) {
 				return
 			}
-		}
-	}
-}
-
-// jobsOfGroup is Client.Jobs. With a group it does not read the waiting jobs of other groups.
-func jobsOfGroup(ctx context.Context, c *queue.Client, q string, s queue.State, group string) iter.Seq2[queue.Record, error] {
-	if group == "" || s != queue.Waiting {
-		return c.Jobs(ctx, q, s)
-	}
-	return func(yield func(queue.Record, error) bool) {
-		for cursor, more := "", true; more; more = cursor != "" {
-			page, next, err := c.JobPage(ctx, q, queue.Filter{Group: group, Limit: 1000}, cursor, s)
-			if err != nil {
-				yield(queue.Record{}, err)
-				return
-			}
-			for _, r := range page {
-				if !yield(r, nil) {
-					return
-				}
-			}
-			cursor = next
 		}
 	}
 }
@@ -166,7 +156,9 @@ func (l *listFlags) summarize(cmd *cobra.Command, c *queue.Client, _ []string) e
 	if err != nil {
 		return err
 	}
-	found, broken := c.DeadGroups(cmd.Context(), f, queues...)
+	ctx, bar := l.filter.searchBar(cmd.Context(), cmd, c, queues, queue.Dead)
+	found, broken := c.DeadGroups(ctx, f, queues...)
+	bar.Clear()
 	if store.AwayQueues(broken) != nil {
 		broken = l.Explain(broken)
 	} else if broken != nil && !errors.Is(broken, queue.ErrWrongType) { // other queues can still be read
@@ -207,6 +199,12 @@ func retryCommand(g queue.DeadGroup, f queue.Filter) string {
 	}
 	if f.Error != "" {
 		words = append(words, "--error", cli.ShellQuote(f.Error))
+	}
+	if f.Payload != "" {
+		words = append(words, "--payload", cli.ShellQuote(f.Payload))
+	}
+	for _, key := range slices.Sorted(maps.Keys(f.Meta.Map())) {
+		words = append(words, "--meta", cli.ShellQuote(key+"="+f.Meta.Get(key)))
 	}
 	if !f.Since.IsZero() {
 		words = append(words, "--since", cli.JSONTime(f.Since).String())

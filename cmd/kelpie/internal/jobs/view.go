@@ -23,7 +23,7 @@ func jobJSON(r queue.Record, waits queue.Wait, held string, wait stuck.Wait) (js
 	return v.JSON(cli.EncodeJSON)
 }
 
-var jobColumns = []string{"ID", "QUEUE", "KIND", "STATE", "PRIO", "ATTEMPTS", "WHEN", "SIZE", "LAST ERROR"}
+var jobColumns = []string{"ID", "QUEUE", "KIND", "STATE", "PRIO", "ATTEMPTS", "WHEN", "SIZE", "LAST ERROR", "PAYLOAD"}
 
 // activeColumns are the columns of a list that can have active jobs.
 var activeColumns = slices.Insert(slices.Clone(jobColumns), 4, "NODE", "RUNNING")
@@ -55,7 +55,7 @@ func jobRow(r queue.Record) []string {
 	}
 	return []string{
 		r.ID, r.Queue, kind, state, strconv.Itoa(r.Priority),
-		attemptsCell(r), cli.JSONTime(whenOf(r)).String(), strconv.Itoa(r.PayloadSize), last,
+		attemptsCell(r), cli.JSONTime(whenOf(r)).String(), strconv.Itoa(r.PayloadSize), last, cli.Shorten(view.PayloadStart(r), 60),
 	}
 }
 
@@ -143,6 +143,11 @@ func jobLists(r queue.Record, line func(name, value string)) {
 			name = ""
 		}
 	}
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(r.Meta.Map())) {
+		pairs = append(pairs, view.Visible(key+"="+r.Meta.Get(key)))
+	}
+	list("meta", pairs)
 	list("saved", byName(r.Saved.Values, func(v json.RawMessage) string { return "= " + cli.Preview(v) }))
 	list("signals", byName(r.Saved.Signals, func(v json.RawMessage) string {
 		if string(v) == "null" {

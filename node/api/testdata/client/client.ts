@@ -40,6 +40,7 @@ one.state = "asleep";
 same((await ok(api.GET("/v1/jobs/{id}", { params: { path: { id: "two" } } }))).queue, "mail");
 same(await ok(api.GET("/v1/queues/{queue}/jobs/{id}/payload", { ...job("mail", "one/1"), parseAs: "text" })), '{"to":7}');
 same((await ok(api.GET("/v1/queues/{queue}/jobs", { params: { path: { queue: "mail" }, query: { kind: "a" } } }))).jobs.length, 4);
+same((await ok(api.GET("/v1/jobs", { params: { query: { payload: "to", meta: ["a=b", "c=d"] } } }))).jobs.length, 0);
 
 // Act on one job, and on many.
 await ok(api.POST("/v1/queues/{queue}/jobs/{id}/reschedule", { ...job("mail", "two"), body: { delay: "1h" } }));

@@ -1,0 +1,45 @@
+package jobs
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// searchHint follows the message of a search without a hit.
+const searchHint = "; the text must match exactly, and a completed job is kept only with a retention"
+
+// searchFlags adds --payload and --meta. They have no variables, since KELPIE_META may be meant for "kelpie enqueue".
+func (f *filter) searchFlags(cmd *cobra.Command) {
+	parse := func(text string) (string, error) { return text, admin.CheckPayload(text) }
+	cmd.Flags().Var(cli.ValueFlag(&f.payload, "TEXT", "", parse), "payload", "only jobs whose payload contains TEXT, byte for byte")
+	var all queue.Meta
+	add := func(pair string) (_ []string, err error) {
+		all, err = admin.AddPair(all, pair)
+		return append(f.meta, pair), err
+	}
+	cmd.Flags().Var(cli.ValueFlag(&f.meta, "KEY=VALUE", "", add), "meta", "only jobs with this metadata; repeatable, and all must match")
+	cli.CommandLineOnly(cmd, "payload", "meta")
+}
+
+// searchBar shows on a terminal how many jobs a search with the returned context has read.
+func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Client, queues []string, states ...queue.State) (context.Context, cli.ProgressBar) {
+	if !f.selection().Searches() || !cli.IsTerminal(cmd.ErrOrStderr()) {
+		return ctx, cli.ProgressBar{}
+	}
+	var total, read int64
+	for _, part := range admin.Parts(queues, states...) {
+		n, _ := c.Count(ctx, part.Queue, part.State, queue.Filter{}) // the search reports the error
+		total += n
+	}
+	bar := cli.NewCountBar(cmd, "search", total)
+	return store.WithSearchProgress(ctx, func(jobs int) {
+		read += int64(jobs)
+		bar.Set(min(read, total-1)) // more jobs may come, and a full bar stops
+	}), bar
+}

@@ -1,0 +1,53 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"strings"
+)
+
+// Limits of a search. Redis serves nobody else during a step.
+const (
+	SearchJobs    = 500       // of a step
+	SearchBytes   = 256 << 10 // of a step
+	MaxSearchText = 256       // bytes; the worst case of a step grows with it
+)
+
+// Search is one step of a search. It reads the jobs of ids from the first on, at least one, and
+// returns how many. hits are the indices of those whose payload contains text, and whose header
+// contains the marks of all pairs of meta. The caller compares the metadata of these jobs.
+func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids []string) (read int, hits []int, err error) {
+	var marks []string
+	for key, value := range meta.pairs() {
+		marks = append(marks, MetaMark(key, value))
+	}
+	ids = ids[:min(len(ids), SearchJobs)]
+	args := append(make([]any, 0, 3+len(ids)), text, strings.Join(marks, " "), SearchBytes)
+	for _, id := range ids {
+		args = append(args, id)
+	}
+	r, err := c.Run(ctx, SearchScript, queue, args...)
+	if err != nil {
+		return 0, nil, err
+	}
+	if read = int(r.Int(2)); read < 1 || read > len(ids) {
+		return 0, nil, fmt.Errorf("script search: it has read %d of %d jobs", read, len(ids))
+	}
+	for i := range r.List(3) {
+		hits = append(hits, int(r.List(3).Int(i)))
+	}
+	if text != "" && strings.Contains(r.Str(4), text) {
+		hits = append(hits, read-1)
+	}
+	if report, ok := ctx.Value(searchProgressKey{}).(func(int)); ok {
+		report(read)
+	}
+	return read, hits, nil
+}
+
+type searchProgressKey struct{}
+
+// WithSearchProgress makes each step of a search call report with the number of jobs that it has read.
+func WithSearchProgress(ctx context.Context, report func(jobs int)) context.Context {
+	return context.WithValue(ctx, searchProgressKey{}, report)
+}

@@ -1,0 +1,66 @@
+package view
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// PayloadStart returns the start of the payload of a listed job as one line, with … if there is more.
+// It is not escaped for HTML.
+func PayloadStart(r queue.Record) string {
+	start := r.PayloadStart
+	if len(start) >= r.PayloadSize {
+		return Visible(start)
+	}
+	for i := max(len(start)-utf8.UTFMax+1, 0); i < len(start); i++ {
+		if !utf8.FullRuneInString(start[i:]) { // the cut has split a character
+			start = start[:i]
+		}
+	}
+	return Visible(start) + "…"
+}
+
+// Visible writes escapes such as \n, \x1b and \u202e for control characters, marks that change the
+// direction of the text, and bytes that are not UTF-8.
+func Visible(text string) string {
+	var b strings.Builder
+	for text != "" {
+		r, size := utf8.DecodeRuneInString(text)
+		if part := text[:size]; r == utf8.RuneError || affectsTerminal(r) {
+			b.WriteString(strings.Trim(strconv.QuoteToASCII(part), `"`))
+		} else {
+			b.WriteString(part)
+		}
+		text = text[size:]
+	}
+	return b.String()
+}
+
+// EscapeControls replaces the control characters of JSON by escapes. Those below 0x20 are space between
+// values, or escaped already.
+func EscapeControls(b []byte) []byte {
+	control := func(r rune) bool { return r > ' ' && affectsTerminal(r) }
+	if !bytes.ContainsFunc(b, control) {
+		return b
+	}
+	var out bytes.Buffer
+	for _, r := range string(b) {
+		if control(r) {
+			fmt.Fprintf(&out, `\u%04x`, r)
+		} else {
+			out.WriteRune(r)
+		}
+	}
+	return out.Bytes()
+}
+
+func affectsTerminal(r rune) bool { return IsControl(r) || unicode.Is(unicode.Bidi_Control, r) }
+
+// IsControl reports control characters, and those that end a line or a paragraph.
+func IsControl(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) }
