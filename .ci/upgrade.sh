@@ -57,7 +57,7 @@ cat >"$dir/step" <<-'END'
 	#!/bin/sh
 	case $(cat) in
 	'"scan"') seq 20 | sed 's/.*/{"step":"resize","payload":&}/' >"$KELPIE_ADD" ;;
-	'"publish"') cp "$KELPIE_INPUTS" "$1/inputs" ;;
+	'"publish"') cp "$KELPIE_INPUTS" "$1/inputs" && echo "$KELPIE_JOB_META" >"$1/meta" ;;
 	*) echo '"resized"' >"$KELPIE_RESULT" ;;
 	esac
 	echo "$KELPIE_JOB_ID" >>"$1/steps"
@@ -133,7 +133,7 @@ completed() {
 has_group_keys() { [ "$(group_keys)" -gt 0 ]; }
 
 # load enqueues jobs until the file "stop" is there, by the commands of both versions. If a
-# version knows groups, its jobs have one, and some an order.
+# version knows groups, its jobs have one, and some an order. Those of this tree have metadata.
 load() {
 	local n=0 with=old group grouping=new
 	if at_least 1.4; then grouping="old new"; fi
@@ -146,6 +146,7 @@ load() {
 				elif [[ $grouping == *$with* ]]; then
 					group='"group":"tenant:'$((n % 7))'",'
 				fi
+				if [ "$with" = new ]; then group+='"meta":{"n":"'$n' c r1 gx"},'; fi
 				printf '{"kind":"work","queue":"%s",%s"payload":%d,"delay":"%dms","max_attempts":10}\n' "$queue" "$group" "$n" $((n % 3 * 400))
 			done
 		done | "$dir/$with" enqueue --file - >>"$dir/accepted" 2>>"$dir/enqueue.log" # it warns of nodes without groups
@@ -171,7 +172,7 @@ roll_back_a_flow() {
 	"$dir/new" flows start --id album --file - >/dev/null <<-'END'
 		{"step":"scan","kind":"step","queue":"mail","payload":"scan","adds_to":["resize"]}
 		{"step":"resize","kind":"step","queue":"images","batch":true,"after":["scan"]}
-		{"step":"publish","kind":"step","queue":"web","payload":"publish","inputs":["resize"]}
+		{"step":"publish","kind":"step","queue":"web","payload":"publish","inputs":["resize"],"meta":{"album":"a 1"}}
 	END
 	await "the start of step resize" jobs_wait images 20
 	for name in a b c; do replace "$name" old; done
@@ -184,6 +185,7 @@ roll_back_a_flow() {
 	"$dir/new" flows wait album --timeout 60s >/dev/null || fail "the flow does not complete: $("$dir/new" flows show album)"
 	[ "$(wc -l <"$dir/steps") $(sort -u "$dir/steps" | wc -l)" = "22 22" ] || fail "the 22 jobs of the flow did not run once each"
 	[ "$(grep -c resized "$dir/inputs")" -eq 20 ] || fail "the last step did not get 20 results: $(head -n 3 "$dir/inputs")"
+	grep -qxF '{"album":"a 1"}' "$dir/meta" || fail "the last step has lost its metadata: $(cat "$dir/meta")"
 	say "a flow has outlasted a rollback and a new upgrade"
 }
 

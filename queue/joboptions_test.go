@@ -23,6 +23,7 @@ var optionSamples = JobOptions{
 	WaitReplicas: 1,
 	Await:        true,
 	Expires:      4 * time.Minute,
+	Meta:         Meta{}.With("tenant", "17"),
 	Group:        "tenant-17",
 	Order:        OrderSkipDead,
 	Unique:       "customer:17",

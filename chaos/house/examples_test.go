@@ -16,6 +16,11 @@ func TestTheFlowsPageShowsTestedCode(t *testing.T) {
 	showsTestedCode(t, "docs/flows.md", "queue/flow/example_test.go")
 }
 
+func TestTheMetadataPageShowsTestedCode(t *testing.T) {
+	t.Parallel()
+	showsTestedCode(t, "docs/metadata.md", "queue/queuetest/meta_test.go")
+}
+
 func TestTheExamplesOfUniqueJobsAreTested(t *testing.T) {
 	t.Parallel()
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(document(t, "docs/unique.md"), -1)

@@ -24,6 +24,7 @@ var samples = map[string]string{
 	"Await":        `"await":true`,
 	"Expires":      `"expires":"1m"`,
 	"Group":        `"group":"tenant-17"`,
+	"Meta":         `"meta":{"tenant":"17"}`,
 	"Order":        `"order":"strict"`,
 	"Unique":       `"unique":"customer:17"`,
 	"UniqueFor":    `"unique_for":"1m"`,

@@ -35,7 +35,7 @@ local function describe(id)
   local timer = freed == '1' and tonumber(call('ZSCORE', timers, name) or 0) -- no node has judged the group since then
   if timer and timer <= us then freed = int(floor(timer / 1000)) end
   local at = place == active and call('HGET', active, id) or int(floor(score or 0))
-  return {id, places[place], at, string.sub(header, 1, 1300), newest .. older, freed or '', values}, header
+  return {id, places[place], at, string.sub(header, 1, 3000), newest .. older, freed or '', values}, header
 end
 
 local function first_in_lane(record)

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"context"
 	"errors"
 	"reflect"
 	"strings"
@@ -15,7 +16,7 @@ func TestEachJobOptionSurvivesARow(t *testing.T) {
 	samples := []queue.JobOptions{
 		{ID: "invoice-17", Delay: time.Minute, Priority: queue.Priority(0), MaxAttempts: 7, Timeout: 2 * time.Minute, Retention: 3 * time.Minute,
 			Backoff: queue.Backoff{Growth: queue.Exponential, Base: 2 * time.Second, Max: time.Hour}, Await: true, Expires: 1500 * time.Millisecond},
-		{At: time.Date(2036, 1, 1, 0, 0, 0, 5e6, time.UTC), Group: "tenant-17", Order: queue.OrderSkipDead,
+		{At: time.Date(2036, 1, 1, 0, 0, 0, 5e6, time.UTC), Meta: queue.Meta{}.With("a", "ü <"), Group: "tenant-17", Order: queue.OrderSkipDead,
 			Unique: "ü<\x00", UniqueFor: 5 * time.Minute, UniqueWhile: queue.Waiting, OnDuplicate: queue.DuplicateReplace},
 	}
 	covered := map[string]bool{"Queue": true, "WaitReplicas": true} // a column, and refused
@@ -84,5 +85,22 @@ func TestABadRowNamesTheGroupThatItBlocks(t *testing.T) {
 		if r.readGroup(); r.request.Group != want {
 			t.Errorf("%s blocks the group %q, want %q", options, r.request.Group, want)
 		}
+	}
+}
+
+func TestAHookSetsTheMetadataOfARow(t *testing.T) {
+	type key struct{}
+	plain := Table{Dialect: SQLite}
+	box := plain.OnEnqueue(func(ctx context.Context, _ queue.Request) map[string]string {
+		return map[string]string{"request_id": ctx.Value(key{}).(string), "tenant": "none"}
+	})
+	r := queue.Request{Kind: "k", JobOptions: queue.JobOptions{Meta: queue.Meta{}.With("tenant", "acme")}}
+	for table, want := range map[Table]string{box: `{"meta":{"request_id":"r1","tenant":"acme"}}`, plain: `{"meta":{"tenant":"acme"}}`} {
+		if s, err := table.InsertContext(context.WithValue(t.Context(), key{}, "r1"), r); err != nil || s.Args[4] != want {
+			t.Errorf("got %v, %v, want %s", s.Args, err, want)
+		}
+	}
+	if _, err := box.InsertContext(context.WithValue(t.Context(), key{}, strings.Repeat("x", 257)), r); !errors.Is(err, queue.ErrBadInput) {
+		t.Errorf("a value that is too long: %v", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/cron"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -128,6 +129,8 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 			c.fault(e.at, schedulesKey, fmt.Sprintf("%q: is not a key of a schedule; the keys are %s", cli.Clip(e.key), strings.Join(keys, ", ")))
 		case e.key == "payload" && errors.Is(err, errSingle):
 			*text = string(c.toJSON(e.value))
+		case e.key == "meta" && e.value.Kind == yaml.MappingNode:
+			c.setMeta(e.value, f)
 		case err != nil:
 			c.fault(positionOf(e.value), schedulesKey, e.key+": "+err.Error())
 		default:
@@ -140,6 +143,19 @@ func (c *File) scheduleFields(item *yaml.Node, flags *pflag.FlagSet) (name strin
 		c.fault(positionOf(item), schedulesKey, "this schedule has no "+cli.JoinWords(missing, "and no"))
 	}
 	return name, []byte(*text)
+}
+
+// setMeta gives the pairs of a map to the flag --meta.
+func (c *File) setMeta(pairs *yaml.Node, f *pflag.Flag) {
+	for _, e := range c.fields(pairs, schedulesKey) {
+		_, err := e.texts(nil)
+		if err = cmp.Or(err, store.MetaFault(queue.Meta{}.With(e.key, ""))); err == nil { // the flag would split a key at =
+			err = f.Value.Set(e.key + "=" + e.value.Value)
+		}
+		if err != nil {
+			c.fault(e.at, schedulesKey, "meta: "+err.Error())
+		}
+	}
 }
 
 // toJSON converts a payload. Keys keep their order, numbers their digits, and dates their text.

@@ -38,8 +38,9 @@ each answer means, and how an endpoint checks signatures.
 --command makes a program the handler of a kind. Each job starts one process, with the
 payload on its standard input. Its environment has KELPIE_JOB_ID, KELPIE_JOB_KIND,
 KELPIE_JOB_QUEUE, KELPIE_JOB_GROUP, KELPIE_JOB_ATTEMPT, KELPIE_JOB_MAX_ATTEMPTS, KELPIE_JOB_FENCE,
-KELPIE_JOB_ENQUEUED_AT, KELPIE_JOB_DUE_AT and KELPIE_JOB_TIMEOUT_MS. Exit code 0 completes the
-job. 65 moves it to dead at once. Any other code, and a signal, cause another attempt. No shell
+KELPIE_JOB_META, KELPIE_JOB_ENQUEUED_AT, KELPIE_JOB_DUE_AT and KELPIE_JOB_TIMEOUT_MS.
+Exit code 0 completes the job. 65 moves it to dead at once.
+Any other code, and a signal, cause another attempt. No shell
 is used. End a shell script with "exec": otherwise its child processes continue
 when the node is killed.
 A program can write its result to $KELPIE_RESULT and its progress to $KELPIE_PROGRESS.
