@@ -54,6 +54,15 @@ func TestEachJobOptionCanBeGivenInJSON(t *testing.T) {
 	}
 }
 
+func TestMetadataMayHaveNoValue(t *testing.T) {
+	for text, want := range map[string]string{`null`: "", `{}`: "", `[]`: "", `{"a":null,"b":""}`: `b=""`} {
+		var r queue.Request
+		if err := Job([]byte(`{"kind":"a","meta":`+text+`}`), &r); err != nil || r.Meta.String() != want {
+			t.Errorf("%s is read as %s, %v", text, r.Meta, err)
+		}
+	}
+}
+
 func TestTheTableAllowsWhatSchedulesAndStepsAccept(t *testing.T) {
 	t.Parallel()
 	c := queuetest.New(t).Client()

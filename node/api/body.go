@@ -88,6 +88,7 @@ func (b *bodyCheck) value(s *jsonschema.Schema, path, text []byte) {
 	switch want, first := typeOf(s), text[0]; {
 	case want == "", want == "boolean" && (first == 't' || first == 'f'), first == 'n' && slices.Contains(s.Types, "null"):
 	case s.Items != nil && s.Items.Ref == refPrefix+"AddedJob": // see addedJobs
+	case want == "object" && first == '{' && s.AdditionalProperties != nil && typeOf(s.AdditionalProperties) != "": // a map: its reader checks it
 	case want == "object" && first == '{':
 		b.object(s, path, text)
 	case want == "array" && first == '[':
