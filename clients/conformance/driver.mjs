@@ -1,4 +1,5 @@
 // Drives @kelpiehq/client for the conformance suite. README.md has the protocol.
+import { AsyncLocalStorage } from "node:async_hooks";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync, writeFileSync, writeSync } from "node:fs";
@@ -15,6 +16,14 @@ const kelpie = new Kelpie({
   requestTimeout: settings.request_ms,
   retryFor: settings.retry_ms,
 });
+const outbox = new Outbox("sqlite");
+
+const currentTag = new AsyncLocalStorage();
+for (const producer of settings.tag ? [kelpie, outbox] : []) {
+  producer.onEnqueue(({ meta }) => {
+    meta.tag ??= currentTag.getStore();
+  });
+}
 
 /** Writes one line at once, also before a handler blocks or crashes. A bigint keeps its digits. */
 function write(value) {
@@ -48,6 +57,7 @@ function requestOf(job) {
     uniqueFor: job.unique_for_ms,
     uniqueWhile: job.unique_while,
     onDuplicate: job.on_duplicate,
+    meta: job.meta,
   };
   return { kind: job.kind, data: job.payload, options };
 }
@@ -117,7 +127,7 @@ const commands = {
   flows: async ({ state }) => ({ ids: await collect(kelpie.flows({ state }), ({ id }) => id) }),
   sql: ({ file, script }) => withSqlite(file, (db) => db.exec(script)),
   async outbox({ file, jobs, end }) {
-    const { sql, args, ids } = new Outbox("sqlite").insert(jobs.map(requestOf), { traceparent: jobs[0].traceparent });
+    const { sql, args, ids } = outbox.insert(jobs.map(requestOf), { traceparent: jobs[0].traceparent });
     await withSqlite(file, (db) => {
       db.exec("BEGIN");
       db.run(sql, args);
@@ -131,7 +141,7 @@ async function client() {
   for await (const line of createInterface({ input: process.stdin })) {
     const command = JSON.parse(line);
     try {
-      write((await commands[command.op](command)) ?? {});
+      write((await currentTag.run(command.tag, commands[command.op], command)) ?? {});
     } catch (error) {
       const { name, message, status, detail, key } = error;
       const outcomes = error.outcomes?.map(outcomeOf);
@@ -192,6 +202,7 @@ const calls = {
 
 const handlers = {
   echo: ({ value = null }) => value,
+  meta: (_, job) => job.meta,
   typed: ({ n }) => n,
   async sleep(data, job) {
     try {

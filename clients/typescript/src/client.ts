@@ -7,7 +7,8 @@ import { ApiError } from "./errors.js";
 import { FlowHandle, type FlowInfo, type FlowOptions, type FlowState, listFlows, startFlow } from "./flow.js";
 import { type Api, JobHandle, segment } from "./handle.js";
 import { parseJson, toJson } from "./json.js";
-import { type Connection, Nodes } from "./nodes.js";
+import { type EnqueueHook, Hooks, sendJobs } from "./meta.js";
+import { type Connection, Nodes, Tries } from "./nodes.js";
 import { checkNames, type JobOptions, queueOf } from "./options.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
 import { Sharing } from "./sharing.js";
@@ -54,6 +55,7 @@ const optionNames: Record<keyof KelpieOptions, true> = {
 
 /** A client of the nodes. It connects at its first call, and needs no closing. */
 export class Kelpie {
+  readonly #hooks = new Hooks();
   readonly #connection: Connection;
   readonly #api: Api;
   readonly #sharing: Sharing;
@@ -67,6 +69,12 @@ export class Kelpie {
     this.#api = { nodes: new Nodes(connection, transport), retryFor: millis("retryFor", options.retryFor ?? 10_000) };
     this.#sharing = new Sharing(this.#api.nodes, usesSockets);
     this.#traceparent = options.traceparent;
+  }
+
+  /** Adds a hook that sets metadata. It runs for each enqueued job and each step of a flow, but not for schedules. */
+  onEnqueue(hook: EnqueueHook): this {
+    this.#hooks.add(hook);
+    return this;
   }
 
   /**
@@ -92,7 +100,7 @@ export class Kelpie {
     if (typeof job !== "string" && !job?.request) throw new TypeError("job: must come from defineJob, or be a kind");
     const request = typeof job === "string" ? { kind: job, data, options } : job.request(data, options);
     const envelope = this.#envelope({ idempotencyKey, traceparent, signal });
-    return enqueueOne(this.#api, request, envelope, { sharing: this.#sharing });
+    return enqueueOne(this.#api, this.#hooks.apply(request), envelope, { sharing: this.#sharing });
   }
 
   /**
@@ -106,7 +114,7 @@ export class Kelpie {
   ): Promise<JobHandle<Result>[]>;
   async enqueueMany(jobs: Iterable<JobRequest>, options: CallOptions = {}): Promise<JobHandle[]> {
     checkNames(options, { idempotencyKey: true, traceparent: true, signal: true });
-    return enqueueAll(this.#api, jobs, this.#envelope(options));
+    return enqueueAll(this.#api, jobs, this.#envelope(options), this.#hooks);
   }
 
   /** Returns the handle of a stored job, by its definition or its queue. It does no I/O. */
@@ -120,7 +128,7 @@ export class Kelpie {
    */
   async startFlow(steps: Iterable<Step>, options: FlowOptions = {}): Promise<FlowHandle> {
     checkNames(options, { id: true, retention: true, traceparent: true, signal: true });
-    return startFlow(this.#api, steps, options, this.#trace(options.traceparent));
+    return startFlow(this.#api, steps, options, this.#trace(options.traceparent), this.#hooks);
   }
 
   /** Returns the handle of a started flow. It does no I/O. */
@@ -139,7 +147,9 @@ export class Kelpie {
   /** Creates or replaces a schedule. A repeat changes nothing, so call it at each start. */
   async setSchedule(name: string, cron: string, job: JobRequest, options: ScheduleOptions = {}): Promise<Schedule> {
     const body = await encodeSchedule(cron, job, options);
-    return this.#call("PUT", `/v1/schedules/${segment("name", name)}`, body);
+    const path = `/v1/schedules/${segment("name", name)}`;
+    const call = { method: "PUT", path, body, headers: this.#trace(), read: readAny };
+    return sendJobs(this.#api.nodes, call, this.#api.retryFor, new Tries()) as Promise<Schedule>;
   }
 
   /** Removes a schedule if it exists. Its jobs stay. */
@@ -169,6 +179,11 @@ export class Kelpie {
   /** @internal For the thread of a worker. */
   connection(): Connection {
     return this.#connection;
+  }
+
+  /** @internal For the test helper. */
+  applyHooks(job: JobRequest): JobRequest {
+    return this.#hooks.apply(job);
   }
 
   #call<T>(method: string, path: string, body?: string, { timeout, signal }: RequestOptions = {}): Promise<T> {

@@ -1,5 +1,6 @@
 import { brand } from "./brand.js";
 import { parseJson, toJson } from "./json.js";
+import { metaFirst } from "./meta.js";
 import { checkNames, type JobOptions, jobFields, keepsResult, mergeOptions } from "./options.js";
 import { checkData } from "./values.js";
 
@@ -133,7 +134,7 @@ export function encodeParts(request: JobRequest): { fields: Record<string, unkno
 /** @internal Returns the JSON of a job. The schema judges the payload as a worker will see it. */
 export async function encodeJob(request: JobRequest, more?: Record<string, unknown>): Promise<string> {
   const { fields, payload } = encodeParts(request);
-  const head = JSON.stringify({ ...fields, ...more });
+  const head = metaFirst({ ...fields, ...more });
   const schema = request.definition?.schema;
   const warnOfChanges = checkData(request.kind, request.data);
   warnOfChanges(schema && { value: await validate(schema, payload && parseJson(payload)) });

@@ -15,6 +15,7 @@ import {
 } from "./errors.js";
 import { type Api, JobHandle, segment } from "./handle.js";
 import { byteLength, takeBatch } from "./json.js";
+import { allOrNoMeta, type Hooks, refusesMeta, sendJobs, withoutMeta } from "./meta.js";
 import { Tries } from "./nodes.js";
 import { keepsResult, queueOf } from "./options.js";
 import { batchJobs, jsonLines, readLines, type Sharing, type Stored } from "./sharing.js";
@@ -36,6 +37,7 @@ interface Entry {
 const largestBody = 2 << 20; // a node may reset the connection for a larger one
 /** A node refuses this job. It keeps the places of the other jobs, on which their keys depend. */
 const placeholder = '{"kind":""}';
+const roomForMeta = " ".repeat(640);
 
 export async function enqueueOne<Result>(
   api: Api,
@@ -53,7 +55,7 @@ export async function enqueueOne<Result>(
     read: (text: string): Stored => JSON.parse(text),
   };
   const first = sharing && !options.waitReplicas ? () => sharing.round(call, tries) : undefined;
-  const stored = await api.nodes.repeat(call, api.retryFor, tries, first).catch((error: unknown): Stored => {
+  const stored = await sendJobs(api.nodes, call, api.retryFor, tries, { first }).catch((error: unknown): Stored => {
     if (error instanceof JobExists && tries.uncertain && options.id) return { id: options.id };
     throw error;
   });
@@ -64,11 +66,17 @@ export async function enqueueOne<Result>(
   return handleOf(api, request, stored);
 }
 
-export async function enqueueAll(api: Api, requests: Iterable<JobRequest>, envelope: Envelope): Promise<JobHandle[]> {
+export async function enqueueAll(
+  api: Api,
+  requests: Iterable<JobRequest>,
+  envelope: Envelope,
+  hooks: Hooks,
+): Promise<JobHandle[]> {
   const entries: Entry[] = [];
   const unencoded = new Stops();
-  for (const request of requests) {
+  for (let request of requests) {
     try {
+      request = hooks.apply(request);
       const text = await encodeWithinLimit(request);
       const held = unencoded.check(request);
       entries.push(held ? { request, text, outcome: held } : { request, text });
@@ -81,7 +89,7 @@ export async function enqueueAll(api: Api, requests: Iterable<JobRequest>, envel
   const stops = new Stops();
   const rest = entries.filter((entry) => !entry.outcome);
   for (let n = 0; rest.length > 0; n++) {
-    const batch = takeBatch(rest, batchJobs, (entry) => entry.text);
+    const batch = takeBatch(rest, batchJobs, roomOf);
     try {
       await enqueueBatch(api, batch, { ...envelope, key: `${envelope.key}:${n}` }, stops);
     } catch (error) {
@@ -97,17 +105,24 @@ export async function enqueueAll(api: Api, requests: Iterable<JobRequest>, envel
   return outcomes as JobHandle[];
 }
 
+/** Keys depend on the places of the jobs in their requests. So other metadata in a repeat must not move a job. */
+function roomOf({ request, text }: Entry): string {
+  return request.options?.meta ? withoutMeta(text) + roomForMeta : text;
+}
+
 async function enqueueBatch(api: Api, batch: Entry[], envelope: Envelope, stops: Stops): Promise<void> {
   const tries = new Tries();
+  const texts = batch.map((entry) => (stops.check(entry.request) ? placeholder : entry.text));
   const call = {
     method: "POST",
     path: "/v1/jobs",
-    body: `${batch.map((entry) => (stops.check(entry.request) ? placeholder : entry.text)).join("\n")}\n`,
+    body: `${allOrNoMeta(texts).join("\n")}\n`,
     headers: { ...envelope.headers, ...jsonLines, "idempotency-key": envelope.key },
     signal: envelope.signal,
     read: (text: string) => readLines(text, batch.length),
   };
-  const lines = await api.nodes.repeat(call, api.retryFor, tries).catch((error: unknown) => {
+  const isRefusal = (lines: Stored[]): boolean => lines.some(({ error }) => refusesMeta(error)); // after chunked encoding
+  const lines = await sendJobs(api.nodes, call, api.retryFor, tries, { isRefusal }).catch((error: unknown) => {
     // If each job has failed, the answer is one problem that names the first 20.
     if (!(error instanceof ApiError) || error.errors.length === 0) throw error;
     const faults = new Map(error.errors.map(({ location, message }) => [location, message]));

@@ -2,6 +2,7 @@ import { type Duration, durationText } from "./duration.js";
 import { ApiError, FlowExists, OutcomeUnknown } from "./errors.js";
 import { type Api, resultOf, segment, type WaitOptions, waitForEnd } from "./handle.js";
 import { parseJson } from "./json.js";
+import { type Hooks, sendJobs } from "./meta.js";
 import { Tries } from "./nodes.js";
 import { flowFile, type Step } from "./step.js";
 
@@ -191,16 +192,17 @@ export async function startFlow(
   steps: Iterable<Step>,
   { id = crypto.randomUUID(), retention, signal }: FlowOptions,
   trace: Record<string, string>,
+  hooks: Hooks,
 ): Promise<FlowHandle> {
   const flow = new FlowHandle(api, id);
   const query = new URLSearchParams({ id });
   if (retention !== undefined) query.set("retention", durationText("retention", retention));
-  const body = await flowFile(steps);
+  const body = await flowFile(steps, hooks);
   const wait = body.length / slowestStart;
   const headers = { ...trace, "content-type": "application/jsonl" };
   const call = { method: "POST", path: `/v1/flows?${query}`, body, headers, wait, signal, read: parseJson };
   const tries = new Tries();
-  const started = await api.nodes.repeat(call, api.retryFor + wait, tries).catch((error: unknown) => {
+  const started = await sendJobs(api.nodes, call, api.retryFor + wait, tries).catch((error: unknown) => {
     if (error instanceof FlowExists && tries.uncertain) return;
     throw error instanceof OutcomeUnknown ? new OutcomeUnknown(error.message, id) : error;
   });

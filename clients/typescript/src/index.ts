@@ -22,6 +22,7 @@ export {
 } from "./errors.js";
 export type { FlowHandle, FlowInfo, FlowJob, FlowOptions, FlowState, StepInfo, StepWait } from "./flow.js";
 export type { JobHandle, JobState } from "./handle.js";
+export type { EnqueueHook, EnqueueRequest, Meta } from "./meta.js";
 export type { Backoff, JobOptions } from "./options.js";
 export { Outbox, type OutboxOptions, type Statement } from "./outbox.js";
 export { Discard, RetryIn, Snooze } from "./outcomes.js";

@@ -2,6 +2,7 @@
 // one in `fields`; enqueues, schedules and the test helper all use them.
 
 import { type Duration, durationText } from "./duration.js";
+import { pairsOf } from "./meta.js";
 import { warnOnce } from "./values.js";
 
 /** The wait between attempts. */
@@ -48,6 +49,8 @@ export interface JobOptions {
   group?: string | undefined;
   /** The jobs of the group run one after the other. With "strict", a dead job blocks the group. */
   order?: "strict" | "skip-dead" | undefined;
+  /** A few short pairs of text for `job.meta`. Those of a call join those of the definition. */
+  meta?: Readonly<Record<string, string | undefined>> | undefined;
   /** The enqueue fails unless this many replicas of Redis confirm the job. */
   waitReplicas?: number | undefined;
 }
@@ -81,6 +84,10 @@ const fields: FieldTable<JobOptions> = {
   onDuplicate: (policy) => ({ on_duplicate: policy }),
   group: (group) => ({ group }),
   order: (order) => ({ order }),
+  meta(given) {
+    const meta = pairsOf(given);
+    return Object.keys(meta).length > 0 ? { meta } : {};
+  },
   waitReplicas: (replicas) => ({ wait_replicas: replicas }),
 };
 
@@ -119,6 +126,7 @@ export function jobFields(options: JobOptions): Fields {
 /** Lays the options of a call over those of a definition. */
 export function mergeOptions(base: JobOptions, call: JobOptions): JobOptions {
   const given: JobOptions = Object.fromEntries(Object.entries(call).filter(([, value]) => value !== undefined));
+  if (base.meta && given.meta) given.meta = { ...base.meta, ...pairsOf(given.meta) };
   const { delay, at, ...timeless } = base;
   return { ...(given.delay !== undefined || given.at !== undefined ? timeless : base), ...given };
 }

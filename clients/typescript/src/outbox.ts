@@ -2,6 +2,7 @@
 
 import { encodeParts, type JobRequest, validateNow } from "./definition.js";
 import { byteLength, parseJson } from "./json.js";
+import { type EnqueueHook, Hooks, type Meta, metaFault } from "./meta.js";
 import { checkNames } from "./options.js";
 import { handlerTrace, traceHeader } from "./trace.js";
 import { checkData } from "./values.js";
@@ -30,6 +31,7 @@ const largestPayload = 1 << 20;
 
 /** A table whose committed rows become jobs. It needs no node and no database driver. */
 export class Outbox {
+  readonly #hooks = new Hooks();
   readonly #table: string;
   readonly #numbered: boolean;
   readonly #castsUuid: boolean;
@@ -53,6 +55,12 @@ export class Outbox {
     this.#traceparent = options.traceparent;
   }
 
+  /** Adds a hook that sets the metadata of each inserted job. The hooks of a Kelpie do not run here. */
+  onEnqueue(hook: EnqueueHook): this {
+    this.#hooks.add(hook);
+    return this;
+  }
+
   /**
    * Returns the statement for one `job.request(data)`, or for up to 1,000. Execute it once, in your transaction.
    * @throws TypeError if a job is invalid, or if its schema is asynchronous
@@ -69,7 +77,7 @@ export class Outbox {
     const rows = requests.map((request) => {
       const uuid = crypto.randomUUID();
       ids.push(request.options?.id ?? uuid);
-      args.push(uuid, ...columnsOf(request, trace));
+      args.push(uuid, ...columnsOf(this.#hooks.apply(request), trace));
       return `(${this.#castsUuid ? "CAST(? AS uuid)" : "?"}, ?, ?, ?, ?)`;
     });
     const text = `INSERT INTO ${this.#table} (uuid, kind, queue, payload, options) VALUES ${rows.join(", ")}`;
@@ -137,6 +145,8 @@ function check(fields: Record<string, unknown>): void {
       throw new TypeError(`${field} ${JSON.stringify(fields[field])}: must be ${rule}`);
     }
   }
+  const fault = metaFault(fields.meta as Meta | undefined);
+  if (fault) throw new TypeError(fault);
   const { id, unique, delay, at, order, group = "-", backoff_base: base = "1000ms", backoff_max: max = base } = fields;
   if (delay && at) throw new TypeError("delay and at: give one of them");
   if (id && unique) throw new TypeError("id and unique: give one of them");

@@ -1,4 +1,5 @@
 import { encodeJob, type JobRequest } from "./definition.js";
+import type { Meta } from "./meta.js";
 import { type FieldTable, translate } from "./options.js";
 
 export interface ScheduleOptions {
@@ -19,6 +20,8 @@ export interface Schedule {
   state: "active" | "paused" | "overdue" | "broken";
   /** The next ticks, in RFC 3339. */
   next: string[];
+  /** The metadata of its jobs, if there is any. It needs a token with the role payload. */
+  meta?: Meta;
   /** Why the expression looks mistaken. */
   warning?: string;
   /** Why the schedule needs an operator. */

@@ -1,6 +1,7 @@
 // The steps of a flow that has not started yet, and the flow file that they make.
 
 import { encodeJob, encodePayload, type JobDefinition, type JobRequest } from "./definition.js";
+import { type Hooks, metaFirst } from "./meta.js";
 import { type FieldTable, type JobOptions, jobFields, mergeOptions, translate } from "./options.js";
 
 /** The name of a step, or several. */
@@ -33,11 +34,11 @@ const keptByFlow = { await: undefined, retention: undefined };
 
 /** One job or a batch of jobs, for `startFlow`. */
 export class Step {
-  readonly #encode: () => Promise<string>;
+  readonly #encode: (hooks: Hooks) => Promise<string>;
 
   private constructor(
     readonly name: string,
-    encode: () => Promise<string>,
+    encode: (hooks: Hooks) => Promise<string>,
   ) {
     this.#encode = encode;
   }
@@ -45,7 +46,7 @@ export class Step {
   /** Returns a step with one job, such as `Step.job("scan", scan.request({ album }))`. */
   static job(name: string, job: JobRequest, links: StepLinks = {}): Step {
     const fields = { step: name, ...translate(linkFields, links), ...keptByFlow };
-    return new Step(name, () => encodeJob(job, fields));
+    return new Step(name, (hooks) => encodeJob(hooks.apply(job), fields));
   }
 
   /** Returns a step with a job for each payload. All have the same options. Give a definition, or a foreign kind. */
@@ -66,18 +67,20 @@ export class Step {
     if (typeof payloads !== "object" || !payloads?.[Symbol.iterator]) throw new TypeError("payloads: must be a list");
     const { kind, options, schema } = typeof job === "string" ? { kind: job, options: {}, schema: undefined } : job;
     const links = translate(linkFields, { after, inputs, when, addsTo });
-    const fields = { step: name, kind, batch: true, ...jobFields(mergeOptions(options, own)), ...links, ...keptByFlow };
+    const merged = mergeOptions(options, own);
+    const fields = { step: name, kind, batch: true, ...jobFields(merged), ...links, ...keptByFlow };
     const all = [...payloads]; // a start may be repeated
-    return new Step(name, async () => {
-      const lines = [JSON.stringify(fields)];
+    return new Step(name, async (hooks) => {
+      const { meta } = jobFields({ meta: hooks.apply({ kind, options: merged }).options?.meta });
+      const lines = [metaFirst({ ...fields, meta })];
       for (const data of all) lines.push(stepLine(name, await encodePayload(kind, data, schema)));
       return lines.join("\n");
     });
   }
 
   /** @internal Returns its lines of a flow file. */
-  encode(): Promise<string> {
-    return this.#encode();
+  encode(hooks: Hooks): Promise<string> {
+    return this.#encode(hooks);
   }
 }
 
@@ -87,12 +90,12 @@ export function stepLine(step: string, payload: string | undefined): string {
 }
 
 /** @internal */
-export async function flowFile(steps: Iterable<Step>): Promise<string> {
+export async function flowFile(steps: Iterable<Step>, hooks: Hooks): Promise<string> {
   const parts = new Map<string, string>();
   for (const step of steps) {
     if (typeof step?.encode !== "function") throw new TypeError("steps: each must come from Step.job or Step.batch");
     if (parts.has(step.name)) throw new TypeError(`step ${step.name}: two steps have this name`);
-    parts.set(step.name, await step.encode());
+    parts.set(step.name, await step.encode(hooks));
   }
   if (parts.size === 0) throw new TypeError("steps: a flow needs a step");
   return [...parts.values(), ""].join("\n");

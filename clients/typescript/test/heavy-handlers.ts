@@ -46,6 +46,7 @@ function useHelper(file: string): ChildProcess {
 
 const handlers = {
   thread: () => threadId,
+  meta: (_: string, job: Job) => job.meta,
   report(_: string, job: Job) {
     job.log("hello");
     job.holdGroup(5);

@@ -52,10 +52,10 @@ export function consumer(worker: Worker): void {
   worker.handle(resize, ({ width }) => width);
 }
 
-/** A mock of Job needs no methods for saved values. */
+/** A mock of Job needs no metadata and no methods for saved values. */
 export function mocked(
   worker: Worker,
-  job: Omit<ResumableJob<{ file: string }>, "save" | "load" | "once" | "waitFor">,
+  job: Omit<ResumableJob<{ file: string }>, "save" | "load" | "once" | "waitFor" | "meta">,
 ): void {
   const handler: Handler<{ file: string }, string> = ({ file }) => file;
   handler(job.data, job satisfies Job);

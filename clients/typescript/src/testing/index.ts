@@ -40,7 +40,7 @@ export class TestKelpie extends Kelpie {
   enqueueStep<Result>(name: string, job: JobRequest<Result>, step?: TestStep): Promise<RecordedJob<unknown, Result>>;
   async enqueueStep(name: string, job: JobRequest, step: TestStep = {}): Promise<RecordedJob> {
     checkNames(step, { inputs: true, addsTo: true });
-    return this.#memory.storeStep(await encodeJob(job), { ...step, name });
+    return this.#memory.storeStep(await encodeJob(this.applyHooks(job)), { ...step, name });
   }
 
   /**
@@ -48,7 +48,7 @@ export class TestKelpie extends Kelpie {
    * and retries take no time. A snoozed job waits for the next call, and a job in `waitFor` for its signal.
    */
   drain(worker: Worker, options?: DrainOptions): Promise<void> {
-    checkNames(options ?? {}, { interruptions: true, timeOutWaits: true });
+    checkNames(options ?? {}, { interruptions: true, timeOutWaits: true, twice: true });
     return this.#memory.drain(worker.handlers, options ?? {});
   }
 

@@ -1,6 +1,7 @@
 import type { SentJob } from "../flow.js";
 import type { JobState } from "../handle.js";
 import { parseJson, toJson } from "../json.js";
+import { type Meta, metaFault } from "../meta.js";
 import { Discard } from "../outcomes.js";
 import type { ReadInputs } from "../worker/flow-io.js";
 import type { Handlers } from "../worker/handlers.js";
@@ -19,6 +20,8 @@ export interface RecordedJob<Data = unknown, Result = unknown> {
   readonly data: Data;
   /** The options by their names in the HTTP API, such as `{ delay: "60000ms", group: "t1" }`. */
   readonly fields: Record<string, unknown>;
+  /** Its metadata, if any. */
+  readonly meta?: Meta;
   state: JobState;
   /** How often a handler has started. */
   runs: number;
@@ -42,6 +45,11 @@ export interface DrainOptions {
   interruptions?: number | undefined;
   /** Each wait without a signal times out at once. By default its job stays delayed. */
   timeOutWaits?: boolean | undefined;
+  /**
+   * Tests whether handlers are idempotent. Each attempt that completes runs again with a higher fence, as after
+   * a crash, and only the second outcome counts. A job with one attempt runs once.
+   */
+  twice?: boolean | undefined;
 }
 
 /** What the job of a step gets from its flow. */
@@ -66,7 +74,14 @@ interface Fields {
   queue?: string;
   id?: string;
   payload?: unknown;
+  meta?: Meta;
   [name: string]: unknown;
+}
+
+interface Line {
+  id: string;
+  error?: string;
+  isBad?: boolean;
 }
 
 interface Settlement {
@@ -116,6 +131,7 @@ export class Memory {
     const [, queue, id, action, signal] = jobPath.exec(pathname) ?? [];
     if (queue && !id && method === "POST") {
       const line = this.#store(String(body), traceparent);
+      if (line.isBad) return problem(422, "bad-input", String(line.error));
       return line.error ? problem(409, "job-exists", line.error) : answer(201, JSON.stringify(line));
     }
     if (!queue || !id || method !== (action ? "POST" : "GET")) {
@@ -135,7 +151,7 @@ export class Memory {
     return answer(200, toJson({ state: job.state, result: job.result, errors }, { bigint: true }));
   }
 
-  async drain(handlers: Handlers, { interruptions = 0, timeOutWaits }: DrainOptions): Promise<void> {
+  async drain(handlers: Handlers, { interruptions = 0, timeOutWaits, twice = false }: DrainOptions): Promise<void> {
     const kinds = handlers.kinds();
     const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
     do {
@@ -146,7 +162,7 @@ export class Memory {
         if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
         const callSaved = calls.get(entry) ?? savedOf(entry, interruptions);
         calls.set(entry, callSaved);
-        while (job.state === "waiting") await this.#run(entry, handlers, callSaved);
+        while (job.state === "waiting") await this.#run(entry, handlers, callSaved, twice);
         if (timeOutWaits && job.waitsFor) endWait(entry, job.waitsFor, "null");
       }
     } while (this.jobs().some(({ kind, state }) => state === "waiting" && kinds.includes(kind))); // woken by a signal
@@ -158,8 +174,10 @@ export class Memory {
     return answer(201, "{}");
   }
 
-  #store(text: string, traceparent: string | undefined, step?: Entry["step"]): { id: string; error?: string } {
-    const { kind, queue = "default", id = crypto.randomUUID(), payload, ...fields } = parseJson(text) as Fields;
+  #store(text: string, traceparent: string | undefined, step?: Entry["step"]): Line {
+    const { kind, queue = "default", id = crypto.randomUUID(), payload, meta, ...fields } = parseJson(text) as Fields;
+    const error = metaFault(meta);
+    if (error) return { id, error, isBad: true };
     if (this.#entries.has(`${queue} ${id}`)) return { id, error: `job ${id} exists` };
     const state = fields.delay || fields.at ? "delayed" : "waiting";
     const job: RecordedJob = {
@@ -168,6 +186,7 @@ export class Memory {
       kind,
       data: payload,
       fields,
+      ...(Object.keys(meta ?? {}).length > 0 && { meta }),
       state,
       runs: 0,
       errors: [],
@@ -179,7 +198,7 @@ export class Memory {
     return { id };
   }
 
-  async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved): Promise<void> {
+  async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved, twice: boolean): Promise<void> {
     const { job, text, traceparent, step } = entry;
     const maxAttempts = Number(job.fields.max_attempts ?? 3);
     const leased = {
@@ -193,6 +212,7 @@ export class Memory {
       lease: "",
       fence: ++this.#fence,
       payload: (parseJson(text) as Fields).payload,
+      meta: job.meta && { ...job.meta },
       traceparent,
       group: job.fields.group === "-" ? undefined : job.fields.group,
       order: job.fields.order,
@@ -210,6 +230,8 @@ export class Memory {
     job.hold = entry.attempt.hold;
     if (entry.attempt.stopped) return;
     const { outcome, result, error, signal, add = [] } = settled as Settlement;
+    const runsAgain = twice && outcome === "completed" && entry.attempt.maxAttempts > 1;
+    if (runsAgain) return this.#run(entry, handlers, callSaved, false);
     job.added = add.map(({ step, payload }) => ({ step, data: payload }));
     if (error !== undefined) job.errors.push(error);
     if (outcome === "completed") Object.assign(job, { state: "completed", result });

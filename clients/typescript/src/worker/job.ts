@@ -3,6 +3,7 @@ import type { StandardSchema } from "../definition.js";
 import { type Duration, millis, sleep } from "../duration.js";
 import { KelpieError } from "../errors.js";
 import { type FlowJob, flowJobOf } from "../flow.js";
+import type { Meta } from "../meta.js";
 import { Discard } from "../outcomes.js";
 import { Added, type ReadInputs } from "./flow-io.js";
 import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
@@ -49,6 +50,8 @@ export interface Job<Data = unknown> {
   readonly queue: string;
   readonly kind: string;
   readonly data: Data;
+  /** The metadata from the enqueue. A worker always sets it; a mock may leave it out. */
+  readonly meta?: Meta;
   readonly group: string | undefined;
   readonly order: "strict" | "skip-dead" | undefined;
   /** The id of its flow. */
@@ -101,6 +104,7 @@ export interface Job<Data = unknown> {
  * JobSuspended or Discard: let that pass. A schema checks a stored value, and fails the attempt if it does not fit.
  */
 export interface ResumableJob<Data = unknown> extends Job<Data> {
+  readonly meta: Meta;
   /** Stores a JSON value for later attempts. Then the job moves if its worker stops or half of its timeout is over. */
   save(name: string, value: unknown): Promise<void>;
   /** Returns the last saved value, or else the fallback. */
@@ -192,6 +196,10 @@ export class Attempt implements ResumableJob {
 
   set data(data: unknown) {
     this.#data = data;
+  }
+
+  get meta(): Meta {
+    return this.#leased.meta ?? {};
   }
 
   get leased(): LeasedJob {

@@ -5,6 +5,7 @@
 
 import type { MessagePort } from "node:worker_threads";
 import type { Problem } from "../errors.js";
+import type { Meta } from "../meta.js";
 import type { Connection } from "../nodes.js";
 import type { Cells } from "./cell.js";
 import type { StopReason } from "./job.js";
@@ -66,6 +67,7 @@ export interface LeasedJob {
   fence: number;
   suspect?: boolean;
   traceparent?: string;
+  meta?: Meta;
   group?: string;
   order?: "strict" | "skip-dead";
   flow?: string;

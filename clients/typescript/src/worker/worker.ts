@@ -1,7 +1,9 @@
 import type { Kelpie } from "../client.js";
 import type { Definition } from "../definition.js";
+import type { Meta } from "../meta.js";
 import { warnOfNames } from "../options.js";
 import { type Handler, Handlers, type Middleware, type ResumableHandler } from "./handlers.js";
+import type { Job } from "./job.js";
 import { Lane } from "./lane.js";
 import { exitFor, exitIfAbandoned, manage } from "./process.js";
 import { Session } from "./session.js";
@@ -29,9 +31,11 @@ export class Worker {
   }
 
   /** Adds a middleware. The first one is the outermost. */
-  use(middleware: Middleware): this {
+  use(middleware: (job: Job & { readonly meta: Meta }, next: () => Promise<unknown>) => unknown): this;
+  use(middleware: Middleware): this;
+  use(middleware: (job: never, next: () => Promise<unknown>) => unknown): this {
     this.#checkIdle();
-    this.handlers.use(middleware);
+    this.handlers.use(middleware as Middleware);
     return this;
   }
 

@@ -1,0 +1,120 @@
+// The metadata of a job: its limits, the hooks that set it, and how it gets past a node of release 1.4.
+
+import type { JobRequest } from "./definition.js";
+import { BadInput } from "./errors.js";
+import { byteLength } from "./json.js";
+import type { Call, failed, Nodes, Tries } from "./nodes.js";
+import { warnOnce } from "./values.js";
+
+/** A few short pairs of text, such as a request id or a tenant. */
+export type Meta = Readonly<Record<string, string>>;
+
+/** A job that is about to be enqueued, or a step of a flow that is about to start. */
+export interface EnqueueRequest {
+  readonly kind: string;
+  readonly queue: string;
+  /** A batch of a flow has none. */
+  readonly data: unknown;
+  /** It has the pairs of the definition and the call. A hook may change it. Undefined values are left out. */
+  meta: Record<string, string | undefined>;
+}
+
+/** Runs in the context of the caller, and must not be async. If it throws, the job is not stored. */
+export type EnqueueHook = (request: EnqueueRequest) => void;
+
+/** @internal */
+export class Hooks {
+  readonly #hooks: EnqueueHook[] = [];
+
+  add(hook: EnqueueHook): void {
+    if (typeof hook !== "function") throw new TypeError("hook: must be a function");
+    this.#hooks.push(hook);
+  }
+
+  /** Returns the job with the metadata that the hooks have left. */
+  apply<Result>(job: JobRequest<Result>): JobRequest<Result> {
+    if (this.#hooks.length === 0 || !job?.kind || job.request) return job; // its encoding names the mistake
+    const { kind, data, options } = job;
+    const request: EnqueueRequest = { kind, queue: options?.queue ?? "default", data, meta: pairsOf(options?.meta) };
+    for (const hook of this.#hooks) {
+      const returned = hook(request) as Promise<unknown> | undefined;
+      if (typeof returned?.catch !== "function") continue;
+      returned.catch(() => {}); // nobody waits for it
+      throw new TypeError("a hook of onEnqueue must not be async");
+    }
+    return { ...job, options: { ...options, meta: pairsOf(request.meta) } };
+  }
+}
+
+/** @internal Returns a copy without undefined values. */
+export function pairsOf(meta: unknown): Record<string, string> {
+  if (typeof (meta ?? {}) !== "object" || Symbol.iterator in Object(meta)) {
+    throw new TypeError('meta: must be an object such as { tenant: "acme" }');
+  }
+  const pairs = Object.entries(meta ?? {}).filter(([, value]) => value !== undefined);
+  for (const [key, value] of pairs) if (typeof value !== "string") throw new TypeError(`meta.${key}: must be a string`);
+  return Object.fromEntries(pairs) as Record<string, string>;
+}
+
+/** @internal Names the first limit that the metadata breaks, as a node does. */
+export function metaFault(meta: Meta = {}): string | undefined {
+  const pairs = Object.entries(meta);
+  for (const [key, value] of pairs) {
+    const bytes = byteLength(value);
+    if (!/^[\w.-]{1,64}$/.test(key)) return `meta: key ${JSON.stringify(key)}: must be 1 to 64 of A-Z a-z 0-9 . _ -`;
+    if (bytes > 256) return `meta: the value of ${key} has ${bytes} bytes: must be at most 256`;
+    if (value.includes("\0") || /\p{Cs}/u.test(value)) return `meta: the value of ${key} must be UTF-8 without NUL`;
+  }
+  if (pairs.length > 16) return `meta: ${pairs.length} pairs: must be at most 16`;
+  const bytes = byteLength(pairs.flat().join(""));
+  return bytes > 512 ? `meta: keys and values have ${bytes} bytes: must be at most 512` : undefined;
+}
+
+const metaField = /^\{"meta":\{(?:"(?:[^"\\]|\\.)*"|[:,])*\},/gm;
+
+/** @internal Returns the JSON of a job. Its metadata comes first, where withoutMeta finds it. */
+export function metaFirst(fields: Record<string, unknown>): string {
+  return JSON.stringify(fields.meta ? { meta: fields.meta, ...fields } : fields);
+}
+
+/** @internal Takes the JSON of jobs, one on each line. */
+export function withoutMeta(lines: string): string {
+  return lines.replace(metaField, "{");
+}
+
+/** @internal Gives all lines the field if one has it. Otherwise an old node would store the jobs out of order. */
+export function allOrNoMeta(lines: string[]): string[] {
+  const has = (line: string): boolean => line.startsWith('{"meta":');
+  return lines.some(has) ? lines.map((line) => (has(line) ? line : `{"meta":{},${line.slice(1)}`)) : lines;
+}
+
+/** @internal Recognises the error of a node that does not know the field. */
+export function refusesMeta(message = ""): boolean {
+  return /(^|; )unknown field "meta"|^meta: unknown field/.test(message);
+}
+
+/**
+ * @internal Like Nodes.repeat, for a body of jobs. A node that does not know metadata gets them again without it.
+ * @param isRefusal recognises such a refusal in an answer
+ */
+export async function sendJobs<T>(
+  nodes: Nodes,
+  call: Call<T> & { body: string },
+  patience: number,
+  tries: Tries,
+  { first, isRefusal }: { first?: (() => Promise<T | typeof failed>) | undefined; isRefusal?(answer: T): boolean } = {},
+): Promise<T> {
+  const old: string[] = [];
+  const body = (node: string): string => (old.includes(node) ? withoutMeta(call.body) : call.body);
+  for (;;) {
+    try {
+      const answer = await nodes.repeat({ ...call, body }, patience, tries, old.length === 0 ? first : undefined);
+      if (!isRefusal?.(answer) || old.includes(tries.node)) return answer;
+    } catch (error) {
+      const isOld = error instanceof BadInput && error.errors.some(({ message }) => refusesMeta(message));
+      if (!isOld || old.includes(tries.node)) throw error;
+    }
+    old.push(tries.node);
+    warnOnce("old node", `${tries.node} is of a release before 1.5: it gets jobs without their metadata`);
+  }
+}
