@@ -105,7 +105,7 @@ func (t *logReader) read(ctx context.Context) (more bool, steps []Step, err erro
 	now := Now()
 	for _, e := range entries {
 		t.sums = append(t.sums, t.sum(e))
-		steps = append(steps, step(t.queue, now, e))
+		steps = append(steps, StepOf(t.queue, now, e))
 	}
 	return err == nil && len(entries) >= t.page-1, steps, err
 }
@@ -128,7 +128,8 @@ func (t *logReader) lastCommon(ctx context.Context) (int, error) {
 	return n, broken
 }
 
-func step(q string, now int64, e store.LogEntry) Step {
+// StepOf converts an entry of the log of queue q, which was read at the time now.
+func StepOf(q string, now int64, e store.LogEntry) Step {
 	s := Step{
 		T: now, Queue: q, Index: e.Index, US: e.At.UnixMicro(), Script: e.Script, Who: e.Who, Turn: e.Turn, Epoch: e.Epoch,
 	}

@@ -478,7 +478,7 @@ func TestAStepHasAllThatTheEntryHas(t *testing.T) {
 		What: "settle", ID: "j", From: "active", To: "delayed", Fence: 1, Session: "s", Shown: 2, Verb: "R", Again: true,
 		Due: 3, Until: 4, Spent: 5, Max: 6,
 	}
-	s := step("mail", 9, e)
+	s := StepOf("mail", 9, e)
 	if len(s.Moves) != 1 || s.Moves[0] != want {
 		t.Errorf("moves %+v", s.Moves)
 	}

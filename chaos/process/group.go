@@ -19,8 +19,8 @@
 //
 // Each child leads a process group, which is killed as a whole.
 //
-// Not promised: a process that leaves its group and its parent (setsid, forked twice)
-// is not found. If the watchdog is killed as well, nothing cleans up.
+// Not promised: a process that leaves its group is found only after OwnDescendants.
+// If the watchdog is killed as well, nothing cleans up.
 package process
 
 import (

@@ -3,6 +3,7 @@ package proxy
 import (
 	"bufio"
 	"context"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -147,6 +148,9 @@ func (l *link) writeCommands() {
 func (l *link) send(w *bufio.Writer, raw []byte) bool {
 	if !l.opaque {
 		c := l.p.names.parse(raw)
+		if l.p.Before != nil {
+			l.p.Before(c.name, words(raw, math.MaxInt))
+		}
 		if l.p.aim(c) && !l.applyBefore(c, w) {
 			return false
 		}

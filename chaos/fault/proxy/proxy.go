@@ -44,6 +44,10 @@ import (
 
 // Proxy passes connections on to Redis. Its methods are safe for concurrent use.
 type Proxy struct {
+	// Before, if it is set before Run, gets each command before Redis does. name is that of the
+	// script, or of the command in lower case. It may block, which holds up this connection.
+	Before func(name string, args []string)
+
 	addr     string
 	upstream func() string
 	names    *Names

@@ -39,6 +39,7 @@ type Section struct {
 	Charts   []Chart
 	Tables   []Table // those without rows are left out
 	List     []string
+	Output   string // of a program
 }
 
 // Fact is a name with its value.

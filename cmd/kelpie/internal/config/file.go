@@ -302,3 +302,23 @@ func scalar(n *yaml.Node, before string) ([]text, error) {
 	}
 	return []text{{before + n.Value, positionOf(n)}}, nil
 }
+
+// Remove takes settings out of the file, and returns the keys of those that it had.
+func (c *File) Remove(unwanted func(key string) bool) (removed []string) {
+	c.entries = slices.DeleteFunc(c.entries, func(e entry) bool {
+		if unwanted(e.key) {
+			removed = append(removed, e.key)
+		}
+		return unwanted(e.key)
+	})
+	return removed
+}
+
+// Text returns the settings as YAML.
+func (c *File) Text() ([]byte, error) {
+	top := &yaml.Node{Kind: yaml.MappingNode}
+	for _, e := range c.entries {
+		top.Content = append(top.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: e.key}, e.value)
+	}
+	return yaml.Marshal(top)
+}

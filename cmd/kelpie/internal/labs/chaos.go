@@ -33,11 +33,13 @@ and check the result: every transition in Redis, every call of a producer and ev
 end of a handler is recorded and checked against the rules.
 
 A run needs a redis-server or valkey-server on the PATH, or --redis. A scenario takes about a
-minute. Its folder has the whole history, report.json and report.html.`,
+minute. Its folder has the whole history, report.json and report.html.
+
+"kelpie chaos run" tests Kelpie. "kelpie chaos app" tests the handlers of your own application.`,
 		Example: `  kelpie chaos run
   kelpie chaos run --scenario kills --seed 7
   kelpie chaos check chaos-kills-7`,
-	}, newChaosRun(), newChaosCheck(), newChaosList(), newChaosProduce(), newChaosPull())
+	}, newChaosRun(), newChaosApp(), newChaosCheck(), newChaosList(), newChaosProduce(), newChaosPull())
 }
 
 const chaosRunHelp = `Run a scenario and check the result. The plan of faults and work follows from the seed: the
@@ -159,20 +161,20 @@ func (f *chaosFlags) options(cmd *cobra.Command) (chaos.Options, error) {
 			return o, cli.Failedf("path of this program: %w", err)
 		}
 	}
-	o.Command = f.command(cmd.Flags())
+	o.Command = repeatCommand("kelpie chaos run --scenario "+f.scenario.Name, f.seed, cmd.Flags())
 	return o, nil
 }
 
 // orZero returns the value of a flag, or 0 if it was not given.
 func orZero(flag *int) int { return *cmp.Or(flag, new(0)) }
 
-// command is the command line that repeats the run, without the secrets in an address.
-func (f *chaosFlags) command(flags *pflag.FlagSet) string {
-	words := []string{"kelpie chaos run", "--scenario", f.scenario.Name, "--seed", strconv.FormatUint(f.seed, 10)}
+// repeatCommand is the command line that repeats a run, without the secrets in an address.
+func repeatCommand(start string, seed uint64, flags *pflag.FlagSet) string {
+	words := []string{start, "--seed", strconv.FormatUint(seed, 10)}
 	flags.VisitAll(func(flag *pflag.Flag) {
 		value := flag.Value.String()
 		known := slices.Contains([]string{"scenario", "seed", "report", "json", "help"}, flag.Name)
-		if known || value == "" || value == "false" {
+		if known || value == flag.DefValue || value == "" || value == "false" {
 			return
 		}
 		words = append(words, "--"+flag.Name)
@@ -222,15 +224,20 @@ func publish(cmd *cobra.Command, r *chaos.Result, asJSON bool) error {
 	if err := out.Flush(); err != nil {
 		return err
 	}
-	hint := "the report is " + r.Dir + "/" + reports.HTMLFile
-	switch r.Verdict.Verdict {
+	return verdictError(cmd, r.Dir, r.Verdict.Verdict, r.Verdict.Why)
+}
+
+// verdictError names the report, and returns a verdict other than PASS as an error.
+func verdictError(cmd *cobra.Command, dir, verdict string, why []string) error {
+	hint := "the report is " + dir + "/" + reports.HTMLFile
+	switch verdict {
 	case check.Pass:
 		fmt.Fprintln(cmd.ErrOrStderr(), hint)
 		return nil
 	case check.Fail:
-		return cli.Errorf(cli.ExitFailed, hint, "verdict FAIL: %s", strings.Join(r.Verdict.Why, "; "))
+		return cli.Errorf(cli.ExitFailed, hint, "verdict FAIL: %s", strings.Join(why, "; "))
 	default:
-		return cli.Errorf(cli.ExitUnproven, hint, "verdict UNKNOWN: %s", strings.Join(r.Verdict.Why, "; "))
+		return cli.Errorf(cli.ExitUnproven, hint, "verdict UNKNOWN: %s", strings.Join(why, "; "))
 	}
 }
 

@@ -1,0 +1,292 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const host = "127.0.0.1"
+
+// appCopy is one copy of the application. It keeps its number and its addresses over restarts.
+type appCopy struct {
+	number int
+	redis  string // URL of its proxy
+	api    string // HOST:PORT
+	port   string
+
+	child  *process.Child
+	since  time.Time // the start of child
+	joined bool
+	fault  *fault // that it is under, or nil
+}
+
+func (c *appCopy) String() string { return "copy " + strconv.Itoa(c.number) }
+
+// start starts the proxies, the run's nodes and the copies, and waits until all are ready.
+func (r *run) start(ctx context.Context, redisAddr string) (err error) {
+	names := proxy.NewNames(store.Scripts())
+	if r.redis, err = r.startProxy(ctx, redisAddr, names, nil); err != nil {
+		return err
+	}
+	for i := range r.Count {
+		c := &appCopy{number: i + 1, port: r.freePort()}
+		if c.redis, err = r.startProxy(ctx, redisAddr, names, c); err != nil {
+			return err
+		}
+		if i == 0 || r.Worker != "" {
+			c.api = net.JoinHostPort(host, r.freePort())
+		} else {
+			c.api = r.copies[0].api
+		}
+		r.copies = append(r.copies, c)
+	}
+	r.api = r.copies[0].api
+	r.tell("seed %d: starting %d copies", r.Seed, r.Count)
+	for _, c := range r.copies {
+		if r.Worker != "" {
+			if err := r.startNode(ctx, "node-"+strconv.Itoa(c.number), c.redis, c.api); err != nil {
+				return err
+			}
+		}
+		r.work.Go(func() { r.supervise(ctx, c) })
+	}
+	if err := r.awaitJoins(ctx); err != nil || r.Worker != "" {
+		return err
+	}
+	return r.startNode(ctx, "api", r.redis, r.api) // only now the prefix is known
+}
+
+// startProxy returns the URL of a new proxy. c is the copy that uses it, or nil.
+func (r *run) startProxy(ctx context.Context, redisAddr string, names *proxy.Names, c *appCopy) (string, error) {
+	p, err := proxy.Listen(host+":0", func() string { return redisAddr }, names)
+	if err != nil {
+		return "", err
+	}
+	p.Before = func(name string, args []string) {
+		if err := r.intercept(ctx, c, name, args); err != nil {
+			r.abort(fmt.Errorf("the Redis of the run: %w", err))
+		}
+	}
+	r.work.Go(func() { _ = p.Run(ctx) }) // it returns no error
+	return redisserver.URL(p.Addr(), ""), nil
+}
+
+// freePort aborts the run if there is none.
+func (r *run) freePort() string {
+	port, err := redisserver.FreePort(host)
+	if err != nil {
+		r.abort(err)
+	}
+	return strconv.Itoa(port)
+}
+
+// addresses returns the variables that lead a command to this run.
+func (r *run) addresses(redisURL, api string) []string {
+	env := []string{
+		"KELPIE_REDIS=" + redisURL, "KELPIE_API=http://" + api, "KELPIE_CONFIG=off",
+		"KELPIE_CHAOS_DIR=" + filepath.Join(r.Dir, filesDir),
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.prefix != "" {
+		env = append(env, "KELPIE_PREFIX="+r.prefix)
+	}
+	return env
+}
+
+// shell returns a command of the user.
+func (r *run) shell(name, line string, env []string) process.Command {
+	return process.Command{Name: name, Program: "/bin/sh", Args: []string{"-c", line}, Env: env, Dir: r.workDir}
+}
+
+// node returns the command of a node of the run. It has the user's configuration if there is one.
+func (r *run) node(name, redisURL, api string) process.Command {
+	env := r.addresses(redisURL, api)
+	c := process.Command{Name: name, Program: r.Kelpie, Dir: r.workDir}
+	c.Args = []string{"node", "--name", name, "--gossip", net.JoinHostPort(host, r.freePort())}
+	c.Env = append(slices.Clone(env), "STATE_DIRECTORY=") // that of a CI service is not for several nodes
+	onlyAPI := name == "api" && r.Config != nil
+	if !onlyAPI && r.Outbox != "" {
+		c.Env = append(c.Env, "KELPIE_OUTBOX="+r.Outbox)
+	}
+	if onlyAPI || r.Config == nil {
+		c.Args = append(c.Args, "--workers", "off")
+		return c
+	}
+	c.Args = append(c.Args, "--config", r.config)
+	// A node hides its variables from programs. Without them a program that enqueues would find
+	// the configuration of this machine.
+	for kind, line := range r.Programs {
+		text, _ := json.Marshal(slices.Concat([]string{"env"}, env, line)) // texts cannot fail
+		c.Args = append(c.Args, "--command", kind+"="+string(text))
+	}
+	return c
+}
+
+// startNode starts a node that serves the API and gets no faults, and waits until it is ready.
+func (r *run) startNode(ctx context.Context, name, redisURL, api string) error {
+	command := r.node(name, redisURL, api)
+	command.Args = append(command.Args, "--http", api, "--http-open")
+	child, err := r.group.Start(command)
+	if err != nil {
+		return err
+	}
+	r.work.Go(func() {
+		select {
+		case <-child.Ended():
+			r.abort(fmt.Errorf("the node of the run %s", outcome(child)))
+		case <-ctx.Done():
+			child.Kill()
+		}
+	})
+	for began := time.Now(); !isReady(ctx, api); {
+		if err := history.Sleep(ctx, readEvery); err != nil {
+			return err
+		}
+		if time.Since(began) > nodeTimeout {
+			return fmt.Errorf("the node of the run is not ready after %v: see %s", nodeTimeout, child.Log())
+		}
+	}
+	return nil
+}
+
+const nodeTimeout = 30 * time.Second
+
+// isReady asks a node whether it has joined.
+func isReady(ctx context.Context, api string) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+api+"/readyz", nil)
+	if err != nil {
+		return false
+	}
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	return response.StatusCode == http.StatusOK
+}
+
+// copyCommand returns the command of a copy. The gossip port is new at each start: the old one
+// must refuse connections, or a death is noticed only after the lease.
+func (r *run) copyCommand(c *appCopy) process.Command {
+	name, own := "copy-"+strconv.Itoa(c.number), []string{"KELPIE_COPY=" + strconv.Itoa(c.number), "PORT=" + c.port}
+	if r.Node == "" && r.Worker == "" {
+		command := r.node(name, c.redis, c.api)
+		command.Env = append(command.Env, own...)
+		return command
+	}
+	own = append(own, "KELPIE_GOSSIP="+net.JoinHostPort(host, r.freePort()))
+	return r.shell(name, r.Node+r.Worker, append(r.addresses(c.redis, c.api), own...))
+}
+
+// supervise keeps a copy running until ctx ends.
+func (r *run) supervise(ctx context.Context, c *appCopy) {
+	for first := true; ctx.Err() == nil; first = false {
+		child, err := r.group.Start(r.copyCommand(c))
+		if err != nil {
+			r.abort(err)
+			return
+		}
+		r.mu.Lock()
+		c.child, c.since = child, time.Now()
+		r.mu.Unlock()
+		select {
+		case <-child.Ended():
+		case <-ctx.Done():
+			child.Kill()
+			return
+		}
+		r.mu.Lock()
+		expected, joined := c.fault != nil && c.fault.name != Freeze, c.joined
+		c.joined = joined && r.Worker != "" // the node of a worker announces only its first poll
+		r.mu.Unlock()
+		switch {
+		case first && !joined:
+			r.abort(fmt.Errorf("%v did not start: %s %s", c, r.subject(), outcome(child)))
+		case !expected:
+			r.note("%v ended without a fault and starts again: it %s", c, outcome(child))
+			_ = history.Sleep(ctx, time.Second) // the loop checks ctx
+		}
+	}
+}
+
+// subject names the command of the copies in a message.
+func (r *run) subject() string { return cmp.Or(r.Node, r.Worker, "kelpie node") }
+
+// awaitJoins waits until each copy has reached the run.
+func (r *run) awaitJoins(ctx context.Context) error {
+	late := 0
+	if r.await(ctx, r.StartTimeout, func() bool {
+		late = slices.IndexFunc(r.copies, func(c *appCopy) bool { return !c.joined || c.child == nil })
+		return late < 0
+	}) {
+		return nil
+	}
+	must := "run a node with the Redis in KELPIE_REDIS"
+	if r.Worker != "" {
+		must = "poll the node in KELPIE_API for jobs"
+	}
+	return fmt.Errorf("%v has not joined within %v (--start-timeout): %s must %s", r.copies[late], r.StartTimeout, r.subject(), must)
+}
+
+// runCommand runs the load or the check, and returns the end of its output.
+func (r *run) runCommand(ctx context.Context, name, line string) (output []string, err error) {
+	var ports []string
+	for _, c := range r.copies {
+		ports = append(ports, c.port)
+	}
+	env := append(r.addresses(r.redis, r.api), "PORT="+ports[0], "KELPIE_PORTS="+strings.Join(ports, " "))
+	child, err := r.group.Start(r.shell(name, line, env))
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-child.Ended():
+		if child.Err() != nil {
+			err = fmt.Errorf("the %s failed: %s %s", name, line, outcome(child))
+		}
+	case <-time.After(r.Timeout):
+		err = fmt.Errorf("the %s has not ended within %v (--timeout): %s", name, r.Timeout, line)
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	child.Kill()
+	output = []string{}
+	for line := range strings.Lines(child.LogTail(40)) {
+		output = append(output, printable(strings.TrimRight(line, "\r\n")))
+	}
+	return output, err
+}
+
+// outcome says how a process has ended, with the last line of its output.
+func outcome(child *process.Child) string {
+	text := "exited with 0"
+	if exit, ok := errors.AsType[*exec.ExitError](child.Err()); ok && exit.Exited() {
+		text = "exited with " + strconv.Itoa(exit.ExitCode())
+	} else if child.Err() != nil {
+		text = "ended with " + child.Err().Error()
+	}
+	if last := child.LogTail(1); last != "" {
+		text += ": " + store.Shorten(last, 400)
+	}
+	return text
+}

@@ -1,0 +1,260 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// readEvery is how often a run reads the logs.
+const readEvery = 25 * time.Millisecond
+
+// jobKey identifies a job across all queues.
+type jobKey struct {
+	queue *queueLog
+	id    string
+}
+
+// job is what the log says of a job.
+type job struct {
+	jobKey
+	state    life.Job
+	attempts []attempt
+	died     bool // and no operator has retried it
+	late     bool // a schedule has made it after the load, so the run does not wait for it
+
+	// inspect sets these.
+	body      *body // nil if it was never seen
+	lost      bool
+	lastError string
+}
+
+// attempt is a claim, and how it ended.
+type attempt struct {
+	fence        int64
+	session      string
+	began, ended time.Time // ended is zero while it runs
+	verb         string    // of its result, or crashed
+	repeated     bool      // Repeat has released it
+}
+
+// crashed is the verb of an attempt whose node or worker went silent or gave it up.
+const crashed = "crashed"
+
+func (j *job) last() *attempt { return &j.attempts[len(j.attempts)-1] }
+
+func (j *job) hasCrashed() bool {
+	return slices.ContainsFunc(j.attempts, func(a attempt) bool { return a.verb == crashed })
+}
+
+// jobLog follows all jobs through the logs of their queues.
+type jobLog struct {
+	model      *life.Space
+	all        []*job          // in the order of their enqueues. An id that is used again is another job
+	jobs, open map[jobKey]*job // the last one of each id; those that have not ended
+	moved      time.Time       // when a job last made progress
+	loaded     bool            // the load has ended
+	violations []string
+
+	bodies  map[jobKey]*body
+	repeats map[jobKey]int64 // the fence of the attempt that Repeat releases; 0: none
+}
+
+func newJobLog() *jobLog {
+	return &jobLog{
+		model: life.New(0), jobs: map[jobKey]*job{}, open: map[jobKey]*job{},
+		bodies: map[jobKey]*body{}, repeats: map[jobKey]int64{},
+	}
+}
+
+// lossRules are the rules of the model that show a lost job or a result that counted twice. The
+// others need the attempts of each job, which the definition of a kind changes without a log entry.
+var lossRules = []string{life.Phantom, life.Settlement, life.Final, life.Repair}
+
+// apply follows one entry of the log of q.
+func (l *jobLog) apply(q *queueLog, e store.LogEntry) {
+	name := q.prefix + ":" + q.name
+	for _, v := range l.model.Apply(history.StepOf(name, 0, e)) {
+		if slices.Contains(lossRules, v.Rule) {
+			l.violations = append(l.violations, fmt.Sprintf("job %s of queue %s: %s", v.ID, q.name, v.Text))
+		}
+	}
+	for _, m := range e.Moves {
+		key := jobKey{q, m.ID}
+		if m.What == history.Store {
+			l.jobs[key] = &job{jobKey: key, late: e.Script == "fire" && l.loaded}
+			l.all = append(l.all, l.jobs[key])
+		}
+		j := l.jobs[key]
+		if j == nil {
+			continue
+		}
+		wasUnserved := j.state.Unserved
+		j.state = l.model.Queue(name).Job(m.ID)
+		l.move(j, m, e.At)
+		if delete(l.open, key); !j.state.Over() && j.state.Place != life.Nowhere {
+			l.open[key] = j
+		}
+		if !j.late && !(wasUnserved && j.state.Unserved) { // these two go on for ever
+			l.moved = e.At
+		}
+	}
+}
+
+func (l *jobLog) move(j *job, m store.LogMove, at time.Time) {
+	j.died = m.To == store.Dead || j.died && m.What != history.Revive && m.What != history.Redo
+	switch {
+	case m.What == history.Claim:
+		j.attempts = append(j.attempts, attempt{fence: m.Fence, session: m.Session, began: at})
+	case m.From != store.Active || len(j.attempts) == 0:
+	case m.Verb == string(store.OutcomeNoHandler): // no handler has run
+		j.attempts = j.attempts[:len(j.attempts)-1]
+	case m.What == history.Reclaim, m.Verb == string(store.OutcomeStall), m.Verb == string(store.OutcomeLastStall):
+		j.last().ended, j.last().verb = at, crashed
+	default:
+		j.last().ended, j.last().verb = at, m.Verb
+		j.last().repeated = m.Verb == string(store.OutcomeRelease) && l.repeats[j.jobKey] == m.Fence
+	}
+}
+
+// isPending reports whether a job is waiting, active or due soon. A job without a handler
+// is pending whatever its delay is.
+func (j *job) isPending(soon time.Duration) bool {
+	switch j.state.Place {
+	case life.Waiting, life.Active:
+		return true
+	case life.Delayed:
+		return j.state.Unserved || time.Until(time.UnixMilli(j.state.Due)) <= soon
+	}
+	return false
+}
+
+// unfinished returns the pending jobs: those that run or wait for their due time, and those that
+// wait for a handler.
+func (l *jobLog) unfinished(soon time.Duration) (busy, waiting []jobKey) {
+	for key, j := range l.open {
+		switch {
+		case j.late, !j.isPending(soon):
+		case j.state.Unserved && j.state.Place != life.Active, j.state.Place == life.Waiting:
+			waiting = append(waiting, key)
+		default:
+			busy = append(busy, key)
+		}
+	}
+	return busy, waiting
+}
+
+// follow reads the logs until ctx ends.
+func (r *run) follow(ctx context.Context) {
+	for history.Sleep(ctx, readEvery) == nil {
+		if err := r.readLogs(ctx); err != nil {
+			r.abort(err)
+		}
+	}
+}
+
+// readLogs reads all logs to their end.
+func (r *run) readLogs(ctx context.Context) error {
+	const page = 500
+	r.reading.Lock()
+	defer r.reading.Unlock()
+	r.mu.Lock()
+	queues := slices.Collect(maps.Values(r.queues))
+	r.mu.Unlock()
+	for _, q := range queues {
+		for more := true; more; {
+			entries, err := q.store.ReadLog(ctx, q.name, q.next, page)
+			if err != nil {
+				return fmt.Errorf("the Redis of the run: %w", err)
+			}
+			r.mu.Lock()
+			for _, e := range entries {
+				r.log.apply(q, e)
+			}
+			r.mu.Unlock()
+			q.next, more = q.next+int64(len(entries)), len(entries) == page
+		}
+	}
+	return nil
+}
+
+// flowsRun reports whether a flow may still start a step.
+func (r *run) flowsRun(ctx context.Context) bool {
+	r.mu.Lock()
+	keys := store.Keys{Prefix: r.prefix}
+	r.mu.Unlock()
+	return r.rdb.ZCard(ctx, keys.Of(store.FlowsName, "running")).Val() > 0
+}
+
+// describe counts jobs by kind and queue, for a message.
+func (r *run) describe(ctx context.Context, jobs []jobKey) string {
+	counts := map[string]int{}
+	for q, ids := range byQueue(jobs) {
+		bodies, _ := r.readBodies(ctx, q, ids) // the message is useful without kinds
+		for i := range ids {
+			what := "in queue " + q.name
+			if i < len(bodies) && bodies[i] != nil {
+				what = "of kind " + bodies[i].kind + " " + what
+			}
+			counts[what]++
+		}
+	}
+	var parts []string
+	for _, what := range slices.Sorted(maps.Keys(counts)) {
+		parts = append(parts, fmt.Sprint(counts[what], " ", what))
+	}
+	return store.Shorten(strings.Join(parts, ", "), 400)
+}
+
+func byQueue(jobs []jobKey) map[*queueLog][]string {
+	ids := map[*queueLog][]string{}
+	for _, key := range jobs {
+		ids[key.queue] = append(ids[key.queue], key.id)
+	}
+	return ids
+}
+
+// inspect returns all jobs as they are now. It looks in Redis for those that must be there.
+func (r *run) inspect(ctx context.Context) ([]job, error) {
+	err := r.readLogs(ctx)
+	r.mu.Lock()
+	var kept []jobKey
+	for key, j := range r.log.jobs {
+		if j.state.Kept() != life.Nowhere && j.state.Place != life.Completed {
+			kept = append(kept, key)
+		}
+	}
+	r.mu.Unlock()
+	missing, lastErrors := map[jobKey]bool{}, map[jobKey]string{}
+	for q, ids := range byQueue(kept) {
+		bodies, unread := r.readBodies(ctx, q, ids)
+		for i, b := range bodies {
+			missing[jobKey{q, ids[i]}] = b == nil
+		}
+		tries, untried := r.rdb.HGetAll(ctx, q.store.Key(q.name, "tries")).Result()
+		for id, text := range tries {
+			if all := store.ParseHistory(text).Failures(); len(all) > 0 {
+				lastErrors[jobKey{q, id}] = all[len(all)-1].Error
+			}
+		}
+		err = cmp.Or(err, unread, untried)
+	}
+	err = cmp.Or(err, r.readLogs(ctx)) // a missing job may have ended meanwhile
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	jobs := make([]job, len(r.log.all))
+	for i, j := range r.log.all {
+		jobs[i] = *j
+		jobs[i].attempts, jobs[i].body, jobs[i].lastError = slices.Clone(j.attempts), r.log.bodies[j.jobKey], lastErrors[j.jobKey]
+		jobs[i].lost = err == nil && missing[j.jobKey] && (r.log.open[j.jobKey] == j || j.state.Place == life.Dead)
+	}
+	return jobs, err
+}

@@ -1,0 +1,285 @@
+// Package app does chaos runs for the user's own application. It shows whether handlers survive
+// a second run of a job.
+//
+//	copies of the application ──▶ a proxy for each ──▶ Redis ──▶ log ──▶ judge
+//	load and check ─────────────▶ a proxy ───────────▶
+//
+// A run has these steps:
+//
+//  1. Start Redis and the copies, and wait until all have joined.
+//  2. Run the load. Kill, stop and freeze copies that hold jobs, and repeat jobs.
+//  3. End the faults when the load has ended and no job is left.
+//  4. Judge the log, run the user's check, end all processes and write the report.
+//
+// The application has no switch for tests. The proxies turn on the log of each queue, read the
+// kinds and payloads of jobs, and make jobs run again: see intercept.go. A command that comes
+// through the proxy of a copy also shows which sessions belong to that copy. So each pull
+// worker has a node of its own.
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/chaos/report"
+)
+
+// The faults of a run.
+const (
+	Kill   = "kill"
+	Stop   = "stop"
+	Freeze = "freeze"
+	Repeat = "repeat"
+)
+
+// Faults lists all of them.
+var Faults = []string{Kill, Stop, Freeze, Repeat}
+
+// Options of a run. Without Node and Worker the copies are nodes with Config.
+type Options struct {
+	Node, Worker string // the shell command of a copy; at most one of them
+	Load, Check  string // shell commands
+
+	Config   []byte              // the configuration file of the run's nodes, without addresses and programs
+	Programs map[string][]string // the program of a kind with its arguments, for those nodes
+	Outbox   string              // URL of the database that they relay
+
+	Count     int // of copies
+	Faults    []string
+	AllowDead []string // kinds
+	Seed      uint64
+
+	Settle       time.Duration // jobs that are due later are left
+	StartTimeout time.Duration // until all copies have joined
+	Timeout      time.Duration // of the load, of the jobs after it, and of the check
+
+	Dir     string // of the report; it must not hold another run
+	Kelpie  string // path of the binary of the run's nodes
+	Command string // that repeats the run, for people
+
+	// Tell receives log messages, one at a time.
+	Tell func(string)
+}
+
+// run is the state of one run.
+type run struct {
+	Options
+	group *process.Group
+	rdb   *redis.Client // without a proxy
+	abort context.CancelCauseFunc
+	work  sync.WaitGroup
+
+	workDir string // in which the commands run
+	config  string // path of Options.Config, or "off"
+	redis   string // URL for the load and the check
+	api     string // HOST:PORT for them
+	copies  []*appCopy
+	began   time.Time
+
+	telling sync.Mutex
+	logging sync.Mutex // held while the log of a queue is turned on
+	reading sync.Mutex // held while the logs are read
+
+	mu        sync.Mutex // guards the rest, and the changing fields of copies and faults
+	prefix    string     // of the first node that joined
+	queues    map[queueName]*queueLog
+	sessions  map[string]*appCopy
+	log       *jobLog
+	faults    []*fault
+	repeating bool
+	finished  map[string]int // completed jobs by kind, as far as Repeat has counted them
+	notes     []string
+}
+
+// Run does a whole run and writes its report. It blocks until every process that it started is
+// gone, and the calling program must have no other children. An interrupted run has a report
+// too. Without a report the error says why the run could not start.
+func Run(ctx context.Context, o Options) (*Report, error) {
+	r, err := newRun(o)
+	if err != nil {
+		return nil, err
+	}
+	endProcesses := r.group.OwnDescendants()
+	result, err := r.withRedis(ctx)
+	endProcesses()
+	if err = errors.Join(err, r.group.Close()); result == nil {
+		return nil, err
+	}
+	return result, errors.Join(err, result.write(r.Dir))
+}
+
+// newRun makes the folder and opens the process group.
+func newRun(o Options) (r *run, err error) {
+	r = &run{
+		Options: o, began: time.Now(), queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{},
+		log: newJobLog(), finished: map[string]int{}, repeating: slices.Contains(o.Faults, Repeat),
+	}
+	if r.workDir, err = os.Getwd(); err != nil {
+		return nil, err
+	}
+	if r.Dir, err = filepath.Abs(o.Dir); err != nil {
+		return nil, err
+	}
+	for _, name := range []string{report.JSONFile, filesDir} {
+		if _, err := os.Stat(filepath.Join(r.Dir, name)); err == nil {
+			return nil, fmt.Errorf("folder %s holds an earlier run: choose another one, or remove it", o.Dir)
+		}
+	}
+	if err := os.MkdirAll(filepath.Join(r.Dir, filesDir), 0o755); err != nil {
+		return nil, err
+	}
+	r.group, err = process.Open(process.Options{Name: "kelpie-chaos-app", Dir: filepath.Join(r.Dir, "logs")})
+	return r, err
+}
+
+// filesDir is the folder for the files of the user's commands.
+const filesDir = "files"
+
+// withRedis starts Redis, performs the run and judges it.
+func (r *run) withRedis(ctx context.Context) (*Report, error) {
+	private, err := os.MkdirTemp("", "kelpie-chaos-app-") // people publish the report, and the configuration has secrets
+	if err != nil {
+		return nil, err
+	}
+	if _, err := r.group.AddCleanup("rm", "-rf", "--", private); err != nil {
+		return nil, errors.Join(err, os.Remove(private))
+	}
+	if r.config = "off"; r.Config != nil {
+		r.config = filepath.Join(private, "kelpie.yaml")
+		if err := os.WriteFile(r.config, r.Config, 0o600); err != nil {
+			return nil, err
+		}
+	}
+	server, err := redisserver.Start(ctx, r.group, redisserver.Options{NoAOF: true, Dir: private})
+	if err != nil {
+		return nil, err
+	}
+	defer server.Close()
+	r.rdb = redisserver.NewClient(server.Addr(), "")
+	defer r.rdb.Close()
+
+	running, abort := context.WithCancelCause(ctx)
+	r.abort = abort
+	var end ending
+	if end.unproven = r.perform(running, server.Addr(), &end); running.Err() != nil {
+		end.unproven = context.Cause(running)
+	}
+	abort(nil)
+	r.work.Wait()
+	if end.jobs == nil {
+		end.jobs, _ = r.inspect(context.WithoutCancel(ctx)) // the run is unproven already
+	}
+	return r.judge(end), nil
+}
+
+// perform does the steps of a run. Its error says why the run proves nothing.
+func (r *run) perform(ctx context.Context, redisAddr string, end *ending) error {
+	if err := r.start(ctx, redisAddr); err != nil {
+		return err
+	}
+	r.work.Go(func() { r.follow(ctx) })
+	endFaults := r.beginFaults(ctx)
+	r.tell("the load runs")
+	_, err := r.runCommand(ctx, "load", r.Load)
+	if err == nil {
+		r.tell("the load has ended")
+		err = r.awaitJobs(ctx)
+	}
+	endFaults()
+	if err != nil {
+		return err
+	}
+	if err := r.awaitJoins(ctx); err != nil { // the check may ask a copy that has just started again
+		return err
+	}
+	if end.jobs, err = r.inspect(ctx); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(end.jobs, func(j job) bool { return len(j.attempts) > 0 }) {
+		return errors.New("no job ran: the load must enqueue jobs at KELPIE_REDIS or KELPIE_API")
+	}
+	r.tell("the check runs")
+	output, err := r.runCommand(ctx, "check", r.Check)
+	if ctx.Err() == nil {
+		end.check, end.failed = &Check{Passed: err == nil, Output: output}, err
+	}
+	return nil
+}
+
+// quiet is how long no job may move before a run ends. An outbox may still have rows, and an
+// attempt that was frozen may still write.
+const quiet = 2 * time.Second
+
+// awaitJobs waits until no job is waiting, active or due within Settle.
+func (r *run) awaitJobs(ctx context.Context) error {
+	began := time.Now()
+	r.mu.Lock()
+	r.log.loaded = true
+	r.mu.Unlock()
+	for {
+		if err := history.Sleep(ctx, 2*readEvery); err != nil {
+			return err
+		}
+		if err := r.readLogs(ctx); err != nil {
+			return err
+		}
+		r.mu.Lock()
+		busy, waiting := r.log.unfinished(r.Settle)
+		still := time.Since(slices.MaxFunc([]time.Time{began, r.log.moved, r.lastFault()}, time.Time.Compare))
+		r.mu.Unlock()
+		patience := max(r.Settle, minPatience)
+		switch {
+		case len(busy)+len(waiting) == 0 && still > quiet && (still > patience || !r.flowsRun(ctx)):
+			return nil
+		case len(busy) == 0 && len(waiting) > 0 && still > patience:
+			return fmt.Errorf("jobs wait that nobody runs: %s. No copy serves their queue or kind, or a pause, a limit or a dead job holds them back", r.describe(ctx, waiting))
+		case len(busy)+len(waiting) > 0 && time.Since(began) > r.Timeout:
+			return fmt.Errorf("jobs have not ended %v after the load (--timeout): %s", r.Timeout, r.describe(ctx, append(busy, waiting...)))
+		case time.Since(began) > r.Timeout+patience:
+			return fmt.Errorf("new jobs still come %v after the load (--timeout)", r.Timeout)
+		}
+	}
+}
+
+// minPatience is enough for the election of a new sweeper.
+const minPatience = 10 * time.Second
+
+// tell passes a message on.
+func (r *run) tell(format string, args ...any) {
+	r.telling.Lock()
+	defer r.telling.Unlock()
+	r.Tell(printable(fmt.Sprintf(format, args...)))
+}
+
+// note passes a message on, and keeps the first ones for the report.
+func (r *run) note(format string, args ...any) {
+	r.tell(format, args...)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.notes) < 10 {
+		r.notes = append(r.notes, fmt.Sprintf(format, args...))
+	}
+}
+
+// await reports whether done has become true within the limit. done runs under the lock.
+func (r *run) await(ctx context.Context, limit time.Duration, done func() bool) bool {
+	for began := time.Now(); ; {
+		r.mu.Lock()
+		ok := done()
+		r.mu.Unlock()
+		if ok || time.Since(began) > limit || history.Sleep(ctx, readEvery) != nil {
+			return ok
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package labs
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/chaos/app"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
+)
+
+const chaosAppHelp = `Test whether the handlers of your own application survive a second run. The run starts its own
+Redis and copies of your application, runs --load, and does these faults until no job is left:
+
+  kill     kill -9 of a copy that holds jobs
+  stop     SIGTERM, as in a deploy
+  freeze   SIGSTOP beyond the lease: the old attempt goes on beside the new one
+  repeat   a job that has completed runs again: the first 100 of each kind, then one in ten
+
+Then --check looks at what the handlers have done. THE HANDLERS REALLY RUN, so give them a test
+database and test accounts. A run needs a redis-server or valkey-server on the PATH.
+
+Commands run with "sh -c", and must use the addresses in KELPIE_REDIS or KELPIE_API. All get
+KELPIE_CHAOS_DIR, a folder for their files. A copy gets KELPIE_GOSSIP, a free PORT and its
+number in KELPIE_COPY. The load and the check get the PORT of copy 1, and all in KELPIE_PORTS.
+Of --node-config the run ignores redis, outbox, notify, join and all addresses.
+
+Exit code 0, PASS: no job was lost or died, and the check exited with 0. 1: FAIL. 3, UNKNOWN:
+the run proved nothing, or could not start. Ctrl-C ends all processes; exit 130. The folder of
+the run has the logs, and report.html and report.json with the jobs that ran again.
+See docs/chaos.md.`
+
+type chaosAppFlags struct {
+	app.Options
+	config string
+	count  *int
+	seeded *cli.Value[uint64]
+	asJSON bool
+}
+
+func newChaosApp() *cobra.Command {
+	f := &chaosAppFlags{}
+	cmd := &cobra.Command{
+		Use: "app", Short: "Break your own application and check that its handlers survive", Long: chaosAppHelp,
+		Example: `  kelpie chaos app --node './shop -redis "$KELPIE_REDIS" -gossip "$KELPIE_GOSSIP"' --load ./load.sh --check ./check.sh
+  kelpie chaos app --worker 'python -m kelpie worker shop.jobs:app' --load 'python load.py' --check 'pytest after_chaos.py'
+  kelpie chaos app --node-config kelpie.yaml --load ./enqueue.sh --check ./check.sh --faults repeat`,
+		Args: cli.ExactArgs(0, ""),
+		RunE: cli.Run(f.run),
+	}
+	fs := cmd.Flags()
+	fs.StringVar(&f.Node, "node", "", "`COMMAND` of a Go program that is a node")
+	fs.StringVar(&f.Worker, "worker", "", "`COMMAND` of a pull worker; the run starts its nodes")
+	fs.StringVar(&f.config, "node-config", "", "`FILE` with the settings of nodes that run programs and webhooks, or serve --worker")
+	fs.StringVar(&f.Load, "load", "", "`COMMAND` that enqueues jobs; it runs once, when all copies are ready")
+	fs.StringVar(&f.Check, "check", "", "`COMMAND` that exits with 0 if the work of the jobs is right")
+	fs.Var(cli.IntFlag(&f.count, cli.Between(1, 50)), "count", "number of copies (default 3)")
+	fs.Var(cli.ListFlag(&f.Faults, "NAMES", "", parseFault), "faults", "faults to do (default "+strings.Join(app.Faults, ",")+")")
+	_ = cmd.RegisterFlagCompletionFunc("faults", cobra.FixedCompletions(app.Faults, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	fs.Var(cli.ListFlag(&f.AllowDead, "KINDS", "", cli.ParseName("kind")), "allow-dead", "kinds whose jobs may die")
+	fs.StringVar(&f.Outbox, "outbox", "", "`URL` of a test database whose outbox the nodes of the run relay")
+	fs.Var(cli.PositiveFlag(&f.Settle, "10s"), "settle", "wait for delayed jobs that are due within this time")
+	fs.Var(cli.PositiveFlag(&f.StartTimeout, "30s"), "start-timeout", "time for the copies to join")
+	fs.Var(cli.PositiveFlag(&f.Timeout, "5m"), "timeout", "time for each of the load, the jobs after it, and the check")
+	f.seeded = cli.ValueFlag(&f.Seed, "S", "", parseSeed)
+	fs.Var(f.seeded, "seed", "seed of the faults (default: a random one, which is printed)")
+	fs.StringVar(&f.Dir, "report", "", "`FOLDER` of the logs and the report (default chaos-app-<seed>)")
+	cli.JSONFlag(cmd, &f.asJSON, "report.json")
+	// These variables belong to other commands, and KELPIE_OUTBOX may name the real database.
+	cli.CommandLineOnly(cmd, "node", "worker", "node-config", "load", "check", "count", "outbox", "timeout")
+	return cmd
+}
+
+func parseFault(name string) (string, error) {
+	if !slices.Contains(app.Faults, name) {
+		return "", errors.New("must be " + cli.JoinWords(app.Faults, "or"))
+	}
+	return name, nil
+}
+
+// complete checks the flags, and fills in the other options.
+func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
+	switch {
+	case f.Node+f.Worker+f.config == "":
+		return cli.Usagef("the application is missing: give --node, --worker or --node-config")
+	case f.Node != "" && f.Worker+f.config != "":
+		return cli.Usagef("--node cannot be given together with --worker or --node-config")
+	case f.Load == "" || f.Check == "":
+		return cli.Usagef("--load and --check are required: one enqueues jobs, the other looks at their work")
+	}
+	if !f.seeded.Given {
+		f.Seed = rand.Uint64N(1 << 32) // short enough to type
+	}
+	if len(f.Faults) == 0 {
+		f.Faults = app.Faults
+	}
+	f.Count, f.Dir = cmp.Or(orZero(f.count), 3), cmp.Or(f.Dir, fmt.Sprintf("chaos-app-%d", f.Seed))
+	f.Command = repeatCommand("kelpie chaos app", f.Seed, cmd.Flags())
+	if f.Outbox != "" { // it may have a password
+		f.Command = strings.Replace(f.Command, "--outbox "+cli.ShellQuote(f.Outbox), "--outbox ...", 1)
+	}
+	if f.Kelpie, err = os.Executable(); err != nil {
+		return cli.Failedf("path of this program: %w", err)
+	}
+	if f.config == "" {
+		return nil
+	}
+	file, err := nodecmd.Isolate(f.config)
+	if f.Config, f.Programs = file.Text, file.Programs; err == nil && len(file.Ignored) > 0 {
+		f.Tell(fmt.Sprintf("the run ignores %s in %s", cli.JoinWords(file.Ignored, "and"), f.config))
+	}
+	return err
+}
+
+func (f *chaosAppFlags) run(cmd *cobra.Command, _ []string) error {
+	f.Tell = newChaosProgress(cmd.ErrOrStderr()).tell
+	if err := f.complete(cmd); err != nil {
+		return err
+	}
+	r, err := app.Run(cmd.Context(), f.Options)
+	if r == nil {
+		return explainChaos(err)
+	}
+	out := cli.NewOutput(cmd, f.asJSON)
+	out.Strict = true
+	if f.asJSON {
+		_ = out.Print(string(r.JSON())) // Flush returns the error
+	} else {
+		r.Text(out.W)
+	}
+	return errors.Join(out.Flush(), verdictError(cmd, f.Dir, r.Verdict, r.Why), err)
+}
