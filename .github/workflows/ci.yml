@@ -74,8 +74,8 @@ jobs:
         env:
           KELPIE_TEST_LONG: "1"
 
-  # every planted bug, every search of the models, the big kill run and a longer
-  # mixed one; the report is kept
+  # every planted bug, every search of the models, the big kill run, one of unique jobs
+  # and a longer mixed one; the report is kept
   chaos:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
@@ -89,6 +89,7 @@ jobs:
       - run: make model
       - run: make chaos-selftest ARGS="-seed ${{ github.run_number }} -keep .cache/selftest"
       - run: make chaos ARGS="--report .cache/chaos/kills"
+      - run: bin/kelpie chaos run --scenario unique --seed ${{ github.run_number }} --report .cache/chaos/unique
       - run: make chaos-short ARGS="--duration 10m --jobs 60000 --seed ${{ github.run_number }} --report .cache/chaos/mixed"
       - uses: actions/upload-artifact@v6
         if: always()

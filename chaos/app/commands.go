@@ -33,8 +33,9 @@ type appCopy struct {
 
 	child  *process.Child
 	since  time.Time // the start of child
-	joined bool
-	fault  *fault // that it is under, or nil
+	joined bool      // child has reached the run
+	again  bool      // child is not the first one
+	fault  *fault    // that it is under, or nil
 }
 
 func (c *appCopy) String() string { return "copy " + strconv.Itoa(c.number) }
@@ -200,7 +201,7 @@ func (r *run) copyCommand(c *appCopy) process.Command {
 
 // supervise keeps a copy running until ctx ends.
 func (r *run) supervise(ctx context.Context, c *appCopy) {
-	for first := true; ctx.Err() == nil; first = false {
+	for ctx.Err() == nil {
 		child, err := r.group.Start(r.copyCommand(c))
 		if err != nil {
 			r.abort(err)
@@ -216,11 +217,11 @@ func (r *run) supervise(ctx context.Context, c *appCopy) {
 			return
 		}
 		r.mu.Lock()
-		expected, joined := c.fault != nil && c.fault.name != Freeze, c.joined
-		c.joined = joined && r.Worker != "" // the node of a worker announces only its first poll
+		expected, started := c.fault != nil && c.fault.name != Freeze, c.joined || c.again
+		c.joined, c.again = false, true
 		r.mu.Unlock()
 		switch {
-		case first && !joined:
+		case !started:
 			r.abort(fmt.Errorf("%v did not start: %s %s", c, r.subject(), outcome(child)))
 		case !expected:
 			r.note("%v ended without a fault and starts again: it %s", c, outcome(child))
@@ -232,11 +233,16 @@ func (r *run) supervise(ctx context.Context, c *appCopy) {
 // subject names the command of the copies in a message.
 func (r *run) subject() string { return cmp.Or(r.Node, r.Worker, "kelpie node") }
 
+// firstNotJoined returns the index of a copy that is starting, or -1. The caller holds the lock.
+func (r *run) firstNotJoined() int {
+	return slices.IndexFunc(r.copies, func(c *appCopy) bool { return !c.joined || c.child == nil })
+}
+
 // awaitJoins waits until each copy has reached the run.
 func (r *run) awaitJoins(ctx context.Context) error {
 	late := 0
 	if r.await(ctx, r.StartTimeout, func() bool {
-		late = slices.IndexFunc(r.copies, func(c *appCopy) bool { return !c.joined || c.child == nil })
+		late = r.firstNotJoined()
 		return late < 0
 	}) {
 		return nil

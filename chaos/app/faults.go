@@ -69,7 +69,11 @@ func (r *run) strike(ctx context.Context, names []string, random *rand.Rand) {
 			r.freeze(ctx, f.copy, child)
 		}
 		atRisk = r.endFault(ctx, f, child)
-		_ = history.Sleep(ctx, between(time.Second, 3*time.Second)) // the loop checks ctx
+		pause := between(time.Second, 2*time.Second)
+		if name == Stop { // nothing else slows these down
+			pause *= 3
+		}
+		_ = history.Sleep(ctx, pause) // the loop checks ctx
 	}
 }
 
@@ -78,12 +82,12 @@ func (r *run) strike(ctx context.Context, names []string, random *rand.Rand) {
 func (r *run) awaitVictim(ctx context.Context, name string, age time.Duration, first int, atRisk []*job) (f *fault, child *process.Child, held []*job) {
 	var busySince time.Time
 	r.await(ctx, forever, func() bool {
-		if name != Stop && r.crashesAreOpen(atRisk) || !r.canSpareACopy() {
+		if name != Stop && r.crashesAreOpen(atRisk) {
 			return false
 		}
 		for i := range r.Count {
 			c := r.copies[(first+i)%r.Count]
-			if held = r.heldBy(c); c.fault != nil || len(held) == 0 || c.child.HasEnded() || slices.ContainsFunc(held, (*job).hasCrashed) {
+			if held = r.heldBy(c); len(held) == 0 || !r.canSpare(c) || slices.ContainsFunc(held, (*job).hasCrashed) {
 				continue
 			}
 			if busySince.IsZero() {
@@ -111,15 +115,10 @@ func (r *run) crashesAreOpen(atRisk []*job) bool {
 	return slices.ContainsFunc(atRisk, func(j *job) bool { return j.isPending(r.Settle) })
 }
 
-// canSpareACopy keeps one of several copies working. The caller holds the lock.
-func (r *run) canSpareACopy() bool {
-	healthy := 0
-	for _, c := range r.copies {
-		if c.fault == nil {
-			healthy++
-		}
-	}
-	return healthy > 1 || healthy == r.Count
+// canSpare reports whether a copy works, and another one too. The caller holds the lock.
+func (r *run) canSpare(c *appCopy) bool {
+	works := func(c *appCopy) bool { return c.fault == nil && c.joined && !c.child.HasEnded() }
+	return works(c) && (r.Count == 1 || slices.ContainsFunc(r.copies, func(other *appCopy) bool { return other != c && works(other) }))
 }
 
 // heldBy returns the jobs that the current process of a copy holds. The caller holds the lock.

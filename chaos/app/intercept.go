@@ -57,11 +57,15 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 	}
 	r.mu.Lock()
 	r.sessions[values[0]] = c
+	if c != nil && c.again && values[2] != "0" { // a node announces only the first worker, but claims jobs for each
+		c.joined = true
+	}
 	r.mu.Unlock()
 	return r.seeResults(ctx, q, values[exchangeHead:])
 }
 
-// exchangeHead is the number of arguments before the results: see lua/exchange/start.lua.
+// exchangeHead is the number of arguments before the results. The first is the session, and the
+// third the number of claims: see lua/exchange/start.lua.
 const exchangeHead = 7
 
 func (r *run) join(c *appCopy, prefix string) {

@@ -197,10 +197,10 @@ func (r *run) perform(ctx context.Context, redisAddr string, end *ending) error 
 		err = r.awaitJobs(ctx)
 	}
 	endFaults()
-	if err != nil {
-		return err
+	if err == nil && r.Worker == "" { // an idle worker that has started again gives no sign of life
+		err = r.awaitJoins(ctx) // the check may ask the copies
 	}
-	if err := r.awaitJoins(ctx); err != nil { // the check may ask a copy that has just started again
+	if err != nil {
 		return err
 	}
 	if end.jobs, err = r.inspect(ctx); err != nil {
@@ -237,8 +237,11 @@ func (r *run) awaitJobs(ctx context.Context) error {
 		r.mu.Lock()
 		busy, waiting := r.log.unfinished(r.Settle)
 		still := time.Since(slices.MaxFunc([]time.Time{began, r.log.moved, r.lastFault()}, time.Time.Compare))
-		r.mu.Unlock()
 		patience := max(r.Settle, minPatience)
+		if len(waiting) > 0 && r.firstNotJoined() >= 0 {
+			patience += r.StartTimeout
+		}
+		r.mu.Unlock()
 		switch {
 		case len(busy)+len(waiting) == 0 && still > quiet && (still > patience || !r.flowsRun(ctx)):
 			return nil
