@@ -130,7 +130,7 @@ step_typescript() {
 }
 
 conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v "$@" ./clients/conformance; }
-step_conformance() { conformance -skip 'BehindAProxy|Row34'; }
+step_conformance() { conformance -skip 'BehindAProxy|Row34|Row36'; }
 step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
 
 # The next two steps run the conformance suite of the last release, which uses nothing newer.
@@ -151,11 +151,11 @@ step_old_clients() {
 
 # The packages of this tree with nodes of that release. In 1.4 three tests expect that a worker keeps
 # a job for as long as it cannot start it. Rule 25 gives it back, so these come from this tree.
-# Rule 34 is about nodes of 1.4 beside a new one.
+# Rules 34 and 36 are about nodes of 1.4 beside a new one.
 step_old_nodes() {
 	KELPIE_TEST_BINARY_1_4=$(sh .ci/released.sh binary 6c808f9)
 	export KELPIE_TEST_BINARY_1_4
-	conformance -run Row34
+	conformance -run 'Row34|Row36'
 	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
 	changed='Row10ANewAttemptStartsAfterTheOldOne|Row14AStopReleasesJobsThatHaveNotStarted|CallsKeepTheLimitsOfTheNode'
 	conformance -run "$changed"

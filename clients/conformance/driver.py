@@ -17,7 +17,8 @@ import time
 import traceback
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from functools import wraps
+from contextvars import ContextVar, copy_context
+from functools import partial, wraps
 from typing import Any
 
 import kelpie
@@ -84,6 +85,11 @@ def task(fn: Callable[..., Any]) -> None:
 @task
 def echo(value: Any = None) -> Any:
     return value
+
+
+@task
+def meta() -> dict[str, str]:
+    return kelpie.current_job().meta
 
 
 @task
@@ -365,6 +371,11 @@ def report(job: kelpie.Job, error: BaseException) -> None:
 if SETTINGS.get("hook"):
     app.on_error(report)
 
+tag: ContextVar[str | None] = ContextVar("tag", default=None)
+
+if SETTINGS.get("tag"):
+    app.on_enqueue(lambda request: request.meta.setdefault("tag", tag.get()))
+
 
 def call(target: object, method: str, *args: Any, **kwargs: Any) -> Any:
     """Call a method, or its twin for asyncio."""
@@ -380,7 +391,7 @@ async def finish(pending: Any) -> Any:
 
 def job_arguments(job: dict[str, Any]) -> dict[str, Any]:
     same = ("kind", "payload", "id", "unique", "max_attempts", "keep_result", "traceparent")
-    more = ("group", "order", "priority", "backoff", "unique_while", "on_duplicate")
+    more = ("group", "order", "priority", "backoff", "unique_while", "on_duplicate", "meta")
     times = "delay", "timeout", "retention", "expires", "unique_for", "backoff_base", "backoff_max"
     names = {name: name for name in same + more} | {name: name + "_ms" for name in times}
     at = datetime.datetime.fromisoformat(job["at"]) if "at" in job else None
@@ -429,7 +440,7 @@ def enqueue_each(jobs: list[dict[str, Any]]) -> list[Any]:
         return asyncio.run(gather())
     all_ready = threading.Barrier(len(jobs))
     with ThreadPoolExecutor(len(jobs), initializer=all_ready.wait) as pool:
-        futures = [pool.submit(app.enqueue, **job) for job in jobs]
+        futures = [pool.submit(copy_context().run, partial(app.enqueue, **job)) for job in jobs]
         return [future.exception() or future.result() for future in futures]
 
 
@@ -443,6 +454,7 @@ handles: dict[str, kelpie.JobHandle[Any]] = {}
 
 
 def answer(command: dict[str, Any]) -> dict[str, Any]:
+    tag.set(command.get("tag"))
     match command["op"]:
         case "enqueue":
             handle = call(app, "enqueue", **job_arguments(command["job"]))

@@ -45,6 +45,13 @@ def test_hooks(project: Path) -> None:
     assert re.search("open pools.*divide took.*attempt 1 of .*ZeroDiv.*close them", log, re.DOTALL)
 
 
+def test_metadata(project: Path) -> None:
+    extract(GUIDE, project)
+    python("-c", "from context import *; request_id.set('r1'); bill.enqueue()")
+    log = python("-m", "kelpie", "worker", "context:app", "--burst")
+    assert "{'request_id': 'r1', 'team': 'billing'}" in log
+
+
 def test_flows(project: Path) -> None:
     extract(GUIDE, project)
     python("-c", "import test_albums; test_albums.test_steps()")

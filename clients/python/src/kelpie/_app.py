@@ -18,7 +18,7 @@ from collections.abc import (
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
 
-from ._client import Backend, Client, segment
+from ._client import Backend, Client, FlowFile, segment
 from ._errors import BatchError, KelpieError, NotFound
 from ._flow import FlowHandle, FlowInfo, FlowState, flow_pages
 from ._handle import JobHandle, handle_of
@@ -26,6 +26,7 @@ from ._hooks import ErrorHook, Hooks, Lifespan, Middleware
 from ._request import (
     NO_PAYLOAD,
     Duration,
+    EnqueueHook,
     JobOptions,
     Request,
     check_request,
@@ -35,6 +36,7 @@ from ._request import (
     keeps_result,
     new_request,
     seconds,
+    tagged,
 )
 from ._step import Step, flow_file
 from ._task import AsyncTask, Handler, Task
@@ -49,6 +51,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 M = TypeVar("M", bound=Middleware)
 E = TypeVar("E", bound=ErrorHook)
+H = TypeVar("H", bound=EnqueueHook)
 L = TypeVar("L", bound=Lifespan)
 
 
@@ -149,6 +152,15 @@ class App:
         self._hooks.add_error_hook(fn)
         return fn
 
+    def on_enqueue(self, fn: H) -> H:
+        """Call `fn(request)` before each job is stored, so that it can change `request.meta`.
+
+        It runs in the caller's thread and context, also for each step of a flow and for an Outbox.
+        It does not run for schedules.
+        """
+        self._hooks.add_enqueue_hook(fn)
+        return fn
+
     def lifespan(self, fn: L) -> L:
         """Run `fn()` around the life of each process that runs handlers, like a middleware."""
         self._hooks.add_lifespan(fn)
@@ -163,7 +175,8 @@ class App:
         fields = job_fields(options)
         if handler := self._handlers.get(kind):
             handler.warn_of_payload(None if payload is NO_PAYLOAD else payload)
-        return new_request(kind, payload, fields, current_traceparent(), keeps_result(fields))
+        trace, hooks = current_traceparent(), self._hooks.on_enqueue
+        return new_request(kind, payload, fields, trace, keeps_result(fields), hooks=hooks)
 
     def enqueue(
         self, kind: str, payload: Any = NO_PAYLOAD, **options: Unpack[JobOptions]
@@ -178,9 +191,11 @@ class App:
         return await self._aenqueue(self.job_request(kind, payload, **options))
 
     def _enqueue(self, job: Request[R]) -> JobHandle[R]:
+        job = tagged(job, self._hooks.on_enqueue)
         return handle_of(self._backend, job, self._backend.enqueue(job))
 
     async def _aenqueue(self, job: Request[R]) -> JobHandle[R]:
+        job = tagged(job, self._hooks.on_enqueue)
         return handle_of(self._backend, job, await self._backend.aenqueue(job))
 
     def enqueue_many(
@@ -191,14 +206,21 @@ class App:
         After a job of a strict group has failed, the later jobs of that group fail too.
         A repeat with an `idempotency_key` must have the same jobs in the same order.
         """
-        jobs, backend = list(requests), self._backend
+        return self._enqueue_many(self._tag_all(requests), idempotency_key)
+
+    def _tag_all(self, requests: Iterable[Request[R]]) -> list[Request[R]]:
+        jobs = list(requests)
         for job in jobs:
             check_request(job)
             if job.idempotency_key:
                 raise ValueError("pass idempotency_key to enqueue_many, not to one of its jobs")
+        return [tagged(job, self._hooks.on_enqueue) for job in jobs]
+
+    def _enqueue_many(self, jobs: list[Request[R]], key: str | None) -> list[JobHandle[R]]:
+        backend = self._backend
         outcomes = [
             stored if isinstance(stored, KelpieError) else handle_of(backend, job, stored)
-            for job, stored in zip(jobs, backend.enqueue_many(jobs, idempotency_key), strict=True)
+            for job, stored in zip(jobs, backend.enqueue_many(jobs, key), strict=True)
         ]
         if errors := [outcome for outcome in outcomes if isinstance(outcome, KelpieError)]:
             message = f"{len(errors)} of {len(jobs)} jobs failed, the first with: {errors[0]}"
@@ -209,8 +231,8 @@ class App:
         self, requests: Iterable[Request[R]], *, idempotency_key: str | None = None
     ) -> list[JobHandle[R]]:
         """Like `enqueue_many`, for asyncio."""
-        jobs = list(requests)
-        return await in_thread(lambda: self.enqueue_many(jobs, idempotency_key=idempotency_key))
+        jobs = self._tag_all(requests)
+        return await in_thread(lambda: self._enqueue_many(jobs, idempotency_key))
 
     def job(self, queue: str, id: str) -> JobHandle[Any]:
         """Return a handle for a stored job. Its result is plain JSON."""
@@ -231,11 +253,17 @@ class App:
             retention: How long the flow is kept after its end. The default is 1 hour.
             traceparent: The default is the current span or job.
         """
+        file = flow_file(steps, self._hooks.on_enqueue)
+        return self._start_flow(file, id, retention, traceparent or current_traceparent())
+
+    def _start_flow(
+        self, file: FlowFile, id: str | None, retention: Duration | None, traceparent: str | None
+    ) -> FlowHandle:
         flow = self.flow(str(uuid.uuid4()) if id is None else id)
         query = {"id": flow.id}
         if retention is not None:
             query["retention"] = duration_text(retention)
-        self._backend.start_flow(flow_file(steps), query, traceparent or current_traceparent())
+        self._backend.start_flow(file, query, traceparent)
         return flow
 
     async def astart_flow(
@@ -247,10 +275,8 @@ class App:
         traceparent: str | None = None,
     ) -> FlowHandle:
         """Like `start_flow`, for asyncio."""
-        given, trace = list(steps), traceparent or current_traceparent()
-        return await in_thread(
-            lambda: self.start_flow(given, id=id, retention=retention, traceparent=trace)
-        )
+        file, trace = flow_file(steps, self._hooks.on_enqueue), traceparent or current_traceparent()
+        return await in_thread(lambda: self._start_flow(file, id, retention, trace))
 
     def flow(self, id: str) -> FlowHandle:
         """Return a handle for a started flow."""
@@ -282,7 +308,9 @@ class App:
         check_request(request)
         given = {"cron": cron_text(cron), "zone": zone, "missed": missed, "overlap": overlap}
         body = json.loads(request.body) | {k: v for k, v in given.items() if v is not None}
-        self.request("PUT", f"/v1/schedules/{segment(name)}", body)
+        put = functools.partial(self.request, "PUT", f"/v1/schedules/{segment(name)}")
+        meta = tagged(request, ()).meta
+        self._client.fallback.call(put, body | {"meta": meta} if meta else body, body)
 
     def remove_schedule(self, name: str) -> None:
         """Remove a schedule, if it exists. Its jobs stay."""

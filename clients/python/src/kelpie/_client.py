@@ -10,7 +10,7 @@ import os
 import time
 import warnings
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 from urllib.parse import quote, urlencode
 
 from ._codec import encode
@@ -28,7 +28,8 @@ from ._errors import (
     TooLarge,
     Unavailable,
 )
-from ._request import Request, duration_text
+from ._meta import Fallback, refuses_meta, with_meta
+from ._request import Request, duration_text, text_of
 from ._sharing import Sharing
 from ._stops import Stops
 from ._threads import in_thread
@@ -59,6 +60,12 @@ _LAST_TRY = 1.0  # seconds for a save of a handler that must end
 _WAIT = 10.0  # of one request; a node that hangs delays a result so long
 
 
+class FlowFile(NamedTuple):
+    text: bytes
+    without_meta: bytes
+    """The same object, if no step has metadata."""
+
+
 class Backend(Protocol):
     """Where the calls of an App go: to the nodes, or to the test helper."""
 
@@ -78,7 +85,9 @@ class Backend(Protocol):
 
     def request(self, method: str, path: str, body: Any) -> Any: ...
 
-    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None: ...
+    def start_flow(
+        self, file: FlowFile, query: dict[str, str], traceparent: str | None
+    ) -> None: ...
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record: ...
 
@@ -97,6 +106,7 @@ def flow_path(id: str) -> str:
 class Client:
     def __init__(self, settings: Settings) -> None:
         self.transport = Transport(settings)
+        self.fallback = Fallback()
         self._timeout = settings.request_timeout
         self._sharing = Sharing(self.transport)
         self._silence = (-math.inf, "")  # when a call last gave up without an answer, and why
@@ -172,7 +182,11 @@ class Client:
         path, headers = f"/v1/queues/{job.queue}/jobs", _headers(key, job)
 
         def send(node: Node) -> Record:
-            return node.send("POST", path, job.body, self._timeout, headers=headers).json(dict)
+            return self.fallback.call(
+                lambda body: node.send("POST", path, body, self._timeout, headers=headers),
+                text_of(job),
+                job.body,
+            ).json(dict)
 
         try:
             return self._call(send, failures, key, deadline=deadline)
@@ -187,9 +201,9 @@ class Client:
         key = key or _new_key()
         outcomes: list[Record | KelpieError] = []
         stops = Stops()
-        for batch in _batches(jobs):
+        for batch, skip in _parts(jobs):
             try:
-                outcomes += self._enqueue_batch(batch, key, len(outcomes), stops)
+                outcomes += self._enqueue_batch(batch, key, len(outcomes) - skip, skip, stops)
             except KelpieError as error:
                 if not outcomes:
                     raise
@@ -199,23 +213,28 @@ class Client:
         return outcomes
 
     def _enqueue_batch(
-        self, jobs: list[Request[Any]], key: str, offset: int, stops: Stops
+        self, jobs: list[Request[Any]], key: str, offset: int, skip: int, stops: Stops
     ) -> list[Record | KelpieError]:
         if len(jobs[0].body) >= MAX_BODY:  # such a job is alone in its batch
             stops.fail(jobs[0], _too_large(jobs[0]))
             return [_too_large(jobs[0])]
-        body = b"".join((_PLACEHOLDER if stops.check(job) else job.body) + b"\n" for job in jobs)
+        bodies = _bodies([*[None] * skip, *(None if stops.check(job) else job for job in jobs)])
         headers = _headers(f"{key}/{offset}" if offset else key, jobs[0])
         headers["Accept"] = headers["Content-Type"] = "application/jsonl"
         failures: list[NodeFailure] = []
 
-        def send(node: Node) -> list[Record]:
+        def post(node: Node, body: bytes) -> list[Record]:
             lines = node.send("POST", "/v1/jobs", body, self._timeout, headers=headers).lines()
             totals = lines.pop() if lines and isinstance(lines[-1], dict) else {}
-            if "stored" not in totals or "error" in totals or len(lines) != len(jobs):
+            if "stored" not in totals or "error" in totals or len(lines) != skip + len(jobs):
                 cause = totals.get("error", "the answer was cut")
                 raise NodeFailure(f"{node.address}: {cause}", applied=True)
-            return lines
+            if not totals["stored"] and refuses_meta(error := lines[0].get("error", "")):
+                raise BadInput(error, 422)  # the node had begun its answer
+            return lines[skip:]
+
+        def send(node: Node) -> list[Record]:
+            return self.fallback.call(lambda body: post(node, body), *bodies)
 
         try:
             lines = self._call(send, failures, key)
@@ -225,7 +244,7 @@ class Client:
             faults = {
                 f["location"]: APIError(f["message"]) for f in error.problem.get("errors", ())
             }
-            outcomes = [faults.get(f"line {n + 1}", error) for n in range(len(jobs))]
+            outcomes = [faults.get(f"line {skip + n + 1}", error) for n in range(len(jobs))]
             gaps = [not isinstance(error, Conflict)] * len(jobs)
         for n, (job, outcome) in enumerate(zip(jobs, outcomes, strict=True)):
             if not isinstance(outcome, KelpieError):
@@ -320,16 +339,19 @@ class Client:
                 ) from None
             raise
 
-    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
+    def start_flow(self, file: FlowFile, query: dict[str, str], traceparent: str | None) -> None:
         """The query has an id, so a repeat starts no second flow."""
-        path, timeout = f"/v1/flows?{urlencode(query)}", self._timeout + len(file) / _FLOW_RATE
+        path, timeout = f"/v1/flows?{urlencode(query)}", self._timeout + len(file.text) / _FLOW_RATE
         headers = {"Content-Type": "application/jsonl"}
         if traceparent:
             headers["traceparent"] = traceparent
         failures: list[NodeFailure] = []
 
         def send(node: Node) -> None:
-            flow = node.send("POST", path, file, timeout, headers=headers).json(dict)
+            flow = self.fallback.call(
+                lambda body: node.send("POST", path, body, timeout, headers=headers).json(dict),
+                *file,
+            )
             for text in flow.get("warnings", []):
                 warnings.warn(f"kelpie: {text}", RuntimeWarning, stacklevel=1)
 
@@ -429,6 +451,35 @@ def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
         batch.append(job)
     if batch:
         yield batch
+
+
+def _parts(jobs: Sequence[Request[Any]]) -> Iterator[tuple[list[Request[Any]], int]]:
+    """Yield the jobs of each request, and the number of placeholders before them.
+
+    A repeat may have other metadata, and each job must still get the same key. So metadata does
+    not change the batches. If it makes one too large, that is sent in parts.
+    """
+    for batch in _batches(jobs):
+        first = size = 0
+        if any(job.meta for job in batch):
+            for n, job in enumerate(batch):
+                size += (length := len(with_meta(job.body, job.meta)) + 1)
+                if size > BATCH_BYTES and n > first:
+                    yield batch[first:n], first
+                    first, size = n, length
+        yield batch[first:], first
+
+
+def _bodies(jobs: list[Request[Any] | None]) -> tuple[bytes, bytes]:
+    """Return a request with metadata and without. None stands for a placeholder.
+
+    All lines get the field. Otherwise an older node would store some jobs before earlier ones.
+    """
+    plain = b"".join((job.body if job else _PLACEHOLDER) + b"\n" for job in jobs)
+    if not any(job and job.meta for job in jobs):
+        return plain, plain
+    pairs = ((job.body, job.meta) if job else (_PLACEHOLDER, {}) for job in jobs)
+    return b"".join(with_meta(*pair) + b"\n" for pair in pairs), plain
 
 
 def _refusal(failures: Sequence[NodeFailure]) -> Unavailable:

@@ -1,4 +1,4 @@
-"""The middleware, error hooks and lifespans of an App."""
+"""The middleware, hooks and lifespans of an App."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, NamedTuple, TypeAlias
 
 from ._job import Job
+from ._request import EnqueueHook
 
 Around: TypeAlias = (
     Iterator[Any]
@@ -42,6 +43,7 @@ class Hooks:
     def __init__(self) -> None:
         self.middleware: list[Manager] = []
         self.on_error: list[ErrorHook] = []
+        self.on_enqueue: list[EnqueueHook] = []
         self.need_loop = False  # a job has an async hook, even if its handler is a plain def
         self._lifespans: list[Manager] = []
 
@@ -52,6 +54,12 @@ class Hooks:
     def add_error_hook(self, fn: ErrorHook) -> None:
         self.on_error.append(fn)
         self.need_loop |= inspect.iscoroutinefunction(fn)
+
+    def add_enqueue_hook(self, fn: EnqueueHook) -> None:
+        kinds = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+        if any(is_kind(fn) for is_kind in kinds):
+            raise TypeError("on_enqueue needs a plain def without a yield, also for async calls")
+        self.on_enqueue.append(fn)
 
     def add_lifespan(self, fn: Lifespan) -> None:
         self._lifespans.append(_manager(fn))

@@ -133,6 +133,11 @@ class Job:
         return self._fields.get("order")
 
     @property
+    def meta(self) -> dict[str, str]:
+        """A copy of the metadata from its enqueue."""
+        return dict(self._fields.get("meta", ()))
+
+    @property
     def flow(self) -> str | None:
         """The id of its flow."""
         return self._fields.get("flow")

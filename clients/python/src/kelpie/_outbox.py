@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from ._codec import encode
-from ._request import Request, check_name, check_request
+from ._request import Request, check_name, check_request, tagged
 
 _MAX_JOBS = 1000
 _MAX_PAYLOAD = 1 << 20
@@ -75,7 +75,7 @@ class Outbox:
             if self._dialect == "postgres":  # some drivers bind each string as text
                 marks[0] = f"CAST({marks[0]} AS uuid)"
             rows.append(f"({', '.join(marks)})")
-            args += row_id, job.kind, job.queue, *_payload_and_options(job)
+            args += row_id, job.kind, job.queue, *_payload_and_options(tagged(job, job._hooks))
             ids.append(job.id or row_id)
         sql = f"INSERT INTO {self._table} ({', '.join(_COLUMNS)}) VALUES {', '.join(rows)}"
         return Statement(sql, tuple(args), ids)
@@ -95,6 +95,8 @@ def _payload_and_options(job: Request[Any]) -> tuple[str | None, str | None]:
     if payload and len(payload) > _MAX_PAYLOAD:
         raise ValueError(f"payload of {len(payload)} bytes: must be at most 1 MiB")
     _check(fields)
+    if job.meta:
+        fields["meta"] = job.meta
     if job.traceparent:
         fields["traceparent"] = job.traceparent
     return payload.decode() if payload else None, encode(fields).decode() if fields else None

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 from uuid import UUID
 
 from ._codec import Decoder, encode, unchanged
+from ._meta import check_meta, with_meta
 
 R = TypeVar("R", covariant=True)
 
@@ -62,6 +63,8 @@ class JobOptions(TypedDict, total=False):
     """A key such as a tenant. The groups of a queue share its workers fairly."""
     order: Literal["strict", "skip-dead"] | None
     """The jobs of the group run one after the other. With strict, a dead job blocks the group."""
+    meta: Mapping[str, str | int | UUID | None] | None
+    """Short pairs of text, such as a request id. They are added to the pairs of the task."""
     wait_replicas: int | None
     """So many replicas of Redis must confirm the job."""
     idempotency_key: str | None
@@ -130,6 +133,22 @@ def _header_text(text: str) -> str:
     return text
 
 
+def _meta_texts(meta: Any) -> dict[str, Any]:
+    if not isinstance(meta, Mapping):
+        raise ValueError(f"meta: must be a mapping, not {type(meta).__name__}")
+    texts = {key: _key_text(value) for key, value in meta.items() if value is not None}
+    check_meta(texts)
+    return texts
+
+
+def combined(options: JobOptions, over: JobOptions) -> JobOptions:
+    """Return the options of both. Metadata is combined pair by pair."""
+    both: JobOptions = {**options, **over}
+    if (first := options.get("meta")) and isinstance(second := over.get("meta"), Mapping):
+        both["meta"] = {**first, **second}
+    return both
+
+
 _DURATIONS = ("timeout", "backoff_base", "backoff_max", "retention", "expires", "unique_for")
 _CONVERTERS: dict[str, Callable[[Any], Any]] = {
     **dict.fromkeys(JobOptions.__annotations__, unchanged),
@@ -155,6 +174,8 @@ def job_fields(options: Mapping[str, Any]) -> dict[str, Any]:
         except (TypeError, ValueError, OverflowError) as error:
             raise ValueError(f"{name}={value!r}: {error}") from None
     check_name("queue", fields["queue"])  # it is a part of the path
+    if "meta" in fields:
+        fields["meta"] = _meta_texts(fields["meta"])
     if fields.pop("keep_result", False):
         fields["await"] = True
     return fields
@@ -176,6 +197,30 @@ class Request(Generic[R]):
     traceparent: str | None
     keeps_result: bool
     decode_result: Decoder = field(repr=False)
+    meta: dict[str, Any] = field(default_factory=dict, repr=False, hash=False)
+    """Its metadata, which `body` lacks. A hook of `App.on_enqueue` may change it."""
+    _hooks: Sequence[EnqueueHook] = field(default=(), repr=False, compare=False)  # for an Outbox
+
+
+EnqueueHook: TypeAlias = Callable[[Request[Any]], object]
+
+
+def tagged(job: Request[R], hooks: Sequence[EnqueueHook]) -> Request[R]:
+    """Return a job with its final metadata. Hooks change a copy, since a request may be reused."""
+    if not hooks and not job.meta:
+        return job
+    job = replace(job, meta=dict(job.meta))
+    for hook in hooks:
+        hook(job)
+    texts = _meta_texts(job.meta)
+    job.meta.clear()
+    job.meta.update(texts)
+    return job
+
+
+def text_of(job: Request[Any]) -> bytes:
+    """Return the JSON of a job with its metadata."""
+    return with_meta(job.body, job.meta) if job.meta else job.body
 
 
 def check_request(job: object) -> None:
@@ -199,12 +244,14 @@ def new_request(
     traceparent: str | None,
     keeps_result: bool,
     decode_result: Decoder = unchanged,
+    hooks: Sequence[EnqueueHook] = (),
 ) -> Request[Any]:
     job = {"kind": kind, **fields}
     if payload is not NO_PAYLOAD:
         job["payload"] = payload
     key = job.pop("idempotency_key", None)
     traceparent = job.pop("traceparent", traceparent)
+    meta = dict(job.pop("meta", ()))
     return Request(
         kind,
         job["queue"],
@@ -214,4 +261,6 @@ def new_request(
         traceparent,
         keeps_result,
         decode_result,
+        meta,
+        hooks,
     )

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from ._codec import encode
 from ._errors import APIError
-from ._request import Request
+from ._request import Request, text_of
 from ._threads import start_sender
 from ._transport import BATCH_BYTES, BATCH_JOBS, Node, NodeFailure, Transport, pause_after
 
@@ -61,7 +61,7 @@ class Sharing:
         if (thread := threading.get_ident()) in self._joining:  # a signal handler enqueues
             return None
         # A header loses the spaces around it.
-        text = b'%b,"idempotency_key":%b}\n' % (job.body[:-1], encode(key.strip()))
+        text = b'%b,"idempotency_key":%b}\n' % (text_of(job)[:-1], encode(key.strip()))
         call = _Call(text, Future(), deadline)
         try:
             self._joining.add(thread)

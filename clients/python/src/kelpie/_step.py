@@ -3,12 +3,25 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
+from ._client import FlowFile
 from ._codec import encode
-from ._request import JobOptions, Request, check_payload, check_request, job_fields
+from ._meta import with_meta
+from ._request import (
+    NO_PAYLOAD,
+    EnqueueHook,
+    JobOptions,
+    Request,
+    check_payload,
+    check_request,
+    combined,
+    job_fields,
+    new_request,
+    tagged,
+)
 from ._task import Enqueuer
 
 if TYPE_CHECKING:
@@ -35,7 +48,8 @@ class Step:
 
     name: str
     lines: bytes = field(repr=False)
-    """Its part of a flow file."""
+    """Its part of a flow file, without metadata."""
+    _job: Request[Any] | None = field(default=None, repr=False, compare=False)  # for the hooks
 
     @staticmethod
     def job(
@@ -50,7 +64,7 @@ class Step:
         """Return a step with one job, such as `Step.job("scan", scan.request(17))`."""
         check_request(request)
         fields = json.loads(request.body) | {"idempotency_key": request.idempotency_key}
-        return Step(name, _definition(name, fields, when, after, inputs, adds_to))
+        return Step(name, _definition(name, fields, when, after, inputs, adds_to), request)
 
     @staticmethod
     def batch(
@@ -70,19 +84,21 @@ class Step:
         """
         handler = None
         if isinstance(task, Enqueuer):
-            options, handler = {**task._options, **options}, task._handler
+            options, handler = combined(task._options, options), task._handler
             task = task.kind
         if not isinstance(task, str):
             raise TypeError(f"step {name}: expected a task or a kind, got {type(task).__name__}")
         if isinstance(payloads, str | bytes | dict):
             raise TypeError(f"step {name}: expected a list of payloads, got one payload")
         fields = {"kind": task, "batch": True, **job_fields(options)}
+        job = new_request(task, NO_PAYLOAD, fields, None, False)
+        fields.pop("meta", None)
         lines = [_definition(name, fields, when, after, inputs, adds_to)]
         for payload in map(check_payload, payloads):
             if handler:
                 handler.check_payload(payload)
             lines.append(encode({"step": name, "payload": payload}))
-        return Step(name, b"\n".join(lines))
+        return Step(name, b"\n".join(lines), job)
 
 
 def _definition(
@@ -100,14 +116,24 @@ def step_names(names: Names) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
 
 
-def flow_file(steps: Iterable[Step]) -> bytes:
-    parts: dict[str, bytes] = {}
+def flow_file(steps: Iterable[Step], hooks: Sequence[EnqueueHook]) -> FlowFile:
+    parts: dict[str, Step] = {}
     for step in steps:
         if not isinstance(step, Step):
             raise TypeError(f"expected Step.job(...) or Step.batch(...), got {type(step).__name__}")
         if step.name in parts:
             raise ValueError(f"step {step.name}: two steps have this name")
-        parts[step.name] = step.lines
+        parts[step.name] = step
     if not parts:
         raise ValueError("a flow needs a step")
-    return b"\n".join([*parts.values(), b""])
+    plain = [step.lines for step in parts.values()]
+    full = [_with_meta(step, hooks) for step in parts.values()]
+    text = b"\n".join([*plain, b""])
+    return FlowFile(text if full == plain else b"\n".join([*full, b""]), text)
+
+
+def _with_meta(step: Step, hooks: Sequence[EnqueueHook]) -> bytes:
+    if not (meta := step._job and tagged(step._job, hooks).meta):
+        return step.lines
+    definition, newline, payloads = step.lines.partition(b"\n")
+    return with_meta(definition, meta) + newline + payloads

@@ -7,7 +7,15 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
 
 from ._handle import JobHandle
-from ._request import JobOptions, Request, check_name, job_fields, keeps_result, new_request
+from ._request import (
+    JobOptions,
+    Request,
+    check_name,
+    combined,
+    job_fields,
+    keeps_result,
+    new_request,
+)
 from ._signature import Signature
 from ._trace import current_traceparent
 
@@ -62,7 +70,7 @@ class Enqueuer(Generic[P, R]):
             raise ValueError(
                 f"task {self.kind}: set keep_result in @app.task, or workers send no result"
             )
-        return Enqueuer(self._app, self._handler, {**self._options, **options})
+        return Enqueuer(self._app, self._handler, combined(self._options, options))
 
     def payload(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
         """Return the payload for these arguments, for `Step.batch` and `Job.add`."""
@@ -78,6 +86,7 @@ class Enqueuer(Generic[P, R]):
             current_traceparent(),
             handler.keeps_result and keeps_result(self._fields),
             handler.decode_result,
+            self._app._hooks.on_enqueue,
         )
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:

@@ -21,11 +21,11 @@ from urllib.parse import unquote
 
 from ._app import App
 from ._attempt import STOPPED, Outcome, arun, run
-from ._client import ENDED, Record
+from ._client import ENDED, FlowFile, Record
 from ._codec import as_json, encode
 from ._errors import BadInput, Conflict, FlowExists, JobGone, KelpieError, TooLarge
 from ._job import Job, Progress
-from ._request import Request, check_request
+from ._request import Request, check_request, tagged
 from ._saved import MAX_SIZE, Saved
 from ._step import Names, step_names
 from ._task import Handler
@@ -66,17 +66,24 @@ class RecordedJob:
     waits_for: str | None = None
     """The name of the signal that the delayed job waits for."""
     interruptions: int = 0
+    meta: dict[str, str] = field(default_factory=dict)
 
 
 class Recorder:
-    """Within `with Recorder(app) as recorder:`, the app stores its jobs in `recorder.jobs`."""
+    """Within `with Recorder(app) as recorder:`, the app stores its jobs in `recorder.jobs`.
 
-    def __init__(self, app: App) -> None:
+    Args:
+        twice: Run each attempt that completes again, with a higher fence and its saved values, as
+            if its result were lost. Only the second run counts. Jobs with one attempt run once.
+    """
+
+    def __init__(self, app: App, *, twice: bool = False) -> None:
         self.jobs: list[RecordedJob] = []
         self.schedules: dict[str, dict[str, Any]] = {}
         self.flows: dict[str, list[dict[str, Any]]] = {}
         """The lines of the flow file of each started flow, by its id."""
         self._app = app
+        self._twice = twice
         self._fences = itertools.count(1)
 
     def __enter__(self) -> Recorder:
@@ -99,7 +106,7 @@ class Recorder:
         `inputs` has the results of each step. An exception among them stands for a failed job.
         """
         check_request(request)
-        _Memory(self).enqueue(request)
+        _Memory(self).enqueue(tagged(request, self._app._hooks.on_enqueue))
         job = self.jobs[-1]
         job.step, job.adds_to = step, step_names(adds_to)
         for name, results in (inputs or {}).items():
@@ -144,7 +151,9 @@ class Recorder:
                 for recorded, handler, job in self._attempts(interrupt_at):
                     _settle(recorded, job, await arun(hooks, handler, job), raise_errors)
 
-    def _attempts(self, interrupt_at: int | None) -> Iterator[tuple[RecordedJob, Handler, Job]]:
+    def _attempts(
+        self, interrupt_at: int | None
+    ) -> Iterator[tuple[RecordedJob, Handler, _Attempt]]:
         if interrupt_at is not None and interrupt_at < 1:
             raise ValueError(f"interrupt_at {interrupt_at}: must be at least 1")
         handlers = self._app._handlers
@@ -158,11 +167,14 @@ class Recorder:
 
         while any(map(is_ready, self.jobs)):  # a handler may signal an earlier job
             for recorded in self.jobs:  # handlers add to it
+                is_repeat = False
                 while is_ready(recorded):
                     handler = handlers[recorded.kind]
                     job = _lease(recorded, handler, next(self._fences))
                     job.recorded, job.saves_left = recorded, interrupt_at or math.inf
+                    job.counts = is_repeat or not self._twice or job.max_attempts == 1
                     yield recorded, handler, job
+                    is_repeat = job.must_repeat
                     if job._ending == STOPPED:
                         moved.add(id(recorded))
 
@@ -172,6 +184,8 @@ class _Attempt(Job):
 
     recorded: RecordedJob
     saves_left: float
+    counts: bool  # if it completes
+    must_repeat = False
 
     def _new_saved(self) -> Saved:
         return Saved(self, lambda request, _: self._answer(request))
@@ -236,6 +250,7 @@ def _lease(recorded: RecordedJob, handler: Handler, fence: int) -> _Attempt:
         "queue": recorded.queue,
         "group": None if group == "-" else group,
         "order": recorded.options.get("order"),
+        "meta": recorded.meta,
         "flow": recorded.step and "test",
         "step": recorded.step,
         "inputs": bool(recorded.inputs),
@@ -252,7 +267,7 @@ def _lease(recorded: RecordedJob, handler: Handler, fence: int) -> _Attempt:
     return _Attempt(fields, report, read_inputs)
 
 
-def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: bool) -> None:
+def _settle(recorded: RecordedJob, job: _Attempt, outcome: Outcome, raise_errors: bool) -> None:
     settlement = json.loads(outcome.settlement or b"{}")
     recorded.hold = job._hold
     if isinstance(outcome.error, KeyboardInterrupt | asyncio.CancelledError):
@@ -270,6 +285,8 @@ def _settle(recorded: RecordedJob, job: Job, outcome: Outcome, raise_errors: boo
     elif settlement["outcome"] == "snoozed":
         if settlement.get("signal") not in recorded.signals:
             recorded.state, recorded.waits_for = "delayed", settlement.get("signal")
+    elif not job.counts:
+        job.must_repeat = True
     else:
         recorded.state, recorded.result = "completed", settlement.get("result")
         recorded.added = [(one["step"], one["payload"]) for one in settlement.get("add", ())]
@@ -290,6 +307,7 @@ class _Memory:
             payload=options.pop("payload", None),
             options=options,
             traceparent=job.traceparent,
+            meta=dict(job.meta),
             state="delayed" if "delay" in options or "at" in options else "waiting",
         )
         self._recorder.jobs.append(recorded)
@@ -338,10 +356,10 @@ class _Memory:
         else:
             raise KelpieError(f"{method} {path} needs a node: test it against kelpie dev")
 
-    def start_flow(self, file: bytes, query: dict[str, str], traceparent: str | None) -> None:
+    def start_flow(self, file: FlowFile, query: dict[str, str], traceparent: str | None) -> None:
         if query["id"] in self._recorder.flows:
             raise FlowExists(f"flow {query['id']} exists", 409)
-        self._recorder.flows[query["id"]] = [json.loads(line) for line in file.splitlines()]
+        self._recorder.flows[query["id"]] = [json.loads(line) for line in file.text.splitlines()]
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
         raise KelpieError(f"flow {id} runs only on a node: test it against kelpie dev")
