@@ -89,7 +89,7 @@ jobs:
       - run: make model
       - run: make chaos-selftest ARGS="-seed ${{ github.run_number }} -keep .cache/selftest"
       - run: make chaos ARGS="--report .cache/chaos/kills"
-      - run: bin/kelpie chaos run --scenario unique --seed ${{ github.run_number }} --report .cache/chaos/unique
+      - run: sh .ci/chaos.sh unique --seed ${{ github.run_number }} --report .cache/chaos/unique
       - run: make chaos-short ARGS="--duration 10m --jobs 60000 --seed ${{ github.run_number }} --report .cache/chaos/mixed"
       - uses: actions/upload-artifact@v6
         if: always()
