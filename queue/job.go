@@ -38,7 +38,7 @@ type JobOptions struct {
 	MaxAttempts  int           // default 3; with 1 the job is dead if its node dies or stops before the handler is done
 	Backoff      Backoff       // wait between attempts; default attempts² seconds
 	Timeout      time.Duration // of one attempt; default 30 min
-	Retention    time.Duration // how long a completed or cancelled job is kept, at least 10 min with an ID; default 0
+	Retention    time.Duration // how long a completed or cancelled job is kept, at least 10 min with an ID; default: that of the queue
 	WaitReplicas int           // replicas that must have the job before Enqueue returns; default none
 
 	// Await says that somebody will wait for the job, with Await or Client.Wait. Its end is announced

@@ -2,14 +2,15 @@ package queue
 
 import (
 	"context"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 type (
-	// Limits are values for the settings of a queue: Active, Rate, GroupActive, GroupRate, Capacity
-	// and DeadLimit. They count over all nodes. A nil field names no value, and a zero value is no
-	// limit, or for DeadLimit the default.
+	// Limits are values for the settings of a queue: Active, Rate, GroupActive, GroupRate, Capacity,
+	// DeadLimit and Retention. They count over all nodes. A nil field names no value, and a zero value
+	// is none, or for DeadLimit the default.
 	Limits = store.Limits
 
 	// DeclaredLimit is a setting that an app declares, or whose override has outlived the
@@ -70,4 +71,10 @@ func (c *Client) LimitCapacity(ctx context.Context, queue string, most int) erro
 // 100,000. The errors are those of Pause.
 func (c *Client) LimitDead(ctx context.Context, queue string, most int) error {
 	return c.SetLimits(ctx, queue, Limits{DeadLimit: &most})
+}
+
+// SetRetention sets how long a queue keeps the completed and cancelled jobs that have no Retention
+// of their own; 0 removes it. Jobs that are stored already keep theirs. The errors are those of Pause.
+func (c *Client) SetRetention(ctx context.Context, queue string, d time.Duration) error {
+	return c.SetLimits(ctx, queue, Limits{Retention: &d})
 }

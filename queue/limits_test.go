@@ -19,7 +19,7 @@ func TestEverySettingIsStoredShownAndRemovedWithItsQueue(t *testing.T) {
 		}
 		for _, setting := range store.Settings {
 			var l Limits
-			text := map[bool]string{false: "7", true: "7/m"}[setting.IsRate()]
+			text := "7" + map[string]string{store.TypeRate: "/m", store.TypeDuration: "d"}[setting.Type()]
 			s.ok(errors.Join(setting.Parse(&l, text), s.c.CreateQueue(s.ctx, "new"), s.c.SetLimits(s.ctx, "new", l)))
 			for _, want := range []string{text, setting.Format("0")} {
 				q, err := s.c.Queue(s.ctx, "new")

@@ -24,7 +24,7 @@ const scheduleKeys, capacityKeys = 5, 6
 type pushCall struct {
 	start   []any // of each call
 	args    []any
-	allKeys bool // the queue has had a limit, a capacity or a log
+	allKeys bool // the queue has had a limit, a capacity, a retention or a log
 
 	before, after, lastSecond, counter, head, tail opaque // see the script
 }

@@ -264,7 +264,7 @@ type (
 	// QueueInfo is a queue at one moment: Name, the number of jobs in each state, Paused,
 	// Limit, OldestWaiting, NextDue, Totals, LastMinute, PausedAt and PausedBy. For groups it has
 	// Grouped, Rate, GroupActive, GroupRate, Throttled, BlockedGroups and PausedGroups. It also has
-	// OldestThrottled, Capacity and DeadLimit, and the method DeclaredLimits.
+	// OldestThrottled, Capacity, DeadLimit and Retention, and the method DeclaredLimits.
 	QueueInfo = store.QueueInfo
 
 	// Totals count what happened in a queue. They only rise, as long as Redis keeps its data.

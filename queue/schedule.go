@@ -97,7 +97,7 @@ func (s Schedule) Definition() (store.ScheduleDefinition, error) {
 // prepare checks a schedule and fills in its defaults.
 func (s *Schedule) prepare() error {
 	s.Zone, s.Missed, s.Overlap = cmp.Or(s.Zone, "UTC"), cmp.Or(s.Missed, MissedOnce), cmp.Or(s.Overlap, OverlapAllow)
-	s.Job.Retention = cmp.Or(s.Job.Retention, 24*time.Hour)
+	s.Job.Retention = cmp.Or(s.Job.Retention, 24*time.Hour) // fire.lua knows this value
 	switch _, err := cron.Parse(s.Cron, s.Zone, time.Now()); {
 	case err != nil:
 		return err

@@ -126,12 +126,13 @@ func drawCall(t *rapid.T) func(*twin) any {
 	}
 	return pick(t, "other",
 		func(w *twin) any {
-			return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0), w.c.LimitCapacity(w.ctx, q, 0))
+			return errors.Join(w.c.Resume(w.ctx, q), w.c.Limit(w.ctx, q, 0), w.c.LimitCapacity(w.ctx, q, 0), w.c.SetRetention(w.ctx, q, 0))
 		},
 		func(w *twin) any { return w.c.LimitCapacity(w.ctx, q, 2) },
 		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, fmt.Sprint("j", w.jobs))) },
 		func(w *twin) any { return w.rdb.HSet(w.ctx, w.key("meta"), "ends", w.now.UnixMilli()+1).Err() }, // a listener, until time passes
 		func(w *twin) any { return fmt.Sprint(w.c.Cancel(w.ctx, q, "k1")) },
+		func(w *twin) any { return w.c.SetRetention(w.ctx, q, time.Minute) },
 		func(w *twin) any { return w.c.Limit(w.ctx, q, 1) },
 		func(w *twin) any { return w.c.Pause(w.ctx, q) })
 }

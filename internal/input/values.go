@@ -39,29 +39,8 @@ const maxReplicas = math.MaxInt16
 // CheckReplicas checks a number of replicas to wait for.
 var CheckReplicas = Between(0, maxReplicas)
 
-var errDuration = errors.New("must be a duration such as 90s, 1h30m, 2d or 250ms, not negative and at most 100 years (876000h)")
-
-const longest = 876000 * time.Hour
-
-// Duration reads Go durations from 0 to 100 years, which can begin with days of 24
-// hours.
-func Duration(s string) (time.Duration, error) {
-	var sum time.Duration
-	if days, rest, ok := strings.Cut(s, "d"); ok {
-		d, err := time.ParseDuration(days + "h")
-		if err != nil || strings.Trim(days, "0123456789.") != "" || d > longest/24 {
-			return 0, errDuration
-		}
-		if sum, s = 24*d, rest; s == "" {
-			s = "0"
-		}
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 || d > longest-sum {
-		return 0, errDuration
-	}
-	return sum + d, nil
-}
+// Duration reads Go durations from 0 to 100 years, which can begin with days of 24 hours.
+func Duration(s string) (time.Duration, error) { return store.ParseDuration(s) }
 
 // Positive reads a duration of at least 1 ms.
 func Positive(s string) (time.Duration, error) {

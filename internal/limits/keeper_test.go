@@ -79,7 +79,7 @@ func mail(limit string) Set { return Set{"mail": {"limit": limit}} }
 func TestEverySettingCanBeDeclaredOverriddenAndReset(t *testing.T) {
 	s := newSpace(t)
 	for _, setting := range store.Settings {
-		name, unit := setting.Name, map[bool]string{true: "/m"}[setting.IsRate()]
+		name, unit := setting.Name, map[string]string{store.TypeRate: "/m", store.TypeDuration: "d"}[setting.Type()]
 		want := func(d queue.DeclaredLimit) {
 			t.Helper()
 			if got := testkit.Must(s.Queue(s.ctx, name)).DeclaredLimits(); len(got) != 1 || got[0] != d {

@@ -15,7 +15,7 @@ import (
 // DeclaredLimit is a setting of a queue that an app declares, or whose override has outlived the
 // declaration. Values are as users write them, such as 100 or 50/s.
 type DeclaredLimit struct {
-	Setting   string // limit, rate, group_active, group_rate, capacity or dead_limit
+	Setting   string // limit, rate, group_active, group_rate, capacity, dead_limit or retention
 	App       string // "" if the declaration was removed
 	Declared  string // what applies without an override
 	Effective string

@@ -46,9 +46,10 @@ type QueueInfo struct {
 	Unsorted        int64 // waiting jobs that have found no room in a lane
 	NoFreeLane      bool  // all lanes are in use. Otherwise the lanes of the Unsorted jobs are full
 
-	Capacity  int64  // of waiting, delayed and active jobs together; 0: none
-	DeadLimit int64  // dead jobs that it keeps; 0: the default, 100,000
-	declared  string // for DeclaredLimits, a line for each. A slice would make QueueInfo incomparable
+	Capacity  int64         // of waiting, delayed and active jobs together; 0: none
+	DeadLimit int64         // dead jobs that it keeps; 0: the default, 100,000
+	Retention time.Duration // of the jobs that have none of their own; 0: none
+	declared  string        // for DeclaredLimits, a line for each. A slice would make QueueInfo incomparable
 }
 
 // Flow is how many jobs came into a queue and left it within some time.

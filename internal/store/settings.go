@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Limits are values for the settings of a queue. They count over all nodes. A nil field names no
@@ -16,6 +17,10 @@ type Limits struct {
 	GroupRate   *Rate // default rate of each group
 	Capacity    *int  // waiting, delayed and active jobs together
 	DeadLimit   *int  // dead jobs that the queue keeps; 0 is the default, 100,000
+
+	// Retention is how long a completed or cancelled job is kept if it has no retention of its own.
+	// It applies to the jobs that are enqueued from then on.
+	Retention *time.Duration
 }
 
 // Setting describes one setting of a queue. Its value has two forms: the text that users write,
@@ -29,7 +34,7 @@ type Setting struct {
 	Since   int    // the minor version of the data that added it
 	Ignored string // what older nodes do
 
-	// fields returns a **int and an *int64, or a **Rate and a *Rate.
+	// fields returns a **int and an *int64, or a **T and a *T of a Rate or a time.Duration.
 	fields func(*Limits, *QueueInfo) (wanted, effective any)
 }
 
@@ -64,6 +69,10 @@ var Settings = []Setting{{
 	Name: "dead_limit", Flag: "dead", Label: "dead limit", Help: "how many dead jobs the queue keeps", Default: MaxDead,
 	Since: 5, Ignored: "ignore the dead limit, and keep 100,000 dead jobs while they are the sweeper",
 	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.DeadLimit, &q.DeadLimit },
+}, {
+	Name: "retention", Flag: "retention", Label: "retention", Help: "how long the queue keeps completed and cancelled jobs that have no retention of their own",
+	Since: 5, Ignored: "store jobs without the retention of the queue",
+	fields: func(l *Limits, q *QueueInfo) (any, any) { return &l.Retention, &q.Retention },
 }}
 
 // SettingNames returns the name of each setting.
@@ -82,17 +91,30 @@ func SettingNamed(name string) (Setting, error) {
 	return Setting{}, fmt.Errorf("setting %q: must be one of %s%w", Shorten(name, 40), strings.Join(SettingNames(), ", "), BadInput)
 }
 
-// IsRate reports whether the value is a rate. Otherwise it is a number from 0 to MaxActive.
-func (s Setting) IsRate() bool {
-	_, effective := s.fields(&Limits{}, &QueueInfo{})
-	_, ok := effective.(*Rate)
-	return ok
+// The types of values, as the help names them.
+const (
+	TypeNumber   = "N" // from 0 to MaxActive
+	TypeRate     = "RATE"
+	TypeDuration = "DURATION"
+)
+
+// Type returns the type of the value.
+func (s Setting) Type() string {
+	switch _, effective := s.fields(&Limits{}, &QueueInfo{}); effective.(type) {
+	case *Rate:
+		return TypeRate
+	case *time.Duration:
+		return TypeDuration
+	}
+	return TypeNumber
 }
 
 // Hint says how to write a value.
 func (s Setting) Hint() string {
 	switch {
-	case s.IsRate():
+	case s.Type() == TypeDuration:
+		return "such as 12h or 7d; 0 is none"
+	case s.Type() == TypeRate:
 		return "such as 50/s or 100/m,burst=20; 0 is no limit"
 	case s.Default > 0:
 		return fmt.Sprint("0 is the default, ", s.Default)
@@ -106,6 +128,11 @@ func (s Setting) Parse(l *Limits, text string) (err error) {
 	case **Rate:
 		*field = new(Rate)
 		**field, err = ParseRate(s.Label, text)
+	case **time.Duration:
+		d, bad := ParseDuration(text)
+		if *field = &d; bad != nil {
+			err = fmt.Errorf("%s %q: %v%w", s.Label, Shorten(text, 40), bad, BadInput)
+		}
 	case **int:
 		n, bad := strconv.Atoi(text)
 		if *field = &n; bad != nil || n < 0 || n > MaxActive {
@@ -123,6 +150,12 @@ func (s Setting) Encode(l Limits) (string, error) {
 		if *field != nil {
 			return EncodeRate(**field), CheckRate(s.Label, **field)
 		}
+	case **time.Duration:
+		if d := *field; d != nil && (*d < 0 || *d > MaxDelay) {
+			return "", fmt.Errorf("%s %v: must be 0 to 100 years%w", s.Label, *d, BadInput)
+		} else if d != nil {
+			return strconv.FormatInt(Millis(*d), 10), nil
+		}
 	case **int:
 		switch n := *field; {
 		case n == nil:
@@ -139,9 +172,12 @@ func (s Setting) Encode(l Limits) (string, error) {
 
 // Format returns a value of meta as users write it.
 func (s Setting) Format(stored string) string {
-	if s.IsRate() {
+	switch {
+	case s.Type() == TypeRate:
 		return DecodeRate(stored).String()
-	} else if ParseInt(stored) == 0 {
+	case s.Type() == TypeDuration:
+		return FormatDuration(time.Duration(ParseInt(stored)) * time.Millisecond)
+	case ParseInt(stored) == 0:
 		return strconv.Itoa(s.Default)
 	}
 	return stored
@@ -158,8 +194,11 @@ func (s Setting) Text(l Limits) string {
 // Of returns the effective value in a queue, as users write it.
 func (s Setting) Of(q QueueInfo) string {
 	_, effective := s.fields(&Limits{}, &q)
-	if n, ok := effective.(*int64); ok {
-		return s.Format(strconv.FormatInt(*n, 10))
+	switch field := effective.(type) {
+	case *int64:
+		return s.Format(strconv.FormatInt(*field, 10))
+	case *time.Duration:
+		return FormatDuration(*field)
 	}
 	return effective.(*Rate).String()
 }
@@ -170,6 +209,8 @@ func (q *QueueInfo) readSettings(meta map[string]string) {
 		switch _, effective := s.fields(&Limits{}, q); field := effective.(type) {
 		case *Rate:
 			*field = DecodeRate(meta[s.Name])
+		case *time.Duration:
+			*field = time.Duration(ParseInt(meta[s.Name])) * time.Millisecond
 		case *int64:
 			*field = ParseInt(meta[s.Name])
 		}

@@ -93,6 +93,7 @@ func RatesOf(q queue.QueueInfo) Rates {
 type Limits struct {
 	Capacity  int64           `json:"capacity,omitempty" doc:"How many waiting, delayed and active jobs it may hold."`
 	DeadLimit int64           `json:"dead_limit,omitempty" doc:"How many dead jobs it keeps, unless that is the default, 100000."`
+	Retention string          `json:"retention,omitempty" doc:"How long it keeps completed and cancelled jobs that have no retention of their own, such as 7d."`
 	Declared  []DeclaredLimit `json:"declared,omitempty" doc:"The settings that apps declare, and all overrides."`
 }
 
@@ -107,7 +108,11 @@ type DeclaredLimit struct {
 
 // LimitsOf returns the further settings of a queue.
 func LimitsOf(q queue.QueueInfo) Limits {
-	return Limits{q.Capacity, q.DeadLimit, Map(q.DeclaredLimits(), func(d queue.DeclaredLimit) DeclaredLimit {
+	retention := ""
+	if q.Retention > 0 {
+		retention = store.FormatDuration(q.Retention)
+	}
+	return Limits{q.Capacity, q.DeadLimit, retention, Map(q.DeclaredLimits(), func(d queue.DeclaredLimit) DeclaredLimit {
 		return DeclaredLimit{d.Setting, d.App, d.Declared, d.Effective, d.Overridden()}
 	})}
 }

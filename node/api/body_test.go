@@ -24,7 +24,7 @@ func TestWrongBodiesGetTheTextsOfTheReleases(t *testing.T) {
 	recorded := string(must(os.ReadFile("testdata/refusals-1.3.jsonl"))) + string(must(os.ReadFile("testdata/refusals-1.4.jsonl")))
 	for line := range strings.Lines(recorded) {
 		var want refusal
-		line = strings.ReplaceAll(line, "give paused, limit or both", "give paused, limit, rate, group_active, group_rate, capacity, dead_limit, create or reset") // it lists all fields
+		line = strings.ReplaceAll(line, "give paused, limit or both", "give paused, limit, rate, group_active, group_rate, capacity, dead_limit, retention, create or reset") // it lists all fields
 		line = strings.ReplaceAll(line, "snoozed, released", "snoozed, released, crashed")
 		check(t, json.Unmarshal([]byte(line), &want))
 		got := refusal{Call: want.Call, Body: want.Body}

@@ -37,7 +37,7 @@ func (queueChange) options() []input.Option {
 	return view.Map(store.Settings, func(s store.Setting) input.Option {
 		o := input.Option{Name: s.Name, Help: s.Help + " (" + s.Hint() + ")"}
 		o.Schema = fmt.Sprintf(`{"type":"integer","format":"int64","minimum":0,"maximum":%d}`, store.MaxActive)
-		if s.IsRate() {
+		if s.Type() != store.TypeNumber {
 			o.Schema = `{"type":"string"}`
 		}
 		return o
@@ -190,7 +190,7 @@ func parseLimits(body []byte) (l queue.Limits, err error) {
 	for key, value := range input.Fields(body) {
 		s, unknown := store.SettingNamed(strings.ToLower(key))
 		if text := string(value); unknown == nil && text != "null" {
-			if s.IsRate() {
+			if s.Type() != store.TypeNumber {
 				text = input.Unquote(value)
 			}
 			all.check("body", s.Name, text, input.Rule(s.Parse(&l, text)))

@@ -19,6 +19,9 @@ func queueLimits(q queue.QueueInfo) string {
 	if q.DeadLimit > 0 {
 		parts = append(parts, "Dead limit: "+number(q.DeadLimit)+".")
 	}
+	if q.Retention > 0 {
+		parts = append(parts, "Default retention: "+store.FormatDuration(q.Retention)+".")
+	}
 	if q.Rate.Jobs > 0 {
 		parts = append(parts, "Rate: "+q.Rate.String()+".")
 	}
@@ -44,7 +47,7 @@ func formName(s store.Setting) string { return strings.Replace(s.Name, "_active"
 
 func limitQueue(r *request, q queue.QueueInfo) error {
 	if !r.confirmed() {
-		text := "Limits count over all nodes, and 0 removes one. A rate is like 50/s or 100/m."
+		text := "Limits count over all nodes, and 0 removes one. A rate is like 50/s or 100/m, and a retention like 12h or 7d."
 		if q.DeclaredLimits() != nil {
 			text += " A value that differs from the declared one is an override: it stays until somebody resets it."
 		}

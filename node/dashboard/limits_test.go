@@ -18,4 +18,7 @@ func TestAnOverrideIsShownAndReset(t *testing.T) {
 	c.until("/queues/default", "Dead limit: 7.", "capacity is 5, but app shop declares 100.", "Reset limits")
 	c.post("/queues/default/reset").confirm().want(200, "Reset the limits of queue default.")
 	c.until("/queues/default", "Capacity: 100 open jobs. Dead limit: 7.").without("Reset limits")
+	c.post("/queues/default/limit").confirm("retention", "7").want(400, `Retention "7": must be a duration`)
+	c.post("/queues/default/limit").confirm("retention", "36h").want(200)
+	c.until("/queues/default", "Default retention: 36h.")
 }

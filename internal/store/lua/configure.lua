@@ -56,8 +56,10 @@ if name == '' then
     if fields[i + 1] == '' then call('HDEL', meta, fields[i]) else call('HSET', meta, fields[i], fields[i + 1]) end
   end
   if effective.limit then limit = effective.limit ~= '0' and effective.limit end
-  if effective.capacity and logged ~= '1' then -- push.lua looks for a capacity only if the field log exists
-    if effective.capacity == '0' then call('HDEL', meta, 'log') else call('HSET', meta, 'log', '0') end
+  -- An enqueue reads the field log anyway. It looks for a capacity only if that exists, and for a retention only if it is not 0.
+  if (effective.capacity or effective.retention) and logged ~= '1' then
+    local mark = call('HGET', meta, 'retention') and 'r' or call('HGET', meta, 'capacity') and '0'
+    if mark then call('HSET', meta, 'log', mark) else call('HDEL', meta, 'log') end
   end
   if entry and effective.limit then note(entry, 'limit', effective.limit) end
   if entry and effective.capacity then note(entry, 'capacity', effective.capacity) end

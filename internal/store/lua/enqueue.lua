@@ -24,6 +24,15 @@ local enqueued, paused, limit, logged, retired, capacity =
   unpack(call('HMGET', meta, 'enqueued', 'paused', 'limit', 'log', 'retired', 'capacity'))
 if retired then return {'RETIRED', int(ms)} end
 call('HLEN', minutes)
+local default_ms = logged and logged ~= '0' and call('HGET', meta, 'retention') -- see configure.lua
+if default_ms then
+  for i = 4, #ARGV, 2 do
+    if ARGV[i] == '' then
+      local fixed, tail = match(ARGV[i + 1], '^([^\n]*\n)(.*)$')
+      ARGV[i + 1] = fixed .. with_retention(tail, default_ms)
+    end
+  end
+end
 local entry, stamp, grouped = opened(logged), int(ms), false
 
 -- terms returns class, due time, the due time as text if one was given, header, whether the

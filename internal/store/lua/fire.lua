@@ -10,7 +10,7 @@
 -- AGAIN E for each tick that the first call has recorded
 -- WHY   A job and the record of its tick are written in one step, and only if the caller knows the last tick. So no tick
 --       fires twice, and a sweeper notices when Redis has lost ticks. A full Redis refuses the first write.
-local m = call('HMGET', meta, 'epoch', 'enqueued', 'paused', 'limit', 'log', 'retired')
+local m = call('HMGET', meta, 'epoch', 'enqueued', 'paused', 'limit', 'log', 'retired', 'retention')
 local manual = ARGV[1] == '0'
 if not manual and tonumber(m[1] or 0) > tonumber(ARGV[1]) then return {'FENCED', int(ms), m[1]} end
 if m[6] then return {'RETIRED', int(ms)} end
@@ -66,6 +66,9 @@ for i = 2, #ARGV, 8 do
   local outcome = decide(s, after, tick, overlap, id)
   if outcome == 'O' then
     local head, tail = match(header, '^([^\n]*)\n(.*)$')
+    if m[7] and match(tail, ' r(%d+)') == '86400000' then -- the retention of the queue raises the default of a schedule, 24 hours
+      tail = string.gsub(tail, ' r%d+', ' r' .. int(math.max(m[7], 86400000)))
+    end
     local n, body = #ids + 1, head .. ' ' .. int(ms) .. ' d' .. tick .. tail .. '\n' .. payload
     ids[n], classes[n] = id, class(body)
     bodies[2 * n - 1], bodies[2 * n] = id, body

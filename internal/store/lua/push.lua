@@ -50,7 +50,20 @@ if retired then return 0 end
 if (logged or limit) and not log or capacity and not gaps then return -1 end
 if capacity and call('ZCARD', waiting) + call('LLEN', fifo) - call('SCARD', gaps) + call('ZCARD', delayed) + call('HLEN', active)
   >= tonumber(capacity) then return 0 end
-if logged == '1' then call('LLEN', log) end
+if logged and logged ~= '0' then -- see configure.lua, and with_retention in the prelude
+  if logged == '1' then call('LLEN', log) end
+  local retention, own = call('HGET', meta, 'retention'), tail:match('^[^\n]*')
+  if retention then
+    local payload, own_ms = tail:sub(#own + 1), own:match(' r(%d+)')
+    if not own_ms then
+      local first = (own:match('^ d%S+') or '') .. (dead and ' c' or '')
+      own = first .. ' r' .. retention .. own:sub(#first + 1)
+    elseif own:find(' eh', 1, true) then
+      own = own:gsub(' eh', ' e'):gsub(' r%d+', ' r' .. (tonumber(own_ms) > tonumber(retention) and own_ms or retention))
+    end
+    tail = own .. payload
+  end
+end
 call('HSET', jobs, id, head .. now[1] .. milli .. tail)
 if place == fifo then
   call('RPUSH', fifo, id)

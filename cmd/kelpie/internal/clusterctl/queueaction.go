@@ -39,7 +39,7 @@ type queueActionView struct {
 
 // command adds the help text, the flags and the default body that all queue actions share.
 func (a *queueAction) command(cmd *cobra.Command) *cobra.Command {
-	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}, with rate, group_active, group_rate,\ncapacity, dead_limit and declared if they are set, as in \"kelpie queues\"."
+	cmd.Long += "\n\nThe JSON is an array of {queue, paused, limit, active}, with rate, group_active, group_rate,\ncapacity, dead_limit, retention and declared if they are set, as in \"kelpie queues\"."
 	if cmd.RunE == nil {
 		cmd.Args, cmd.RunE = cli.NamesNeeded("queue"), a.Run(connect.Write, checkQueueNames, a.run)
 	}

@@ -46,8 +46,9 @@ func newQueuesLimit() *cobra.Command {
 		Long: `Limit how many jobs of a queue run at a time (N), or how fast they start (--rate), over all
 nodes together. --group-active and --group-rate do the same for each group of the queue.
 --capacity limits its open jobs, and --dead its dead ones: the sweeper drops the oldest above it
-(docs/dead.md). 0 removes a limit, and a limit that you do not name stays. Jobs that run already
-continue.
+(docs/dead.md). --retention keeps the jobs that are enqueued from now on after they have completed,
+so that you can find them. 0 removes a limit, and a limit that you do not name stays. Jobs that run
+already continue.
 
 ` + rateHelp + `
 
@@ -60,6 +61,7 @@ For the limits of one group see "kelpie groups limit", and for those of one node
   kelpie queues limit mail --rate 100/m
   kelpie queues limit images --group-active 10 --group-rate 50/s
   kelpie queues limit imports --capacity 100000 --create
+  kelpie queues limit orders --retention 7d
   kelpie queues limit mail --reset`,
 		Args: cli.ArgsBetween(1, 2, "a queue or its limit"),
 		RunE: a.Run(connect.Write, l.read, func(cmd *cobra.Command, c *queue.Client, args []string) error {
@@ -73,13 +75,9 @@ For the limits of one group see "kelpie groups limit", and for those of one node
 	})
 	fs := cmd.Flags()
 	for _, s := range store.Settings {
-		word := "N"
-		if s.IsRate() {
-			word = "RATE"
-		}
 		if s.Flag != "" {
 			parse := func(text string) (string, error) { return text, cli.Rule(s.Parse(&l.Limits, text)) }
-			fs.Var(cli.ValueFlag(new(string), word, "", parse), s.Flag, s.Help+" ("+s.Hint()+")")
+			fs.Var(cli.ValueFlag(new(string), s.Type(), "", parse), s.Flag, s.Help+" ("+s.Hint()+")")
 			cli.CommandLineOnly(cmd, s.Flag)
 		}
 	}
@@ -157,7 +155,7 @@ func describeLimits(q queue.QueueInfo) string {
 	text := "queue " + q.Name + " has at most " + cli.CountJobs(q.Limit, "active") + " at a time: " + cli.FormatCount(q.Active) + " now"
 	switch {
 	case q.Limit > 0:
-	case view.RatesOf(q) == view.Rates{} && q.Capacity+q.DeadLimit == 0:
+	case view.RatesOf(q) == view.Rates{} && q.Capacity+q.DeadLimit == 0 && q.Retention == 0:
 		text = "queue " + q.Name + " has no limit: " + cli.CountJobs(q.Active, "") + " active now"
 	default:
 		text = "queue " + q.Name + " has no limit of active jobs: " + cli.FormatCount(q.Active) + " now"
@@ -173,6 +171,9 @@ func describeLimits(q queue.QueueInfo) string {
 	}
 	if q.DeadLimit > 0 {
 		text += "\nits dead limit is " + cli.CountJobs(q.DeadLimit, "") + ": " + cli.FormatCount(q.Dead) + " now"
+	}
+	if q.Retention > 0 {
+		text += "\nits default retention is " + store.FormatDuration(q.Retention)
 	}
 	if declared := view.Declarations(q); declared != "" {
 		text += "\ndeclared: " + declared

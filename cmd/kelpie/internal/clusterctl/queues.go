@@ -33,8 +33,8 @@ that no node has a handler for.
 
 If a queue has groups or a rate, the list also shows the rate, the jobs that are throttled
 (OLDEST leaves them out), and the groups that a dead job blocks. --wide adds the defaults of
-the groups. The capacity and the dead limit are shown if a queue has them. A note names each
-limit that overrides a declared one.
+the groups. Capacity, dead limit and default retention are shown if a queue has them. A note names
+each limit that overrides a declared one.
 
 With --kinds it lists the kinds of their jobs instead, with the ended jobs that Redis still
 keeps. For queues of more than 1000 jobs these numbers are estimates, and rare kinds may be
@@ -48,8 +48,8 @@ completed, failed, retried, stalled, dead, cancelled, stale, removed, expired}, 
 out}, empty_in_ms (null if as many jobs come as leave, or more), nodes, unserved_kinds,
 bytes (null if the user of Redis may not ask: +memory|usage), kinds (only with
 --kinds)[{kind, jobs, bytes, served (by a node)}]}. If they are set or not 0 it also has rate,
-group_active, group_rate, capacity, dead_limit, declared[{setting, app, declared, effective,
-overridden}] and throttled.
+group_active, group_rate, capacity, dead_limit, retention, declared[{setting, app, declared,
+effective, overridden}] and throttled.
 
 To list a queue that has the name of a command write "kelpie queues -- pause".`,
 		Example: `  kelpie queues

@@ -1,0 +1,134 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// wantKept completes a job, which must be the next one, and checks that it is kept with its payload.
+func (s *space) wantKept(n *store.Session, id string, want time.Duration) {
+	s.t.Helper()
+	c := s.one(n)
+	s.settle(n, c.Settle("n", nil))
+	if r := s.record(id); r.State != Completed || r.Retention != want || r.Forgotten || string(r.Payload) != string(c.Payload) {
+		s.t.Errorf("got %+v, want a completed job with its payload and a retention of %v", r, want)
+	}
+}
+
+func TestJobsGetTheRetentionOfTheirQueue(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n, payload := s.session("n-1"), []byte(" r5 eh\n r6 eh") // it looks like options
+		s.ok(s.c.CreateQueue(s.ctx, q))
+		for i, tt := range []struct {
+			job         JobOptions
+			queue, want time.Duration
+		}{
+			{JobOptions{}, week, week},
+			{JobOptions{Priority: Priority(9), Group: "g", At: s.now}, week, week},
+			{JobOptions{Unique: "r1 eh"}, week, week},
+			{JobOptions{Retention: time.Second}, week, time.Second},
+			{JobOptions{Retention: time.Second, Await: true}, week, time.Second},
+			{JobOptions{Await: true}, week, week},
+			{JobOptions{Await: true}, time.Second, AwaitRetention},
+			{JobOptions{}, store.MaxDelay, store.MaxDelay},
+		} {
+			s.ok(s.c.SetRetention(s.ctx, q, tt.queue))
+			tt.job.Queue = q
+			plain := Request{Kind: "k", Payload: payload, JobOptions: tt.job}
+			chosen, keyed := plain, plain
+			chosen.ID, keyed.keyed = fmt.Sprint("id", i), &store.Keyed{ID: fmt.Sprint("key", i), Digest: "d"}
+			batches := [][]Request{{plain}, {plain}, {keyed}} // the second one can take the short path
+			if tt.job.Unique == "" {
+				batches = append(batches, []Request{plain, chosen, plain})
+			}
+			for _, batch := range batches {
+				for _, r := range s.c.EnqueueMany(s.ctx, batch) {
+					s.ok(r.Err)
+					s.wantKept(n, r.ID, tt.want)
+					if got := s.record(r.ID); got.Await != tt.job.Await || string(got.Payload) != string(payload) {
+						t.Errorf("%+v is stored as %+v", tt.job, got)
+					}
+				}
+			}
+		}
+		if _, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, ID: "id0"}}); !errors.Is(err, ErrExists) {
+			t.Errorf("the id of a kept job: %v, want ErrExists", err)
+		}
+	})
+}
+
+func TestTheRetentionOfAQueueOutlastsOtherSettingsAndEndsWithZero(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n, before := s.session("n-1"), s.add(JobOptions{})
+		s.ok(errors.Join(s.c.LimitCapacity(s.ctx, q, 9), s.c.SetRetention(s.ctx, q, week), s.c.LimitCapacity(s.ctx, q, 0)))
+		first := s.add(JobOptions{})
+		s.ok(errors.Join(s.c.store.KeepLog(s.ctx, q, true), s.c.store.KeepLog(s.ctx, q, false)))
+		second := s.add(JobOptions{})
+		s.ok(errors.Join(s.c.LimitCapacity(s.ctx, q, 4), s.c.SetRetention(s.ctx, q, 0)))
+		after := s.add(JobOptions{})
+		s.wantFull(JobOptions{})
+		for id, want := range map[string]time.Duration{before: 0, first: week, second: week, after: 0} {
+			if got := s.record(id).Retention; got != want {
+				t.Errorf("the retention is %v, want %v", got, want)
+			}
+		}
+		s.settle(n, s.one(n).Settle("n", nil))
+		s.wantKept(n, first, week)
+		if s.ok(s.c.LimitCapacity(s.ctx, q, 0)); s.rdb.HExists(s.ctx, s.key("meta"), "log").Val() {
+			t.Error("each enqueue still looks for the settings")
+		}
+		for _, d := range []time.Duration{-1, store.MaxDelay + 1} {
+			if err := s.c.SetRetention(s.ctx, q, d); !errors.Is(err, ErrBadInput) {
+				t.Errorf("%v: %v, want ErrBadInput", d, err)
+			}
+		}
+	})
+}
+
+func TestADuplicateBringsTheRetentionOfTheQueue(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		s.ok(s.c.CreateQueue(s.ctx, q))
+		for _, policy := range []Duplicate{"", DuplicateReplace, DuplicateUpdate} {
+			o := JobOptions{Queue: q, Unique: "a", OnDuplicate: policy}
+			s.ok(s.c.SetRetention(s.ctx, q, 0))
+			id := s.add(o)
+			s.ok(s.c.SetRetention(s.ctx, q, week))
+			if r := s.c.EnqueueMany(s.ctx, []Request{{Kind: "k", Payload: []byte("new"), JobOptions: o}})[0]; r.ID != id {
+				t.Fatalf("with %q the duplicate got %+v", policy, r)
+			}
+			s.wantKept(n, id, week)
+		}
+	})
+}
+
+func TestRowsOfAnOutboxGetTheRetentionOfTheirQueue(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.ok(errors.Join(s.c.CreateQueue(s.ctx, q), s.c.SetRetention(s.ctx, q, week)))
+		const id = "0194a0c0-0000-7000-8000-000000000001"
+		rows := []store.Row{{UUID: id}}
+		s.ok(s.c.EnqueueRows(s.ctx, []Request{{Kind: "k", Payload: []byte("row"), JobOptions: JobOptions{Queue: q}}}, rows, s.now.UnixMilli()))
+		s.wantKept(s.session("n-1"), id, week)
+	})
+}
+
+func TestTheRetentionOfAQueueRaisesTheDefaultOfASchedule(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		const day = 24 * time.Hour
+		n := s.session("n-1")
+		s.ok(s.c.CreateQueue(s.ctx, q))
+		for _, tt := range []struct{ own, queue, want time.Duration }{
+			{0, week, week}, {0, time.Hour, day}, {time.Hour, week, time.Hour}, {10 * day, week, 10 * day},
+		} {
+			s.ok(s.c.SetRetention(s.ctx, q, tt.queue))
+			s.ok(s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@yearly", Job: Request{Kind: "k", JobOptions: JobOptions{Queue: q, Retention: tt.own}}}))
+			id, err := s.c.RunSchedule(s.ctx, "s")
+			s.ok(err)
+			s.wantKept(n, id, tt.want)
+		}
+	})
+}
