@@ -39,9 +39,13 @@ func deadPage(r *request) error {
 	if err != nil {
 		return err
 	}
+	list := link(r.filterAddress("/jobs"), "state", "dead")
+	if r.search().Searches() { // the causes of the snapshot know no payloads
+		return r.redirect(list)
+	}
 	s := r.snapshot()
 	v := deadView{
-		Queues: suggestQueues(s), Kinds: suggestKinds(s), List: link(r.filterAddress("/jobs"), "state", "dead"),
+		Queues: suggestQueues(s), Kinds: suggestKinds(s), List: list,
 		Counting: s.At.IsZero(), Searches: f.searches(),
 	}
 	var groups []*overview.DeadGroup

@@ -14,13 +14,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // functions are those that templates may call.
 func functions(z zone, base string) template.FuncMap {
 	return template.FuncMap{
-		"number": number, "plural": plural, "duration": duration, "size": size, "text": visible, "sentence": sentence, "join": strings.Join,
+		"number": number, "plural": plural, "duration": duration, "size": size, "text": visible, "line": view.Visible, "sentence": sentence, "join": strings.Join,
 		"clock": z.clock, "seconds": z.seconds, "zone": z.String,
 		"link": link, "queueURL": queueURL, "jobURL": jobURL, "flowURL": flowURL, "stepURL": stepURL,
 		"capital": capital, "some": some, "look": look,

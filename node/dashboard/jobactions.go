@@ -58,7 +58,7 @@ func (a jobAction) serve(r *request) error {
 		note = " Some jobs may be left out: " + store.AwayText(skipped) + "."
 	}
 	plan, err := r.operator().Count(r.ctx, admin.Plan{
-		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: strings.Join(r.conditions(f), ", "), Brief: true, Counted: store.NewIDSet(jobsInForm),
+		Action: a.JobAction, Filter: f.Filter, IDs: ids, Words: r.filterWords(f, false), Brief: true, Counted: store.NewIDSet(jobsInForm),
 		Parts: admin.Parts(slices.Sorted(maps.Keys(ids)), where(a.States, f.allows)...),
 	})
 	asks, warning := !r.confirmed() || plan.Exceeds(store.ParseInt(r.value("expect"))), ""
@@ -73,7 +73,7 @@ func (a jobAction) serve(r *request) error {
 		return fail(http.StatusConflict, "No job matches now, so nothing was changed. %s%s", a.rule, note)
 	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "" && !r.fromStart(): // it destroys nothing
 	case asks:
-		q := a.question(r, plan, warning)
+		q := a.question(r, plan, r.filterWords(f, true), warning)
 		now, err := r.client.Store().Now(r.ctx)
 		if err != nil {
 			return err
@@ -121,7 +121,7 @@ func (r *request) keepToAnswer(plan *admin.Plan) error {
 		}
 		plan.Filter.Limit = min(limit, int(plan.Total()))
 	}
-	if asked := store.ParseInt(r.value("asked")); asked > 0 && r.value("all") != "" {
+	if asked := store.ParseInt(r.value("asked")); asked > 0 && r.selectsAll() {
 		return r.operator().Rewind(r.ctx, plan, time.UnixMilli(asked))
 	}
 	return nil
@@ -131,7 +131,7 @@ func (r *request) keepToAnswer(plan *admin.Plan) error {
 // those whose master is away, or was away at the question.
 func (r *request) selectedIDs(f jobFilter) (ids map[string][]string, skipped []string, err error) {
 	ids = map[string][]string{}
-	if r.value("all") == "" {
+	if !r.selectsAll() {
 		for _, job := range r.Form["job"] {
 			name, id, _ := strings.Cut(job, "/")
 			if err := cmp.Or(r.mayUse(name), queue.CheckID(id)); err != nil {
@@ -171,7 +171,7 @@ func (r *request) selectedIDs(f jobFilter) (ids map[string][]string, skipped []s
 	return ids, skipped, nil
 }
 
-func (a jobAction) question(r *request, plan admin.Plan, warning string) question {
+func (a jobAction) question(r *request, plan admin.Plan, filter, warning string) question {
 	total, byState, queues := int(plan.Total()), map[queue.State]int64{}, map[string]bool{}
 	for _, p := range plan.Parts {
 		byState[p.State], queues[p.Queue] = byState[p.State]+p.Jobs, true
@@ -186,14 +186,14 @@ func (a jobAction) question(r *request, plan admin.Plan, warning string) questio
 	}
 	q := question{Button: a.verb + " " + plural(total, "job"), Harm: a.Name != store.ActRetry, Hidden: url.Values{"expect": {strconv.Itoa(total)}}}
 	q.Title = q.Button + "?"
-	q.Text = strings.TrimSuffix(strings.Join(counts, " and ")+" in "+where+", "+plan.Words, ", ") + ". " + a.effect
+	q.Text = strings.TrimSuffix(strings.Join(counts, " and ")+" in "+where+", "+filter, ", ") + ". " + a.effect
 	if total < len(r.Form["job"]) {
 		q.Text += " The other selected jobs stay as they are. " + a.rule
 	}
 	if r.confirmed() {
 		q.Text = "More jobs match now, so nothing was changed yet. " + q.Text
 	}
-	if !q.Harm && r.value("all") != "" {
+	if !q.Harm && r.selectsAll() {
 		q.Button, q.Fields = a.verb, []field{{"At most", "limit", cmp.Or(r.value("limit"), strconv.Itoa(total)), "jobs. You can try a few first."}}
 	}
 	if !q.Harm && total > 1 {
@@ -210,7 +210,16 @@ func (a jobAction) question(r *request, plan admin.Plan, warning string) questio
 	return q
 }
 
-// conditions describes a filter in words, without its queue and state.
+// filterWords describes a filter, without its queue and state. The audit log must not get the texts of a search.
+func (r *request) filterWords(f jobFilter, texts bool) string {
+	words := r.conditions(f)
+	for _, part := range r.search().SearchWords(texts) {
+		words = append(words, "with "+part)
+	}
+	return strings.Join(words, ", ")
+}
+
+// conditions describes the filterParams.
 func (r *request) conditions(f jobFilter) (words []string) {
 	for _, c := range [][2]string{
 		{"kind", "of kind %s"}, {"group", "in group %s"}, {"node", "on node %.100s"}, {"error", "with “%.100s” in the error"},

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
 	"github.com/kelpiehq/kelpie/internal/overview"
@@ -34,11 +36,14 @@ type jobFilter struct {
 	queue, node string
 }
 
-// filterParams are the parameters of a filter. All from kind on are fields of admin.Selection.
+// filterParams are the parameters of a filter, besides those of a search. All from kind on are fields
+// of admin.Selection.
 var filterParams = []string{"state", "queue", "node", "kind", "group", "error", "cause", "since"}
 
 // filterAddress returns path with the filter of the request.
 func (r *request) filterAddress(path string) string {
+	s := r.search()
+	path = link(path+"?"+url.Values{"meta": s.Meta}.Encode(), "payload", s.Payload)
 	for _, name := range filterParams {
 		path = link(path, name, r.value(name))
 	}
@@ -53,6 +58,11 @@ func (r *request) jobFilter() (f jobFilter, err error) {
 		}
 		return r.value(name)
 	})
+	if s.Payload, s.Meta = r.search().Payload, r.search().Meta; s.Searches() {
+		if err := r.need(access.Payload); err != nil {
+			return f, err
+		}
+	}
 	if _, wrong := input.Duration(s.Since); wrong != nil && s.Since != "" {
 		return f, fail(http.StatusBadRequest, "Since %.40q %v.", s.Since, wrong)
 	}
@@ -74,7 +84,8 @@ func (r *request) redisTime() time.Time { return cmp.Or(r.snapshot().At, time.No
 
 // searches reports whether the filter looks at each job, so that the counts of queues do not apply.
 func (f jobFilter) searches() bool {
-	return f.node != "" || f.Kinds != nil || f.Group != "" || f.Error != "" || f.Cause != "" || !f.Since.IsZero()
+	return f.node != "" || f.Kinds != nil || f.Group != "" || f.Error != "" || f.Cause != "" || !f.Since.IsZero() ||
+		f.Payload != "" || !f.Meta.IsZero()
 }
 
 func (f jobFilter) allows(s queue.State) bool {
@@ -161,11 +172,11 @@ func startOrder(j queue.Record) string { return fmt.Sprintf("%019d.%s", j.Fence,
 func (f jobFilter) longestRunning(ctx context.Context, c *queue.Client, names []string, after string) (jobs []queue.Record, next string, err error) {
 	for _, name := range names {
 		before := len(jobs)
-		for j, err := range c.Jobs(ctx, name, queue.Active) {
+		for j, err := range c.Search(ctx, name, queue.Active, f.Filter) {
 			if err != nil {
 				return nil, "", err
 			}
-			if startOrder(j) > after && f.Fits(&j) && cmp.Or(f.node, j.Node()) == j.Node() {
+			if startOrder(j) > after && cmp.Or(f.node, j.Node()) == j.Node() {
 				jobs = append(jobs, j)
 			}
 			if len(jobs)-before > f.Limit {

@@ -45,6 +45,8 @@ type jobsView struct {
 	Queues, Kinds     []string // suggestions
 	First, Next       string   // the address of the first page; the cursor of the next one
 	Order, Lead       string
+	Reached           string    // see jobList.reached
+	IsLive            bool      // the list updates itself
 	Matches           int64     // 0 if unknown
 	ReadAt            time.Time // only of an old list
 	Searches, Reading bool
@@ -62,6 +64,7 @@ type jobRow struct {
 	queue.Record
 	Attempt      int
 	Status, Note string
+	Preview      string // the start of the payload
 }
 
 var listOrders = map[queue.State]string{
@@ -90,6 +93,7 @@ func jobsPage(r *request) error {
 	v := jobsView{
 		Lead: f.lead(s), Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
 		First: r.filterAddress("/jobs"), Next: list.next, Order: listOrders[f.state], Searches: f.searches(), Reading: !ready,
+		Reached: list.reached(), IsLive: !ready || !r.search().Searches(),
 	}
 	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt.Add(s.Ahead(j.Queue))) })
 	if s.At.Sub(list.readAt) > oldList {
@@ -122,14 +126,17 @@ func (f jobFilter) lead(s *overview.Snapshot) string {
 		return "Jobs with the cause " + f.Cause + "."
 	}
 	if f.allows(queue.Completed) || f.allows(queue.Cancelled) {
-		return "Completed and cancelled jobs are deleted at once, unless they have a retention."
+		return "Completed and cancelled jobs are deleted at once, unless they or their queue have a retention."
 	}
 	return "Open a job to see its attempts and payload."
 }
 
 // waitsForJobs is true for a refresh, and for the second request of a browser without JavaScript.
 // That request would lose the notice of an action, so a page with a notice waits too.
-func (r *request) waitsForJobs() bool { return r.isRefresh() || r.value("wait") != "" || r.hasNotice() }
+// So does a search, since its list is not updated.
+func (r *request) waitsForJobs() bool {
+	return r.isRefresh() || r.value("wait") != "" || r.hasNotice() || r.search().Searches()
+}
 
 func (r *request) hasNotice() bool { return len(r.CookiesNamed(noticeCookie)) > 0 }
 
@@ -139,6 +146,9 @@ func (r *request) readJobs(f jobFilter) (l jobList, ready bool, err error) {
 	at, err := parseJobCursor(r.value("cursor"))
 	if err != nil || s.At.IsZero() {
 		return l, false, cmp.Or(err, s.Err)
+	}
+	if r.isRefresh() && r.search().Searches() && !slices.Contains(strings.Fields(r.Header.Get("Kelpie-Part")), "jobs") {
+		return l, false, nil // the page has its list already
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
@@ -181,7 +191,7 @@ func suggestKinds(s *overview.Snapshot) (kinds []string) {
 }
 
 func (r *request) jobRow(j queue.Record, now time.Time) jobRow {
-	row := jobRow{Record: j, Attempt: j.Attempts, Status: r.jobStatus(&j, now)}
+	row := jobRow{Record: j, Attempt: j.Attempts, Status: r.jobStatus(&j, now), Preview: view.PayloadStart(j)}
 	if j.State != queue.Dead && j.State != queue.Cancelled {
 		row.Attempt++
 	}

@@ -156,7 +156,8 @@ func recentEvents(s *overview.Snapshot, n int) []recentEvent {
 
 type searchResult struct{ What, Name, Note, URL string }
 
-// findPage opens the only thing with the name, or lists all that contain it.
+// findPage opens the only thing with the name, or lists all that contain it. If there is none,
+// it searches the data of jobs.
 func findPage(r *request) error {
 	r.awaitSnapshot()
 	s, text := r.snapshot(), r.value("q")
@@ -199,5 +200,9 @@ func findPage(r *request) error {
 	if exact := where(all, func(f searchResult) bool { return f.Name == text }); len(exact) == 1 {
 		return r.redirect(exact[0].URL)
 	}
-	return r.render("find", "Find", paginate(r, where(all, func(f searchResult) bool { return r.matchesSearch(f.Name) })))
+	all = where(all, func(f searchResult) bool { return r.matchesSearch(f.Name) })
+	if searches := r.searchesFor(text); len(all) == 0 && searches != nil && len(r.snapshot().Away) == 0 {
+		return r.redirect(searches[0].URL)
+	}
+	return r.render("find", "Find", paginate(r, all))
 }

@@ -41,6 +41,7 @@ func (b browser) runActions() {
 	b.run("queue", actOnQueue)
 	b.run("nodes", actOnNode)
 	b.run("schedule", actOnSchedule)
+	b.run("search", actOnSearch)
 	b.run("logout", changeUser)
 }
 
@@ -83,6 +84,21 @@ func (b browser) inRedis(what string, done func() bool) {
 }
 
 func (b browser) queue(name string) queue.QueueInfo { return must(b.jobs.Queue(b.t.Context(), name)) }
+
+func actOnSearch(b browser) {
+	b.add(b.t, 3, "gift.wrap", queue.JobOptions{Queue: "gifts", Meta: queue.MetaOf(map[string]string{"customer": "4711"})})
+	b.openWith("/jobs?queue=gifts&wait=yes", "tbody tr")
+	b.fill(".find input", "customer=4711")
+	b.press("\r")
+	b.see("3 jobs.", "This list does not update itself.")
+	b.fill("[name=payload]", `"shop":119`)
+	b.press("\r")
+	b.see("1 job.")
+	b.click(".chosen label", "Select all")
+	b.click(".chosen button", "Remove")
+	b.confirm("Remove 1 job?", "Removed 1 job.")
+	b.inRedis("the other jobs stay", func() bool { return b.queue("gifts").Waiting == 2 })
+}
 
 func actOnProblems(b browser) {
 	b.begin("/needs", "/silence?key=dead%3amail")

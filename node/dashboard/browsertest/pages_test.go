@@ -16,6 +16,8 @@ import (
 var pages = []struct{ name, path, text string }{
 	{"jobs", "/jobs", "62 %: page 124"},
 	{"jobs-dead", "/jobs?state=dead&queue=mail&error=mailbox", "no mailbox"},
+	{"jobs-search", "/jobs?payload=118&meta=tenant=acme", "thumb-7714"},
+	{"jobs-hostile", "/jobs?payload=%3Cscript%3E", "<script>window.hacked"},
 	{"job", "/queues/reports/jobs/" + hangingID, "62 %: page 124 of 200"},
 	{"job-completed", "/queues/thumbnails/jobs/thumb-7714", `"bytes": 48213`},
 	{"job-hostile", "/queues/uploads/jobs/" + url.PathEscape(hostileID), "1 line, newest last"},
@@ -59,8 +61,20 @@ func lookAtPages(b browser) {
 		})
 	}
 	if !b.mounted {
+		b.run("dialogs", lookAtDialogs)
 		b.run("planted", findPlantedFaults)
 	}
+}
+
+func lookAtDialogs(b browser) {
+	b.openWith("/dead?queue=webhooks", ".group")
+	b.click("button", "Retry 31")
+	b.click("#ask .check", "From the start")
+	b.until(`document.querySelector("[name=from_start]").checked`)
+	b.inspect("dialog-retry")
+	b.begin("/queues/reports", "/limit")
+	b.until(`document.querySelector("[name=retention]").value == "7d"`)
+	b.inspect("dialog-limits")
 }
 
 // findPlantedFaults shows that the checks can fail.

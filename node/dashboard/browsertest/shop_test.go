@@ -31,6 +31,8 @@ const (
 	hostile   = "</pre><script>window.hacked=1</script><img src=x onerror=window.hacked=1> \u202egnp.exe \x1b[31m \xff\xfe"
 )
 
+var acme = queue.MetaOf(map[string]string{"tenant": "acme"})
+
 // shop is the cluster of a web shop on a bad morning. The mail server was down, reports fall
 // behind and one of them hangs, and imports are paused.
 type shop struct {
@@ -232,11 +234,11 @@ func (s *shop) addFailures(t *testing.T) {
 func (s *shop) addWork(t *testing.T) {
 	ctx := store.WithActor(t.Context(), "ada")
 	s.await(t, "reports", hangingID, queue.Active)
-	s.add(t, 1, "thumb", queue.JobOptions{Queue: "thumbnails", ID: "thumb-7714", Retention: time.Hour})
+	s.add(t, 1, "thumb", queue.JobOptions{Queue: "thumbnails", ID: "thumb-7714", Retention: time.Hour, Meta: acme.With("request", "req_8f2c41d07a")})
 	s.add(t, 75, "mail.send", queue.JobOptions{Queue: "mail", Retention: time.Hour})
-	s.add(t, 7, "mail.digest", queue.JobOptions{Queue: "mail"})
+	s.add(t, 7, "mail.digest", queue.JobOptions{Queue: "mail", Meta: acme})
 	s.add(t, 1240, "mail.send", queue.JobOptions{Queue: "mail", Delay: 3 * time.Hour})
-	check(t, s.jobs.Limit(ctx, "reports", 12))
+	check(t, s.jobs.SetLimits(ctx, "reports", queue.Limits{Active: new(12), Retention: new(7 * 24 * time.Hour)}))
 	for _, id := range s.add(t, 412, "report.build", queue.JobOptions{Queue: "reports"})[11:40] {
 		s.backdate(t, "reports", id, 7*time.Minute)
 	}
@@ -245,8 +247,9 @@ func (s *shop) addWork(t *testing.T) {
 	check(t, s.store.Record(ctx, store.Act{What: store.ActPause, Queue: "imports"}))
 	s.add(t, 64, "import.csv", queue.JobOptions{Queue: "imports"})
 	must(s.jobs.Cancel(ctx, "invoices", s.add(t, 1, "invoice.pdf", queue.JobOptions{Queue: "invoices", Delay: time.Hour, Retention: time.Hour})[0]))
+	meta := queue.MetaOf(map[string]string{"file": strings.ToValidUTF8(hostile, ""), strings.Repeat("W", 64): strings.Repeat("W", 200), "empty": ""})
 	payload := hostile + strings.Repeat("<b>", 1<<20)
-	must(s.jobs.Enqueue(ctx, queue.Request{Kind: "upload.scan", Payload: []byte(payload[:1<<20]), JobOptions: queue.JobOptions{Queue: "uploads", ID: hostileID}}))
+	must(s.jobs.Enqueue(ctx, queue.Request{Kind: "upload.scan", Payload: []byte(payload[:1<<20]), JobOptions: queue.JobOptions{Queue: "uploads", ID: hostileID, Meta: meta}}))
 	s.await(t, "uploads", hostileID, queue.Dead)
 	s.backdate(t, "uploads", hostileID, 2*time.Hour)
 	s.await(t, "thumbnails", "thumb-7714", queue.Completed)
