@@ -27,7 +27,7 @@ JOBS = """
 import os, subprocess
 import kelpie
 
-app = kelpie.App()
+app = kelpie.App(request_timeout=120)
 
 @app.task(queue=os.environ["QUEUE"], keep_result=True)
 def environment():
@@ -102,7 +102,7 @@ def test_a_worker_reports_its_start_and_stop(
     queue: str, systemd: Systemd, flags: list[str]
 ) -> None:
     app = kelpie.App(request_timeout=PATIENCE)
-    with service("--health=127.0.0.1:0", "--grace=500", *flags) as (process, port):
+    with service("--health=127.0.0.1:0", "--grace=500", "--lease=600", *flags) as (process, port):
         systemd.await_line("READY=1")
         assert get(port, "/readyz") == (200, {"status": "ready"})
         assert get(port, "/metrics")[0] == 404
@@ -116,7 +116,7 @@ def test_a_worker_reports_its_start_and_stop(
         assert names & {"QUEUE", "NOTIFY_SOCKET", "WATCHDOG_USEC"} == {"QUEUE"}
 
         process.send_signal(signal.SIGTERM)
-        assert "EXTEND_TIMEOUT_USEC=543000000" in systemd.await_line("STOPPING=1")
+        assert "EXTEND_TIMEOUT_USEC=777000000" in systemd.await_line("STOPPING=1")
         systemd.await_line("WATCHDOG=1")
         assert get(port, "/readyz") == (503, {"status": "not ready", "reason": "draining"})
         process.send_signal(signal.SIGTERM)

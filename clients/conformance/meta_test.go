@@ -1,0 +1,169 @@
+package conformance
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// tagging is the setting of a client whose hook sets the pair "tag".
+var tagging = object{"tag": true}
+
+func (s *site) wantMeta(id string, want map[string]string) {
+	s.Helper()
+	if got := s.job(id).Meta.Map(); !maps.Equal(got, want) {
+		s.Errorf("job %s has the metadata %v, want %v", id, got, want)
+	}
+}
+
+func TestRow35MetadataAndTheHookReachTheHandler(t *testing.T) {
+	each(t, func(s *site) {
+		const odd = "é \"&=%+\n"
+		c := s.client(tagging)
+		s.worker(nil)
+		job := func(meta object) object { return object{"kind": "meta", "retention_ms": 3_600_000, "meta": meta} }
+
+		s.wantResult(c.enqueue(job(object{})), object{})
+		one := c.do("enqueue", object{"tag": "one", "job": job(object{"a": odd, "empty": ""})})
+		s.wantResult(one.ID, object{"tag": "one", "a": odd, "empty": ""})
+
+		many := c.do("enqueue_many", object{"tag": "many", "jobs": []object{job(object{}), job(object{"tag": "own"})}})
+		s.wantResult(many.IDs[0], object{"tag": "many"})
+		s.wantResult(many.IDs[1], object{"tag": "own"})
+		mixed := c.do("enqueue_many", object{"jobs": []object{job(object{}), job(object{"a": "b"})}})
+		s.wantResult(mixed.IDs[0], object{})
+		s.wantResult(mixed.IDs[1], object{"a": "b"})
+
+		flow := c.do("start_flow", object{"tag": "flow", "steps": []object{
+			{"step": "a", "kind": "meta", "meta": object{"n": "1"}},
+			{"step": "b", "kind": "meta", "meta": object{"n": "2"}, "after": []string{"a"}, "payloads": []object{{}}},
+		}}).ID
+		c.onFlow(flow, "wait", "completed: completed completed")
+		c.wantStepResult(flow, "a", object{"tag": "flow", "n": "1"})
+		c.wantStepResult(flow, "b", object{"tag": "flow", "n": "2"})
+
+		c.do("set_schedule", object{"tag": "no", "name": s.queue, "cron": "@yearly", "job": job(object{"a": "b"})})
+		if stored, err := s.cluster.client.Schedule(s.Context(), s.queue); err != nil || stored.Job.Meta != (queue.Meta{}).With("a", "b") {
+			s.Errorf("the job of the schedule is %+v, %v", stored.Job, err)
+		}
+	})
+}
+
+func TestRow35SharedEnqueuesKeepTheirOwnMetadata(t *testing.T) {
+	each(t, func(s *site) {
+		s.proxy.handle(slowly((*exchange).pass))
+		jobs := numbered()
+		for i, job := range jobs {
+			job["meta"] = object{"n": fmt.Sprint(i)}
+		}
+		a := s.client(tagging).do("enqueue_each", object{"tag": "each", "jobs": jobs})
+		s.wantOwnJobs(a, jobs)
+		for i, outcome := range a.Outcomes {
+			s.wantMeta(outcome.ID, map[string]string{"tag": "each", "n": fmt.Sprint(i)})
+		}
+	})
+}
+
+func TestRow35AnOutboxRowHasMetadata(t *testing.T) {
+	eachOn(t, ownCluster, func(s *site) {
+		c := s.client(tagging)
+		file := s.outboxFile(c)
+		ids := c.do("outbox", object{"tag": "row", "file": file, "end": "COMMIT", "jobs": []object{{"kind": "other", "meta": object{"a": "é"}}}}).IDs
+		s.relay(file)
+		s.eventually("the job", func() bool {
+			_, err := s.cluster.client.Job(s.Context(), s.queue, ids[0])
+			return err == nil
+		})
+		s.wantMeta(ids[0], map[string]string{"tag": "row", "a": "é"})
+	})
+}
+
+func TestRow35AClientHasTheLimitsOfANode(t *testing.T) {
+	long := func(n int) string { return strings.Repeat("x", n) }
+	pairs := func(n int) map[string]string {
+		all := map[string]string{}
+		for i := range n {
+			all[fmt.Sprint("k", i)] = ""
+		}
+		return all
+	}
+	each(t, func(s *site) {
+		c := s.client(object{"api": "http://" + *s.cluster.nodes[0].address.Load()}) // the proxy accepts only valid jobs
+		file := s.outboxFile(c)
+		for _, meta := range []map[string]string{
+			{"": "a"}, {"a b": ""}, {"é": ""}, {"a\n": ""}, {"aZ0._-": ""}, {long(64): ""}, {long(65): ""},
+			{"a": long(256)}, {"a": long(255) + "é"}, {"a": "\x00"}, pairs(16), pairs(17),
+			{"a": long(255), "b": long(255)}, {"a": long(255), "b": long(254) + "é"},
+		} {
+			_, refusal := s.cluster.client.Enqueue(s.Context(), s.request("other", nil, queue.JobOptions{Meta: queue.MetaOf(meta)}))
+			job := object{"kind": "other", "meta": meta}
+			direct := c.try("enqueue", object{"job": job})
+			outbox := c.try("outbox", object{"file": file, "end": "ROLLBACK", "jobs": []object{job}})
+			if (direct.Error == "") != (refusal == nil) || (outbox.Error == "") != (refusal == nil) {
+				s.Errorf("%.100s: Go says %v, enqueue %s, and the outbox %s", encode(meta), refusal, direct, outbox)
+			}
+		}
+	})
+}
+
+func TestRow36OldNodesGetJobsWithoutMetadata(t *testing.T) {
+	eachMixed(t, func(s *site) {
+		settings := s.oldNodes()
+		maps.Copy(settings, tagging)
+		c, job := s.client(settings), object{"kind": "other", "meta": object{"a": "b"}}
+		s.wantMeta(c.enqueue(job), nil)
+		s.wantOwnJobs(c.do("enqueue_each", object{"tag": "each", "jobs": numbered()}), numbered())
+		c.do("enqueue_many", object{"jobs": slices.Repeat([]object{job}, 1000)})
+		c.do("set_schedule", object{"name": s.queue, "cron": "@yearly", "job": job})
+		c.wantError("BadInput", "enqueue", object{"job": object{"kind": "cluster", "meta": object{"a": "b"}}})
+		s.wantEnqueued(1 + callers + 1000)
+
+		large := slices.Repeat([]string{strings.Repeat("x", 10_000)}, 200)
+		c.do("start_flow", object{"tag": "flow", "steps": []object{{"step": "a", "kind": "other", "payloads": large}}})
+		if n := strings.Count(c.logText(), "metadata"); n != 1 {
+			s.Errorf("the log names metadata %d times, want one warning", n)
+		}
+	})
+}
+
+// An old node would store the lines without metadata, and refuse the others.
+func TestRow36AMixedBatchKeepsItsOrderAtAnOldNode(t *testing.T) {
+	eachMixed(t, func(s *site) {
+		jobs := make([]object, 4)
+		for i := range jobs {
+			jobs[i] = object{"kind": "echo", "group": "g", "order": "skip-dead", "keep_result": true}
+		}
+		jobs[1]["meta"] = object{"a": "b"}
+		ids := s.client(s.oldNodes()).do("enqueue_many", object{"jobs": jobs}).IDs
+		s.wantEnqueued(len(jobs))
+		w := s.worker(nil)
+		for i := 1; i < len(ids); i++ {
+			if before, after := w.await("start", ids[i-1]), w.await("start", ids[i]); after.at.Before(before.at) {
+				s.Errorf("job %d has started before job %d", i, i-1)
+			}
+		}
+	})
+}
+
+func TestRow36TheNextNewNodeGetsMetadataAgain(t *testing.T) {
+	eachMixed(t, func(s *site) {
+		c, job := s.client(nil), object{"kind": "other", "meta": object{"a": "b"}}
+		s.proxy.handle(takeAway)
+		s.wantMeta(c.enqueue(job), nil)
+		s.proxy.breakIf(func(c call) bool { return c.node != newNode }, (*exchange).drop)
+		s.wantMeta(c.enqueue(job), map[string]string{"a": "b"})
+	})
+}
+
+func TestRow36AnotherRefusalDropsNoMetadata(t *testing.T) {
+	each(t, func(s *site) {
+		s.client(nil).wantError("BadInput", "enqueue", object{"job": object{"kind": "other", "id": "a", "unique": "a", "meta": object{"a": "b"}}})
+		if calls := s.proxy.all(routeEnqueue); len(calls) != 1 {
+			s.Errorf("the client has made %d calls, want 1", len(calls))
+		}
+	})
+}
