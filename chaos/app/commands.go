@@ -59,7 +59,7 @@ func (r *run) start(ctx context.Context, redisAddr string) (err error) {
 		r.copies = append(r.copies, c)
 	}
 	r.api = r.copies[0].api
-	r.tell("seed %d: starting %d copies", r.Seed, r.Count)
+	r.tell("seed %d: starting the copies", r.Seed)
 	for _, c := range r.copies {
 		if r.Worker != "" {
 			if err := r.startNode(ctx, "node-"+strconv.Itoa(c.number), c.redis, c.api); err != nil {

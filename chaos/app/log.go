@@ -196,13 +196,18 @@ func (r *run) flowsRun(ctx context.Context) bool {
 
 // describe counts jobs by kind and queue, for a message.
 func (r *run) describe(ctx context.Context, jobs []jobKey) string {
-	counts := map[string]int{}
+	r.mu.Lock()
+	prefix, counts := r.prefix, map[string]int{}
+	r.mu.Unlock()
 	for q, ids := range byQueue(jobs) {
 		bodies, _ := r.readBodies(ctx, q, ids) // the message is useful without kinds
 		for i := range ids {
 			what := "in queue " + q.name
 			if i < len(bodies) && bodies[i] != nil {
 				what = "of kind " + bodies[i].kind + " " + what
+			}
+			if q.prefix != prefix {
+				what += " with the prefix " + q.prefix
 			}
 			counts[what]++
 		}

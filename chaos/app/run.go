@@ -52,6 +52,7 @@ type Options struct {
 	Load, Check  string // shell commands
 
 	Config   []byte              // the configuration file of the run's nodes, without addresses and programs
+	Prefix   string              // in that file
 	Programs map[string][]string // the program of a kind with its arguments, for those nodes
 	Outbox   string              // URL of the database that they relay
 
@@ -92,7 +93,7 @@ type run struct {
 	reading sync.Mutex // held while the logs are read
 
 	mu        sync.Mutex // guards the rest, and the changing fields of copies and faults
-	prefix    string     // of the first node that joined
+	prefix    string     // Options.Prefix, or that of the first node that joined
 	queues    map[queueName]*queueLog
 	sessions  map[string]*appCopy
 	log       *jobLog
@@ -122,7 +123,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 // newRun makes the folder and opens the process group.
 func newRun(o Options) (r *run, err error) {
 	r = &run{
-		Options: o, began: time.Now(), queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{},
+		Options: o, prefix: o.Prefix, began: time.Now(), queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{},
 		log: newJobLog(), finished: map[string]int{}, repeating: slices.Contains(o.Faults, Repeat),
 	}
 	if r.workDir, err = os.Getwd(); err != nil {

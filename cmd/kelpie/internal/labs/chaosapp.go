@@ -113,7 +113,7 @@ func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
 		return nil
 	}
 	file, err := nodecmd.Isolate(f.config)
-	if f.Config, f.Programs = file.Text, file.Programs; err == nil && len(file.Ignored) > 0 {
+	if f.Config, f.Prefix, f.Programs = file.Text, file.Prefix, file.Programs; err == nil && len(file.Ignored) > 0 {
 		f.Tell(fmt.Sprintf("the run ignores %s in %s", cli.JoinWords(file.Ignored, "and"), f.config))
 	}
 	return err

@@ -12,7 +12,8 @@ import (
 
 // Isolated is a configuration file without the settings that tie a node to its real cluster.
 type Isolated struct {
-	Text     []byte              // the file, also without its programs
+	Text     []byte // the file, also without its programs
+	Prefix   string
 	Programs map[string][]string // the program of a kind with its arguments
 	Ignored  []string            // keys
 }
@@ -39,7 +40,7 @@ func Isolate(path string) (i Isolated, err error) {
 	if err := file.Err(); err != nil {
 		return i, err
 	}
-	i.Programs = map[string][]string{}
+	i.Prefix, i.Programs = f.Prefix, map[string][]string{}
 	for _, p := range f.command.all {
 		if _, err := exec.LookPath(p.line[0]); err != nil {
 			return i, cli.Errorf(cli.ExitConfig, "", "%s: command of kind %s: %w", path, p.kind, err)
