@@ -62,6 +62,7 @@ def systemd(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Systemd
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:
         connection.bind("notify")
         connection.settimeout(PATIENCE)
+        monkeypatch.setenv("KELPIE_SYSTEMD", "1")
         monkeypatch.setenv("NOTIFY_SOCKET", "notify")
         monkeypatch.setenv("WATCHDOG_USEC", "600000")
         monkeypatch.delenv("WATCHDOG_PID", raising=False)
@@ -139,6 +140,17 @@ def test_without_nodes_a_worker_is_alive_but_not_ready(
             assert get(port, "/livez") == (200, {"status": "ok"})
             assert get(port, "/readyz")[1]["reason"] == "no node is available"
     assert "READY=1" not in systemd.lines
+
+
+def test_by_default_a_worker_leaves_systemd_to_the_program(
+    queue: str, systemd: Systemd, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("KELPIE_SYSTEMD")
+    app = kelpie.App(request_timeout=PATIENCE)
+    with service("--health=127.0.0.1:0"):
+        environment = app.enqueue("environment", queue=queue, keep_result=True)
+        assert "NOTIFY_SOCKET=notify" in environment.result(PATIENCE).splitlines()
+    app.close()
 
 
 def test_a_wrong_health_address_is_named(queue: str, monkeypatch: pytest.MonkeyPatch) -> None:

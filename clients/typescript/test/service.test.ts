@@ -35,6 +35,7 @@ async function startService(t: TestContext, options: WorkerOptions = {}, env: ob
   const child = start(t, process.execPath, [program, JSON.stringify(options)], {
     KELPIE_API: String(await node.listen(t)),
     KELPIE_HEALTH: "127.0.0.1:0",
+    KELPIE_SYSTEMD: "1",
     NOTIFY_SOCKET: `${folder}/notify`,
     WATCHDOG_USEC: "200000",
     PATH: `${cleanEnv.PATH}:${folder}`,
@@ -128,8 +129,8 @@ test("the watchdog of another process is left alone", async (t) => {
   assert.ok(!(await until("READY=1")).includes("WATCHDOG=1"));
 });
 
-test("a worker that does not manage the process leaves systemd to the program", async (t) => {
-  const { node, messages } = await startService(t, { manageProcess: false });
+test("by default a worker leaves systemd to the program", async (t) => {
+  const { node, messages } = await startService(t, {}, { KELPIE_SYSTEMD: "" });
   await node.deliver(leased("a", { kind: "env" }));
   assert.match(String((await node.settled.take()).result), /^NOTIFY_SOCKET=/m);
   assert.deepEqual(messages.items, []);

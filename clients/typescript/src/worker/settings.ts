@@ -42,7 +42,7 @@ export interface WorkerOptions {
    * With false it does neither: you call `close()`, and `run()` rejects instead.
    */
   manageProcess?: boolean | undefined;
-  /** Report readiness, the watchdog and a stop to systemd, if NOTIFY_SOCKET is set. Default: `manageProcess`. */
+  /** Report readiness, the watchdog and a stop to systemd. Default: true if KELPIE_SYSTEMD is 1. */
   systemd?: boolean | undefined;
   /** Serve /livez and /readyz at this HOST:PORT. Default: KELPIE_HEALTH, or "off". */
   health?: string | undefined;
@@ -101,7 +101,7 @@ export function settingsOf(options: WorkerOptions): Settings {
     shutdownTimeout: millis("shutdownTimeout", options.shutdownTimeout ?? 25_000),
     stuckTimeout: millis("stuckTimeout", options.stuckTimeout ?? 10_000),
     manageProcess: options.manageProcess ?? true,
-    systemd: options.systemd ?? options.manageProcess ?? true,
+    systemd: options.systemd ?? process.env.KELPIE_SYSTEMD === "1",
     health: addressOf(health),
   };
   checkNames(options, settings);

@@ -66,6 +66,7 @@ class Worker:
         max_memory: Replace a process that has more resident bytes than this after a job.
         preload: Load the app once and fork the processes, so that they share its memory.
         health: Serve /livez and /readyz at this HOST:PORT. The default is KELPIE_HEALTH, or "off".
+        systemd: Report to systemd. The default is true if KELPIE_SYSTEMD is 1.
     """
 
     def __init__(
@@ -88,6 +89,7 @@ class Worker:
         max_memory: int | None = None,
         preload: bool = False,
         health: str | None = None,
+        systemd: bool | None = None,
     ) -> None:
         if not isinstance(app, str):
             raise TypeError('children import the app, so name it, as in Worker("shop.jobs:app")')
@@ -132,6 +134,7 @@ class Worker:
         self._stops = 0
         self._exit_code: int | None = None
         self._has_run = False
+        self._systemd = os.environ.get("KELPIE_SYSTEMD") == "1" if systemd is None else systemd
         self._notifier: Notifier | None = None
         self._is_watched = False  # by systemd or a health check
         self._has_process = False  # one was ready, and none has failed to start since
@@ -147,12 +150,12 @@ class Worker:
 
         It is 0 after a stop or a burst, 77 if all nodes refuse the token, 78 if they refuse the
         poll, and 1 if the children cannot start or the health address is taken. In the main thread,
-        SIGTERM and SIGINT stop it, and it reports to systemd.
+        SIGTERM and SIGINT stop it.
         """
         if self._has_run:
             raise RuntimeError("a Worker runs only once")
         self._has_run = True
-        if threading.current_thread() is threading.main_thread():
+        if self._systemd:
             self._notifier = Notifier()
         app = self._target.load()
         if self._health is None:  # the app may have loaded a .env file
