@@ -137,6 +137,8 @@ func (l *leastLife) isSteered() {
 		}
 		_, err := c.Count(ctx, q, s, queue.Filter{Kinds: []string{"work"}})
 		l.ok(err)
+		_, err = c.Count(ctx, q, s, queue.Filter{Payload: "4711"})
+		l.ok(err)
 		_, err = c.Count(ctx, q, s, queue.Filter{IDs: waits})
 		l.ok(err)
 	}

@@ -36,7 +36,7 @@ func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids [
 	for i := range r.List(3) {
 		hits = append(hits, int(r.List(3).Int(i)))
 	}
-	if text != "" && strings.Contains(r.Str(4), text) {
+	if _, payload, left := strings.Cut(r.Str(4), "\n"); left && strings.Contains(payload, text) {
 		hits = append(hits, read-1)
 	}
 	if report, ok := ctx.Value(searchProgressKey{}).(func(int)); ok {

@@ -1,7 +1,7 @@
 -- search: which of some jobs have a text in their payload and pairs in their metadata; reads only
 -- KEYS  1 jobs HASH
 -- ARGV  1 text (or '')  2 marks (of the pairs, between spaces)  3 budget (bytes)  then per job: id
--- REPLY OK ms read (how many jobs, from the first on) hits (their numbers, from 0) payload (optional: of the last one, not searched)
+-- REPLY OK ms read (how many jobs, from the first on) hits (their numbers, from 0) body (optional: of the last one, not searched)
 -- AGAIN the same
 -- WHY   The size of a body is known only after it was read. The body that exceeds the budget ends the step, and
 --       the caller searches it: 1 MB can take 11 ms here. A mark may also stand in a group or a key, so the caller checks the pairs again.
@@ -16,7 +16,7 @@ for i = 4, #ARGV do
   count, budget = count + 1, budget - #body
   for j = 1, #marks do found = found and find(string.sub(body, 1, header_end), marks[j], 1, true) end
   if found and text ~= '' then
-    if budget < 0 then return {'OK', int(ms), count, hits, string.sub(body, header_end + 1)} end
+    if budget < 0 then return {'OK', int(ms), count, hits, body} end
     found = find(body, text, header_end + 1, true)
   end
   if found then hits[#hits + 1] = count - 1 end

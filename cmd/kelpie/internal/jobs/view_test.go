@@ -80,6 +80,7 @@ var someRecord = queue.Record{
 	ID: "order-17", Kind: "email.send", Queue: "mail", State: queue.Dead, Attempts: 2, Failures: 1, Stalls: 1, MaxAttempts: 2, Priority: 5,
 	EnqueuedAt: time.UnixMilli(1800000000123), DueAt: time.UnixMilli(1800000000123), FinishedAt: time.UnixMilli(1800000009000),
 	Timeout: 30 * time.Minute, Payload: []byte("{ \"to\" : \"<é>\",\n \"n\":1e2}"), PayloadSize: 25, ErrorCount: 2,
+	PayloadStart: "{ \"to\" : \"<é>\",\n \"n\":1e2}",
 	Errors: []queue.Failure{
 		{Attempt: 2, At: time.UnixMilli(1800000009000), Node: "n2", Reason: "failed", Error: "550 \x1b[31m<no such user>\nbye"},
 		{Attempt: 1, At: time.UnixMilli(1800000003000), Node: "n1", Reason: "stalled", Error: ""},
