@@ -126,5 +126,5 @@ func TestTheDocumentIsValidAndItsCheckCanFail(t *testing.T) {
 	}
 	c.do("GET /docs", "", "Accept", "text/html").want(200, "<h2", "curl "+c.url).without("<script")
 	c.raw(c.request("GET /v1/queue", nil)).want(404, "/docs lists")
-	c.raw(c.request("GET /v1/jobs", nil)).want(405, "takes POST, not GET")
+	c.raw(c.request("GET /v1/lease", nil)).want(405, "takes POST, not GET")
 }
