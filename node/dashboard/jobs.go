@@ -126,7 +126,7 @@ func (f jobFilter) lead(s *overview.Snapshot) string {
 		return "Jobs with the cause " + f.Cause + "."
 	}
 	if f.allows(queue.Completed) || f.allows(queue.Cancelled) {
-		return "Completed and cancelled jobs are deleted at once, unless they or their queue have a retention."
+		return "Completed and cancelled jobs are deleted at once, unless they have a retention."
 	}
 	return "Open a job to see its attempts and payload."
 }
