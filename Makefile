@@ -40,7 +40,7 @@ lint: need-go ## vet, staticcheck, gofmt, the house rules
 	CGO_ENABLED=0 go run $(STATICCHECK) -checks inherit,-ST1005 ./... # Redis is a name and keeps its capital in errors
 	@files=`gofmt -l $$(git ls-files '*.go')` && test -z "$$files" || { echo "make fmt is needed:" $$files; exit 1; }
 	CGO_ENABLED=0 go test ./chaos/house
-	@if command -v shellcheck >/dev/null; then shellcheck --external-sources --severity warning $$(git grep -l '^#!/.*sh$$' -- .ci deploy chaos); fi
+	@if command -v shellcheck >/dev/null; then shellcheck --external-sources --severity warning $$(git grep -l '^#!/.*sh$$' -- .ci deploy chaos examples); fi
 
 lint-macos: need-go ## vet for macOS on arm64
 	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go vet ./...

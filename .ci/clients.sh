@@ -3,7 +3,7 @@
 #
 #   build           make clients: the wheel and the tarball in dist/
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
-#                   The steps proxies, old-clients and old-nodes run only if they are named
+#                   The steps proxies, own-apps, old-clients and old-nodes run only if they are named
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
@@ -74,7 +74,7 @@ node_tools() {
 # build copies the source without the files of earlier builds, and puts both packages into $work/dist.
 build() {
 	mkdir -p "$src" "$work/dist" .cache/clients
-	tar -cf - --exclude node_modules --exclude dist --exclude __pycache__ --exclude '.*_cache' --exclude .venv clients docs LICENSE README.md | tar -xf - -C "$src"
+	tar -cf - --exclude node_modules --exclude dist --exclude __pycache__ --exclude '.*_cache' --exclude .venv clients docs examples/python examples/typescript LICENSE README.md | tar -xf - -C "$src"
 	python_tools
 	node_tools typescript
 	"$tools/python" -m build --no-isolation --wheel --outdir "$work/dist" "$src/clients/python" >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
@@ -89,6 +89,7 @@ install() {
 	mkdir "$KELPIE_TEST_TYPESCRIPT"
 	(cd "$KELPIE_TEST_TYPESCRIPT" && echo '{"type":"module"}' >package.json && npm install --silent --offline "$work"/dist/*.tgz)
 	ln -s "$src/clients/typescript/node_modules/node-sqlite3-wasm" "$KELPIE_TEST_TYPESCRIPT/node_modules" # for the driver
+	for tool in .bin @types; do ln -s "$src/clients/typescript/node_modules/$tool" "$KELPIE_TEST_TYPESCRIPT/node_modules"; done # for the example
 
 	if [ -z "${KELPIE_TEST_BINARY:-}" ]; then
 		export KELPIE_TEST_BINARY="$root/bin/kelpie"
@@ -100,7 +101,7 @@ install() {
 	PATH=$(dirname "$KELPIE_TEST_REDIS"):$PATH
 }
 
-# The settings of each package also hold for the drivers and the benchmark.
+# The settings of each package also hold for the drivers, the benchmark and the examples.
 step_lint() {
 	cd "$src/clients/python"
 	"$tools/ruff" check --config pyproject.toml ..
@@ -109,6 +110,14 @@ step_lint() {
 	cd ../typescript
 	node_modules/.bin/biome ci --error-on-warnings --config-path . ../conformance/*.mjs ../bench/*.mjs
 	npm run --silent lint
+	cd "$src/examples/python"
+	"$tools/ruff" check --config ../../clients/python/pyproject.toml .
+	"$tools/ruff" format --config ../../clients/python/pyproject.toml --diff .
+	"$tools/mypy" --strict --python-executable "$KELPIE_TEST_PYTHON" .
+	cd ../typescript
+	../../clients/typescript/node_modules/.bin/biome ci --error-on-warnings --config-path ../../clients/typescript .
+	ln -s "$KELPIE_TEST_TYPESCRIPT/node_modules" .
+	node_modules/.bin/tsc --noEmit
 }
 
 # no_skips COMMAND... fails if a test skips itself: install has provided all that they need.
@@ -132,6 +141,12 @@ step_typescript() {
 conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v "$@" ./clients/conformance; }
 step_conformance() { conformance -skip 'BehindAProxy|Row34|Row36'; }
 step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
+
+# Chaos runs of the examples. They mostly wait, so four run at a time. The shop needs curl and sqlite3.
+step_own_apps() {
+	no_skips env RACE=0 sh .ci/test.sh -count=1 -v -parallel 4 ./examples/chaostest
+	grep '^ *--- PASS: .*/' "$work/tests.log"
+}
 
 # The next two steps run the conformance suite of the last release, which uses nothing newer.
 enter_release() {
@@ -181,7 +196,7 @@ build)
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
-	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, proxies, old-clients and old-nodes"; done
+	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, proxies, own-apps, old-clients and old-nodes"; done
 	build
 	install
 	for step; do

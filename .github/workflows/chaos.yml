@@ -19,7 +19,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: stable
-      - run: sudo apt-get update && sudo apt-get install -y redis-server
+      - run: sudo apt-get update && sudo apt-get install -y redis-server sqlite3
       # Change this step: go install github.com/kelpiehq/kelpie/cmd/kelpie@VERSION, and build your application.
       - run: go install ./cmd/kelpie ./examples/shop
       # Change this step. The handlers really run, so give them a test database and test accounts.
