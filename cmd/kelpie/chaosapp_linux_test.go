@@ -175,14 +175,15 @@ func TestChaosAppFreezesProgramsAndEndsThemAtCtrlC(t *testing.T) {
 	}
 }
 
-// The job ends only after it has lost an attempt, so a fault must hit it.
+// The job ends only after it has lost an attempt, so a fault must hit it. The load notices an
+// attempt that was lost before its program started.
 func TestChaosAppNamesTheFaultThatRanAJobAgain(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{
 		"kelpie.yaml": "drain_timeout: 100ms\ncommand: {work: [sh, work.sh]}",
-		"work.sh":     "until [ -e go ]; do sleep 0.1; done",
+		"work.sh":     "[ ! -e started ] || touch go; touch started; until [ -e go ]; do sleep 0.1; done",
 		"load.sh": `id=$(` + enqueueOne + `)
-			until kelpie jobs show $id --json | grep -qE '"(stalled|interrupted)"'; do sleep 0.5; done; touch go`,
+			until [ -e go ] || kelpie jobs show $id --json | grep -qE '"(stalled|interrupted)"'; do sleep 0.5; done; touch go`,
 	}
 	for _, fault := range []string{app.Kill, app.Stop, app.Freeze} {
 		t.Run(fault, func(t *testing.T) {
