@@ -61,7 +61,7 @@ machine() {
 		chroot "$own/root" systemctl disable redis-server prometheus ssh >/dev/null 2>&1
 		mkdir -p "$own/root/var/log/journal"
 		rm -rf "$own/root/var/cache/apt/archives"/*.deb "$own/root/var/lib/apt/lists"/*
-		tar -C "$own/root" -c . | docker import - "$name" >/dev/null
+		tar -C "$own/root" --one-file-system -c . | docker import - "$name" >/dev/null # a busy /proc stays mounted there
 		rm -rf "$own/root"
 	fi
 	echo "$name"

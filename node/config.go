@@ -110,6 +110,12 @@ type Config struct {
 	// this node, or a kind. See docs/notifications.md.
 	Notify string
 
+	// Systemd makes Run report to systemd, for a unit with Type=notify: that the node is ready, what
+	// it does, how long its stop may take, and to the watchdog that its loops run. Set it on one node
+	// of a process. Run removes NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID from the environment, so
+	// that child processes do not get them. Without NOTIFY_SOCKET the option does nothing.
+	Systemd bool
+
 	StateDir string // directory that records the last session, so that a restart recovers its jobs at once; default none
 
 	Heartbeat    time.Duration // interval between heartbeats; default 0.5 s

@@ -42,6 +42,7 @@ type Node struct {
 	breakers   *breakers
 	redis      *redisConns
 	redisReady atomic.Bool // redis is set, so that other goroutines may use it
+	ended      atomic.Bool // Run has returned
 	state      *stateDir
 	gossip     *cluster.Cluster       // nil: off
 	key        atomic.Pointer[[]byte] // the gossip key that all nodes share in Redis, if this node uses it
@@ -104,9 +105,11 @@ func (n *Node) Check() error {
 // Handlers, middleware and Config.OnError see the values of ctx, but not its span or its end.
 func (n *Node) Run(ctx context.Context) (err error) {
 	defer n.client.close()
+	defer n.ended.Store(true)
 	if err := n.Check(); err != nil {
 		return err
 	}
+	defer n.supervise(ctx)()
 	unregister, err := n.metrics.register(n.cfg.Registerer)
 	if err != nil {
 		return err
@@ -322,35 +325,6 @@ func (n *Node) handle(kind string, h queue.Handler) {
 		c.SetClock(n.redis.data.Store())
 		return h(ctx, c)
 	}
-}
-
-// ready returns why this node takes no jobs now, or nil.
-func (n *Node) ready() error {
-	in := n.session.Load()
-	switch {
-	case in == nil:
-		if err := n.redis.ready(); err != nil {
-			return fmt.Errorf("not registered in Redis yet: %w", err)
-		}
-		return errors.New("not registered in Redis yet")
-	case in.draining():
-		return errors.New("draining")
-	case in.leaseUncertain.Load():
-		return errors.New("no heartbeat was answered for long: another node may have taken over")
-	}
-	if err := n.redis.ready(); err != nil {
-		return err
-	}
-	if !in.lease.confirmed() {
-		return errors.New("not registered in Redis yet")
-	}
-	if silent := in.lease.silentFor(time.Now()); silent > max(redisSilent, 2*n.cfg.Heartbeat) {
-		return fmt.Errorf("Redis is not reachable: no heartbeat was answered for %v", silent.Round(100*time.Millisecond))
-	}
-	if workers := n.pool.workers(); workers > 0 && in.overrunning() >= workers { // only a returning handler or a restart helps
-		return errors.New("every worker is held by a handler that ignores its time-out")
-	}
-	return nil
 }
 
 // unbound describes an address that could not be bound. It is ErrConfig only if this process

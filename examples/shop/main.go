@@ -29,11 +29,12 @@ type settings struct{ redis, db, listen, gossip, password string }
 
 func main() {
 	s := settings{password: os.Getenv("SHOP_PASSWORD")}
-	flag.StringVar(&s.redis, "redis", "redis://127.0.0.1:6379", "address of Redis")
+	flag.StringVar(&s.redis, "redis", "", "address of Redis (default $KELPIE_REDIS or redis://127.0.0.1:6379)")
 	flag.StringVar(&s.db, "db", "shop.db", "SQLite file of the orders")
 	flag.StringVar(&s.listen, "listen", "127.0.0.1:8080", "address of the web server")
 	flag.StringVar(&s.gossip, "gossip", "", "address for the gossip between nodes, or off")
 	flag.Parse()
+	s.redis = cmp.Or(s.redis, os.Getenv("KELPIE_REDIS"), "redis://127.0.0.1:6379")
 	redis.SetLogger(redisLog{})
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
@@ -76,24 +77,35 @@ func run(ctx context.Context, s settings) error {
 	}
 	defer orders.Close()
 
-	routes, err := newRoutes(client, orders, s.password)
+	n, err := newNode(s, orders.relay, Biller{Send: orders.Invoice})
+	if err != nil {
+		return err
+	}
+	routes, err := newRoutes(client, orders, n.Health(), s.password)
+	if err != nil {
+		return err
+	}
+	// The port is open before the node tells systemd that the shop is ready.
+	listener, err := net.Listen("tcp", s.listen)
 	if err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error)
-	go func() { ended <- runNode(ctx, s, orders.relay, Biller{Send: orders.Invoice}) }()
-	go func() { ended <- serve(ctx, s.listen, routes) }()
+	go func() { ended <- n.Run(ctx) }()
+	go func() { ended <- serve(ctx, listener, routes) }()
 	err = <-ended
 	stop()
 	return errors.Join(err, <-ended)
 }
 
-// runNode relays and runs jobs until ctx ends, and then lets the handlers finish.
-func runNode(ctx context.Context, s settings, relay *outbox.Relay, b Biller) error {
+// newNode returns a node that relays and runs the jobs of the shop.
+func newNode(s settings, relay *outbox.Relay, b Biller) (*node.Node, error) {
 	n, err := node.New(node.Config{
 		Redis:      s.redis,
+		Instance:   "shop",
+		Systemd:    true,
 		Gossip:     s.gossip,
 		Workers:    20,
 		Queues:     []node.Queue{{Name: "mail"}},
@@ -102,19 +114,15 @@ func runNode(ctx context.Context, s settings, relay *outbox.Relay, b Biller) err
 		Registerer: prometheus.DefaultRegisterer,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	n.AddRelay(relay)
 	node.Handle(n, SendInvoice, b.Handle)
-	return n.Run(ctx)
+	return n, nil
 }
 
 // serve answers requests until ctx ends, and then lets the open ones finish.
-func serve(ctx context.Context, address string, routes http.Handler) error {
-	listener, err := net.Listen("tcp", address)
-	if err != nil {
-		return err
-	}
+func serve(ctx context.Context, listener net.Listener, routes http.Handler) (err error) {
 	slog.Info("listening", "url", "http://"+listener.Addr().String())
 	server := &http.Server{Handler: routes, ReadHeaderTimeout: 10 * time.Second}
 	failed := make(chan error, 1)

@@ -13,7 +13,7 @@ import (
 )
 
 // newRoutes returns all pages of the shop.
-func newRoutes(client *queue.Client, orders *Orders, password string) (http.Handler, error) {
+func newRoutes(client *queue.Client, orders *Orders, health http.Handler, password string) (http.Handler, error) {
 	admin := login{password}
 	jobs, err := dashboard.Mount(client, dashboard.MountOptions{BasePath: "/admin/jobs", Authorize: admin.user})
 	if err != nil {
@@ -22,6 +22,8 @@ func newRoutes(client *queue.Client, orders *Orders, password string) (http.Hand
 	mux := http.NewServeMux()
 	mux.Handle("/admin/jobs/", admin.require(jobs))
 	mux.Handle("GET /admin/metrics", admin.require(promhttp.Handler()))
+	mux.Handle("GET /livez", health)
+	mux.Handle("GET /readyz", health)
 	mux.Handle("POST /orders", placeOrder(orders))
 	return mux, nil
 }

@@ -104,6 +104,7 @@ func TestTheShopOnARealRedis(t *testing.T) {
 	s.awaitLog("invoice for order 17 to ada@example.org")
 	s.awaitLog("attempt ended kind=invoice.send job=invoice-17")
 	s.awaitLog("attempt failed job=invoice-18 reason=refused last=true")
+	text(s.send("", "/livez", "", http.StatusOK))
 
 	for path, want := range map[string]string{
 		"/admin/jobs": `href="/admin/jobs/`,

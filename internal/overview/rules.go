@@ -291,6 +291,9 @@ func count(n int64, noun string) string {
 	return digits(n) + " " + noun
 }
 
+// CountJobs returns "1 job" or "1,200 jobs".
+func CountJobs(n int) string { return count(int64(n), "job") }
+
 func digits(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	for i := len(s) - 3; i > 0; i -= 3 {

@@ -64,3 +64,17 @@ func affectsTerminal(r rune) bool { return IsControl(r) || unicode.Is(unicode.Bi
 
 // IsControl reports control characters, and those that end a line or a paragraph.
 func IsControl(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp) }
+
+// Printable removes what could break a line or control the terminal: control characters,
+// and marks that change the direction of the text.
+func Printable(s string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case unicode.Is(unicode.Bidi_Control, r):
+			return -1
+		case IsControl(r), r == unicode.ReplacementChar:
+			return ' '
+		}
+		return r
+	}, s)
+}

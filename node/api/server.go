@@ -11,7 +11,6 @@ package api
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"log"
 	"net"
@@ -163,15 +162,7 @@ func (s *Server) Serve(failed func(error)) (stop func()) {
 }
 
 func routes(s Source) *http.ServeMux {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, "ok", "") })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if err := s.Ready(); err != nil {
-			answer(w, http.StatusServiceUnavailable, "not ready", err.Error())
-			return
-		}
-		answer(w, http.StatusOK, "ready", "")
-	})
+	mux := web.Health(s.Ready)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.Metrics, promhttp.HandlerOpts{
 		MaxRequestsInFlight: 4, Timeout: 10 * time.Second,
 	}))
@@ -181,15 +172,4 @@ func routes(s Source) *http.ServeMux {
 func onlyGet(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Allow", "GET, HEAD")
 	wrongMethod.errorf("%s takes GET, not %.20s", r.URL.Path, r.Method).write(w, r)
-}
-
-func answer(w http.ResponseWriter, code int, status, reason string) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(struct { // the client may be gone
-		Status string `json:"status"`
-		Reason string `json:"reason,omitempty"`
-	}{status, reason})
 }

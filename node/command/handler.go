@@ -202,11 +202,12 @@ func (h *Handler) Close() error {
 	return nil
 }
 
-// inherited removes the node's own settings from env. It also removes JOURNAL_STREAM,
-// because the stderr of a program does not go to the journal.
+// inherited removes the node's own settings from env. It also removes those of systemd: a program
+// must not report for the node, and its stderr does not go to the journal.
 func inherited(env []string) []string {
 	return slices.DeleteFunc(env, func(e string) bool {
-		return strings.HasPrefix(e, "KELPIE_") || strings.HasPrefix(e, "JOURNAL_STREAM=")
+		name, _, _ := strings.Cut(e, "=")
+		return strings.HasPrefix(name, "KELPIE_") || slices.Contains([]string{"JOURNAL_STREAM", "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"}, name)
 	})
 }
 

@@ -52,6 +52,7 @@ func TestEnvironmentTellsTheJobAndNoSecret(t *testing.T) {
 	t.Setenv("KELPIE_REDIS", "redis://:secret@localhost")
 	t.Setenv("SOMETHING_ELSE", "kept")
 	t.Setenv("JOURNAL_STREAM", "8:15") // of the node's stderr, not the program's
+	t.Setenv("NOTIFY_SOCKET", "/run/secret")
 	h, dir := shell(t, "env > got")
 	h.env = append(inherited(os.Environ()), "GIVEN=1", "KELPIE_JOB_ID=forged")
 	if err := run(t, h, ""); err != nil {

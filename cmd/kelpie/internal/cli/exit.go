@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -140,10 +141,10 @@ func report(w io.Writer, cmd *cobra.Command, err error) int {
 		if strings.HasPrefix(line, cmd.CommandPath()+": ") { // it has the name of the program already
 			line = strings.TrimLeft(strings.TrimPrefix(line, "kelpie"), ": ")
 		}
-		fmt.Fprintln(w, "kelpie:", printable(line))
+		fmt.Fprintln(w, "kelpie:", view.Printable(line))
 	}
 	if hint := HintOf(err); hint != "" {
-		fmt.Fprintln(w, "hint:", printable(hint))
+		fmt.Fprintln(w, "hint:", view.Printable(hint))
 	}
 	return CodeOf(err)
 }

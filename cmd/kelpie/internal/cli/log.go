@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/view"
 )
 
 // NewLog returns a log as text for a terminal, or else as JSON. Lines that cannot be written
@@ -35,13 +37,13 @@ func console(w io.Writer) zerolog.ConsoleWriter {
 		Out: w, TimeFormat: time.TimeOnly + ".000", NoColor: os.Getenv("NO_COLOR") != "",
 		FormatPrepare: func(fields map[string]any) error {
 			if s, ok := fields[zerolog.MessageFieldName].(string); ok {
-				fields[zerolog.MessageFieldName] = printable(s)
+				fields[zerolog.MessageFieldName] = view.Printable(s)
 			}
 			for _, field := range fields {
 				list, _ := field.([]any)
 				for i := range list {
 					if s, ok := list[i].(string); ok {
-						list[i] = printable(s)
+						list[i] = view.Printable(s)
 					}
 				}
 			}

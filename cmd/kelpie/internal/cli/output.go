@@ -180,21 +180,7 @@ func OneLine(s string) string {
 	if s == "" {
 		return "-"
 	}
-	return printable(s)
-}
-
-// printable removes what could break a line or control the terminal: control characters,
-// and marks that change the direction of the text.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		switch {
-		case unicode.Is(unicode.Bidi_Control, r):
-			return -1
-		case view.IsControl(r), r == unicode.ReplacementChar:
-			return ' '
-		}
-		return r
-	}, s)
+	return view.Printable(s)
 }
 
 // FormatCount is a number with separators: 12,345.

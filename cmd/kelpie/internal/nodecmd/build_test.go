@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
+	"github.com/kelpiehq/kelpie/internal/systemd"
 	"github.com/kelpiehq/kelpie/node"
 )
 
@@ -156,11 +157,11 @@ func TestTimesOfTheSystemdUnitsFitTheNode(t *testing.T) {
 		if got, least := seconds("TimeoutStopSec"), (node.Config{}).StopTimeout(); got <= least {
 			t.Errorf("%s: TimeoutStopSec is %v: a stop may take %v", name, got, least)
 		}
-		if got := seconds("TimeoutStartSec"); got < 2*startPatience {
-			t.Errorf("%s: TimeoutStartSec is %v: a node without Redis is ready after %v", name, got, startPatience)
+		if got := seconds("TimeoutStartSec"); got < 2*systemd.StartPatience {
+			t.Errorf("%s: TimeoutStartSec is %v: a node without Redis is ready after %v", name, got, systemd.StartPatience)
 		}
-		if got := seconds("WatchdogSec"); got < 10*checkRunning {
-			t.Errorf("%s: WatchdogSec is %v: the watchdog is fed every %v", name, got, checkRunning)
+		if got := seconds("WatchdogSec"); got < 10*systemd.CheckRunning {
+			t.Errorf("%s: WatchdogSec is %v: the watchdog is fed every %v", name, got, systemd.CheckRunning)
 		}
 		if unit["StartLimitIntervalSec"] != "0" || unit["Restart"] != "always" {
 			t.Errorf("%s: systemd would give up on a node that crashes", name)

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/jobs"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/otlp"
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/systemd"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/command"
 	"github.com/kelpiehq/kelpie/node/webhook"
@@ -110,8 +111,11 @@ func nodeCommand() (*cobra.Command, *Flags) {
 func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 	log := cli.NewLog(cmd.ErrOrStderr(), zerolog.TraceLevel) // the global level counts; a reload can change it
 	abort := NewAbortSignal()
-	supervisor := newNotifier(log)
-	f.Config.Abort = abort.Closed
+	supervisor := systemd.Supervisor(log)
+	if supervisor != nil {
+		supervisor.Explain = f.Explain
+	}
+	f.Config.Abort, f.Config.Systemd = abort.Closed, true
 	p, err := f.Build(cmd.Flags(), log)
 	if err == nil {
 		err = f.checkFiles(cmd.Flags(), p)
@@ -125,7 +129,7 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		log.Warn().Str("file", f.UnreadableConfig).Msg("this user may not read the configuration file: it is ignored")
 	}
 	defer StartTraces(log)()
-	reload := supervisor.reloading(newReload(cmd, f, p, log))
+	reload := supervisor.Reloading(newReload(cmd, f, p, log))
 	ctx, release := DrainOnSignal(cmd.Context(), log, cli.IsTerminal(cmd.ErrOrStderr()), abort, reload)
 	defer release()
 	if os.Getpid() == 1 { // the first process of a container must reap orphaned processes
@@ -143,9 +147,7 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	defer closeOutboxes()
-	unsupervised := f.supervise(ctx, supervisor, p.node)
 	err = p.node.Run(ctx)
-	unsupervised()
 	if errors.Is(err, node.ErrAborted) {
 		return cli.WithCode(cli.SignalCode(abort.Signal), err)
 	}

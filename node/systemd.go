@@ -1,0 +1,120 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/systemd"
+	"github.com/kelpiehq/kelpie/internal/view"
+)
+
+// supervision tells a supervisor what a node does:
+//
+//	READY      the node has joined the cluster, or has waited 10 s for Redis
+//	STATUS     one line for people, when it changes
+//	WATCHDOG   every second, unless a loop of the node is stuck. It continues without Redis,
+//	           since a restart would not help
+//	STOPPING   when the context of Run ends, with the time that the drain may take
+type supervision struct {
+	*systemd.Notifier
+	status func() Status
+	stop   time.Duration // time limit of a shutdown
+	log    zerolog.Logger
+
+	began    time.Time
+	stopping bool   // was sent
+	last     string // STATUS
+}
+
+// supervise reports the status of the node until end is called, if Config.Systemd asks for it.
+// ctx is cancelled when the node has to stop.
+func (n *Node) supervise(ctx context.Context) (end func()) {
+	if !n.cfg.Systemd || systemd.Supervisor(n.log) == nil {
+		return func() {}
+	}
+	s := &supervision{Notifier: systemd.Supervisor(n.log), status: n.Status, stop: n.cfg.StopTimeout(), log: n.log, began: time.Now()}
+	over, done := make(chan struct{}), make(chan struct{})
+	go func() { defer close(done); s.follow(ctx.Done(), over) }()
+	return func() { close(over); <-done }
+}
+
+func (s *supervision) follow(stop, over <-chan struct{}) {
+	for {
+		s.Notify(s.updates(s.status(), stop == nil, time.Now())...)
+		select {
+		case <-time.After(s.interval()):
+		case <-stop:
+			stop = nil
+		case <-over:
+			return
+		}
+	}
+}
+
+// interval is the time until the next check.
+func (s *supervision) interval() time.Duration {
+	switch {
+	case !s.Ready.Load():
+		return systemd.CheckStarting
+	case s.Watchdog > 0:
+		return min(systemd.CheckRunning, s.Watchdog/3)
+	}
+	return systemd.CheckRunning
+}
+
+// updates returns the lines that the supervisor has to get now.
+func (s *supervision) updates(now Status, stops bool, at time.Time) (lines []string) {
+	switch {
+	case stops && !s.stopping:
+		s.stopping = true
+		lines = append(lines, "STOPPING=1", "EXTEND_TIMEOUT_USEC="+systemd.Microseconds(s.stop))
+	case !stops && !s.Ready.Load() && (now.Stage == Working || at.Sub(s.began) >= systemd.StartPatience):
+		s.Ready.Store(true)
+		lines = append(lines, "READY=1")
+	}
+	if line := s.line(now, stops); line != s.last {
+		s.last = line
+		lines = append(lines, "STATUS="+line)
+		if now.Stuck != "" {
+			s.log.Error().Str("loop", now.Stuck).Dur("watchdog_ms", s.Watchdog).Msg("a loop of the node is stuck: no watchdog message until it continues")
+		}
+	}
+	if s.Watchdog > 0 && now.Stuck == "" {
+		lines = append(lines, "WATCHDOG=1")
+	}
+	return lines
+}
+
+// line is the status that "systemctl status" shows.
+func (s *supervision) line(now Status, stops bool) string {
+	text, why := string(now.Stage), "; "
+	switch {
+	case now.Stuck != "":
+		return "stuck: loop " + now.Stuck + " does not continue"
+	case now.Stage == Draining:
+		return "draining: " + overview.CountJobs(now.Active) + " left"
+	case stops:
+		return string(Stopping)
+	case now.Stage == Waiting:
+		text, why = "waiting", ": "
+	case now.Stage == Working:
+		text = fmt.Sprintf("%d of %d workers busy", now.Active, now.Workers)
+		if now.Workers < 1 {
+			text = "workers off"
+		}
+		if now.Sweeper {
+			text += fmt.Sprintf(", sweeper, epoch %d", now.Epoch)
+		}
+	}
+	if now.Trouble != nil {
+		if s.Explain != nil {
+			now.Trouble = s.Explain(now.Trouble)
+		}
+		text += why + now.Trouble.Error()
+	}
+	return view.Printable(text)
+}
