@@ -11,7 +11,7 @@ installed() {
 	sed -E \
 		-e '/^!\[.*]\(img\//d' \
 		-e 's,]\(\.\./deploy/README\.md,](guide.md,g' \
-		-e 's,]\(\.\./deploy/(systemd/relaxed\.conf|users\.acl),](../../kelpie/\1,g' \
+		-e 's,]\(\.\./deploy/(systemd/relaxed\.conf|systemd/[a-z-]*-worker\.service|users\.acl),](../../kelpie/\1,g' \
 		-e 's,]\(\.\./\.\./kelpie/systemd/,](../../kelpie/,g' \
 		-e 's,]\(\.\./deploy/(monitoring|proxy),](../../kelpie,g' \
 		-e 's,]\(\.\./deploy/systemd\),](../../../lib/systemd/system),g' \

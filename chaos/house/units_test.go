@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// units are those of deploy/systemd.
+// units are those of the daemon.
 var units = []string{"kelpie.service", "kelpie@.service"}
 
 // directives are the lines of a unit that systemd reads.
@@ -83,6 +83,21 @@ func TestUnitsAreSound(t *testing.T) {
 			write(t, filepath.Join(dir, unit+".d", "relaxed.conf"), offers)
 			analyze(t, "SYSTEMD_UNIT_PATH="+dir+":", "verify", "--man=no", filepath.Join(dir, unit))
 		})
+	}
+}
+
+// The units that users copy for their own programs are well-formed, and use what these report.
+func TestTheUnitsOfProgramsAreSound(t *testing.T) {
+	t.Parallel()
+	for _, unit := range []string{"examples/shop/shop.service", "deploy/systemd/kelpie-python-worker.service", "deploy/systemd/kelpie-node-worker.service"} {
+		text, file := document(t, unit), filepath.Join(t.TempDir(), filepath.Base(unit))
+		for _, want := range []string{"Type=notify", "WatchdogSec=30", "KillMode=mixed", "Restart=always", "StartLimitIntervalSec=0"} {
+			if !slices.Contains(directives(text), want) {
+				t.Errorf("%s lacks %s", unit, want)
+			}
+		}
+		write(t, file, strings.Replace(text, "ExecStart=", "ExecStart=/bin/sh ", 1)) // its program is not installed
+		analyze(t, "SYSTEMD_UNIT_PATH="+filepath.Dir(file)+":", "verify", "--man=no", file)
 	}
 }
 

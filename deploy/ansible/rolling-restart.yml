@@ -7,24 +7,74 @@
 #   ... --extra-vars kelpie_ignore_failing=true           # go on although a node fails a kind
 #   ... --extra-vars kelpie_timeout=10m                   # wait no longer for the jobs of a host
 #   ... --limit vm2,vm3                                   # continue after a failure
+#   ... --extra-vars 'kelpie_unit=shop kelpie_instance=shop kelpie_health=127.0.0.1:8080' # a Go program
+#   ... --extra-vars 'kelpie_unit=shop-jobs kelpie_worker=true kelpie_hosts=workers'      # a pull worker
 ---
 - name: Restart the cluster
-  hosts: kelpie
+  hosts: "{{ kelpie_hosts | default('kelpie') }}"
   serial: 1
   max_fail_percentage: 0
   gather_facts: false
   become: true
-  environment: "{{ {'KELPIE_CONFIG': '/etc/kelpie/' + kelpie_unit.split('@')[1] + '.yaml'} if '@' in kelpie_unit else {} }}"
+  environment: "{{ {'KELPIE_CONFIG': kelpie_config} if kelpie_config and not kelpie_worker | bool else {} }}"
   vars:
-    kelpie_unit: kelpie # or an instance, such as kelpie@mail
+    kelpie_unit: kelpie # or an instance, such as kelpie@mail, or the unit of your program
+    kelpie_worker: "{{ kelpie_unit in ['kelpie-python-worker', 'kelpie-node-worker'] }}" # the unit is a pull worker
+    kelpie_instance: "{{ kelpie_unit.partition('@')[2] }}" # for a Go program, its Config.Instance
+    # file on the hosts with the Redis and prefix of the nodes; empty: /etc/kelpie/kelpie.yaml
+    kelpie_config: "{{ '/etc/kelpie/' ~ kelpie_instance ~ '.yaml' if kelpie_unit.endswith('@' ~ kelpie_instance) else '' }}"
+    kelpie_health: "" # HOST:PORT for "kelpie health"; empty: the setting http, and a pull worker is not asked
     # name of the node: that of the host, or HOST-mail for the instance mail
-    kelpie_node: "$(hostname){{ '-' + kelpie_unit.split('@')[1] if '@' in kelpie_unit else '' }}"
-    kelpie_nodes: "{{ groups['kelpie'] | length }}" # how many must take jobs before the next host follows
+    kelpie_node: "$(hostname){{ '-' ~ kelpie_instance if kelpie_instance else '' }}"
+    kelpie_nodes: "{{ groups[kelpie_hosts | default('kelpie')] | length }}" # how many must take jobs before the next host follows
+    kelpie_left: "{{ ansible_play_hosts_all[ansible_play_hosts_all.index(inventory_hostname):] | join(',') }}"
+    kelpie_ask: kelpie health {{ '--http ' ~ kelpie_health | quote if kelpie_health else '' }}
     kelpie_timeout: auto # for the last jobs of a host; auto is as long as their timeouts allow
     kelpie_ignore_failing: false
     kelpie_deb: "" # package on this machine, installed between the last job and the restart
 
   tasks:
+    # With Type=notify, a restart returns when the worker has finished its jobs and is ready again.
+    - name: Restart a pull worker
+      when: kelpie_worker | bool
+      block:
+        - name: Read the type of its unit
+          ansible.builtin.command: systemctl show --property Type {{ kelpie_unit | quote }}
+          register: unit_type
+          changed_when: false
+
+        - name: Check the settings
+          ansible.builtin.assert:
+            that: ["'=notify' in unit_type.stdout or kelpie_health | length > 0", not kelpie_deb, kelpie_timeout == 'auto']
+            fail_msg: A pull worker needs a unit with Type=notify or kelpie_health, and takes neither kelpie_deb nor kelpie_timeout.
+            quiet: true
+
+        - name: Restart it and wait until it is ready
+          block:
+            - name: Restart the worker
+              ansible.builtin.systemd:
+                name: "{{ kelpie_unit }}"
+                state: restarted
+
+            - name: Check the health of the worker
+              ansible.builtin.command: "{{ kelpie_ask }}"
+              register: health
+              until: health.rc == 0
+              retries: 60
+              delay: 1
+              changed_when: false
+              when: kelpie_health | length > 0
+          rescue:
+            - name: Say that it is not ready
+              ansible.builtin.fail:
+                msg: >-
+                  The worker is not ready; "journalctl -u {{ kelpie_unit }}" on {{ inventory_hostname }} shows why.
+                  Go on with --limit {{ kelpie_left }}
+
+    - name: Leave out the steps for nodes
+      ansible.builtin.meta: end_host
+      when: kelpie_worker | bool
+
     - name: Check whether the node runs
       ansible.builtin.command: systemctl is-active {{ kelpie_unit }}
       register: unit
@@ -83,10 +133,10 @@
           ansible.builtin.fail:
             msg: >-
               The node may take no jobs now. Go on with
-              --limit {{ ansible_play_hosts_all[ansible_play_hosts_all.index(inventory_hostname):] | join(',') }}
+              --limit {{ kelpie_left }}
               {{- '' if kelpie_timeout == 'auto' else '; without kelpie_timeout it waits as long as the jobs may take' }}.
               To give up, run on {{ inventory_hostname }}:
-              {{ 'KELPIE_CONFIG=/etc/kelpie/' + kelpie_unit.split('@')[1] + '.yaml ' if '@' in kelpie_unit else '' }}kelpie
+              {{ 'KELPIE_CONFIG=' ~ kelpie_config ~ ' ' if kelpie_config else '' }}kelpie
               nodes resume {{ kelpie_node }}
 
     - name: Wait until all nodes take jobs again
@@ -94,7 +144,7 @@
       changed_when: false
 
     - name: Check its health
-      ansible.builtin.command: kelpie health
+      ansible.builtin.command: "{{ kelpie_ask }}"
       register: health
       until: health.rc == 0
       retries: 5

@@ -48,8 +48,11 @@ contents:
     dst: /etc/needrestart/conf.d/kelpie.conf
     type: config|noreplace
     file_info: {mode: 0644}
-  - src: deploy/systemd/*.service
-    dst: /usr/lib/systemd/system/
+  - src: deploy/systemd/kelpie.service
+    dst: /usr/lib/systemd/system/kelpie.service
+    file_info: {mode: 0644}
+  - src: deploy/systemd/kelpie@.service
+    dst: /usr/lib/systemd/system/kelpie@.service
     file_info: {mode: 0644}
   - src: man/*
     dst: /usr/share/man/man1/
@@ -80,6 +83,12 @@ contents:
     file_info: {mode: 0644}
   - src: deploy/systemd/relaxed.conf
     dst: /usr/share/kelpie/relaxed.conf
+    file_info: {mode: 0644}
+  - src: deploy/systemd/kelpie-python-worker.service
+    dst: /usr/share/kelpie/kelpie-python-worker.service
+    file_info: {mode: 0644}
+  - src: deploy/systemd/kelpie-node-worker.service
+    dst: /usr/share/kelpie/kelpie-node-worker.service
     file_info: {mode: 0644}
   - src: deploy/users.acl
     dst: /usr/share/kelpie/users.acl

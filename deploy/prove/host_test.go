@@ -180,7 +180,12 @@ func (h *host) networkState(ctx context.Context) (text string) {
 
 // unit is a property of the kelpie unit: NRestarts counts restarts by systemd.
 func (h *host) unit(ctx context.Context, property string) string {
-	return h.sh(ctx, "systemctl show kelpie --property %s --value", property)
+	return h.property(ctx, "kelpie", property)
+}
+
+// property returns a property of a unit.
+func (h *host) property(ctx context.Context, unit, name string) string {
+	return h.sh(ctx, "systemctl show %s --property %s --value", unit, name)
 }
 
 // journal returns what the node has printed since a moment, without dates.

@@ -106,7 +106,7 @@ func (b *testbed) byScript(ctx context.Context, args ...string) {
 }
 
 // byAnsible does the same with the playbook.
-func (b *testbed) byAnsible(ctx context.Context) {
+func (b *testbed) byAnsible(ctx context.Context, variables ...string) {
 	inventory := "[kelpie]\n"
 	for _, h := range b.nodes {
 		inventory += h.name + "\n"
@@ -114,7 +114,7 @@ func (b *testbed) byAnsible(ctx context.Context) {
 	file := filepath.Join(b.dir, "inventory")
 	check(os.WriteFile(file, []byte(inventory), 0o600))
 	command(ctx, "", "env", "ANSIBLE_SSH_ARGS=-F "+b.sshConfig(), "ANSIBLE_LOCALHOST_WARNING=false",
-		"ansible-playbook", "--inventory", file, "deploy/ansible/rolling-restart.yml")
+		"ansible-playbook", "--inventory", file, "--extra-vars", strings.Join(variables, " "), "deploy/ansible/rolling-restart.yml")
 }
 
 // watchLock measures for how long nobody held the sweeper's lock between two holders,

@@ -163,6 +163,7 @@ var scenarios = []scenario{
 	{"5", "one host without a network", (*testbed).cable},
 	{"6", "Redis away", (*testbed).outage},
 	{"7", "bad configuration, and a node that is stuck", (*testbed).faults},
+	{"8", "a Go program and a Python worker: rolling restarts and the watchdog", (*testbed).programs},
 }
 
 func (o options) chosen() []scenario {
