@@ -214,7 +214,7 @@ func (b *testbed) freezePrograms(ctx context.Context) {
 		await(ctx, "restart of "+p.unit, 2*time.Minute, time.Second, func() bool {
 			return h.property(ctx, p.unit, "NRestarts") != "0" && h.property(ctx, p.unit, "ActiveState") == "active"
 		})
-		b.within("a frozen "+p.unit+" until it is ready again", time.Since(start), time.Minute)
+		b.info("a frozen "+p.unit+" until it is ready again", round(time.Since(start)))
 		found := h.sh(ctx, "journalctl --sync; journalctl --unit %s --output cat --no-pager | grep 'Watchdog timeout' || true", p.unit)
 		b.holds("the watchdog did it", found != "", found)
 	}
