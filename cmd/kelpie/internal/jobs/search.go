@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +17,12 @@ const searchHint = "; the text must match exactly, and a completed job is kept o
 
 // searchFlags adds --payload and --meta. They have no variables, since KELPIE_META may be meant for "kelpie enqueue".
 func (f *filter) searchFlags(cmd *cobra.Command) {
-	parse := func(text string) (string, error) { return text, admin.CheckPayload(text) }
+	parse := func(text string) (string, error) {
+		if f.payload != "" && f.payload != text {
+			return "", errors.New("give it once: a search takes only one text")
+		}
+		return text, admin.CheckPayload(text)
+	}
 	cmd.Flags().Var(cli.ValueFlag(&f.payload, "TEXT", "", parse), "payload", "only jobs whose payload contains TEXT, byte for byte")
 	var all queue.Meta
 	add := func(pair string) (_ []string, err error) {
