@@ -132,3 +132,53 @@ func TestTheRetentionOfAQueueRaisesTheDefaultOfASchedule(t *testing.T) {
 		}
 	})
 }
+
+func TestTheRetentionOfAQueueKeepsNoIDTaken(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		s.ok(errors.Join(s.c.CreateQueue(s.ctx, q), s.c.SetRetention(s.ctx, q, week)))
+		for i, tt := range []struct {
+			job   JobOptions
+			taken time.Duration
+		}{
+			{JobOptions{}, store.KeepIDFor},
+			{JobOptions{Await: true}, AwaitRetention},
+			{JobOptions{Retention: 2 * time.Hour}, 0}, // until the sweeper deletes the job
+		} {
+			tt.job.Queue, tt.job.ID = q, fmt.Sprint("sync-", i)
+			r := Request{Kind: "k", Payload: []byte("old"), JobOptions: tt.job}
+			_, err := s.c.Enqueue(s.ctx, r)
+			s.ok(err)
+			s.settle(n, s.one(n).Settle("n", errors.New("old error")))
+			s.pass(time.Minute)
+			s.promote(1)
+			c := s.one(n)
+			if c.KeepsResult() != (i > 0) {
+				t.Errorf("%+v: KeepsResult is %t", tt.job, c.KeepsResult())
+			}
+			s.ok(c.Result("old result"))
+			s.settle(n, c.Settle("n", nil))
+
+			age := func(d time.Duration) error {
+				s.pass(d)
+				s.promote(1) // the client learns the new time
+				_, err := s.c.Enqueue(s.ctx, r)
+				return err
+			}
+			if err := age(max(tt.taken-time.Minute, 0)); !errors.Is(err, ErrExists) || string(s.record(r.ID).Result) != `"old result"` {
+				t.Errorf("%+v, too early: %v, %+v", tt.job, err, s.record(r.ID))
+			}
+			if tt.taken == 0 {
+				if err := age(time.Hour); !errors.Is(err, ErrExists) {
+					t.Errorf("%+v: %v, want ErrExists", tt.job, err)
+				}
+				continue
+			}
+			s.ok(age(time.Minute))
+			if got := s.record(r.ID); got.State != Waiting || got.Attempts != 0 || len(got.Errors) > 0 || got.Result != nil {
+				t.Errorf("the new job is %+v", got)
+			}
+			s.wantKept(n, r.ID, week)
+		}
+	})
+}

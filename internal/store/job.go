@@ -61,7 +61,7 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 
 // A body is a header, a newline and the unchanged payload:
 //
-//	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>][ b<backoff>]
+//	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>[ l<own ms>]][ b<backoff>]
 //	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ m<metadata>][ i][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ v][ z]
 //
 // c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
@@ -72,7 +72,8 @@ func (i *Info) Backoff() Backoff { return i.backoff }
 // see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
 // reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
 // may write one. i marks a job of a flow whose result is the input of another step (format 1.5), and
-// v a job with saved values, a wait or a signal: see saved.go. m is the metadata: see meta.go.
+// v a job with saved values, a wait or a signal: see saved.go. m is the metadata: see meta.go. With l, r
+// is the default retention of the queue, and l has the job's own.
 
 // Header is the parsed first line of a body.
 type Header struct {
@@ -95,6 +96,7 @@ type Header struct {
 	Flow        *FlowMark // nil unless the job belongs to a flow
 	IsInput     bool      // a step of that flow reads its result
 	Saved       bool      // its entry in saved counts
+	OnlyDefault bool      // it has the retention of its queue, and none of its own
 	Await       bool
 	HeaderOnly  bool // the retention does not keep the payload
 	Removed     bool // this is no job, but the reserved id of one
@@ -165,6 +167,8 @@ func (h *Header) option(o string) (err error) {
 		h.IsInput = true
 	case 'k':
 		h.Digest = value
+	case 'l':
+		h.OnlyDefault = value == "0"
 	case 'm':
 		h.Meta = Meta{value}
 	case 'p':

@@ -115,8 +115,11 @@ func (i *Info) setResult(raw []byte) error {
 	return nil
 }
 
-// KeepsResult reports whether a result would be stored: the job has Await or a Retention.
-func (i *Info) KeepsResult() bool { return i.claim != nil && i.claim.header.Retention > 0 }
+// KeepsResult reports whether the job was enqueued to keep its result: it has Await or a Retention.
+// The default retention of its queue does not count, so that it changes nothing for a handler.
+func (i *Info) KeepsResult() bool {
+	return i.claim != nil && i.claim.header.Retention > 0 && !i.claim.header.OnlyDefault
+}
 
 // MarkReported makes the end of this attempt delete its progress. Call it if somebody else may
 // have sent a Report with its token.
@@ -147,7 +150,7 @@ func (s *Result) outputSize() (n int) {
 
 // value returns the result that Redis must store.
 func (s *Result) value(o *output) []byte {
-	if s.Verb == OutcomeComplete && s.claim.KeepsResult() {
+	if s.Verb == OutcomeComplete && s.claim.header.Retention > 0 {
 		return o.result
 	}
 	return nil

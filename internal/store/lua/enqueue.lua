@@ -139,10 +139,27 @@ local function duplicate(i, text)
   if waits and string.find(asked, ' r', 1, true) then
     changes[#changes + 1] = {id = owner, asked = asked}
   elseif string.find(asked, ' e', 1, true) then -- a node that runs the job has read its header already
-    local retained = string.find(options(call('HGET', jobs, owner) or ''), ' r', 1, true)
+    local retained = own_retention(options(call('HGET', jobs, owner) or '')) > 0
     if not retained and not call('ZSCORE', dead, owner) then return 'L' end
   end
   return 'D'
+end
+
+local optional = redis.pcall -- a user who only enqueues may lack the right
+
+-- free_id says whether a new job can take the id of a stored one, and then plans to empty its errors. The default
+-- retention of a queue must not make an id be taken for longer.
+local function free_id(id)
+  local body = call('HGET', jobs, id)
+  local all = options(body)
+  if not string.find(all, ' l', 1, true) or string.find(all, ' f', 1, true) then return false end
+  local place = type(optional('ZSCORE', completed, id)) == 'string' and completed or cancelled
+  local score, errors = optional('ZSCORE', place, id), string.sub(jobs, 1, -5) .. 'tries'
+  if type(score) ~= 'string' or living(id) or ended_at(place, score, body) + math.max(own_retention(all), memory) > ms then return false end
+  local has_errors = optional('HEXISTS', errors, id)
+  if has_errors == 1 and stored < room then empty_tries(errors, id) end
+  if entry and stored < room then note(entry, 'forget', id, place == completed and 'completed' or 'cancelled') end
+  return type(has_errors) == 'number'
 end
 
 local earliest = first[2] and due_and_class(first[2]) or math.huge
@@ -167,8 +184,7 @@ for i = 4, #ARGV, 2 do
     end
   elseif outcome then
     outcomes[#outcomes + 1] = outcome
-  elseif given_ids and (seen[id] or call('HEXISTS', jobs, id) == 1) then
-    local optional = redis.pcall -- a user who only enqueues may lack the right
+  elseif given_ids and (seen[id] or call('HEXISTS', jobs, id) == 1 and not free_id(id)) then
     outcomes[#outcomes + 1] = type(optional('ZSCORE', cancelled, id)) == 'string' and 'C' or 'E'
     if relayed and outcomes[#outcomes] == 'C' then hold_back(i, text) end
     if entry then note(entry, 'exists', id) end
@@ -229,8 +245,9 @@ if unique then
     if not asked_ms then return body end
     local whole = own_ms and not match(own, ' eh') or not match(asked, ' eh')
     local await = match(own .. asked, ' e') and (whole and ' e' or ' eh') or ''
-    local rest = string.gsub(string.gsub(own, ' r%d+', ''), ' eh?', '')
-    local retention = ' r' .. int(math.max(own_ms or 0, asked_ms))
+    local rest = string.gsub(string.gsub(own, ' [rl]%d+', ''), ' eh?', '')
+    local longest, longest_own = math.max(own_ms or 0, asked_ms), math.max(own_retention(own), own_retention(asked))
+    local retention = ' r' .. int(longest) .. (longest_own < longest and ' l' .. int(longest_own) or '')
     return string.sub(line, 1, #line - #own) .. rest .. retention .. await .. string.sub(body, #line + 1)
   end
 

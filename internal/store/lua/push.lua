@@ -57,9 +57,9 @@ if logged and logged ~= '0' then -- see configure.lua, and with_retention in the
     local payload, own_ms = tail:sub(#own + 1), own:match(' r(%d+)')
     if not own_ms then
       local first = (own:match('^ d%S+') or '') .. (dead and ' c' or '')
-      own = first .. ' r' .. retention .. own:sub(#first + 1)
+      own = first .. ' r' .. retention .. ' l0' .. own:sub(#first + 1)
     elseif own:find(' eh', 1, true) then
-      own = own:gsub(' eh', ' e'):gsub(' r%d+', ' r' .. (tonumber(own_ms) > tonumber(retention) and own_ms or retention))
+      own = own:gsub(' eh', ' e'):gsub(' r%d+', ' r' .. (tonumber(own_ms) > tonumber(retention) and own_ms or retention) .. ' l' .. own_ms)
     end
     tail = own .. payload
   end
