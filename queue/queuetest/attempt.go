@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -19,6 +20,7 @@ type attempt struct {
 	cancel   context.CancelCauseFunc
 	stop     context.CancelFunc // of the timeout
 	wake     chan struct{}      // signals that a client ran a command, which may have cancelled the job
+	dropped  atomic.Bool        // Twice has dropped one of its saves
 }
 
 func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {

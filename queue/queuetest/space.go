@@ -55,6 +55,7 @@ type Space struct {
 	middleware []queue.Middleware
 	moveAtSave bool
 	twice      bool
+	dropped    map[[3]string]bool // the saves that Twice has dropped; guarded by mu
 
 	settling sync.Mutex    // held while runner works
 	runner   *flows.Runner // nil until the first flow starts
@@ -105,6 +106,10 @@ func (s *Space) open() error {
 	}
 	if s.own, err = s.connect(false); err != nil {
 		return err
+	}
+	if s.twice {
+		s.dropped = map[[3]string]bool{}
+		s.own.AddHook(saveDropper{s})
 	}
 	if s.jobs, err = queue.New(s.own, queue.Options{}); err != nil {
 		return err

@@ -2,6 +2,9 @@ package queuetest
 
 import (
 	"context"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -17,6 +20,9 @@ import (
 // that it adds to a flow count. The job stays active in between, so its unique key, its expiry,
 // pauses and rates have no effect on the second run.
 //
+// The first save of each name is dropped too, and the handler starts again from its earlier values. So
+// the function of queue.Once runs twice.
+//
 // A job with one attempt runs once. So does an attempt that fails, snoozes, moves or is cancelled.
 var Twice = Options{twice: true}
 
@@ -29,12 +35,47 @@ local token = redis.call('HGET', meta, 'fence') .. ' ' .. session
 redis.call('HSET', active, id, token)
 return token`
 
-// secondRun returns the claim with which the job of a result runs again, or nil if the result counts.
-func (s *Space) secondRun(ctx context.Context, result *store.Result) (*queue.Claim, error) {
-	c, jobs := result.Claim(), s.jobs.Store()
-	if !s.twice || result.Verb != store.OutcomeComplete || c.MaxAttempts == 1 {
-		return nil, nil
+// dropsSave reports whether the store must refuse a save: the first of each name, and all later ones of that run.
+func (s *Space) dropsSave(jobsKey, id, name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for a := range s.attempts {
+		if c := a.claim; c.ID == id && s.jobs.Store().Keys.Of(c.Queue, "jobs") == jobsKey && c.MaxAttempts != 1 {
+			if save := [3]string{jobsKey, id, name}; !a.dropped.Load() && !s.dropped[save] {
+				s.dropped[save] = true
+				a.dropped.Store(true)
+			}
+			return a.dropped.Load()
+		}
 	}
+	return false
+}
+
+// saveDropper is a hook of the client through which handlers save.
+type saveDropper struct{ *Space }
+
+func (saveDropper) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (saveDropper) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (d saveDropper) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	script := store.SaveScript
+	id := 3 + len(script.Keys) // token, name, number and value follow
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		args := cmd.Args()
+		if len(args) == id+5 && (args[1] == script.Lua.Hash() || args[1] == script.Text) &&
+			d.dropsSave(fmt.Sprint(args[3]), fmt.Sprint(args[id]), fmt.Sprint(args[id+2])) {
+			args[id+1] = "0 dropped"
+		}
+		return next(ctx, cmd)
+	}
+}
+
+// nextRun returns the claim with which a job runs again, or nil if it was cancelled or removed.
+func (s *Space) nextRun(ctx context.Context, c *queue.Claim) (*queue.Claim, error) {
+	jobs := s.jobs.Store()
 	keys := []string{jobs.Keys.Of(c.Queue, "active"), jobs.Keys.Of(c.Queue, "cancels"), jobs.Keys.Of(c.Queue, "meta")}
 	token, err := s.own.Eval(ctx, newToken, keys, c.ID, sessionID).Text()
 	if err != nil || token == "" {

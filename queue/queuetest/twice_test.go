@@ -96,17 +96,17 @@ func TestTwiceIsNotStoppedByANewerUniqueJobOrARate(t *testing.T) {
 	RequireEnqueued(t, s, purchase, Input(2), Times(1))
 }
 
-func TestTwiceKeepsSavedValuesAndSignals(t *testing.T) {
+func TestTwiceDropsTheFirstSaveOfEachName(t *testing.T) {
 	t.Parallel()
 	for _, moves := range []bool{false, true} {
 		s, app := New(t, Twice, Options{MoveAtSave: moves}), &shop{}
 		buy(t, s, 2, queue.JobOptions{})
-		approve(t, s, app.run(t, s, "charge")[0])
-		app.run(t, s, "charge 1 2")
+		approve(t, s, app.run(t, s, "charge charge")[0])
+		app.run(t, s, "charge charge 1 1 2")
 		buy(t, s, 2, queue.JobOptions{})
-		app.run(t, s, "charge 1 2 charge")
+		app.run(t, s, "charge charge 1 1 2 charge charge")
 		s.Advance(time.Hour)
-		app.run(t, s, "charge 1 2 charge refund refund") // nothing records the refund
+		app.run(t, s, "charge charge 1 1 2 charge charge refund refund")
 	}
 }
 
@@ -115,7 +115,7 @@ func TestTwiceLeavesNothingOfTheFirstRun(t *testing.T) {
 	s, runs := New(t, Twice), 0
 	buy(t, s, 1, queue.JobOptions{Unique: "17"})
 	o := Work(t, s, purchase, func(ctx context.Context, j *queue.Job[int]) error {
-		if runs++; runs == 2 {
+		if runs++; runs == 3 { // after a dropped save and a dropped result
 			return nil
 		}
 		j.Progress(0.5, "half")

@@ -223,12 +223,12 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 	if err != nil {
 		return nil, err
 	}
-	if !isSecond {
-		if again, err := s.secondRun(ctx, result); err != nil {
+	if dropped := a.dropped.Load(); dropped || s.twice && !isSecond && result.Verb == store.OutcomeComplete && c.MaxAttempts != 1 {
+		if again, err := s.nextRun(ctx, c); err != nil {
 			return nil, err
 		} else if again != nil {
 			s.free(a)
-			return s.run(t, ctx, again, h, true)
+			return s.run(t, ctx, again, h, isSecond || !dropped)
 		}
 	}
 	x, err := s.fetch(ctx, c.Queue, store.Fetch{Settle: []*store.Result{result}})

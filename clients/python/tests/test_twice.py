@@ -10,12 +10,16 @@ from kelpie.testing import Recorder
 
 @pytest.mark.parametrize("is_async", [False, True])
 def test_only_the_second_run_counts(app: kelpie.App, is_async: bool) -> None:
-    runs = []
+    runs, calls = [], []
+
+    def first() -> int:
+        calls.append(kelpie.current_job().fence)
+        return calls[-1]
 
     @app.task(keep_result=True)
     def charge() -> int:
         job = kelpie.current_job()
-        runs.append((job.attempt, job.fence, job.once("first", lambda: job.fence)))
+        runs.append((job.attempt, job.fence, job.once("first", first)))
         return job.fence
 
     @app.task
@@ -26,9 +30,9 @@ def test_only_the_second_run_counts(app: kelpie.App, is_async: bool) -> None:
         charge.enqueue()
         step = recorder.enqueue_step("scan", scan.request(), adds_to="next")
         asyncio.run(recorder.adrain()) if is_async else recorder.drain()
-    assert runs == [(1, 1, 1), (1, 2, 1)]
+    assert (calls, runs) == ([1, 2], [(1, 2, 2), (1, 3, 2)])
     assert [(job.state, job.errors) for job in recorder.jobs] == [("completed", [])] * 2
-    assert (recorder.jobs[0].result, step.added) == (2, [("next", 4)])
+    assert (recorder.jobs[0].result, step.added) == (3, [("next", 5)])
 
 
 @pytest.mark.parametrize(
@@ -61,3 +65,26 @@ def test_only_a_completed_attempt_runs_again(
         act.enqueue()
         recorder.drain(raise_errors=False)
     assert (seen, recorder.jobs[0].state) == (attempts, state)
+
+
+def test_keys_and_ids_keep_a_second_run_from_enqueueing_again(app: kelpie.App) -> None:
+    refused = []
+
+    @app.task
+    def mail(way: str) -> None: ...
+
+    @app.task
+    def order() -> None:
+        mail.enqueue("plain")
+        mail.options(idempotency_key="k").enqueue("key")
+        app.enqueue_many([mail.request("batch")] * 2, idempotency_key="b")
+        try:
+            mail.options(id="m").enqueue("id")
+        except kelpie.JobExists:
+            refused.append("id")
+
+    with Recorder(app, twice=True) as recorder:
+        order.enqueue()
+        recorder.drain()
+    ways = [job.payload["way"] for job in recorder.jobs[1:]]
+    assert (ways, refused) == (["plain", "key", "batch", "batch", "id", "plain"], ["id"])

@@ -22,9 +22,10 @@ test("only a completed attempt runs again, with a higher fence and its saved val
   assert.deepEqual(runs, [
     [1, 1, 1],
     [2, 2, 1],
-    [2, 3, 1],
+    [2, 3, 1], // after the lost save
+    [2, 4, 1],
   ]);
-  assert.deepEqual([job.state, job.runs, job.result], ["completed", 3, [2, 3]]);
+  assert.deepEqual([job.state, job.runs, job.result], ["completed", 4, [3, 4]]);
 });
 
 test("the outcome of the second run counts", async () => {
@@ -49,4 +50,16 @@ test("a job with one attempt runs once, and so does a cancelled one", async () =
   await drainTwice(kelpie, () => {}, defineJob<unknown>("single", { maxAttempts: 1 }));
   const ends = kelpie.jobs().map(({ state, runs }) => `${state} ${runs}`);
   assert.deepEqual(ends, ["completed 1", "cancelled 1", "completed 1"]);
+});
+
+test("an idempotency key keeps the second run from enqueueing again", async () => {
+  const kelpie = new TestKelpie();
+  const mail = defineJob<string>("mail");
+  await kelpie.enqueue(work);
+  await drainTwice(kelpie, async () => {
+    await kelpie.enqueue(mail, "plain");
+    await kelpie.enqueue(mail, "key", { idempotencyKey: "k" });
+  });
+  const ways = kelpie.jobs(mail).map(({ data }) => data);
+  assert.deepEqual(ways, ["plain", "key", "plain"]);
 });

@@ -23,7 +23,7 @@ from ._app import App
 from ._attempt import STOPPED, Outcome, arun, run
 from ._client import ENDED, FlowFile, Record
 from ._codec import as_json, encode
-from ._errors import BadInput, Conflict, FlowExists, JobGone, KelpieError, TooLarge
+from ._errors import BadInput, Conflict, FlowExists, JobExists, JobGone, KelpieError, TooLarge
 from ._job import Job, Progress
 from ._request import Request, check_request, tagged
 from ._saved import MAX_SIZE, Saved
@@ -74,7 +74,9 @@ class Recorder:
 
     Args:
         twice: Run each attempt that completes again, with a higher fence and its saved values, as
-            if its result were lost. Only the second run counts. Jobs with one attempt run once.
+            if its result were lost. Only the second run counts. The first save of each name is lost
+            too, so the function of `once` runs twice. Jobs with one attempt run once. Ids and
+            idempotency keys refuse a second job, as on a node.
     """
 
     def __init__(self, app: App, *, twice: bool = False) -> None:
@@ -84,6 +86,8 @@ class Recorder:
         """The lines of the flow file of each started flow, by its id."""
         self._app = app
         self._twice = twice
+        self._keys: dict[tuple[str, str], str] = {}  # the id for a queue and an idempotency key
+        self._dropped: dict[int, set[str]] = {}  # for each job, the names of its lost saves
         self._fences = itertools.count(1)
 
     def __enter__(self) -> Recorder:
@@ -173,8 +177,10 @@ class Recorder:
                     job = _lease(recorded, handler, next(self._fences))
                     job.recorded, job.saves_left = recorded, interrupt_at or math.inf
                     job.counts = is_repeat or not self._twice or job.max_attempts == 1
+                    if self._twice and job.max_attempts != 1:
+                        job.dropped = self._dropped.setdefault(id(recorded), set())
                     yield recorded, handler, job
-                    is_repeat = job.must_repeat
+                    is_repeat = is_repeat if job.is_lost else job.must_repeat
                     if job._ending == STOPPED:
                         moved.add(id(recorded))
 
@@ -186,6 +192,8 @@ class _Attempt(Job):
     saves_left: float
     counts: bool  # if it completes
     must_repeat = False
+    dropped: set[str] | None = None
+    is_lost = False  # a save was dropped, so nothing more of this run counts
 
     def _new_saved(self) -> Saved:
         return Saved(self, lambda request, _: self._answer(request))
@@ -201,6 +209,11 @@ class _Attempt(Job):
         if "name" not in request:
             saved = as_json(job.saved | job.signals)
             return {"status": "ok", "saved": saved, "signals": list(job.signals)}
+        if self.dropped is not None and not self.is_lost and request["name"] not in self.dropped:
+            self.dropped.add(request["name"])
+            self.is_lost = True
+        if self.is_lost:
+            return {"status": "lost"}
         if request["name"] in job.signals:
             raise BadInput("the name is used for both a value and a signal", 422)
         job.saved = _within_limits(job.saved | {request["name"]: request["value"]}, job.signals)
@@ -272,7 +285,7 @@ def _settle(recorded: RecordedJob, job: _Attempt, outcome: Outcome, raise_errors
     recorded.hold = job._hold
     if isinstance(outcome.error, KeyboardInterrupt | asyncio.CancelledError):
         raise outcome.error
-    if recorded.state == "cancelled":
+    if recorded.state == "cancelled" or job.is_lost:
         return
     if outcome.error:
         recorded.errors.append(outcome.error)
@@ -298,8 +311,14 @@ class _Memory:
     def __init__(self, recorder: Recorder) -> None:
         self._recorder = recorder
 
-    def enqueue(self, job: Request[Any]) -> Record:
-        options = json.loads(job.body)
+    def enqueue(self, job: Request[Any], batch_key: str | None = None) -> Record:
+        recorder, options = self._recorder, json.loads(job.body)
+        key = job.idempotency_key or batch_key
+        if recorder._twice:  # these are how a handler enqueues only once
+            if job.id and any((old.queue, old.id) == (job.queue, job.id) for old in recorder.jobs):
+                raise JobExists(f"job {job.id} exists", 409)
+            if key and (job.queue, key) in recorder._keys:
+                return {"id": recorder._keys[job.queue, key], "existed": True}
         recorded = RecordedJob(
             id=job.id or str(uuid.uuid4()),
             kind=options.pop("kind"),
@@ -310,7 +329,9 @@ class _Memory:
             meta=dict(job.meta),
             state="delayed" if "delay" in options or "at" in options else "waiting",
         )
-        self._recorder.jobs.append(recorded)
+        recorder.jobs.append(recorded)
+        if key and not job.id:
+            recorder._keys[job.queue, key] = recorded.id
         return {"id": recorded.id}
 
     async def aenqueue(self, job: Request[Any]) -> Record:
@@ -319,7 +340,13 @@ class _Memory:
     def enqueue_many(
         self, jobs: Sequence[Request[Any]], key: str | None
     ) -> list[Record | KelpieError]:
-        return [self.enqueue(job) for job in jobs]
+        outcomes: list[Record | KelpieError] = []
+        for n, job in enumerate(jobs):
+            try:
+                outcomes.append(self.enqueue(job, key and f"{key} {n}"))
+            except JobExists as error:
+                outcomes.append(error)
+        return outcomes
 
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
         job = self._find(queue, id)

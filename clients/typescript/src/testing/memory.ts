@@ -47,7 +47,8 @@ export interface DrainOptions {
   timeOutWaits?: boolean | undefined;
   /**
    * Tests whether handlers are idempotent. Each attempt that completes runs again with a higher fence, as after
-   * a crash, and only the second outcome counts. A job with one attempt runs once.
+   * a crash, and only the second outcome counts. The first save of each name is lost too, so the function of
+   * `once` runs twice. A job with one attempt runs once.
    */
   twice?: boolean | undefined;
 }
@@ -100,6 +101,8 @@ export class Memory {
   readonly #entries = new Map<string, Entry>(); // by queue and id
   /** The lines of each started flow, by its id. */
   readonly flows = new Map<string, Record<string, unknown>[]>();
+  readonly #keys = new Map<string, string>(); // the id for a queue and an idempotency key
+  #obeysKeys = false; // since a drain with twice
   #fence = 0;
 
   jobs(): RecordedJob[] {
@@ -109,6 +112,8 @@ export class Memory {
   clear(): void {
     this.#entries.clear();
     this.flows.clear();
+    this.#keys.clear();
+    this.#obeysKeys = false;
   }
 
   storeStep(text: string, step: Entry["step"]): RecordedJob {
@@ -120,17 +125,18 @@ export class Memory {
   async fetch(url: string, { method, body, headers }: RequestInit): Promise<Response> {
     const { pathname, searchParams } = new URL(url);
     const traceparent = new Headers(headers).get("traceparent") ?? undefined;
+    const key = new Headers(headers).get("idempotency-key");
     if (method === "POST" && pathname === "/v1/flows")
       return this.#startFlow(searchParams.get("id") ?? "", String(body));
     if (method === "POST" && pathname === "/v1/jobs") {
       const texts = String(body).trimEnd().split("\n");
-      const lines = texts.map((text) => this.#store(text, traceparent));
+      const lines = texts.map((text, n) => this.#storeKeyed(text, traceparent, key && `${key} ${n}`));
       const totals = { stored: lines.filter((line) => !line.error).length };
       return answer(200, [...lines, totals].map((line) => JSON.stringify(line)).join("\n"), "jsonl");
     }
     const [, queue, id, action, signal] = jobPath.exec(pathname) ?? [];
     if (queue && !id && method === "POST") {
-      const line = this.#store(String(body), traceparent);
+      const line = this.#storeKeyed(String(body), traceparent, key);
       if (line.isBad) return problem(422, "bad-input", String(line.error));
       return line.error ? problem(409, "job-exists", line.error) : answer(201, JSON.stringify(line));
     }
@@ -152,6 +158,7 @@ export class Memory {
   }
 
   async drain(handlers: Handlers, { interruptions = 0, timeOutWaits, twice = false }: DrainOptions): Promise<void> {
+    this.#obeysKeys = twice;
     const kinds = handlers.kinds();
     const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
     do {
@@ -160,7 +167,7 @@ export class Memory {
         const { job } = entry;
         if (!kinds.includes(job.kind)) continue;
         if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
-        const callSaved = calls.get(entry) ?? savedOf(entry, interruptions);
+        const callSaved = calls.get(entry) ?? savedOf(entry, interruptions, twice);
         calls.set(entry, callSaved);
         while (job.state === "waiting") await this.#run(entry, handlers, callSaved, twice);
         if (timeOutWaits && job.waitsFor) endWait(entry, job.waitsFor, "null");
@@ -172,6 +179,15 @@ export class Memory {
     if (this.flows.has(id)) return problem(409, "flow-exists", `flow ${id} exists`);
     this.flows.set(id, file.trimEnd().split("\n").map(parseJson) as Record<string, unknown>[]);
     return answer(201, "{}");
+  }
+
+  #storeKeyed(text: string, traceparent: string | undefined, callKey: string | null): Line {
+    const { queue = "default", id, idempotency_key: key = callKey } = parseJson(text) as Fields;
+    const first = this.#obeysKeys && !id && this.#keys.get(`${queue} ${key}`);
+    if (first) return { id: first };
+    const line = this.#store(text, traceparent);
+    if (key && !line.error) this.#keys.set(`${queue} ${key}`, line.id);
+    return line;
   }
 
   #store(text: string, traceparent: string | undefined, step?: Entry["step"]): Line {
@@ -229,6 +245,7 @@ export class Memory {
     const settled = parseJson(`{${await handlers.run(entry.attempt)}}`);
     job.hold = entry.attempt.hold;
     if (entry.attempt.stopped) return;
+    if (entry.saved.droppedIn === entry.attempt) return this.#run(entry, handlers, callSaved, twice);
     const { outcome, result, error, signal, add = [] } = settled as Settlement;
     const runsAgain = twice && outcome === "completed" && entry.attempt.maxAttempts > 1;
     if (runsAgain) return this.#run(entry, handlers, callSaved, false);
@@ -241,11 +258,12 @@ export class Memory {
   }
 }
 
-function savedOf({ job, saved }: Entry, interruptions: number): CallSaved {
+function savedOf({ job, saved }: Entry, interruptions: number, twice: boolean): CallSaved {
   let saves = 0;
   return async (attempt, write) => {
     if (attempt.stopped) return { stop: attempt.stopped.reason };
     if (!write) return { stored: saved.read() };
+    if (twice && attempt.maxAttempts > 1 && saved.drops(write.name, attempt)) return moveOf(attempt, false, true);
     const refusal = saved.save(write);
     if (refusal) return { refusal: `cannot save ${write.name}: ${refusal}` };
     job.saved = parseAll(saved.values);

@@ -9,6 +9,18 @@ export class SavedMemory {
   readonly values = new Map<string, string>();
   readonly signals = new Map<string, string>();
   readonly waits = new Set<string>();
+  readonly #dropped = new Set<string>();
+  /** The last attempt that has lost a save. Nothing more of it counts. */
+  droppedIn: object | undefined;
+
+  /** Says whether the option twice loses this save: the first of each name, and all later ones of that attempt. */
+  drops(name: string, attempt: object): boolean {
+    if (this.droppedIn !== attempt && !this.#dropped.has(name)) {
+      this.#dropped.add(name);
+      this.droppedIn = attempt;
+    }
+    return this.droppedIn === attempt;
+  }
 
   read(): Stored {
     const saved = parseAll([...this.values, ...this.signals]);
