@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { redistest.Main(m) }
 // bareRun has no folder and no processes.
 func bareRun() *run {
 	return &run{
-		queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{}, log: newJobLog(), finished: map[string]int{}, repeating: true,
+		queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{}, log: newJobLog(), seen: map[string]int{}, repeating: true,
 	}
 }
 
@@ -41,13 +41,29 @@ func TestRepeatTakesTheFirstJobsOfEachKindAndThenOneInTen(t *testing.T) {
 	r, chosen := bareRun(), map[string]int{}
 	for _, b := range []*body{{kind: "a", maxAttempts: 3}, {kind: "b", maxAttempts: 2}, {kind: "once", maxAttempts: 1}} {
 		for i := range 1000 { // each job completes twice
-			if r.chooseRepeat(jobKey{id: fmt.Sprint(b.kind, i/2)}, b, fmt.Sprint(i+1, " session")) {
+			if r.chooseRepeat(nil, b, result{id: fmt.Sprint(b.kind, i/2), token: fmt.Sprint(i+1, " session")}) {
 				chosen[b.kind]++
 			}
 		}
 	}
 	if chosen["a"] != 140 || chosen["b"] != 140 || chosen["once"] != 0 {
 		t.Errorf("repeated %v of 500 jobs each, want 140, 140 and none", chosen)
+	}
+}
+
+func TestRepeatTakesTheFirstSaveOfTenNamesAndTheCompletion(t *testing.T) {
+	t.Parallel()
+	r, chosen := bareRun(), ""
+	for _, name := range append(strings.Fields("a a b a c d e f g h i j k l"), "", "") {
+		if r.chooseRepeat(nil, &body{kind: "k", maxAttempts: 2}, result{id: "id", token: "1 s", name: name}) {
+			chosen += name + ","
+		}
+		if r.chooseRepeat(nil, &body{kind: "k", maxAttempts: 1}, result{id: "once", token: "1 s", name: name}) {
+			t.Error("a job with one attempt was repeated")
+		}
+	}
+	if chosen != "a,b,c,d,e,f,g,h,i,j,," {
+		t.Errorf("repeated at %q", chosen)
 	}
 }
 
@@ -72,7 +88,8 @@ func TestVerdicts(t *testing.T) {
 		"one run proves nothing":            {3, []attempt{done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", nil},
 		"nor does a retry after an error":   {3, []attempt{ran(1, 2, "R"), done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", []string{byError}},
 		"nor does a snooze":                 {3, []attempt{ran(1, 2, "S"), done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", nil},
-		"one attempt needs no second run":   {1, []attempt{done}, life.Completed, ending{}, "PASS", "", nil},
+		"nor does a run without a hit":      {1, []attempt{done}, life.Completed, ending{}, "UNKNOWN", "no fault hit any job", nil},
+		"a death after a repeat is named":   {3, []attempt{repeated, ran(3, 4, "D")}, life.Dead, ending{}, "FAIL", "died only after running again", []string{Repeat}},
 		"a fault may take the only attempt": {1, []attempt{ran(9, 13, crashed)}, life.Dead, ending{}, "PASS", "", nil},
 		"an error may not":                  {1, []attempt{ran(1, 2, "D")}, life.Dead, ending{}, "FAIL", "1 job of kind k died", nil},
 		"nor may a crash of its own":        {1, []attempt{ran(1, 5, crashed)}, life.Dead, ending{}, "FAIL", "1 job of kind k died", nil},
@@ -114,5 +131,26 @@ func TestAJobThatRedisLacksIsLost(t *testing.T) {
 	report := r.judge(ending{jobs: testkit.Must(r.inspect(t.Context()))})
 	if report.Verdict != "FAIL" || len(report.Why) != 1 || !strings.Contains(report.Why[0], ids[0]+" of queue default is waiting") {
 		t.Errorf("%s %q, want FAIL for job %s", report.Verdict, report.Why, ids[0])
+	}
+}
+
+func TestOnlyTheFirstSnoozesOfAJobAreCutShort(t *testing.T) {
+	t.Parallel()
+	r, ctx := bareRun(), t.Context()
+	r.rdb = redistest.Client(t)
+	q := testkit.Must(r.keepLog(ctx, queueName{redistest.Prefix(t), "default"}))
+	client := testkit.Must(queue.New(r.rdb, queue.Options{Prefix: q.prefix}))
+	defer client.Close()
+	id := testkit.Must(client.Enqueue(ctx, queue.Request{Kind: "k", Payload: []byte("1")}))
+	for snoozes := 1; snoozes <= mostWakes+1; snoozes++ {
+		testkit.Must(client.Reschedule(ctx, "default", id, time.Hour, time.Time{}))
+		testkit.Check(t, r.readLogs(ctx))
+		j := r.log.all[0]
+		j.attempts = append(j.attempts, attempt{verb: "S"})
+		testkit.Check(t, r.hurry(ctx))
+		testkit.Check(t, r.readLogs(ctx))
+		if woken := j.state.Place == life.Waiting; woken != (snoozes <= mostWakes) {
+			t.Fatalf("the job is %s after snooze %d", j.state.Place, snoozes)
+		}
 	}
 }

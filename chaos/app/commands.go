@@ -102,7 +102,7 @@ func (r *run) freePort() string {
 func (r *run) addresses(redisURL, api string) []string {
 	env := []string{
 		"KELPIE_REDIS=" + redisURL, "KELPIE_API=http://" + api, "KELPIE_CONFIG=off",
-		"KELPIE_CHAOS_DIR=" + filepath.Join(r.Dir, filesDir),
+		"KELPIE_CHAOS_DIR=" + filepath.Join(r.Dir, FilesDir),
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -254,6 +254,9 @@ func (r *run) awaitJoins(ctx context.Context) error {
 	return fmt.Errorf("%v has not joined within %v (--start-timeout): %s must %s", r.copies[late], r.StartTimeout, r.subject(), must)
 }
 
+// cannotRun is the error of a command that the shell did not find or could not execute.
+type cannotRun struct{ error }
+
 // runCommand runs the load or the check, and returns the end of its output.
 func (r *run) runCommand(ctx context.Context, name, line string) (output []string, err error) {
 	var ports []string
@@ -269,6 +272,9 @@ func (r *run) runCommand(ctx context.Context, name, line string) (output []strin
 	case <-child.Ended():
 		if child.Err() != nil {
 			err = fmt.Errorf("the %s failed: %s %s", name, line, outcome(child))
+		}
+		if exit, ok := errors.AsType[*exec.ExitError](child.Err()); ok && (exit.ExitCode() == 126 || exit.ExitCode() == 127) {
+			err = cannotRun{fmt.Errorf("the %s could not run: %s %s", name, line, outcome(child))}
 		}
 	case <-time.After(r.Timeout):
 		err = fmt.Errorf("the %s has not ended within %v (--timeout): %s", name, r.Timeout, line)

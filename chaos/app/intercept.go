@@ -52,6 +52,9 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 		return nil
 	}
 	q, err := r.keepLog(ctx, queueName{key[1], key[2]})
+	if err == nil && name == "save" && len(values) > 2 { // id, token and name; a read has no name
+		return r.seeResults(ctx, q, []result{{values[0], values[1], values[2], true}})
+	}
 	if err != nil || name != "exchange" || len(values) < exchangeHead {
 		return err
 	}
@@ -61,7 +64,11 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 		c.joined = true
 	}
 	r.mu.Unlock()
-	return r.seeResults(ctx, q, values[exchangeHead:])
+	var results []result
+	for i := exchangeHead; i+2 < len(values); i += 3 { // id, token and act
+		results = append(results, result{id: values[i], token: values[i+1], succeeds: completes(values[i+2])})
+	}
+	return r.seeResults(ctx, q, results)
 }
 
 // exchangeHead is the number of arguments before the results. The first is the session, and the
@@ -96,21 +103,34 @@ func (r *run) keepLog(ctx context.Context, name queueName) (*queueLog, error) {
 	return q, nil
 }
 
-// seeResults reads the jobs that are about to end, since Redis deletes them, and repeats some.
-// results has an id, a token and an act for each job.
-func (r *run) seeResults(ctx context.Context, q *queueLog, results []string) error {
+// result is the end of an attempt, or a value that it saves.
+type result struct {
+	id, token string
+	name      string // of the value
+	succeeds  bool   // it completes the job or saves a value
+}
+
+// seeResults reads the jobs, since Redis deletes those that end, and repeats some.
+func (r *run) seeResults(ctx context.Context, q *queueLog, results []result) error {
+	if len(results) == 0 {
+		return nil
+	}
 	var ids []string
-	for i := 0; i+2 < len(results); i += 3 {
-		ids = append(ids, results[i])
+	for _, res := range results {
+		ids = append(ids, res.id)
 	}
 	bodies, err := r.readBodies(ctx, q, ids)
 	if err != nil {
 		return err
 	}
+	valid, err := r.rdb.HMGet(ctx, q.store.Key(q.name, "active"), ids...).Result()
+	if err != nil {
+		return err
+	}
 	var chosen, tokens []string
-	for i, b := range bodies {
-		if token := results[3*i+1]; b != nil && completes(results[3*i+2]) && r.chooseRepeat(jobKey{q, ids[i]}, b, token) {
-			chosen, tokens = append(chosen, ids[i]), append(tokens, token)
+	for i, res := range results { // a stale result must not use up a repeat
+		if res.succeeds && bodies[i] != nil && valid[i] == res.token && r.chooseRepeat(q, bodies[i], res) {
+			chosen, tokens = append(chosen, res.id), append(tokens, res.token)
 		}
 	}
 	return r.release(ctx, q, chosen, tokens)
@@ -134,26 +154,47 @@ func completes(act string) bool {
 
 const uniqueFieldSize = 22
 
-// The first repeatAll jobs of each kind run twice, and then one in repeatEvery.
-const repeatAll, repeatEvery = 100, 10
+// Repeat aims at the first repeatAll jobs of each kind, and then at one in repeatEvery. It refuses
+// the first save of up to repeatNames names of such a job, and its first completion.
+const repeatAll, repeatEvery, repeatNames = 100, 10, 10
 
-// chooseRepeat decides whether a job that has completed runs again. It decides once for each job.
-func (r *run) chooseRepeat(key jobKey, b *body, token string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if _, decided := r.log.repeats[key]; decided || !r.repeating || b.maxAttempts == 1 {
-		return false
-	}
-	r.finished[b.kind]++
-	n := uint64(r.finished[b.kind])
-	if r.log.repeats[key] = 0; n <= repeatAll || n%repeatEvery == r.Seed%repeatEvery {
-		fence, _ := store.SplitToken(token)
-		r.log.repeats[key] = store.ParseInt(fence)
-	}
-	return r.log.repeats[key] != 0
+// repeats is what Repeat has done to a job.
+type repeats struct {
+	aimed     bool
+	completed bool
+	names     []string
+	fences    []int64 // of the attempts that it has released
 }
 
-// release returns active jobs to their queue. Redis then refuses their results as stale.
+// chooseRepeat decides whether a job runs again instead of completing or saving.
+func (r *run) chooseRepeat(q *queueLog, b *body, res result) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.repeating || b.maxAttempts == 1 {
+		return false
+	}
+	key := jobKey{q, res.id}
+	done, known := r.log.repeats[key]
+	if !known {
+		r.seen[b.kind]++
+		n := uint64(r.seen[b.kind])
+		done.aimed = n <= repeatAll || n%repeatEvery == r.Seed%repeatEvery
+	}
+	defer func() { r.log.repeats[key] = done }()
+	switch {
+	case done.aimed && res.name == "" && !done.completed:
+		done.completed = true
+	case done.aimed && res.name != "" && len(done.names) < repeatNames && !slices.Contains(done.names, res.name):
+		done.names = append(done.names, res.name)
+	default:
+		return false
+	}
+	fence, _ := store.SplitToken(res.token)
+	done.fences = append(done.fences, store.ParseInt(fence))
+	return true
+}
+
+// release returns active jobs to their queue. Redis then refuses their results and saves as stale.
 func (r *run) release(ctx context.Context, q *queueLog, ids, tokens []string) error {
 	claims, err := q.store.Resume(ctx, q.name, ids, tokens)
 	if err != nil {

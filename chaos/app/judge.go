@@ -11,6 +11,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/check"
 	"github.com/kelpiehq/kelpie/chaos/life"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
 // ending is what a run has left for the judge.
@@ -19,6 +20,7 @@ type ending struct {
 	unproven error  // why the run did not reach its end
 	check    *Check // nil if it did not run
 	failed   error  // of the check
+	outbox   outbox.Status
 }
 
 // Why a job ran again, besides the faults.
@@ -30,14 +32,35 @@ const (
 // tally holds the counts of the judge that the report does not show.
 type tally struct {
 	kinds      map[string]*Kind
-	repeatable map[string]bool // kinds with a completed job that may run twice
-	tested     map[string]bool // kinds with a job that a fault has made run again
-	hits       map[string]int  // jobs by fault
-	died       map[string]int  // by kind, without the allowed deaths
+	repeatable map[string]bool   // kinds with a completed job that may run twice
+	tested     map[string]bool   // kinds with a job that a fault has made run again
+	hits       map[string]int    // jobs by fault
+	completed  map[string]bool   // kinds with a completed job
+	died       map[string]deaths // by kind, without those that a fault excuses
+	left       map[leftJobs]int
 	lost       []string
 
-	excused, crashedTwice, left int
+	excused, crashedTwice int
 }
+
+// deaths counts the dead jobs of a kind.
+type deaths struct {
+	all, again int    // again: they died after a fault had made them run again
+	lastError  string // of one of those, or else of any
+}
+
+func (d deaths) describe(kind string) string {
+	text := plural(d.all, "job") + " of kind " + kind + " died"
+	if d.again == d.all {
+		text += " only after running again"
+	} else if d.again > 0 {
+		text += fmt.Sprintf(", %d of them only after running again", d.again)
+	}
+	return text + ": " + cmp.Or(d.lastError, "no error is known")
+}
+
+// leftJobs are the jobs of a kind that have neither completed nor died, for one reason.
+type leftJobs struct{ kind, why string }
 
 // judge makes the report. Nothing else uses the run any more.
 func (r *run) judge(end ending) *Report {
@@ -45,7 +68,10 @@ func (r *run) judge(end ending) *Report {
 		Seed: r.Seed, Command: printable(r.Command), Seconds: time.Since(r.began).Round(100 * time.Millisecond).Seconds(), Check: end.check,
 		Kinds: []Kind{}, Faults: []Fault{}, RanAgain: []Job{}, Dead: []Job{},
 	}
-	t := &tally{kinds: map[string]*Kind{}, repeatable: map[string]bool{}, tested: map[string]bool{}, hits: map[string]int{}, died: map[string]int{}}
+	t := &tally{
+		kinds: map[string]*Kind{}, repeatable: map[string]bool{}, tested: map[string]bool{}, hits: map[string]int{},
+		completed: map[string]bool{}, died: map[string]deaths{}, left: map[leftJobs]int{},
+	}
 	for _, j := range end.jobs {
 		r.judgeJob(j, t, report)
 	}
@@ -61,6 +87,9 @@ func (r *run) judge(end ending) *Report {
 		report.Verdict = check.Fail
 	case len(doubts) > 0:
 		report.Verdict = check.Unknown
+	case t.hits[byCrash] == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(t.hits)), isFault):
+		report.Verdict = check.Unknown
+		doubts = []string{"no fault hit any job: repeat needs a job with several attempts that saves or completes, and the others need slower handlers"}
 	default:
 		report.Verdict = check.Pass
 	}
@@ -135,23 +164,35 @@ func (r *run) judgeJob(j job, t *tally, report *Report) {
 	case j.died:
 		listed.Error = printable(store.Shorten(j.lastError, mostPayload))
 		k.Dead, report.Dead = k.Dead+1, append(report.Dead, listed)
-		r.judgeDeath(j, b, t)
-	case j.state.Place == life.Completed && b.maxAttempts > 1:
-		t.repeatable[b.kind] = true
-	case j.state.Place == life.Delayed:
-		t.left++
+		r.judgeDeath(j, b, listed, t)
+	case j.state.Place == life.Completed:
+		if t.completed[b.kind] = true; b.maxAttempts > 1 {
+			t.repeatable[b.kind] = true
+		}
+	case j.waitsFor() != "":
+		t.left[leftJobs{b.kind, "still waited for " + j.waitsFor()}]++
+	case j.state.Place == life.Cancelled:
+		t.left[leftJobs{b.kind, "expired or got cancelled"}]++
 	}
 }
 
 // judgeDeath excuses a job that a fault has cost its only attempt, or has crashed once too often.
-func (r *run) judgeDeath(j job, b *body, t *tally) {
-	switch {
-	case len(j.attempts) > 0 && r.faultOf(*j.last()) != "" && (b.maxAttempts == 1 || j.last().verb == crashed):
+func (r *run) judgeDeath(j job, b *body, listed Job, t *tally) {
+	if len(j.attempts) > 0 && r.faultOf(*j.last()) != "" && (b.maxAttempts == 1 || j.last().verb == crashed) {
 		t.excused++
-	case !slices.Contains(r.AllowDead, b.kind):
-		t.died[b.kind]++
+		return
 	}
+	d, again := t.died[b.kind], slices.ContainsFunc(listed.Causes, isFault)
+	if d.all++; again {
+		d.again++
+	}
+	if again || d.again == 0 {
+		d.lastError, _, _ = strings.Cut(store.Shorten(j.lastError, mostPayload), "\n\n") // a stack trace may follow
+	}
+	t.died[b.kind] = d
 }
+
+func isFault(cause string) bool { return slices.Contains(Faults, cause) }
 
 // failures returns the reasons for FAIL.
 func (r *run) failures(end ending, t *tally) (why []string) {
@@ -159,7 +200,16 @@ func (r *run) failures(end ending, t *tally) (why []string) {
 		why = append(why, end.failed.Error())
 	}
 	for _, kind := range slices.Sorted(maps.Keys(t.died)) {
-		why = append(why, fmt.Sprintf("%s of kind %s died; --allow-dead %[2]s accepts that", plural(t.died[kind], "job"), kind))
+		switch d := t.died[kind]; {
+		case slices.Contains(r.AllowDead, kind):
+		case d.again > 0:
+			why = append(why, d.describe(kind))
+		default:
+			why = append(why, d.describe(kind)+" (--allow-dead "+kind+" accepts that)")
+		}
+	}
+	if bad := end.outbox.Errors; len(bad) > 0 {
+		why = append(why, fmt.Sprintf("the outbox has %s that made no job: row %d: %s", plural(int(end.outbox.Bad), "bad row"), bad[0].Seq, bad[0].Error))
 	}
 	broken := append(t.lost, r.log.violations...)
 	if len(broken) > 5 {
@@ -190,7 +240,7 @@ func (r *run) remarks(end ending, t *tally) (notes []string) {
 		notes = append(notes, "no job was hit by "+strings.Join(missed, " or ")+": that needs slower handlers, or a longer load")
 	}
 	if slices.Contains(r.Faults, Repeat) && t.hits[Repeat] == 0 {
-		notes = append(notes, "no job was repeated: that needs a job with several attempts that completes")
+		notes = append(notes, "no job was repeated: that needs a job with several attempts that saves or completes")
 	}
 	if t.excused > 0 {
 		notes = append(notes, plural(t.excused, "job")+" had no attempt left after a fault and died, which is no failure")
@@ -198,10 +248,21 @@ func (r *run) remarks(end ending, t *tally) (notes []string) {
 	if t.crashedTwice > 0 {
 		notes = append(notes, plural(t.crashedTwice, "job")+" crashed more than once")
 	}
-	if t.left > 0 {
-		notes = append(notes, fmt.Sprintf("the run did not wait for %s with a delay of more than %v (--settle)", plural(t.left, "job"), r.Settle))
+	var byKind []string
+	for l, n := range t.left {
+		text := fmt.Sprintf("%s of kind %s %s", plural(n, "job"), l.kind, l.why)
+		if !t.completed[l.kind] {
+			text = fmt.Sprintf("kind %s was not tested, since none of its jobs completed: %d %s", l.kind, n, l.why)
+		}
+		byKind = append(byKind, text)
 	}
-	return notes
+	for kind, d := range t.died {
+		if d.again > 0 && slices.Contains(r.AllowDead, kind) {
+			byKind = append(byKind, "--allow-dead accepts that "+d.describe(kind))
+		}
+	}
+	slices.Sort(byKind)
+	return append(notes, byKind...)
 }
 
 func plural(n int, noun string) string {

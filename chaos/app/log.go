@@ -30,6 +30,7 @@ type job struct {
 	attempts []attempt
 	died     bool // and no operator has retried it
 	late     bool // a schedule has made it after the load, so the run does not wait for it
+	woken    int  // snoozes that the run has cut short
 
 	// inspect sets these.
 	body      *body // nil if it was never seen
@@ -44,6 +45,7 @@ type attempt struct {
 	began, ended time.Time // ended is zero while it runs
 	verb         string    // of its result, or crashed
 	repeated     bool      // Repeat has released it
+	waits        bool      // for a signal
 }
 
 // crashed is the verb of an attempt whose node or worker went silent or gave it up.
@@ -65,13 +67,13 @@ type jobLog struct {
 	violations []string
 
 	bodies  map[jobKey]*body
-	repeats map[jobKey]int64 // the fence of the attempt that Repeat releases; 0: none
+	repeats map[jobKey]repeats
 }
 
 func newJobLog() *jobLog {
 	return &jobLog{
 		model: life.New(0), jobs: map[jobKey]*job{}, open: map[jobKey]*job{},
-		bodies: map[jobKey]*body{}, repeats: map[jobKey]int64{},
+		bodies: map[jobKey]*body{}, repeats: map[jobKey]repeats{},
 	}
 }
 
@@ -114,14 +116,16 @@ func (l *jobLog) move(j *job, m store.LogMove, at time.Time) {
 	switch {
 	case m.What == history.Claim:
 		j.attempts = append(j.attempts, attempt{fence: m.Fence, session: m.Session, began: at})
+	case m.What == history.Wait && len(j.attempts) > 0:
+		j.last().waits = true
 	case m.From != store.Active || len(j.attempts) == 0:
-	case m.Verb == string(store.OutcomeNoHandler): // no handler has run
+	case m.Verb == string(store.OutcomeNoHandler), m.Verb == string(store.OutcomeExpire): // no handler has run
 		j.attempts = j.attempts[:len(j.attempts)-1]
 	case m.What == history.Reclaim, m.Verb == string(store.OutcomeStall), m.Verb == string(store.OutcomeLastStall):
 		j.last().ended, j.last().verb = at, crashed
 	default:
 		j.last().ended, j.last().verb = at, m.Verb
-		j.last().repeated = m.Verb == string(store.OutcomeRelease) && l.repeats[j.jobKey] == m.Fence
+		j.last().repeated = m.Verb == string(store.OutcomeRelease) && slices.Contains(l.repeats[j.jobKey].fences, m.Fence)
 	}
 }
 
@@ -142,7 +146,7 @@ func (j *job) isPending(soon time.Duration) bool {
 func (l *jobLog) unfinished(soon time.Duration) (busy, waiting []jobKey) {
 	for key, j := range l.open {
 		switch {
-		case j.late, !j.isPending(soon):
+		case j.late, !j.isPending(soon) && !j.mustHurry(soon):
 		case j.state.Unserved && j.state.Place != life.Active, j.state.Place == life.Waiting:
 			waiting = append(waiting, key)
 		default:

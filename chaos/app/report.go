@@ -168,7 +168,7 @@ func (r *Report) page() *page.Page {
 	add(len(r.Dead) > 0, page.Section{Title: "Dead jobs", Tables: r.jobTables(r.Dead, "ERROR", func(j Job) string { return j.Error })})
 	add(len(r.RanAgain) > 0, page.Section{
 		Title: "Jobs that ran again",
-		Text: "After repeat the handler had returned, and the whole job ran again. After kill, stop or crash its work may have been half done. " +
+		Text: "After repeat a save or the result of the handler did not count, and the job ran again. After kill, stop or crash its work may have been half done. " +
 			"After freeze the old attempt went on beside the new one. After error the handler had failed.",
 		Tables: r.jobTables(r.RanAgain, "CAUSE", func(j Job) string { return strings.Join(j.Causes, ", ") }),
 	})

@@ -33,6 +33,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/report"
+	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
 // The faults of a run.
@@ -55,6 +56,9 @@ type Options struct {
 	Prefix   string              // in that file
 	Programs map[string][]string // the program of a kind with its arguments, for those nodes
 	Outbox   string              // URL of the database that they relay
+
+	// ReadOutbox counts the rows of that database. It is nil without one.
+	ReadOutbox func(context.Context) (outbox.Status, error)
 
 	Count     int // of copies
 	Faults    []string
@@ -99,7 +103,7 @@ type run struct {
 	log       *jobLog
 	faults    []*fault
 	repeating bool
-	finished  map[string]int // completed jobs by kind, as far as Repeat has counted them
+	seen      map[string]int // jobs by kind, as far as Repeat has counted them
 	notes     []string
 }
 
@@ -124,7 +128,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 func newRun(o Options) (r *run, err error) {
 	r = &run{
 		Options: o, prefix: o.Prefix, began: time.Now(), queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{},
-		log: newJobLog(), finished: map[string]int{}, repeating: slices.Contains(o.Faults, Repeat),
+		log: newJobLog(), seen: map[string]int{}, repeating: slices.Contains(o.Faults, Repeat),
 	}
 	if r.workDir, err = os.Getwd(); err != nil {
 		return nil, err
@@ -132,20 +136,20 @@ func newRun(o Options) (r *run, err error) {
 	if r.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return nil, err
 	}
-	for _, name := range []string{report.JSONFile, filesDir} {
+	for _, name := range []string{report.JSONFile, FilesDir} {
 		if _, err := os.Stat(filepath.Join(r.Dir, name)); err == nil {
 			return nil, fmt.Errorf("folder %s holds an earlier run: choose another one, or remove it", o.Dir)
 		}
 	}
-	if err := os.MkdirAll(filepath.Join(r.Dir, filesDir), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(r.Dir, FilesDir), 0o755); err != nil {
 		return nil, err
 	}
 	r.group, err = process.Open(process.Options{Name: "kelpie-chaos-app", Dir: filepath.Join(r.Dir, "logs")})
 	return r, err
 }
 
-// filesDir is the folder for the files of the user's commands.
-const filesDir = "files"
+// FilesDir is the folder for the files of the user's commands.
+const FilesDir = "files"
 
 // withRedis starts Redis, performs the run and judges it.
 func (r *run) withRedis(ctx context.Context) (*Report, error) {
@@ -195,7 +199,7 @@ func (r *run) perform(ctx context.Context, redisAddr string, end *ending) error 
 	_, err := r.runCommand(ctx, "load", r.Load)
 	if err == nil {
 		r.tell("the load has ended")
-		err = r.awaitJobs(ctx)
+		err = r.awaitJobs(ctx, end)
 	}
 	endFaults()
 	if err == nil && r.Worker == "" { // an idle worker that has started again gives no sign of life
@@ -212,52 +216,14 @@ func (r *run) perform(ctx context.Context, redisAddr string, end *ending) error 
 	}
 	r.tell("the check runs")
 	output, err := r.runCommand(ctx, "check", r.Check)
+	if _, ok := errors.AsType[cannotRun](err); ok {
+		return err
+	}
 	if ctx.Err() == nil {
 		end.check, end.failed = &Check{Passed: err == nil, Output: output}, err
 	}
 	return nil
 }
-
-// quiet is how long no job may move before a run ends. An outbox may still have rows, and an
-// attempt that was frozen may still write.
-const quiet = 2 * time.Second
-
-// awaitJobs waits until no job is waiting, active or due within Settle.
-func (r *run) awaitJobs(ctx context.Context) error {
-	began := time.Now()
-	r.mu.Lock()
-	r.log.loaded = true
-	r.mu.Unlock()
-	for {
-		if err := history.Sleep(ctx, 2*readEvery); err != nil {
-			return err
-		}
-		if err := r.readLogs(ctx); err != nil {
-			return err
-		}
-		r.mu.Lock()
-		busy, waiting := r.log.unfinished(r.Settle)
-		still := time.Since(slices.MaxFunc([]time.Time{began, r.log.moved, r.lastFault()}, time.Time.Compare))
-		patience := max(r.Settle, minPatience)
-		if len(waiting) > 0 && r.firstNotJoined() >= 0 {
-			patience += r.StartTimeout
-		}
-		r.mu.Unlock()
-		switch {
-		case len(busy)+len(waiting) == 0 && still > quiet && (still > patience || !r.flowsRun(ctx)):
-			return nil
-		case len(busy) == 0 && len(waiting) > 0 && still > patience:
-			return fmt.Errorf("jobs wait that nobody runs: %s. No copy serves their queue or kind, or a pause, a limit or a dead job holds them back", r.describe(ctx, waiting))
-		case len(busy)+len(waiting) > 0 && time.Since(began) > r.Timeout:
-			return fmt.Errorf("jobs have not ended %v after the load (--timeout): %s", r.Timeout, r.describe(ctx, append(busy, waiting...)))
-		case time.Since(began) > r.Timeout+patience:
-			return fmt.Errorf("new jobs still come %v after the load (--timeout)", r.Timeout)
-		}
-	}
-}
-
-// minPatience is enough for the election of a new sweeper.
-const minPatience = 10 * time.Second
 
 // tell passes a message on.
 func (r *run) tell(format string, args ...any) {

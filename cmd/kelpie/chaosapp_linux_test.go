@@ -20,7 +20,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/app"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
 // appRun is "kelpie chaos app" in a folder of its own.
@@ -137,21 +139,71 @@ func TestChaosAppNamesWhyARunDoesNotPass(t *testing.T) {
 		code                 int
 		message              string
 	}{
-		"the load fails":         {"true", "echo no database; exit 4", "true", nil, 3, `UNKNOWN: the load failed: .* exited with 4: no database`},
-		"the load hangs":         {"true", daemons + "sleep 600", "true", []string{"--timeout", "1s"}, 3, `UNKNOWN: the load has not ended within 1s \(--timeout\)`},
-		"the check hangs":        {"true", enqueueOne, daemons + "sleep 600", []string{"--timeout", "15s"}, 1, `FAIL: the check has not ended within 15s \(--timeout\)`},
-		"a handler hangs":        {"sleep 600", enqueueOne, "true", []string{"--timeout", "15s"}, 3, `UNKNOWN: jobs have not ended 15s after the load .*: 1 of kind work in queue default`},
-		"the load stores no job": {"true", "true", "true", nil, 3, `UNKNOWN: no job ran: the load must`},
-		"nobody serves a queue":  {"true", enqueueOne + " -q mail", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind work in queue mail`},
-		"nobody knows a kind":    {"true", "kelpie enqueue -k other 1", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind other in queue default`},
-		"a job dies":             {"exit 65", enqueueOne, "true", nil, 1, `FAIL: 1 job of kind work died; --allow-dead work`},
-		"it may die":             {"exit 65", enqueueOne, "true", []string{"--allow-dead", "work"}, 0, `the report is`},
+		"the load fails":          {"true", "echo no database; exit 4", "true", nil, 3, `UNKNOWN: the load failed: .* exited with 4: no database`},
+		"the load hangs":          {"true", daemons + "sleep 600", "true", []string{"--timeout", "1s"}, 3, `UNKNOWN: the load has not ended within 1s \(--timeout\)`},
+		"the check hangs":         {"true", enqueueOne, daemons + "sleep 600", []string{"--timeout", "15s"}, 1, `FAIL: the check has not ended within 15s \(--timeout\)`},
+		"a handler hangs":         {"sleep 600", enqueueOne, "true", []string{"--timeout", "15s"}, 3, `UNKNOWN: jobs have not ended 15s after the load .*: 1 of kind work in queue default`},
+		"the load stores no job":  {"true", "true", "true", nil, 3, `UNKNOWN: no job ran: the load must`},
+		"nobody serves a queue":   {"true", enqueueOne + " -q mail", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind work in queue mail`},
+		"nobody knows a kind":     {"true", "kelpie enqueue -k other 1", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind other in queue default`},
+		"a job dies":              {"exit 65", enqueueOne, "true", nil, 1, `FAIL: 1 job of kind work died: .*65.* \(--allow-dead work`},
+		"it may die":              {"grep -q 2 || exit 65", enqueueOne + "; kelpie enqueue -k work 2", "true", []string{"--allow-dead", "work"}, 0, `the report is`},
+		"the check is missing":    {"true", enqueueOne, "./nosuch", nil, 3, `UNKNOWN: the check could not run: ./nosuch exited with 127`},
+		"the check is no program": {"true", enqueueOne, "./work.sh", nil, 3, `UNKNOWN: the check could not run: ./work.sh exited with 126`},
+		"a second run fails":      {"mkdir made", enqueueOne + " --max-attempts 3 --backoff-base 1h", "true", nil, 1, `FAIL: 1 job of kind work died only after running again: .*mkdir[^(]*\n`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			args := []string{"--node", `kelpie node --command "work=sh work.sh"`, "--faults", "repeat", "--load", tt.load, "--check", tt.check}
 			newAppRun(t, map[string]string{"work.sh": tt.handler}, append(args, tt.more...)...).start().end(tt.code, tt.message)
 		})
+	}
+}
+
+// A program gets no answer to a save. So this one ends after the first run of each step, and Redis
+// refuses that result too.
+func TestChaosAppRepeatsSavesAndNamesKindsThatItHasNotTested(t *testing.T) {
+	t.Parallel()
+	r := newAppRun(t, map[string]string{
+		"kelpie.yaml": "command: {work: [sh, work.sh], waits: [sh, waits.sh], late: ['true'], stale: ['true']}",
+		"work.sh": `for name in a b; do
+				! grep -q "\"$name\"" "$KELPIE_SAVED" || continue
+				printf $name >>steps; runs=$(tr -cd $name <steps)
+				echo "{\"save\":{\"$name\":1}}" >"$KELPIE_PROGRESS"
+				[ $runs != $name ] || exit 0
+			done; printf . >>steps`,
+		"waits.sh": `echo >>waited; echo '{"wait":"ok","timeout":"1h"}' >"$KELPIE_PROGRESS"; exit 75`,
+		"load.sh": enqueueOne + "; kelpie enqueue -k waits 1; kelpie enqueue -k late --delay 1h 1\n" +
+			"kelpie queues pause default; kelpie enqueue -k stale --expires 1ms 1; sleep 0.1; kelpie queues resume default",
+	}, "--node-config", "kelpie.yaml", "--faults", "repeat", "--load", "sh load.sh", "--check", "true")
+	report := r.start().end(0, `the report is`)
+	if steps, waited := r.read("steps"), r.read("waited"); steps != "aabb.." || waited != "\n" {
+		t.Errorf("steps %q and waits %q, want each step twice and one wait", steps, waited)
+	}
+	want := []string{
+		"kind late was not tested, since none of its jobs completed: 1 still waited for a delay beyond --settle",
+		"kind stale was not tested, since none of its jobs completed: 1 expired or got cancelled",
+		"kind waits was not tested, since none of its jobs completed: 1 still waited for a signal",
+	}
+	if !slices.Equal(report.Notes, want) {
+		t.Errorf("notes %q, want %q", report.Notes, want)
+	}
+}
+
+func TestChaosAppWaitsForTheOutboxAndFailsAtABadRow(t *testing.T) {
+	t.Parallel()
+	r := newAppRun(t, map[string]string{"kelpie.yaml": "outbox_table: box\ncommand: {work: ['true']}"},
+		"--node-config", "kelpie.yaml", "--faults", "repeat", "--outbox", "sqlite://$KELPIE_CHAOS_DIR/app.db",
+		"--load", `mv app.db "$KELPIE_CHAOS_DIR"`, "--check", "true")
+	file := r.dir + "/app.db"
+	testkit.Check(t, os.WriteFile(file, nil, 0o600))
+	d := testkit.Must(databases.Open("sqlite://" + file))
+	testkit.Must(d.DB.Exec(testkit.Must(outbox.Table{Dialect: d.Dialect, Name: "box"}.Schema()) +
+		`; INSERT INTO box (kind, payload, options) VALUES ('work', '1', '{}'), ('work', '2', '{"dlay":1}')`))
+	testkit.Check(t, d.DB.Close())
+	report := r.start().end(1, `FAIL: the outbox has 1 bad row that made no job: row 2: .*dlay`)
+	if want := []app.Kind{{Kind: "work", Jobs: 1, RanAgain: 1}}; !slices.Equal(report.Kinds, want) {
+		t.Errorf("kinds %+v, want %+v", report.Kinds, want)
 	}
 }
 
@@ -218,7 +270,7 @@ func TestChaosAppRepeatsJobsAndLeavesProductionAlone(t *testing.T) {
 	report := r.start().end(1, `(?s)ignores redis, outbox, notify, join and http in kelpie.yaml.*FAIL: the check failed: .* exited with 1: <script>alert\(1\)</script>\\x1b`)
 
 	want := []app.Kind{{Kind: "child", Jobs: 1, RanAgain: 1}, {Kind: "work", Jobs: 6, RanAgain: 4}}
-	if !slices.Equal(report.Kinds, want) || !regexp.MustCompile(`work +6 +0 +0 +0 +4 +0\n(?s).*did not wait for 1 job`).Match(r.stdout.Bytes()) {
+	if !slices.Equal(report.Kinds, want) || !regexp.MustCompile(`work +6 +0 +0 +0 +4 +0\n(?s).*1 job of kind work still waited for a delay`).Match(r.stdout.Bytes()) {
 		t.Errorf("kinds %+v, want %+v\n%s", report.Kinds, want, &r.stdout)
 	}
 	runs := r.read("chaos-app-1/files/runs")

@@ -2,10 +2,13 @@ package labs
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -13,7 +16,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/app"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
+	"github.com/kelpiehq/kelpie/queue/outbox"
 )
 
 const chaosAppHelp = `Test whether the handlers of your own application survive a second run. The run starts its own
@@ -22,7 +27,7 @@ Redis and copies of your application, runs --load, and does these faults until n
   kill     kill -9 of a copy that holds jobs
   stop     SIGTERM, as in a deploy
   freeze   SIGSTOP beyond the lease: the old attempt goes on beside the new one
-  repeat   a job that has completed runs again: the first 100 of each kind, then one in ten
+  repeat   a job runs again when it saves or completes: the first 100 of each kind, then 1 in 10
 
 Then --check looks at what the handlers have done. THE HANDLERS REALLY RUN, so give them a test
 database and test accounts. A run needs a redis-server or valkey-server on the PATH.
@@ -40,9 +45,12 @@ See docs/chaos.md.`
 type chaosAppFlags struct {
 	app.Options
 	config string
+	table  string // of the outbox, by that file
 	count  *int
 	seeded *cli.Value[uint64]
 	asJSON bool
+
+	database *databases.Database // of --outbox
 }
 
 func newChaosApp() *cobra.Command {
@@ -65,7 +73,7 @@ func newChaosApp() *cobra.Command {
 	fs.Var(cli.ListFlag(&f.Faults, "NAMES", "", parseFault), "faults", "faults to do (default "+strings.Join(app.Faults, ",")+")")
 	_ = cmd.RegisterFlagCompletionFunc("faults", cobra.FixedCompletions(app.Faults, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	fs.Var(cli.ListFlag(&f.AllowDead, "KINDS", "", cli.ParseName("kind")), "allow-dead", "kinds whose jobs may die")
-	fs.StringVar(&f.Outbox, "outbox", "", "`URL` of a test database whose outbox the nodes of the run relay")
+	fs.StringVar(&f.Outbox, "outbox", "", "`URL` of a test database whose outbox the nodes of the run relay; it may use $KELPIE_CHAOS_DIR")
 	fs.Var(cli.PositiveFlag(&f.Settle, "10s"), "settle", "wait for delayed jobs that are due within this time")
 	fs.Var(cli.PositiveFlag(&f.StartTimeout, "30s"), "start-timeout", "time for the copies to join")
 	fs.Var(cli.PositiveFlag(&f.Timeout, "5m"), "timeout", "time for each of the load, the jobs after it, and the check")
@@ -105,6 +113,9 @@ func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
 	f.Command = repeatCommand("kelpie chaos app", f.Seed, cmd.Flags())
 	if f.Outbox != "" { // it may have a password
 		f.Command = strings.Replace(f.Command, "--outbox "+cli.ShellQuote(f.Outbox), "--outbox ...", 1)
+		if err := f.completeOutbox(); err != nil {
+			return cli.Usagef("--outbox: %v", err)
+		}
 	}
 	if f.Kelpie, err = os.Executable(); err != nil {
 		return cli.Failedf("path of this program: %w", err)
@@ -113,16 +124,37 @@ func (f *chaosAppFlags) complete(cmd *cobra.Command) (err error) {
 		return nil
 	}
 	file, err := nodecmd.Isolate(f.config)
+	f.table = file.Table
 	if f.Config, f.Prefix, f.Programs = file.Text, file.Prefix, file.Programs; err == nil && len(file.Ignored) > 0 {
 		f.Tell(fmt.Sprintf("the run ignores %s in %s", cli.JoinWords(file.Ignored, "and"), f.config))
 	}
 	return err
 }
 
+// completeOutbox expands and checks the URL. The database need not exist before the load has ended.
+func (f *chaosAppFlags) completeOutbox() error {
+	dir, err := filepath.Abs(filepath.Join(f.Dir, app.FilesDir))
+	if err != nil {
+		return err
+	}
+	dir = (&url.URL{Path: dir}).EscapedPath()
+	f.Outbox = strings.NewReplacer("$KELPIE_CHAOS_DIR", dir, "${KELPIE_CHAOS_DIR}", dir).Replace(f.Outbox)
+	if f.database, err = databases.Open(f.Outbox); err != nil {
+		return err
+	}
+	f.ReadOutbox = func(ctx context.Context) (outbox.Status, error) {
+		return outbox.Table{Dialect: f.database.Dialect, Name: f.table}.Status(ctx, f.database.DB)
+	}
+	return nil
+}
+
 func (f *chaosAppFlags) run(cmd *cobra.Command, _ []string) error {
 	f.Tell = newChaosProgress(cmd.ErrOrStderr()).tell
 	if err := f.complete(cmd); err != nil {
 		return err
+	}
+	if f.database != nil {
+		defer f.database.DB.Close()
 	}
 	r, err := app.Run(cmd.Context(), f.Options)
 	if r == nil {

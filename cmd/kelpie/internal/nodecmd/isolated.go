@@ -14,6 +14,7 @@ import (
 type Isolated struct {
 	Text     []byte // the file, also without its programs
 	Prefix   string
+	Table    string              // of the outbox
 	Programs map[string][]string // the program of a kind with its arguments
 	Ignored  []string            // keys
 }
@@ -40,7 +41,7 @@ func Isolate(path string) (i Isolated, err error) {
 	if err := file.Err(); err != nil {
 		return i, err
 	}
-	i.Prefix, i.Programs = f.Prefix, map[string][]string{}
+	i.Prefix, i.Table, i.Programs = f.Prefix, cmd.Flags().Lookup("outbox-table").Value.String(), map[string][]string{}
 	for _, p := range f.command.all {
 		if _, err := exec.LookPath(p.line[0]); err != nil {
 			return i, cli.Errorf(cli.ExitConfig, "", "%s: command of kind %s: %w", path, p.kind, err)

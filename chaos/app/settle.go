@@ -1,0 +1,131 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	quiet       = 2 * time.Second  // in which no job may move before a run ends: a frozen attempt may still write
+	minPatience = 10 * time.Second // is enough for the election of a new sweeper
+	mostWakes   = 3                // of a job that snoozes: it may do so until a time of day
+)
+
+// awaitJobs waits until no job is waiting, active or due within Settle, and no row waits in the outbox.
+func (r *run) awaitJobs(ctx context.Context, end *ending) error {
+	began := time.Now()
+	r.mu.Lock()
+	r.log.loaded = true
+	r.mu.Unlock()
+	for idle := false; ; {
+		err, wasIdle := history.Sleep(ctx, 2*readEvery), idle
+		if err == nil && idle && r.ReadOutbox != nil { // before the logs, which then have the jobs of all deleted rows
+			if end.outbox, err = r.ReadOutbox(ctx); err != nil {
+				return fmt.Errorf("--outbox: %w", err)
+			}
+		}
+		if err = cmp.Or(err, r.readLogs(ctx), r.hurry(ctx)); err != nil {
+			return err
+		}
+		r.mu.Lock()
+		busy, waiting := r.log.unfinished(r.Settle)
+		still := time.Since(slices.MaxFunc([]time.Time{began, r.log.moved, r.lastFault()}, time.Time.Compare))
+		patience := max(r.Settle, minPatience)
+		if len(waiting) > 0 && r.firstNotJoined() >= 0 {
+			patience += r.StartTimeout
+		}
+		r.mu.Unlock()
+		idle = len(busy)+len(waiting) == 0 && still > quiet && (still > patience || !r.flowsRun(ctx))
+		switch rows := int(end.outbox.Pending - end.outbox.Held); { // held rows wait behind a bad one
+		case idle && wasIdle && rows == 0:
+			return nil
+		case idle && wasIdle && time.Since(began) > r.Timeout:
+			return fmt.Errorf("the outbox still has %s %v after the load (--timeout)", plural(rows, "row"), r.Timeout)
+		case len(busy) == 0 && len(waiting) > 0 && still > patience:
+			return fmt.Errorf("jobs wait that nobody runs: %s. No copy serves their queue or kind, or a pause, a limit or a dead job holds them back", r.describe(ctx, waiting))
+		case len(busy)+len(waiting) > 0 && time.Since(began) > r.Timeout:
+			return fmt.Errorf("jobs have not ended %v after the load (--timeout): %s", r.Timeout, r.describe(ctx, append(busy, waiting...)))
+		case time.Since(began) > r.Timeout+patience:
+			return fmt.Errorf("new jobs still come %v after the load (--timeout)", r.Timeout)
+		}
+	}
+}
+
+// Why a job is delayed. The texts are for notes.
+const (
+	forDelay  = "a delay beyond --settle"
+	forRetry  = "a retry"
+	forSignal = "a signal"
+	forSnooze = "the end of a snooze"
+)
+
+// waitsFor says why a job is delayed. It returns "" if it is not, or only for lack of a handler.
+func (j *job) waitsFor() string {
+	switch {
+	case j.state.Place != life.Delayed || j.state.Unserved:
+		return ""
+	case len(j.attempts) == 0:
+		return forDelay
+	case j.last().waits:
+		return forSignal
+	case j.last().verb == string(store.OutcomeSnooze):
+		return forSnooze
+	case j.last().verb == string(store.OutcomeRetry), j.last().verb == crashed:
+		return forRetry
+	}
+	return forDelay
+}
+
+// mustHurry reports whether the run cuts the delay of a job short, to see how the job ends.
+func (j *job) mustHurry(soon time.Duration) bool {
+	return j.waitsFor() == forRetry || j.waitsFor() == forSnooze && !j.isPending(soon) && j.woken < mostWakes
+}
+
+// hurry makes those jobs due. It waits until no job of the load is active, so that a job that
+// fails because of another one does not lose all its attempts meanwhile.
+func (r *run) hurry(ctx context.Context) error {
+	var jobs []jobKey
+	r.mu.Lock()
+	active := false
+	for _, j := range r.log.open {
+		active = active || j.state.Place == life.Active && !j.late
+	}
+	for key, j := range r.log.open {
+		if !active && j.mustHurry(r.Settle) {
+			if jobs = append(jobs, key); j.waitsFor() == forSnooze {
+				j.woken++
+			}
+		}
+	}
+	r.mu.Unlock()
+	for q, ids := range byQueue(jobs) {
+		if err := r.makeDue(ctx, q, ids); err != nil {
+			return fmt.Errorf("the Redis of the run: %w", err)
+		}
+	}
+	return nil
+}
+
+func (r *run) makeDue(ctx context.Context, q *queueLog, ids []string) error {
+	client, err := queue.New(r.rdb, queue.Options{Prefix: q.prefix})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for _, id := range ids {
+		_, err := client.Reschedule(ctx, q.name, id, 0, time.Time{})
+		if err != nil && !errors.Is(err, queue.ErrWrongState) && !errors.Is(err, queue.ErrNoJob) { // else it has moved on
+			return err
+		}
+	}
+	return nil
+}
