@@ -47,13 +47,13 @@ func (r *run) beginFaults(ctx context.Context) (end func()) {
 	}
 }
 
-// strike does these faults in turns.
+// strike does these faults in turns. A short load may get only the first one.
 func (r *run) strike(ctx context.Context, names []string, random *rand.Rand) {
 	between := func(least, most time.Duration) time.Duration {
 		return least + time.Duration(random.Int64N(int64(most-least)))
 	}
 	var atRisk []*job // they were active at the last kill or freeze
-	for turn := random.IntN(len(names)); ctx.Err() == nil; turn++ {
+	for turn := 0; ctx.Err() == nil; turn++ {
 		name, age, first := names[turn%len(names)], between(100*time.Millisecond, 400*time.Millisecond), random.IntN(r.Count)
 		f, child, held := r.awaitVictim(ctx, name, age, first, atRisk)
 		if f == nil {

@@ -237,10 +237,10 @@ func TestChaosAppNamesTheFaultThatRanAJobAgain(t *testing.T) {
 		"load.sh": `id=$(` + enqueueOne + `)
 			until [ -e go ] || kelpie jobs show $id --json | grep -qE '"(stalled|interrupted)"'; do sleep 0.5; done; touch go`,
 	}
-	for _, fault := range []string{app.Kill, app.Stop, app.Freeze} {
+	for fault, faults := range map[string]string{app.Kill: "freeze,kill", app.Stop: "stop", app.Freeze: "freeze"} { // a kill comes first
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
-			r := newAppRun(t, files, "--node-config", "kelpie.yaml", "--count", "2", "--faults", fault, "--load", "sh load.sh", "--check", "true")
+			r := newAppRun(t, files, "--node-config", "kelpie.yaml", "--count", "2", "--faults", faults, "--load", "sh load.sh", "--check", "true")
 			report := r.start().end(0, fault+` copy \d, which holds 1 job`)
 			if k := report.Kinds[0]; k.Killed+k.Stopped+k.Frozen != 1 || len(report.RanAgain) != 1 || report.RanAgain[0].Causes[0] != fault {
 				t.Errorf("report %+v: want one job that ran again after %s", report, fault)
