@@ -86,7 +86,7 @@ func TestOnlyTheRolePayloadSearchesAndSeesTheDataOfJobs(t *testing.T) {
 	c = c.as("operate")
 	c.get("/jobs?wait=yes").want(200, id).without("secret", `name="payload"`, `name="meta"`)
 	c.get("/queues/mail/jobs/"+id).want(200, "Metadata You need the role payload").without("secret")
-	c.get("/find?q=secret").want(200, "Nothing matches").without(id, "payload=")
+	c.get("/find?q=secret").want(200, "Nothing matches", "were not searched").without(id, "payload=")
 	for _, query := range []string{"?payload=secret", "?meta=secret-key=secret-value", "?meta=&meta=a=b"} {
 		c.get("/jobs"+query).want(403, "lacks the role payload")
 		c.get("/dead"+query).want(403, "lacks the role payload")

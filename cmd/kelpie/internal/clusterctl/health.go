@@ -42,8 +42,9 @@ func NewHealth() *cobra.Command {
 		Use:   "health",
 		Short: "Ask the node on this machine whether it takes jobs",
 		Long: `Ask the node on this machine whether it takes jobs, for the health check of a
-container and for scripts. The node must serve HTTP (kelpie node --http). The answer is on
-stdout. Exit 0 if the node is healthy, 1 if not, 69 if there is no answer within 2 s.
+container and for scripts. The node must serve HTTP (kelpie node --http). A Python or
+TypeScript worker answers too, at its KELPIE_HEALTH. The answer is on stdout.
+Exit 0 if the node is healthy, 1 if not, 69 if there is no answer within 2 s.
 
 With --live it asks only whether the process answers. Use that to decide about a restart:
 without Redis a node takes no jobs, and a restart does not help.

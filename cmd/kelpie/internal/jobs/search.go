@@ -13,7 +13,7 @@ import (
 )
 
 // searchHint follows the message of a search without a hit.
-const searchHint = "; the text must match exactly, and a completed job is kept only with a retention"
+const searchHint = "; the text must match exactly, a completed job is kept only with a retention, and later steps of flows have no jobs yet"
 
 // searchFlags adds --payload and --meta. They have no variables, since KELPIE_META may be meant for "kelpie enqueue".
 func (f *filter) searchFlags(cmd *cobra.Command) {
