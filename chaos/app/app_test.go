@@ -3,7 +3,9 @@ package app
 import (
 	"errors"
 	"fmt"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -152,5 +154,17 @@ func TestOnlyTheFirstSnoozesOfAJobAreCutShort(t *testing.T) {
 		if woken := j.state.Place == life.Waiting; woken != (snoozes <= mostWakes) {
 			t.Fatalf("the job is %s after snooze %d", j.state.Place, snoozes)
 		}
+	}
+}
+
+func TestARunMarksItsPortsForOtherRuns(t *testing.T) {
+	t.Parallel()
+	port := testkit.Must(strconv.Atoi(bareRun().freePort(t.Context())))
+	marker, err := net.ListenPacket("udp", net.JoinHostPort(host, strconv.Itoa(port+1)))
+	if err == nil {
+		defer marker.Close()
+	}
+	if err == nil || port%2 != 0 {
+		t.Errorf("port %d: want an even one, whose next UDP port is taken", port)
 	}
 }

@@ -47,12 +47,12 @@ func (r *run) start(ctx context.Context, redisAddr string) (err error) {
 		return err
 	}
 	for i := range r.Count {
-		c := &appCopy{number: i + 1, port: r.freePort()}
+		c := &appCopy{number: i + 1, port: r.freePort(ctx)}
 		if c.redis, err = r.startProxy(ctx, redisAddr, names, c); err != nil {
 			return err
 		}
 		if i == 0 || r.Worker != "" {
-			c.api = net.JoinHostPort(host, r.freePort())
+			c.api = net.JoinHostPort(host, r.freePort(ctx))
 		} else {
 			c.api = r.copies[0].api
 		}
@@ -89,13 +89,21 @@ func (r *run) startProxy(ctx context.Context, redisAddr string, names *proxy.Nam
 	return redisserver.URL(p.Addr(), ""), nil
 }
 
-// freePort aborts the run if there is none.
-func (r *run) freePort() string {
-	port, err := redisserver.FreePort(host)
-	if err != nil {
-		r.abort(err)
+// freePort aborts the run if there is none. A command listens only later. So runs take even ports,
+// and hold the next UDP port until ctx ends: that keeps them from choosing the same one.
+func (r *run) freePort(ctx context.Context) string {
+	for range 1000 {
+		port, err := redisserver.FreePort(host)
+		if err != nil || port%2 != 0 {
+			continue
+		}
+		if marker, err := net.ListenPacket("udp", net.JoinHostPort(host, strconv.Itoa(port+1))); err == nil {
+			context.AfterFunc(ctx, func() { _ = marker.Close() })
+			return strconv.Itoa(port)
+		}
 	}
-	return strconv.Itoa(port)
+	r.abort(fmt.Errorf("no free port between %d and %d", redisserver.LowPort, redisserver.HighPort))
+	return "0"
 }
 
 // addresses returns the variables that lead a command to this run.
@@ -118,10 +126,10 @@ func (r *run) shell(name, line string, env []string) process.Command {
 }
 
 // node returns the command of a node of the run. It has the user's configuration if there is one.
-func (r *run) node(name, redisURL, api string) process.Command {
+func (r *run) node(ctx context.Context, name, redisURL, api string) process.Command {
 	env := r.addresses(redisURL, api)
 	c := process.Command{Name: name, Program: r.Kelpie, Dir: r.workDir}
-	c.Args = []string{"node", "--name", name, "--gossip", net.JoinHostPort(host, r.freePort())}
+	c.Args = []string{"node", "--name", name, "--gossip", net.JoinHostPort(host, r.freePort(ctx))}
 	c.Env = append(slices.Clone(env), "STATE_DIRECTORY=") // that of a CI service is not for several nodes
 	onlyAPI := name == "api" && r.Config != nil
 	if !onlyAPI && r.Outbox != "" {
@@ -143,7 +151,7 @@ func (r *run) node(name, redisURL, api string) process.Command {
 
 // startNode starts a node that serves the API and gets no faults, and waits until it is ready.
 func (r *run) startNode(ctx context.Context, name, redisURL, api string) error {
-	command := r.node(name, redisURL, api)
+	command := r.node(ctx, name, redisURL, api)
 	command.Args = append(command.Args, "--http", api, "--http-open")
 	child, err := r.group.Start(command)
 	if err != nil {
@@ -188,21 +196,21 @@ func isReady(ctx context.Context, api string) bool {
 
 // copyCommand returns the command of a copy. The gossip port is new at each start: the old one
 // must refuse connections, or a death is noticed only after the lease.
-func (r *run) copyCommand(c *appCopy) process.Command {
+func (r *run) copyCommand(ctx context.Context, c *appCopy) process.Command {
 	name, own := "copy-"+strconv.Itoa(c.number), []string{"KELPIE_COPY=" + strconv.Itoa(c.number), "PORT=" + c.port}
 	if r.Node == "" && r.Worker == "" {
-		command := r.node(name, c.redis, c.api)
+		command := r.node(ctx, name, c.redis, c.api)
 		command.Env = append(command.Env, own...)
 		return command
 	}
-	own = append(own, "KELPIE_GOSSIP="+net.JoinHostPort(host, r.freePort()))
+	own = append(own, "KELPIE_GOSSIP="+net.JoinHostPort(host, r.freePort(ctx)))
 	return r.shell(name, r.Node+r.Worker, append(r.addresses(c.redis, c.api), own...))
 }
 
 // supervise keeps a copy running until ctx ends.
 func (r *run) supervise(ctx context.Context, c *appCopy) {
 	for ctx.Err() == nil {
-		child, err := r.group.Start(r.copyCommand(c))
+		child, err := r.group.Start(r.copyCommand(ctx, c))
 		if err != nil {
 			r.abort(err)
 			return
