@@ -133,7 +133,7 @@ func optionsPayloadAndTraceArriveWhole(f *fixture) {
 		job("a\x00b", queue.JobOptions{Backoff: queue.Backoff{Growth: queue.Exponential, Base: 2 * time.Second, Max: time.Minute}, Await: true, Expires: time.Hour}),
 		job("\ufeffnull", queue.JobOptions{Group: `t"1<`, Order: queue.OrderSkipDead, Backoff: queue.Backoff{Base: time.Minute}}),
 		job(" ", queue.JobOptions{Unique: "🐑 \x00\n\"key\"", UniqueFor: time.Hour, OnDuplicate: queue.DuplicateUpdate}),
-		job("{}", queue.JobOptions{Unique: "other", UniqueWhile: queue.Waiting, Group: "g", Order: queue.OrderStrict}),
+		job("{}", queue.JobOptions{Meta: queue.Meta{}.With("user", "🐑 \u2028 \"a\\\n&"), Unique: "other", UniqueWhile: queue.Waiting, Group: "g", Order: queue.OrderStrict}),
 	}
 	for field := range reflect.TypeFor[queue.JobOptions]().Fields() {
 		isSet := func(r queue.Request) bool { return !reflect.ValueOf(r.JobOptions).FieldByIndex(field.Index).IsZero() }
