@@ -43,6 +43,7 @@ type Runner struct {
 
 	mu         sync.Mutex // guards all below
 	running    bool       // Run runs, so scans are paced and failing queues are probed
+	settles    bool       // Settle is used, so no later pass makes up for a call that was given up
 	away       map[string]error
 	scansUntil time.Time // the scans so far have used their rate until then
 	nodesAt    time.Time // when oldNodes was read
@@ -171,6 +172,9 @@ func (r *Runner) dueFlows(ctx context.Context, skip int) (uids []string, wait ti
 // Settle makes passes until no flow has a hint or is due, and reports whether there was one. It is for
 // a namespace without a sweeper.
 func (r *Runner) Settle(ctx context.Context) (changed bool, err error) {
+	r.mu.Lock()
+	r.settles = true
+	r.mu.Unlock()
 	for {
 		due, wait, err := r.dueFlows(ctx, 0)
 		if err != nil || wait == never {
@@ -223,12 +227,15 @@ func (r *Runner) hasOldNodes(ctx context.Context) bool {
 // probe, so that its time-outs do not delay the other queues.
 func (r *Runner) onQueue(ctx context.Context, name string, call func(context.Context) error) error {
 	r.mu.Lock()
-	err := r.away[name]
+	err, limit := r.away[name], callTimeout
+	if r.settles {
+		limit = time.Minute
+	}
 	r.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, callTimeout)
+	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	err = call(limited)
 	r.mu.Lock()

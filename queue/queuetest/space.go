@@ -120,6 +120,7 @@ func (s *Space) open() error {
 
 func (s *Space) connect(external bool) (*redis.Client, error) {
 	return queue.Connect("redis://queuetest", func(o *redis.Options) {
+		o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute // the store in memory is slow on a busy machine
 		o.Dialer = func(context.Context, string, string) (net.Conn, error) {
 			ours, its := newPipe()
 			s.store.Server().ServeConn(its)
