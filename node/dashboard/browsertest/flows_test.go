@@ -107,7 +107,7 @@ func actOnFlow(b browser) {
 	wide := step(strings.Repeat("W", 100), good, "scan")
 	b.startFlow(hostileID, scan, resize, wide, step("publish", good, "resize", wide.Name, "scan"), alarm)
 	b.open("/")
-	b.click(".needs a", "Show flow")
+	b.click(".needs a[href*=hacked]", "Show flow") // other flows need an operator too
 	b.see("12 failed jobs")
 	b.inspect("flow-failed")
 	eval[bool](b, `document.querySelector("#box-resize").dispatchEvent(new MouseEvent("click"))`) // SVG has no click()
