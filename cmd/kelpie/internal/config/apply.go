@@ -265,7 +265,11 @@ func EnvWarnings(root *cobra.Command, flags *pflag.FlagSet, environ []string) (a
 	known := map[string]bool{}
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {
-		cmd.Flags().VisitAll(func(f *pflag.Flag) { known[cli.EnvName(f.Name)] = true })
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Annotations[cli.CommandLineOnlyKey] == nil {
+				known[cli.EnvName(f.Name)] = true
+			}
+		})
 		for _, below := range cmd.Commands() {
 			visit(below)
 		}
