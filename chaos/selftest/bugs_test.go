@@ -64,7 +64,7 @@ func settlementBugs() []Bug {
 	}, {
 		Name: "no-seen-table", Says: "twins in one batch are not noticed",
 		Scenario: "retries", Invariants: []string{"place", "phantom"},
-		Edits: []Edit{{enqueue, "elseif given_ids and (seen[id] or call('HEXISTS', jobs, id) == 1) then", "elseif given_ids and call('HEXISTS', jobs, id) == 1 then"}},
+		Edits: []Edit{{enqueue, "(seen[id] or call('HEXISTS', jobs, id) == 1)", "call('HEXISTS', jobs, id) == 1"}},
 	}}
 }
 

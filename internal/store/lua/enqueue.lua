@@ -26,10 +26,18 @@ if retired then return {'RETIRED', int(ms)} end
 call('HLEN', minutes)
 local default_ms = logged and logged ~= '0' and call('HGET', meta, 'retention') -- see configure.lua
 if default_ms then
+  -- A retention that the caller gave stays. That of an awaited job (eh) or of a flow's job is only raised,
+  -- and then keeps the payload too. The option l keeps the job's own value. push.lua has the same rule.
   for i = 4, #ARGV, 2 do
     if ARGV[i] == '' then
       local fixed, tail = match(ARGV[i + 1], '^([^\n]*\n)(.*)$')
-      ARGV[i + 1] = fixed .. with_retention(tail, default_ms)
+      local own, first = match(tail, ' r(%d+)'), match(tail, '^ c') or ''
+      if not own then
+        tail = first .. ' r' .. default_ms .. ' l0' .. string.sub(tail, #first + 1)
+      elseif string.find(tail, ' eh', 1, true) then
+        tail = string.gsub(string.gsub(tail, ' eh', ' e'), ' r%d+', ' r' .. int(math.max(own, default_ms)) .. ' l' .. own)
+      end
+      ARGV[i + 1] = fixed .. tail
     end
   end
 end
@@ -139,37 +147,40 @@ local function duplicate(i, text)
   if waits and string.find(asked, ' r', 1, true) then
     changes[#changes + 1] = {id = owner, asked = asked}
   elseif string.find(asked, ' e', 1, true) then -- a node that runs the job has read its header already
-    local retained = own_retention(options(call('HGET', jobs, owner) or '')) > 0
+    local own = options(call('HGET', jobs, owner) or '')
+    local retained = string.find(own, ' r', 1, true) and not string.find(own, ' l0', 1, true)
     if not retained and not call('ZSCORE', dead, owner) then return 'L' end
   end
   return 'D'
 end
 
-local optional = redis.pcall -- a user who only enqueues may lack the right
-
--- free_id says whether a new job can take the id of a stored one, and then plans to empty its errors. The default
--- retention of a queue must not make an id be taken for longer.
-local function free_id(id)
-  local body = call('HGET', jobs, id)
-  local all = options(body)
-  if not string.find(all, ' l', 1, true) or string.find(all, ' f', 1, true) then return false end
-  local place = type(optional('ZSCORE', completed, id)) == 'string' and completed or cancelled
-  local score, errors = optional('ZSCORE', place, id), string.sub(jobs, 1, -5) .. 'tries'
-  if type(score) ~= 'string' or living(id) or ended_at(place, score, body) + math.max(own_retention(all), memory) > ms then return false end
-  local has_errors = optional('HEXISTS', errors, id)
-  if has_errors == 1 and stored < room then empty_tries(errors, id) end
-  if entry and stored < room then note(entry, 'forget', id, place == completed and 'completed' or 'cancelled') end
-  return type(has_errors) == 'number'
-end
-
-local earliest = first[2] and due_and_class(first[2]) or math.huge
+local earliest = first[2] and floor(first[2]) or math.huge -- see delayed_score in transitions.lua
 local seen, outcomes, bodies, ready, classes, dues, again = {}, {}, {}, {}, {}, {}, {}
-local earlier = false
+local earlier, with_errors = false, nil -- with_errors: the ids of replaced jobs that have a value in tries
+local optional = redis.pcall -- a user who only enqueues may lack a right
 local text, class_, due, given, header, given_ids, attempts_, ordered
 for i = 4, #ARGV, 2 do
   local id, hash = ARGV[i], unique and hashes[i]
   local outcome = repeats and (rejected > 0 and 'F' or repeats[i])
     or hash and (added[hash] or owners[hash]) and duplicate(i, text)
+  local exists = given_ids and id ~= '' and not outcome and (seen[id] or call('HEXISTS', jobs, id) == 1)
+  local old = exists and not seen[id] and options(call('HGET', jobs, id))
+  if old and string.find(old, ' l', 1, true) and not string.find(old, ' f', 1, true) then
+    -- The default retention of a queue must not keep an id taken for longer. This is no function, since each call would pay for one.
+    local state = type(optional('ZSCORE', completed, id)) == 'string' and 'completed' or 'cancelled'
+    local score = optional('ZSCORE', state == 'completed' and completed or cancelled, id)
+    local ended = type(score) == 'string' and score - math.max(match(old, ' r(%d+)') or 0, memory)
+    local has_errors = ended and ended + math.max(match(old, ' l(%d+)'), memory) <= ms and not whereabouts(id)
+      and optional('HEXISTS', string.sub(jobs, 1, -5) .. 'tries', id)
+    exists = type(has_errors) ~= 'number'
+    if not exists and stored < room then
+      if has_errors == 1 then
+        with_errors = with_errors or {}
+        with_errors[#with_errors + 1] = id
+      end
+      if entry then note(entry, 'forget', id, state) end
+    end
+  end
   if id == '' then
     text = ARGV[i + 1]
     class_, due, given, header, given_ids, attempts_ = terms(text)
@@ -184,7 +195,7 @@ for i = 4, #ARGV, 2 do
     end
   elseif outcome then
     outcomes[#outcomes + 1] = outcome
-  elseif given_ids and (seen[id] or call('HEXISTS', jobs, id) == 1 and not free_id(id)) then
+  elseif exists then
     outcomes[#outcomes + 1] = type(optional('ZSCORE', cancelled, id)) == 'string' and 'C' or 'E'
     if relayed and outcomes[#outcomes] == 'C' then hold_back(i, text) end
     if entry then note(entry, 'exists', id) end
@@ -223,6 +234,9 @@ if #again > 0 then -- an earlier job of the same id may have left the id behind
 end
 
 many('HSET', jobs, bodies)
+for i = 1, with_errors and #with_errors or 0 do -- a user who only enqueues has no right to delete
+  call('HSET', string.sub(jobs, 1, -5) .. 'tries', with_errors[i], '0 0 0 0')
+end
 write_moves()
 if relayed then -- each row that need not wait gets a receipt for 30 days
   local receipts, expiry, must_wait = {}, int(ms + 30 * 86400000), {F = true, C = true, H = true}
@@ -246,7 +260,8 @@ if unique then
     local whole = own_ms and not match(own, ' eh') or not match(asked, ' eh')
     local await = match(own .. asked, ' e') and (whole and ' e' or ' eh') or ''
     local rest = string.gsub(string.gsub(own, ' [rl]%d+', ''), ' eh?', '')
-    local longest, longest_own = math.max(own_ms or 0, asked_ms), math.max(own_retention(own), own_retention(asked))
+    local longest = math.max(own_ms or 0, asked_ms)
+    local longest_own = math.max(match(own, ' l(%d+)') or own_ms or 0, match(asked, ' l(%d+)') or asked_ms)
     local retention = ' r' .. int(longest) .. (longest_own < longest and ' l' .. int(longest_own) or '')
     return string.sub(line, 1, #line - #own) .. rest .. retention .. await .. string.sub(body, #line + 1)
   end

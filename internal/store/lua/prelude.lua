@@ -191,22 +191,6 @@ local function kept(body)
   return math.max(retention, least), match(body, '^[^\n]*') .. '\n'
 end
 
--- with_retention returns the options of a new job with the default retention (ms) of its queue. A
--- retention that the caller gave stays. That of an awaited job (eh) or of a flow's job is only raised,
--- and then keeps the payload too. The option l keeps the job's own value. push.lua has the same rule.
-local function with_retention(tail, retention)
-  local own = match(tail, ' r(%d+)')
-  if not own then
-    local first = match(tail, '^ c') or ''
-    return first .. ' r' .. retention .. ' l0' .. string.sub(tail, #first + 1)
-  end
-  if not string.find(tail, ' eh', 1, true) then return tail end
-  return (string.gsub(string.gsub(tail, ' eh', ' e'), ' r%d+', ' r' .. int(math.max(own, retention)) .. ' l' .. own))
-end
-
--- own_retention returns the retention (ms) in some options, without the default of the queue.
-local function own_retention(all) return tonumber(match(all, ' l(%d+)') or match(all, ' r(%d+)') or 0) end
-
 -- remembered returns how long (ms) the id of a removed job stays reserved, and what
 -- replaces its body: the header with the option z. It returns nothing if the id was
 -- generated, or if the job ended long ago.

@@ -50,7 +50,7 @@ if retired then return 0 end
 if (logged or limit) and not log or capacity and not gaps then return -1 end
 if capacity and call('ZCARD', waiting) + call('LLEN', fifo) - call('SCARD', gaps) + call('ZCARD', delayed) + call('HLEN', active)
   >= tonumber(capacity) then return 0 end
-if logged and logged ~= '0' then -- see configure.lua, and with_retention in the prelude
+if logged and logged ~= '0' then -- see configure.lua, and the same rule in enqueue.lua
   if logged == '1' then call('LLEN', log) end
   local retention, own = call('HGET', meta, 'retention'), tail:match('^[^\n]*')
   if retention then

@@ -147,10 +147,6 @@ local function postpone(id, due, class_)
   plan(new_place, 'ZADD', delayed, delayed_score(due, class_), id)
 end
 
--- empty_tries forgets the attempts and errors of an earlier job with this id. A user who only
--- enqueues has no right to delete.
-local function empty_tries(key, id) plan(old_data, 'HSET', key, id, '0 0 0 0') end
-
 -- postpone_all is postpone for a list (score id ...).
 local function postpone_all(list) plan_all(new_place, 'ZADD', delayed, list) end
 
