@@ -227,16 +227,9 @@ for i = 4, #ARGV, 2 do
 end
 admit(ready, classes)
 postpone_all(dues)
-if #again > 0 then -- an earlier job of the same id may have left the id behind
-  withdraw_all(again, dead)
-  withdraw_all(again, completed)
-  withdraw_all(again, cancelled)
-end
+if #again > 0 then reuse_ids(again, with_errors) end
 
 many('HSET', jobs, bodies)
-for i = 1, with_errors and #with_errors or 0 do -- a user who only enqueues has no right to delete
-  call('HSET', string.sub(jobs, 1, -5) .. 'tries', with_errors[i], '0 0 0 0')
-end
 write_moves()
 if relayed then -- each row that need not wait gets a receipt for 30 days
   local receipts, expiry, must_wait = {}, int(ms + 30 * 86400000), {F = true, C = true, H = true}

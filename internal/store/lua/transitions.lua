@@ -147,6 +147,17 @@ local function postpone(id, due, class_)
   plan(new_place, 'ZADD', delayed, delayed_score(due, class_), id)
 end
 
+-- reuse_ids takes the ids of new jobs out of the places where earlier jobs have left them. with_errors
+-- is nil, or has those with a value in tries. It is emptied: a user who only enqueues may not delete.
+local function reuse_ids(ids, with_errors)
+  plan_all(old_place, 'ZREM', dead, ids)
+  plan_all(old_place, 'ZREM', completed, ids)
+  plan_all(old_place, 'ZREM', cancelled, ids)
+  for i = 1, with_errors and #with_errors or 0 do
+    plan_all(old_data, 'HSET', string.sub(jobs, 1, -5) .. 'tries', {with_errors[i], '0 0 0 0'})
+  end
+end
+
 -- postpone_all is postpone for a list (score id ...).
 local function postpone_all(list) plan_all(new_place, 'ZADD', delayed, list) end
 
