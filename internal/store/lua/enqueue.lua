@@ -118,7 +118,7 @@ end
 -- duplicate returns the outcome of the job at ARGV[i] if another job keeps the key. A job that
 -- waits and has expired will never run, so it is replaced whatever the policy is. But a new job
 -- must not get its place in another group, or in an order.
-local function duplicate(i, text)
+local duplicate = unique and function(i, text) -- other calls do not pay for creating it
   local owner, place, timed = added[hashes[i]], waiting, false
   if not owner then owner, place, timed = keyholder(owners[hashes[i]]) end
   if not owner then return end
