@@ -41,7 +41,7 @@ func tableNamesAreQuoted(f *fixture) {
 
 // newUser makes a user with the name of the table, and returns its connections.
 func (f *fixture) newUser() *sql.DB {
-	f.exec(map[outbox.Dialect]string{outbox.Postgres: "CREATE USER {table} PASSWORD '", outbox.MySQL: "CREATE USER {table} IDENTIFIED BY '"}[f.table.Dialect] + f.server.password + "'")
+	f.exec(map[outbox.Dialect]string{outbox.Postgres: "CREATE USER {table} PASSWORD '", outbox.MySQL: "CREATE USER {table} IDENTIFIED BY '"}[f.table.Dialect] + f.server.Password + "'")
 	return f.open(f.server.addressAs(f.table.Name)).DB
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit/testdb"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
@@ -105,7 +106,7 @@ func TestEachCommittedRowMakesOneJobThroughCrashes(t *testing.T) {
 			rounds /= 2
 		}
 		redis := redistest.Dedicated(t, redistest.WithAOF("always"))
-		r := &crashRun{fixture: newFixture(t, s), program: program, group: newGroup(t), runs: make([]atomic.Int32, rounds*txPerRound*rowsPerTx)}
+		r := &crashRun{fixture: newFixture(t, s), program: program, group: testdb.Group(t), runs: make([]atomic.Int32, rounds*txPerRound*rowsPerTx)}
 		r.client = r.connect(redis.URL(), queue.Options{})
 		r.exec("CREATE TABLE orders (tx int PRIMARY KEY)")
 		r.startWorker(redis.URL(), func(row int) {

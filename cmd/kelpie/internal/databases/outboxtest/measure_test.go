@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit/testdb"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -88,7 +89,7 @@ func peakMemory(f *fixture, program string, rows int) float64 {
 	for have := 1; have < rows; have *= 2 {
 		f.exec(fmt.Sprint("INSERT INTO {table} (kind, payload) SELECT kind, payload FROM {table} LIMIT ", min(have, rows-have)))
 	}
-	began, relay := time.Now(), f.startRelay(newGroup(f.T), program, "relay", url)
+	began, relay := time.Now(), f.startRelay(testdb.Group(f.T), program, "relay", url)
 	defer relay.Kill()
 	for stored := 0; stored < rows; stored = f.stored() {
 		f.await("the relay goes on", func() bool { time.Sleep(50 * time.Millisecond); return f.stored() > stored })
@@ -137,7 +138,7 @@ func TestCostOfAnIdleRelay(t *testing.T) {
 		rows, settle, window = 100_000, 25*time.Second, time.Minute
 	}
 	onServers(t, func(t *testing.T, s *server) {
-		if s.child == nil || s.behind != nil {
+		if s.Server == nil || s.behind != nil {
 			return
 		}
 		for name, fill := range leftovers {
@@ -168,7 +169,7 @@ func TestCostOfAnIdleRelay(t *testing.T) {
 
 // cpuTime returns the time of the server's process and its children, also of those that have ended.
 func (s *server) cpuTime() (sum time.Duration) {
-	pid := strconv.Itoa(s.child.PID())
+	pid := strconv.Itoa(s.PID())
 	for _, path := range must(filepath.Glob("/proc/[0-9]*/stat")) {
 		text, _ := os.ReadFile(path) // a process can end meanwhile
 		fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
