@@ -12,7 +12,7 @@ RELEASED = Path(__file__).with_name("released_api.txt")
 SOURCE = Path(__file__).parents[1] / "src/kelpie"
 
 # Programs get these objects from Kelpie. Their constructors take private types, and may change.
-MADE_BY_KELPIE = ("Enqueuer", "FlowHandle", "Job", "JobHandle")
+MADE_BY_KELPIE = ("Enqueuer", "FlowHandle", "Job", "JobHandle", "QueueHandle")
 
 Modules = dict[str, ast.Module]  # by names such as "__init__" and "_worker.supervisor"
 Function = ast.FunctionDef | ast.AsyncFunctionDef

@@ -24,9 +24,10 @@ from ._errors import (
 )
 from ._flow import FlowHandle, FlowInfo, StepInfo, StepWait
 from ._flow_job import FlowJob
-from ._handle import JobHandle
+from ._handle import JobHandle, JobProgress, JobState
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, TimedOut, current_job
 from ._outbox import Outbox, Statement
+from ._queue import QueueCounts, QueueHandle, Retried
 from ._request import Duration, JobOptions, Request, partition
 from ._step import Step
 from ._task import AsyncTask, Enqueuer, Task
@@ -55,13 +56,18 @@ __all__ = [
     "JobGone",
     "JobHandle",
     "JobOptions",
+    "JobProgress",
+    "JobState",
     "KelpieError",
     "NotFound",
     "Outbox",
     "OutcomeUnknown",
+    "QueueCounts",
     "QueueFull",
+    "QueueHandle",
     "Request",
     "ResultNotKept",
+    "Retried",
     "RetryIn",
     "Snooze",
     "Statement",

@@ -23,6 +23,7 @@ from ._errors import BatchError, KelpieError, NotFound
 from ._flow import FlowHandle, FlowInfo, FlowState, flow_pages
 from ._handle import JobHandle, handle_of
 from ._hooks import ErrorHook, Hooks, Lifespan, Middleware
+from ._queue import QueueHandle
 from ._request import (
     NO_PAYLOAD,
     Duration,
@@ -39,7 +40,7 @@ from ._request import (
     tagged,
 )
 from ._step import Step, flow_file
-from ._task import AsyncTask, Handler, Task
+from ._task import AsyncTask, Handler, RetryOn, Task
 from ._threads import each_in_thread, in_thread
 from ._trace import current_traceparent
 from ._transport import Settings
@@ -120,14 +121,31 @@ class App:
     @overload
     def task(self, fn: Callable[P, R], /) -> Task[P, R]: ...
     @overload
-    def task(self, kind: str | None = None, /, **options: Unpack[JobOptions]) -> TaskDecorator: ...
-    def task(self, kind: Any = None, /, **options: Unpack[JobOptions]) -> Any:
-        """Declare a function as a task. Its kind is its name, unless you give one."""
+    def task(
+        self,
+        kind: str | None = None,
+        /,
+        *,
+        retry_on: RetryOn | None = None,
+        **options: Unpack[JobOptions],
+    ) -> TaskDecorator: ...
+    def task(
+        self,
+        kind: Any = None,
+        /,
+        *,
+        retry_on: RetryOn | None = None,
+        **options: Unpack[JobOptions],
+    ) -> Any:
+        """Declare a function as a task. Its kind is its name, unless you give one.
+
+        With `retry_on`, other exceptions make the job dead at once.
+        """
         if callable(kind):
-            return self.task(None, **options)(kind)
+            return self.task(None, retry_on=retry_on, **options)(kind)
 
         def declare(fn: Callable[..., Any]) -> Any:
-            handler = Handler(fn, fn.__name__ if kind is None else kind, options)
+            handler = Handler(fn, fn.__name__ if kind is None else kind, options, retry_on)
             known = self._handlers.get(handler.kind, handler).fn
             if (known.__module__, known.__qualname__) != (fn.__module__, fn.__qualname__):
                 owner = f"{known.__module__}.{known.__qualname__}"
@@ -237,6 +255,10 @@ class App:
     def job(self, queue: str, id: str) -> JobHandle[Any]:
         """Return a handle for a stored job. Its result is plain JSON."""
         return JobHandle(self._backend, queue, id)
+
+    def queue(self, name: str) -> QueueHandle:
+        """Return a handle that counts, pauses or limits a queue, or retries its dead jobs."""
+        return QueueHandle(self._backend, name)
 
     def start_flow(
         self,

@@ -59,7 +59,7 @@ def run(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
             job, Outcome(job._ending) if job._knows_stop else _with_added(job, outcome)
         )
     except BaseException as error:
-        outcome = _judge(job, error)
+        outcome = _judge(handler, job, error)
         if outcome.error:
             call_error_hooks(hooks, job, error)
         return _with_hold(job, outcome)
@@ -82,7 +82,7 @@ async def arun(
             job, Outcome(job._ending) if job._knows_stop else _with_added(job, outcome)
         )
     except BaseException as error:
-        outcome = _judge(job, error)
+        outcome = _judge(handler, job, error)
         if outcome.error:
             await acall_error_hooks(hooks, job, error)
         return _with_hold(job, outcome)
@@ -220,7 +220,7 @@ def _completed(handler: Handler, job: Job, result: Any) -> Outcome:
     return Outcome(b'{"outcome":"completed","result":%b}' % text)
 
 
-def _judge(job: Job, error: BaseException) -> Outcome:
+def _judge(handler: Handler, job: Job, error: BaseException) -> Outcome:
     if isinstance(error, Snooze):
         return Outcome(job._ending or snoozed(error.delay))
     is_final = isinstance(error, Discard | _BadPayload)
@@ -228,10 +228,11 @@ def _judge(job: Job, error: BaseException) -> Outcome:
         if job._ending and isinstance(error, Exception):
             log.warning("job %s has raised an error after: %s", job.id, job._stop, exc_info=error)
         return Outcome(job._ending)
+    trace = None if is_final or isinstance(error, RetryIn) else error
+    is_final = is_final or not (isinstance(error, RetryIn) or handler.retries(error))
     settlement = {"outcome": "dead" if is_final else "failed", "error": _describe(error)}
     if isinstance(error, RetryIn):
         settlement["after"] = delay_text(error.delay)
-    trace = None if is_final or isinstance(error, RetryIn) else error
     log_failure(job._fields, _headline(error), is_final, trace)
     return Outcome(encode(settlement), error)
 

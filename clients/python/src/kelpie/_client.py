@@ -79,6 +79,8 @@ class Backend(Protocol):
 
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record: ...
 
+    def read(self, queue: str, id: str) -> Record: ...
+
     def cancel(self, queue: str, id: str) -> bool: ...
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None: ...
@@ -267,6 +269,11 @@ class Client:
     def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
         with _gone_if_not_found():
             return self._wait(f"job {id}", _job_path(queue, id), ENDED, deadline, interrupt)
+
+    def read(self, queue: str, id: str) -> Record:
+        with _gone_if_not_found():
+            job: Record = self.request("GET", _job_path(queue, id), None)
+            return job
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
         return self._wait(f"flow {id}", flow_path(id), _FLOW_ENDED, deadline, interrupt)

@@ -6,12 +6,13 @@ import asyncio
 import math
 import time
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from dataclasses import dataclass
+from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 from ._client import Backend, Record
 from ._codec import Decoder, encode, unchanged
 from ._digits import DIGITS, decode_exactly
-from ._errors import JobCancelled, JobDead, ResultNotKept
+from ._errors import Forbidden, JobCancelled, JobDead, ResultNotKept
 from ._flow_job import result_of
 from ._request import Duration, Request, check_name, seconds
 from ._threads import in_thread, in_wait_thread
@@ -21,6 +22,14 @@ R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 
 _LATE = 3  # seconds after its timeout at which an async wait gives up on its thread
+
+JobState: TypeAlias = Literal["delayed", "waiting", "active", "completed", "dead", "cancelled"]
+
+
+@dataclass(frozen=True, slots=True)
+class JobProgress:
+    percent: float
+    text: str
 
 
 class JobHandle(Generic[R]):
@@ -50,6 +59,30 @@ class JobHandle(Generic[R]):
     async def aresult(self, timeout: Duration | None = None) -> R:
         """Like `result`, for asyncio. Cancelling the wait does not cancel the job."""
         return await wait_in_thread(self._wait, timeout, f"job {self.id}")
+
+    def state(self) -> JobState:
+        """Return the state without waiting. Raises JobGone if the job has ended and is not kept."""
+        state: JobState = self._backend.read(self.queue, self.id)["state"]
+        return state
+
+    async def astate(self) -> JobState:
+        """Like `state`, for asyncio."""
+        return await in_thread(self.state)
+
+    def progress(self) -> JobProgress | None:
+        """Return the last report of the running attempt, or None. The token needs the role read.
+
+        Raises JobGone like `state`.
+        """
+        job = self._backend.read(self.queue, self.id)
+        if "kind" not in job:  # the short answer for the role enqueue
+            raise Forbidden(f"the progress of job {self.id} needs the role read", 403)
+        report = job.get("progress")
+        return JobProgress(report["percent"], report["text"]) if report else None
+
+    async def aprogress(self) -> JobProgress | None:
+        """Like `progress`, for asyncio."""
+        return await in_thread(self.progress)
 
     def cancel(self) -> bool:
         """Cancel the job, and stop its handler. Return False if it has completed or is dead.

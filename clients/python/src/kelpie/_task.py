@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeAlias, TypeVar
 
+from ._errors import OutcomeUnknown, Unavailable
 from ._handle import JobHandle
 from ._request import (
     JobOptions,
@@ -29,11 +30,19 @@ R = TypeVar("R")
 
 DEFAULT_ATTEMPTS = 3
 
+RetryOn: TypeAlias = type[BaseException] | tuple[type[BaseException], ...]
+
 
 class Handler(Signature):
     """The function of a kind, with its options."""
 
-    def __init__(self, fn: Callable[..., Any], kind: str, options: JobOptions) -> None:
+    def __init__(
+        self,
+        fn: Callable[..., Any],
+        kind: str,
+        options: JobOptions,
+        retry_on: RetryOn | None = None,
+    ) -> None:
         fields = job_fields(options)
         self.fn = fn
         self.fields = fields
@@ -44,11 +53,27 @@ class Handler(Signature):
         self.is_async = inspect.iscoroutinefunction(fn)
         if inspect.isgeneratorfunction(fn) or inspect.isasyncgenfunction(fn):
             raise TypeError(f"task {kind}: must not be a generator")
+        self._retry_on = _error_classes(kind, BaseException if retry_on is None else retry_on)
         super().__init__(fn, kind)
+
+    def retries(self, error: BaseException) -> bool:
+        """Whether the job may run again. An outage of the nodes is not the fault of the job."""
+        if isinstance(error, (*self._retry_on, Unavailable, OutcomeUnknown)):
+            return True
+        is_group = any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__)
+        return is_group and all(map(self.retries, getattr(error, "exceptions", ())))
 
     def attempts_of(self, max_attempts: int) -> int:
         """Return the attempts of a job that was enqueued with so many."""
         return 1 if self.runs_once and max_attempts == DEFAULT_ATTEMPTS else max_attempts
+
+
+def _error_classes(kind: str, given: RetryOn) -> tuple[type[BaseException], ...]:
+    classes = given if isinstance(given, tuple) else (given,)
+    if not all(isinstance(cls, type) and issubclass(cls, BaseException) for cls in classes):
+        rule = "must be a class of exceptions, or a tuple of them"
+        raise TypeError(f"task {kind}: retry_on={given!r}: {rule}")
+    return classes
 
 
 class Enqueuer(Generic[P, R]):

@@ -14,7 +14,6 @@ import json
 import math
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from datetime import datetime, timedelta, timezone
 from typing import Any
 from urllib.parse import unquote
@@ -29,44 +28,12 @@ from ._request import Request, check_request, tagged
 from ._saved import MAX_SIZE, Saved
 from ._step import Names, step_names
 from ._task import Handler
+from ._testing.recorded import RecordedJob
 from ._transport import Interrupt
 
 __all__ = ["RecordedJob", "Recorder"]
 
 _MAX_NAMES = 200
-
-
-@dataclass
-class RecordedJob:
-    id: str
-    kind: str
-    queue: str
-    payload: Any
-    """The parsed JSON."""
-    options: dict[str, Any]
-    """The other fields as a node would get them, such as {"delay": "60000ms", "group": "a"}."""
-    traceparent: str | None = None
-    state: str = "waiting"
-    """waiting, delayed, completed, dead or cancelled."""
-    result: Any = None
-    errors: list[BaseException] = field(default_factory=list)
-    progress: tuple[float, str] | None = None
-    log: list[str] = field(default_factory=list)
-    hold: float = 0
-    """For how many seconds its last attempt has held its group. No job waits for that."""
-    step: str | None = None
-    inputs: dict[str, list[Record]] = field(default_factory=dict, repr=False)
-    adds_to: list[str] = field(default_factory=list)
-    added: list[tuple[str, Any]] = field(default_factory=list)
-    """The step and the payload of each job that its completing attempt has added."""
-    saved: dict[str, Any] = field(default_factory=dict)
-    """Its values as parsed JSON. Set some before a drain to test how it resumes."""
-    signals: dict[str, Any] = field(default_factory=dict)
-    """None stands for a wait that has timed out."""
-    waits_for: str | None = None
-    """The name of the signal that the delayed job waits for."""
-    interruptions: int = 0
-    meta: dict[str, str] = field(default_factory=dict)
 
 
 class Recorder:
@@ -354,6 +321,10 @@ class _Memory:
             raise TimeoutError(f"job {id} is {job.state}: call drain() first")
         errors = [{"error": f"{type(error).__name__}: {error}"} for error in reversed(job.errors)]
         return {"state": job.state, "result": job.result, "errors": errors}
+
+    def read(self, queue: str, id: str) -> Record:
+        job = self._find(queue, id)
+        return {"kind": job.kind, "state": job.state}
 
     def cancel(self, queue: str, id: str) -> bool:
         job = self._find(queue, id)

@@ -1,0 +1,110 @@
+"""A queue, as its operator sees it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from ._client import Backend, Record
+from ._errors import Conflict, NotFound, OutcomeUnknown
+from ._request import check_name
+from ._threads import in_thread
+
+_RETRY_ROUNDS = 5
+
+
+@dataclass(frozen=True, slots=True)
+class QueueCounts:
+    waiting: int = 0
+    delayed: int = 0
+    active: int = 0
+    dead: int = 0
+    paused: bool = False
+    limit: int = 0
+    """How many jobs may be active at a time. 0 is no limit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retried:
+    done: int
+    failed: int
+    """These jobs stay dead: they have expired, their unique key is taken, or their flow is gone."""
+
+
+class QueueHandle:
+    """Reads and changes a queue. `counts` needs the role read, and the others operate.
+
+    A queue exists from its first job, poll or limit. Before that, the other calls raise NotFound.
+    """
+
+    def __init__(self, backend: Backend, name: str) -> None:
+        self.name = check_name("queue", name)
+        self._backend = backend
+        self._path = f"/v1/queues/{name}"
+
+    def __repr__(self) -> str:
+        return f"QueueHandle(name={self.name!r})"
+
+    def counts(self) -> QueueCounts:
+        """Return the number of jobs in each state."""
+        queue = self._backend.request("GET", self._path, None)
+        return QueueCounts(**{name: queue[name] for name in QueueCounts.__dataclass_fields__})
+
+    async def acounts(self) -> QueueCounts:
+        """Like `counts`, for asyncio."""
+        return await in_thread(self.counts)
+
+    def pause(self) -> None:
+        """Let no more jobs start. Active jobs go on."""
+        self._change(paused=True)
+
+    async def apause(self) -> None:
+        """Like `pause`, for asyncio."""
+        await in_thread(self.pause)
+
+    def resume(self) -> None:
+        """Undo `pause`."""
+        self._change(paused=False)
+
+    async def aresume(self) -> None:
+        """Like `resume`, for asyncio."""
+        await in_thread(self.resume)
+
+    def limit(self, active: int) -> None:
+        """Let so many jobs run at a time, over all workers. 0 is no limit. It creates the queue."""
+        try:
+            self._change(limit=active)
+        except NotFound:  # a node of release 1.4 refuses the field, also if the queue exists
+            self._change(limit=active, create=True)
+
+    async def alimit(self, active: int) -> None:
+        """Like `limit`, for asyncio."""
+        await in_thread(lambda: self.limit(active))
+
+    def retry_dead(self, *, kind: str | None = None) -> Retried:
+        """Give all dead jobs, or those of one kind, their attempts again."""
+        selection = {} if kind is None else {"kind": check_name("kind", kind)}
+        path, done, cause = f"{self._path}/dead/retry", 0, ""
+        for _ in range(_RETRY_ROUNDS):
+            count = self._backend.request("POST", path, selection)["jobs"]
+            if not count:
+                return Retried(done, 0)
+            try:
+                answer: Record = self._backend.request("POST", path, selection | {"expect": count})
+            except Conflict as error:
+                if error.problem.get("type") != "/problems/count-changed":
+                    raise
+                cause = error.detail
+                continue
+            done += answer["done"]
+            if answer["complete"]:
+                return Retried(done, answer["failed"])
+            cause = answer["error"]
+        raise OutcomeUnknown(f"{done} jobs were retried, but not all; repeat the call: {cause}")
+
+    async def aretry_dead(self, *, kind: str | None = None) -> Retried:
+        """Like `retry_dead`, for asyncio."""
+        return await in_thread(lambda: self.retry_dead(kind=kind))
+
+    def _change(self, **fields: Any) -> None:
+        self._backend.request("PATCH", self._path, fields)

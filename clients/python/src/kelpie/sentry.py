@@ -1,0 +1,80 @@
+"""Reports failed attempts to Sentry, each with a scope of its own. It needs sentry-sdk 2."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
+
+import sentry_sdk
+from sentry_sdk.scope import add_global_event_processor, use_isolation_scope, use_scope
+from sentry_sdk.utils import event_from_exception
+
+from ._app import App
+from ._attempt import log_failure
+from ._hooks import Manager
+from ._job import Job, RetryIn
+
+if TYPE_CHECKING:
+    from sentry_sdk.types import Event, Hint
+
+__all__ = ["install"]
+
+# Error hooks run after the middleware has ended, and need the scopes that the handler has filled.
+_scopes: WeakKeyDictionary[Job, tuple[sentry_sdk.Scope, sentry_sdk.Scope]] = WeakKeyDictionary()
+
+
+def install(app: App) -> None:
+    """Give each job its own user, tags and breadcrumbs, and report each attempt that fails.
+
+    Call `sentry_sdk.init` too, before or after. A second call changes nothing.
+    """
+    if _report in app._hooks.on_error:
+        return
+    app._hooks.middleware.insert(0, Manager(_job_scope, is_async=False))
+    app.on_error(_report)
+    app.lifespan(_flush_at_exit)
+    add_global_event_processor(_drop_logged_failure)
+
+
+@contextlib.contextmanager
+def _job_scope(job: Job) -> Iterator[None]:
+    with sentry_sdk.isolation_scope() as scope:
+        scope.clear_breadcrumbs()
+        scope.set_new_propagation_context()
+        tags = {"kind": job.kind, "queue": job.queue, "id": job.id, "attempt": job.attempt}
+        scope.set_tags({f"kelpie.{name}": value for name, value in tags.items()})
+        more = {"max_attempts": job.max_attempts, "flow": job.flow, "step": job.step}
+        scope.set_context("kelpie", tags | more)
+        current = sentry_sdk.get_current_scope()
+        current.set_transaction_name(job.kind, "task")
+        _scopes[job] = scope, current
+        yield
+
+
+def _report(job: Job, error: BaseException) -> None:
+    if isinstance(error, RetryIn) and job.attempt < job.max_attempts:
+        return
+    with contextlib.ExitStack() as stack:
+        if scopes := _scopes.pop(job, None):
+            stack.enter_context(use_isolation_scope(scopes[0]))
+            stack.enter_context(use_scope(scopes[1]))
+        else:  # the worker has ended the attempt
+            stack.enter_context(_job_scope(job))
+        options, mechanism = sentry_sdk.get_client().options, {"type": "kelpie", "handled": False}
+        sentry_sdk.capture_event(*event_from_exception(error, options, mechanism))
+
+
+def _drop_logged_failure(event: Event, hint: Hint) -> Event | None:
+    """Sentry makes an event of each logged error. That one would come first, and lack the scope."""
+    record = hint.get("log_record")
+    is_failure = record and (record.name, record.funcName) == ("kelpie", log_failure.__name__)
+    return None if is_failure else event
+
+
+def _flush_at_exit() -> Iterator[None]:
+    try:
+        yield
+    finally:
+        sentry_sdk.flush()
