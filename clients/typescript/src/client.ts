@@ -10,6 +10,7 @@ import { parseJson, toJson } from "./json.js";
 import { type EnqueueHook, Hooks, sendJobs } from "./meta.js";
 import { type Connection, Nodes, Tries } from "./nodes.js";
 import { checkNames, type JobOptions, queueOf } from "./options.js";
+import { QueueHandle } from "./queue.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
 import { Sharing } from "./sharing.js";
 import type { Step } from "./step.js";
@@ -120,6 +121,11 @@ export class Kelpie {
   /** Returns the handle of a stored job, by its definition or its queue. It does no I/O. */
   job<Result = unknown>(queue: Definition<Result> | string, id: string): JobHandle<Result> {
     return new JobHandle(this.#api, typeof queue === "string" ? queue : queueOf(queue.options), id);
+  }
+
+  /** Returns the handle of a queue, by its name or a definition. It does no I/O. */
+  queue(queue: Definition | string): QueueHandle {
+    return new QueueHandle(this.#api, typeof queue === "object" ? queueOf(queue.options) : queue);
   }
 
   /**

@@ -1,6 +1,7 @@
 import { type Duration, millis, sleep } from "./duration.js";
 import {
   ApiError,
+  Forbidden,
   JobCancelled,
   JobDead,
   JobGone,
@@ -16,8 +17,17 @@ import { checkData } from "./values.js";
 
 export type JobState = "waiting" | "delayed" | "active" | "completed" | "dead" | "cancelled";
 
+/** What a handler has passed to `job.progress`. */
+export interface JobProgress {
+  percent: number;
+  text: string;
+}
+
 interface StoredJob {
   state: JobState;
+  /** A token without the role read gets none. */
+  kind?: string;
+  progress?: JobProgress;
   reason?: string;
   errors?: { reason: string; error: string }[];
   result?: unknown;
@@ -78,8 +88,21 @@ export class JobHandle<Result = unknown> {
 
   /** @throws JobGone, also for a completed job that is not kept */
   async state({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<JobState> {
-    const call = { method: "GET", path: this.#path(), signal, read: (text: string) => parseJson(text) as StoredJob };
-    return (await this.#api.nodes.repeat(call, this.#api.retryFor).catch(gone)).state;
+    return (await this.#read(signal)).state;
+  }
+
+  /**
+   * Returns the last report of the running attempt, or undefined if there is none. It needs the role read.
+   * @throws JobGone, also for a completed job that is not kept
+   */
+  async progress({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<JobProgress | undefined> {
+    const { kind, progress } = await this.#read(signal);
+    if (kind) return progress;
+    throw new Forbidden({
+      status: 403,
+      type: "/problems/forbidden",
+      detail: "progress needs a token with the role read",
+    });
   }
 
   /**
@@ -120,6 +143,11 @@ export class JobHandle<Result = unknown> {
       if (!(error instanceof ApiError && error.status === 404 && tries.uncertain)) gone(error);
       throw new OutcomeUnknown(`job ${this.id} has ended, perhaps after it got the signal ${name}`);
     }
+  }
+
+  #read(signal: AbortSignal | undefined): Promise<StoredJob> {
+    const call = { method: "GET", path: this.#path(), signal, read: (text: string) => parseJson(text) as StoredJob };
+    return this.#api.nodes.repeat(call, this.#api.retryFor).catch(gone);
   }
 
   #path(): string {

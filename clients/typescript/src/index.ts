@@ -21,11 +21,12 @@ export {
   Unavailable,
 } from "./errors.js";
 export type { FlowHandle, FlowInfo, FlowJob, FlowOptions, FlowState, StepInfo, StepWait } from "./flow.js";
-export type { JobHandle, JobState } from "./handle.js";
+export type { JobHandle, JobProgress, JobState } from "./handle.js";
 export type { EnqueueHook, EnqueueRequest, Meta } from "./meta.js";
 export type { Backoff, JobOptions } from "./options.js";
 export { Outbox, type OutboxOptions, type Statement } from "./outbox.js";
 export { Discard, RetryIn, Snooze } from "./outcomes.js";
 export { partition } from "./partition.js";
+export type { QueueCounts, QueueHandle, RetryDeadOptions } from "./queue.js";
 export type { Schedule, ScheduleOptions } from "./schedule.js";
 export { type BatchOptions, Step, type StepLinks } from "./step.js";

@@ -1,6 +1,7 @@
 // Makes the statement that adds jobs to an outbox table.
 
 import { encodeParts, type JobRequest, validateNow } from "./definition.js";
+import { millis } from "./duration.js";
 import { byteLength, parseJson } from "./json.js";
 import { type EnqueueHook, Hooks, type Meta, metaFault } from "./meta.js";
 import { checkNames } from "./options.js";
@@ -34,7 +35,7 @@ export class Outbox {
   readonly #hooks = new Hooks();
   readonly #table: string;
   readonly #numbered: boolean;
-  readonly #castsUuid: boolean;
+  readonly #dialect: string;
   readonly #traceparent: OutboxOptions["traceparent"];
 
   /** MariaDB is "mysql". */
@@ -51,7 +52,7 @@ export class Outbox {
     }
     this.#table = table.replace(/\w+/g, dialect === "mysql" ? "`$&`" : '"$&"');
     this.#numbered = placeholder === "$1";
-    this.#castsUuid = dialect === "postgres"; // some drivers bind each string as text
+    this.#dialect = dialect;
     this.#traceparent = options.traceparent;
   }
 
@@ -78,19 +79,24 @@ export class Outbox {
       const uuid = crypto.randomUUID();
       ids.push(request.options?.id ?? uuid);
       args.push(uuid, ...columnsOf(this.#hooks.apply(request), trace));
-      return `(${this.#castsUuid ? "CAST(? AS uuid)" : "?"}, ?, ?, ?, ?)`;
+      return `(${this.#dialect === "postgres" ? "CAST(? AS uuid)" : "?"}, ?, ?, ?, ?)`; // some drivers bind text
     });
     const text = `INSERT INTO ${this.#table} (uuid, kind, queue, payload, options) VALUES ${rows.join(", ")}`;
     const parts = text.split("?");
     const sql = this.#numbered ? parts.reduce((before, part, n) => `${before}$${n}${part}`) : text;
     return { sql, args, strings: Object.assign(parts, { raw: [...parts] }), ids };
   }
+
+  /** @internal For the test helper. The name of the table is quoted. */
+  describe(): { table: string; dialect: string } {
+    return { table: this.#table, dialect: this.#dialect };
+  }
 }
 
 /** Returns kind, queue, payload and options. */
 function columnsOf(request: JobRequest, trace: object): (string | null)[] {
   const { fields, payload } = encodeParts(request);
-  check(fields);
+  checkRow(fields);
   const bytes = byteLength(payload ?? "");
   if (bytes > largestPayload) throw new TypeError(`payload of ${bytes} bytes: must be at most 1 MiB`);
   const schema = request.definition?.schema;
@@ -103,7 +109,7 @@ function columnsOf(request: JobRequest, trace: object): (string | null)[] {
 
 type Rule = [isValid: (value: unknown) => boolean, rule: string];
 
-const ms = (text: unknown): number => Number.parseInt(String(text), 10);
+const ms = (text: unknown): number => millis("duration", text as string);
 const matches = (pattern: RegExp, rule: string): Rule => [(s) => typeof s === "string" && pattern.test(s), rule];
 const oneOf = (...words: unknown[]): Rule => [(word) => words.includes(word), `one of ${words.join(", ")}`];
 const between = (least: number, most: number): Rule => [
@@ -139,7 +145,8 @@ const rules: Record<string, Rule> = {
   wait_replicas: [() => false, "left out; the relay has the setting outbox_replicas"],
 };
 
-function check(fields: Record<string, unknown>): void {
+/** @internal */
+export function checkRow(fields: Record<string, unknown>): void {
   for (const [field, [isValid, rule]] of Object.entries(rules)) {
     if (field in fields && !isValid(fields[field])) {
       throw new TypeError(`${field} ${JSON.stringify(fields[field])}: must be ${rule}`);

@@ -1,64 +1,15 @@
 import type { SentJob } from "../flow.js";
-import type { JobState } from "../handle.js";
 import { parseJson, toJson } from "../json.js";
 import { type Meta, metaFault } from "../meta.js";
 import { Discard } from "../outcomes.js";
 import type { ReadInputs } from "../worker/flow-io.js";
 import type { Handlers } from "../worker/handlers.js";
 import { Attempt } from "../worker/job.js";
-import type { LeasedJob, Report } from "../worker/protocol.js";
+import type { LeasedJob, Outcome, Report } from "../worker/protocol.js";
 import type { CallSaved } from "../worker/saved.js";
 import { moveOf } from "../worker/saved-io.js";
+import type { DrainOptions, RecordedJob, TestStep } from "./recorded.js";
 import { parseAll, SavedMemory } from "./saved.js";
-
-/** A job in a TestKelpie. */
-export interface RecordedJob<Data = unknown, Result = unknown> {
-  readonly id: string;
-  readonly queue: string;
-  readonly kind: string;
-  /** The payload, after its way through JSON. */
-  readonly data: Data;
-  /** The options by their names in the HTTP API, such as `{ delay: "60000ms", group: "t1" }`. */
-  readonly fields: Record<string, unknown>;
-  /** Its metadata, if any. */
-  readonly meta?: Meta;
-  state: JobState;
-  /** How often a handler has started. */
-  runs: number;
-  result?: Result;
-  /** The errors of its failed attempts, oldest first. */
-  readonly errors: string[];
-  progress?: { percent: number; text: string };
-  readonly log: string[];
-  /** For how many milliseconds its last attempt has held its group. No job waits for that. */
-  hold: number;
-  /** The jobs that its completing attempt has added to its flow. */
-  added: { step: string; data: unknown }[];
-  /** The values that it has saved, if any. */
-  saved?: Record<string, unknown>;
-  /** The name of the signal that it waits for. */
-  waitsFor?: string | undefined;
-}
-
-export interface DrainOptions {
-  /** Each job moves at so many of its next saves, as if its worker stopped, and starts again. Default 0. */
-  interruptions?: number | undefined;
-  /** Each wait without a signal times out at once. By default its job stays delayed. */
-  timeOutWaits?: boolean | undefined;
-  /**
-   * Tests whether handlers are idempotent. Each attempt that completes runs again with a higher fence, as after
-   * a crash, and only the second outcome counts. The first save of each name is lost too, so the function of
-   * `once` runs twice. A job with one attempt runs once.
-   */
-  twice?: boolean | undefined;
-}
-
-/** What the job of a step gets from its flow. */
-export interface TestStep {
-  /** The results of each step. An Error among them stands for a failed job. */
-  inputs?: Record<string, readonly unknown[]> | undefined;
-  addsTo?: string | readonly string[] | undefined;
-}
 
 interface Entry {
   job: RecordedJob;
@@ -68,6 +19,23 @@ interface Entry {
   saved: SavedMemory;
   attempt?: Attempt;
   step?: TestStep & { name: string };
+  /** Of a job that a flow on the server has started. It runs only while it has a lease. */
+  inFlow?: { leased: LeasedJob; readInputs: ReadInputs; hasEnded: boolean };
+  /** Of its last attempt. */
+  outcome?: Outcome;
+}
+
+/** @internal One call of drain, for the flows of the server. */
+export interface Drain {
+  kinds: string[];
+  /** Says whether the job waits for a signal or for the next drain. */
+  rests(queue: string, id: string): boolean;
+  /** Runs the job until it ends or rests. The signals are those that the server has for it. */
+  runStep(
+    leased: LeasedJob,
+    readInputs: ReadInputs,
+    signals: Record<string, unknown>,
+  ): Promise<{ job: RecordedJob; outcome: Outcome }>;
 }
 
 interface Fields {
@@ -102,6 +70,7 @@ export class Memory {
   /** The lines of each started flow, by its id. */
   readonly flows = new Map<string, Record<string, unknown>[]>();
   readonly #keys = new Map<string, string>(); // the id for a queue and an idempotency key
+  readonly #rows = new Set<string>(); // the uuid of each row that has come from an outbox
   #obeysKeys = false; // since a drain with twice
   #fence = 0;
 
@@ -113,6 +82,7 @@ export class Memory {
     this.#entries.clear();
     this.flows.clear();
     this.#keys.clear();
+    this.#rows.clear();
     this.#obeysKeys = false;
   }
 
@@ -120,6 +90,20 @@ export class Memory {
     const { error } = this.#store(text, undefined, step);
     if (error) throw new TypeError(error);
     return this.jobs().at(-1) as RecordedJob;
+  }
+
+  /** Returns false if the row has come before. As with a relay, a row whose id is taken makes no job. */
+  storeRow(uuid: string, text: string, traceparent: string | undefined): boolean {
+    if (this.#rows.has(uuid)) return false;
+    this.#store(text, traceparent);
+    this.#rows.add(uuid);
+    return true;
+  }
+
+  /** Says whether a path names a job of a flow that has not run yet. */
+  lacksStep(pathname: string): boolean {
+    const [, queue, id = ""] = jobPath.exec(pathname) ?? [];
+    return id.startsWith("flow%3A") && !this.#entries.has(decodeURIComponent(`${queue} ${id}`));
   }
 
   async fetch(url: string, { method, body, headers }: RequestInit): Promise<Response> {
@@ -154,31 +138,70 @@ export class Memory {
       entry.attempt?.stop("cancelled");
     }
     const errors = job.errors.toReversed().map((error) => ({ reason: "error", error }));
-    return answer(200, toJson({ state: job.state, result: job.result, errors }, { bigint: true }));
+    const progress = job.state === "active" ? job.progress : undefined;
+    return answer(
+      200,
+      toJson({ kind: job.kind, state: job.state, result: job.result, errors, progress }, { bigint: true }),
+    );
   }
 
-  async drain(handlers: Handlers, { interruptions = 0, timeOutWaits, twice = false }: DrainOptions): Promise<void> {
+  /** `more` finds work elsewhere, and says whether it has found any. */
+  async drain(handlers: Handlers, options: DrainOptions, more: (drain: Drain) => Promise<boolean>): Promise<void> {
+    const { interruptions = 0, timeOutWaits, twice = false } = options;
     this.#obeysKeys = twice;
     const kinds = handlers.kinds();
     const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
+    const advance = async (entry: Entry): Promise<void> => {
+      const { job } = entry;
+      if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
+      const callSaved = calls.get(entry) ?? savedOf(entry, interruptions, twice);
+      calls.set(entry, callSaved);
+      while (job.state === "waiting") await this.#run(entry, handlers, callSaved, twice);
+      if (timeOutWaits && job.waitsFor) endWait(entry, job.waitsFor, "null");
+    };
+    const drain: Drain = {
+      kinds,
+      rests: (queue, id) => {
+        const entry = this.#entries.get(`${queue} ${id}`);
+        return entry?.job.state === "delayed" && (entry.job.waitsFor ? !timeOutWaits : calls.has(entry));
+      },
+      runStep: async (leased, readInputs, signals) => {
+        const entry = this.#leasedEntry(leased, signals);
+        const inFlow = { leased, readInputs, hasEnded: false };
+        entry.inFlow = inFlow;
+        do await advance(entry);
+        while (entry.job.state === "waiting");
+        inFlow.hasEnded = entry.job.state !== "delayed";
+        return { job: entry.job, outcome: outcomeOf(entry) };
+      },
+    };
+    const isOwn = ({ job, inFlow }: Entry): boolean => !inFlow && kinds.includes(job.kind);
+    const isDue = (entry: Entry): boolean => isOwn(entry) && entry.job.state === "waiting"; // woken by a signal
     do {
-      for (const entry of this.#entries.values()) {
-        // A Map also visits the entries that handlers add meanwhile.
-        const { job } = entry;
-        if (!kinds.includes(job.kind)) continue;
-        if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
-        const callSaved = calls.get(entry) ?? savedOf(entry, interruptions, twice);
-        calls.set(entry, callSaved);
-        while (job.state === "waiting") await this.#run(entry, handlers, callSaved, twice);
-        if (timeOutWaits && job.waitsFor) endWait(entry, job.waitsFor, "null");
-      }
-    } while (this.jobs().some(({ kind, state }) => state === "waiting" && kinds.includes(kind))); // woken by a signal
+      // A Map also visits the entries that handlers add meanwhile.
+      for (const entry of this.#entries.values()) if (isOwn(entry)) await advance(entry);
+    } while ([...this.#entries.values()].some(isDue) || (await more(drain)));
+  }
+
+  #leasedEntry(leased: LeasedJob, signals: Record<string, unknown>): Entry {
+    const { id, queue, kind, payload, payload_base64, meta, max_attempts, group, order, options } = leased;
+    const fields = { id, queue, kind, payload, payload_base64, meta, max_attempts, group, order, ...options };
+    this.#store(toJson(fields, { bigint: true }) as string, leased.traceparent); // unless it has run before
+    const entry = this.#entries.get(`${queue} ${id}`) as Entry;
+    if (entry.inFlow?.hasEnded) Object.assign(entry.job, { state: "waiting", errors: [] }); // the flow is retried
+    for (const [name, value] of Object.entries(signals))
+      endWait(entry, name, toJson(value, { bigint: true }) as string);
+    return entry;
   }
 
   #startFlow(id: string, file: string): Response {
     if (this.flows.has(id)) return problem(409, "flow-exists", `flow ${id} exists`);
-    this.flows.set(id, file.trimEnd().split("\n").map(parseJson) as Record<string, unknown>[]);
+    this.recordFlow(id, file);
     return answer(201, "{}");
+  }
+
+  recordFlow(id: string, file: string): void {
+    this.flows.set(id, file.trimEnd().split("\n").map(parseJson) as Record<string, unknown>[]);
   }
 
   #storeKeyed(text: string, traceparent: string | undefined, callKey: string | null): Line {
@@ -215,9 +238,10 @@ export class Memory {
   }
 
   async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved, twice: boolean): Promise<void> {
-    const { job, text, traceparent, step } = entry;
+    const { job, text, traceparent, step, inFlow } = entry;
     const maxAttempts = Number(job.fields.max_attempts ?? 3);
     const leased = {
+      ...inFlow?.leased,
       id: job.id,
       queue: job.queue,
       kind: job.kind,
@@ -225,9 +249,10 @@ export class Memory {
       max_attempts: maxAttempts,
       due_at: new Date().toISOString(),
       deadline: new Date(Date.now() + usualTimeout).toISOString(),
-      lease: "",
+      lease: inFlow?.leased.lease ?? "",
       fence: ++this.#fence,
       payload: (parseJson(text) as Fields).payload,
+      payload_base64: job.fields.payload_base64,
       meta: job.meta && { ...job.meta },
       traceparent,
       group: job.fields.group === "-" ? undefined : job.fields.group,
@@ -238,11 +263,12 @@ export class Memory {
       if (progress) job.progress = progress;
       if (log !== undefined) job.log.push(log);
     };
-    const readInputs = inputsOf(step?.inputs ?? {});
+    const readInputs = inFlow?.readInputs ?? inputsOf(step?.inputs ?? {});
     entry.attempt = new Attempt(handlers.definitions.apply(leased), { report, readInputs, callSaved });
     job.state = "active";
     job.runs++;
-    const settled = parseJson(`{${await handlers.run(entry.attempt)}}`);
+    entry.outcome = await handlers.run(entry.attempt);
+    const settled = parseJson(`{${entry.outcome}}`);
     job.hold = entry.attempt.hold;
     if (entry.attempt.stopped) return;
     if (entry.saved.droppedIn === entry.attempt) return this.#run(entry, handlers, callSaved, twice);
@@ -256,6 +282,13 @@ export class Memory {
     else if (outcome === "snoozed") job.state = "delayed";
     else job.state = outcome === "dead" || job.errors.length >= maxAttempts ? "dead" : "waiting";
   }
+}
+
+/** What the server learns of a job of a flow. */
+function outcomeOf({ job, outcome }: Entry): Outcome {
+  if (job.state === "completed") return outcome as Outcome;
+  if (job.state === "dead") return `"outcome":"dead","error":${JSON.stringify(job.errors.at(-1))}`;
+  return '"outcome":"snoozed","after":"24h"';
 }
 
 function savedOf({ job, saved }: Entry, interruptions: number, twice: boolean): CallSaved {

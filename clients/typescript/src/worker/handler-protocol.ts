@@ -42,6 +42,8 @@ export interface SentError {
   suspension: Outcome | undefined;
   name: string;
   message: string;
+  /** Such as ECONNRESET, for retryOn. */
+  code?: string | number;
   stack: string | undefined;
   cause: SentError | undefined;
 }
@@ -52,7 +54,9 @@ const mostCauses = 3;
 export function packError(thrown: unknown, depth = 0): SentError {
   const error = thrown instanceof Error ? thrown : Object.assign(new Error(headline(thrown)), { stack: undefined });
   const delayed = error instanceof Snooze ? "snooze" : error instanceof RetryIn ? "retry" : undefined;
+  const { code } = error as { code?: unknown };
   return {
+    ...((typeof code === "string" || typeof code === "number") && { code }),
     outcome: error instanceof Discard ? "discard" : delayed,
     delay: delayed ? (error as Snooze).delay : 0,
     suspension: error instanceof JobSuspended ? error.outcome : undefined,

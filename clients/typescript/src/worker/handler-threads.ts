@@ -15,6 +15,12 @@ const endAfter = 500; // for the finally blocks of a stopped handler
 const lookAfter = 50; // by then a handler that sees its stop has mostly returned
 const noteEvery = 250; // nothing announces the program of an execSync
 let threads = 0;
+const crashes = new WeakSet<object>();
+
+/** @internal Says whether the error has ended a thread, rather than being thrown by its handler. */
+export function isCrash(error: unknown): boolean {
+  return crashes.has(error as object);
+}
 
 /** @internal Runs the default export of a module in threads. Each has one job at a time, and is kept for the next. */
 export class HandlerThreads {
@@ -65,6 +71,7 @@ class HandlerThread {
       this.#endPrograms();
       this.#programs.clear();
       this.#notePrograms();
+      if (typeof error === "object" && error) crashes.add(error);
       this.#running?.reject(error);
     };
     // The thread outlives its first job.

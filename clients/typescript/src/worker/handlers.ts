@@ -1,13 +1,14 @@
 import { type Definition, validate } from "../definition.js";
 import { queueOf } from "../options.js";
-import { Discard, Snooze } from "../outcomes.js";
+import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
 import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
-import { HandlerThreads } from "./handler-threads.js";
+import { HandlerThreads, isCrash } from "./handler-threads.js";
 import { type Attempt, framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
 import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
+import { type HandleOptions, retryTest } from "./retry-on.js";
 import { JobSuspended } from "./saved.js";
 import type { Logger } from "./settings.js";
 
@@ -28,6 +29,13 @@ export type ErrorHook = (error: unknown, job: Job) => unknown;
 interface Route {
   definition: Definition;
   handler: ResumableHandler<never, unknown>;
+  retries(error: unknown): boolean;
+}
+
+/** @internal An error tracker. Unlike a middleware, it also surrounds the schema and onError. */
+export interface Observer {
+  around(job: Job, run: () => Promise<Outcome>): Promise<Outcome>;
+  failed(error: unknown, job: Job): void;
 }
 
 /** Its message is not logged, because a schema may quote the payload. */
@@ -45,6 +53,7 @@ export class Handlers {
   readonly #threads: HandlerThreads[] = [];
   readonly #onError: ErrorHook | undefined;
   readonly #logger: Logger;
+  #observer: Observer | undefined;
 
   constructor(onError: ErrorHook | undefined, logger: Logger) {
     this.definitions = new Definitions(logger);
@@ -58,7 +67,11 @@ export class Handlers {
     this.#middleware.push(middleware);
   }
 
-  add(definition: Definition, handler: Route["handler"] | URL): void {
+  observe(observer: Observer): void {
+    this.#observer = observer;
+  }
+
+  add(definition: Definition, handler: Route["handler"] | URL, options: HandleOptions): void {
     if (!definition?.kind) throw new TypeError("job: must come from defineJob");
     if (typeof handler !== "function" && !(handler instanceof URL)) {
       throw new TypeError(`handler of ${definition.kind}: must be a function, or the URL of a module`);
@@ -66,6 +79,7 @@ export class Handlers {
     if (this.#routes.has(definition.kind)) throw new TypeError(`kind ${definition.kind}: has a handler already`);
     this.#routes.set(definition.kind, {
       definition,
+      retries: retryTest(definition.kind, options, handler instanceof URL),
       handler: handler instanceof URL ? this.#inThread(definition, handler) : handler,
     });
     this.definitions.add(definition.kind, definition.options);
@@ -92,7 +106,8 @@ export class Handlers {
 
   /** Never rejects. */
   run(job: Attempt): Promise<Outcome> {
-    return runAs(job, () => this.runKelpieHandler(job));
+    const run = (): Promise<Outcome> => runAs(job, () => this.runKelpieHandler(job));
+    return this.#observer ? this.#observer.around(job, run) : run();
   }
 
   /** Tells the hook or the log that the time of an attempt is over, and returns its outcome. */
@@ -100,6 +115,7 @@ export class Handlers {
     const error = new TimedOut(job.place);
     if (job.attempt >= job.maxAttempts) this.#logger.error(`job ${job.id} (${job.kind}) is dead: ${error.stack}`);
     if (job.attempt < job.maxAttempts || this.#onError) void this.report(error, job);
+    else this.#track(error, job);
     return thrown(job, error);
   }
 
@@ -107,6 +123,7 @@ export class Handlers {
   stoppedForGood(job: Attempt, error: JobStopped): void {
     this.#logger.error(`job ${job.id} (${job.kind}) is dead: it has one attempt, and ${error.message}`);
     if (this.#onError) void this.report(error, job);
+    else this.#track(error, job);
   }
 
   /** programs.ts looks for this name in stacks. A minifier would change one that begins with #. */
@@ -129,7 +146,27 @@ export class Handlers {
         return interrupted(job, job.stopped);
       }
       if (!(error instanceof Snooze)) void this.report(error, job);
-      return thrown(job, error);
+      return thrown(job, error, this.#isFinal(route, error, job));
+    }
+  }
+
+  /** If retryOn itself fails, the job keeps its attempts. */
+  #isFinal({ retries }: Route, error: unknown, job: Attempt): boolean {
+    if (error instanceof Discard) return true;
+    if (error instanceof RetryIn || error instanceof Snooze || isCrash(error)) return false;
+    try {
+      return !retries(error);
+    } catch (fault) {
+      this.#logger.error(`retryOn failed for job ${job.id}: ${headline(fault)}`);
+      return false;
+    }
+  }
+
+  #track(error: unknown, job: Attempt): void {
+    try {
+      this.#observer?.failed(error instanceof BadPayload ? new BadPayload("the payload does not fit") : error, job);
+    } catch (fault) {
+      this.#logger.error(`the error of job ${job.id} was not tracked: ${headline(fault)}`);
     }
   }
 
@@ -154,6 +191,7 @@ export class Handlers {
 
   /** Never rejects. */
   async report(error: unknown, job: Attempt): Promise<void> {
+    this.#track(error, job);
     if (!this.#onError) {
       const why = error instanceof BadPayload ? "its payload does not fit" : headline(error);
       this.#logger.warn(`job ${job.id} (${job.kind}) failed in attempt ${job.attempt} of ${job.maxAttempts}: ${why}`);

@@ -42,10 +42,10 @@ export function completed(result: unknown): Outcome {
 /** What an outcome needs to know of its job. Both threads make outcomes. */
 export type Terms = Pick<Attempt, "isLimited" | "maxAttempts">;
 
-export function thrown(job: Terms, error: unknown): Outcome {
+export function thrown(job: Terms, error: unknown, isFinal = error instanceof Discard): Outcome {
   if (error instanceof Snooze) return outcome({ outcome: "snoozed", after: durationText("delay", error.delay) });
   const after = error instanceof RetryIn ? durationText("delay", error.delay) : undefined;
-  return outcome({ outcome: error instanceof Discard ? "dead" : failed(job), error: describe(error), after });
+  return outcome({ outcome: isFinal ? "dead" : failed(job), error: describe(error), after });
 }
 
 /** For a handler that the worker has stopped. A job that may run only once must not start again. */

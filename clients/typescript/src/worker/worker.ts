@@ -6,6 +6,7 @@ import { type Handler, Handlers, type Middleware, type ResumableHandler } from "
 import type { Job } from "./job.js";
 import { Lane } from "./lane.js";
 import { exitFor, exitIfAbandoned, manage } from "./process.js";
+import type { HandleOptions } from "./retry-on.js";
 import { Session } from "./session.js";
 import { concurrencyFault, ownConcurrency, type Settings, settingsOf, type WorkerOptions } from "./settings.js";
 
@@ -40,13 +41,21 @@ export class Worker {
   }
 
   /** Sets the handler of a kind. It can throw Discard, RetryIn or Snooze; any other error fails the attempt. */
-  handle<Data, Result>(job: Definition<Result, Data>, handler: NoInfer<ResumableHandler<Data, Result>>): this;
-  handle<Data, Result>(job: Definition<Result, Data>, handler: NoInfer<Handler<Data, Result>>): this;
+  handle<Data, Result>(
+    job: Definition<Result, Data>,
+    handler: NoInfer<ResumableHandler<Data, Result>>,
+    options?: HandleOptions,
+  ): this;
+  handle<Data, Result>(
+    job: Definition<Result, Data>,
+    handler: NoInfer<Handler<Data, Result>>,
+    options?: HandleOptions,
+  ): this;
   /** The default export of the module is the handler. It runs in a thread, which a time-out or another stop ends. */
-  handle(job: Definition, module: URL): this;
-  handle(job: Definition, handler: ResumableHandler<never, unknown> | URL): this {
+  handle(job: Definition, module: URL, options?: HandleOptions): this;
+  handle(job: Definition, handler: ResumableHandler<never, unknown> | URL, options: HandleOptions = {}): this {
     this.#checkIdle();
-    this.handlers.add(job, handler);
+    this.handlers.add(job, handler, options);
     return this;
   }
 

@@ -1,0 +1,33 @@
+import { checkNames } from "../options.js";
+
+type ErrorClass = abstract new (...args: never[]) => Error;
+
+export interface HandleOptions {
+  /**
+   * The errors that deserve another attempt: a list of classes, or a function that says so. Any other error
+   * makes the job dead. `RetryIn`, `Snooze`, time-outs and crashes work as always. Default: all errors.
+   */
+  retryOn?: readonly ErrorClass[] | ((error: unknown) => boolean) | undefined;
+}
+
+/** @internal Returns the test for an error of the handler. */
+export function retryTest(kind: string, options: HandleOptions, inThread: boolean): (error: unknown) => boolean {
+  checkNames(options, { retryOn: true });
+  const { retryOn = () => true } = options;
+  const isAsync = retryOn?.constructor?.name === "AsyncFunction"; // its promise would always count as yes
+  if (typeof retryOn === "function" && !isErrorClass(retryOn) && !isAsync) return retryOn;
+  if (!Array.isArray(retryOn) || !retryOn.every(isErrorClass)) {
+    throw new TypeError(
+      `retryOn of ${kind}: must be a list of error classes such as [TypeError], or a function that is not async`,
+    );
+  }
+  if (inThread) {
+    throw new TypeError(`retryOn of ${kind}: must be a function, since an error from a thread has lost its class`);
+  }
+  return (error) => retryOn.some((Class) => error instanceof Class);
+}
+
+/** It does not use instanceof Error, because Jest gives tests another Error than Node's own modules have. */
+function isErrorClass(value: unknown): boolean {
+  return typeof value === "function" && "message" in (value.prototype ?? {});
+}
