@@ -14,6 +14,8 @@ SOURCE = Path(__file__).parents[1] / "src/kelpie"
 # Programs get these objects from Kelpie. Their constructors take private types, and may change.
 MADE_BY_KELPIE = ("Enqueuer", "FlowHandle", "Job", "JobHandle", "QueueHandle")
 
+PUBLIC_MODULE = r"__init__|[a-z]\w*(\.__init__)?"
+
 Modules = dict[str, ast.Module]  # by names such as "__init__" and "_worker.supervisor"
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -32,11 +34,11 @@ def released_lines() -> list[str]:
 def list_api(modules: Modules) -> list[str]:
     """Return a line for each name in `__all__` of a public module, and for each of its members."""
     lines: list[str] = []
-    for module in sorted(m for m in modules if m == "__init__" or m[0] != "_"):
+    for module in sorted(m for m in modules if re.fullmatch(PUBLIC_MODULE, m)):
         exports = find(modules, module, "__all__")[1]
         assert isinstance(exports, ast.Assign), f"{module} has no __all__"
         for name in ast.literal_eval(exports.value):
-            path = f"{module}.{name}".removeprefix("__init__.")
+            path = f"{module}.{name}".replace("__init__.", "")
             home, node = find(modules, module, name)
             if isinstance(node, ast.ClassDef):
                 lines += [f"{path} class", *(path + m for m in members(modules, home, node))]
@@ -55,7 +57,8 @@ def list_api(modules: Modules) -> list[str]:
 
 def find(modules: Modules, module: str, name: str) -> tuple[str, ast.stmt | None]:
     """Return the module that defines a name, and the definition."""
-    for node in modules[module].body:
+    body = modules[module].body
+    for node in [*body, *(n for block in body if isinstance(block, ast.If) for n in block.body)]:
         match node:
             case ast.ImportFrom(module=str(origin), level=level) if level > 0:
                 for alias in node.names:

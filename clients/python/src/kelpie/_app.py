@@ -40,7 +40,7 @@ from ._request import (
     tagged,
 )
 from ._step import Step, flow_file
-from ._task import AsyncTask, Handler, RetryOn, Task
+from ._task import AsyncTask, Handler, RetryOn, Task, kind_of
 from ._threads import each_in_thread, in_thread
 from ._trace import current_traceparent
 from ._transport import Settings
@@ -79,6 +79,7 @@ class App:
         headers: Further headers for each request, such as those that a gateway demands.
         cert_file: A client certificate, as PEM.
         key_file: Its private key, unless that is in the same file.
+        qualified_names: The default kind of a task is module.name, and not only its name.
     """
 
     def __init__(
@@ -93,6 +94,7 @@ class App:
         headers: Mapping[str, str] | None = None,
         cert_file: str | os.PathLike[str] | None = None,
         key_file: str | os.PathLike[str] | None = None,
+        qualified_names: bool = False,
     ) -> None:
         if not seconds(request_timeout) > 0:
             raise ValueError(f"request_timeout {request_timeout}: must be above 0")
@@ -113,6 +115,7 @@ class App:
         self._backend: Backend = self._client
         self._handlers: dict[str, Handler] = {}
         self._hooks = Hooks()
+        self._qualified_names = qualified_names
 
     @overload
     def task(  # type: ignore[overload-overlap]
@@ -145,7 +148,8 @@ class App:
             return self.task(None, retry_on=retry_on, **options)(kind)
 
         def declare(fn: Callable[..., Any]) -> Any:
-            handler = Handler(fn, fn.__name__ if kind is None else kind, options, retry_on)
+            name = kind_of(fn, self._qualified_names) if kind is None else kind
+            handler = Handler(fn, name, options, retry_on)
             known = self._handlers.get(handler.kind, handler).fn
             if (known.__module__, known.__qualname__) != (fn.__module__, fn.__qualname__):
                 owner = f"{known.__module__}.{known.__qualname__}"
@@ -215,6 +219,9 @@ class App:
     async def _aenqueue(self, job: Request[R]) -> JobHandle[R]:
         job = tagged(job, self._hooks.on_enqueue)
         return handle_of(self._backend, job, await self._backend.aenqueue(job))
+
+    def _enqueue_on_commit(self, job: Request[Any]) -> None:
+        raise TypeError(f"task {job.kind}: enqueue_on_commit needs @kelpie.django.task")
 
     def enqueue_many(
         self, requests: Iterable[Request[R]], *, idempotency_key: str | None = None

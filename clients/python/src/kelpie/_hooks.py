@@ -45,6 +45,10 @@ class Hooks:
         self.on_error: list[ErrorHook] = []
         self.on_enqueue: list[EnqueueHook] = []
         self.need_loop = False  # a job has an async hook, even if its handler is a plain def
+        # Only a worker enters these, around all that a job runs in a thread or on the loop.
+        # That includes its error hooks. They must not raise.
+        self.in_thread: Callable[[], AbstractContextManager[None]] = contextlib.nullcontext
+        self.on_loop: Callable[[], AbstractContextManager[None]] = contextlib.nullcontext
         self._lifespans: list[Manager] = []
 
     def add_middleware(self, fn: Middleware) -> None:

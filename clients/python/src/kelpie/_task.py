@@ -33,6 +33,15 @@ DEFAULT_ATTEMPTS = 3
 RetryOn: TypeAlias = type[BaseException] | tuple[type[BaseException], ...]
 
 
+def kind_of(fn: Callable[..., Any], is_qualified: bool) -> str:
+    """Return the default kind of a function."""
+    if not is_qualified:
+        return fn.__name__
+    if fn.__module__ in ("__main__", "__mp_main__"):  # each process has another name for it
+        raise ValueError(f"task {fn.__name__}: give it a kind, or move it out of the main module")
+    return f"{fn.__module__}.{fn.__name__}"
+
+
 class Handler(Signature):
     """The function of a kind, with its options."""
 
@@ -121,6 +130,10 @@ class Enqueuer(Generic[P, R]):
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> JobHandle[R]:
         """Like `enqueue`, for asyncio."""
         return await self._app._aenqueue(self.request(*args, **kwargs))
+
+    def enqueue_on_commit(self, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Store the job if Django's transaction commits. Only for `@kelpie.django.task`."""
+        self._app._enqueue_on_commit(self.request(*args, **kwargs))
 
 
 class Task(Enqueuer[P, R]):

@@ -224,16 +224,18 @@ class Runner:
     def _run_from(self, job: RunningJob | None) -> None:
         """Run a job, and in its slot those that wait."""
         while job and not job.on_loop:
-            if not self._begin(job):
-                pass
-            elif job.failure:
-                call_error_hooks(self._hooks, job, _error(job.failure))
-                self._finish(job, _COMPLETED)
-            else:
-                self._finish(job, run(self._hooks, job.handler, job).settlement)
+            if self._begin(job):
+                self._finish(job, self._run(job))
             job = self._pass_slot()
         if job:
             self._hand_over([job])
+
+    def _run(self, job: RunningJob) -> bytes | None:
+        with self._hooks.in_thread():
+            if not job.failure:
+                return run(self._hooks, job.handler, job).settlement
+            call_error_hooks(self._hooks, job, _error(job.failure))
+            return _COMPLETED
 
     def _start_tasks(self, jobs: list[RunningJob]) -> None:
         for job in jobs:
@@ -251,11 +253,13 @@ class Runner:
         if not self._begin(job):
             pass
         elif job.failure:
-            await acall_error_hooks(self._hooks, job, _error(job.failure))
+            with self._hooks.on_loop():
+                await acall_error_hooks(self._hooks, job, _error(job.failure))
             self._finish(job, _COMPLETED)
         else:
             job.task = asyncio.current_task() if job.handler.is_async else None
-            outcome = await arun(self._hooks, job.handler, job, self._in_thread)
+            with self._hooks.on_loop():
+                outcome = await arun(self._hooks, job.handler, job, self._in_thread)
             job.task = None
             self._finish(job, outcome.settlement)
         following = self._pass_slot()
@@ -263,8 +267,13 @@ class Runner:
             (self._start_tasks if following.on_loop else self._hand_over)([following])
 
     async def _in_thread(self, call: Callable[[], T]) -> T:
+        def run_call() -> T:
+            with self._hooks.in_thread():
+                return call()
+
         result: Future[T] = Future()
-        self._for_threads.put(functools.partial(_fill, result, contextvars.copy_context(), call))
+        context = contextvars.copy_context()
+        self._for_threads.put(functools.partial(_fill, result, context, run_call))
         return await asyncio.wrap_future(result)
 
 

@@ -1,0 +1,151 @@
+"""A backend for django.tasks. Each task is a kind, named by its module path."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import sys
+from collections.abc import Callable
+from typing import Any
+
+from django.apps import apps
+from django.core import checks
+from django.tasks import Task, TaskContext, TaskResult, task_backends
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued, task_finished, task_started
+from django.utils import timezone
+from django.utils.json import normalize_json
+from django.utils.module_loading import import_string
+
+from .._job import Discard, current_job
+from .._request import check_name, job_fields
+from .._task import Enqueuer
+from . import _outbox, _results
+from ._app import app
+from ._settings import config
+
+_DEFAULTS = {"retention": 3600}  # unlike keep_result, it keeps arguments and errors too
+
+
+class Backend(BaseTaskBackend):
+    """For the setting TASKS. Its OPTIONS are the options of all its jobs."""
+
+    supports_async_task = True
+    supports_defer = True
+    supports_get_result = True
+    supports_priority = True
+
+    def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
+        self.validate_task(task)
+        at = task.run_after
+        if at and timezone.is_naive(at):
+            at = timezone.make_aware(at)
+        options: Any = {"queue": task.queue_name, "priority": _priority(task.priority), "at": at}
+        payload = normalize_json({"args": args, "kwargs": kwargs})
+        request = self._declare(task).options(**options).request(**payload)
+        settings = config()
+        id = _outbox.insert(settings, request) if settings.outbox else app._enqueue(request).id
+        result = _results.of_new_job(task, id, payload)
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        if not (job := _results.read_job(result_id)):
+            raise TaskResultDoesNotExist(result_id)
+        try:
+            task = import_string(job["kind"])
+        except (ImportError, TypeError, ValueError):
+            task = None
+        if not isinstance(task, Task):
+            raise TaskResultDoesNotExist(f"{result_id}: {job['kind']} is no task of Django")
+        return _results.of_job(task.using(backend=self.alias, queue_name=job["queue"]), job)
+
+    def check(self, **_: Any) -> list[checks.CheckMessage]:
+        faults = []
+        if not apps.is_installed("kelpie.django"):
+            faults.append('needs "kelpie.django" in INSTALLED_APPS')
+        try:
+            job_fields(self.options)
+        except (TypeError, ValueError) as error:
+            faults.append(f"OPTIONS: {error}")
+        try:
+            for queue in self.queues:
+                check_name("queue", queue)
+        except ValueError as error:
+            faults.append(f"QUEUES: {error}")
+        return [checks.Error(f'TASKS["{self.alias}"]: {f}', id="kelpie.E002") for f in faults]
+
+    def _declare(self, task: Task) -> Enqueuer[..., Any]:
+        handler = _handler(self, task)
+        handler.__module__, handler.__qualname__ = task.func.__module__, task.func.__qualname__
+        options: Any = _DEFAULTS | self.options | {"queue": task.queue_name}
+        declared: Enqueuer[..., Any] = app.task(task.module_path, **options)(handler)
+        return declared
+
+
+def _priority(priority: int) -> int:
+    """Map -100..100 to 0..9. Only 0 becomes the default of 5."""
+    return 5 + (math.ceil(priority / 25) if priority > 0 else priority // 20)
+
+
+def _handler(backend: Backend, task: Task) -> Callable[..., Any]:
+    """A receiver of a signal that raises is logged, and does not fail the job."""
+    sender = type(backend)
+
+    def call(result: TaskResult) -> Any:
+        context = [TaskContext(task_result=result)] if task.takes_context else []
+        return task.func(*context, *result.args, **result.kwargs)
+
+    def run(args: list[Any], kwargs: dict[str, Any]) -> Any:
+        result = _results.of_attempt(task, backend.alias, current_job())
+        task_started.send_robust(sender, task_result=result)
+        try:
+            value = _as_json(call(result))
+        except Exception as error:
+            if failed := _results.after_error(result, current_job(), error):
+                task_finished.send_robust(sender, task_result=failed)
+            raise
+        task_finished.send_robust(sender, task_result=_results.after_return(result, value))
+        return value
+
+    async def arun(args: list[Any], kwargs: dict[str, Any]) -> Any:
+        result = _results.of_attempt(task, backend.alias, current_job())
+        await task_started.asend_robust(sender, task_result=result)
+        try:
+            value = _as_json(await call(result))
+        except Exception as error:
+            if failed := _results.after_error(result, current_job(), error):
+                await task_finished.asend_robust(sender, task_result=failed)
+            raise
+        await task_finished.asend_robust(sender, task_result=_results.after_return(result, value))
+        return value
+
+    return arun if inspect.iscoroutinefunction(task.func) else run
+
+
+def _as_json(value: Any) -> Any:
+    try:
+        return normalize_json(value)
+    except (TypeError, ValueError) as error:  # a retry would only repeat the work
+        raise Discard(f"the result is not JSON: {error}") from None
+
+
+def _backends() -> list[Backend]:
+    return [backend for backend in task_backends.all() if isinstance(backend, Backend)]
+
+
+def declare_tasks() -> None:
+    """Give the app all imported tasks. `using` can send those of other backends here too."""
+    if not (backends := _backends()):
+        return
+    for module in list(sys.modules.values()):
+        for task in list(getattr(module, "__dict__", {}).values()):
+            if issubclass(type(task), Task):  # isinstance would evaluate lazy objects
+                own = task.get_backend()
+                (own if isinstance(own, Backend) else backends[0])._declare(task)
+
+
+def queues() -> set[str]:
+    """Return the queues that `using` may choose."""
+    return {queue for backend in _backends() for queue in backend.queues}

@@ -1,0 +1,124 @@
+"""Translates jobs into the results of django.tasks."""
+
+from __future__ import annotations
+
+import re
+import traceback
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
+
+from django.conf import settings
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.base import TaskError
+from django.utils import timezone
+
+from .._client import Record, segment
+from .._codec import parse_time
+from .._errors import Forbidden, NotFound
+from .._job import Discard, Job, Snooze
+from . import _outbox
+from ._app import app
+from ._settings import config
+
+_STATUS = {
+    "active": TaskResultStatus.RUNNING,
+    "completed": TaskResultStatus.SUCCESSFUL,
+    "dead": TaskResultStatus.FAILED,
+    "cancelled": TaskResultStatus.FAILED,
+}
+
+
+def read_job(result_id: str) -> Record | None:
+    """The id of a result is QUEUE:ID. A row is deleted after its job is stored, so it is first."""
+    if not (match := re.fullmatch(r"(\.*[\w-][\w.-]{0,99}):([!-~]{1,100})", result_id, re.ASCII)):
+        return None
+    queue, id = match.groups()
+    if (kelpie := config()).outbox and (row := _outbox.read(kelpie, queue, id)):
+        return row
+    try:
+        job: Record = app.request("GET", f"/v1/queues/{queue}/jobs/{segment(id)}")
+    except NotFound as error:
+        if error.problem.get("type") != "/problems/not-found":
+            raise
+        return None
+    if "kind" not in job:
+        raise Forbidden("to get the result of a task, the token needs the role read", 403)
+    return job
+
+
+def of_job(task: Task, job: Record) -> TaskResult:
+    failures = job.get("errors", [])[::-1]
+    errors = [_task_error(failure) for failure in failures]
+    if job["state"] == "cancelled":
+        errors.append(TaskError(exception_class_path="kelpie.JobCancelled", traceback=""))
+    workers = [""] * (job.get("attempts", 0) - len(failures)) + [f["node"] for f in failures]
+    if job["state"] in ("active", "completed"):
+        workers.append(job.get("worker") or job.get("node", ""))
+    payload, started_at = job.get("payload") or {}, _time(job.get("started_at"))
+    result = TaskResult(
+        task=task,
+        id=f"{job['queue']}:{job['id']}",
+        status=_STATUS.get(job["state"], TaskResultStatus.READY),
+        enqueued_at=_time(job.get("enqueued_at")),
+        started_at=started_at,
+        last_attempted_at=started_at,
+        finished_at=_time(job.get("finished_at")),
+        args=payload.get("args", []),
+        kwargs=payload.get("kwargs", {}),
+        backend=task.backend,
+        errors=errors,
+        worker_ids=workers,
+    )
+    return _with_value(result, job.get("result"))
+
+
+def of_new_job(task: Task, id: str, payload: Any) -> TaskResult:
+    job = {"queue": task.queue_name, "id": id, "state": "waiting", "payload": payload}
+    return replace(of_job(task, job), enqueued_at=timezone.now())
+
+
+def of_attempt(task: Task, backend: str, job: Job) -> TaskResult:
+    """A worker does not know the errors of earlier attempts."""
+    record = job._fields | {"state": "active", "attempts": job.attempt - 1}
+    now = timezone.now()
+    return replace(of_job(task, record), backend=backend, started_at=now, last_attempted_at=now)
+
+
+def after_return(result: TaskResult, value: Any) -> TaskResult:
+    ended = replace(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+    return _with_value(ended, value)
+
+
+def after_error(result: TaskResult, job: Job, error: Exception) -> TaskResult | None:
+    """Return None if the job will run again."""
+    is_last = job.attempt >= job.max_attempts or isinstance(error, Discard)
+    if not is_last or isinstance(error, Snooze):
+        return None
+    failure = TaskError(
+        exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}",
+        traceback="".join(traceback.format_exception(error)),
+    )
+    now = timezone.now()
+    return replace(result, status=TaskResultStatus.FAILED, finished_at=now, errors=[failure])
+
+
+def _with_value(result: TaskResult, value: Any) -> TaskResult:
+    object.__setattr__(result, "_return_value", value)  # as the backends of Django do
+    return result
+
+
+def _task_error(failure: Record) -> TaskError:
+    """The text of an exception begins with its name, and its traceback ends with its path."""
+    text, path = failure.get("error") or failure["reason"], "kelpie.JobDead"
+    if name := re.match(r"(\w+)(: |\n)", text):
+        stack = text.partition("\n")[2]
+        if paths := re.findall(rf"^((?:\w+\.)*{name[1]})(?::|$)", stack, re.MULTILINE):
+            path = paths[-1] if "." in paths[-1] else f"builtins.{paths[-1]}"
+    return TaskError(exception_class_path=path, traceback=text)
+
+
+def _time(text: str | None) -> datetime | None:
+    if not text:
+        return None
+    return parse_time(text) if settings.USE_TZ else timezone.make_naive(parse_time(text))

@@ -1,0 +1,189 @@
+"""manage.py kelpie_worker: the connections of jobs, and --reload."""
+
+import re
+from pathlib import Path
+
+import pytest
+from django_project import create, manage, shell, wait_until, worker, worker_log, write
+
+pytestmark = pytest.mark.usefixtures("project")
+
+LOSSY = """
+import asyncio
+from asgiref.sync import sync_to_async
+from django.contrib.auth.models import User
+from django.db import connection, transaction
+
+def lose_connection():
+    connection.connection.close()
+
+@task(queue="lossy", max_attempts=1)
+def plain():
+    print("users:", User.objects.count())
+    lose_connection()
+
+@task(queue="lossy", max_attempts=1)
+async def on_loop():
+    print("users:", await User.objects.acount())
+    await sync_to_async(lose_connection)()
+
+@task(queue="lossy", max_attempts=1)
+def leaves_a_transaction():
+    transaction.atomic().__enter__()
+    User.objects.create_user("undone")
+"""
+
+ASYNC_MIDDLEWARE = """
+@app.middleware
+async def outer(job):
+    await User.objects.acount()
+    yield
+"""
+
+
+@pytest.mark.parametrize("middleware", ["", ASYNC_MIDDLEWARE], ids=["alone", "async middleware"])
+def test_a_job_does_not_inherit_a_broken_connection(middleware: str) -> None:
+    create(LOSSY + middleware)
+    manage("migrate")
+    shell(
+        "from shop.tasks import *\n"
+        "for t in leaves_a_transaction, plain, plain, on_loop, on_loop: t.enqueue()"
+    )
+    log = manage("kelpie_worker", "--burst", "--concurrency=1")
+    assert log.count("users: 0") == 4, log
+    assert log.count("has left a transaction open") == 1
+
+
+HOOKS = """
+import os
+from django.contrib.auth.models import User
+from django.db import connection
+
+@task(queue="failing", max_attempts=1)
+def plain():
+    raise ValueError
+
+@task(queue="failing", max_attempts=1)
+async def on_loop():
+    raise ValueError
+
+@task(queue="failing", max_attempts=1)
+async def crash():
+    os._exit(1)
+
+@app.on_error
+def record(job, error):
+    print("hook:", job.kind, User.objects.count())
+    connection.connection.close()
+"""
+
+
+def test_a_plain_error_hook_can_use_the_orm_after_any_task() -> None:
+    create(HOOKS)
+    manage("migrate")
+    shell("from shop.tasks import *\nfor t in plain, plain, on_loop, on_loop, crash: t.enqueue()")
+    log = manage("kelpie_worker", "--burst", "--concurrency=1")
+    kinds = re.findall(r"hook: shop.tasks.(\w+) 0", log)
+    assert sorted(kinds) == ["crash", "on_loop", "on_loop", "plain", "plain"], log
+
+
+CURSORS = """
+import asyncio
+from django.contrib.auth.models import Permission
+
+has_begun, has_ended = asyncio.Event(), asyncio.Event()
+
+@task(queue="cursors", max_attempts=1)
+async def slow():
+    read = 0
+    async for _ in Permission.objects.aiterator(chunk_size=1):
+        has_begun.set()
+        await has_ended.wait()
+        read += 1
+    print("has read all:", read == await Permission.objects.acount() > 1)
+
+@task(queue="cursors", max_attempts=1)
+async def quick():
+    await has_begun.wait()
+    await Permission.objects.acount()
+    asyncio.get_running_loop().call_soon(has_ended.set)
+"""
+
+
+def test_the_end_of_an_async_job_does_not_close_the_cursor_of_another() -> None:
+    create(CURSORS)
+    manage("migrate")
+    shell("from shop.tasks import *\nslow.enqueue(); quick.enqueue()")
+    assert "has read all: True" in manage("kelpie_worker", "--burst")
+
+
+IN_A_TEST_CASE = """
+from django.contrib.auth.models import User
+from django.db import transaction
+from django.test import TestCase
+from kelpie.testing import Recorder
+from shop.tasks import app, count
+
+with transaction.atomic(), Recorder(app) as recorder:
+    User.objects.create_user("ada")
+    with TestCase.captureOnCommitCallbacks(execute=True):
+        count.enqueue_on_commit()
+    recorder.drain()
+    count()
+"""
+
+COUNT = """
+from django.contrib.auth.models import User
+
+@task
+def count():
+    print("users:", User.objects.count())
+"""
+
+
+def test_a_recorder_keeps_the_transaction_of_a_test() -> None:
+    create(COUNT)
+    manage("migrate")
+    assert shell(IN_A_TEST_CASE) == "users: 1\n" * 2
+
+
+VERSION = """
+import pathlib, time
+
+@task(queue="reloads", max_attempts=1)
+def version():
+    print("begins %s")
+    while not pathlib.Path("go").exists():
+        time.sleep(0.05)
+    print("ends", kelpie.current_job().attempt)
+"""
+
+ENQUEUE = "import shop.tasks; shop.tasks.version.enqueue()"
+
+
+def test_a_reload_lets_jobs_end_and_outlasts_a_syntax_error() -> None:
+    create(VERSION % "old")
+    shell(ENQUEUE)
+    with worker("--reload"):
+        wait_until(lambda: "begins old" in worker_log())
+        write("shop/tasks.py", "def broken(")
+        wait_until(lambda: "stopping: jobs have" in worker_log())
+        Path("go").touch()
+        wait_until(lambda: "waiting for a change" in worker_log())
+        assert re.search("ends 1.*SyntaxError", worker_log(), re.DOTALL)
+        write("shop/tasks.py", "import kelpie\nfrom kelpie.django import task" + VERSION % "new")
+        shell(ENQUEUE)
+        wait_until(lambda: "begins new" in worker_log())
+
+
+def test_a_killed_reloader_leaves_no_worker() -> None:
+    create(VERSION % "old")
+    with worker("--reload", exit_code=-9) as reloader:
+        wait_until(lambda: "queues reloads" in worker_log())
+        reloader.kill()
+        wait_until(lambda: "has stopped" in worker_log())
+
+
+def test_a_wrong_flag_ends_the_reloader() -> None:
+    create(VERSION % "old")
+    assert "concurrency 0" in manage("kelpie_worker", "--reload", "--concurrency=0", exit_code=2)
