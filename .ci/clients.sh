@@ -139,7 +139,7 @@ step_typescript() {
 }
 
 conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v "$@" ./clients/conformance; }
-step_conformance() { conformance -skip 'BehindAProxy|Row34|Row36'; }
+step_conformance() { conformance -skip 'BehindAProxy|Row34|Row36|Row38'; }
 step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
 
 # Chaos runs of the examples. They mostly wait, so four run at a time. The shop needs curl and sqlite3.
@@ -166,11 +166,11 @@ step_old_clients() {
 
 # The packages of this tree with nodes of that release. In 1.4 three tests expect that a worker keeps
 # a job for as long as it cannot start it. Rule 25 gives it back, so these come from this tree.
-# Rules 34 and 36 are about nodes of 1.4 beside a new one.
+# Rules 34, 36 and 38 are about nodes of 1.4 beside a new one.
 step_old_nodes() {
 	KELPIE_TEST_BINARY_1_4=$(sh .ci/released.sh binary 6c808f9)
 	export KELPIE_TEST_BINARY_1_4
-	conformance -run 'Row34|Row36'
+	conformance -run 'Row34|Row36|Row38'
 	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
 	changed='Row10ANewAttemptStartsAfterTheOldOne|Row14AStopReleasesJobsThatHaveNotStarted|CallsKeepTheLimitsOfTheNode'
 	conformance -run "$changed"

@@ -23,6 +23,7 @@ var ErrNoSchedule = errors.New("no such schedule")
 type ScheduleInfo struct {
 	Schedule
 	App, Revision string // of the nodes that declared it; "" after SetSchedule
+	SyncedBy      string // the app that has set it over HTTP, at Revision; App is "" then
 	Paused        bool
 	Upcoming      []time.Time   // the next five ticks, in its zone; none while it is paused
 	Overdue       time.Duration // age of the oldest missed tick that no sweeper has handled yet
@@ -51,7 +52,8 @@ type ScheduleRun = store.ScheduleRun
 
 // SetSchedule creates a schedule, or replaces the one of that name. A paused schedule stays
 // paused. Setting the same schedule again changes nothing, so the call is safe to repeat.
-// With another Cron, Zone or queue, ticks count from now.
+// With another Cron, Zone or queue, ticks count from now. A synced schedule keeps its app, whose
+// next sync replaces or removes it.
 //
 // ErrWrongState: the schedule belongs to an app that has live nodes.
 func (c *Client) SetSchedule(ctx context.Context, s Schedule) error {
@@ -61,7 +63,11 @@ func (c *Client) SetSchedule(ctx context.Context, s Schedule) error {
 	}
 	return c.changeSchedule(ctx, "set", s.Name, func(r *store.ScheduleRecord, now int64) error {
 		err := c.requireUndeclared(ctx, r.App)
-		r.Define(d, "", "", now)
+		if app, revision := r.SyncedBy(); app != "" {
+			r.DefineSynced(d, app, revision, now)
+		} else {
+			r.Define(d, "", "", now)
+		}
 		return err
 	})
 }
@@ -318,6 +324,9 @@ func scheduleInfo(r store.ScheduleRecord, f store.Fired, now time.Time) Schedule
 	info := ScheduleInfo{
 		Schedule: scheduleOf(r.ScheduleDefinition), App: r.App, Revision: r.Revision, Paused: r.Paused,
 		MissedTicks: f.Missed, SkippedTicks: f.Skipped, Runs: f.Runs,
+	}
+	if app, revision := r.SyncedBy(); app != "" {
+		info.SyncedBy, info.Revision = app, revision
 	}
 	e, err := cron.Parse(r.Cron, r.Zone, time.UnixMilli(r.Start))
 	if err != nil {

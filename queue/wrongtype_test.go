@@ -73,6 +73,11 @@ func (s *space) calls(epoch int64, lock string, got []*Claim) map[string]func() 
 		"define": func() error {
 			return s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@daily", Job: Request{Kind: "k"}})
 		},
+		"sync": func() error {
+			return s.c.store.SyncSchedules(s.ctx, "shop", func(*store.SyncedApp, map[string]store.ScheduleRecord, int64) (map[string]store.ScheduleRecord, error) {
+				return map[string]store.ScheduleRecord{"s": {}}, nil
+			})
+		},
 		"report": func() error {
 			_, err := s.c.store.Report(s.ctx, q, []store.Report{{ID: got[0].ID, Token: got[0].Token(), Log: []string{"line"}}})
 			return err
@@ -142,7 +147,7 @@ func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
 					continue // see TestJobsEndWithoutTheStream
 				}
 				key := s.key(name)
-				if script == store.BeatScript || script == store.CondemnScript || script == store.RaiseScript || script == store.DefineScript {
+				if script == store.BeatScript || script == store.CondemnScript || script == store.RaiseScript || script == store.DefineScript || script == store.SyncScript {
 					key = s.c.store.Keys.Shared(name)
 				}
 				s.broken(script.Name, name, key, call)

@@ -6,7 +6,7 @@ import { existsSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isMainThread } from "node:worker_threads";
-import { Discard, defineJob, Kelpie, Outbox, RetryIn, Snooze, Step } from "@kelpiehq/client";
+import { Discard, defineJob, defineSchedule, Kelpie, Outbox, RetryIn, Snooze, Step } from "@kelpiehq/client";
 import { Worker } from "@kelpiehq/client/worker";
 
 const settings = JSON.parse(process.env.DRIVER_SETTINGS ?? "{}");
@@ -112,6 +112,17 @@ const commands = {
   signal: ({ id, name, value }) => handleOf(id).signal(name, value),
   set_schedule: async ({ name, cron, job }) => void (await kelpie.setSchedule(name, cron, requestOf(job))),
   remove_schedule: ({ name }) => kelpie.removeSchedule(name),
+  async sync_schedules({ schedules, revision }) {
+    const all = Object.entries(schedules).map(([name, cron]) =>
+      defineSchedule(`${queue}.${name}`, defineJob("echo", { queue }), {
+        cron,
+        missed: "all",
+        payload: { value: name },
+      }),
+    );
+    const done = await kelpie.syncSchedules(queue, all, { revision });
+    return { result: [done.revision, done.outdated] };
+  },
   request: async ({ method, path, body }) => ({ result: (await kelpie.request(method, path, body)) ?? null }),
   async start_flow({ steps, id, retention_ms }) {
     return { id: (await kelpie.startFlow(steps.map(stepOf), { id, retention: retention_ms })).id };

@@ -479,6 +479,14 @@ def answer(command: dict[str, Any]) -> dict[str, Any]:
             app.set_schedule(command["name"], command["cron"], request)
         case "remove_schedule":
             app.remove_schedule(command["name"])
+        case "sync_schedules":
+            times = pick(SETTINGS, request_timeout="request_ms", retry_for="retry_ms")
+            deploy = kelpie.App(name=QUEUE, **times)
+            for name, cron in command["schedules"].items():
+                request = deploy.job_request("echo", {"value": name}, queue=QUEUE)
+                deploy.schedule(f"{QUEUE}.{name}", request, cron=cron, missed="all")
+            done = deploy.sync_schedules(revision=command["revision"])
+            return {"result": [done.revision, done.outdated]}
         case "request":
             body = command.get("body")
             return {"result": call(app, "request", command["method"], command["path"], body)}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/limits"
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/lock"
@@ -151,6 +152,23 @@ func (o Operator) UnlockSweeper(ctx context.Context, l view.Leader) error {
 func (o Operator) SetSchedule(ctx context.Context, s queue.Schedule) error {
 	entry := store.Act{What: store.ActSetSchedule, Queue: cmp.Or(s.Job.Queue, queue.DefaultQueue), Target: s.Name, Detail: s.Cron}
 	return o.finish(ctx, o.Client.SetSchedule(ctx, s), entry)
+}
+
+// SyncSchedules records each schedule that the sync has set or removed.
+func (o Operator) SyncSchedules(ctx context.Context, s scheduler.Sync) (scheduler.Synced, error) {
+	done, err := s.Apply(ctx, o.Client.Store())
+	if s.DryRun {
+		return done, err
+	}
+	var entries []store.Act
+	by := "sync of app " + s.App + ", revision " + s.Revision
+	for _, d := range slices.Concat(done.Added, done.Changed) {
+		entries = append(entries, store.Act{What: store.ActSetSchedule, Queue: d.Queue, Target: d.Name, Detail: d.Cron + "; " + by})
+	}
+	for _, d := range done.Removed {
+		entries = append(entries, store.Act{What: store.ActRemoveSchedule, Queue: d.Queue, Target: d.Name, Detail: by})
+	}
+	return done, o.finish(ctx, err, entries...)
 }
 
 func (o Operator) PauseSchedule(ctx context.Context, s queue.Schedule) error {

@@ -14,14 +14,14 @@ import (
 var mustGoOn = map[string]bool{
 	"exchange": true, "beat": true, "condemn": true, "reclaim": true, "raise": true, "promote": true, "trim": true, "repair": true,
 	"cancel": true, "remove": true, "purge": true, "pause": true, "retire": true, "report": true, "expedite": true, "assign": true, "configure": true, "receipts": true,
-	"once": true, "notices": true,
+	"once": true, "notices": true, "sync": true,
 	"mark": true, "loss": true, "breaker": true,
 	"flowsave": true, "flowmark": true, "flowlook": true, "flowdrop": true, "flowstart": false,
 	"save": true, "signal": false, "enqueue": false, "revive": false, "reschedule": false, "restore": false, "fire": false, "define": false,
 }
 
 // withoutLog move no job and no session.
-var withoutLog = strings.Fields("once mark loss define report breaker assign notices receipts flowstart flowsave flowmark flowdrop")
+var withoutLog = strings.Fields("once mark loss define sync report breaker assign notices receipts flowstart flowsave flowmark flowdrop")
 
 var readsOnly = map[string]bool{"oldest": true, "peek": true, "search": true, "page": true, "kinds": true, "groups": true, "flowread": true}
 

@@ -58,6 +58,15 @@ func (r *ScheduleRecord) Define(d ScheduleDefinition, app, revision string, now 
 	r.ScheduleDefinition, r.App, r.Revision = d, app, revision
 }
 
+// text returns the stored form, which is "" for the zero value.
+func (r ScheduleRecord) text() string {
+	if r.Name == "" {
+		return ""
+	}
+	text, _ := json.Marshal(r) // plain fields: cannot fail
+	return string(text)
+}
+
 // parseSchedule returns only the name of an unreadable record. Such a schedule never fires,
 // but can be listed, replaced and removed.
 func parseSchedule(name, text string) (r ScheduleRecord) {
@@ -80,16 +89,30 @@ func (c *Store) Schedule(ctx context.Context, name string) (ScheduleRecord, erro
 	return parseSchedule(name, text), err
 }
 
-// Schedules returns all records by name. It reads them in pages.
+// Schedules returns all records by name.
 func (c *Store) Schedules(ctx context.Context) (map[string]ScheduleRecord, error) {
-	all := map[string]ScheduleRecord{}
+	texts, err := c.scheduleTexts(ctx)
+	return parseSchedules(texts), WrapError("read schedules", err)
+}
+
+func parseSchedules(texts map[string]string) map[string]ScheduleRecord {
+	all := make(map[string]ScheduleRecord, len(texts))
+	for name, text := range texts {
+		all[name] = parseSchedule(name, text)
+	}
+	return all
+}
+
+// scheduleTexts reads the hash of the schedules in pages.
+func (c *Store) scheduleTexts(ctx context.Context) (map[string]string, error) {
+	all := map[string]string{}
 	for cursor := uint64(0); ; {
 		page, next, err := c.Redis.HScan(ctx, c.Keys.Shared("schedules"), cursor, "", 200).Result()
 		for pair := range slices.Chunk(page, 2) {
-			all[pair[0]] = parseSchedule(pair[0], pair[1])
+			all[pair[0]] = pair[1]
 		}
 		if cursor = next; err != nil || cursor == 0 {
-			return all, WrapError("read schedules", err)
+			return all, err
 		}
 	}
 }
@@ -117,11 +140,8 @@ func (c *Store) ChangeSchedule(ctx context.Context, name string, change func(r *
 		if err := change(&r, now.Val().UnixMilli()); err != nil {
 			return err
 		}
-		var text []byte
-		if r.Name != "" {
-			text, _ = json.Marshal(r) // plain fields: cannot fail
-		}
-		if string(text) == old.Val() {
+		text := r.text()
+		if text == old.Val() {
 			return nil
 		}
 		switch reply, err := c.Run(ctx, DefineScript, SharedName, name, old.Val(), text, rand.Text(), MaxSchedules); {
@@ -130,7 +150,7 @@ func (c *Store) ChangeSchedule(ctx context.Context, name string, change func(r *
 		case reply.Status() == "CHANGED":
 			continue
 		case reply.Status() == "LIMIT":
-			return fmt.Errorf("a namespace can have at most %d schedules%w", MaxSchedules, BadInput)
+			return errTooManySchedules
 		case oldQueue != "" && oldQueue != r.Queue:
 			return c.Redis.HDel(ctx, c.Keys.Of(oldQueue, "fired"), name, name+runsSuffix).Err()
 		}

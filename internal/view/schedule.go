@@ -21,6 +21,7 @@ type Schedule struct {
 	Overlap      string        `json:"overlap"`
 	App          string        `json:"app"`
 	Revision     string        `json:"revision"`
+	Synced       bool          `json:"synced,omitempty" doc:"Its app sets it with a sync, not through nodes."`
 	State        string        `json:"state" enum:"active,paused,overdue,broken"`
 	Next         []string      `json:"next"`
 	MissedTicks  int64         `json:"missed_ticks"`
@@ -54,7 +55,8 @@ func runOf(r queue.ScheduleRun) ScheduleRun {
 func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 	v := Schedule{
 		Name: s.Name, Cron: s.Cron, Zone: s.Zone, Kind: s.Job.Kind, Queue: s.Job.Queue, Missed: string(s.Missed), Overlap: string(s.Overlap),
-		App: s.App, Revision: s.Revision, State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
+		App: cmp.Or(s.App, s.SyncedBy), Revision: s.Revision, Synced: s.SyncedBy != "",
+		State: "active", Next: Map(s.Upcoming, FormatTick), MissedTicks: s.MissedTicks, SkippedTicks: s.SkippedTicks,
 		Warning: cron.Warning(s.Cron), Problem: problem,
 		Runs: Map(s.Runs, runOf),
 	}

@@ -87,6 +87,7 @@ var pathParams = []param{
 	{in: "path", name: "group", doc: "Name of the group, percent-encoded. The jobs without a group form the group -.", check: checkGroup},
 	{in: "path", name: "node", doc: "Name of the node.", check: named("node")},
 	{in: "path", name: "name", doc: "Name of the schedule.", check: named("schedule")},
+	{in: "path", name: "app", doc: "Name of the app.", check: named("app")},
 	{in: "path", name: "signal", doc: "Name of the signal.", check: named("signal")},
 }
 

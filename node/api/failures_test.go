@@ -74,7 +74,7 @@ func (c client) prepare(s *sample, pattern string) {
 	case s.id == "removeQueue":
 		name = "empty"
 	}
-	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{group}", s.id, "{node}", "n1", "{step}", "a", "{signal}", "a").Replace(pattern)
+	s.call = strings.NewReplacer("{queue}", name, "{state}", state, "{id}", s.id, "{name}", s.id, "{group}", s.id, "{app}", "shop", "{node}", "n1", "{step}", "a", "{signal}", "a").Replace(pattern)
 }
 
 // prepareFlow starts a flow that has failed, or for cancelFlow one that stays running.

@@ -14,6 +14,7 @@ import { QueueHandle } from "./queue.js";
 import { encodeSchedule, type Schedule, type ScheduleOptions } from "./schedule.js";
 import { Sharing } from "./sharing.js";
 import type { Step } from "./step.js";
+import { type ScheduleDefinition, type ScheduleSync, type SyncOptions, syncSchedules } from "./sync.js";
 import { handlerTrace, traceHeader } from "./trace.js";
 
 export interface KelpieOptions extends ConnectionOptions {
@@ -150,7 +151,12 @@ export class Kelpie {
     return listFlows(this.#api, options.state, options.signal);
   }
 
-  /** Creates or replaces a schedule. A repeat changes nothing, so call it at each start. */
+  /** Sets the schedules of an app and removes its other ones, all or nothing. */
+  syncSchedules(app: string, schedules: Iterable<ScheduleDefinition>, options: SyncOptions): Promise<ScheduleSync> {
+    return syncSchedules(this.#api, app, schedules, options);
+  }
+
+  /** Creates or replaces a schedule. A repeat changes nothing. For schedules in the code, see `syncSchedules`. */
   async setSchedule(name: string, cron: string, job: JobRequest, options: ScheduleOptions = {}): Promise<Schedule> {
     const body = await encodeSchedule(cron, job, options);
     const path = `/v1/schedules/${segment("name", name)}`;

@@ -30,3 +30,10 @@ export { partition } from "./partition.js";
 export type { QueueCounts, QueueHandle, RetryDeadOptions } from "./queue.js";
 export type { Schedule, ScheduleOptions } from "./schedule.js";
 export { type BatchOptions, Step, type StepLinks } from "./step.js";
+export {
+  defineSchedule,
+  type ScheduleDefinition,
+  type ScheduleSettings,
+  type ScheduleSync,
+  type SyncOptions,
+} from "./sync.js";

@@ -29,6 +29,7 @@ from ._job import Discard, Job, RetryIn, Snooze, Stopped, TimedOut, current_job
 from ._outbox import Outbox, Statement
 from ._queue import QueueCounts, QueueHandle, Retried
 from ._request import Duration, JobOptions, Request, partition
+from ._schedules import ScheduleSync
 from ._step import Step
 from ._task import AsyncTask, Enqueuer, Task
 from ._worker.supervisor import Worker
@@ -69,6 +70,7 @@ __all__ = [
     "ResultNotKept",
     "Retried",
     "RetryIn",
+    "ScheduleSync",
     "Snooze",
     "Statement",
     "Step",

@@ -1,4 +1,4 @@
-"""The command `python -m kelpie worker`."""
+"""The commands of `python -m kelpie`."""
 
 from __future__ import annotations
 
@@ -7,12 +7,15 @@ import os
 import sys
 from collections.abc import Sequence
 
+from ._sync_command import add_schedules_command, run_sync
 from ._worker.command import add_worker_options, run_worker
 
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m kelpie")
-    worker = parser.add_subparsers(required=True, metavar="COMMAND").add_parser(
+    commands = parser.add_subparsers(required=True, metavar="COMMAND")
+    add_schedules_command(commands.add_parser("schedules", help="sync the schedules of an app"))
+    worker = commands.add_parser(
         "worker",
         help="run the tasks of an app",
         description="Run the tasks of an app until SIGTERM or SIGINT.",
@@ -27,7 +30,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     settings = vars(_parser().parse_args(arguments))
     if os.getcwd() not in sys.path:
         sys.path.insert(0, os.getcwd())
-    return run_worker(settings)
+    return run_sync(settings) if "revision" in settings else run_worker(settings)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from collections.abc import (
     Sequence,
 )
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
 from ._client import Backend, Client, FlowFile, segment
 from ._errors import BatchError, KelpieError, NotFound
@@ -30,6 +30,7 @@ from ._request import (
     EnqueueHook,
     JobOptions,
     Request,
+    check_name,
     check_request,
     cron_text,
     duration_text,
@@ -39,8 +40,9 @@ from ._request import (
     seconds,
     tagged,
 )
+from ._schedules import Missed, Overlap, ScheduleOptions, Schedules, ScheduleSync
 from ._step import Step, flow_file
-from ._task import AsyncTask, Handler, RetryOn, Task, kind_of
+from ._task import AsyncTask, Enqueuer, Handler, RetryOn, Task, TaskDecorator, kind_of
 from ._threads import each_in_thread, in_thread
 from ._trace import current_traceparent
 from ._transport import Settings
@@ -54,15 +56,6 @@ M = TypeVar("M", bound=Middleware)
 E = TypeVar("E", bound=ErrorHook)
 H = TypeVar("H", bound=EnqueueHook)
 L = TypeVar("L", bound=Lifespan)
-
-
-class TaskDecorator(Protocol):
-    @overload
-    def __call__(  # type: ignore[overload-overlap]
-        self, fn: Callable[P, Coroutine[Any, Any, R]], /
-    ) -> AsyncTask[P, R]: ...
-    @overload
-    def __call__(self, fn: Callable[P, R], /) -> Task[P, R]: ...
 
 
 class App:
@@ -80,6 +73,7 @@ class App:
         cert_file: A client certificate, as PEM.
         key_file: Its private key, unless that is in the same file.
         qualified_names: The default kind of a task is module.name, and not only its name.
+        name: The name under which `sync_schedules` stores the schedules.
     """
 
     def __init__(
@@ -95,6 +89,7 @@ class App:
         cert_file: str | os.PathLike[str] | None = None,
         key_file: str | os.PathLike[str] | None = None,
         qualified_names: bool = False,
+        name: str | None = None,
     ) -> None:
         if not seconds(request_timeout) > 0:
             raise ValueError(f"request_timeout {request_timeout}: must be above 0")
@@ -116,6 +111,8 @@ class App:
         self._handlers: dict[str, Handler] = {}
         self._hooks = Hooks()
         self._qualified_names = qualified_names
+        self._name = None if name is None else check_name("name", name)
+        self._schedules = Schedules()
 
     @overload
     def task(  # type: ignore[overload-overlap]
@@ -130,6 +127,11 @@ class App:
         /,
         *,
         retry_on: RetryOn | None = None,
+        cron: str | None = None,
+        every: timedelta | None = None,
+        zone: str | None = None,
+        missed: Missed | None = None,
+        overlap: Overlap | None = None,
         **options: Unpack[JobOptions],
     ) -> TaskDecorator: ...
     def task(
@@ -138,17 +140,22 @@ class App:
         /,
         *,
         retry_on: RetryOn | None = None,
+        cron: str | None = None,
+        every: timedelta | None = None,
+        zone: str | None = None,
+        missed: Missed | None = None,
+        overlap: Overlap | None = None,
         **options: Unpack[JobOptions],
     ) -> Any:
         """Declare a function as a task. Its kind is its name, unless you give one.
 
-        With `retry_on`, other exceptions make the job dead at once.
+        With `retry_on`, other exceptions make the job dead at once. With `cron` or `every`,
+        the task has a schedule that is named like its kind.
         """
-        if callable(kind):
-            return self.task(None, retry_on=retry_on, **options)(kind)
+        timing = {"cron": cron, "every": every, "zone": zone, "missed": missed, "overlap": overlap}
 
         def declare(fn: Callable[..., Any]) -> Any:
-            name = kind_of(fn, self._qualified_names) if kind is None else kind
+            name = kind_of(fn, self._qualified_names) if kind is None or callable(kind) else kind
             handler = Handler(fn, name, options, retry_on)
             known = self._handlers.get(handler.kind, handler).fn
             if (known.__module__, known.__qualname__) != (fn.__module__, fn.__qualname__):
@@ -156,9 +163,11 @@ class App:
                 raise ValueError(f"kind {handler.kind}: {owner} has it already")
             self._handlers[handler.kind] = handler
             task: Any = (AsyncTask if handler.is_async else Task)(self, handler, options)
+            if any(value is not None for value in timing.values()):
+                self._schedules.add(handler.kind, task, timing)
             return functools.update_wrapper(task, fn, updated=())
 
-        return declare
+        return declare(kind) if callable(kind) else declare
 
     def middleware(self, fn: M) -> M:
         """Run `fn(job)` around each job: a generator with one `yield`, or a context manager.
@@ -319,6 +328,21 @@ class App:
     def aflows(self, state: FlowState | None = None) -> AsyncIterator[FlowInfo]:
         """Like `flows`, for asyncio."""
         return each_in_thread(flow_pages(self._backend, state))
+
+    def schedule(
+        self, name: str, job: Enqueuer[[], Any] | Request[Any], **options: Unpack[ScheduleOptions]
+    ) -> None:
+        """Declare a schedule for `sync_schedules`. For arguments, pass `task.request(...)`."""
+        self._schedules.add(name, job, options)
+
+    def sync_schedules(
+        self, *, revision: int | str, dry_run: bool = False, force: bool = False
+    ) -> ScheduleSync:
+        """Set the declared schedules and remove the other ones of this app, all or nothing.
+
+        A revision below the one in force changes nothing, unless `force` is set.
+        """
+        return self._schedules.sync(self._backend, self._name, revision, dry_run, force)
 
     def set_schedule(
         self,

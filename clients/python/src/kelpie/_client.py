@@ -418,7 +418,13 @@ class Client:
         wait = 60 if "wait=" in path else 0
 
         def send(node: Node) -> Any:
-            answer = node.send(method, path, text, self._timeout, wait=wait, headers=headers)
+            try:
+                answer = node.send(method, path, text, self._timeout, wait=wait, headers=headers)
+            except NotFound as error:
+                if not path.startswith("/v1/apps/") or "there is no route" not in error.detail:
+                    raise
+                cause = f"{node.address}: a node before release 1.5 syncs no schedules"
+                raise NodeFailure(cause, applied=False, status=404) from None
             if answer.status == 204:
                 return None
             if answer.media == "application/json":

@@ -62,6 +62,7 @@ interface Settlement {
 }
 
 const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(\/cancel|\/signals\/([^/]+))?)?$/;
+const syncPath = /^\/v1\/apps\/([^/]+)\/schedules$/;
 const usualTimeout = 30 * 60_000;
 
 /** @internal The jobs of a TestKelpie, behind the few routes of the API that producers use. */
@@ -112,6 +113,8 @@ export class Memory {
     const key = new Headers(headers).get("idempotency-key");
     if (method === "POST" && pathname === "/v1/flows")
       return this.#startFlow(searchParams.get("id") ?? "", String(body));
+    const [, app] = syncPath.exec(pathname) ?? [];
+    if (method === "PUT" && app) return answerSync(app, String(body));
     if (method === "POST" && pathname === "/v1/jobs") {
       const texts = String(body).trimEnd().split("\n");
       const lines = texts.map((text, n) => this.#storeKeyed(text, traceparent, key && `${key} ${n}`));
@@ -316,6 +319,14 @@ function endWait({ job, saved }: Entry, name: string, text: string): string | un
   const refusal = saved.signal(name, text);
   if (!refusal && job.waitsFor === name) Object.assign(job, { state: "waiting", waitsFor: undefined });
   return refusal;
+}
+
+/** Answers as a node without schedules would. No schedule fires. */
+function answerSync(app: string, body: string): Response {
+  const { revision, schedules } = JSON.parse(body) as { revision: string; schedules: { name: string }[] };
+  const added = schedules.map(({ name }) => name).sort();
+  const none = { changed: [], removed: [], unchanged: [], paused: [], warnings: [] };
+  return answer(200, JSON.stringify({ app, revision, outdated: false, added, ...none }));
 }
 
 function takeSignal(entry: Entry, name: string, text: string): Response {

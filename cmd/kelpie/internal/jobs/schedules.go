@@ -25,8 +25,9 @@ func NewSchedules() *cobra.Command {
 		Use:   "schedules",
 		Short: "Start jobs at the times of a cron expression",
 		Long: `A schedule starts a job at the times of a cron expression, its ticks. Each tick starts one job,
-however many nodes run. Schedules come from this command, from a Go program, or from
-"schedules:" in the configuration of a node. docs/schedules.md has the details.`,
+however many nodes run. Schedules come from this command, from a Go program, from
+"schedules:" in the configuration of a node, or from the sync of a Python or TypeScript program.
+docs/schedules.md has the details.`,
 		Example: `  kelpie schedules set nightly --cron '30 2 * * *' --zone Europe/Berlin --kind report
   kelpie schedules list
   kelpie schedules show nightly`,
@@ -66,8 +67,12 @@ func scheduleAction(verb, state string, do func(admin.Operator, context.Context,
 	return scheduleCommand(&cobra.Command{
 		Use: verb + " NAME", Short: short, Long: long + "\n\nThe JSON is {name, state}.", Example: "  kelpie schedules " + verb + " nightly",
 	}, connect.Write, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
-		if err := do(connect.Operator(cmd, c), cmd.Context(), namedSchedule(cmd, c, args[0])); err != nil {
+		s := namedSchedule(cmd, c, args[0])
+		if err := do(connect.Operator(cmd, c), cmd.Context(), s.Schedule); err != nil {
 			return err
+		}
+		if verb == "remove" {
+			defer warnOfSync(cmd, s)
 		}
 		if out.JSON {
 			return out.Result(map[string]string{"name": args[0], "state": state}, "")
@@ -79,10 +84,17 @@ func scheduleAction(verb, state string, do func(admin.Operator, context.Context,
 
 // namedSchedule returns a schedule for an action. One that cannot be read has only its name, so
 // that it can still be removed.
-func namedSchedule(cmd *cobra.Command, c *queue.Client, name string) queue.Schedule {
+func namedSchedule(cmd *cobra.Command, c *queue.Client, name string) queue.ScheduleInfo {
 	s, _ := c.Schedule(cmd.Context(), name)
 	s.Name = name
-	return s.Schedule
+	return s
+}
+
+// warnOfSync says that a change by hand does not last.
+func warnOfSync(cmd *cobra.Command, s queue.ScheduleInfo) {
+	if s.SyncedBy != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: schedule %s comes from the code of app %s, and its next sync undoes this\n  > change it in the code; a pause lasts\n", s.Name, s.SyncedBy)
+	}
 }
 
 func newScheduleRun() *cobra.Command {
@@ -94,7 +106,7 @@ do not change. The overlap policy applies: with skip, the command fails until th
 has ended. The JSON is {id}.`,
 		Example: "  kelpie schedules run nightly",
 	}, connect.Write, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, args []string) error {
-		id, err := connect.Operator(cmd, c).RunSchedule(cmd.Context(), namedSchedule(cmd, c, args[0]), nil)
+		id, err := connect.Operator(cmd, c).RunSchedule(cmd.Context(), namedSchedule(cmd, c, args[0]).Schedule, nil)
 		if id != "" && queue.IsUnknown(err) {
 			return cli.Errorf(cli.ExitFailed, `"kelpie schedules show `+args[0]+`" lists its jobs`,
 				"it is not known whether job %s was stored: %s", id, connect.RedisMessage(err))
@@ -113,9 +125,9 @@ func newScheduleList() *cobra.Command {
 
 The JSON is an array of {name, cron, zone, kind, queue, missed, overlap, app, revision, state
 (active, paused, overdue or broken), next[], missed_ticks, skipped_ticks, runs[{tick, id,
-state}]}, with warning if the expression looks mistaken, and problem if the schedule needs you.
-runs has only the last run. stderr has the problems too, and names the schedules of live nodes
-that are not in force.`,
+state}]}, with warning if the expression looks mistaken, problem if the schedule needs you, and
+synced if a sync has set it. runs has only the last run. stderr has the problems too, and names
+the schedules of live nodes that are not in force.`,
 		Example: "  kelpie schedules list\n  kelpie schedules list --json | jq -r '.[] | select(.runs[0].state == \"dead\") | .name'",
 		Args:    cli.ExactArgs(0, ""),
 	}, connect.Read, func(cmd *cobra.Command, c *queue.Client, out *cli.Output, _ []string) error {

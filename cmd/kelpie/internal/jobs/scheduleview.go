@@ -41,6 +41,9 @@ func scheduleText(s queue.ScheduleInfo) string {
 	if v.App != "" {
 		add("app", v.App+", revision "+v.Revision)
 	}
+	if v.Synced {
+		add("set by", "a sync from the code of the app")
+	}
 	add("missed", v.Missed+" ("+cli.Plural(int(v.MissedTicks), "tick", "ticks")+" given up)")
 	add("overlap", v.Overlap+" ("+cli.Plural(int(v.SkippedTicks), "tick", "ticks")+" skipped)")
 	add("kind", v.Kind)

@@ -53,7 +53,6 @@ def config() -> Config:
     if faults := [fault for key, value in given.items() if (fault := _fault(key, value))]:
         raise ImproperlyConfigured("; ".join(faults))
     app = dict(given)
-    app.pop("name", None)
     return Config(
         app,
         app.pop("outbox", False),

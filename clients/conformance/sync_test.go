@@ -1,0 +1,106 @@
+package conformance
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// sync deploys a revision, and checks which one is in force after it.
+func (d *driver) sync(revision int, schedules object, inForce int) {
+	d.site.Helper()
+	a := d.do("sync_schedules", object{"revision": revision, "schedules": schedules})
+	if !sameJSON(a.Result, []any{encode(inForce), inForce != revision}) {
+		d.site.Errorf("the sync of revision %d: %s, want revision %d in force", revision, a, inForce)
+	}
+}
+
+// ticks returns the completed jobs of a synced schedule, oldest first.
+func (s *site) ticks(name string) (all []queue.Record) {
+	for r, err := range s.cluster.client.Jobs(s.Context(), s.queue, queue.Completed) {
+		if errors.Is(err, queue.ErrNoQueue) {
+			break
+		}
+		if s.check(err); sameJSON(r.Payload, object{"value": name}) {
+			all = append(all, r)
+		}
+	}
+	slices.SortFunc(all, func(a, b queue.Record) int { return a.DueAt.Compare(b.DueAt) })
+	return all
+}
+
+// awaitTick waits for a job of a schedule that is due after this call.
+func (s *site) awaitTick(name string) {
+	s.Helper()
+	now := time.Now()
+	s.eventually("a tick of "+name, func() bool {
+		return slices.ContainsFunc(s.ticks(name), func(r queue.Record) bool { return r.DueAt.After(now) })
+	})
+}
+
+func TestRow37ARollingDeployMissesAndDoublesNoTick(t *testing.T) {
+	each(t, func(s *site) {
+		v9, v10 := object{"kept": "@every 2s", "dropped": "@every 1s"}, object{"kept": "@every 2s", "added": "@every 1s"}
+		old, c := s.worker(nil), s.client(nil)
+		c.sync(9, v9, 9)
+		s.awaitTick("kept")
+		s.awaitTick("dropped")
+
+		w := s.worker(nil)
+		var answers atomic.Int64
+		s.proxy.breakIf(func(c call) bool { return strings.HasSuffix(c.route, "/schedules") && answers.Add(1) == 1 }, (*exchange).lose)
+		c.sync(10, v10, 10)
+		deployed := time.Now()
+		s.awaitTick("added")
+		c.sync(9, v9, 10) // an old instance restarts
+		old.signal(syscall.SIGTERM)
+		old.wantExit(0)
+		c.sync(10, v10, 10)
+		s.awaitTick("kept")
+		c.sync(11, object{}, 11)
+		s.eventually("the last jobs", func() bool { q := s.counts(); return q.Waiting+q.Active+q.Delayed == 0 })
+
+		kept := s.ticks("kept")
+		for i, r := range kept {
+			if want := kept[0].DueAt.Add(time.Duration(i) * 2 * time.Second); !r.DueAt.Equal(want) {
+				s.Errorf("tick %d is due at %v, want %v", i, r.DueAt, want)
+			}
+			s.wantUnharmed([]string{r.ID}, old, w)
+		}
+		if dropped := s.ticks("dropped"); dropped[len(dropped)-1].DueAt.After(deployed) {
+			s.Errorf("the dropped schedule has fired at %v, after the deploy at %v", dropped[len(dropped)-1].DueAt, deployed)
+		}
+		if answers.Load() < 5 || !strings.Contains(c.logText(), "revision 10 is in force") {
+			s.Errorf("%d calls, want a repeat and a warning in the log: %s", answers.Load(), c.logText())
+		}
+	})
+}
+
+func TestRow38ASyncNeedsOneNewNode(t *testing.T) {
+	eachMixed(t, func(s *site) {
+		settings, schedules := s.oldNodes(), object{"a": "@yearly"}
+		settings["retry_ms"] = 3000
+		a := s.client(settings).wantError("Unavailable", "sync_schedules", object{"revision": 1, "schedules": schedules})
+		if !strings.Contains(a.Message, "release 1.5") {
+			s.Errorf("the error does not name the release: %s", a)
+		}
+		c, path := s.client(nil), " /v1/schedules/"+s.queue+".a"
+		c.sync(1, schedules, 1)
+		for _, request := range []string{"GET" + path, "POST" + path + "/pause"} { // an old node sees no problem, and keeps the owner
+			status, answer, err := s.cluster.ask(*s.cluster.nodes[newNode+1].address.Load(), request, "")
+			if s.check(err); status != 200 || strings.Contains(string(answer), "problem") {
+				s.Errorf("%s at an old node: %d %s", request, status, answer)
+			}
+		}
+		c.sync(2, object{}, 2)
+		if _, err := s.cluster.client.Schedule(s.Context(), s.queue+".a"); !errors.Is(err, queue.ErrNoSchedule) {
+			s.Errorf("after the sync without it: %v, want ErrNoSchedule", err)
+		}
+	})
+}

@@ -1,0 +1,115 @@
+"""Schedules that are declared with the code, and the call that puts them in force."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass, fields
+from datetime import timedelta
+from typing import Any, Literal, TypeAlias, TypedDict
+
+from ._client import Backend
+from ._request import Request, check_name, cron_text, tagged, text_of
+from ._task import Enqueuer
+
+log = logging.getLogger("kelpie")
+
+Missed: TypeAlias = Literal["once", "skip", "all"]
+Overlap: TypeAlias = Literal["allow", "skip", "replace"]
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """When a schedule starts its job. It needs either `cron` or `every`."""
+
+    cron: str | None
+    """Such as "30 2 * * *" or "@daily"."""
+    every: timedelta | None
+    """An interval of whole seconds."""
+    zone: str | None
+    """Such as "Europe/Berlin". The default is UTC."""
+    missed: Missed | None
+    """For ticks that are over 10 s late. The default is once."""
+    overlap: Overlap | None
+    """While the previous job has not ended. The default is allow."""
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleSync:
+    """What a sync has done, or would do in a dry run. The lists have names of schedules."""
+
+    app: str
+    revision: str
+    """The revision that is in force after the sync."""
+    outdated: bool
+    """A higher revision is in force, so nothing was changed."""
+    added: list[str]
+    changed: list[str]
+    removed: list[str]
+    unchanged: list[str]
+    paused: list[str]
+    """The declared schedules that an operator has paused."""
+    warnings: list[str]
+
+
+def _timing_fields(name: str, options: Mapping[str, Any]) -> dict[str, Any]:
+    if unknown := sorted(options.keys() - ScheduleOptions.__annotations__.keys()):
+        hint = "the options of its job belong in task.options(...)"
+        raise TypeError(f"schedule {name}: unknown option {unknown[0]!r}: {hint}")
+    timing = {key: value for key, value in options.items() if value is not None}
+    if ("cron" in timing) == ("every" in timing):
+        raise ValueError(f"schedule {name}: needs either cron or every")
+    if (every := timing.pop("every", None)) is not None:
+        if not isinstance(every, timedelta) or every.microseconds or every <= timedelta(0):
+            rule = "must be a timedelta of whole seconds, and above 0"
+            raise ValueError(f"schedule {name}: every={every!r}: {rule}")
+        timing["cron"] = cron_text(every)
+    if not isinstance(timing["cron"], str):
+        raise TypeError(f"schedule {name}: cron must be a string; for an interval use every")
+    return {"name": name, **timing}
+
+
+def _job_fields(job: Enqueuer[..., Any] | Request[Any]) -> dict[str, Any]:
+    request = job if isinstance(job, Request) else job.request()
+    return dict(json.loads(text_of(tagged(request, ()))))
+
+
+class Schedules:
+    """The declared schedules of an App."""
+
+    def __init__(self) -> None:
+        # A task is encoded only for a sync: its annotations may name classes that come later.
+        self._all: dict[str, tuple[dict[str, Any], Enqueuer[..., Any] | Request[Any]]] = {}
+
+    def add(self, name: str, job: object, options: Mapping[str, Any]) -> None:
+        timing = _timing_fields(check_name("schedule", name), options)
+        if isinstance(job, Enqueuer):
+            try:
+                inspect.signature(job._handler.fn).bind()
+            except TypeError as error:
+                hint = "pass task.request(...) to app.schedule"
+                raise TypeError(f"schedule {name}: task {job.kind}: {error}: {hint}") from None
+        elif not isinstance(job, Request):
+            got = type(job).__name__
+            raise TypeError(f"schedule {name}: expected a task or task.request(...), got {got}")
+        known = self._all.get(name)  # a module that is loaded twice declares the same again
+        if known and (known[0], _job_fields(known[1])) != (timing, _job_fields(job)):
+            raise ValueError(f"schedule {name}: another schedule has this name")
+        self._all[name] = timing, job
+
+    def sync(
+        self, backend: Backend, app: str | None, revision: int | str, dry_run: bool, force: bool
+    ) -> ScheduleSync:
+        if not app:
+            raise ValueError('name: a sync needs the name of the app, as in App(name="shop")')
+        if isinstance(revision, bool) or not isinstance(revision, int | str):
+            raise TypeError(f"revision {revision!r}: must be an int or a str")
+        schedules = [_job_fields(job) | timing for timing, job in self._all.values()]
+        flags = {"dry_run": dry_run, "force": force}
+        body = {"revision": str(revision), "schedules": schedules, **flags}
+        answer = backend.request("PUT", f"/v1/apps/{app}/schedules", body)
+        done = ScheduleSync(**{field.name: answer[field.name] for field in fields(ScheduleSync)})
+        for text in done.warnings:
+            log.warning("%s", text)
+        return done

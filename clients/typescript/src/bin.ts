@@ -1,0 +1,100 @@
+#!/usr/bin/env node
+// The command kelpie-client.
+
+import { existsSync } from "node:fs";
+import { pathToFileURL } from "node:url";
+import { parseArgs } from "node:util";
+import { Kelpie } from "./client.js";
+import { KelpieError } from "./errors.js";
+import { ScheduleDefinition, type ScheduleSync } from "./sync.js";
+
+const usage = `Usage: kelpie-client schedules sync FILE --app NAME --revision N [--dry-run] [--force] [--json]
+
+Set the schedules that a module exports, and remove the other ones of the app.
+
+  FILE          a JavaScript module that exports schedules from defineSchedule, or arrays of them
+  --app NAME    the name under which the schedules are stored
+  --revision N  rises with each deploy, such as 42 or v1.9
+  --dry-run     only say what would change
+  --force       apply it also if the revision is not higher
+  --json        print a JSON object
+
+KELPIE_API, KELPIE_TOKEN and KELPIE_CA say how to reach the nodes.`;
+
+/** A mistake of the user, which needs no stack. */
+class Refusal extends Error {
+  constructor(
+    message: string,
+    readonly exitCode: number,
+  ) {
+    super(message);
+  }
+}
+
+const [failed, badUsage, badSettings] = [1, 2, 78];
+
+function readArguments() {
+  const [text, flag] = [{ type: "string" }, { type: "boolean" }] as const;
+  const help = { ...flag, short: "h" };
+  const options = { app: text, revision: text, "dry-run": flag, force: flag, json: flag, help };
+  try {
+    return parseArgs({ options, allowPositionals: true });
+  } catch (error) {
+    throw new Refusal(`${(error as Error).message}\n\n${usage}`, badUsage);
+  }
+}
+
+async function load(file: string): Promise<Set<ScheduleDefinition>> {
+  if (!existsSync(file)) throw new Refusal(`there is no file ${file}`, badSettings);
+  const module = await import(pathToFileURL(file).href).catch((error) => {
+    if (error?.code !== "ERR_UNKNOWN_FILE_EXTENSION") throw error;
+    throw new Refusal(`this Node.js cannot load ${file}: compile it, and name the JavaScript file`, badSettings);
+  });
+  const exported = { ...module.default, ...module }; // the exports of CommonJS are in default
+  const all = Object.values(exported).flat();
+  const schedules = new Set(all.filter((value) => value instanceof ScheduleDefinition));
+  if (schedules.size === 0 && exported.schedules?.length !== 0) {
+    throw new Refusal(`${file} exports no schedule; to remove all, write: export const schedules = []`, badSettings);
+  }
+  return schedules;
+}
+
+function report(done: ScheduleSync, dryRun: boolean): string {
+  const groups = ["added", "changed", "removed", "unchanged", "paused"] as const;
+  const lines = groups.flatMap((group) => done[group].map((name) => `${group} ${name}`));
+  const verb = done.outdated ? "stays" : dryRun ? "would be" : "is";
+  return [...lines, `app ${done.app} ${verb} at revision ${done.revision}`].join("\n");
+}
+
+/** Returns the output. */
+async function run(): Promise<string> {
+  const { values, positionals } = readArguments();
+  const { app, revision, "dry-run": dryRun = false, force } = values;
+  const [group, command, file, ...rest] = positionals;
+  if (values.help) return usage;
+  if (group !== "schedules" || command !== "sync" || !file || rest.length > 0) {
+    throw new Refusal(`expected schedules sync FILE\n\n${usage}`, badUsage);
+  }
+  if (!app || !revision) throw new Refusal(`${app ? "--revision" : "--app"} is missing\n\n${usage}`, badUsage);
+  const schedules = await load(file);
+  try {
+    const done = await new Kelpie().syncSchedules(app, schedules, { revision, dryRun, force });
+    return values.json ? JSON.stringify(done) : report(done, dryRun);
+  } catch (error) {
+    if (error instanceof TypeError) throw new Refusal(error.message, badSettings);
+    throw error instanceof KelpieError ? new Refusal(error.message, failed) : error;
+  }
+}
+
+/** The module may have opened connections, which would keep the process alive. Warnings are printed first. */
+function exit(stream: NodeJS.WriteStream, text: string, code: number): void {
+  setImmediate(() => stream.write(`${text}\n`, () => process.exit(code)));
+}
+
+run().then(
+  (output) => exit(process.stdout, output, 0),
+  (error) => {
+    if (!(error instanceof Refusal)) throw error;
+    exit(process.stderr, `kelpie-client: ${error.message}`, error.exitCode);
+  },
+);

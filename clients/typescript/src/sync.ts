@@ -1,0 +1,138 @@
+// Schedules that are declared with the code, and the call that puts them in force.
+
+import { brand } from "./brand.js";
+import type { JobDefinition, JobRequest, Overrides } from "./definition.js";
+import { type Duration, millis } from "./duration.js";
+import { type Api, segment } from "./handle.js";
+import { lacksRoute } from "./nodes.js";
+import { checkNames, jobFields } from "./options.js";
+import { encodeSchedule, type ScheduleOptions } from "./schedule.js";
+import { warnOnce } from "./values.js";
+
+type Timing =
+  | {
+      /** Such as "30 2 * * *" or "@daily". */
+      cron: string;
+      every?: undefined;
+    }
+  | {
+      /** An interval of whole seconds, such as "15m". */
+      every: Duration;
+      cron?: undefined;
+    };
+
+type NotInSchedules = "id" | "delay" | "at" | "unique" | "uniqueFor" | "uniqueWhile" | "onDuplicate" | "waitReplicas";
+
+/** When a schedule starts its job, the payload of that job, and options that replace those of its definition. */
+export type ScheduleSettings<Input> = Timing &
+  ScheduleOptions &
+  Omit<Overrides, NotInSchedules> &
+  (undefined extends Input ? { payload?: Input } : { payload: Input });
+
+export interface SyncOptions {
+  /** Rises with each deploy, such as 42 or "v1.10.0". A lower one than that in force changes nothing. */
+  revision: number | string;
+  /** Only say what would change. */
+  dryRun?: boolean | undefined;
+  /** Apply it whatever revision is in force. */
+  force?: boolean | undefined;
+}
+
+/** What a sync has done, or would do in a dry run. The lists have names of schedules. */
+export interface ScheduleSync {
+  app: string;
+  /** The revision that is in force after the sync. */
+  revision: string;
+  /** A higher revision is in force, so nothing was changed. */
+  outdated: boolean;
+  added: string[];
+  changed: string[];
+  removed: string[];
+  unchanged: string[];
+  /** The declared schedules that an operator has paused. */
+  paused: string[];
+  warnings: string[];
+}
+
+/** A schedule from `defineSchedule`. */
+export class ScheduleDefinition {
+  constructor(
+    readonly name: string,
+    readonly cron: string,
+    readonly job: JobRequest,
+    readonly options: ScheduleOptions,
+  ) {}
+}
+
+brand({ ScheduleDefinition });
+
+/**
+ * Declares a schedule for `syncSchedules`. It stores nothing.
+ *
+ *     const nightly = defineSchedule("nightly", report, { cron: "30 2 * * *", payload: { name: "sales" } });
+ */
+export function defineSchedule<Input>(
+  name: string,
+  job: JobDefinition<Input, unknown, unknown>,
+  settings: ScheduleSettings<NoInfer<Input>>,
+): ScheduleDefinition;
+export function defineSchedule(
+  name: string,
+  job: JobDefinition<unknown>,
+  settings: ScheduleSettings<unknown>,
+): ScheduleDefinition {
+  try {
+    if (!job?.request) throw new TypeError("job: must come from defineJob");
+    const { cron, every, zone, missed, overlap, payload, ...options } = { ...settings };
+    jobFields(options); // a mistake shows where the schedule is defined
+    return new ScheduleDefinition(name, cronOf(cron, every), job.request(payload, options), { zone, missed, overlap });
+  } catch (error) {
+    throw named(name, error);
+  }
+}
+
+function cronOf(cron: string | undefined, every: Duration | undefined): string {
+  if (cron !== undefined && every === undefined) return cron;
+  if (cron !== undefined || every === undefined) throw new TypeError("needs either cron or every");
+  const seconds = millis("every", every) / 1000;
+  if (!Number.isInteger(seconds) || seconds === 0) {
+    throw new TypeError(`every ${every}: must be whole seconds and above 0, such as "90s" or 90000`);
+  }
+  return `@every ${seconds}s`;
+}
+
+function named(name: string, error: unknown): unknown {
+  return error instanceof TypeError ? new TypeError(`schedule ${name}: ${error.message}`, { cause: error }) : error;
+}
+
+async function encode(schedule: ScheduleDefinition): Promise<string> {
+  if (!(schedule instanceof ScheduleDefinition)) throw new TypeError("schedules: each must come from defineSchedule");
+  const { name, cron, job, options } = schedule;
+  try {
+    return `{"name":${JSON.stringify(name)},${(await encodeSchedule(cron, job, options)).slice(1)}`;
+  } catch (error) {
+    throw named(name, error);
+  }
+}
+
+/** @internal */
+export async function syncSchedules(
+  api: Api,
+  app: string,
+  schedules: Iterable<ScheduleDefinition>,
+  options: SyncOptions,
+): Promise<ScheduleSync> {
+  checkNames(options, { revision: true, dryRun: true, force: true });
+  const { revision, dryRun, force } = options;
+  if (typeof revision !== "string" && !Number.isSafeInteger(revision)) {
+    throw new TypeError(`revision ${revision}: must be an integer or a string`);
+  }
+  if (!schedules?.[Symbol.iterator]) throw new TypeError("schedules: must be an array");
+  const head = JSON.stringify({ revision: String(revision), dry_run: dryRun, force });
+  const body = `${head.slice(0, -1)},"schedules":[${await Promise.all(Array.from(schedules, encode))}]}`;
+  const path = `/v1/apps/${segment("app", app)}/schedules`;
+  const read = (text: string): ScheduleSync => JSON.parse(text);
+  const done = await api.nodes.repeat({ method: "PUT", path, body, isOld: lacksRoute, read }, api.retryFor);
+  for (const warning of done.warnings) warnOnce(warning);
+  return done;
+}

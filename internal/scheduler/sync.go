@@ -1,0 +1,163 @@
+package scheduler
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Sync has all schedules of one revision of an app that has no nodes, such as a Python program.
+type Sync struct {
+	App, Revision string
+	Schedules     []store.ScheduleDefinition // with different names
+	DryRun        bool
+	Force         bool // apply it whatever revision is in force
+
+	// Check gets each stored schedule that the sync concerns. Its error stops the sync.
+	Check func(store.ScheduleRecord) error
+}
+
+// Synced is the outcome of a Sync. The lists are sorted by name.
+type Synced struct {
+	Revision                                   string // in force
+	Outdated                                   bool   // that revision is higher, so the lists are empty
+	Added, Changed, Removed, Unchanged, Paused []store.ScheduleDefinition
+}
+
+var (
+	revisionText = regexp.MustCompile(`^[!-~]{1,100}$`)
+	numberedWord = regexp.MustCompile(`[[:alnum:]]*\d[[:alnum:]]*`)
+	hexDigits    = regexp.MustCompile(`^[0-9a-f]{7,}$`)
+)
+
+// CheckRevision returns the rule that the revision of a Sync breaks, or nil. Of revisions that do
+// not rise, about every second one would be ignored.
+func CheckRevision(revision string) error {
+	switch first := numberedWord.FindString(revision); {
+	case !revisionText.MatchString(revision):
+		return errors.New("must be 1 to 100 printable ASCII characters without spaces")
+	case first == "", hexDigits.MatchString(first) && strings.ContainsAny(first, "abcdef"):
+		return errors.New("must rise with each deploy: use a build number, a time or a version, not a name or a commit hash")
+	}
+	return nil
+}
+
+// Apply sets the schedules and removes the other ones of the app, all or nothing.
+//
+// queue.ErrWrongState: a name has another owner, or the same revision had other schedules.
+func (s Sync) Apply(ctx context.Context, st *store.Store) (done Synced, err error) {
+	if err := st.CheckFormat(ctx); err != nil {
+		return done, err
+	}
+	set := store.NewScheduleSet(s.App, s.Schedules).ID
+	err = st.SyncSchedules(ctx, s.App, func(app *store.SyncedApp, all map[string]store.ScheduleRecord, now int64) (map[string]store.ScheduleRecord, error) {
+		owned, err := s.owned(all)
+		if err != nil {
+			return nil, err
+		}
+		switch order := compareRevisions(s.Revision, app.Revision); {
+		case s.Force || app.Revision == "":
+		case order < 0:
+			done = Synced{Revision: app.Revision, Outdated: true}
+			return nil, nil
+		case order == 0 && set != app.Set:
+			return nil, conflict(fmt.Sprintf("revision %s is in force with other schedules; use a higher revision, or force", app.Revision))
+		}
+		if err := s.checkNames(all); err != nil {
+			return nil, err
+		}
+		app.Revision, app.Set, done = s.Revision, set, Synced{Revision: s.Revision}
+		if writes := s.plan(app, all, owned, now, &done); !s.DryRun {
+			return writes, nil
+		}
+		return nil, nil
+	})
+	return done, err
+}
+
+// owned returns the sorted names of the stored schedules of the app.
+func (s Sync) owned(all map[string]store.ScheduleRecord) (names []string, err error) {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if app, _ := all[name].SyncedBy(); app == s.App {
+			if err := s.Check(all[name]); err != nil {
+				return nil, err
+			}
+			names = append(names, name)
+		}
+	}
+	return names, nil
+}
+
+// checkNames refuses a name that has another owner. The app takes over a schedule without an
+// owner if that has the same kind, so that a program can move from single calls to a sync.
+func (s Sync) checkNames(all map[string]store.ScheduleRecord) error {
+	for _, d := range s.Schedules {
+		r := all[d.Name]
+		app, _ := r.SyncedBy()
+		if r.Cron == "" || app == s.App {
+			continue
+		}
+		if err := s.Check(r); err != nil {
+			return err
+		}
+		var owner string
+		switch kind := r.JobHeader().Kind; {
+		case app != "":
+			owner = "belongs to app " + app
+		case r.App != "":
+			owner = "belongs to the nodes of app " + r.App
+		case kind != d.JobHeader().Kind:
+			owner = "exists with the kind " + kind
+		default:
+			continue
+		}
+		return conflict(fmt.Sprintf("schedule %s %s; rename one of them, or: kelpie schedules remove %[1]s", d.Name, owner))
+	}
+	return nil
+}
+
+// plan returns the records to write, and notes them in done. The app remembers the pause of a
+// schedule that it removes, so that the pause survives a rollback and the next rollout.
+func (s Sync) plan(app *store.SyncedApp, all map[string]store.ScheduleRecord, owned []string, now int64, done *Synced) map[string]store.ScheduleRecord {
+	writes := map[string]store.ScheduleRecord{}
+	for _, d := range s.Schedules {
+		r := all[d.Name]
+		switch {
+		case r.Name == "":
+			r.Paused, done.Added = slices.Contains(app.Paused, d.Name), append(done.Added, d)
+		case reflect.DeepEqual(r.ScheduleDefinition, d):
+			done.Unchanged = append(done.Unchanged, d)
+		default:
+			done.Changed = append(done.Changed, d)
+		}
+		if r.Paused {
+			done.Paused = append(done.Paused, d)
+		}
+		r.DefineSynced(d, s.App, s.Revision, now)
+		writes[d.Name] = r
+	}
+	app.Paused = slices.DeleteFunc(app.Paused, func(name string) bool { return writes[name].Name != "" })
+	for _, name := range owned {
+		if r := all[name]; writes[name].Name == "" {
+			writes[name], done.Removed = store.ScheduleRecord{}, append(done.Removed, r.ScheduleDefinition)
+			if r.Paused {
+				app.Paused = append(app.Paused, name)
+			}
+		}
+	}
+	return writes
+}
+
+// conflict is a queue.ErrWrongState with its own text.
+type conflict string
+
+func (e conflict) Error() string { return string(e) }
+func (conflict) Unwrap() error   { return queue.ErrWrongState }

@@ -1,0 +1,162 @@
+package scheduler
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// syncOf returns a Sync of app shop with a minutely schedule for each name.
+func (w *world) syncOf(revision string, names ...string) Sync {
+	s := Sync{App: "shop", Revision: revision, Check: func(store.ScheduleRecord) error { return nil }}
+	for _, name := range names {
+		d, err := minutely(name).Definition()
+		w.must(err)
+		s.Schedules = append(s.Schedules, d)
+	}
+	return s
+}
+
+// sync applies s, and checks its outcome: + is added, ~ changed, - removed, = unchanged, ! paused.
+func (w *world) sync(s Sync, want string) {
+	w.t.Helper()
+	done, err := s.Apply(w.t.Context(), w.store)
+	w.must(err)
+	got := done.Revision
+	if done.Outdated {
+		got += " stays"
+	}
+	for i, list := range [][]store.ScheduleDefinition{done.Added, done.Changed, done.Removed, done.Unchanged, done.Paused} {
+		for _, d := range list {
+			got += fmt.Sprintf(" %c%s", "+~-=!"[i], d.Name)
+		}
+	}
+	w.want("sync of revision "+s.Revision, got, want)
+}
+
+// refused checks that s is a conflict, and changes nothing.
+func (w *world) refused(s Sync, text string) {
+	w.t.Helper()
+	before := w.redis.Dump()
+	if _, err := s.Apply(w.t.Context(), w.store); !errors.Is(err, queue.ErrWrongState) || !strings.Contains(err.Error(), text) {
+		w.t.Errorf("error %v, want ErrWrongState with %q", err, text)
+	}
+	w.want("Redis has changed", w.redis.Dump() != before, false)
+}
+
+func TestASyncKeepsTheTicksOfUnchangedSchedules(t *testing.T) {
+	w := newWorld(t)
+	w.sync(w.syncOf("9", "kept", "dropped"), "9 +dropped +kept")
+	w.at(1)
+	w.at(1.5)
+	w.sync(w.syncOf("10", "kept", "new"), "10 +new -dropped =kept")
+	w.sync(w.syncOf("9", "kept", "dropped"), "10 stays")
+	w.sync(w.syncOf("10", "new", "kept"), "10 =kept =new")
+	w.at(2)
+	w.at(2.5)
+	w.want("ticks", w.waiting(), []float64{1, 1, 2, 2.5})
+	w.want("the history of dropped", w.redis.HGet(w.store.Keys.Of(queue.DefaultQueue, "fired"), "dropped"), "")
+	s := w.info("kept")
+	w.want("owner", []string{s.App, s.SyncedBy, s.Revision}, []string{"", "shop", "10"})
+}
+
+func TestTheRevisionOfASyncOutlivesItsSchedules(t *testing.T) {
+	w := newWorld(t)
+	w.sync(w.syncOf("1", "a"), "1 +a")
+	dry := w.syncOf("7")
+	dry.DryRun = true
+	w.sync(dry, "7 -a")
+	w.sync(w.syncOf("2"), "2 -a")
+	old := w.syncOf("1", "a")
+	w.sync(old, "2 stays")
+	w.refused(w.syncOf("2", "a"), "revision 2 is in force with other schedules")
+	old.Force = true
+	w.sync(old, "1 +a")
+}
+
+func TestAPauseOutlivesSyncsAndARollback(t *testing.T) {
+	w := newWorld(t)
+	w.sync(w.syncOf("1", "a"), "1 +a")
+	w.must(w.client.PauseSchedule(t.Context(), "a"))
+	changed := w.syncOf("2", "a")
+	changed.Schedules[0].Cron = "@every 2m"
+	w.sync(changed, "2 ~a !a")
+	w.sync(w.syncOf("3"), "3 -a")
+	w.sync(w.syncOf("4", "a"), "4 +a !a")
+	w.at(3)
+	w.want("ticks", len(w.waiting()), 0)
+	w.must(w.client.ResumeSchedule(t.Context(), "a"))
+	w.sync(w.syncOf("5"), "5 -a")
+	w.sync(w.syncOf("6", "a"), "6 +a")
+}
+
+func TestASyncTakesNoScheduleOfAnotherOwner(t *testing.T) {
+	w := newWorld(t)
+	w.startNode("n", "shop", "1", "ofNodes")
+	other := w.syncOf("1", "ofBlog")
+	other.App = "blog"
+	w.sync(other, "1 +ofBlog")
+	w.set(queue.Schedule{Name: "byHand", Cron: "@daily", Job: queue.Request{Kind: "other"}})
+	w.set(minutely("same"))
+	w.at(0)
+	w.refused(w.syncOf("1", "a", "ofNodes"), "belongs to the nodes of app shop")
+	w.refused(w.syncOf("1", "a", "ofBlog"), "belongs to app blog")
+	w.refused(w.syncOf("1", "a", "byHand"), "exists with the kind other")
+	w.sync(w.syncOf("1", "same"), "1 =same")
+	w.at(0)
+	all, err := w.client.Schedules(t.Context())
+	w.must(err)
+	problems, err := new(Checker).Check(t.Context(), w.client, all, nil)
+	w.must(err)
+	w.want("problems", problems, []Problem{})
+	w.set(minutely("same")) // it keeps its app
+	w.sync(w.syncOf("2"), "2 -same")
+}
+
+func TestASyncStartsAgainAfterAConcurrentChange(t *testing.T) {
+	for want, meanwhile := range map[string]func(*world){
+		"2 +b =a !a": func(w *world) { w.must(w.client.PauseSchedule(t.Context(), "a")) },
+		"3 stays":    func(w *world) { w.sync(w.syncOf("3", "a"), "3 =a") },
+	} {
+		w := newWorld(t)
+		w.sync(w.syncOf("1", "a"), "1 +a")
+		s, first := w.syncOf("2", "a", "b"), true
+		s.Check = func(store.ScheduleRecord) error { // between the read and the write
+			if first {
+				first = false
+				meanwhile(w)
+			}
+			return nil
+		}
+		w.sync(s, want)
+	}
+}
+
+func TestASyncKeepsToTheLimitOfSchedules(t *testing.T) {
+	w := newWorld(t)
+	w.sync(w.syncOf("1", "a"), "1 +a")
+	for i := range store.MaxSchedules - 1 {
+		w.redis.HSet(w.store.Keys.Shared("schedules"), fmt.Sprint(i), "{}")
+	}
+	if _, err := w.syncOf("2", "a", "b").Apply(t.Context(), w.store); !errors.Is(err, queue.ErrBadInput) {
+		t.Errorf("error %v, want ErrBadInput", err)
+	}
+	w.sync(w.syncOf("2", "b"), "2 +b -a")
+}
+
+func TestARevisionMustBeAbleToRise(t *testing.T) {
+	for _, good := range []string{"0", "1798420829", "v1.10.0-rc1", "2026-12-28T01:20:29Z", "42-1a2b3c4", "build42"} {
+		if err := CheckRevision(good); err != nil {
+			t.Errorf("%q: %v", good, err)
+		}
+	}
+	for _, bad := range []string{"", "1 2", "latest", "None", "1a2b3c4", "sha-1a2b3c4", strings.Repeat("1", 101)} {
+		if CheckRevision(bad) == nil {
+			t.Errorf("%q is accepted", bad)
+		}
+	}
+}
