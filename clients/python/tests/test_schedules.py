@@ -121,4 +121,4 @@ def test_django_syncs_the_tasks_of_its_apps() -> None:
     create(tasks, "KELPIE = {'name': 'site', 'request_timeout': 120}")
     assert "added shop.tasks.cleanup\n" in manage(*sync, "--revision", "2")
     assert "revision 2 is in force" in manage(*sync, "--revision", "1")
-    assert "commit hash" in manage(*sync, "--revision", "1a2b3c4", exit_code=1)
+    assert "must rise" in manage(*sync, "--revision", "latest", exit_code=1)
