@@ -3,7 +3,7 @@
 #
 #   build           make clients: the wheel and the tarball in dist/
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
-#                   The steps proxies, own-apps, old-clients and old-nodes run only if they are named
+#                   The steps django, proxies, own-apps, old-clients and old-nodes run only if they are named
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
@@ -29,32 +29,44 @@ cached() {
 	echo "$root/.cache/clients/$name-$(cat "$@" | cksum | cut -d' ' -f1)"
 }
 
+# by_pip and by_micromamba FOLDER REQUIREMENTS VERSION install tools for that version of Python.
 by_pip() {
-	python3 -c 'import sys; sys.exit(sys.version_info < (3, 10) and "python3 is older than 3.10")' &&
-		python3 -m venv "$1" && "$1/bin/pip" install --quiet --retries 1 --requirement clients/requirements.txt
+	python3 -c "import sys; sys.exit(sys.version_info < (3, ${3#3.}) and 'python3 is older than $3')" &&
+		python3 -m venv "$1" && "$1/bin/pip" install --quiet --retries 1 --requirement "$2"
 }
 
 by_micromamba() {
 	# shellcheck disable=SC2046 # a list of words
-	micromamba create --yes --prefix "$1" --override-channels --channel conda-forge python=3.10 \
-		$(sed -E -e '/^(#|$)/d' -e 's/^.*(==[^ ]*) # (.*)/\2\1/' clients/requirements.txt)
+	micromamba create --yes --prefix "$1" --override-channels --channel conda-forge "python=$3" \
+		$(sed -E -e '/^(#|$)/d' -e 's/^.*(==[^ ]*) # (.*)/\2\1/' "$2")
 }
 
-# python_tools sets $tools to the folder with python, ruff and the others.
-python_tools() {
-	folder=$(cached python clients/requirements.txt)
-	tools=$folder/bin
+# python_folder NAME REQUIREMENTS VERSION sets $folder to an environment with these packages.
+python_folder() {
+	folder=$(cached "$1" "$2")
 	[ ! -e "$folder/ready" ] || return 0
 	echo "Installing the Python tools into $folder"
 	for way in by_pip by_micromamba; do
 		rm -rf "$folder"
-		if "$way" "$folder" >>"$work/tools.log" 2>&1; then
+		if "$way" "$folder" "$2" "$3" >>"$work/tools.log" 2>&1; then
 			touch "$folder/ready"
 			return
 		fi
 	done
 	cat "$work/tools.log" >&2
-	fail "cannot install clients/requirements.txt. This needs Python 3.10 or later with venv and a package index for pip, or micromamba with conda-forge."
+	fail "cannot install $2. This needs Python $3 or later with venv and a package index for pip, or micromamba with conda-forge."
+}
+
+# python_tools sets $tools to the folder with python, ruff and the others.
+python_tools() {
+	python_folder python clients/requirements.txt 3.10
+	tools=$folder/bin
+}
+
+# django_tools sets $django_tools to the folder with a python that has Django 6.
+django_tools() {
+	python_folder django "$root/clients/requirements-django.txt" 3.12
+	django_tools=$folder/bin
 }
 
 # node_tools PROJECT gives the copy of clients/PROJECT its node_modules.
@@ -132,6 +144,13 @@ step_python() {
 	cd "$src/clients/python"
 	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$tools/pytest" --quiet -ra
 }
+# The step python runs the tests of kelpie.django with Django 5. Here they run with Django 6.
+step_django() {
+	django_tools
+	cd "$src/clients/python"
+	"$django_tools/python" -m mypy --cache-dir "$root/.cache/clients/mypy-django" src/kelpie/django
+	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$django_tools/python" -m pytest --quiet -ra tests/test_django*.py tests/django6_*.py
+}
 step_typescript() {
 	node_tools commonjs
 	cd "$src/clients/typescript"
@@ -196,7 +215,7 @@ build)
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
-	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, proxies, own-apps, old-clients and old-nodes"; done
+	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, django, proxies, own-apps, old-clients and old-nodes"; done
 	build
 	install
 	for step; do
