@@ -53,8 +53,8 @@ func TestANewRowOfOptionsReachesEveryWayIn(t *testing.T) {
 
 	call := apiOf(t, c)
 	schema := `"growth_rule":{"type":"string","description":"A new option.","enum":["quadratic","exponential","constant"]}`
-	if n := strings.Count(call("GET", "/openapi.json", ""), schema); n != 3 {
-		t.Errorf("the schema is in %d bodies, want a job, a step and a schedule", n)
+	if n := strings.Count(call("GET", "/openapi.json", ""), schema); n != 4 {
+		t.Errorf("the schema is in %d bodies, want a job, a step, a schedule and a synced schedule", n)
 	}
 	call("POST", "/v1/queues/default/jobs", `{"kind":"a","id":"http",`+field+`}`)
 	call("POST", "/v1/flows", `{"step":"a","kind":"a",`+field+`}`)
