@@ -101,7 +101,7 @@ install() {
 	mkdir "$KELPIE_TEST_TYPESCRIPT"
 	(cd "$KELPIE_TEST_TYPESCRIPT" && echo '{"type":"module"}' >package.json && npm install --silent --offline "$work"/dist/*.tgz)
 	ln -s "$src/clients/typescript/node_modules/node-sqlite3-wasm" "$KELPIE_TEST_TYPESCRIPT/node_modules" # for the driver
-	for tool in .bin @types; do ln -s "$src/clients/typescript/node_modules/$tool" "$KELPIE_TEST_TYPESCRIPT/node_modules"; done # for the example
+	for tool in .bin/tsc @types; do ln -s "$src/clients/typescript/node_modules/$tool" "$KELPIE_TEST_TYPESCRIPT/node_modules/$tool"; done # for the example
 
 	if [ -z "${KELPIE_TEST_BINARY:-}" ]; then
 		export KELPIE_TEST_BINARY="$root/bin/kelpie"
