@@ -183,7 +183,7 @@ func (f *fetcher) buildRequest() *request {
 			return r
 		}
 		r.reservation = pool.reserve(f.slots, most)
-		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, f.jobs.foreign.exclude(r.reservation.limited())
+		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, f.kindLimits(r.reservation)
 		if r.exchange.Want > 0 {
 			r.exchange.Suspects = pool.reserveSuspects()
 		}
@@ -224,7 +224,7 @@ func (f *fetcher) poll(ctx context.Context, now time.Time, state fetchState) tim
 		return longestWait
 	}
 	r := &request{isPoll: true, reservation: reserved,
-		exchange: store.Fetch{Want: reserved.slots, Kinds: f.jobs.foreign.exclude(reserved.limited()), Suspects: pool.reserveSuspects()}}
+		exchange: store.Fetch{Want: reserved.slots, Kinds: f.kindLimits(reserved), Suspects: pool.reserveSuspects()}}
 	f.polling = true
 	go func() {
 		ctx, cancel := context.WithTimeout(ctx, longestWait+callTimeout)
@@ -258,7 +258,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
 	node.metrics.exchanged(len(r.exchange.Settle), len(reply.Claims))
 	if r.offer == nil && f.hasHandlers() {
-		waits := reply.Backlog > 0 && !reply.Paused && !f.jobs.foreign.hasAll(reply.Passed)
+		waits := reply.Backlog > 0 && !reply.Paused && !f.othersTakeAll(reply.Passed)
 		node.stalls.record(f.queue, waits && !f.session.draining(), len(reply.Claims), f.schedule.answered)
 	}
 	f.recordResults(r.exchange.Settle, reply.Verdicts, reply.At)

@@ -42,15 +42,19 @@ func (f *foreignKinds) leaves(client *queue.Client, c *queue.Claim, now time.Tim
 	k := f.kinds[c.Kind]
 	if k == nil && len(f.kinds) < manyKinds {
 		k = f.lookUp(client, c, now)
-		if f.kinds == nil {
-			f.kinds = map[string]*foreignKind{}
-		}
-		f.kinds[c.Kind] = k
+		f.remember(c.Kind, k)
 	}
 	if k != nil {
 		k.jobSize = len(c.Payload)
 	}
 	return k.isLeft()
+}
+
+func (f *foreignKinds) remember(kind string, k *foreignKind) {
+	if f.kinds == nil {
+		f.kinds = map[string]*foreignKind{}
+	}
+	f.kinds[kind] = k
 }
 
 // lookUp asks Redis who takes the kind of a claim. Unless pull workers do, it marks the kind as

@@ -26,6 +26,9 @@ func (n *Node) serveHTTP() (stop func(), err error) {
 		return nil, unbound("http", err)
 	}
 	n.log.Info().Str("address", n.http.Addr()).Msg("http listens")
+	if n.dev != nil {
+		n.dev.Listens(n.http.Addr())
+	}
 	if !source.Guard.On() {
 		n.log.Info().Msg(`the HTTP API is off; "kelpie token new" makes a token for --http-tokens`)
 	}

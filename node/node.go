@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/internal/devnode"
 	"github.com/kelpiehq/kelpie/internal/logbridge"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/api"
@@ -34,6 +35,7 @@ type Node struct {
 	client   ownClient
 	values   context.Context // of Run, without its end
 	onError  *errorHook      // nil without Config.OnError
+	dev      *devnode.Hooks  // nil, except in "kelpie dev"
 	since    time.Time
 	first    string // ID of the first session; gossip has it from the start
 	starting bool   // no session has registered yet, so a permanent error ends the node
@@ -115,7 +117,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return err
 	}
 	defer unregister()
-	n.values = withoutSpan(context.WithoutCancel(ctx))
+	n.values, n.dev = withoutSpan(context.WithoutCancel(ctx)), devnode.From(ctx)
 	defer n.startErrorHook()()
 	for _, w := range n.cfg.Warnings() {
 		n.log.Warn().Msg(w.Text)

@@ -5,12 +5,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/netip"
 	"path/filepath"
-	"strings"
 
 	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
@@ -18,8 +16,9 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/outboxcmd"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/devnode"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
@@ -37,6 +36,10 @@ times, {"times": 2, "error": "why"}; "split" adds jobs to a batch of its flow, {
 "webhook" delivers HTTP, also to this machine. stdout says what to type in another terminal,
 also for a sample flow; the log of the node, with every job, goes to stderr.
 
+Jobs of other kinds wait for a pull worker. With --outbox the committed rows of that database
+become jobs, and are deleted there; KELPIE_OUTBOX is ignored. A test starts the command as in
+the last example, reads one line, and keeps its standard input open.
+
 On this machine the dashboard and the HTTP API need no token. Other callers, such as those in a
 container, need --http with an address that they reach, and --http-tokens.
 
@@ -45,7 +48,9 @@ this one ends.`
 
 const devExample = `  kelpie dev
   kelpie dev --port 6380 --keep ~/kelpie-dev
-  kelpie dev --queues default,mail --workers 2`
+  kelpie dev --queues default,mail --workers 2
+  kelpie dev --outbox sqlite:///home/me/shop/shop.db
+  kelpie dev --json --stop-on-eof --workers off --http 127.0.0.1:0`
 
 const (
 	defaultPrefix = "kelpie"
@@ -53,12 +58,14 @@ const (
 )
 
 type devFlags struct {
-	config  node.Config
-	prefix  string
-	workers *int
-	port    *int
-	keep    string
-	level   zerolog.Level
+	config    node.Config
+	prefix    string
+	outboxes  outboxcmd.Settings
+	json      bool
+	stopOnEOF bool
+	port      *int
+	keep      string
+	level     zerolog.Level
 }
 
 // NewDev returns "kelpie dev".
@@ -77,14 +84,16 @@ func NewDev() *cobra.Command {
 	fs.StringVar(&f.keep, "keep", "", "`FOLDER` that keeps the jobs, for one process at a time (default: they are deleted at the end)")
 	fs.Var(cli.NameFlag(&f.prefix, "prefix", defaultPrefix), "prefix", "namespace: first part of every key")
 	fs.Var(cli.ListFlag(&f.config.Queues, "NAMES", queue.DefaultQueue, nodecmd.ParseQueue), "queues", "queues that the node serves, as for kelpie node")
-	workers := cli.IntFlag(&f.workers, cli.Between(1, 100_000))
-	workers.Text = "10"
-	fs.Var(workers, "workers", "jobs at a time, over all queues")
+	fs.Var(cli.ValueFlag(&f.config.Workers, "N|off", "10", nodecmd.ParseWorkers), "workers", "jobs at a time, over all queues; off: only pull workers run jobs")
 	fs.StringVar(&f.config.HTTP, "http", "", "`HOST:PORT` for the dashboard, the API, /livez, /readyz and /metrics (default "+devHTTP+" or a free port)")
 	fs.BoolVar(&f.config.HTTPOpen, "http-open", true, "give requests on loopback all roles without a token")
 	fs.StringVar(&f.config.HTTPTokens, "http-tokens", "", "`FILE` with the lines of \"kelpie token new\"")
 	nodecmd.AddOriginsFlag(cmd, &f.config)
 	fs.Var(cli.ValueFlag(&f.level, "LEVEL", "info", nodecmd.ParseLevel), "log-level", "debug, info, warn or error")
+	f.outboxes.AddDevFlags(cmd)
+	cli.JSONFlag(cmd, &f.json, "{api, redis, prefix, version} in one line once the node serves, and no guide")
+	fs.BoolVar(&f.stopOnEOF, "stop-on-eof", false, "end when standard input closes, without waiting for running jobs")
+	cli.CommandLineOnly(cmd, "json", "stop-on-eof")
 	return cmd
 }
 
@@ -105,12 +114,28 @@ func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 		return errors.Join(err, group.Close())
 	}
 	defer func() { err = errors.Join(err, group.Close(), s.Close()) }()
-	if err := f.complete(s, log); err != nil {
-		return err
-	}
+	f.complete(s, log)
 	done := make(chan struct{})
 	defer close(done)
-	ctx, f.config.Abort = watchStore(ctx, s, abort.Closed, done)
+	var eof <-chan struct{}
+	if f.stopOnEOF {
+		eof = atEOF(cmd.InOrStdin())
+	}
+	ctx, f.config.Abort = watchStore(ctx, s, abort.Closed, eof, done)
+	err = f.serve(ctx, cmd, s, log)
+	switch {
+	case context.Cause(ctx) == errStoreEnded:
+		return cli.Failedf("the %s of this command ended by itself: %s", s.Name, group.LogTails())
+	case errors.Is(err, node.ErrAborted) && context.Cause(ctx) == errInputClosed:
+		return nil
+	case errors.Is(err, node.ErrAborted):
+		return cli.WithCode(cli.SignalCode(abort.Signal), err)
+	}
+	return err
+}
+
+// serve runs the node until ctx ends.
+func (f *devFlags) serve(ctx context.Context, cmd *cobra.Command, s *store.Store, log zerolog.Logger) error {
 	n, err := node.New(f.config)
 	if err != nil {
 		return err
@@ -122,18 +147,36 @@ func (f *devFlags) run(cmd *cobra.Command, _ []string) (err error) {
 	defer hooks.Close()
 	node.Handle(n, webhook.Kind, hooks.Deliver)
 	serveSamples(n, log)
-	if err := f.guide(s).print(cmd.OutOrStdout()); err != nil {
+	closeOutboxes, err := nodecmd.AddRelays(n, &f.outboxes, log)
+	if err != nil {
 		return err
 	}
+	defer closeOutboxes()
 	defer nodecmd.StartTraces(log)()
-	err = n.Run(ctx)
-	switch {
-	case context.Cause(ctx) == errStoreEnded:
-		return cli.Failedf("the %s of this command ended by itself: %s", s.Name, group.LogTails())
-	case errors.Is(err, node.ErrAborted):
-		return cli.WithCode(cli.SignalCode(abort.Signal), err)
-	}
-	return err
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	listens := make(chan string, 1)
+	var unprinted error
+	stop := cli.Background(func(running context.Context) {
+		if unprinted = f.announce(running, cmd, s, n, listens); unprinted != nil {
+			cancel()
+		}
+	})
+	err = n.Run(devnode.With(ctx, &devnode.Hooks{Listens: func(address string) { listens <- address }}))
+	stop()
+	return cmp.Or(unprinted, err)
+}
+
+// atEOF returns a channel that is closed when in ends. A read cannot be cancelled, so its
+// goroutine may last as long as the process.
+func atEOF(in io.Reader) <-chan struct{} {
+	eof := make(chan struct{})
+	go func() {
+		defer close(eof)
+		_, _ = io.Copy(io.Discard, in) // an error ends the input too
+	}()
+	return eof
 }
 
 // thisMachine are the networks that webhooks may reach besides the public ones.
@@ -152,34 +195,29 @@ func (f *devFlags) open(ctx context.Context, group *process.Group) (*store.Store
 }
 
 // complete fills the configuration of the node, and finds a free port for HTTP.
-func (f *devFlags) complete(s *store.Store, log zerolog.Logger) error {
+func (f *devFlags) complete(s *store.Store, log zerolog.Logger) {
 	c := &f.config
 	c.Name, c.Redis, c.Prefix, c.Log, c.Version = "dev", s.URL, f.prefix, log, cli.Build().Version
-	c.Workers = orZero(f.workers)
 	if f.keep != "" {
 		c.StateDir = filepath.Join(f.keep, "node") // after a crash the next start recovers the jobs
 	}
-	wanted := []string{devHTTP, "127.0.0.1:0"}
-	if c.HTTP != "" {
-		if _, port, err := net.SplitHostPort(c.HTTP); err != nil || port != "0" {
-			return nil // the node reports a wrong address
-		}
-		wanted = []string{c.HTTP}
-	}
-	for _, addr := range wanted {
-		if l, err := net.Listen("tcp", addr); err == nil {
-			c.HTTP = l.Addr().String()
-			return l.Close()
+	c.Gossip = "127.0.0.1:0" // other nodes find the port in Redis
+	if c.HTTP == "" {
+		c.HTTP = "127.0.0.1:0"
+		if l, err := net.Listen("tcp", devHTTP); err == nil && l.Close() == nil {
+			c.HTTP = devHTTP
 		}
 	}
-	return cli.Failedf("no free port for --http on %s", wanted[len(wanted)-1])
 }
 
-var errStoreEnded = errors.New("the store has ended")
+var (
+	errStoreEnded  = errors.New("the store has ended")
+	errInputClosed = errors.New("standard input has closed")
+)
 
-// watchStore returns a context that is cancelled with errStoreEnded if the store ends.
-// aborted is closed then, or by a second signal. It watches until done is closed.
-func watchStore(parent context.Context, s *store.Store, signal, done <-chan struct{}) (ctx context.Context, aborted <-chan struct{}) {
+// watchStore returns a context that is cancelled with errStoreEnded if the store ends, and with
+// errInputClosed at eof. aborted is closed then, or by a second signal. It watches until done is closed.
+func watchStore(parent context.Context, s *store.Store, signal, eof, done <-chan struct{}) (ctx context.Context, aborted <-chan struct{}) {
 	ctx, cancel := context.WithCancelCause(parent)
 	abort := make(chan struct{})
 	go func() {
@@ -187,85 +225,12 @@ func watchStore(parent context.Context, s *store.Store, signal, done <-chan stru
 		select {
 		case <-s.Ended():
 			cancel(errStoreEnded)
+		case <-eof:
+			cancel(errInputClosed)
 		case <-signal:
 		case <-done:
 			cancel(nil)
 		}
 	}()
 	return ctx, abort
-}
-
-// devGuide is what the command prints at the start.
-type devGuide struct {
-	redis  string // URL of the store
-	store  string // its name
-	detail string // its description
-	keep   string // folder of the jobs, "" if they are deleted at the end
-	prefix string // "" for the default one
-	queue  string // for the examples, "" for the default one
-	http   string // host:port
-	api    string // URL at which the API needs no token, "" if there is none
-	served string // a queue of the node
-}
-
-func (f *devFlags) guide(s *store.Store) devGuide {
-	g := devGuide{redis: s.URL, store: s.Name, detail: s.Detail, keep: f.keep, http: f.config.HTTP, api: openURL(f.config), served: queue.DefaultQueue}
-	if f.prefix != defaultPrefix {
-		g.prefix = f.prefix
-	}
-	if c := f.config.Queues; len(c) > 0 && c[0].Name != queue.DefaultQueue {
-		g.queue, g.served = "-q "+c[0].Name+" ", c[0].Name
-	}
-	return g
-}
-
-// openURL returns the URL at which the API needs no token, or "".
-func openURL(c node.Config) string {
-	address := c.HTTP
-	if host, port, _ := net.SplitHostPort(address); host == "" || net.ParseIP(host).IsUnspecified() {
-		address = "127.0.0.1:" + port
-	}
-	if !c.HTTPOpen || !access.IsLoopback(address) {
-		return ""
-	}
-	return "http://" + address
-}
-
-// print writes the guide. Only lines to be typed are indented.
-func (g devGuide) print(w io.Writer) error {
-	jobs := "Jobs are deleted when this process ends. --keep FOLDER keeps them."
-	if g.keep != "" {
-		jobs = "Jobs are kept in " + g.keep + ". A crash of the machine can lose those of the last two seconds."
-	} else if g.store == "miniredis" {
-		jobs = "Jobs are deleted when this process ends. With a redis-server or valkey-server on the PATH, --keep FOLDER keeps them."
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "Dashboard: %s/\n", cmp.Or(g.api, "http://"+g.http))
-	fmt.Fprintf(&b, "Store: %s at %s, %s.\n%s\n", g.store, g.redis, g.detail, jobs)
-	fmt.Fprintf(&b, "Node: kinds echo, sleep, fail, split and webhook (also to this machine), metrics at http://%s/metrics.\n", g.http)
-	fmt.Fprintf(&b, "\nIn another terminal:\n\n  export KELPIE_REDIS=%s\n", g.redis)
-	if g.prefix != "" {
-		fmt.Fprintf(&b, "  export KELPIE_PREFIX=%s\n", g.prefix)
-	}
-	for _, line := range []string{
-		`enqueue ` + g.queue + `-k echo '"hello"'`,
-		`enqueue ` + g.queue + `-k echo --delay 10s '"ten seconds later"'`,
-		`enqueue ` + g.queue + `-k sleep '{"ms":5000}'`,
-		`enqueue ` + g.queue + `-k fail '{"times":2}'`,
-		`enqueue ` + g.queue + `-k fail --max-attempts 1`,
-		`enqueue ` + g.queue + `-k webhook '{"url":"http://127.0.0.1:8080/hook","body":{"n":1}}'`,
-		`queues`, `dead list`, `nodes`,
-	} {
-		b.WriteString("  kelpie " + line + "\n")
-	}
-	fmt.Fprintf(&b, "\nRun a flow, and watch it in the dashboard:\n\n  echo '%s' |\n", strings.Join(sampleFlow(g.served), "\n  "))
-	b.WriteString("  kelpie flows start --file - | xargs kelpie flows wait\n")
-	if g.api != "" {
-		fmt.Fprintf(&b, "\nOr use the HTTP API, which %s/docs describes:\n\n", g.api)
-		fmt.Fprintf(&b, `  curl %s/v1/queues/%s/jobs -H 'Content-Type: application/json' -d '{"kind":"echo","payload":"by HTTP","await":true}'`+"\n", g.api, g.served)
-		fmt.Fprintf(&b, "  curl %s/v1/queues\n", g.api)
-	}
-	b.WriteString("\nCtrl-C ends it. The log follows on stderr.\n")
-	_, err := io.WriteString(w, b.String())
-	return err
 }

@@ -142,7 +142,7 @@ func (f *Flags) run(cmd *cobra.Command, _ []string) error {
 		}
 		defer end()
 	}
-	closeOutboxes, err := f.addRelays(p.node, log)
+	closeOutboxes, err := AddRelays(p.node, &f.Outboxes, log)
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (f *Flags) AddWorkFlags(cmd *cobra.Command) {
 	fs.Var(cli.PairsFlag(&c.Queues, "NAMES", queue.DefaultQueue, ParseQueue), "queues",
 		"queues with their weights: a=3,b gives a three times the share of b while both have jobs")
 	fs.BoolVar(&c.Strict, "strict", false, "serve the queues in their order instead of by weight: a later one can starve")
-	fs.Var(cli.ValueFlag(&c.Workers, "N|off", "10", parseWorkers), "workers",
+	fs.Var(cli.ValueFlag(&c.Workers, "N|off", "10", ParseWorkers), "workers",
 		"maximum number of concurrent jobs, over all queues; off: the node runs no jobs itself, and serves only the API and pull workers")
 	fs.Var(cli.PairsFlag(&f.queueMax, "BOUNDS", "", parseLimit("queue")), "queue-max",
 		"maximum concurrent jobs of a queue: bulk=8 keeps the other workers free for the other queues; repeatable (default: all workers)")
@@ -121,7 +121,8 @@ func (f *Flags) AddGossipFlags(cmd *cobra.Command) {
 	fs.StringVar(&c.Preset, "gossip-preset", "fast", "how soon gossip suspects a node, a `PRESET`: fast (2 s), lan (6 s; busy machines) or wan (40 s; sites far apart)")
 }
 
-func parseWorkers(s string) (int, error) {
+// ParseWorkers reads a number, or "off".
+func ParseWorkers(s string) (int, error) {
 	if s == "off" {
 		return node.NoWorkers, nil
 	}

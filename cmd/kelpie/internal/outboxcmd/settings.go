@@ -1,5 +1,5 @@
 // Package outboxcmd has "kelpie outbox", and the settings of outboxes that it shares with
-// "kelpie node" and "kelpie doctor".
+// "kelpie node", "kelpie dev" and "kelpie doctor".
 package outboxcmd
 
 import (
@@ -34,6 +34,14 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().Var(cli.ValueFlag(&s.Poll, "DURATION", "50ms", parsePoll), "outbox-poll", "how often a relay looks for new rows while its outbox is empty")
 	cmd.Flags().Var(cli.IntFlag(&s.Replicas, input.CheckReplicas), "outbox-replicas",
 		"replicas of Redis that must have a job before the relay deletes its row (default 0)")
+}
+
+// AddDevFlags adds the flags of "kelpie dev". KELPIE_OUTBOX has no effect there: it may name the
+// real database, whose rows would become jobs of a Redis that is deleted at the end.
+func (s *Settings) AddDevFlags(cmd *cobra.Command) {
+	cmd.Flags().Var(&s.urls, "outbox", "databases with an outbox table, whose rows become jobs, as for kelpie node; repeatable")
+	s.addTableFlag(cmd)
+	cli.CommandLineOnly(cmd, "outbox")
 }
 
 // addPlaceFlags adds the flags that find the outboxes.

@@ -1,0 +1,142 @@
+package labs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/node"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// devAddresses is the JSON of "kelpie dev".
+type devAddresses struct {
+	API     string `json:"api"`
+	Redis   string `json:"redis"`
+	Prefix  string `json:"prefix"`
+	Version string `json:"version"`
+}
+
+// announce waits until the node serves, and then prints the guide or the JSON. listens gives
+// the address of its HTTP server.
+func (f *devFlags) announce(ctx context.Context, cmd *cobra.Command, s *store.Store, n *node.Node, listens <-chan string) error {
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
+	for n.Status().Stage != node.Working {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	g := f.guide(s, <-listens)
+	if f.json {
+		return cli.NewOutput(cmd, true).PrintJSON(devAddresses{g.url(), s.URL, f.prefix, f.config.Version})
+	}
+	return g.print(cmd.OutOrStdout())
+}
+
+// devGuide is what the command prints at the start.
+type devGuide struct {
+	redis  string // URL of the store
+	store  string // its name
+	detail string // its description
+	keep   string // folder of the jobs, "" if they are deleted at the end
+	prefix string // "" for the default one
+	queue  string // for the examples, "" for the default one
+	http   string // host:port
+	api    string // URL at which the API needs no token, "" if there is none
+	served string // a queue of the node
+	idle   bool   // the node runs no jobs
+}
+
+// url is that of the API and the dashboard.
+func (g devGuide) url() string { return cmp.Or(g.api, "http://"+g.http) }
+
+func (f *devFlags) guide(s *store.Store, address string) devGuide {
+	c := f.config
+	c.HTTP = address
+	g := devGuide{redis: s.URL, store: s.Name, detail: s.Detail, keep: f.keep, http: address, api: openURL(c), served: queue.DefaultQueue}
+	g.idle = c.Workers == node.NoWorkers
+	if f.prefix != defaultPrefix {
+		g.prefix = f.prefix
+	}
+	if q := c.Queues; len(q) > 0 && q[0].Name != queue.DefaultQueue {
+		g.queue, g.served = "-q "+q[0].Name+" ", q[0].Name
+	}
+	return g
+}
+
+// openURL returns the URL at which the API needs no token, or "".
+func openURL(c node.Config) string {
+	address := c.HTTP
+	if host, port, _ := net.SplitHostPort(address); host == "" || net.ParseIP(host).IsUnspecified() {
+		address = "127.0.0.1:" + port
+	}
+	if !c.HTTPOpen || !access.IsLoopback(address) {
+		return ""
+	}
+	return "http://" + address
+}
+
+// print writes the guide. Only lines to be typed are indented.
+func (g devGuide) print(w io.Writer) error {
+	jobs := "Jobs are deleted when this process ends. --keep FOLDER keeps them."
+	if g.keep != "" {
+		jobs = "Jobs are kept in " + g.keep + ". A crash of the machine can lose those of the last two seconds."
+	} else if g.store == "miniredis" {
+		jobs = "Jobs are deleted when this process ends. With a redis-server or valkey-server on the PATH, --keep FOLDER keeps them."
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "Dashboard: %s/\n", g.url())
+	fmt.Fprintf(&b, "Store: %s at %s, %s.\n%s\n", g.store, g.redis, g.detail, jobs)
+	kinds := "kinds echo, sleep, fail, split and webhook (also to this machine)"
+	if g.idle {
+		kinds = "workers off"
+	}
+	fmt.Fprintf(&b, "Node: %s, metrics at http://%s/metrics.\n", kinds, g.http)
+	fmt.Fprintf(&b, "\nIn another terminal:\n\n  export KELPIE_REDIS=%s\n", g.redis)
+	if g.prefix != "" {
+		fmt.Fprintf(&b, "  export KELPIE_PREFIX=%s\n", g.prefix)
+	}
+	if g.api != "" {
+		fmt.Fprintf(&b, "  export KELPIE_API=%s\n", g.api)
+	}
+	if !g.idle {
+		g.printSamples(&b)
+	}
+	b.WriteString("\nCtrl-C ends it. The log follows on stderr.\n")
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// printSamples adds commands that run the sample kinds.
+func (g devGuide) printSamples(b *strings.Builder) {
+	for _, line := range []string{
+		`enqueue ` + g.queue + `-k echo '"hello"'`,
+		`enqueue ` + g.queue + `-k echo --delay 10s '"ten seconds later"'`,
+		`enqueue ` + g.queue + `-k sleep '{"ms":5000}'`,
+		`enqueue ` + g.queue + `-k fail '{"times":2}'`,
+		`enqueue ` + g.queue + `-k fail --max-attempts 1`,
+		`enqueue ` + g.queue + `-k webhook '{"url":"http://127.0.0.1:8080/hook","body":{"n":1}}'`,
+		`queues`, `dead list`, `nodes`,
+	} {
+		b.WriteString("  kelpie " + line + "\n")
+	}
+	fmt.Fprintf(b, "\nRun a flow, and watch it in the dashboard:\n\n  echo '%s' |\n", strings.Join(sampleFlow(g.served), "\n  "))
+	b.WriteString("  kelpie flows start --file - | xargs kelpie flows wait\n")
+	if g.api != "" {
+		fmt.Fprintf(b, "\nOr use the HTTP API, which %s/docs describes:\n\n", g.api)
+		fmt.Fprintf(b, `  curl %s/v1/queues/%s/jobs -H 'Content-Type: application/json' -d '{"kind":"echo","payload":"by HTTP","await":true}'`+"\n", g.api, g.served)
+		fmt.Fprintf(b, "  curl %s/v1/queues\n", g.api)
+	}
+}
