@@ -10,6 +10,7 @@ import pytest
 from programs import PATIENCE
 
 import kelpie
+from kelpie.testing import Jobs
 
 
 @pytest.fixture
@@ -50,3 +51,18 @@ def project(node: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.delenv("KELPIE_TOKEN", raising=False)
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     return tmp_path
+
+
+@pytest.fixture
+def binary(monkeypatch: pytest.MonkeyPatch) -> str:
+    """The program kelpie, where kelpie.testing finds it."""
+    if not (path := os.environ.get("KELPIE_TEST_BINARY")):
+        pytest.skip("KELPIE_TEST_BINARY names no built kelpie")
+    monkeypatch.setenv("KELPIE_BINARY", path)
+    return path
+
+
+@pytest.fixture
+def jobs(app: kelpie.App, binary: str) -> Iterator[Jobs]:
+    with Jobs(app) as jobs:
+        yield jobs

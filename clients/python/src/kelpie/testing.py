@@ -1,8 +1,8 @@
-"""Records the jobs of an App and runs them, without a server.
+"""Runs the jobs of an App in a test.
 
-Jobs pass the real encoding, middleware and hooks. Unique keys, ids, priorities, timeouts, schedules
-and the rules of groups are not imitated: test those against `kelpie dev`. A flow is recorded,
-but does not run: `Recorder.enqueue_step` tests the handler of one step.
+`Jobs` has all rules of a node, since it starts the packaged server. `Recorder` needs no server. Its
+jobs pass the real encoding, middleware and hooks, but it does not imitate unique keys, ids,
+priorities, timeouts, schedules and the rules of groups. It records a flow, and does not run it.
 """
 
 from __future__ import annotations
@@ -28,10 +28,11 @@ from ._request import Request, check_request, tagged
 from ._saved import MAX_SIZE, Saved
 from ._step import Names, step_names
 from ._task import Handler
+from ._testing.jobs import Jobs
 from ._testing.recorded import RecordedJob
 from ._transport import Interrupt
 
-__all__ = ["RecordedJob", "Recorder"]
+__all__ = ["Jobs", "RecordedJob", "Recorder"]
 
 _MAX_NAMES = 200
 
@@ -352,7 +353,7 @@ class _Memory:
         elif route == "/v1/schedules" and method == "DELETE":
             self._recorder.schedules.pop(unquote(name), None)
         else:
-            raise KelpieError(f"{method} {path} needs a node: test it against kelpie dev")
+            raise KelpieError(f"{method} {path} needs a node: test it with kelpie.testing.Jobs")
 
     def start_flow(self, file: FlowFile, query: dict[str, str], traceparent: str | None) -> None:
         if query["id"] in self._recorder.flows:
@@ -360,7 +361,7 @@ class _Memory:
         self._recorder.flows[query["id"]] = [json.loads(line) for line in file.text.splitlines()]
 
     def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
-        raise KelpieError(f"flow {id} runs only on a node: test it against kelpie dev")
+        raise KelpieError(f"flow {id} runs only on a node: test it with kelpie.testing.Jobs")
 
     def _find(self, queue: str, id: str) -> RecordedJob:
         for job in self._recorder.jobs:

@@ -1,0 +1,181 @@
+"""One drain: a pull worker with one slot, which skips the waits between attempts."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import itertools
+import json
+import logging
+import time
+from collections.abc import Awaitable, Callable
+
+from .._app import App
+from .._attempt import RELEASED, Outcome, arun, run
+from .._client import ENDED, Record
+from .._codec import encode
+from .._errors import JobDead, JobGone, KelpieError
+from .._job import Job, Progress, TimedOut
+from .._saved import Saved
+from .._transport import Interrupt
+from .._worker.api import LeaseAPI
+from .node import TestNode
+from .recorded import RecordedJob
+from .relay import Call
+from .server import PATIENCE
+
+log = logging.getLogger("kelpie")
+
+_OPTIONS = ("priority", "max_attempts", "group", "order", "unique", "due_at")
+
+
+def recorded(job: Record) -> RecordedJob:
+    """Convert the answer to a GET of a job."""
+    options = {name: job[name] for name in _OPTIONS if name in job}
+    found = RecordedJob(job["id"], job["kind"], job["queue"], job.get("payload"), options)
+    found.step, found.meta = job.get("step"), job.get("meta", {})
+    _update(found, job)
+    return found
+
+
+def _update(found: RecordedJob, job: Record) -> None:
+    found.state, found.waits_for = job["state"], job.get("signal")
+    found.saved, found.signals = job.get("saved", {}), job.get("signals", {})
+
+
+class _Attempt(Job):
+    node: TestNode
+
+    def _new_saved(self) -> Saved:
+        return Saved(self, self.node.saved)
+
+
+class Drain:
+    def __init__(self, app: App, node: TestNode, flush: Callable[[], Awaitable[None]]) -> None:
+        self.ran: list[RecordedJob] = []
+        self._open: dict[tuple[str, str], RecordedJob] = {}  # those of them that have not ended
+        self._app = app
+        self._node = node
+        self._api = LeaseAPI(node.transport, 3 * PATIENCE)
+        self._flush = flush
+        self._kinds: dict[str, set[str]] = {}  # of the open jobs that the app can run, by queue
+        self._snoozed: set[tuple[str, str]] = set()
+        self._parked: list[str] = []  # the leases of snoozed jobs that have come back
+
+    async def run(self, call: Call, limit: int) -> None:
+        hooks = self._app._hooks
+        await self._look(is_first=True)
+        try:
+            for attempts in itertools.count():
+                if not (fields := await self._next()):
+                    return
+                if attempts >= limit:
+                    self._parked.append(fields["lease"])
+                    raise KelpieError(f"jobs still wait after {limit} attempts, which is the limit")
+                handler, job = self._app._handlers[fields["kind"]], self._begin(fields)
+                if handler.is_async or hooks.need_loop:
+                    outcome = await asyncio.create_task(arun(hooks, handler, job, call))
+                else:
+                    outcome = await call(functools.partial(run, hooks, handler, job))
+                self._end(job, outcome)
+        finally:
+            for lease in reversed(self._parked):
+                self._settle({"lease": lease, "outcome": "released"})
+
+    async def _next(self) -> Record | None:
+        if job := self._poll():
+            return job
+        jobs = await self._look(is_first=False)
+        if job := self._poll():
+            return job
+        if unknown := {job["kind"] for job in jobs} - self._app._handlers.keys():
+            log.warning("the drain leaves jobs that have no task: %s", ", ".join(sorted(unknown)))
+        return None
+
+    async def _look(self, *, is_first: bool) -> list[Record]:
+        """Find the queues to poll, and end delays.
+
+        A job that a handler delays waits for the next drain, or a task that repeats itself would
+        never let this one end.
+        """
+        await self._flush()
+        jobs, self._kinds = self._node.open_jobs(), {}
+        for job in jobs:
+            if job["kind"] not in self._app._handlers or job.get("signal"):
+                continue
+            self._kinds.setdefault(job["queue"], set()).add(job["kind"])
+            is_wanted = is_first or "flow" in job or _key(job) in self._open
+            if job["state"] == "delayed" and is_wanted and _key(job) not in self._snoozed:
+                self._node.make_due(job)
+        return jobs
+
+    def _poll(self) -> Record | None:
+        for queue, kinds in self._kinds.items():
+            once = [kind for kind in kinds if self._app._handlers[kind].runs_once]
+            request = {"queues": [queue], "kinds": list(kinds), "once": once, "lease": "1h"}
+            while jobs := self._api.poll(request, 0, Interrupt()).jobs:
+                job: Record = jobs[0]
+                if _key(job) not in self._snoozed:
+                    return job
+                self._parked.append(job["lease"])
+        return None
+
+    def _begin(self, fields: Record) -> Job:
+        key = _key(fields)
+        if key not in self._open:  # an id can be used again after its job has ended
+            self._open[key] = recorded(self._node.read(*key))
+            self.ran.append(self._open[key])
+        found = self._open[key]
+        found.traceparent = fields.get("traceparent")
+
+        def report(lease: str, progress: Progress | None, line: str | None) -> None:
+            beat: Record = {"lease": lease}
+            if progress:
+                found.progress, beat["progress"] = (progress["percent"], progress["text"]), progress
+            if line is not None:
+                found.log.append(line)
+                beat["log"] = [line]
+            self._api.heartbeat([encode(beat)])
+
+        job = _Attempt(fields, report, self._node.inputs)
+        job.node = self._node
+        return job
+
+    def _end(self, job: Job, outcome: Outcome) -> None:
+        key, lease = _key(job._fields), job._fields["lease"]
+        if isinstance(outcome.error, KeyboardInterrupt | asyncio.CancelledError):
+            self._parked.append(lease)
+            raise outcome.error
+        found, settlement = self._open[key], json.loads(outcome.settlement or RELEASED)
+        found.hold = job._hold
+        settlement.pop("hold_group", None)
+        if settlement["outcome"] == "failed":
+            settlement["after"] = "0s"
+        elif settlement["outcome"] == "snoozed" and "signal" not in settlement:
+            self._snoozed.add(key)
+        status = self._settle(settlement | {"lease": lease})
+        if outcome.error:
+            found.errors.append(outcome.error)
+        elif status == "lost" and job.deadline.timestamp() < time.time():
+            found.errors.append(TimedOut(f"job {job.id} has outlasted its timeout"))
+        is_completed = status == "ok" and settlement["outcome"] == "completed"
+        if is_completed:
+            found.result = settlement.get("result")
+            found.added = [(one["step"], one["payload"]) for one in settlement.get("add", ())]
+        try:
+            stored = self._node.read(*key)
+        except JobGone:
+            stored = {"state": "completed" if is_completed else "cancelled"}
+        _update(found, stored)
+        if found.state == "dead" and not found.errors:  # the node has refused the outcome
+            reason, error = (stored["errors"][0][name] for name in ("reason", "error"))
+            found.errors.append(JobDead(f"job {job.id} is dead: {error}", reason, error))
+        if found.state in ENDED:
+            del self._open[key]
+
+    def _settle(self, settlement: Record) -> str:
+        return self._api.settle([encode(settlement)])[0]
+
+
+def _key(job: Record) -> tuple[str, str]:
+    return job["queue"], job["id"]

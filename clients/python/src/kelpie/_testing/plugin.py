@@ -1,0 +1,34 @@
+"""The fixtures for pytest, which loads this module by its entry point."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from .._app import App
+from .jobs import Jobs, project_app
+
+
+@pytest.fixture
+def kelpie_app() -> App:
+    """The App of `kelpie_jobs`. Define this fixture yourself, unless you use kelpie.django."""
+    return project_app()
+
+
+@pytest.fixture
+def kelpie_jobs(request: pytest.FixtureRequest, kelpie_app: App) -> Iterator[Jobs]:
+    """A kelpie.testing.Jobs: the app uses an empty test server, and `drain()` runs its jobs."""
+    if request.config.pluginmanager.has_plugin("django"):  # Jobs reads the outbox at its start
+        wanted = {"db", "transactional_db", "live_server"}.intersection(request.fixturenames)
+        if wanted or request.node.get_closest_marker("django_db"):
+            request.getfixturevalue("db")
+    with Jobs(kelpie_app) as jobs:
+        yield jobs
+
+
+@pytest.fixture(autouse=True)
+def _kelpie_jobs_first(request: pytest.FixtureRequest) -> None:
+    """Otherwise a fixture that comes earlier would enqueue at the real nodes."""
+    if "kelpie_jobs" in request.fixturenames:
+        request.getfixturevalue("kelpie_jobs")
