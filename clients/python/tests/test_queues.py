@@ -79,7 +79,11 @@ def test_state_and_progress(app: kelpie.App, jobs: Jobs) -> None:
 def test_progress_names_the_role_that_it_needs(binary: str, tmp_path: Path) -> None:
     environment = {k: v for k, v in os.environ.items() if not k.startswith("KELPIE_")}
     tokens = str(tmp_path / "tokens")
-    new = [binary, *"token new --name web --role enqueue --queue * --file".split(), tokens]
+    new = [
+        binary,
+        *["token", "new", "--name", "web", "--role", "enqueue", "--queue", "*", "--file"],
+        tokens,
+    ]
     token = subprocess.check_output(new, text=True, env=environment).strip()
     flags = "dev --json --stop-on-eof --workers off --http 127.0.0.1:0 --http-open=false"
     dev, pipe = [binary, *flags.split(), "--http-tokens", tokens], subprocess.PIPE
