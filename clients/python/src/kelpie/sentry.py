@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 import sentry_sdk
+from sentry_sdk.integrations.dedupe import DedupeIntegration
 from sentry_sdk.scope import add_global_event_processor, use_isolation_scope, use_scope
 from sentry_sdk.utils import event_from_exception
 
@@ -69,8 +70,10 @@ def _report(job: Job, error: BaseException) -> None:
 def _drop_logged_failure(event: Event, hint: Hint) -> Event | None:
     """Sentry makes an event of each logged error. That one would come first, and lack the scope."""
     record = hint.get("log_record")
-    is_failure = record and (record.name, record.funcName) == ("kelpie", log_failure.__name__)
-    return None if is_failure else event
+    if not record or (record.name, record.funcName) != ("kelpie", log_failure.__name__):
+        return event
+    DedupeIntegration.reset_last_seen()  # or the report of this exception would count as a repeat
+    return None
 
 
 def _flush_at_exit() -> Iterator[None]:
