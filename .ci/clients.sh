@@ -149,7 +149,7 @@ step_django() {
 	django_tools
 	cd "$src/clients/python"
 	"$django_tools/python" -m mypy --cache-dir "$root/.cache/clients/mypy-django" src/kelpie/django
-	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$django_tools/python" -m pytest --quiet -ra tests/test_django*.py tests/django6_*.py
+	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$django_tools/python" -m pytest --quiet -ra tests/test_django*.py tests/django6_*.py tests/test_fixture.py
 }
 step_typescript() {
 	node_tools commonjs

@@ -4,6 +4,7 @@ import re
 
 import pytest
 from django_project import create, manage, shell, worker, worker_log, write
+from programs import python
 
 pytestmark = pytest.mark.usefixtures("project")
 
@@ -149,3 +150,22 @@ def test_the_checks_name_the_wrong_setting() -> None:
     assert """TASKS["default"]: QUEUES: queue 'a b'""" in log
     write("config/settings.py", SETTINGS)
     assert 'needs "kelpie.django" in INSTALLED_APPS' in manage("check", exit_code=1)
+
+
+WITH_THE_FIXTURE = """
+from shop.tasks import add
+
+def test_add(db, kelpie_jobs):
+    result = add.enqueue(1, 2)
+    kelpie_jobs.drain()
+    result.refresh()
+    assert result.return_value == 3
+"""
+
+
+@pytest.mark.usefixtures("binary")
+@pytest.mark.parametrize("has_outbox", [True, False])
+def test_the_fixture_runs_these_tasks(has_outbox: bool) -> None:
+    create(TASKS, f"{SETTINGS}KELPIE = {{'outbox': {has_outbox}}}")
+    write("test_add.py", WITH_THE_FIXTURE)
+    assert "1 passed" in python("-m", "pytest", "--ds=config.settings", "test_add.py")

@@ -5,6 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
 from programs import python, worker
 
 README = Path(__file__).parents[1] / "README.md"
@@ -78,90 +79,28 @@ def test_outbox(project: Path) -> None:
     assert rows.strip() == str([(17, "invoice", '{"order":17}', '{"delay":"60000ms"}')])
 
 
-SETTINGS = """
-SECRET_KEY = "test"
-INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes"]
-DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
-EMAIL_BACKEND = "django.core.mail.backends.console.EmailBackend"
-"""
+PAY = """
+import monitored, payments
 
-SIGN_UP = """
-import shop.worker
-from django.core.management import call_command
-from django.db import transaction
-from django.test import RequestFactory
-from shop.views import signup
-
-def post(name):
-    return signup(RequestFactory().post("/", {"name": name, "email": name + "@example.org"}))
-
-call_command("migrate")
-with transaction.atomic():
-    post("undone")
-    transaction.set_rollback(True)
-assert post("ada").status_code == 201
-"""
-
-WATCH_CONNECTION = """
-from django.db import connection
-from shop.jobs import app
-import shop.worker
-
-@app.middleware
-def inner(job):
-    print("a connection was open before the job:", connection.connection is not None)
-    yield
+payments.pay(17)
+newest = next(payments.app.flows())
+assert payments.app.flow(newest.id).wait().state == "failed"
 """
 
 
-def test_django(project: Path) -> None:
+def test_a_step_follows_the_last_attempt(project: Path) -> None:
     extract(GUIDE, project)
-    (project / "shop/settings.py").write_text(SETTINGS)
-    (project / "watch.py").write_text(WATCH_CONNECTION)
-    python("-c", SIGN_UP + "post('bob')")
-    log = python("-m", "kelpie", "worker", "shop.worker:app", "watch", "--burst", "--concurrency=1")
-    assert re.findall(r"To: (\w+)", log) == ["ada", "bob"]
-    assert re.findall(r"before the job: (\w+)", log) == ["False", "False"]
+    python("-m", "mypy", "--strict", "payments.py", "monitored.py")
+    with worker("payments:app") as process:
+        python("-c", PAY)
+        process.terminate()
+        assert "order 17 after ValueError: the card was declined" in process.communicate()[0]
 
 
-LOSE_CONNECTION = """
-from shop.worker import app
-from asgiref.sync import sync_to_async
-from django.contrib.auth.models import User
-from django.db import connection
-
-@app.task(queue="lossy", max_attempts=1)
-async def count():
-    print("users:", await User.objects.acount())
-    await sync_to_async(lambda: connection.connection.close())()
-"""
-
-IN_A_TEST_CASE = """
-import lossy
-from django.contrib.auth.models import User
-from django.core.management import call_command
-from django.db import transaction
-from kelpie.testing import Recorder
-from shop.jobs import app, welcome
-
-call_command("migrate")
-with transaction.atomic(), Recorder(app) as recorder:
-    welcome.enqueue(User.objects.create_user("ada", "ada@example.org").pk)
-    recorder.drain()
-lossy.count.enqueue()
-lossy.count.enqueue()
-"""
-
-
-def test_django_keeps_the_transaction_of_a_test_and_replaces_a_lost_connection(
-    project: Path,
-) -> None:
-    extract(GUIDE, project)
-    (project / "shop/settings.py").write_text(SETTINGS)
-    (project / "lossy.py").write_text(LOSE_CONNECTION)
-    assert "To: ada" in python("-c", IN_A_TEST_CASE)
-    log = python("-m", "kelpie", "worker", "lossy", "--queues=lossy", "--burst", "--concurrency=1")
-    assert log.count("users: 1") == 2
+@pytest.mark.usefixtures("binary")
+def test_the_page_on_tests(project: Path) -> None:
+    extract(GUIDE.with_name("testing.md"), project)
+    assert "1 passed" in python("-m", "pytest", "test_mail.py")
 
 
 ORDER = """
