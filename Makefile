@@ -81,11 +81,11 @@ chaos-selftest: need-go ## each planted bug must be found, and a sound build pas
 model: ## search the Promela models with spin (ARGS="--short", or a name)
 	@sh chaos/model/search.sh $(ARGS)
 
-packages: need-go ## .deb, .rpm and tarballs in dist/, the same bytes for the same commit (ARGS='--only "deb amd64"')
+packages: need-go ## .deb, .rpm, tarballs and the server for pip and npm in dist/, the same bytes for the same commit (ARGS='--only "deb amd64"' or '--only "server here"')
 	@sh .ci/packages.sh build $(ARGS)
 
-clients: ## the wheel and the npm tarball in dist/
-	@sh .ci/clients.sh build
+clients: ## the wheel and the npm tarball of the clients in dist/ (ARGS=python or typescript: only that one)
+	@sh .ci/clients.sh build $(ARGS)
 
 test-packages: need-go ## build them twice, compare them, install, upgrade and remove one (root on Debian, or Docker, rpm and lintian)
 	@.ci/packages-check.sh

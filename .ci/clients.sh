@@ -1,7 +1,7 @@
 #!/bin/sh
 # Builds, tests and measures the clients for Python and TypeScript.
 #
-#   build           make clients: the wheel and the tarball in dist/
+#   build [NAME]    make clients: the wheel and the tarball in dist/, or only that of python or typescript
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
 #                   The steps django, proxies, own-apps, old-clients and old-nodes run only if they are named
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
@@ -83,14 +83,33 @@ node_tools() {
 	ln -s "$folder/node_modules" "$src/clients/$1/node_modules"
 }
 
-# build copies the source without the files of earlier builds, and puts both packages into $work/dist.
-build() {
+# copy_source leaves out the files of earlier builds.
+copy_source() {
 	mkdir -p "$src" "$work/dist" .cache/clients
 	tar -cf - --exclude node_modules --exclude dist --exclude __pycache__ --exclude '.*_cache' --exclude .venv clients docs examples/python examples/typescript LICENSE README.md | tar -xf - -C "$src"
-	python_tools
+}
+
+# pack_python and pack_typescript put a package into $work/dist. Without $tools, the first
+# installs only the tools that build a wheel.
+pack_python() {
+	if [ -z "$tools" ]; then
+		grep -E '^(build|hatchling)==' clients/requirements.txt >"$work/requirements-wheel.txt"
+		python_folder wheel "$work/requirements-wheel.txt" 3.10
+	fi
+	"${tools:-$folder/bin}/python" -m build --no-isolation --wheel --outdir "$work/dist" "$src/clients/python" >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
+}
+
+pack_typescript() {
 	node_tools typescript
-	"$tools/python" -m build --no-isolation --wheel --outdir "$work/dist" "$src/clients/python" >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
 	(cd "$src/clients/typescript" && npm run build && npm pack --ignore-scripts --pack-destination "$work/dist") >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
+}
+
+# build makes both packages, and installs the tools of their tests.
+build() {
+	copy_source
+	python_tools
+	pack_python
+	pack_typescript
 }
 
 # install puts the packages into empty projects, builds kelpie and finds a Redis.
@@ -200,7 +219,7 @@ step_old_nodes() {
 function_of() { echo "step_$1" | tr - _; }
 
 work=$(mktemp -d)
-src=$work/src
+src=$work/src tools=''
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 command=${1:-}
@@ -208,10 +227,16 @@ command=${1:-}
 
 case $command in
 build)
-	build
+	[ $# -gt 0 ] || set -- python typescript
+	for client; do has "pack_$client" || fail "there is no client \"$client\": choose python or typescript"; done
+	copy_source
+	for client; do "pack_$client"; done
 	mkdir -p dist
-	rm -f dist/kelpie_jobs-*.whl dist/kelpiehq-client-*.tgz
-	cp "$work"/dist/* dist
+	for file in "$work"/dist/*; do
+		name=${file##*/}
+		rm -f "dist/${name%%-[0-9]*}"-[0-9]* # other versions
+		cp "$file" dist
+	done
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
@@ -233,5 +258,5 @@ bench)
 	install
 	node_tools bench
 	"$tools/python" "$src/clients/bench/compare.py" "$@" ;;
-*) fail "what to do: build, test [STEP...], record or bench [ARGS...]" ;;
+*) fail "what to do: build [NAME], test [STEP...], record or bench [ARGS...]" ;;
 esac

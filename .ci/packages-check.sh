@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # make test-packages: builds the packages of this machine's architecture twice and
-# compares them with each other, the .deb with the .rpm, and both with Debian's
-# rules; then installs, upgrades, removes and purges the .deb on a bare Debian.
+# compares them with each other, the .deb with the .rpm, the wheel and the npm package,
+# and the .deb with Debian's rules; then installs, upgrades, removes and purges the .deb on a bare Debian.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source .ci/engine.sh
@@ -57,6 +57,16 @@ alike() {
 	diff "$packages/deb.list" "$packages/rpm.list" >&2 || fail "the .deb and the .rpm hold different files"
 }
 
+# wrapped compares the binaries in the wheel and in the npm package with that of the .deb.
+# The part first-job of .ci/run installs them.
+wrapped() {
+	local unpacked=$packages/unpacked
+	dpkg-deb -x "$deb" "$unpacked"
+	unzip -p "$packages"/new/kelpie_server-*.whl '*.data/scripts/kelpie' | cmp - "$unpacked/usr/bin/kelpie" || fail "the wheel has another binary"
+	tar -xzOf "$packages"/new/kelpiehq-server-linux-*.tgz package/kelpie | cmp - "$unpacked/usr/bin/kelpie" || fail "the npm package has another binary"
+	rm -rf "$unpacked"
+}
+
 # rules asks lintian. What is meant to be so:
 #   statically-linked-binary          it runs wherever the kernel does
 #   maintainer-script-calls-systemctl debhelper's way would start the node
@@ -107,7 +117,7 @@ life() {
 	' - "$(dpkg-deb -f "$deb" Version | tr '~' -)"
 }
 
-tools dpkg-deb:dpkg rpm:rpm lintian:lintian
+tools dpkg-deb:dpkg rpm:rpm lintian:lintian unzip:unzip
 sh .ci/go.sh
 versions
 say "versions sort"
@@ -116,6 +126,8 @@ deb=$(echo "$packages"/new/*.deb) rpm=$(echo "$packages"/new/*.rpm)
 say "two builds are the same"
 alike
 say "the .deb and the .rpm hold the same files"
+wrapped
+say "the wheel and the npm package hold the same binary"
 rules
 say "lintian is content"
 engine

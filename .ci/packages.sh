@@ -1,11 +1,12 @@
 #!/bin/sh
-# make packages: a .deb, a .rpm and a tarball for each platform, and their
-# checksums. Two builds of a commit are the same to the byte.
+# make packages: a .deb, a .rpm, a tarball and the server for pip and npm for each
+# platform, and their checksums. Two builds of a commit are the same to the byte.
 #
 #   build [--only "deb amd64"] [--version V] [--to DIR]
 #   version
 #
-# --only builds what has all these words, of those in the list below. The version
+# --only builds what has all these words, of those in the list below. "here" stands
+# for the platform of this machine: --only "server here". The version
 # is the number in internal/release, with a suffix unless the commit has its tag.
 # Packages that an earlier build left in DIR (default dist) go.
 set -eu
@@ -17,7 +18,11 @@ rpm linux amd64
 rpm linux arm64
 tar linux amd64
 tar linux arm64
-tar darwin arm64"
+tar darwin arm64
+server linux amd64
+server linux arm64
+server darwin amd64
+server darwin arm64"
 nfpm=v2.48.0
 
 # The outcome must not hang on the caller's settings.
@@ -48,8 +53,9 @@ binary() {
 	echo "$out"
 }
 
-# common stages what all packages share; the kelpie of this machine writes most of it.
+# common stages what .deb, .rpm and tarballs share; the kelpie of this machine writes most of it.
 common() {
+	tar --version 2>/dev/null | grep -q GNU || fail 'GNU tar and coreutils are needed: build on Linux, or with --only "server here"'
 	kelpie=$(binary "$(go env GOHOSTOS)" "$(go env GOHOSTARCH)")
 	mkdir -p "$stage/man" "$stage/completion"
 	"$kelpie" man "$stage/man"
@@ -75,9 +81,13 @@ packer() {
 	[ -x "$packer/nfpm" ] || GOFLAGS='' GOOS='' GOARCH='' CGO_ENABLED=0 GOBIN=$packer go install "github.com/goreleaser/nfpm/v2/cmd/nfpm@$nfpm"
 }
 
-# pack FORMAT OS ARCH makes one package in $to.
+# pack FORMAT OS ARCH makes one package in $to. For a server it only builds the binary.
 pack() {
 	kelpie=$(binary "$2" "$3")
+	if [ "$1" = server ]; then
+		echo "$2-$3" >>"$stage/servers"
+		return
+	fi
 	if [ "$1" = tar ]; then
 		name=kelpie-$version-$2-$3
 		mkdir "$stage/$name"
@@ -108,7 +118,7 @@ build() {
 	[ -n "$version" ] || version=$(from_git)
 	echo "$version" | grep -Eq '^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?$' || fail "version $version: must be like 1.2.3, 1.2.3-rc1 or 1.2.3+build5"
 	wanted=$all
-	for word in $only; do wanted=$(echo "$wanted" | grep -w -e "$word") || fail "--only $only: must be words of one of these lines:
+	for word in $(echo "$only" | sed "s/here/$(go env GOHOSTOS) $(go env GOHOSTARCH)/"); do wanted=$(echo "$wanted" | grep -w -e "$word") || fail "--only $only: must be words of one of these lines:
 $all"; done
 	SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || stat -c %Y go.mod)}
 	export SOURCE_DATE_EPOCH
@@ -119,15 +129,19 @@ $all"; done
 	trap 'rm -rf "$stage"' EXIT
 	[ ! -e "$to/SHA256SUMS" ] || (cd "$to" && sed 's/^[0-9a-f]*  //' SHA256SUMS | xargs rm -f SHA256SUMS)
 	umask 022
-	common
+	! echo "$wanted" | grep -qv '^server ' || common
 	echo "$wanted" | while read -r line; do
 		# shellcheck disable=SC2086 # three words
 		pack $line
 	done
-	(cd "$to" && sort "$stage/made" | xargs sha256sum >SHA256SUMS && cat SHA256SUMS)
+	# shellcheck disable=SC2046 # a list of words
+	[ ! -e "$stage/servers" ] || GOOS='' GOARCH='' CGO_ENABLED=0 go run ./deploy/package/wrap \
+		-binaries "$stage/bin" -version "$version" -time "$SOURCE_DATE_EPOCH" -to "$to" $(cat "$stage/servers") >>"$stage/made"
+	sum=$(command -v sha256sum || echo shasum -a 256)
+	# shellcheck disable=SC2086 # a command with arguments
+	(cd "$to" && sort "$stage/made" | xargs $sum >SHA256SUMS && cat SHA256SUMS)
 }
 
-tar --version 2>/dev/null | grep -q GNU || fail "GNU tar and coreutils are needed: build packages on Linux"
 sh .ci/go.sh
 case ${1:-} in
 build) shift; build "$@" ;;

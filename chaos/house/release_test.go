@@ -24,7 +24,7 @@ func TestAllFilesHaveTheNumberOfTheRelease(t *testing.T) {
 		return fmt.Sprintf("\n%s\"name\": \"@kelpiehq/client\",\n%[1]s\"version\": %q,", indent, number)
 	}
 	for name, texts := range map[string][]string{
-		"clients/python/pyproject.toml":        {fmt.Sprintf("\nversion = %q\n", number)},
+		"clients/python/pyproject.toml":        {fmt.Sprintf("\nversion = %q\n", number), "kelpie-server>=" + number + ".dev0"},
 		"clients/typescript/package.json":      {npm("  ")},
 		"clients/typescript/package-lock.json": {npm("  "), npm("      ")},
 		"internal/store/store.go":              {fmt.Sprintf("const FormatVersion = %q", m[1])},

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"maps"
+	"strings"
+)
+
+const npmName = "@kelpiehq/server"
+
+var (
+	//go:embed npm/index.js
+	npmIndex []byte
+	//go:embed npm/index.d.ts
+	npmTypes []byte
+	//go:embed npm/kelpie
+	npmScript []byte
+)
+
+func (p platform) npmName() string { return npmName + "-" + p.os + "-" + p.cpu }
+
+// npmBinary returns the package with the binary. npm installs it only on its platform.
+func (s server) npmBinary(p platform, binary []byte) (file, error) {
+	return s.npmPackage(p.npmName(), map[string]any{
+		"os":              []string{p.os},
+		"cpu":             []string{p.cpu},
+		"preferUnplugged": true, // Yarn must not leave it in an archive
+	}, file{"kelpie", 0o755, binary})
+}
+
+// npmCommand returns the package that users install. It depends only on the platforms that
+// are built with it: "npm ci" refuses a lock file that lacks an optional dependency.
+func (s server) npmCommand() (file, error) {
+	binaries := map[string]string{}
+	for _, p := range s.platforms {
+		binaries[p.npmName()] = s.version
+	}
+	return s.npmPackage(npmName, map[string]any{
+		"type":                 "commonjs",
+		"main":                 "index.js",
+		"types":                "index.d.ts",
+		"bin":                  map[string]string{"kelpie": "kelpie"},
+		"optionalDependencies": binaries,
+	}, file{"index.js", 0o644, npmIndex}, file{"index.d.ts", 0o644, npmTypes}, file{"kelpie", 0o755, npmScript})
+}
+
+// npmPackage adds what all packages have, and names the file as "npm pack" does.
+func (s server) npmPackage(name string, fields map[string]any, files ...file) (file, error) {
+	maps.Copy(fields, map[string]any{
+		"name": name, "version": s.version, "description": summary, "license": "MIT",
+		"repository": map[string]string{"type": "git", "url": "git+" + homepage + ".git"},
+	})
+	manifest, err := json.MarshalIndent(fields, "", "  ")
+	if err != nil {
+		return file{}, err
+	}
+	data, err := s.tarball(append([]file{
+		{"package.json", 0o644, append(manifest, '\n')}, {"README.md", 0o644, []byte(readme)}, {"LICENSE", 0o644, s.license},
+	}, files...))
+	return file{strings.NewReplacer("@", "", "/", "-").Replace(name) + "-" + s.version + ".tgz", 0o644, data}, err
+}
+
+func (s server) tarball(files []file) ([]byte, error) {
+	var b bytes.Buffer
+	compressed := gzip.NewWriter(&b)
+	archive := tar.NewWriter(compressed)
+	for _, f := range files {
+		header := &tar.Header{Name: "package/" + f.name, Mode: int64(f.mode), Size: int64(len(f.data)), ModTime: s.time}
+		if err := archive.WriteHeader(header); err != nil {
+			return nil, err
+		}
+		if _, err := archive.Write(f.data); err != nil {
+			return nil, err
+		}
+	}
+	err := errors.Join(archive.Close(), compressed.Close())
+	return b.Bytes(), err
+}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"archive/zip"
+	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+const wheelMetadata = `Metadata-Version: 2.4
+Name: kelpie-server
+Version: %s
+Summary: %s
+Project-URL: Source, %s
+License-Expression: MIT
+License-File: LICENSE
+Description-Content-Type: text/markdown
+
+%s`
+
+// wheel returns the package kelpie-server. Installers put its one script beside python.
+func (s server) wheel(p platform, binary []byte) (file, error) {
+	version, err := pythonVersion(s.version)
+	if err != nil {
+		return file{}, err
+	}
+	name := "kelpie_server-" + version
+	info := name + ".dist-info/"
+	format := []byte("Wheel-Version: 1.0\nGenerator: kelpie\nRoot-Is-Purelib: false\n")
+	for _, tag := range p.wheelTags {
+		format = fmt.Appendf(format, "Tag: py3-none-%s\n", tag)
+	}
+	files := []file{
+		{name + ".data/scripts/kelpie", 0o755, binary},
+		{info + "licenses/LICENSE", 0o644, s.license},
+		{info + "METADATA", 0o644, fmt.Appendf(nil, wheelMetadata, version, summary, homepage, readme)},
+		{info + "WHEEL", 0o644, format},
+	}
+	data, err := s.zip(append(files, record(info+"RECORD", files)))
+	return file{name + "-py3-none-" + strings.Join(p.wheelTags, ".") + ".whl", 0o644, data}, err
+}
+
+// record returns the list of the files with their hashes. It lists itself without one.
+func record(name string, files []file) file {
+	var text []byte
+	for _, f := range files {
+		sum := sha256.Sum256(f.data)
+		text = fmt.Appendf(text, "%s,sha256=%s,%d\n", f.name, base64.RawURLEncoding.EncodeToString(sum[:]), len(f.data))
+	}
+	return file{name, 0o644, append(text, name+",,\n"...)}
+}
+
+func (s server) zip(files []file) ([]byte, error) {
+	var b bytes.Buffer
+	archive := zip.NewWriter(&b)
+	for _, f := range files {
+		header := &zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: s.time}
+		header.SetMode(f.mode)
+		w, err := archive.CreateHeader(header)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(f.data); err != nil {
+			return nil, err
+		}
+	}
+	err := archive.Close()
+	return b.Bytes(), err
+}
+
+var (
+	semanticVersion = regexp.MustCompile(`^(\d+\.\d+\.\d+)(?:-([0-9a-z.-]+))?(?:\+([0-9a-z.-]+))?$`)
+	preRelease      = regexp.MustCompile(`^(?:(a)lpha|(b)eta|(rc))[.-]?(\d+)$`)
+	leadingZeros    = regexp.MustCompile(`\b0+(\d+)\b`)
+)
+
+// pythonVersion returns the normal form of PEP 440. A pre-release whose name Python does not
+// know becomes a development release, so that it still sorts before the release.
+func pythonVersion(version string) (string, error) {
+	m := semanticVersion.FindStringSubmatch(strings.ToLower(version))
+	if m == nil {
+		return "", fmt.Errorf("-version %q: must be like 1.2.3, 1.2.3-rc1 or 1.2.3+build5", version)
+	}
+	version, pre, local := m[1], m[2], m[3]
+	switch {
+	case preRelease.MatchString(pre):
+		version += preRelease.ReplaceAllString(pre, "$1$2$3$4")
+	case pre == "dev":
+		version += ".dev0"
+	case pre != "":
+		version, local = version+".dev0", pre+"."+local
+	}
+	if parts := strings.FieldsFunc(local, func(r rune) bool { return r == '.' || r == '-' }); len(parts) > 0 {
+		version += "+" + strings.Join(parts, ".")
+	}
+	return leadingZeros.ReplaceAllString(version, "$1"), nil
+}
