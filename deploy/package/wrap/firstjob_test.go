@@ -65,9 +65,23 @@ func (u *user) startServer(script string) {
 	u.t.Fatalf("want a server with a store of its own, got\n%s", guide)
 }
 
+// unitTests use the test helpers of the clients, which must find the installed server.
+var unitTests = map[string]string{
+	"Python": `.venv/bin/python -c '
+import jobs, kelpie.testing
+with kelpie.testing.Jobs(jobs.app) as test:
+    jobs.count_words.enqueue("good dog")
+    print(test.drain()[0].result)'`,
+	"Node.js": `node --input-type=module -e '
+import { Step } from "@kelpiehq/client";
+import { TestKelpie } from "@kelpiehq/client/testing";
+const flow = await new TestKelpie({ flows: true }).startFlow([Step.job("a", { kind: "a" }), Step.job("b", { kind: "b" })]);
+console.log((await flow.get()).steps.length);'`,
+}
+
 func TestFiveStepsRunAFirstJob(t *testing.T) {
 	t.Parallel()
-	for _, title := range []string{"Python", "Node.js"} {
+	for title, unitTest := range unitTests {
 		t.Run(title, func(t *testing.T) {
 			u, step := newUser(t), steps(t, title)
 			u.run(step[0])
@@ -76,6 +90,7 @@ func TestFiveStepsRunAFirstJob(t *testing.T) {
 			testkit.Check(t, os.WriteFile(filepath.Join(u.folder, name), []byte(step[2]), 0o644))
 			u.terminal(step[3])
 			u.expect(step[4], "2")
+			u.expect(unitTest, "2")
 		})
 	}
 }
