@@ -37,7 +37,7 @@ class Backend(BaseTaskBackend):
     supports_priority = True
 
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
-        self.validate_task(task)
+        self.validate_task(task)  # type: ignore[no-untyped-call, unused-ignore]
         at = task.run_after
         if at and timezone.is_naive(at):
             at = timezone.make_aware(at)
