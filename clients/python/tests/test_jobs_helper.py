@@ -174,6 +174,18 @@ def test_a_flow_that_waits_lets_the_drain_end(
     assert "leaves jobs that have no task: foreign" in caplog.text
 
 
+def test_a_drain_obeys_a_pause_and_a_rate(app: kelpie.App, jobs: Jobs) -> None:
+    @app.task
+    def work() -> None: ...
+
+    work.enqueue(), work.enqueue()
+    app.queue("default").pause()
+    assert jobs.drain() == []
+    app.request("PATCH", "/v1/queues/default", {"paused": False, "rate": "1/h"})
+    assert summary(jobs.drain()) == [("work", "completed")]
+    assert summary(jobs.pending()) == [("work", "waiting")]
+
+
 def test_a_job_that_outlasts_its_timeout_fails(app: kelpie.App, jobs: Jobs) -> None:
     @app.task(timeout=0.1, max_attempts=1)
     def slow() -> None:

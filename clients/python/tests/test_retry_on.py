@@ -1,8 +1,10 @@
 import asyncio
 import builtins
+from pathlib import Path
 from typing import Any
 
 import pytest
+from programs import python, worker
 
 import kelpie
 from kelpie.testing import Recorder
@@ -81,3 +83,30 @@ def test_a_snooze_is_no_error(app: kelpie.App) -> None:
 def test_a_wrong_value_is_named(app: kelpie.App, wrong: Any) -> None:
     with pytest.raises(TypeError, match=r"task send: retry_on=.*must be a class of exceptions"):
         app.task("send", retry_on=wrong)(lambda: None)
+
+
+TIMES_OUT = """
+import asyncio, time, kelpie
+
+app = kelpie.App()
+task = app.task(queue="retry-on", retry_on=KeyError, timeout=1, backoff_base=0.01, keep_result=True)
+
+@task
+def plain() -> int:
+    if kelpie.current_job().attempt == 1:
+        time.sleep(3600)
+    return kelpie.current_job().attempt
+
+@task
+async def awaiting() -> int:
+    if kelpie.current_job().attempt == 1:
+        await asyncio.sleep(3600)
+    return kelpie.current_job().attempt
+"""
+
+
+def test_a_time_out_is_retried(project: Path) -> None:
+    (project / "slow.py").write_text(TIMES_OUT)
+    with worker("slow:app", "--concurrency=1"):
+        for task in "plain", "awaiting":
+            python("-c", f"import slow; assert slow.{task}.enqueue().result() > 1")
