@@ -3,7 +3,7 @@
 #
 #   build [NAME]    make clients: the wheel and the tarball in dist/, or only that of python or typescript
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
-#                   The steps django, proxies, own-apps, old-clients and old-nodes run only if they are named
+#                   The steps django, nestjs, proxies, own-apps, old-clients and old-nodes run only if they are named
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
@@ -69,17 +69,21 @@ django_tools() {
 	django_tools=$folder/bin
 }
 
+# node_folder PROJECT sets $folder to a folder with the node_modules of this path.
+node_folder() {
+	has node && has npm || fail "Node.js 20.19 or later and npm are needed"
+	folder=$(cached "${1##*/}" "$1/package-lock.json")
+	[ ! -e "$folder/ready" ] || return 0
+	echo "Installing the npm packages of $1 into $folder"
+	mkdir -p "$folder"
+	cp "$1/package.json" "$1/package-lock.json" "$folder"
+	(cd "$folder" && npm ci --ignore-scripts --include=dev) || fail "npm cannot install $1/package-lock.json"
+	touch "$folder/ready"
+}
+
 # node_tools PROJECT gives the copy of clients/PROJECT its node_modules.
 node_tools() {
-	has node && has npm || fail "Node.js 20.19 or later and npm are needed"
-	folder=$(cached "$1" "clients/$1/package-lock.json")
-	if [ ! -e "$folder/ready" ]; then
-		echo "Installing the npm packages of clients/$1 into $folder"
-		mkdir -p "$folder"
-		cp "clients/$1/package.json" "clients/$1/package-lock.json" "$folder"
-		(cd "$folder" && npm ci --ignore-scripts --include=dev) || fail "npm cannot install clients/$1/package-lock.json"
-		touch "$folder/ready"
-	fi
+	node_folder "clients/$1"
 	ln -s "$folder/node_modules" "$src/clients/$1/node_modules"
 }
 
@@ -186,6 +190,21 @@ step_own_apps() {
 	grep '^ *--- PASS: .*/' "$work/tests.log"
 }
 
+# Builds a copy of examples/nestjs with the tarball, and runs it. It needs PostgreSQL.
+step_nestjs() {
+	node_folder examples/nestjs
+	export KELPIE_TEST_NESTJS="$work/nestjs"
+	tar -cf - -C examples --exclude node_modules --exclude dist --exclude 'chaos-app-*' nestjs | tar -xf - -C "$work"
+	cp -R "$folder/node_modules" "$KELPIE_TEST_NESTJS"
+	cd "$KELPIE_TEST_NESTJS"
+	"$src/clients/typescript/node_modules/.bin/biome" ci --error-on-warnings .
+	npm install --offline --no-save --ignore-scripts "$work"/dist/*.tgz
+	npm run --silent build
+	cd "$root"
+	no_skips env RACE=0 sh .ci/test.sh -count=1 -v -parallel 3 ./examples/nestjstest
+	grep '^--- PASS' "$work/tests.log"
+}
+
 # The next two steps run the conformance suite of the last release, which uses nothing newer.
 enter_release() {
 	release=$root/.cache/release # always the same path, since installed Python tools remember theirs
@@ -240,7 +259,7 @@ build)
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
-	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, django, proxies, own-apps, old-clients and old-nodes"; done
+	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, django, nestjs, proxies, own-apps, old-clients and old-nodes"; done
 	build
 	install
 	for step; do

@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { Kelpie } from "@kelpiehq/client";
 import { build } from "esbuild";
-import { cleanEnv, printed, skip, start, startNode } from "./dev-node.js";
+import { cleanEnv, skip, start, startNode } from "./dev-node.js";
 
 const exec = promisify(execFile);
 
@@ -26,9 +26,10 @@ async function checkTypes(files: [name: string, code: string][]): Promise<string
   return folder;
 }
 
-/** Checks the types of a page's blocks, bundles each one, and returns their folder. The first line names its file. */
-async function compile(page: string): Promise<string> {
-  const blocks = [...readFileSync(page, "utf8").matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)];
+/** Checks the types of the pages' blocks, bundles each, and returns their folder. The first line names its file. */
+async function compile(...pages: string[]): Promise<string> {
+  const text = pages.map((page) => readFileSync(page, "utf8")).join("");
+  const blocks = [...text.matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)];
   const folder = await checkTypes(blocks.map(([, name, code]) => [name as string, code as string]));
   const entryPoints = blocks.map(([, name]) => `${folder}/${name}`);
   await build({ entryPoints, outdir: folder, bundle: true, minify: true, platform: "node", format: "esm" });
@@ -55,19 +56,11 @@ test("the README enqueues, works and tests", { skip }, async (t) => {
   assert.deepEqual(await once(worker, "exit"), [0, null]);
 });
 
-test("the web server of the guide hands a job to its worker", { skip }, async (t) => {
+test("the producer of the guide hands a job to its worker", { skip }, async (t) => {
   const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("../../docs/typescript.md")]);
   const worker = start(t, process.execPath, [`${folder}/worker.js`], { KELPIE_API });
-  const server = start(t, process.execPath, [`${folder}/server.js`], { KELPIE_API, PORT: "0", NO_COLOR: "1" });
-  const site = `http://127.0.0.1:${await printed(server, /port: (\d+) /)}`;
-  const signUp = (email: string): Promise<Response> =>
-    fetch(`${site}/signup`, { method: "POST", body: JSON.stringify({ email }) });
-
-  assert.equal((await signUp("nobody")).status, 400);
-  const { id } = (await (await signUp("a@example.org")).json()) as { id: string };
-  assert.equal(await new Kelpie({ url: KELPIE_API }).job("mail", id).result(), "sent to a@example.org");
-  assert.deepEqual(await (await fetch(`${site}/jobs/${id}`)).json(), { state: "completed" });
-  assert.equal((await fetch(`${site}/jobs/unknown`)).status, 404);
+  const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
+  assert.equal((await exec(process.execPath, [`${folder}/signup.js`], { env })).stdout, "sent to a@example.org\n");
 
   worker.kill("SIGTERM");
   assert.deepEqual(await once(worker, "exit"), [0, null]);
@@ -79,6 +72,12 @@ test("the flow of the guide runs, and so do the tests of the guide", { skip }, a
   await exec(process.execPath, [`${folder}/albums.test.js`], { env });
   await exec(process.execPath, [`${folder}/orders.test.js`], { env });
   assert.equal((await exec(process.execPath, [`${folder}/publish.js`], { env })).stdout, "completed\n25\n");
+});
+
+test("the page about tests runs the step for failures of the guide", { skip }, async () => {
+  const folder = await compile("../../docs/typescript.md", "../../docs/testing.md");
+  const env = { ...cleanEnv, KELPIE_BINARY: process.env.KELPIE_TEST_BINARY };
+  await exec(process.execPath, [`${folder}/invoices.test.js`], { env });
 });
 
 test("the handler of the guide runs in a thread", { skip }, async (t) => {

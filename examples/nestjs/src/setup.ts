@@ -3,7 +3,7 @@ import { Logger } from "@nestjs/common";
 /** A mistake in the settings or in the code. A restart does not mend it. */
 export class SetupError extends Error {}
 
-/** Returns a client or a worker. Their constructors read the KELPIE_ variables, and throw if one is wrong. */
+/** Sets up a client or a worker. These throw if an option or a KELPIE_ variable is wrong. */
 export function setUp<T>(create: () => T): T {
   try {
     return create();

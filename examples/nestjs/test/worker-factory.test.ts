@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineJob, Kelpie } from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
+import type { Job } from "@kelpiehq/client/worker";
 import { Inject, Injectable, type Provider, Scope } from "@nestjs/common";
 import { REQUEST } from "@nestjs/core";
 import { Test } from "@nestjs/testing";
@@ -29,6 +30,14 @@ class Heir extends Greeter {}
 class NeedsRequest extends Greeter {
   constructor(@Inject(REQUEST) readonly request: unknown) {
     super();
+  }
+}
+
+@Injectable()
+class Picky {
+  @Handles(greet, { retryOn: [RangeError] })
+  run(_: string, job: Job): string {
+    throw job.attempt === 1 ? new RangeError("again") : new Error(`final in attempt ${job.attempt}`);
   }
 }
 
@@ -65,6 +74,8 @@ const accepted: Record<string, Provider[]> = {
 for (const [name, providers] of Object.entries(accepted)) {
   test(`the worker runs ${name}`, async () => assert.equal(await greetWith(providers), "Hello Ada"));
 }
+
+test("the worker obeys retryOn", () => assert.rejects(greetWith([Picky]), /final in attempt 2/));
 
 const refused: Record<string, [Provider[], RegExp]> = {
   "a request-scoped class": [[{ provide: Greeter, useClass: Greeter, scope: Scope.REQUEST }], /^Greeter.run: .*scoped/],

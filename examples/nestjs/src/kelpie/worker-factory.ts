@@ -21,7 +21,7 @@ export class WorkerFactory {
 
     for (const provider of this.discovery.getProviders()) {
       if (provider.isAlias) continue;
-      for (const [method, definition] of handlersOf(provider.instance)) {
+      for (const [method, definition, handleOptions] of handlersOf(provider.instance)) {
         const name = `${provider.instance.constructor.name}.${method}`;
         // Nest has not called the constructor of such a provider, so each of its jobs would fail.
         if (provider.isTransient || !provider.isDependencyTreeStatic()) {
@@ -30,7 +30,7 @@ export class WorkerFactory {
         const other = handled.get(definition.kind);
         if (other) throw new SetupError(`job ${definition.kind}: has two handlers, ${other} and ${name}`);
         handled.set(definition.kind, name);
-        worker.handle(definition, (data, job) => provider.instance[method](data, job));
+        setUp(() => worker.handle(definition, (data, job) => provider.instance[method](data, job), handleOptions));
       }
     }
 
