@@ -49,7 +49,7 @@ func (s *shop) block(table string, f func()) (release func()) {
 // flows returns the state of each flow.
 func (s *shop) flows() map[string]string {
 	var page struct{ Flows []struct{ ID, State string } }
-	if status := call(s.api+"/v1/flows?limit=100", "", &page); status != http.StatusOK {
+	if status := call(s.api+"/v1/flows", "", &page); status != http.StatusOK {
 		s.t.Fatalf("the list of flows: status %d", status)
 	}
 	states := map[string]string{}
