@@ -60,7 +60,8 @@ func TestTheScheduleIsSyncedAndItsJobRuns(t *testing.T) {
 	s := openShop(t)
 	s.awaitExit(s.start("sync", command(t, `npm run schedules -- --revision \d+`)), 0)
 	s.startWorker("worker")
-	s.awaitExit(s.start("trigger", `"$KELPIE_BINARY" schedules run daily-sales`), 0)
+	redis := s.awaitLog(s.node, `"redis":"(redis://[^"]+)"`)
+	s.awaitExit(s.start("trigger", `"$KELPIE_BINARY" schedules run daily-sales`, "KELPIE_REDIS="+redis), 0)
 	s.await("the report is sent", func() bool { return s.count("mails WHERE subject = 'Orders in 24 hours: 0'") == 1 })
 }
 
