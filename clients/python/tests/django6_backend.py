@@ -148,7 +148,9 @@ def test_the_checks_name_the_wrong_setting() -> None:
     log = manage("kelpie_worker", exit_code=78)
     assert """TASKS["default"]: OPTIONS: unknown option 'tries'""" in log
     assert """TASKS["default"]: QUEUES: queue 'a b'""" in log
-    write("config/settings.py", SETTINGS)
+    # Django checks the backends only if an app imports django.tasks.
+    write("shop/models.py", "import django.tasks")
+    write("config/settings.py", SETTINGS + "INSTALLED_APPS = ['shop']")
     assert 'needs "kelpie.django" in INSTALLED_APPS' in manage("check", exit_code=1)
 
 
