@@ -3,7 +3,7 @@
 #
 #   build [NAME]    make clients: the wheel and the tarball in dist/, or only that of python or typescript
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
-#                   The steps django, nestjs, proxies, own-apps, old-clients and old-nodes run only if they are named
+#                   The steps django, django-example, nestjs, proxies, own-apps, old-clients and old-nodes run only if they are named
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
@@ -174,6 +174,19 @@ step_django() {
 	"$django_tools/python" -m mypy --cache-dir "$root/.cache/clients/mypy-django" src/kelpie/django
 	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$django_tools/python" -m pytest --quiet -ra tests/test_django*.py tests/django6_*.py tests/test_fixture.py
 }
+# The tests of the example mostly wait, so four run at a time. They need PostgreSQL and curl.
+step_django_example() {
+	django_tools
+	PYTHONPATH=$(echo "$work"/venv/lib/python3*/site-packages)
+	export PYTHONPATH KELPIE_TEST_DJANGO="$django_tools/python"
+	cd examples/django
+	"$tools/ruff" check --no-cache .
+	"$tools/ruff" format --no-cache --diff .
+	"$django_tools/python" -m mypy --strict --cache-dir "$root/.cache/clients/mypy-django-example" .
+	cd "$root"
+	no_skips env RACE=0 sh .ci/test.sh -count=1 -v -parallel 4 ./examples/djangotest
+	grep '^--- PASS' "$work/tests.log"
+}
 step_typescript() {
 	node_tools commonjs
 	cd "$src/clients/typescript"
@@ -259,7 +272,7 @@ build)
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
-	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, django, nestjs, proxies, own-apps, old-clients and old-nodes"; done
+	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, django, django-example, nestjs, proxies, own-apps, old-clients and old-nodes"; done
 	build
 	install
 	for step; do

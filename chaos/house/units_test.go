@@ -89,7 +89,7 @@ func TestUnitsAreSound(t *testing.T) {
 // The units that users copy for their own programs are well-formed, and use what these report.
 func TestTheUnitsOfProgramsAreSound(t *testing.T) {
 	t.Parallel()
-	for _, unit := range []string{"examples/shop/shop.service", "examples/nestjs/shop-worker.service", "deploy/systemd/kelpie-python-worker.service", "deploy/systemd/kelpie-node-worker.service"} {
+	for _, unit := range []string{"examples/shop/shop.service", "examples/django/deploy/shop-worker.service", "examples/nestjs/shop-worker.service", "deploy/systemd/kelpie-python-worker.service", "deploy/systemd/kelpie-node-worker.service"} {
 		text, file := document(t, unit), filepath.Join(t.TempDir(), filepath.Base(unit))
 		for _, want := range []string{"Type=notify", "WatchdogSec=30", "KillMode=mixed", "Restart=always", "StartLimitIntervalSec=0"} {
 			if !slices.Contains(directives(text), want) {
