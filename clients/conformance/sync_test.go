@@ -59,6 +59,8 @@ func TestRow37ARollingDeployMissesAndDoublesNoTick(t *testing.T) {
 		deployed := time.Now()
 		s.awaitTick("added")
 		c.sync(9, v9, 10) // an old instance restarts
+		s.awaitTick("added")
+		s.awaitTick("kept")
 		old.signal(syscall.SIGTERM)
 		old.wantExit(0)
 		c.sync(10, v10, 10)

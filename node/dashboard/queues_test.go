@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -137,6 +138,15 @@ func TestActionsOnASchedule(t *testing.T) {
 	c.post("/schedules/digest/remove").confirm()
 	redistest.Eventually(t, "the schedule is gone", func() bool { return c.get("/schedules/digest").status == 404 })
 	c.until("/audit", "ran schedule digest", "removed schedule digest")
+}
+
+func TestASyncedScheduleShowsItsApp(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	d := must(queue.Schedule{Name: "digest", Cron: "@yearly", Job: queue.Request{Kind: "echo"}}.Definition())
+	must(scheduler.Sync{App: "shop", Revision: "42", Schedules: []store.ScheduleDefinition{d}}.Apply(t.Context(), c.jobs.Store()))
+	c.until("/schedules/digest", `<dt>App</dt><dd>shop <span class="soft">42<`)
+	c.post("/schedules/digest/remove").want(200, "The next sync of app shop brings it back")
 }
 
 func TestADeadRunShowsOnAllPagesOfItsSchedule(t *testing.T) {

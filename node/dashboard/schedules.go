@@ -81,7 +81,11 @@ func resumeSchedule(r *request, s queue.ScheduleInfo) error {
 
 func removeSchedule(r *request, s queue.ScheduleInfo) error {
 	if !r.confirmed() {
-		return r.ask(question{Title: "Remove " + s.Name + "?", Text: "This deletes the schedule and its list of runs. Its jobs stay.", Button: "Remove", Harm: true})
+		text := "This deletes the schedule and its list of runs. Its jobs stay."
+		if s.SyncedBy != "" {
+			text += " The next sync of app " + s.SyncedBy + " brings it back. To stop it, pause it or delete it from the code."
+		}
+		return r.ask(question{Title: "Remove " + s.Name + "?", Text: text, Button: "Remove", Harm: true})
 	}
 	return r.finishAct(r.operator().RemoveSchedule(r.ctx, s.Schedule), "/schedules")
 }

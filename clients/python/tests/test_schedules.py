@@ -81,7 +81,9 @@ def test_the_example_of_the_guide(project: Path) -> None:
 JOBS = """
 import kelpie
 app = kelpie.App(name="command", request_timeout=120)
+empty = kelpie.App(name="command")
 nameless = kelpie.App()
+nameless.task("k")(lambda: None)
 
 @app.task("command.a", cron="@yearly")
 def a(later: "Later | None" = None): ...
@@ -110,6 +112,7 @@ def test_the_command_says_what_it_has_done(project: Path) -> None:
     assert "use a higher revision" in sync("jobs:app more --revision 2", 1).stderr
     assert "added b\n" in sync("jobs:app more --revision 1 --force").stdout
     assert "App(name=" in sync("jobs:nameless --revision 3", 78).stderr
+    assert "has no tasks" in sync("jobs:empty --revision 3", 78).stderr
     assert "no module typo" in sync("jobs:app typo --revision 3", 78).stderr
 
 

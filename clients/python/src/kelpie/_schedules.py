@@ -82,6 +82,9 @@ class Schedules:
         # A task is encoded only for a sync: its annotations may name classes that come later.
         self._all: dict[str, tuple[dict[str, Any], Enqueuer[..., Any] | Request[Any]]] = {}
 
+    def __len__(self) -> int:
+        return len(self._all)
+
     def add(self, name: str, job: object, options: Mapping[str, Any]) -> None:
         timing = _timing_fields(check_name("schedule", name), options)
         if isinstance(job, Enqueuer):

@@ -66,7 +66,10 @@ def sync(app: App, options: Mapping[str, Any]) -> str:
 def run_sync(options: Mapping[str, Any]) -> int:
     """Run the command of `python -m kelpie`, and return its exit code."""
     try:
-        print(sync(Target(options["app"], tuple(options["modules"]), None).load(), options))
+        app = Target(options["app"], tuple(options["modules"]), None).load()
+        if not app._handlers and not app._schedules:  # the sync would remove all schedules
+            raise TargetError(f"{options['app']} has no tasks: name their modules after it")
+        print(sync(app, options))
     except (TargetError, SyncError) as error:
         print(f"kelpie: {error}", file=sys.stderr)
         return error.exit_code if isinstance(error, SyncError) else BAD_SETTINGS
