@@ -27,7 +27,7 @@ func (s *site) ticks(name string) (all []queue.Record) {
 		if errors.Is(err, queue.ErrNoQueue) {
 			break
 		}
-		if s.check(err); sameJSON(r.Payload, object{"value": name}) {
+		if s.check(err); sameJSON([]byte(r.PayloadStart), object{"value": name}) {
 			all = append(all, r)
 		}
 	}
