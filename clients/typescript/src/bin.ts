@@ -12,7 +12,7 @@ const usage = `Usage: kelpie-client schedules sync FILE --app NAME --revision N 
 
 Set the schedules that a module exports, and remove the other ones of the app.
 
-  FILE          a JavaScript module that exports schedules from defineSchedule, or arrays of them
+  FILE          a JavaScript module that exports schedules from defineSchedule, also in arrays and objects
   --app NAME    the name under which the schedules are stored
   --revision N  rises with each deploy, such as 42 or v1.9
   --dry-run     only say what would change
@@ -44,16 +44,27 @@ function readArguments() {
   }
 }
 
-async function load(file: string): Promise<Set<ScheduleDefinition>> {
+/** It searches arrays and plain objects at any depth, because the sync removes a schedule that it misses. */
+function schedulesIn(module: object): ScheduleDefinition[] {
+  const values = new Set<unknown>(Object.values(module));
+  for (const value of values) {
+    if (typeof value !== "object" || value === null) continue;
+    if (!Array.isArray(value) && ![Object.prototype, null].includes(Object.getPrototypeOf(value))) continue;
+    for (const inner of Object.values(value)) values.add(inner);
+  }
+  return [...values].filter((value) => value instanceof ScheduleDefinition);
+}
+
+async function load(file: string): Promise<ScheduleDefinition[]> {
   if (!existsSync(file)) throw new Refusal(`there is no file ${file}`, badSettings);
   const module = await import(pathToFileURL(file).href).catch((error) => {
+    if (error instanceof TypeError && !("code" in error)) throw new Refusal(String(error.stack), badSettings);
     if (error?.code !== "ERR_UNKNOWN_FILE_EXTENSION") throw error;
     throw new Refusal(`this Node.js cannot load ${file}: compile it, and name the JavaScript file`, badSettings);
   });
   const exported = { ...module.default, ...module }; // the exports of CommonJS are in default
-  const all = Object.values(exported).flat();
-  const schedules = new Set(all.filter((value) => value instanceof ScheduleDefinition));
-  if (schedules.size === 0 && exported.schedules?.length !== 0) {
+  const schedules = schedulesIn(module);
+  if (schedules.length === 0 && exported.schedules?.length !== 0) {
     throw new Refusal(`${file} exports no schedule; to remove all, write: export const schedules = []`, badSettings);
   }
   return schedules;

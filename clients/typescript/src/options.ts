@@ -66,7 +66,8 @@ const backoffFields: FieldTable<Backoff> = {
   max: (max) => ({ backoff_max: durationText("backoff.max", max) }),
 };
 
-const fields: FieldTable<JobOptions> = {
+/** @internal */
+export const fields: FieldTable<JobOptions> = {
   queue: (queue) => ({ queue }),
   delay: (delay) => ({ delay: durationText("delay", delay) }),
   at: (at) => ({ at: new Date(at).toJSON() ?? String(at) }), // the node refuses an invalid date

@@ -5,7 +5,7 @@ import type { JobDefinition, JobRequest, Overrides } from "./definition.js";
 import { type Duration, millis } from "./duration.js";
 import { type Api, segment } from "./handle.js";
 import { lacksRoute } from "./nodes.js";
-import { checkNames, jobFields } from "./options.js";
+import { checkNames, fields, jobFields } from "./options.js";
 import { encodeSchedule, type ScheduleOptions } from "./schedule.js";
 import { warnOnce } from "./values.js";
 
@@ -21,7 +21,23 @@ type Timing =
       cron?: undefined;
     };
 
-type NotInSchedules = "id" | "delay" | "at" | "unique" | "uniqueFor" | "uniqueWhile" | "onDuplicate" | "waitReplicas";
+const notInSchedules = [
+  "id",
+  "delay",
+  "at",
+  "unique",
+  "uniqueFor",
+  "uniqueWhile",
+  "onDuplicate",
+  "waitReplicas",
+] as const;
+type NotInSchedules = (typeof notInSchedules)[number];
+
+const settingNames = Object.fromEntries(
+  ["cron", "every", "zone", "missed", "overlap", "payload", ...Object.keys(fields)]
+    .filter((name) => !notInSchedules.includes(name as NotInSchedules))
+    .map((name) => [name, true]),
+);
 
 /** When a schedule starts its job, the payload of that job, and options that replace those of its definition. */
 export type ScheduleSettings<Input> = Timing &
@@ -83,6 +99,7 @@ export function defineSchedule(
 ): ScheduleDefinition {
   try {
     if (!job?.request) throw new TypeError("job: must come from defineJob");
+    checkNames({ ...settings }, settingNames);
     const { cron, every, zone, missed, overlap, payload, ...options } = { ...settings };
     jobFields(options); // a mistake shows where the schedule is defined
     return new ScheduleDefinition(name, cronOf(cron, every), job.request(payload, options), { zone, missed, overlap });

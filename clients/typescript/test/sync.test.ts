@@ -33,7 +33,7 @@ test("mistakes name the schedule and their cause", async () => {
   assert.throws(() => defineSchedule("a", clean, { cron: "@daily", every: "1h" }), /either cron or every/);
   assert.throws(() => defineSchedule("a", clean, { every: 60 }), /every 60: must be whole seconds/);
   // @ts-expect-error the option has another name
-  assert.throws(() => defineSchedule("a", clean, { every: "1h", tz: "UTC" }), /schedule a: unknown option tz/);
+  assert.throws(() => defineSchedule("a", clean, { every: "1h", tz: "UTC" }), /schedule a: unknown option tz.* zone,/);
   const kelpie = new TestKelpie();
   // @ts-expect-error it has no payload
   const empty = defineSchedule("a", report, { cron: "@daily" });
@@ -57,6 +57,9 @@ test("the command says what it has done", { skip }, async (t) => {
     "two.mjs": `import * as k from ${JSON.stringify(dist("index.js"))}; setInterval(() => {}, 1000);
       export const a = ${yearly("a")}; export const all = [a, ${yearly("b")}];`,
     "one.cjs": `const k = require(${JSON.stringify(dist("cjs/index.js"))}); module.exports = { x: ${yearly("a")} };`,
+    "nested.cjs": `const k = require(${JSON.stringify(dist("cjs/index.js"))}); exports.__esModule = true;
+      exports.default = [${yearly("a")}]; exports.byName = { b: ${yearly("b")}, loop: exports };`,
+    "wrong.cjs": `const k = require(${JSON.stringify(dist("cjs/index.js"))}); k.defineSchedule("a", k.defineJob("k"), {});`,
     "none.mjs": "export const schedules = [];",
     "other.mjs": "export const port = 1;",
   })) {
@@ -74,6 +77,8 @@ test("the command says what it has done", { skip }, async (t) => {
   assert.match(sync("two.mjs --revision 1").stderr, /revision 2 is in force/);
   assert.match(sync("two.mjs --revision 2", 1).stderr, /^kelpie-client: .*use a higher revision/);
   assert.match(sync("two.mjs --revision 1 --force").stdout, /^added b\n/);
+  assert.match(sync("nested.cjs --revision 1").stdout, /^unchanged a\nunchanged b\n/);
+  assert.match(sync("wrong.cjs --revision 3", 78).stderr, /schedule a: needs either cron or every.*wrong\.cjs:1/s);
   assert.match(sync("other.mjs --revision 3", 78).stderr, /exports no schedule/);
   assert.match(sync("typo.mjs --revision 3", 78).stderr, /there is no file typo.mjs/);
   assert.match(sync("two.mjs", 2).stderr, /--revision is missing/);
