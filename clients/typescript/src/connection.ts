@@ -30,8 +30,7 @@ export function connectionOf(options: ConnectionOptions): Connection {
   }
   const token = (options.token ?? env.KELPIE_TOKEN)?.trim();
   if (token && !/^[!-~]+$/.test(token)) throw new TypeError("token or KELPIE_TOKEN: must be one word such as klp_...");
-  const pem =
-    options.ca ?? (env.KELPIE_CA ? process.getBuiltinModule("node:fs").readFileSync(env.KELPIE_CA) : undefined);
+  const pem = options.ca ?? (env.KELPIE_CA ? readCa(env.KELPIE_CA) : undefined);
   const ca = pemOf(pem, "ca: must be the content of a PEM file, and KELPIE_CA its name");
   const cert = pemOf(options.cert, "cert: must be the content of a PEM file");
   const key = pemOf(options.key, "key: must be the content of a PEM file");
@@ -89,4 +88,13 @@ function headersOf(given: Readonly<Record<string, string>>, token: string | unde
     headers[name] = value;
   }
   return headers;
+}
+
+function readCa(file: string): Uint8Array {
+  try {
+    return process.getBuiltinModule("node:fs").readFileSync(file);
+  } catch (cause) {
+    const { code, message } = cause as NodeJS.ErrnoException;
+    throw Object.assign(new TypeError(`KELPIE_CA: ${message}`, { cause }), { code });
+  }
 }

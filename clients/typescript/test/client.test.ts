@@ -244,6 +244,8 @@ test("partition agrees with the CRC-32 of zlib", () => {
 
 test("KELPIE_CA names a file with a certificate", (t) => {
   t.after(() => delete process.env.KELPIE_CA);
+  process.env.KELPIE_CA = "missing.pem";
+  assert.throws(() => new Kelpie(), /^TypeError: KELPIE_CA: ENOENT.*missing\.pem/);
   process.env.KELPIE_CA = "package.json";
   assert.throws(() => new Kelpie(), /PEM file/);
   assert.ok(new Kelpie({ ca: "-----BEGIN CERTIFICATE-----" }));

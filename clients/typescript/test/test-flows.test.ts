@@ -234,3 +234,7 @@ test("a server that cannot start says why", async (t) => {
   writeFileSync(`${folder}/old`, "#!/bin/sh\necho 'unknown flag: --json' >&2\nexit 64\n", { mode: 0o755 });
   await assert.rejects(runIn(folder, { KELPIE_BINARY: "old" }), /old dev has ended with 64: unknown flag: --json/);
 });
+
+test("a call for a flow names the option that it needs", async () => {
+  await assert.rejects(new TestKelpie().flow("album").get(), /the option flows: true/);
+});

@@ -128,7 +128,8 @@ export class Memory {
       return line.error ? problem(409, "job-exists", line.error) : answer(201, JSON.stringify(line));
     }
     if (!queue || !id || method !== (action ? "POST" : "GET")) {
-      return problem(405, "wrong-method", `a TestKelpie has no ${method} ${pathname}: use kelpie dev`);
+      const advice = pathname.startsWith("/v1/flows") ? "give it the option flows: true" : "use kelpie dev";
+      return problem(405, "wrong-method", `a TestKelpie has no ${method} ${pathname}: ${advice}`);
     }
     const entry = this.#entries.get(decodeURIComponent(`${queue} ${id}`));
     if (!entry) return problem(404, "not-found", `no such job: ${id}`);
