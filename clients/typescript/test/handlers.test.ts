@@ -32,6 +32,25 @@ test("an error spends the attempts, and has type and message before the stack", 
   assert.match(job.errors[0] ?? "", /^MailError: boom\n {4}at .*\ncaused by RangeError: deeper\n/s);
 });
 
+test("an error shows the code of its cause in its first line, and no frames of the worker", async () => {
+  const refused = Object.assign(new Error("connect ECONNREFUSED ::1:5432"), { code: "ECONNREFUSED" });
+  const loop = new Error("loop");
+  loop.cause = loop;
+  for (const [error, text] of [
+    [new TypeError("fetch failed", { cause: refused }), /^TypeError: fetch failed \(ECONNREFUSED\)\n/],
+    [new AggregateError([refused]), /^AggregateError \(ECONNREFUSED\)\n.*caused by Error: connect .*5432/s],
+    [new Error(refused.message, { cause: refused }), /^Error: connect ECONNREFUSED ::1:5432\n/],
+    [{ code: 5 }, /^Object \(5\)$/],
+    [loop, /^Error: loop\n/],
+  ] as const) {
+    assert.match((await run(throwing(error))).errors[0] ?? "", text);
+  }
+  const { errors } = await run(function resize() {
+    throw new Error("corrupt");
+  });
+  assert.match(errors[0] ?? "", /^Error: corrupt\n +at resize [^\n]+(\n[^\n]+)?$/);
+});
+
 test("Discard, RetryIn, Snooze and other values decide the outcome", async () => {
   for (const [error, state, runs] of [
     [new Discard("never"), "dead", 1],
@@ -92,7 +111,9 @@ test("a schema converts the payload, and refuses a wrong one at both ends", asyn
   await kelpie.drain(new Worker(kelpie, { logger }).handle(report, ({ at, size }) => at.getTime() + size));
   assert.equal(await good.result(), 205);
   await assert.rejects(rounded.result(), { name: "JobDead", message: /size: / });
-  assert.deepEqual(warnings, [`job ${rounded.id} (report) failed in attempt 1 of 3: its payload does not fit`]);
+  assert.deepEqual(warnings, [
+    `job ${rounded.id} (report) failed in attempt 1 of 3, and is dead: its payload does not fit`,
+  ]);
 });
 
 test("middleware runs in order, and need not pass the result on", async () => {

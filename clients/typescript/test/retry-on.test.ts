@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Discard, defineJob, RetryIn, Snooze } from "@kelpiehq/client";
+import {
+  Discard,
+  defineJob,
+  EnqueueManyError,
+  OutcomeUnknown,
+  QueueFull,
+  RetryIn,
+  Snooze,
+  Unavailable,
+} from "@kelpiehq/client";
 import { TestKelpie } from "@kelpiehq/client/testing";
 import { type HandleOptions, Worker } from "@kelpiehq/client/worker";
 
@@ -52,4 +61,24 @@ test("a wrong retryOn is refused", async () => {
   }
   await assert.rejects(endsOf({ retryOn: [Offline] }, moduleOf("")), /must be a function/);
   await assert.rejects(endsOf({ retry: [] } as never, []), /unknown option retry/);
+});
+
+test("an outage of the nodes does not make a job dead at once", async () => {
+  const outages = [new Unavailable("away"), new QueueFull("full"), new OutcomeUnknown("lost")];
+  const many = [new EnqueueManyError(outages, "k"), new EnqueueManyError([...outages, new TypeError()], "k")];
+  const ends = await endsOf({ retryOn: [Offline] }, [...outages, ...many]);
+  assert.deepEqual(ends, ["dead 3", "dead 3", "dead 3", "dead 3", "dead 1"]);
+  const module = moduleOf(`throw Object.assign(new Error(), { name: n ? "Other" : "Unavailable" })`);
+  assert.deepEqual(await endsOf({ retryOn: () => false }, module), ["dead 3", "dead 1", "dead 1"]);
+});
+
+test("the log says which failure was the last", async () => {
+  const log: string[] = [];
+  await endsOf({ retryOn: [Offline] }, [new Offline(), new RangeError()], log);
+  assert.deepEqual(log.map((line) => line.split("attempt ")[1]).sort(), [
+    "1 of 3, and is dead: RangeError",
+    "1 of 3: Offline",
+    "2 of 3: Offline",
+    "3 of 3, and is dead: Offline",
+  ]);
 });

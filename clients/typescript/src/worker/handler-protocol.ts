@@ -3,7 +3,7 @@
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import type { InputsPage, ReadInputs } from "./flow-io.js";
 import type { StopReason } from "./job.js";
-import { headline } from "./outcome.js";
+import { causeOf, headline } from "./outcome.js";
 import type { LeasedJob, Outcome, Report } from "./protocol.js";
 import { JobSuspended, type SavedAnswer, type Write } from "./saved.js";
 
@@ -55,6 +55,7 @@ export function packError(thrown: unknown, depth = 0): SentError {
   const error = thrown instanceof Error ? thrown : Object.assign(new Error(headline(thrown)), { stack: undefined });
   const delayed = error instanceof Snooze ? "snooze" : error instanceof RetryIn ? "retry" : undefined;
   const { code } = error as { code?: unknown };
+  const cause = causeOf(error);
   return {
     ...((typeof code === "string" || typeof code === "number") && { code }),
     outcome: error instanceof Discard ? "discard" : delayed,
@@ -63,7 +64,7 @@ export function packError(thrown: unknown, depth = 0): SentError {
     name: error.name === "Error" ? error.constructor.name : String(error.name),
     message: String(error.message),
     stack: error.stack,
-    cause: error.cause !== undefined && depth < mostCauses ? packError(error.cause, depth + 1) : undefined,
+    cause: cause !== undefined && depth < mostCauses ? packError(cause, depth + 1) : undefined,
   };
 }
 

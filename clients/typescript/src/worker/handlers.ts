@@ -8,7 +8,7 @@ import { HandlerThreads, isCrash } from "./handler-threads.js";
 import { type Attempt, framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
 import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
-import { type HandleOptions, retryTest } from "./retry-on.js";
+import { type HandleOptions, isOutage, retryTest } from "./retry-on.js";
 import { JobSuspended } from "./saved.js";
 import type { Logger } from "./settings.js";
 
@@ -145,15 +145,16 @@ export class Handlers {
         if (error !== job.stopped) job.place ??= framesOf(error);
         return interrupted(job, job.stopped);
       }
-      if (!(error instanceof Snooze)) void this.report(error, job);
-      return thrown(job, error, this.#isFinal(route, error, job));
+      const isFinal = this.#isFinal(route, error, job);
+      if (!(error instanceof Snooze)) void this.report(error, job, isFinal);
+      return thrown(job, error, isFinal);
     }
   }
 
   /** If retryOn itself fails, the job keeps its attempts. */
   #isFinal({ retries }: Route, error: unknown, job: Attempt): boolean {
     if (error instanceof Discard) return true;
-    if (error instanceof RetryIn || error instanceof Snooze || isCrash(error)) return false;
+    if (error instanceof RetryIn || error instanceof Snooze || isCrash(error) || isOutage(error)) return false;
     try {
       return !retries(error);
     } catch (fault) {
@@ -190,11 +191,13 @@ export class Handlers {
   }
 
   /** Never rejects. */
-  async report(error: unknown, job: Attempt): Promise<void> {
+  async report(error: unknown, job: Attempt, isFinal = false): Promise<void> {
     this.#track(error, job);
     if (!this.#onError) {
       const why = error instanceof BadPayload ? "its payload does not fit" : headline(error);
-      this.#logger.warn(`job ${job.id} (${job.kind}) failed in attempt ${job.attempt} of ${job.maxAttempts}: ${why}`);
+      const end = isFinal || job.isLimited || job.attempt >= job.maxAttempts ? ", and is dead" : "";
+      const attempt = `attempt ${job.attempt} of ${job.maxAttempts}${end}`;
+      this.#logger.warn(`job ${job.id} (${job.kind}) failed in ${attempt}: ${why}`);
       return;
     }
     try {

@@ -11,6 +11,8 @@ import type { Outcome } from "./protocol.js";
 const largestResult = 64 << 10;
 const longestError = 4096; // that a node keeps
 const mostCauses = 3;
+/** The frames that have called the handler. They would push the user's out of a shortened error. */
+const ownFrames = /\n +at [^\n]*runKelpieHandler.*/s;
 
 export const done: Outcome = '"outcome":"completed"';
 export const released: Outcome = '"outcome":"released"';
@@ -77,18 +79,33 @@ export function headline(error: unknown): string {
     if (typeof error !== "object" || error === null) return String(error);
     const { name, message } = error as Partial<Error>;
     const type = name && name !== "Error" ? name : (error.constructor?.name ?? "Object");
-    return message ? `${type}: ${message}` : String(type);
+    const text = message ? `${type}: ${message}` : String(type);
+    const code = codeOf(message ? causeOf(error) : error);
+    return code && !text.includes(code) ? `${text} (${code})` : text;
   } catch {
     return "an error that cannot be shown";
   }
 }
 
+/** Such as ECONNREFUSED behind "fetch failed". Unlike the message of a cause, it quotes no data. */
+function codeOf(error: unknown, depth = 0): string | undefined {
+  if (!error || depth > mostCauses) return undefined;
+  const { code } = error as { code?: unknown };
+  return typeof code === "string" || typeof code === "number" ? String(code) : codeOf(causeOf(error), depth + 1);
+}
+
+/** An AggregateError has its causes in a list. */
+export function causeOf(error: object): unknown {
+  const { cause, name, errors } = error as Partial<AggregateError>;
+  return cause === undefined && name === "AggregateError" ? errors?.[0] : cause;
+}
+
 /** Type and message come first, because nodes group dead jobs by the start of their error. */
 export function describe(error: unknown): string {
   const parts: string[] = [];
-  for (let next = error; parts.length <= mostCauses; next = next.cause) {
-    parts.push(headline(next) + framesOf(next));
-    if (!(next instanceof Error) || next.cause === undefined) break;
+  for (let next = error; parts.length <= mostCauses; next = causeOf(next)) {
+    parts.push(headline(next) + framesOf(next).replace(ownFrames, ""));
+    if (!(next instanceof Error) || causeOf(next) === undefined) break;
   }
   return parts.join("\ncaused by ").slice(0, longestError);
 }

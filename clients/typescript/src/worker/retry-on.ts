@@ -1,3 +1,4 @@
+import { EnqueueManyError } from "../errors.js";
 import { checkNames } from "../options.js";
 
 type ErrorClass = abstract new (...args: never[]) => Error;
@@ -5,7 +6,8 @@ type ErrorClass = abstract new (...args: never[]) => Error;
 export interface HandleOptions {
   /**
    * The errors that deserve another attempt: a list of classes, or a function that says so. Any other error
-   * makes the job dead. `RetryIn`, `Snooze`, time-outs and crashes work as always. Default: all errors.
+   * makes the job dead. `RetryIn`, `Snooze`, time-outs, crashes and outages of the nodes work as always.
+   * Default: all errors.
    */
   retryOn?: readonly ErrorClass[] | ((error: unknown) => boolean) | undefined;
 }
@@ -25,6 +27,12 @@ export function retryTest(kind: string, options: HandleOptions, inThread: boolea
     throw new TypeError(`retryOn of ${kind}: must be a function, since an error from a thread has lost its class`);
   }
   return (error) => retryOn.some((Class) => error instanceof Class);
+}
+
+/** @internal A call of the handler has failed through no fault of the job. An error from a thread has only its name. */
+export function isOutage(error: unknown): boolean {
+  if (error instanceof EnqueueManyError) return error.outcomes.filter((one) => one instanceof Error).every(isOutage);
+  return error instanceof Error && ["Unavailable", "QueueFull", "OutcomeUnknown"].includes(error.name);
 }
 
 /** It does not use instanceof Error, because Jest gives tests another Error than Node's own modules have. */
