@@ -92,3 +92,40 @@ def test_a_lost_connection_costs_no_attempt(postgres: str) -> None:
     with worker("--concurrency=1", "--preload"):
         wait_until(lambda: "queues postgres" in worker_log())
         shell(CUT_CONNECTIONS)
+
+
+LOCKS = """
+import contextlib
+from asgiref.sync import sync_to_async
+from django.db import connection, transaction
+
+def lock(is_atomic):
+    seconds = 3600 if kelpie.current_job().attempt == 1 else 0
+    with transaction.atomic() if is_atomic else contextlib.nullcontext():
+        connection.cursor().execute("SELECT pg_advisory_xact_lock(1), pg_sleep(%s)", [seconds])
+
+OPTIONS = dict(
+    queue="locks", timeout=2, max_attempts=20, backoff="constant", backoff_base=0.1, retention=600
+)
+
+@task(**OPTIONS)
+def plain(is_atomic: bool):
+    lock(is_atomic)
+
+@task(**OPTIONS)
+async def on_loop(is_atomic: bool):
+    await sync_to_async(lock)(is_atomic)
+"""
+
+TIME_OUTS = """
+from shop.tasks import on_loop, plain
+
+for task, is_atomic in (plain, True), (plain, False), (on_loop, True):
+    task.options(keep_result=True).enqueue(is_atomic).result()
+"""
+
+
+def test_the_query_of_a_stopped_job_does_not_block_its_retry(postgres: str) -> None:
+    create(LOCKS, SETTINGS % postgres)
+    with worker("--concurrency=1"):
+        shell(TIME_OUTS)

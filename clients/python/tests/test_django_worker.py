@@ -187,3 +187,43 @@ def test_a_killed_reloader_leaves_no_worker() -> None:
 def test_a_wrong_flag_ends_the_reloader() -> None:
     create(VERSION % "old")
     assert "concurrency 0" in manage("kelpie_worker", "--reload", "--concurrency=0", exit_code=2)
+
+
+LOCALES = """
+from django.contrib.auth.models import User
+from django.db import connection
+from django.utils import timezone, translation
+
+def report_and_change():
+    print("has", translation.get_language(), timezone.get_current_timezone_name())
+    translation.activate("de")
+    timezone.activate("Asia/Tokyo")
+
+@task(queue="locales")
+def plain():
+    report_and_change()
+    User.objects.count()
+    print("counts:", sum("COUNT" in query["sql"] for query in connection.queries))
+
+@task(queue="locales")
+async def on_loop():
+    report_and_change()
+"""
+
+
+def test_a_job_inherits_no_language_time_zone_or_log_of_queries() -> None:
+    create(LOCALES, "DEBUG, LANGUAGE_CODE, TIME_ZONE = True, 'fr', 'Europe/Paris'")
+    manage("migrate")
+    shell("from shop.tasks import *\nfor t in plain, plain, on_loop, on_loop: t.enqueue()")
+    log = manage("kelpie_worker", "--burst", "--concurrency=1")
+    assert (log.count("has fr Europe/Paris"), log.count("counts: 1")) == (4, 2), log
+
+
+def test_a_worker_warns_of_an_outbox_that_no_node_relays() -> None:
+    hurry = "import kelpie.django._relay_watch as watch\nwatch._INTERVAL = 0.1\n"
+    create(COUNT + hurry, "KELPIE = {'outbox': True}")
+    manage("migrate")
+    with worker("--queues=unrelayed"):
+        shell("import shop.tasks; shop.tasks.count.enqueue_on_commit()")
+        wait_until(lambda: "start one with --outbox" in worker_log())
+    assert worker_log().count("has waited in the table kelpie_outbox") == 1

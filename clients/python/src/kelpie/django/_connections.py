@@ -1,13 +1,20 @@
-"""Gives each job healthy database connections, as Django does for each request."""
+"""Gives each job healthy database connections, and nothing that the job before it has left."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
+import threading
 from collections.abc import Iterator
+from concurrent.futures import Executor
+from typing import Any
 
 from asgiref.sync import SyncToAsync, ThreadSensitiveContext
 from django.db import connections
+from django.db.backends.signals import connection_created
+from django.utils import timezone, translation
+
+from . import _queries
 
 log = logging.getLogger("kelpie")
 
@@ -18,21 +25,31 @@ def prepare_process() -> None:
     Without them, each kept connection would fail one attempt after a restart of the database.
     """
     for connection in connections.all(initialized_only=True):
-        connection.close()
-        if getattr(connection, "pool", None):
-            connection.close_pool()
+        release(connection)
     for database in connections.settings.values():
         database["CONN_HEALTH_CHECKS"] = True
+    connection_created.connect(_queries.on_connect)
+
+
+def release(connection: Any) -> None:
+    connection.close()
+    if getattr(connection, "pool", None):
+        connection.close_pool()
 
 
 @contextlib.contextmanager
 def in_thread() -> Iterator[None]:
-    """A thread keeps its connections for CONN_MAX_AGE."""
+    """A thread keeps its connections for CONN_MAX_AGE, but no language or time zone of a job."""
+    language, zone = translation.get_language(), timezone.get_current_timezone()
     _close(only_old=True)
     try:
         yield
     finally:
         _close(only_old=True)
+        if timezone.get_current_timezone() != zone:
+            timezone.activate(zone)
+        if translation.get_language() != language:
+            translation.activate(language) if language else translation.deactivate_all()
 
 
 @contextlib.contextmanager
@@ -45,12 +62,23 @@ def on_loop() -> Iterator[None]:
     context = ThreadSensitiveContext()  # type: ignore[no-untyped-call]
     token = SyncToAsync.thread_sensitive_context.set(context)
     try:
-        yield
+        with _queries.of_stopped_job() as busy:
+            yield
     finally:
         SyncToAsync.thread_sensitive_context.reset(token)
         if thread := SyncToAsync.context_to_thread_executor.pop(context, None):
-            thread.submit(_close, only_old=False)
-            thread.shutdown(wait=False)
+            if busy:
+                threading.Thread(target=_end, args=[thread, busy], daemon=True).start()
+            else:
+                _end(thread, [])
+
+
+def _end(thread: Executor, busy: list[Any]) -> None:
+    for connection in busy:
+        _queries.cancel(connection)
+    with contextlib.suppress(RuntimeError):  # the process ends
+        thread.submit(_close, only_old=False)
+    thread.shutdown(wait=False)
 
 
 def _close(*, only_old: bool) -> None:
@@ -60,7 +88,8 @@ def _close(*, only_old: bool) -> None:
                 log.error("a job has left a transaction open: it is rolled back")
                 del connections[connection.alias]
                 connection.close()
-            elif only_old:
+            elif only_old and not _queries.is_running(connection):
+                connection.queries_log.clear()  # it grows with DEBUG
                 connection.close_if_unusable_or_obsolete()
             else:
                 connection.close()

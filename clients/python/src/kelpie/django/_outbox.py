@@ -91,3 +91,11 @@ def read(settings: Config, queue: str, id: str) -> Record | None:
             return None
     payload = json.loads(row[1] or "null")
     return {"id": id, "queue": queue, "kind": row[0], "state": "waiting", "payload": payload}
+
+
+def oldest_row(settings: Config) -> str | None:
+    """Return the uuid of the first row that waits for a relay."""
+    table = outbox_of(settings)._table
+    with connections[settings.database].cursor() as cursor:
+        cursor.execute(f"SELECT uuid FROM {table} WHERE error IS NULL ORDER BY seq LIMIT 1")
+        return str(row[0]) if (row := cursor.fetchone()) else None

@@ -11,7 +11,7 @@ from django.core.management.base import BaseCommand, CommandError, SystemCheckEr
 from ...._worker.command import add_worker_options, run_worker
 from ...._worker.supervisor import BAD_SETTINGS, Worker
 from ...._worker.target import Target, TargetError
-from ... import _reload
+from ... import _relay_watch, _reload
 from ..._settings import check_values
 
 
@@ -35,7 +35,9 @@ class Command(BaseCommand):
             code = _reload.run_with_reloader()
         else:
             before = _reload.stop_with_reloader if has_reloader else None
-            code = run_worker(_arguments(options), before)
+            arguments = _arguments(options)
+            _relay_watch.start()
+            code = run_worker(arguments, before)
         if code:
             sys.exit(code)
 
