@@ -43,6 +43,10 @@ def broken():
 def no_json():
     return object()
 
+@task
+def too_large():
+    return "x" * 100_000
+
 @task(backend="immediate")
 def elsewhere(word):
     print("said", word)
@@ -88,6 +92,7 @@ assert "in broken" in result.errors[1].traceback
 
 result = finished(no_json.enqueue())
 assert (result.attempts, result.errors[0].exception_class) == (1, kelpie.Discard)
+assert finished(too_large.enqueue()).status == "FAILED"
 
 result = add.using(run_after=timezone.now() + datetime.timedelta(hours=1)).enqueue(1)
 result.refresh()
@@ -111,7 +116,23 @@ def test_results_and_signals() -> None:
         *("second_try RUNNING", "second_try RUNNING", "second_try SUCCESSFUL"),
         *("broken RUNNING", "broken RUNNING", "broken FAILED"),
         *("no_json RUNNING", "no_json FAILED"),
+        *("too_large RUNNING", "too_large FAILED"),
     ]
+
+
+SLOW = """
+import time
+
+@task
+def slow():
+    time.sleep(3600)
+"""
+
+
+def test_the_error_of_a_time_out() -> None:
+    create(TASKS + SLOW, SETTINGS + "TASKS['default']['OPTIONS']['timeout'] = 1")
+    with worker("--concurrency=1"):
+        shell(HEAD + "assert finished(slow.enqueue()).errors[0].exception_class is kelpie.TimedOut")
 
 
 PRIORITIES = """
@@ -148,6 +169,8 @@ def test_the_checks_name_the_wrong_setting() -> None:
     log = manage("kelpie_worker", exit_code=78)
     assert """TASKS["default"]: OPTIONS: unknown option 'tries'""" in log
     assert """TASKS["default"]: QUEUES: queue 'a b'""" in log
+    create(settings=SETTINGS + "TASKS['default']['OPTIONS'] = {'max_attempts': '2'}")
+    assert "OPTIONS: max_attempts='2': must be" in manage("kelpie_worker", exit_code=78)
     # Django checks the backends only if an app imports django.tasks.
     write("shop/models.py", "import django.tasks")
     write("config/settings.py", SETTINGS + "INSTALLED_APPS = ['shop']")

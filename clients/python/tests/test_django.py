@@ -188,3 +188,29 @@ def test_the_table_is_that_of_the_server(dialect: str) -> None:
         f"print(outbox.create_statement(outbox.Outbox({dialect!r})) + ';')"
     )
     assert ours.split() == schema.split()
+
+
+ZONES = """
+from datetime import timedelta
+
+@task("zones.local", cron="@yearly")
+def local(): ...
+
+app.schedule("zones.own", local, cron="@yearly", zone="UTC")
+app.schedule("zones.interval", local, every=timedelta(days=300))
+"""
+
+PRINT_ZONES = """
+from shop.tasks import app, local
+
+app.set_schedule("zones.set", "@yearly", local.request())
+for name in "zones.local", "zones.own", "zones.interval", "zones.set":
+    print(app.request("GET", "/v1/schedules/" + name).get("zone") or "UTC")
+    app.remove_schedule(name)
+"""
+
+
+def test_schedules_follow_the_time_zone_of_the_project() -> None:
+    create(ZONES, "KELPIE = {'name': 'zones'}\nTIME_ZONE = 'Europe/Berlin'")
+    manage("kelpie_schedules", "sync", "--revision=1")
+    assert shell(PRINT_ZONES).split() == ["Europe/Berlin", "UTC", "UTC", "Europe/Berlin"]

@@ -360,7 +360,8 @@ class App:
         """
         check_request(request)
         given = {"cron": cron_text(cron), "zone": zone, "missed": missed, "overlap": overlap}
-        body = json.loads(request.body) | {k: v for k, v in given.items() if v is not None}
+        timing = self._schedules.with_zone({k: v for k, v in given.items() if v is not None})
+        body = json.loads(request.body) | timing
         put = functools.partial(self.request, "PUT", f"/v1/schedules/{segment(name)}")
         meta = tagged(request, ()).meta
         self._client.fallback.call(put, body | {"meta": meta} if meta else body, body)

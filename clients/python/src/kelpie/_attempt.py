@@ -210,14 +210,19 @@ def _completed(handler: Handler, job: Job, result: Any) -> Outcome:
         raise Discard("the handler returned a coroutine: it and its decorators must be async def")
     if not handler.keeps_result and not job.flow and not _FLOW_JOB_ID.match(job.id):
         return COMPLETED
+    text = encode_result(result)
+    handler.check_result(result)
+    return Outcome(b'{"outcome":"completed","result":%b}' % text)
+
+
+def encode_result(result: Any) -> bytes:
     try:
         text = encode(result)
     except Exception as error:
         raise Discard(f"the result is not JSON: {error}") from None
     if len(text) > MAX_RESULT:
         raise Discard(f"the result is too large: {len(text)} bytes, and the limit is 64 KiB")
-    handler.check_result(result)
-    return Outcome(b'{"outcome":"completed","result":%b}' % text)
+    return text
 
 
 def _judge(handler: Handler, job: Job, error: BaseException) -> Outcome:

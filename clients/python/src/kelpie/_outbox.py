@@ -94,7 +94,7 @@ def _payload_and_options(job: Request[Any]) -> tuple[str | None, str | None]:
     payload = encode(fields.pop("payload")) if "payload" in fields else None
     if payload and len(payload) > _MAX_PAYLOAD:
         raise ValueError(f"payload of {len(payload)} bytes: must be at most 1 MiB")
-    _check(fields)
+    check_fields(fields)
     if job.meta:
         fields["meta"] = job.meta
     if job.traceparent:
@@ -140,7 +140,7 @@ _RULES: dict[str, tuple[Callable[[Any], object], str]] = {
 }
 
 
-def _check(fields: dict[str, Any]) -> None:
+def check_fields(fields: dict[str, Any]) -> None:
     for name, (is_valid, rule) in _RULES.items():
         if name in fields and not is_valid(fields[name]):
             raise ValueError(f"{name}={fields[name]!r}: must be {rule}")

@@ -28,7 +28,7 @@ class ScheduleOptions(TypedDict, total=False):
     every: timedelta | None
     """An interval of whole seconds."""
     zone: str | None
-    """Such as "Europe/Berlin". The default is UTC."""
+    """Such as "Europe/Berlin". The default is UTC, and with Django its TIME_ZONE."""
     missed: Missed | None
     """For ticks that are over 10 s late. The default is once."""
     overlap: Overlap | None
@@ -79,11 +79,18 @@ class Schedules:
     """The declared schedules of an App."""
 
     def __init__(self) -> None:
+        self.zone: str | None = None  # for schedules that name none
         # A task is encoded only for a sync: its annotations may name classes that come later.
         self._all: dict[str, tuple[dict[str, Any], Enqueuer[..., Any] | Request[Any]]] = {}
 
     def __len__(self) -> int:
         return len(self._all)
+
+    def with_zone(self, timing: dict[str, Any]) -> dict[str, Any]:
+        """An interval does not depend on a zone."""
+        if not self.zone or str(timing["cron"]).startswith("@every"):
+            return timing
+        return {"zone": self.zone} | timing
 
     def add(self, name: str, job: object, options: Mapping[str, Any]) -> None:
         timing = _timing_fields(check_name("schedule", name), options)
@@ -108,7 +115,7 @@ class Schedules:
             raise ValueError('name: a sync needs the name of the app, as in App(name="shop")')
         if isinstance(revision, bool) or not isinstance(revision, int | str):
             raise TypeError(f"revision {revision!r}: must be an int or a str")
-        schedules = [_job_fields(job) | timing for timing, job in self._all.values()]
+        schedules = [_job_fields(job) | self.with_zone(when) for when, job in self._all.values()]
         flags = {"dry_run": dry_run, "force": force}
         body = {"revision": str(revision), "schedules": schedules, **flags}
         answer = backend.request("PUT", f"/v1/apps/{app}/schedules", body)

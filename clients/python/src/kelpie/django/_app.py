@@ -9,6 +9,7 @@ import logging
 from typing import Any, NoReturn, cast
 
 from asgiref.sync import sync_to_async
+from django.conf import settings as django_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
 
@@ -98,6 +99,7 @@ def _new_app() -> App:
     """Wrong settings raise at the first call, so that Django can start and report them."""
     try:
         app = DjangoApp(**config().app, qualified_names=True)
+        app._schedules.zone = django_settings.TIME_ZONE
     except (ImproperlyConfigured, ValueError) as error:
         app = DjangoApp(qualified_names=True)
         cause = f"KELPIE: {error}" if isinstance(error, ValueError) else str(error)

@@ -18,8 +18,10 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
+from .._attempt import encode_result
 from .._job import Discard, current_job
-from .._request import check_name, job_fields
+from .._outbox import check_fields
+from .._request import check_name, job_fields, keeps_result
 from .._task import Enqueuer
 from . import _outbox, _results
 from ._app import app
@@ -66,7 +68,7 @@ class Backend(BaseTaskBackend):
         if not apps.is_installed("kelpie.django"):
             faults.append('needs "kelpie.django" in INSTALLED_APPS')
         try:
-            job_fields(self.options)
+            check_fields(job_fields(self.options | {"wait_replicas": None}))  # only rows refuse it
         except (TypeError, ValueError) as error:
             faults.append(f"OPTIONS: {error}")
         try:
@@ -77,9 +79,9 @@ class Backend(BaseTaskBackend):
         return [checks.Error(f'TASKS["{self.alias}"]: {f}', id="kelpie.E002") for f in faults]
 
     def _declare(self, task: Task) -> Enqueuer[..., Any]:
-        handler = _handler(self, task)
-        handler.__module__, handler.__qualname__ = task.func.__module__, task.func.__qualname__
         options: Any = _DEFAULTS | self.options | {"queue": task.queue_name}
+        handler = _handler(self, task, keeps_result(job_fields(options)))
+        handler.__module__, handler.__qualname__ = task.func.__module__, task.func.__qualname__
         declared: Enqueuer[..., Any] = app.task(task.module_path, **options)(handler)
         return declared
 
@@ -89,7 +91,7 @@ def _priority(priority: int) -> int:
     return 5 + (math.ceil(priority / 25) if priority > 0 else priority // 20)
 
 
-def _handler(backend: Backend, task: Task) -> Callable[..., Any]:
+def _handler(backend: Backend, task: Task, is_kept: bool) -> Callable[..., Any]:
     """A receiver of a signal that raises is logged, and does not fail the job."""
     sender = type(backend)
 
@@ -101,7 +103,7 @@ def _handler(backend: Backend, task: Task) -> Callable[..., Any]:
         result = _results.of_attempt(task, backend.alias, current_job())
         task_started.send_robust(sender, task_result=result)
         try:
-            value = _as_json(call(result))
+            value = _as_json(call(result), is_kept)
         except Exception as error:
             if failed := _results.after_error(result, current_job(), error):
                 task_finished.send_robust(sender, task_result=failed)
@@ -113,7 +115,7 @@ def _handler(backend: Backend, task: Task) -> Callable[..., Any]:
         result = _results.of_attempt(task, backend.alias, current_job())
         await task_started.asend_robust(sender, task_result=result)
         try:
-            value = _as_json(await call(result))
+            value = _as_json(await call(result), is_kept)
         except Exception as error:
             if failed := _results.after_error(result, current_job(), error):
                 await task_finished.asend_robust(sender, task_result=failed)
@@ -124,11 +126,14 @@ def _handler(backend: Backend, task: Task) -> Callable[..., Any]:
     return arun if inspect.iscoroutinefunction(task.func) else run
 
 
-def _as_json(value: Any) -> Any:
+def _as_json(value: Any, is_kept: bool) -> Any:
     try:
-        return normalize_json(value)
+        value = normalize_json(value)
     except (TypeError, ValueError) as error:  # a retry would only repeat the work
         raise Discard(f"the result is not JSON: {error}") from None
+    if is_kept:
+        encode_result(value)  # before task_finished reports a success
+    return value
 
 
 def _backends() -> list[Backend]:

@@ -111,7 +111,9 @@ def _with_value(result: TaskResult, value: Any) -> TaskResult:
 def _task_error(failure: Record) -> TaskError:
     """The text of an exception begins with its name, and its traceback ends with its path."""
     text, path = failure.get("error") or failure["reason"], "kelpie.JobDead"
-    if name := re.match(r"(\w+)(: |\n)", text):
+    if failure["reason"] == "timeout":
+        path = "kelpie.TimedOut"
+    elif name := re.match(r"(\w+)(: |\n)", text):
         stack = text.partition("\n")[2]
         if paths := re.findall(rf"^((?:\w+\.)*{name[1]})(?::|$)", stack, re.MULTILINE):
             path = paths[-1] if "." in paths[-1] else f"builtins.{paths[-1]}"
