@@ -1,0 +1,84 @@
+package root
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/manual"
+)
+
+var (
+	codeSpan = regexp.MustCompile("`([^`\n]+)`")
+	quoted   = regexp.MustCompile(`'[^']*'|"[^"$]*"| #.*`)
+	command  = regexp.MustCompile(`(?m)(?:^ *|[|(;&] *|sudo |npx |bin/|do |then |=\S* )kelpie ([^|;&)\n]*)`)
+)
+
+// Each command of the manual exists, with its flags.
+func TestTheCommandsOfTheManual(t *testing.T) {
+	root := New()
+	for _, p := range manual.Pages(t) {
+		var code []string
+		for _, b := range p.Blocks("sh") {
+			code = append(code, strings.ReplaceAll(b.Code, "\\\n", " "))
+		}
+		for _, m := range codeSpan.FindAllStringSubmatch(p.Prose(), -1) {
+			code = append(code, m[1])
+		}
+		for _, text := range code {
+			for _, m := range command.FindAllStringSubmatch(quoted.ReplaceAllString(text, " X "), -1) {
+				if word := unknownWord(root, strings.Fields(m[1])); word != "" {
+					t.Errorf("%s: kelpie %s: there is no %s", p.Path, m[1], word)
+				}
+			}
+		}
+	}
+}
+
+// unknownWord returns the first command or flag that does not exist.
+func unknownWord(root *cobra.Command, words []string) string {
+	cmd, rest, _ := root.Find(words)
+	if len(rest) > 0 && cmd.HasSubCommands() && !strings.Contains(cmd.Use, " ") && rest[0][0] >= 'a' && rest[0][0] <= 'z' {
+		return rest[0]
+	}
+	cmd.InitDefaultHelpFlag()
+	cmd.InitDefaultVersionFlag()
+	for _, word := range rest {
+		if word == "--" {
+			break
+		}
+		flag, _, _ := strings.Cut(word, "=")
+		if name, ok := strings.CutPrefix(flag, "--"); ok && cmd.Flag(name) == nil {
+			return flag
+		}
+	}
+	return ""
+}
+
+func TestUnknownWordsAreFound(t *testing.T) {
+	for line, want := range map[string]string{"dead retry --all": "", "dead revive": "revive", "enqueue --kind=a --colour red": "--colour", "work": "work"} {
+		if got := unknownWord(New(), strings.Fields(line)); got != want {
+			t.Errorf("kelpie %s: got %q, want %q", line, got, want)
+		}
+	}
+}
+
+// A YAML block whose first line names kelpie.yaml is a valid configuration.
+func TestTheConfigurationsOfTheManual(t *testing.T) {
+	for _, p := range manual.Pages(t) {
+		for _, b := range p.Blocks("yaml") {
+			if first, _, _ := strings.Cut(b.Code, "\n"); strings.Contains(first, "kelpie.yaml") {
+				t.Run(filepath.Base(p.Path), func(t *testing.T) {
+					file := filepath.Join(t.TempDir(), "kelpie.yaml")
+					testkit.Check(t, os.WriteFile(file, []byte(b.Code), 0o600))
+					kelpie(t, "", "config", "check", "--config", file)
+				})
+			}
+		}
+	}
+}

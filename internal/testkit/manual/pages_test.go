@@ -1,0 +1,167 @@
+package manual
+
+import (
+	"encoding/json"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
+)
+
+var (
+	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	span     = regexp.MustCompile("`[^`\n]*`")
+	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	notInID  = regexp.MustCompile(`[^\pL\pN _-]`)
+	pagePath = regexp.MustCompile(`\b(?:docs|deploy|chaos)/[a-zA-Z/-]+\.md(?:#[a-z0-9-]+)?`)
+)
+
+// eachFile calls f for the files of the repository, without what builds and installations leave.
+func eachFile(t *testing.T, f func(name string)) {
+	testkit.Check(t, fs.WalkDir(os.DirFS(Top(t)), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && name != "." && (d.Name()[0] == '.' || slices.Contains([]string{"node_modules", "dist", "build", "bin"}, d.Name())):
+			return fs.SkipDir
+		case d.Type().IsRegular():
+			f(name)
+		}
+		return nil
+	}))
+}
+
+func (p Page) links() (links []string) {
+	for _, m := range link.FindAllStringSubmatch(span.ReplaceAllString(p.Prose(), ""), -1) {
+		if !strings.Contains(m[1], "://") {
+			links = append(links, m[1])
+		}
+	}
+	return links
+}
+
+// anchors returns the ids that GitHub gives to the headings.
+func (p Page) anchors() (ids []string) {
+	seen := map[string]int{}
+	for _, m := range heading.FindAllStringSubmatch(p.Prose(), -1) {
+		id := strings.ReplaceAll(notInID.ReplaceAllString(strings.ToLower(link.ReplaceAllString(m[1], "")), ""), " ", "-")
+		if seen[id]++; seen[id] > 1 {
+			id += "-" + strconv.Itoa(seen[id]-1)
+		}
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+// words counts as wc -w does, so code and the bars of tables count too.
+func (p Page) words() int { return len(strings.Fields(p.Text)) }
+
+func checkTarget(t *testing.T, from, file, anchor string) {
+	if _, err := os.Stat(filepath.Join(Top(t), file)); err != nil {
+		t.Errorf("%s: there is no %s", from, file)
+	} else if anchor != "" && path.Ext(file) == ".md" && !slices.Contains(Read(t, file).anchors(), anchor) {
+		t.Errorf("%s: %s has no heading #%s", from, file, anchor)
+	}
+}
+
+func TestEachLinkLeadsToAFileAndAHeading(t *testing.T) {
+	t.Parallel()
+	eachFile(t, func(name string) {
+		if path.Ext(name) != ".md" {
+			return
+		}
+		for _, link := range Read(t, name).links() {
+			file, anchor, _ := strings.Cut(link, "#")
+			if file == "" {
+				file = path.Base(name)
+			}
+			checkTarget(t, name, path.Join(path.Dir(name), file), anchor)
+		}
+	})
+}
+
+func TestThePagesThatTheCodeNamesExist(t *testing.T) {
+	t.Parallel()
+	eachFile(t, func(name string) {
+		if !slices.Contains([]string{".go", ".py", ".ts", ".html", ".yml", ".yaml", ".json", ".sh"}, path.Ext(name)) {
+			return
+		}
+		for _, named := range pagePath.FindAllString(Read(t, name).Text, -1) {
+			file, anchor, _ := strings.Cut(named, "#")
+			checkTarget(t, name, file, anchor)
+		}
+	})
+}
+
+// Help texts, errors, alerts and units of 1.4 name these pages.
+func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
+	t.Parallel()
+	for name := range strings.FieldsSeq(`access asynq bench cases cli configuration crontab dashboard flows gossip groups http languages
+		metrics notifications outbox python redis results schedules top traces typescript upgrading webhooks workers`) {
+		checkTarget(t, "release 1.4", "docs/"+name+".md", "")
+	}
+	checkTarget(t, "release 1.4", "docs/redis.md", "managed-services")
+}
+
+// The table of contents has each page. The guides are those above its heading "Reference".
+func TestTheManualIsShort(t *testing.T) {
+	t.Parallel()
+	listed := func(text string) (paths []string) {
+		for _, link := range (Page{Text: text}).links() {
+			paths = append(paths, path.Join("docs", link))
+		}
+		return paths
+	}
+	above, below, _ := strings.Cut(Read(t, "docs/README.md").Text, "\n## Reference\n")
+	guides, reference := listed(above), listed(below)
+	inGuides, inAll := 0, 0
+	for _, p := range Pages(t) {
+		inAll += p.words()
+		switch {
+		case slices.Contains(guides, p.Path):
+			inGuides += p.words()
+		case p.Path != "docs/README.md" && !slices.Contains(reference, p.Path):
+			t.Errorf("docs/README.md does not list %s", p.Path)
+		}
+		if p.Path != "README.md" && p.words() > 900 {
+			t.Errorf("%s has %d words, and at most 900 are allowed", p.Path, p.words())
+		}
+	}
+	t.Logf("the guides have %d words, and all pages %d", inGuides, inAll)
+	if inGuides > 25_000 || inAll >= 55_500 {
+		t.Error("the guides may have 25,000 words, and all pages fewer than 55,500")
+	}
+}
+
+// Other tests check the types of Go, Python and TypeScript, and the commands and settings of kelpie.
+func TestEachBlockHasALanguageAndItsSyntax(t *testing.T) {
+	t.Parallel()
+	checkers := map[string][]string{"sh": {"bash", "-n"}, "php": {"php", "-l"}, "js": {"node", "--check", "--input-type=module"}}
+	for _, p := range Pages(t) {
+		for _, b := range p.Blocks("") {
+			switch b.Language {
+			case "go", "python", "ts", "yaml", "sql", "ini", "text":
+			case "json":
+				if !json.Valid([]byte(b.Code)) {
+					t.Errorf("%s: this is not JSON:\n%s", p.Path, b.Code)
+				}
+			case "sh", "php", "js":
+				checker := exec.Command(checkers[b.Language][0], checkers[b.Language][1:]...)
+				checker.Stdin = strings.NewReader(b.Code)
+				if out, err := checker.CombinedOutput(); err != nil && checker.Err == nil {
+					t.Errorf("%s: %s\n%s", p.Path, out, b.Code)
+				}
+			default:
+				t.Errorf("%s: no test checks the language %q; output and drawings are \"text\":\n%s", p.Path, b.Language, b.Code)
+			}
+		}
+	}
+}
