@@ -15,7 +15,7 @@ import (
 
 var (
 	codeSpan = regexp.MustCompile("`([^`\n]+)`")
-	quoted   = regexp.MustCompile(`'[^']*'|"[^"$]*"| #.*`)
+	quoted   = regexp.MustCompile(`'[^']*'|"[^"(\n]*"| #.*`)
 	command  = regexp.MustCompile(`(?m)(?:^ *|[|(;&] *|sudo |npx |bin/|do |then |=\S* )kelpie ([^|;&)\n]*)`)
 )
 
