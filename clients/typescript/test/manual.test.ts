@@ -7,7 +7,8 @@ import path from "node:path";
 import { test } from "node:test";
 
 /** Blocks that name no file are one module, which begins with this. */
-const head = `import { defineJob, Kelpie, Worker } from "@kelpiehq/client";
+const head = `import { defineJob, Kelpie } from "@kelpiehq/client";
+import { Worker } from "@kelpiehq/client/worker";
 const kelpie = new Kelpie();
 const worker = new Worker(kelpie);
 `;
