@@ -15,7 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// Cases from public bug reports, in small; docs/cases.md lists them all.
+// Cases from public bug reports, in small; chaos/cases.md lists them all.
 
 // The claim is in Redis, its answer is held back, and then the node dies. Case C002.
 func TestCrashBetweenClaimAndStart(t *testing.T) {

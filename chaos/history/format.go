@@ -7,7 +7,7 @@ import "time"
 type Run struct {
 	Seed     uint64   `json:"seed"`
 	Scenario string   `json:"scenario"`
-	Cases    []string `json:"cases,omitempty"` // of docs/cases.md, that the scenario stands for
+	Cases    []string `json:"cases,omitempty"` // of chaos/cases.md, that the scenario stands for
 	Command  string   `json:"command"`         // repeats the run
 
 	Commit  string `json:"commit"`

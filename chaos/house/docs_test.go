@@ -132,7 +132,7 @@ func TestScenariosAndCasesNameEachOther(t *testing.T) {
 	if len(all) < 20 {
 		t.Fatalf("read %d scenarios only", len(all))
 	}
-	for _, row := range caseRow.FindAllStringSubmatch(document(t, "docs/cases.md"), -1) {
+	for _, row := range caseRow.FindAllStringSubmatch(document(t, "chaos/cases.md"), -1) {
 		for _, m := range staged.FindAllStringSubmatch(row[2], -1) {
 			named[m[1]+" "+row[1]] = true
 			if !slices.Contains(all[m[1]], row[1]) {
@@ -143,13 +143,13 @@ func TestScenariosAndCasesNameEachOther(t *testing.T) {
 	for name, cases := range all {
 		for _, id := range cases {
 			if !named[name+" "+id] {
-				t.Errorf("scenario %s stands for %s, but docs/cases.md does not name it there", name, id)
+				t.Errorf("scenario %s stands for %s, but chaos/cases.md does not name it there", name, id)
 			}
 		}
 	}
 }
 
-// Each case in docs/cases.md names tests that exist, or a reason; each test that
+// Each case in chaos/cases.md names tests that exist, or a reason; each test that
 // names a case stands there.
 func TestCasesAreListed(t *testing.T) {
 	t.Parallel()
@@ -169,7 +169,7 @@ func TestCasesAreListed(t *testing.T) {
 		}
 	}
 	listed := map[string]bool{}
-	for _, row := range caseRow.FindAllStringSubmatch(document(t, "docs/cases.md"), -1) {
+	for _, row := range caseRow.FindAllStringSubmatch(document(t, "chaos/cases.md"), -1) {
 		id, by := row[1], row[2]
 		if listed[id] {
 			t.Errorf("%s: listed twice", id)
@@ -194,12 +194,12 @@ func TestCasesAreListed(t *testing.T) {
 	}
 	for id, at := range ids {
 		if !listed[id] {
-			t.Errorf("%s: tested by %s, but docs/cases.md does not list it", id, at)
+			t.Errorf("%s: tested by %s, but chaos/cases.md does not list it", id, at)
 		}
 	}
 	for _, id := range wanted {
 		if !listed[id] {
-			t.Errorf("%s: belongs to a kind that must be handled, but docs/cases.md does not list it", id)
+			t.Errorf("%s: belongs to a kind that must be handled, but chaos/cases.md does not list it", id)
 		}
 	}
 }

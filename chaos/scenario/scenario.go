@@ -27,7 +27,7 @@ import (
 type Scenario struct {
 	Name  string
 	Says  string   // one sentence: what happens, and what must hold
-	Cases []string // ids of docs/cases.md that it stands for
+	Cases []string // ids of chaos/cases.md that it stands for
 
 	Settings history.Settings // the defaults
 	Server   Server

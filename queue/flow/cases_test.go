@@ -1,6 +1,6 @@
 package flow_test
 
-// These tests exclude faults that users of other job queues have reported: see docs/cases.md.
+// These tests exclude faults that users of other job queues have reported: see chaos/cases.md.
 
 import (
 	"context"

@@ -275,7 +275,7 @@ func newChaosList() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the scenarios",
-		Long: `List the scenarios, what each does, and which cases of docs/cases.md it covers. The JSON is an
+		Long: `List the scenarios, what each does, and which cases of chaos/cases.md it covers. The JSON is an
 array of {name, says, cases}.`,
 		Example: "  kelpie chaos list --json | jq -r '.[].name'",
 		Args:    cli.ExactArgs(0, ""),
