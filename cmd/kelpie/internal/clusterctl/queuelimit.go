@@ -46,7 +46,7 @@ func newQueuesLimit() *cobra.Command {
 		Long: `Limit how many jobs of a queue run at a time (N), or how fast they start (--rate), over all
 nodes together. --group-active and --group-rate do the same for each group of the queue.
 --capacity limits its open jobs, and --dead its dead ones: the sweeper drops the oldest above it
-(docs/dead.md). --retention keeps the jobs that are enqueued from now on after they have completed,
+(docs/retries.md). --retention keeps the jobs that are enqueued from now on after they have completed,
 so that you can find them. 0 removes a limit, and a limit that you do not name stays. Jobs that run
 already continue.
 
