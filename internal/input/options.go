@@ -54,7 +54,7 @@ var Options = []Option{
 	{Name: "timeout", In: everywhere, Value: duration(Positive, func(j *job) *time.Duration { return &j.Timeout }),
 		Help: "time for one attempt (default 30m)"},
 	{Name: "retention", In: InJob, Value: duration(Duration, func(j *job) *time.Duration { return &j.Retention }),
-		Help: "how long the completed job is kept (default: not at all)"},
+		Help: "how long the completed job is kept (default: the retention of its queue, else not at all)"},
 	{Name: "retention", In: InSchedule, Value: duration(Positive, func(j *job) *time.Duration { return &j.Retention }),
 		Help: "how long a completed job is kept (default 24h)"},
 	{Name: "expires", In: InJob | InStep, Value: duration(Positive, func(j *job) *time.Duration { return &j.Expires }),

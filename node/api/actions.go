@@ -168,7 +168,10 @@ func bulkRoute(verb string, a admin.JobAction) route {
 	return route{
 		pattern: "POST /v1/queues/{queue}/{state}/" + a.Name, id: a.Name + "Jobs", summary: verb + " all jobs that match a filter",
 		doc: "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match. " +
-			`With "Accept: application/json" the answer is one value, with the fields of the last line.`,
+			`With "Accept: application/json" the answer is one value, with the fields of the last line. ` +
+			"It also changes jobs that came after the count. To leave those out, give both calls the same until, or send counted. " +
+			"An empty payload or meta gets 422, and any other empty field is no filter. " +
+			"If an empty group is the whole filter, a cancel or removal in a queue with groups gets 422.",
 		params: []param{{in: "path", name: "state", doc: join(a.States, ", "), values: texts(a.States)}},
 		roles:  needs(access.Operate), body: selection{}, example: `{"kind":"mail.send","expect":4210}`,
 		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},

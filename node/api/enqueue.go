@@ -61,13 +61,19 @@ var traceParam = param{in: "header", name: "traceparent", doc: "W3C trace contex
 func enqueueRoutes() []route {
 	return []route{{
 		pattern: "POST /v1/queues/{queue}/jobs", id: "enqueue", summary: "Enqueue a job", roles: needs(access.Enqueue), serve: enqueueOne,
-		doc:    "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id. 422: the Idempotency-Key belongs to a job of another kind. 429 queue-full: the queue is at its capacity.",
+		doc: "201: the job is stored. 200: the Idempotency-Key or the unique key belongs to the job with this id. " +
+			"422: the Idempotency-Key belongs to a job of another kind. 409: its job was removed. 429 queue-full: the queue is at its capacity. " +
+			"A repeat has the header Idempotency-Replayed. The key is ignored for a job with an id, or with on_duplicate replace or update. " +
+			"wait_replicas waits up to 1.5 s, and delays the node's other enqueues to this queue.",
 		params: []param{keyParam, traceParam}, body: newJob{}, example: `{"kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: enqueued{}, 201: enqueued{}},
 	}, {
 		pattern: "POST /v1/jobs", id: "enqueueMany", summary: "Enqueue many jobs", roles: needs(access.Enqueue), serve: enqueueMany,
 		doc: "Send one job a line (curl --data-binary @FILE), or a JSON array. The answer has a line for each job, then the totals. " +
-			`With "Accept: application/json" it is one value. Check that failed is 0. After a failed job, the later jobs of its strict group fail too. 429 queue-full: each job has met a full queue.`,
+			`With "Accept: application/json" it is one value. Check that failed is 0. After a failed job, the later jobs of its strict group fail too. 429 queue-full: each job has met a full queue. ` +
+			"If the totals have an error, the rest of the body is not stored. A line with an id and an error may be stored. " +
+			"With a Content-Length or through a proxy, the answer begins after the last job. With chunked encoding each line is answered at once. " +
+			"A client must read while it sends if it uses chunks, or sends over 100,000 jobs.",
 		params: []param{keyParam, traceParam, {in: "query", name: "queue", doc: "The queue of jobs that name none.", check: named("queue")}},
 		body:   either{[]newJob{}, media{mediaLines, newJob{}}}, example: `{"queue":"mail","kind":"mail.send","payload":{"to":"a@example.org"}}`,
 		answers: answers{200: either{enqueueReport{}, media{mediaLines, either{view.Line{}, enqueueTotals{}}}}},

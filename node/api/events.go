@@ -44,7 +44,8 @@ func eventRoutes() []route {
 		pattern: "GET /v1/events", id: "events", summary: "Watch server-sent events",
 		doc: "The events counts and nodes come at the start, and within a second of a change (later if over 30 queues change at once). " +
 			"ended comes for each job that ends, " +
-			"and trouble when Redis fails. Events can be lost; use ?wait= if you must know.",
+			"and trouble when Redis fails. Events can be lost; use ?wait= if you must know. " +
+			"A reconnect replays nothing. A stream that falls 20,000 ends behind loses them and gets trouble. A stream ends when its token is removed.",
 		params: []param{queuesParam, {
 			in: "query", name: "what", doc: "Some of counts, nodes, ended, between commas. Default: counts,nodes.", check: oneOf("counts", "nodes", "ended"), list: true,
 		}},

@@ -32,7 +32,8 @@ func (flowLine) options() []input.Option { return input.OptionsIn(input.InStep) 
 func startFlowRoute() route {
 	return route{
 		pattern: "POST /v1/flows", id: "startFlow", summary: "Start a flow", roles: needs(access.Enqueue), serve: startFlow,
-		doc: "Send the lines of a flow file (curl --data-binary @FILE), or a JSON array. If one line is wrong, nothing starts.",
+		doc: "Send the lines of a flow file (curl --data-binary @FILE), or a JSON array. If one line is wrong or the upload breaks, nothing starts. " +
+			"An Idempotency-Key has no effect here. After 504 the flow may have started: repeat the call with the id of the answer.",
 		params: []param{
 			{in: "query", name: "id", doc: "Makes a repeat safe: a second flow with this id gets 409 until the first is deleted. Default: random.", check: checkID},
 			{in: "query", name: "retention", doc: "How long the flow is kept after its end. Default 1h, at least 10m, and at least 7d if it failed.", check: func(s string) error {

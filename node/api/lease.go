@@ -130,7 +130,8 @@ func leaseRoutes() []route {
 	return []route{{
 		pattern: "POST /v1/lease", id: "lease", summary: "Take jobs as a worker",
 		doc: "Answers [] if no job comes in time. If jobs wait all the same, the header Kelpie-Waiting has their number, and Kelpie-Held-By the cause: " +
-			"rate, limit, groups, pause or kinds. Settle each job, and send heartbeats until then.",
+			"the first that applies of rate (of the queue or a group, or a hold), limit (of the queue), groups (their limit, order or pause), pause (of the queue) " +
+			"and kinds (this worker has not named them, or its circuit breaker is open). Settle each job, and send heartbeats until then. A poll creates its queues.",
 		roles: needs(access.Work), body: leaseRequest{}, example: `{"queues":["mail"],"max":5}`, answers: answers{200: []leasedJob{}}, serve: lease,
 	}, {
 		pattern: "POST /v1/lease/heartbeat", id: "heartbeat", summary: "Keep up to 100 leases, and report progress",
@@ -138,7 +139,9 @@ func leaseRoutes() []route {
 		roles: needs(access.Work), body: []leaseHeartbeat{}, example: `[{"lease":"` + example + `","progress":{"percent":40}}]`, answers: statuses, serve: heartbeat,
 	}, {
 		pattern: "POST /v1/lease/settle", id: "settle", summary: "End up to 100 leases",
-		doc:   "The status is 409 if all leases are lost. A repeat is safe. At another node it gets lost if the first call has counted.",
+		doc: "The status is 409 if all leases are lost. A repeat is safe. At another node it gets lost if the first call has counted. " +
+			"A failure after the deadline gets the reason timeout. Released jobs keep their order and go before those of earlier calls, " +
+			"so release over 100 jobs in several calls, the newest first.",
 		roles: needs(access.Work), body: []leaseSettlement{}, example: `[{"lease":"` + example + `","outcome":"completed"}]`, answers: statuses, serve: settle,
 		maxBody: 3 << 20, // enough for the most that one attempt can add, as base64
 	}, {

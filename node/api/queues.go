@@ -66,6 +66,7 @@ func queueRoutes() []route {
 		roles: needs(access.Read), answers: answers{200: view.Queue{}}, serve: getQueue,
 	}, {
 		pattern: "PATCH /v1/queues/{queue}", id: "changeQueue", summary: "Create, pause, resume or limit a queue",
+		doc:   "A field that you leave out stays as it is. A limit or rate of 0 means none. If one field is wrong, nothing is stored.",
 		roles: needs(access.Operate), body: queueChange{}, example: `{"paused":true}`, answers: answers{200: queueSettings{}}, serve: changeQueue,
 	}, {
 		pattern: "DELETE /v1/queues/{queue}", id: "removeQueue", summary: "Remove an empty queue that no node serves",

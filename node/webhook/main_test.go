@@ -219,7 +219,7 @@ func TestProxyThatIsNotUsedIsLogged(t *testing.T) {
 	}
 }
 
-// delivery is a webhook as the examples of docs/webhooks.md take it.
+// delivery is a webhook as the examples of docs/webhook-signatures.md take it.
 type delivery struct {
 	Secret  string            `json:"secret"`
 	Headers map[string]string `json:"headers"` // names in lower case
@@ -248,7 +248,7 @@ func signedAt(t *testing.T, at time.Time, body string, secrets ...string) delive
 
 func TestExamplesOfTheDocsCheckSignatures(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/webhooks.md")
+	page, err := os.ReadFile("../../docs/webhook-signatures.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,20 +267,20 @@ func TestExamplesOfTheDocsCheckSignatures(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = "yes yes no no no no "
-	for _, tt := range []struct{ language, program, before, after string }{
-		{"python", "python3", "", `
+	for _, tt := range []struct{ language, program, after string }{
+		{"python", "python3", `
 import json, sys
 for c in json.load(sys.stdin): print("yes" if verified(c["secret"], c["headers"], base64.b64decode(c["body"])) else "no", end=" ")`},
-		{"php", "php", "<?php\n", `
+		{"php", "php", `
 foreach (json_decode(stream_get_contents(STDIN), true) as $c) echo verified($c['secret'], $c['server'], base64_decode($c['body'])) ? 'yes ' : 'no ';`},
-		{"js", "node", "", `
+		{"js", "node", `
 for (const c of JSON.parse(require('node:fs').readFileSync(0))) process.stdout.write(verified(c.secret, c.headers, Buffer.from(c.body, 'base64')) ? 'yes ' : 'no ');`},
 	} {
 		t.Run(tt.language, func(t *testing.T) {
 			_, code, found := strings.Cut(string(page), "```"+tt.language+"\n")
 			code, _, closed := strings.Cut(code, "```")
 			if !found || !closed {
-				t.Fatal("docs/webhooks.md has no such example")
+				t.Fatal("docs/webhook-signatures.md has no such example")
 			}
 			if _, err := exec.LookPath(tt.program); err != nil {
 				if os.Getenv("CI") == "true" {
@@ -289,7 +289,7 @@ for (const c of JSON.parse(require('node:fs').readFileSync(0))) process.stdout.w
 				t.Skip(err)
 			}
 			file := filepath.Join(t.TempDir(), "check."+tt.language)
-			if err := os.WriteFile(file, []byte(tt.before+code+tt.after), 0o600); err != nil {
+			if err := os.WriteFile(file, []byte(code+tt.after), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			cmd := exec.CommandContext(t.Context(), tt.program, file)
