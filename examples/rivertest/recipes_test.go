@@ -25,7 +25,7 @@ var (
 
 var LikeRiver = queue.JobOptions{
 	MaxAttempts: 25, Timeout: time.Minute, Retention: 24 * time.Hour,
-	Backoff: queue.Backoff{Growth: queue.Exponential, Max: 72 * time.Hour},
+	Backoff: queue.Backoff{Growth: queue.Exponential},
 }
 
 var SendWelcome = queue.Define[string]("mail.welcome", LikeRiver)

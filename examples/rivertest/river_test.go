@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -29,7 +30,7 @@ func TestThePageShowsTheseRecipes(t *testing.T) {
 	}
 }
 
-func TestRetriesSpanThreeWeeks(t *testing.T) {
+func TestRetriesSpanNineDays(t *testing.T) {
 	s := queuetest.New(t)
 	testkit.Must(SendWelcome.Enqueue(t.Context(), s.Client(), "ada"))
 	fail := func(context.Context, *queue.Job[string]) error { return errors.New("refused") }
@@ -39,14 +40,14 @@ func TestRetriesSpanThreeWeeks(t *testing.T) {
 		span += delay
 		s.Advance(delay)
 	}
-	if last, days := queuetest.Work(t, s, SendWelcome, fail), span.Hours()/24; last.State != queue.Dead || days < 20 || days > 24 {
+	if last, days := queuetest.Work(t, s, SendWelcome, fail), span.Hours()/24; last.State != queue.Dead || days < 8 || days > 10 {
 		t.Errorf("after %.1f days: %v", days, last)
 	}
 }
 
 func TestATransactionTakesMoreThanAThousandJobs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts PostgreSQL")
+	if os.Getenv("KELPIE_TEST_OUTBOX") == "" {
+		t.Skip("needs PostgreSQL: run make test-outbox")
 	}
 	open := func(url string) (*sql.DB, error) { return sql.Open("pgx", url) }
 	ctx, s, url := t.Context(), queuetest.New(t), testdb.Postgres(t, open).URL

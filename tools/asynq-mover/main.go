@@ -64,6 +64,17 @@ Flags:
 A colon in a name becomes a dot. A URL is redis://[user:password@]host:port[/db],
 rediss://, unix://, redis+sentinel:// or redis+cluster://. Put a URL with a
 password into the environment, since other users can read the command line.
+The Redis users need the rights of asynq, and those of a node of Kelpie.
+
+A job keeps the id, payload, due time, timeout and retention of its task, and
+pending tasks keep their order. An id that Kelpie does not allow becomes asynq-
+and its SHA-256. The job starts at attempt 1, with the remaining retries and an
+exponential backoff from 30 s. The lock of a unique task is deleted.
+
+Each queue of Kelpie is paused while it is filled. After a kill it stays paused,
+and up to 100 tasks are hidden from asynq, so always finish the move. If you
+resume the queue yourself, the mover cannot tell whether those tasks have run,
+and lists them as in doubt.
 
 Exit codes:
   0  no task is left in asynq (without --yes: none would be left)

@@ -1,4 +1,4 @@
-"""Runs the examples of the README and of the guide as they stand."""
+"""Runs the examples of the README and of the manual as they stand."""
 
 import os
 import re
@@ -9,14 +9,13 @@ import pytest
 from programs import python, worker
 
 README = Path(__file__).parents[1] / "README.md"
-GUIDE = Path(__file__).parents[3] / "docs" / "python.md"
+DOCS = Path(__file__).parents[3] / "docs"
 
 
 def extract(page: Path, to: Path) -> None:
-    """Write each Python block into the file that its first line names."""
-    for block in re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL):
-        file = to / block.splitlines()[0].removeprefix("# ")
-        assert file.suffix == ".py"
+    """Write each Python block whose first line names a file into that file."""
+    for name, block in re.findall(r"```python\n# (\S+\.py)\n(.*?)```", page.read_text(), re.DOTALL):
+        file = to / name
         file.parent.mkdir(exist_ok=True)
         file.write_text(block)
 
@@ -39,7 +38,7 @@ def divide(n: int) -> float:
 
 
 def test_hooks(project: Path) -> None:
-    extract(GUIDE, project)
+    extract(DOCS / "middleware.md", project)
     (project / "tasks.py").write_text(HOOKED)
     python("-c", "import tasks; tasks.divide.enqueue(0)")
     log = python("-m", "kelpie", "worker", "hooks:app", "tasks", "--burst")
@@ -47,14 +46,30 @@ def test_hooks(project: Path) -> None:
 
 
 def test_metadata(project: Path) -> None:
-    extract(GUIDE, project)
+    extract(DOCS / "middleware.md", project)
     python("-c", "from context import *; request_id.set('r1'); bill.enqueue()")
     log = python("-m", "kelpie", "worker", "context:app", "--burst")
     assert "{'request_id': 'r1', 'team': 'billing'}" in log
 
 
+TEST_ALBUMS = """
+from albums import app, publish, scan
+from kelpie.testing import Recorder
+
+
+def test_steps() -> None:
+    with Recorder(app) as recorder:
+        first = recorder.enqueue_step("scan", scan.request(17), adds_to="resize")
+        last = recorder.enqueue_step("publish", publish.request(17), inputs={"resize": [3, 4]})
+        recorder.drain()
+    assert first.added[0] == ("resize", {"file": "cat.jpg"})
+    assert last.result == 7
+"""
+
+
 def test_flows(project: Path) -> None:
-    extract(GUIDE, project)
+    extract(DOCS / "flows.md", project)
+    (project / "test_albums.py").write_text(TEST_ALBUMS)
     python("-c", "import test_albums; test_albums.test_steps()")
     python("-m", "mypy", "--strict", "albums.py", "test_albums.py")
     with worker("albums:app"):
@@ -73,10 +88,16 @@ print(db.execute("SELECT id, kind, payload, options FROM orders, kelpie_outbox")
 
 
 def test_outbox(project: Path) -> None:
-    extract(GUIDE, project)
+    extract(DOCS / "outbox.md", project)
     command = [os.environ["KELPIE_TEST_BINARY"], "outbox", "schema", "sqlite"]
     rows = python("-c", PLACE_ORDER, subprocess.check_output(command, text=True))
     assert rows.strip() == str([(17, "invoice", '{"order":17}', '{"delay":"60000ms"}')])
+
+
+def test_the_task_for_users_of_celery(project: Path) -> None:
+    extract(DOCS / "celery.md", project)
+    python("billing.py")
+    assert "charging 9.90" in python("-m", "kelpie", "worker", "billing:app", "--burst")
 
 
 PAY = """
@@ -89,7 +110,8 @@ assert payments.app.flow(newest.id).wait().state == "failed"
 
 
 def test_a_step_follows_the_last_attempt(project: Path) -> None:
-    extract(GUIDE, project)
+    extract(DOCS / "celery.md", project)
+    extract(DOCS / "python.md", project)
     python("-m", "mypy", "--strict", "payments.py", "monitored.py")
     with worker("payments:app") as process:
         python("-c", PAY)
@@ -99,7 +121,7 @@ def test_a_step_follows_the_last_attempt(project: Path) -> None:
 
 @pytest.mark.usefixtures("binary")
 def test_the_page_on_tests(project: Path) -> None:
-    extract(GUIDE.with_name("testing.md"), project)
+    extract(DOCS / "testing.md", project)
     assert "1 passed" in python("-m", "pytest", "test_mail.py")
 
 
@@ -117,6 +139,6 @@ assert client.get("/reports/unknown").status_code == 404
 
 
 def test_fastapi(project: Path) -> None:
-    extract(GUIDE, project)
+    extract(DOCS / "python.md", project)
     with worker("reports:jobs"):
         python("-c", ORDER)

@@ -1,4 +1,4 @@
-// Runs the examples of the README and of the guide against `kelpie dev`. They use the installed
+// Runs the examples of the README and of the manual against `kelpie dev`. They use the installed
 // tarball if KELPIE_TEST_TYPESCRIPT names a project with it, as in make test-clients.
 
 import assert from "node:assert/strict";
@@ -26,10 +26,13 @@ async function checkTypes(files: [name: string, code: string][]): Promise<string
   return folder;
 }
 
-/** Checks the types of the pages' blocks, bundles each, and returns their folder. The first line names its file. */
+const page = (name: string) => `../../docs/${name}.md`;
+const guide = [page("typescript"), page("typescript-worker")];
+
+/** Checks the types of the blocks whose first line names a file, bundles each, and returns their folder. */
 async function compile(...pages: string[]): Promise<string> {
-  const text = pages.map((page) => readFileSync(page, "utf8")).join("");
-  const blocks = [...text.matchAll(/```ts\n\/\/ (\S+)\n(.*?)```/gs)];
+  const text = pages.map((file) => readFileSync(file, "utf8")).join("");
+  const blocks = [...text.matchAll(/```ts\n\/\/ (\S+\.ts)\n(.*?)```/gs)];
   const folder = await checkTypes(blocks.map(([, name, code]) => [name as string, code as string]));
   const entryPoints = blocks.map(([, name]) => `${folder}/${name}`);
   await build({ entryPoints, outdir: folder, bundle: true, minify: true, platform: "node", format: "esm" });
@@ -57,7 +60,7 @@ test("the README enqueues, works and tests", { skip }, async (t) => {
 });
 
 test("the producer of the guide hands a job to its worker", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("../../docs/typescript.md")]);
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(...guide)]);
   const worker = start(t, process.execPath, [`${folder}/worker.js`], { KELPIE_API });
   const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
   assert.equal((await exec(process.execPath, [`${folder}/signup.js`], { env })).stdout, "sent to a@example.org\n");
@@ -66,22 +69,22 @@ test("the producer of the guide hands a job to its worker", { skip }, async (t) 
   assert.deepEqual(await once(worker, "exit"), [0, null]);
 });
 
-test("the flow of the guide runs, and so do the tests of the guide", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("../../docs/typescript.md")]);
+test("the flow of the guide runs", { skip }, async (t) => {
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("flows"))]);
   const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
-  await exec(process.execPath, [`${folder}/albums.test.js`], { env });
-  await exec(process.execPath, [`${folder}/orders.test.js`], { env });
   assert.equal((await exec(process.execPath, [`${folder}/publish.js`], { env })).stdout, "completed\n25\n");
 });
 
-test("the page about tests runs the step for failures of the guide", { skip }, async () => {
-  const folder = await compile("../../docs/typescript.md", "../../docs/testing.md");
+test("the handlers of the guides pass their tests", { skip }, async () => {
+  const folder = await compile(...["flows", "long-jobs", "bullmq", "testing"].map(page), "test/guides.md");
   const env = { ...cleanEnv, KELPIE_BINARY: process.env.KELPIE_TEST_BINARY };
-  await exec(process.execPath, [`${folder}/invoices.test.js`], { env });
+  for (const name of ["albums", "orders", "alarm", "invoices"]) {
+    await exec(process.execPath, [`${folder}/${name}.test.js`], { env });
+  }
 });
 
 test("the handler of the guide runs in a thread", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile("../../docs/typescript.md")]);
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(...guide)]);
   start(t, process.execPath, [`${folder}/hasher.js`], { KELPIE_API });
   const job = await new Kelpie({ url: KELPIE_API }).enqueue("hash", { text: "a" }, { queue: "cpu", keepResult: true });
   assert.match(String(await job.result()), /^[0-9a-f]{8}$/);
