@@ -76,6 +76,11 @@ def test_flows(project: Path) -> None:
         assert python("albums.py") == "completed [25]\n"
 
 
+def test_the_test_of_one_step(project: Path) -> None:
+    blocks = re.findall(r"```python\n(.*?)```", (DOCS / "client-calls.md").read_text(), re.DOTALL)
+    python("-c", f"import kelpie\napp = kelpie.App()\n{blocks[-1]}\ntest_total()")
+
+
 PLACE_ORDER = """
 import sqlite3, sys, orders
 

@@ -27,7 +27,6 @@ async function checkTypes(files: [name: string, code: string][]): Promise<string
 }
 
 const page = (name: string) => `../../docs/${name}.md`;
-const guide = [page("typescript"), page("typescript-worker")];
 
 /** Checks the types of the blocks whose first line names a file, bundles each, and returns their folder. */
 async function compile(...pages: string[]): Promise<string> {
@@ -60,7 +59,7 @@ test("the README enqueues, works and tests", { skip }, async (t) => {
 });
 
 test("the producer of the guide hands a job to its worker", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(...guide)]);
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("typescript"))]);
   const worker = start(t, process.execPath, [`${folder}/worker.js`], { KELPIE_API });
   const env = { ...cleanEnv, KELPIE_API, NO_COLOR: "1" };
   assert.equal((await exec(process.execPath, [`${folder}/signup.js`], { env })).stdout, "sent to a@example.org\n");
@@ -84,7 +83,7 @@ test("the handlers of the guides pass their tests", { skip }, async () => {
 });
 
 test("the handler of the guide runs in a thread", { skip }, async (t) => {
-  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(...guide)]);
+  const [KELPIE_API, folder] = await Promise.all([startNode(t), compile(page("typescript-worker"))]);
   start(t, process.execPath, [`${folder}/hasher.js`], { KELPIE_API });
   const job = await new Kelpie({ url: KELPIE_API }).enqueue("hash", { text: "a" }, { queue: "cpu", keepResult: true });
   assert.match(String(await job.result()), /^[0-9a-f]{8}$/);
