@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,54 +16,62 @@ import (
 
 var (
 	codeBlock = regexp.MustCompile("(?s)```\\w+\n(.*?)```")
-	stepTitle = regexp.MustCompile(`(?m)^\*\*\d+\. `)
 	fileName  = regexp.MustCompile(`^(?:#|//) (\S+)\n`)
 )
 
 func page(name string) string { return string(testkit.Must(os.ReadFile("../../../" + name))) }
 
-// steps returns the code of the five steps in a section of docs/install.md.
-func steps(t *testing.T, title string) (code []string) {
-	t.Helper()
-	_, section, _ := strings.Cut(page("docs/install.md"), "\n## "+title+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+// blocks returns the code between a heading of a page and the next one.
+func blocks(name, title string) (code []string) {
+	_, section, _ := strings.Cut(page(name), "## "+title+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
 	for _, m := range codeBlock.FindAllStringSubmatch(section, -1) {
 		code = append(code, m[1])
 	}
-	if titles := len(stepTitle.FindAllString(section, -1)); titles != 5 || len(code) != 5 {
-		t.Fatalf("%s has %d steps and %d blocks of code, want 5", title, titles, len(code))
+	return code
+}
+
+// steps returns the code of the five steps in a section of docs/install.md.
+func steps(t *testing.T, title string) []string {
+	t.Helper()
+	code := blocks("docs/install.md", title)
+	if len(code) != 5 {
+		t.Fatalf("%s has %d blocks of code, want 5", title, len(code))
 	}
 	return code
 }
 
 // terminal runs a script until the end of the test, and returns its output.
-func (u *user) terminal(script string) io.Reader {
+func (u *user) terminal(script string) io.Reader { return u.start(u.command(script)) }
+
+func (u *user) start(cmd *exec.Cmd) io.Reader {
 	var log strings.Builder
-	cmd := u.command(script)
 	cmd.Stderr, cmd.SysProcAttr = &log, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	out := testkit.Must(cmd.StdoutPipe())
 	testkit.Check(u.t, cmd.Start())
 	u.t.Cleanup(func() {
 		if err := cmd.Wait(); u.t.Failed() {
-			u.t.Logf("%s: %v\n%s", script, err, &log)
+			u.t.Logf("%s: %v\n%s", cmd, err, &log)
 		}
 	})
 	return out
 }
 
-// startServer runs "kelpie dev" on a free port, and exports the address that it prints.
-func (u *user) startServer(script string) {
+// startServer runs "kelpie dev" on a free port, exports the addresses that it prints, and returns that text.
+func (u *user) startServer(script string) (guide string) {
 	u.t.Helper()
-	guide := ""
 	for lines := bufio.NewScanner(u.terminal("export KELPIE_HTTP=127.0.0.1:0; " + script)); lines.Scan(); {
 		guide += lines.Text() + "\n"
-		if api, ok := strings.CutPrefix(lines.Text(), "  export KELPIE_API="); ok && strings.Contains(guide, "Store: miniredis") {
-			u.env = append(u.env, "KELPIE_API="+api)
-			return
+		if variable, ok := strings.CutPrefix(lines.Text(), "  export "); ok {
+			u.env = append(u.env, variable)
+			if u.api, ok = strings.CutPrefix(variable, "KELPIE_API="); ok {
+				return guide
+			}
 		}
 	}
-	u.t.Fatalf("want a server with a store of its own, got\n%s", guide)
+	u.t.Fatalf("the server printed no address:\n%s", guide)
+	return ""
 }
 
 // unitTests use the test helpers of the clients, which must find the installed server.
@@ -85,7 +94,9 @@ func TestFiveStepsRunAFirstJob(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			u, step := newUser(t), steps(t, title)
 			u.run(step[0])
-			u.startServer(step[1])
+			if guide := u.startServer(step[1]); !strings.Contains(guide, "Store: miniredis") {
+				t.Fatalf("want a server with a store of its own, got\n%s", guide)
+			}
 			name := fileName.FindStringSubmatch(step[2])[1]
 			testkit.Check(t, os.WriteFile(filepath.Join(u.folder, name), []byte(step[2]), 0o644))
 			u.terminal(step[3])

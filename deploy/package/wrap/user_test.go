@@ -19,6 +19,7 @@ type user struct {
 	t      *testing.T
 	folder string
 	env    []string
+	api    string // of the server, once it runs
 }
 
 // newUser skips the test outside of the part first-job of .ci/run, which provides pip and npm.
@@ -41,7 +42,7 @@ func newUser(t *testing.T) *user {
 	for name, program := range programs {
 		testkit.Check(t, os.Symlink(strings.TrimSpace(program), filepath.Join(bin, name)))
 	}
-	return &user{t, t.TempDir(), []string{
+	return &user{t: t, folder: t.TempDir(), env: []string{
 		"PATH=" + bin, "HOME=" + t.TempDir(), "DIST=" + dist, "KELPIE_CONFIG=off",
 		"PIP_NO_INDEX=1", "npm_config_offline=true", "npm_config_audit=false", "npm_config_update_notifier=false",
 	}}
