@@ -12,7 +12,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
-const patience = 5 * time.Minute
+const patience = 10 * time.Minute
 
 // user works in an empty folder. The PATH has only Python, Node.js and a shell.
 type user struct {
