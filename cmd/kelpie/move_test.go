@@ -19,13 +19,14 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
-// move is an installation on the Redis of deploy/README.md, and an empty cluster with the same users.
+// move is an installation on the Redis of deploy/README.md, and an empty target with the same users.
 // An application inserts rows all the time, and a schedule ticks each second.
 type move struct {
 	*redisHost
-	page   string // docs/cluster.md, with the addresses and the database of the test
+	sides  string // defines the commands old and new, which run kelpie on either side
 	shop   *sql.DB
 	rows   int
 	finish func() // stops the application
@@ -38,6 +39,7 @@ outbox: sqlite://%s
 command:
   row: [sh, -c, 'echo "$(cat)" >>rows']
   tick: [sh, -c, 'echo "$KELPIE_JOB_DUE_AT" >>ticks']
+  slow: [sh, -c, 'echo "$KELPIE_JOB_ID" >>slow; until [ -e go ]; do sleep 0.1; done']
 schedules:
   - {name: often, cron: "* * * * * *", kind: tick, missed: all}
   - {name: rare, cron: "0 0 29 2 *", kind: other}
@@ -51,19 +53,29 @@ func newMove(t *testing.T) *move {
 	m := &move{redisHost: newRedisHost(t)}
 	m.env = slices.DeleteFunc(m.env, func(e string) bool { return strings.HasPrefix(e, "KELPIE_REDIS=") })
 	m.env = append(m.env, "KELPIE_CONFIG=old.yaml")
-	address := fmt.Sprint("127.0.0.1:", m.port)
-	m.page = strings.NewReplacer("10.0.0.5:6379", address, "10.0.1.1:6379", startClusterWithUsers(t), "schema postgres", "schema sqlite").
-		Replace(string(testkit.Must(os.ReadFile("../../docs/cluster.md"))))
+	return m
+}
 
-	m.run("systemctl start redis-server; touch shop.db rows ticks")
+// start runs the old installation.
+func (m *move) start(sides string) {
+	m.sides = sides
+	m.run("systemctl start redis-server; touch shop.db rows ticks slow")
 	m.shop = testkit.Must(databases.Open("sqlite://" + filepath.Join(m.root, "shop.db"))).DB
-	t.Cleanup(func() { _ = m.shop.Close() })
-	m.old = m.startNode("old.yaml", "redis: redis://kelpie:PASSWORD@"+address+"\n")
+	m.t.Cleanup(func() { _ = m.shop.Close() })
+	m.old = m.startNode("old.yaml", "redis: "+m.url()+"\n")
 	m.step("kelpie outbox schema sqlite | psql shop")
 	m.startApplication("kelpie_outbox")
 	m.awaitWork()
 	m.step("old enqueue -q later -k row --delay 1h --id far; old queues pause later")
-	return m
+}
+
+// newClusterMove also returns the code below a heading, with the addresses and the database of the test.
+func newClusterMove(t *testing.T, heading string) (*move, []string) {
+	m := newMove(t)
+	page := strings.NewReplacer("10.0.0.5:6379", fmt.Sprint("127.0.0.1:", m.port), "10.0.1.1:6379", startClusterWithUsers(t), "schema postgres", "schema sqlite").
+		Replace(manual.Read(t, "docs/cluster-move.md").Text)
+	m.start(blocksOf(page, "# Move to a Redis Cluster")[0])
+	return m, blocksOf(page, heading)
 }
 
 // startClusterWithUsers returns the address of a server. The cluster has the users of users.acl.
@@ -114,7 +126,7 @@ func (m *move) startNode(file, settings string) (stop func()) {
 
 // script puts the definitions of the manual before some commands.
 func (m *move) script(commands string) string {
-	return "psql() { cat >sql; }; : >sql\n" + blocksOf(m.page, "## Move an installation")[0] + commands
+	return "psql() { cat >sql; }; : >sql\n" + m.sides + commands
 }
 
 // step runs commands, and then the SQL that they have given to psql.
@@ -145,7 +157,7 @@ func (m *move) awaitEmpty(side string) {
 	m.await(m.script(side+` queues default --json | jq '.[0] | .waiting + .delayed + .active == 0'`), "true")
 }
 
-// wantEachOnce ends the work on the cluster, and checks that each row and each tick has run once.
+// wantEachOnce ends the work on the new side, and checks that each row and each tick has run once.
 func (m *move) wantEachOnce() {
 	m.t.Helper()
 	m.awaitWork()
@@ -172,8 +184,7 @@ func (m *move) wantEachOnce() {
 }
 
 func TestTheManualsMoveWithoutAPause(t *testing.T) {
-	m := newMove(t)
-	steps := blocksOf(m.page, "### Without a pause")
+	m, steps := newClusterMove(t, "## Without a pause")
 	m.step(steps[0])
 
 	handover := m.shell(t.Context(), "exec >handover.log 2>&1\n"+m.script(steps[1]))
@@ -193,12 +204,40 @@ func TestTheManualsMoveWithoutAPause(t *testing.T) {
 }
 
 func TestTheManualsMoveWithAPause(t *testing.T) {
-	m := newMove(t)
-	steps := blocksOf(m.page, "### With a pause, and all data")
+	m, steps := newClusterMove(t, "## With a pause")
 	m.step(steps[0])
 	m.old()
 	m.step(steps[1])
 	m.startNode("new.yaml", "redis: "+m.step(`echo "$NEW"`))
 	m.wantEachOnce()
 	m.step("new jobs show far | grep delayed")
+}
+
+// Rows and ticks arrive all the time, and three jobs run when the nodes are drained.
+func TestTheManualsMoveToAnotherRedis(t *testing.T) {
+	m := newMove(t)
+	target := newRedisHost(t)
+	target.run("systemctl start redis-server")
+	steps := blocksOf(strings.NewReplacer(
+		"10.0.0.5 -p 6379", fmt.Sprint("127.0.0.1 -p ", m.port), "10.0.0.5 6379", fmt.Sprint("127.0.0.1 ", m.port),
+		"10.0.0.7 -p 6379", fmt.Sprint("127.0.0.1 -p ", target.port), "10.0.0.7 6379", fmt.Sprint("127.0.0.1 ", target.port),
+	).Replace(manual.Read(t, "docs/move-redis.md").Text), "# Move to another Redis")
+	m.start(fmt.Sprintf("old() { kelpie \"$@\" --redis %s; }\nnew() { kelpie \"$@\" --redis %s; }\n", m.url(), target.url()))
+	m.run(steps[0] + steps[1])
+
+	m.run("for id in a b c; do kelpie enqueue -k slow --id $id; done")
+	m.await("wc -l <slow", "3")
+	m.run("(until kelpie nodes | grep -q drain; do sleep 0.1; done; sleep 1; touch go) &\n" + steps[0] + steps[2] + "test -e go")
+	m.run(steps[0] + steps[3])
+	m.step("if old enqueue -k row; then exit 1; fi")
+
+	m.old()
+	m.startNode("new.yaml", "redis: "+target.url()+"\n")
+	m.run("systemctl stop redis-server")
+	m.wantEachOnce()
+	target.run("systemctl stop redis-server; systemctl start redis-server")
+	m.step(`new jobs show far | grep delayed; new queues later --json | grep '"paused":true'`)
+	if slow, log := m.lines("slow"), m.run("cat new.yaml.log"); len(slow) != 3 || strings.Contains(log, "lost data") {
+		t.Errorf("three slow jobs ran as %v, and the new node logged:\n%s", slow, log)
+	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
 // redisHost stands for the machine of Redis in deploy/README.md. A folder is its root.
@@ -25,7 +26,6 @@ type redisHost struct {
 	t      *testing.T
 	root   string
 	port   int
-	manual string
 	env    []string
 }
 
@@ -47,13 +47,13 @@ func newRedisHost(t *testing.T) *redisHost {
 	if _, missing := exec.LookPath("redis-check-rdb"); server == "" || err != nil || missing != nil {
 		t.Skip("needs redis-server, redis-cli and redis-check-rdb")
 	}
-	h := &redisHost{t: t, root: testkit.Must(os.MkdirTemp("", "host")), manual: string(testkit.Must(os.ReadFile("../../deploy/README.md")))} // short, for a socket
+	h := &redisHost{t: t, root: testkit.Must(os.MkdirTemp("", "host"))} // short, for a socket
 	t.Cleanup(h.remove)
 	port := testkit.Must(redisserver.FreePort("127.0.0.1"))
 	h.port = port
 	packaged := fmt.Sprintf("port %d\ndaemonize yes\ndir /var/lib/redis\npidfile /etc/redis/pid\nlogfile /etc/redis/log\n", port)
 	for name, text := range map[string]string{
-		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(h.blocks("## Three machines in ten minutes")[1], "10.0.0.5 ", "", 1)),
+		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(blocksOf(manual.Read(t, "deploy/README.md").Text, "## Set up Redis")[1], "10.0.0.5 ", "", 1)),
 		"etc/redis/users.acl":  string(testkit.Must(os.ReadFile("../../deploy/users.acl"))),
 		"bin/redis-cli":        fmt.Sprintf("#!/bin/sh\n[ \"$1\" = -s ] || set -- -p %d \"$@\"\nexec '%s' \"$@\"\n", port, cli),
 		"var/lib/redis/.keep":  "",
@@ -63,9 +63,11 @@ func newRedisHost(t *testing.T) *redisHost {
 		testkit.Check(t, os.WriteFile(filepath.Join(h.root, name), []byte(text), 0o700))
 	}
 	testkit.Check(t, os.Symlink(server, filepath.Join(h.root, "bin/redis-server")))
-	h.env = append(os.Environ(), "PATH="+h.root+"/bin:"+os.Getenv("PATH"), fmt.Sprintf("KELPIE_REDIS=redis://kelpie:PASSWORD@127.0.0.1:%d", port))
+	h.env = append(os.Environ(), "PATH="+h.root+"/bin:"+os.Getenv("PATH"), "KELPIE_REDIS="+h.url())
 	return h
 }
+
+func (h *redisHost) url() string { return fmt.Sprint("redis://kelpie:PASSWORD@127.0.0.1:", h.port) }
 
 func (h *redisHost) remove() {
 	text, _ := os.ReadFile(filepath.Join(h.root, "etc/redis/pid")) // missing if no server runs
@@ -76,11 +78,9 @@ func (h *redisHost) remove() {
 	_ = os.RemoveAll(h.root)
 }
 
-// blocks returns the code below a heading of the manual.
-func (h *redisHost) blocks(heading string) []string { return blocksOf(h.manual, heading) }
-
+// blocksOf returns the code below a heading of a page.
 func blocksOf(page, heading string) (all []string) {
-	_, rest, _ := strings.Cut(page, "\n"+heading+"\n")
+	_, rest, _ := strings.Cut("\n"+page, "\n"+heading+"\n")
 	section, _, _ := strings.Cut(rest, "\n##")
 	for _, m := range regexp.MustCompile("(?ms)^```[a-z]*\n(.*?)^```$").FindAllStringSubmatch(section, -1) {
 		all = append(all, m[1])
@@ -133,13 +133,14 @@ func TestTheManualsBackupAndRestore(t *testing.T) {
 		kelpie enqueue -q kelpie.notify -k kelpie.notify '{}'
 		kelpie schedules set nightly --cron @yearly -q later -k charge
 		echo 'echo run >>ledger' >charge; touch ledger`)
-	h.run(h.blocks("### Backup")[0])
+	page := manual.Read(t, "docs/backup.md").Text
+	h.run(blocksOf(page, "## Back up")[0])
 	node := h.shell(t.Context(), "exec kelpie node --gossip off --command 'charge=sh charge' --notify "+chat.URL+" 2>node.log")
 	testkit.Check(t, node.Start())
 	defer func() { _ = node.Process.Kill(); _ = node.Wait() }()
 	h.await("kelpie queues default --json", `"completed":3`)
 
-	restore := h.blocks("### Restore")
+	restore := blocksOf(page, "## Restore")
 	h.run(restore[0])
 	testkit.Eventually(t, "the loss is notified", notified.Load)
 	h.run(`grep '"level":"error".*Redis has lost data' node.log
