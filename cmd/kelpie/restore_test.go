@@ -23,10 +23,10 @@ import (
 
 // redisHost stands for the machine of Redis in deploy/README.md. A folder is its root.
 type redisHost struct {
-	t      *testing.T
-	root   string
-	port   int
-	env    []string
+	t    *testing.T
+	root string
+	port int
+	env  []string
 }
 
 // hostCommands replace those that need root or systemd, or name another port.
