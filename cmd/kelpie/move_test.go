@@ -227,9 +227,13 @@ func TestTheManualsMoveToAnotherRedis(t *testing.T) {
 
 	m.run("for id in a b c; do kelpie enqueue -k slow --id $id; done")
 	m.await("wc -l <slow", "3")
-	m.run("(until kelpie nodes | grep -q drain; do sleep 0.1; done; sleep 1; touch go) &\n" + steps[0] + steps[2] + "test -e go")
+	drain := m.shell(t.Context(), steps[0]+steps[2]+"test -e go")
+	testkit.Check(t, drain.Start())
+	m.await("kelpie nodes", "drain")
+	m.run("touch go")
+	testkit.Check(t, drain.Wait())
 	m.run(steps[0] + steps[3])
-	m.step("if old enqueue -k row; then exit 1; fi")
+	m.step("old enqueue -k row 2>&1 | grep replica")
 
 	m.old()
 	m.startNode("new.yaml", "redis: "+target.url()+"\n")
