@@ -70,6 +70,9 @@ func TestUnknownWordsAreFound(t *testing.T) {
 
 // A YAML block whose first line names kelpie.yaml is a valid configuration.
 func TestTheConfigurationsOfTheManual(t *testing.T) {
+	credentials := t.TempDir()
+	t.Setenv("CREDENTIALS_DIRECTORY", credentials)
+	testkit.Check(t, os.WriteFile(filepath.Join(credentials, "kelpie.redis"), []byte("redis://kelpie:PASSWORD@redis.invalid:6379\n"), 0o600))
 	for _, p := range manual.Pages(t) {
 		for _, b := range p.Blocks("yaml") {
 			if first, _, _ := strings.Cut(b.Code, "\n"); strings.Contains(first, "kelpie.yaml") {
