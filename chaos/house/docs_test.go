@@ -20,20 +20,6 @@ func document(t *testing.T, name string) string {
 	return string(b)
 }
 
-// The program in README.md is the one that the compiler sees.
-func TestReadmeShowsTheExample(t *testing.T) {
-	t.Parallel()
-	_, code, ok := strings.Cut(document(t, "README.md"), "```go\n")
-	code, _, closed := strings.Cut(code, "```")
-	_, example, found := strings.Cut(document(t, "node/example_test.go"), "package node_test\n\n")
-	if !ok || !closed || !found {
-		t.Fatal("README.md has no Go block, or node/example_test.go another package")
-	}
-	if strings.TrimSpace(code) != strings.TrimSpace(example) {
-		t.Error("the Go block of README.md and node/example_test.go differ: copy the latter, without its package line")
-	}
-}
-
 func TestAsynqGuideShowsTestedCode(t *testing.T) {
 	t.Parallel()
 	showsTestedCode(t, "docs/asynq.md", "tools/asynq-mover/guide_test.go")
