@@ -18,7 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// metrics are what /metrics shows; docs/metrics.md explains each. Labels are
+// metrics are what /metrics shows; docs/metrics.md is written from their help. Labels are
 // bounded: queues and kinds are those of this node's configuration and pull workers, any other
 // kind is "other", and all other labels come from fixed sets.
 type metrics struct {
@@ -68,20 +68,20 @@ func newMetrics(n *Node) *metrics {
 	}
 	m := &metrics{
 		n: n, registry: prometheus.NewRegistry(), pulled: map[kindOf]*meters{},
-		attempts: counter("attempts_total", "Attempts that this node ended, by outcome.", "queue", "kind", "outcome"),
-		stale:    counter("stale_total", "Results of this node that were refused because another attempt had the job.", "queue"),
-		wait:     histogram("wait_seconds", "Time from due to the start of a first attempt, by Redis's clock.", seconds, "queue", "kind"),
-		late:     histogram("lateness_seconds", "Time from the due time of a delayed job to the start of its first attempt, by Redis's clock.", seconds, "queue"),
-		run:      histogram("run_seconds", "Time that handlers took.", seconds, "queue", "kind"),
-		noKind:   counter("unserved_total", "Claims of kinds without a handler here.", "queue"),
-		ignored:  counter("overruns_total", "Handlers that ignored the end of their context.", "queue", "kind"),
-		hook:     counter("error_hook_failures_total", "Calls of the error hook that panicked or were dropped.", "cause"),
+		attempts: counter("attempts_total", "Attempts that ended, by outcome: completed, retried, dead, snoozed (also to wait for a signal), released (also to move), unserved, cancelled, expired or stalled (a pull worker went silent).", "queue", "kind", "outcome"),
+		stale:    counter("stale_total", "Results that were refused because another attempt had the job.", "queue"),
+		wait:     histogram("wait_seconds", "Time from when a job is due until its first attempt starts, including the time for which it was throttled.", seconds, "queue", "kind"),
+		late:     histogram("lateness_seconds", "The same as kelpie_wait_seconds, for delayed jobs only.", seconds, "queue"),
+		run:      histogram("run_seconds", "Run time of handlers.", seconds, "queue", "kind"),
+		noKind:   counter("unserved_total", "Jobs that this node postponed because it lacks their handler.", "queue"),
+		ignored:  counter("overruns_total", "Handlers that ignored the end of their context. Each occupies a worker until it returns.", "queue", "kind"),
+		hook:     counter("error_hook_failures_total", "Failed calls of the error hook, by cause: panic, or dropped (the hook was too slow).", "cause"),
 		settles:  batch("exchange_settled", "Results sent in one successful request to Redis."),
 		claims:   batch("exchange_claimed", "Jobs claimed in one successful request to Redis."),
-		calls:    histogram("redis_call_seconds", "Round trips to Redis, by script; other calls have the label plain. Blocking calls are excluded.", trips, "call"),
-		failures: counter("redis_errors_total", "Calls to Redis that failed, by cause.", "cause"),
+		calls:    histogram("redis_call_seconds", "Duration of calls to Redis by script, such as exchange, beat or promote. Other calls are plain. Blocking calls do not count.", trips, "call"),
+		failures: counter("redis_errors_total", "Failed calls to Redis, by cause: full, read_only, refused, busy, wrong_type, cluster, closed, format, no_script, unreachable, no_answer or other.", "cause"),
 		silent:   prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "pull_leases_expired_total", Help: "Jobs that this node took back because their pull worker was silent."}),
-		sessions: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "sessions_total", Help: "Sessions that this node began: one at the start, and one each time that its session was lost."}),
+		sessions: prometheus.NewCounter(prometheus.CounterOpts{Namespace: "kelpie", Name: "sessions_total", Help: "Sessions of this process. More than one means that it was declared dead while it was alive."}),
 	}
 	m.own = []prometheus.Collector{&redisGauges{n: n, deprecated: true}, m.attempts, m.stale, m.wait, m.late, m.run, m.noKind, m.ignored, m.settles, m.claims,
 		m.calls, m.failures, m.sessions, m.silent, m.hook, &gauges{n}}

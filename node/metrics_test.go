@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -26,67 +25,6 @@ func idleNode(t *testing.T) *Node {
 		t.Fatal(err)
 	}
 	return n
-}
-
-var (
-	documented = regexp.MustCompile("(?m)^\\| `(kelpie_[a-z_]+)` \\| (counter|gauge|histogram) \\| ([a-z, ]*)\\| ([^|]+) \\|$")
-	described  = regexp.MustCompile(`^Desc\{fqName: "([a-z_]+)", help: "([^"]+)", unit: "", constLabels: \{\}, variableLabels: \{([a-z,]*)\}\}$`)
-)
-
-// docs/metrics.md has each metric that there is, with its labels, and no other.
-func TestMetricsAreDocumented(t *testing.T) {
-	t.Parallel()
-	text, err := os.ReadFile("../docs/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	docs, types := map[string]string{}, map[string]string{}
-	for _, m := range documented.FindAllStringSubmatch(string(text), -1) {
-		if docs[m[1]] != "" {
-			t.Errorf("docs/metrics.md has %s twice", m[1])
-		}
-		labels := strings.Fields(strings.ReplaceAll(m[3], ",", " "))
-		docs[m[1]], types[m[1]] = "{"+strings.Join(labels, ",")+"}", m[2]
-	}
-	code := map[string]string{}
-	for _, c := range idleNode(t).metrics.own {
-		ch := make(chan *prometheus.Desc, 100)
-		c.Describe(ch)
-		close(ch)
-		for d := range ch {
-			m := described.FindStringSubmatch(d.String())
-			if m == nil {
-				t.Fatalf("cannot read %v", d)
-			}
-			code[m[1]] = "{" + m[3] + "}"
-			if counter := strings.HasSuffix(m[1], "_total"); counter != (types[m[1]] == "counter") && types[m[1]] != "" {
-				t.Errorf("docs/metrics.md says that %s is a %s", m[1], types[m[1]])
-			}
-		}
-	}
-	if len(code) < 30 {
-		t.Fatalf("%d metrics only", len(code))
-	}
-	for name, labels := range code {
-		if docs[name] != labels {
-			t.Errorf("docs/metrics.md has %s%s, want %s", name, docs[name], labels)
-		}
-	}
-	for name := range docs {
-		if code[name] == "" {
-			t.Errorf("docs/metrics.md has %s, which is not there", name)
-		}
-	}
-	for what, words := range map[string][]string{
-		"causes of errors":     {"full", "read_only", "refused", "busy", "wrong_type", "cluster", "closed", "format", "no_script", "unreachable", "no_answer", "other"},
-		"outcomes of attempts": {store.OutcomeComplete.String(), store.OutcomeRetry.String(), store.OutcomeDead.String(), store.OutcomeSnooze.String(), store.OutcomeRelease.String(), store.OutcomeNoHandler.String()},
-	} {
-		for _, w := range words {
-			if !strings.Contains(string(text), w) {
-				t.Errorf("docs/metrics.md lacks %s among the %s", w, what)
-			}
-		}
-	}
 }
 
 // series counts the lines of a scrape, and names their labels' values.

@@ -12,15 +12,15 @@ import (
 	"testing"
 )
 
-// metric is a row of docs/metrics.md, which a test of package node compares with
-// the code.
+// metric is an entry of docs/metrics.md or docs/metrics-nodes.md, which a test of package node
+// writes from the code.
 type metric struct {
-	kind   string
+	kind   string // only "histogram" matters
 	labels []string
 	text   string
 }
 
-var metricRow = regexp.MustCompile("(?m)^\\| `(kelpie_[a-z_]+)` \\| ([a-z]+) \\| ([a-z, ]*)\\| ([^|]+) \\|$")
+var metricEntry = regexp.MustCompile("(?m)^- `(kelpie_[a-z_]+)(?:\\{([a-z,]+)\\})?`(?: \\((histogram)\\))?: (.+)$")
 
 func metricsOf(t *testing.T) map[string]metric {
 	t.Helper()
@@ -30,11 +30,11 @@ func metricsOf(t *testing.T) map[string]metric {
 		// by the Prometheus client
 		"process_cpu_seconds_total": {kind: "counter"}, "process_resident_memory_bytes": {kind: "gauge"},
 	}
-	for _, m := range metricRow.FindAllStringSubmatch(document(t, "docs/metrics.md"), -1) {
-		all[m[1]] = metric{m[2], strings.Fields(strings.ReplaceAll(m[3], ",", " ")), m[4]}
+	for _, m := range metricEntry.FindAllStringSubmatch(document(t, "docs/metrics.md")+document(t, "docs/metrics-nodes.md"), -1) {
+		all[m[1]] = metric{m[3], strings.Fields(strings.ReplaceAll(m[2], ",", " ")), m[4]}
 	}
-	if len(all) < 40 {
-		t.Fatalf("docs/metrics.md has %d metrics only", len(all))
+	if len(all) < 60 {
+		t.Fatalf("the manual has %d metrics only", len(all))
 	}
 	return all
 }
@@ -46,7 +46,7 @@ var (
 	histogram = regexp.MustCompile(`_(bucket|sum|count)$`)
 )
 
-// fixed are the labels whose values come from a list that docs/metrics.md gives.
+// fixed are the labels whose values come from a list in the help of the metric.
 var fixed = []string{"state", "move", "outcome", "cause", "reason", "trouble", "call"}
 
 // strange says what an expression of PromQL names that no node exports.

@@ -266,7 +266,7 @@ type Metrics struct {
 func NewMetrics() *Metrics {
 	return &Metrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "kelpie_http_requests_total", Help: "Requests to the HTTP API that were answered.",
+			Name: "kelpie_http_requests_total", Help: "Requests to the HTTP API that were answered. Status 499 means that the client left first.",
 		}, []string{"route", "status"}),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "kelpie_http_refused_tokens_total", Help: "Requests with a token that is not in the token file.",

@@ -70,7 +70,12 @@ type requestKey struct{}
 // no node, and starts nothing before the first request. The client stays the caller's to close.
 //
 // The handler refuses changes that a page of another origin sends, so the application's login may
-// be a cookie. Its streams end when http.Server.Shutdown begins.
+// be a cookie. Its forms have no CSRF token. Its streams end when http.Server.Shutdown begins.
+//
+// The handler sets its own write deadlines. For that, a middleware that wraps the ResponseWriter
+// needs the method Unwrap. With only Flush, streams and waits end after three quarters of the
+// server's WriteTimeout, a longer action loses its answer, and POST /v1/jobs answers after its last
+// job. With neither method, pages also update only every 2 s, and /v1/events answers 500.
 func Mount(client *queue.Client, opts MountOptions) (*Handler, error) {
 	if client == nil {
 		return nil, errors.New("mount the dashboard: the client is nil")

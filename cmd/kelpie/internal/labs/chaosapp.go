@@ -35,6 +35,7 @@ database and test accounts. A run needs a redis-server or valkey-server on the P
 Commands run with "sh -c", and must use the addresses in KELPIE_REDIS or KELPIE_API. All get
 KELPIE_CHAOS_DIR, a folder for their files. A copy gets KELPIE_GOSSIP, a free PORT and its
 number in KELPIE_COPY. The load and the check get the PORT of copy 1, and all in KELPIE_PORTS.
+They also get KELPIE_PREFIX. Your own KELPIE_ variables are removed.
 Of --node-config the run ignores redis, outbox, notify, join and all addresses.
 
 Exit code 0, PASS: no job was lost or died, and the check exited with 0. 1: FAIL. 3, UNKNOWN:

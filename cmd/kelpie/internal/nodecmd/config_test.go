@@ -6,53 +6,51 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
+	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
 var update = flag.Bool("update", false, "write the reference again")
 
-// docs/configuration.md ends with a table of all settings, written from the flags.
+// The pages of the settings are written from the flags.
 func TestTheReferenceIsThatOfTheFlags(t *testing.T) {
 	t.Parallel()
-	const path, mark = "../../../../docs/configuration.md", "-update -->\n"
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	prose, got, ok := strings.Cut(string(text), mark)
-	if !ok {
-		t.Fatalf("%s lacks the line that ends with %q", path, mark)
-	}
-	want := reference()
-	if *update {
-		if err := os.WriteFile(path, []byte(prose+mark+want), 0o644); err != nil {
-			t.Fatal(err)
+	flags, pages := New().Flags(), map[string]string{}
+	for _, topic := range configSections {
+		page := "docs/settings.md"
+		if slices.Contains([]string{"http", "heartbeat", "gossip"}, topic.samples[0].flag) {
+			page = "docs/settings-network.md"
 		}
-	} else if got != want {
-		t.Errorf("%s differs from the flags (go test -update writes it anew); want\n%s", path, want)
+		pages[page] += "\n## " + topic.title + "\n\n"
+		for _, s := range topic.samples {
+			pages[page] += referenceEntry(flags.Lookup(s.flag))
+		}
+	}
+	for page, text := range pages {
+		manual.CheckSection(t, page, text, *update)
 	}
 }
 
-func reference() string {
-	var b strings.Builder
-	flags := New().Flags()
-	for _, topic := range configSections {
-		fmt.Fprintf(&b, "\n### %s\n\n| setting | default | what it is | reload |\n| --- | --- | --- | --- |\n", topic.title)
-		for _, s := range topic.samples {
-			f := flags.Lookup(s.flag)
-			says, def := explained(f)
-			reload := "no"
-			if but := f.Annotations[reloadKey]; but != nil {
-				reload = "yes" + but[0]
-			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", config.SettingName(s.flag), def, strings.ReplaceAll(strings.TrimSpace(cli.Capitalize(says)+" "+form(f)), "|", `\|`), reload)
-		}
+func referenceEntry(f *pflag.Flag) string {
+	says, def := explained(f)
+	says = strings.NewReplacer("<", `\<`, "*", `\*`).Replace(cli.Capitalize(says))
+	if _, isList := f.Value.(cli.ListValue); isList {
+		says += " " + strings.TrimSpace(form(f))
 	}
-	return b.String()
+	if def != "none" {
+		says += " Default: " + def + "."
+	}
+	if but := f.Annotations[reloadKey]; but != nil {
+		says += " A reload applies it" + but[0] + "."
+	}
+	return fmt.Sprintf("- `%s`: %s\n", config.SettingName(f.Name), says)
 }
 
 // A new flag of a node must be added to the example, too.
