@@ -15,7 +15,6 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
-	"github.com/prometheus/client_golang/prometheus"
 )
 
 func idleNode(t *testing.T) *Node {
