@@ -1,11 +1,16 @@
 package root
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -77,11 +82,29 @@ func TestTheConfigurationsOfTheManual(t *testing.T) {
 		for _, b := range p.Blocks("yaml") {
 			if first, _, _ := strings.Cut(b.Code, "\n"); strings.Contains(first, "kelpie.yaml") {
 				t.Run(filepath.Base(p.Path), func(t *testing.T) {
-					file := filepath.Join(t.TempDir(), "kelpie.yaml")
-					testkit.Check(t, os.WriteFile(file, []byte(b.Code), 0o600))
+					etc := etcKelpie(t)
+					file := filepath.Join(etc, "kelpie.yaml")
+					testkit.Check(t, os.WriteFile(file, []byte(strings.ReplaceAll(b.Code, "/etc/kelpie/", etc+"/")), 0o600))
 					kelpie(t, "", "config", "check", "--config", file)
 				})
 			}
 		}
 	}
+}
+
+// etcKelpie returns a folder with the files that the samples expect in /etc/kelpie.
+func etcKelpie(t *testing.T) string {
+	public, private, err := ed25519.GenerateKey(nil)
+	testkit.Check(t, err)
+	cert := &x509.Certificate{NotAfter: time.Now().AddDate(1, 0, 0)}
+	dir := t.TempDir()
+	for name, content := range map[string][]byte{
+		"tokens":     nil,
+		"notify.url": []byte("https://chat.example/hook"),
+		"cert.pem":   pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: testkit.Must(x509.CreateCertificate(rand.Reader, cert, cert, public, private))}),
+		"key.pem":    pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: testkit.Must(x509.MarshalPKCS8PrivateKey(private))}),
+	} {
+		testkit.Check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+	}
+	return dir
 }
