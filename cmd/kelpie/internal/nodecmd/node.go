@@ -34,7 +34,7 @@ the same --prefix find each other through it, and one of them becomes the sweepe
 The kind "webhook" is built in: HTTP delivery with retries. Its payload is {"url", "method",
 "headers", "body" or "body_text" or "body_base64", "timeout_ms"}. Addresses that are not
 public are refused unless --webhook-allow names their network. docs/webhooks.md says what
-each answer means, and how an endpoint checks signatures.
+each answer means, and docs/webhook-signatures.md how an endpoint checks signatures.
 
 --command makes a program the handler of a kind. Each job starts one process, with the
 payload on its standard input. Its environment has KELPIE_JOB_ID, KELPIE_JOB_KIND,
