@@ -146,6 +146,13 @@ func (r *run) runFaults(ctx context.Context) error {
 			r.fail(err)
 		}
 	})
+	if r.soak != nil {
+		faults.Go(func() {
+			if err := r.soak.Run(ctx, r.plan.Settings.Duration); err != nil {
+				r.fail(err)
+			}
+		})
+	}
 	for _, f := range r.plan.Plan {
 		faults.Go(func() {
 			if history.Sleep(ctx, time.Until(r.begin.Add(f.At))) != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/chaos/soak"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -44,6 +45,7 @@ type run struct {
 	workers     []*process.Service // pull workers
 	faults      *history.Writer
 	world       *fault.World
+	soak        *soak.Soak // nil in other scenarios
 
 	fail    context.CancelCauseFunc // ends a run that cannot go on
 	serving sync.WaitGroup          // the proxies
@@ -55,7 +57,7 @@ type run struct {
 // open sets up everything. Nodes and producers do not run yet.
 func (r *run) open(ctx context.Context) (err error) {
 	r.prefix = "chaos-" + strings.ToLower(rand.Text()[:8])
-	for _, step := range []func(context.Context) error{r.openCluster, r.openStore, r.openProxies, r.prepareQueues, r.compareClocks} {
+	for _, step := range []func(context.Context) error{r.openCluster, r.openStore, r.openProxies, r.prepareQueues, r.compareClocks, r.openSoak} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -222,6 +224,26 @@ func (r *run) compareClocks(ctx context.Context) error {
 	return nil
 }
 
+// openSoak prepares the further work of a soak, which calls the first node.
+func (r *run) openSoak(ctx context.Context) (err error) {
+	if !r.plan.Settings.Soak {
+		return nil
+	}
+	if r.space.Store().Cluster != nil || r.plan.Settings.Nodes < 2 {
+		return errors.New("a soak needs two nodes or more, and a Redis that is no cluster")
+	}
+	if r.soak, err = soak.Open(ctx, r.Dir, r.cluster.Host()); err != nil {
+		return err
+	}
+	r.closers = append(r.closers, r.soak.Close)
+	token, nodes := r.cluster.API()
+	_, url, _ := strings.Cut(nodes[0], "=")
+	r.soak.API, r.soak.Redis, r.soak.Prefix = soak.API{URL: url, Token: token}, r.rdb, r.prefix
+	r.soak.Space, r.soak.Judged = r.space, r.plan.Settings.Queues
+	r.cluster.Extend(soak.NodeQueue, r.soak.NodeArgs())
+	return nil
+}
+
 // logs are the names of all logs.
 func (r *run) logs() []string { return append([]string{history.ClusterLog}, r.plan.Settings.Queues...) }
 
@@ -257,6 +279,9 @@ func (r *run) openWorld() {
 		Redis: r.store.redis, Failover: r.store.failover, Cluster: r.store.cluster, Space: r.space, Settings: r.plan.Settings, Record: r.record,
 	}
 	for i, n := range r.cluster.Nodes() {
+		if i == 0 && r.soak != nil {
+			continue
+		}
 		w.Nodes = append(w.Nodes, n)
 		if len(r.proxies) > 0 {
 			w.Links[n.Name()] = r.proxies[i]

@@ -7,6 +7,7 @@
 //	log.jsonl      every transition, as Redis made it (the log of the queues)
 //	faults.jsonl   every fault: begun, hit what, ended, and the health around it
 //	samples.jsonl  what an operator would have seen, a few times a second
+//	usage.jsonl    in a soak: memory, keys, goroutines, files and metric series
 //	clock.jsonl    pairs of this machine's clock and Redis's
 //	final.json     where every job was when all work had ended
 //
@@ -118,6 +119,7 @@ type History struct {
 	Steps       []Step // as they were read
 	FaultEvents []FaultEvent
 	Samples     []Sample
+	Usage       []Usage
 	Clock       *Clock
 	Final       *Final // nil: the run did not finish
 }
@@ -135,6 +137,7 @@ func Read(dir string) (*History, error) {
 		Lines(filepath.Join(dir, LogFile), &h.Steps),
 		Lines(filepath.Join(dir, FaultsFile), &h.FaultEvents),
 		Lines(filepath.Join(dir, SamplesFile), &h.Samples),
+		Lines(filepath.Join(dir, UsageFile), &h.Usage),
 		Lines(filepath.Join(dir, ClockFile), &ticks),
 		ledgers(filepath.Join(dir, LedgerDir), &h.Marks),
 	)

@@ -143,7 +143,7 @@ func (p *planner) job(i int) {
 		d.ID = fmt.Sprintf("chosen-%d", i+1)
 	}
 	if p.share(kept) {
-		d.Retention = retention
+		d.Retention = max(retention, 2*p.s.Duration)
 	}
 	if p.share(padded) {
 		d.Task.Pad = strings.Repeat("k", 1+p.rand.IntN(longestPad))

@@ -41,6 +41,8 @@ type Scenario struct {
 	oldName string // still accepted, and the seeds count from it
 	plan    func(*planner)
 	needs   needs
+
+	jobsPerSecond int // if set, the number of jobs follows from the duration
 }
 
 // Server is the Redis that a scenario needs.
@@ -66,7 +68,7 @@ type Options struct {
 
 // All returns the scenarios in the order of a list for people.
 func All() []Scenario {
-	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, shardScenarios, loadScenarios, featureScenarios, breakerScenarios, flowScenarios, resumeScenarios, judgeScenarios)
+	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, shardScenarios, loadScenarios, featureScenarios, breakerScenarios, flowScenarios, resumeScenarios, []Scenario{soak}, judgeScenarios)
 }
 
 // Find returns the scenario of that name.
@@ -113,8 +115,8 @@ func (s Scenario) with(o Options) history.Settings {
 	if settings.Duration == 0 && o.Duration > 0 { // such a plan takes about a minute; a shorter run keeps its load
 		settings.Jobs = int(float64(settings.Jobs) * min(o.Duration.Minutes(), 1))
 	}
-	settings.Jobs = cmp.Or(o.Jobs, settings.Jobs)
 	settings.Duration = cmp.Or(o.Duration, settings.Duration)
+	settings.Jobs = cmp.Or(o.Jobs, settings.Jobs, int(float64(s.jobsPerSecond)*settings.Duration.Seconds()))
 	return settings
 }
 

@@ -102,6 +102,13 @@ type Cluster struct {
 	links   *Links
 	network network
 	token   string // of pull workers
+
+	moreQueues, moreArgs []string
+}
+
+// Extend gives each node one more queue and further flags. Call it before the nodes start.
+func (c *Cluster) Extend(queue string, args []string) {
+	c.moreQueues, c.moreArgs = []string{queue}, args
 }
 
 // New returns a cluster that does not run yet. It does no I/O.
@@ -140,9 +147,9 @@ func (c *Cluster) Open(ctx context.Context) (err error) {
 // tokensFile is the token file of the nodes.
 const tokensFile = "tokens"
 
-// openAPI makes a token and gives each node an HTTP address, if the run has pull workers.
+// openAPI makes a token and gives each node an HTTP address, if the run has pull workers or is a soak.
 func (c *Cluster) openAPI() error {
-	if c.spec.Settings.PullWorkers == 0 {
+	if c.spec.Settings.PullWorkers == 0 && !c.spec.Settings.Soak {
 		return nil
 	}
 	ports, err := freePorts(c.Host(), len(c.nodes))
@@ -154,7 +161,7 @@ func (c *Cluster) openAPI() error {
 		n.api = host + ":" + ports[i]
 	}
 	c.token = "klp_" + rand.Text()
-	return history.Replace(filepath.Join(c.dir, tokensFile), fmt.Appendf(nil, "chaos work * sha256:%x\n", sha256.Sum256([]byte(c.token))))
+	return history.Replace(filepath.Join(c.dir, tokensFile), fmt.Appendf(nil, "chaos work,enqueue,read,payload,operate * sha256:%x\n", sha256.Sum256([]byte(c.token))))
 }
 
 // API returns the token of pull workers, and "NAME=URL" for each node.
@@ -326,12 +333,16 @@ func (n *Node) command() process.Command {
 	if s.Settings.Reloads {
 		option("--config", filepath.Join(n.cluster.dir, configFile))
 	}
-	if n.api == "" {
+	if s.Settings.PullWorkers == 0 {
 		option("--workers", strconv.Itoa(max(1, s.Settings.Workers)))
-		option("--queues", strings.Join(s.Settings.Queues, ","))
+		option("--queues", strings.Join(slices.Concat(s.Settings.Queues, n.cluster.moreQueues), ","))
 	} else {
-		c.Args = append(c.Args, "--workers", "off", "--http", n.api, "--http-tokens", filepath.Join(n.cluster.dir, tokensFile))
+		option("--workers", "off")
 	}
+	if n.api != "" {
+		c.Args = append(c.Args, "--http", n.api, "--http-tokens", filepath.Join(n.cluster.dir, tokensFile))
+	}
+	c.Args = append(c.Args, n.cluster.moreArgs...)
 	length("--heartbeat", s.Settings.Heartbeat)
 	length("--silence", s.Settings.Silence)
 	length("--lease", s.Settings.Lease)

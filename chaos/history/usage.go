@@ -1,0 +1,22 @@
+package history
+
+// UsageFile has the readings of a soak.
+const UsageFile = "usage.jsonl"
+
+// Usage is a line of usage.jsonl: what Redis and the node that no fault hits held at one time.
+type Usage struct {
+	T       int64              `json:"t"`
+	Amounts map[string]float64 `json:"amounts"`
+	Keys    map[string]float64 `json:"keys"` // bytes by the name of the keys, with N for a number
+}
+
+// The names in Usage.Amounts.
+const (
+	RedisMemory    = "redis_bytes"
+	RedisKeys      = "redis_keys"
+	NodeHeap       = "node_heap_bytes"
+	NodeMemory     = "node_resident_bytes"
+	NodeGoroutines = "node_goroutines"
+	NodeFiles      = "node_files"
+	NodeSeries     = "node_series"
+)

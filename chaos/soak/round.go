@@ -1,0 +1,177 @@
+package soak
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// In requests and bodies, # stands for the number of the round. A payload tells the worker what to do.
+var pulledJobs = []struct {
+	fields string
+	ends   queue.State
+}{
+	{`"payload":"ok","meta":{"key-#":"#"},"priority":7,"await":true,"retention":"1s"`, queue.Completed},
+	{`"payload":"ok","id":"id-#"`, queue.Completed},
+	{`"payload":"ok","unique":"key-#","delay":"500ms"`, queue.Completed},
+	{`"payload":"ok","unique":"timed-#","unique_for":"2s"`, queue.Completed},
+	{`"payload":"fail","group":"ordered-#","order":"strict","backoff_base":"100ms"`, queue.Completed},
+	{`"payload":"ok","group":"ordered-#","order":"strict"`, queue.Completed},
+	{`"payload":"hold","group":"group-#"`, queue.Completed},
+	{`"payload":"vanish"`, queue.Completed},
+	{`"payload":"wait"`, queue.Completed},
+	{`"payload":"die"`, queue.Dead},
+}
+
+const flowFile = `{"step":"first-#","kind":"kind-#","queue":"queue-#","batch":true}
+{"step":"first-#","payload":"ok"}
+{"step":"first-#","payload":"ok"}
+{"step":"last-#","kind":"program","queue":"` + NodeQueue + `","payload":1,"inputs":["first-#"]}`
+
+// round is one use of all features. After an error, its calls do nothing.
+type round struct {
+	*Soak
+	ctx    context.Context
+	number string
+	err    error
+}
+
+type job struct {
+	path  string
+	ends  queue.State
+	waits bool // for a signal
+}
+
+func (s *Soak) round(ctx context.Context, n int) error {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	r := &round{Soak: s, ctx: ctx, number: strconv.Itoa(n)}
+	r.do("PATCH /v1/queues/queue-#", `{"create":true,"paused":true,"limit":5,"rate":"50/s","capacity":1000,"group_active":2}`)
+	r.do("PUT /v1/schedules/schedule-#", `{"cron":"* * * * * *","queue":"queue-#","kind":"kind-#","payload":"ok"}`)
+	r.do("PUT /v1/apps/soak/schedules", `{"revision":"#","schedules":[{"name":"synced-#","cron":"* * * * * *","queue":"`+NodeQueue+`","kind":"program"}]}`)
+	r.do("POST /v1/flows?id=flow-#&retention=1m", flowFile)
+	jobs := slices.Concat(r.fill("queue-#"), r.fill(pullQueue), r.fillNodes())
+	r.do("PATCH /v1/queues/queue-#", `{"paused":false}`)
+
+	stop, stopped := make(chan struct{}), make(chan error, 1)
+	worker := *r
+	go func() { stopped <- worker.work(stop) }()
+	for _, j := range jobs {
+		r.await(j)
+	}
+	r.await(job{path: "/v1/flows/flow-#", ends: queue.Completed})
+	r.look()
+	r.do("DELETE /v1/schedules/schedule-#", "")
+	close(stop)
+	if err := <-stopped; err != nil {
+		return err
+	}
+	r.cleanUp()
+	return r.err
+}
+
+func (r *round) named(text string) string { return strings.ReplaceAll(text, "#", r.number) }
+
+func (r *round) call(request, body string, v any) {
+	if r.err == nil {
+		r.err = r.API.call(r.ctx, r.named(request), r.named(body), v)
+	}
+}
+
+func (r *round) do(request, body string) { r.call(request, body, nil) }
+
+// enqueue returns the path of the job.
+func (r *round) enqueue(queueName, fields string) string {
+	var stored struct{ ID string }
+	r.call("POST /v1/queues/"+queueName+"/jobs", "{"+fields+"}", &stored)
+	return "/v1/queues/" + queueName + "/jobs/" + stored.ID
+}
+
+// fill enqueues the jobs of the round's worker, and acts on some.
+func (r *round) fill(queueName string) (jobs []job) {
+	const kind = `"kind":"kind-#",`
+	for _, j := range pulledJobs {
+		jobs = append(jobs, job{r.enqueue(queueName, kind+j.fields), j.ends, strings.Contains(j.fields, `"wait"`)})
+	}
+	r.do("PATCH /v1/queues/"+queueName+"/groups/group-#", `{"limit":1,"rate":"20/s","weight":2}`)
+	later := func() string { return r.enqueue(queueName, kind+`"payload":"ok","delay":"1h","group":"later-#"`) }
+	r.do("POST "+later()+"/cancel", "")
+	r.do("DELETE "+later(), "")
+	moved := later()
+	r.do("POST "+moved+"/reschedule", `{"delay":"1s"}`)
+	return append(jobs, job{path: moved, ends: queue.Completed})
+}
+
+// fillNodes enqueues the jobs that the nodes run themselves.
+func (r *round) fillNodes() []job {
+	webhook := r.enqueue(NodeQueue, `"kind":"webhook","group":"hook-#","payload":{"url":"http://`+r.receiver.Addr().String()+`/#"}`)
+	r.do("DELETE "+r.enqueue(NodeQueue, `"kind":"unknown-#"`)+"?force=true", "")
+	if r.err == nil {
+		options := queue.JobOptions{Queue: NodeQueue, Group: r.named("program-#"), Unique: r.named("row-#")}
+		_, r.err = table.Enqueue(r.ctx, r.db, queue.Request{Kind: "program", Payload: []byte("1"), JobOptions: options})
+	}
+	return []job{{path: webhook, ends: queue.Completed}}
+}
+
+// await waits for the end of a job or a flow. A job that has completed may be gone. It signals
+// one that waits, and retries and then removes one that is dead.
+func (r *round) await(j job) {
+	if j.waits {
+		r.do("POST "+j.path+"/signals/go-#", "")
+	}
+	for retried := false; r.err == nil; {
+		var now struct{ State queue.State }
+		switch r.call("GET "+j.path, "", &now); {
+		case j.ends == queue.Completed && (now.State == j.ends || hasStatus(r.err, http.StatusNotFound)):
+			r.err = nil
+			return
+		case now.State == queue.Dead && j.ends != queue.Dead:
+			r.err = fmt.Errorf("%s is dead", r.named(j.path))
+		case now.State == queue.Dead && retried:
+			r.do("DELETE "+j.path, "")
+			return
+		case now.State == queue.Dead:
+			retried = true
+			r.do("POST "+j.path+"/retry", "")
+		case r.err == nil && history.Sleep(r.ctx, 250*time.Millisecond) != nil:
+			r.err = fmt.Errorf("%s is still %s: %w", r.named(j.path), now.State, context.Cause(r.ctx))
+		}
+	}
+}
+
+// look reads what an operator reads.
+func (r *round) look() {
+	for _, path := range []string{
+		"/v1/queues?sort=trouble", "/v1/queues/queue-#/groups", "/v1/queues/queue-#/history", "/v1/jobs?state=delayed&meta=key-#%3D#",
+		"/v1/dead/groups", "/v1/nodes", "/v1/schedules", "/v1/flows", "/v1/audit", "/",
+	} {
+		r.do("GET "+path, "")
+	}
+	listening, stop := context.WithTimeout(r.ctx, time.Second)
+	defer stop()
+	if _, err := r.API.read(listening, r.named("GET /v1/events?what=counts,ended&queues=queue-#"), ""); !errors.Is(err, context.DeadlineExceeded) {
+		r.err = errors.Join(r.err, err)
+	}
+}
+
+// cleanUp removes what stays until an operator removes it.
+func (r *round) cleanUp() {
+	r.do("PATCH /v1/queues/"+pullQueue+"/groups/group-#", `{"reset":true}`)
+	for r.err == nil {
+		for _, state := range []queue.State{queue.Waiting, queue.Delayed, queue.Cancelled, queue.Completed} {
+			r.do("POST /v1/queues/queue-#/"+string(state)+"/remove", `{"expect":100}`)
+		}
+		if r.do("DELETE /v1/queues/queue-#", ""); !hasStatus(r.err, http.StatusConflict) || history.Sleep(r.ctx, time.Second) != nil {
+			return
+		}
+		r.err = nil
+	}
+}

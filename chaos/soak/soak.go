@@ -1,0 +1,110 @@
+// Package soak adds two things to a chaos run: work that uses all features under ever new names,
+// and readings of what Redis and one node hold meanwhile. The judge looks for growth in them.
+//
+// The work comes in rounds. A round cleans up as an operator would: it removes its queue, its
+// schedule and its dead jobs. Kelpie must forget all the rest by itself.
+package soak
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/queue/outbox"
+)
+
+// The queues that last as long as the run.
+const (
+	NodeQueue = "soak-nodes" // the nodes run its webhooks and programs
+	pullQueue = "soak-pull"
+)
+
+const (
+	roundEvery   = 2 * time.Second
+	roundTimeout = 3 * time.Minute
+	readEvery    = 5 * time.Second
+)
+
+var table = outbox.Table{Dialect: outbox.SQLite}
+
+// Soak has the outbox and the receiver of webhooks. Set its fields before Run.
+type Soak struct {
+	API    API // of the node that no fault hits
+	Redis  redis.UniversalClient
+	Prefix string
+	Space  *queue.Client
+	Judged []string // the queues whose keys do not count: they keep their logs and dead jobs
+
+	dir      string
+	db       *sql.DB
+	receiver net.Listener
+}
+
+// Open creates the outbox in dir, and listens for webhooks on host. The program must have
+// registered the SQL driver "sqlite".
+func Open(ctx context.Context, dir, host string) (s *Soak, err error) {
+	s = &Soak{dir: dir}
+	if s.db, err = sql.Open("sqlite", s.outboxFile()+"?_pragma=busy_timeout(60000)&_pragma=journal_mode(wal)"); err != nil {
+		return nil, err
+	}
+	schema, err := table.Schema()
+	if err == nil {
+		_, err = s.db.ExecContext(ctx, schema)
+	}
+	if err == nil {
+		s.receiver, err = net.Listen("tcp", net.JoinHostPort(host, "0"))
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.db.Close())
+	}
+	go func() { _ = http.Serve(s.receiver, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})) }()
+	return s, nil
+}
+
+func (s *Soak) outboxFile() string { return filepath.Join(s.dir, "outbox.db") }
+
+// Close closes the outbox and the receiver.
+func (s *Soak) Close() error { return errors.Join(s.receiver.Close(), s.db.Close()) }
+
+// NodeArgs are the further flags of each node.
+func (s *Soak) NodeArgs() []string {
+	host, _, _ := net.SplitHostPort(s.receiver.Addr().String())
+	return []string{"--outbox", "sqlite://" + s.outboxFile(), "--command", "program=cat", "--webhook-allow", host + "/32"}
+}
+
+// Run starts rounds for so long, and waits for the last one. A round that fails or stalls ends it.
+func (s *Soak) Run(ctx context.Context, duration time.Duration) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	starting, stop := context.WithTimeout(ctx, duration)
+	defer stop()
+	var all sync.WaitGroup
+	all.Go(func() {
+		if err := s.record(starting); err != nil {
+			fail(err)
+		}
+	})
+	for n := 1; starting.Err() == nil; n++ {
+		all.Go(func() {
+			if err := s.round(ctx, n); err != nil {
+				fail(fmt.Errorf("round %d of the soak: %w", n, err))
+			}
+		})
+		_ = history.Sleep(starting, roundEvery)
+	}
+	all.Wait()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return s.API.call(ctx, "PUT /v1/apps/soak/schedules", `{"revision":"0","force":true,"schedules":[]}`, nil)
+}

@@ -1,0 +1,62 @@
+package soak
+
+import (
+	"fmt"
+	"net/http"
+)
+
+type leased struct {
+	Lease, Payload string
+	Attempt        int
+}
+
+// work is the pull worker of a round. It runs until stop is closed.
+func (r *round) work(stop <-chan struct{}) error {
+	vanished := map[string]bool{}
+	for r.err == nil {
+		select {
+		case <-stop:
+			return nil
+		default:
+		}
+		var jobs []struct {
+			leased
+			Queue string
+		}
+		r.call("POST /v1/lease", `{"queues":["queue-#","`+pullQueue+`"],"kinds":["kind-#"],"worker":"worker-#","max":5,"wait":"1s","lease":"3s","durable":true}`, &jobs)
+		for _, j := range jobs {
+			if j.Payload == "vanish" && !vanished[j.Queue] { // its lease runs out
+				vanished[j.Queue] = true
+				continue
+			}
+			r.run(j.leased)
+			if hasStatus(r.err, http.StatusConflict) { // on a busy machine, the lease has run out
+				r.err = nil
+			}
+		}
+	}
+	return r.err
+}
+
+func (r *round) run(j leased) {
+	lease := fmt.Sprintf(`"lease":%q`, j.Lease)
+	outcome := `"outcome":"completed","result":#`
+	switch j.Payload {
+	case "fail":
+		if j.Attempt == 1 {
+			outcome = `"outcome":"failed","error":"error #"`
+		}
+	case "die":
+		outcome = `"outcome":"dead","error":"error #"`
+	case "hold":
+		outcome += `,"hold_group":"1s"`
+	case "wait":
+		var has struct{ Signals []string }
+		r.do("POST /v1/lease/heartbeat", `[{`+lease+`,"progress":{"percent":50},"log":["line #"]}]`)
+		r.do("POST /v1/lease/saved", `{`+lease+`,"number":1,"name":"value-#","value":#}`)
+		if r.call("POST /v1/lease/saved", `{`+lease+`}`, &has); len(has.Signals) == 0 {
+			outcome = `"outcome":"snoozed","after":"1h","signal":"go-#"`
+		}
+	}
+	r.do("POST /v1/lease/settle", "[{"+lease+","+outcome+"}]")
+}
