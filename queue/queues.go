@@ -161,6 +161,8 @@ func (c *Client) notEmptyError(ctx context.Context, queue string) error {
 	}
 	if len(what) == 0 {
 		what = []string{"jobs that moved just now"}
+	} else if q.Waiting+q.Delayed+q.Active+q.Dead == 0 {
+		what[len(what)-1] += "; a chosen id, also that of a flow's job, counts until 10 minutes after the job's end, even after a purge"
 	}
 	return fmt.Errorf("%w: it holds %s", ErrWrongState, strings.Join(what, ", "))
 }

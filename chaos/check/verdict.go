@@ -138,6 +138,7 @@ const (
 	Ahead       = "ahead"
 	Resume      = "resume"
 	Signals     = "signals"
+	Growth      = "growth"
 )
 
 // Rules are the invariants with their sentences, in the order of a report.
@@ -176,6 +177,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Ahead, "no pull worker got a job ahead that had only one attempt left, a crash, a group, or a queue with a limit or a rate, and no job that was given back also ran"},
 	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
 	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
+	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
 }
 
 // Names of the events that a scenario can require, see Coverage.

@@ -50,10 +50,11 @@ type job struct {
 	waits bool // for a signal
 }
 
-func (s *Soak) round(ctx context.Context, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+// round does the n-th round. It gives up removing its queue when running ends.
+func (s *Soak) round(ctx, running context.Context, n int) error {
+	limited, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	r := &round{Soak: s, ctx: ctx, number: strconv.Itoa(n)}
+	r := &round{Soak: s, ctx: limited, number: strconv.Itoa(n)}
 	r.do("PATCH /v1/queues/queue-#", `{"create":true,"paused":true,"limit":5,"rate":"50/s","capacity":1000,"group_active":2}`)
 	r.do("PUT /v1/schedules/schedule-#", `{"cron":"* * * * * *","queue":"queue-#","kind":"kind-#","payload":"ok"}`)
 	r.do("PUT /v1/apps/soak/schedules", `{"revision":"#","schedules":[{"name":"synced-#","cron":"* * * * * *","queue":"`+NodeQueue+`","kind":"program"}]}`)
@@ -74,7 +75,8 @@ func (s *Soak) round(ctx context.Context, n int) error {
 	if err := <-stopped; err != nil {
 		return err
 	}
-	r.cleanUp()
+	r.ctx = ctx
+	r.cleanUp(running)
 	return r.err
 }
 
@@ -163,13 +165,11 @@ func (r *round) look() {
 }
 
 // cleanUp removes what stays until an operator removes it.
-func (r *round) cleanUp() {
+func (r *round) cleanUp(running context.Context) {
 	r.do("PATCH /v1/queues/"+pullQueue+"/groups/group-#", `{"reset":true}`)
-	for r.err == nil {
-		for _, state := range []queue.State{queue.Waiting, queue.Delayed, queue.Cancelled, queue.Completed} {
-			r.do("POST /v1/queues/queue-#/"+string(state)+"/remove", `{"expect":100}`)
-		}
-		if r.do("DELETE /v1/queues/queue-#", ""); !hasStatus(r.err, http.StatusConflict) || history.Sleep(r.ctx, time.Second) != nil {
+	for wait := idsStay; r.err == nil && history.Sleep(running, wait) == nil; wait = 10 * time.Second {
+		r.do("POST /v1/queues/queue-#/waiting/remove", `{"expect":100}`) // the last ticks
+		if r.do("DELETE /v1/queues/queue-#", ""); !hasStatus(r.err, http.StatusConflict) {
 			return
 		}
 		r.err = nil

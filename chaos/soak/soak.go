@@ -32,6 +32,7 @@ const (
 const (
 	roundEvery   = 2 * time.Second
 	roundTimeout = 3 * time.Minute
+	idsStay      = 10 * time.Minute // until then, the ids of ended jobs keep a queue from being removed
 	readEvery    = 5 * time.Second
 )
 
@@ -96,7 +97,7 @@ func (s *Soak) Run(ctx context.Context, duration time.Duration) error {
 	})
 	for n := 1; starting.Err() == nil; n++ {
 		all.Go(func() {
-			if err := s.round(ctx, n); err != nil {
+			if err := s.round(ctx, starting, n); err != nil {
 				fail(fmt.Errorf("round %d of the soak: %w", n, err))
 			}
 		})

@@ -21,8 +21,8 @@ var ofNode = map[string]string{
 	"go_goroutines": history.NodeGoroutines, "process_open_fds": history.NodeFiles,
 }
 
-// variable matches what differs between keys of one sort: numbers, and the sessions of nodes.
-var variable = regexp.MustCompile(`n\d+-[\w-]+|\d+`)
+// variable matches what differs between keys of one sort: ids of flows, and numbers.
+var variable = regexp.MustCompile(`[0-9a-f]{16,}|\d+`)
 
 // record writes readings until ctx ends.
 func (s *Soak) record(ctx context.Context) error {
@@ -82,7 +82,7 @@ func (s *Soak) readRedis(ctx context.Context, u history.Usage) error {
 		}
 		u.Amounts[history.RedisKeys]++
 		u.Amounts[history.RedisMemory] += float64(size)
-		u.Keys[variable.ReplaceAllString(strings.ReplaceAll(key, s.Prefix, ""), "N")] += float64(size)
+		u.Keys[variable.ReplaceAllString(strings.TrimPrefix(key, s.Prefix+":"), "N")] += float64(size)
 	}
 	return scan.Err()
 }

@@ -165,7 +165,8 @@ func newQueuesRemove() *cobra.Command {
 		Long: `Delete a queue and its totals. If it holds a job, or a live node serves it or declares its
 limits, it is kept, stderr says why, and the exit code is 1. A job that is enqueued at the same
 moment is not lost: it creates the queue again.
-"kelpie queues purge" empties a queue.`,
+"kelpie queues purge" empties a queue. Chosen ids, also those of a flow's jobs, still keep it for
+10 minutes after their jobs have ended.`,
 		Example: `  kelpie queues purge old --state waiting,delayed,dead,completed,cancelled --yes
   kelpie queues remove old`,
 	})
