@@ -75,6 +75,9 @@ chaos-short: need-go ## faults of all kinds, two minutes (ARGS="--seed 7 --repor
 test-cluster: need-go ## the tests of queue, node and sweeper on a Redis Cluster (ARGS="-short")
 	@KELPIE_TEST_CLUSTER=1 sh .ci/test.sh $(ARGS) ./queue ./node ./sweeper
 
+soak: need-go ## all features for an hour; fails if Redis or a node keeps growing (ARGS="--duration 8h")
+	@sh .ci/chaos.sh soak $(ARGS)
+
 chaos-selftest: need-go ## each planted bug must be found, and a sound build pass (ARGS="-some 6")
 	@sh .ci/chaos.sh selftest $(ARGS)
 
@@ -105,4 +108,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go
+.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go

@@ -303,7 +303,7 @@ func (p *puller) watch(ctx context.Context, stopFetcher func()) {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-time.After(retireAfter):
+		case now := <-time.After(time.Minute):
 			if p.retire(now) {
 				stopFetcher()
 				return

@@ -9,9 +9,12 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
+// Grew ends the name of a measure of growth. It begins with a name of history.Usage.Amounts.
+const Grew = "_growth"
+
 const (
-	warmUp       = 15 * time.Minute // the ids of ended jobs stay for 10 minutes, and some lists fill up
-	shortestSoak = 25 * time.Minute
+	warmUp       = 20 * time.Minute // ids of ended jobs stay for 10 minutes, and a node serves an unused queue for 15
+	shortestSoak = 30 * time.Minute
 )
 
 // leeway is how much an amount may rise: by this share, or by this much if that is more.
@@ -54,7 +57,7 @@ func (j *judge) checkGrowth() {
 		return to - from
 	}
 	for _, name := range slices.Sorted(maps.Keys(leeways)) {
-		j.v.Measures[name+"_growth"] = compare(name, leeways[name], func(u history.Usage) float64 { return u.Amounts[name] })
+		j.v.Measures[name+Grew] = compare(name, leeways[name], func(u history.Usage) float64 { return u.Amounts[name] })
 	}
 	for _, name := range slices.Sorted(maps.Keys(late[len(late)-1].Keys)) {
 		compare("the memory of the keys "+name, leewayOfKeys, func(u history.Usage) float64 { return u.Keys[name] })

@@ -29,7 +29,7 @@ func TestEachAmountThatKeepsGrowingFailsASoak(t *testing.T) {
 	t.Parallel()
 	for name := range leeways {
 		v := soak(time.Hour, func(u history.Usage, minute float64) { u.Amounts[name] *= 1 + minute/60 })
-		if v.Verdict != Fail || !strings.Contains(v.Why[0], name+" rose") || v.Measures[name+"_growth"] <= 0 {
+		if v.Verdict != Fail || !strings.Contains(v.Why[0], name+" rose") || v.Measures[name+Grew] <= 0 {
 			t.Errorf("%s doubles in an hour: %s %q", name, v.Verdict, v.Why)
 		}
 	}
@@ -53,7 +53,7 @@ func TestAWarmUpAndAPeakAreNoGrowth(t *testing.T) {
 
 func TestAShortSoakProvesNothing(t *testing.T) {
 	t.Parallel()
-	if v := soak(20*time.Minute, func(history.Usage, float64) {}); v.Verdict != Unknown || !strings.Contains(v.Why[0], "25 minutes") {
+	if v := soak(25*time.Minute, func(history.Usage, float64) {}); v.Verdict != Unknown || !strings.Contains(v.Why[0], "30 minutes") {
 		t.Errorf("%s %q", v.Verdict, v.Why)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/check"
+	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/report/page"
 )
 
@@ -124,6 +125,13 @@ var meanings = []page.Fact{
 	{Name: check.OthersCancelled, Value: "handlers cancelled on healthy shards"},
 	{Name: check.GroupIdle, Value: "longest wait of a group that could start a job"},
 	{Name: check.GroupRecovery, Value: "from a kill until its groups had their slots back, max"},
+	{Name: history.RedisMemory + check.Grew, Value: "growth of the keys in Redis, bytes"},
+	{Name: history.RedisKeys + check.Grew, Value: "growth of the number of keys"},
+	{Name: history.NodeHeap + check.Grew, Value: "growth of a node's heap, bytes"},
+	{Name: history.NodeMemory + check.Grew, Value: "growth of its resident memory, bytes"},
+	{Name: history.NodeGoroutines + check.Grew, Value: "growth of its goroutines"},
+	{Name: history.NodeFiles + check.Grew, Value: "growth of its open files"},
+	{Name: history.NodeSeries + check.Grew, Value: "growth of its metric series"},
 }
 
 // meaning returns what a measure is, or its name.

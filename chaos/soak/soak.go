@@ -30,10 +30,10 @@ const (
 )
 
 const (
-	roundEvery   = 2 * time.Second
+	roundEvery   = 4 * time.Second
 	roundTimeout = 3 * time.Minute
 	idsStay      = 10 * time.Minute // until then, the ids of ended jobs keep a queue from being removed
-	readEvery    = 5 * time.Second
+	readEvery    = 10 * time.Second
 )
 
 var table = outbox.Table{Dialect: outbox.SQLite}
