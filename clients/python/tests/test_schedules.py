@@ -25,7 +25,7 @@ def test_a_sync_sends_the_options_of_task_and_schedule(node: str) -> None:
     @app.task(queue="reports", meta={"team": "sales"})
     def report(region: str) -> None: ...
 
-    app.schedule("options.eu", report.request("eu"), every=timedelta(days=1), missed="all")
+    app.schedule("options.eu", report.request("eu"), every=86400, missed="all")
     app.schedule("options.low", clean.options(priority=1), cron="@yearly")
     assert app.sync_schedules(revision=1).added == ["options.clean", "options.eu", "options.low"]
     wanted: dict[str, dict[str, object]] = {
@@ -44,7 +44,7 @@ def test_a_sync_sends_the_options_of_task_and_schedule(node: str) -> None:
     [
         ({"zone": "UTC"}, "needs either cron or every"),
         ({"cron": "@daily", "every": timedelta(1)}, "needs either cron or every"),
-        ({"every": 60}, "every=60: must be a timedelta"),
+        ({"every": "60"}, "every='60': must be"),
         ({"every": timedelta(0)}, "above 0"),
         ({"every": timedelta(seconds=1.5)}, "whole seconds"),
         ({"cron": timedelta(1)}, "use every"),

@@ -25,7 +25,7 @@ class ScheduleOptions(TypedDict, total=False):
 
     cron: str | None
     """Such as "30 2 * * *" or "@daily"."""
-    every: timedelta | None
+    every: float | timedelta | None
     """An interval of whole seconds."""
     zone: str | None
     """Such as "Europe/Berlin". The default is UTC, and with Django its TIME_ZONE."""
@@ -61,8 +61,10 @@ def _timing_fields(name: str, options: Mapping[str, Any]) -> dict[str, Any]:
     if ("cron" in timing) == ("every" in timing):
         raise ValueError(f"schedule {name}: needs either cron or every")
     if (every := timing.pop("every", None)) is not None:
+        if type(every) in (int, float):
+            every = timedelta(seconds=every)
         if not isinstance(every, timedelta) or every.microseconds or every <= timedelta(0):
-            rule = "must be a timedelta of whole seconds, and above 0"
+            rule = "must be whole seconds above 0, as a number or a timedelta"
             raise ValueError(f"schedule {name}: every={every!r}: {rule}")
         timing["cron"] = cron_text(every)
     if not isinstance(timing["cron"], str):
