@@ -27,12 +27,12 @@ def is_part_of_an_example(code: str) -> bool:
 
 
 @pytest.fixture(scope="module")
-def cache(tmp_path_factory):
+def cache(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("mypy")
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_types(page, cache, tmp_path, monkeypatch):
+def test_types(page: Path, cache: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     files = {"sample.py": HEAD}
     for code in map(textwrap.dedent, BLOCK.findall(page.read_text())):
