@@ -139,6 +139,8 @@ func (c *Client) retire(ctx context.Context, queue string) error {
 	}
 	if retired {
 		c.store.Redis.Unlink(ctx, c.store.Keys.Of(queue, "rates"), c.store.Keys.Of(queue, "worked")) // after an error they expire
+		// The sweeper stops reading its ends. If a running flow creates it again, scans find them.
+		c.store.Redis.SRem(ctx, c.store.Keys.Flow("", "queues"), queue)
 		return nil
 	}
 	if err := c.store.Register(ctx, queue); err != nil {

@@ -13,8 +13,8 @@ import (
 const Grew = "_growth"
 
 const (
-	warmUp       = 20 * time.Minute // ids of ended jobs stay for 10 minutes, and a node serves an unused queue for 15
-	shortestSoak = 30 * time.Minute
+	warmUp   = 20 * time.Minute // ids of ended jobs stay for 10 minutes, and a node serves an unused queue for 15
+	compared = 10 * time.Minute // at least
 )
 
 // leeway is how much an amount may rise: by this share, or by this much if that is more.
@@ -32,36 +32,41 @@ var (
 // checkGrowth compares the two halves of a soak after its warm-up. Each sort of key is judged too,
 // so that a small leak does not hide in the total.
 func (j *judge) checkGrowth() {
-	run := j.h.Run
-	if !run.Settings.Soak {
+	if !j.h.Run.Settings.Soak {
 		return
 	}
-	middle := (warmUp + run.Settings.Duration) / 2
+	for _, name := range slices.Sorted(maps.Keys(leeways)) {
+		rise, ok := j.compareHalves(name, warmUp, leeways[name], func(u history.Usage) float64 { return u.Amounts[name] })
+		if !ok {
+			j.undecided(Growth, fmt.Sprintf("a soak needs the readings of %.0f minutes or more", (warmUp+compared).Minutes()))
+			return
+		}
+		j.v.Measures[name+Grew] = rise
+	}
+	for _, name := range slices.Sorted(maps.Keys(j.h.Usage[len(j.h.Usage)-1].Keys)) {
+		j.compareHalves("the memory of the keys "+name, warmUp+history.KeptFor(name), leewayOfKeys, func(u history.Usage) float64 { return u.Keys[name] })
+	}
+}
+
+// compareHalves returns the rise of an amount after a time, or false if too few readings follow it.
+func (j *judge) compareHalves(name string, after time.Duration, l leeway, amount func(history.Usage) float64) (float64, bool) {
+	run := j.h.Run
 	var early, late []history.Usage
 	for _, u := range j.h.Usage {
-		if at := time.Duration(u.T-run.Begin) * time.Microsecond; at >= max(middle, warmUp) {
+		if at := time.Duration(u.T-run.Begin) * time.Microsecond; at >= (after+run.Settings.Duration)/2 {
 			late = append(late, u)
-		} else if at >= warmUp {
+		} else if at >= after {
 			early = append(early, u)
 		}
 	}
-	if run.Settings.Duration < shortestSoak || len(early) < 20 || len(late) < 20 {
-		j.undecided(Growth, fmt.Sprintf("a soak must last %.0f minutes or more", shortestSoak.Minutes()))
-		return
+	if run.Settings.Duration < after+compared || len(early) < 10 || len(late) < 10 {
+		return 0, false
 	}
-	compare := func(name string, l leeway, amount func(history.Usage) float64) float64 {
-		from, to := lowerQuartile(early, amount), lowerQuartile(late, amount)
-		if j.checked(Growth, 1); to-from > max(l.share*from, l.least) {
-			j.violated(Growth, "%s rose from %.0f to %.0f", name, from, to)
-		}
-		return to - from
+	from, to := lowerQuartile(early, amount), lowerQuartile(late, amount)
+	if j.checked(Growth, 1); to-from > max(l.share*from, l.least) {
+		j.violated(Growth, "%s rose from %.0f to %.0f", name, from, to)
 	}
-	for _, name := range slices.Sorted(maps.Keys(leeways)) {
-		j.v.Measures[name+Grew] = compare(name, leeways[name], func(u history.Usage) float64 { return u.Amounts[name] })
-	}
-	for _, name := range slices.Sorted(maps.Keys(late[len(late)-1].Keys)) {
-		compare("the memory of the keys "+name, leewayOfKeys, func(u history.Usage) float64 { return u.Keys[name] })
-	}
+	return to - from, true
 }
 
 // lowerQuartile ignores the peaks that a fault or a busy machine causes.

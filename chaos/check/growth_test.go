@@ -57,3 +57,11 @@ func TestAShortSoakProvesNothing(t *testing.T) {
 		t.Errorf("%s %q", v.Verdict, v.Why)
 	}
 }
+
+func TestAKeyThatIsKeptForAnHourIsJudgedAfterThat(t *testing.T) {
+	t.Parallel()
+	grow := func(u history.Usage, minute float64) { u.Keys["{q}:holders"] = 10_000 * minute }
+	if short, long := soak(time.Hour, grow), soak(2*time.Hour, grow); short.Verdict != Pass || long.Verdict != Fail {
+		t.Errorf("after one hour %s, after two %s", short.Verdict, long.Verdict)
+	}
+}

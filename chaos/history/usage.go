@@ -1,5 +1,10 @@
 package history
 
+import (
+	"strings"
+	"time"
+)
+
 // UsageFile has the readings of a soak.
 const UsageFile = "usage.jsonl"
 
@@ -20,3 +25,15 @@ const (
 	NodeFiles      = "node_files"
 	NodeSeries     = "node_series"
 )
+
+// KeptFor returns how long a key remembers the sessions of ended nodes, or 0. Under restarts it
+// grows for that long, so it is no part of RedisMemory.
+func KeptFor(key string) time.Duration {
+	switch key[strings.LastIndex(key, ":")+1:] {
+	case "holders", "markers":
+		return time.Hour
+	case "condemned", "lost":
+		return 24 * time.Hour
+	}
+	return 0
+}

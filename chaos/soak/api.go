@@ -7,7 +7,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
 // API is the HTTP API of one node.
@@ -49,9 +53,15 @@ func (a API) read(ctx context.Context, request, body string) ([]byte, error) {
 // client uses no proxy and keeps no connection, so that the node's open files are its own.
 var client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
-// call decodes the answer into v, unless v is nil.
+var repeatable = regexp.MustCompile(`^(GET|PUT|PATCH|POST /v1/lease)`)
+
+// call decodes the answer into v, unless v is nil. While Redis is slow, it repeats what is safe to repeat.
 func (a API) call(ctx context.Context, request, body string, v any) error {
 	text, err := a.read(ctx, request, body)
+	safe := repeatable.MatchString(request)
+	for (hasStatus(err, http.StatusServiceUnavailable) || safe && hasStatus(err, http.StatusGatewayTimeout)) && history.Sleep(ctx, time.Second) == nil {
+		text, err = a.read(ctx, request, body)
+	}
 	if err != nil || v == nil {
 		return err
 	}

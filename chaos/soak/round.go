@@ -56,8 +56,8 @@ func (s *Soak) round(ctx, running context.Context, n int) error {
 	defer cancel()
 	r := &round{Soak: s, ctx: limited, number: strconv.Itoa(n)}
 	r.do("PATCH /v1/queues/queue-#", `{"create":true,"paused":true,"limit":5,"rate":"50/s","capacity":1000,"group_active":2}`)
-	r.do("PUT /v1/schedules/schedule-#", `{"cron":"* * * * * *","queue":"queue-#","kind":"kind-#","payload":"ok"}`)
-	r.do("PUT /v1/apps/soak/schedules", `{"revision":"#","schedules":[{"name":"synced-#","cron":"* * * * * *","queue":"`+NodeQueue+`","kind":"program"}]}`)
+	r.do("PUT /v1/schedules/schedule-#", `{"cron":"* * * * * *","queue":"queue-#","kind":"kind-#","payload":"ok","retention":"1s"}`)
+	r.do("PUT /v1/apps/soak/schedules", `{"revision":"#","schedules":[{"name":"synced-#","cron":"* * * * * *","queue":"`+NodeQueue+`","kind":"program","retention":"1s"}]}`)
 	r.do("POST /v1/flows?id=flow-#&retention=1m", flowFile)
 	jobs := slices.Concat(r.fill("queue-#"), r.fill(pullQueue), r.fillNodes())
 	r.do("PATCH /v1/queues/queue-#", `{"paused":false}`)
@@ -167,11 +167,12 @@ func (r *round) look() {
 // cleanUp removes what stays until an operator removes it.
 func (r *round) cleanUp(running context.Context) {
 	r.do("PATCH /v1/queues/"+pullQueue+"/groups/group-#", `{"reset":true}`)
-	for wait := idsStay; r.err == nil && history.Sleep(running, wait) == nil; wait = 10 * time.Second {
+	wait := idsStay
+	for tries := 30; r.err == nil && history.Sleep(running, wait) == nil; tries-- {
 		r.do("POST /v1/queues/queue-#/waiting/remove", `{"expect":100}`) // the last ticks
-		if r.do("DELETE /v1/queues/queue-#", ""); !hasStatus(r.err, http.StatusConflict) {
+		if r.do("DELETE /v1/queues/queue-#", ""); !hasStatus(r.err, http.StatusConflict) || tries == 0 {
 			return
 		}
-		r.err = nil
+		r.err, wait = nil, 20*time.Second
 	}
 }
