@@ -90,7 +90,7 @@ node_tools() {
 # copy_source leaves out the files of earlier builds.
 copy_source() {
 	mkdir -p "$src" "$work/dist" .cache/clients
-	tar -cf - --exclude node_modules --exclude dist --exclude __pycache__ --exclude '.*_cache' --exclude .venv clients docs examples/python examples/typescript LICENSE README.md | tar -xf - -C "$src"
+	tar -cf - --exclude node_modules --exclude dist --exclude __pycache__ --exclude '.*_cache' --exclude .venv clients docs examples/python examples/typescript examples/nestjs/src examples/nestjs/test LICENSE README.md | tar -xf - -C "$src"
 }
 
 # pack_python and pack_typescript put a package into $work/dist. Without $tools, the first
