@@ -83,6 +83,9 @@ func (x *executor) begin(a *attempt, at time.Time) {
 
 // metersOf returns the meters of a claim's kind.
 func (x *executor) metersOf(c *queue.Claim) *meters {
+	if x.slots.limit() == 0 { // a queue of pull workers, whose labels have a limit
+		return x.session.node.metrics.pulledMeters(c)
+	}
 	kind := x.session.node.metrics.kind(c)
 	m := x.meters[kind]
 	if m == nil {

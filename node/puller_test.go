@@ -282,3 +282,21 @@ func TestPullAQueueIsRetiredOnlyWithoutWork(t *testing.T) {
 	}
 	s.pulls.all.Store(&[]*fetcher{p.fetcher}) // only watch stops its loop, so the drain must
 }
+
+// The node itself settles the job of a silent worker. That must not get around the limit of labels.
+func TestPullAnExpiredLeaseAddsNoLabelsAboveTheLimit(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	for i := range maxPulledMeters {
+		var c queue.Claim
+		c.Queue = fmt.Sprint("q", i)
+		n.metrics.pulledMeters(&c)
+	}
+	h.enqueue("thumb", "1")
+	n.lease(t, func(r *pull.Request) { r.Silence = time.Second })
+	eventually(t, patience, "the attempt is counted", func() bool { return n.counted(t, "kelpie_attempts_total") == 1 })
+	if added := n.metrics.attempts.DeletePartialMatch(map[string]string{"queue": "default"}); added > 0 {
+		t.Errorf("the queue has %d series of its own", added)
+	}
+}
