@@ -56,7 +56,7 @@ func (s *Soak) round(ctx, running context.Context, n int) error {
 	defer cancel()
 	r := &round{Soak: s, ctx: limited, number: strconv.Itoa(n)}
 	r.do("PATCH /v1/queues/queue-#", `{"create":true,"paused":true,"limit":5,"rate":"50/s","capacity":1000,"group_active":2}`)
-	r.do("PUT /v1/schedules/schedule-#", `{"cron":"* * * * * *","queue":"queue-#","kind":"kind-#","payload":"ok","retention":"1s"}`)
+	r.do("PUT /v1/schedules/round-#", `{"cron":"* * * * * *","queue":"queue-#","kind":"kind-#","payload":"ok","retention":"1s"}`)
 	r.do("PUT /v1/apps/soak/schedules", `{"revision":"#","schedules":[{"name":"synced-#","cron":"* * * * * *","queue":"`+NodeQueue+`","kind":"program","retention":"1s"}]}`)
 	r.do("POST /v1/flows?id=flow-#&retention=1m", flowFile)
 	jobs := slices.Concat(r.fill("queue-#"), r.fill(pullQueue), r.fillNodes())
@@ -70,7 +70,7 @@ func (s *Soak) round(ctx, running context.Context, n int) error {
 	}
 	r.await(job{path: "/v1/flows/flow-#", ends: queue.Completed})
 	r.look()
-	r.do("DELETE /v1/schedules/schedule-#", "")
+	r.do("DELETE /v1/schedules/round-#", "")
 	close(stop)
 	if err := <-stopped; err != nil {
 		return err
