@@ -32,7 +32,7 @@ test-clients: need-go ## the clients for Python and TypeScript: linters, types, 
 	@sh .ci/clients.sh test $(ARGS)
 
 test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, MariaDB, PgBouncer and the MySQL at KELPIE_TEST_MYSQLD: suite, planted bugs, crashes (Linux; KELPIE_TEST_LONG=1: full size)
-	@KELPIE_TEST_OUTBOX=1 RACE=$${RACE:-0} sh .ci/test.sh -count=1 -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest ./examples/rivertest
+	@KELPIE_TEST_OUTBOX=1 RACE=$${RACE:-0} sh .ci/test.sh -count=1 -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest ./examples/rivertest ./examples/idempotencytest
 
 # Without cgo, as kelpie is built: what is compiled here is then compiled for all.
 lint: need-go ## vet, staticcheck, gofmt, the house rules
