@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Any, Literal, TypeAlias, TypedDict
 
 from ._client import Backend
-from ._request import Request, check_name, cron_text, tagged, text_of
+from ._request import Request, check_name, tagged, text_of
 from ._task import Enqueuer
 
 log = logging.getLogger("kelpie")
@@ -61,12 +61,11 @@ def _timing_fields(name: str, options: Mapping[str, Any]) -> dict[str, Any]:
     if ("cron" in timing) == ("every" in timing):
         raise ValueError(f"schedule {name}: needs either cron or every")
     if (every := timing.pop("every", None)) is not None:
-        if type(every) in (int, float):
-            every = timedelta(seconds=every)
-        if not isinstance(every, timedelta) or every.microseconds or every <= timedelta(0):
+        seconds = every.total_seconds() if isinstance(every, timedelta) else every
+        if type(seconds) not in (int, float) or not seconds > 0 or seconds % 1:
             rule = "must be whole seconds above 0, as a number or a timedelta"
             raise ValueError(f"schedule {name}: every={every!r}: {rule}")
-        timing["cron"] = cron_text(every)
+        timing["cron"] = f"@every {int(seconds)}s"
     if not isinstance(timing["cron"], str):
         raise TypeError(f"schedule {name}: cron must be a string; for an interval use every")
     return {"name": name, **timing}
