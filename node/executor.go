@@ -81,20 +81,6 @@ func (x *executor) begin(a *attempt, at time.Time) {
 	a.meters.started(a.claim, at)
 }
 
-// metersOf returns the meters of a claim's kind.
-func (x *executor) metersOf(c *queue.Claim) *meters {
-	if x.slots.limit() == 0 { // a queue of pull workers, whose labels have a limit
-		return x.session.node.metrics.pulledMeters(c)
-	}
-	kind := x.session.node.metrics.kind(c)
-	m := x.meters[kind]
-	if m == nil {
-		m = x.session.node.metrics.meters(x.slots.queue, kind)
-		x.meters[kind] = m
-	}
-	return m
-}
-
 // finish hands back the result and the slot of an attempt. It is called on the handler's
 // goroutine. The methods of err may panic, block or end the goroutine: they are called
 // only here, before the result is decided, so that the monitor can still decide.

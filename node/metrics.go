@@ -146,6 +146,20 @@ func (m *metrics) meters(queue, kind string) *meters {
 	}
 }
 
+// metersOf returns the meters of a claim's kind.
+func (x *executor) metersOf(c *queue.Claim) *meters {
+	if x.slots.limit() == 0 { // a queue of pull workers, whose labels have a limit
+		return x.session.node.metrics.pulledMeters(c)
+	}
+	kind := x.session.node.metrics.kind(c)
+	m := x.meters[kind]
+	if m == nil {
+		m = x.session.node.metrics.meters(x.slots.queue, kind)
+		x.meters[kind] = m
+	}
+	return m
+}
+
 // maxPulledMeters bounds the pairs of queue and kind that pull workers add to the labels.
 const maxPulledMeters = 200
 
