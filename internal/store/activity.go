@@ -48,13 +48,17 @@ func (a *Activity) Died() {
 	a.died.Store(true)
 }
 
-// workedKept is how long the key worked outlives the last completion in its queue.
-const workedKept = 24 * time.Hour
+const (
+	workedKept = 24 * time.Hour // how long the key worked outlives the last completion in its queue
+	maxWorked  = 2000           // its members: two for each of the kinds that have completed last
+)
 
 // SendActivity moves what was collected to Redis. It makes no call if nothing has happened.
 // After an error the numbers are lost: a repeat could count them twice.
 func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
+	grown := map[string]bool{} // queues with a new kind
 	for some := range slices.Chunk(all, queuesAtOnce) {
+		added := map[*Activity]*redis.IntCmd{}
 		err := c.Force(ctx, func(pipe redis.Pipeliner) {
 			for _, a := range some {
 				for i := range a.waits {
@@ -70,7 +74,7 @@ func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
 					if first := a.first.Swap(0); first > 0 {
 						pipe.ZAddLT(ctx, worked, redis.Z{Score: float64(first), Member: "first " + a.Kind})
 					}
-					pipe.ZAddGT(ctx, worked, redis.Z{Score: float64(last), Member: "last " + a.Kind})
+					added[a] = pipe.ZAddGT(ctx, worked, redis.Z{Score: float64(last), Member: "last " + a.Kind})
 					pipe.Expire(ctx, worked, workedKept)
 				}
 			}
@@ -78,8 +82,28 @@ func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
 		if err != nil {
 			return Wrap("send activity", "", "", err)
 		}
+		for a, members := range added {
+			if members.Val() > 0 {
+				grown[a.Queue] = true
+			}
+		}
+	}
+	for queue := range grown {
+		if err := c.trimWorked(ctx, queue); err != nil {
+			return Wrap("send activity", queue, "", err)
+		}
 	}
 	return nil
+}
+
+// trimWorked removes the oldest members of the key worked. The ACL has no ZREMRANGEBYRANK.
+func (c *Store) trimWorked(ctx context.Context, queue string) error {
+	key := c.Keys.Of(queue, "worked")
+	old, err := c.Redis.ZRange(ctx, key, 0, -maxWorked-1).Result()
+	if err != nil || len(old) == 0 {
+		return err
+	}
+	return c.Redis.ZRem(ctx, key, old).Err()
 }
 
 // Worked says when jobs of a kind have completed. Nodes report it every 10 s.
@@ -99,7 +123,7 @@ func (w Worked) Since(died time.Time) (time.Time, bool) {
 
 // Worked returns the completions of a queue by kind, with one command.
 func (c *Store) Worked(ctx context.Context, queue string) (map[string]Worked, error) {
-	list, err := c.Redis.ZRangeWithScores(ctx, c.Keys.Of(queue, "worked"), -2000, -1).Result()
+	list, err := c.Redis.ZRangeWithScores(ctx, c.Keys.Of(queue, "worked"), -maxWorked, -1).Result()
 	return WorkedOf(list), Wrap("read completions", queue, "", err)
 }
 

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -56,6 +57,25 @@ func TestAKindWorksSinceItsFirstCompletionAfterADeath(t *testing.T) {
 		if at, works := since(); !works || at.Unix() != 30 {
 			t.Errorf("it works since %d (%v), want 30", at.Unix(), works)
 		}
+	}
+}
+
+func TestOnlyTheKindsThatCompletedLastAreKept(t *testing.T) {
+	t.Parallel()
+	c := New(redistest.Client(t), redistest.Prefix(t))
+	var all []*Activity
+	for i := range 1100 {
+		all = append(all, &Activity{Queue: "q", Kind: fmt.Sprint("k", i)})
+		all[i].Completed(time.Unix(int64(1+i), 0))
+	}
+	if err := c.SendActivity(t.Context(), all); err != nil {
+		t.Fatal(err)
+	}
+	if stored := c.Redis.ZCard(t.Context(), c.Keys.Of("q", "worked")).Val(); stored != 2000 {
+		t.Errorf("%d members are stored, want 2000", stored)
+	}
+	if worked, err := c.Worked(t.Context(), "q"); err != nil || worked["k100"].Last.Unix() != 101 || worked["k1099"].Last.Unix() != 1100 {
+		t.Errorf("the oldest kind has %v and the newest %v, %v", worked["k100"], worked["k1099"], err)
 	}
 }
 
