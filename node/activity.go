@@ -13,39 +13,52 @@ import (
 const activityEvery = 10 * time.Second
 
 // activities has what this node adds to the history: how long jobs waited, and which kinds
-// complete. It is bounded like the labels of the metrics.
+// complete.
 type activities struct {
 	mu  sync.Mutex
-	all map[kindOf]*store.Activity
+	all map[kindOf]*store.Activity // for pairs with labels of their own, which have a limit
+
+	// Other pairs are forgotten after two sends. The second one takes what was counted during the first.
+	recent, older map[kindOf]*store.Activity
 }
 
-func (a *activities) of(queue, kind string) *store.Activity {
+// of returns an activity that the caller may keep.
+func (a *activities) of(queue, kind string) *store.Activity { return a.in(&a.all, queue, kind) }
+
+// temporary returns an activity that the caller must use at once.
+func (a *activities) temporary(queue, kind string) *store.Activity {
+	return a.in(&a.recent, queue, kind)
+}
+
+func (a *activities) in(set *map[kindOf]*store.Activity, queue, kind string) *store.Activity {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if *set == nil {
+		*set = map[kindOf]*store.Activity{}
+	}
 	k := kindOf{queue, kind}
-	if k == (kindOf{"other", "other"}) { // no real queue, so it is never sent
-		return &store.Activity{}
+	if (*set)[k] == nil {
+		(*set)[k] = &store.Activity{Queue: queue, Kind: kind}
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.all == nil {
-		a.all = map[kindOf]*store.Activity{}
-	}
-	if a.all[k] == nil {
-		a.all[k] = &store.Activity{Queue: queue, Kind: kind}
-	}
-	return a.all[k]
+	return (*set)[k]
 }
 
-func (a *activities) list() []*store.Activity {
+// toSend returns the activities for the next send.
+func (a *activities) toSend() (list []*store.Activity) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.Collect(maps.Values(a.all))
+	for _, set := range []map[kindOf]*store.Activity{a.all, a.older, a.recent} {
+		list = slices.AppendSeq(list, maps.Values(set))
+	}
+	a.recent, a.older = nil, a.recent
+	return list
 }
 
 // activityLoop sends the activities until ctx ends. An idle node makes no call.
 func (s *session) activityLoop(ctx context.Context) {
 	for sleep(ctx, activityEvery) {
 		call, cancel := context.WithTimeout(ctx, callTimeout)
-		if err := s.node.redis.data.Store().SendActivity(call, s.node.metrics.activities.list()); err != nil {
+		if err := s.node.redis.data.Store().SendActivity(call, s.node.metrics.activities.toSend()); err != nil {
 			s.log.Debug().Err(err).Msg("could not write the history") // other loops report the trouble of Redis
 		}
 		cancel()

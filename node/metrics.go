@@ -45,9 +45,10 @@ type metrics struct {
 	activities activities
 	unknown    unknownKinds
 
-	mu     sync.Mutex
-	past   terms // of earlier sessions
-	pulled map[kindOf]*meters
+	mu           sync.Mutex
+	past         terms // of earlier sessions
+	pulled       map[kindOf]*meters
+	pulledOthers *meters // for the pairs above maxPulledMeters
 }
 
 var (
@@ -135,7 +136,7 @@ type meters struct {
 	kind      string // the label value
 	wait, run prometheus.Observer
 	completed prometheus.Counter // the most frequent outcome
-	activity  *store.Activity
+	activity  *store.Activity    // nil: the pairs above the limit share these meters
 }
 
 func (m *metrics) meters(queue, kind string) *meters {
@@ -169,12 +170,24 @@ func (m *metrics) pulledMeters(c *queue.Claim) *meters {
 	defer m.mu.Unlock()
 	k := kindOf{c.Queue, cmp.Or(c.Kind, "other")}
 	if m.pulled[k] == nil && len(m.pulled) >= maxPulledMeters {
-		k = kindOf{"other", "other"}
+		if m.pulledOthers == nil {
+			m.pulledOthers = m.meters("other", "other")
+			m.pulledOthers.activity = nil
+		}
+		return m.pulledOthers
 	}
 	if m.pulled[k] == nil {
 		m.pulled[k] = m.meters(k.queue, k.kind)
 	}
 	return m.pulled[k]
+}
+
+// activityOf returns where the history of a job is counted. Unlike the labels, it has no limit.
+func (k *meters) activityOf(c *queue.Claim) *store.Activity {
+	if k.activity != nil {
+		return k.activity
+	}
+	return k.m.activities.temporary(c.Queue, cmp.Or(c.Kind, "other"))
 }
 
 var completed = store.OutcomeComplete.String()
@@ -191,7 +204,7 @@ func (k *meters) started(c *queue.Claim, at time.Time) {
 	}
 	waited := max(at.Sub(since), 0)
 	k.wait.Observe(waited.Seconds())
-	k.activity.Started(at, waited)
+	k.activityOf(c).Started(at, waited)
 }
 
 func (k *meters) ended(a *attempt) { k.run.Observe(time.Since(a.began).Seconds()) }
@@ -204,10 +217,10 @@ func (k *meters) settled(s *store.Result, v store.Ack, at time.Time) {
 		k.m.attempts.WithLabelValues(k.queue, k.kind, string(queue.Cancelled)).Inc()
 	case outcome == completed:
 		k.completed.Inc()
-		k.activity.Completed(at)
+		k.activityOf(s.Claim()).Completed(at)
 	default:
 		if s.Verb == store.OutcomeDead || s.Verb == store.OutcomeLastStall {
-			k.activity.Died()
+			k.activityOf(s.Claim()).Died()
 		}
 		k.m.attempts.WithLabelValues(k.queue, k.kind, outcome).Inc()
 	}

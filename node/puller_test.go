@@ -300,3 +300,26 @@ func TestPullAnExpiredLeaseAddsNoLabelsAboveTheLimit(t *testing.T) {
 		t.Errorf("the queue has %d series of its own", added)
 	}
 }
+
+func TestPullAKindAboveTheLimitOfLabelsHasAHistory(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	n := h.gateway("a")
+	for i := range maxPulledMeters {
+		var c queue.Claim
+		c.Queue = fmt.Sprint("q", i)
+		n.metrics.pulledMeters(&c)
+	}
+	h.enqueue("thumb", "1")
+	n.settle(t, n.lease(t, nil)[0], nil)
+	space := n.redis.data.Store()
+	eventually(t, patience, "the completion is stored", func() bool {
+		_ = space.SendActivity(t.Context(), n.metrics.activities.toSend())
+		worked, _ := space.Worked(t.Context(), "default")
+		return !worked["thumb"].Last.IsZero()
+	})
+	n.metrics.activities.toSend()
+	if slices.ContainsFunc(n.metrics.activities.toSend(), func(a *store.Activity) bool { return a.Kind == "thumb" }) {
+		t.Error("the node still keeps the kind")
+	}
+}
