@@ -103,6 +103,9 @@ type warner struct {
 	to   func(string)
 	mu   sync.Mutex
 	seen map[string]bool
+
+	dropped  uint32 // spans, at the last warning about them
+	warnedAt time.Time
 }
 
 func (w *warner) write(text string) { w.to("traces: " + strings.Join(strings.Fields(text), " ")) }
@@ -122,8 +125,26 @@ func (w *warner) Error(err error, doing string, _ ...any) {
 	w.warnf("check the OTEL_* variables: %s", strings.TrimPrefix(fmt.Sprintf("%s: %v", doing, err), ": "))
 }
 
+// Info warns about dropped spans, at most once a minute. The SDK tells their number only in its debug log.
+func (w *warner) Info(_ int, _ string, pairs ...any) {
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if total, ok := pairs[i+1].(uint32); ok && pairs[i] == "total_dropped" {
+			w.warnOfDropped(total)
+		}
+	}
+}
+
+func (w *warner) warnOfDropped(total uint32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if total != w.dropped && time.Since(w.warnedAt) > time.Minute {
+		w.write(fmt.Sprintf("%d spans are lost, since they came faster than the collector took them: "+
+			"sample with OTEL_TRACES_SAMPLER, or raise OTEL_BSP_MAX_QUEUE_SIZE", total-w.dropped))
+		w.dropped, w.warnedAt = total, time.Now()
+	}
+}
+
 func (*warner) Init(logr.RuntimeInfo)            {}
-func (*warner) Enabled(int) bool                 { return false }
-func (*warner) Info(int, string, ...any)         {}
+func (*warner) Enabled(int) bool                 { return true }
 func (w *warner) WithValues(...any) logr.LogSink { return w }
 func (w *warner) WithName(string) logr.LogSink   { return w }

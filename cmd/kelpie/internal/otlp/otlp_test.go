@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -66,4 +67,25 @@ func TestAProcessEndsWhileTheCollectorHangs(t *testing.T) {
 		}
 	}
 	t.Error("there is no warning")
+}
+
+func TestDroppedSpansAreReported(t *testing.T) {
+	answer, warnings := make(chan struct{}), make(chan string, 10)
+	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-answer }))
+	defer collector.Close()
+	setVariables(t, "BSP_MAX_QUEUE_SIZE=4 BSP_MAX_EXPORT_BATCH_SIZE=1 EXPORTER_OTLP_ENDPOINT="+collector.URL)
+	defer Start(Options{Warn: func(text string) { warnings <- text }})()
+	for range 100 {
+		_, span := tracing.Start(t.Context(), "send", trace.SpanKindProducer)
+		span.End()
+	}
+	close(answer)
+	select {
+	case text := <-warnings:
+		if !strings.Contains(text, "spans are lost, since they came faster") {
+			t.Errorf("the warning is %q", text)
+		}
+	case <-time.After(time.Minute):
+		t.Error("there is no warning")
+	}
 }
