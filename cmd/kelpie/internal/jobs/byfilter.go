@@ -126,7 +126,11 @@ func (m *bulkAction) question(plan admin.Plan) string {
 	if words := m.filter.selection().FullWords(); words != "" {
 		text += " (" + words + ")"
 	}
-	return strings.TrimSuffix(text+", "+m.action.Words, ", ") + "?"
+	text = strings.TrimSuffix(text+", "+m.action.Words, ", ") + "?"
+	if s := m.filter.selection(); found[queue.Delayed] > 0 && admin.IsAge(s.Since) && s.Until == "" {
+		return "Delayed jobs count by their due time, so --since also selects those that were enqueued long ago. " + text
+	}
+	return text
 }
 
 func (m *bulkAction) where() string {
