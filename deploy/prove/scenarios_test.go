@@ -302,6 +302,8 @@ func (b *testbed) cable(ctx context.Context) {
 		})
 	})
 	b.holds("its late results are refused", err == nil, fmt.Sprint(stale))
+	// TCP tells the receiver late that these were broken off. They must not count in the next scenario.
+	await(ctx, "end of the calls from before the cut", time.Minute, 100*time.Millisecond, func() bool { return len(b.calls.open(h.ip, cut)) == 0 })
 }
 
 // outage is scenario 6.
