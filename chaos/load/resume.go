@@ -18,6 +18,9 @@ const cursorName, signalName = "item", "go"
 // Time-outs of waits. The first outlasts a run.
 const longWait, shortWait = time.Hour, time.Second
 
+// lateSignal is how much later some signals are sent.
+const lateSignal = 8 * time.Second
+
 // resumes draws whether a job saves or waits, and plans it. Work without such jobs draws nothing.
 func (p *planner) resumes(d *draft) bool {
 	w, t := p.w.Resume, &d.Task
@@ -27,7 +30,11 @@ func (p *planner) resumes(d *draft) bool {
 	switch r := p.rand.IntN(1000); {
 	case r < w.Signalled:
 		t.Wait = longWait
-		p.planChange(d, history.Signal, p.between(0, 2*t.Run))
+		after := p.between(0, 2*t.Run)
+		if w.Items > 0 && r%4 == 0 { // behind long jobs, an early signal seldom finds its job waiting
+			after += lateSignal
+		}
+		p.planChange(d, history.Signal, after)
 	case r < w.Signalled+w.TimingOut:
 		t.Wait, t.Items = shortWait, int(shortWait/t.Run)
 		p.planChange(d, Reschedule, shortWait/2) // it wakes early, and waits again
