@@ -181,7 +181,7 @@ func TestAStreamAnswersEachLineAtOnce(t *testing.T) {
 func (c client) sendFirst(r *http.Request) answer {
 	conn := must(net.Dial("tcp", r.URL.Host))
 	defer conn.Close()
-	check(c.t, conn.SetDeadline(time.Now().Add(4*patience)))
+	check(c.t, conn.SetDeadline(time.Now().Add(10*patience))) // 100,000 jobs take minutes with the race detector on a busy machine
 	check(c.t, r.Write(conn))
 	return c.readAnswer(conn, r)
 }
