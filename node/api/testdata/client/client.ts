@@ -96,6 +96,10 @@ same((await ok(api.POST("/v1/schedules/{name}/pause", digest))).state, "paused")
 same((await ok(api.POST("/v1/schedules/{name}/resume", digest))).state, "active");
 same((await ok(api.GET("/v1/schedules"))).schedules.map((s) => s.name), ["digest"]);
 await ok(api.DELETE("/v1/schedules/{name}", digest));
+const shop = { params: { path: { app: "shop" } } };
+const nightly = { name: "nightly", cron: "@yearly", kind: "a", queue: "mail" };
+same((await ok(api.PUT("/v1/apps/{app}/schedules", { ...shop, body: { revision: "1", schedules: [nightly] } }))).added, ["nightly"]);
+same((await ok(api.PUT("/v1/apps/{app}/schedules", { ...shop, body: { revision: "2", schedules: [] } }))).removed, ["nightly"]);
 
 // Flows.
 const album = { params: { path: { id: "album" } } };
