@@ -12,6 +12,11 @@ import (
 func soak(duration time.Duration, change func(u history.Usage, minute float64)) *Verdict {
 	w := newWorld()
 	w.once("x", "n1-a")
+	return Judge(w.soak(duration, change))
+}
+
+// soak ends the history as that of a soak.
+func (w *world) soak(duration time.Duration, change func(u history.Usage, minute float64)) *history.History {
 	h := w.history()
 	h.Run.Settings.Soak, h.Run.Settings.Duration = true, duration
 	for at := time.Duration(0); at < duration; at += 5 * time.Second {
@@ -22,7 +27,7 @@ func soak(duration time.Duration, change func(u history.Usage, minute float64)) 
 		change(u, at.Minutes())
 		h.Usage = append(h.Usage, u)
 	}
-	return Judge(h)
+	return h
 }
 
 func TestEachAmountThatKeepsGrowingFailsASoak(t *testing.T) {

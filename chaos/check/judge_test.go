@@ -395,6 +395,9 @@ var broken = map[string]struct {
 		w.mark("x", history.Signalled, "").Status = history.Came
 		w.finish("x", "C")
 	}},
+	"a node that gains a goroutine every minute": {Growth, func(w *world) {
+		w.soak(time.Hour, func(u history.Usage, minute float64) { u.Amounts[history.NodeGoroutines] += minute })
+	}},
 	"a revival that the log does not know": {Linearizing, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")
