@@ -114,7 +114,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 		"used rate lost to free a lane for the inbox":   {{x, "if g.lane then give_up_lane(g) end", "if g.lane then return end"}},
 		"left jobs overtaken beside an old node":        {{x, "if member == 1 then", "if false then"}},
 		"throttled jobs count as oldest":                {{"oldest", ">= lanes_start", "< 0"}},
-		"purge skips lanes":                             {{"purge", "if not body", "if not body or score >= lanes_start"}},
+		"purge skips lanes":                             {{"remove", "from ~= '' and not", "from ~= '' and place == waiting and score >= 10 * 2^49 or from ~= '' and not"}},
 		"a stale result holds":                          {{x, "verdicts[j] = 'S'", "verdicts[j] = 'S' if hold_ms then queue.holds[id] = hold_ms end"}, {x, "free_slots(lost)", "free_slots(lost, queue.holds)"}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -31,6 +31,10 @@ var pulledJobs = []struct {
 	{`"payload":"die"`, queue.Dead},
 }
 
+// A queue remembers its last 1,000 kinds. With five new ones in each round, it has that many
+// before the warm-up ends.
+var kinds = []string{"kind-#", "kind-#b", "kind-#c", "kind-#d", "kind-#e"}
+
 const flowFile = `{"step":"first-#","kind":"kind-#","queue":"queue-#","batch":true}
 {"step":"first-#","payload":"ok"}
 {"step":"first-#","payload":"ok"}
@@ -100,8 +104,8 @@ func (r *round) enqueue(queueName, fields string) string {
 // fill enqueues the jobs of the round's worker, and acts on some.
 func (r *round) fill(queueName string) (jobs []job) {
 	const kind = `"kind":"kind-#",`
-	for _, j := range pulledJobs {
-		jobs = append(jobs, job{r.enqueue(queueName, kind+j.fields), j.ends, strings.Contains(j.fields, `"wait"`)})
+	for i, j := range pulledJobs {
+		jobs = append(jobs, job{r.enqueue(queueName, fmt.Sprintf(`"kind":%q,%s`, kinds[i%len(kinds)], j.fields)), j.ends, strings.Contains(j.fields, `"wait"`)})
 	}
 	r.do("PATCH /v1/queues/"+queueName+"/groups/group-#", `{"limit":1,"rate":"20/s","weight":2}`)
 	later := func() string { return r.enqueue(queueName, kind+`"payload":"ok","delay":"1h","group":"later-#"`) }

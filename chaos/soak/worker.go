@@ -3,6 +3,7 @@ package soak
 import (
 	"fmt"
 	"net/http"
+	"strings"
 )
 
 type leased struct {
@@ -23,7 +24,7 @@ func (r *round) work(stop <-chan struct{}) error {
 			leased
 			Queue string
 		}
-		r.call("POST /v1/lease", `{"queues":["queue-#","`+pullQueue+`"],"kinds":["kind-#"],"worker":"worker-#","max":5,"wait":"1s","lease":"3s","durable":true}`, &jobs)
+		r.call("POST /v1/lease", `{"queues":["queue-#","`+pullQueue+`"],"kinds":["`+strings.Join(kinds, `","`)+`"],"worker":"worker-#","max":5,"wait":"1s","lease":"3s","durable":true}`, &jobs)
 		for _, j := range jobs {
 			if j.Payload == "vanish" && !vanished[j.Queue] { // its lease runs out
 				vanished[j.Queue] = true

@@ -228,7 +228,7 @@ func (r *reader) readWorks(ctx context.Context) (bool, error) {
 	if len(old) == 0 {
 		return false, nil
 	}
-	lists, err := survey(ctx, r.store, "command", old, []string{"worked"}, slices.Repeat([]any{"zrange", 3, -2000, -1, "withscores"}, len(old))...)
+	lists, err := survey(ctx, r.store, "command", old, []string{"worked"}, slices.Repeat([]any{"zrange", 3, -store.MaxWorked, -1, "withscores"}, len(old))...)
 	for i, q := range old[:len(lists)] {
 		works := store.WorkedOf(parseSortedSet(lists.List(i)))
 		if q.dead.worksAt = period; !maps.Equal(works, q.dead.works) {

@@ -50,7 +50,7 @@ func (a *Activity) Died() {
 
 const (
 	workedKept = 24 * time.Hour // how long the key worked outlives the last completion in its queue
-	maxWorked  = 2000           // its members: two for each of the kinds that have completed last
+	MaxWorked  = 2000           // members of that key: two for each of the 1,000 kinds that completed last
 )
 
 // SendActivity moves what was collected to Redis. It makes no call if nothing has happened.
@@ -83,7 +83,7 @@ func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
 			return Wrap("send activity", "", "", err)
 		}
 		for a, members := range added {
-			if members.Val() > 0 {
+			if members.Val() > 0 || members.Err() != nil { // on a full Redis the reply is unknown
 				grown[a.Queue] = true
 			}
 		}
@@ -99,7 +99,7 @@ func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
 // trimWorked removes the oldest members of the key worked. The ACL has no ZREMRANGEBYRANK.
 func (c *Store) trimWorked(ctx context.Context, queue string) error {
 	key := c.Keys.Of(queue, "worked")
-	old, err := c.Redis.ZRange(ctx, key, 0, -maxWorked-1).Result()
+	old, err := c.Redis.ZRange(ctx, key, 0, -MaxWorked-1).Result()
 	if err != nil || len(old) == 0 {
 		return err
 	}
@@ -123,7 +123,7 @@ func (w Worked) Since(died time.Time) (time.Time, bool) {
 
 // Worked returns the completions of a queue by kind, with one command.
 func (c *Store) Worked(ctx context.Context, queue string) (map[string]Worked, error) {
-	list, err := c.Redis.ZRangeWithScores(ctx, c.Keys.Of(queue, "worked"), -maxWorked, -1).Result()
+	list, err := c.Redis.ZRangeWithScores(ctx, c.Keys.Of(queue, "worked"), -MaxWorked, -1).Result()
 	return WorkedOf(list), Wrap("read completions", queue, "", err)
 }
 

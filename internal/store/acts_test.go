@@ -62,7 +62,18 @@ func TestAKindWorksSinceItsFirstCompletionAfterADeath(t *testing.T) {
 
 func TestOnlyTheKindsThatCompletedLastAreKept(t *testing.T) {
 	t.Parallel()
-	c := New(redistest.Client(t), redistest.Prefix(t))
+	checkLastKindsAreKept(t, New(redistest.Client(t), redistest.Prefix(t)))
+}
+
+func TestOnlyTheLastKindsAreKeptOnAFullRedis(t *testing.T) {
+	t.Parallel()
+	server := redistest.Dedicated(t)
+	server.Config("maxmemory", "1")
+	checkLastKindsAreKept(t, New(server.Client(t), redistest.Prefix(t)))
+}
+
+func checkLastKindsAreKept(t *testing.T, c *Store) {
+	t.Helper()
 	var all []*Activity
 	for i := range 1100 {
 		all = append(all, &Activity{Queue: "q", Kind: fmt.Sprint("k", i)})

@@ -49,7 +49,7 @@ func TestOutdatedStepsRunAgainOnRequest(t *testing.T) {
 	c.do("GET /v1/flows?state=outdated", "").want(200, `"flows":[]`)
 	c.do("POST /v1/flows/f/retry?outdated=true", "").want(200)
 	c.endOf("f", "failed").without("outdated")
-	c.do("GET /v1/flows/f/steps/b", "").want(200, `"result":7`).without(first)
+	c.do("GET /v1/flows/f/steps/b", "").want(200, `"result":7`).without(`"` + first + `"`) // the new id can begin with the old one
 }
 
 func TestAFlowIsStartedReadAndChanged(t *testing.T) {

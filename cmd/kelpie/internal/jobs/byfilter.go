@@ -127,7 +127,7 @@ func (m *bulkAction) question(plan admin.Plan) string {
 		text += " (" + words + ")"
 	}
 	text = strings.TrimSuffix(text+", "+m.action.Words, ", ") + "?"
-	if s := m.filter.selection(); found[queue.Delayed] > 0 && admin.IsAge(s.Since) && s.Until == "" {
+	if s := m.filter.selection(); found[queue.Delayed] > 0 && s.Since != "" && s.Until == "" {
 		return "Delayed jobs count by their due time, so --since also selects those that were enqueued long ago. " + text
 	}
 	return text

@@ -66,6 +66,7 @@ func Start(o Options) (stop func()) {
 		if provider.Shutdown(ctx) != nil && !e.failing.Load() {
 			w.warnf("the collector did not answer within %v; the last spans may be lost", FlushTimeout)
 		}
+		w.warnOfDropped(0)
 	}
 }
 
@@ -104,8 +105,9 @@ type warner struct {
 	mu   sync.Mutex
 	seen map[string]bool
 
-	dropped  uint32 // spans, at the last warning about them
-	warnedAt time.Time
+	dropped    atomic.Uint32 // spans
+	reported   uint32        // of those
+	reportedAt time.Time
 }
 
 func (w *warner) write(text string) { w.to("traces: " + strings.Join(strings.Fields(text), " ")) }
@@ -125,22 +127,24 @@ func (w *warner) Error(err error, doing string, _ ...any) {
 	w.warnf("check the OTEL_* variables: %s", strings.TrimPrefix(fmt.Sprintf("%s: %v", doing, err), ": "))
 }
 
-// Info warns about dropped spans, at most once a minute. The SDK tells their number only in its debug log.
+// Info notes how many spans were dropped. The SDK tells that only in its debug log.
 func (w *warner) Info(_ int, _ string, pairs ...any) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if total, ok := pairs[i+1].(uint32); ok && pairs[i] == "total_dropped" {
-			w.warnOfDropped(total)
+			w.dropped.Store(total)
+			w.warnOfDropped(time.Minute)
 		}
 	}
 }
 
-func (w *warner) warnOfDropped(total uint32) {
+// warnOfDropped reports newly dropped spans, unless the last report is younger than pause.
+func (w *warner) warnOfDropped(pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if total != w.dropped && time.Since(w.warnedAt) > time.Minute {
+	if total := w.dropped.Load(); total != w.reported && time.Since(w.reportedAt) >= pause {
 		w.write(fmt.Sprintf("%d spans are lost, since they came faster than the collector took them: "+
-			"sample with OTEL_TRACES_SAMPLER, or raise OTEL_BSP_MAX_QUEUE_SIZE", total-w.dropped))
-		w.dropped, w.warnedAt = total, time.Now()
+			"sample with OTEL_TRACES_SAMPLER, or raise OTEL_BSP_MAX_QUEUE_SIZE", total-w.reported))
+		w.reported, w.reportedAt = total, time.Now()
 	}
 }
 
