@@ -95,6 +95,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 	const x = "exchange"
 	for name, bug := range map[string][]scriptEdit{
 		"slot not taken":                                {{x, "take_slots(claimed_ids, new_slots)", ""}},
+		"jobs of the plain queue get no slots":          {{x, "then adopt_active_jobs() end", "then end"}},
 		"slot of a killed node kept":                    {{x, "free_slots(lost)", ""}},
 		"token of a group not spent":                    {{x, "spend_token(g)", ""}},
 		"token of the queue not spent":                  {{x, "spend_token(queue_bucket)", ""}},

@@ -139,14 +139,7 @@ func (m *groupModel) promoteDue() {
 	m.follow(nil)
 }
 
-// takesActiveJobs comes before a call that leaves slots behind. Jobs that were claimed before the
-// queue had groups have none, and hide that from the next exchange.
-func (m *groupModel) takesActiveJobs() {
-	m.needCheck = m.needCheck || m.active(nil) < len(m.in(nil, Active))
-}
-
 func (m *groupModel) kill() {
-	m.takesActiveJobs()
 	n := oneOf(m, m.nodes...)
 	m.reclaim(m.term, n.ID())
 	m.lost = append(m.lost, n.claims...)
@@ -181,7 +174,6 @@ func (m *groupModel) cancel() {
 }
 
 func (m *groupModel) remove() {
-	m.takesActiveJobs()
 	m.withJob(func(id string) error { _, err := m.c.Remove(m.ctx, q, id, true); return err }, oneOf(m, Waiting, Delayed, Active, Dead))
 }
 

@@ -206,7 +206,7 @@ func (m *groupModel) fetch(n *modelNode, x store.Fetch) *store.FetchReply {
 		}
 		if move.To == Active {
 			obey(len(claims) > 0 && kindsLeft(left, j.kind) != 0, "once: %v is not in the reply, or not wanted", j)
-			m.start(j, claims[0], grouped)
+			m.start(j, claims[0])
 			if claims = claims[1:]; left[j.kind] > 0 {
 				left[j.kind]--
 			}
@@ -236,9 +236,9 @@ func kindsLeft(left map[string]int, kind string) int {
 	return -1
 }
 
-func (m *groupModel) start(j *groupedJob, c *Claim, grouped bool) {
+func (m *groupModel) start(j *groupedJob, c *Claim) {
 	obey(c.ID == j.id && cmp.Or(c.Group, NoGroup) == j.group.name && c.Order == j.order, "header: %v is claimed as %+v", j, c.Info)
-	j.fence, j.counted, m.lastFence = c.Fence, grouped, c.Fence
+	j.fence, m.lastFence = c.Fence, c.Fence
 	if m.mode != modeMixed {
 		m.checkLimits(j, c.Expired("n") != nil)
 	}

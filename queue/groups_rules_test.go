@@ -49,7 +49,6 @@ type groupedJob struct {
 	returned bool  // it was released or reclaimed, and stands before the others of its class
 	repeated bool  // it has become waiting more than once
 	fence    int64 // of its last claim
-	counted  bool  // it was claimed while the queue was grouped
 }
 
 type ruledGroup struct {
@@ -121,9 +120,7 @@ func (r *groupRules) in(g *ruledGroup, states ...State) (found []*groupedJob) {
 	return found
 }
 
-func (r *groupRules) active(g *ruledGroup) int {
-	return len(slices.DeleteFunc(r.in(g, Active), func(j *groupedJob) bool { return !j.counted }))
-}
+func (r *groupRules) active(g *ruledGroup) int { return len(r.in(g, Active)) }
 
 func (r *groupRules) atLimit(g *ruledGroup) bool {
 	limit := r.defaultLimit

@@ -215,6 +215,21 @@ func TestEachCallRepeatsItselfWithTheKeysOfGroups(t *testing.T) {
 	}
 }
 
+func TestAFirstLimitCountsTheJobsThatAlreadyRun(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		s.addMany(5, JobOptions{})
+		n := s.session("n-1")
+		running := s.claim(n, 3)
+		s.ok(s.c.Groups(q).Limit(s.ctx, NoGroup, GroupLimit{Active: new(2)}))
+		for i, want := range []int{0, 1, 1} {
+			s.settle(n, running[i].Settle("n", nil))
+			if got, g := len(s.claim(n, 5)), s.group(NoGroup); got != want || g.Active != 2 {
+				t.Fatalf("after %d jobs ended: %d started and %d are active, want %d and 2", i+1, got, g.Active, want)
+			}
+		}
+	})
+}
+
 func TestAQueueWithoutGroupsBecomesPlainAgain(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		dead, n := s.addMany(2, JobOptions{Group: "a", Order: OrderSkipDead}), s.session("n-1")

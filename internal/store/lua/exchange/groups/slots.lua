@@ -120,3 +120,13 @@ local function take_slots(claimed_ids, list)
   if #list > 0 then list[#list + 1], list[#list + 2] = slot_counter, int(slot_count) end
   many('HSET', slots, list)
 end
+
+-- adopt_active_jobs gives slots to the jobs that were claimed while the queue was plain, so that
+-- a limit of the jobs without a group counts them.
+local function adopt_active_jobs()
+  local running_ids, list = call('HKEYS', active), {}
+  for i = 1, #running_ids do append(list, running_ids[i], '-') end
+  touch_all({'-'})
+  take_slots(running_ids, list)
+  known_groups['-'].running = known_groups['-'].running + #running_ids
+end

@@ -160,6 +160,7 @@ end
 
 -- The steps of a grouped queue, in their order.
 free_slots(stopped_ids, queue.holds)
+if not stored.turn and queue.running > 0 then adopt_active_jobs() end -- no group has had a turn yet
 check_all()
 local all_sorted = sort_inbox()
 if queue.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LIMIT', '0', '200')) end
