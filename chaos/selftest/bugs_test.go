@@ -51,7 +51,10 @@ func settlementBugs() []Bug {
 	}, {
 		Name: "break-unnoticed", Says: "a node calls no roll after a break of its connections that no call met",
 		Scenario: "forgotten", Invariants: []string{"settled"},
-		Edits: []Edit{{"node/heartbeat.go", "	s.checkReconnected()\n", ""}},
+		Edits: []Edit{ // the new connection and the lost marker each show the break
+			{"node/heartbeat.go", "	s.checkReconnected()\n", ""},
+			{"node/heartbeat.go", "		s.requestReconcile()\n", ""},
+		},
 	}, {
 		Name: "enqueue-under-a-new-id", Says: "an enqueue whose reply was lost is repeated under a new id",
 		Scenario: "echoes", Invariants: []string{"phantom"},
