@@ -34,6 +34,9 @@ func resumeBugs() []Bug {
 	}, {
 		Name: "resume-same-value-resets", Says: "an unchanged value resets the count of crashes",
 		Scenario: "resume", Invariants: []string{"resume"},
-		Edits: []Edit{{save, "is_new and advanced == '-' and", "advanced == '-' and"}},
+		Edits: []Edit{
+			{save, "is_new and advanced == '-' and", "advanced == '-' and"},
+			{save, ", is_new and 1 or 0\n", ", 1\n"}, // or the node would restore it with the result
+		},
 	}}
 }
