@@ -208,6 +208,13 @@ func TestAClientThatReadsLateLearnsWhatWasStored(t *testing.T) {
 	send().want(200, `{"stored":100000,"failed":0}`)
 }
 
+func TestAClientThatReadsLateLearnsWhichLineOfAFlowIsTooLong(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	body := strings.Repeat("x", 2*input.MaxLine) + "\n" + strings.Repeat(" ", 32<<20)
+	c.sendFirst(c.request("POST /v1/flows", strings.NewReader(body))).want(413, "line 1")
+}
+
 // endless is a body without an end.
 type endless []byte
 
@@ -219,15 +226,17 @@ func TestOversizedBodiesAreRefusedQuickly(t *testing.T) {
 	var slowest time.Duration
 	var most uint64
 	for _, s := range c.samples() {
-		if s.body == "" || !timed && !strings.HasPrefix(s.id, "enqueue") {
+		if s.body == "" || !timed && !strings.HasPrefix(s.id, "enqueue") && s.id != "startFlow" {
 			continue
 		}
 		for _, length := range []int64{1 << 30, -1} {
-			r := c.request(s.call, endless(strings.Repeat("x", 32<<10)))
+			// A node that waits for all of the declared length never answers.
+			r := c.request(s.call, io.LimitReader(endless(strings.Repeat("x", 32<<10)), 64<<20))
 			r.ContentLength = length
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			began, conn := time.Now(), must(net.Dial("tcp", r.URL.Host))
+			check(t, conn.SetDeadline(began.Add(patience)))
 			go r.Write(conn) // until the connection is closed
 			a := c.readAnswer(conn, r)
 			slowest = max(slowest, time.Since(began))

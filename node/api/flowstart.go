@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -76,6 +77,16 @@ func (u *flowUpload) Read(p []byte) (n int, _ error) {
 	return n, u.err
 }
 
+// skipLine drops the rest of a line that is too long. An endless line uses up the budget, which
+// ends the reading.
+func (u *flowUpload) skipLine() {
+	for part := make([]byte, input.ReadBuffer); ; {
+		if n, err := u.Read(part); err != nil || bytes.IndexByte(part[:n], '\n') >= 0 {
+			return
+		}
+	}
+}
+
 func (u *flowUpload) checkRights() error {
 	err := u.checkToken()
 	for i := 0; err == nil && i < len(u.queues); i++ {
@@ -102,6 +113,9 @@ func startFlow(c *call) error {
 	defer body.interruptOnStop()()
 	f, err := input.ReadFlow(ctx, body, draft, body.allow)
 	if err != nil {
+		if errors.Is(err, input.ErrLongLine) {
+			body.skipLine()
+		}
 		if body.err == nil {
 			body.skipRest()
 		}
