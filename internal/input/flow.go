@@ -32,7 +32,17 @@ func (e *LineError) Unwrap() []error { return []error{e.Err, queue.ErrBadInput} 
 // line with a *LineError. allow, which may be nil, is asked for the queue of each step. Its
 // errors, and those of r and of Redis, are returned as they are. The caller abandons d.
 func ReadFlow(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue string) error) (*flows.Flow, error) {
-	f := flowReader{lines: newWholeInput(r), draft: d, allow: allow, steps: map[string]definedStep{}}
+	return readFlowLines(ctx, newWholeInput(r), d, allow)
+}
+
+// ReadFlowUpload is ReadFlow for an r that itself fails in an endless line. It reads a long line
+// to its end, so the caller can tell the two apart.
+func ReadFlowUpload(ctx context.Context, r io.Reader, d *flows.Draft, allow func(queue string) error) (*flows.Flow, error) {
+	return readFlowLines(ctx, NewJobs(r), d, allow)
+}
+
+func readFlowLines(ctx context.Context, lines *Jobs, d *flows.Draft, allow func(queue string) error) (*flows.Flow, error) {
+	f := flowReader{lines: lines, draft: d, allow: allow, steps: map[string]definedStep{}}
 	for {
 		text, err := f.lines.next()
 		switch {

@@ -211,8 +211,10 @@ func TestAClientThatReadsLateLearnsWhatWasStored(t *testing.T) {
 func TestAClientThatReadsLateLearnsWhichLineOfAFlowIsTooLong(t *testing.T) {
 	t.Parallel()
 	c := newSite(t).start("n1")
-	body := strings.Repeat("x", 2*input.MaxLine) + "\n" + strings.Repeat(" ", 32<<20)
-	c.sendFirst(c.request("POST /v1/flows", strings.NewReader(body))).want(413, "line 1")
+	long, rest := `{"step":"`+strings.Repeat("x", 2*input.MaxLine)+`"}`, strings.Repeat(" ", 32<<20)
+	for _, body := range []string{long + "\n" + rest, "[" + long + rest + "]"} {
+		c.sendFirst(c.request("POST /v1/flows", strings.NewReader(body))).want(413, "line 1")
+	}
 }
 
 // endless is a body without an end.
@@ -226,7 +228,7 @@ func TestOversizedBodiesAreRefusedQuickly(t *testing.T) {
 	var slowest time.Duration
 	var most uint64
 	for _, s := range c.samples() {
-		if s.body == "" || !timed && !strings.HasPrefix(s.id, "enqueue") && s.id != "startFlow" {
+		if s.body == "" {
 			continue
 		}
 		for _, length := range []int64{1 << 30, -1} {

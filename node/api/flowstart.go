@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -77,16 +76,6 @@ func (u *flowUpload) Read(p []byte) (n int, _ error) {
 	return n, u.err
 }
 
-// skipLine drops the rest of a line that is too long. An endless line uses up the budget, which
-// ends the reading.
-func (u *flowUpload) skipLine() {
-	for part := make([]byte, input.ReadBuffer); ; {
-		if n, err := u.Read(part); err != nil || bytes.IndexByte(part[:n], '\n') >= 0 {
-			return
-		}
-	}
-}
-
 func (u *flowUpload) checkRights() error {
 	err := u.checkToken()
 	for i := 0; err == nil && i < len(u.queues); i++ {
@@ -111,11 +100,8 @@ func startFlow(c *call) error {
 		tooLong: tooLarge.errorf("a line is %v", input.ErrLongLine),
 	}}
 	defer body.interruptOnStop()()
-	f, err := input.ReadFlow(ctx, body, draft, body.allow)
+	f, err := input.ReadFlowUpload(ctx, body, draft, body.allow)
 	if err != nil {
-		if errors.Is(err, input.ErrLongLine) {
-			body.skipLine()
-		}
 		if body.err == nil {
 			body.skipRest()
 		}
