@@ -271,8 +271,9 @@ func TestTheAddressOfGossip(t *testing.T) {
 		"one for the others":    {"127.0.0.1:0", "10.0.0.1:17946", "127.0.0.1:0", "10.0.0.1:17946", ""},
 		"an interface for them": {"127.0.0.1:0", lo, "127.0.0.1:0", "127.0.0.1", ""},
 		"IPv6":                  {"[::1]:0", "", "[::1]:0", "", ""},
-		"nothing that exists":   {"eth99.invalid:7946", "", "", "", "is no address, no interface of this machine (it has"},
-		"nor for the others":    {"127.0.0.1:0", "eth99.invalid", "", "", "gossip advertise"},
+		// No name server is asked for a name with an empty label.
+		"nothing that exists": {"eth99..invalid:7946", "", "", "", "is no address, no interface of this machine (it has"},
+		"nor for the others":  {"127.0.0.1:0", "eth99..invalid", "", "", "gossip advertise"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

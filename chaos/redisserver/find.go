@@ -58,7 +58,7 @@ var (
 // Check runs a program and returns an error unless it is a server of at least this
 // version.
 func Check(ctx context.Context, program string, oldest Version) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // a busy machine can take many seconds
 	defer cancel()
 	banner, err := exec.CommandContext(ctx, program, "--version").Output()
 	if err != nil {

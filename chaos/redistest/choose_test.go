@@ -1,11 +1,13 @@
 package redistest
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // program writes a fake server that prints banner, and returns its path.
@@ -28,6 +30,7 @@ func TestChoose(t *testing.T) {
 		wantErr string
 	}{
 		"a server on the PATH is taken":                {onPath: map[string]string{"redis-server": redis62}, want: "redis-server"},
+		"without a program Docker is asked":            {want: "redis:7-alpine"},
 		"a Valkey is as good":                          {onPath: map[string]string{"valkey-server": valkey}, want: "valkey-server"},
 		"one that is too old is passed over":           {onPath: map[string]string{"redis-server": redis60, "valkey-server": valkey}, want: "valkey-server"},
 		"only one that is too old counts as no":        {env: map[string]string{"KELPIE_TEST_BACKEND": "process"}, onPath: map[string]string{"redis-server": redis60}, wantErr: "is 6.0.16, 6.2.7 is needed"},
@@ -36,7 +39,7 @@ func TestChoose(t *testing.T) {
 		"and for its image":                            {env: map[string]string{"KELPIE_TEST_BACKEND": "container", "KELPIE_TEST_IMAGE": "valkey/valkey:8"}, want: "valkey/valkey:8"},
 		"an unknown backend is refused":                {env: map[string]string{"KELPIE_TEST_BACKEND": "cloud"}, wantErr: `"cloud": must be process or container`},
 		"a named program that is not there is an error": {
-			env:    map[string]string{"KELPIE_TEST_REDIS": "/nowhere/redis-server", "KELPIE_TEST_BACKEND": "process"},
+			env:    map[string]string{"KELPIE_TEST_REDIS": "/nowhere/redis-server"},
 			onPath: map[string]string{"redis-server": redis62}, wantErr: "KELPIE_TEST_REDIS: /nowhere/redis-server",
 		},
 	} {
@@ -50,7 +53,8 @@ func TestChoose(t *testing.T) {
 			for _, name := range []string{"KELPIE_TEST_BACKEND", "KELPIE_TEST_REDIS", "KELPIE_TEST_IMAGE"} {
 				t.Setenv(name, tt.env[name])
 			}
-			program, image, err := choose()
+			from, err := choose(t.Context(), func() bool { return true })
+			program, image := from.program, from.image
 			got := image
 			if program != "" {
 				got = filepath.Base(program)
@@ -65,6 +69,25 @@ func TestChoose(t *testing.T) {
 				t.Errorf("choose() = %q, %q, %v, want %q", program, image, err, tt.want)
 			}
 		})
+	}
+}
+
+func TestASlowProgramDoesNotLeadToDocker(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "redis-server"), []byte("#!/bin/sh\nexec /bin/sleep 600\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir)
+	t.Setenv("KELPIE_TEST_BACKEND", "")
+	t.Setenv("KELPIE_TEST_REDIS", "")
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	_, err := choose(ctx, func() bool {
+		t.Error("Docker was asked")
+		return true
+	})
+	if err == nil || !strings.Contains(err.Error(), "does not answer in time: "+dir) {
+		t.Errorf("error %v, want one that names the slow program", err)
 	}
 }
 
@@ -84,7 +107,7 @@ func TestTheServerBesideGoModIsFound(t *testing.T) {
 	t.Chdir(sub)
 	t.Setenv("PATH", t.TempDir())
 	t.Setenv("KELPIE_TEST_REDIS", "")
-	if p, err := findProgram(); err != nil || p != want {
+	if p, err := findProgram(t.Context()); err != nil || p != want {
 		t.Errorf("findProgram() = %q, %v, want %q", p, err, want)
 	}
 }
@@ -105,7 +128,7 @@ func TestBadOptionsAreRefusedBeforeAnythingStarts(t *testing.T) {
 
 func TestAServerThatRefusesItsConfigurationSaysWhy(t *testing.T) {
 	t.Parallel()
-	if _, err := findProgram(); err != nil {
+	if _, err := findProgram(t.Context()); err != nil {
 		t.Log("only a process tells its lines") // a container's are in docker logs
 		return
 	}

@@ -31,12 +31,21 @@ func Cluster(t testing.TB, o redisserver.ClusterOptions) *redisserver.Cluster {
 	return c
 }
 
+var clusterProgram = sync.OnceValues(func() (string, error) {
+	from, err := chosen()
+	if err != nil {
+		return "", err
+	}
+	if from.program == "" || redisserver.Check(context.Background(), from.program, redisserver.Version{7, 0, 0}) != nil {
+		return "", errNoCluster
+	}
+	return from.program, nil
+})
+
 func startCluster(o redisserver.ClusterOptions) (c *redisserver.Cluster, stop func() error, err error) {
 	ctx := context.Background()
-	if o.Program, _, err = choose(); err != nil {
+	if o.Program, err = clusterProgram(); err != nil {
 		return nil, nil, err
-	} else if o.Program == "" || redisserver.Check(ctx, o.Program, redisserver.Version{7, 0, 0}) != nil {
-		return nil, nil, errNoCluster
 	}
 	g, err := process.Open(process.Options{Name: "kelpie-redis"})
 	if err != nil {

@@ -218,7 +218,7 @@ func TestTheContainerBackend(t *testing.T) {
 	if os.Getenv("KELPIE_TEST_BACKEND") == "container" {
 		return // it is what all tests use here
 	}
-	program, err := findProgram()
+	program, err := findProgram(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -59,6 +59,8 @@ var (
 type guard struct {
 	allow  []netip.Prefix
 	dialer net.Dialer
+	// connect is the dialer's DialContext. Tests replace it, so that a broken guard reaches no host.
+	connect func(d *net.Dialer, ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // forbiddenError says that every address of a host was refused.
@@ -119,7 +121,7 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 	var first *forbiddenError
 	passed := 0
 	dialer := g.dialer
-	dialer.ControlContext = func(_ context.Context, network, address string, raw syscall.RawConn) error {
+	dialer.ControlContext = func(_ context.Context, _, address string, _ syscall.RawConn) error {
 		at, err := netip.ParseAddrPort(address)
 		if err != nil {
 			return fmt.Errorf("address %q cannot be judged: %w", address, err)
@@ -129,9 +131,6 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 		defer mu.Unlock()
 		if is == "" {
 			passed++
-			if g.dialer.Control != nil { // net.Dialer ignores it beside ControlContext
-				return g.dialer.Control(network, address, raw)
-			}
 			return nil
 		}
 		refusal := &forbiddenError{host: host, addr: at.Addr(), is: is}
@@ -140,7 +139,7 @@ func (g *guard) dial(ctx context.Context, network, hostport string) (net.Conn, e
 		}
 		return refusal
 	}
-	conn, err := dialer.DialContext(ctx, network, hostport)
+	conn, err := g.connect(&dialer, ctx, network, hostport)
 	if err == nil {
 		return conn, nil
 	}

@@ -149,7 +149,8 @@ func TestNameThatResolvesToAForbiddenAddress(t *testing.T) {
 		"loop.test":   always("127.0.0.1"),
 		"loop6.test":  always("::1"),
 		"meta.test":   always("169.254.169.254"),
-		"both.test":   always("127.0.0.1", "::1", "10.0.0.1"),
+		"both.test":   always("127.0.0.1", "::1"),
+		"inner.test":  always("10.0.0.1"),
 		"mapped.test": always("::ffff:127.0.0.1"),
 	}
 	h := strict(t, Options{Resolver: z.resolver(t)})

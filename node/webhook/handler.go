@@ -142,8 +142,9 @@ func New(o Options) (*Handler, error) {
 		log.Warn().Strs("variables", names).Msg("webhooks do not go through a proxy: this machine must reach the receivers itself")
 	}
 	g := &guard{
-		allow:  o.allowed(),
-		dialer: net.Dialer{Timeout: o.ConnectTimeout, Resolver: o.Resolver},
+		allow:   o.allowed(),
+		dialer:  net.Dialer{Timeout: o.ConnectTimeout, Resolver: o.Resolver},
+		connect: (*net.Dialer).DialContext,
 	}
 	var http1 http.Protocols
 	http1.SetHTTP1(true)

@@ -13,10 +13,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,37 +35,6 @@ func TestMain(m *testing.M) {
 }
 
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
-
-// handler returns a Handler that may deliver to this machine unless o says
-// otherwise.
-func handler(t testing.TB, o Options) *Handler {
-	t.Helper()
-	if o.Allow == nil {
-		o.Allow = loopback
-	}
-	if o.Logger == nil && reflect.ValueOf(o.Log).IsZero() {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	h, err := New(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	h.guard.dialer.Control = func(_, address string, _ syscall.RawConn) error { // even a broken guard must not reach other hosts
-		if !netip.MustParseAddrPort(address).Addr().IsLoopback() {
-			t.Errorf("the guard allows %s", address)
-			return syscall.EPERM
-		}
-		return nil
-	}
-	t.Cleanup(func() { h.Close() })
-	return h
-}
-
-// strict returns a Handler without allowed networks.
-func strict(t testing.TB, o Options) *Handler {
-	o.Allow = []netip.Prefix{}
-	return handler(t, o)
-}
 
 // seen is a request as a receiver got it.
 type seen struct {
