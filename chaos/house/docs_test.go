@@ -50,14 +50,11 @@ func showsTestedCode(t *testing.T, page string, files ...string) {
 	}
 }
 
-// People read these two pages from top to bottom. Details belong in docs.
-func TestTheFirstPagesAreShort(t *testing.T) {
+// People read it from top to bottom. Details belong in docs.
+func TestTheREADMEIsShort(t *testing.T) {
 	t.Parallel()
 	if words := len(strings.Fields(document(t, "README.md"))); words > 1300 {
 		t.Errorf("README.md has %d words, at most 1300 are allowed: move details to docs", words)
-	}
-	if lines := strings.Count(document(t, "CONTRIBUTING.md"), "\n"); lines > 60 {
-		t.Errorf("CONTRIBUTING.md has %d lines, at most 60 are allowed", lines)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"crypto/x509"
 	"database/sql"
 	"encoding/json"
+	"io"
 	"iter"
 	"log"
 	"log/slog"
@@ -27,13 +28,24 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos"
+	"github.com/kelpiehq/kelpie/chaos/app"
 	"github.com/kelpiehq/kelpie/chaos/check"
+	"github.com/kelpiehq/kelpie/chaos/fault"
+	faultcluster "github.com/kelpiehq/kelpie/chaos/fault/cluster"
+	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/hookserver"
+	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/chaos/report"
+	"github.com/kelpiehq/kelpie/chaos/report/page"
 	"github.com/kelpiehq/kelpie/chaos/scenario"
+	"github.com/kelpiehq/kelpie/chaos/soak"
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/cluster/faulty"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/api"
@@ -2300,3 +2312,1119 @@ var _ func(*outbox.Table, ...queue.Request) (outbox.Statement, error) = (*outbox
 var _ func(*outbox.Table, context.Context, ...queue.Request) (outbox.Statement, error) = (*outbox.Table).InsertContext
 var _ func(*outbox.Table) (string, error) = (*outbox.Table).Schema
 var _ func(*outbox.Table, context.Context, *sql.DB) (outbox.Status, error) = (*outbox.Table).Status
+
+// Release 1.5.
+
+var _ queue.BreakerInfo
+var _ = func(x *queue.BreakerInfo, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *queue.BreakerInfo, v string) string { x.Worker = v; return x.Worker }
+var _ = func(x *queue.BreakerInfo, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *queue.BreakerInfo, v string) string { x.Error = v; return x.Error }
+var _ = func(x *queue.BreakerInfo, v time.Time) time.Time { x.Since = v; return x.Since }
+var _ = func(x *queue.BreakerInfo, v bool) bool { x.Open = v; return x.Open }
+var _ = func(x *queue.BreakerInfo, v int) int { x.Others = v; return x.Others }
+var _ = func(x *queue.BreakerInfo, v bool) bool { x.CompletedElsewhere = v; return x.CompletedElsewhere }
+var _ func(*queue.Claim, context.Context, string, any) (found bool, err error) = (*queue.Claim).Load
+var _ func(*queue.Claim, context.Context, string, any) error = (*queue.Claim).Save
+var _ func(*queue.Claim, context.Context, string, time.Duration, any) (came bool, err error) = (*queue.Claim).WaitFor
+var _ func(*queue.Client, context.Context, string) error = (*queue.Client).CreateQueue
+var _ func(*queue.Client, context.Context, string, int) error = (*queue.Client).LimitCapacity
+var _ func(*queue.Client, context.Context, string, int) error = (*queue.Client).LimitDead
+var _ func(*queue.Client, queue.EnqueueHook) = (*queue.Client).OnEnqueue
+var _ func(*queue.Client, context.Context, string, ...string) error = (*queue.Client).ResetLimits
+var _ func(*queue.Client, context.Context, string, queue.Filter, queue.RetryOptions) iter.Seq2[queue.Progress, error] = (*queue.Client).RetryAllWith
+var _ func(*queue.Client, context.Context, string, []string, queue.RetryOptions) []queue.Result = (*queue.Client).RetryWith
+var _ func(*queue.Client, context.Context, *queue.Request) = (*queue.Client).RunHooks
+var _ func(*queue.Client, context.Context, string, queue.State, queue.Filter) iter.Seq2[queue.Record, error] = (*queue.Client).Search
+var _ func(*queue.Client, context.Context, string, queue.Limits) error = (*queue.Client).SetLimits
+var _ func(*queue.Client, context.Context, string, time.Duration) error = (*queue.Client).SetRetention
+var _ func(*queue.Client, context.Context, string, string, string, any) error = (*queue.Client).Signal
+var _ queue.DeclaredLimit
+var _ = func(x *queue.DeclaredLimit, v string) string { x.Setting = v; return x.Setting }
+var _ = func(x *queue.DeclaredLimit, v string) string { x.App = v; return x.App }
+var _ = func(x *queue.DeclaredLimit, v string) string { x.Declared = v; return x.Declared }
+var _ = func(x *queue.DeclaredLimit, v string) string { x.Effective = v; return x.Effective }
+var _ func(*queue.DeclaredLimit) bool = (*queue.DeclaredLimit).Overridden
+var _ queue.EnqueueHook
+var _ error = queue.ErrMove
+var _ error = queue.ErrQueueFull
+var _ = func(x *queue.Exchange, v int) int { x.Ahead = v; return x.Ahead }
+var _ = func(x *queue.Exchange, v []string) []string { x.NotAhead = v; return x.NotAhead }
+var _ = func(x *queue.Filter, v string) string { x.Payload = v; return x.Payload }
+var _ = func(x *queue.Filter, v queue.Meta) queue.Meta { x.Meta = v; return x.Meta }
+var _ = func(x *queue.Filter, v func(queue string) (since time.Duration, until time.Duration)) func(queue string) (since time.Duration, until time.Duration) {
+	x.Shift = v
+	return x.Shift
+}
+var _ = func(x *queue.GroupInfo, v string) string { x.NoRetry = v; return x.NoRetry }
+var _ = func(x *queue.GroupInfo, v bool) bool { x.NoRoom = v; return x.NoRoom }
+var _ func(*queue.Info, context.Context, string, any) (found bool, err error) = (*queue.Info).Load
+var _ func(*queue.Info, context.Context, string, any) error = (*queue.Info).Save
+var _ func(*queue.Info, context.Context, string, time.Duration, any) (came bool, err error) = (*queue.Info).WaitFor
+var _ func(*queue.Job[int], context.Context, string, any) (found bool, err error) = (*queue.Job[int]).Load
+var _ func(*queue.Job[int], context.Context, string, any) error = (*queue.Job[int]).Save
+var _ func(*queue.Job[int], context.Context, string, time.Duration, any) (came bool, err error) = (*queue.Job[int]).WaitFor
+var _ = func(x *queue.JobOptions, v queue.Meta) queue.Meta { x.Meta = v; return x.Meta }
+var _ func(*queue.Kind[int]) queue.JobOptions = (*queue.Kind[int]).Options
+var _ queue.Limits
+var _ = func(x *queue.Limits, v *int) *int { x.Active = v; return x.Active }
+var _ = func(x *queue.Limits, v *int) *int { x.GroupActive = v; return x.GroupActive }
+var _ = func(x *queue.Limits, v *int) *int { x.Capacity = v; return x.Capacity }
+var _ = func(x *queue.Limits, v *int) *int { x.DeadLimit = v; return x.DeadLimit }
+var _ = func(x *queue.Limits, v *time.Duration) *time.Duration { x.Retention = v; return x.Retention }
+var _ = func(x *queue.LogMove, v int64) int64 { x.Number = v; return x.Number }
+var _ = func(x *queue.LogMove, v string) string { x.Sum = v; return x.Sum }
+var _ queue.Meta
+var _ func(*queue.Meta, string) string = (*queue.Meta).Get
+var _ func(*queue.Meta, []byte) error = (*queue.Meta).GobDecode
+var _ func(*queue.Meta) ([]byte, error) = (*queue.Meta).GobEncode
+var _ func(*queue.Meta) bool = (*queue.Meta).IsZero
+var _ func(*queue.Meta) map[string]string = (*queue.Meta).Map
+var _ func(*queue.Meta) ([]byte, error) = (*queue.Meta).MarshalJSON
+var _ func(*queue.Meta) string = (*queue.Meta).String
+var _ func(*queue.Meta, []byte) error = (*queue.Meta).UnmarshalJSON
+var _ func(pairs map[string]string) queue.Meta = queue.MetaOf
+var _ = func(x *queue.NodeInfo, v map[string]map[string]string) map[string]map[string]string {
+	x.Limits = v
+	return x.Limits
+}
+var _ = func(x *queue.NodeInfo, v []queue.BreakerInfo) []queue.BreakerInfo { x.Breakers = v; return x.Breakers }
+var _ = func(x *queue.NodeInfo, v map[string]string) map[string]string {
+	x.BreakerModes = v
+	return x.BreakerModes
+}
+var _ = func(x *queue.OutboxInfo, v string) string { x.Warning = v; return x.Warning }
+var _ = func(x *queue.OutboxInfo, v string) string { x.FullQueue = v; return x.FullQueue }
+var _ = func(x *queue.OutboxInfo, v int64) int64 { x.Held = v; return x.Held }
+var _ = func(x *queue.OutboxInfo, v int64) int64 { x.HeldMS = v; return x.HeldMS }
+var _ = func(x *queue.OutboxInfo, v int64) int64 { x.Reserved = v; return x.Reserved }
+var _ = func(x *queue.OutboxInfo, v int64) int64 { x.Duplicates = v; return x.Duplicates }
+var _ queue.Outcome
+var _ func(*queue.Outcome) string = (*queue.Outcome).String
+var _ func(err error) (outcome queue.Outcome, delay time.Duration) = queue.OutcomeOf
+var _ func(queue string, key string) string = queue.Partition
+var _ = func(x *queue.QueueInfo, v time.Time) time.Time { x.RefusedAt = v; return x.RefusedAt }
+var _ = func(x *queue.QueueInfo, v time.Duration) time.Duration {
+	x.OldestThrottled = v
+	return x.OldestThrottled
+}
+var _ = func(x *queue.QueueInfo, v int64) int64 { x.Lanes = v; return x.Lanes }
+var _ = func(x *queue.QueueInfo, v int64) int64 { x.MaxLanes = v; return x.MaxLanes }
+var _ = func(x *queue.QueueInfo, v int64) int64 { x.Unsorted = v; return x.Unsorted }
+var _ = func(x *queue.QueueInfo, v bool) bool { x.NoFreeLane = v; return x.NoFreeLane }
+var _ = func(x *queue.QueueInfo, v int64) int64 { x.Capacity = v; return x.Capacity }
+var _ = func(x *queue.QueueInfo, v int64) int64 { x.DeadLimit = v; return x.DeadLimit }
+var _ = func(x *queue.QueueInfo, v time.Duration) time.Duration { x.Retention = v; return x.Retention }
+
+const _ = queue.ReasonInterrupted
+
+var _ = func(x *queue.Record, v string) string { x.PayloadStart = v; return x.PayloadStart }
+var _ = func(x *queue.Record, v []queue.Failure) []queue.Failure { x.Interruptions = v; return x.Interruptions }
+var _ = func(x *queue.Record, v queue.Meta) queue.Meta { x.Meta = v; return x.Meta }
+var _ = func(x *queue.Record, v queue.Saved) queue.Saved { x.Saved = v; return x.Saved }
+var _ = func(x *queue.Record, v string) string { x.WaitsFor = v; return x.WaitsFor }
+var _ queue.RetryOptions
+var _ = func(x *queue.RetryOptions, v time.Duration) time.Duration { x.Over = v; return x.Over }
+var _ = func(x *queue.RetryOptions, v *int) *int { x.Priority = v; return x.Priority }
+var _ = func(x *queue.RetryOptions, v bool) bool { x.FromStart = v; return x.FromStart }
+var _ queue.Saved
+var _ = func(x *queue.Saved, v map[string]json.RawMessage) map[string]json.RawMessage {
+	x.Values = v
+	return x.Values
+}
+var _ = func(x *queue.Saved, v map[string]json.RawMessage) map[string]json.RawMessage {
+	x.Signals = v
+	return x.Signals
+}
+var _ = func(x *queue.Saved, v map[string]time.Time) map[string]time.Time { x.Waits = v; return x.Waits }
+var _ func(*queue.Saved) map[string]json.RawMessage = (*queue.Saved).All
+var _ = func(x *queue.ScheduleInfo, v string) string { x.SyncedBy = v; return x.SyncedBy }
+var _ func(*queue.Served, string, string) *queue.BreakerInfo = (*queue.Served).Breaker
+var _ func(*queue.Settlement) bool = (*queue.Settlement).IsFailure
+var _ = func(x *queue.Totals, v int64) int64 { x.Refused = v; return x.Refused }
+var _ = func(x *queue.Totals, v int64) int64 { x.DroppedYoung = v; return x.DroppedYoung }
+var _ = func(x *queue.Trimmed, v int) int { x.Young = v; return x.Young }
+
+const _ queue.Wait = queue.WaitsForBreaker
+const _ queue.Wait = queue.WaitsForSignal
+const _ = history.Came
+const _ = history.Capacity
+const _ = history.Expire
+
+var _ func(dir string, node string) string = history.FailingFile
+var _ = func(x *history.Final, v map[string]history.QueueFinal) map[string]history.QueueFinal {
+	x.Queues = v
+	return x.Queues
+}
+var _ = func(x *history.Final, v map[string]history.FlowFinal) map[string]history.FlowFinal {
+	x.Flows = v
+	return x.Flows
+}
+var _ = func(x *history.Final, v []string) []string { x.Losses = v; return x.Losses }
+var _ = func(x *history.Final, v []string) []string { x.Problems = v; return x.Problems }
+var _ = func(x *history.FlowFinal, v map[string]history.StepFinal) map[string]history.StepFinal {
+	x.Steps = v
+	return x.Steps
+}
+
+const _ = history.Full
+const _ = history.GivenBack
+const _ = history.HeldAhead
+
+var _ = func(x *history.History, v []history.FaultEvent) []history.FaultEvent {
+	x.FaultEvents = v
+	return x.FaultEvents
+}
+var _ = func(x *history.History, v []history.Usage) []history.Usage { x.Usage = v; return x.Usage }
+
+const _ = history.ItemDone
+
+var _ func(key string) time.Duration = history.KeptFor
+
+const _ = history.Loaded
+
+var _ = func(x *history.Loss, v bool) bool { x.Announced = v; return x.Announced }
+var _ = func(x *history.Mark, v int) int { x.Item = v; return x.Item }
+var _ = func(x *history.Mark, v int) int { x.Items = v; return x.Items }
+var _ = func(x *history.Move, v int64) int64 { x.Number = v; return x.Number }
+var _ = func(x *history.Move, v string) string { x.Sum = v; return x.Sum }
+
+const _ = history.NewValue
+const _ = history.NodeFiles
+const _ = history.NodeGoroutines
+const _ = history.NodeHeap
+const _ = history.NodeMemory
+const _ = history.NodeSeries
+
+var _ = func(x *history.QueueFinal, v []string) []string { x.Saved = v; return x.Saved }
+
+const _ = history.RedisKeys
+const _ = history.RedisMemory
+
+var _ history.ResumeWork
+var _ = func(x *history.ResumeWork, v int) int { x.Signalled = v; return x.Signalled }
+var _ = func(x *history.ResumeWork, v int) int { x.TimingOut = v; return x.TimingOut }
+var _ = func(x *history.ResumeWork, v int) int { x.Items = v; return x.Items }
+var _ = func(x *history.ResumeWork, v int) int { x.Stuck = v; return x.Stuck }
+var _ = func(x *history.Run, v int) int { x.OldFormat = v; return x.OldFormat }
+
+const _ = history.SaveValue
+const _ = history.Saved
+
+var _ = func(x *history.Settings, v bool) bool { x.Reloads = v; return x.Reloads }
+var _ = func(x *history.Settings, v bool) bool { x.Soak = v; return x.Soak }
+var _ = func(x *history.Settings, v int) int { x.PullAhead = v; return x.PullAhead }
+
+const _ = history.Signal
+const _ = history.Signalled
+const _ = history.TimedOut
+
+var _ history.Usage
+var _ = func(x *history.Usage, v int64) int64 { x.T = v; return x.T }
+var _ = func(x *history.Usage, v map[string]float64) map[string]float64 { x.Amounts = v; return x.Amounts }
+var _ = func(x *history.Usage, v map[string]float64) map[string]float64 { x.Keys = v; return x.Keys }
+
+const _ = history.UsageFile
+const _ = history.Wait
+const _ = history.Wake
+
+var _ = func(x *history.Work, v string) string { x.GroupedQueue = v; return x.GroupedQueue }
+var _ = func(x *history.Work, v string) string { x.LimitedQueue = v; return x.LimitedQueue }
+var _ = func(x *history.Work, v history.ResumeWork) history.ResumeWork { x.Resume = v; return x.Resume }
+var _ func(*history.Work, string) bool = (*history.Work).HasGroups
+
+const _ = life.Active
+const _ = life.Attempts
+const _ = life.Cancelled
+const _ = life.Cancelling
+const _ = life.Capacity
+const _ = life.Cluster
+const _ = life.Completed
+const _ = life.Condemned
+const _ = life.Dead
+const _ = life.Delayed
+const _ = life.Early
+const _ = life.Epoch
+const _ = life.Final
+const _ = life.Gone
+const _ = life.Graceful
+const _ = life.Hold
+const _ = life.Hole
+
+var _ life.Job
+var _ = func(x *life.Job, v string) string { x.Place = v; return x.Place }
+var _ = func(x *life.Job, v int) int { x.Spent = v; return x.Spent }
+var _ = func(x *life.Job, v int) int { x.Stalls = v; return x.Stalls }
+var _ = func(x *life.Job, v int) int { x.Free = v; return x.Free }
+var _ = func(x *life.Job, v bool) bool { x.Stalled = v; return x.Stalled }
+var _ = func(x *life.Job, v int) int { x.Max = v; return x.Max }
+var _ = func(x *life.Job, v int64) int64 { x.Due = v; return x.Due }
+var _ = func(x *life.Job, v int64) int64 { x.Until = v; return x.Until }
+var _ = func(x *life.Job, v int64) int64 { x.Fence = v; return x.Fence }
+var _ = func(x *life.Job, v string) string { x.Session = v; return x.Session }
+var _ = func(x *life.Job, v bool) bool { x.Marked = v; return x.Marked }
+var _ = func(x *life.Job, v bool) bool { x.Unserved = v; return x.Unserved }
+var _ = func(x *life.Job, v bool) bool { x.Replaced = v; return x.Replaced }
+var _ = func(x *life.Job, v string) string { x.Key = v; return x.Key }
+var _ = func(x *life.Job, v string) string { x.Beside = v; return x.Beside }
+var _ func(*life.Job) string = (*life.Job).Kept
+var _ func(*life.Job) bool = (*life.Job).Over
+var _ func(workers int) *life.Space = life.New
+
+const _ = life.Nowhere
+const _ = life.Phantom
+const _ = life.Place
+
+var _ life.Queue
+var _ func(*life.Queue) bool = (*life.Queue).Blind
+var _ func(*life.Queue, string) life.Job = (*life.Queue).Job
+var _ func(*life.Queue) iter.Seq2[string, life.Job] = (*life.Queue).Jobs
+var _ func(*life.Queue) queue.Totals = (*life.Queue).Totals
+
+const _ = life.Repair
+const _ = life.Settlement
+const _ = life.Slots
+
+var _ life.Space
+var _ = func(x *life.Space, v map[int64]bool) map[int64]bool { x.OldEpochs = v; return x.OldEpochs }
+var _ func(*life.Space, history.Step) []life.Violation = (*life.Space).Apply
+var _ func(*life.Space, string) *life.Queue = (*life.Space).Queue
+
+const _ = life.Ticks
+const _ = life.Turns
+const _ = life.Unique
+
+var _ life.Violation
+var _ = func(x *life.Violation, v string) string { x.Rule = v; return x.Rule }
+var _ = func(x *life.Violation, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *life.Violation, v string) string { x.ID = v; return x.ID }
+var _ = func(x *life.Violation, v int64) int64 { x.Index = v; return x.Index }
+var _ = func(x *life.Violation, v string) string { x.Text = v; return x.Text }
+var _ func(*life.Violation) string = (*life.Violation).String
+
+const _ = life.Waiting
+const _ = check.Ahead
+const _ = check.Announced
+const _ = check.Breaker
+const _ = check.Capacity
+const _ = check.CrashesKept
+const _ = check.CrashesReset
+const _ = check.EndedWaits
+const _ = check.FailingNodes
+const _ = check.FreezesAhead
+const _ = check.FullElections
+const _ = check.FullQueues
+const _ = check.FullStarts
+const _ = check.GivenBack
+const _ = check.Grew
+const _ = check.Growth
+const _ = check.HeldAhead
+const _ = check.ItemsRepeated
+const _ = check.KillsAhead
+const _ = check.LateSignals
+const _ = check.LimitsAhead
+const _ = check.MovedJobs
+const _ = check.RacingSignals
+const _ = check.RefusedSaves
+const _ = check.RepeatedWaits
+const _ = check.Resume
+const _ = check.ResumedJobs
+
+var _ []struct {
+	Name     string
+	Sentence string
+} = check.Rules
+
+const _ = check.Saves
+const _ = check.Signals
+const _ = check.StopsAhead
+const _ = check.WakingSignals
+
+var _ process.Child
+var _ func(*process.Child) <-chan struct{} = (*process.Child).Ended
+var _ func(*process.Child) error = (*process.Child).Err
+var _ func(*process.Child) bool = (*process.Child).HasEnded
+var _ func(*process.Child) = (*process.Child).Kill
+var _ func(*process.Child) string = (*process.Child).Log
+var _ func(*process.Child, int) string = (*process.Child).LogTail
+var _ func(*process.Child) string = (*process.Child).Name
+var _ func(*process.Child) int = (*process.Child).PID
+var _ func(*process.Child) = (*process.Child).Pause
+var _ func(*process.Child) (resume func()) = (*process.Child).PauseAll
+var _ func(*process.Child) = (*process.Child).Resume
+var _ func(*process.Child) = (*process.Child).Term
+var _ func(*process.Child) = (*process.Child).TermCommand
+var _ process.Command
+var _ = func(x *process.Command, v string) string { x.Name = v; return x.Name }
+var _ = func(x *process.Command, v string) string { x.Program = v; return x.Program }
+var _ = func(x *process.Command, v []string) []string { x.Args = v; return x.Args }
+var _ = func(x *process.Command, v []string) []string { x.Env = v; return x.Env }
+var _ = func(x *process.Command, v string) string { x.Dir = v; return x.Dir }
+var _ process.Group
+var _ func(*process.Group, string, ...string) (run func() error, err error) = (*process.Group).AddCleanup
+var _ func(*process.Group) error = (*process.Group).Close
+var _ func(*process.Group) string = (*process.Group).Dir
+var _ func(*process.Group) string = (*process.Group).LogTails
+var _ func(*process.Group) (end func()) = (*process.Group).OwnDescendants
+var _ func(*process.Group, process.Command) (*process.Child, error) = (*process.Group).Start
+var _ func(name string, g *process.Group, command func() process.Command, failed func(error)) *process.Service = process.NewService
+var _ func(o process.Options) (_ *process.Group, err error) = process.Open
+var _ process.Options
+var _ = func(x *process.Options, v string) string { x.Name = v; return x.Name }
+var _ = func(x *process.Options, v string) string { x.Dir = v; return x.Dir }
+var _ process.Service
+var _ func(*process.Service) = (*process.Service).Close
+var _ func(*process.Service) <-chan struct{} = (*process.Service).Ended
+var _ func(*process.Service) = (*process.Service).Kill
+var _ func(*process.Service) string = (*process.Service).Name
+var _ func(*process.Service) int = (*process.Service).PID
+var _ func(*process.Service) = (*process.Service).Pause
+var _ func(*process.Service) = (*process.Service).Resume
+var _ func(*process.Service) bool = (*process.Service).Running
+var _ func(*process.Service, context.Context) error = (*process.Service).Start
+var _ func(*process.Service) = (*process.Service).Term
+var _ func(ctx context.Context, source string, dir string, program string, files map[string][]byte) error = faultcluster.Build
+var _ faultcluster.Cluster
+var _ func(*faultcluster.Cluster) (token string, nodes []string) = (*faultcluster.Cluster).API
+var _ func(*faultcluster.Cluster) error = (*faultcluster.Cluster).Close
+var _ func(*faultcluster.Cluster, context.Context) error = (*faultcluster.Cluster).End
+var _ func(*faultcluster.Cluster, string, []string) = (*faultcluster.Cluster).Extend
+var _ func(*faultcluster.Cluster, []queue.NodeInfo) error = (*faultcluster.Cluster).Healthy
+var _ func(*faultcluster.Cluster) string = (*faultcluster.Cluster).Host
+var _ func(*faultcluster.Cluster) *faultcluster.Links = (*faultcluster.Cluster).Links
+var _ func(*faultcluster.Cluster) []*faultcluster.Node = (*faultcluster.Cluster).Nodes
+var _ func(*faultcluster.Cluster, context.Context) (err error) = (*faultcluster.Cluster).Open
+var _ func(*faultcluster.Cluster, string) = (*faultcluster.Cluster).Reload
+var _ func(*faultcluster.Cluster, string, bool) error = (*faultcluster.Cluster).SetFailing
+var _ func(*faultcluster.Cluster, context.Context) error = (*faultcluster.Cluster).Start
+var _ func(*faultcluster.Cluster, context.Context, *queue.Client) error = (*faultcluster.Cluster).WaitHealthy
+var _ faultcluster.Link
+var _ = func(x *faultcluster.Link, v float64) float64 { x.Drop = v; return x.Drop }
+var _ = func(x *faultcluster.Link, v float64) float64 { x.Duplicate = v; return x.Duplicate }
+var _ = func(x *faultcluster.Link, v time.Duration) time.Duration { x.Delay = v; return x.Delay }
+var _ = func(x *faultcluster.Link, v time.Duration) time.Duration { x.Jitter = v; return x.Jitter }
+var _ faultcluster.Links
+var _ func(*faultcluster.Links, string, string, faultcluster.Link) error = (*faultcluster.Links).Set
+var _ func(s faultcluster.Spec) (*faultcluster.Cluster, error) = faultcluster.New
+var _ faultcluster.Node
+var _ = func(x *faultcluster.Node, v *process.Service) *process.Service { x.Service = v; return x.Service }
+var _ func(*faultcluster.Node) = (*faultcluster.Node).Close
+var _ func(*faultcluster.Node) <-chan struct{} = (*faultcluster.Node).Ended
+var _ func(*faultcluster.Node) = (*faultcluster.Node).Kill
+var _ func(*faultcluster.Node) string = (*faultcluster.Node).Name
+var _ func(*faultcluster.Node) int = (*faultcluster.Node).PID
+var _ func(*faultcluster.Node) = (*faultcluster.Node).Pause
+var _ func(*faultcluster.Node) error = (*faultcluster.Node).Plug
+var _ func(*faultcluster.Node) = (*faultcluster.Node).Resume
+var _ func(*faultcluster.Node) bool = (*faultcluster.Node).Running
+var _ func(*faultcluster.Node, context.Context) error = (*faultcluster.Node).Start
+var _ func(*faultcluster.Node) = (*faultcluster.Node).Term
+var _ func(*faultcluster.Node) error = (*faultcluster.Node).Unplug
+var _ func(dir string, files map[string][]byte) (string, error) = faultcluster.Overlay
+var _ func(ctx context.Context, dir string) (string, error) = faultcluster.Skewed
+var _ func(ctx context.Context) (file string, text []byte, err error) = faultcluster.SkewedTime
+var _ func(ctx context.Context) (string, error) = faultcluster.Sources
+var _ faultcluster.Spec
+var _ = func(x *faultcluster.Spec, v *process.Group) *process.Group { x.Group = v; return x.Group }
+var _ = func(x *faultcluster.Spec, v string) string { x.Kelpie = v; return x.Kelpie }
+var _ = func(x *faultcluster.Spec, v string) string { x.Dir = v; return x.Dir }
+var _ = func(x *faultcluster.Spec, v string) string { x.Prefix = v; return x.Prefix }
+var _ = func(x *faultcluster.Spec, v func(node int) string) func(node int) string {
+	x.RedisURL = v
+	return x.RedisURL
+}
+var _ = func(x *faultcluster.Spec, v history.Settings) history.Settings { x.Settings = v; return x.Settings }
+var _ = func(x *faultcluster.Spec, v uint64) uint64 { x.Seed = v; return x.Seed }
+var _ = func(x *faultcluster.Spec, v bool) bool { x.Netns = v; return x.Netns }
+var _ = func(x *faultcluster.Spec, v map[int]time.Duration) map[int]time.Duration { x.Skew = v; return x.Skew }
+var _ = func(x *faultcluster.Spec, v string) string { x.Skewed = v; return x.Skewed }
+var _ = func(x *faultcluster.Spec, v int) int { x.OldNodes = v; return x.OldNodes }
+var _ = func(x *faultcluster.Spec, v string) string { x.OldKelpie = v; return x.OldKelpie }
+var _ = func(x *faultcluster.Spec, v func(name string, err error)) func(name string, err error) {
+	x.Lost = v
+	return x.Lost
+}
+var _ = func(x *redisserver.ClusterOptions, v redisserver.Options) redisserver.Options {
+	x.Options = v
+	return x.Options
+}
+var _ = func(x *redisserver.ClusterOptions, v time.Duration) time.Duration {
+	x.NodeTimeout = v
+	return x.NodeTimeout
+}
+var _ = func(x *redisserver.ClusterOptions, v func(i int, o *redisserver.Options) error) func(i int, o *redisserver.Options) error {
+	x.Each = v
+	return x.Each
+}
+var _ proxy.Action
+var _ proxy.Aimed
+var _ func(*proxy.Aimed) = (*proxy.Aimed).Cancel
+var _ func(*proxy.Aimed) <-chan struct{} = (*proxy.Aimed).Done
+var _ func(*proxy.Aimed) int = (*proxy.Aimed).Hits
+var _ func(*proxy.Aimed) []string = (*proxy.Aimed).Replies
+
+const _ proxy.Action = proxy.DropReply
+const _ proxy.Action = proxy.Hold
+const _ proxy.Action = proxy.Late
+const _ proxy.Action = proxy.LateCopy
+
+var _ func(addr string, upstream func() string, names *proxy.Names) (*proxy.Proxy, error) = proxy.Listen
+
+const _ proxy.Action = proxy.Lose
+
+var _ proxy.Names
+var _ func(known map[string]string) *proxy.Names = proxy.NewNames
+var _ proxy.Proxy
+var _ = func(x *proxy.Proxy, v func(name string, args []string)) func(name string, args []string) {
+	x.Before = v
+	return x.Before
+}
+var _ func(*proxy.Proxy) string = (*proxy.Proxy).Addr
+var _ func(*proxy.Proxy, proxy.Shot) *proxy.Aimed = (*proxy.Proxy).Aim
+var _ func(*proxy.Proxy) = (*proxy.Proxy).Cut
+var _ func(*proxy.Proxy) error = (*proxy.Proxy).Mend
+var _ func(*proxy.Proxy, context.Context) error = (*proxy.Proxy).Run
+var _ func(*proxy.Proxy, proxy.Way) = (*proxy.Proxy).SetDown
+var _ func(*proxy.Proxy, proxy.Way) = (*proxy.Proxy).SetUp
+var _ proxy.Shot
+var _ = func(x *proxy.Shot, v string) string { x.Script = v; return x.Script }
+var _ = func(x *proxy.Shot, v func(args []string) bool) func(args []string) bool { x.If = v; return x.If }
+var _ = func(x *proxy.Shot, v int) int { x.Nth = v; return x.Nth }
+var _ = func(x *proxy.Shot, v int) int { x.Times = v; return x.Times }
+var _ = func(x *proxy.Shot, v proxy.Action) proxy.Action { x.Do = v; return x.Do }
+var _ = func(x *proxy.Shot, v time.Duration) time.Duration { x.Delay = v; return x.Delay }
+var _ proxy.Way
+var _ = func(x *proxy.Way, v bool) bool { x.Blocked = v; return x.Blocked }
+var _ = func(x *proxy.Way, v bool) bool { x.Lost = v; return x.Lost }
+var _ = func(x *proxy.Way, v time.Duration) time.Duration { x.Delay = v; return x.Delay }
+
+const _ = fault.All
+const _ = fault.AtRedis
+
+var _ func(f history.Fault) error = fault.Check
+var _ func(name string) (fault.Kind, bool) = fault.Find
+var _ fault.GossipLinks
+var _ fault.GossipLinks = (interface {
+	Set(from string, to string, l faultcluster.Link) error
+})(nil)
+var _ interface {
+	Set(from string, to string, l faultcluster.Link) error
+} = (fault.GossipLinks)(nil)
+var _ fault.Handlers
+var _ fault.Handlers = (interface {
+	Reload(node string)
+	SetFailing(node string, failing bool) error
+})(nil)
+var _ interface {
+	Reload(node string)
+	SetFailing(node string, failing bool) error
+} = (fault.Handlers)(nil)
+
+const _ = fault.Holder
+
+var _ func(ctx context.Context, w *fault.World, f history.Fault) error = fault.Inject
+var _ fault.Kind
+var _ = func(x *fault.Kind, v string) string { x.Name = v; return x.Name }
+var _ = func(x *fault.Kind, v string) string { x.Says = v; return x.Says }
+var _ = func(x *fault.Kind, v []string) []string { x.Aims = v; return x.Aims }
+var _ = func(x *fault.Kind, v []string) []string { x.Needs = v; return x.Needs }
+var _ func() []fault.Kind = fault.Kinds
+
+const _ = fault.Netns
+
+var _ fault.NetworkCable
+var _ fault.NetworkCable = (interface {
+	Plug() error
+	Unplug() error
+})(nil)
+var _ interface {
+	Plug() error
+	Unplug() error
+} = (fault.NetworkCable)(nil)
+
+const _ = fault.Operator
+const _ = fault.Others
+const _ = fault.OwnGossip
+const _ = fault.OwnHandlers
+const _ = fault.OwnLinks
+const _ = fault.OwnRedis
+const _ = fault.Pausing
+
+var _ fault.Process
+var _ fault.Process = (interface {
+	Ended() <-chan struct{}
+	Kill()
+	Name() string
+	PID() int
+	Pause()
+	Resume()
+	Running() bool
+	Start(ctx context.Context) error
+	Term()
+})(nil)
+var _ interface {
+	Ended() <-chan struct{}
+	Kill()
+	Name() string
+	PID() int
+	Pause()
+	Resume()
+	Running() bool
+	Start(ctx context.Context) error
+	Term()
+} = (fault.Process)(nil)
+
+const _ = fault.Producer
+const _ = fault.Random
+
+var _ fault.Redis
+var _ fault.Redis = (interface {
+	Busy(ctx context.Context, d time.Duration) error
+	Disk(ctx context.Context, full bool) error
+	FlushAll(ctx context.Context) error
+	FlushScripts(ctx context.Context) error
+	Full(ctx context.Context, on bool) error
+	Kill()
+	Pause()
+	Reload(ctx context.Context, d time.Duration) error
+	Restart(ctx context.Context) error
+	Resume()
+	Rollback(ctx context.Context) error
+	Snapshot(ctx context.Context) error
+})(nil)
+var _ interface {
+	Busy(ctx context.Context, d time.Duration) error
+	Disk(ctx context.Context, full bool) error
+	FlushAll(ctx context.Context) error
+	FlushScripts(ctx context.Context) error
+	Full(ctx context.Context, on bool) error
+	Kill()
+	Pause()
+	Reload(ctx context.Context, d time.Duration) error
+	Restart(ctx context.Context) error
+	Resume()
+	Rollback(ctx context.Context) error
+	Snapshot(ctx context.Context) error
+} = (fault.Redis)(nil)
+var _ fault.RedisLink
+var _ fault.RedisLink = (interface {
+	Aim(s proxy.Shot) *proxy.Aimed
+	Cut()
+	Mend() error
+	SetDown(w proxy.Way)
+	SetUp(w proxy.Way)
+})(nil)
+var _ interface {
+	Aim(s proxy.Shot) *proxy.Aimed
+	Cut()
+	Mend() error
+	SetDown(w proxy.Way)
+	SetUp(w proxy.Way)
+} = (fault.RedisLink)(nil)
+
+const _ = fault.Replicas
+const _ = fault.Shards
+
+var _ fault.Space
+var _ fault.Space = (interface {
+	HeldBy(ctx context.Context, queue string, session string) iter.Seq2[string, error]
+	LimitCapacity(ctx context.Context, queue string, most int) error
+	Nodes(ctx context.Context) ([]queue.NodeInfo, error)
+})(nil)
+var _ interface {
+	HeldBy(ctx context.Context, queue string, session string) iter.Seq2[string, error]
+	LimitCapacity(ctx context.Context, queue string, most int) error
+	Nodes(ctx context.Context) ([]queue.NodeInfo, error)
+} = (fault.Space)(nil)
+
+const _ = fault.Sweeper
+const _ = fault.Worker
+
+var _ fault.World
+var _ = func(x *fault.World, v []fault.Process) []fault.Process { x.Nodes = v; return x.Nodes }
+var _ = func(x *fault.World, v []fault.Process) []fault.Process { x.Producers = v; return x.Producers }
+var _ = func(x *fault.World, v []fault.Process) []fault.Process { x.Operators = v; return x.Operators }
+var _ = func(x *fault.World, v []fault.Process) []fault.Process { x.Workers = v; return x.Workers }
+var _ = func(x *fault.World, v fault.Handlers) fault.Handlers { x.Handlers = v; return x.Handlers }
+var _ = func(x *fault.World, v map[string]fault.RedisLink) map[string]fault.RedisLink {
+	x.Links = v
+	return x.Links
+}
+var _ = func(x *fault.World, v fault.RedisLink) fault.RedisLink { x.ClientLink = v; return x.ClientLink }
+var _ = func(x *fault.World, v fault.GossipLinks) fault.GossipLinks { x.Gossip = v; return x.Gossip }
+var _ = func(x *fault.World, v map[string]fault.NetworkCable) map[string]fault.NetworkCable {
+	x.Cables = v
+	return x.Cables
+}
+var _ = func(x *fault.World, v fault.Redis) fault.Redis { x.Redis = v; return x.Redis }
+var _ = func(x *fault.World, v func(ctx context.Context) error) func(ctx context.Context) error {
+	x.Failover = v
+	return x.Failover
+}
+var _ = func(x *fault.World, v *redisserver.Cluster) *redisserver.Cluster { x.Cluster = v; return x.Cluster }
+var _ = func(x *fault.World, v fault.Space) fault.Space { x.Space = v; return x.Space }
+var _ = func(x *fault.World, v history.Settings) history.Settings { x.Settings = v; return x.Settings }
+var _ = func(x *fault.World, v func(history.FaultEvent)) func(history.FaultEvent) {
+	x.Record = v
+	return x.Record
+}
+var _ load.Act
+
+const _ = load.ByCLI
+const _ = load.ByLibrary
+const _ = load.Cancel
+const _ load.Act = load.Child
+const _ load.Act = load.Discard
+
+var _ func(op history.Op, id string, err error) history.Op = load.Ended
+
+const _ = load.Enqueue
+const _ = load.Exists
+const _ load.Act = load.Fail
+
+var _ load.Flow
+var _ = func(x *load.Flow, v history.Graph) history.Graph { x.Graph = v; return x.Graph }
+var _ = func(x *load.Flow, v string) string { x.ID = v; return x.ID }
+var _ = func(x *load.Flow, v time.Duration) time.Duration { x.At = v; return x.At }
+var _ = func(x *load.Flow, v []queue.Request) []queue.Request { x.Requests = v; return x.Requests }
+var _ = func(x *load.Flow, v [][]load.Task) [][]load.Task { x.Tasks = v; return x.Tasks }
+var _ = func(x *load.Flow, v []load.FlowCall) []load.FlowCall { x.Calls = v; return x.Calls }
+var _ load.FlowCall
+var _ = func(x *load.FlowCall, v string) string { x.Verb = v; return x.Verb }
+var _ = func(x *load.FlowCall, v time.Duration) time.Duration { x.Pause = v; return x.Pause }
+var _ []string = load.Groups
+
+const _ load.Act = load.IgnoreContext
+
+var _ load.Item
+var _ = func(x *load.Item, v int) int { x.N = v; return x.N }
+var _ = func(x *load.Item, v int) int { x.Producer = v; return x.Producer }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.At = v; return x.At }
+var _ = func(x *load.Item, v string) string { x.Verb = v; return x.Verb }
+var _ = func(x *load.Item, v string) string { x.By = v; return x.By }
+var _ = func(x *load.Item, v int) int { x.Group = v; return x.Group }
+var _ = func(x *load.Item, v int) int { x.Of = v; return x.Of }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.GiveUp = v; return x.GiveUp }
+var _ = func(x *load.Item, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *load.Item, v string) string { x.ID = v; return x.ID }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.Delay = v; return x.Delay }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.Due = v; return x.Due }
+var _ = func(x *load.Item, v int) int { x.Priority = v; return x.Priority }
+var _ = func(x *load.Item, v int) int { x.Max = v; return x.Max }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.Timeout = v; return x.Timeout }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.Retention = v; return x.Retention }
+var _ = func(x *load.Item, v queue.Backoff) queue.Backoff { x.Backoff = v; return x.Backoff }
+var _ = func(x *load.Item, v load.Task) load.Task { x.Task = v; return x.Task }
+var _ = func(x *load.Item, v string) string { x.Unique = v; return x.Unique }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.UniqueFor = v; return x.UniqueFor }
+var _ = func(x *load.Item, v queue.State) queue.State { x.UniqueWhile = v; return x.UniqueWhile }
+var _ = func(x *load.Item, v string) string { x.OnDuplicate = v; return x.OnDuplicate }
+var _ = func(x *load.Item, v time.Duration) time.Duration { x.Expires = v; return x.Expires }
+var _ = func(x *load.Item, v string) string { x.InGroup = v; return x.InGroup }
+var _ = func(x *load.Item, v queue.Order) queue.Order { x.Order = v; return x.Order }
+var _ queue.Kind[[]byte] = load.Kind
+
+const _ = load.Limit
+const _ load.Act = load.OK
+
+var _ func(dir string, node string, jobs *queue.Client) (*load.Worker, error) = load.Open
+
+const _ = load.OperatorName
+
+var _ load.Options
+var _ = func(x *load.Options, v string) string { x.Dir = v; return x.Dir }
+var _ = func(x *load.Options, v int) int { x.Number = v; return x.Number }
+var _ = func(x *load.Options, v string) string { x.Redis = v; return x.Redis }
+var _ = func(x *load.Options, v string) string { x.Prefix = v; return x.Prefix }
+var _ = func(x *load.Options, v string) string { x.Kelpie = v; return x.Kelpie }
+var _ = func(x *load.Options, v int) int { x.InFlight = v; return x.InFlight }
+
+const _ load.Act = load.Overrun
+const _ load.Act = load.Panic
+const _ = load.Pause
+
+var _ func(seed uint64, s history.Settings) []load.Item = load.Plan
+var _ func(seed uint64, s history.Settings) []load.Flow = load.PlanFlows
+var _ func(ctx context.Context, o load.Options) error = load.Produce
+var _ func(stop context.Context, dir string, name string, nodes []string) error = load.Pull
+
+const _ = load.Purge
+const _ = load.Remove
+const _ load.Act = load.RemoveSelf
+const _ = load.Reschedule
+const _ = load.Resume
+const _ = load.Revive
+const _ load.Act = load.Snooze
+
+var _ load.Task
+var _ = func(x *load.Task, v string) string { x.Op = v; return x.Op }
+var _ = func(x *load.Task, v time.Duration) time.Duration { x.Run = v; return x.Run }
+var _ = func(x *load.Task, v []load.Act) []load.Act { x.Acts = v; return x.Acts }
+var _ = func(x *load.Task, v time.Duration) time.Duration { x.Nap = v; return x.Nap }
+var _ = func(x *load.Task, v time.Duration) time.Duration { x.Hold = v; return x.Hold }
+var _ = func(x *load.Task, v int) int { x.Children = v; return x.Children }
+var _ = func(x *load.Task, v string) string { x.Pad = v; return x.Pad }
+var _ = func(x *load.Task, v time.Duration) time.Duration { x.Wait = v; return x.Wait }
+var _ = func(x *load.Task, v int) int { x.Items = v; return x.Items }
+var _ = func(x *load.Task, v bool) bool { x.Stuck = v; return x.Stuck }
+var _ = func(x *load.Task, v history.FlowJob) history.FlowJob { x.Flow = v; return x.Flow }
+var _ = func(x *load.Task, v []string) []string { x.Adds = v; return x.Adds }
+var _ = func(x *load.Task, v load.Act) load.Act { x.BeforeRetry = v; return x.BeforeRetry }
+var _ func(*load.Task) []byte = (*load.Task).Seal
+
+const _ = load.TokenVariable
+
+var _ func(payload []byte) (t load.Task, err error) = load.Verify
+var _ load.Worker
+var _ func(*load.Worker) error = (*load.Worker).Close
+var _ func(*load.Worker, context.Context, *queue.Job[[]byte]) error = (*load.Worker).Handle
+var _ page.Band
+var _ = func(x *page.Band, v int64) int64 { x.From = v; return x.From }
+var _ = func(x *page.Band, v int64) int64 { x.To = v; return x.To }
+var _ = func(x *page.Band, v string) string { x.Class = v; return x.Class }
+var _ = func(x *page.Band, v string) string { x.Says = v; return x.Says }
+var _ page.Chart
+var _ = func(x *page.Chart, v string) string { x.Title = v; return x.Title }
+var _ = func(x *page.Chart, v string) string { x.Text = v; return x.Text }
+var _ = func(x *page.Chart, v bool) bool { x.Log = v; return x.Log }
+var _ = func(x *page.Chart, v []string) []string { x.Marks = v; return x.Marks }
+var _ = func(x *page.Chart, v []page.Row) []page.Row { x.Rows = v; return x.Rows }
+var _ func(text string, most int) string = page.Clean
+var _ func(v float64, digits int) string = page.Decimal
+var _ page.Fact
+var _ = func(x *page.Fact, v string) string { x.Name = v; return x.Name }
+var _ = func(x *page.Fact, v string) string { x.Value = v; return x.Value }
+var _ page.Page
+var _ = func(x *page.Page, v string) string { x.Title = v; return x.Title }
+var _ = func(x *page.Page, v string) string { x.Verdict = v; return x.Verdict }
+var _ = func(x *page.Page, v string) string { x.Summary = v; return x.Summary }
+var _ = func(x *page.Page, v []string) []string { x.Problems = v; return x.Problems }
+var _ = func(x *page.Page, v []page.Fact) []page.Fact { x.Key = v; return x.Key }
+var _ = func(x *page.Page, v []page.Section) []page.Section { x.Sections = v; return x.Sections }
+var _ = func(x *page.Page, v string) string { x.Footer = v; return x.Footer }
+var _ func(*page.Page) ([]byte, error) = (*page.Page).HTML
+var _ page.Panel
+var _ = func(x *page.Panel, v string) string { x.Title = v; return x.Title }
+var _ = func(x *page.Panel, v []page.Point) []page.Point { x.Points = v; return x.Points }
+var _ func(*page.Panel) float64 = (*page.Panel).Most
+var _ func(*page.Panel) string = (*page.Panel).MostLabel
+var _ page.Point
+var _ = func(x *page.Point, v int64) int64 { x.At = v; return x.At }
+var _ = func(x *page.Point, v float64) float64 { x.Value = v; return x.Value }
+var _ = func(x *page.Point, v bool) bool { x.Gap = v; return x.Gap }
+var _ page.Row
+var _ = func(x *page.Row, v string) string { x.Label = v; return x.Label }
+var _ = func(x *page.Row, v string) string { x.Value = v; return x.Value }
+var _ = func(x *page.Row, v float64) float64 { x.Bar = v; return x.Bar }
+var _ = func(x *page.Row, v []float64) []float64 { x.Marks = v; return x.Marks }
+var _ page.Section
+var _ = func(x *page.Section, v string) string { x.Title = v; return x.Title }
+var _ = func(x *page.Section, v string) string { x.Text = v; return x.Text }
+var _ = func(x *page.Section, v []page.Fact) []page.Fact { x.Facts = v; return x.Facts }
+var _ = func(x *page.Section, v *page.Timeline) *page.Timeline { x.Timeline = v; return x.Timeline }
+var _ = func(x *page.Section, v []page.Chart) []page.Chart { x.Charts = v; return x.Charts }
+var _ = func(x *page.Section, v []page.Table) []page.Table { x.Tables = v; return x.Tables }
+var _ = func(x *page.Section, v []string) []string { x.List = v; return x.List }
+var _ = func(x *page.Section, v string) string { x.Output = v; return x.Output }
+var _ page.Table
+var _ = func(x *page.Table, v string) string { x.Caption = v; return x.Caption }
+var _ = func(x *page.Table, v []int) []int { x.Numbers = v; return x.Numbers }
+var _ = func(x *page.Table, v []string) []string { x.Head = v; return x.Head }
+var _ = func(x *page.Table, v [][]string) [][]string { x.Rows = v; return x.Rows }
+var _ func(*page.Table, int) bool = (*page.Table).IsNumber
+var _ func(*page.Table, io.Writer) = (*page.Table).Text
+var _ page.Timeline
+var _ = func(x *page.Timeline, v int64) int64 { x.Length = v; return x.Length }
+var _ = func(x *page.Timeline, v []page.Band) []page.Band { x.Bands = v; return x.Bands }
+var _ = func(x *page.Timeline, v []page.Panel) []page.Panel { x.Panels = v; return x.Panels }
+var _ func(*page.Timeline, page.Band) int = (*page.Timeline).BandWidth
+var _ func(*page.Timeline, int) int = (*page.Timeline).Base
+var _ func(*page.Timeline) int = (*page.Timeline).Bottom
+var _ func(*page.Timeline) int = (*page.Timeline).Height
+var _ func(*page.Timeline, int) string = (*page.Timeline).Path
+var _ func(*page.Timeline) string = (*page.Timeline).Seconds
+var _ func(*page.Timeline, int) int = (*page.Timeline).Top
+var _ func(*page.Timeline) int = (*page.Timeline).Width
+var _ func(*page.Timeline, int64) int = (*page.Timeline).X
+var _ report.Document
+var _ = func(x *report.Document, v *check.Verdict) *check.Verdict { x.Verdict = v; return x.Verdict }
+var _ = func(x *report.Document, v int) int { x.Schema = v; return x.Schema }
+var _ = func(x *report.Document, v history.Run) history.Run { x.Run = v; return x.Run }
+var _ = func(x *report.Document, v []report.Fault) []report.Fault { x.Faults = v; return x.Faults }
+var _ = func(x *report.Document, v report.Machine) report.Machine { x.Machine = v; return x.Machine }
+var _ report.Fault
+var _ = func(x *report.Fault, v int) int { x.N = v; return x.N }
+var _ = func(x *report.Fault, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *report.Fault, v string) string { x.Aim = v; return x.Aim }
+var _ = func(x *report.Fault, v []string) []string { x.Targets = v; return x.Targets }
+var _ = func(x *report.Fault, v int64) int64 { x.Begin = v; return x.Begin }
+var _ = func(x *report.Fault, v int64) int64 { x.End = v; return x.End }
+var _ = func(x *report.Fault, v int) int { x.Held = v; return x.Held }
+var _ = func(x *report.Fault, v bool) bool { x.Sweeper = v; return x.Sweeper }
+var _ = func(x *report.Fault, v bool) bool { x.Skipped = v; return x.Skipped }
+var _ = func(x *report.Fault, v string) string { x.Sick = v; return x.Sick }
+var _ = func(x *report.Fault, v string) string { x.Note = v; return x.Note }
+
+const _ = report.HTMLFile
+const _ = report.JSONFile
+
+var _ report.Machine
+var _ = func(x *report.Machine, v int) int { x.Samples = v; return x.Samples }
+var _ = func(x *report.Machine, v int) int { x.Silent = v; return x.Silent }
+var _ = func(x *report.Machine, v int64) int64 { x.TimerP50 = v; return x.TimerP50 }
+var _ = func(x *report.Machine, v int64) int64 { x.TimerP99 = v; return x.TimerP99 }
+var _ = func(x *report.Machine, v int64) int64 { x.TimerMax = v; return x.TimerMax }
+var _ = func(x *report.Machine, v int64) int64 { x.Memory = v; return x.Memory }
+var _ func(h *history.History, v *check.Verdict) *report.Document = report.NewDocument
+
+const _ = report.Schema
+
+var _ func(w io.Writer, v *check.Verdict) error = report.Table
+var _ func(dir string, h *history.History, v *check.Verdict) error = report.Write
+var _ outbox.Execer = (interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+})(nil)
+var _ interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+} = (outbox.Execer)(nil)
+var _ = func(x *outbox.Status, v int64) int64 { x.Held = v; return x.Held }
+var _ = func(x *outbox.Status, v int64) int64 { x.HeldMS = v; return x.HeldMS }
+var _ = func(x *outbox.Status, v []string) []string { x.Warnings = v; return x.Warnings }
+var _ func(*outbox.Table, queue.EnqueueHook) outbox.Table = (*outbox.Table).OnEnqueue
+var _ soak.API
+var _ = func(x *soak.API, v string) string { x.URL = v; return x.URL }
+var _ = func(x *soak.API, v string) string { x.Token = v; return x.Token }
+
+const _ = soak.NodeQueue
+
+var _ func(ctx context.Context, dir string, host string) (s *soak.Soak, err error) = soak.Open
+var _ soak.Soak
+var _ = func(x *soak.Soak, v soak.API) soak.API { x.API = v; return x.API }
+var _ = func(x *soak.Soak, v redis.UniversalClient) redis.UniversalClient { x.Redis = v; return x.Redis }
+var _ = func(x *soak.Soak, v string) string { x.Prefix = v; return x.Prefix }
+var _ = func(x *soak.Soak, v *queue.Client) *queue.Client { x.Space = v; return x.Space }
+var _ = func(x *soak.Soak, v []string) []string { x.Judged = v; return x.Judged }
+var _ func(*soak.Soak) error = (*soak.Soak).Close
+var _ func(*soak.Soak) []string = (*soak.Soak).NodeArgs
+var _ func(*soak.Soak, context.Context, time.Duration) error = (*soak.Soak).Run
+var _ app.Check
+var _ = func(x *app.Check, v bool) bool { x.Passed = v; return x.Passed }
+var _ = func(x *app.Check, v []string) []string { x.Output = v; return x.Output }
+var _ app.Fault
+var _ = func(x *app.Fault, v string) string { x.Fault = v; return x.Fault }
+var _ = func(x *app.Fault, v int) int { x.Copy = v; return x.Copy }
+var _ = func(x *app.Fault, v float64) float64 { x.Second = v; return x.Second }
+var _ []string = app.Faults
+
+const _ = app.FilesDir
+const _ = app.Freeze
+
+var _ app.Job
+var _ = func(x *app.Job, v string) string { x.ID = v; return x.ID }
+var _ = func(x *app.Job, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *app.Job, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *app.Job, v int) int { x.Runs = v; return x.Runs }
+var _ = func(x *app.Job, v []string) []string { x.Causes = v; return x.Causes }
+var _ = func(x *app.Job, v string) string { x.Payload = v; return x.Payload }
+var _ = func(x *app.Job, v string) string { x.Error = v; return x.Error }
+
+const _ = app.Kill
+
+var _ app.Kind
+var _ = func(x *app.Kind, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *app.Kind, v int) int { x.Jobs = v; return x.Jobs }
+var _ = func(x *app.Kind, v int) int { x.Killed = v; return x.Killed }
+var _ = func(x *app.Kind, v int) int { x.Stopped = v; return x.Stopped }
+var _ = func(x *app.Kind, v int) int { x.Frozen = v; return x.Frozen }
+var _ = func(x *app.Kind, v int) int { x.RanAgain = v; return x.RanAgain }
+var _ = func(x *app.Kind, v int) int { x.Dead = v; return x.Dead }
+var _ app.Options
+var _ = func(x *app.Options, v string) string { x.Node = v; return x.Node }
+var _ = func(x *app.Options, v string) string { x.Worker = v; return x.Worker }
+var _ = func(x *app.Options, v string) string { x.Load = v; return x.Load }
+var _ = func(x *app.Options, v string) string { x.Check = v; return x.Check }
+var _ = func(x *app.Options, v []byte) []byte { x.Config = v; return x.Config }
+var _ = func(x *app.Options, v string) string { x.Prefix = v; return x.Prefix }
+var _ = func(x *app.Options, v map[string][]string) map[string][]string { x.Programs = v; return x.Programs }
+var _ = func(x *app.Options, v string) string { x.Outbox = v; return x.Outbox }
+var _ = func(x *app.Options, v func(context.Context) (outbox.Status, error)) func(context.Context) (outbox.Status, error) {
+	x.ReadOutbox = v
+	return x.ReadOutbox
+}
+var _ = func(x *app.Options, v int) int { x.Count = v; return x.Count }
+var _ = func(x *app.Options, v []string) []string { x.Faults = v; return x.Faults }
+var _ = func(x *app.Options, v []string) []string { x.AllowDead = v; return x.AllowDead }
+var _ = func(x *app.Options, v uint64) uint64 { x.Seed = v; return x.Seed }
+var _ = func(x *app.Options, v time.Duration) time.Duration { x.Settle = v; return x.Settle }
+var _ = func(x *app.Options, v time.Duration) time.Duration { x.StartTimeout = v; return x.StartTimeout }
+var _ = func(x *app.Options, v time.Duration) time.Duration { x.Timeout = v; return x.Timeout }
+var _ = func(x *app.Options, v string) string { x.Dir = v; return x.Dir }
+var _ = func(x *app.Options, v string) string { x.Kelpie = v; return x.Kelpie }
+var _ = func(x *app.Options, v string) string { x.Command = v; return x.Command }
+var _ = func(x *app.Options, v func(string)) func(string) { x.Tell = v; return x.Tell }
+
+const _ = app.Repeat
+
+var _ app.Report
+var _ = func(x *app.Report, v string) string { x.Verdict = v; return x.Verdict }
+var _ = func(x *app.Report, v []string) []string { x.Why = v; return x.Why }
+var _ = func(x *app.Report, v []string) []string { x.Notes = v; return x.Notes }
+var _ = func(x *app.Report, v uint64) uint64 { x.Seed = v; return x.Seed }
+var _ = func(x *app.Report, v string) string { x.Command = v; return x.Command }
+var _ = func(x *app.Report, v float64) float64 { x.Seconds = v; return x.Seconds }
+var _ = func(x *app.Report, v []app.Kind) []app.Kind { x.Kinds = v; return x.Kinds }
+var _ = func(x *app.Report, v *app.Check) *app.Check { x.Check = v; return x.Check }
+var _ = func(x *app.Report, v []app.Fault) []app.Fault { x.Faults = v; return x.Faults }
+var _ = func(x *app.Report, v []app.Job) []app.Job { x.Dead = v; return x.Dead }
+var _ = func(x *app.Report, v []app.Job) []app.Job { x.RanAgain = v; return x.RanAgain }
+var _ func(*app.Report) []byte = (*app.Report).JSON
+var _ func(*app.Report, io.Writer) = (*app.Report).Text
+var _ func(ctx context.Context, o app.Options) (*app.Report, error) = app.Run
+
+const _ = app.Stop
+
+var _ func(moment time.Time) func(*hookserver.Call) bool = hookserver.After
+var _ hookserver.Answer
+var _ = func(x *hookserver.Answer, v int) int { x.Status = v; return x.Status }
+var _ = func(x *hookserver.Answer, v int) int { x.RetryAfter = v; return x.RetryAfter }
+var _ = func(x *hookserver.Answer, v time.Duration) time.Duration { x.Wait = v; return x.Wait }
+var _ hookserver.Call
+var _ = func(x *hookserver.Call, v string) string { x.ID = v; return x.ID }
+var _ = func(x *hookserver.Call, v string) string { x.URL = v; return x.URL }
+var _ = func(x *hookserver.Call, v string) string { x.From = v; return x.From }
+var _ = func(x *hookserver.Call, v [32]byte) [32]byte { x.Sum = v; return x.Sum }
+var _ = func(x *hookserver.Call, v time.Time) time.Time { x.Start = v; return x.Start }
+var _ = func(x *hookserver.Call, v time.Time) time.Time { x.End = v; return x.End }
+var _ = func(x *hookserver.Call, v hookserver.Answer) hookserver.Answer { x.Answer = v; return x.Answer }
+var _ = func(x *hookserver.Call, v bool) bool { x.Answered = v; return x.Answered }
+var _ hookserver.Server
+var _ = func(x *hookserver.Server, v func(*hookserver.Call) hookserver.Answer) func(*hookserver.Call) hookserver.Answer {
+	x.Plan = v
+	return x.Plan
+}
+var _ = func(x *hookserver.Server, v func(*hookserver.Call)) func(*hookserver.Call) { x.Done = v; return x.Done }
+var _ func(*hookserver.Server, func(*hookserver.Call) bool) (found []hookserver.Call) = (*hookserver.Server).Calls
+var _ func(*hookserver.Server, func()) = (*hookserver.Server).Locked
+var _ func(*hookserver.Server, context.Context, ...net.Listener) error = (*hookserver.Server).Run
+var _ func(*hookserver.Server, http.ResponseWriter, *http.Request) = (*hookserver.Server).ServeHTTP
+var _ = func(x *cluster.Config, v func(ctx context.Context) ([]string, error)) func(ctx context.Context) ([]string, error) {
+	x.Peers = v
+	return x.Peers
+}
+var _ = func(x *cluster.Config, v func(session string) bool) func(session string) bool {
+	x.Beats = v
+	return x.Beats
+}
+var _ = func(x *cluster.Config, v func(from string, msg []byte)) func(from string, msg []byte) {
+	x.OnMessage = v
+	return x.OnMessage
+}
+var _ = func(x *cluster.Config, v func(ctx context.Context, network string, addr string) (net.Conn, error)) func(ctx context.Context, network string, addr string) (net.Conn, error) {
+	x.Dial = v
+	return x.Dial
+}
+var _ = func(x *cluster.Config, v func(memberlist.NodeAwareTransport) memberlist.NodeAwareTransport) func(memberlist.NodeAwareTransport) memberlist.NodeAwareTransport {
+	x.Wrap = v
+	return x.Wrap
+}
+var _ = func(x *cluster.Health, v map[cluster.Trouble]int64) map[cluster.Trouble]int64 {
+	x.Warnings = v
+	return x.Warnings
+}
+var _ func(path string, self string, log zerolog.Logger) (*faulty.Rules, error) = faulty.Open
+var _ faulty.Rules
+var _ func(*faulty.Rules, context.Context, string, string) (net.Conn, error) = (*faulty.Rules).Dial
+var _ func(*faulty.Rules, memberlist.NodeAwareTransport) memberlist.NodeAwareTransport = (*faulty.Rules).Wrap
+var _ = func(x *api.Source, v func() (*queue.Client, error)) func() (*queue.Client, error) {
+	x.Client = v
+	return x.Client
+}
+var _ = func(x *api.Source, v func(route string, requestID string, err error)) func(route string, requestID string, err error) {
+	x.Failed = v
+	return x.Failed
+}
+var _ = func(x *dashboard.MountOptions, v func(*http.Request) dashboard.User) func(*http.Request) dashboard.User {
+	x.Authorize = v
+	return x.Authorize
+}
+var _ = func(x *dashboard.Source, v func() (*queue.Client, error)) func() (*queue.Client, error) {
+	x.Client = v
+	return x.Client
+}
+var _ = func(x *dashboard.Source, v func(route string, err error)) func(route string, err error) {
+	x.Failed = v
+	return x.Failed
+}
+var _ = func(x *sweeper.Options, v func(ctx context.Context, queue string, ids []string) (rest []string, err error)) func(ctx context.Context, queue string, ids []string) (rest []string, err error) {
+	x.TakeOver = v
+	return x.TakeOver
+}
+var _ = func(x *sweeper.Stats, v sweeper.ScheduleStats) sweeper.ScheduleStats {
+	x.Schedules = v
+	return x.Schedules
+}
+var _ sweeper.Witness = (interface {
+	Testify(ctx context.Context, session string) bool
+})(nil)
+var _ interface {
+	Testify(ctx context.Context, session string) bool
+} = (sweeper.Witness)(nil)
+
+const _ node.BreakerMode = node.BreakerAll
+const _ node.BreakerMode = node.BreakerHalf
+
+var _ node.BreakerMode
+
+const _ node.BreakerMode = node.BreakerOff
+
+var _ = func(x *node.Config, v map[string]node.BreakerMode) map[string]node.BreakerMode {
+	x.Breaker = v
+	return x.Breaker
+}
+var _ = func(x *node.Config, v func(ctx context.Context, f node.FailedAttempt)) func(ctx context.Context, f node.FailedAttempt) {
+	x.OnError = v
+	return x.OnError
+}
+var _ = func(x *node.Config, v prometheus.Registerer) prometheus.Registerer {
+	x.Registerer = v
+	return x.Registerer
+}
+var _ = func(x *node.Config, v map[string]queue.Limits) map[string]queue.Limits { x.Limits = v; return x.Limits }
+var _ = func(x *node.Config, v bool) bool { x.Systemd = v; return x.Systemd }
+var _ func(*node.Node) http.Handler = (*node.Node).Health
+var _ func(*node.Node, string, string, []queue.Schedule, map[string]queue.Limits) error = (*node.Node).ReloadApp
+var _ node.Relay = (interface {
+	Info() queue.OutboxInfo
+	Run(ctx context.Context) error
+})(nil)
+var _ interface {
+	Info() queue.OutboxInfo
+	Run(ctx context.Context) error
+} = (node.Relay)(nil)
+var _ = func(x *node.Settings, v map[string]node.BreakerMode) map[string]node.BreakerMode {
+	x.Breaker = v
+	return x.Breaker
+}
+var _ = func(x *flow.Info, v []string) []string { x.Warnings = v; return x.Warnings }
+var _ func(*flow.Info) (names []string) = (*flow.Info).OutdatedSteps
+var _ = func(x *flow.Input[int], v bool) bool { x.Skipped = v; return x.Skipped }
+var _ = func(x *flow.JobInfo, v bool) bool { x.Held = v; return x.Held }
+var _ = func(x *flow.JobInfo, v bool) bool { x.Skipped = v; return x.Skipped }
+var _ func(ctx context.Context, c *queue.Client, id string) error = flow.RetryOutdated
+var _ func(ctx context.Context, c *queue.Client, id string, step string) (skipped int, err error) = flow.Skip
+var _ func(ctx context.Context, c *queue.Client, id string, step string, index int) error = flow.SkipJob
+var _ = func(x *flow.StepInfo, v int) int { x.Held = v; return x.Held }
+var _ = func(x *flow.StepInfo, v int) int { x.Skipped = v; return x.Skipped }
+var _ = func(x *flow.StepInfo, v bool) bool { x.Outdated = v; return x.Outdated }
+var _ = func(x *flow.StepInfo, v time.Time) time.Time { x.StartedAt = v; return x.StartedAt }
+var _ = func(x *flow.StepInfo, v time.Time) time.Time { x.FinishedAt = v; return x.FinishedAt }
+var _ func(key string, value string) queuetest.Match = queuetest.Meta
+var _ = func(x *queuetest.Options, v []queue.Middleware) []queue.Middleware {
+	x.Middleware = v
+	return x.Middleware
+}
+var _ = func(x *queuetest.Options, v bool) bool { x.MoveAtSave = v; return x.MoveAtSave }
+var _ func(*queuetest.Outcome, context.Context, string, any) (found bool, err error) = (*queuetest.Outcome).Load
+var _ func(*queuetest.Outcome, context.Context, string, any) error = (*queuetest.Outcome).Save
+var _ func(*queuetest.Outcome, context.Context, string, time.Duration, any) (came bool, err error) = (*queuetest.Outcome).WaitFor
+var _ queuetest.Options = queuetest.Twice

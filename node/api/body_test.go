@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -21,7 +22,13 @@ func TestWrongBodiesGetTheTextsOfTheReleases(t *testing.T) {
 		Call, Body, Detail string
 		Errors             []struct{ Location, Message string }
 	}
-	recorded := string(must(os.ReadFile("testdata/refusals-1.3.jsonl"))) + string(must(os.ReadFile("testdata/refusals-1.4.jsonl")))
+	recorded := ""
+	for _, file := range must(filepath.Glob("testdata/refusals-*.jsonl")) {
+		recorded += string(must(os.ReadFile(file)))
+	}
+	if recorded == "" {
+		t.Fatal("testdata has no answers of a release")
+	}
 	for line := range strings.Lines(recorded) {
 		var want refusal
 		line = strings.ReplaceAll(line, "give paused, limit or both", "give paused, limit, rate, group_active, group_rate, capacity, dead_limit, retention, create or reset") // it lists all fields
