@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestNodesFindEachOtherThroughPeers(t *testing.T) {
@@ -106,7 +107,7 @@ func TestAKeyCanBeChangedMemberByMember(t *testing.T) {
 }
 
 func TestARestartUnderTheSameNameAndPortIsSeenQuickly(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	n := newNetwork()
 	a := start(t, n, Config{Name: "a"})
 	b := start(t, n, Config{Name: "b", Seeds: []string{a.Addr()}})
@@ -116,7 +117,7 @@ func TestARestartUnderTheSameNameAndPortIsSeenQuickly(t *testing.T) {
 	// The wrap would silence the new one with the old: a network of its own.
 	again := start(t, newNetwork(), Config{Name: "b", Bind: b.Addr(), Seeds: []string{a.Addr()}})
 	a.sees(again.Name(), Alive)
-	if took := time.Since(killed); tooSlow(took, 3*time.Second) {
+	if took := time.Since(killed); testkit.TooSlow(took, 3*time.Second) {
 		t.Errorf("seen after %v", took)
 	}
 	if m, _ := a.members.get(b.Name()); m.State == Left {
@@ -126,7 +127,7 @@ func TestARestartUnderTheSameNameAndPortIsSeenQuickly(t *testing.T) {
 }
 
 func TestAnAbruptDeathIsSeenByTheFastPreset(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	n := newNetwork()
 	a := start(t, n, Config{Name: "a"})
 	b := start(t, n, Config{Name: "b", Seeds: []string{a.Addr()}})
@@ -147,13 +148,13 @@ func TestAnAbruptDeathIsSeenByTheFastPreset(t *testing.T) {
 	}
 	took := time.Since(killed)
 	t.Logf("seen by both after %v", took)
-	if tooSlow(took, 8*time.Second) {
+	if testkit.TooSlow(took, 8*time.Second) {
 		t.Errorf("took %v", took)
 	}
 }
 
 func TestLeavingIsSeenAsLeftAndIsQuick(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	n := newNetwork()
 	a := start(t, n, Config{Name: "a"})
 	b := start(t, n, Config{Name: "b", Seeds: []string{a.Addr()}})
@@ -164,7 +165,7 @@ func TestLeavingIsSeenAsLeftAndIsQuick(t *testing.T) {
 	}
 	took := c.stop()
 	t.Logf("left within %v", took)
-	if tooSlow(took, time.Second) {
+	if testkit.TooSlow(took, time.Second) {
 		t.Errorf("leaving took %v", took)
 	}
 	for _, p := range []*peer{a, b} {
@@ -362,7 +363,7 @@ func TestWhatMemberlistSaysAfterShutdownIsHarmless(t *testing.T) {
 }
 
 func TestAStopIsQuickBesideAJoinThatHangs(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -374,7 +375,7 @@ func TestAStopIsQuickBesideAJoinThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if took := a.stop(); tooSlow(took, time.Second) { // the join ends by itself after tune.tcp
+	if took := a.stop(); testkit.TooSlow(took, time.Second) { // the join ends by itself after tune.tcp
 		t.Errorf("the stop took %v", took)
 	}
 }

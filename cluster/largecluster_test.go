@@ -11,11 +11,14 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // In a large cluster all members soon know each other and notice a death, no live member is
 // suspected, and the traffic per member hardly grows. KELPIE_TEST_CROWD=500,1000 adds sizes.
 func TestALargeClusterConvergesWithLittleTraffic(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	sizes := []int{40}
 	if os.Getenv("KELPIE_TEST_LONG") != "" {
@@ -87,6 +90,7 @@ func crowd(t *testing.T, e *virtualNet, size int) {
 // A node that joins a large cluster tries some addresses, joins a few members, and learns
 // about all others from them.
 func TestJoiningALargeClusterTriesFewAddresses(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	bubble(t, func(t *testing.T, e *virtualNet) {
 		const size = connectWorkers + 16

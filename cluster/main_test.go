@@ -224,9 +224,3 @@ func (j *journal) String() string {
 }
 
 func (j *journal) logger() zerolog.Logger { return zerolog.New(j) }
-
-// tooSlow judges a duration in real time, but only with KELPIE_TEST_TIMES=1. Tests that use it
-// have Quick in their names, or are listed in .ci/run.
-func tooSlow(took, most time.Duration) bool {
-	return os.Getenv("KELPIE_TEST_TIMES") == "1" && took > most
-}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // namespace is a machine with a network of its own.
@@ -29,7 +31,7 @@ var namespaces struct {
 func newNamespace(t *testing.T) namespace {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root")
+		testkit.NotApplicable(t, "network namespaces need root")
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip("network namespaces need the command ip (iproute2)")
@@ -218,6 +220,7 @@ func pair(t *testing.T) (left, right namespace, a, b *child) {
 
 // C147
 func TestAPulledCableIsReportedAsIsolated(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	left, _, a, b := pair(t)
 	left.run("ip link set eth0 down")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // listen accepts in the kernel only, as a stopped process does.
@@ -27,7 +28,7 @@ func listen(t *testing.T) net.Listener {
 }
 
 func TestWitnessAnswersQuickly(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	for name, tt := range map[string]struct {
@@ -81,7 +82,7 @@ func TestWitnessAnswersQuickly(t *testing.T) {
 			if got := a.Witness(ctx, "s1", addr); got != tt.want {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
-			if took := time.Since(begun); tooSlow(took, 2*time.Second) {
+			if took := time.Since(begun); testkit.TooSlow(took, 2*time.Second) {
 				t.Errorf("took %v", took)
 			}
 		})

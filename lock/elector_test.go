@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // C154: after a crash another candidate takes over within 5 s. The holder may have
@@ -62,6 +64,7 @@ func TestANudgeRightAfterAnAttemptIsNotLost(t *testing.T) {
 }
 
 func TestCallsOfACandidateAreFew(t *testing.T) {
+	testkit.Slow(t)
 	for name, tt := range map[string]struct {
 		hint  bool
 		nudge time.Duration
@@ -168,6 +171,7 @@ func TestAPausedLeaderKnowsThatItsTermIsOver(t *testing.T) {
 
 // C149: after an outage of any length there is exactly one leader again.
 func TestAfterAnOutageThereIsOneLeaderAgain(t *testing.T) {
+	testkit.Slow(t)
 	const ttl = 3 * time.Second
 	for name, outage := range map[string]time.Duration{
 		"of half a TTL":    ttl / 2,

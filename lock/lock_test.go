@@ -3,7 +3,6 @@ package lock
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -269,7 +269,7 @@ func TestATermEndsWithRedisAndTheNextBeginsAfterItsReturn(t *testing.T) {
 }
 
 func TestAPausedRedisDoesNotDelayTheEndOfATerm(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	server := redistest.Dedicated(t)
 	_, began, _ := live(t, server.Client(t), Options{Key: "k", Session: "a", TTL: 1500 * time.Millisecond})
 	one := await(t, began, "the first term")
@@ -277,7 +277,7 @@ func TestAPausedRedisDoesNotDelayTheEndOfATerm(t *testing.T) {
 	defer server.Resume()
 	paused := time.Now()
 	await(t, one.done, "the end of the term")
-	if took := time.Since(paused); took > 3*time.Second && os.Getenv("KELPIE_TEST_TIMES") == "1" {
+	if took := time.Since(paused); testkit.TooSlow(took, 3*time.Second) {
 		t.Errorf("stepped down after %v", took)
 	}
 	server.Resume()

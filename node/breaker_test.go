@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -163,6 +164,7 @@ func TestBreakerBadJobsPauseOnlyHalfOfTheNodes(t *testing.T) {
 }
 
 func TestBreakerLeavesALastAttemptToOthersAsLongAsThereAreSome(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newTestCluster(t)
 	sick := h.failingNode("sick", true, nil)
@@ -253,6 +255,7 @@ func (h *testCluster) announce(n *started, worker, kind string) {
 }
 
 func TestBreakerOfAPullWorkerThatAsksAhead(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newTestCluster(t)
 	n, got := h.gateway("a"), make(chan []*queue.Claim, 2)

@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Faults of the store in turn: after each, delayed jobs run again by themselves. Case C050.
 func TestPromotionResumesQuicklyAfterEachFault(t *testing.T) {
-	t.Parallel()
-	timed(t, func(t *testing.T, quick quickCheck) {
+	testkit.Slow(t)
+	testkit.Timed(t)
+	inRealTime(t, func(t *testing.T, quick quickCheck) {
 		h, server := newOwnTestCluster(t, redistest.WithAOF("always"))
 		n := h.startWorking(h.config("n1"))
 		eventually(t, patience, "n1 sweeps", func() bool { return h.sweeper() == "n1" })

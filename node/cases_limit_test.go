@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Nodes are killed while they hold jobs of a queue with a limit, and Redis
 // restarts: never do more run than the limit, and afterwards as many as before. Case C107.
 func TestKillsAndARestartDoNotMoveTheLimit(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const limit = 5
 	h, server := newOwnTestCluster(t, redistest.WithAOF("always"))

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -113,6 +113,7 @@ func TestZombieAckOfAPausedNodeIsRefused(t *testing.T) {
 
 // Case C018.
 func TestDelayLongerThanTheLease(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newTestCluster(t)
 	c := h.config("")
@@ -140,32 +141,32 @@ func TestDelayLongerThanTheLease(t *testing.T) {
 
 // One node's link to Redis swallows everything while its gossip works. Case C020.
 func TestCutOffNodeStopsItsHandlersBeforeAnotherStartsThem(t *testing.T) {
-	t.Parallel()
-	const lease = 6 * time.Second
-	h := newTestCluster(t)
-	p := startProxy(t, h.url)
-	h.spawn(order{Name: "n1", Redis: p.url(), Lease: lease})
-	id := h.do(work{Sleep: time.Minute})
-	eventually(t, patience, "n1 runs it", func() bool { return len(h.ledger.holds("n1")) == 1 })
-	h.spawn(order{Name: "n2", Lease: lease})
-	h.awaitNodes(2)
-	p.cut()
-	cut := time.Now()
-	eventually(t, patience, "n2 runs it", func() bool { return len(h.ledger.holds("n2")) == 1 })
-	ends := h.ledger.of("end", id, "n1")
-	if len(ends) != 1 || ends[0].result != "session" {
-		t.Fatalf("n1 ended it as %v, want it cancelled since its session may be lost", ends)
-	}
-	began := h.ledger.of("start", id, "n2")[0].at
-	t.Logf("n1's handler was cancelled after %v, n2 began after %v", ends[0].at.Sub(cut).Round(time.Millisecond), began.Sub(cut).Round(time.Millisecond))
-	if ends[0].at.After(began) {
-		t.Error("the two attempts overlap")
-	}
-	if ends[0].at.Sub(cut) > lease && os.Getenv("KELPIE_TEST_TIMES") == "1" {
-		t.Error("n1's handler outlived its lease")
-	}
-	p.heal()
-	eventually(t, patience, "n1 takes new jobs", func() bool { h.do(work{}); return len(h.ledger.of("start", "", "n1")) > 1 })
+	testkit.Timed(t)
+	timed(t, func(t *testing.T, quick quickCheck) {
+		const lease = 6 * time.Second
+		h := newTestCluster(t)
+		p := startProxy(t, h.url)
+		h.spawn(order{Name: "n1", Redis: p.url(), Lease: lease})
+		id := h.do(work{Sleep: time.Minute})
+		eventually(t, patience, "n1 runs it", func() bool { return len(h.ledger.holds("n1")) == 1 })
+		h.spawn(order{Name: "n2", Lease: lease})
+		h.awaitNodes(2)
+		p.cut()
+		cut := time.Now()
+		eventually(t, patience, "n2 runs it", func() bool { return len(h.ledger.holds("n2")) == 1 })
+		ends := h.ledger.of("end", id, "n1")
+		if len(ends) != 1 || ends[0].result != "session" {
+			t.Fatalf("n1 ended it as %v, want it cancelled since its session may be lost", ends)
+		}
+		began := h.ledger.of("start", id, "n2")[0].at
+		t.Logf("n1's handler was cancelled after %v, n2 began after %v", ends[0].at.Sub(cut).Round(time.Millisecond), began.Sub(cut).Round(time.Millisecond))
+		if ends[0].at.After(began) {
+			t.Error("the two attempts overlap")
+		}
+		quick(ends[0].at.Sub(cut) <= lease, "n1's handler outlived its lease")
+		p.heal()
+		eventually(t, patience, "n1 takes new jobs", func() bool { h.do(work{}); return len(h.ledger.of("start", "", "n1")) > 1 })
+	})
 }
 
 // The answers to settlements get lost: half of them at first, then none. Case C030.
@@ -241,6 +242,7 @@ func TestDeathOfANodeIsNoFailureOfTheHandler(t *testing.T) {
 // A job kills its process each time it runs, beside innocent ones; a supervisor
 // starts the node again. Case C037.
 func TestPoisonJobTakesNobodyAlong(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newTestCluster(t)
 	dir := t.TempDir()

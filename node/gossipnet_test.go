@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -68,6 +69,7 @@ const ownKey, otherKey = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAE=", "AAAAAA
 // step. Nobody is missed, no job is lost or runs twice, and each step is told with
 // the fingerprints by which an operator compares the nodes.
 func TestTheGossipKeyOfAClusterChangesUnderLoad(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newTestCluster(t)
 	const old, fresh = ownKey, otherKey
@@ -160,6 +162,7 @@ func TestOwnKeysAndTheKeyInRedisGoTogether(t *testing.T) {
 
 // Case C135.
 func TestTwoLiveNodesWithOneName(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newTestCluster(t)
 	said := new(heard)
@@ -304,7 +307,7 @@ func otherThanLoopback(t *testing.T) string {
 			return ip.String()
 		}
 	}
-	t.Skip("this machine has no address but loopback")
+	testkit.NotApplicable(t, "this machine has no address but loopback")
 	return ""
 }
 

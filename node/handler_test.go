@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -34,6 +35,7 @@ func together(n int) queue.Handler {
 
 // Case C089.
 func TestAThousandPanicsLeaveAllSlots(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newTestCluster(t)
 	c := h.config("n1")
@@ -277,6 +279,7 @@ func TestRemovingAJobWhereverItIs(t *testing.T) {
 
 // Claims and removals race for each job: one of them has it, and nothing is left. Case C097.
 func TestRemovalsAgainstClaims(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const jobs = 1000
 	h := newTestCluster(t)

@@ -94,9 +94,7 @@ func TestNodesAnnounceALossAndNoRestart(t *testing.T) {
 }
 
 func TestALossOfAnyMasterIsAnnounced(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds to start")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	c, ctx := redistest.Cluster(t, redisserver.ClusterOptions{Replicas: true}), t.Context()
 	connect := func(s *redisserver.Server) *redis.Client {

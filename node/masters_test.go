@@ -7,14 +7,13 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // onThreeMasters starts a Redis Cluster. Its masters have queue b, queue c and the shared keys.
 func onThreeMasters(t *testing.T) (*testCluster, []*redisserver.Server) {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds to start")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	c := redistest.Cluster(t, redisserver.ClusterOptions{Options: redisserver.Options{Fsync: "always"}})
 	return testClusterAt(t, c.URL(), "kelpie"), c.Servers()

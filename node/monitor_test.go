@@ -10,8 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
 	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestProgress(t *testing.T) {
@@ -124,6 +126,7 @@ func hanging(t *testing.T, workers, limit int, during func(r *run, n *started, l
 // All handlers hang: the process beats, answers and is ready, and yet it is told
 // within a minute, once a minute, in the log and by two metrics. Case C092.
 func TestAllSlotsHang(t *testing.T) {
+	testkit.Slow(t)
 	hanging(t, 4, 0, func(r *run, n *started, log *lines, release chan struct{}) {
 		r.pass(40 * time.Second)
 		if found := log.with(allTaken); len(found) != 0 {
@@ -161,6 +164,7 @@ func TestAllSlotsHang(t *testing.T) {
 // The queue lets one job run, and the node could run two: more workers, as the line
 // advises, would change nothing.
 func TestSlotsThatALimitKeepsFreeAreNotTaken(t *testing.T) {
+	testkit.Slow(t)
 	hanging(t, 2, 1, func(r *run, n *started, log *lines, release chan struct{}) {
 		r.pass(3 * time.Minute)
 		if found := log.with(allTaken); len(found) != 0 || n.pool.running() != 1 {

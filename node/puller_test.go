@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -111,23 +112,20 @@ func TestPullAJobThatKillsItsWorkersDiesAlone(t *testing.T) {
 
 func TestPullHeartbeatsAtAnotherNodeKeepTheLease(t *testing.T) {
 	t.Parallel()
-	h := newTestCluster(t)
-	a, b := h.gateway("a"), h.gateway("b")
-	h.enqueue("thumb", "1")
-	const silence = 2 * time.Second
-	last := time.Now()
-	c := a.lease(t, func(r *pull.Request) { r.Silence = silence })[0]
-	for range 25 {
-		pass(silence / 20)
-		sent := time.Now()
-		if ack := b.beat(t, c); time.Since(last) >= silence {
-			t.Skip("the machine stalled for a whole lease")
-		} else if ack != store.AckSettled {
-			t.Fatalf("heartbeat: %c", ack)
+	virtual.Test(t, func(t *testing.T) {
+		h := newTestCluster(t)
+		a, b := h.gateway("a"), h.gateway("b")
+		h.enqueue("thumb", "1")
+		const silence = 2 * time.Second
+		c := a.lease(t, func(r *pull.Request) { r.Silence = silence })[0]
+		for range 25 {
+			pass(silence / 20)
+			if ack := b.beat(t, c); ack != store.AckSettled {
+				t.Fatalf("heartbeat: %c", ack)
+			}
 		}
-		last = sent
-	}
-	eventually(t, patience, "the job returns once they stop", func() bool { return h.job(c.ID).State == queue.Waiting })
+		eventually(t, patience, "the job returns once they stop", func() bool { return h.job(c.ID).State == queue.Waiting })
+	})
 }
 
 func TestPullCancelAndTimeout(t *testing.T) {

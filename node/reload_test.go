@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -105,6 +106,7 @@ func TestReloadChangesNothingWhenAnythingIsWrong(t *testing.T) {
 // The gossip keys of a cluster change by reloads, step by step, and nobody is missed.
 // It runs alone, since its passphrase takes much CPU under the race detector.
 func TestReloadChangesTheGossipKeys(t *testing.T) {
+	testkit.Slow(t)
 	const own = "a-passphrase-of-our-own"
 	h := newTestCluster(t)
 	words := []string{"redis", own}

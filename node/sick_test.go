@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -180,11 +181,12 @@ type sickness struct {
 // Each way in which Redis is not well, under a node with a job in hand: the node
 // tells the truth meanwhile, spends no attempt, and afterwards every loop works.
 func TestNodeRecoversQuicklyFromEachFailureOfRedis(t *testing.T) {
-	t.Parallel()
+	testkit.Slow(t)
+	testkit.Timed(t)
 	for name, s := range sicknesses {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			timed(t, s.test)
+			inRealTime(t, s.test)
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -184,7 +185,7 @@ func (w *sickNode) refuses(word string) bool {
 func (w *sickNode) snapshot() string {
 	dir := w.admin.ConfigGet(context.Background(), "dir").Val()["dir"]
 	if _, err := os.Stat(dir); err != nil {
-		w.t.Skip("the files of Redis are not on this machine")
+		testkit.NotApplicable(w.t, "the files of Redis are not on this machine")
 	}
 	return filepath.Join(dir, "dump.rdb")
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // plant is a protection taken out of the product on the way to Redis: the
@@ -63,6 +65,7 @@ const within = 400
 // One protection is taken out at a time. All of them under the race detector
 // would take too long: the first ones are found soon.
 func TestSimulationFindsAMissingProtection(t *testing.T) {
+	testkit.Slow(t)
 	for _, p := range plants[:plantsTested] {
 		t.Run(p.name, func(t *testing.T) {
 			p.plant.rough = true

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -206,6 +207,7 @@ func TestALoopThatStandsStillIsNamed(t *testing.T) {
 
 // Handlers that hang take their slots, and a restart would spend their attempts. Case C195.
 func TestHandlersThatHangAreNoStuckLoop(t *testing.T) {
+	testkit.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		b := startInBubble(t, "")
 		rdb, client := (&run{world: b.world}).client(t, b.world.actor("client"))

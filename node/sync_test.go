@@ -37,9 +37,7 @@ func syncAndRemove(t *testing.T, c *queue.Client, between func(), queues ...stri
 }
 
 func TestASyncSpansTheMastersOfACluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a cluster")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	rdb := testkit.Must(queue.Open(redistest.Cluster(t, redisserver.ClusterOptions{}).URL()))
 	c := testkit.Must(queue.New(rdb, queue.Options{}))

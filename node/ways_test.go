@@ -158,7 +158,7 @@ func (x *trial) kill(c *child) {
 func (x *trial) freeze(c *child) {
 	c.signal(syscall.SIGSTOP)
 	eventually(x.t, patience, c.name+" is frozen", func() bool {
-		pid, _ := syscall.Wait4(c.cmd.Process.Pid, nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
+		pid, _ := syscall.Wait4(c.pid, nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
 		return pid > 0
 	})
 }

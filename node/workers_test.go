@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,6 +22,7 @@ func goroutines(all bool) string {
 }
 
 func TestWorkersRunManyJobsAndEndWhenTheNodeIsIdle(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const jobs, slots = 400, 4
 	h := newTestCluster(t)

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"fmt"
 	"iter"
@@ -59,6 +60,7 @@ func (s *space) pile(place State, count int) {
 // TestC072: sets around the bound of Lua's stack, and far above it, in each place.
 // Case C072.
 func TestSetsOfAnySizeAreWorkedOffInSteps(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	sizes := []int{9000}
 	if long() {
@@ -131,6 +133,7 @@ func (s *space) slowest() (worst time.Duration, name string) {
 // another queue goes on. With KELPIE_TEST_LONG=1; else as many thousands.
 // Case C073.
 func TestAMillionJobsBlockNobody(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	count, runs := 5_000, 1
 	if long() {

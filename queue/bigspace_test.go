@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"fmt"
 	"iter"
@@ -25,6 +26,7 @@ type heaps struct{ waiting, dead, due, active int }
 // KELPIE_TEST_LONG=1 the big one has millions of jobs, and no script may take more
 // than 5 ms in the best of three runs; else it only shows that nothing is left out.
 func TestNoScriptGrowsWithTheSpace(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	small, big := heaps{300, 300, 200, 200}, heaps{2000, 2000, 500, 400}
 	runs, calls := 1, 3

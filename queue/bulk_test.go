@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"context"
 	"errors"
@@ -310,6 +311,7 @@ func TestAJobThatDiesAgainIsRevivedOnce(t *testing.T) {
 // TestC181: a list goes on while what it has shown, and what it has not, moves.
 // Case C181.
 func TestAListIsStableWhileJobsMove(t *testing.T) {
+	testkit.Slow(t)
 	both(t, func(t *testing.T, s *space) {
 		const count = 450
 		s.deadJobs(count) // most of them with the same time of their end

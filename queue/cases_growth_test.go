@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"fmt"
 	"testing"
@@ -12,6 +13,7 @@ import (
 // end in every way. After 400 days no more is left than after the first ones.
 // Cases C114, C116.
 func TestAYearLeavesNoMoreThanADay(t *testing.T) {
+	testkit.Slow(t)
 	both(t, func(t *testing.T, s *space) {
 		days := 400
 		if s.kind == "miniredis" { // slow, and it moves jobs by the same scripts

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // silentTB lets a check fail without failing the test.
@@ -29,6 +31,7 @@ func (f *silentTB) Failed() bool                      { return f.failed }
 // TestAMissingProtectionIsFound cuts one protection out of the exchange script at a time
 // and shows that the state machine then fails.
 func TestAMissingProtectionIsFound(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	cut := func(from, to string) func(string) string {
 		return func(text string) string { return strings.Replace(text, from, to, 1) }
@@ -55,6 +58,7 @@ func TestAMissingProtectionIsFound(t *testing.T) {
 // TestAMissingLineOfAnOperatorsScriptIsFound does the same to what an operator
 // asks for.
 func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ script, from, to string }{
 		"the state that was asked for":     {"cancel", "from ~= '' and not string.find(from, state, 1, true)", "false"},
@@ -74,6 +78,7 @@ func TestAMissingLineOfAnOperatorsScriptIsFound(t *testing.T) {
 // TestAMissingLineOfTheLogIsFound cuts one kind of move out of the log at a time
 // and shows that the replay then fails.
 func TestAMissingLineOfTheLogIsFound(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for _, line := range []string{"enqueue store", "exchange promote", "exchange claim", "exchange bye", "reclaim gone", "trim forget",
 		"reschedule reschedule", "condemn condemn", "cancel cancel", "remove remove"} {
@@ -91,6 +96,7 @@ func TestAMissingLineOfTheLogIsFound(t *testing.T) {
 // TestAMissingRuleOfGroupsIsFound plants one bug at a time, and shows that the model of groups
 // then finds a broken rule.
 func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const x = "exchange"
 	for name, bug := range map[string][]scriptEdit{

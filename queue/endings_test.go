@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // removed is how a job ends that an operator deletes.
@@ -103,6 +104,7 @@ func (e ending) want(sort jobSort, id string, listener bool) aftermath {
 }
 
 func TestEachWayToEndForEachSortOfJob(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	s := newSpace(t, sharedRedis(t), "redis-server", nil)
 	for _, e := range endings {

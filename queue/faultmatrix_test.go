@@ -1,8 +1,10 @@
 package queue
 
 import (
-	"github.com/kelpiehq/kelpie/internal/store"
 	"regexp"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"context"
 	"errors"
@@ -77,7 +79,7 @@ func well(err error) bool { return err == nil }
 func (p *patient) dump() string {
 	dir := p.admin.ConfigGet(p.ctx, "dir").Val()["dir"]
 	if _, err := os.Stat(dir); err != nil {
-		p.t.Skip("the files of Redis are not on this machine")
+		testkit.NotApplicable(p.t, "the files of Redis are not on this machine")
 	}
 	return filepath.Join(dir, "dump.rdb")
 }
@@ -208,6 +210,7 @@ var ailments = map[string]ailment{
 // of error, in one sentence; and that nothing was done that was refused. Who was
 // connected before and who connects only now get the same.
 func TestEachFaultOfRedisHasAKindASentenceAndACertainty(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel() // on redis-server only: see lacks["config"]
 	for name, a := range ailments {
 		t.Run(name, func(t *testing.T) {
@@ -314,6 +317,7 @@ func (a ailment) isOver(p *patient, url string) {
 // became of it.
 // Case C120.
 func TestAnEnqueueWhileRedisLoadsIsKnownToBeRefused(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel() // on redis-server only: see lacks["restart"]
 	p := &patient{t: t, prefix: redistest.Prefix(t), ctx: t.Context(),
 		server: redistest.Dedicated(t, redistest.WithAOF("always"), redistest.WithArgs("key-load-delay", "100"))}

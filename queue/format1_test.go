@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // openSaved returns a client of a Redis that has loaded a file of testdata. No node runs there,
@@ -22,10 +23,10 @@ import (
 func openSaved(t *testing.T, file string) *Client {
 	t.Helper()
 	if os.Getenv("KELPIE_TEST_BACKEND") == "container" {
-		t.Skip("a Redis in a container does not see the file")
+		testkit.NotApplicable(t, "a Redis in a container does not see the file")
 	}
 	if strings.HasPrefix(redistest.Shared(t).Version(), "6.") {
-		t.Skip("the file has RDB version 10, which came with Redis 7.0")
+		testkit.NotApplicable(t, "the file has RDB version 10, which came with Redis 7.0")
 	}
 	saved, err := os.ReadFile(filepath.Join("testdata", file))
 	if err != nil {

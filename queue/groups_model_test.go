@@ -15,11 +15,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 var groupSeeds = stdflag.Int("groups.seeds", 0, "runs of the model of groups in each mode; default 10, and 1 with -short")
 
 func TestGroupsFollowTheModel(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	seeds := 10
 	if testing.Short() {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
 	"testing"
@@ -52,6 +53,7 @@ func TestNothingLeavesAPausedQueueWhateverArrives(t *testing.T) {
 // was claimed is claimed before the pause returned, never after.
 // Case C098.
 func TestTheClaimInFlightIsTheLastOne(t *testing.T) {
+	testkit.Slow(t)
 	both(t, func(t *testing.T, s *space) {
 		s.setTime(time.Time{})
 		rounds := 500

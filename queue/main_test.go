@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -39,6 +40,6 @@ func (s *space) needs(what string) {
 		s.t.Fatalf("what miniredis lacks is listed in main_test.go; %q is not", what)
 	}
 	if s.kind == "miniredis" {
-		s.t.Skip(why)
+		testkit.NotApplicable(s.t, why)
 	}
 }

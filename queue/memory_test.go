@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"bytes"
 	"context"
@@ -18,6 +19,7 @@ import (
 // delayed ones fit in a gigabyte: by the measure of 100,000, and in full with
 // KELPIE_TEST_LONG=1.
 func TestAJobTakesFewBytesOfRedis(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		delay time.Duration

@@ -2,9 +2,9 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
-	"os"
 	"testing"
 	"time"
 
@@ -30,7 +30,7 @@ func TestALongPollHasTheNextJobAsSoonAsItIsThere(t *testing.T) {
 		if a.err != nil || len(a.out.Claims) != 1 || a.out.Claims[0].ID != "a" || a.out.Backlog != 1 && a.out.Backlog != 0 {
 			t.Fatalf("%+v, %v: want the first job", a.out, a.err)
 		}
-		if took := time.Since(began); took > 10*time.Second && os.Getenv("KELPIE_TEST_TIMES") == "1" {
+		if took := time.Since(began); testkit.TooSlow(took, 10*time.Second) {
 			t.Errorf("the job came after %v", took)
 		}
 		if got := s.settle(n, a.out.Claims[0].Settle("n", nil)); got != "O" {

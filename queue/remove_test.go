@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
 	"fmt"
@@ -122,6 +123,7 @@ func TestAForcedRemovalIsNotUndoneByALateEnd(t *testing.T) {
 // TestC097: removals race with claims, of the living and of the dead.
 // Case C097.
 func TestRemovalsRaceWithClaims(t *testing.T) {
+	testkit.Slow(t)
 	both(t, func(t *testing.T, s *space) {
 		const count = 200
 		s.setTime(time.Time{})

@@ -3,6 +3,7 @@ package queue
 import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
 	"fmt"
@@ -115,6 +116,7 @@ func TestAJobThatArrivesWhileItsQueueIsRemovedBringsItBack(t *testing.T) {
 // all the time.
 // Case C004.
 func TestAQueueIsRemovedWithNoJobInIt(t *testing.T) {
+	testkit.Slow(t)
 	both(t, func(t *testing.T, s *space) {
 		queues, producers, lasts := 20, 4, time.Second
 		if os.Getenv("KELPIE_TEST_LONG") != "" && s.kind != "miniredis" {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestServerAsksTheRealThing(t *testing.T) {
@@ -48,7 +49,7 @@ func TestADefaultUserThatMayNotWriteIsTold(t *testing.T) {
 	t.Parallel()
 	server := redistest.Dedicated(t, redistest.WithAOF("always"))
 	if strings.HasPrefix(server.Version(), "6.") {
-		t.Skip("ACL DRYRUN, which tells it, came with Redis 7.0")
+		testkit.NotApplicable(t, "ACL DRYRUN, which tells it, came with Redis 7.0")
 	}
 	admin := server.Client(t)
 	c, err := New(admin, Options{Prefix: redistest.Prefix(t)})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // twin is one of two namespaces that get the same calls.
@@ -138,6 +139,7 @@ func drawCall(t *rapid.T) func(*twin) any {
 }
 
 func TestShortPathsDoWhatTheLongOnesDo(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	rapid.Check(t, func(rt *rapid.T) {
 		short, long, logs := newTwin(t, true), newTwin(t, false), rapid.Bool().Draw(rt, "log")
@@ -247,6 +249,7 @@ func TestASingleJobNeedsFewCommands(t *testing.T) {
 }
 
 func TestAShortPathFailsBeforeItsFirstWriteOrNotAtAll(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for name, tt := range shortCalls {
 		for _, key := range queueKeys {

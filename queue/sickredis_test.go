@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // TestAFullRedisTakesNothingNewAndGoesOn: what adds is refused with nothing
@@ -109,6 +110,7 @@ func (s *space) again(name string, call func() error) error {
 }
 
 func TestWaitReplicas(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel() // on redis-server only: see lacks["replicas"]
 	master := redistest.Dedicated(t, redistest.WithArgs("repl-diskless-sync-delay", "0"))
 	s := newSpace(t, master.Client(t), "redis-server", nil)

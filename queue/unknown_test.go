@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"context"
 	"crypto/sha256"
@@ -306,6 +307,7 @@ func TestTheCauseOfAnEndIsNotTheCommandsOwnFault(t *testing.T) {
 // The queue is registered again behind a repeated enqueue. If Redis stalls then, the
 // outcome is known all the same, whatever time-outs the client has.
 func TestAKnownOutcomeWaitsForNoStall(t *testing.T) {
+	testkit.Slow(t)
 	both(t, func(t *testing.T, s *space) {
 		s.adds("warm")
 		endless := func(o *redis.Options) { o.ReadTimeout = -1 }

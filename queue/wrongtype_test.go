@@ -2,6 +2,7 @@ package queue
 
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 
 	"errors"
 	"fmt"
@@ -130,6 +131,7 @@ func (s *space) furnish() (epoch int64, lock string, got []*Claim) {
 // TestAWrongTypeFailsBeforeAnyWrite puts something else in the place of each key
 // of each script: the script must fail with every other key as it was.
 func TestAWrongTypeFailsBeforeAnyWrite(t *testing.T) {
+	testkit.Slow(t)
 	both(t, func(t *testing.T, s *space) {
 		epoch, lock, got := s.furnish()
 		for _, script := range store.AllScripts() {

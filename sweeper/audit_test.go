@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -101,7 +102,7 @@ func TestOtherQueuesStayQuickBesideAnOverdueOne(t *testing.T) {
 	if turn.Load() > 10 {
 		t.Errorf("queue c waited for %d calls", turn.Load())
 	}
-	if timed && (worst > time.Second || ping > 250*ms) {
+	if testkit.TimesCount() && (worst > time.Second || ping > 250*ms) {
 		t.Errorf("queue b is late by up to %v, a ping took up to %v", worst, ping)
 	}
 	if i := w.info("a"); i.Waiting != overdue || i.Delayed != 0 {

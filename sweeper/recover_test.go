@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -50,6 +53,14 @@ func (w *world) conserved(q string, ids []string) {
 	}
 }
 
+// recovered adds up what the log says of a node's jobs. An interrupted recovery has several lines.
+func (b *logbook) recovered(node string) (sum int) {
+	for _, m := range regexp.MustCompile(`recovered (\d+) jobs of node `+node).FindAllStringSubmatch(b.String(), -1) {
+		sum += testkit.Must(strconv.Atoi(m[1]))
+	}
+	return sum
+}
+
 // C048: the jobs of a dead node are moved in bounded batches, from all queues.
 func TestADeadNodesJobsAreRecoveredQuicklyFromAllQueues(t *testing.T) {
 	w := onRedis(t)
@@ -66,10 +77,10 @@ func TestADeadNodesJobsAreRecoveredQuicklyFromAllQueues(t *testing.T) {
 	began := time.Now()
 	n.witness.dead.Store("n9-z", true)
 	w.eventually("551 jobs are back", func() bool { return n.Stats().Reclaimed == 551 })
-	if took := time.Since(began); timed && took > 3*time.Second {
+	if took := time.Since(began); testkit.TimesCount() && took > 3*time.Second {
 		t.Errorf("the recovery took %v", took)
 	}
-	w.eventually("it is told", func() bool { return n.log.count("recovered 551 jobs of node n9") == 1 })
+	w.eventually("it is told", func() bool { return n.log.recovered("n9") == 551 })
 	for q, all := range ids {
 		w.conserved(q, all)
 		if i := w.info(q); int(i.Waiting) != len(all) || i.Active != 0 {
@@ -193,9 +204,7 @@ func TestABrokenQueueDelaysNoRecovery(t *testing.T) {
 // Nodes that were stopped by a deployment have no jobs in most queues. With a distant Redis
 // it takes a while to check that. A node that dies meanwhile does not wait for it.
 func TestNodesThatHaveLeftDelayNoRecovery(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it runs 10,000 scripts on miniredis")
-	}
+	testkit.Slow(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		n := w.node("n1-a")
 		n.wires[0].AddHook(distance(10 * ms))

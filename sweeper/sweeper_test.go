@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,9 +19,6 @@ import (
 )
 
 func TestMain(m *testing.M) { redistest.Main(m) }
-
-// timed says that the machine is quiet, so that durations in real time are judged.
-var timed = os.Getenv("KELPIE_TEST_TIMES") == "1"
 
 func TestNewNamesAllFaultsAtOnce(t *testing.T) {
 	t.Parallel()

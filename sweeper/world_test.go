@@ -18,6 +18,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -60,10 +61,10 @@ func inBubble(t *testing.T, test func(t *testing.T, w *world)) {
 	})
 }
 
-// onRedis makes a world on the real server that the tests share.
+// onRedis makes a world on the real server that the tests share. Its time is real.
 func onRedis(t *testing.T) *world {
 	t.Helper()
-	t.Parallel()
+	testkit.Timed(t)
 	return newWorld(t, redistest.Prefix(t), func() redis.UniversalClient {
 		if !redistest.OnCluster() {
 			return redistest.Client(t)
@@ -191,6 +192,7 @@ type node struct {
 func (w *world) node(session string) *node {
 	w.t.Helper()
 	n := &node{w: w, line: &line{}, heart: &line{}, log: &logbook{}}
+	testkit.ShowLog(w.t, session, n.log.String)
 	space, rdb := w.space(n.line)
 	blocking, wire := w.space(n.line)
 	n.wires = []redis.UniversalClient{rdb, wire}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/life"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // simulation drives a world at random, as a correct cluster under faults would.
@@ -210,9 +211,7 @@ var torn = map[string]bool{
 }
 
 func TestALongRunIsJudgedInSeconds(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a long history takes some seconds to make")
-	}
+	testkit.Slow(t)
 	w := newWorld()
 	w.h.Run.Settings.Workers = 10
 	for i := range 20_000 {

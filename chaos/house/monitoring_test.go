@@ -204,9 +204,9 @@ func TestTheDashboardIsTidy(t *testing.T) {
 // the faults of alerts_test.yml and reads prometheus.yml.
 func TestPromtoolAgrees(t *testing.T) {
 	t.Parallel()
-	promtool := os.Getenv("KELPIE_TEST_PROMTOOL")
-	if promtool == "" {
-		t.Skip("sh .ci/monitoring.sh fetches promtool and runs this")
+	promtool, err := exec.LookPath("promtool")
+	if err != nil {
+		t.Skip("needs promtool, which .ci/run fetches")
 	}
 	var rules strings.Builder
 	rules.WriteString("groups: [{name: dashboard, rules: [\n")

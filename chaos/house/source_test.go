@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -38,6 +39,17 @@ type edge struct {
 // source parses every Go file below the top of the repository.
 func source(t *testing.T) []file {
 	t.Helper()
+	files, err := parseAll()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(files) == 0 {
+		t.Fatal("found no Go file at all")
+	}
+	return files
+}
+
+var parseAll = sync.OnceValues(func() ([]file, error) {
 	var files []file
 	top := os.DirFS(filepath.Join("..", ".."))
 	err := fs.WalkDir(top, ".", func(name string, d fs.DirEntry, err error) error {
@@ -57,14 +69,8 @@ func source(t *testing.T) []file {
 		files = append(files, f)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(files) == 0 {
-		t.Fatal("found no Go file at all")
-	}
-	return files
-}
+	return files, err
+})
 
 func parse(name string, text []byte) (file, error) {
 	f := file{path: name, dir: path.Dir(name), test: strings.HasSuffix(name, "_test.go"), fset: token.NewFileSet()}

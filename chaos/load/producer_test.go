@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -273,9 +274,7 @@ func TestWhoGetsANewCall(t *testing.T) {
 // TestJobsOfTheCommandLine builds kelpie, since it is what is called.
 func TestJobsOfTheCommandLine(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it builds kelpie, which takes long")
-	}
+	testkit.Slow(t)
 	program := filepath.Join(t.TempDir(), "kelpie")
 	build := exec.Command("go", "build", "-o", program, "../../cmd/kelpie")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 var errNoCluster = errors.New("a cluster for tests needs Redis 7 or later as a program")
@@ -65,7 +66,7 @@ func OnCluster() bool { return os.Getenv("KELPIE_TEST_CLUSTER") != "" }
 func NotOnCluster(t testing.TB, why string) {
 	t.Helper()
 	if OnCluster() {
-		t.Skip("not on a cluster: " + why)
+		testkit.NotApplicable(t, "on a cluster: "+why)
 	}
 }
 

@@ -20,6 +20,7 @@
 // KELPIE_TEST_BACKEND (process, container) chooses, and KELPIE_TEST_REDIS names
 // the program. "make test" sets both. Without them the first that exists is used.
 // If there is none, the test fails and says what to do. It is never skipped.
+// The build tag nocontainer leaves out the Docker client, so tests link faster.
 //
 // Not promised: that a server survives its test process, or that a container is
 // removed after a kill -9 where the docker command is missing.

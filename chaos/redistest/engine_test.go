@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // engine answers what this package asks of a Docker engine. Its one image is
@@ -215,6 +217,7 @@ func (b *box) inspect() any {
 // a process that is told to use containers.
 func TestTheContainerBackend(t *testing.T) {
 	t.Parallel()
+	testkit.Slow(t)
 	if os.Getenv("KELPIE_TEST_BACKEND") == "container" {
 		return // it is what all tests use here
 	}
@@ -222,7 +225,7 @@ func TestTheContainerBackend(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v",
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-v", // without the tag nocontainer
 		"-test.run=^Test(AKilledServer|ARunningServer|APausedServer|OptionsReach|AServerListens|TheVersionIs|TheShared|BothRuns)")
 	cmd.Env = append(os.Environ(), "KELPIE_TEST_BACKEND=container", "KELPIE_TEST_IMAGE=", "DOCKER_HOST="+startEngine(t, program),
 		"TESTCONTAINERS_HOST_OVERRIDE=127.0.0.1") // the tests themselves may run in a container

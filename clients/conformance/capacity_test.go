@@ -3,6 +3,8 @@ package conformance
 import (
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // refusesWhenFull fills a new queue. It reports false if the machine was too slow for a client that
@@ -21,6 +23,7 @@ func (s *site) refusesWhenFull(retry time.Duration) bool {
 }
 
 func TestRow22AFullQueueRefusesJobs(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		if !s.refusesWhenFull(2500*time.Millisecond) && !s.refusesWhenFull(8*time.Second) && !s.refusesWhenFull(30*time.Second) {
 			s.Fatal("want QueueFull for the second of two jobs, and for a single job after a repeat")

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -71,6 +72,7 @@ func TestRow01AClientTriesTheNextNode(t *testing.T) {
 }
 
 func TestRow01AClientWaitsAfterAFullRound(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c := s.client(nil)
 		for _, retryAfter := range []time.Duration{0, 3 * time.Second} {
@@ -116,6 +118,7 @@ func TestRow02ALostEnqueueIsRepeatedWithItsKey(t *testing.T) {
 }
 
 func TestRow02AClientGivesUpAndSaysWhatItKnows(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		command := object{"job": anyJob}
 		c := s.client(object{"retry_ms": 6000})
@@ -236,6 +239,7 @@ func TestRow05ARefusalIsATypedError(t *testing.T) {
 }
 
 func TestRow17AWaitGoesOnAtAnotherNode(t *testing.T) {
+	testkit.Slow(t)
 	eachOn(t, ownCluster, func(s *site) {
 		c := s.client(nil)
 		id := c.enqueue(object{"kind": "echo", "payload": object{"value": 7}, "keep_result": true})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -19,6 +20,7 @@ func (s *site) leasedAt(id string) int {
 }
 
 func TestALongJobOutlivesItsNode(t *testing.T) {
+	testkit.Slow(t)
 	eachOn(t, ownCluster, func(s *site) {
 		length := 15 * time.Second // over a lease
 		if os.Getenv("KELPIE_TEST_LONG") != "" {
@@ -53,7 +55,9 @@ func TestALongJobOutlivesItsNode(t *testing.T) {
 }
 
 func TestTimesOfRecoveryAfterAKilledWorker(t *testing.T) {
-	each(t, func(s *site) {
+	testkit.Slow(t)
+	testkit.Timed(t)
+	runEach(t, languages, sharedCluster, func(s *site) {
 		w := s.defaultWorker(1)
 		id, _ := s.running(w, "sleep")
 		next := s.defaultWorker(1)
@@ -64,7 +68,7 @@ func TestTimesOfRecoveryAfterAKilledWorker(t *testing.T) {
 		killed := time.Now()
 		took := next.await("start", id).at.Sub(killed)
 		s.Logf("the job runs again %v after the kill", took.Round(10*time.Millisecond))
-		if took > 12*time.Second && os.Getenv("KELPIE_TEST_TIMES") != "" {
+		if testkit.TooSlow(took, 12*time.Second) {
 			s.Error("want at most 12 s")
 		}
 	})
@@ -120,8 +124,9 @@ func (c *crowd) round(n int, strike func()) {
 }
 
 func TestTenThousandJobsSurviveFaults(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
-	all := installed(t)
+	all := installed()
 	c := &crowd{site: newSite(t, ownCluster(t), all[0])}
 	c.check(c.cluster.client.Store().Register(c.Context(), c.queue))
 	c.check(c.cluster.client.Store().KeepLog(c.Context(), c.queue, true))

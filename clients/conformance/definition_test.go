@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -43,6 +44,7 @@ func neverRepeats(s *site) {
 func TestRow23AKindWithOneAttemptIsNotRepeated(t *testing.T) { each(t, neverRepeats) }
 
 func TestRow23AKindWithOneAttemptIsNotRepeatedAtAnOldNode(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.proxy.handle(oldNode)
 		neverRepeats(s)
@@ -59,6 +61,7 @@ func TestRow23AKindWithOneAttemptIsDeadAfterAKill(t *testing.T) {
 }
 
 func TestRow24AJobKeepsItsOptionsAndTheWorkerWarnsOnce(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"max_attempts": 1, "timeout_ms": 600_000})
 		s.awaitState(s.enqueue("typed", object{"n": 1}, queue.JobOptions{Timeout: 10 * time.Minute}), queue.Completed)

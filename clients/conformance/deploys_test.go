@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func (s *site) writeFile(name, text string) (path string) {
@@ -108,6 +109,7 @@ func (s *site) deploy(stops int, behind object) {
 }
 
 func TestDeploysBehindAProxyKillNoJob(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	stops := 17 // for each of three languages
 	if os.Getenv("KELPIE_TEST_LONG") != "" {
@@ -116,10 +118,10 @@ func TestDeploysBehindAProxyKillNoJob(t *testing.T) {
 	for program, configure := range map[string]func(*site, *net.TCPAddr) ([]string, object){"nginx": nginx, "haproxy": haproxy} {
 		t.Run(program, func(t *testing.T) {
 			if _, err := exec.LookPath(program); err != nil || runtime.GOOS != "linux" {
-				t.Skipf("needs Linux and %s: run .ci/run clients-proxies", program)
+				t.Skipf("needs Linux and %s: run .ci/run conformance", program)
 			}
 			t.Parallel()
-			first := installed(t)[0]
+			first := installed()[0]
 			behind := newSite(t, sharedCluster(t), first).startProxy(program, configure)
 			runEach(t, languages, sharedCluster, func(s *site) { s.deploy(stops, behind) })
 		})

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // ignorantOf answers like a node of release 1.4 that does not know a word. It misspells the word,
@@ -28,6 +30,7 @@ func (s *site) wantFewRefusals(route string) {
 }
 
 func TestRow18AnOldNodeIsNotAskedAhead(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.proxy.handle(ignorantOf("ahead"))
 		w := s.worker(nil)
@@ -46,6 +49,7 @@ func TestRow18AnOldNodeIsNotAskedAhead(t *testing.T) {
 }
 
 func TestRow18AWorkerWithManyKindsLeavesOtherKindsAlone(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		foreign := s.enqueue("foreign", nil, oneAttempt)
 		s.worker(object{"more_kinds": 120})
@@ -71,6 +75,7 @@ const tooManyKinds = `{"type":"/problems/bad-input","title":"The request is wron
 	`"errors":[{"location":"body.kinds","message":"kinds: expected array length <= 100"}],"request_id":"1"}`
 
 func TestRow19AtAnOldNodeTheLeaseOfACrashedChildExpires(t *testing.T) {
+	testkit.Slow(t)
 	eachOf(t, language.isPython, func(s *site) {
 		s.proxy.handle(ignorantOf("crashed"))
 		s.worker(object{"lease_ms": 3000})
@@ -81,6 +86,7 @@ func TestRow19AtAnOldNodeTheLeaseOfACrashedChildExpires(t *testing.T) {
 }
 
 func TestRow28AnOldNodeGetsSingleEnqueues(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.proxy.handle(slowly(ignorantOf("idempotency_key")))
 		c, jobs := s.client(nil), numbered()

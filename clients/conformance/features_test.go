@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -28,7 +29,7 @@ import (
 func (s *site) wantJobsOfAll() {
 	value := object{"text": "é 😀 \u2028 \x00 <a>", "list": []any{1, 2.5, true, nil}, "largest": 1<<53 - 1, "empty": object{}}
 	s.wantResult(s.enqueue("echo", object{"value": value}), value)
-	for _, l := range installed(s.T) {
+	for _, l := range installed() {
 		c := s.in(l).client(nil)
 		id := c.enqueue(object{"kind": "echo", "payload": object{"value": value}, "keep_result": true})
 		if a := c.do("result", object{"id": id, "timeout_ms": 300_000}); !sameJSON(a.Result, value) {
@@ -38,6 +39,7 @@ func (s *site) wantJobsOfAll() {
 }
 
 func TestAWorkerRunsTheJobsOfAllLanguages(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.worker(nil)
 		s.wantJobsOfAll()
@@ -45,8 +47,9 @@ func TestAWorkerRunsTheJobsOfAllLanguages(t *testing.T) {
 }
 
 func TestGoRunsTheJobsOfAllLanguages(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
-	first := installed(t)[0]
+	first := installed()[0]
 	s := newSite(t, sharedCluster(t), first)
 	n, err := node.New(node.Config{
 		Redis: s.cluster.redis.URL(), Name: newName("go"), Gossip: "off", Queues: []node.Queue{{Name: s.queue}}, Logger: slog.New(slog.DiscardHandler),
@@ -73,6 +76,7 @@ func TestOptionsReachRedis(t *testing.T) {
 }
 
 func TestAResultSaysHowTheJobHasEnded(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, c := s.worker(nil), s.client(nil)
 		result := func(id string) object { return object{"id": id, "timeout_ms": 300_000} }
@@ -100,6 +104,7 @@ func TestAResultSaysHowTheJobHasEnded(t *testing.T) {
 }
 
 func TestAScheduleRunsUntilItIsRemoved(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, c := s.worker(nil), s.client(nil)
 		c.do("set_schedule", object{"name": s.queue, "cron": "@every 1s", "job": object{"kind": "typed", "payload": object{"n": 7}}})
@@ -126,6 +131,7 @@ func TestRequestReachesOtherRoutes(t *testing.T) {
 }
 
 func TestATraceGoesThroughJobs(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		const trace = "00-0af7651916cd43dd8448eb211c80319c-"
 		w, c := s.worker(nil), s.client(nil)
@@ -166,6 +172,7 @@ func (s *site) newCA(address net.IP) (file string, server tls.Certificate) {
 }
 
 func TestAPrivateCAIsAcceptedOnlyIfItIsNamed(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		ca, certificate := s.newCA(net.IP{127, 0, 0, 1})
 		s.proxy = newProxy(s.T, s.cluster, certificate)

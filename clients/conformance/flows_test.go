@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -56,6 +57,7 @@ func numbers(n int) (values []int, payloads []object) {
 }
 
 func TestAFlowPassesPagesOfResultsOn(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		values, payloads := numbers(520)
 		c := s.client(nil)
@@ -78,6 +80,7 @@ func TestAFlowPassesPagesOfResultsOn(t *testing.T) {
 }
 
 func TestAHandlerAddsJobsToItsFlow(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c := s.client(nil)
 		s.worker(nil)
@@ -101,6 +104,7 @@ func TestAHandlerAddsJobsToItsFlow(t *testing.T) {
 }
 
 func TestFailedJobsOfAFlowAreSkipped(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c := s.client(nil)
 		s.worker(nil)
@@ -127,6 +131,7 @@ func TestFailedJobsOfAFlowAreSkipped(t *testing.T) {
 }
 
 func TestAFlowIsRetriedCancelledAndRemoved(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c := s.client(nil)
 		s.worker(nil)
@@ -167,6 +172,7 @@ func TestAFlowIsRetriedCancelledAndRemoved(t *testing.T) {
 }
 
 func TestRow20ARepeatedStartMakesOneFlow(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c, step := s.client(nil), object{"step": "a", "kind": "echo"}
 		s.proxy.breakNext(1, (*exchange).lose)
@@ -194,6 +200,7 @@ func TestRow20ARepeatedStartMakesOneFlow(t *testing.T) {
 }
 
 func TestRow21UnreadableInputsSnoozeTheJob(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c := s.client(nil)
 		s.worker(nil)

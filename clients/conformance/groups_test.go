@@ -5,10 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestAHandlerSeesAndHoldsItsGroup(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c, groups := s.client(nil), s.cluster.client.Groups(s.queue)
 		job := object{"kind": "hold", "payload": object{"ms": 3_600_000}, "group": "account:9", "order": "strict", "keep_result": true}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -99,6 +100,7 @@ func TestRow08ABadEntrySpoilsNoBatch(t *testing.T) {
 
 // The jobs are too many for one call, and their results too large.
 func TestCallsKeepTheLimitsOfTheNode(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.proxy.breakRoute(routeSettle, (*exchange).hang)
 		var ids []string
@@ -169,6 +171,7 @@ func TestProgressAndLogReachRedis(t *testing.T) {
 }
 
 func TestABlockedHandlerStopsNoHeartbeat(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(nil)
 		for ms := 1500; ms < 20_000; ms *= 2 { // a slow machine needs a longer time

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -96,6 +97,7 @@ func (d *driver) wantNothingLeft() {
 }
 
 func TestHazardAHandlerHangsOnce(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		retried := queue.JobOptions{MaxAttempts: 3, Timeout: shortAttempt.Timeout, Backoff: queue.Backoff{Base: time.Millisecond}}
 		w, id := s.survive(hazard{kind: "hang", options: retried, end: queue.Completed})
@@ -110,6 +112,7 @@ func TestHazardAHandlerHangsOnce(t *testing.T) {
 }
 
 func TestHazardAHandlerBlocksForAWhile(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, _ := s.survive(hazard{kind: "block", payload: object{"ms": 2000}, options: oneAttempt, end: queue.Completed})
 		w.wantNothingLeft()
@@ -117,6 +120,7 @@ func TestHazardAHandlerBlocksForAWhile(t *testing.T) {
 }
 
 func TestHazardAHandlerBlocksForEver(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, id := s.survive(hazard{kind: "freeze", payload: object{"pipe": s.newPipe().Name()}, options: shortAttempt, end: queue.Dead, fatal: true})
 		w.wantEnded(id)
@@ -128,6 +132,7 @@ func TestHazardAHandlerBlocksForEver(t *testing.T) {
 }
 
 func TestHazardAHandlerLoopsForEver(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, id := s.survive(hazard{kind: "loop", options: shortAttempt, end: queue.Dead, fatal: s.language.hasLoop()})
 		w.wantEnded(id)
@@ -136,6 +141,7 @@ func TestHazardAHandlerLoopsForEver(t *testing.T) {
 }
 
 func TestHazardAHandlerLoopsForEverInItsOwnThread(t *testing.T) {
+	testkit.Slow(t)
 	eachOf(t, language.isNode, func(s *site) {
 		w, id := s.survive(hazard{kind: "thread", options: shortAttempt, settings: object{"thread": true}, end: queue.Dead})
 		w.await("end", id)
@@ -145,6 +151,7 @@ func TestHazardAHandlerLoopsForEverInItsOwnThread(t *testing.T) {
 }
 
 func TestHazardAHandlerStartsAProgram(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, id := s.survive(hazard{kind: "program", options: shortAttempt, end: queue.Dead})
 		s.awaitEnd("the program", w.await("program", id).Program)
@@ -153,6 +160,7 @@ func TestHazardAHandlerStartsAProgram(t *testing.T) {
 }
 
 func TestHazardAHandlerCrashesItsProcess(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, _ := s.survive(hazard{kind: "crash", options: oneAttempt, end: queue.Dead, fatal: true})
 		w.wantNothingLeft()
@@ -160,6 +168,7 @@ func TestHazardAHandlerCrashesItsProcess(t *testing.T) {
 }
 
 func TestHazardAHandlerLeaksMemory(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		h := hazard{kind: "leak", options: oneAttempt, settings: object{"max_memory": 140 << 20}, end: queue.Completed}
 		if s.language.isNode() { // it has no children to renew, and crashes when its heap is full

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 const (
@@ -51,6 +52,11 @@ func (l language) isInstalled() bool { return os.Getenv(l.variable) != "" }
 var suite *process.Group
 
 func TestMain(m *testing.M) {
+	if !slices.ContainsFunc(languages, language.isInstalled) {
+		fmt.Println("testing: warning: no tests to run") // go test shows that beside its "ok"
+		fmt.Println("no client is installed: run make test-clients")
+		return
+	}
 	// The tests mostly wait, so the number of cores is too low a default.
 	err := flag.Set("test.parallel", "12")
 	if err == nil {
@@ -77,15 +83,12 @@ var kelpieBinary = sync.OnceValues(func() (string, error) {
 	return path, nil
 })
 
-// installed returns the languages that can be tested. Without one it skips the test.
-func installed(t *testing.T) (some []language) {
+// installed returns the languages that can be tested.
+func installed() (some []language) {
 	for _, l := range languages {
 		if l.isInstalled() {
 			some = append(some, l)
 		}
-	}
-	if len(some) == 0 {
-		t.Skip("no client is installed: run make test-clients")
 	}
 	return some
 }
@@ -127,11 +130,7 @@ func check(t *testing.T, err error) {
 // eventually asks until the answer is yes.
 func eventually(t *testing.T, what string, yes func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !yes(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited %v for %s", patience, what)
-		}
-	}
+	testkit.Within(t, patience, what, yes)
 }
 
 func driverSource(l language) ([]byte, error) {

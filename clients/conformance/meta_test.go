@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,6 +22,7 @@ func (s *site) wantMeta(id string, want map[string]string) {
 }
 
 func TestRow35MetadataAndTheHookReachTheHandler(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		const odd = "é \"&=%+\n"
 		c := s.client(tagging)
@@ -69,6 +71,7 @@ func TestRow35SharedEnqueuesKeepTheirOwnMetadata(t *testing.T) {
 }
 
 func TestRow35AnOutboxRowHasMetadata(t *testing.T) {
+	testkit.Slow(t)
 	eachOn(t, ownCluster, func(s *site) {
 		c := s.client(tagging)
 		file := s.outboxFile(c)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -15,12 +16,12 @@ const newNode = 0 // of a mixed cluster
 
 // eachMixed runs a test for each language, with one new node and two of release 1.4.
 func eachMixed(t *testing.T, test func(*site)) {
+	testkit.Slow(t)
 	binary := os.Getenv("KELPIE_TEST_BINARY_1_4")
 	if binary == "" {
-		t.Skip("KELPIE_TEST_BINARY_1_4 is not set: run make test-clients ARGS=old-nodes")
+		t.Skip("KELPIE_TEST_BINARY_1_4 is not set: run make test-clients")
 	}
 	t.Parallel()
-	installed(t)
 	c := ownCluster(t)
 	c.binary = binary
 	for i := newNode + 1; i < nodes; i++ {

@@ -92,7 +92,6 @@ func (d *document) check(r *http.Request, body []byte) (route string, err error)
 
 func TestTheCheckOfRequestsCanFail(t *testing.T) {
 	t.Parallel()
-	installed(t)
 	d := loadDocument(t, sharedCluster(t))
 	for _, tt := range []struct {
 		path, media, body string

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/process"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -41,6 +42,7 @@ func (s *site) relay(file string) {
 
 // Each job goes through the outbox and, under another key, through enqueue. Both must store the same.
 func TestAnOutboxStoresTheJobsOfCommittedTransactions(t *testing.T) {
+	testkit.Slow(t)
 	eachOn(t, ownCluster, func(s *site) {
 		const trace = "00-0af7651916cd43dd8448eb211c80319c-"
 		jobs := func(key string) []object {
@@ -96,6 +98,7 @@ func withoutIdentity(r queue.Record) queue.Record {
 }
 
 func TestAnOutboxRefusesWhatANodeRefuses(t *testing.T) {
+	testkit.Slow(t)
 	const day = 86_400_000
 	long := func(n int) string { return strings.Repeat("x", n) }
 	each(t, func(s *site) {

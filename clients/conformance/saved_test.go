@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -76,6 +77,7 @@ func (s *site) awaitWait(id, name string) {
 }
 
 func TestRow16ASuspectThatSavesANewValueMakesRoomForTheNext(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		first, last := s.newGate(), s.newGate()
 		id := s.enqueue("script", script(until(first), save("page", 1), until(last)))
@@ -104,6 +106,7 @@ func TestRow29ALaterAttemptGoesOnFromTheValues(t *testing.T) {
 }
 
 func TestRow29ACallIsRepeatedWithItsNumber(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		away := problem(http.StatusServiceUnavailable, "unavailable", 0)
 		faults := []func(*exchange){away, away, away, (*exchange).cut, (*exchange).pass, (*exchange).lose, page(502), away, (*exchange).pass}
@@ -122,6 +125,7 @@ func TestRow29ACallIsRepeatedWithItsNumber(t *testing.T) {
 }
 
 func TestRow29TheRepeatsEndWithTheHandler(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.proxy.breakRoute(routeSaved, (*exchange).drop)
 		w, id := s.worker(nil), s.enqueue("script", script(save("a", 1)))
@@ -152,6 +156,7 @@ func TestRow29ASaveEndsTheHandlerOfACancelledOrLostJob(t *testing.T) {
 }
 
 func TestRow30AJobMovesAtASaveWhenItsWorkerStops(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, g := s.worker(object{"concurrency": 4, "hook": true}), s.newGate()
 		calls := []object{doOnce("a"), load("page"), until(g), save("page", 7)}
@@ -181,6 +186,7 @@ func TestRow30AJobMovesAtASaveWhenItsWorkerStops(t *testing.T) {
 }
 
 func TestRow30AJobMovesAtASaveWhenItsNodeDrains(t *testing.T) {
+	testkit.Slow(t)
 	eachOn(t, ownCluster, func(s *site) {
 		w := s.worker(nil)
 		id := s.enqueue("script", savingOn())
@@ -198,6 +204,7 @@ func TestRow30AJobMovesAtASaveWhenItsNodeDrains(t *testing.T) {
 }
 
 func TestRow30AStopAfterTheGraceIsAnInterruption(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"grace_ms": 0})
 		id, _ := s.running(w, "sleep")
@@ -231,6 +238,7 @@ func (s *site) pastHalfTime(w *driver, timeout time.Duration) (several, single s
 }
 
 func TestRow30AJobMovesAtANewValueAfterHalfOfItsTimeout(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"concurrency": 2, "hook": true})
 		s.wantWorking()
@@ -285,6 +293,7 @@ func TestRow31ASignalComesEarlyOrNever(t *testing.T) {
 }
 
 func TestRow32ABadValueOrNameMakesTheJobDead(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.proxy.handle(func(x *exchange) { x.spoiled = x.route == routeSaved; x.pass() })
 		large := func(name string, size int) object { return object{"op": "save", "name": name, "size": size} }
@@ -313,6 +322,7 @@ func TestRow32ABadValueOrNameMakesTheJobDead(t *testing.T) {
 }
 
 func TestRow33ASignalIsRepeatedAndHasOneOutcome(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		c, id := s.client(nil), s.enqueue("script", script(waitFor("a", time.Hour), waitFor("b", time.Hour)))
 		s.proxy.breakNext(2, (*exchange).lose)

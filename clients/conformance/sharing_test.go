@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 const callers = 30
@@ -91,6 +93,7 @@ func TestRow28ASharedRequestIsRepeatedWithTheKeyOfEachJob(t *testing.T) {
 }
 
 func TestRow28WithoutAnAnswerEachCallerLearnsItsOwnKey(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		jobs := numbered()
 		s.proxy.handle(slowly((*exchange).lose))

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -48,6 +49,7 @@ func TestRow14AStopLeavesNoProgram(t *testing.T) {
 }
 
 func TestRow27TheErrorHookHearsOfATimeOut(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"concurrency": 3, "stuck_ms": s.shortStuck().Milliseconds(), "hook": true})
 		cancelled, _ := s.running(w, "sleep")

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -45,6 +46,7 @@ func (s *site) awaitTick(name string) {
 }
 
 func TestRow37ARollingDeployMissesAndDoublesNoTick(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		v9, v10 := object{"kept": "@every 2s", "dropped": "@every 1s"}, object{"kept": "@every 2s", "added": "@every 1s"}
 		old, c := s.worker(nil), s.client(nil)

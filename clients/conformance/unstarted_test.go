@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -36,6 +37,7 @@ func (s *site) awaitFrozen(p *os.File) { s.Helper(); s.readPipe(p, 1) }
 func (s *site) thaw(p *os.File)        { s.Helper(); s.readPipe(p, pipeLoad-1) }
 
 func TestRow25ABlockedWorkerGivesBackWhatItCannotStart(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, p := s.worker(object{"concurrency": 4}), s.newPipe()
 		frozen := s.enqueue("freeze", object{"pipe": p.Name()}, oneAttempt)
@@ -55,6 +57,7 @@ func TestRow25ABlockedWorkerGivesBackWhatItCannotStart(t *testing.T) {
 
 // Together the jobs take longer than the time of one. Threads would all start at once.
 func TestRow25TheTimeOfAJobBeginsWithItsHandler(t *testing.T) {
+	testkit.Slow(t)
 	eachOf(t, language.hasLoop, func(s *site) {
 		ids := s.enqueueAll(10, "block", object{"ms": 800}, queue.JobOptions{MaxAttempts: 1, Timeout: 5 * time.Second})
 		s.wantUnharmed(ids, s.worker(object{"concurrency": len(ids)}))
@@ -91,6 +94,7 @@ func (s *site) blockWithJobsAhead(p *os.File) (all, behind []string) {
 }
 
 func TestRow26JobsThatWaitForASlotReturnIfAHandlerBlocks(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w, p := s.worker(nil), s.newPipe()
 		all, behind := s.blockWithJobsAhead(p)
@@ -102,6 +106,7 @@ func TestRow26JobsThatWaitForASlotReturnIfAHandlerBlocks(t *testing.T) {
 }
 
 func TestRow26AStopReturnsTheJobsThatWaitForASlot(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(nil)
 		var ids []string

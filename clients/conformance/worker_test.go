@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -39,6 +40,7 @@ func TestRow01AWorkerTriesTheNextNode(t *testing.T) {
 }
 
 func TestRow01AWorkerLeavesASilentNode(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"request_ms": 1000})
 		id, g := s.running(w, "sleep", oneAttempt)
@@ -86,6 +88,7 @@ func refuseToken(x *exchange) {
 }
 
 func TestRow05AWorkerExitsIfAllNodesRefuseItsToken(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		s.worker(object{"token": s.cluster.outsider}).wantExit(77)
 
@@ -238,6 +241,7 @@ func TestRow10AnOrderedJobWaitsForAStoppedHandlerOfItsGroup(t *testing.T) {
 }
 
 func TestRow11AStuckHandlerCostsNoCapacityForEver(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"concurrency": 2, "stuck_ms": s.shortStuck().Milliseconds()})
 		neighbour, g := s.running(w, "sleep", oneAttempt)
@@ -265,6 +269,7 @@ func TestRow11AStuckHandlerCostsNoCapacityForEver(t *testing.T) {
 }
 
 func TestRow12WithoutANodeHandlersStopAndPollsGoOn(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"lease_ms": 2000})
 		for _, fault := range []func(*exchange){(*exchange).drop, (*exchange).hang} {
@@ -282,6 +287,7 @@ func TestRow12WithoutANodeHandlersStopAndPollsGoOn(t *testing.T) {
 }
 
 func TestRow13WithoutRedisHandlersRunOn(t *testing.T) {
+	testkit.Slow(t)
 	eachOn(t, ownCluster, func(s *site) {
 		const lease = 10 * time.Second
 		w := s.defaultWorker(2)
@@ -381,6 +387,7 @@ func (s *site) stopsBeforeAnswer() bool {
 
 // Some proxies do not tell the node that a worker has closed its poll.
 func TestRow14AStopWaitsForTheAnswerToItsLastPoll(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) { s.eventually("a stop that releases the job of the last poll", s.stopsBeforeAnswer) })
 }
 
@@ -419,6 +426,7 @@ func TestRow14AfterTheWaitHandlersAreStopped(t *testing.T) {
 }
 
 func TestRow14ASecondSignalSkipsTheWait(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"concurrency": 3})
 		s.wantInterrupted(w, func() {
@@ -429,6 +437,7 @@ func TestRow14ASecondSignalSkipsTheWait(t *testing.T) {
 }
 
 func TestRow15TheLeasesOfAKilledWorkerExpire(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		w := s.worker(object{"lease_ms": 2000})
 		id, g := s.running(w, "ignore", queue.JobOptions{MaxAttempts: 10})
@@ -454,6 +463,7 @@ func (s *site) wantCrash() (id, text string) {
 }
 
 func TestRow15AHandlerCrashesItsProcess(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		if !s.language.isPython() {
 			w := s.worker(object{"lease_ms": 2000})
@@ -473,6 +483,7 @@ func TestRow15AHandlerCrashesItsProcess(t *testing.T) {
 }
 
 func TestRow15TheProgramsOfAKilledPythonWorkerEnd(t *testing.T) {
+	testkit.Slow(t)
 	eachOf(t, language.isPython, func(s *site) {
 		w := s.worker(object{"concurrency": 2})
 		pid := w.await("program", s.enqueue("program", nil)).Program
@@ -498,6 +509,7 @@ func (s *site) makeSuspects(ids map[string]string) {
 }
 
 func TestRow16AWorkerRunsOneSuspectAtATime(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		g := s.newGate()
 		a, b := s.enqueue("sleep", object{"until": g}), s.enqueue("ignore", object{"until": g})
@@ -553,6 +565,7 @@ func oldNode(x *exchange) {
 func isDurable(c call) bool { return c.poll().Durable }
 
 func TestRow18AnOldNodeGetsNoNewFields(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		only := func(node int, handler func(*exchange)) {
 			s.proxy.handle(func(x *exchange) {
@@ -587,6 +600,7 @@ func TestRow18AnOldNodeGetsNoNewFields(t *testing.T) {
 }
 
 func TestAPollNamesItsWorkerItsKindsAndItsFreeSlots(t *testing.T) {
+	testkit.Slow(t)
 	each(t, func(s *site) {
 		await := func(slots int) poll {
 			return s.proxy.await(fmt.Sprintf("a poll for %d jobs", slots), routePoll, func(c call) bool { return c.poll().Max == slots }).poll()

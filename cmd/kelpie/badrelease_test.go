@@ -10,6 +10,7 @@ import (
 
 // A handler has failed 12 jobs, and a producer has enqueued a wrong one. The commands of the page mend both.
 func TestTheManualsBadRelease(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newRedisHost(t)
 	h.run(`systemctl start redis-server

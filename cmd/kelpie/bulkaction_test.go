@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -99,6 +100,7 @@ func (g *graveyard) kelpie(args ...string) *exec.Cmd {
 // C006: a bulk retry is killed at any moment. The next run continues with the rest. Each job is
 // moved once, and none is lost or doubled.
 func TestAKilledBulkRetryCanBeRepeated(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	g := newGraveyard(t, 4000)
 	kills := 0

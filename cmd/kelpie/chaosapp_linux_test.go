@@ -132,6 +132,7 @@ func TestChaosAppNamesACopyThatDoesNotJoin(t *testing.T) {
 }
 
 func TestChaosAppNamesWhyARunDoesNotPass(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		handler, load, check string
@@ -163,6 +164,7 @@ func TestChaosAppNamesWhyARunDoesNotPass(t *testing.T) {
 // A program gets no answer to a save. So this one ends after the first run of each step, and Redis
 // refuses that result too.
 func TestChaosAppRepeatsSavesAndNamesKindsThatItHasNotTested(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	r := newAppRun(t, map[string]string{
 		"kelpie.yaml": "command: {work: [sh, work.sh], waits: [sh, waits.sh], late: ['true'], stale: ['true']}",
@@ -191,6 +193,7 @@ func TestChaosAppRepeatsSavesAndNamesKindsThatItHasNotTested(t *testing.T) {
 }
 
 func TestChaosAppWaitsForTheOutboxAndFailsAtABadRow(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	r := newAppRun(t, map[string]string{"kelpie.yaml": "outbox_table: box\ncommand: {work: ['true']}"},
 		"--node-config", "kelpie.yaml", "--faults", "repeat", "--outbox", "sqlite://$KELPIE_CHAOS_DIR/app.db",
@@ -230,6 +233,7 @@ func TestChaosAppFreezesProgramsAndEndsThemAtCtrlC(t *testing.T) {
 // The job ends only after it has lost an attempt, so a fault must hit it. The load notices an
 // attempt that was lost before its program started.
 func TestChaosAppNamesTheFaultThatRanAJobAgain(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	files := map[string]string{
 		"kelpie.yaml": "drain_timeout: 100ms\ncommand: {work: [sh, work.sh]}",

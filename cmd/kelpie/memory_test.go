@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // numbered repeats a format with the numbers below n.
@@ -27,6 +29,7 @@ func numbered(format string, n int) string {
 
 // The limit is that of "prlimit --data". The race detector needs more.
 func TestLargeBodiesDoNotEndANodeWith1GiB(t *testing.T) {
+	testkit.Slow(t)
 	n := startNode(t, "--http", "127.0.0.1:0", "--http-open")
 	noError(t, unix.Prlimit(n.cmd.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: 1 << 30, Max: 1 << 30}, nil))
 	var line struct{ Message, Address string }

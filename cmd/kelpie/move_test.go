@@ -46,8 +46,8 @@ schedules:
 `
 
 func newMove(t *testing.T) *move {
-	if _, err := exec.LookPath("jq"); err != nil || testing.Short() {
-		t.Skip("needs jq, and takes long")
+	if _, err := exec.LookPath("jq"); err != nil {
+		t.Skip(err)
 	}
 	t.Parallel()
 	m := &move{redisHost: newRedisHost(t)}
@@ -184,6 +184,7 @@ func (m *move) wantEachOnce() {
 }
 
 func TestTheManualsMoveWithoutAPause(t *testing.T) {
+	testkit.Slow(t)
 	m, steps := newClusterMove(t, "## Without a pause")
 	m.step(steps[0])
 
@@ -204,6 +205,7 @@ func TestTheManualsMoveWithoutAPause(t *testing.T) {
 }
 
 func TestTheManualsMoveWithAPause(t *testing.T) {
+	testkit.Slow(t)
 	m, steps := newClusterMove(t, "## With a pause")
 	m.step(steps[0])
 	m.old()
@@ -215,6 +217,7 @@ func TestTheManualsMoveWithAPause(t *testing.T) {
 
 // Rows and ticks arrive all the time, and three jobs run when the nodes are drained.
 func TestTheManualsMoveToAnotherRedis(t *testing.T) {
+	testkit.Slow(t)
 	m := newMove(t)
 	target := newRedisHost(t)
 	target.run("systemctl start redis-server")

@@ -21,6 +21,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/webhook"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -43,6 +44,7 @@ type restarts struct {
 // Nodes start under load, and each gets one or two signals at random moments. No job may be lost
 // or use an attempt. No goroutine, process, file or key may be left.
 func TestStartsAndStopsAtRandomMoments(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	times := 12
 	if os.Getenv("KELPIE_TEST_LONG") != "" {

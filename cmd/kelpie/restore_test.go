@@ -118,6 +118,7 @@ func (h *redisHost) await(script, text string) {
 // The steps run as the manual has them, beside a running node. Jobs with one attempt finish after
 // the backup. After the restore they must wait until the operator resumes their queue.
 func TestTheManualsBackupAndRestore(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	h := newRedisHost(t)
 	var notified atomic.Bool

@@ -20,6 +20,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/config"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/databases"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // TestScripts runs testdata/*.txtar. Each script has its own namespace in one Redis
@@ -49,9 +50,7 @@ func TestScripts(t *testing.T) {
 			t.Parallel()
 			w := &world{t: t, shared: shared, own: map[string]*redistest.Server{}}
 			if filepath.Base(file) == "rediscluster.txtar" {
-				if testing.Short() {
-					t.Skip("a cluster takes seconds")
-				}
+				testkit.Slow(t)
 				w.masters = redistest.Cluster(t, redisserver.ClusterOptions{})
 			}
 			testscript.Run(t, testscript.Params{

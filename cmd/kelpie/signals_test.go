@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // Case C026.
@@ -170,6 +171,7 @@ func (s small) Accept() (net.Conn, error) {
 
 // C193: a node under a supervisor, from its start without Redis to an end with a long drain.
 func TestANodeStartsBeforeItsRedis(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	socket := socketPath(t)
 	e := newSupervisor(t, socket)

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -19,8 +18,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rs/zerolog"
+
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -51,7 +53,7 @@ func (s *site) must(err error) {
 func startNode(t *testing.T, addHandlers func(*node.Node)) *site {
 	s := &site{T: t, token: "klp_" + rand.Text()}
 	c := node.Config{
-		Redis: redistest.Shared(t).URL(), Prefix: redistest.Prefix(t), Gossip: "off", Logger: slog.New(slog.DiscardHandler),
+		Redis: redistest.Shared(t).URL(), Prefix: redistest.Prefix(t), Gossip: "off", Log: zerolog.New(testkit.Log(t, "the node")),
 		HTTP: "127.0.0.1:0", HTTPTokens: filepath.Join(t.TempDir(), "tokens"),
 	}
 	if addHandlers == nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // bug is planted in the text of scripts, or in the replies to other commands. So it needs no compile.
@@ -88,9 +90,7 @@ func allStarted(who string, cmds []redis.Cmder) {
 
 // A change of the calls that a pass makes changes what a seed does. The test then searches further seeds of its theme.
 func TestTheModelFindsAMissingProtection(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it may search many seeds")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	b := newBench(t)
 	for i, planted := range slices.Concat(bugs, groupBugs) {

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // This file has the model's outdated steps. Every world checks that they are named, and some run them again.
 
 func TestRandomFlowsRunOutdatedStepsAgain(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for _, grouped := range []bool{false, true} {
 		t.Run(fmt.Sprint("groups=", grouped), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -36,9 +37,7 @@ func TestAHotMasterGetsTheBestMove(t *testing.T) {
 
 // The first master has queue b, the second c, and the third a and the shared keys.
 func TestAClusterWithDifferentClocksAndAMasterThatIsAway(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	c := redistest.Cluster(t, redisserver.ClusterOptions{Options: redisserver.Options{Fsync: "no"}, Each: func(i int, o *redisserver.Options) error {
 		return o.ShiftClock([]time.Duration{-2 * time.Hour, 10 * time.Minute, 0}[i])

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"regexp"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
@@ -44,9 +44,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T, o redisserver.ClusterOptions) *world {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds to start")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	w := &world{Cluster: redistest.Cluster(t, o), t: t, ctx: t.Context(), ended: make(chan string, 100)}
 	w.url = w.URL()
@@ -87,11 +85,7 @@ func (w *world) enqueue(kind string, o queue.JobOptions) {
 
 func (w *world) until(what string, ok func() bool) {
 	w.t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); <-time.After(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("not yet: %s", what)
-		}
-	}
+	testkit.Within(w.t, patience, what, ok)
 }
 
 func (w *world) counts(name string) queue.QueueInfo {
@@ -101,7 +95,7 @@ func (w *world) counts(name string) queue.QueueInfo {
 
 // start runs a node. The kind quick returns at once, and hold when its context ends.
 func (w *world) start(queues ...string) {
-	c := node.Config{Redis: w.url, Name: "n1", Gossip: "off", Lease: 9 * time.Second, DrainTimeout: time.Millisecond, Logger: slog.New(slog.DiscardHandler)}
+	c := node.Config{Redis: w.url, Name: "n1", Gossip: "off", Lease: 9 * time.Second, DrainTimeout: time.Millisecond, Log: zerolog.New(testkit.Log(w.t, "n1"))}
 	for _, name := range queues {
 		c.Queues = append(c.Queues, node.Queue{Name: name})
 	}

@@ -6,10 +6,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // The wrapper methods would cost users seconds at each edit of such a package: see Commands.
 func TestAPackageOfJobsCompilesNoRedisClient(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for pkg, want := range map[string]bool{"./testdata/jobs": false, "./testdata/redisclient": true} {
 		list := exec.CommandContext(t.Context(), "go", "list", "-export", "-f", "{{.Export}}", pkg)

@@ -3,7 +3,6 @@ package testkit
 
 import (
 	"testing"
-	"time"
 )
 
 // Must is for calls that fail only if the test is wrong.
@@ -24,15 +23,5 @@ func Check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// Eventually waits until done returns true, and ends the test after 30 s.
-func Eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 30 s: %s", what)
-		}
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // The files have what nodes of the releases answered. Each line has a call, its body and the answer.
@@ -88,6 +90,7 @@ func TestABrokenUploadCanBeRepeated(t *testing.T) {
 }
 
 func TestAStalledUploadCanBeRepeated(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newSite(t).start("n1")
 	c.problem(c.upload("POST /v1/lease/settle", partOfABody, false), 503, "interrupted", "timeout")

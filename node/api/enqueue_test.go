@@ -17,10 +17,9 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/input"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
-
-var timed = os.Getenv("KELPIE_TEST_TIMES") == "1"
 
 func TestEnqueueKeepsPayloadsAndNamesAllFaults(t *testing.T) {
 	t.Parallel()
@@ -141,9 +140,7 @@ func TestJobsAndSchedulesTakeABackoff(t *testing.T) {
 }
 
 func TestAJobWithoutItsReplicasIsUnconfirmed(t *testing.T) {
-	if testing.Short() {
-		t.Skip("each call waits 1.5 s for a replica")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	c := siteOn(t, redistest.Dedicated(t)).start("n1")
 	const job, key = `{"kind":"a","wait_replicas":1}`, "Idempotency-Key"
@@ -193,9 +190,7 @@ func (c client) readAnswer(conn net.Conn, r *http.Request) answer {
 }
 
 func TestAClientThatReadsLateLearnsWhatWasStored(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it sends 100,000 jobs")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	c := siteOn(t, redistest.Dedicated(t)).start("n1")
 	send := func() answer {
@@ -249,7 +244,7 @@ func TestOversizedBodiesAreRefusedQuickly(t *testing.T) {
 		}
 	}
 	t.Logf("a refusal took at most %v and %d bytes", slowest, most)
-	if timed && (slowest > 100*time.Millisecond || most > 10e6) { // the race detector allocates more
+	if testkit.TimesCount() && (slowest > 100*time.Millisecond || most > 10e6) { // the race detector allocates more
 		t.Error("want at most 100 ms and 10 MB")
 	}
 }

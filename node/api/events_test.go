@@ -18,6 +18,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node/api"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -157,9 +158,7 @@ func TestStreamsShareTheReaderOfAQueue(t *testing.T) {
 
 // It looks at all goroutines, so it runs alone.
 func TestAStopAnswersOpenCallsQuickly(t *testing.T) {
-	if !timed {
-		t.Skip("a stop gives them one second; set KELPIE_TEST_TIMES=1")
-	}
+	testkit.OnlyTimed(t)
 	c := newSite(t).start("n1")
 	c.do("POST /v1/jobs?queue=mail", `{"kind":"a","id":"j"}`).want(200)
 	e := c.events("")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/view"
 )
 
@@ -217,9 +218,7 @@ func missingRights(c client, s sample) {
 }
 
 func TestAnEnqueueWithoutAReplyIsUnknown(t *testing.T) {
-	if testing.Short() {
-		t.Skip("the node repeats the command for 10 s")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	c := siteOn(t, redistest.Dedicated(t)).start("n1")
 	const call, job = "POST /v1/queues/mail/jobs", `{"kind":"a"}`

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 const (
@@ -58,6 +59,7 @@ func TestAPullWorkerAddsJobsAndReadsInputsAtAnyNode(t *testing.T) {
 }
 
 func TestAWrongAddedJobMakesOnlyItsJobDead(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newSite(t).start("n1")
 	const good = `{"step":"resize"}`

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func lines(all ...string) string { return strings.Join(all, "\n") + "\n" }
@@ -175,6 +176,7 @@ func TestATokenThatIsRevokedDuringAnUploadStartsNoFlow(t *testing.T) {
 }
 
 func TestFlowsTheirJobsAndInputsComeInPages(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newSite(t).start("n1")
 	const jobs, flows = 620, 52

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -44,6 +45,7 @@ func TestActionsAreInTheAuditLog(t *testing.T) {
 }
 
 func TestHistoryHasTheJobsOfANode(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	c := newSite(t).start("n1")
 	space, ctx := c.jobs.Store(), t.Context()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 )
 
@@ -34,9 +35,7 @@ func TestWaitReturnsTheEndOrThePresentState(t *testing.T) {
 }
 
 func TestCallsOutlastTheTimeoutsOfTheServer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it waits for 32 s")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	c := newSite(t).start("n1")
 	e := c.events("?what=ended")

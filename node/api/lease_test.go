@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -126,9 +126,7 @@ func (s *site) commandsIn(while time.Duration) int {
 }
 
 func TestIdlePollsAreCheapAndQuick(t *testing.T) {
-	if os.Getenv("KELPIE_TEST_TIMES") == "" {
-		t.Skip("it measures only: set KELPIE_TEST_TIMES=1")
-	}
+	testkit.OnlyTimed(t)
 	idle, s := siteOn(t, redistest.Dedicated(t)), siteOn(t, redistest.Dedicated(t))
 	idle.start("idle")
 	c := s.startGateway("a")

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -141,6 +142,7 @@ func (r *poisonRun) play(t *testing.T) {
 }
 
 func TestAPoisonJobKillsNoOtherJobOfItsWorker(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	s := newSite(t)
 	nodes := []client{s.startGateway("a"), s.startGateway("b")}

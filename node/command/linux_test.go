@@ -15,8 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/queue"
 	"golang.org/x/sys/unix"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Case C173.
@@ -72,7 +74,7 @@ func descriptors(t *testing.T) int {
 func TestAProgramInheritsThreeDescriptors(t *testing.T) {
 	t.Parallel()
 	if unix.CloseRange(1<<30, 1<<30, unix.CLOSE_RANGE_CLOEXEC) != nil {
-		t.Skip("this kernel has no close_range")
+		testkit.NotApplicable(t, "this kernel has no close_range")
 	}
 	leaked, err := os.Open("/dev/null")
 	if err != nil {

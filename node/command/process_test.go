@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -93,6 +94,9 @@ func TestGrandchildrenHoldNothingUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if tt.escape && runtime.GOOS != "linux" {
+				testkit.NotApplicable(t, "only Linux has the program setsid")
+			}
 			h, dir := shell(t, tt.script)
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)

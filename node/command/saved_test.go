@@ -90,9 +90,7 @@ func TestAllLinesAreSavedInOrderBeforeTheResult(t *testing.T) {
 
 func TestALastLineThatIsSavedAfterTheResultIsFound(t *testing.T) {
 	late := testkit.Must(testkit.Apply(".", testkit.Edit{File: "report.go", Old: "\t<-f.done\n", New: ""}))
-	if testing.Short() {
-		t.Skip("it builds the tests with that bug")
-	}
+	testkit.Slow(t)
 	out, err := exec.CommandContext(t.Context(), testkit.BuildTests(t, late), "-test.run=^TestAllLinesAreSavedInOrderBeforeTheResult$").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), `want delayed {"a":20`) {
 		t.Errorf("the bug is not found: %v\n%s", err, out)

@@ -15,6 +15,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -57,6 +58,7 @@ func (p page) follow(before, after string) page {
 }
 
 func TestAFailedFlow(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	const id = "<b>a/1?#"
 	c, address := newSite(t).start("n1"), "/flows/"+url.PathEscape(id)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -35,9 +35,7 @@ var loadPages = []string{"/", "/queues", "/queues/q0", "/dead", "/nodes", "/sche
 	"/jobs?queue=q0&state=waiting", "/jobs?queue=q0&state=active", "/jobs?state=dead", "/jobs?state=completed&kind=rare"}
 
 func TestTimesUnderLoad(t *testing.T) {
-	if os.Getenv("KELPIE_TEST_LONG") != "1" {
-		t.Skip("it stores 600,000 jobs; set KELPIE_TEST_LONG=1")
-	}
+	testkit.OnlyTimed(t) // it stores 600,000 jobs
 	s := siteOn(t, redistest.Dedicated(t))
 	l := &load{client{site: s}, s.redis.Client(t)}
 	l.fill()
@@ -75,7 +73,7 @@ func TestTimesUnderLoad(t *testing.T) {
 
 func (l *load) within(what string, took, limit time.Duration) {
 	l.t.Helper()
-	if l.t.Logf("%s: %v", what, took.Round(10*time.Microsecond)); took > limit && os.Getenv("KELPIE_TEST_TIMES") == "1" {
+	if l.t.Logf("%s: %v", what, took.Round(10*time.Microsecond)); testkit.TooSlow(took, limit) {
 		l.t.Errorf("%s: over %v", what, limit)
 	}
 }

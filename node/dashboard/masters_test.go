@@ -6,14 +6,13 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestPagesAndAPIOnARedisCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	s, servers := newSite(t), redistest.Cluster(t, redisserver.ClusterOptions{})
 	rdb := must(queue.Open(servers.URL()))

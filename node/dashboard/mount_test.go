@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/dashboard"
 	"github.com/kelpiehq/kelpie/queue"
@@ -282,6 +283,7 @@ func wrapped[W ~struct{ http.ResponseWriter }](next http.Handler) http.Handler {
 }
 
 func TestStreamsOutlastTheWriteTimeout(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	for name, http2 := range map[string]bool{"HTTP1": false, "HTTP2": true} {
 		t.Run(name, func(t *testing.T) {

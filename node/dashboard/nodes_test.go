@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/node/dashboard"
 	"github.com/kelpiehq/kelpie/queue"
@@ -90,9 +91,7 @@ func TestTheNodesPageFollowsAKill(t *testing.T) {
 }
 
 func TestTimesOfAKillOnTheNodesPage(t *testing.T) {
-	if os.Getenv("KELPIE_TEST_TIMES") != "1" {
-		t.Skip("KELPIE_TEST_TIMES is not 1")
-	}
+	testkit.OnlyTimed(t)
 	c := newSite(t).start("witness", func(cfg *node.Config) { cfg.Gossip, cfg.Workers = "127.0.0.1:0", node.NoWorkers })
 	kill := c.startVictim()
 	c.until("/nodes", "default 2 nodes")

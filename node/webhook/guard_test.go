@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestAddressIsJudged(t *testing.T) {
@@ -178,7 +180,7 @@ func TestNameThatResolvesToAForbiddenAddress(t *testing.T) {
 func TestNameWithPublicAndForbiddenAddresses(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
-		t.Skip("127.0.0.2 is an address of every machine on Linux only")
+		testkit.NotApplicable(t, "127.0.0.2 is an address of every machine on Linux only")
 	}
 	r := receive(t, ok)
 	_, port, _ := net.SplitHostPort(r.Listener.Addr().String())

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -72,7 +72,7 @@ func blackhole(t *testing.T) string {
 
 // Case C163.
 func TestSlowReceiverIsGivenUpInTime(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	const plain, secure, short = "http://slow.test", "https://slow.test", 150 * time.Millisecond
 	givesUp := func(t *testing.T, h *Handler, r Request, want string, most time.Duration) {
 		h.slowAfter = 0
@@ -109,7 +109,7 @@ func TestSlowReceiverIsGivenUpInTime(t *testing.T) {
 		})
 	}
 	belowDefault := time.Hour // real sockets need real time
-	if os.Getenv("KELPIE_TEST_TIMES") == "1" {
+	if testkit.TimesCount() {
 		belowDefault = 9 * time.Second // of ConnectTimeout
 	}
 	t.Run("a black hole", func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
@@ -39,9 +40,7 @@ func TestAJobThatIsGoneFailsItsFlowAndIsNamed(t *testing.T) {
 
 // C301
 func TestADiamondSpansThreeMasters(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a cluster")
-	}
+	testkit.Slow(t)
 	t.Parallel()
 	cluster := redistest.Cluster(t, redisserver.ClusterOptions{})
 	s := spaceOn(t, cluster.URL())
@@ -85,8 +84,8 @@ func TestACallbackGetsTheResultsOfABatchOfAnySizeInOrder(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{0, 1, 501, 100_000} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			if testing.Short() && n > 1000 {
-				t.Skip("a large batch")
+			if n > 1000 {
+				testkit.Slow(t)
 			}
 			s := newSpace(t)
 			s.on("sum", sumOf("batch"))

@@ -3,7 +3,6 @@ package flow_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"os"
 	"strings"
 	"sync"
@@ -11,8 +10,10 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
@@ -98,7 +99,7 @@ func (s *space) node() (stop func(abort bool)) {
 	s.t.Helper()
 	s.nodes++
 	cut := make(chan struct{})
-	c := node.Config{Redis: s.url, Prefix: s.prefix, Name: fmt.Sprint("n", s.nodes), Workers: 50, Gossip: "off", Abort: cut, Logger: slog.New(slog.DiscardHandler)}
+	c := node.Config{Redis: s.url, Prefix: s.prefix, Name: fmt.Sprint("n", s.nodes), Workers: 50, Gossip: "off", Abort: cut, Log: zerolog.New(testkit.Log(s.t, fmt.Sprint("n", s.nodes)))}
 	for _, name := range s.queues {
 		c.Queues = append(c.Queues, node.Queue{Name: name})
 	}

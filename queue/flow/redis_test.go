@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
 )
@@ -69,6 +70,7 @@ func TestAFullRedisRefusesAStartAndAllowsACancel(t *testing.T) {
 }
 
 func TestAFlowThatHasStartedEndsOnAFullRedis(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	server := redistest.Dedicated(t)
 	s := spaceOn(t, server.URL())

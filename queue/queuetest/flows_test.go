@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/flow"
 )
@@ -64,6 +65,7 @@ func TestDrainRunsAWholeFlow(t *testing.T) {
 }
 
 func TestDrainRunsALargeBatch(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	drainBatch(t, 1000)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -213,7 +214,7 @@ func TestASkipInAHandlerSkipsTheTest(t *testing.T) {
 	s := New(t)
 	enqueue(t, s, send, mail{})
 	Work(t, s, send, func(context.Context, *queue.Job[mail]) error {
-		t.Skip("this skip is the expected result")
+		testkit.NotApplicable(t, "this skip is the expected result")
 		return nil
 	})
 	t.Error("the test went on")

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // TestMain is also what the child processes of a test run.
@@ -140,7 +141,7 @@ func TestRiverIsMeasuredWherePostgresIs(t *testing.T) {
 
 func TestWithoutPostgresRiverIsLeftOut(t *testing.T) {
 	if _, err := os.Stat("/usr/lib/postgresql"); err == nil {
-		t.Skip("Debian's PostgreSQL is found without the PATH")
+		testkit.NotApplicable(t, "Debian's PostgreSQL is found without the PATH")
 	}
 	program, _ := redisserver.Find(t.Context())
 	dir := t.TempDir()

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestTimeIsChangedOnlyAsFarAsItIsUnderstood(t *testing.T) {
@@ -52,9 +54,7 @@ func main() {
 
 func TestAProgramBuiltWithTheOverlayHasAnotherWallClockAndTheSameMonotonicOne(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds the standard library anew")
-	}
+	testkit.Slow(t)
 	dir := t.TempDir()
 	file, text, err := SkewedTime(t.Context())
 	if err != nil {

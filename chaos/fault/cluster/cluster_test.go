@@ -22,6 +22,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -142,11 +143,7 @@ func (f *testCluster) losses() []string {
 // eventually waits until what the nodes say of themselves is as wanted.
 func (f *testCluster) eventually(what string, ok func(of map[string]queue.NodeInfo) bool) {
 	f.t.Helper()
-	limit := time.NewTimer(patience)
-	defer limit.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	testkit.Within(f.t, patience, what, func() bool {
 		of := map[string]queue.NodeInfo{}
 		nodes, err := f.space.Nodes(f.t.Context())
 		if err != nil {
@@ -155,15 +152,8 @@ func (f *testCluster) eventually(what string, ok func(of map[string]queue.NodeIn
 		for _, n := range nodes {
 			of[n.Name] = n
 		}
-		if ok(of) {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-limit.C:
-			f.t.Fatalf("not within %v: %s: %+v", patience, what, nodes)
-		}
-	}
+		return ok(of)
+	})
 }
 
 func TestANodeKeepsItsNameOverItsProcesses(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -36,6 +37,9 @@ var cannot = sync.OnceValue(func() string {
 
 func needNamespaces(t *testing.T) {
 	t.Helper()
+	if os.Geteuid() != 0 {
+		testkit.NotApplicable(t, "network namespaces need root")
+	}
 	if why := cannot(); why != "" {
 		t.Skip("no network namespaces here: " + why)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestWhatPassesIsNotChanged(t *testing.T) {
@@ -251,7 +251,7 @@ func TestAnAnswerThatWasHeldComesWhenTheWayIsOpen(t *testing.T) {
 }
 
 func TestADelayIsAddedToEachReplyAndPipelinesKeepTheirPace(t *testing.T) {
-	t.Parallel()
+	testkit.Timed(t)
 	s := newSetting(t)
 	s.ok(s.rdb.Ping(t.Context()).Err())
 	const up, down = 30 * time.Millisecond, 20 * time.Millisecond
@@ -270,7 +270,7 @@ func TestADelayIsAddedToEachReplyAndPipelinesKeepTheirPace(t *testing.T) {
 		return nil
 	})
 	s.ok(err)
-	if took := time.Since(begun); took > 100*(up+down) && os.Getenv("KELPIE_TEST_TIMES") == "1" {
+	if took := time.Since(begun); testkit.TooSlow(took, 100*(up+down)) {
 		t.Errorf("200 pings in a pipeline took %v", took)
 	}
 }

@@ -27,6 +27,7 @@ var (
 // The Go blocks of a page are one package. A block has declarations, or statements as in a function
 // that returns an error. A whole program stands alone, and so does a part of a Go file of the repository.
 func TestGoSamplesCompile(t *testing.T) {
+	testkit.Slow(t)
 	t.Parallel()
 	compact := func(s string) string { return strings.Join(strings.Fields(s), " ") }
 	var source strings.Builder

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -49,7 +48,7 @@ func Tokens(t testing.TB, alsoRead ...access.Role) (file string, tokens map[stri
 // until it is stopped.
 func Start(t testing.TB, jobs *queue.Client, cfg node.Config, changes ...func(*node.Config)) (url string, stop func() error) {
 	t.Helper()
-	cfg.Gossip, cfg.HTTP, cfg.Log = "off", "127.0.0.1:0", zerolog.New(io.Discard)
+	cfg.Gossip, cfg.HTTP, cfg.Log = "off", "127.0.0.1:0", zerolog.New(testkit.Log(t, cfg.Name))
 	cfg.Lease, cfg.DrainTimeout = time.Minute, 100*time.Millisecond
 	for _, change := range changes {
 		change(&cfg)

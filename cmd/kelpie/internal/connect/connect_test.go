@@ -10,6 +10,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // An application that may not read the configuration of the node, or a secret in it, gets a
@@ -29,7 +30,7 @@ func TestAnApplicationLearnsWhereToNameItsRedis(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.ReadFile(secret); err == nil {
-		t.Skip("this user may read every file")
+		testkit.NotApplicable(t, "this user may read every file")
 	}
 	if err := os.WriteFile(config, []byte("redis: file:"+secret), 0o600); err != nil {
 		t.Fatal(err)

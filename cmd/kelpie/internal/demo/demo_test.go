@@ -23,6 +23,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // TestMain also plays the parts of processes: "node" is one that does nothing,
@@ -82,10 +83,8 @@ func buildKelpie(t *testing.T) string {
 // TestTheWholeDemo holds everything but the figures: tests run side by side, and
 // how late a job is then says more of the machine than of Kelpie.
 func TestTheWholeDemo(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short: the demo takes half a minute")
-	}
-	t.Parallel()
+	testkit.Slow(t)
+	testkit.Timed(t)
 	program := buildKelpie(t)
 	input := filepath.Join(t.TempDir(), "input.jsonl")
 	if err := os.WriteFile(input, bytes.Repeat([]byte(`{"event":"odd.bytes","payload": { "n":18446744073709551615,"s":"\u00e9\/ 東 🐕 <&>" ,"x":1e+400}}`+"\n"), 40), 0o600); err != nil {
@@ -108,7 +107,7 @@ func TestTheWholeDemo(t *testing.T) {
 			c.Stdout, c.Stderr = &out, &errs
 			begun := time.Now()
 			err := c.Run()
-			if took := time.Since(begun); took > time.Minute && os.Getenv("KELPIE_TEST_TIMES") == "1" {
+			if took := time.Since(begun); testkit.TooSlow(took, time.Minute) {
 				t.Errorf("it took %v, want less than a minute", took)
 			}
 			var exit *exec.ExitError

@@ -193,7 +193,7 @@ func FuzzConfigFile(f *testing.F) {
 	f.Add("gossip_key: {geheim: geheim}")
 	f.Fuzz(func(t *testing.T, text string) {
 		if strings.Contains(text, "file:") || strings.Contains(text, "cred:") {
-			t.Skip() // no other files
+			return // no other files
 		}
 		_, err := read(text)
 		_, again := read(text)

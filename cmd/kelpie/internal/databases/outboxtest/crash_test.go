@@ -18,6 +18,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/testdb"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -71,11 +72,7 @@ func (f *fixture) awaitNode(name string) {
 // await is redistest.Eventually for long runs.
 func (f *fixture) await(what string, done func() bool) {
 	f.Helper()
-	for deadline := time.Now().Add(3 * time.Minute); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			f.Fatalf("not within 3 minutes: %s", what)
-		}
-	}
+	testkit.Within(f, 3*time.Minute, what, done)
 }
 
 type crashRun struct {

@@ -16,12 +16,13 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/internal/testkit/testdb"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // judged gives the measurements their full size, and compares them with their limits.
-var judged = os.Getenv("KELPIE_TEST_TIMES") != ""
+var judged = testkit.TimesCount()
 
 func TestTimesFromCommitToHandler(t *testing.T) {
 	needEverything(t)

@@ -1,0 +1,33 @@
+// Package netio opens the sockets of a node. Tests in virtual time replace them: see
+// internal/testkit/virtual.
+package netio
+
+import (
+	"context"
+	"net"
+)
+
+// Virtual is nil, except in the process of a test in virtual time.
+var Virtual interface {
+	Dial(addr string) (net.Conn, error)
+	Listen(addr string) (net.Listener, error)
+	// ListenGossip returns a transport of memberlist. Naming that type here would link
+	// memberlist into programs that only enqueue.
+	ListenGossip(addr string) (any, error)
+}
+
+// Dial is DialContext of a default net.Dialer.
+func Dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	if Virtual != nil {
+		return Virtual.Dial(addr)
+	}
+	return new(net.Dialer).DialContext(ctx, network, addr)
+}
+
+// Listen is net.Listen.
+func Listen(network, addr string) (net.Listener, error) {
+	if Virtual != nil {
+		return Virtual.Listen(addr)
+	}
+	return net.Listen(network, addr)
+}
