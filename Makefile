@@ -1,6 +1,8 @@
 # Kelpie. Plain make: nothing here needs more than GNU make 3.81 and POSIX tools.
 
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
+ACTIONLINT = github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+MODULES = . chaos/bench tools/asynq-mover
 
 help: ## list the targets
 	@echo "make TARGET:"
@@ -16,14 +18,14 @@ demo: need-go ## three nodes, real webhooks, two kill -9, nothing lost (ARGS="--
 	@sh .ci/demo-build.sh
 	@exec .cache/demo/kelpie demo $(ARGS)
 
-test: need-go ## the quick tests; finds or installs a Redis (NO_INSTALL=1: it does not; ARGS="./queue": go test ./queue)
+test: need-go ## the quick tests; finds or installs a Redis (NO_INSTALL=1: it does not; ARGS="-short -run Name ./queue": go test with these)
 	@sh .ci/test.sh $(or $(ARGS),quick)
 
-test-all: need-go ## all tests, with the race detector where it works, over 20 minutes (KELPIE_TEST_LONG=1: full sizes)
-	@sh .ci/test.sh $(ARGS)
+test-all: need-go ## the slow Go tests too, with the race detector where it works, over 20 minutes (KELPIE_TEST_LONG=1: full sizes)
+	@RACE=$${RACE:-auto} sh .ci/test.sh -timeout 30m $(or $(ARGS),./...)
 
 race: need-go ## the same, and insists on the race detector
-	@RACE=1 sh .ci/test.sh $(ARGS)
+	@RACE=1 sh .ci/test.sh -timeout 30m $(or $(ARGS),./...)
 
 test-engines: need-go ## the script suite and a short chaos run on Redis 8.0 and Valkey 8.1, fetched beside (Debian; ARGS=redis-8 or valkey-8: one of them)
 	@sh .ci/engines-test.sh $(ARGS)
@@ -32,18 +34,36 @@ test-clients: need-go ## the clients for Python and TypeScript: linters, types, 
 	@sh .ci/clients.sh test $(ARGS)
 
 test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, MariaDB, PgBouncer and the MySQL at KELPIE_TEST_MYSQLD: suite, planted bugs, crashes (Linux; KELPIE_TEST_LONG=1: full size)
-	@KELPIE_TEST_OUTBOX=1 RACE=$${RACE:-0} sh .ci/test.sh -count=1 -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest ./examples/rivertest ./examples/idempotencytest
+	@KELPIE_TEST_OUTBOX=1 sh .ci/test.sh -timeout 30m $(ARGS) ./cmd/kelpie/internal/databases/outboxtest ./examples/rivertest ./examples/idempotencytest
 
-# Without cgo, as kelpie is built: what is compiled here is then compiled for all.
-lint: need-go ## vet, staticcheck, gofmt, the house rules
-	CGO_ENABLED=0 go vet ./...
-	CGO_ENABLED=0 go run $(STATICCHECK) -checks inherit,-ST1005 ./... # Redis is a name and keeps its capital in errors
-	@files=`gofmt -l $$(git ls-files '*.go')` && test -z "$$files" || { echo "make fmt is needed:" $$files; exit 1; }
-	CGO_ENABLED=0 go test ./chaos/house
-	@if command -v shellcheck >/dev/null; then shellcheck --external-sources --severity warning $$(git grep -l '^#!/.*sh$$' -- .ci deploy chaos examples); fi
+# Runs a go command in each module, also after a failure. Without cgo, as kelpie is built.
+in_modules = code=0; for module in $(MODULES); do (cd $$module && CGO_ENABLED=0 $(1)) || code=1; done; exit $$code
+
+lint: need-go ## gofmt, vet, staticcheck, shellcheck and actionlint
+	@$(MAKE) --no-print-directory -k lint-format lint-vet lint-staticcheck lint-scripts lint-workflows
+
+lint-format:
+	@! gofmt -l $$(git ls-files -co --exclude-standard '*.go') | sed 's/$$/:1: run make fmt/' | grep .
+
+lint-vet:
+	@$(call in_modules,go vet ./...)
+
+# ST1005 is off: Redis is a name, and keeps its capital in errors.
+CHECKS = inherit,-ST1005
+lint-staticcheck:
+	@$(call in_modules,go run $(STATICCHECK) -checks $(CHECKS) ./...)
+
+lint-scripts:
+	@if command -v shellcheck >/dev/null; then shellcheck --external-sources --severity warning --format gcc $$(git grep -lE '^#(!/.*sh$$| shellcheck shell=)' -- .ci deploy chaos examples); fi
+
+lint-workflows:
+	@CGO_ENABLED=0 go run $(ACTIONLINT)
 
 lint-macos: need-go ## vet for macOS on arm64
-	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go vet ./...
+	@$(call in_modules,GOOS=darwin GOARCH=arm64 go vet ./...)
+
+vulncheck: need-go ## look for known vulnerabilities in the Go dependencies; needs the network
+	@$(call in_modules,go run golang.org/x/vuln/cmd/govulncheck@latest ./...)
 
 fmt: need-go ## format the Go files
 	gofmt -w $$(git ls-files '*.go')
@@ -57,11 +77,11 @@ bench-peers: need-go ## asynq and River beside Kelpie, and the ratios, 40 minute
 bench-clients: need-go ## Celery and BullMQ beside the clients, 4 to 8 minutes (Linux; ARGS=--memory: is a worker's memory flat? ARGS="--flow 100000": a batch with a callback)
 	@sh .ci/clients.sh bench $(ARGS)
 
-bench-check: need-go ## vet, staticcheck and tests of chaos/bench, a module of its own: nothing else needs the peers
-	@sh .ci/peers.sh check chaos/bench
+bench-check: need-go ## the tests of chaos/bench, a module of its own: nothing else needs the peers
+	@sh .ci/test.sh -C chaos/bench ./...
 
 mover-check: asynq-mover ## the same for tools/asynq-mover
-	@sh .ci/peers.sh check tools/asynq-mover
+	@sh .ci/test.sh -C tools/asynq-mover ./...
 
 bench-growth: need-go ## a table of speed by batch size, workers, nodes, RTT ..., 12 minutes (ARGS="workers rtt")
 	@sh .ci/growth.sh $(ARGS)
@@ -108,4 +128,4 @@ test-deploy-full: need-go ## the same with five rounds of restarts and outages o
 need-go:
 	@sh .ci/go.sh
 
-.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go
+.PHONY: help build asynq-mover mover-check demo test test-all race lint lint-format lint-vet lint-staticcheck lint-scripts lint-workflows vulncheck lint-macos fmt bench bench-check bench-peers bench-growth chaos chaos-short soak chaos-selftest model packages test-packages test-cluster test-compose test-upgrade test-deploy test-deploy-full test-engines clients test-clients test-outbox bench-clients need-go

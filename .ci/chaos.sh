@@ -20,7 +20,8 @@ for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do unset "$na
 
 case $what in
 selftest)
-	CGO_ENABLED=0 exec go test -count=1 -v -timeout 120m ./chaos/selftest -run TestTheJudgeFindsEachBug -bugs "$@" ;;
+	export GOTEST_REPEAT="sh .ci/chaos.sh selftest $* -run {test}"
+	exec sh .ci/test.sh -v -timeout 120m ./chaos/selftest -bugs "$@" ;;
 esac
 CGO_ENABLED=0 go build -o bin/kelpie ./cmd/kelpie || exit 1
 exec bin/kelpie chaos run --scenario "$what" "$@"

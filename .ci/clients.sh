@@ -3,11 +3,13 @@
 #
 #   build [NAME]    make clients: the wheel and the tarball in dist/, or only that of python or typescript
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
-#                   The steps django, django-example, nestjs, proxies, own-apps, old-clients and old-nodes run only if they are named
+#                   The steps quick-rules, django, django-example, nestjs, proxies, own-apps, old-clients and old-nodes run only if they are named
+#                   ONLY selects tests: a pattern for Go or pytest, or the name of a TypeScript file, such as flows
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
 # The tools go into .cache, in the versions of clients/requirements.txt and the lock files.
+# KELPIE_TEST_PYTHON_VERSION, such as 3.14, chooses the Python.
 # All else happens in a temporary folder outside of the checkout.
 set -eu
 cd "$(dirname "$0")/.."
@@ -31,8 +33,10 @@ cached() {
 
 # by_pip and by_micromamba FOLDER REQUIREMENTS VERSION install tools for that version of Python.
 by_pip() {
-	python3 -c "import sys; sys.exit(sys.version_info < (3, ${3#3.}) and 'python3 is older than $3')" &&
-		python3 -m venv "$1" && "$1/bin/pip" install --quiet --retries 1 --requirement "$2"
+	python=python$3
+	"$python" --version || python=python3
+	"$python" -c "import sys; sys.exit(sys.version_info < (3, ${3#3.}) and 'python3 is older than $3')" &&
+		"$python" -m venv "$1" && "$1/bin/pip" install --quiet --retries 1 --requirement "$2"
 }
 
 by_micromamba() {
@@ -43,7 +47,8 @@ by_micromamba() {
 
 # python_folder NAME REQUIREMENTS VERSION sets $folder to an environment with these packages.
 python_folder() {
-	folder=$(cached "$1" "$2")
+	set -- "$1" "$2" "${KELPIE_TEST_PYTHON_VERSION:-$3}"
+	folder=$(cached "$1${KELPIE_TEST_PYTHON_VERSION:-}" "$2")
 	[ ! -e "$folder/ready" ] || return 0
 	echo "Installing the Python tools into $folder"
 	for way in by_pip by_micromamba; do
@@ -59,7 +64,7 @@ python_folder() {
 
 # python_tools sets $tools to the folder with python, ruff and the others.
 python_tools() {
-	python_folder python clients/requirements.txt 3.10
+	python_folder python "$root/clients/requirements.txt" 3.10
 	tools=$folder/bin
 }
 
@@ -84,7 +89,7 @@ node_folder() {
 # node_tools PROJECT gives the copy of clients/PROJECT its node_modules.
 node_tools() {
 	node_folder "clients/$1"
-	ln -s "$folder/node_modules" "$src/clients/$1/node_modules"
+	ln -sfn "$folder/node_modules" "$src/clients/$1/node_modules"
 }
 
 # copy_source leaves out the files of earlier builds.
@@ -108,24 +113,29 @@ pack_typescript() {
 	(cd "$src/clients/typescript" && npm run build && npm pack --ignore-scripts --pack-destination "$work/dist") >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
 }
 
-# build makes both packages, and installs the tools of their tests.
-build() {
-	copy_source
+# install_python and install_typescript build a package and put it into an empty project, unless an
+# earlier step has. So a package that does not build fails only the steps that need it.
+install_python() {
 	python_tools
+	export KELPIE_TEST_PYTHON="$work/venv/bin/python"
+	[ ! -e "$work/venv" ] || return 0
 	pack_python
-	pack_typescript
-}
-
-# install puts the packages into empty projects, builds kelpie and finds a Redis.
-install() {
-	export KELPIE_TEST_PYTHON="$work/venv/bin/python" KELPIE_TEST_TYPESCRIPT="$work/npm"
 	"$tools/python" -m venv --without-pip "$work/venv"
 	"$tools/pip" --python "$KELPIE_TEST_PYTHON" install --quiet --no-index "$work"/dist/*.whl
+}
+
+install_typescript() {
+	export KELPIE_TEST_TYPESCRIPT="$work/npm"
+	[ ! -e "$work/npm" ] || return 0
+	pack_typescript
 	mkdir "$KELPIE_TEST_TYPESCRIPT"
 	(cd "$KELPIE_TEST_TYPESCRIPT" && echo '{"type":"module"}' >package.json && npm install --silent --offline "$work"/dist/*.tgz)
 	ln -s "$src/clients/typescript/node_modules/node-sqlite3-wasm" "$KELPIE_TEST_TYPESCRIPT/node_modules" # for the driver
 	for tool in .bin/tsc @types; do ln -s "$src/clients/typescript/node_modules/$tool" "$KELPIE_TEST_TYPESCRIPT/node_modules/$tool"; done # for the example
+}
 
+# install_server builds kelpie and finds a Redis.
+install_server() {
 	if [ -z "${KELPIE_TEST_BINARY:-}" ]; then
 		export KELPIE_TEST_BINARY="$root/bin/kelpie"
 		CGO_ENABLED=0 go build -o "$KELPIE_TEST_BINARY" ./cmd/kelpie
@@ -136,86 +146,141 @@ install() {
 	PATH=$(dirname "$KELPIE_TEST_REDIS"):$PATH
 }
 
-# The settings of each package also hold for the drivers, the benchmark and the examples.
-step_lint() {
-	cd "$src/clients/python"
-	"$tools/ruff" check --config pyproject.toml ..
-	"$tools/ruff" format --config pyproject.toml --diff ..
-	"$tools/mypy" --cache-dir "$root/.cache/clients/mypy" src tests ../conformance/driver.py ../bench/compare.py ../bench/with_kelpie.py
-	cd ../typescript
-	node_modules/.bin/biome ci --error-on-warnings --config-path . ../conformance/*.mjs ../bench/*.mjs
-	npm run --silent lint
-	cd "$src/examples/python"
-	"$tools/ruff" check --config ../../clients/python/pyproject.toml .
-	"$tools/ruff" format --config ../../clients/python/pyproject.toml --diff .
-	"$tools/mypy" --strict --python-executable "$KELPIE_TEST_PYTHON" .
-	cd ../typescript
-	../../clients/typescript/node_modules/.bin/biome ci --error-on-warnings --config-path ../../clients/typescript .
-	ln -s "$KELPIE_TEST_TYPESCRIPT/node_modules" .
-	node_modules/.bin/tsc --noEmit
+# install_nestjs makes a copy of examples/nestjs with the tarball, and enters it.
+install_nestjs() {
+	node_folder examples/nestjs
+	KELPIE_TEST_NESTJS=$(mktemp -d "$work/XXXXXX")/nestjs
+	export KELPIE_TEST_NESTJS
+	tar -cf - -C examples --exclude node_modules --exclude dist --exclude 'chaos-app-*' nestjs | tar -xf - -C "${KELPIE_TEST_NESTJS%/*}"
+	cp -R "$folder/node_modules" "$KELPIE_TEST_NESTJS"
+	cd "$KELPIE_TEST_NESTJS"
+	npm install --offline --no-save --ignore-scripts "$work"/dist/*.tgz
 }
 
-# no_skips COMMAND... fails if a test skips itself: install has provided all that they need.
+install() { for what; do "install_$what"; done; }
+site_packages() { echo "$work"/venv/lib/python3*/site-packages; }
+
+# lint COMMAND... lets the other linters run after a failure.
+lint() { "$@" || touch "$work/failed"; }
+
+ruff() {
+	lint "$tools/ruff" check --no-cache --output-format concise "$@"
+	lint "$tools/ruff" format --no-cache --diff "$@"
+}
+biome() { lint "$src/clients/typescript/node_modules/.bin/biome" ci --colors off --error-on-warnings "$@"; }
+
+# The settings of each package also hold for the drivers, the benchmark and the examples.
+step_lint_python() {
+	install python
+	cd "$src/clients/python"
+	ruff --config pyproject.toml ..
+	lint "$tools/mypy" --cache-dir "$root/.cache/clients/mypy" src tests ../conformance/driver.py ../bench/compare.py ../bench/with_kelpie.py
+	cd "$src/examples/python"
+	ruff --config ../../clients/python/pyproject.toml .
+	lint "$tools/mypy" --strict --python-executable "$KELPIE_TEST_PYTHON" .
+	django_tools
+	cd "$src/clients/python"
+	lint "$django_tools/python" -m mypy --cache-dir "$root/.cache/clients/mypy-django" src/kelpie/django
+	cd "$root/examples/django"
+	ruff .
+	lint env PYTHONPATH="$(site_packages)" "$django_tools/python" -m mypy --strict --cache-dir "$root/.cache/clients/mypy-django-example" .
+}
+
+step_lint_typescript() {
+	install typescript nestjs
+	biome .
+	lint node_modules/.bin/tsc --noEmit
+	cd "$src/clients/typescript"
+	biome --config-path . . ../conformance/*.mjs ../bench/*.mjs
+	lint node_modules/.bin/publint --strict
+	cd "$src/examples/typescript"
+	biome --config-path ../../clients/typescript .
+	ln -s "$KELPIE_TEST_TYPESCRIPT/node_modules" .
+	lint node_modules/.bin/tsc --noEmit
+}
+
+# no_skips COMMAND... fails if a test skips itself: the step has installed all that they need.
+# It names the failed tests of pytest and Node.js as .ci/test.sh names those of Go.
 no_skips() {
-	"$@" >"$work/tests.log" 2>&1 || fail "$(cat "$work/tests.log")"
-	! grep -E '^ *--- SKIP|^SKIPPED|# SKIP' "$work/tests.log" || fail "a test was skipped"
-	tail -n 1 "$work/tests.log"
+	log=$work/$step.log
+	if "$@" >"$log" 2>&1 && ! grep -qE '^SKIPPED|# SKIP' "$log"; then
+		tail -n 1 "$log"
+		return
+	fi
+	sed 's/^/  /' "$log"
+	sed -nE 's/^(FAILED|ERROR|SKIPPED| *not ok [0-9]+ -) /FAILED /p; s/^ *ok [0-9]+ - (.*# SKIP)/FAILED \1/p' "$log"
+	echo "  repeat: make test-clients ARGS=$step"
+	return 1
+}
+
+# go_test ARGS... The command that repeats a test must install the packages again.
+go_test() {
+	GOTEST_STRICT=1 GOTEST_REPEAT="ONLY={test} make test-clients ARGS=$step" sh "$root/.ci/test.sh" "$@" ${ONLY:+-run "$ONLY"}
+}
+
+# pytest PYTHON [FILE...]
+pytest() {
+	python=$1 && shift
+	cd "$src/clients/python"
+	no_skips env PYTHONPATH="$(site_packages)" "$python" -m pytest --quiet -ra -k "${ONLY:-}" "$@"
 }
 
 # The tests of the packages also run the examples, with the installed wheel and tarball.
 step_python() {
-	cd "$src/clients/python"
-	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$tools/pytest" --quiet -ra
-}
-# The step python runs the tests of kelpie.django with Django 5. Here they run with Django 6.
-step_django() {
-	django_tools
-	cd "$src/clients/python"
-	"$django_tools/python" -m mypy --cache-dir "$root/.cache/clients/mypy-django" src/kelpie/django
-	no_skips env PYTHONPATH="$(echo "$work"/venv/lib/python3*/site-packages)" "$django_tools/python" -m pytest --quiet -ra tests/test_django*.py tests/django6_*.py tests/test_fixture.py
-}
-# The tests of the example mostly wait, so four run at a time. They need PostgreSQL and curl.
-step_django_example() {
-	django_tools
-	PYTHONPATH=$(echo "$work"/venv/lib/python3*/site-packages)
-	export PYTHONPATH KELPIE_TEST_DJANGO="$django_tools/python"
-	cd examples/django
-	"$tools/ruff" check --no-cache .
-	"$tools/ruff" format --no-cache --diff .
-	"$django_tools/python" -m mypy --strict --cache-dir "$root/.cache/clients/mypy-django-example" .
-	cd "$root"
-	no_skips env RACE=0 sh .ci/test.sh -count=1 -v -parallel 4 ./examples/djangotest
-	grep '^--- PASS' "$work/tests.log"
-}
-step_typescript() {
-	node_tools commonjs
-	cd "$src/clients/typescript"
-	no_skips npm test --silent
+	install python server
+	pytest "$tools/python"
 }
 
-conformance() { no_skips env RACE=0 sh .ci/test.sh -count=1 -v "$@" ./clients/conformance; }
-step_conformance() { conformance -skip 'BehindAProxy|Row34|Row36|Row38'; }
-step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
+step_typescript() {
+	install typescript server
+	node_tools commonjs
+	cd "$src/clients/typescript"
+	node_modules/.bin/tsc -p test
+	no_skips node --test --test-reporter tap build/*"${ONLY:-}".test.js
+}
+
+# The step python runs the tests of kelpie.django with Django 5. Here they run with Django 6.
+step_django() {
+	install python server
+	django_tools
+	cd "$src/clients/python"
+	pytest "$django_tools/python" tests/test_django*.py tests/django6_*.py tests/test_fixture.py
+}
+
+# The tests of the example mostly wait, so four run at a time. They need PostgreSQL and curl.
+step_django_example() {
+	install python server
+	django_tools
+	PYTHONPATH=$(site_packages)
+	export PYTHONPATH KELPIE_TEST_DJANGO="$django_tools/python"
+	go_test -parallel 4 ./examples/djangotest
+}
+
+# It needs PostgreSQL.
+step_nestjs() {
+	install typescript server nestjs
+	npm run --silent build
+	go_test -parallel 3 ./examples/nestjstest
+}
 
 # Chaos runs of the examples. They mostly wait, so four run at a time. The shop needs curl and sqlite3.
 step_own_apps() {
-	no_skips env RACE=0 sh .ci/test.sh -count=1 -v -parallel 4 ./examples/chaostest
-	grep '^ *--- PASS: .*/' "$work/tests.log"
+	install python typescript server
+	go_test -parallel 4 ./examples/chaostest
 }
 
-# Builds a copy of examples/nestjs with the tarball, and runs it. It needs PostgreSQL.
-step_nestjs() {
-	node_folder examples/nestjs
-	export KELPIE_TEST_NESTJS="$work/nestjs"
-	tar -cf - -C examples --exclude node_modules --exclude dist --exclude 'chaos-app-*' nestjs | tar -xf - -C "$work"
-	cp -R "$folder/node_modules" "$KELPIE_TEST_NESTJS"
-	cd "$KELPIE_TEST_NESTJS"
-	"$src/clients/typescript/node_modules/.bin/biome" ci --error-on-warnings .
-	npm install --offline --no-save --ignore-scripts "$work"/dist/*.tgz
-	npm run --silent build
-	cd "$root"
-	no_skips env RACE=0 sh .ci/test.sh -count=1 -v -parallel 3 ./examples/nestjstest
-	grep '^--- PASS' "$work/tests.log"
+conformance() {
+	install python typescript server
+	go_test -count=1 "$@" ./clients/conformance
+}
+step_quick_rules() { conformance -short; }
+step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
+
+# Rules 34, 36 and 38 are about nodes of 1.4 beside a new one.
+step_conformance() {
+	KELPIE_TEST_BINARY_1_4=$(sh .ci/released.sh binary 6c808f9)
+	export KELPIE_TEST_BINARY_1_4
+	conformance -skip BehindAProxy
 }
 
 # The next two steps run the conformance suite of the last release, which uses nothing newer.
@@ -230,22 +295,18 @@ enter_release() {
 
 # The packages of that release, which its own script builds, with nodes of this tree.
 step_old_clients() {
+	install server
 	enter_release
 	sh .ci/clients.sh test conformance
 }
 
-# The packages of this tree with nodes of that release. In 1.4 three tests expect that a worker keeps
-# a job for as long as it cannot start it. Rule 25 gives it back, so these come from this tree.
-# Rules 34, 36 and 38 are about nodes of 1.4 beside a new one.
+# The packages of this tree with nodes of that release.
 step_old_nodes() {
-	KELPIE_TEST_BINARY_1_4=$(sh .ci/released.sh binary 6c808f9)
-	export KELPIE_TEST_BINARY_1_4
-	conformance -run 'Row34|Row36|Row38'
 	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
-	changed='Row10ANewAttemptStartsAfterTheOldOne|Row14AStopReleasesJobsThatHaveNotStarted|CallsKeepTheLimitsOfTheNode'
-	conformance -run "$changed"
+	export KELPIE_TEST_BINARY
+	install python typescript server
 	enter_release
-	conformance -skip "$changed"
+	go_test -C "$release" -skip 'BehindAProxy|Row34|Row36|Row38' ./clients/conformance
 }
 
 function_of() { echo "step_$1" | tr - _; }
@@ -272,22 +333,28 @@ build)
 	(cd "$work" && ls dist/*) ;;
 test)
 	[ $# -gt 0 ] || set -- lint python typescript conformance
-	for step; do has "$(function_of "$step")" || fail "there is no step \"$step\": choose from lint, python, typescript, conformance, django, django-example, nestjs, proxies, own-apps, old-clients and old-nodes"; done
-	build
-	install
-	for step; do
+	steps=$(echo " $* " | sed 's/ lint / lint-typescript lint-python /')
+	for step in $steps; do
+		has "$(function_of "$step")" || fail "there is no step \"$step\": choose from $(sed -n 's/^step_\([a-z_]*\)().*/\1/p' .ci/clients.sh | tr '_\n' '- ')"
+	done
+	copy_source
+	set +e
+	for step in $steps; do
 		echo "--- clients: $step"
 		began=$(date +%s)
-		("$(function_of "$step")")
+		(set -e && "$(function_of "$step")") # in a condition, set -e would have no effect
+		[ $? -eq 0 ] || touch "$work/failed"
 		echo "--- clients: $step took $(($(date +%s) - began)) s"
-	done ;;
+	done
+	[ ! -e "$work/failed" ] ;;
 record)
-	build
+	copy_source
+	install python typescript
 	"$tools/python" "$src/clients/python/tests/public_api.py" >>clients/python/tests/released_api.txt
 	(cd "$src/clients/typescript" && node_modules/.bin/tsc -p test >&2 && node build/public-api.js) >>clients/typescript/test/released-api.txt ;;
 bench)
-	build
-	install
+	copy_source
+	install python typescript server
 	node_tools bench
 	"$tools/python" "$src/clients/bench/compare.py" "$@" ;;
 *) fail "what to do: build [NAME], test [STEP...], record or bench [ARGS...]" ;;

@@ -5,7 +5,8 @@ set -eu
 cd "$(dirname "$0")/.."
 . .ci/quick.sh
 export CGO_ENABLED=0
+quick_flags
 
 [ -x .cache/demo/kelpie ] || echo "Compiling the demo: the first time takes about two minutes." >&2
 quick_compile -tags demo ./cmd/kelpie >&2
-GOGC=400 quick_go build -tags demo '-ldflags=-s -w' -o .cache/demo/kelpie ./cmd/kelpie
+GOGC=400 go build -tags demo '-ldflags=-s -w' -o .cache/demo/kelpie ./cmd/kelpie

@@ -34,4 +34,4 @@ release "$own/release"
 previous=$(package 9.0.0 "$own/release")
 rm -rf "$own/release"
 say "packages of this tree and of $(cat .ci/release)"
-CGO_ENABLED=0 go test -count=1 -v -timeout 60m ./deploy/prove -run TestThePackageOnHosts -image "$host" -package "$current" -previous "$previous" "$@"
+GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./deploy/prove -image "$host" -package "$current" -previous "$previous" "$@"

@@ -29,7 +29,7 @@ for server; do
 	*) KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$server ;;
 	esac
 	export KELPIE_TEST_BACKEND KELPIE_TEST_REDIS KELPIE_TEST_IMAGE
-	RACE=0 sh .ci/test.sh -skip "$skip" ./queue ./internal/store ./sweeper ./lock || exit
+	sh .ci/test.sh -skip "$skip" ./queue ./internal/store ./sweeper ./lock || exit
 done
 [ $# -eq 0 ] || [ -n "$only" ] || exit 0
 engines=$(sh .ci/engines.sh) || exit 1
@@ -38,7 +38,7 @@ for dir in $engines; do
 	name=$(basename "$dir")
 	[ "${only:-$name}" = "$name" ] || continue
 	echo "On $name:"
-	RACE=0 KELPIE_TEST_BACKEND=process KELPIE_TEST_REDIS=$dir/redis-server \
+	KELPIE_TEST_BACKEND=process KELPIE_TEST_REDIS=$dir/redis-server \
 		sh .ci/test.sh -p 2 -skip "$skip" ./queue ./internal/store ./sweeper ./lock || exit
 	finish || exit
 	report=.cache/chaos/smoke-$name log=.cache/chaos/smoke-$name.log

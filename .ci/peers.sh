@@ -1,8 +1,5 @@
 #!/bin/sh
-# make bench-peers, bench-check and mover-check: finds or installs a redis-server, and
-#
-#   check DIR   checks the module in DIR: vet (macOS too), staticcheck, its tests
-#   ARGS...     builds chaos/bench/peers and runs it
+# make bench-peers: finds or installs a redis-server, builds chaos/bench/peers and runs it.
 #
 # PostgreSQL is used if it is there, and not installed. NO_INSTALL=1 installs
 # nothing.
@@ -16,12 +13,5 @@ export PATH
 # The outcome must not hang on the caller's settings.
 for name in $(env | sed -n 's/^\(KELPIE_[A-Za-z0-9_]*\)=.*/\1/p'); do unset "$name"; done
 
-if [ "${1:-}" = check ]; then
-	staticcheck=$(sed -n 's/^STATICCHECK = //p' Makefile)
-	export CGO_ENABLED=0 # as kelpie is built: much is compiled then
-	cd "$2" && set -x && go vet ./... && GOOS=darwin GOARCH=arm64 go vet ./... &&
-		go run "$staticcheck" -checks inherit,-ST1005 ./... && exec go test -p 1 ./...
-	exit 1
-fi
 (cd chaos/bench && CGO_ENABLED=0 go build -o ../../bin/peers ./peers) || exit 1
 exec bin/peers "$@"

@@ -2,19 +2,19 @@
 # read it with ".", at the top of the repository.
 # shellcheck shell=sh
 
-# quick_go COMMAND ARGS...: go without optimization and debug data, since a first run spends most of
-# its time in the compiler. The standard library and the Lua interpreter stay optimized, or the tests
-# would be slower. The demo has the same flags, so both use the same compiled packages.
-quick_go() {
-	go_command=$1
-	shift
-	go "$go_command" '-gcflags=all=-dwarf=false -N -l' -gcflags=std=-dwarf=false -gcflags=github.com/yuin/gopher-lua/...=-dwarf=false "$@"
+# quick_flags turns off optimization and debug data, since a first run spends most of its time in
+# the compiler. The standard library and the Lua interpreter stay optimized, or the tests would be
+# slower. The demo and all tests with -short have these flags, so they share compiled packages.
+# shellcheck disable=SC2089,SC2090 # go reads the quotes
+quick_flags() {
+	GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -N -l' -gcflags=std=-dwarf=false -gcflags=github.com/yuin/gopher-lua/...=-dwarf=false"
+	export GOFLAGS
 }
 
 # quick_compile ARGS...: compiles what "go list -deps ARGS..." names, and shows progress. It prints
 # no compiler errors, since the next command does. With fewer garbage collections the compiler is faster.
 quick_compile() {
-	GOGC=400 quick_go list -v -export -deps "$@" 2>&1 >/dev/null | {
+	GOGC=400 go list -v -export -deps "$@" 2>&1 >/dev/null | {
 		count=0
 		while read -r line; do
 			case $line in
@@ -36,9 +36,3 @@ quick_packages() {
 	echo ./chaos/house ./node ./queue ./cmd/kelpie ./cluster ./sweeper ./lock ./node/api ./node/dashboard
 	echo "$all" | grep -vE "$left_out"
 }
-
-# slow_tests prints the lines of .ci/slow-tests without comments: a package and a test.
-slow_tests() { sed -e 's/ *#.*//' -e '/^$/d' .ci/slow-tests; }
-
-# slow_pattern prints a pattern for -skip or -run that matches these tests.
-slow_pattern() { slow_tests | sed -e 's/.* /^/' -e 's,/,$/^,g' -e 's/$/$/' | paste -s -d '|' -; }

@@ -24,8 +24,7 @@ binary)
 		dir=$(mktemp -d)
 		trap 'rm -rf "$dir"' EXIT
 		unpack "$dir" "$commit"
-		# With -trimpath Go finds in its cache what another checkout has compiled.
-		CGO_ENABLED=0 go build -C "$dir" -trimpath -o "$binary" ./cmd/kelpie
+		CGO_ENABLED=0 go build -C "$dir" -o "$binary" ./cmd/kelpie
 	fi
 	echo "$binary" ;;
 *) fail "what to do: source DIR [COMMIT], or binary [COMMIT]" ;;

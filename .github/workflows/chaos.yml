@@ -29,6 +29,7 @@ jobs:
         env:
           SHOP_PASSWORD: test
         run: |
+          # shellcheck disable=SC2016 # kelpie sets the variables of --node
           kelpie chaos app --seed "$GITHUB_RUN_NUMBER" --report "$RUNNER_TEMP/chaos-report" \
             --node 'shop -redis "$KELPIE_REDIS" -gossip "$KELPIE_GOSSIP" -listen "127.0.0.1:$PORT" -db "$KELPIE_CHAOS_DIR/shop.db"' \
             --load ./load.sh --check ./check.sh

@@ -1,4 +1,4 @@
-# Run with "promtool test rules alerts_test.yml", or "sh .ci/monitoring.sh" for all checks.
+# Run with "promtool test rules alerts_test.yml".
 #
 # The first three tests must fire no alert. Each other test has one fault and exactly the alerts
 # for it: consequences of a cause fire no further alert. There is a sample every 15 s. 1x8 means

@@ -1,0 +1,175 @@
+# What .ci/run runs. A part is the function part_NAME, or else the chaos scenario of that name.
+# .ci/run list shows the line above each function.
+# shellcheck shell=bash disable=SC2034,SC2046 # .ci/run reads the tables; lists of packages are split into words
+
+suites='
+gate       lint-clients lint test race-short clients-quick kills demo
+go         slow race redis8 valkey8 models
+chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
+chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
+clients    conformance old-clients old-nodes own-apps first-job clients-bench browser
+cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
+cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
+databases  outbox clients-django django-example nestjs-example benchmarks mover
+deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
+'
+
+# The owner of a folder must run each Go test in it and below it. The longest folder counts.
+owners='
+.                                           slow
+./chaos                                     harness
+./chaos/bench                               benchmarks
+./chaos/features                            features
+./chaos/selftest                            planted-bugs
+./clients/conformance                       conformance
+./cmd/kelpie/internal/databases/outboxtest  outbox
+./deploy/package/wrap                       first-job
+./deploy/prove                              hosts-restarts
+./examples/chaostest                        own-apps
+./examples/djangotest                       django-example
+./examples/idempotencytest                  outbox
+./examples/nestjstest                       nestjs-example
+./examples/rivertest                        outbox
+./internal/rediscluster                     masters
+./node/dashboard/browsertest                browser
+./tools/asynq-mover                         mover
+'
+
+source .ci/tools.sh
+seed=${KELPIE_TEST_SEED:-1}
+payloads=$PWD/../shared/data/github-webhooks.jsonl # real payloads, where they are
+[ -f "$payloads" ] || payloads=
+# These plant a bug and check that other tests find it. Once is enough.
+searches='^TestAMissing|FindsAMissingProtection'
+
+go_test() { sh .ci/test.sh "$@"; }
+clients() { sh .ci/clients.sh test "$@"; }
+
+# scenario NAME [FLAGS] keeps the report in .cache/chaos.
+scenario() {
+	[ "$1" != cluster-clocks ] || need_packages libfaketime
+	rm -rf ".cache/chaos/$1"
+	sh .ci/chaos.sh "$@" --seed "$seed" --report ".cache/chaos/$1"
+}
+
+# linters and type checkers of Python and TypeScript
+part_lint-clients() { clients lint; }
+# linters of Go, the scripts and the workflows
+part_lint() { make lint; }
+# make test
+part_test() { need_promtool; make test; }
+# the short tests of node, sweeper and lock with the race detector
+part_race-short() { RACE=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./sweeper ./lock; }
+# the clients' unit tests, the types of the manual's samples, and the quick conformance rules
+part_clients-quick() {
+	local code=0
+	make build
+	export KELPIE_TEST_BINARY=$PWD/bin/kelpie
+	clients python & # each of the two keeps less than one core busy
+	clients typescript || code=1
+	wait $! || code=1
+	clients quick-rules && return "$code"
+}
+# a short run of the chaos scenario
+part_kills() { scenario kills --nodes 3 --jobs 3000 --duration 20s; }
+# make demo
+part_demo() {
+	make demo ARGS="--json ${payloads:+--input $payloads}" | tee .cache/ci/demo.json
+	jq -e '.lost == 0 and .early == 0' .cache/ci/demo.json
+}
+
+# all_tests [FLAGS] runs the packages of the part slow, with all programs that their tests start.
+all_tests() {
+	need ruby:ruby ip:iproute2 iptables:iptables
+	need_proxies
+	KELPIE_TEST_NPM=1 KELPIE_TEST_PAYLOADS=$payloads go_test -timeout 30m "$@" $(packages_of slow)
+}
+# the Go tests without -short, in real time and with their durations judged
+part_slow() { KELPIE_TEST_TIMES=1 KELPIE_TEST_CLOCK=real all_tests; }
+# the same packages with the race detector
+part_race() { RACE=1 all_tests -p 2 -skip "$searches"; }
+# the tests of the Lua scripts and a short chaos run on Redis 8
+part_redis8() { make test-engines ARGS=redis-8; }
+# the same on Valkey 8
+part_valkey8() { make test-engines ARGS=valkey-8; }
+# the short searches of the Promela models
+part_models() { need spin:spin; make model ARGS=--short; }
+
+# the tests of the chaos harness, with the race detector
+part_harness() {
+	need ip:iproute2 iptables:iptables
+	need_packages libfaketime
+	need_promtool
+	RACE=1 go_test -p 2 $(packages_of harness)
+}
+# the model test in which features meet
+part_features() { go_test ./chaos/features; }
+# two planted bugs, drawn by the seed; make chaos-selftest tries all
+part_planted-bugs() { rm -rf .cache/selftest; make chaos-selftest ARGS="-some 2 -seed $seed -keep .cache/selftest"; }
+# one minute of make soak
+part_soak() {
+	# That is too short to judge growth, or to be sure that a kill meets a job. There must be no other doubt.
+	scenario soak --duration 1m || :
+	jq -e '.verdict == "UNKNOWN" and all(.why[]; test("^(growth cannot be decided|kills mid-job)"))' .cache/chaos/soak/report.json
+}
+
+# all conformance rules, also behind proxies and beside nodes of 1.4
+part_conformance() { need_proxies; KELPIE_TEST_TIMES=1 clients conformance proxies; }
+# the clients of the last release with new nodes
+part_old-clients() { clients old-clients; }
+# the new clients with nodes of the last release
+part_old-nodes() { clients old-nodes; }
+# kelpie chaos app on the examples
+part_own-apps() { need sqlite3:sqlite3; clients own-apps; }
+# the steps of docs/install.md and docs/tutorial.md, with the files that their commands build
+part_first-job() {
+	local dist=$PWD/.cache/first-job
+	rm -rf "$dist"
+	make clients
+	make packages ARGS="--only 'server here' --to '$dist'"
+	cp dist/kelpie_jobs-*.whl dist/kelpiehq-client-*.tgz "$dist"
+	KELPIE_TEST_DIST=$dist go_test ./deploy/package/wrap
+}
+# the clients' benchmark, which judges memory and that each job runs once, but no speed
+part_clients-bench() { make bench-clients ARGS=--memory; make bench-clients ARGS="--rounds 1"; }
+# the dashboard in Chromium
+part_browser() { need chromium:chromium; need_packages fonts-liberation; sh .ci/browser.sh; }
+
+# the tests that start a Redis Cluster of their own
+part_masters() {
+	need_packages libfaketime
+	go_test ./internal/rediscluster
+	go_test -p 3 -run 'Master|TheManualsMove' ./node ./node/api ./node/dashboard ./internal/overview ./cmd/kelpie
+}
+# the tests of queue, node and sweeper on a Redis Cluster
+part_on-cluster() { make test-cluster ARGS="-p 2 -skip '$searches|Simulat'"; }
+
+# the outbox on SQLite, PostgreSQL, PgBouncer, MariaDB and MySQL
+part_outbox() { need_postgres; need_service pgbouncer; need_mysql; make test-outbox; }
+# kelpie.django with Django 6
+part_clients-django() { need_postgres; clients django; }
+# the Django example, through faults
+part_django-example() { need_postgres; clients django-example; }
+# the NestJS example, through faults
+part_nestjs-example() { need_postgres; clients nestjs; }
+# the tests of the benchmark beside asynq and River
+part_benchmarks() { need_postgres; make bench-check; }
+# the mover from asynq
+part_mover() { make mover-check; }
+
+# from the last release to this tree and back, under load
+part_upgrade() { make test-upgrade; }
+# go get into another module
+part_install() { .ci/install.sh; }
+# go vet for macOS on arm64
+part_macos() { make lint-macos; }
+# build, install, upgrade and remove the packages
+part_packages() { make_as_root test-packages; }
+# compose.yaml
+part_compose() { make_as_root test-compose; }
+# hosts with systemd: installation, rolling restarts and upgrades
+part_hosts-restarts() { make_as_root test-deploy ARGS="-scenarios 1,2,3"; }
+# hosts with systemd: kills, cuts and outages
+part_hosts-faults() { make_as_root test-deploy ARGS="-scenarios 4,5,6,7"; }
+# hosts with systemd: users' own programs
+part_hosts-programs() { make_as_root test-deploy ARGS="-scenarios 8"; }

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
+)
+
+// folder returns the path of a package from the top of the repository, such as ./queue.
+func folder(pkg string) string { return strings.Replace(pkg, "github.com/kelpiehq/kelpie", ".", 1) }
+
+// event is a line of "go test -json".
+type event struct{ Action, Package, Test, Output, FailedBuild string }
+
+// failure is that of a test, or of a whole package if test is "".
+type failure struct{ pkg, test, why string }
+
+type report struct {
+	out, ran        io.Writer
+	repeat          string
+	verbose, strict bool
+
+	running         map[string]map[string][]byte // output by package and test; "" is the package itself
+	passed, skipped int
+	failures        []failure
+}
+
+func (r *report) read(events io.Reader) error {
+	r.running = map[string]map[string][]byte{}
+	lines := bufio.NewScanner(events)
+	lines.Buffer(nil, 1<<30)
+	for lines.Scan() {
+		var e event
+		if json.Unmarshal(lines.Bytes(), &e) != nil {
+			fmt.Fprintln(r.out, lines.Text())
+			continue
+		}
+		e.Package = folder(e.Package)
+		r.handle(e)
+	}
+	return lines.Err()
+}
+
+func (r *report) handle(e event) {
+	if r.running[e.Package] == nil {
+		r.running[e.Package] = map[string][]byte{}
+	}
+	tests := r.running[e.Package]
+	if r.verbose || e.Action == "build-output" {
+		fmt.Fprint(r.out, e.Output)
+	}
+	switch e.Action {
+	case "output":
+		if !strings.HasPrefix(e.Output, "=== ") && e.Output != "PASS\n" {
+			tests[e.Test] = append(tests[e.Test], e.Output...)
+		}
+	case "pass", "fail", "skip":
+		output := string(tests[e.Test])
+		delete(tests, e.Test)
+		if e.Test == "" {
+			r.endPackage(e, output)
+		} else {
+			r.endTest(e, output)
+		}
+	}
+}
+
+func (r *report) endTest(e event, output string) {
+	ran := true
+	switch {
+	case e.Action == "pass":
+		r.passed++
+	case e.Action == "fail":
+		r.show(output)
+		r.fail(e, "")
+	case strings.Contains(output, ": "+testkit.NotApplicableReason):
+		r.skipped++
+	case strings.Contains(output, ": "+testkit.SlowReason) || !r.strict:
+		r.skipped++
+		ran = false
+	default:
+		r.show(output)
+		r.fail(e, "(skipped)")
+	}
+	if ran && !strings.Contains(e.Test, "/") {
+		fmt.Fprintln(r.ran, e.Package, e.Test)
+	}
+}
+
+func (r *report) endPackage(e event, output string) {
+	if e.FailedBuild != "" {
+		broken, _, _ := strings.Cut(e.FailedBuild, " ") // it may be one that this package imports
+		r.fail(event{Package: folder(strings.TrimSuffix(broken, "_test"))}, "(does not compile)")
+	} else if e.Action == "fail" {
+		// A panic or a time-out is in the output of a test that has not ended.
+		unfinished := r.running[e.Package]
+		for _, test := range slices.Sorted(maps.Keys(unfinished)) {
+			r.show(string(unfinished[test]))
+		}
+		r.fail(e, "(a crash, a time-out or a leak)")
+	}
+	r.show(output)
+}
+
+func (r *report) show(output string) {
+	if !r.verbose {
+		fmt.Fprint(r.out, output)
+	}
+}
+
+// fail records a failure, unless a failed test inside of it explains it.
+func (r *report) fail(e event, why string) {
+	inside := func(f failure) bool {
+		return f.pkg == e.Package && (e.Test == "" || strings.HasPrefix(f.test+"/", e.Test+"/"))
+	}
+	if !slices.ContainsFunc(r.failures, inside) {
+		r.failures = append(r.failures, failure{e.Package, e.Test, why})
+	}
+}
+
+func (r *report) summarize() {
+	fmt.Fprintf(r.out, "%d passed, %d failed, %d skipped\n", r.passed, len(r.failures), r.skipped)
+	for _, f := range r.failures {
+		pattern := "."
+		if f.test != "" {
+			pattern = "'" + strings.ReplaceAll(testkit.Pattern(f.test), "'", ".") + "'"
+		}
+		fmt.Fprintln(r.out, "FAILED", f.pkg, strings.TrimSpace(f.test+" "+f.why))
+		fmt.Fprintln(r.out, "  repeat:", strings.NewReplacer("{test}", pattern, "{package}", f.pkg).Replace(r.repeat))
+	}
+}

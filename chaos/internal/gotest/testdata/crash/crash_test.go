@@ -1,0 +1,8 @@
+package crash
+
+import "testing"
+
+func TestCrashes(t *testing.T) {
+	go panic("out of order")
+	select {}
+}
