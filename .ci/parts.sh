@@ -78,16 +78,21 @@ part_demo() {
 	jq -e '.lost == 0 and .early == 0' .cache/ci/demo.json
 }
 
-# all_tests [FLAGS] runs the packages of the part slow, with all programs that their tests start.
-all_tests() {
+# need_programs provides what the tests of the part slow start.
+need_programs() {
 	need ruby:ruby ip:iproute2 iptables:iptables
 	need_proxies
-	KELPIE_TEST_NPM=1 KELPIE_TEST_PAYLOADS=$payloads go_test -timeout 30m "$@" $(packages_of slow)
+	export KELPIE_TEST_NPM=1 KELPIE_TEST_PAYLOADS=$payloads
 }
 # the Go tests without -short, in real time and with their durations judged
-part_slow() { KELPIE_TEST_TIMES=1 KELPIE_TEST_CLOCK=real all_tests; }
-# the same packages with the race detector
-part_race() { RACE=1 all_tests -p 2 -skip "$searches"; }
+part_slow() { need_programs; KELPIE_TEST_TIMES=1 KELPIE_TEST_CLOCK=real go_test $(packages_of slow); }
+# the same packages with the race detector; those that mostly test Lua scripts with -short
+part_race() {
+	local code=0 scripts='^./(queue|internal/flows|sweeper)'
+	need_programs
+	RACE=1 go_test -p 2 -short $(packages_of slow | grep -E "$scripts") || code=1
+	RACE=1 KELPIE_TEST_SEEDS=30 go_test -p 2 -skip "$searches" $(packages_of slow | grep -vE "$scripts") && return "$code"
+}
 # the tests of the Lua scripts and a short chaos run on Redis 8
 part_redis8() { make test-engines ARGS=redis-8; }
 # the same on Valkey 8

@@ -3,12 +3,13 @@ package testkit
 import (
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 )
 
-// logTail is how many bytes of a log a failed test prints.
-const logTail = 6000
+// logTail is how many lines of a log a failed test prints.
+const logTail = 40
 
 // Log returns a writer for the log of a node, and calls ShowLog for it.
 func Log(t testing.TB, node string) io.Writer {
@@ -24,8 +25,8 @@ func ShowLog(t testing.TB, node string, log func() string) {
 		if os.Getenv("KELPIE_TEST_LOG") != "" {
 			t.Logf("log of %s:\n%s", node, log())
 		} else if t.Failed() {
-			text := log()
-			t.Logf("log of %s:\n%s", node, text[max(len(text)-logTail, 0):])
+			lines := strings.SplitAfter(log(), "\n")
+			t.Logf("log of %s:\n%s", node, strings.Join(lines[max(len(lines)-logTail, 0):], ""))
 		}
 	})
 }

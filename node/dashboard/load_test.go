@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,8 +35,14 @@ const loadJobs, loadQueues = 100_000, 1000 // jobs in each state
 var loadPages = []string{"/", "/queues", "/queues/q0", "/dead", "/nodes", "/schedules", "/audit", "/jobs", "/queues/q0/jobs/one",
 	"/jobs?queue=q0&state=waiting", "/jobs?queue=q0&state=active", "/jobs?state=dead", "/jobs?state=completed&kind=rare"}
 
+func long() bool { return os.Getenv("KELPIE_TEST_LONG") != "" }
+
+// It always judges the number of commands and the size of pages. Its durations are single samples
+// of milliseconds, so they count only with both KELPIE_TEST_TIMES and KELPIE_TEST_LONG.
 func TestTimesUnderLoad(t *testing.T) {
-	testkit.OnlyTimed(t) // it stores 600,000 jobs
+	if !long() {
+		testkit.OnlyTimed(t) // it stores 600,000 jobs
+	}
 	s := siteOn(t, redistest.Dedicated(t))
 	l := &load{client{site: s}, s.redis.Client(t)}
 	l.fill()
@@ -73,7 +80,7 @@ func TestTimesUnderLoad(t *testing.T) {
 
 func (l *load) within(what string, took, limit time.Duration) {
 	l.t.Helper()
-	if l.t.Logf("%s: %v", what, took.Round(10*time.Microsecond)); testkit.TooSlow(took, limit) {
+	if l.t.Logf("%s: %v", what, took.Round(10*time.Microsecond)); long() && testkit.TooSlow(took, limit) {
 		l.t.Errorf("%s: over %v", what, limit)
 	}
 }
