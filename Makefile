@@ -19,13 +19,13 @@ demo: need-go ## three nodes, real webhooks, two kill -9, nothing lost (ARGS="--
 	@exec .cache/demo/kelpie demo $(ARGS)
 
 test: need-go ## the quick tests; finds or installs a Redis (NO_INSTALL=1: it does not; ARGS="-short -run Name ./queue": go test with these)
-	@sh .ci/test.sh $(or $(ARGS),quick)
+	@sh .ci/test.sh $(or $(value ARGS),quick)
 
 test-all: need-go ## the slow Go tests too, with the race detector where it works, over 20 minutes (KELPIE_TEST_LONG=1: full sizes)
-	@RACE=$${RACE:-auto} sh .ci/test.sh -timeout 30m $(or $(ARGS),./...)
+	@RACE=$${RACE:-auto} sh .ci/test.sh -timeout 30m $(or $(value ARGS),./...)
 
 race: need-go ## the same, and insists on the race detector
-	@RACE=1 sh .ci/test.sh -timeout 30m $(or $(ARGS),./...)
+	@RACE=1 sh .ci/test.sh -timeout 30m $(or $(value ARGS),./...)
 
 test-engines: need-go ## the script suite and a short chaos run on Redis 8.0 and Valkey 8.1, fetched beside (Debian; ARGS=redis-8 or valkey-8: one of them)
 	@sh .ci/engines-test.sh $(ARGS)

@@ -43,7 +43,7 @@ for dir in $engines; do
 	finish || exit
 	report=.cache/chaos/smoke-$name log=.cache/chaos/smoke-$name.log
 	rm -rf "$report" && mkdir -p .cache/chaos || exit
-	PATH=$dir:$PATH sh .ci/chaos.sh smoke --seed 1 --report "$report" >"$log" 2>&1 &
+	PATH=$dir:$PATH sh .ci/chaos.sh smoke --seed "${KELPIE_TEST_SEED:-1}" --report "$report" >"$log" 2>&1 &
 	run=$!
 done
 finish

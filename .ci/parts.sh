@@ -3,7 +3,7 @@
 # shellcheck shell=bash disable=SC2034,SC2046 # .ci/run reads the tables; lists of packages are split into words
 
 suites='
-gate       lint-clients lint test race-short clients-quick kills demo
+gate       lint-clients lint test commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
@@ -58,6 +58,8 @@ part_lint-clients() { clients lint; }
 part_lint() { make lint; }
 # make test
 part_test() { need_promtool; make test; }
+# the short tests of the commands that make test leaves out
+part_commands() { go_test -short -p 2 ./cmd/kelpie/internal/{doctor,labs,nodecmd,otlp,store}; }
 # the short tests of node, sweeper and lock with the race detector
 part_race-short() { RACE=1 go_test -short -p 2 -skip '^TestSimulation' ./node ./sweeper ./lock; }
 # the clients' unit tests, the types of the manual's samples, and the quick conformance rules
@@ -106,6 +108,7 @@ part_harness() {
 	need_packages libfaketime
 	need_promtool
 	RACE=1 go_test -p 2 $(packages_of harness)
+	KELPIE_TEST_TIMES=1 go_test ./chaos/fault/proxy
 }
 # the model test in which features meet
 part_features() { go_test ./chaos/features; }

@@ -17,7 +17,7 @@ done
 export KELPIE_CONFIG=off # nor on the configuration of a node here
 
 # What the command that repeats a failed test must set.
-settings=$(env | sed -nE "s/^(KELPIE_TEST_[A-Z0-9_]*|RAPID_SEED|RACE)=(.+)/\1='\2' /p" | sort | tr -d '\n')
+settings=$(env | sed -nE "s/^(KELPIE_TEST_[A-Z0-9_]*|RAPID_SEED|RACE|GOTEST_STRICT)=(.+)/\1='\2' /p" | sort | tr -d '\n')
 
 PATH=$PATH:$PWD/.cache/bin # what .ci/run has unpacked
 found=$(sh chaos/redistest/find.sh) || exit 1
@@ -89,7 +89,7 @@ fi
 
 # By default one package runs at a time, since their nodes have time-outs. make lint runs vet.
 set -- $race -tags "$tags" -vet=off -p 1 -timeout 15m $mode "$@"
-case " $* " in *" -bench"* | *" -fuzz"* | *" -list"*) exec go test -C "${module:-.}" "$@" ;; esac
+case " $* " in *" -bench"* | *" -fuzz"* | *" -list"* | *" -c "*) exec go test -C "${module:-.}" "$@" ;; esac
 
 gotest=$PWD/.cache/bin/gotest
 CGO_ENABLED=0 go build -o "$gotest" ./chaos/internal/gotest || exit 1

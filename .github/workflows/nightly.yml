@@ -78,6 +78,8 @@ jobs:
             run: make chaos-short ARGS="--duration 10m --jobs 60000 --seed $KELPIE_TEST_SEED --report .cache/chaos/mixed"
           - name: hosts
             run: sudo env "PATH=$PATH" make test-deploy-full
+          - name: network-namespaces # they need root
+            run: sudo env "PATH=$PATH" GOTEST_STRICT=1 make test ARGS="./cluster ./chaos/fault/cluster"
           - name: bare-machine
             run: sudo env "PATH=$PATH" .ci/bare
           - name: linux-arm64

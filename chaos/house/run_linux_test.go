@@ -49,13 +49,13 @@ func (c checkout) run(command string, passes bool, texts ...string) {
 }
 
 func TestTheGateGoesOnAfterAFailureAndNamesEach(t *testing.T) {
-	c := newCheckout(t, `suites='gate a b c'
-		part_a() { echo 'x.py:1:8: unused import'; false; true; }
+	c := newCheckout(t, `suites='gate lint b c'
+		part_lint() { echo 'x.py:1:8: unused import'; echo noise; false; true; }
 		part_b() { echo 'b runs'; }
 		part_c() { printf 'noise\nFAILED ./x TestX\n  repeat: this\n'; false; }`)
 	for range 2 { // the gate keeps no progress
 		c.run("bash .ci/run", false, "b runs", `
-a has failed. Repeat it with: .ci/run a
+lint has failed. Repeat it with: .ci/run lint
   x.py:1:8: unused import
 c has failed. Repeat it with: .ci/run c
   FAILED ./x TestX
@@ -67,11 +67,13 @@ c has failed. Repeat it with: .ci/run c
 }
 
 func TestASuiteGoesOnWhereItWasStopped(t *testing.T) {
-	c := newCheckout(t, `suites='long a b'
+	c := newCheckout(t, `suites='long a b
+		first c'
+		part_c() { :; }
 		part_a() { echo 'a runs'; }
 		part_b() { echo 'b runs'; [ -z "${STOP:-}" ] || kill -9 $$; }`)
-	c.run("STOP=1 bash .ci/run long", false, "a runs")
-	c.run("bash .ci/run long", true, "a has passed before", "b runs")
+	c.run("STOP=1 bash .ci/run first long", false, "a runs")
+	c.run("bash .ci/run first long", true, "c has passed before", "a has passed before", "b runs")
 
 	c.run("STOP=1 bash .ci/run long", false, "a runs") // a suite that has passed starts anew
 	c.write("new.go", "package new")

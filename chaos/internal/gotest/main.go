@@ -49,5 +49,8 @@ func run(r *report, args []string) error {
 	}
 	err = errors.Join(r.read(events), cmd.Wait())
 	r.summarize()
+	if err == nil && r.passed == 0 {
+		return fmt.Errorf("no test has run\n%s", r.lastSkip)
+	}
 	return err
 }

@@ -28,6 +28,7 @@ type report struct {
 
 	running         map[string]map[string][]byte // output by package and test; "" is the package itself
 	passed, skipped int
+	lastSkip        string // the output of the last test that was skipped
 	failures        []failure
 }
 
@@ -72,6 +73,9 @@ func (r *report) handle(e event) {
 }
 
 func (r *report) endTest(e event, output string) {
+	if e.Action == "skip" {
+		r.lastSkip = output
+	}
 	ran := true
 	switch {
 	case e.Action == "pass":
@@ -96,14 +100,17 @@ func (r *report) endTest(e event, output string) {
 func (r *report) endPackage(e event, output string) {
 	if e.FailedBuild != "" {
 		broken, _, _ := strings.Cut(e.FailedBuild, " ") // it may be one that this package imports
-		r.fail(event{Package: folder(strings.TrimSuffix(broken, "_test"))}, "(does not compile)")
+		r.fail(event{Package: folder(strings.TrimSuffix(broken, "_test"))}, "(cannot be built)")
 	} else if e.Action == "fail" {
 		// A panic or a time-out is in the output of a test that has not ended.
 		unfinished := r.running[e.Package]
 		for _, test := range slices.Sorted(maps.Keys(unfinished)) {
 			r.show(string(unfinished[test]))
 		}
-		r.fail(e, "(a crash, a time-out or a leak)")
+		if len(unfinished) > 0 {
+			r.failures = append(r.failures, failure{pkg: e.Package, why: "(a crash or a time-out)"})
+		}
+		r.fail(e, "(outside of its tests, as by a leak)")
 	}
 	r.show(output)
 }

@@ -18,6 +18,8 @@ func runSamples(t *testing.T, strict bool, args ...string) (out, ran string) {
 	r := &report{out: &printed, ran: &listed, strict: strict, repeat: "go test -v -run {test} {package}"}
 	if err := run(r, append([]string{"-short", "-count=1"}, args...)); err == nil {
 		t.Error("go test has passed")
+	} else {
+		printed.WriteString("# " + err.Error())
 	}
 	return printed.String(), listed.String()
 }
@@ -28,8 +30,8 @@ func TestOneRunNamesEachFailure(t *testing.T) {
 		"2 passed, 4 failed, 2 skipped\n",
 		"1 is not 2", "FAILED " + samples + "sample TestFails/Ada's_(case)\n",
 		"needs jq", "FAILED " + samples + "sample TestLacks (skipped)\n",
-		`"os" imported and not used`, "FAILED " + samples + "broken (does not compile)\n",
-		"panic: out of order", "FAILED " + samples + "crash ",
+		`"os" imported and not used`, "FAILED " + samples + "broken (cannot be built)\n",
+		"panic: out of order", "FAILED " + samples + "crash (a crash or a time-out)\n",
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in:\n%s", want, out)
@@ -53,5 +55,12 @@ func TestASkippedTestDoesNotCountAsRun(t *testing.T) {
 	_, ran := runSamples(t, false, samples+"sample")
 	if got := strings.ReplaceAll(ran, samples+"sample ", ""); got != "TestPasses\nTestNotHere\nTestFails\n" {
 		t.Errorf("these ran:\n%s", got)
+	}
+}
+
+func TestARunWithoutATestFailsAndSaysWhy(t *testing.T) {
+	out, _ := runSamples(t, false, "-run", "Slow|Typo", samples+"sample")
+	if !strings.Contains(out, "no test has run") || !strings.Contains(out, "run it without -short") {
+		t.Error(out)
 	}
 }
