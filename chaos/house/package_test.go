@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 var (
@@ -20,6 +22,9 @@ var (
 // something that they install, or to the web.
 func TestThePagesOfThePackagesHaveWorkingLinks(t *testing.T) {
 	t.Parallel()
+	for _, input := range []string{".ci", "docs", "deploy"} { // Go's cache of results does not see what the script reads
+		testkit.Must(os.ReadDir("../../" + input))
+	}
 	dir := t.TempDir()
 	if out, err := exec.Command("sh", "../../.ci/documents.sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -30,7 +30,7 @@ func TestOneRunNamesEachFailure(t *testing.T) {
 		"2 passed, 4 failed, 2 skipped\n",
 		"1 is not 2", "FAILED " + samples + "sample TestFails/Ada's_(case)\n",
 		"needs jq", "FAILED " + samples + "sample TestLacks (skipped)\n",
-		`"os" imported and not used`, "FAILED " + samples + "broken (cannot be built)\n",
+		"undefined: missing", "FAILED " + samples + "broken (cannot be built)\n",
 		"panic: out of order", "FAILED " + samples + "crash (a crash or a time-out)\n",
 	} {
 		if !strings.Contains(out, want) {

@@ -1,1 +1,3 @@
 package broken
+
+var _ = missing
