@@ -236,7 +236,7 @@ step_typescript() {
 	node_tools commonjs
 	cd "$src/clients/typescript"
 	node_modules/.bin/tsc -p test
-	no_skips node --test --test-reporter tap build/*"${ONLY:-}".test.js
+	no_skips node --test --test-reporter tap --test-timeout 300000 build/*"${ONLY:-}".test.js
 }
 
 # The step python runs the tests of kelpie.django with Django 5. Here they run with Django 6.

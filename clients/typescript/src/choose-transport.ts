@@ -50,6 +50,8 @@ function isNodesFetch(fetch: object): boolean {
 
 /** Node sets an Agent without options as soon as anything uses fetch or its classes. */
 function isDefaultAgent(agent: object): boolean {
+  // On Node 26 the first place holds an adapter for the agent in the second, which is checked too.
+  if (agent.constructor?.name === "Dispatcher1Wrapper") return true;
   const fields = Object.getOwnPropertySymbols(agent);
   const field = (name: string) => Reflect.get(agent, fields.find((key) => key.description === name) ?? "");
   return (

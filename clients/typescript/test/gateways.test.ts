@@ -29,7 +29,8 @@ test("a client uses fetch only while the application hooks into it", async (t) =
   assert.equal(replaced.mock.callCount(), 1);
   replaced.mock.restore();
 
-  const key = Symbol.for("undici.globalDispatcher.1");
+  const newer = Symbol.for("undici.globalDispatcher.2");
+  const key = newer in globalThis ? newer : Symbol.for("undici.globalDispatcher.1");
   const agent = Reflect.get(globalThis, key);
   for (const own of [
     new agent.constructor({ connect: { timeout: 60_000 } }),
