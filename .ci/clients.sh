@@ -102,10 +102,11 @@ copy_source() {
 # installs only the tools that build a wheel.
 pack_python() {
 	if [ -z "$tools" ]; then
-		grep -E '^(build|hatchling)==' clients/requirements.txt >"$work/requirements-wheel.txt"
+		grep -E '^(build|hatchling|pip)==' clients/requirements.txt >"$work/requirements-wheel.txt"
 		python_folder wheel "$work/requirements-wheel.txt" 3.10
+		tools=$folder/bin
 	fi
-	"${tools:-$folder/bin}/python" -m build --no-isolation --wheel --outdir "$work/dist" "$src/clients/python" >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
+	"$tools/python" -m build --no-isolation --wheel --outdir "$work/dist" "$src/clients/python" >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
 }
 
 pack_typescript() {
@@ -113,15 +114,19 @@ pack_typescript() {
 	(cd "$src/clients/typescript" && npm run build && npm pack --ignore-scripts --pack-destination "$work/dist") >"$work/build.log" 2>&1 || fail "$(cat "$work/build.log")"
 }
 
-# install_python and install_typescript build a package and put it into an empty project, unless an
+# install_wheel and install_typescript build a package and put it into an empty project, unless an
 # earlier step has. So a package that does not build fails only the steps that need it.
-install_python() {
-	python_tools
+install_wheel() {
 	export KELPIE_TEST_PYTHON="$work/venv/bin/python"
 	[ ! -e "$work/venv" ] || return 0
 	pack_python
 	"$tools/python" -m venv --without-pip "$work/venv"
 	"$tools/pip" --python "$KELPIE_TEST_PYTHON" install --quiet --no-index "$work"/dist/*.whl
+}
+
+install_python() {
+	python_tools
+	install_wheel
 }
 
 install_typescript() {
@@ -270,7 +275,7 @@ step_own_apps() {
 }
 
 conformance() {
-	install python typescript server
+	install wheel typescript server
 	go_test -count=1 "$@" ./clients/conformance
 }
 step_quick_rules() { conformance -short; }

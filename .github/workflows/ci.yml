@@ -18,7 +18,8 @@ jobs:
         include:
           # The oldest versions that are supported. Go's is in go.mod, and Django 6 needs Python 3.12.
           - { name: oldest, go: "", node: "20", python: "3.12\n3.10" }
-          - { name: newest, go: stable, node: latest, python: "3.x" }
+          # The last Python for which mypy and pydantic are built. A step below tests the newest.
+          - { name: newest, go: stable, node: latest, python: "3.14" }
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
@@ -32,9 +33,16 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      - if: matrix.name == 'newest'
-        run: python3 -c 'import sys; print("KELPIE_TEST_PYTHON_VERSION=3.%d" % sys.version_info.minor)' >>"$GITHUB_ENV"
       - run: .ci/run
+        env:
+          KELPIE_TEST_PYTHON_VERSION: ${{ matrix.name == 'newest' && matrix.python || '' }}
+      - if: matrix.name == 'newest'
+        uses: actions/setup-python@v6
+        with:
+          python-version: "3.x"
+          check-latest: true
+      - if: matrix.name == 'newest'
+        run: KELPIE_TEST_PYTHON_VERSION=$(python3 --version | grep -oE '3\.[0-9]+') make test-clients ARGS=quick-rules
       - uses: actions/upload-artifact@v6
         if: failure()
         with:
