@@ -39,6 +39,10 @@ test-outbox: need-go ## the outbox on SQLite and the installed PostgreSQL, Maria
 # Runs a go command in each module, also after a failure. Without cgo, as kelpie is built.
 in_modules = code=0; for module in $(MODULES); do (cd $$module && CGO_ENABLED=0 $(1)) || code=1; done; exit $$code
 
+# Runs a linter with the flags of make test, so that both use the same compiled packages. The
+# second call sees the file that the tag leaves out.
+go_linter = . .ci/quick.sh; quick_flags; export GOGC=400; ($(call in_modules,$(1) -tags nocontainer ./...)) && CGO_ENABLED=0 $(1) ./chaos/redistest
+
 lint: need-go ## gofmt, vet, staticcheck, shellcheck and actionlint
 	@$(MAKE) --no-print-directory -k lint-format lint-vet lint-staticcheck lint-scripts lint-workflows
 
@@ -46,12 +50,13 @@ lint-format:
 	@! gofmt -l $$(git ls-files -co --exclude-standard '*.go') | sed 's/$$/:1: run make fmt/' | grep .
 
 lint-vet:
-	@$(call in_modules,go vet ./...)
+	@$(call go_linter,go vet)
 
 # ST1005 is off: Redis is a name, and keeps its capital in errors.
 CHECKS = inherit,-ST1005
 lint-staticcheck:
-	@$(call in_modules,go run $(STATICCHECK) -checks $(CHECKS) ./...)
+	@CGO_ENABLED=0 GOBIN="$(CURDIR)/.cache/bin" go install $(STATICCHECK)
+	@$(call go_linter,"$(CURDIR)/.cache/bin/staticcheck" -checks $(CHECKS))
 
 lint-scripts:
 	@if command -v shellcheck >/dev/null; then shellcheck --external-sources --severity warning --format gcc $$(git grep -lE '^#(!/.*sh$$| shellcheck shell=)' -- .ci deploy chaos examples); fi
