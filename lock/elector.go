@@ -149,7 +149,7 @@ func (l *Lock) refresh(ctx context.Context, t *Tenure) error {
 		t.markStalled()
 		return errStalled
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.opts.Attempt)
+	ctx, cancel := callContext(ctx, l.opts.Attempt)
 	defer cancel()
 	sent := time.Now() // before the call, so that a slow reply does not extend the term
 	err := t.redisLock.Refresh(ctx, l.opts.TTL, nil)

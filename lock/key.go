@@ -67,7 +67,7 @@ func (l *Lock) clearBlocked() {
 }
 
 func (l *Lock) readKey(ctx context.Context) (Found, error) {
-	ctx, cancel := context.WithTimeout(ctx, l.opts.Attempt)
+	ctx, cancel := callContext(ctx, l.opts.Attempt)
 	defer cancel()
 	return Look(ctx, l.rdb, l.opts.Key)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/bsm/redislock"
 	"github.com/redis/go-redis/v9"
 	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
 
 const (
@@ -189,7 +191,7 @@ func (l *Lock) release(ctx context.Context, t *Tenure) {
 	if reason, _ := t.Ended(); reason == Lost {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	ctx, cancel := callContext(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	err := t.redisLock.Release(ctx)
 	if err != nil && !errors.Is(err, redislock.ErrLockNotHeld) {
@@ -200,7 +202,7 @@ func (l *Lock) release(ctx context.Context, t *Tenure) {
 // obtain makes one attempt. It ignores the end of ctx: if a successful call
 // were abandoned, its key would keep everybody out for a whole TTL.
 func (l *Lock) obtain(ctx context.Context) (*Tenure, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.opts.Attempt)
+	ctx, cancel := callContext(context.WithoutCancel(ctx), l.opts.Attempt)
 	defer cancel()
 	sent := time.Now() // before the call, so that a slow reply does not extend the term
 	held, err := l.locks.Obtain(ctx, l.opts.Key, l.opts.TTL, &redislock.Options{Metadata: l.opts.Session})
@@ -208,6 +210,12 @@ func (l *Lock) obtain(ctx context.Context) (*Tenure, error) {
 		return nil, err
 	}
 	return newTenure(held, sent, l.opts.trust()), nil
+}
+
+// callContext is the context of one call. It is too short to wait for replicas, and the lock needs
+// none: it only saves duplicate work.
+func callContext(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(sentinel.Unconfirmed(ctx), timeout)
 }
 
 // Stats is a snapshot for metrics. Counters start at New and never decrease.

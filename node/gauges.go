@@ -11,6 +11,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
@@ -278,7 +279,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, queueJobs, queueAge, stuckAge, throttledAge, throttledNum, blockedNum, lanesUsed, unsortedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowOutdated, flowLag} {
+	for _, d := range []*prometheus.Desc{memoryUsed, memoryMax, memoryFull, dataLosses, reserveWhole, queueJobs, queueAge, stuckAge, throttledAge, throttledNum, blockedNum, lanesUsed, unsortedNum, queuePaused, overrideNum, queueMoves, oldMoves, flowNum, flowOutdated, flowLag} {
 		ch <- d
 	}
 }
@@ -286,17 +287,21 @@ func (g *redisGauges) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	in := g.n.session.Load()
-	if in == nil || !in.heartbeatsAnswered(time.Now()) && !g.n.redis.isCluster() { // other masters may work
+	if in == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(sentinel.Unconfirmed(context.Background()), scrapeTimeout)
+	defer cancel()
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	reads.Go(func() { sample(ch).reserve(ctx, g.n.redis.data.Store().Sentinel) }) // also without a master
+	if !in.heartbeatsAnswered(time.Now()) && !g.n.redis.isCluster() {             // other masters may work
 		return
 	}
 	var names []string // with those of pull workers, also when these are gone
 	for _, f := range in.allFetchers() {
 		names = append(names, f.queue)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
-	defer cancel()
-	var reads sync.WaitGroup
-	defer reads.Wait()
 	reads.Go(func() { sample(ch).memory(ctx, g.n.redis.data) })
 	reads.Go(func() { sample(ch).losses(ctx, g.n.redis.data.Store()) })
 	if in.sweeper.Stats().HasFlows { // another node would need a command to find that there are none

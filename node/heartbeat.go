@@ -120,7 +120,7 @@ func (s *session) sendHeartbeat() error {
 		b.Silent, b.All = s.watch.Ask(sent)
 		b.Silent.AllUpTo, b.Silent.Also = watchAll, s.rivalSessions()
 	}
-	reply, err := s.node.redis.control.Store().Heartbeat(ctx, b)
+	reply, err := s.beat(ctx, b)
 	s.node.redis.guard.observe(err)
 	took := time.Since(sent)
 	if err != nil || took > redisSilent {
@@ -161,6 +161,17 @@ func (s *session) sendHeartbeat() error {
 	}
 	s.recordLosses(ctx, reply.At)
 	return nil
+}
+
+// beat makes the call of a heartbeat. A deaf node first tries a read, which other nodes do not see.
+func (s *session) beat(ctx context.Context, b store.Heartbeat) (store.HeartbeatReply, error) {
+	st := s.node.redis.control.Store()
+	if s.isDeaf() {
+		if err := st.CheckFormat(ctx); err != nil {
+			return store.HeartbeatReply{}, err
+		}
+	}
+	return st.Heartbeat(ctx, b)
 }
 
 // watchesAllSessions reports whether this node watches the heartbeats of every session. In a

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/api"
 	"github.com/kelpiehq/kelpie/queue"
@@ -263,16 +264,21 @@ func (m *metrics) called(name string, took time.Duration, cause string) {
 
 // measure times the calls of all clients, but no blocking ones. A pipeline is one call.
 func (r *redisConns) measure(m *metrics) {
+	timed := func(ctx context.Context, cmd redis.Cmder, next func() error) error {
+		if cmd != nil && cmd.Name() == "xread" {
+			return next()
+		}
+		began := time.Now()
+		err := next()
+		m.called(callName(cmd), time.Since(began), store.CauseIn(ctx, err))
+		return err
+	}
 	for _, c := range r.clients {
-		c.AddHook(hook{call: func(ctx context.Context, cmd redis.Cmder, next func() error) error {
-			if cmd != nil && cmd.Name() == "xread" {
-				return next()
-			}
-			began := time.Now()
-			err := next()
-			m.called(callName(cmd), time.Since(began), store.CauseIn(ctx, err))
-			return err
-		}})
+		if h := sentinel.HandleOf(c); h.Confirms() {
+			h.Observe(timed)
+		} else {
+			c.AddHook(hook{call: timed})
+		}
 	}
 }
 

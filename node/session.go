@@ -89,7 +89,7 @@ func newSession(n *Node, id string) (*session, error) {
 	}
 	in.lock, err = lock.New(n.redis.controlClient, lock.Options{
 		Key: n.redis.control.Store().SweeperKey(), Session: in.id, Log: n.log,
-		Alive: func() bool { return in.sweeper.Alive() && n.redis.guard.check() == nil },
+		Alive: func() bool { return in.sweeper.Alive() && n.redis.guard.check() == nil && !in.isDeaf() },
 		Held:  func() bool { return in.lockHolder() != "" },
 	})
 	if err != nil {
@@ -206,6 +206,7 @@ func (s *session) run(ctx, life context.Context) error {
 	}
 	looping.Go(func() { s.activityLoop(loops) })
 	looping.Go(func() { s.markerLoop(loops) })
+	looping.Go(func() { s.failoverLoop(loops) })
 	looping.Go(func() { s.reportLoop(loops) })
 	looping.Go(func() { s.expediteOwn(loops) })
 	looping.Go(func() { s.limitsLoop(loops) })

@@ -9,13 +9,14 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -260,6 +261,10 @@ func parseSentinel(address string) (*failover, error) {
 		}
 		f.sentinels = append(f.sentinels, addr)
 	}
+	different := len(slices.Compact(slices.Sorted(slices.Values(f.sentinels))))
+	if sentinel.Confirms(f.master) && (len(f.sentinels) != sentinel.Machines || different != sentinel.Machines) {
+		return nil, badURL(address, "a master whose name ends in -confirmed needs exactly three different Sentinels")
+	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return nil, badURL(address, errQuery.Error())
@@ -293,8 +298,7 @@ func printable(s string) bool {
 	return strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) < 0
 }
 
-// connect returns a client that follows the master. When the Sentinels announce a failover,
-// go-redis drops its connections and asks them for the new address.
+// connect returns a client that follows the master.
 func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	if err := f.id.apply(f.server); err != nil {
 		return nil, err
@@ -302,41 +306,7 @@ func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	for _, t := range tune {
 		t(f.server)
 	}
-	o := failoverOptions(f.server)
-	o.MasterName, o.SentinelAddrs, o.SentinelUsername, o.SentinelPassword = f.master, f.sentinels, f.user, f.password
-	rdb := redis.NewFailoverClient(o)
-	rdb.AddHook(masterSearch(f.master))
+	rdb := sentinel.NewClient(sentinel.Address{Master: f.master, Sentinels: f.sentinels, Username: f.user, Password: f.password}, f.server)
 	addErrorHooks(rdb)
 	return rdb, nil
-}
-
-// failoverOptions copies every option of a server that a failover client has too.
-func failoverOptions(server *redis.Options) *redis.FailoverOptions {
-	o := &redis.FailoverOptions{}
-	from, to := reflect.ValueOf(server).Elem(), reflect.ValueOf(o).Elem()
-	for i := range to.NumField() {
-		if same := from.FieldByName(to.Type().Field(i).Name); same.IsValid() {
-			to.Field(i).Set(same)
-		}
-	}
-	return o
-}
-
-// masterSearch explains failures to find the master. If no Sentinel knows its name, go-redis
-// returns redis.Nil, which callers would mistake for "no such job".
-func masterSearch(master string) dialHook {
-	return func(next redis.DialHook) redis.DialHook {
-		return func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := next(ctx, network, addr)
-			switch kind, _ := store.Explain(err); {
-			case err == nil || kind == ErrRefused || errors.Is(err, redis.ErrClosed):
-				return conn, err
-			case errors.Is(err, redis.Nil):
-				err = fmt.Errorf("no Sentinel knows a master %q", master)
-			default:
-				err = errors.New(strings.ReplaceAll(strings.TrimPrefix(err.Error(), "redis: "), "\n", "; "))
-			}
-			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
-		}
-	}
 }

@@ -62,7 +62,7 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 	age, err := l.prepare(ctx, s)
 	if err != nil {
 		until := time.Now().Add(l.c.opts.Patience)
-		for try := 0; store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try); try++ {
+		for try := 0; l.c.store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try); try++ {
 			age, err = l.prepare(ctx, s)
 		}
 	}

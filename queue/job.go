@@ -276,6 +276,10 @@ func (r *Record) setLastAttempt(lines string, h store.Header) {
 
 // read is Job without validation of the arguments.
 func (c *Client) read(ctx context.Context, queue, id string) (Record, error) {
+	return store.ThroughFailover(ctx, c.store, func() (Record, error) { return c.readNow(ctx, queue, id) })
+}
+
+func (c *Client) readNow(ctx context.Context, queue, id string) (Record, error) {
 	for look := 1; ; look++ {
 		pipe := c.store.Redis.Pipeline()
 		before := c.store.Lookup(ctx, pipe, queue, id)

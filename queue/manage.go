@@ -109,7 +109,9 @@ func (c *Client) single(ctx context.Context, queue, id string, act func(ids []st
 
 // requireJobs returns ErrNoJob for a queue that has no job at all.
 func (c *Client) requireJobs(ctx context.Context, queue string) error {
-	n, err := c.store.Redis.HLen(ctx, c.store.Keys.Of(queue, "jobs")).Result()
+	n, err := store.ThroughFailover(ctx, c.store, func() (int64, error) {
+		return c.store.Redis.HLen(ctx, c.store.Keys.Of(queue, "jobs")).Result()
+	})
 	if err == nil && n == 0 {
 		err = ErrNoJob
 	}

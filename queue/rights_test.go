@@ -174,7 +174,7 @@ func TestTheDocumentAndTheProgramNameTheSameRights(t *testing.T) {
 			listed = append(listed, command)
 		}
 	}
-	want := slices.Sorted(slices.Values(slices.Concat(store.Commands(), store.OptionalCommands(), []string{"wait"})))
+	want := slices.Sorted(slices.Values(slices.Concat(store.Commands(), store.OptionalCommands(), []string{"publish", "wait"})))
 	if !slices.Equal(listed, want) {
 		t.Errorf("deploy/users.acl allows\n%v\nand nodes use\n%v", listed, want)
 	}

@@ -268,7 +268,7 @@ func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, er
 		l.registeredAt, l.checkedAt = time.Time{}, time.Time{} // the connection broke, or another Redis answers
 		_, definite := store.Explain(err)
 		if definite && !unknown {
-			if store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try) {
+			if l.c.store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try) {
 				continue
 			}
 			return "", err

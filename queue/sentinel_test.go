@@ -29,6 +29,9 @@ func TestAddressesOfSentinels(t *testing.T) {
 		"a database":                           {url: "redis+sentinel://a:1/m/3", master: "m", sentinels: "a:1", db: 3},
 		"user and password are the servers'":   {url: "redis+sentinel://u:p%40ss@a:1,b:2/m", master: "m", sentinels: "a:1 b:2", user: "u"},
 		"other options go to the servers":      {url: "redis+sentinel://a:1/m?max_idle_conns=2", master: "m", sentinels: "a:1"},
+		"confirmed replies":                    {url: "redis+sentinel://a,b,c/m-confirmed", master: "m-confirmed", sentinels: "a:26379 b:26379 c:26379"},
+		"they need a third Sentinel":           {url: "redis+sentinel://a,b/m-confirmed", want: "exactly three different Sentinels"},
+		"that is another one":                  {url: "redis+sentinel://a,b,a:26379/m-confirmed", want: "exactly three different Sentinels"},
 		"no master":                            {url: "redis+sentinel://u:secret@a:1,b:2", want: `redis URL "redis+sentinel://...a:1,b:2": the name of the master is missing`},
 		"an empty Sentinel":                    {url: "redis+sentinel://a:1,,b:2/m", want: "each Sentinel must be host or host:port"},
 		"a master with a space":                {url: "redis+sentinel://a:1/my master", want: "must be printable"},
@@ -157,16 +160,4 @@ func answering(t *testing.T, answer string) (addr string) {
 		}
 	})
 	return l.Addr().String()
-}
-
-// Every option that a server and a failover client share is copied, also later ones.
-func TestAFailoverClientHasTheOptionsOfAServer(t *testing.T) {
-	t.Parallel()
-	f, err := parseSentinel("redis+sentinel://h/m?max_concurrent_dials=2&conn_max_lifetime=1m&conn_max_lifetime_jitter=5s")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if o := failoverOptions(f.server); o.MaxConcurrentDials != 2 || o.ConnMaxLifetimeJitter != 5*time.Second || o.MaxRetries != -1 {
-		t.Errorf("%+v", o)
-	}
 }

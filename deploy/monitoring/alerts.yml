@@ -82,6 +82,14 @@ groups:
           summary: Redis has lost data. Jobs may be missing, and finished jobs may run again.
           description: '"kelpie top" shows when, and how much. Enqueue the missing jobs again, or restore a backup. Then "kelpie silence data-loss" ends this alert.'
 
+      - alert: KelpieRedisNoReserve
+        expr: min by (job) (kelpie_redis_reserve_whole) == 0
+        for: 3m # longer than a reboot
+        labels: {severity: critical}
+        annotations:
+          summary: Redis lacks a replica or a Sentinel. The next failure may stop all work.
+          description: '"kelpie doctor" says what is missing. Start that machine or replace it, and restart no other one meanwhile.'
+
       - alert: KelpieRedisFull
         expr: max by (job) (kelpie_redis_full) == 1
         for: 1m

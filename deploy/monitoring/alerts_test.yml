@@ -859,6 +859,19 @@ tests:
           - {labels: 'ALERTS{alertname="KelpieRedisLostData",alertstate="firing",severity="critical",job="kelpie"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
 
+  - name: one of three machines reboots, and later stays down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x100'}
+      - {series: 'kelpie_redis_reserve_whole{job="kelpie",instance="a"}', values: '1x7 0x2 1x9 0x39 1x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 25m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieRedisNoReserve",alertstate="firing",severity="critical",job="kelpie"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
+
   - name: flows wait because Redis is full
     interval: 15s
     input_series:

@@ -148,13 +148,16 @@ func Get(ctx context.Context, c *queue.Client, id string) (*Flow, error) {
 		return nil, err
 	}
 	s := c.Store()
-	uid, err := s.Redis.HGet(ctx, s.Keys.Flow("", "ids"), id).Result()
-	var r *record
-	if store.IsNil(err) {
-		err = store.ErrNoFlow
-	} else if err == nil {
-		r, err = readRecord(ctx, s, uid)
-	}
+	r, err := store.ThroughFailover(ctx, s, func() (*record, error) {
+		switch uid, err := s.Redis.HGet(ctx, s.Keys.Flow("", "ids"), id).Result(); {
+		case store.IsNil(err):
+			return nil, store.ErrNoFlow
+		case err != nil:
+			return nil, err
+		default:
+			return readRecord(ctx, s, uid)
+		}
+	})
 	if err != nil {
 		return nil, store.WrapError("read flow "+id, err)
 	}

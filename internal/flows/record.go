@@ -153,29 +153,20 @@ func appendItem(items []byte, verb rules.Verb, number, member, value string) []b
 // request runs a script of a client, whose first argument is its age. It repeats a call with an
 // unknown result for as long as an enqueue would.
 func request(ctx context.Context, s *store.Store, script *store.Script, uid string, args ...any) (store.Reply, error) {
-	age, err := s.ServerTime(ctx, store.FlowsName)
+	age, err := store.ThroughFailover(ctx, s, func() (int64, error) { return s.ServerTime(ctx, store.FlowsName) })
 	if err != nil {
 		return nil, store.NotSent(err)
 	}
 	args = append([]any{age, uid}, args...)
-	until, unknown := time.Now().Add(s.Patience), false
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		reply, err := s.RunOnFlow(ctx, script, uid, args...)
-		if reply.Status() == "OLD" {
-			return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", store.ErrUnknown)
-		}
-		unknown = unknown || store.IsUnknown(err)
-		if err == nil || !unknown && !store.IsMoving(err) {
-			return reply, err
-		}
-		if time.Now().Before(until) && sleep(ctx, pause, nil) {
-			continue
-		}
-		if unknown {
-			err = fmt.Errorf("%w: %w", store.ErrUnknown, err)
-		}
-		return nil, err
+	var reply store.Reply
+	err = s.Repeat(ctx, func() (err error) {
+		reply, err = s.RunOnFlow(ctx, script, uid, args...)
+		return err
+	})
+	if reply.Status() == "OLD" {
+		return nil, fmt.Errorf("%w: the command was more than 5 min old when Redis got it", store.ErrUnknown)
 	}
+	return reply, err
 }
 
 // sleep waits for d or for wake, which may be nil. It returns false if ctx has ended.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -53,7 +54,8 @@ func batchingClient(ctx context.Context, c *queue.Client, b *budget) *queue.Clie
 	front.AddHook(batcher{c.Store(), front, b})
 	context.AfterFunc(ctx, func() { _ = front.Close() })
 	batching, _ := queue.New(front, queue.Options{Prefix: c.Store().Prefix()}) // c has the same prefix
-	batching.Store().Cluster = c.Store().Cluster
+	batching.Store().Cluster, batching.Store().Sentinel = c.Store().Cluster, c.Store().Sentinel
+	batching.Store().Patience = 0 // a display shows an outage at once
 	return batching
 }
 
@@ -81,7 +83,7 @@ func (batcher) DialHook(redis.DialHook) redis.DialHook {
 func (b batcher) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		b.count(ctx, 1)
-		return b.to.Redis.Process(ctx, cmd)
+		return b.to.Redis.Process(sentinel.Unconfirmed(ctx), cmd)
 	}
 }
 

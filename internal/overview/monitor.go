@@ -55,7 +55,7 @@ func New(ctx context.Context, c *queue.Client) *Monitor {
 }
 
 func emptySnapshot() *Snapshot {
-	return &Snapshot{Counting: Counting{true, true, true, true, true}, Total: Queue{Counting: true}}
+	return &Snapshot{Counting: Counting{Nodes: true, Queues: true, Dead: true, History: true, Schedules: true}, Total: Queue{Counting: true}}
 }
 
 // Snapshot returns the newest snapshot, and keeps the Monitor polling for 10 s. If it was idle,
@@ -226,6 +226,9 @@ func Read(ctx context.Context, c *queue.Client, limit time.Duration) (*Snapshot,
 	err := r.poll(ctx, nil)
 	if err == nil {
 		err = r.work(ctx, func(done int) bool { return done < len(tasks) || time.Since(start) < limit })
+	}
+	if r.inspected != nil {
+		r.known.Reserve = <-r.inspected
 	}
 	s := r.snapshot(err)
 	s.Counting.Queues = s.Counting.Queues || slices.ContainsFunc(s.Queues, func(q *Queue) bool { return q.CountingStuck })

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/scheduler"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -30,8 +31,9 @@ type reader struct {
 	checker       scheduler.Checker
 	flowSearch    flowSearch
 	info          map[string]string
+	inspected     chan *sentinel.Reserve // gets the result of the last inspection
 
-	polledAt, serverDue, mastersDue, historyDue, schedulesDue, outboxesDue, flowsDue time.Time
+	polledAt, serverDue, mastersDue, reserveDue, historyDue, schedulesDue, outboxesDue, flowsDue time.Time
 }
 
 func newReader(c *queue.Client) *reader {
@@ -44,6 +46,7 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 	if paused {
 		r.noSweeperSince = time.Time{}
 	}
+	r.readReserve(ctx)
 	if err := r.readCluster(ctx); err != nil {
 		return err
 	}
@@ -203,6 +206,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 	s.Away = slices.Compact(slices.Sorted(slices.Values(append(s.Away, r.schedulesAway...))))
 	s.Total.History = r.known.Total.History
 	s.Counting.Nodes, s.Counting.Queues, s.Counting.Dead = false, s.Total.Counting, s.Total.CountingDead
+	s.Counting.Reserve = r.store.Sentinel != nil && s.Reserve == nil
 	slices.SortStableFunc(s.Queues, busiestFirst)
 	s.Masters = withLoad(s.Masters, s.Queues)
 	markHot(s.Masters, s.Queues)

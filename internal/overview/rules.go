@@ -33,15 +33,15 @@ const (
 const (
 	NoSweeper        = "no node is the sweeper: jobs of dead nodes are not recovered"
 	AdviceSweeper    = `"kelpie sweeper" says why`
-	AdviceAppendOnly = "redis-cli CONFIG SET appendonly yes, then CONFIG REWRITE; " + AdviceNoAOF
+	AdviceAppendOnly = "redis-cli CONFIG SET appendonly yes, then CONFIG REWRITE, on each server; " + AdviceNoAOF
 	AdviceNoAOF      = `on a managed service turn on persistence or replicas, and if it has no AOF run "kelpie silence persistence"`
-	AdviceNoEviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE; on a managed service in its parameter group or console"
+	AdviceNoEviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE, on each server; on a managed service in its parameter group or console"
 	AdviceMemory     = "raise maxmemory, wait until the nodes have run more jobs, or remove jobs"
 	AdviceUnserved   = "correct the name where these jobs are enqueued, or let a node serve it"
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleReserve, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, RulePaused, RuleLost, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleLanes: "no room for groups", RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
@@ -58,7 +58,7 @@ type facts struct {
 
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(), s.outboxProblems(), s.breakerProblems(), s.Flows.problems())
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(), s.outboxProblems(), s.breakerProblems(), s.Flows.problems())
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
@@ -31,7 +32,8 @@ type Snapshot struct {
 	Deaths  []store.Death // newest first
 	Losses  []store.Loss  // of data, newest first
 	Redis   Redis
-	Masters []Master // by address; nil without a Redis Cluster
+	Masters []Master          // by address; nil without a Redis Cluster
+	Reserve *sentinel.Reserve // nil without Sentinels
 
 	Schedules []queue.ScheduleInfo // by name
 	Flows     Flows
@@ -41,7 +43,7 @@ type Snapshot struct {
 }
 
 // Counting says which parts of a Snapshot are not complete yet.
-type Counting struct{ Nodes, Queues, Dead, History, Schedules bool }
+type Counting struct{ Nodes, Queues, Dead, History, Schedules, Reserve bool }
 
 // Any reports whether some part is not complete.
 func (c Counting) Any() bool { return c != Counting{} }
@@ -142,6 +144,7 @@ type Rule string
 // The rules. docs/top.md describes them.
 const (
 	RuleMaster      Rule = "master"
+	RuleReserve     Rule = "reserve"
 	RuleSweeper     Rule = "sweeper"
 	RuleDataLoss    Rule = store.LossRule
 	RuleMemory      Rule = "memory"

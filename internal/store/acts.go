@@ -54,6 +54,7 @@ const (
 	ActRemoveFlow     = "remove flow"
 	ActSilence        = "silence"
 	ActUnsilence      = "unsilence"
+	ActFailover       = "failover"
 )
 
 const (

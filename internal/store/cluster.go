@@ -39,10 +39,6 @@ func (c *Store) PipelineOf(ctx context.Context, queue string) (redis.Pipeliner, 
 	return c.Redis.Pipeline(), nil
 }
 
-// IsMoving reports that a cluster has refused a command because it moves the slot or replaces its
-// master.
-func IsMoving(err error) bool { return errors.As(err, new(*rediscluster.AgainError)) }
-
 // IsMasterAway reports an error of a cluster that may affect only the queues of one master.
 func (c *Store) IsMasterAway(err error) bool {
 	return c.Cluster != nil && (errors.Is(err, ErrUnreachable) || errors.Is(err, ErrBusy))

@@ -35,7 +35,12 @@ func (c *Store) Force(ctx context.Context, add func(redis.Pipeliner)) error {
 
 // ForceTx is Force for writes to one hash slot that must happen together.
 func (c *Store) ForceTx(ctx context.Context, add func(redis.Pipeliner)) error {
-	return c.force(ctx, c.Redis.TxPipeline(), add)
+	if !c.Sentinel.Confirms() {
+		return c.force(ctx, c.Redis.TxPipeline(), add)
+	}
+	pipe := c.Redis.Pipeline() // a transaction cannot be confirmed, but a script can
+	add(pipe)
+	return c.sendOpened(ctx, pipe.Cmds())
 }
 
 func (c *Store) force(ctx context.Context, pipe redis.Pipeliner, add func(redis.Pipeliner)) error {
@@ -45,28 +50,37 @@ func (c *Store) force(ctx context.Context, pipe redis.Pipeliner, add func(redis.
 	if first < 0 {
 		return PipelineError(cmds, err)
 	}
-	bySlot := map[string][]redis.Cmder{}
+	var refused []redis.Cmder
 	for i, cmd := range cmds {
 		// A command that limits a key must follow the write again, although Redis has accepted it.
 		if cmd.Err() != nil || i > first && (cmd.Name() == "expire" || cmd.Name() == "ltrim") {
-			slot, _, _ := strings.Cut(fmt.Sprint(cmd.Args()[1]), "}")
-			bySlot[slot] = append(bySlot[slot], cmd)
+			refused = append(refused, cmd)
 		}
 	}
-	again := c.Redis.Pipeline()
+	err = c.sendOpened(ctx, refused)
+	if kind, _ := Explain(err); kind == ErrRefused { // a user who only enqueues has no right to the opener
+		return cmds[first].Err()
+	}
+	return err
+}
+
+// sendOpened sends the commands of each hash slot in one script, behind an opener.
+func (c *Store) sendOpened(ctx context.Context, cmds []redis.Cmder) error {
+	bySlot := map[string][]redis.Cmder{}
+	for _, cmd := range cmds {
+		slot, _, _ := strings.Cut(fmt.Sprint(cmd.Args()[1]), "}")
+		bySlot[slot] = append(bySlot[slot], cmd)
+	}
+	pipe := c.Redis.Pipeline()
 	for slot, some := range bySlot {
 		keys, args := []string{slot + "}:absent"}, []any{}
 		for _, cmd := range some {
 			words := cmd.Args()
 			keys, args = append(keys, fmt.Sprint(words[1])), append(append(args, len(words)-2, words[0]), words[2:]...)
 		}
-		again.Eval(ctx, forceSource, keys, args...)
+		pipe.Eval(ctx, forceSource, keys, args...)
 	}
-	err = PipelineError(again.Exec(ctx))
-	if kind, _ := Explain(err); kind == ErrRefused { // a user who only enqueues has no right to the opener
-		return cmds[first].Err()
-	}
-	return err
+	return PipelineError(pipe.Exec(ctx))
 }
 
 func isFull(err error) bool {

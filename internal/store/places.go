@@ -198,6 +198,10 @@ func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, erro
 			return nil, err
 		}
 	}
+	return ThroughFailover(ctx, c, func() ([][]string, error) { return c.findQueues(ctx, ids) })
+}
+
+func (c *Store) findQueues(ctx context.Context, ids []string) ([][]string, error) {
 	queues, err := c.QueueNames(ctx)
 	if err != nil {
 		return nil, err
@@ -213,7 +217,7 @@ func (c *Store) FindQueues(ctx context.Context, ids ...string) ([][]string, erro
 		}
 		SendPipeline(ctx, pipe)
 		for i, k := range known {
-			if pair := from + i; k.Val() {
+			if pair := from + i; k.Err() == nil && k.Val() {
 				homes[pair/len(queues)] = append(homes[pair/len(queues)], queues[pair%len(queues)])
 			} else if err := k.Err(); err != nil && !c.SkipAway(&away, queues[pair%len(queues)], err) {
 				return nil, Wrap("find", "", ids[pair/len(queues)], err)

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
 
 // right is a harmless probe for a command that nodes and administrators need. It uses a key of
@@ -150,7 +152,7 @@ func (c *Store) CheckRights(ctx context.Context) error {
 	if c.Cluster != nil { // each server has its own users, and checks rights before it redirects
 		return c.checkMasters(ctx, (*Store).CheckRights)
 	}
-	ctx = checking(ctx)
+	ctx = sentinel.Unconfirmed(checking(ctx))
 	text, absent := c.Keys.Shared("format"), c.Keys.Of(DefaultQueue, "absent")
 	pipe := c.Redis.Pipeline()
 	pipe.SetNX(ctx, text, FormatVersion, 0)

@@ -194,7 +194,7 @@ func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error
 	}
 	if err = cmp.Or(CheckName("name", name), err); err == nil {
 		var r Reply
-		if r, err = c.Run(ctx, SignalScript, queue, id, name, line); err != nil {
+		if r, err = c.sendSignal(ctx, queue, id, name, line); err != nil {
 			return Wrap("signal "+name, queue, id, err)
 		}
 		err = signalRefusals[r.Str(2)]
@@ -203,6 +203,23 @@ func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error
 		return &OpError{Op: "signal " + Shorten(name, 120), Queue: queue, Job: id, Err: err}
 	}
 	return nil
+}
+
+// sendSignal runs the script. With confirmed replies it repeats it through a failover.
+func (c *Store) sendSignal(ctx context.Context, queue string, args ...any) (r Reply, err error) {
+	if !c.Sentinel.Confirms() {
+		return c.Run(ctx, SignalScript, queue, args...)
+	}
+	mayHaveArrived := false
+	err = c.Repeat(ctx, func() (err error) {
+		r, err = c.Run(ctx, SignalScript, queue, args...)
+		mayHaveArrived = mayHaveArrived || IsUnknown(err)
+		return err
+	})
+	if mayHaveArrived && r.Str(2) == "N" {
+		return nil, fmt.Errorf("%w: the job has ended, perhaps after it got the signal", ErrUnknown)
+	}
+	return r, err
 }
 
 // WaitsFor returns, by id, the signals that delayed jobs wait for. Their headers must have Saved.

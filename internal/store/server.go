@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
 
 // Server describes the properties of a Redis server that affect jobs.
@@ -125,7 +127,7 @@ func (c *Store) Server(ctx context.Context) (Server, error) {
 	if s.Engine == "miniredis" {
 		return s, nil
 	}
-	ctx = checking(ctx)
+	ctx = sentinel.Unconfirmed(checking(ctx))
 	if fsync, err := c.Redis.ConfigGet(ctx, "appendfsync").Result(); err == nil {
 		s.Fsync = fsync["appendfsync"]
 	}

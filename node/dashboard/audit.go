@@ -58,6 +58,8 @@ func actText(a store.Act) string {
 		}
 	case store.ActPause, store.ActResume, store.ActLimit, store.ActCreateQueue, store.ActRemoveQueue:
 		object = "queue " + a.Queue
+	case store.ActFailover:
+		return "made " + a.Target + " the master of Redis"
 	case store.ActSkipFlow:
 		object = plural(a.Count, "job") + " " + object
 	case store.ActResetLimits, store.ActForgetLimits:

@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/node/internal/web"
 )
 
@@ -82,6 +83,9 @@ func New(s Source) http.Handler {
 			h.Set("Referrer-Policy", "same-origin")
 			h.Set("Cache-Control", "no-store")
 			r := &request{Request: in, dashboard: d, w: w, ctx: in.Context(), zone: zoneOf(in)}
+			if in.Method == http.MethodGet {
+				r.ctx = sentinel.Unconfirmed(r.ctx)
+			}
 			if err := r.run(rt); err != nil {
 				r.showError(err)
 			}

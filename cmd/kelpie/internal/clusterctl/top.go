@@ -17,6 +17,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/connect"
 	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -47,7 +48,8 @@ Problems do not change the exit code. "kelpie silence" hides one by its key in b
 The JSON is {at, headline, counting, problems, silenced, queues, nodes}. A problem is {key,
 rule, title, detail, advice, queue, cause, jobs}. counting is true if 10 s were too short to
 read everything. On a Redis Cluster it also has masters: {address, away, shared, bytes, queues,
-jobs_per_minute, percent, hot, advice}. away_queues names the queues that cannot be read.`,
+jobs_per_minute, percent, hot, advice}. away_queues names the queues that cannot be read. Behind
+Sentinels it has reserve: {whole, confirmed, lacks, instances: {role, address, trouble}}.`,
 		Example: "  kelpie top\n  kelpie top --json | jq -r '.problems[].title'",
 		Args:    cli.ExactArgs(0, ""),
 		RunE:    f.Run(connect.Read, nil, f.show),
@@ -68,6 +70,7 @@ type topJSON struct {
 	Nodes    []view.Node        `json:"nodes"`
 	Masters  []overview.Master  `json:"masters,omitempty"`
 	Away     []string           `json:"away_queues,omitempty"`
+	Reserve  *sentinel.Reserve  `json:"reserve,omitempty"`
 }
 
 func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
@@ -82,7 +85,7 @@ func (f *topFlags) show(cmd *cobra.Command, c *queue.Client, _ []string) error {
 	return out.Result(topJSON{
 		view.Time(s.At), s.Headline(), s.Counting.Any() || s.Flows.Unchecked,
 		append([]overview.Problem{}, s.Problems...), append([]overview.Problem{}, s.Silenced...),
-		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View), s.Masters, s.Away,
+		cli.Map(s.Queues, (*overview.Queue).View), cli.Map(s.Nodes, overview.Node.View), s.Masters, s.Away, s.Reserve,
 	}, strings.Join(append(summaryLines(s, topRows, 1000), queueLines(s, topRows)...), "\n"))
 }
 
@@ -136,6 +139,9 @@ func summaryLines(s *overview.Snapshot, problems, width int) []string {
 		}
 	}
 	lines = append(append(lines, ""), wrap("Nodes:", nodes, width)...)
+	if s.Reserve != nil {
+		lines = append(lines, wrap("Redis:", s.Reserve.Summary(), width)...)
+	}
 	if s.Masters != nil {
 		lines = append(lines, wrap("Masters:", strings.Join(cli.Map(s.Masters, masterText), ", "), width)...)
 	}

@@ -15,12 +15,15 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // NothingWritten begins a hint. A command that works in steps removes it after its first step.
 const NothingWritten = "nothing was written; "
+
+const sentinelsHint = `a failover takes some seconds, and needs most Sentinels and a replica; "kelpie doctor" shows which of them answer`
 
 // Explain turns a server-wide Redis error into one sentence with the address and a hint. It
 // returns other errors unchanged.
@@ -35,6 +38,9 @@ func (s *Connection) Explain(err error) error {
 		if master := s.awayMaster(); master != "" {
 			return cli.Errorf(cli.ExitUnreachable, "start it again, or let a replica replace it", "master %s of the Redis Cluster is not reachable: %s", master, WhyNoAnswer(err))
 		}
+		if sentinel.HandleOf(s.RDB) != nil && !errors.Is(err, queue.ErrBusy) {
+			return cli.Errorf(cli.ExitUnreachable, sentinelsHint, "Redis behind the Sentinels %s is not reachable: %s", at, strings.TrimPrefix(WhyNoAnswer(err), "dial tcp: "))
+		}
 		if s.UnreadableConfig != "" {
 			return cli.WithHint(s.UnreadableConfig+" may name another Redis, and this user may not read it: use sudo or --redis", unreachable(at, err))
 		}
@@ -45,6 +51,8 @@ func (s *Connection) Explain(err error) error {
 		return cli.Errorf(cli.ExitRefused, `use another Redis; see "Managed services" in docs/redis.md`, "%s: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrRefused):
 		return refused(at, s.user(), err)
+	case errors.Is(err, queue.ErrReadOnly) && sentinel.HandleOf(s.RDB).Confirms() && !strings.HasPrefix(RedisMessage(err), "MISCONF"):
+		return cli.Errorf(cli.ExitFailed, NothingWritten+sentinelsHint, "Redis behind the Sentinels %s takes no writes: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrReadOnly):
 		return cli.Errorf(cli.ExitFailed, NothingWritten+readOnlyHint(RedisMessage(err)), "Redis at %s takes no writes: %s", at, RedisMessage(err))
 	case errors.Is(err, queue.ErrFull):
@@ -130,6 +138,8 @@ var (
 	unknownCommand   = regexp.MustCompile("nknown command ['`]?([^'`, ]+)")
 )
 
+const keepRights = "; do that on each server, and add it to their users.acl, or a restart undoes it"
+
 // refused explains a missing right, a missing command or a refused login.
 func refused(at, user string, err error) error {
 	message := RedisMessage(err)
@@ -143,9 +153,9 @@ func refused(at, user string, err error) error {
 		return cli.Errorf(cli.ExitRefused, "take rename-command "+name+" out of the configuration of Redis, or use another Redis",
 			"Redis at %s has renamed %s, which Kelpie needs", at, name)
 	case strings.Contains(message, "ACL SETUSER"):
-		return fault("an administrator of Redis must send it that line")
+		return fault("an administrator of Redis must send it that line" + keepRights)
 	case command != nil:
-		return fault("an administrator of Redis types: ACL SETUSER " + user + " +" + strings.ToLower(command[1]))
+		return fault("an administrator of Redis types: ACL SETUSER " + user + " +" + strings.ToLower(command[1]) + keepRights)
 	case strings.Contains(message, "NOPERM"), strings.Contains(message, "executing the script"), strings.Contains(message, "ACL failure"):
 		return fault(`"kelpie doctor" names all rights that the user ` + user + " lacks")
 	case strings.Contains(message, "DENIED"):

@@ -21,6 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/nodecmd"
 	"github.com/kelpiehq/kelpie/internal/overview"
 	"github.com/kelpiehq/kelpie/internal/rediscluster"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -97,8 +98,9 @@ func (d *doctor) checks() []doctorCheck {
 		{"time", checkNTP},
 		{"webhooks", func(context.Context) []finding { return judgeProxies(d.environ()) }},
 	}
+	reserve := []doctorCheck{{"reserve", d.checkReserve}}
 	if d.client == nil {
-		return local
+		return append(reserve, local...)
 	}
 	servers := []doctorCheck{
 		{"persistence", d.needsInfo(func(context.Context) []finding { return judgePersistence(d.server, d.info) })},
@@ -114,7 +116,7 @@ func (d *doctor) checks() []doctorCheck {
 		{"rights", d.checkRights},
 		{"data format", d.checkData},
 		{"keys", d.checkKeys},
-	}, servers, []doctorCheck{
+	}, servers, reserve, []doctorCheck{
 		{"redis host", d.needsInfo(d.checkRedisHost)},
 		{"nodes", d.checkNodes},
 		{"queues", d.checkQueues},
@@ -131,7 +133,8 @@ persistence, memory, replication, latency, clock, rights), gossip by TCP and UDP
 tokens and certificate of the HTTP API, the problems of "kelpie top", the table, rights and rows
 of each outbox, and the machine itself.
 Each line says ok, warning or error, what was found and, if necessary, what to do. On a Redis
-Cluster it checks each master, and says which queues share one and which one is hot.
+Cluster it checks each master, and says which queues share one and which one is hot. Behind
+Sentinels it logs in to each server, and says whether a replica could replace the master.
 
 Give it the settings of the node: its configuration file, flags or variables. It changes
 nothing, except that it writes the format of the data to an empty Redis.
@@ -153,7 +156,7 @@ func NewDoctor() *cobra.Command {
   kelpie doctor --json | jq -r '.[] | select(.status != "ok") | .found'`,
 		Args: cli.ExactArgs(0, ""),
 		RunE: cli.Run(func(cmd *cobra.Command, _ []string) error {
-			found := d.examine(cmd.Context(), cmd.Flags())
+			found := d.examine(sentinel.Unconfirmed(cmd.Context()), cmd.Flags())
 			if err := context.Cause(cmd.Context()); err != nil {
 				return err
 			}

@@ -102,7 +102,7 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	case !s.AOF:
 		all = append(all, warn(appendonly, "snapshots only: a crash of Redis loses the jobs since the last one"))
 	case s.Fsync == "no":
-		all = append(all, warn("redis-cli CONFIG SET appendfsync everysec, then CONFIG REWRITE",
+		all = append(all, warn("redis-cli CONFIG SET appendfsync everysec, then CONFIG REWRITE, on each server",
 			"AOF with appendfsync no: a crash of the machine may lose many seconds of jobs"))
 	case s.Fsync == "always":
 		all = append(all, fine("AOF, a crash of the machine loses nothing"))
@@ -113,7 +113,7 @@ func judgePersistence(s queue.Server, info map[string]string) (all []finding) {
 	}
 	switch {
 	case s.Forgets():
-		all = append(all, bad(cli.ExitFailed, "redis-cli ACL SETUSER default off '~*' '&*' +@all, and the same in its configuration",
+		all = append(all, bad(cli.ExitFailed, "redis-cli ACL SETUSER default off '~*' '&*' +@all, and the same in the configuration of each server",
 			"the default user of Redis may not write: a restart of Redis drops all jobs from its AOF"))
 	case s.AOF && s.Replay == "":
 		all = append(all, warn("redis-cli ACL GETUSER default, as its administrator, must show ~* and +@all, be it on or off: else a restart drops all jobs from the AOF",
@@ -195,7 +195,10 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 			online++
 		}
 	}
+	good, required := info["min_slaves_good_slaves"] // only if min-replicas-to-write is on
 	switch {
+	case least < 0 && good == "0":
+		return bad(cli.ExitFailed, "bring the replicas back", "no replica is current, and min-replicas-to-write is on: Redis refuses writes")
 	case online < least:
 		return bad(cli.ExitFailed, "bring the replicas back, or lower min-replicas-to-write",
 			"replicas online: %d, min-replicas-to-write: %d: Redis refuses writes", online, least)
@@ -203,9 +206,9 @@ func judgeReplication(replicas, least int, info map[string]string) finding {
 		return warn("look at the log of the others; a long copy is normal after a restart", "replicas online: %d of %d", online, replicas)
 	case replicas == 0:
 		return fine("master without replicas")
-	case least < 0:
-		return fine("master, replicas: %d; min-replicas-to-write cannot be seen without the right config|get", replicas)
-	case least == 0:
+	case least < 0 && required:
+		return fine("master, replicas: %d, min-replicas-to-write is on", replicas)
+	case least <= 0:
 		return fine("master, replicas: %d; a failover may lose the last jobs, since min-replicas-to-write is 0", replicas)
 	}
 	return fine("master, replicas: %d, min-replicas-to-write: %d", replicas, least)

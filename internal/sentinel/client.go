@@ -1,0 +1,174 @@
+package sentinel
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// Address names a master and its Sentinels.
+type Address struct {
+	Master             string
+	Sentinels          []string // host:port
+	Username, Password string   // of the Sentinels
+}
+
+// Handle is the part of a client that knows the Sentinels.
+type Handle struct {
+	address  Address
+	server   redis.Options // as the caller gave them
+	watch    *watch
+	observer atomic.Pointer[Observer]
+}
+
+// watches lets all clients of a process share the connections to their Sentinels.
+var watches sync.Map
+
+// clientAddr stands in the options of a client, in place of the address of a server.
+const clientAddr = "Sentinel"
+
+// NewClient returns a client of the master, with the options of server. It does not connect yet.
+func NewClient(a Address, server *redis.Options) *redis.Client {
+	h := &Handle{address: a, server: *server, watch: &watch{address: a}}
+	if server.Dialer == nil { // a program's own dialer may lead to another network
+		shared, _ := watches.LoadOrStore(fmt.Sprintf("%q %t", a, server.TLSConfig != nil), h.watch)
+		h.watch = shared.(*watch)
+	}
+	o := *server
+	o.Addr, o.Dialer = clientAddr, h.dialMaster
+	if !h.Confirms() {
+		return redis.NewClient(&o)
+	}
+	o.OnConnect = h.checkRights
+	rdb := redis.NewClient(&o)
+	rdb.AddHook(confirmer{h, rdb})
+	return rdb
+}
+
+// handleKey is the key of a **Handle in a context. With it, dialMaster only stores its handle.
+type handleKey struct{}
+
+// HandleOf returns the handle of a client from NewClient, and nil for any other. It does no I/O.
+// The dialer carries the handle, since a *redis.Client has no field for it.
+func HandleOf(rdb any) (h *Handle) {
+	if c, ok := rdb.(interface{ Options() *redis.Options }); ok && c.Options().Addr == clientAddr {
+		_, _ = c.Options().Dialer(context.WithValue(context.Background(), handleKey{}, &h), "", "")
+	}
+	return h
+}
+
+// Confirms reports whether the client confirms replies. h may be nil.
+func (h *Handle) Confirms() bool { return h != nil && Confirms(h.address.Master) }
+
+// Master returns the address of the master, or "" while the process has no connection to it. It
+// does no I/O, and h may be nil.
+func (h *Handle) Master() string {
+	if h == nil {
+		return ""
+	}
+	h.watch.mu.Lock()
+	defer h.watch.mu.Unlock()
+	return h.watch.master.address()
+}
+
+// dialMaster connects to the master. If that changes meanwhile, it turns to the new one.
+func (h *Handle) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) {
+	if to, ok := ctx.Value(handleKey{}).(**Handle); ok {
+		*to = h
+		return nil, net.ErrClosed
+	}
+	h.watch.hold(h)
+	defer h.watch.release()
+	for {
+		m, err := h.watch.findMaster(ctx)
+		if err != nil {
+			return nil, err
+		}
+		limited, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(m.ctx, cancel)
+		conn, err := h.dial(limited, m.addr)
+		stop()
+		cancel()
+		if err == nil {
+			return h.track(conn, m), nil
+		}
+		if m.ctx.Err() == nil || ctx.Err() != nil {
+			return nil, dialError(fmt.Errorf("the Sentinels name the master %s: %v", m.addr, err))
+		}
+	}
+}
+
+func (h *Handle) dial(ctx context.Context, addr string) (net.Conn, error) {
+	switch {
+	case h.server.Dialer != nil:
+		return h.server.Dialer(ctx, "tcp", addr)
+	case h.server.TLSConfig != nil:
+		return (&tls.Dialer{Config: h.server.TLSConfig}).DialContext(ctx, "tcp", addr)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
+}
+
+// dialError tells callers that nothing was sent.
+func dialError(err error) error { return &net.OpError{Op: "dial", Net: "tcp", Err: err} }
+
+// refusalError explains a refusal, and counts as a reply of Redis.
+type refusalError string
+
+func (e refusalError) Error() string { return string(e) }
+func (refusalError) RedisError()     {}
+
+// masterConn is a connection that ends when its server is no longer the master.
+type masterConn struct {
+	net.Conn
+	master  *master
+	release func()
+}
+
+// track makes a connection hold the watch until its pool closes it.
+func (h *Handle) track(conn net.Conn, m *master) net.Conn {
+	h.watch.hold(h)
+	stop := context.AfterFunc(m.ctx, func() { _ = conn.Close() })
+	return &masterConn{conn, m, sync.OnceFunc(func() {
+		stop()
+		h.watch.release()
+	})}
+}
+
+// Write refuses at once after a failover. So a command goes to no older master than the one that
+// was known before it.
+func (c *masterConn) Write(p []byte) (int, error) {
+	if c.master.ctx.Err() != nil {
+		return 0, net.ErrClosed
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *masterConn) Close() error {
+	defer c.release()
+	if err := c.Conn.Close(); c.master.ctx.Err() == nil {
+		return err
+	}
+	return nil // the failover has closed it already
+}
+
+// SyscallConn is how go-redis checks an idle connection before it sends a command.
+func (c *masterConn) SyscallConn() (syscall.RawConn, error) {
+	if c.master.ctx.Err() != nil {
+		return nil, net.ErrClosed
+	}
+	if socket, ok := c.Conn.(syscall.Conn); ok {
+		return socket.SyscallConn()
+	}
+	return unchecked{}, nil
+}
+
+// unchecked stands for the socket below TLS, in which go-redis must not look for data.
+type unchecked struct{ syscall.RawConn }
+
+func (unchecked) Read(func(uintptr) bool) error { return nil }

@@ -1,0 +1,145 @@
+package sentinel
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	inspectTimeout = 1500 * time.Millisecond // a scrape of the metrics has 2 s
+	catchUpMS      = 1000                    // a replica that needs longer is behind
+)
+
+// fields are those of INFO, or those that a Sentinel has about an instance.
+type fields = map[string]string
+
+// sentinelReport is what one Sentinel knows. Parts to which its user has no right are empty.
+type sentinelReport struct {
+	addr            string
+	err             error
+	leadsTo         string
+	info, master    fields
+	replicas, peers []fields
+}
+
+// serverReport is what a server says about itself.
+type serverReport struct {
+	err    error
+	info   fields
+	offset int64 // of a master, before it has waited for its replicas
+}
+
+// inspection has the reports of all Sentinels, and of the servers that they name.
+type inspection struct {
+	sentinels []sentinelReport
+	servers   map[string]*serverReport
+}
+
+// Inspect asks all Sentinels and logs in to all servers. It takes at most 1.5 s, and also works
+// without a master. It returns nil if h is nil.
+func (h *Handle) Inspect(ctx context.Context) *Reserve {
+	if h == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
+	defer cancel()
+	in := inspection{make([]sentinelReport, len(h.address.Sentinels)), map[string]*serverReport{}}
+	var calls sync.WaitGroup
+	var mu sync.Mutex
+	visit := func(addr string) { // at once, so that a silent Sentinel does not use up the time
+		mu.Lock()
+		defer mu.Unlock()
+		if addr != "" && in.servers[addr] == nil {
+			report := new(serverReport)
+			in.servers[addr] = report
+			calls.Go(func() { *report = h.inspectServer(ctx, addr) })
+		}
+	}
+	for i, addr := range h.address.Sentinels {
+		calls.Go(func() {
+			in.sentinels[i] = h.inspectSentinel(ctx, addr)
+			visit(in.sentinels[i].leadsTo)
+			for _, replica := range in.sentinels[i].replicas {
+				visit(addrOf(replica))
+			}
+		})
+	}
+	calls.Wait()
+	return in.reserve(h.Confirms())
+}
+
+func (h *Handle) inspectSentinel(ctx context.Context, addr string) sentinelReport {
+	l, err := h.openSentinel(ctx, addr)
+	if err != nil {
+		return sentinelReport{addr: addr, err: err}
+	}
+	defer l.close()
+	name := h.address.Master
+	a := l.ask(ctx, name)
+	if a.err != nil {
+		return sentinelReport{addr: addr, err: a.err}
+	}
+	info := redis.NewStringCmd(ctx, "info")
+	master := redis.NewMapStringStringCmd(ctx, "sentinel", "master", name)
+	replicas := redis.NewMapStringStringSliceCmd(ctx, "sentinel", "replicas", name)
+	peers := redis.NewMapStringStringSliceCmd(ctx, "sentinel", "sentinels", name)
+	l.send(ctx, info, master, replicas, peers)
+	if err := peers.Err(); err != nil && !isReply(err) {
+		return sentinelReport{addr: addr, err: err}
+	}
+	return sentinelReport{addr, nil, a.leadsTo, parseFields(info.Val(), "\r\n", ":"), master.Val(), replicas.Val(), peers.Val()}
+}
+
+func (h *Handle) inspectServer(ctx context.Context, addr string) serverReport {
+	l, err := h.open(ctx, addr, h.server)
+	if err != nil {
+		return serverReport{err: err}
+	}
+	defer l.close()
+	text, err := l.Info(ctx, "replication").Result()
+	r := serverReport{err: err, info: parseFields(text, "\r\n", ":")}
+	if !h.Confirms() || r.info["role"] != "master" {
+		return r
+	}
+	r.offset = number(r.info["master_repl_offset"])
+	after := redis.NewStringCmd(ctx, "info", "replication")
+	l.send(ctx, redis.NewIntCmd(ctx, "publish", channel, ""), redis.NewIntCmd(ctx, "wait", r.info["connected_slaves"], catchUpMS), after)
+	if after.Err() == nil {
+		r.info = parseFields(after.Val(), "\r\n", ":")
+	}
+	return r
+}
+
+// parseFields reads a list of names and values.
+func parseFields(text, betweenFields, afterName string) fields {
+	all := fields{}
+	for field := range strings.SplitSeq(text, betweenFields) {
+		if name, value, ok := strings.Cut(field, afterName); ok {
+			all[name] = value
+		}
+	}
+	return all
+}
+
+// troubleOf describes an error in words that follow the name of an instance.
+func troubleOf(err error) string {
+	word, _, _ := strings.Cut(err.Error(), " ")
+	switch {
+	case word == "WRONGPASS", word == "NOAUTH":
+		return refusesLogin
+	case errors.As(err, new(unknownMasterError)):
+		return "does not know this master"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "does not run"
+	case errors.As(err, new(net.Error)):
+		return "does not answer"
+	}
+	return "cannot be asked: " + err.Error()
+}

@@ -1,0 +1,215 @@
+package sentinel
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Reserve says whether a replica could replace the master now.
+//
+// With confirmed replies it is whole if there are exactly two replicas and three Sentinels, all
+// without trouble. Other set-ups need one replica, and enough Sentinels for an election.
+type Reserve struct {
+	Whole     bool       `json:"whole"`
+	Confirmed bool       `json:"confirmed"` // replies are confirmed
+	Lacks     []string   `json:"lacks"`     // why it is not whole
+	Instances []Instance `json:"instances"` // the master, the replicas, and the Sentinels of the address
+}
+
+// Instance is a server or a Sentinel.
+type Instance struct {
+	Role    string `json:"role"` // master, replica or sentinel
+	Addr    string `json:"address"`
+	Trouble string `json:"trouble"` // such as "does not answer"; or ""
+}
+
+func (i Instance) String() string { return strings.TrimSpace(i.Role + " " + i.Addr + " " + i.Trouble) }
+
+// Summary returns a line such as "master 10.0.0.1:6379, 2 of 2 replicas, 3 of 3 Sentinels".
+func (r *Reserve) Summary() string {
+	master := "no master"
+	if len(r.Instances) > 0 && r.Instances[0].Role == "master" {
+		master = r.Instances[0].String()
+	}
+	ready, replicas := r.count("replica")
+	answering, sentinels := r.count("sentinel")
+	return fmt.Sprintf("%s, %d of %d replicas, %d of %d Sentinels", master, ready, replicas, answering, sentinels)
+}
+
+func (r *Reserve) count(role string) (healthy, all int) {
+	for _, i := range r.Instances {
+		if i.Role == role {
+			all++
+			if i.Trouble == "" {
+				healthy++
+			}
+		}
+	}
+	return healthy, all
+}
+
+const refusesLogin = "refuses the login"
+
+// reserve judges the reports.
+func (in inspection) reserve(confirmed bool) *Reserve {
+	var answers []answer
+	for _, s := range in.sentinels {
+		answers = append(answers, answer{leadsTo: s.leadsTo})
+	}
+	r, master := &Reserve{Confirmed: confirmed, Lacks: []string{}}, chooseMaster(answers, "")
+	if master != "" {
+		r.Instances = append([]Instance{{"master", master, in.masterTrouble(master)}}, in.replicas(master, confirmed)...)
+	}
+	for _, s := range in.sentinels {
+		r.Instances = append(r.Instances, Instance{"sentinel", s.addr, s.trouble(master)})
+	}
+	if confirmed {
+		r.Lacks = append(r.Lacks, in.lacksOfThree(r)...)
+	} else {
+		r.Lacks = append(r.Lacks, in.lacksOfAny(r)...)
+	}
+	r.Whole = len(r.Lacks) == 0
+	return r
+}
+
+func (in inspection) masterTrouble(addr string) string {
+	switch s := in.servers[addr]; {
+	case s.err != nil:
+		return troubleOf(s.err)
+	case s.info["role"] != "master":
+		return "is a replica"
+	}
+	return ""
+}
+
+// replicas lists those that the master or a Sentinel knows.
+func (in inspection) replicas(master string, confirmed bool) (all []Instance) {
+	links := map[string]fields{} // what the master says; nil for a replica that is not connected
+	for addr := range in.servers {
+		links[addr] = nil
+	}
+	delete(links, master)
+	m := in.servers[master]
+	for i := range number(m.info["connected_slaves"]) {
+		if link := parseFields(m.info[fmt.Sprint("slave", i)], ",", "="); number(link["port"]) > 0 { // a backup has no port
+			links[addrOf(link)] = link
+		}
+	}
+	for _, addr := range slices.Sorted(maps.Keys(links)) {
+		all = append(all, Instance{"replica", addr, replicaTrouble(in.servers[addr], links[addr], m.offset, confirmed)})
+	}
+	return all
+}
+
+// maxLag is in seconds. A replica reports to its master once a second.
+const maxLag = 10
+
+// replicaTrouble judges a replica by its own report, which may be nil, and by its link to the master.
+func replicaTrouble(own *serverReport, link fields, masterOffset int64, confirmed bool) string {
+	switch {
+	case own != nil && own.err != nil:
+		return troubleOf(own.err)
+	case link == nil:
+		return "does not follow the master"
+	case link["state"] != "online":
+		return "is copying the data"
+	case number(link["offset"]) < masterOffset, number(link["lag"]) > maxLag:
+		return "is behind"
+	case own == nil && confirmed:
+		return "is not known to the Sentinels yet"
+	case own == nil:
+		return ""
+	}
+	switch priority := own.info["slave_priority"]; {
+	case priority == "0":
+		return "may not become the master yet (replica-priority is 0)"
+	case priority != "100" && confirmed: // Sentinel compares priorities before offsets
+		return "has replica-priority " + priority + " instead of 100"
+	}
+	return ""
+}
+
+func (s sentinelReport) trouble(master string) string {
+	switch {
+	case s.err != nil:
+		return troubleOf(s.err)
+	case s.info["sentinel_tilt"] == "1":
+		return "rests for 30 s after a pause of its machine (TILT)"
+	case s.leadsTo != master:
+		return "names the master " + s.leadsTo
+	}
+	return ""
+}
+
+// reachable counts the instances that a Sentinel can use.
+func reachable(instances []fields) (n int) {
+	for _, i := range instances {
+		if !strings.Contains(i["flags"], "s_down") && !strings.Contains(i["flags"], "disconnected") {
+			n++
+		}
+	}
+	return n
+}
+
+// lacksOfThree names what three machines lack. What the Sentinels think of others is left out
+// while an instance has trouble, since it would only repeat that.
+func (in inspection) lacksOfThree(r *Reserve) (lacks []string) {
+	for _, i := range r.Instances {
+		if i.Trouble != "" {
+			lacks = append(lacks, i.String())
+		}
+	}
+	const others = Machines - 1
+	if _, replicas := r.count("replica"); replicas != others && len(in.servers) > 0 {
+		lacks = append(lacks, fmt.Sprintf("the number of replicas is %d, and must be 2", replicas))
+	}
+	if lacks != nil {
+		return lacks
+	}
+	addrByID := map[string]string{}
+	for _, s := range in.sentinels {
+		id, trouble := cmp.Or(s.info["run_id"], s.addr), ""
+		switch {
+		case addrByID[id] != "":
+			trouble = "is the same as " + addrByID[id]
+		case strings.Contains(s.master["flags"], "failover_in_progress"):
+			trouble = "leads a failover"
+		case s.master["flags"] != "master":
+			trouble = "does not reach the master"
+		case reachable(s.replicas) < others:
+			trouble = "does not reach both replicas"
+		case reachable(s.peers) < others:
+			trouble = "does not reach both other Sentinels"
+		case len(s.peers) > others:
+			trouble = "knows more than three Sentinels"
+		}
+		addrByID[id] = s.addr
+		if trouble != "" {
+			lacks = append(lacks, Instance{"sentinel", s.addr, trouble}.String())
+		}
+	}
+	return lacks
+}
+
+// lacksOfAny names what keeps any set of Sentinels from replacing their master.
+func (in inspection) lacksOfAny(r *Reserve) (lacks []string) {
+	if ready, _ := r.count("replica"); ready == 0 && len(in.servers) > 0 {
+		lacks = append(lacks, "no replica could replace the master")
+	}
+	hasQuorum := func(s sentinelReport) bool {
+		majority := (len(s.peers)+1)/2 + 1
+		return s.err == nil && 1+reachable(s.peers) >= max(majority, int(number(s.master["quorum"])))
+	}
+	if !slices.ContainsFunc(in.sentinels, hasQuorum) {
+		lacks = append(lacks, "too few Sentinels are left to elect a master")
+	}
+	for _, i := range r.Instances {
+		if i.Role == "replica" && i.Trouble == refusesLogin { // the Sentinels would promote it all the same
+			lacks = append(lacks, i.String())
+		}
+	}
+	return lacks
+}

@@ -1,0 +1,221 @@
+package sentinel
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	askEvery   = 500 * time.Millisecond
+	retryEvery = 200 * time.Millisecond // after a Sentinel has not answered
+)
+
+// watch is what a process knows of one set of Sentinels. Its goroutines run only while somebody
+// holds it, so they end when the last client is closed.
+type watch struct {
+	address Address
+
+	// Until this time, calls do not wait for the second replica. nil while it keeps up.
+	skipSecondUntil atomic.Pointer[time.Time]
+
+	mu      sync.Mutex
+	holders int
+	handle  *Handle // of the newest holder, which says how to connect
+	stop    context.CancelFunc
+	askNow  []chan struct{} // by Sentinel; one slot each
+	answers []answer        // by Sentinel
+	changed chan struct{}   // closed at the next answer
+	master  *master         // nil until a Sentinel has named one
+	peers   []string        // further Sentinels, from the last answer
+}
+
+// master is one server for as long as it is the master. Then its context ends.
+type master struct {
+	addr string
+	ctx  context.Context
+	end  context.CancelFunc
+}
+
+// hold starts the goroutines if necessary. release must follow.
+func (w *watch) hold(h *Handle) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.handle = h
+	w.holders++
+	if w.holders > 1 {
+		return
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	w.stop, w.askNow, w.changed = stop, nil, make(chan struct{})
+	w.answers = make([]answer, len(w.address.Sentinels))
+	for i := range w.answers {
+		w.askNow = append(w.askNow, make(chan struct{}, 1))
+		go w.poll(ctx, i, w.askNow[i])
+	}
+}
+
+func (w *watch) release() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.holders--
+	if w.holders == 0 {
+		w.stop()
+		w.master, w.handle = nil, nil
+	}
+}
+
+// poll asks one Sentinel until ctx ends.
+func (w *watch) poll(ctx context.Context, i int, askNow <-chan struct{}) {
+	var l *link
+	defer func() { l.close() }()
+	for ctx.Err() == nil {
+		var a answer
+		if l != nil {
+			a = l.ask(ctx, w.address.Master)
+		} else {
+			l, a = w.connect(ctx, i)
+		}
+		w.record(ctx, i, a)
+		pause, wake := askEvery, askNow
+		if a.err != nil {
+			l.close()
+			l, pause, wake = nil, retryEvery, nil
+		}
+		select {
+		case <-ctx.Done():
+		case <-wake:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// connect opens a link to a Sentinel and asks it. An address without confirmation may list only
+// some Sentinels. If none of them answers, a peer that they have named stands in.
+func (w *watch) connect(ctx context.Context, i int) (l *link, a answer) {
+	w.mu.Lock()
+	h, addrs := w.handle, []string{w.address.Sentinels[i]}
+	if !Confirms(w.address.Master) && len(w.peers) > 0 && chooseMaster(w.answers, "") == "" {
+		addrs = append(addrs, w.peers[rand.N(len(w.peers))])
+	}
+	w.mu.Unlock()
+	if ctx.Err() != nil {
+		return nil, answer{err: ctx.Err()}
+	}
+	for _, addr := range addrs {
+		l.close()
+		a = answer{asked: time.Now()}
+		if l, a.err = h.openSentinel(ctx, addr); a.err == nil {
+			a = l.ask(ctx, w.address.Master)
+		}
+		if a.err == nil {
+			break
+		}
+	}
+	return l, a
+}
+
+// record stores an answer, and changes the master if most Sentinels now name another one.
+func (w *watch) record(ctx context.Context, i int, a answer) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if ctx.Err() != nil {
+		return
+	}
+	w.answers[i] = a
+	if a.err == nil {
+		w.peers = slices.DeleteFunc(slices.Clone(a.peers), func(p string) bool { return slices.Contains(a.down, p) })
+	}
+	old := w.master
+	if addr := chooseMaster(w.answers, old.address()); addr != old.address() {
+		w.master = &master{addr: addr}
+		w.master.ctx, w.master.end = context.WithCancel(ctx)
+		if old != nil {
+			old.end()
+		}
+	}
+	close(w.changed)
+	w.changed = make(chan struct{})
+}
+
+// address may be called on nil.
+func (m *master) address() string {
+	if m == nil {
+		return ""
+	}
+	return m.addr
+}
+
+// await calls done under the lock, now and after each answer, until it returns true or ctx ends.
+func (w *watch) await(ctx context.Context, done func() bool) {
+	for {
+		w.mu.Lock()
+		isDone, changed := done(), w.changed
+		w.mu.Unlock()
+		if isDone {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// findMaster waits until a Sentinel has named the master, or all have failed. The caller holds w.
+func (w *watch) findMaster(ctx context.Context) (m *master, err error) {
+	w.await(ctx, func() bool {
+		if w.master != nil {
+			m, err = w.master, nil
+			return true
+		}
+		err = w.whyNoMaster()
+		return !slices.ContainsFunc(w.answers, func(a answer) bool { return a.err == nil })
+	})
+	return m, err
+}
+
+// whyNoMaster prefers what a Sentinel has replied, such as a refused login, to the silence of others.
+func (w *watch) whyNoMaster() error {
+	var reasons []string
+	for i, a := range w.answers {
+		switch {
+		case isReply(a.err):
+			return dialError(refusalError(fmt.Sprintf("Sentinel %s: %v", w.address.Sentinels[i], a.err)))
+		case errors.As(a.err, new(unknownMasterError)):
+			return dialError(a.err)
+		case a.err == nil:
+			reasons = append(reasons, w.address.Sentinels[i]+": no answer in time")
+		default:
+			reasons = append(reasons, a.err.Error())
+		}
+	}
+	return dialError(errors.New("no Sentinel answers: " + strings.Join(reasons, "; ")))
+}
+
+// judge asks all Sentinels about a reply of m that has just arrived. Concurrent calls share the
+// questions that were sent after their replies. The caller holds w.
+func (w *watch) judge(ctx context.Context, m *master) verdict {
+	replied, v := time.Now(), undecided
+	for _, askNow := range w.askNow {
+		select {
+		case askNow <- struct{}{}:
+		default:
+		}
+	}
+	w.await(ctx, func() bool {
+		v = verdictOf(w.answers, m.addr, replied)
+		if w.master != m { // the reply may have come from another server
+			v = doubtful
+		}
+		return v != undecided
+	})
+	return v
+}

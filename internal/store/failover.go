@@ -1,0 +1,23 @@
+package store
+
+import (
+	"context"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// NoteMaster stores the address of the master behind Sentinels. If another one was stored, it
+// writes the failover to the audit log.
+func (c *Store) NoteMaster(ctx context.Context, addr string) error {
+	meta := c.Keys.Shared("meta")
+	old, err := c.Redis.HGet(ctx, meta, "master").Result()
+	if err != nil && !IsNil(err) || old == addr {
+		return WrapError("note the master", err)
+	}
+	if old != "" {
+		if err := c.Record(ctx, Act{Who: "Sentinel", What: ActFailover, Target: addr, Detail: "in place of " + old}); err != nil {
+			return err
+		}
+	}
+	return WrapError("note the master", c.Force(ctx, func(pipe redis.Pipeliner) { pipe.HSet(ctx, meta, "master", addr) }))
+}

@@ -1,0 +1,43 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/sentinel"
+)
+
+var reserveWhole = desc("redis_reserve_whole", "1 if a replica could replace the master now, else 0. Only behind Sentinels.")
+
+func (s sample) reserve(ctx context.Context, h *sentinel.Handle) {
+	if r := h.Inspect(ctx); r != nil {
+		s.gauge(reserveWhole, boolean(r.Whole))
+	}
+}
+
+// failoverLoop logs each new master behind Sentinels, until ctx ends. The sweeper also writes it
+// to the audit log.
+func (s *session) failoverLoop(ctx context.Context) {
+	st := s.node.redis.data.Store()
+	logged, stored := st.Sentinel.Master(), ""
+	for st.Sentinel != nil && sleep(ctx, s.node.cfg.Heartbeat) {
+		master := st.Sentinel.Master()
+		if master == "" || !s.heartbeatsAnswered(time.Now()) {
+			continue
+		}
+		if master != logged {
+			s.log.Warn().Str("from", logged).Str("to", master).Msg("failover: Redis has a new master")
+			logged, stored = master, ""
+		}
+		if master != stored && s.sweeper.Stats().Sweeping && st.NoteMaster(ctx, master) == nil {
+			stored = master
+		}
+	}
+}
+
+// isDeaf reports that Redis may get the commands of this node, but no reply has been confirmed for
+// most of a lease. One broken link between two of three machines does that. The node must then give
+// up the lock and fall silent, or it would keep its jobs from the node that can still work.
+func (s *session) isDeaf() bool {
+	return s.leaseUncertain.Load() && s.node.redis.control.Store().Sentinel.Confirms()
+}
