@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import inspect
 import json
+import time
 from collections.abc import Awaitable, Callable, Container, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
@@ -70,6 +71,7 @@ def _request(
 
 
 def _enqueue(node: TestNode, job: Request[Any]) -> None:
+    time.sleep(0.001)  # `pending` orders jobs by the millisecond of their enqueue
     try:
         node.enqueue(job)
     except Conflict:  # a duplicate makes no job
