@@ -171,7 +171,11 @@ func TestBothRunsOnARealServerAndOnMiniredis(t *testing.T) {
 			t.Errorf("EVAL: %v, %v", reply, err)
 		}
 	})
-	if got := strings.Join(kinds, " "); got != "redis-server miniredis" {
+	want := "redis-server miniredis"
+	if testing.Short() {
+		want = "redis-server"
+	}
+	if got := strings.Join(kinds, " "); got != want {
 		t.Errorf("ran on %q", got)
 	}
 }
