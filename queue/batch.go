@@ -61,7 +61,7 @@ func (l *sender) encode(ctx context.Context, f *batch) error {
 	s := f.commands[0].script
 	age, err := l.prepare(ctx, s)
 	if err != nil {
-		until := time.Now().Add(l.c.opts.Patience)
+		until := l.patienceEnd(f)
 		for try := 0; l.c.store.IsMoving(err) && time.Now().Before(until) && !abandoned(f.commands) && l.pause(try); try++ {
 			age, err = l.prepare(ctx, s)
 		}

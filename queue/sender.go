@@ -3,7 +3,6 @@ package queue
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -38,6 +37,7 @@ type sender struct {
 	wasRegistered bool          // at any time
 	keysChecked   bool          // a single job has had all keys checked since registeredAt
 	uniqueAllowed bool          // Redis has accepted unique jobs; until then they share no batch, since its user may lack the rights
+	gaveUp        bool          // replies are confirmed, and the last batch found no master in time
 	sent          *store.Script // the last one
 	head          []any         // the start of its commands
 	pushCall      pushCall
@@ -52,6 +52,8 @@ type command struct {
 	items    int   // outcomes that it expects, one letter each; 0: the whole text
 	bytes    int
 	replicas int
+
+	patienceEnd time.Time // only if replies are confirmed
 
 	jobs     []Request // that it stores, if it does
 	payloads []byte    // of jobs, one behind the other
@@ -125,6 +127,9 @@ func (l *sender) put(m *command) error {
 	if l.c.isClosed() {
 		return ErrClosed
 	}
+	if l.c.store.Sentinel.Confirms() {
+		m.patienceEnd = time.Now().Add(l.c.opts.Patience)
+	}
 	l.waiting = append(l.waiting, m)
 	if !l.busy {
 		l.busy = true
@@ -182,7 +187,7 @@ func (l *sender) fill(f *batch, lone bool) bool {
 		if n > 0 && (m.script != first.script || m.items == 0 || first.items == 0 || items > batchItems || bytes > store.MaxBatchBytes) {
 			break
 		}
-		if m.unique != first.unique && !l.uniqueAllowed || n > 0 && (m.rows != nil || first.rows != nil) {
+		if m.unique != first.unique && !l.uniqueAllowed || n > 0 && (m.rows != nil || first.rows != nil || l.mayWaitLonger(m, first)) {
 			break
 		}
 		n++
@@ -195,6 +200,7 @@ func (l *sender) fill(f *batch, lone bool) bool {
 
 // deliver gives each caller of a batch its outcomes.
 func (l *sender) deliver(f *batch, outcomes string, err error) {
+	l.gaveUp = l.c.store.Sentinel.Confirms() && l.c.store.IsMoving(err)
 	owners := ""
 	if f.hasUnique() {
 		outcomes, owners, _ = strings.Cut(outcomes, " ")
@@ -240,7 +246,7 @@ func (l *sender) repeat(ctx context.Context, f *batch, unknown bool) (string, er
 	for _, m := range f.commands {
 		replicas = max(replicas, m.replicas)
 	}
-	until, back := time.Now().Add(l.c.opts.Patience), false
+	until, back := l.patienceEnd(f), false
 	for try := 0; ; try++ {
 		l.c.acquire()
 		r, err := l.roundTrip(ctx, f, replicas, unknown)
@@ -345,21 +351,4 @@ func (l *sender) answer(r store.Reply, err error, unknown bool) (string, error) 
 		return "", fmt.Errorf("%w: the command was more than 5 min old when Redis got it", ErrUnknown)
 	}
 	return "", fmt.Errorf("%w: %w", ErrUnknown, ErrStale)
-}
-
-func abandoned(batch []*command) bool {
-	return !slices.ContainsFunc(batch, func(m *command) bool { return !m.gone.Load() })
-}
-
-// pause waits before a repeat, with jitter; false when the client closes.
-func (l *sender) pause(try int) bool {
-	most := min(50*time.Millisecond<<min(try, 5), time.Second)
-	timer := time.NewTimer(most/2 + rand.N(most/2))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-l.c.closed:
-		return false
-	}
 }

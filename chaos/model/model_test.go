@@ -35,6 +35,12 @@ var places = map[string]map[string][][2]string{
 		"AGAIN":  {{"sweeper/audit.go", "soon := !c.surveyed"}},
 		"TOKEN":  {{"internal/store/lua/exchange/settle.lua", "held[j] ~= token"}},
 	},
+	"failover": {
+		"ASK":   {{"internal/sentinel/confirm.go", "case replicas.Val() >= 2:"}},
+		"EACH":  {{"internal/sentinel/confirm.go", "switch w.judge(ctx, m) {"}},
+		"AFTER": {{"internal/sentinel/rule.go", "!a.asked.After(replied)"}},
+		"ALL":   {{"internal/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)"}},
+	},
 	"calls": {
 		"TURN":     {{"internal/store/lua/prelude.lua", "tonumber(turn) < tonumber(n)"}},
 		"KEPT":     {{"internal/store/lua/prelude.lua", "return {'OK', int(ms), outcomes}"}},

@@ -15,12 +15,10 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/process"
 )
 
-// masterName is the Sentinels' name for the master.
-const masterName = "mymaster"
-
 // Sentinel is a master with two replicas, and three Sentinels that watch them. They
 // replace a master that is silent for 1.5 s.
 type Sentinel struct {
+	master    string // the Sentinels' name for it
 	servers   []*Server
 	sentinels []*sentinel
 }
@@ -34,12 +32,16 @@ type sentinel struct {
 
 // StartSentinel starts all six processes. It waits until the Sentinels know each
 // other and the replicas have the master's data. The options are those of each
-// server; Name is the beginning of its process's name.
+// server; Name is the beginning of its process's name. If it ends in -confirmed, it is also the
+// name of the master, so that Kelpie confirms replies.
 func StartSentinel(ctx context.Context, g *process.Group, o Options) (_ *Sentinel, err error) {
 	if o, err = o.withDefaults(ctx); err != nil {
 		return nil, err
 	}
-	s := &Sentinel{}
+	s := &Sentinel{master: "mymaster"}
+	if strings.HasSuffix(o.Name, "-confirmed") {
+		s.master = o.Name
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.Close())
@@ -83,10 +85,10 @@ func (s *Sentinel) startOne(ctx context.Context, g *process.Group, o Options, na
 	lines := []string{
 		"port " + strconv.Itoa(port), "bind " + o.Host, "protected-mode no", `dir "` + dir + `"`,
 		"sentinel announce-ip " + o.Host,
-		"sentinel monitor " + masterName + " " + s.servers[0].hostPort() + " 2",
-		"sentinel down-after-milliseconds " + masterName + " 1500",
-		"sentinel failover-timeout " + masterName + " 3000",
-		"sentinel parallel-syncs " + masterName + " 2",
+		"sentinel monitor " + s.master + " " + s.servers[0].hostPort() + " 2",
+		"sentinel down-after-milliseconds " + s.master + " 1500",
+		"sentinel failover-timeout " + s.master + " 3000",
+		"sentinel parallel-syncs " + s.master + " 2",
 	}
 	if err := os.WriteFile(config, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		return nil, err
@@ -116,7 +118,7 @@ func (s *Sentinel) URL() string {
 	for _, w := range s.sentinels {
 		addrs = append(addrs, w.addr)
 	}
-	return "redis+sentinel://" + strings.Join(addrs, ",") + "/" + masterName
+	return "redis+sentinel://" + strings.Join(addrs, ",") + "/" + s.master
 }
 
 // Servers are the three servers. Any of them can be the master.
@@ -137,7 +139,7 @@ func (s *Sentinel) Master(ctx context.Context) (*Server, error) {
 
 // masterOf asks one Sentinel.
 func (s *Sentinel) masterOf(ctx context.Context, w *sentinel) (*Server, error) {
-	hostPort, err := w.rdb.GetMasterAddrByName(ctx, masterName).Result()
+	hostPort, err := w.rdb.GetMasterAddrByName(ctx, s.master).Result()
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +230,7 @@ func (s *Sentinel) waitHealthy(ctx context.Context) error {
 			}
 		}
 		for _, w := range s.sentinels {
-			if err := w.check(ctx); err != nil {
+			if err := w.check(ctx, s.master); err != nil {
 				return err
 			}
 		}
@@ -261,7 +263,7 @@ func (s *Server) replication(ctx context.Context) (map[string]string, error) {
 
 // check returns an error until the Sentinel sees two healthy replicas and two other
 // Sentinels.
-func (w *sentinel) check(ctx context.Context) error {
+func (w *sentinel) check(ctx context.Context, masterName string) error {
 	m, err := w.rdb.Master(ctx, masterName).Result()
 	if err != nil {
 		return err
