@@ -141,31 +141,41 @@ func (r *run) runFaults(ctx context.Context) error {
 		}
 	}
 	var faults sync.WaitGroup
-	faults.Go(func() {
-		if err := r.operateFlows(ctx); err != nil {
-			r.fail(err)
-		}
-	})
-	if r.soak != nil {
+	start := func(do func() error) {
 		faults.Go(func() {
-			if err := r.soak.Run(ctx, r.plan.Settings.Duration); err != nil {
+			if err := do(); err != nil {
 				r.fail(err)
 			}
 		})
 	}
-	for _, f := range r.plan.Plan {
-		faults.Go(func() {
-			if history.Sleep(ctx, time.Until(r.begin.Add(f.At))) != nil {
-				return
-			}
-			if err := fault.Inject(ctx, r.world, f); err != nil {
-				r.fail(err)
-			}
-		})
+	start(func() error { return r.operateFlows(ctx) })
+	if r.soak != nil {
+		start(func() error { return r.soak.Run(ctx, r.plan.Settings.Duration) })
+	}
+	if r.store.machines != nil { // only one of them may fail at a time
+		start(func() error { return r.inject(ctx, r.plan.Plan...) })
+		start(func() error { return r.outbox.Produce(ctx, r.Dir, r.plan.Settings) })
+	} else {
+		for _, f := range r.plan.Plan {
+			start(func() error { return r.inject(ctx, f) })
+		}
 	}
 	err := history.Sleep(ctx, time.Until(r.begin.Add(r.plan.Settings.Duration)))
 	faults.Wait()
 	return err
+}
+
+// inject does faults one after the other, none before its time.
+func (r *run) inject(ctx context.Context, faults ...history.Fault) error {
+	for _, f := range faults {
+		if history.Sleep(ctx, time.Until(r.begin.Add(f.At))) != nil {
+			break
+		}
+		if err := fault.Inject(ctx, r.world, f); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // waitForEnd waits until the producers are done and all flows and jobs have ended, at most

@@ -19,6 +19,7 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/fault/cluster"
 	"github.com/kelpiehq/kelpie/chaos/fault/proxy"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/rows"
 	"github.com/kelpiehq/kelpie/chaos/load"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/chaos/soak"
@@ -45,7 +46,8 @@ type run struct {
 	workers     []*process.Service // pull workers
 	faults      *history.Writer
 	world       *fault.World
-	soak        *soak.Soak // nil in other scenarios
+	soak        *soak.Soak   // nil in other scenarios
+	outbox      *rows.Outbox // nil without three machines
 
 	fail    context.CancelCauseFunc // ends a run that cannot go on
 	serving sync.WaitGroup          // the proxies
@@ -277,6 +279,7 @@ func (r *run) openWorld() {
 	w := &fault.World{
 		Links: map[string]fault.RedisLink{}, Handlers: r.cluster, Gossip: r.cluster.Links(), Cables: map[string]fault.NetworkCable{},
 		Redis: r.store.redis, Failover: r.store.failover, Cluster: r.store.cluster, Space: r.space, Settings: r.plan.Settings, Record: r.record,
+		Machines: r.store.machines,
 	}
 	for i, n := range r.cluster.Nodes() {
 		if i == 0 && r.soak != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
@@ -29,6 +30,7 @@ type runRedis struct {
 	redis    fault.Redis
 	failover func(context.Context) error
 	cluster  *redisserver.Cluster
+	machines *machines.Three
 	closers  []func() error
 }
 
@@ -40,6 +42,9 @@ func openStore(ctx context.Context, r *run) (runRedis, error) {
 	o := redisserver.Options{Host: r.cluster.Host(), Fsync: r.Scenario.Server.Fsync}
 	if r.Scenario.Server.Cluster {
 		return clusterStore(ctx, r, o)
+	}
+	if r.Scenario.Server.Machines {
+		return machineStore(ctx, r)
 	}
 	if r.Scenario.Server.Sentinel {
 		s, err := redisserver.StartSentinel(ctx, r.group, o)

@@ -13,7 +13,7 @@ import (
 // Kinds of faults, by what they can do. Package fault has them all.
 var (
 	// onConnections keep a node from Redis. onCommands do it only if they hit heartbeats.
-	onConnections = []string{"cut-redis", "half-open", "no-replies", "no-commands", "frozen", "cut", "unplug"}
+	onConnections = []string{"cut-redis", "half-open", "no-replies", "no-commands", "frozen", "cut", "unplug", "machine-cut", "machine-link"}
 	onCommands    = []string{"hold", "late", "lose"}
 	onGossip      = []string{"cut-gossip", "gossip-one-way", "gossip-loss", "gossip-duplicate", "gossip-delay"}
 	// onRedis keep all nodes from Redis, or Redis from writing.
@@ -182,7 +182,7 @@ func (f *faults) during(from, to int64, pick func(*fault) bool) *fault {
 }
 
 // harmsRedis and harmsLinks pick faults for during.
-func harmsRedis(b *fault) bool { return b.is(onRedis...) }
+func harmsRedis(b *fault) bool { return b.is(onRedis...) || b.onMachine() }
 
 func harmsLinks(b *fault) bool {
 	return harmsRedis(b) || b.is(onConnections...) || b.is(onCommands...) || b.is(onGossip...) || b.kind == "slow"

@@ -88,7 +88,7 @@ func (j *judge) checkDurable() {
 	}
 	for _, r := range j.runs.all {
 		a := r.claim
-		if a == nil || a.end == nil {
+		if a == nil || a.end == nil || r.Worker == "" {
 			continue
 		}
 		j.checked(Condemned, 1)

@@ -274,7 +274,7 @@ var Coverages = []string{
 	RedisRestarts, RedisOutages, Partitions, Promotions, Retries, DeadJobs, Sweepers, Jobs, Failovers, Rollbacks, FullRedis, Twins,
 	Cancels, Removals, Revivals, Pauses, Limits, FullQueues, KeyRefusals, Replacements, Expiries, FiredTicks, OldRuns,
 	WorkerKills, ExpiredLeases, LostLeases, Elsewhere, FailingNodes, OnceCut, OrphansDone, OrphansExpired,
-	FullStarts, FullElections,
+	FullStarts, FullElections, relayedRows,
 	HeldAhead, GivenBack, KillsAhead, StopsAhead, FreezesAhead, LimitsAhead,
 	GroupsFull, RatesUsed, GroupHolds, HeadsAgain, GroupsBlocked,
 	FlowsEnded, FlowsInLoss, FlowsCancelled, AddedJobs, InputsRead, JobsRedone, IDsReserved,

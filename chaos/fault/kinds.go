@@ -55,7 +55,7 @@ type injectFunc func(ctx context.Context, i *injection) error
 
 // Kinds returns all kinds, by family.
 func Kinds() []Kind {
-	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds)
+	return slices.Concat(processKinds, handlerKinds, linkKinds, commandKinds, []Kind{lastWordsKind, capacityKind}, gossipKinds, redisKinds, shardKinds, machineKinds)
 }
 
 // Find returns the kind of that name.
@@ -84,8 +84,8 @@ func Check(f history.Fault) error {
 func (w *World) lacks(k Kind) string {
 	has := map[string]bool{
 		OwnRedis: w.Redis != nil, Replicas: w.Failover != nil, Shards: w.Cluster != nil,
-		OwnHandlers: w.Handlers != nil,
-		OwnLinks:    len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
+		OwnHandlers: w.Handlers != nil, threeMachines: w.Machines != nil,
+		OwnLinks: len(w.Links) > 0 || w.ClientLink != nil, OwnGossip: w.Gossip != nil, Netns: len(w.Cables) > 0,
 	}
 	for _, need := range k.Needs {
 		if !has[need] {

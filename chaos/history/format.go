@@ -62,6 +62,7 @@ type Settings struct {
 	PullWorkers int           `json:"pull_workers,omitempty"`
 	PullLease   time.Duration `json:"pull_lease,omitempty"`   // how long one of them may be silent
 	PullDurable bool          `json:"pull_durable,omitempty"` // their leases outlive their nodes
+	PullQueue   string        `json:"pull_queue,omitempty"`   // if set, they serve only this queue, and the nodes the others
 
 	// With PullAhead a worker divides its slots among the queues, and asks each queue for so many
 	// jobs beyond them.

@@ -1,12 +1,14 @@
 package history
 
-// ResumeWork describes jobs that save and wait. Unless it is zero, all jobs of a run are such jobs.
+// ResumeWork describes jobs that save and wait. The zero value makes none.
 // An item takes as long as a handler does otherwise. Shares are per thousand jobs.
 type ResumeWork struct {
 	Signalled int `json:"signalled"`  // share that waits for a signal, which is sent at about that time
 	TimingOut int `json:"timing_out"` // share that is woken early, and whose signal is sent around its deadline
 	Items     int `json:"items"`      // of each other job; it saves its cursor after each
 	Stuck     int `json:"stuck"`      // share of these that always saves the same cursor, and is discarded
+
+	Share int `json:"share,omitempty"` // of such jobs in the run; default: all
 }
 
 // Values of Move.What for jobs that save and wait. Key is the name of the value or the signal.

@@ -33,6 +33,7 @@ type FlowCall struct {
 
 // PlanFlows draws the flows of a run. The same arguments always give the same plan.
 func PlanFlows(seed uint64, s history.Settings) []Flow {
+	s.Queues = slices.DeleteFunc(slices.Clone(s.Queues), func(q string) bool { return q == s.PullQueue }) // pull workers read no inputs
 	p := &planner{s: s, w: s.Work, rand: rand.New(rand.NewPCG(seed, seed^0x666c6f77))}
 	all := make([]Flow, s.Work.Flows)
 	for i := range all {

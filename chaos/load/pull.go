@@ -69,6 +69,9 @@ func Pull(stop context.Context, dir, name string, nodes []string) error {
 	ctx, fail := context.WithCancelCause(context.WithoutCancel(stop))
 	defer fail(nil)
 	p := &puller{worker: w, settings: s, nodes: nodes, client: &http.Client{Transport: transport}, stop: stop, fail: fail}
+	if s.PullQueue != "" {
+		s.Queues, p.client.Timeout = []string{s.PullQueue}, 4*time.Second // the machine of a node may be silent
+	}
 	if s.PullAhead == 0 {
 		p.serve(ctx, s.Queues, s.Workers)
 	} else {

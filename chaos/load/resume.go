@@ -24,7 +24,7 @@ const lateSignal = 8 * time.Second
 // resumes draws whether a job saves or waits, and plans it. Work without such jobs draws nothing.
 func (p *planner) resumes(d *draft) bool {
 	w, t := p.w.Resume, &d.Task
-	if w == (history.ResumeWork{}) {
+	if w == (history.ResumeWork{}) || w.Share > 0 && !p.share(w.Share) {
 		return false
 	}
 	switch r := p.rand.IntN(1000); {

@@ -49,6 +49,7 @@ type Scenario struct {
 type Server struct {
 	Fsync    string // always or everysec
 	Sentinel bool   // a master, replicas and three Sentinels
+	Machines bool   // they run beside the first three nodes, and replies are confirmed
 
 	Cluster     bool          // a Redis Cluster of three masters with a replica each
 	ClocksApart time.Duration // from one of its shards to the next
@@ -68,7 +69,7 @@ type Options struct {
 
 // All returns the scenarios in the order of a list for people.
 func All() []Scenario {
-	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, shardScenarios, loadScenarios, featureScenarios, breakerScenarios, flowScenarios, resumeScenarios, []Scenario{soak}, judgeScenarios)
+	return slices.Concat([]Scenario{mixed, smoke}, nodeScenarios, networkScenarios, redisScenarios, machineScenarios, shardScenarios, loadScenarios, featureScenarios, breakerScenarios, flowScenarios, resumeScenarios, []Scenario{soak}, judgeScenarios)
 }
 
 // Find returns the scenario of that name.

@@ -7,7 +7,6 @@ package soak
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"net"
@@ -19,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/rows"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -47,7 +47,7 @@ type Soak struct {
 	Judged []string // the queues whose keys do not count: they keep their logs and dead jobs
 
 	dir      string
-	db       *sql.DB
+	db       *rows.Outbox
 	receiver net.Listener
 }
 
@@ -55,16 +55,10 @@ type Soak struct {
 // registered the SQL driver "sqlite".
 func Open(ctx context.Context, dir, host string) (s *Soak, err error) {
 	s = &Soak{dir: dir}
-	if s.db, err = sql.Open("sqlite", s.outboxFile()+"?_pragma=busy_timeout(60000)&_pragma=journal_mode(wal)"); err != nil {
+	if s.db, err = rows.Open(ctx, filepath.Join(dir, "outbox.db")); err != nil {
 		return nil, err
 	}
-	schema, err := table.Schema()
-	if err == nil {
-		_, err = s.db.ExecContext(ctx, schema)
-	}
-	if err == nil {
-		s.receiver, err = net.Listen("tcp", net.JoinHostPort(host, "0"))
-	}
+	s.receiver, err = net.Listen("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
 		return nil, errors.Join(err, s.db.Close())
 	}
@@ -72,15 +66,13 @@ func Open(ctx context.Context, dir, host string) (s *Soak, err error) {
 	return s, nil
 }
 
-func (s *Soak) outboxFile() string { return filepath.Join(s.dir, "outbox.db") }
-
 // Close closes the outbox and the receiver.
 func (s *Soak) Close() error { return errors.Join(s.receiver.Close(), s.db.Close()) }
 
 // NodeArgs are the further flags of each node.
 func (s *Soak) NodeArgs() []string {
 	host, _, _ := net.SplitHostPort(s.receiver.Addr().String())
-	return []string{"--outbox", "sqlite://" + s.outboxFile(), "--command", "program=cat", "--webhook-allow", host + "/32"}
+	return []string{"--outbox", s.db.URL, "--command", "program=cat", "--webhook-allow", host + "/32"}
 }
 
 // Run starts rounds for so long, and waits for the last one. A round that fails or stalls ends it.

@@ -40,6 +40,8 @@ var comparisons = []comparison{
 	{name: "trickle", title: "10 processes send 20 jobs a second each to one process with 10 workers", measure: "trickle", variants: []string{"asynq, eager", "kelpie, bare"}},
 	{name: "enqueue-single", title: "enqueue, one caller, one by one", measure: "enqueue-single", variants: []string{"kelpie, bare"}},
 	{name: "enqueue", title: "enqueue, 50 goroutines one by one", measure: "enqueue"},
+	{name: "drain-copies", title: "drain, also with three copies in Redis", measure: "drain", options: measure.Options{Processes: 1, Workers: 100}, variants: copies},
+	{name: "enqueue-copies", title: "enqueue by 50 goroutines, also with three copies in Redis", measure: "enqueue", variants: copies},
 	{name: "bulk", title: "enqueue, 1,000 a call, one caller", measure: "enqueue-bulk", without: "asynq", why: "it has no call for many", variants: []string{"river, blind"}},
 	{
 		name: "outbox", title: "from 20 callers with 1 job in a transaction to completed jobs", measure: "flow",
@@ -180,6 +182,9 @@ func (r *report) measure(ctx context.Context, o options, redis string, stores ma
 // run does one run of a comparison with one system.
 func (c comparison) run(ctx context.Context, o options, redis, label string, stores map[string]contender) (*measure.Report, error) {
 	name, variant, _ := strings.Cut(label, ", ")
+	if slices.Contains(copies, label) {
+		return withCopies(ctx, variant, func(address string) (*measure.Report, error) { return c.run(ctx, o, address, name, stores) })
+	}
 	who := stores[name]
 	if c.inTransactions() {
 		who = stores["river"]

@@ -42,6 +42,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/machines"
 	"github.com/kelpiehq/kelpie/chaos/process"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -106,9 +107,9 @@ type Cluster struct {
 	moreQueues, moreArgs []string
 }
 
-// Extend gives each node one more queue and further flags. Call it before the nodes start.
+// Extend gives each node further flags, and one more queue unless that is "". Call it before the nodes start.
 func (c *Cluster) Extend(queue string, args []string) {
-	c.moreQueues, c.moreArgs = []string{queue}, args
+	c.moreQueues, c.moreArgs = strings.Fields(queue), args
 }
 
 // New returns a cluster that does not run yet. It does no I/O.
@@ -175,6 +176,15 @@ func (c *Cluster) API() (token string, nodes []string) {
 // Host is the address for servers that the nodes must reach: the loopback address, or
 // this machine's on the bridge.
 func (c *Cluster) Host() string { return c.network.host() }
+
+// Hosts returns the network namespaces of the nodes. It needs Spec.Netns.
+func (c *Cluster) Hosts() (all []machines.Host) {
+	for i, n := range c.nodes {
+		enter := func(program string, args []string) (string, []string) { return c.network.enter(i, program, args) }
+		all = append(all, machines.Host{Name: n.Name(), IP: c.network.peer(i), Enter: enter})
+	}
+	return all
+}
 
 // Links are the gossip links between the nodes.
 func (c *Cluster) Links() *Links { return c.links }
@@ -333,9 +343,10 @@ func (n *Node) command() process.Command {
 	if s.Settings.Reloads {
 		option("--config", filepath.Join(n.cluster.dir, configFile))
 	}
-	if s.Settings.PullWorkers == 0 {
+	if s.Settings.PullWorkers == 0 || s.Settings.PullQueue != "" {
+		queues := slices.DeleteFunc(slices.Concat(s.Settings.Queues, n.cluster.moreQueues), func(q string) bool { return q == s.Settings.PullQueue })
 		option("--workers", strconv.Itoa(max(1, s.Settings.Workers)))
-		option("--queues", strings.Join(slices.Concat(s.Settings.Queues, n.cluster.moreQueues), ","))
+		option("--queues", strings.Join(queues, ","))
 	} else {
 		option("--workers", "off")
 	}

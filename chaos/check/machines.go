@@ -1,0 +1,68 @@
+package check
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// relayedRows is a name for Coverage: rows that have left an outbox.
+const relayedRows = "relayed rows"
+
+// slowPause is in ms: as long as clients repeat a call.
+const slowPause = 10_000
+
+func (b *fault) onMachine() bool { return strings.HasPrefix(b.kind, "machine-") }
+
+// checkMachines checks that nothing confirmed was undone, and measures what each fault cost.
+func (j *judge) checkMachines() {
+	if !slices.ContainsFunc(j.faults.all, (*fault).onMachine) {
+		return
+	}
+	for _, s := range j.h.Steps {
+		if s.Back { // the recorder gets only confirmed replies
+			j.violated(Lost, "the log of %s was confirmed beyond entry %d, and went back to it", s.Queue, s.Index)
+		}
+	}
+	for _, c := range j.calls.all {
+		if c.Client == "outbox" && c.phase == history.OK {
+			j.events[relayedRows]++
+		}
+	}
+	m := j.v.Measures
+	m["master_losses"], m["slow_master_losses"] = 0, 0
+	for _, b := range j.faults.all {
+		if b.is("machine-blackout") {
+			continue
+		}
+		pause := j.pauseAfter(b)
+		m["machine_pause_max_ms"] = max(m["machine_pause_max_ms"], pause)
+		if b.plan.Aim != "master" || b.is("machine-link", "machine-failover") {
+			continue
+		}
+		m["master_losses"]++
+		if pause > slowPause || j.enqueueFailed(b) {
+			m["slow_master_losses"]++
+		}
+	}
+}
+
+// pauseAfter returns the longest time without the start of a job, in ms, that began during a fault.
+func (j *judge) pauseAfter(b *fault) float64 {
+	last, longest := b.hits[0].T, int64(0)
+	until := min(b.end, j.h.Run.Begin+j.h.Run.Settings.Duration.Microseconds()) // then no more jobs arrive
+	for _, r := range j.runs.all {
+		if r.T > last && last <= until {
+			last, longest = r.T, max(longest, r.T-last)
+		}
+	}
+	return float64(longest) / 1000
+}
+
+// enqueueFailed reports whether a producer got an error for an enqueue that began during a fault.
+func (j *judge) enqueueFailed(b *fault) bool {
+	return slices.ContainsFunc(j.calls.all, func(c *call) bool {
+		return c.Verb == "enqueue" && c.phase != history.OK && c.T >= b.begin && c.T-aftermath.Microseconds() <= b.end
+	})
+}

@@ -1,0 +1,93 @@
+package scenario
+
+import (
+	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+)
+
+// machineScenarios run on three machines with confirmed replies. The two short ones find planted bugs.
+var machineScenarios = []Scenario{
+	onMachines("machine-loss", "one of three machines after the other is killed, frozen, cut off or wiped, also while replicas lag: nothing confirmed is undone, and no job with one attempt starts twice",
+		390*sec, func(p *planner) {
+			order := p.rand.Perm(len(machineFaults))
+			for i := 0; p.next(sec, 3*sec); i++ {
+				f := machineFaults[order[i%len(order)]]
+				if f.Kind != "machine-link" && p.rand.IntN(2) == 0 {
+					f.Times, f.Delay = 1, p.between(200*ms, 2*sec)
+					if f.Aim == "master" { // if the other replica lagged too, two machines would have failed
+						f.Times += p.rand.IntN(2)
+					}
+				}
+				if i == 0 || p.cursor+f.Delay+f.For < p.end {
+					p.addOnMachine(f)
+				}
+			}
+		}),
+	onMachines("machine-failovers", "two planned failovers on three machines, and then the master dies while both replicas lag: nothing confirmed is undone",
+		50*sec, func(p *planner) {
+			p.next(2*sec, 3*sec)
+			p.addOnMachine(history.Fault{Kind: "machine-failover", Aim: "master", For: 3 * sec, Times: 1, Delay: sec})
+			p.addOnMachine(history.Fault{Kind: "machine-failover", Aim: "replica", For: 3 * sec, Times: 1, Delay: sec})
+			p.addOnMachine(history.Fault{Kind: "machine-kill", Aim: "master", For: 7 * sec, Times: 2, Delay: 2 * sec})
+		}),
+	onMachines("machine-boots", "the master of three machines boots without its data, and then all lose their power while one is away: nothing confirmed is undone",
+		45*sec, func(p *planner) {
+			p.next(2*sec, 3*sec)
+			p.addOnMachine(history.Fault{Kind: "machine-wipe", Aim: "master"})
+			p.addOnMachine(history.Fault{Kind: "machine-blackout", Aim: "replica", For: 7 * sec})
+		}),
+}
+
+var machineFaults = []history.Fault{
+	{Kind: "machine-kill", Aim: "master", For: 10 * sec},
+	{Kind: "machine-kill", Aim: "master"},
+	{Kind: "machine-kill", Aim: "replica", For: 7 * sec},
+	{Kind: "machine-wipe", Aim: "master", For: 10 * sec},
+	{Kind: "machine-wipe", Aim: "master"},
+	{Kind: "machine-wipe", Aim: "replica", For: 7 * sec},
+	{Kind: "machine-freeze", Aim: "master", For: 4 * sec}, // it goes on in the middle of the failover
+	{Kind: "machine-freeze", Aim: "replica", For: 7 * sec},
+	{Kind: "machine-cut", Aim: "master", For: 12 * sec},
+	{Kind: "machine-cut", Aim: "replica", For: 7 * sec},
+	{Kind: "machine-link", Aim: "master", For: 35 * sec}, // longer than two leases
+	{Kind: "machine-link", Aim: "replica", For: 6 * sec},
+	{Kind: "machine-failover", Aim: "master", For: 3 * sec},
+	{Kind: "machine-failover", Aim: "replica", For: 3 * sec},
+}
+
+// addOnMachine plans a fault, and moves the cursor to about when the reserve will be whole again.
+func (p *planner) addOnMachine(f history.Fault) {
+	p.addAndWait(f)
+	p.cursor += f.Delay
+	switch {
+	case f.Kind == "machine-freeze":
+		p.cursor += 30 * sec // the Sentinel rests
+	case f.Aim == "master", f.Kind == "machine-failover":
+		p.cursor += 12 * sec
+	default:
+		p.cursor += 3 * sec
+	}
+}
+
+// onMachines returns a scenario whose load has each kind of write on whose reply somebody acts.
+func onMachines(name, says string, d time.Duration, plan func(*planner)) Scenario {
+	load := func(s *history.Settings) {
+		s.Queues, s.Workers = []string{"a", "b", "pulled"}, 20
+		s.PullWorkers, s.PullQueue, s.PullLease, s.PullDurable = 2, "pulled", 30*sec, true
+		w := &s.Work
+		w.Once, w.Cancelled, w.CLI, w.Schedules, w.InFlight = 400, 50, 5, 2, 1000
+		w.Parents, w.Panicking, w.Overrun, w.Impatient = 0, 0, 0, 0
+		w.Resume = history.ResumeWork{Share: 150, Items: 5, Signalled: 600}
+	}
+	return Scenario{
+		Name: name, Says: says + " (needs root on Linux)", Settings: cluster(3, 0, d, load), jobsPerSecond: 20,
+		Server: Server{Fsync: "always", Sentinel: true, Machines: true},
+		Bars:   bars(none("condemned_unexplained", "only one machine had failed"), history.Bar{Measure: "machine_pause_max_ms", Most: 25_000, Why: "three elections are enough"}),
+		plan: func(p *planner) {
+			p.settings.Work.Flows = int(p.end / (2 * sec))
+			plan(p)
+		},
+		needs: needs{"ticks": 10, "saves": 10, "ended waits": 5, "ended flows": 3, "results at other nodes": 5, "relayed rows": 10},
+	}
+}
