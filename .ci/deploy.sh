@@ -28,10 +28,18 @@ sh .ci/go.sh
 engine
 host=$(machine)
 say "a Docker engine, and the image of a host"
-KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$host CGO_ENABLED=0 go test -count=1 ./lock # its Redis through testcontainers
 current=$(package 9.0.1 .)
-release "$own/release"
-previous=$(package 9.0.0 "$own/release")
-rm -rf "$own/release"
-say "packages of this tree and of $(cat .ci/release)"
-GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./deploy/prove -image "$host" -package "$current" -previous "$previous" "$@"
+previous='' client=''
+case " $* " in
+*" -three failovers "*)
+	quietly client sh .ci/clients.sh build typescript
+	client=$(ls -t "$PWD"/dist/kelpiehq-client-*.tgz | head -n 1) ;;
+*" -three "*) ;;
+*)
+	KELPIE_TEST_BACKEND=container KELPIE_TEST_IMAGE=$host CGO_ENABLED=0 go test -count=1 ./lock # its Redis through testcontainers
+	release "$own/release"
+	previous=$(package 9.0.0 "$own/release")
+	rm -rf "$own/release" ;;
+esac
+say "the packages"
+GOTEST_REPEAT=".ci/deploy.sh $*" sh .ci/test.sh -v -timeout 60m ./deploy/prove -image "$host" -package "$current" -previous "$previous" -client "$client" "$@"

@@ -48,18 +48,30 @@ engine() {
 	fail "dockerd does not start"
 }
 
+# keep_archive ROOT lets apt-get install Redis there without a network.
+keep_archive() (
+	mkdir "$1/srv/debs" && cd "$1/srv/debs" || exit
+	for package in redis-server redis-tools; do
+		cp "$1/var/cache/apt/archives/${package}_"*.deb $package.deb
+		dpkg-deb --field $package.deb
+		printf 'Filename: ./%s\nSize: %s\nSHA256: %.64s\n\n' $package.deb "$(stat -c %s $package.deb)" "$(sha256sum $package.deb)"
+	done >Packages
+	echo 'deb [trusted=yes] file:/srv/debs ./' >"$1/etc/apt/sources.list"
+)
+
 # machine prints the name of an image: a Debian with systemd, SSH, a Redis and a
 # Prometheus, all of them off. It is made once.
 machine() {
 	local packages=systemd,systemd-sysv,dbus,openssh-server,redis-server,prometheus,sudo,python3,curl,procps,iproute2,ca-certificates
 	local name
-	name=kelpie-test/host:$(echo "$packages" | cksum | cut -d' ' -f1)
+	name=kelpie-test/host:$(echo "$packages and an archive" | cksum | cut -d' ' -f1)
 	if ! docker image inspect "$name" >/dev/null 2>&1; then
 		tools debootstrap:debootstrap
 		rm -rf "$own/root"
 		quietly debootstrap debootstrap --variant=minbase --include="$packages" bookworm "$own/root" || return
 		chroot "$own/root" systemctl disable redis-server prometheus ssh >/dev/null 2>&1
 		mkdir -p "$own/root/var/log/journal"
+		keep_archive "$own/root"
 		rm -rf "$own/root/var/cache/apt/archives"/*.deb "$own/root/var/lib/apt/lists"/*
 		tar -C "$own/root" --one-file-system -c . | docker import - "$name" >/dev/null # a busy /proc stays mounted there
 		rm -rf "$own/root"

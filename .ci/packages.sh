@@ -63,7 +63,7 @@ common() {
 	"$kelpie" completion zsh >"$stage/completion/_kelpie"
 	"$kelpie" completion fish >"$stage/completion/kelpie.fish"
 	"$kelpie" config example >"$stage/kelpie.yaml"
-	cp -R deploy docs LICENSE README.md "$stage"
+	cp -R deploy docs internal/machine LICENSE README.md "$stage"
 	sh .ci/documents.sh "$stage/doc"
 	{
 		echo "Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/"

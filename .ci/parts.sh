@@ -7,11 +7,13 @@ gate       lint-clients lint test commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
+chaos      machine-loss
 clients    conformance old-clients old-nodes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
 databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
+deploy     three-install three-failovers three-procedures
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -113,7 +115,14 @@ part_harness() {
 # the model test in which features meet
 part_features() { go_test ./chaos/features; }
 # two planted bugs, drawn by the seed; make chaos-selftest tries all
-part_planted-bugs() { rm -rf .cache/selftest; make chaos-selftest ARGS="-some 2 -seed $seed -keep .cache/selftest"; }
+part_planted-bugs() { need ip:iproute2 iptables:iptables; rm -rf .cache/selftest; make_as_root chaos-selftest ARGS="-some 2 -seed $seed -keep .cache/selftest"; }
+# the scenario machine-loss, on Redis 8 with even seeds
+part_machine-loss() {
+	need ip:iproute2 iptables:iptables
+	[ $((seed % 2)) = 1 ] || PATH=$(sh .ci/engines.sh | grep redis-8):$PATH
+	rm -rf .cache/chaos/machine-loss
+	make_as_root chaos ARGS="--scenario machine-loss --seed $seed --report .cache/chaos/machine-loss"
+}
 # one minute of make soak
 part_soak() {
 	# That is too short to judge growth, or to be sure that a kill meets a job. There must be no other doubt.
@@ -181,3 +190,9 @@ part_hosts-restarts() { make_as_root test-deploy ARGS="-scenarios 1,2,3"; }
 part_hosts-faults() { make_as_root test-deploy ARGS="-scenarios 4,5,6,7"; }
 # hosts with systemd: users' own programs
 part_hosts-programs() { make_as_root test-deploy ARGS="-scenarios 8"; }
+# deploy/install on bare hosts; each is then destroyed and replaced, and all lose their power
+part_three-install() { make_as_root test-deploy ARGS="-three install"; }
+# ten losses of the master, while Go, Python and TypeScript enqueue
+part_three-failovers() { make_as_root test-deploy ARGS="-three failovers"; }
+# the procedures of docs/machines.md, word for word
+part_three-procedures() { make_as_root test-deploy ARGS="-three procedures"; }

@@ -22,7 +22,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
-// move is an installation on the Redis of deploy/README.md, and an empty target with the same users.
+// move is an installation on the Redis of docs/one-redis.md, and an empty target with the same users.
 // An application inserts rows all the time, and a schedule ticks each second.
 type move struct {
 	*redisHost

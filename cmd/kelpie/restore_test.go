@@ -21,7 +21,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
-// redisHost stands for the machine of Redis in deploy/README.md. A folder is its root.
+// redisHost stands for the machine of Redis in docs/one-redis.md. A folder is its root.
 type redisHost struct {
 	t    *testing.T
 	root string
@@ -53,7 +53,7 @@ func newRedisHost(t *testing.T) *redisHost {
 	h.port = port
 	packaged := fmt.Sprintf("port %d\ndaemonize yes\ndir /var/lib/redis\npidfile /etc/redis/pid\nlogfile /etc/redis/log\n", port)
 	for name, text := range map[string]string{
-		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(blocksOf(manual.Read(t, "deploy/README.md").Text, "## Set up Redis")[1], "10.0.0.5 ", "", 1)),
+		"etc/redis/redis.conf": h.inRoot(packaged + strings.Replace(blocksOf(manual.Read(t, "docs/one-redis.md").Text, "## Set up Redis")[1], "10.0.0.5 ", "", 1)),
 		"etc/redis/users.acl":  string(testkit.Must(os.ReadFile("../../deploy/users.acl"))),
 		"bin/redis-cli":        fmt.Sprintf("#!/bin/sh\n[ \"$1\" = -s ] || set -- -p %d \"$@\"\nexec '%s' \"$@\"\n", port, cli),
 		"var/lib/redis/.keep":  "",

@@ -75,6 +75,9 @@ contents:
   - dst: /usr/share/kelpie
     type: dir
     file_info: {mode: 0755}
+  - src: deploy/install
+    dst: /usr/share/kelpie/install
+    file_info: {mode: 0755}
   - src: deploy/rolling-restart
     dst: /usr/share/kelpie/rolling-restart
     file_info: {mode: 0755}
@@ -100,6 +103,16 @@ contents:
     dst: /usr/share/kelpie/Caddyfile
     file_info: {mode: 0644}
   - src: deploy/monitoring/{alerts.yml,dashboard.json,prometheus.yml}
+    dst: /usr/share/kelpie/
+    file_info: {mode: 0644}
+  # Redis on three machines; only deploy/install starts it
+  - src: deploy/systemd/kelpie-{redis,sentinel}.service
+    dst: /usr/lib/systemd/system/
+    file_info: {mode: 0644}
+  - src: machine/kelpie-redis
+    dst: /usr/share/kelpie/kelpie-redis
+    file_info: {mode: 0755}
+  - src: machine/{redis.conf,sentinel.conf,sentinel.acl}
     dst: /usr/share/kelpie/
     file_info: {mode: 0644}
   - dst: /usr/share/doc/kelpie

@@ -9,6 +9,8 @@
 // .ci/deploy.sh builds. The receiver answers each webhook after 1 to 10 s. It records
 // which host asked for which job, and whether that host waited for the answer.
 //
+// With -three it tests deploy/install and the procedures of docs/machines.md instead.
+//
 // Each scenario prints what it measured beside the limit. The test fails if a limit was
 // missed or a scenario could not run.
 //
@@ -33,12 +35,14 @@ import (
 
 // options are the flags of the test.
 type options struct {
-	image     string // of the hosts
-	current   string // the package under test
-	previous  string // the package of the last release
-	scenarios string // "1,2,5"; empty: all
-	full      bool   // five rounds, and outages of their full length
-	keep      bool   // leave the hosts
+	image      string // of the hosts
+	current    string // the package under test
+	previous   string // the package of the last release
+	three      string // a part of the test on three machines, in place of the scenarios
+	typeScript string // the packed client for TypeScript
+	scenarios  string // "1,2,5"; empty: all
+	full       bool   // five rounds, and outages of their full length
+	keep       bool   // leave the hosts
 }
 
 var flags options
@@ -48,6 +52,8 @@ func init() {
 	flag.StringVar(&flags.current, "package", "", "the .deb under test; without it no host is started")
 	flag.StringVar(&flags.previous, "previous", "", "the .deb of the last release, for scenario 3")
 	flag.StringVar(&flags.scenarios, "scenarios", "", "only these, such as 1,4")
+	flag.StringVar(&flags.three, "three", "", "test deploy/install instead: install, failovers or procedures")
+	flag.StringVar(&flags.typeScript, "client", "", "the .tgz of the client for TypeScript, for -three failovers")
 	flag.BoolVar(&flags.full, "full", false, "five rounds of rolling restarts, outages of 30 and 60 s")
 	flag.BoolVar(&flags.keep, "keep", false, "leave the hosts running at the end")
 }

@@ -29,6 +29,7 @@ const (
 // answer was lost, without making two of it.
 type load struct {
 	client *queue.Client
+	made   int // jobs so far
 
 	mu       sync.Mutex
 	accepted []string
@@ -39,7 +40,7 @@ func (l *load) run(ctx context.Context) {
 	tick := time.NewTicker(batchEvery)
 	defer tick.Stop()
 	var again []queue.Request
-	for n := 0; ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
@@ -48,8 +49,8 @@ func (l *load) run(ctx context.Context) {
 		batch := again
 		if len(again) == 0 {
 			for range rate / int(time.Second/batchEvery) {
-				n++
-				batch = append(batch, job(fmt.Sprintf("p%d", n), shortest+rand.N(longest-shortest)))
+				l.made++
+				batch = append(batch, job(fmt.Sprintf("p%d", l.made), shortest+rand.N(longest-shortest)))
 			}
 		}
 		again = l.enqueue(ctx, batch)
@@ -125,6 +126,14 @@ func (l calls) starts(since time.Time, not string) map[string]time.Time {
 		}
 	}
 	return first
+}
+
+// longestPause returns the longest time since a moment in which no call began.
+func (l calls) longestPause(since time.Time) (longest time.Duration) {
+	for _, c := range l.Calls(hookserver.After(since)) {
+		since, longest = c.Start, max(longest, c.Start.Sub(since))
+	}
+	return max(longest, time.Since(since))
 }
 
 // repeated counts the calls since a moment for jobs that had been called for before.

@@ -59,12 +59,16 @@ func prove(ctx context.Context, o options, out io.Writer) bool {
 	}
 	b.clear(ctx) // what an earlier run left
 	b.startHosts(ctx)
+	if o.three != "" {
+		return b.runThree(ctx)
+	}
+	b.startRedis(ctx)
 	return b.runScenarios(ctx)
 }
 
 func (b *testbed) hosts() []*host { return append([]*host{b.db}, b.nodes...) }
 
-// startHosts starts the hosts and Redis.
+// startHosts starts the hosts.
 func (b *testbed) startHosts(ctx context.Context) {
 	fmt.Fprintln(b.out, "hosts")
 	docker(ctx, "network", "create", "--subnet", subnet, "--gateway", outside, "--opt", "com.docker.network.bridge.name="+network, network)
@@ -82,7 +86,6 @@ func (b *testbed) startHosts(ctx context.Context) {
 			check(fmt.Errorf("%w\n%s", err, h.networkState(ctx)))
 		}
 	}
-	b.startRedis(ctx)
 	b.startSSH(ctx)
 }
 
@@ -109,15 +112,18 @@ func allowContainer(ctx context.Context, h *host, unit string) {
 func (b *testbed) startSSH(ctx context.Context) {
 	key := filepath.Join(b.dir, "key")
 	command(ctx, "", "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
-	public := string(must(os.ReadFile(key + ".pub")))
 	var config strings.Builder
-	for _, h := range b.nodes {
-		h.put(ctx, "/root/.ssh/authorized_keys", "root:root", "0600", public)
-		h.sh(ctx, "systemctl enable --now ssh")
+	for _, h := range b.hosts() {
+		b.allowLogin(ctx, h)
 		fmt.Fprintf(&config, "Host %s\n\tHostName %s\n", h.name, h.ip)
 	}
 	fmt.Fprintf(&config, "Host *\n\tUser root\n\tIdentityFile %s\n\tStrictHostKeyChecking no\n\tUserKnownHostsFile /dev/null\n\tLogLevel ERROR\n\tBatchMode yes\n", key)
 	check(os.WriteFile(b.sshConfig(), []byte(config.String()), 0o600))
+}
+
+func (b *testbed) allowLogin(ctx context.Context, h *host) {
+	h.put(ctx, "/root/.ssh/authorized_keys", "root:root", "0600", string(must(os.ReadFile(filepath.Join(b.dir, "key.pub")))))
+	h.sh(ctx, "systemctl enable --now ssh")
 }
 
 func (b *testbed) sshConfig() string { return filepath.Join(b.dir, "ssh_config") }
@@ -174,25 +180,34 @@ func (o options) chosen() []scenario {
 	return slices.DeleteFunc(slices.Clone(scenarios), func(s scenario) bool { return !slices.Contains(numbers, s.number) })
 }
 
-// runScenarios installs the package, puts load on it and runs one scenario after the
-// other. The load goes on through all of them.
-func (b *testbed) runScenarios(ctx context.Context) bool {
-	background, stop := context.WithCancel(ctx)
+// inBackground runs a function until stop is called, which waits for it.
+func inBackground(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	defer running.Wait()
-	defer stop()
+	running.Go(func() { run(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// receive starts the receiver of the webhooks.
+func (b *testbed) receive(ctx context.Context) (stop func()) {
 	var listeners []net.Listener
 	for i := range ports {
 		listeners = append(listeners, must(net.Listen("tcp", net.JoinHostPort(outside, strconv.Itoa(firstPort+i)))))
 	}
-	running.Go(func() { _ = b.calls.Run(background, listeners...) })
+	return inBackground(ctx, func(ctx context.Context) { _ = b.calls.Run(ctx, listeners...) })
+}
+
+// runScenarios installs the package, puts load on it and runs one scenario after the
+// other. The load goes on through all of them.
+func (b *testbed) runScenarios(ctx context.Context) bool {
+	defer b.receive(ctx)()
 	if err := try(func() { b.install(ctx) }); err != nil {
 		check(fmt.Errorf("%w%s\n%s", err, b.nodeLogs(ctx), b.db.networkState(ctx)))
 	}
-	loading, stopLoad := context.WithCancel(background)
-	var producing sync.WaitGroup
-	producing.Go(func() { b.load.run(loading) })
-	defer producing.Wait()
+	stopLoad := inBackground(ctx, b.load.run)
 	defer stopLoad()
 	await(ctx, "load", 30*time.Second, 200*time.Millisecond, func() bool {
 		jobs := 0
@@ -210,7 +225,6 @@ func (b *testbed) runScenarios(ctx context.Context) bool {
 		}
 	}
 	stopLoad()
-	producing.Wait()
 	b.finish(ctx, before)
 	return b.print()
 }

@@ -1,0 +1,77 @@
+package prove
+
+import (
+	"context"
+	"regexp"
+	"time"
+)
+
+// procedures follows docs/machines.md under load.
+func (t *three) procedures(ctx context.Context) {
+	t.moveFromOneRedis(ctx)
+	t.follow(ctx, "Check the reserve", 0)
+
+	began, old := time.Now(), t.nodes[0].sh(ctx, "cat /etc/credstore/kelpie.redis")
+	t.follow(ctx, "Change a password", 0)
+	t.follow(ctx, "Change a password", 1)
+	t.follow(ctx, "Reboot all three in turn", 0)
+	hosts := t.whole(ctx)
+	t.refuses(ctx, "the old password after the reboots", `ssh vm1 "kelpie queues --redis '`+old+`'"`, "WRONGPASS")
+	t.info("longest pause of work", round(t.calls.longestPause(began)))
+	t.none("jobs that the new password or the reboots made run twice", t.calls.repeated(began))
+
+	powerOff(ctx, hosts[1]) // so that its copy is older
+	t.waitForWork(ctx)
+	powerOff(ctx, hosts[0], hosts[2])
+	powerOn(ctx, hosts[1:]...)
+	tryAll(hosts[1:], func(h *host) {
+		await(ctx, "loaded Redis", time.Minute, time.Second, func() bool { return h.sh(ctx, "/usr/share/kelpie/kelpie-redis cli ping") == "PONG" })
+	})
+	t.follow(ctx, "Come back from a power cut", 0, "vm2", hosts[1].name, "vm3", hosts[2].name)
+	t.waitForWork(ctx)
+	t.destroy(ctx, hosts[0])
+	t.follow(ctx, "Replace a machine", 0)
+	hosts = t.whole(ctx)
+	t.nothingLost(ctx)
+
+	t.destroy(ctx, hosts[:2]...)
+	t.refuses(ctx, "a replica as the only copy", installThree, "has the only copy")
+	t.follow(ctx, "Two machines are lost", 0, "ssh vm1", "ssh "+hosts[2].name)
+	t.eachHasParked(ctx, "100")
+	t.backUpAndRestore(ctx)
+}
+
+// moveFromOneRedis moves while a forgotten producer keeps using the old Redis.
+func (t *three) moveFromOneRedis(ctx context.Context) {
+	t.startRedis(ctx)
+	t.install(ctx)
+	t.park(ctx, 100)
+	t.stopLoad = inBackground(ctx, t.load.run)
+	t.waitForWork(ctx)
+	t.refuses(ctx, "the nodes of another Redis", installThree, "has a node of another Redis")
+	t.follow(ctx, "Move here from one Redis", 0, "ANOTHER-PASSWORD", password)
+	t.stopLoad()
+	check(t.client.Close())
+	check(t.rdb.Close())
+	t.connect(ctx)
+	t.stopLoad = inBackground(ctx, t.load.run)
+	t.whole(ctx)
+	t.eachHasParked(ctx, "100")
+}
+
+func (t *three) backUpAndRestore(ctx context.Context) {
+	t.follow(ctx, "Back up", 0)
+	for _, err := range t.client.Purge(ctx, "parked") {
+		check(err)
+	}
+	said := t.follow(ctx, "Restore a backup", 0)
+	counts := regexp.MustCompile(`(?m)^parked .* 100 `).FindAllString(said, -1)
+	t.holds("it counts the jobs at its start and its end, and pauses them", len(counts) == 2 && must(t.client.Queue(ctx, "parked")).Paused, "")
+	t.follow(ctx, "Restore a backup", 1)
+	t.stopLoad = inBackground(ctx, t.load.run)
+	master := t.whole(ctx)[0]
+	powerOff(ctx, master)
+	powerOn(ctx, master)
+	t.whole(ctx)
+	t.eachHasParked(ctx, "100")
+}

@@ -1,0 +1,187 @@
+package prove
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// three is the testbed for deploy/install. The folder of the testbed stands for an operator's clone.
+type three struct {
+	*testbed
+	stopLoad func()
+}
+
+// runThree runs one part of the test on three machines.
+func (b *testbed) runThree(ctx context.Context) bool {
+	t := &three{testbed: b, stopLoad: func() {}}
+	part := map[string]func(context.Context){"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures}[b.three]
+	if part == nil {
+		check(fmt.Errorf("-three %s: must be install, failovers or procedures", b.three))
+	}
+	b.scenario = b.three
+	t.prepareClone(ctx)
+	tryAll(b.nodes, func(h *host) { makeBare(ctx, h) })
+	defer b.receive(ctx)()
+	defer func() { t.stopLoad() }()
+	if err := try(func() { part(ctx) }); err != nil {
+		check(fmt.Errorf("%w%s", err, b.nodeLogs(ctx)))
+	}
+	return b.print()
+}
+
+// prepareClone provides the scripts, the package, and an ssh that knows the hosts.
+func (t *three) prepareClone(ctx context.Context) {
+	command(ctx, "", "sh", "-ec", `mkdir "$1/bin" "$1/deploy" "$1/dist"; cp deploy/install deploy/rolling-restart "$1/deploy"; cp "$2" "$1/dist"`, "sh", t.dir, t.current)
+	ssh := fmt.Sprintf("#!/bin/sh\nexec %s -F %s -o KexAlgorithms=curve25519-sha256 \"$@\"\n", must(exec.LookPath("ssh")), t.sshConfig())
+	check(os.WriteFile(filepath.Join(t.dir, "bin/ssh"), []byte(ssh), 0o700))
+}
+
+// makeBare removes the Redis of the image. The host then boots again after "systemctl reboot".
+func makeBare(ctx context.Context, h *host) {
+	h.sh(ctx, "dpkg --purge redis-server redis-tools; ! id redis || userdel redis")
+	allowContainer(ctx, h, "kelpie")
+	docker(ctx, "update", "--restart", "always", h.container())
+}
+
+// operate runs a script as the operator.
+func (t *three) operate(ctx context.Context, script string) string {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	return command(ctx, "", "sh", "-ec", `cd "$1"; PATH=$1/bin:$PATH; `+script, "sh", t.dir)
+}
+
+var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
+
+// follow runs block n, from 0, below a heading of the manual. names are pairs of a word in the
+// manual and what it stands for here.
+func (t *three) follow(ctx context.Context, heading string, n int, names ...string) string {
+	pages := string(must(os.ReadFile("deploy/README.md"))) + string(must(os.ReadFile("docs/machines.md")))
+	_, section, found := strings.Cut(pages, "# "+heading+"\n")
+	if !found {
+		check(fmt.Errorf("the manual has no heading %q", heading))
+	}
+	began := time.Now()
+	out := t.operate(ctx, strings.NewReplacer(names...).Replace(shellBlock.FindAllStringSubmatch(section, n+1)[n][1]))
+	t.info(heading, round(time.Since(began)))
+	return out
+}
+
+// refuses checks that a script fails, and says why.
+func (t *three) refuses(ctx context.Context, what, script, why string) {
+	err := try(func() { t.operate(ctx, script) })
+	if err != nil && strings.Contains(err.Error(), why) {
+		t.holds(what, true, "refused")
+	} else {
+		t.holds(what, false, fmt.Sprint(err))
+	}
+}
+
+// connect logs in as admin, whose password no procedure changes.
+func (t *three) connect(ctx context.Context) {
+	_, rest, _ := strings.Cut(t.nodes[0].sh(ctx, "cat /etc/credstore/kelpie.redis"), "@")
+	t.rdb = must(queue.Connect("redis+sentinel://admin:" + t.nodes[0].sh(ctx, "cat /etc/kelpie-redis/admin.password") + "@" + rest))
+	t.client = must(queue.New(t.rdb, queue.Options{}))
+	if t.load == nil {
+		t.load = &load{}
+	}
+	t.load.client = t.client
+}
+
+// startLoad lets the nodes of a new installation serve the load, and starts it.
+func (t *three) startLoad(ctx context.Context) {
+	tryAll(t.nodes, func(h *host) {
+		h.sh(ctx, `printf 'queues: [%s]\nworkers: 800\nwebhook_allow: %s\n' >>/etc/kelpie/kelpie.yaml; systemctl restart kelpie`, queueName, subnet)
+	})
+	t.connect(ctx)
+	t.stopLoad = inBackground(ctx, t.load.run)
+}
+
+// whole waits for the reserve and for work, and returns the hosts with the master first.
+func (t *three) whole(ctx context.Context) []*host {
+	var master string
+	await(ctx, "whole reserve", 2*time.Minute, 300*time.Millisecond, func() bool {
+		r := t.client.Store().Sentinel.Inspect(ctx)
+		if !r.Whole {
+			check(fmt.Errorf("%s", r.Lacks))
+		}
+		master = r.Instances[0].Addr
+		return true
+	})
+	t.waitForNodes(ctx)
+	t.waitForWork(ctx)
+	i := slices.IndexFunc(t.nodes, func(h *host) bool { return h.ip+":6379" == master })
+	return slices.Concat(t.nodes[i:], t.nodes[:i])
+}
+
+// waitForWork waits until a job that is enqueued from now on has started.
+func (t *three) waitForWork(ctx context.Context) {
+	since, known := time.Now(), len(t.load.all())
+	await(ctx, "new job", 90*time.Second, 200*time.Millisecond, func() bool {
+		started := t.calls.starts(since, "")
+		return slices.ContainsFunc(t.load.all()[known:], func(id string) bool { return !started[id].IsZero() })
+	})
+}
+
+// nothingLost ends the load, and checks that each accepted job has run.
+func (t *three) nothingLost(ctx context.Context) {
+	t.stopLoad()
+	var q queue.QueueInfo
+	await(ctx, "end of all jobs", 90*time.Second, 200*time.Millisecond, func() bool {
+		q = must(t.client.Queue(ctx, queueName))
+		return q.Waiting+q.Delayed+q.Active == 0
+	})
+	all := t.load.all()
+	t.none(fmt.Sprintf("lost, of %d accepted", len(all)), len(t.calls.unanswered(all)))
+	t.none("accepted, but not completed exactly once by Redis's own count", max(len(all)-int(q.Totals.Completed), int(q.Totals.Completed-q.Totals.Enqueued)))
+	t.none("reported losses of data", len(must(t.client.Store().Losses(ctx))))
+}
+
+// powerOff kills all processes of some hosts at once.
+func powerOff(ctx context.Context, hosts ...*host) {
+	tryAll(hosts, func(h *host) { docker(ctx, "kill", h.container()) })
+}
+
+func powerOn(ctx context.Context, hosts ...*host) {
+	tryAll(hosts, func(h *host) {
+		docker(ctx, "start", h.container())
+		await(ctx, "SSH on "+h.name, time.Minute, 300*time.Millisecond, func() bool { return h.sh(ctx, "systemctl is-active ssh") == "active" })
+	})
+}
+
+// destroy deletes hosts with their disks, and boots bare ones at their addresses.
+func (t *three) destroy(ctx context.Context, hosts ...*host) {
+	tryAll(hosts, func(h *host) {
+		docker(ctx, "rm", "--force", "--volumes", h.container())
+		h.boot(ctx, t.image)
+		makeBare(ctx, h)
+		t.allowLogin(ctx, h)
+	})
+}
+
+// park enqueues jobs that are due tomorrow.
+func (t *three) park(ctx context.Context, n int) {
+	one := queue.Request{Kind: "parked", Payload: []byte(`"` + strings.Repeat("x", 100) + `"`)}
+	one.Queue, one.Delay = "parked", 24*time.Hour
+	for ; n > 0; n -= 5000 {
+		for _, r := range t.client.EnqueueMany(ctx, slices.Repeat([]queue.Request{one}, min(n, 5000))) {
+			check(r.Err)
+		}
+	}
+}
+
+// eachHasParked counts the parked jobs on each server.
+func (t *three) eachHasParked(ctx context.Context, want string) {
+	for _, h := range t.nodes {
+		got := h.sh(ctx, "/usr/share/kelpie/kelpie-redis cli zcard 'kelpie:{parked}:delayed'")
+		t.add("parked jobs on "+h.name, got, want, got == want)
+	}
+}
