@@ -19,8 +19,12 @@ func (s sample) reserve(ctx context.Context, h *sentinel.Handle) {
 // to the audit log.
 func (s *session) failoverLoop(ctx context.Context) {
 	st := s.node.redis.data.Store()
+	if st.Sentinel == nil {
+		return
+	}
+	defer st.Sentinel.Watch()()
 	logged, stored := st.Sentinel.Master(), ""
-	for st.Sentinel != nil && sleep(ctx, s.node.cfg.Heartbeat) {
+	for sleep(ctx, s.node.cfg.Heartbeat) {
 		master := st.Sentinel.Master()
 		if master == "" || !s.heartbeatsAnswered(time.Now()) {
 			continue

@@ -306,7 +306,11 @@ func (f *failover) connect(tune []func(*redis.Options)) (*redis.Client, error) {
 	for _, t := range tune {
 		t(f.server)
 	}
-	rdb := sentinel.NewClient(sentinel.Address{Master: f.master, Sentinels: f.sentinels, Username: f.user, Password: f.password}, f.server)
+	a := sentinel.Address{Master: f.master, Sentinels: f.sentinels, Username: f.user, Password: f.password}
+	if c := f.server.TLSConfig; c != nil {
+		a.TLS = fmt.Sprint(f.id, c.InsecureSkipVerify)
+	}
+	rdb := sentinel.NewClient(a, f.server)
 	addErrorHooks(rdb)
 	return rdb, nil
 }

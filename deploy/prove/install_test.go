@@ -83,7 +83,7 @@ func (t *three) interruptedInstalls(ctx context.Context) {
 func (t *three) afterInstall(ctx context.Context, said string) {
 	t.holds("it ends with the doctor and the variables", strings.Contains(said, "2 of 2 replicas, 3 of 3 Sentinels") && strings.Contains(said, "\nKELPIE_TOKEN=klp_"), "")
 	for _, h := range t.nodes {
-		got := h.sh(ctx, `ss -Hltunp | awk '/"(redis|kelpie)/ { print $5 }' | sort -u | xargs`)
+		got := h.sh(ctx, `ss -Hltun | awk '$5 !~ /:22$|^127.0.0.11:/ { print $5 }' | sort -u | xargs`) // without SSH and Docker's DNS
 		t.holds("it listens only on its address", got == fmt.Sprintf("%s:26379 %[1]s:6379 %[1]s:7946 %[1]s:9746", h.ip), got)
 		got = h.sh(ctx, `runuser -u kelpie -- grep -rls $(cat /etc/kelpie-redis/admin.password) /etc /var/lib/kelpie* /var/cache /tmp || :
 			ps -e -o args | grep -F -f /etc/kelpie-redis/admin.password || :`)

@@ -60,14 +60,18 @@ func (t *three) moveFromOneRedis(ctx context.Context) {
 }
 
 func (t *three) backUpAndRestore(ctx context.Context) {
+	check(t.client.Pause(ctx, "parked"))
+	check(t.rdb.ConfigSet(ctx, "repl-diskless-sync-delay", "11").Err()) // so that each Sentinel sees the backup
 	t.follow(ctx, "Back up", 0)
+	t.follow(ctx, "Check the reserve", 0)
 	for _, err := range t.client.Purge(ctx, "parked") {
 		check(err)
 	}
 	said := t.follow(ctx, "Restore a backup", 0)
 	counts := regexp.MustCompile(`(?m)^parked .* 100 `).FindAllString(said, -1)
-	t.holds("it counts the jobs at its start and its end, and pauses them", len(counts) == 2 && must(t.client.Queue(ctx, "parked")).Paused, "")
+	t.holds("it counts the jobs at its start and its end, and pauses them", len(counts) == 2 && must(t.client.Queue(ctx, queueName)).Paused, "")
 	t.follow(ctx, "Restore a backup", 1)
+	t.holds("a queue that was paused stays so", must(t.client.Queue(ctx, "parked")).Paused, "")
 	t.stopLoad = inBackground(ctx, t.load.run)
 	master := t.whole(ctx)[0]
 	powerOff(ctx, master)

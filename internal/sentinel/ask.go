@@ -24,9 +24,7 @@ type link struct {
 
 // open connects with the login and the time-outs of o. The end of ctx interrupts all calls.
 func (h *Handle) open(ctx context.Context, addr string, o redis.Options) (*link, error) {
-	limited, cancel := context.WithTimeout(ctx, cmp.Or(h.server.DialTimeout, 2*time.Second))
-	defer cancel()
-	conn, err := h.dial(limited, addr)
+	conn, err := h.dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +36,7 @@ func (h *Handle) open(ctx context.Context, addr string, o redis.Options) (*link,
 }
 
 func (h *Handle) openSentinel(ctx context.Context, addr string) (*link, error) {
-	return h.open(ctx, addr, redis.Options{Username: h.address.Username, Password: h.address.Password, ReadTimeout: h.server.DialTimeout})
+	return h.open(ctx, addr, redis.Options{Username: h.address.Username, Password: h.address.Password, ReadTimeout: h.server.DialTimeout, OnConnect: h.server.OnConnect})
 }
 
 // close may be called on nil.

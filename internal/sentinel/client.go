@@ -1,13 +1,16 @@
 package sentinel
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -17,6 +20,7 @@ type Address struct {
 	Master             string
 	Sentinels          []string // host:port
 	Username, Password string   // of the Sentinels
+	TLS                string   // describes the settings of TLS; clients with different ones share no connection
 }
 
 // Handle is the part of a client that knows the Sentinels.
@@ -36,8 +40,8 @@ const clientAddr = "Sentinel"
 // NewClient returns a client of the master, with the options of server. It does not connect yet.
 func NewClient(a Address, server *redis.Options) *redis.Client {
 	h := &Handle{address: a, server: *server, watch: &watch{address: a}}
-	if server.Dialer == nil { // a program's own dialer may lead to another network
-		shared, _ := watches.LoadOrStore(fmt.Sprintf("%q %t", a, server.TLSConfig != nil), h.watch)
+	if server.Dialer == nil && server.OnConnect == nil { // a program's own may lead elsewhere, or log in
+		shared, _ := watches.LoadOrStore(fmt.Sprintf("%q", a), h.watch)
 		h.watch = shared.(*watch)
 	}
 	o := *server
@@ -77,6 +81,29 @@ func (h *Handle) Master() string {
 	return h.watch.master.address()
 }
 
+// MasterIsDown reports that two of three Sentinels have just flagged the master as down. No client
+// gets a confirmed reply then. It does no I/O, and is false without confirmation.
+func (h *Handle) MasterIsDown() bool {
+	if !h.Confirms() {
+		return false
+	}
+	h.watch.mu.Lock()
+	defer h.watch.mu.Unlock()
+	votes := 0
+	for _, a := range h.watch.answers {
+		if strings.Contains(a.flags, "s_down") && time.Since(a.asked) < 2*askEvery {
+			votes++
+		}
+	}
+	return votes >= 2
+}
+
+// Watch keeps asking the Sentinels until stop is called, also without a connection to the master.
+func (h *Handle) Watch() (stop func()) {
+	h.watch.hold(h)
+	return h.watch.release
+}
+
 // dialMaster connects to the master. If that changes meanwhile, it turns to the new one.
 func (h *Handle) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) {
 	if to, ok := ctx.Value(handleKey{}).(**Handle); ok {
@@ -105,6 +132,8 @@ func (h *Handle) dialMaster(ctx context.Context, _, _ string) (net.Conn, error) 
 }
 
 func (h *Handle) dial(ctx context.Context, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(h.server.DialTimeout, 2*time.Second))
+	defer cancel()
 	switch {
 	case h.server.Dialer != nil:
 		return h.server.Dialer(ctx, "tcp", addr)

@@ -27,6 +27,7 @@ type sentinelReport struct {
 	leadsTo         string
 	info, master    fields
 	replicas, peers []fields
+	hidesPeers      bool
 }
 
 // serverReport is what a server says about itself.
@@ -67,7 +68,9 @@ func (h *Handle) Inspect(ctx context.Context) *Reserve {
 			in.sentinels[i] = h.inspectSentinel(ctx, addr)
 			visit(in.sentinels[i].leadsTo)
 			for _, replica := range in.sentinels[i].replicas {
-				visit(addrOf(replica))
+				if replica["port"] != "0" { // a Sentinel takes a backup for a replica, and never forgets it
+					visit(addrOf(replica))
+				}
 			}
 		})
 	}
@@ -94,7 +97,7 @@ func (h *Handle) inspectSentinel(ctx context.Context, addr string) sentinelRepor
 	if err := peers.Err(); err != nil && !isReply(err) {
 		return sentinelReport{addr: addr, err: err}
 	}
-	return sentinelReport{addr, nil, a.leadsTo, parseFields(info.Val(), "\r\n", ":"), master.Val(), replicas.Val(), peers.Val()}
+	return sentinelReport{addr, nil, a.leadsTo, parseFields(info.Val(), "\r\n", ":"), master.Val(), replicas.Val(), peers.Val(), peers.Err() != nil}
 }
 
 func (h *Handle) inspectServer(ctx context.Context, addr string) serverReport {

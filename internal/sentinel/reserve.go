@@ -99,6 +99,9 @@ func (in inspection) replicas(master string, confirmed bool) (all []Instance) {
 		}
 	}
 	for _, addr := range slices.Sorted(maps.Keys(links)) {
+		if !confirmed && m.err == nil && links[addr] == nil && in.servers[addr].info["master_link_status"] == "up" {
+			continue // the master lists it under a host name
+		}
 		all = append(all, Instance{"replica", addr, replicaTrouble(in.servers[addr], links[addr], m.offset, confirmed)})
 	}
 	return all
@@ -196,12 +199,12 @@ func (in inspection) lacksOfThree(r *Reserve) (lacks []string) {
 
 // lacksOfAny names what keeps any set of Sentinels from replacing their master.
 func (in inspection) lacksOfAny(r *Reserve) (lacks []string) {
-	if ready, _ := r.count("replica"); ready == 0 && len(in.servers) > 0 {
+	if ready, _ := r.count("replica"); ready == 0 && len(in.servers) > 0 && !isReply(in.servers[r.Instances[0].Addr].err) { // its user may lack INFO
 		lacks = append(lacks, "no replica could replace the master")
 	}
 	hasQuorum := func(s sentinelReport) bool {
 		majority := (len(s.peers)+1)/2 + 1
-		return s.err == nil && 1+reachable(s.peers) >= max(majority, int(number(s.master["quorum"])))
+		return s.hidesPeers || s.err == nil && 1+reachable(s.peers) >= max(majority, int(number(s.master["quorum"])))
 	}
 	if !slices.ContainsFunc(in.sentinels, hasQuorum) {
 		lacks = append(lacks, "too few Sentinels are left to elect a master")
