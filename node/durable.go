@@ -146,7 +146,7 @@ func (s *session) takeOver(ctx context.Context, name string, ids []string) (rest
 // watchTaken watches leases of one queue until they or the session have ended. The next sweeper
 // takes over those that are left. Two nodes may watch a lease: only one result counts.
 func (s *session) watchTaken(name string, leases []*takenLease) {
-	var outage time.Time
+	var outage, failed time.Time  // the first may only be assumed
 	if s.node.redis.isCluster() { // the heartbeats of this node do not tell whether that master was away
 		outage = time.Now()
 	}
@@ -161,15 +161,16 @@ func (s *session) watchTaken(name string, leases []*takenLease) {
 		asked := time.Now()
 		reports, now, err := s.node.redis.data.Store().LastReports(ctx, name, ids)
 		if wait = time.Second; err != nil || time.Since(asked) > redisSilent {
-			outage = time.Now()
+			outage, failed = time.Now(), time.Now()
 		}
 		back := min(time.Since(outage), time.Since(s.born)-time.Duration(s.pulls.outage.Load()))
+		sinceOutage := min(time.Since(failed), s.sinceOutage(name))
 		var results []*store.Result
 		leases = slices.DeleteFunc(leases, func(l *takenLease) bool {
 			if err != nil {
 				return false
 			}
-			result, left := s.checkTaken(ctx, l, reports[l.claim.ID], now, back)
+			result, left := s.checkTaken(ctx, l, reports[l.claim.ID], now, back, sinceOutage)
 			if result != nil {
 				results = append(results, result)
 			}
@@ -184,11 +185,15 @@ func (s *session) watchTaken(name string, leases []*takenLease) {
 }
 
 // checkTaken returns how long a lease has left, or 0 and the result if the worker has sent none.
-// now is the time of Redis, which has been reachable for back.
-func (s *session) checkTaken(ctx context.Context, l *takenLease, last store.Reported, now time.Time, back time.Duration) (_ *store.Result, left time.Duration) {
+// now is the time of Redis, which has been reachable for at least back. sinceOutage counts only
+// from an outage that this node has seen.
+func (s *session) checkTaken(ctx context.Context, l *takenLease, last store.Reported, now time.Time, back, sinceOutage time.Duration) (_ *store.Result, left time.Duration) {
 	c, node := l.claim, s.node.cfg.Name
 	untilSilent := l.Terms.Silence - min(now.Sub(cmp.Or(last.At, l.At)), back)
 	untilTimeout := l.Terms.Deadline.Sub(now)
+	if sinceOutage < now.Sub(time.UnixMicro(c.Fence)) { // a fence is the time of its claim
+		untilTimeout = max(untilTimeout, l.Terms.Silence-sinceOutage)
+	}
 	if left = min(untilSilent, untilTimeout); left > 0 && last.Token == l.Token {
 		return nil, left
 	}

@@ -246,6 +246,8 @@ type attempt struct {
 	leased          bool                         // a pull worker runs the job
 	worker          string                       // its name, if this node gave it the job
 	shared          func() bool                  // the end of pull.Board.Track
+	extraTime       func() time.Duration         // see puller.extraTime; nil unless the job is leased
+	settling        atomic.Int32                 // calls that carry its worker's result to Redis now
 	kinds           []string                     // that it asked for
 	terms           atomic.Pointer[store.Report] // nil unless Redis has them: the lease then outlives the session
 	claimedAt       time.Time                    // of a leased job, by Redis's clock
@@ -348,7 +350,7 @@ func (r *attempts) setTimers(now time.Time) {
 
 func (a *attempt) setTimer(now time.Time) {
 	if left := a.ends.Sub(now); a.timer == nil && left <= timerAhead {
-		a.timer = time.AfterFunc(left, func() { a.cancel(queue.ErrTimeout) })
+		a.timer = time.AfterFunc(left, a.timeOut)
 	}
 }
 

@@ -190,6 +190,7 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	a.leased, a.claimedAt, a.worker, a.kinds = true, at, r.Worker, r.Kinds
 	end := sync.OnceValue(s.pulls.board.Track(r.Worker, c))
 	a.ends, a.shared = a.ends.Add(pull.LateStart), end
+	a.extraTime = func() time.Duration { return p.extraTime(a, r.Silence) }
 	a.startSpan(s.node.cfg.Name)
 	p.leased.Add(1)
 	s.pulls.leases.Store(pull.LeaseOf(c), a)

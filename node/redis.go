@@ -36,6 +36,7 @@ type redisConns struct {
 	log      zerolog.Logger
 	limiter  *logLimiter
 	dials    atomic.Int64 // new connections that may lead to a Redis without its last writes
+	waited   atomic.Bool  // the node started during an outage, and has had no session yet
 	failures failureTracker
 	guard    guard // of all calls but heartbeats
 }
@@ -144,6 +145,7 @@ func (r *redisConns) await(ctx context.Context) (queue.Server, error) {
 			return s, errStopped
 		}
 		r.failed("check the Redis server", err)
+		r.waited.Store(true)
 		if !sleep(ctx, backoff(try)) {
 			return s, errStopped
 		}

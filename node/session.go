@@ -68,6 +68,9 @@ type session struct {
 func newSession(n *Node, id string) (*session, error) {
 	in := &session{node: n, id: id, born: time.Now(), lost: make(chan struct{}), redisLostData: make(chan struct{}, 1), watch: sweeper.NewWatch()}
 	in.pulls.open, in.resumed = make(chan struct{}), make(chan struct{}, 1)
+	if n.redis.waited.Swap(false) {
+		in.pulls.outage.Store(1) // it has just ended
+	}
 	in.awaitsLimits.Store(len(n.app.Load().limits) > 0)
 	in.watch.Every(n.cfg.Heartbeat)
 	in.log = n.log.With().Str("session", in.id).Logger()

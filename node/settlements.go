@@ -49,10 +49,13 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		return err
 	}
 	results, workers := make([]*store.Result, len(some)), make([]string, len(some))
+	back := n.session.Load().sinceOutage(name)
 	for i, c := range claims {
 		a := n.session.Load().attemptOf(some[i].Lease)
 		if a != nil { // only the node of the lease knows the name
 			workers[i] = a.worker
+			a.settling.Add(1)
+			defer a.settling.Add(-1)
 		}
 		outdated := a != nil && store.NeedsRefresh(c) // the claims of other nodes were read just now
 		if one := some[i]; one.Interrupted || one.Waits || outdated && !one.Release {
@@ -61,7 +64,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 			}
 		}
 		c.SetClock(s)
-		results[i] = resultOf(n.cfg.Name, c, some[i], a)
+		results[i] = resultOf(n.cfg.Name, c, some[i], a, back)
 	}
 	acks, err := s.SettleResumed(ctx, name, results)
 	log := n.log.With().Str("queue", name).Logger()
@@ -100,7 +103,8 @@ func returnRank(s pull.Settlement) int64 {
 }
 
 // resultOf turns a settlement into a result. a is nil if another node has leased the job.
-func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt) *store.Result {
+// back is the time since the last outage.
+func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt, back time.Duration) *store.Result {
 	c.MarkReported()
 	c.SetSpan(s.Span)
 	c.HoldGroup(s.HoldGroup)
@@ -120,7 +124,7 @@ func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt) *store
 	if a != nil {
 		age = time.Since(a.began)
 	}
-	if age >= c.Timeout {
+	if isTimeout(age, c.Timeout, back) {
 		return c.Judge(node, queue.ErrTimeout, s.Err)
 	}
 	return result
