@@ -256,7 +256,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 		f.used.Store(true)
 	}
 	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
-	node.metrics.exchanged(len(r.exchange.Settle), len(reply.Claims))
+	node.exchanged(len(r.exchange.Settle), len(reply.Claims))
 	if r.offer == nil && f.hasHandlers() {
 		waits := reply.Backlog > 0 && !reply.Paused && !f.othersTakeAll(reply.Passed)
 		node.stalls.record(f.queue, waits && !f.session.draining(), len(reply.Claims), f.schedule.answered)

@@ -44,7 +44,10 @@ func (n *Node) apiSource(c *ownClient) (s api.Source, err error) {
 		Ready: n.ready, Metrics: n.metrics.registry, APIMetrics: n.metrics.api, Origins: n.cfg.HTTPOrigins,
 		Log: log.New(httpLog{n}, "", 0), Workers: n.leases, Dashboard: dashboard.New,
 		Client: func() (*queue.Client, error) {
-			c.once.Do(func() { c.rdb, c.client, c.err = n.redis.connect(maxConnections, callTimeout) })
+			c.once.Do(func() {
+				c.rdb, c.client, c.err = n.redis.connect(maxConnections, callTimeout)
+				n.losses.failovers.observe(c.rdb)
+			})
 			return c.client, c.err
 		},
 		Draining: func() bool {

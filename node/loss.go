@@ -1,11 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -16,26 +19,29 @@ const slotsEvery = time.Minute
 // lossDetector notices that Redis has lost data, with a store.Marker on each master. It belongs
 // to the node, since a loss may also end the session. It is safe for concurrent use.
 type lossDetector struct {
+	failovers failoverJudge
+
 	mu         sync.Mutex
+	owner      string                     // of the markers, if they come from the state directory
 	confirmed  map[string]confirmedMarker // by hash tag
 	unrecorded []noticedLoss
 }
 
 type confirmedMarker struct {
 	value int64
-	sent  time.Time
+	sent  time.Time // zero if an earlier process sent it
 }
 
 type noticedLoss struct {
 	store.Loss
-	since time.Time // when the last confirmed marker was sent
+	last confirmedMarker
 }
 
 // marker returns what to send to the master of a hash tag.
 func (n *Node) marker(tag string) store.Marker {
 	n.losses.mu.Lock()
 	defer n.losses.mu.Unlock()
-	return store.Marker{Owner: n.first, Confirmed: n.losses.confirmed[tag].value}
+	return store.Marker{Owner: cmp.Or(n.losses.owner, n.first), Confirmed: n.losses.confirmed[tag].value}
 }
 
 // checkMarker applies the reply to a marker. It logs a loss, and keeps it for recordLosses.
@@ -46,22 +52,66 @@ func (s *session) checkMarker(st *store.Store, tag string, sent time.Time, reply
 	if d.confirmed == nil {
 		d.confirmed = map[string]confirmedMarker{}
 	}
+	d.failovers.seeMaster(st.Sentinel.Master())
 	if !reply.Lost {
 		d.confirmed[tag] = confirmedMarker{reply.Value, sent}
 		return
 	}
-	last, loss, line := d.confirmed[tag], store.Loss{Master: st.MasterOf(tag)}, s.log.Error()
+	loss := noticedLoss{store.Loss{Master: st.MasterOf(tag)}, d.confirmed[tag]}
 	if reply.Value > 0 {
-		loss.Back = time.Duration(last.value-reply.Value) * time.Millisecond
+		loss.Back = time.Duration(loss.last.value-reply.Value) * time.Millisecond
+	}
+	delete(d.confirmed, tag)
+	notify(s.redisLostData)
+	if d.failovers.takes(loss) {
+		s.log.Warn().Dur("back_ms", loss.Back).Msg("the new master lacks the last heartbeats; checking whether jobs change")
+		return
+	}
+	d.announceLocked(&s.log, loss)
+}
+
+func (d *lossDetector) announceLocked(log *zerolog.Logger, loss noticedLoss) {
+	line := log.Error()
+	if loss.Back > 0 {
 		line = line.Dur("back_ms", loss.Back)
 	}
 	if loss.Master != "" {
 		line = line.Str("master", loss.Master)
 	}
 	line.Msg("Redis has lost data: jobs may be missing, and finished jobs may run again")
-	delete(d.confirmed, tag)
-	d.unrecorded = append(d.unrecorded, noticedLoss{loss, last.sent})
-	notify(s.redisLostData)
+	d.unrecorded = append(d.unrecorded, loss)
+}
+
+// watchLosses restores the markers, and starts the loops of the detector that outlast a session.
+func (n *Node) watchLosses() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var loops sync.WaitGroup
+	if file, ok := n.state.markerFile(n.cfg); ok && n.dev == nil {
+		n.losses.restore(file.read())
+		loops.Go(func() { n.saveMarkers(ctx, file) })
+	}
+	if mayStepBack(n.redis.controlClient) {
+		n.losses.failovers.doubts = make(chan noticedLoss, maxDoubts)
+		loops.Go(func() { n.losses.judgeFailovers(ctx, n.redis.data, &n.log) })
+	}
+	return func() {
+		cancel()
+		loops.Wait()
+	}
+}
+
+// record stores the loss, unless another node has. now is the time of Redis.
+func (l noticedLoss) record(ctx context.Context, st *store.Store, now time.Time) error {
+	if !l.last.sent.IsZero() {
+		return st.RecordLoss(ctx, l.Loss, now.Add(-time.Since(l.last.sent)))
+	}
+	// Masters may have changed while this node was away, so a record about any of them counts.
+	since := time.UnixMilli(l.last.value)
+	known, err := st.Losses(ctx)
+	if err != nil || len(known) > 0 && known[0].At.After(since) {
+		return err
+	}
+	return st.RecordLoss(ctx, l.Loss, since)
 }
 
 // recordLosses stores the noticed losses, which makes them problems. It follows a heartbeat whose
@@ -73,7 +123,7 @@ func (s *session) recordLosses(ctx context.Context, now time.Time) {
 	losses := d.unrecorded
 	d.mu.Unlock()
 	for _, l := range losses {
-		if err := s.node.redis.control.Store().RecordLoss(ctx, l.Loss, now.Add(-time.Since(l.since))); err != nil {
+		if err := l.record(ctx, s.node.redis.control.Store(), now); err != nil {
 			s.node.redis.warn("record a loss of data", err)
 			return
 		}

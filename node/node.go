@@ -134,6 +134,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer n.redis.close()
 	defer n.breakers.stop()
 	n.redis.measure(n.metrics)
+	n.losses.failovers.observe(n.redis.clients...)
 	n.redisReady.Store(true)
 	stopHTTP, err := n.serveHTTP()
 	if err != nil {
@@ -148,6 +149,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return stopped(err)
 	}
 	defer n.step("leave gossip", leave)
+	defer n.watchLosses()()
 	n.markPredecessorDead(ctx)
 	n.restore(ctx)
 	defer n.keepDeclared(ctx)()
@@ -267,6 +269,7 @@ func (n *Node) Client() (*queue.Client, error) {
 	c := &n.client
 	c.once.Do(func() {
 		if c.rdb, c.err = queue.Open(n.cfg.Redis); c.err == nil {
+			n.losses.failovers.observe(c.rdb)
 			c.client, c.err = queue.New(c.rdb, queue.Options{Prefix: n.cfg.Prefix})
 		}
 	})

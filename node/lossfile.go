@@ -1,0 +1,116 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// saveMarkersEvery limits the writes to the disk. An older value raises no false alarm, since a
+// marker only rises.
+const saveMarkersEvery = 30 * time.Second
+
+// markerFile keeps the markers of a node in its state directory.
+type markerFile struct {
+	path  string
+	scope markerScope
+}
+
+// markerScope says where saved markers are valid.
+type markerScope struct {
+	Redis  string `json:"redis"`
+	Prefix string `json:"prefix"`
+	Node   string `json:"node"`
+	Inode  uint64 `json:"inode"` // of the lock file; a copy of the directory has another
+}
+
+type savedMarkers struct {
+	Scope  markerScope      `json:"scope"`
+	Owner  string           `json:"owner"`
+	Values map[string]int64 `json:"values"` // by hash tag
+	Sum    uint32           `json:"sum"`
+}
+
+func (m savedMarkers) checksum() uint32 {
+	return crc32.ChecksumIEEE(fmt.Append(nil, m.Owner, m.Values))
+}
+
+func (s *stateDir) markerFile(c Config) (_ markerFile, ok bool) {
+	if s.file == nil {
+		return markerFile{}, false
+	}
+	here, err := s.here("")
+	return markerFile{filepath.Join(c.StateDir, "markers"), markerScope{databaseOf(c.Redis), c.Prefix, c.Name, here.Inode}}, err == nil
+}
+
+// databaseOf returns the parts of a Redis address that select the data. They include no password.
+func databaseOf(address string) string {
+	address, query, _ := strings.Cut(address, "?")
+	if _, rest, ok := strings.Cut(address, "://"); ok {
+		address = rest
+	}
+	address = address[strings.LastIndex(address, "@")+1:]
+	if options, _ := url.ParseQuery(query); options.Has("db") {
+		address += "?db=" + options.Get("db")
+	}
+	return address
+}
+
+// read returns no markers if the file is missing, damaged or of another scope.
+func (f markerFile) read() (m savedMarkers) {
+	text, err := os.ReadFile(f.path)
+	if err != nil || json.Unmarshal(text, &m) != nil || m.Scope != f.scope || m.Sum != m.checksum() {
+		return savedMarkers{}
+	}
+	return m
+}
+
+// write replaces the file. A power cut leaves the old one or the new one.
+func (f markerFile) write(m savedMarkers) error {
+	m.Scope, m.Sum = f.scope, m.checksum()
+	next, err := os.OpenFile(f.path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(json.NewEncoder(next).Encode(m), next.Sync(), next.Close()); err != nil {
+		return err
+	}
+	return os.Rename(next.Name(), f.path)
+}
+
+func (d *lossDetector) restore(m savedMarkers) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.owner, d.confirmed = m.Owner, map[string]confirmedMarker{}
+	for tag, value := range m.Values {
+		d.confirmed[tag] = confirmedMarker{value: value}
+	}
+}
+
+// saveMarkers writes the markers soon after the start, then now and then, and when ctx ends.
+func (n *Node) saveMarkers(ctx context.Context, file markerFile) {
+	d := &n.losses
+	for wait, more := time.Second, true; more; wait = min(2*wait, saveMarkersEvery) {
+		more = sleep(ctx, wait)
+		d.mu.Lock()
+		m := savedMarkers{Owner: cmp.Or(d.owner, n.first), Values: map[string]int64{}}
+		for tag, marker := range d.confirmed {
+			m.Values[tag] = marker.value
+		}
+		d.mu.Unlock()
+		if len(m.Values) == 0 {
+			continue
+		}
+		if err := file.write(m); err != nil {
+			n.log.Warn().Err(err).Msg("cannot save the markers: a loss of data during a restart may go unnoticed")
+		}
+	}
+}
