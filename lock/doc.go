@@ -23,6 +23,12 @@
 //
 // The lock can also be obtained while Redis is above its maxmemory.
 //
+// With a volatile-* policy, a full Redis evicts each key that has a TTL. A process
+// that has lost the lock in this way pins it for 10 minutes: it writes the key
+// without a TTL, and its deadline to KEY:deadline. Look reports the time until that
+// deadline as the TTL, and candidates remove an overdue lock within two TTLs. On a
+// Redis Cluster this needs a key with a hash tag.
+//
 // # How long a term is valid
 //
 // A term is valid until the start of its last successful refresh plus two thirds

@@ -42,11 +42,18 @@ func (f Found) Blocks(ttl time.Duration) string {
 
 // inspect logs an error when the key can never become free by waiting, and logs
 // when that is over. Its own errors are ignored: the attempt before has logged
-// them.
+// them. It also removes a pinned lock that is past its deadline.
 func (l *Lock) inspect(ctx context.Context) {
 	f, err := l.readKey(ctx)
 	if err != nil {
 		return
+	}
+	if f.Kind == "string" && f.TTL == 0 {
+		ctx, cancel := callContext(ctx, l.opts.Attempt)
+		defer cancel()
+		if Remove(ctx, l.rdb, l.opts.Key, f) == nil {
+			l.Nudge()
+		}
 	}
 	why := f.Blocks(l.opts.TTL)
 	if why == "" {
@@ -74,7 +81,19 @@ func (l *Lock) readKey(ctx context.Context) (Found, error) {
 
 // Look reads the key of a lock and changes nothing.
 func Look(ctx context.Context, rdb redis.Scripter, key string) (Found, error) {
-	reply, err := inspectScript.Run(ctx, rdb, []string{key}).Slice()
+	f, err := look(ctx, rdb, []string{key})
+	if err != nil || f.Kind != "string" || f.TTL >= 0 {
+		return f, err
+	}
+	pinned, err := look(ctx, rdb, pinKeys(key))
+	if _, refused := errors.AsType[redis.Error](err); refused { // such as for a key without a hash tag
+		return f, nil
+	}
+	return pinned, err
+}
+
+func look(ctx context.Context, rdb redis.Scripter, keys []string) (Found, error) {
+	reply, err := inspectScript.Run(ctx, rdb, keys).Slice()
 	if err != nil {
 		return Found{}, err
 	}

@@ -107,6 +107,7 @@ type Duty func(ctx context.Context, t *Tenure) error
 type Lock struct {
 	rdb     redis.Scripter
 	locks   *redislock.Client
+	pinner  *pinner
 	opts    Options
 	tryNow  chan struct{} // one slot: calls of Nudge during an attempt are not lost
 	running sync.Mutex    // held by Run
@@ -127,7 +128,8 @@ func New(rdb redis.Scripter, o Options) (*Lock, error) {
 	for _, r := range Reasons {
 		ended[r] = 0
 	}
-	return &Lock{rdb: rdb, locks: redislock.New(fullRedis{rdb}), opts: o, tryNow: make(chan struct{}, 1), count: counters{ended: ended}}, nil
+	p := &pinner{Scripter: fullRedis{rdb}}
+	return &Lock{rdb: rdb, locks: redislock.New(p), pinner: p, opts: o, tryNow: make(chan struct{}, 1), count: counters{ended: ended}}, nil
 }
 
 // Run competes for the lock and calls duty for each term, on the goroutine of
@@ -188,12 +190,17 @@ func (l *Lock) runTerm(ctx context.Context, t *Tenure, duty Duty) {
 // release deletes the key, unless Redis has said that it belongs to somebody
 // else. It needs its own context, since that of the term has ended.
 func (l *Lock) release(ctx context.Context, t *Tenure) {
-	if reason, _ := t.Ended(); reason == Lost {
-		return
-	}
 	ctx, cancel := callContext(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
+	reason, _ := t.Ended()
+	if reason == Lost {
+		l.pinIfEvicted(ctx)
+		return
+	}
 	err := t.redisLock.Release(ctx)
+	if reason == Resigned && errors.Is(err, redislock.ErrLockNotHeld) { // the duty has noticed it first
+		l.pinIfEvicted(ctx)
+	}
 	if err != nil && !errors.Is(err, redislock.ErrLockNotHeld) {
 		l.opts.Log.Warn().Err(err).Msg("lock not released; others can obtain it when it expires")
 	}

@@ -254,7 +254,7 @@ func redisProblems(info map[string]string) (all []Problem) {
 	case s.Evicts():
 		add(RuleEviction, AdviceNoEviction, "Redis deletes jobs when it is full.", policy)
 	case s.EvictsLock():
-		add(RuleEviction, AdviceNoEviction, "Redis may evict the sweeper's lock when it is full.", policy)
+		add(RuleEviction, AdviceNoEviction, "Redis deletes history and the state of workers when it is full.", policy)
 	}
 	if !s.AOF {
 		add(RulePersistence, AdviceAppendOnly, "Redis has no AOF.", "A crash of Redis loses the jobs since its last snapshot, or all jobs if it takes none.")

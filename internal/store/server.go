@@ -104,7 +104,7 @@ func (s Server) Warnings() []string {
 		w = append(w, fmt.Sprintf("maxmemory-policy is %s: Redis throws jobs away when it is full; %s", s.Eviction, setNoEviction))
 	}
 	if s.EvictsLock() {
-		w = append(w, fmt.Sprintf("maxmemory-policy is %s: the sweeper's lock may be evicted when Redis is full; %s", s.Eviction, setNoEviction))
+		w = append(w, fmt.Sprintf("maxmemory-policy is %s: a full Redis deletes history and the state of workers; %s", s.Eviction, setNoEviction))
 	}
 	if s.IgnoresReplicas() {
 		w = append(w, fmt.Sprintf("Redis %s stores jobs although min-replicas-to-write is not met, and a failover loses them; install %s or newer", s.Version, MinVersion))

@@ -42,7 +42,7 @@ func TestWarningsNameWhatEndangersJobs(t *testing.T) {
 		"a default user without rights":       {func(s *Server) { s.Replay = "no permissions" }, "ACL SETUSER default off ~* &* +@all"},
 		"one that was only turned off":        {func(s *Server) { s.Replay = "OK" }, ""},
 		"a policy that evicts jobs":           {func(s *Server) { s.Eviction = "allkeys-lru" }, "throws jobs away"},
-		"a policy that evicts the lock":       {func(s *Server) { s.Eviction = "volatile-lru" }, "the sweeper's lock may be evicted"},
+		"a policy that evicts the lock":       {func(s *Server) { s.Eviction = "volatile-lru" }, "deletes history"},
 		"too old for min-replicas-to-write":   {func(s *Server) { s.Version = "6.2.6" }, "min-replicas-to-write is not met"},
 		"the oldest version without a fault":  {func(s *Server) { s.Version = "6.2.7" }, ""},
 		"an embedded store":                   {func(s *Server) { *s = Server{Engine: "miniredis"} }, "not durable"},

@@ -150,7 +150,7 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	case s.Evicts():
 		all = append(all, bad(cli.ExitConfig, noeviction, "maxmemory-policy is %s: a full Redis deletes jobs, so nodes refuse to start", s.Eviction))
 	case s.EvictsLock():
-		all = append(all, warn(noeviction, "maxmemory-policy is %s: a full Redis may evict the sweeper's lock", s.Eviction))
+		all = append(all, warn(noeviction, "maxmemory-policy is %s: a full Redis deletes history and the state of workers", s.Eviction))
 	}
 	if gone := infoNumber(info["evicted_keys"]); gone > 0 {
 		all = append(all, bad(cli.ExitFailed, noeviction+"; give Redis more memory, or other data a Redis of their own", "Redis has deleted %s keys since its start", cli.FormatCount(gone)))
