@@ -66,6 +66,12 @@ func (s *scene) lose(d time.Duration) {
 	s.Nodes = []Node{{queue.NodeInfo{Name: "n2", HeartbeatAge: d}, Dead}}
 }
 
+// twin adds a node with the name of the first, which has run for an hour.
+func (s *scene) twin(age time.Duration) {
+	s.node.Since, s.node.Heartbeat = noon.Add(-time.Hour), noon
+	s.Nodes = []Node{{queue.NodeInfo{Name: s.node.Name, Since: noon.Add(-age), Heartbeat: noon}, Running}}
+}
+
 // relay adds a node for each report about one outbox.
 func (s *scene) relay(reports ...queue.OutboxInfo) {
 	for i, o := range reports {
@@ -179,6 +185,11 @@ var ruleCases = map[string]struct {
 	"the sweeper changes": {func(s *scene) { s.noSweeperSince = noon.Add(-9 * time.Second) }, "", ""},
 	"a node is lost":      {func(s *scene) { s.lose(6 * time.Minute) }, "lost:n2", "6 minutes ago"},
 	"a node restarts":     {func(s *scene) { s.lose(4 * time.Minute) }, "", ""},
+
+	"a cloned machine":          {func(s *scene) { s.twin(time.Minute) }, "name:n1", "2 running nodes have the name n1"},
+	"a quick restart":           {func(s *scene) { s.twin(time.Second) }, "", ""},
+	"the old session is silent": {func(s *scene) { s.twin(time.Minute); s.node.HeartbeatAge = time.Minute }, "", ""},
+	"the old process drains":    {func(s *scene) { s.twin(time.Minute); s.node.Draining = true }, "", ""},
 
 	"a flow failed":           {func(s *scene) { s.failFlow("a$b") }, "flow:mail:send", "2 jobs of 1,200 failed. kelpie flows jobs 'a$b' send --failed"},
 	"young jobs were dropped": {func(s *scene) { s.q.youngDrops = youngDrops{3000, noon.Add(-time.Hour)} }, "dropped:mail", "lost 3,000 dead jobs younger than 7 days"},
