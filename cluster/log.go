@@ -153,6 +153,9 @@ var (
 // true if the line itself is not needed any more.
 func (c *Cluster) parseLogLine(text string) bool {
 	if m := lineLabel.FindStringSubmatch(text); m != nil {
+		if m[1] == "" && strings.HasPrefix(text, "discarding stream") {
+			return true // a busy node may close a connection before it has sent its label
+		}
 		who := "something at " + m[2]
 		if m[1] != "" {
 			who = `cluster "` + m[1] + `" at ` + m[2]

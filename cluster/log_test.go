@@ -126,3 +126,14 @@ func TestEachWarningIsInTheDocument(t *testing.T) {
 		t.Errorf("%d rows for %d kinds of warnings", rows, len(advice))
 	}
 }
+
+func TestAnEmptyStreamIsNoForeignCluster(t *testing.T) {
+	t.Parallel()
+	member := start(t, newNetwork(), Config{Name: "n1"})
+	for want, sort := range []string{"stream", "packet"} {
+		quiet := member.parseLogLine("discarding " + sort + ` with unacceptable label "": from=127.0.0.1:1`)
+		if got := member.Health().Warnings[ForeignCluster]; !quiet || got != int64(want) {
+			t.Errorf("%d warnings after a %s without a label, want %d", got, sort, want)
+		}
+	}
+}
