@@ -65,7 +65,7 @@ var (
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
 		breakerOpen, openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule, outboxRelayed, outboxErrors, outboxOldest, outboxBad,
-		outboxCopies, outboxHeld,
+		outboxCopies, outboxHeld, certLeft, certLife,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
 		ch <- d
 	}
@@ -88,6 +88,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s.gauge(buildInfo, 1, n.cfg.Version)
 	s.gauge(slots, float64(n.pool.workers()))
 	s.relays(n.relays)
+	s.certificate(n.httpTLS.Load(), now)
 	in, all := n.metrics.terms()
 	s.terms(all)
 	if in == nil { // gossip may not be there yet, either

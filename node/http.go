@@ -1,9 +1,11 @@
 package node
 
 import (
+	"crypto/tls"
 	"fmt"
 	"log"
 	"strings"
+	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/node/api"
@@ -63,6 +65,7 @@ func (n *Node) apiSource(c *ownClient) (s api.Source, err error) {
 	s.Guard, err = access.New(access.Options{TokenFile: n.cfg.HTTPTokens, Open: n.cfg.HTTPOpen, Warn: warn})
 	if err == nil && n.cfg.HTTPCert != "" {
 		s.TLS, err = access.TLS(n.cfg.HTTPCert, n.cfg.HTTPKey, warn)
+		n.httpTLS.Store(s.TLS)
 	}
 	return s, err
 }
@@ -90,4 +93,19 @@ func (n *Node) httpAddr() string {
 		return ""
 	}
 	return n.http.Addr()
+}
+
+var (
+	certLeft = desc("http_certificate_left_seconds", "Time until the certificate of this node expires; negative after that. Only with TLS.")
+	certLife = desc("http_certificate_lifetime_seconds", "Time for which that certificate was issued.")
+)
+
+func (s sample) certificate(c *tls.Config, now time.Time) {
+	if c == nil {
+		return
+	}
+	if pair, err := c.GetCertificate(nil); err == nil && pair.Leaf != nil {
+		s.gauge(certLeft, pair.Leaf.NotAfter.Sub(now).Seconds())
+		s.gauge(certLife, pair.Leaf.NotAfter.Sub(pair.Leaf.NotBefore).Seconds())
+	}
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -55,6 +56,7 @@ type Node struct {
 	losses     lossDetector
 	leases     *leaseService
 	http       *api.Server
+	httpTLS    atomic.Pointer[tls.Config] // nil without a certificate
 	limiter    *logLimiter
 
 	session   atomic.Pointer[session]

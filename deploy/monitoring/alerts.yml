@@ -404,6 +404,14 @@ groups:
           summary: The node at {{ $labels.instance }} keeps getting tokens that it does not know.
           description: A program uses a revoked token, or the token files of the nodes differ. Compare the files. "kelpie config check" on the host names wrong lines.
 
+      - alert: KelpieCertificateExpires
+        expr: kelpie_http_certificate_left_seconds < clamp_max(kelpie_http_certificate_lifetime_seconds / 5, 14 * 86400)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate of the node at {{ $labels.instance }} expires soon, or has expired.
+          description: '"kelpie doctor" on its host names the file and the date. Renew it. The node reads the new files without a restart.'
+
       - alert: KelpieLeasesExpire
         expr: sum by (job) (increase(kelpie_pull_leases_expired_total[10m])) > 0
         for: 20m

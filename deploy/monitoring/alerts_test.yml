@@ -846,6 +846,22 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieFlowsLate",alertstate="firing",severity="warning",job="kelpie"}', value: 1}
 
+  - name: a certificate for 90 days is renewed late, and one for 2 days is new
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelpie",instance="a"}', values: '1x100'}
+      - {series: 'kelpie_http_certificate_left_seconds{job="kelpie",instance="a"}', values: '1210400-60x59 7776000x40'}
+      - {series: 'kelpie_http_certificate_lifetime_seconds{job="kelpie",instance="a"}', values: '7776000x100'}
+      - {series: 'kelpie_http_certificate_left_seconds{job="kelpie",instance="b"}', values: '172800-60x100'}
+      - {series: 'kelpie_http_certificate_lifetime_seconds{job="kelpie",instance="b"}', values: '172800x100'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieCertificateExpires",alertstate="firing",severity="warning",job="kelpie",instance="a"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 90m}
+
   - name: Redis loses data, and somebody silences that
     interval: 1m
     input_series:
