@@ -27,7 +27,7 @@ func (d *doctor) checkBreakers(ctx context.Context) (all []finding) {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		worked, err := d.client.Store().Worked(ctx, name)
 		if err != nil {
-			return append(all, errorFinding(d.Explain(err)))
+			return append(all, errorFinding(d.explain(err)))
 		}
 		kinds := slices.Sorted(maps.Keys(worked))
 		for i, kind := range kinds {

@@ -24,7 +24,7 @@ import (
 
 func (d *doctor) checkNodes(context.Context) []finding {
 	if d.nodesErr != nil {
-		return []finding{errorFinding(d.Explain(d.nodesErr))}
+		return []finding{errorFinding(d.explain(d.nodesErr))}
 	}
 	return judgeNodes(d.nodes, d.Config.Version)
 }
@@ -189,7 +189,7 @@ func (d *doctor) checkPeers(ctx context.Context) []finding {
 	}
 	keys, err := d.Config.LookAtGossipKeys(ctx, d.client)
 	if err != nil {
-		return []finding{errorFinding(d.Explain(err))}
+		return []finding{errorFinding(d.explain(err))}
 	}
 	tcp, udp := make([]error, len(peers)), make([]error, len(peers))
 	var asking sync.WaitGroup
@@ -239,7 +239,7 @@ func (d *doctor) checkQueues(ctx context.Context) (all []finding) {
 	}
 	infos, err := d.client.Queues(ctx)
 	if err != nil {
-		return []finding{errorFinding(d.Explain(err))}
+		return []finding{errorFinding(d.explain(err))}
 	}
 	served, byAdvice := queue.ServedBy(d.nodes), map[string][]queue.QueueInfo{}
 	for _, q := range infos {

@@ -29,7 +29,7 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	}
 	d.server, err = c.Store().Server(ctx)
 	if err != nil && !(errors.Is(err, queue.ErrRefused) && strings.Contains(err.Error(), "NOPERM")) {
-		return errorFinding(d.Explain(err)), done
+		return errorFinding(d.explain(err)), done
 	}
 	d.client = c
 	if err != nil {
@@ -39,12 +39,27 @@ func (d *doctor) connectRedis(ctx context.Context) (found finding, done func()) 
 	d.nodes, d.nodesErr = c.Nodes(ctx)
 	if errors.Is(d.nodesErr, queue.ErrBusy) && c.Store().Cluster == nil {
 		d.client = nil // it would not answer other questions either
-		return errorFinding(d.Explain(d.nodesErr)), done
+		return errorFinding(d.explain(d.nodesErr)), done
 	}
 	if d.server.TooOld() {
 		return bad(cli.ExitConfig, "install "+queue.MinVersion+" or newer, or Valkey", "%s at %s is too old", d.server.Name(), d.Address()), done
 	}
 	return fine("%s at %s", d.server.Name(), d.Address()), done
+}
+
+// isSlow reports a timeout of a Redis that has just answered. On a cluster, another master may be away.
+func (d *doctor) isSlow(err error) bool {
+	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	return timedOut && d.client != nil && d.client.Store().Cluster == nil
+}
+
+// explain is Explain, but does not call a slow Redis unreachable.
+func (d *doctor) explain(err error) error {
+	if d.isSlow(err) {
+		return cli.Errorf(cli.ExitUnreachable, "check the load of this machine and of Redis, and try again",
+			"Redis at %s is slow: it answered at first, but not in time for this check", d.Address())
+	}
+	return d.Explain(err)
 }
 
 // needsInfo skips a check if Redis has refused the INFO command.
@@ -60,7 +75,7 @@ func (d *doctor) checkRights(ctx context.Context) []finding {
 		return nil
 	}
 	if err := d.client.Store().CheckRights(ctx); err != nil {
-		return []finding{errorFinding(d.Explain(err))}
+		return []finding{errorFinding(d.explain(err))}
 	}
 	return []finding{fine("the user may do all that nodes and this command line need")}
 }
@@ -76,7 +91,7 @@ func (d *doctor) checkData(ctx context.Context) []finding {
 func (d *doctor) checkKeys(ctx context.Context) (all []finding) {
 	wrong, err := d.client.Store().CheckKeys(ctx)
 	if err != nil && !errors.Is(err, queue.ErrRefused) { // rights are another check
-		all = append(all, errorFinding(d.Explain(err)))
+		all = append(all, errorFinding(d.explain(err)))
 	}
 	for _, k := range wrong {
 		all = append(all, bad(cli.ExitFailed, fmt.Sprintf("find the program that writes there, then move the key away: redis-cli RENAME '%s' '%s.moved'", k.Key, k.Key),
@@ -252,7 +267,7 @@ func (d *doctor) checkTimes(ctx context.Context) []finding {
 	if errors.Is(err, queue.ErrRefused) {
 		return nil // checkRights reports it
 	} else if err != nil {
-		return []finding{errorFinding(d.Explain(err))}
+		return []finding{errorFinding(d.explain(err))}
 	}
 	return append([]finding{latency}, of("clock", judgeClock(apart))...)
 }

@@ -24,7 +24,7 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 		problems, err = new(scheduler.Checker).Check(ctx, d.client, stored, nil)
 	}
 	if err != nil {
-		return []finding{warn("", "cannot be checked: %s", cli.OneLine(d.Explain(err).Error()))}
+		return []finding{warn("", "cannot be checked: %s", cli.OneLine(d.explain(err).Error()))}
 	}
 	for _, p := range problems {
 		if p.Early && len(all) < most {
