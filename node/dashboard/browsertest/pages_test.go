@@ -61,8 +61,19 @@ func lookAtPages(b browser) {
 		})
 	}
 	if !b.mounted {
+		b.run("payloads", lookAtPayloads)
 		b.run("dialogs", lookAtDialogs)
 		b.run("planted", findPlantedFaults)
+	}
+}
+
+// The start of a payload has the whole width of its column.
+func lookAtPayloads(b browser) {
+	b.resize(1280, 900)
+	b.openWith("/jobs?payload=118&meta=tenant=acme", "code.why")
+	const unused = `(code => code.parentNode.clientWidth - code.clientWidth)(document.querySelector("code.why"))`
+	if px := eval[int](b, unused); px > 40 { // the padding
+		b.t.Errorf("%d pixels of the column are unused", px)
 	}
 }
 
