@@ -191,8 +191,12 @@ func (s *session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Dur
 		s.endPoll() // another poll may have begun since the last call
 		now := time.Now()
 		silent = min(now.Sub(heard), s.lease.silentFor(now))
+		outage := silent
+		if s.node.redis.control.Store().Sentinel.Confirms() {
+			outage = 0 // a failover usually ends within handBackBound
+		}
 		switch {
-		case hopeless(now.Sub(began), silent, closed(s.node.cfg.Abort)):
+		case hopeless(now.Sub(began), outage, closed(s.node.cfg.Abort)):
 			return false, silent
 		case s.phase() == phaseGone && s.allResultsSent(): // other nodes have its jobs, and a handler ignores its context
 			return false, silent

@@ -220,7 +220,8 @@ func (s *session) redisUp(now time.Time) bool {
 func (s *session) checkLease(now time.Time) {
 	limit := s.node.cfg.Lease * 2 / 3
 	s.node.announceRedis(s.heartbeatsAnswered(now))
-	if s.node.peersLostRedis(now.Add(-s.lease.silentFor(now))) {
+	// A node that has died with the master still seems to reach Redis, so the Sentinels count too.
+	if s.node.peersLostRedis(now.Add(-s.lease.silentFor(now))) || s.node.redis.control.Store().Sentinel.MasterIsDown() {
 		s.lease.extendByPeers(now, limit)
 	}
 	uncertain := s.lease.age(now) > limit

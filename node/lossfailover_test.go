@@ -1,31 +1,20 @@
 package node
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	processes "github.com/kelpiehq/kelpie/chaos/process"
-	"github.com/kelpiehq/kelpie/chaos/redisserver"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Each case has its own prefix, so one failover serves all.
 func TestAFailoverIsALossOnlyIfJobsChange(t *testing.T) {
-	testkit.Slow(t)
-	t.Parallel()
-	if os.Getenv("KELPIE_TEST_BACKEND") == "container" {
-		t.Skip("this machine has Redis in containers only")
-	}
+	servers := startSentinels(t, "redis")
 	ctx, later := t.Context(), queue.Request{Kind: "work", JobOptions: queue.JobOptions{Delay: time.Hour}}
-	group := testkit.Must(processes.Open(processes.Options{}))
-	t.Cleanup(func() { _ = group.Close() })
-	servers := testkit.Must(redisserver.StartSentinel(ctx, group, redisserver.Options{Program: os.Getenv("KELPIE_TEST_REDIS")}))
-	t.Cleanup(func() { _ = servers.Close() })
 	watch := func(prefix string) *lossWatchers {
 		w := watchForLosses(testClusterAt(t, servers.URL(), prefix))
 		testkit.Must(w.client.Enqueue(ctx, later))

@@ -1,4 +1,4 @@
-// Package model holds four Promela models of the protocol and the searches that
+// Package model holds five Promela models of the protocol and the searches that
 // spin makes in them; there is no Go in it but the test that keeps them in step
 // with the code.
 //
@@ -9,6 +9,7 @@
 //	leases.pml  durable leases of pull workers. Their node ends, and each sweeper takes
 //	            them over. Redis may be away, and older nodes may run
 //	failover.pml  when a reply is confirmed, while Sentinels may promote either replica
+//	boot.pml    which of three machines may become the master after a power cut
 //
 // Each script is one step, since Redis runs one at a time. Commands and replies
 // get lost, late or copied, nodes and clients crash and pause at any step, the

@@ -41,6 +41,11 @@ var places = map[string]map[string][][2]string{
 		"AFTER": {{"internal/sentinel/rule.go", "!a.asked.After(replied)"}},
 		"ALL":   {{"internal/sentinel/rule.go", "silent > 0 && !missTheSamePeer(agreeing)"}},
 	},
+	"boot": {
+		"EMPTY":    {{"internal/machine/kelpie-redis", `until master=$(named_by_others) && [ -n "$master" ] && [ "$master" != "$self" ]`}},
+		"FORMER":   {{"internal/machine/kelpie-redis", "if (answers >= 2) print master"}},
+		"PRIORITY": {{"internal/machine/kelpie-redis", "--replica-priority 0"}},
+	},
 	"calls": {
 		"TURN":     {{"internal/store/lua/prelude.lua", "tonumber(turn) < tonumber(n)"}},
 		"KEPT":     {{"internal/store/lua/prelude.lua", "return {'OK', int(ms), outcomes}"}},

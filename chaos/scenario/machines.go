@@ -31,11 +31,11 @@ var machineScenarios = []Scenario{
 			p.addOnMachine(history.Fault{Kind: "machine-failover", Aim: "replica", For: 3 * sec, Times: 1, Delay: sec})
 			p.addOnMachine(history.Fault{Kind: "machine-kill", Aim: "master", For: 7 * sec, Times: 2, Delay: 2 * sec})
 		}),
-	onMachines("machine-boots", "the master of three machines boots without its data, and then all lose their power while one is away: nothing confirmed is undone",
+	onMachines("machine-boots", "the master of three machines boots without its data, and then all lose their power while the next master is away: nothing confirmed is undone",
 		45*sec, func(p *planner) {
 			p.next(2*sec, 3*sec)
 			p.addOnMachine(history.Fault{Kind: "machine-wipe", Aim: "master"})
-			p.addOnMachine(history.Fault{Kind: "machine-blackout", Aim: "replica", For: 7 * sec})
+			p.addOnMachine(history.Fault{Kind: "machine-blackout", Aim: "master", For: 10 * sec})
 		}),
 }
 

@@ -36,6 +36,10 @@ func machineBugs() []Bug {
 		Name: "machine-empty-master", Says: "a master without data starts as the master",
 		Scenario: "machine-boots", Invariants: undone,
 		Edits: []Edit{{bootScript, "\t\tfollow_the_master\n", "\t\t:\n"}},
+	}, {
+		Name: "machine-former-master", Says: "a master that was replaced while it was away starts as a master",
+		Scenario: "machine-boots", Invariants: undone,
+		Edits: []Edit{{bootScript, "\t\tstep_down_if_replaced\n", ""}},
 	}}
 }
 
