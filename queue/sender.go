@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -159,10 +160,32 @@ func (l *sender) run() {
 		began := time.Now()
 		outcomes, err := l.decide(f)
 		lone = first && len(f.commands) == 1 && err == nil && time.Since(began) < nearRedis
-		l.deliver(f, outcomes, err)
+		if len(f.commands) > 1 && l.c.store.Sentinel.Confirms() {
+			l.deliverAndGather(f, outcomes, err)
+		} else {
+			l.deliver(f, outcomes, err)
+		}
 		f.reset()
 	}
 	batches.Put(f)
+}
+
+// gatherFor is short beside a confirmed round trip, which waits for two disks.
+const gatherFor = 100 * time.Microsecond
+
+// deliverAndGather gives the callers a moment to come back with their next jobs. Otherwise two
+// halves of them would take turns, and each half would wait for the disks alone.
+func (l *sender) deliverAndGather(f *batch, outcomes string, err error) {
+	waiting := func() int {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.waiting)
+	}
+	all := waiting() + len(f.commands)
+	l.deliver(f, outcomes, err)
+	for began := time.Now(); waiting() < all && time.Since(began) < gatherFor; {
+		runtime.Gosched() // a timer would take a millisecond
+	}
 }
 
 // growStack enlarges the stack of a new goroutine in one step, while that is cheap. Otherwise

@@ -27,7 +27,7 @@ func machineBugs() []Bug {
 	}, {
 		Name: "machine-no-publish", Says: "WAIT covers only the writes of its own connection, so a repeat is confirmed at once",
 		Scenario: "machine-failovers", Invariants: undone,
-		Edits: []Edit{{"internal/sentinel/confirm.go", `all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""), replicas)`, "all = append(all, replicas)"}},
+		Edits: []Edit{{"internal/sentinel/confirm.go", `all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))`, ""}},
 	}, {
 		Name: "machine-no-priority", Says: "a Redis that has just started may be elected",
 		Scenario: "machine-boots", Invariants: undone,

@@ -16,8 +16,8 @@ const (
 	channel = "kelpie" // of PUBLISH; nobody listens
 
 	// A long poll blocks for 1 s, and has 3 s for that and both waits.
-	firstWaitMS  = 1500
-	secondWaitMS = 100
+	waitForOneMS  = 1500
+	waitForBothMS = 100
 
 	skipSecondFor = 5 * time.Second
 	judgeTimeout  = time.Second
@@ -129,14 +129,14 @@ func (h *Handle) confirm(ctx context.Context, cmds []redis.Cmder, send redis.Pro
 
 // sendAndWait returns a LostError unless the replies are confirmed.
 func (w *watch) sendAndWait(ctx context.Context, m *master, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-	replicas := redis.NewIntCmd(ctx, "wait", 1, firstWaitMS)
 	all := append(make([]redis.Cmder, 0, len(cmds)+3), cmds...)
-	all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""), replicas)
+	all = append(all, redis.NewIntCmd(ctx, "publish", channel, ""))
 	waitsForSecond := w.waitsForSecond()
-	if waitsForSecond {
-		replicas = redis.NewIntCmd(ctx, "wait", 2, secondWaitMS)
-		all = append(all, replicas)
+	if waitsForSecond { // first, so that Redis usually blocks only once
+		all = append(all, redis.NewIntCmd(ctx, "wait", 2, waitForBothMS))
 	}
+	replicas := redis.NewIntCmd(ctx, "wait", 1, waitForOneMS) // it counts all that have answered
+	all = append(all, replicas)
 	markUnsent(all, send(ctx, all))
 	if err := firstError(all[len(cmds):]); err != nil {
 		return LostError(err.Error()) // not wrapped: a refusal of WAIT does not mean that nothing was stored

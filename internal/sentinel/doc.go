@@ -14,8 +14,8 @@
 // command or pipeline is followed, on the same connection, by
 //
 //	PUBLISH kelpie ""
-//	WAIT 1 1500
 //	WAIT 2 100
+//	WAIT 1 1500
 //
 // PUBLISH makes WAIT cover reads too: a read may have seen a write that only the master has. It
 // reaches the replicas, works on a full Redis, and writes nothing to disk.
