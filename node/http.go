@@ -44,7 +44,7 @@ func (n *Node) serveHTTP() (stop func(), err error) {
 func (n *Node) apiSource(c *ownClient) (s api.Source, err error) {
 	s = api.Source{
 		Ready: n.ready, Metrics: n.metrics.registry, APIMetrics: n.metrics.api, Origins: n.cfg.HTTPOrigins,
-		Log: log.New(httpLog{n}, "", 0), Workers: n.leases, Dashboard: dashboard.New,
+		Log: log.New(httpLog{n}, "", 0), Workers: n.leases, Dashboard: dashboard.New, Outage: n.longOutage,
 		Client: func() (*queue.Client, error) {
 			c.once.Do(func() {
 				c.rdb, c.client, c.err = n.redis.connect(maxConnections, callTimeout)

@@ -2,9 +2,11 @@ package node
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 )
 
 var reserveWhole = desc("redis_reserve_whole", "1 if a replica could replace the master now, else 0. Only behind Sentinels.")
@@ -44,4 +46,18 @@ func (s *session) failoverLoop(ctx context.Context) {
 // up the lock and fall silent, or it would keep its jobs from the node that can still work.
 func (s *session) isDeaf() bool {
 	return s.leaseUncertain.Load() && s.node.redis.control.Store().Sentinel.Confirms()
+}
+
+// longOutage returns an error once no reply has been confirmed for longer than a failover takes.
+// The API then refuses changes at once. Its callers would otherwise see only their own time-out.
+func (n *Node) longOutage() error {
+	s, now := n.session.Load(), time.Now()
+	if s == nil {
+		return nil
+	}
+	st := n.redis.control.Store()
+	if !st.Sentinel.Confirms() || min(s.lease.silentFor(now), now.Sub(s.born)) < st.Patience || s.redisUp(now) {
+		return nil
+	}
+	return store.NotSent(errors.New("this node finds no master with a replica; kelpie doctor says which machines are down"))
 }

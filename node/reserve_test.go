@@ -47,12 +47,8 @@ func TestAFailoverThatOutlastsTheLeaseCancelsNoHandler(t *testing.T) {
 	h := testClusterAt(t, servers.URL(), "kelpie")
 	n, handler := startOneJob(h, finish)
 	hasMetric := func(value float64) bool {
-		for _, family := range testkit.Must(n.metrics.registry.Gather()) {
-			if family.GetName() == "kelpie_redis_reserve_whole" {
-				return family.Metric[0].Gauge.GetValue() == value
-			}
-		}
-		return false
+		got, there := n.gauge(t, "kelpie_redis_reserve_whole")
+		return there && got == value
 	}
 	eventually(t, patience, "the reserve is whole, and the master is noted", func() bool {
 		return hasMetric(1) && h.rdb.HExists(t.Context(), h.client.Store().Keys.Shared("meta"), "master").Val()
@@ -66,7 +62,7 @@ func TestAFailoverThatOutlastsTheLeaseCancelsNoHandler(t *testing.T) {
 	}
 	setPriority("0") // the elections fail
 	servers.Servers()[0].Kill()
-	eventually(t, patience, "the lease is over", func() bool { return n.session.Load().lease.silentFor(time.Now()) > n.cfg.Lease })
+	eventually(t, patience, "the API refuses changes, which is after the lease", func() bool { return n.longOutage() != nil })
 	if cause := context.Cause(handler); cause != nil || !hasMetric(0) {
 		t.Errorf("the handler has ended with %v, or the metric is not 0", cause)
 	}
@@ -76,7 +72,7 @@ func TestAFailoverThatOutlastsTheLeaseCancelsNoHandler(t *testing.T) {
 		acts, err := h.client.Store().Acts(t.Context(), 1)
 		return err == nil && len(acts) == 1 && strings.HasSuffix(acts[0].Detail, servers.Servers()[0].Addr())
 	})
-	eventually(t, patience, "the job has completed", func() bool { return h.completed() == 1 })
+	eventually(t, patience, "the job has completed", func() bool { return h.completed() == 1 && n.longOutage() == nil })
 }
 
 func TestANodeThatStopsWaitsForItsResultsToBeConfirmed(t *testing.T) {

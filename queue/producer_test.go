@@ -68,7 +68,7 @@ func TestTheUserOfApplicationsMayOnlyEnqueue(t *testing.T) {
 	}
 	used := admin.Info(t.Context(), "commandstats").Val()
 	for _, w := range words {
-		if w == "+wait" || w == "+cluster|slots" { // the tests of internal/rediscluster use these
+		if w == "+wait" || w == "+cluster|slots" || w == "+publish" || w == "&kelpie" { // for a Redis Cluster, and for confirmed replies
 			continue
 		}
 		if command, ok := strings.CutPrefix(w.(string), "+"); ok && !strings.Contains(used, "cmdstat_"+command+":") {

@@ -182,11 +182,12 @@ func (t *three) twoDown(ctx context.Context, p *producers, what string, left *ho
 	said := left.sh(ctx, "kelpie doctor || :")
 	p.take()
 	t.holds(what+" down: the doctor names them", strings.Contains(said, "sentinel "+down[0].ip+":26379 does not"), "")
-	pause(ctx, limit+5*time.Second)
+	pause(ctx, limit+10*time.Second)
 	outcomes := p.take()
 	for _, language := range languages {
 		o := outcomes[language]
 		fmt.Fprintf(t.out, "        %s: %s\n", language, o.err)
+		t.holds(what+" down: the error of "+language+" names Redis", strings.Contains(o.err, "Redis"), "")
 		t.add(what+" down: "+language+" fails after", round(o.longest), "at most "+round(limit), o.ok == 0 && o.failed > 0 && o.longest <= limit)
 	}
 }

@@ -182,6 +182,11 @@ func (c *call) run() (err error) {
 			return err
 		}
 	}
+	if c.r.Method != http.MethodGet && c.source.Outage != nil {
+		if err := c.source.Outage(); err != nil {
+			return err
+		}
+	}
 	if c.client, err = c.source.Client(); err != nil {
 		return err
 	}

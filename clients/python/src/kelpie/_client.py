@@ -123,11 +123,12 @@ class Client:
     ) -> T:
         try:
             return self._repeat(send, deadline or self._deadline(), failures)
-        except NodeFailure as last:
+        except NodeFailure:
             if not _applied(failures):
                 raise _refusal(failures) from None
             hint = f"; a repeat with {key_name}={key!r} is safe" if key else ""
-            raise OutcomeUnknown(f"the call may have been applied: {last}{hint}", key) from None
+            why = _causes(failures)
+            raise OutcomeUnknown(f"the call may have been applied: {why}{hint}", key) from None
 
     def _repeat(self, send: Callable[[Node], T], deadline: float, failures: list[NodeFailure]) -> T:
         """Calls that have waited for a thread must not wait for one time-out after another."""
@@ -500,7 +501,13 @@ def _refusal(failures: Sequence[NodeFailure]) -> Unavailable:
     answers = [failure for failure in failures if failure.problem]
     if answers and answers[-1].problem == "/problems/queue-full":
         return QueueFull(str(answers[-1]))
-    return Unavailable(f"no node accepted the call: {failures[-1]}")
+    return Unavailable(f"no node accepted the call: {_causes(failures)}")
+
+
+def _causes(failures: Sequence[NodeFailure]) -> str:
+    """Describe the last failure. If its node was silent, add what another node has answered."""
+    answers = [failure for failure in failures if failure.problem]
+    return "; ".join(dict.fromkeys(str(failure) for failure in [failures[-1], *answers[-1:]]))
 
 
 def _outcome(line: Record) -> Record | KelpieError:
