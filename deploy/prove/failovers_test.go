@@ -23,7 +23,7 @@ app = kelpie.App()
 def enqueue():
     began, result = time.monotonic(), "ok"
     try:
-        app.enqueue("parked", {}, queue="parked", delay=86400)
+        app.enqueue("tick", {}, queue="Python")
     except Exception as error:
         result = repr(error)
     os.write(1, f"{time.monotonic() - began:.3f}s {result}\n".encode())
@@ -36,11 +36,34 @@ import { Kelpie } from "@kelpiehq/client";
 const kelpie = new Kelpie();
 setInterval(async () => {
   const began = Date.now();
-  const result = await kelpie.enqueue("parked", {}, { queue: "parked", delay: "24h" }).then(() => "ok", String);
+  const result = await kelpie.enqueue("tick", {}, { queue: "TypeScript" }).then(() => "ok", String);
   console.log(Date.now() - began + "ms " + result);
 }, 250);
 `
 )
+
+// These workers run those jobs. For each they print the time since the last one.
+const (
+	pythonWorker = `
+import os, time, kelpie
+app, starts = kelpie.App(), [time.monotonic()]
+@app.task(queue="Python")
+async def tick():
+    starts.append(time.monotonic())
+    os.write(1, f"{starts[-1] - starts[-2]:.3f}s ok\n".encode())
+`
+	typeScriptWorker = `
+import { Kelpie, defineJob } from "@kelpiehq/client";
+import { Worker } from "@kelpiehq/client/worker";
+let last = Date.now();
+await new Worker(new Kelpie()).handle(defineJob("tick", { queue: "TypeScript" }), () => {
+  console.log(Date.now() - last + "ms ok");
+  last = Date.now();
+}).run();
+`
+)
+
+var workers = []string{"Python worker", "TypeScript worker"}
 
 // outcome sums up the enqueues of one language.
 type outcome struct {
@@ -70,6 +93,12 @@ func (p *producers) add(language string, took time.Duration, result string) {
 	p.outcomes[language] = o
 }
 
+func (p *producers) succeeded(name string) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.outcomes[name].ok
+}
+
 // take returns the outcomes since its last call.
 func (p *producers) take() (all map[string]outcome) {
 	p.mu.Lock()
@@ -78,17 +107,21 @@ func (p *producers) take() (all map[string]outcome) {
 	return all
 }
 
-// start starts a producer in each language, with the variables that the installer has printed.
+// start starts the producers and workers, with the variables that the installer has printed.
 // They end with ctx.
 func (p *producers) start(ctx context.Context, t *three, said string) {
 	variables := strings.Split(strings.ReplaceAll(said[strings.Index(said, "KELPIE_API="):], `"`, ""), "\n")
 	t.operate(ctx, "mkdir -p node_modules/@kelpiehq/client; tar -xzf '"+t.typeScript+"' --strip-components 1 -C node_modules/@kelpiehq/client")
+	check(os.WriteFile(filepath.Join(t.dir, "ticks.py"), []byte(pythonWorker), 0o600))
+	check(os.WriteFile(filepath.Join(t.dir, "ticks.mjs"), []byte(typeScriptWorker), 0o600))
 	for language, cmd := range map[string]*exec.Cmd{
+		workers[0]:   exec.CommandContext(ctx, "python3", "-B", "-m", "kelpie", "worker", "ticks:app"),
+		workers[1]:   exec.CommandContext(ctx, "node", "ticks.mjs"),
 		"Python":     exec.CommandContext(ctx, "python3", "-B", "-c", pythonProducer),
 		"TypeScript": exec.CommandContext(ctx, "node", "--input-type=module", "-e", typeScriptProducer),
 	} {
 		cmd.Env = append(append(os.Environ(), variables...), "PYTHONPATH="+must(filepath.Abs("clients/python/src")))
-		cmd.Dir, cmd.Stderr = t.dir, os.Stderr
+		cmd.Dir, cmd.Stderr = t.dir, must(os.Create(filepath.Join(".cache/deploy", language+".log")))
 		lines := bufio.NewScanner(must(cmd.StdoutPipe()))
 		check(cmd.Start())
 		go func() {
@@ -109,7 +142,7 @@ func (p *producers) runGo(ctx context.Context, client *queue.Client) {
 	for ; ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
 		go func() {
 			began, result := time.Now(), "ok"
-			if _, err := client.Enqueue(ctx, queue.Request{Kind: "parked", JobOptions: queue.JobOptions{Queue: "parked", Delay: 24 * time.Hour}}); err != nil {
+			if _, err := client.Enqueue(ctx, queue.Request{Kind: "parked", JobOptions: queue.JobOptions{Queue: "Go", Delay: 24 * time.Hour}}); err != nil {
 				result = err.Error()
 			}
 			p.add("Go", time.Since(began), result)
@@ -128,7 +161,7 @@ func (t *three) failovers(ctx context.Context) {
 	smooth, accepted, hosts := 0, 0, t.whole(ctx)
 	for n := range 10 {
 		began := time.Now()
-		how := t.lose(ctx, hosts[0], n)
+		how := t.lose(ctx, hosts[0], n, p)
 		hosts = t.whole(ctx)
 		outcomes, gap := p.take(), t.calls.longestPause(began)
 		text, ok := "work paused for "+round(gap), gap <= 10*time.Second
@@ -137,13 +170,21 @@ func (t *three) failovers(ctx context.Context) {
 			text += fmt.Sprintf("; %s at most %s, %d failed", language, round(o.longest), o.failed)
 			ok, accepted = ok && o.failed == 0 && o.ok > 0, accepted+o.ok
 		}
+		for _, w := range workers {
+			text += fmt.Sprintf("; %s %s", w, round(outcomes[w].longest))
+			ok = ok && outcomes[w].longest <= 10*time.Second
+		}
 		t.info("master "+how, text)
 		if ok {
 			smooth++
 		}
 	}
 	t.add("losses with work within 10 s and no failed enqueue", fmt.Sprint(smooth), "9 of 10", smooth >= 9)
-	t.none(fmt.Sprintf("missing, of %d jobs of these producers", accepted), max(accepted-int(must(t.client.Queue(ctx, "parked")).Delayed), 0))
+	stored := 0
+	for _, language := range languages {
+		stored += int(must(t.client.Queue(ctx, language)).Totals.Enqueued)
+	}
+	t.none(fmt.Sprintf("missing, of %d jobs of these producers", accepted), max(accepted-stored, 0))
 	events := strings.Count(hosts[0].sh(ctx, "kelpie audit --json"), `"failover"`)
 	t.add("failovers in the audit log", fmt.Sprint(events), "at least 10", events >= 10)
 	t.twoDown(ctx, p, "both replicas", hosts[0], hosts[1:])
@@ -154,7 +195,7 @@ func (t *three) failovers(ctx context.Context) {
 }
 
 // lose takes a host away until work goes on without it.
-func (t *three) lose(ctx context.Context, h *host, n int) (how string) {
+func (t *three) lose(ctx context.Context, h *host, n int, p *producers) (how string) {
 	defer func() { h.reach(ctx) }()
 	switch n % 5 {
 	case 1:
@@ -170,7 +211,12 @@ func (t *three) lose(ctx context.Context, h *host, n int) (how string) {
 		powerOff(ctx, h)
 		defer powerOn(ctx, h)
 	}
+	pause(ctx, time.Second) // for calls and jobs that were under way
 	t.waitForWork(ctx)
+	for _, w := range workers {
+		before := p.succeeded(w)
+		await(ctx, "job of the "+w, time.Minute, 100*time.Millisecond, func() bool { return p.succeeded(w) > before })
+	}
 	return how
 }
 

@@ -2,6 +2,7 @@ package prove
 
 import (
 	"context"
+	"fmt"
 	"regexp"
 	"time"
 )
@@ -60,6 +61,7 @@ func (t *three) moveFromOneRedis(ctx context.Context) {
 }
 
 func (t *three) backUpAndRestore(ctx context.Context) {
+	t.follow(ctx, "Give Redis more memory", 0)
 	check(t.client.Pause(ctx, "parked"))
 	check(t.rdb.ConfigSet(ctx, "repl-diskless-sync-delay", "11").Err()) // so that each Sentinel sees the backup
 	t.follow(ctx, "Back up", 0)
@@ -78,4 +80,6 @@ func (t *three) backUpAndRestore(ctx context.Context) {
 	powerOn(ctx, master)
 	t.whole(ctx)
 	t.eachHasParked(ctx, "100")
+	limit := must(t.client.Store().Server(ctx)).MaxBytes
+	t.holds("maxmemory outlasts a restore and a failover", limit == 4<<30, fmt.Sprint(limit))
 }

@@ -14,7 +14,8 @@ const reserveEvery = 5 * time.Second
 // AdviceReserve says what to do while the reserve is not whole.
 func AdviceReserve(r *sentinel.Reserve) string {
 	if r.Confirmed {
-		return "start that machine, or replace it and run the installer again; after a start, wait a minute; restart no other machine meanwhile"
+		return `restart no other machine; if that one runs, "systemctl status kelpie-redis kelpie-sentinel" there says why; ` +
+			"else start it and wait a minute, or replace it as docs/machines.md says"
 	}
 	return `start the missing replicas and Sentinels, and give all servers the same users; "kelpie doctor" lists them`
 }
@@ -42,7 +43,7 @@ func (s *Snapshot) reserveProblems() []Problem {
 	}
 	return []Problem{{
 		Rule: RuleReserve, Action: ActionNodes, Advice: AdviceReserve(s.Reserve),
-		Title:  "Redis has no full reserve: the next failure may stop all work.",
+		Title:  "The reserve of Redis is not whole, so no further machine may fail.",
 		Detail: strings.Join(view.Map(s.Reserve.Lacks, sentence), " "),
 	}}
 }

@@ -106,13 +106,13 @@ func (h *Handle) inspectServer(ctx context.Context, addr string) serverReport {
 		return serverReport{err: err}
 	}
 	defer l.close()
-	text, err := l.Info(ctx, "replication").Result()
+	text, err := l.Info(ctx).Result()
 	r := serverReport{err: err, info: parseFields(text, "\r\n", ":")}
 	if !h.Confirms() || r.info["role"] != "master" {
 		return r
 	}
 	r.offset = number(r.info["master_repl_offset"])
-	after := redis.NewStringCmd(ctx, "info", "replication")
+	after := redis.NewStringCmd(ctx, "info")
 	l.send(ctx, redis.NewIntCmd(ctx, "publish", channel, ""), redis.NewIntCmd(ctx, "wait", r.info["connected_slaves"], catchUpMS), after)
 	if after.Err() == nil {
 		r.info = parseFields(after.Val(), "\r\n", ":")

@@ -102,7 +102,7 @@ func (in inspection) replicas(master string, confirmed bool) (all []Instance) {
 		if !confirmed && m.err == nil && links[addr] == nil && in.servers[addr].info["master_link_status"] == "up" {
 			continue // the master lists it under a host name
 		}
-		all = append(all, Instance{"replica", addr, replicaTrouble(in.servers[addr], links[addr], m.offset, confirmed)})
+		all = append(all, Instance{"replica", addr, replicaTrouble(in.servers[addr], m, links[addr], confirmed)})
 	}
 	return all
 }
@@ -111,7 +111,7 @@ func (in inspection) replicas(master string, confirmed bool) (all []Instance) {
 const maxLag = 10
 
 // replicaTrouble judges a replica by its own report, which may be nil, and by its link to the master.
-func replicaTrouble(own *serverReport, link fields, masterOffset int64, confirmed bool) string {
+func replicaTrouble(own, master *serverReport, link fields, confirmed bool) string {
 	switch {
 	case own != nil && own.err != nil:
 		return troubleOf(own.err)
@@ -119,14 +119,17 @@ func replicaTrouble(own *serverReport, link fields, masterOffset int64, confirme
 		return "does not follow the master"
 	case link["state"] != "online":
 		return "is copying the data"
-	case number(link["offset"]) < masterOffset, number(link["lag"]) > maxLag:
+	case number(link["offset"]) < master.offset, number(link["lag"]) > maxLag:
 		return "is behind"
 	case own == nil && confirmed:
 		return "is not known to the Sentinels yet"
 	case own == nil:
 		return ""
 	}
-	switch priority := own.info["slave_priority"]; {
+	priority, limit := own.info["slave_priority"], number(own.info["maxmemory"])
+	switch {
+	case limit > 0 && limit < min(number(master.info["used_memory"]), number(master.info["maxmemory"])):
+		return "would be full as the master: its maxmemory is lower"
 	case priority == "0":
 		return "may not become the master yet (replica-priority is 0)"
 	case priority != "100" && confirmed: // Sentinel compares priorities before offsets

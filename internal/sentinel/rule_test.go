@@ -106,6 +106,9 @@ func TestWhatTheReserveLacks(t *testing.T) {
 		"a replica is behind": {link("0", "ip=b,port=1,state=online,offset=49,lag=0"), "replica b:1 is behind", ""},
 		"it has just started": {func(in inspection) { in.servers["b:1"].info["slave_priority"] = "0" }, "replica-priority is 0", ""},
 		"it is preferred":     {func(in inspection) { in.servers["b:1"].info["slave_priority"] = "10" }, "10 instead of 100", ""},
+		"only the master has got more memory": {func(in inspection) {
+			in.servers["a:1"].info["maxmemory"], in.servers["a:1"].info["used_memory"], in.servers["b:1"].info["maxmemory"] = "9", "6", "5"
+		}, "b:1 would be full", ""},
 		"it has an old password": {
 			func(in inspection) { in.servers["b:1"].err = refusalError("WRONGPASS invalid") }, "b:1 refuses the login", "b:1 refuses the login",
 		},

@@ -23,7 +23,7 @@ import (
 // NothingWritten begins a hint. A command that works in steps removes it after its first step.
 const NothingWritten = "nothing was written; "
 
-const sentinelsHint = `a failover takes some seconds, and needs most Sentinels and a replica; "kelpie doctor" shows which of them answer`
+const sentinelsHint = `a failover takes some seconds, and needs most Sentinels and a replica; the line reserve of "kelpie doctor" says which are missing`
 
 // Explain turns a server-wide Redis error into one sentence with the address and a hint. It
 // returns other errors unchanged.
