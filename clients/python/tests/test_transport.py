@@ -13,7 +13,7 @@ import pytest
 
 import kelpie
 from kelpie._transport import Interrupt, NodeFailure, Transport, pause_after
-from kelpie._worker.api import LeaseAPI
+from kelpie._worker.api import LeaseAPI, NoNode
 from kelpie._worker.ledger import Ledger
 from kelpie._worker.loops import Loops
 
@@ -161,6 +161,17 @@ def test_an_old_node_gets_polls_without_the_fields_that_it_refuses(server: Serve
     for _ in range(2):
         api.poll({"max": 1, "durable": True}, 0, Interrupt())
     assert [b"durable" in call["body"] for call in server.calls] == [True, False, False]
+
+
+def test_a_poll_after_a_failed_one_does_not_wait(server: Server) -> None:
+    app = server.app(problem(503, "unavailable"))
+    server.replies += [(200, "application/json", [])] * 2
+    api = LeaseAPI(Transport(app._settings), 10)
+    with pytest.raises(NoNode):
+        api.poll({"wait": "5s"}, 5, Interrupt())
+    for _ in range(2):
+        api.poll({"wait": "5s"}, 5, Interrupt())
+    assert [b"5s" in call["body"] for call in server.calls] == [True, False, True]
 
 
 def test_an_outcome_that_is_refused_spoils_no_other(server: Server) -> None:

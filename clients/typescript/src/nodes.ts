@@ -19,7 +19,7 @@ export interface Call<T> {
   body?: string | ((node: string) => string) | undefined;
   headers?: Record<string, string>;
   /** Milliseconds that the node may take in addition to the request timeout. */
-  wait?: number;
+  wait?: number | ((node: string) => number);
   /** Replaces the request timeout. */
   timeout?: number | undefined;
   signal?: AbortSignal | undefined;
@@ -63,9 +63,9 @@ export class Tries {
       .join("; ");
   }
 
-  /** Waits after a round of failures. The jitter keeps clients from returning together. */
-  pause(signal?: AbortSignal): Promise<void> {
-    const ms = (this.retryAfter || 1000) * (1 + Math.random() / 4);
+  /** Waits after a round of failures, less `spent` ms. The jitter keeps clients from returning together. */
+  pause(signal?: AbortSignal, spent = 0): Promise<void> {
+    const ms = Math.max((this.retryAfter || 1000) * (1 + Math.random() / 4) - spent, 0);
     return sleep(Math.min(ms, this.deadline - performance.now()), signal);
   }
 }
@@ -110,11 +110,12 @@ export class Nodes {
   ): Promise<T> {
     tries.deadline = performance.now() + patience;
     for (let round = first; ; round = undefined) {
+      const began = performance.now();
       const answer = await (round ? round() : this.round(call, tries));
       if (answer !== failed) return answer;
       call.signal?.throwIfAborted();
       if ((call.unsafe && tries.uncertain) || this.allRedirect(tries)) break;
-      await tries.pause(call.signal);
+      await tries.pause(call.signal, performance.now() - began);
       if (performance.now() + 1 >= tries.deadline) break;
     }
     if (!tries.uncertain && tries.problem?.type === "/problems/queue-full") throw new QueueFull(tries.problem.detail);
@@ -164,7 +165,8 @@ export class Nodes {
 
   async #ask<T>(call: Call<T>, tries: Tries): Promise<T | typeof failed> {
     const { node } = tries;
-    const { method, path, signal, wait = 0, timeout: limit = this.#connection.requestTimeout } = call;
+    const { method, path, signal, timeout: limit = this.#connection.requestTimeout } = call;
+    const wait = typeof call.wait === "function" ? call.wait(node) : (call.wait ?? 0);
     const body = typeof call.body === "function" ? call.body(node) : call.body;
     const headers = {
       ...this.#connection.headers,

@@ -342,6 +342,7 @@ class Transport:
         """
         stopped = interrupt.event if interrupt else None
         while True:
+            began = time.monotonic()
             for node in self.round():
                 try:
                     return send(node)
@@ -351,8 +352,8 @@ class Transport:
                     if late or self.all_redirect(failures) or (stopped and stopped.is_set()):
                         self._current += 1
                         raise
-            pause = min(pause_after(failures[-len(self.nodes) :]), deadline - time.monotonic())
-            (stopped or threading.Event()).wait(pause)
+            next_round = min(began + pause_after(failures[-len(self.nodes) :]), deadline)
+            (stopped or threading.Event()).wait(next_round - time.monotonic())
 
     def all_redirect(self, failures: Sequence[NodeFailure]) -> bool:
         last = failures[-len(self.nodes) :]
@@ -364,6 +365,6 @@ class Transport:
 
 
 def pause_after(failures: Sequence[NodeFailure | APIError]) -> float:
-    """Return how long to wait after a round in which all nodes have failed."""
+    """Return the time from the start of a round in which all nodes have failed to the next."""
     asked = [f.pause for f in failures if isinstance(f, NodeFailure) and f.pause]
     return min(asked, default=1) * random.uniform(1, 1.25)

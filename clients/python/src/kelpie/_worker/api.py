@@ -67,6 +67,7 @@ class LeaseAPI:
         self._heartbeat_timeout = min(self._timeout, lease / 3)  # leaves time for other nodes
         self._heartbeat_failed = False
         self._omitted: dict[Node, tuple[list[str], float]] = {}  # only polls use it
+        self._may_wait_at: list[Node] | None = None  # the same; None before the first poll
         self._warned_at = -math.inf
         self._calls: dict[int, float] = {}  # when each thread began its call to a node
         self.trouble = "no node has answered yet"
@@ -77,6 +78,11 @@ class LeaseAPI:
         """Whether the last poll has passed a proxy that names itself."""
 
     def poll(self, request: dict[str, Any], wait: float, interrupt: Interrupt) -> Polled:
+        """Wait only at the node that has answered the last poll.
+
+        The machine of another node may be dead, and a poll without a wait notices that sooner.
+        """
+
         def send(node: Node) -> Polled:
             omitted, until = self._omitted.get(node, ([], 0))
             omitted = omitted if time.monotonic() < until else []
@@ -85,9 +91,12 @@ class LeaseAPI:
                 body["max"] -= request.get("ahead", 0)
             if interrupt.event.is_set() or body.get("max") == 0:
                 return Polled([])
+            hold = wait
+            if self._may_wait_at is not None and node not in self._may_wait_at:
+                hold, body["wait"] = 0, "0s"
             try:
                 answer = node.send(
-                    "POST", "/v1/lease", encode(body), self._timeout, wait=wait, interrupt=interrupt
+                    "POST", "/v1/lease", encode(body), self._timeout, wait=hold, interrupt=interrupt
                 )
             except BadInput as error:
                 wrong = {fault.get("location") for fault in error.problem.get("errors", ())}
@@ -103,7 +112,9 @@ class LeaseAPI:
             except NodeFailure:
                 if interrupt.event.is_set():
                     return Polled([])
+                self._may_wait_at = []
                 raise
+            self._may_wait_at = [node]
             header = answer.headers.get
             self.is_behind_proxy = bool(header("server") or header("via"))
             return Polled(
@@ -143,6 +154,7 @@ class LeaseAPI:
 
     def _try_each(self, send: Callable[[Node], T]) -> T:
         failures: list[NodeFailure | APIError] = []
+        began = time.monotonic()
         for node in self._transport.round():
             self._calls[threading.get_ident()] = time.monotonic()
             try:
@@ -165,7 +177,8 @@ class LeaseAPI:
         if time.monotonic() - self._warned_at > _WARN_EVERY:
             self._warned_at = time.monotonic()
             log.warning("no node is available, trying on: %s", "; ".join(map(str, failures)))
-        raise NoNode(pause_after(failures), any(isinstance(f, BadInput) for f in failures))
+        pause = max(began + pause_after(failures) - time.monotonic(), 0)
+        raise NoNode(pause, any(isinstance(f, BadInput) for f in failures))
 
 
 def _statuses(node: Node, path: str, entries: list[bytes], timeout: float) -> list[str]:

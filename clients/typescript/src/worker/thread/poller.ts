@@ -24,6 +24,7 @@ export class Poller {
   readonly #hangUp = new AbortController();
   readonly #open = new Set<Tries>();
   readonly #refused = new Map<string, { fields: string[]; until: number }>(); // by node
+  #answeredBy: string | undefined; // the node of the last poll; "" if that failed
 
   constructor(leases: Leases, settler: Settler, watch: Watch) {
     this.#leases = leases;
@@ -38,11 +39,13 @@ export class Poller {
     const tries = new Tries();
     const { data, hasAnswer, outage } = this.#leases;
     const isAwaited = (data.systemd || data.health) && (!hasAnswer || outage); // the answer makes the worker ready
-    const wait = poll.max === 0 || isAwaited ? 0 : poll.suspects ? longestPoll : waitWithoutSuspects;
+    const longest = poll.max === 0 || isAwaited ? 0 : poll.suspects ? longestPoll : waitWithoutSuspects;
+    // The machine of another node may be dead, and a poll without a wait notices that sooner.
+    const wait = (node: string): number => (node === (this.#answeredBy ?? node) ? longest : 0);
     let omitted: string[] = [];
     const body = (node: string): string => {
       omitted = this.#omitted(node);
-      return this.#body(omitted, poll, wait);
+      return this.#body(omitted, poll, wait(node));
     };
     const read = (text: string) => ({ text, cells: this.#watch.add(JSON.parse(text) as LeasedJob[], poll.max) });
     let jobs: ReturnType<typeof read> = { text: "[]", cells: undefined };
@@ -51,8 +54,10 @@ export class Poller {
       if (this.#settler.unsettled >= mostUnsettled) await this.#settler.fewerThan(mostUnsettled);
       closed.throwIfAborted();
       const call = { path: "/v1/lease", body, wait, signal: this.#hangUp.signal, read };
+      const began = performance.now();
       const answer = await this.#leases.post(call, tries);
-      if (answer === failed) await tries.pause(closed);
+      this.#answeredBy = answer === failed ? "" : tries.node;
+      if (answer === failed) await tries.pause(closed, performance.now() - began);
       else jobs = answer;
     } catch (error) {
       const refusal = error as ApiError;
