@@ -71,7 +71,8 @@ func TestEachKindHitsHealsAndLooksAtTheHealth(t *testing.T) {
 	for _, k := range fault.Kinds() {
 		tt, ok := deeds[k.Name]
 		if !ok {
-			if !slices.Contains(ofCommands, k.Name) && !slices.Contains(k.Needs, fault.Shards) && !slices.Contains(k.Needs, fault.OwnHandlers) { // scenarios run those
+			onlyInScenarios := slices.Contains(k.Needs, fault.Shards) || slices.Contains(k.Needs, fault.OwnHandlers) || strings.HasPrefix(k.Name, "machine-")
+			if !slices.Contains(ofCommands, k.Name) && !onlyInScenarios {
 				t.Errorf("no test knows the kind %s", k.Name)
 			}
 			continue
