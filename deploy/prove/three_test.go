@@ -135,10 +135,13 @@ func (t *three) waitForWork(ctx context.Context) {
 func (t *three) nothingLost(ctx context.Context) {
 	t.stopLoad()
 	var q queue.QueueInfo
-	await(ctx, "end of all jobs", 90*time.Second, 200*time.Millisecond, func() bool {
+	began := time.Now()
+	// Jobs that two power cuts have interrupted are suspects, and a node runs only a few of those at a time.
+	await(ctx, "end of all jobs", 5*time.Minute, 200*time.Millisecond, func() bool {
 		q = must(t.client.Queue(ctx, queueName))
 		return q.Waiting+q.Delayed+q.Active == 0
 	})
+	t.info("from the last enqueue to the end of all jobs", round(time.Since(began)))
 	all := t.load.all()
 	t.none(fmt.Sprintf("lost, of %d accepted", len(all)), len(t.calls.unanswered(all)))
 	t.none("accepted, but not completed exactly once by Redis's own count", max(len(all)-int(q.Totals.Completed), int(q.Totals.Completed-q.Totals.Enqueued)))
