@@ -21,7 +21,7 @@ local new_body
 local saver, advanced = match(text or '', '^(%d+) %d+ (.)')
 if saver ~= fence then
   local body = call('HGET', jobs, id) or ''
-  if name and match(options(body), ' f%d+/[^/]*/i?/[^/]') then return {'OK', int(ms), 'A'} end
+  if name and match(options(body), FLOW_ADDS_TO_A_SET) then return {'OK', int(ms), 'A'} end
   text, new_body = saved_of(body, text)
   advanced = '-'
 end

@@ -33,7 +33,7 @@ local function complete(queue, id, announced)
   local keep_ms, header = outcome.delay_ms, nil
   if keep_ms > 0 and outcome.class_ == CLASS_HEADER_ONLY then
     local body = call('HGET', jobs, id)
-    header = body and match(body, '^[^\n]*') .. '\n'
+    header = body and match(body, HEADER_LINE) .. '\n'
     if not body then keep_ms = 0 end
   elseif keep_ms > 0 and not queue.sound and call('HEXISTS', jobs, id) == 0 then
     keep_ms = 0
