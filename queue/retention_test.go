@@ -116,19 +116,31 @@ func TestRowsOfAnOutboxGetTheRetentionOfTheirQueue(t *testing.T) {
 	})
 }
 
-func TestTheRetentionOfAQueueRaisesTheDefaultOfASchedule(t *testing.T) {
+func TestOnlyAJobWithoutARetentionGetsThatOfItsQueue(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
 		const day = 24 * time.Hour
 		n := s.session("n-1")
 		s.ok(s.c.CreateQueue(s.ctx, q))
-		for _, tt := range []struct{ own, queue, want time.Duration }{
-			{0, week, week}, {0, time.Hour, day}, {time.Hour, week, time.Hour}, {10 * day, week, 10 * day},
+		for _, tt := range []struct{ own, queue, enqueued, scheduled time.Duration }{
+			{0, week, week, week},
+			{0, time.Hour, time.Hour, day}, // the default of a schedule is only raised
+			{time.Hour, week, time.Hour, time.Hour},
+			{day, week, day, day},
+			{day, 0, day, day},
+			{10 * day, week, 10 * day, 10 * day},
 		} {
 			s.ok(s.c.SetRetention(s.ctx, q, tt.queue))
-			s.ok(s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@yearly", Job: Request{Kind: "k", JobOptions: JobOptions{Queue: q, Retention: tt.own}}}))
+			job := Request{Kind: "k", JobOptions: JobOptions{Queue: q, Retention: tt.own}}
+			for _, batch := range [][]Request{{job}, {job}, {job, job}} { // the second one can take the short path
+				for _, r := range s.c.EnqueueMany(s.ctx, batch) {
+					s.ok(r.Err)
+					s.wantKept(n, r.ID, tt.enqueued)
+				}
+			}
+			s.ok(s.c.SetSchedule(s.ctx, Schedule{Name: "s", Cron: "@yearly", Job: job}))
 			id, err := s.c.RunSchedule(s.ctx, "s")
 			s.ok(err)
-			s.wantKept(n, id, tt.want)
+			s.wantKept(n, id, tt.scheduled)
 		}
 	})
 }

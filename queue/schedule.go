@@ -53,6 +53,9 @@ const (
 	MaxSchedulePayload = 64 << 10           // bytes
 )
 
+// scheduleRetention is the default of a schedule's job: see scheduled_retention in header.lua.
+const scheduleRetention = 24 * time.Hour
+
 // Must is like Request, but panics if the input cannot be encoded. Use it for Schedule.Job.
 func (k Kind[In]) Must(in In, o ...JobOptions) Request {
 	r, err := k.Request(in, o...)
@@ -84,20 +87,24 @@ func (s Schedule) Definition() (store.ScheduleDefinition, error) {
 	if err := CheckName("schedule", s.Name); err != nil {
 		return store.ScheduleDefinition{}, err
 	}
+	given := s.Job.Retention
 	if err := s.prepare(); err != nil {
 		return store.ScheduleDefinition{}, fmt.Errorf("schedule %s: %w%w", s.Name, err, store.BadInput)
 	}
+	header := strings.SplitN(s.Job.terms(), " ", 4)[3] // without class, delay and due time
+	if ms := store.Millis(given); ms == scheduleRetention.Milliseconds() {
+		header += fmt.Sprint(" l", ms) // it only looks like the default
+	}
 	return store.ScheduleDefinition{
 		Name: s.Name, Cron: strings.Join(strings.Fields(s.Cron), " "), Zone: s.Zone, Missed: string(s.Missed), Overlap: string(s.Overlap),
-		Queue: s.Job.Queue, Payload: s.Job.Payload,
-		Header: strings.SplitN(s.Job.terms(), " ", 4)[3], // without class, delay and due time
+		Queue: s.Job.Queue, Payload: s.Job.Payload, Header: header,
 	}, nil
 }
 
 // prepare checks a schedule and fills in its defaults.
 func (s *Schedule) prepare() error {
 	s.Zone, s.Missed, s.Overlap = cmp.Or(s.Zone, "UTC"), cmp.Or(s.Missed, MissedOnce), cmp.Or(s.Overlap, OverlapAllow)
-	s.Job.Retention = cmp.Or(s.Job.Retention, 24*time.Hour) // fire.lua knows this value
+	s.Job.Retention = cmp.Or(s.Job.Retention, scheduleRetention)
 	switch _, err := cron.Parse(s.Cron, s.Zone, time.Now()); {
 	case err != nil:
 		return err

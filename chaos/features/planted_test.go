@@ -20,7 +20,7 @@ var bugs = []struct {
 		{File: flowlook, Old: "place == dead and (cancelling or match(flags, 's'))", New: "place == dead and match(flags, 's')"},
 		{File: "queue/retry.go", Old: "OverFlows(ctx, ids)", New: "OverFlows(ctx, nil)"}}},
 	{"a retry of a flow deletes its dead head", `overtakes job \d+ \(flow\S+, , `, []testkit.Edit{
-		{File: flowlook, Old: "if place == dead and string.find(options(body), ' qs', 1, true) then", New: "if false then"},
+		{File: flowlook, Old: "if place == dead and string.find(options(body), OPT_STRICT, 1, true) then", New: "if false then"},
 		{File: "internal/store/lua/lanes.lua", Old: "if is_flow_head(g.name, g.head) then", New: "if false then"}}},
 	{"a cancel of many jobs begins at the front", "behind the gap", []testkit.Edit{
 		{File: "queue/strictbulk.go", Old: "case strict:", New: "case strict && false:"}}},

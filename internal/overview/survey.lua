@@ -54,7 +54,7 @@ function read.dead(dead, jobs, tries, meta)
   local list, details = call('ZRANGE', dead, start, start + floor((maxwork - work) / (detailed and 5.5 or 1.2)), 'WITHSCORES'), {}
   work = work + 15 + #list * 0.6
   for i = 1, detailed and #list or 0, 2 do
-    details[i] = match(weighed(call('HGET', jobs, list[i])) or '', '^%d+ (%S+) ') or ''
+    details[i] = match(weighed(call('HGET', jobs, list[i])) or '', HEADER_KIND) or ''
     local record = weighed(call('HGET', tries, list[i])) or ''
     local second = string.find(record, '\n', (string.find(record, '\n', 1, true) or 0) + 1, true)
     local crashed = string.find(record, '^[^\n]*\n%d+ %d+ %S+ stalled ')

@@ -59,23 +59,7 @@ func (c *Claim) Detached() Info {
 // zero value where none was given.
 func (i *Info) Backoff() Backoff { return i.backoff }
 
-// A body is a header, a newline and the unchanged payload:
-//
-//	1 <kind> <max attempts> <priority> <enqueued ms>[ d<first due ms>][ c][ t<timeout ms>][ r<retention ms>[ l<own ms>]][ b<backoff>]
-//	  [ e[h]][ x<expiry ms>][ k<digest>][ g<group>[ q<s|k>]][ p<traceparent>][ m<metadata>][ i][ f<flow>][ o<n|r|u>[w][<hold ms>] u<hash><key>][ s][ v][ z]
-//
-// c marks an id that the caller chose. o and u belong to a unique job: see unique.go. Default
-// values are omitted. e marks an awaited job, whose end is announced. It always has a retention, so
-// that older nodes keep it too. With h the caller gave none, and only the header is kept. p names
-// the span of the enqueue (format 1.3). Format 1.4 has six more. g and q are the group and
-// its order: see groups.go. f belongs to a job of a flow: see flow.go. k belongs to an idempotency key:
-// see keyed.go. s marks a unique job that lost its key to a newer one while it ran, and z the
-// reserved id of a removed job. Since 1.4 a kind with colons can be read, so that a later release
-// may write one. i marks a job of a flow whose result is the input of another step (format 1.5), and
-// v a job with saved values, a wait or a signal: see saved.go. m is the metadata: see meta.go. With l, r
-// is the default retention of the queue, and l has the job's own.
-
-// Header is the parsed first line of a body.
+// Header is the parsed first line of a body. lua/header.lua has its grammar.
 type Header struct {
 	Kind        string
 	MaxAttempts int

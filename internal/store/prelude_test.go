@@ -31,7 +31,7 @@ func TestScriptsDefineEachNameOfThePreludeOnceAndBeforeItsUse(t *testing.T) {
 			continue
 		}
 		own, code := declared(Source(s.Name)), comment.ReplaceAllString(s.Text, "")
-		for _, name := range declared(Source("prelude") + Source("transitions") + Source("lanes")) {
+		for _, name := range declared(Source("prelude") + Source("header") + Source("transitions") + Source("lanes")) {
 			if slices.Contains(own, name) {
 				t.Errorf("%s declares %s, which is a name of the prelude", s.Name, name)
 			}
@@ -122,5 +122,14 @@ func TestTheExchangeHasRoomForMoreVariables(t *testing.T) {
 		if free < tt.room || free == 200 {
 			t.Errorf("Redis accepts %d more %s, want at least %d and fewer than 200", free, name, tt.room)
 		}
+	}
+}
+
+func TestABlockCanHaveDefinitionsOfItsOwn(t *testing.T) {
+	t.Parallel()
+	text := WithPrelude("if KEYS[1] then\n  -- Define here: chosen\n  return chosen(ARGV[1])\nend\n")
+	outside, inside, _ := strings.Cut(strings.TrimPrefix(text, preludeStart), "if KEYS[1] then")
+	if !slices.Equal(declared(outside), []string{"options"}) || !slices.Equal(declared(inside), []string{"chosen"}) {
+		t.Errorf("declares %v before the block and %v in it", declared(outside), declared(inside))
 	}
 }

@@ -14,13 +14,13 @@ local VERB_SET, VERB_DECLARE = 'S', 'D'
 local refusal = refused(ARGV[1], ARGV[2], ARGV[3])
 if refusal then return refusal end
 local name, new_limit, new_rate, new_weight, new_pause = ARGV[4], ARGV[5], ARGV[6], ARGV[7], ARGV[8]
-local paused, limit, logged, retired, queue_rate, group_active, group_rate =
+local paused, limit, mode, retired, queue_rate, group_active, group_rate =
   unpack(call('HMGET', meta, 'paused', 'limit', 'log', 'retired', 'rate', 'group_active', 'group_rate'))
 local running = call('HLEN', active)
 local record, settings = unpack(call('HMGET', groups, name, 'set ' .. name))
 check_keys('ZCARD', waiting, timers)
 check_keys('LLEN', fifo, wake)
-local entry = opened(logged)
+local entry = opened(mode)
 
 local function changed(old, new) return new ~= '' and new or old end
 
@@ -56,9 +56,8 @@ if name == '' then
     if fields[i + 1] == '' then call('HDEL', meta, fields[i]) else call('HSET', meta, fields[i], fields[i + 1]) end
   end
   if effective.limit then limit = effective.limit ~= '0' and effective.limit end
-  -- An enqueue reads the field log anyway. It looks for a capacity only if that exists, and for a retention only if it is not 0.
-  if (effective.capacity or effective.retention) and logged ~= '1' then
-    local mark = call('HGET', meta, 'retention') and 'r' or call('HGET', meta, 'capacity') and '0'
+  if (effective.capacity or effective.retention) and mode ~= MODE_LOG then
+    local mark = call('HGET', meta, 'retention') and MODE_RETENTION or call('HGET', meta, 'capacity') and MODE_CAPACITY
     if mark then call('HSET', meta, 'log', mark) else call('HDEL', meta, 'log') end
   end
   if entry and effective.limit then note(entry, 'limit', effective.limit) end

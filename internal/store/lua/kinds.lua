@@ -9,7 +9,7 @@ local kinds, count, bytes = {}, {}, {}
 for i = 1, #ids do
   if read > 4 * most then break end
   local body = call('HGET', jobs, ids[i])
-  local kind = match(body, '^%d+ (%S+) ') or ''
+  local kind = match(body, HEADER_KIND) or ''
   if not count[kind] then kinds[#kinds + 1], count[kind], bytes[kind] = kind, 0, 0 end
   count[kind], bytes[kind], read = count[kind] + 1, bytes[kind] + #ids[i] + #body, read + #body
 end

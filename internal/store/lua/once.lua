@@ -10,9 +10,9 @@ local verdicts, bodies = {}, {}
 for i = 1, #ARGV, 2 do
   local id = ARGV[i]
   local body = call('HGET', active, id) == ARGV[i + 1] and call('HGET', jobs, id)
-  local before, after = match(body or '', '^(%d+ %S+ )%d+()')
-  if before then append(bodies, id, before .. '1' .. string.sub(body, after)) end
-  verdicts[#verdicts + 1] = before and 'O' or 'S'
+  local new_body = body and with_one_attempt(body)
+  if new_body then append(bodies, id, new_body) end
+  verdicts[#verdicts + 1] = new_body and 'O' or 'S'
 end
 
 call('ZREM', waiting, '') -- opener

@@ -76,7 +76,7 @@ local function move(id, body)
     n.cancelled = n.cancelled + 1
     return 'cancelled', nil, nil, finish_superseded(id, body, call('HGET', tries, id), listening)
   end
-  local allowed = tonumber(match(body, '^%d+ %S+ (%d+) ') or 1)
+  local allowed = tonumber(match(body, HEADER_MAX_ATTEMPTS) or 1)
   local over, stalls, record = stall(id, call('HGET', tries, id) or '', allowed)
   n.stalled = n.stalled + 1
   newtries[#newtries + 1] = id

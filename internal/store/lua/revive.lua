@@ -55,21 +55,18 @@ local function spread(id, body, due)
   if entry then note(entry, 'reschedule', id, 'waiting', 'delayed', int(due)) end
 end
 
--- with_priority stores the new priority in the header, where all later moves of the job read it.
+-- set_priority stores the new priority in the header, where all later moves of the job read it.
 local new_bodies = {}
-local function with_priority(id, body)
-  local before, old, after = match(body, '^(%d+ %S+ %d+ )(%d)() ')
-  if priority == '' or not old or old == priority then return body end
-  body = before .. priority .. string.sub(body, after)
-  append(new_bodies, id, body)
-  return body
+local function set_priority(id, body)
+  local new_body = priority ~= '' and with_priority(body, priority) or body
+  if new_body ~= body then append(new_bodies, id, new_body) end
+  return new_body
 end
 
 -- without_values returns the body of a job that starts from zero.
 local restarted = {}
 local function without_values(id, body)
-  local header, payload = match(body, '^([^\n]*)(.*)$')
-  body = string.gsub(header, '^(%d+ %S+ .-) v', '%1') .. payload
+  body = without_saved_mark(body)
   append(new_bodies, id, body)
   append(restarted, id)
   return body
@@ -87,7 +84,7 @@ for i = 8, #ARGV do
   outcomes[#outcomes + 1] = later and 'L' or not body and 'N' or retry_refusal(body) or hash and not value and 'D'
     or due and overdue(body, due) and 'E' or 'O'
   if outcomes[#outcomes] == 'O' then
-    body = with_priority(id, body)
+    body = set_priority(id, body)
     if from_start == 'v' and has_values(body) then body = without_values(id, body) end
     seen[id], ids[#ids + 1], classes[#classes + 1] = true, id, class(body)
     grouped = grouped or group_of(body) ~= '-'
