@@ -41,7 +41,8 @@ export class Client {
     const pingEvery = Math.min(1000, (data.systemd?.watchdog ?? 0) / 8 || 1000);
     const ping = data.systemd || data.health ? setInterval(() => this.vitals.ping(), pingEvery) : undefined;
     const onSignal = tellSignals((force) => this.#drain(force));
-    const stopListening = data.manageProcess ? listenForSignals(onSignal) : undefined;
+    const warn = (text: string): void => leases.send({ type: "warning", text });
+    const stopListening = data.manageProcess ? listenForSignals(onSignal, warn) : undefined;
     data.port.on("message", (message: ToThread) => this.#receive(message));
     data.port.on("close", () => {
       clearInterval(beat);

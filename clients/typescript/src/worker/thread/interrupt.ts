@@ -49,7 +49,7 @@ interface Internals {
  * process.on gives signals only to the main thread, so this uses an internal class of Node 20 to 26. The
  * returned function stops listening.
  */
-export function listenForSignals(listener: (signal: string) => void): () => void {
+export function listenForSignals(listener: (signal: string) => void, warn: (text: string) => void): () => void {
   const handles: SignalHandle[] = [];
   try {
     const internals = process.getBuiltinModule("internal/test/binding") as Internals;
@@ -60,7 +60,10 @@ export function listenForSignals(listener: (signal: string) => void): () => void
       handles.push(handle);
     }
   } catch {
-    // Without that class a blocked process ends at the timeout of its job.
+    warn(
+      "this runtime delivers no stop signal while a handler blocks the event loop; " +
+        "the worker then stops when the handler returns or its job times out",
+    );
   }
   return () => {
     for (const handle of handles) handle.close();
