@@ -18,10 +18,21 @@ const MaxResult = store.MaxResult
 const AwaitRetention = time.Hour
 
 type (
-	// JobProgress says how far an attempt has come: Percent from 0 to 100, and a Text.
+	// JobProgress says how far an attempt has come.
+	//
+	// It has:
+	//
+	//	Percent float64 // 0 to 100
+	//	Text    string
 	JobProgress = store.Progress
 
-	// End says that a job has ended: its Queue, its ID, its final State and the time At.
+	// End says that a job has ended.
+	//
+	// It has:
+	//
+	//	Queue, ID string
+	//	State     State     // completed, dead or cancelled
+	//	At        time.Time // by Redis's clock
 	End = store.End
 )
 

@@ -48,11 +48,25 @@ var (
 )
 
 type (
-	// OpError says what failed: Op, Queue and Job name it, Err is the cause.
+	// OpError says which operation failed, and why.
+	//
+	// It has:
+	//
+	//	Op, Queue, Job string // Queue and Job may be empty
+	//	Err            error
+	//
+	//	func Error() string
+	//	func Unwrap() error
 	OpError = store.OpError
 
 	// PanicError is the failure of a handler that panicked or called runtime.Goexit.
-	// It has the Value of the panic and its Stack.
+	//
+	// It has:
+	//
+	//	Value any
+	//	Stack []byte
+	//
+	//	func Error() (s string)
 	PanicError = store.PanicError
 )
 

@@ -15,17 +15,42 @@ type (
 	// starts until it has ended, also through its retries and through crashes.
 	Order = store.Order
 
-	// Rate limits how many attempts start: Jobs in each Per (default 1 s), and up to Burst at once
-	// (default 1 plus the whole jobs of 100 ms). It can be 1 a day to 100,000 a second. The zero
-	// value is no limit.
+	// Rate limits how many attempts start: from 1 a day to 100,000 a second. The zero value is no limit.
+	//
+	// It has:
+	//
+	//	Jobs  int
+	//	Per   time.Duration // whole milliseconds; default 1 s
+	//	Burst int           // default 1 plus the whole jobs of 100 ms
+	//
+	//	func String() string
 	Rate = store.Rate
 
-	// GroupLimit has new values for a group: Active (jobs at a time; 0: no limit), Rate, and Weight
-	// (its share of the workers, 1 to 1000). A nil field leaves its value as it is.
+	// GroupLimit has new values for a group. A nil field leaves its value as it is.
+	//
+	// It has:
+	//
+	//	Active *int  // jobs at a time, over all nodes; 0: no limit
+	//	Rate   *Rate // of attempts; the zero value: no limit
+	//	Weight *int  // its share of the workers, 1 to 1000; default 1
 	GroupLimit = store.GroupLimit
 
-	// GroupInfo is a group at one moment: Name, State, Waiting, Active, OldestWaiting, Until, Head,
-	// the Limit, Rate and Weight that apply, PausedAt, and NoRoom.
+	// GroupInfo is a group at one moment.
+	//
+	// It has:
+	//
+	//	Name            string
+	//	State           GroupState
+	//	Waiting, Active int64         // a new job counts when a node has sorted it into its group
+	//	OldestWaiting   time.Duration // since it was enqueued, due or resumed
+	//	Until           time.Time     // no job starts before it, because of a hold or the rate; else zero
+	//	Head            string        // id of the ordered job that the others wait for
+	//	NoRetry         string        // why that job cannot be retried although it is dead, such as "it has expired"; else ""
+	//	Limit           int           // of active jobs: its own, or the default; 0: none
+	//	Rate            Rate          // the same
+	//	Weight          int
+	//	PausedAt        time.Time // zero unless it is paused
+	//	NoRoom          bool      // its new jobs stay unsorted: no lane is free, or its own is full
 	GroupInfo = store.GroupInfo
 
 	// GroupState says whether a group can start a job, or what keeps it from that.

@@ -31,17 +31,58 @@ type (
 	// Claim is one attempt of a job, as a Handler gets it. It embeds Info.
 	Claim = store.Claim
 
-	// Info describes a job and its present attempt: ID, Kind, Queue, Attempt (from 1),
-	// MaxAttempts, Fence (rises with every attempt in the queue), Priority, EnqueuedAt,
-	// DueAt, Timeout, Payload, Group, Order, Meta, Flow and Step.
+	// Info describes a job and its present attempt. Its methods are described at [Job], which embeds it.
+	//
+	// It has:
+	//
+	//	ID, Kind, Queue string
+	//	Attempt         int   // 1 + the attempts spent so far
+	//	MaxAttempts     int   // that may be spent
+	//	Fence           int64 // fencing token for the handler's side effects; rises with every claim in the queue
+	//	Priority        int   // 0 to 9, 9 runs first
+	//	EnqueuedAt      time.Time
+	//	DueAt           time.Time     // first due time; EnqueuedAt where none was given
+	//	Timeout         time.Duration // of this attempt
+	//	Payload         []byte        // exactly as enqueued
+	//	Group           string        // "" if it has none
+	//	Order           Order
+	//	Meta            Meta   // pairs of text that were set at the enqueue
+	//	Flow, Step      string // the id of its flow and the name of its step; "" if it has none
+	//
+	//	func HoldGroup(d time.Duration)
+	//	func Now() time.Time
+	//	func Backoff() Backoff
+	//	func Progress(fraction float64, text string)
+	//	func Log(line string)
+	//	func Result(v any) (err error)
+	//	func KeepsResult() bool
+	//	func Load(ctx context.Context, name string, v any) (found bool, err error)
+	//	func Save(ctx context.Context, name string, v any) error
+	//	func WaitFor(ctx context.Context, name string, timeout time.Duration, v any) (came bool, err error)
 	Info = store.Info
 
-	// Failure is one failed attempt: Attempt, At, Node, Reason (one of Reasons), Error.
+	// Failure is one failed attempt.
+	//
+	// It has:
+	//
+	//	Attempt int
+	//	At      time.Time
+	//	Node    string
+	//	Reason  string // failed, timeout, panic, refused, undecodable, stalled, expired or replaced; or interrupted
+	//	Error   string
 	Failure = store.Failure
 
-	// Backoff is the wait between two attempts: Growth (default Quadratic), Base (default
-	// 1 s) and Max (default 24 h). Up to 10 % are added, so that jobs which failed together
-	// do not run again together. The zero value waits 1, 4, 9, ... seconds.
+	// Backoff is the wait between two attempts. Up to 10 % are added, so that jobs which failed
+	// together do not run again together. The zero value waits 1, 4, 9, ... seconds.
+	//
+	// It has:
+	//
+	//	Growth Growth        // default Quadratic
+	//	Base   time.Duration // default 1 s
+	//	Max    time.Duration // default, and at most, 24 h; jitter included
+	//
+	//	func Delay(spent int) time.Duration
+	//	func String() string
 	Backoff = store.Backoff
 
 	// Growth is how the wait between attempts grows.
@@ -96,6 +137,11 @@ func RetryAfter(d time.Duration, err error) error { return store.RetryAfter(d, e
 func Discard(err error) error { return store.Discard(err) }
 
 // Outcome is what the error of a handler asks for.
+//
+// It has:
+//
+//	func String() string
+//	func State() State
 type Outcome = store.Outcome
 
 // The results of OutcomeOf.

@@ -8,14 +8,33 @@ import (
 )
 
 type (
-	// Limits are values for the settings of a queue: Active, Rate, GroupActive, GroupRate, Capacity,
-	// DeadLimit and Retention. They count over all nodes. A nil field names no value, and a zero value
-	// is none, or for DeadLimit the default.
+	// Limits are values for the settings of a queue. They count over all nodes. A nil field names
+	// no value, and a zero value is none, or for DeadLimit the default.
+	//
+	// It has:
+	//
+	//	Active      *int  // jobs that run at a time
+	//	Rate        *Rate // of attempts
+	//	GroupActive *int  // default limit of active jobs of each group
+	//	GroupRate   *Rate // default rate of each group
+	//	Capacity    *int  // waiting, delayed and active jobs together
+	//	DeadLimit   *int  // dead jobs that the queue keeps; 0 is the default, 100,000
+	//	// Retention is how long a completed or cancelled job is kept if it has no retention of its own.
+	//	// It applies to the jobs that are enqueued from then on.
+	//	Retention *time.Duration
 	Limits = store.Limits
 
 	// DeclaredLimit is a setting that an app declares, or whose override has outlived the
-	// declaration: Setting, App, and the values Declared and Effective. QueueInfo.DeclaredLimits
-	// returns them.
+	// declaration. QueueInfo.DeclaredLimits returns them.
+	//
+	// It has:
+	//
+	//	Setting   string // limit, rate, group_active, group_rate, capacity, dead_limit or retention
+	//	App       string // "" if the declaration was removed
+	//	Declared  string // what applies without an override
+	//	Effective string
+	//
+	//	func Overridden() bool
 	DeclaredLimit = store.DeclaredLimit
 )
 

@@ -13,6 +13,18 @@ import (
 //
 // A job can have 16 pairs with 512 bytes in all. A key is 1 to 64 of A-Z a-z 0-9 . _ - and a
 // value is UTF-8 of at most 256 bytes, without NUL.
+//
+// It has:
+//
+//	func With(key, value string) Meta
+//	func Get(key string) string
+//	func Map() map[string]string
+//	func IsZero() bool
+//	func String() string
+//	func MarshalJSON() ([]byte, error)
+//	func UnmarshalJSON(text []byte) error
+//	func GobEncode() ([]byte, error)
+//	func GobDecode(text []byte) error
 type Meta = store.Meta
 
 // MetaOf returns metadata with these pairs. The enqueue checks the limits.

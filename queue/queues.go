@@ -265,15 +265,56 @@ func (c *Client) Kinds(ctx context.Context, queue string) ([]KindInfo, error) {
 }
 
 type (
-	// QueueInfo is a queue at one moment: Name, the number of jobs in each state, Paused,
-	// Limit, OldestWaiting, NextDue, Totals, LastMinute, PausedAt and PausedBy. For groups it has
-	// Grouped, Rate, GroupActive, GroupRate, Throttled, BlockedGroups and PausedGroups. It also has
-	// OldestThrottled, Capacity, DeadLimit and Retention, and the method DeclaredLimits.
+	// QueueInfo is a queue at one moment.
+	//
+	// It has:
+	//
+	//	Name                                                 string
+	//	Waiting, Delayed, Active, Dead, Completed, Cancelled int64
+	//	Paused                                               bool
+	//	Limit                                                int64         // active jobs at a time, over all nodes; 0: none
+	//	OldestWaiting                                        time.Duration // since it was enqueued, due, resumed or last throttled; without throttled jobs
+	//	NextDue                                              time.Duration // until the first delayed job is due, negative if overdue; 0 without any
+	//	Totals                                               Totals
+	//	LastMinute                                           Flow
+	//	PausedAt                                             time.Time     // zero if an older release paused it
+	//	PausedBy                                             string        // as in the audit log; "" if a Go program or an older release paused it
+	//	RefusedAt                                            time.Time     // when it last refused a job because it was full; zero if never
+	//	Grouped                                              bool          // it has jobs with a group, settings of groups, or a rate
+	//	Rate                                                 Rate          // of all its attempts
+	//	GroupActive                                          int64         // default limit of each group; 0: none
+	//	GroupRate                                            Rate          // default rate of each group
+	//	Throttled                                            int64         // waiting jobs that their group or the rate holds back. Nodes count 100 groups a second
+	//	OldestThrottled                                      time.Duration // since the oldest of them was enqueued or first due
+	//	BlockedGroups                                        int64         // whose head is dead
+	//	PausedGroups                                         int64
+	//	Lanes, MaxLanes                                      int64         // each group with jobs needs a lane. Lanes is an estimate of those in use
+	//	Unsorted                                             int64         // waiting jobs that have found no room in a lane
+	//	NoFreeLane                                           bool          // all lanes are in use. Otherwise the lanes of the Unsorted jobs are full
+	//	Capacity                                             int64         // of waiting, delayed and active jobs together; 0: none
+	//	DeadLimit                                            int64         // dead jobs that it keeps; 0: the default, 100,000
+	//	Retention                                            time.Duration // of the jobs that have none of their own; 0: none
+	//
+	//	func DeclaredLimits() (all []DeclaredLimit)
+	//	func EmptyIn() (time.Duration, bool)
 	QueueInfo = store.QueueInfo
 
 	// Totals count what happened in a queue. They only rise, as long as Redis keeps its data.
+	//
+	// It has:
+	//
+	//	Enqueued, Completed, Failed, Retried, Stalled, Dead, Cancelled, Stale int64
+	//	Promoted, Revived, Dropped, Orphans, Strays, Claimed, Removed         int64
+	//	Expired                                                               int64 // they end as cancelled, but Cancelled does not count them
+	//	Refused                                                               int64 // jobs that were not stored, because the queue was at its capacity
+	//	DroppedYoung                                                          int64 // of Dropped, those that were dead for less than 7 days
 	Totals = store.Totals
 
 	// Flow is how many jobs came into a queue (In) and left it (Out) within some time.
+	//
+	// It has:
+	//
+	//	In  int64 // enqueued, delayed ones included
+	//	Out int64 // completed, dead, cancelled or expired
 	Flow = store.Flow
 )

@@ -13,6 +13,14 @@ var ErrMove = store.ErrMove
 
 // Saved has the Values and Signals of a job as JSON, and the deadlines of its open Waits, by name.
 // The signal of a wait that has timed out is null.
+//
+// It has:
+//
+//	Values  map[string]json.RawMessage
+//	Signals map[string]json.RawMessage // null: the wait has timed out
+//	Waits   map[string]time.Time       // the deadlines
+//
+//	func All() map[string]json.RawMessage
 type Saved = store.Saved
 
 // Once calls f and saves its result under a name. In a later attempt of the job it returns that

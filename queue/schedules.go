@@ -45,9 +45,17 @@ const (
 	judgedRuns = badStreak + 1 // the newest one may still run
 )
 
-// ScheduleRun is a job that a schedule has started: its Tick, its JobID and its State. State is
-// "" if the job was deleted before its outcome was recorded. Client.Schedule also sets the Node and
-// the Duration of its last attempt, while the job is active or kept.
+// ScheduleRun is a job that a schedule has started.
+//
+// It has:
+//
+//	Tick  time.Time
+//	JobID string
+//	State State // "" if the job was deleted before its outcome was recorded
+//	// Node and Duration are those of its last attempt, while the job is active or kept. Only
+//	// Client.Schedule sets them.
+//	Node     string
+//	Duration time.Duration
 type ScheduleRun = store.ScheduleRun
 
 // SetSchedule creates a schedule, or replaces the one of that name. A paused schedule stays

@@ -12,15 +12,51 @@ type (
 	// State is that of a flow, a step or a job.
 	State = flows.State
 
-	// Info is a flow at one moment: ID, State, StartedAt, FinishedAt, Cancelling, Steps and Warnings.
+	// Info is a flow at one moment.
+	//
+	// It has:
+	//
+	//	ID         string
+	//	State      State
+	//	StartedAt  time.Time // by Redis's clock
+	//	FinishedAt time.Time // zero while it runs
+	//	Cancelling bool      // it was cancelled, and some jobs have not ended yet
+	//	Steps      []StepInfo
+	//	Warnings   []string // about its definition, such as a step that is always skipped
+	//
+	//	func OutdatedSteps() (names []string)
 	Info = flows.Info
 
-	// StepInfo is a step at one moment: its definition (Name, Kind, Queue, After, Inputs, AddsTo, When,
-	// Batch), its State, and the counts Jobs, Completed, Failed, Held and Skipped. WaitsFor names nodes of an older release
-	// that keep it from running.
+	// StepInfo is a step at one moment.
+	//
+	// It has:
+	//
+	//	Name, Kind, Queue       string
+	//	After                   []string // includes Inputs
+	//	Inputs, AddsTo          []string
+	//	When                    When
+	//	Batch                   bool
+	//	State                   State
+	//	Jobs, Completed, Failed int
+	//	Held                    int       // those of Failed that wait behind a dead strict job of this flow
+	//	Skipped                 int       // jobs that a user has given up
+	//	Outdated                bool      // a step before it has run again since its start
+	//	WaitsFor                string    // names the nodes of an older release that keep it from running; else ""
+	//	StartedAt, FinishedAt   time.Time // zero until then
 	StepInfo = flows.StepInfo
 
-	// JobInfo is a job of a flow: Step, Index, ID, State, its Result or Error, and whether it is Held or Skipped.
+	// JobInfo is a job of a flow.
+	//
+	// It has:
+	//
+	//	Step    string
+	//	Index   int // within the step, from 0
+	//	ID      string
+	//	State   State  // Open, Completed or Failed
+	//	Result  []byte // of a completed job
+	//	Error   string // of a failed job
+	//	Held    bool   // it counts as failed, since it waits behind a dead strict job of its flow
+	//	Skipped bool   // it is Failed and a user has given it up, or it is Open and its step is skipped. It does not fail its step
 	JobInfo = flows.Job
 )
 

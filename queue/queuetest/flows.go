@@ -8,7 +8,12 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// AddedJob is a job that a handler has added to its flow: the name of its Step, and its Payload.
+// AddedJob is a job that a handler has added to its flow.
+//
+// It has:
+//
+//	Step    string
+//	Payload []byte
 type AddedJob = store.AddedJob
 
 // settle is runFlows for a test, which it fails after an error.
