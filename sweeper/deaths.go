@@ -15,6 +15,9 @@ const (
 	// a stopped process can accept only a few connections.
 	witnessPause   = 500 * time.Millisecond
 	witnessTimeout = 2 * time.Second
+	// At first the witness is asked after each heartbeat. systemd restarts a node just then, and
+	// the new process accepts connections a moment before its peers know that it is a new one.
+	eagerWitnessFor = time.Second
 
 	absentFor   = time.Minute // how long a holder without a session is remembered
 	surveyBatch = 20          // queues read in one round trip
@@ -41,7 +44,9 @@ func (s *Sweeper) checkDeaths(ctx context.Context) {
 			running.Go(func() {
 				defer busy.Delete(session)
 				s.checkSilence(ctx, session, now)
-				pause(ctx, witnessPause, nil)
+				if s.o.Watch.Silent(session, now) >= s.o.Silence+eagerWitnessFor {
+					pause(ctx, witnessPause, nil)
+				}
 			})
 		}
 	}

@@ -348,3 +348,21 @@ func (w *world) liveShort(name string, rounds int) {
 		}
 	}
 }
+
+// A restarted process accepts connections a moment before the witness knows that it is a new one.
+func TestTheWitnessIsAskedOftenAtFirstAndThenRarely(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n, asked := w.node("n1-a"), make(chan time.Time, 1000)
+		n.o.Witness = testimony(func() bool {
+			asked <- time.Now()
+			return false
+		})
+		n.start()
+		w.register("n2-b")
+		first, second := <-asked, <-asked
+		w.pass(10 * time.Second)
+		if second.Sub(first) > 200*time.Millisecond || len(asked) > 30 {
+			t.Errorf("it is asked again after %v, and %d times in 10 s", second.Sub(first), len(asked))
+		}
+	})
+}
