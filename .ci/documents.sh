@@ -15,12 +15,12 @@ installed() {
 		-e 's,]\(\.\./\.\./kelpie/systemd/,](../../kelpie/,g' \
 		-e 's,]\(\.\./deploy/(monitoring|proxy),](../../kelpie,g' \
 		-e 's,]\(\.\./deploy/systemd\),](../../../lib/systemd/system),g' \
-		-e "s,]\\((bench|cases)\\.md,]($repository/docs/\\1.md,g" \
+		-e "s,]\\((cases)\\.md,]($repository/docs/\\1.md,g" \
 		-e "s,]\\(\\.\\./([^.]),]($repository/\\1,g"
 }
 
 for page in docs/*.md; do
-	case $page in docs/bench.md | docs/cases.md) continue ;; esac
+	case $page in docs/cases.md) continue ;; esac
 	installed <"$page" >"$1/${page#docs/}"
 done
 # the guide is in another folder: its links get the form that those in docs have

@@ -17,23 +17,23 @@ import (
 	"github.com/kelpiehq/kelpie/lock"
 )
 
-var updatePages = flag.Bool("update", false, "write the pages of the metrics again")
+var updatePages = flag.Bool("update", false, "write the page of the metrics again")
 
 // metricSections sorts the metrics by how their names begin. The first section that fits takes a metric.
-var metricSections = []struct{ page, title, names, intro string }{
-	{"metrics", "Queues", "queue_", "A node reads these from Redis at each scrape, for the queues that it or its pull workers serve. " +
+var metricSections = []struct{ title, names, intro string }{
+	{"Queues", "queue_", "A node reads these from Redis at each scrape, for the queues that it or its pull workers serve. " +
 		"All nodes of a queue return the same numbers, so use the maximum. They are absent while Redis does not answer."},
-	{"metrics", "Jobs on this node", "active|attempts|breaker|error_hook|lateness|oldest|overrun|pull|run|stale|unclaimed|unserved|wait|workers",
+	{"Jobs on this node", "active|attempts|breaker|error_hook|lateness|oldest|overrun|pull|run|stale|unclaimed|unserved|wait|workers",
 		"Each node counts only its own work, so add up the counters of all nodes."},
-	{"metrics", "Flows", "flow", "Only the sweeper has these, from the first [flow](flows.md) on."},
-	{"metrics", "Outboxes", "outbox", "Only nodes that relay an [outbox](outbox.md) have these. Add up the counters, and use the maximum of the gauges. " +
+	{"Flows", "flow", "Only the sweeper has these, from the first [flow](flows.md) on."},
+	{"Outboxes", "outbox", "Only nodes that relay an [outbox](outbox.md) have these. Add up the counters, and use the maximum of the gauges. " +
 		"While the database is away, the gauges keep their last values."},
-	{"metrics-nodes", "The node and Redis", "build|doubt|draining|exchange|redis|sessions",
+	{"The node and Redis", "build|doubt|draining|exchange|redis|sessions",
 		"The gauges of memory and lost data are the same on all nodes, and absent while Redis does not answer."},
-	{"metrics-nodes", "The sweeper and schedules", "lock|schedule|sweeper|tenures",
+	{"The sweeper and schedules", "lock|schedule|sweeper|tenures",
 		"The counters cover only the time when this node was the sweeper, so add up those of all nodes."},
-	{"metrics-nodes", "Gossip", "gossip", "These show how well this node [reaches the others](gossip.md)."},
-	{"metrics-nodes", "HTTP API", "http", "A route looks like `GET /v1/queues/{queue}`, and `/` stands for unknown ones."},
+	{"Gossip", "gossip", "These show how well this node [reaches the others](gossip.md)."},
+	{"HTTP API", "http", "A route looks like `GET /v1/queues/{queue}`, and `/` stands for unknown ones."},
 }
 
 var described = regexp.MustCompile(`^Desc\{fqName: "kelpie_([a-z_]+)", help: "([^"]+)", unit: "", constLabels: \{\}, variableLabels: (\{[a-z,]*\})\}$`)
@@ -62,15 +62,15 @@ func metricEntries(t *testing.T) map[string]string {
 	return entries
 }
 
-func TestTheMetricsPagesAreThoseOfTheHelpTexts(t *testing.T) {
+func TestTheMetricsPageIsThatOfTheHelpTexts(t *testing.T) {
 	t.Parallel()
-	entries, pages := metricEntries(t), map[string]string{}
+	entries, text := metricEntries(t), ""
 	for _, s := range metricSections {
-		pages[s.page] += "\n## " + s.title + "\n\n" + s.intro + "\n\n"
+		text += "\n## " + s.title + "\n\n" + s.intro + "\n\n"
 		fits := regexp.MustCompile("^(" + s.names + ")")
 		for _, name := range slices.Sorted(maps.Keys(entries)) {
 			if fits.MatchString(name) {
-				pages[s.page] += entries[name]
+				text += entries[name]
 				delete(entries, name)
 			}
 		}
@@ -78,9 +78,7 @@ func TestTheMetricsPagesAreThoseOfTheHelpTexts(t *testing.T) {
 	for name := range entries {
 		t.Errorf("no row of metricSections fits kelpie_%s", name)
 	}
-	for page, text := range pages {
-		manual.CheckSection(t, "docs/"+page+".md", text, *updatePages)
-	}
+	manual.CheckSection(t, "docs/metrics.md", text, *updatePages)
 }
 
 func TestHelpTextsNameTheValuesOfTheirLabels(t *testing.T) {

@@ -50,11 +50,13 @@ func showsTestedCode(t *testing.T, page string, files ...string) {
 	}
 }
 
-// People read it from top to bottom. Details belong in docs.
-func TestTheREADMEIsShort(t *testing.T) {
+// People read these two from top to bottom. Details belong in docs, or in comments.
+func TestTheOverviewsAreShort(t *testing.T) {
 	t.Parallel()
-	if words := len(strings.Fields(document(t, "README.md"))); words > 1300 {
-		t.Errorf("README.md has %d words, at most 1300 are allowed: move details to docs", words)
+	for page, limit := range map[string]int{"README.md": 1300, "ARCHITECTURE.md": 3500} {
+		if words := len(strings.Fields(document(t, page))); words > limit {
+			t.Errorf("%s has %d words, at most %d are allowed: move details to docs or to comments", page, words, limit)
+		}
 	}
 }
 

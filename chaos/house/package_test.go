@@ -37,8 +37,11 @@ func TestThePagesOfThePackagesHaveWorkingLinks(t *testing.T) {
 	for _, file := range files {
 		pages = append(pages, filepath.Base(file))
 	}
-	if !slices.Contains(pages, "guide.md") || !slices.Contains(pages, "redis.md") || slices.Contains(pages, "bench.md") || slices.Contains(pages, "cases.md") {
-		t.Errorf("the packages have the pages %v", pages)
+	for _, page := range append(testkit.Must(filepath.Glob("../../docs/*.md")), "guide.md") {
+		name := filepath.Base(page)
+		if name != "cases.md" && !slices.Contains(pages, name) { // that page only points into the source
+			t.Errorf("the packages lack %s", name)
+		}
 	}
 	contents := document(t, "deploy/package/nfpm.yaml")
 	for i, file := range files {

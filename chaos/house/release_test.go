@@ -29,7 +29,7 @@ func TestAllFilesHaveTheNumberOfTheRelease(t *testing.T) {
 		"clients/typescript/package-lock.json": {npm("  "), npm("      ")},
 		"internal/store/store.go":              {fmt.Sprintf("const FormatVersion = %q", m[1])},
 		"docs/upgrading.md":                    {"\n| " + format + " |"},
-		"ARCHITECTURE.md":                      {"\n| " + format + " |"},
+		"docs/data-format.md":                  {"\n| " + format + " |"},
 	} {
 		for _, want := range texts {
 			if !strings.Contains(document(t, name), want) {

@@ -107,7 +107,7 @@ func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
 	}
 	checkTarget(t, "release 1.4", "docs/redis.md", "managed-services")
 	for name := range strings.FieldsSeq(`breaker chaos cluster figures-peers flow-rules group-rules install limits redis-failures
-		retries stuck webhook-signatures`) {
+		django every-host nestjs retries secrets stuck tutorial webhook-signatures`) {
 		checkTarget(t, "release 1.5", "docs/"+name+".md", "")
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -19,23 +18,17 @@ import (
 
 var update = flag.Bool("update", false, "write the reference again")
 
-// The pages of the settings are written from the flags.
+// The page of the settings is written from the flags.
 func TestTheReferenceIsThatOfTheFlags(t *testing.T) {
 	t.Parallel()
-	flags, pages := New().Flags(), map[string]string{}
+	flags, text := New().Flags(), ""
 	for _, topic := range configSections {
-		page := "docs/settings.md"
-		if slices.Contains([]string{"http", "heartbeat", "gossip"}, topic.samples[0].flag) {
-			page = "docs/settings-network.md"
-		}
-		pages[page] += "\n## " + topic.title + "\n\n"
+		text += "\n## " + topic.title + "\n\n"
 		for _, s := range topic.samples {
-			pages[page] += referenceEntry(flags.Lookup(s.flag))
+			text += referenceEntry(flags.Lookup(s.flag))
 		}
 	}
-	for page, text := range pages {
-		manual.CheckSection(t, page, text, *update)
-	}
+	manual.CheckSection(t, "docs/settings.md", text, *update)
 }
 
 func referenceEntry(f *pflag.Flag) string {
