@@ -301,7 +301,6 @@ func (f *fetcher) startJobs(r *request) {
 	pool.commitSuspects(r.exchange.Suspects, reply.Claims)
 	kinds := make([]string, 0, len(reply.Claims))
 	var unstarted []*queue.Claim
-	f.jobs.foreign.replied(reply)
 	for _, c := range reply.Claims {
 		kinds = append(kinds, c.Kind)
 		if f.jobs.start(c, now, reply.At) {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -14,8 +13,9 @@ const (
 	leaveToNodesFor = 5 * time.Second
 	askAgainAfter   = time.Second // whether somebody takes a kind
 
-	// A claim looks past so many jobs of other kinds, or past store.MaxBatchBytes of them.
-	lookAhead, lookAheadInGroup = 500, 20
+	// Jobs that nobody takes are postponed, which clears the way for nodes of release 1.5. A node
+	// spends only so much of each askAgainAfter on that. Then it passes over them to reach its own.
+	postponeFor = 100 * time.Millisecond
 )
 
 // foreignKinds remembers for a moment who takes the kinds that have no handler here. If pull workers
@@ -28,14 +28,9 @@ type foreignKinds struct {
 }
 
 type foreignKind struct {
-	pulled, handled bool
-	until           time.Time
-	jobSize         int  // bytes, of the last one
-	inTheWay        bool // its jobs may hide those that this node can run
+	isTaken bool // by pull workers or other nodes
+	until   time.Time
 }
-
-// isLeft reports whether jobs of the kind stay in their place. k may be nil.
-func (k *foreignKind) isLeft() bool { return k != nil && (k.pulled || k.handled && !k.inTheWay) }
 
 // leaves reports whether the job of a claim is left to others. If not, the caller postpones it.
 func (f *foreignKinds) leaves(client *queue.Client, c *queue.Claim, now time.Time) bool {
@@ -44,10 +39,7 @@ func (f *foreignKinds) leaves(client *queue.Client, c *queue.Claim, now time.Tim
 		k = f.lookUp(client, c, now)
 		f.remember(c.Kind, k)
 	}
-	if k != nil {
-		k.jobSize = len(c.Payload)
-	}
-	return k.isLeft()
+	return k != nil && k.isTaken
 }
 
 func (f *foreignKinds) remember(kind string, k *foreignKind) {
@@ -63,7 +55,7 @@ func (f *foreignKinds) lookUp(client *queue.Client, c *queue.Claim, now time.Tim
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	if pulled, _ := client.Store().IsPulled(ctx, c.Queue, c.Kind); pulled {
-		return &foreignKind{pulled: true, until: now.Add(announceEvery)}
+		return &foreignKind{isTaken: true, until: now.Add(announceEvery)}
 	}
 	_ = client.Store().MarkUnserved(ctx, c.Queue, c.Kind) // without the mark a job waits for its whole delay
 	if now.Sub(f.readAt) >= askAgainAfter {
@@ -71,7 +63,7 @@ func (f *foreignKinds) lookUp(client *queue.Client, c *queue.Claim, now time.Tim
 		f.handled, f.readAt = handledKinds(nodes, c.Queue), now
 	}
 	if f.handled[c.Kind] {
-		return &foreignKind{handled: true, until: now.Add(leaveToNodesFor)}
+		return &foreignKind{isTaken: true, until: now.Add(leaveToNodesFor)}
 	}
 	return &foreignKind{until: f.readAt.Add(askAgainAfter)}
 }
@@ -89,29 +81,16 @@ func handledKinds(nodes []queue.NodeInfo, name string) map[string]bool {
 	return kinds
 }
 
-// replied notes whether the jobs of other nodes are so many that a claim cannot look past them.
-// Those nodes are busy then, and this one postpones such jobs to reach its own.
-func (f *foreignKinds) replied(r *store.FetchReply) {
-	most := lookAhead
-	if r.Again > 0 {
-		most = lookAheadInGroup
-	}
-	for kind, k := range f.kinds {
-		hidden := r.Backlog > min(most, store.MaxBatchBytes/(k.jobSize+1)+1)
-		k.inTheWay = hidden && (k.inTheWay || len(r.Claims) == 0 && slices.Contains(r.Passed, kind))
-	}
-}
-
-// hasAll reports that there are kinds, and that others take all of them.
+// hasAll reports that there are kinds, and that this node has a handler for none of them.
 func (f *foreignKinds) hasAll(kinds []string) bool {
-	return len(kinds) > 0 && !slices.ContainsFunc(kinds, func(kind string) bool { return !f.kinds[kind].isLeft() })
+	return len(kinds) > 0 && !slices.ContainsFunc(kinds, func(kind string) bool { return f.kinds[kind] == nil })
 }
 
-// exclude adds the kinds that are left to others to the limits of a request.
+// exclude adds the kinds whose jobs stay in their place to the limits of a request.
 func (f *foreignKinds) exclude(limits map[string]int) map[string]int {
 	maps.DeleteFunc(f.kinds, func(_ string, k *foreignKind) bool { return time.Now().After(k.until) })
 	for kind, k := range f.kinds {
-		if k.isLeft() {
+		if k.isTaken || time.Since(f.readAt) > postponeFor {
 			if limits == nil {
 				limits = map[string]int{}
 			}

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -57,7 +56,7 @@ func TestJobsOfABusyNodeHideNoOthers(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)
 	h.busyNewNode()
-	for _, r := range h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{{Kind: "new"}}, lookAhead+20)) {
+	for _, r := range h.client.EnqueueMany(t.Context(), slices.Repeat([]queue.Request{{Kind: "new"}}, 2000)) {
 		if r.Err != nil {
 			t.Fatal(r.Err)
 		}
@@ -85,29 +84,6 @@ func TestJobsOfPullWorkersKeepTheirTokensAndTheirOrderAtANode(t *testing.T) {
 	for _, want := range all[:2] {
 		if got := n.lease(t, nil)[0].ID; got != want {
 			t.Errorf("leased %s, want %s", got, want)
-		}
-	}
-}
-
-func TestOnlyABacklogBeyondTheLookAheadIsInTheWay(t *testing.T) {
-	t.Parallel()
-	passed := []string{"k"}
-	for name, tt := range map[string]struct {
-		reply store.FetchReply
-		size  int
-		left  bool
-	}{
-		"a short backlog":             {store.FetchReply{Backlog: 500, Passed: passed}, 0, true},
-		"a long one":                  {store.FetchReply{Backlog: 501, Passed: passed}, 0, false},
-		"a long one of other kinds":   {store.FetchReply{Backlog: 501}, 0, true},
-		"the node gets its own jobs":  {store.FetchReply{Backlog: 501, Passed: passed, Claims: []*store.Claim{{}}}, 0, true},
-		"in a group the look is less": {store.FetchReply{Backlog: 21, Passed: passed, Again: time.Second}, 0, false},
-		"with large jobs too":         {store.FetchReply{Backlog: 12, Passed: passed}, 100 << 10, false},
-	} {
-		f := foreignKinds{kinds: map[string]*foreignKind{"k": {handled: true, jobSize: tt.size, until: time.Now().Add(time.Hour)}}}
-		f.replied(&tt.reply)
-		if _, left := f.exclude(nil)["k"]; left != tt.left {
-			t.Errorf("%s: the kind is left to others: %v", name, left)
 		}
 	}
 }

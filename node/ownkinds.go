@@ -33,7 +33,7 @@ func (f *fetcher) othersTakeAll(kinds []string) bool {
 		if node.dev == nil || node.handlers[kind] != nil || foreign.kinds[kind] != nil {
 			continue
 		}
-		foreign.remember(kind, &foreignKind{pulled: true, until: now.Add(announceEvery)})
+		foreign.remember(kind, &foreignKind{isTaken: true, until: now.Add(announceEvery)})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		pulled, err := node.redis.data.Store().IsPulled(ctx, f.queue, kind)
 		cancel()

@@ -16,7 +16,7 @@ const (
 
 	// How soon a queue is asked again that had jobs and gave none. All but the first pause
 	// are multiplied by the number of such queues, so that an idle node makes few calls.
-	shrunkPause    = 10 * time.Millisecond  // its backlog shrank: Redis put jobs aside, and the next one may be free
+	shrunkPause    = 10 * time.Millisecond  // Redis put jobs aside or passed over them, and the next one may be free
 	kindLimitPause = 100 * time.Millisecond // limits of kinds held its jobs back
 	emptyPause     = time.Second            // it is paused or at its limit
 	unwatchedPause = 20 * time.Millisecond  // it had no jobs, and nobody waits for its wake token now
@@ -202,6 +202,9 @@ func (s *schedule) replied(now time.Time, asked bool, r *store.FetchReply, resti
 	}
 	pause := emptyPause
 	switch {
+	case store.MoreToRead(r):
+		s.askAgainAt = now.Add(shrunkPause)
+		return true
 	case len(r.Passed) > 0:
 		pause = kindLimitPause
 	case gaveNone && shrunk:

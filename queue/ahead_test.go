@@ -25,7 +25,7 @@ func TestAClaimAheadStopsAtTheFirstJobThatMustNotWait(t *testing.T) {
 		"half of the backlog stays":           {third(JobOptions{}), "a1 a2 x a3 a4"},
 		"a timeout of 10 s is enough":         {third(JobOptions{Timeout: 10 * time.Second}), "a1 a2 x a3 a4"},
 		"a retry with a further attempt":      {history("1 0 0 1"), "a1 a2 x a3 a4"},
-		"a kind that is not named is skipped": {func(s *space) { s.stores("other1") }, "a1 a2 a3 a4"},
+		"a kind that is not named is skipped": {func(s *space) { s.stores("other1") }, "a1 a2 a3 a4 a5"},
 		"one attempt":                         {third(JobOptions{MaxAttempts: 1}), "a1 a2"},
 		"the last attempt":                    {history("2 0 0 2"), "a1 a2"},
 		"a crash":                             {history("0 1 0 1"), "a1 a2"},
@@ -53,16 +53,15 @@ func TestAClaimAheadStopsAtTheFirstJobThatMustNotWait(t *testing.T) {
 	}
 }
 
-func TestAClaimLooksFarOnlyBehindOtherKinds(t *testing.T) {
+func TestJobsLeaveTheListOnlyIfOtherKindsAreInTheWay(t *testing.T) {
 	t.Parallel()
-	counted := strings.NewReplacer("local function candidates(queue, count)\n", "local function candidates(queue, count)\ncall('HINCRBY', meta, 'listed', count)\n", "= short()", "= nil")
-	s := newSpace(t, sharedRedis(t), "redis-server", map[string]func(string) string{"exchange": counted.Replace})
+	s := newSpace(t, sharedRedis(t), "redis-server", editScripts(t, []scriptEdit{{"exchange", "= short()", "= nil"}}))
 	s.stores("a1 a2 b1 b2 a3 a4")
 	n := s.session("n-1")
-	for _, want := range []string{"a1 a2: 2", "a3 a4: 506"} {
+	for _, want := range []string{"a1 a2: 0", "a3 a4: 2"} {
 		x := s.exchange(n, store.Fetch{Want: 2, Kinds: map[string]int{store.AnyKind: 0, "a": 2}})
-		if got := ids(x.Claims) + ": " + s.rdb.HGet(s.ctx, s.key("meta"), "listed").Val(); got != want {
-			t.Errorf("claimed and listed %q, want %q", got, want)
+		if got := fmt.Sprint(ids(x.Claims), ": ", s.rdb.ZCard(s.ctx, s.key("waiting")).Val()); got != want {
+			t.Errorf("claimed and moved %q, want %q", got, want)
 		}
 	}
 	s.wantWaiting("b1 b2")

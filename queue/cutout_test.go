@@ -109,7 +109,7 @@ func TestAMissingRuleOfGroupsIsFound(t *testing.T) {
 		"retry overtaken":                               {{x, "if waits_for_head or", "if"}},
 		"dead head skipped":                             {{x, "g.order == 's'", "false"}},
 		"head goes to the back":                         {{x, "id == g.head", "false"}},
-		"other kind overtakes":                          {{x, "was_ordered or score % 2 == 1", "false"}},
+		"other kind overtakes":                          {{x, "range.is_lane and range.at % 2 == 1", "false"}},
 		"hold ignored":                                  {{x, "if g.hold > us", "if false"}},
 		"active jobs ignored for the turn":              {{x, "load < 1023 and load or 1023", "0"}},
 		"wake token for throttled jobs":                 {{x, "if got.throttled", "if false"}},

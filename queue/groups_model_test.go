@@ -95,7 +95,11 @@ func (m *groupModel) chance(percent int) bool { return m.random.IntN(100) < perc
 
 // runGroupModel returns the first rule that Redis breaks, or "".
 func runGroupModel(t testing.TB, rdb redis.UniversalClient, mode groupMode, seed int, bug ...scriptEdit) (broken string) {
-	s := newSpace(t, rdb, "redis-server", editScripts(t, slices.Concat(modeEdits[mode], bug)))
+	edits := slices.Concat(modeEdits[mode], bug)
+	if mode == modeExact && seed%2 == 1 {
+		edits = append(edits, oldSessionsRun15(t))
+	}
+	s := newSpace(t, rdb, "redis-server", editScripts(t, edits))
 	m := &groupModel{space: s, groupRules: groupRules{mode: mode}, unstarted: map[*Claim]bool{}, random: rand.New(rand.NewPCG(uint64(seed), uint64(mode[0])))}
 	step := 0
 	defer func() {
@@ -130,7 +134,7 @@ func (m *groupModel) setUp() {
 	m.ok(m.c.store.Register(m.ctx, q))
 	m.ok(m.c.store.KeepLog(m.ctx, q, true))
 	m.term = m.epoch("sweeper")
-	for _, id := range []string{"old", "a", "b"} { // the first one is old only in modeMixed and modeBeside
+	for _, id := range []string{"old", "a", "b"} { // the first one is old in modeMixed, in modeBeside, and with every other seed in modeExact
 		m.nodes = append(m.nodes, &modelNode{Session: m.session(id)})
 	}
 	queueRate, groupRate := oneOf(m, Rate{}, Rate{}, Rate{Jobs: 10, Burst: 4}), oneOf(m, Rate{}, Rate{}, Rate{Jobs: 2, Burst: oneOf(m, 1, 3)})
@@ -224,6 +228,9 @@ func (m *groupModel) fetch(n *modelNode, x store.Fetch) *store.FetchReply {
 	}
 	if m.mode == modeExact && grouped {
 		m.checkRest(x, reply)
+		if n != m.nodes[0] && len(reply.Claims) < x.Want && m.queueIsOpen() {
+			m.checkNoneIsHidden(left)
+		}
 	}
 	return reply
 }
@@ -254,6 +261,18 @@ func (m *groupModel) checkRest(x store.Fetch, reply *store.FetchReply) {
 		obey(woken && reply.Backlog > 0, "wake: token %v and backlog %d, and %v could start", woken, reply.Backlog, m.next(ready[0]))
 	} else if !m.thinned {
 		obey(!woken && (len(ready) > 0 || reply.Backlog == 0), "wake: token %v and backlog %d, and no job can start", woken, reply.Backlog)
+	}
+}
+
+// checkNoneIsHidden looks for a job that a claim could have reached by passing over other kinds.
+func (m *groupModel) checkNoneIsHidden(left map[string]int) {
+	for _, g := range m.ready() {
+		for _, j := range slices.SortedFunc(slices.Values(m.in(g, Waiting)), compareJobs) {
+			if j.order != "" || g.head != nil {
+				break
+			}
+			obey(kindsLeft(left, j.kind) == 0, "hidden: %v could start", j)
+		}
 	}
 }
 

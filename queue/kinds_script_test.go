@@ -3,7 +3,6 @@ package queue
 import (
 	"github.com/kelpiehq/kelpie/internal/store"
 
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -57,42 +56,6 @@ func TestClaimsStayWithinTheBoundsOfKinds(t *testing.T) {
 			})
 		})
 	}
-}
-
-// 500 jobs of a full kind more than wanted are looked at, and the next ones
-// when some of these have gone.
-func TestTheLookPastAFullKindIsBoundedByCount(t *testing.T) {
-	both(t, func(t *testing.T, s *space) {
-		var names []string
-		for i := range 501 {
-			names = append(names, fmt.Sprint("a", i))
-		}
-		s.stores(strings.Join(append(names, "b1", "b2"), " "))
-		n := s.session("n-1")
-		if x := s.exchange(n, store.Fetch{Want: 1, Kinds: map[string]int{"a": 0}}); len(x.Claims) != 0 || fmt.Sprint(x.Passed) != "[a]" {
-			t.Errorf("claimed %q behind 501 others, passed %v", ids(x.Claims), x.Passed)
-		}
-		if x := s.exchange(n, store.Fetch{Want: 2, Kinds: map[string]int{"a": 1}}); ids(x.Claims) != "a0 b1" {
-			t.Errorf("claimed %q, want a0 and the one that came within sight", ids(x.Claims))
-		}
-	})
-}
-
-// Bodies that are read in vain count too: 1 MiB of them, and what is left of the
-// slice.
-func TestTheLookPastAFullKindIsBoundedByBytes(t *testing.T) {
-	both(t, func(t *testing.T, s *space) {
-		large := []byte(strings.Repeat("x", 300<<10))
-		for range 8 {
-			_, err := s.c.Enqueue(s.ctx, Request{Kind: "a", Payload: large, JobOptions: JobOptions{Queue: q}})
-			s.ok(err)
-		}
-		s.stores("b1")
-		if x := s.exchange(s.session("n-1"), store.Fetch{Want: 5, Kinds: map[string]int{"a": 0}}); len(x.Claims) != 0 || fmt.Sprint(x.Passed) != "[a]" {
-			t.Errorf("claimed %q behind 2.4 MiB, passed %v", ids(x.Claims), x.Passed)
-		}
-		s.conserved()
-	})
 }
 
 // What a claim finds besides (an id without a body, a job without attempts left,

@@ -159,7 +159,7 @@ func claimBugs() []Bug {
 	const (
 		asked   = "local session, turn, wanted = ARGV[ARG_SESSION], tonumber(ARGV[ARG_TURN]), math.min(tonumber(ARGV[ARG_WANTED]), 1000)\n"
 		listed  = "local listed = {}\nfor id in string.gmatch(ARGV[3], ' (%S+)') do listed[#listed + 1] = id end\nlocal session, turn, wanted = ARGV[1], tonumber(ARGV[2]), #listed\n"
-		wanted  = "= candidates(queue, wanted + (is_long and LOOK_AHEAD or 0))\n"
+		wanted  = "= candidates(queue, count)\n"
 		given   = "= listed, #listed, #listed\nfor i = 1, #listed do call('LREM', fifo, 1, listed[i]) end\n"
 		inGo    = "	command = append(command, &s.id, n, max(x.Want, 0), x.mode("
 		inGoNow = "	command = append(command, &s.id, n, \"0 \"+strings.Join(ids, \" \"), x.mode("

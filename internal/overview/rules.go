@@ -207,6 +207,7 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 		if s.isPulled(q.Name) {
 			p.Detail += " No pull worker asks for them."
 		}
+		p.Detail += s.obstacle(q)
 	default:
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/stuck"
 )
 
@@ -109,6 +110,19 @@ func (s *Snapshot) WhyWaiting(q *Queue) string {
 
 // whyWaiting gives advice only if a limit of the nodes is in the way.
 func (s *Snapshot) whyWaiting(q *Queue) (why, advice string) {
+	why, advice = s.lackOfWorkers(q)
+	return why + s.obstacle(q), advice
+}
+
+// obstacle returns a space and a sentence if jobs wait behind another kind although a worker is free.
+func (s *Snapshot) obstacle(q *Queue) string {
+	if o, found := store.ObstacleOf(q.QueueInfo, s.At.Add(q.Ahead)); found && q.Waiting > 1 {
+		return " Jobs wait behind " + o.String() + "."
+	}
+	return ""
+}
+
+func (s *Snapshot) lackOfWorkers(q *Queue) (why, advice string) {
 	switch {
 	case q.Paused:
 		return "The queue is paused.", ""

@@ -17,7 +17,9 @@ const (
 	Never = time.Hour
 
 	otherKindsPause = 100 * time.Millisecond // after a request that found only other kinds
+	readOnPause     = 10 * time.Millisecond  // the same, if the next request will look further
 	lookTimeout     = 10 * time.Second       // for a poll that does not wait for jobs
+	readOnFor       = lookTimeout / 2        // so long such a poll waits while Redis passes over other kinds
 	lastLookTimeout = time.Second            // for a poll whose wait is over
 	remembered      = time.Minute            // a kind counts as wanted so long after the last poll
 	maxKinds        = 1000                   // remembered for a queue; further ones count as all kinds
@@ -60,6 +62,8 @@ type group struct {
 type poll struct {
 	Request
 	look     bool // it ends when each of its queues has answered once
+	readsOn  bool // the last answer does not count, since Redis was still passing over other kinds
+	began    time.Time
 	reserved bool // by an offer
 	queues   []*Queue
 	places   map[*Queue]place // in the queues that it still asks
@@ -114,6 +118,7 @@ func (b *Board) filter(queues []*Queue, keep func(*Queue) bool) []*Queue {
 }
 
 func (b *Board) wait(ctx context.Context, p *poll, queues []*Queue, limit time.Duration) ([]*store.Claim, error) {
+	p.began = time.Now()
 	if err := b.add(p, queues); err != nil {
 		return nil, err
 	}
@@ -303,9 +308,9 @@ func (q *Queue) due(g *group, now time.Time) time.Duration {
 	for e := g.polls.Front(); e != nil; e = e.Next() {
 		switch p := e.Value.(*poll); {
 		case p.reserved:
-		case p.look:
+		case p.look && !p.readsOn:
 			return 0
-		case q.mayHave:
+		case p.look, q.mayHave:
 			return g.restUntil.Sub(now)
 		default:
 			return Never

@@ -118,7 +118,8 @@ func (o *Offer) answer(reply *store.FetchReply) {
 	onlyForSlots := len(reply.Claims) <= o.Want && (len(reply.Claims) > 0 || o.Want == 0)
 	q.holds, q.needSlot = waiting.Jobs > 0, o.Ahead > 0 && onlyForSlots && reply.Backlog > 0 && !reply.Paused
 	for _, p := range o.polls {
-		if b.polls[p] && p.look && len(reply.Claims) == 0 {
+		p.readsOn = store.MoreToRead(reply) && time.Since(p.began) < readOnFor
+		if b.polls[p] && p.look && len(reply.Claims) == 0 && !p.readsOn {
 			q.remove(p)
 			p.waiting.Add(waiting)
 		}
@@ -127,7 +128,9 @@ func (o *Offer) answer(reply *store.FetchReply) {
 		}
 	}
 	// Jobs of other kinds keep the wake token there, so only a pause helps.
-	if len(reply.Passed) > 0 {
+	if store.MoreToRead(reply) {
+		o.group.restUntil = time.Now().Add(readOnPause)
+	} else if len(reply.Passed) > 0 {
 		o.group.restUntil = time.Now().Add(time.Duration(len(q.groups)) * otherKindsPause)
 	} else if reply.Backlog == 0 {
 		for _, g := range q.groups {

@@ -89,9 +89,9 @@ type Fetch struct {
 	// Deprecated: use Suspects. Risky is a room with one place.
 	Risky bool
 
-	// Kinds limits the claims of some kinds. Redis skips the jobs of a kind at its limit,
-	// at most 500 of them or 1 MiB of payloads. They keep their place. AnyKind with the
-	// limit 0 excludes all kinds that are not named.
+	// Kinds limits the claims of some kinds. Redis passes over the jobs of a kind at its limit,
+	// and they keep their place. AnyKind with the limit 0 excludes all kinds that are not named,
+	// and AtRisk only some jobs of a kind.
 	Kinds map[string]int
 
 	// Ahead asks for further jobs, which will wait for a slot of a pull worker. They follow the
@@ -115,7 +115,8 @@ type FetchReply struct {
 	Again    time.Duration // the session must send a Fetch within this time, also if it wants no job; 0: no need
 	At       time.Time     // by Redis's clock
 
-	heldBack HeldBack
+	heldBack   HeldBack
+	moreToRead bool
 }
 
 // MaxSettle is how many results a Fetch may carry.
@@ -286,6 +287,7 @@ const (
 	replyLimit
 	replyAgain
 	replyThrottled
+	replyMore
 )
 
 // parseReply reads the reply to a request with settled results. op is the call that sent them.
@@ -320,7 +322,7 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 	} else if s.c.optionalKeys(queue) > 0 {
 		s.c.grouped.Delete(queue)
 	}
-	out.heldBack = parseHeldBack(out, r)
+	out.heldBack, out.moreToRead = parseHeldBack(out, r), r.Int(replyMore) == 1
 	if next := r.Str(replyNextDue); next != "" {
 		out.Next = max(time.Duration(ParseInt(next)-r.Int(replyTime))*time.Millisecond, 0)
 	}

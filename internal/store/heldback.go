@@ -17,6 +17,14 @@ var heldBy = []string{"rate", "limit", "groups", "pause", "kinds"}
 // HeldBackOf returns the jobs that a reply has left behind for a known cause.
 func HeldBackOf(r *FetchReply) HeldBack { return r.heldBack }
 
+// MoreToRead reports that a claim has stopped while it passed over jobs. The next one goes on from
+// there, so it should come soon.
+func MoreToRead(r *FetchReply) bool { return r.moreToRead }
+
+// AtRisk returns the key of Fetch.Kinds for the jobs of a kind that have crashed, or have failed and
+// have one attempt left. Its limit must be 0.
+func AtRisk(kind string) string { return kind + "!" }
+
 // parseHeldBack reads HeldBack from a reply. out has its other parts.
 func parseHeldBack(out *FetchReply, r Reply) HeldBack {
 	throttled, cause, _ := strings.Cut(r.Str(replyThrottled), " ")

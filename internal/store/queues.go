@@ -50,6 +50,7 @@ type QueueInfo struct {
 	DeadLimit int64         // dead jobs that it keeps; 0: the default, 100,000
 	Retention time.Duration // of the jobs that have none of their own; 0: none
 	declared  string        // for DeclaredLimits, a line for each. A slice would make QueueInfo incomparable
+	obstacle  string        // for ObstacleOf
 }
 
 // Flow is how many jobs came into a queue and left it within some time.
@@ -167,7 +168,7 @@ func (n queueCounts) err() error {
 func QueueInfoOf(name string, m map[string]string) QueueInfo {
 	get := func(field string) int64 { return ParseInt(m[field]) }
 	q := QueueInfo{
-		Name: name, Paused: m["paused"] != "",
+		Name: name, Paused: m["paused"] != "", obstacle: m["obstacle"],
 		Totals: Totals{
 			Enqueued: get("enqueued"), Completed: get("completed"), Failed: get("failed"), Retried: get("retried"),
 			Stalled: get("stalled"), Dead: get("dead"), Cancelled: get("cancelled"), Stale: get("stale"),

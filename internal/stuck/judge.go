@@ -207,7 +207,7 @@ func (s *scene) waiting(j *job) finding {
 	case j.tries.Snoozes > 1 && s.since(s.claimed) < After:
 		return s.snoozes(j)
 	}
-	return s.ready(j, since)
+	return s.withObstacle(j, s.ready(j, since))
 }
 
 // unless returns finding.after for a job that may have an excuse.
@@ -304,7 +304,7 @@ func (s *scene) inGroup(j *job) (f finding, stopped bool) {
 	case queue.GroupAtRate:
 		return finding{cause: Throttle, what: fmt.Sprintf("the rate of %s, %s", group, g.Rate), since: since}, true
 	}
-	return f, false
+	return s.behindOtherKind(j)
 }
 
 // behindHead returns the finding for a job behind a head, and whether that head is in trouble. The
@@ -319,10 +319,12 @@ func (s *scene) behindHead(j *job, head job, group string) (f finding, troubled 
 		f.cause, f.advice, f.after = Throttle, own.Advice, s.unless(!own.Stuck)
 		if own.Stuck {
 			f.cause, f.what = Head, f.what+", which waits for "+own.For
-		} else if own.Cause == Signal {
+		} else if own.Cause == Signal || head.Kind != j.Kind && head.state == queue.Waiting {
 			f.what += ", which waits for " + own.For
 		}
 		return f, false
+	case head.tries.NoHandler > 0:
+		f.what += ", which waits for a handler for its kind " + head.Kind
 	case head.tries.Snoozes > 0:
 		f.what, f.since = f.what+", which snoozes", latest(f.since, millis(head.tries.SnoozedAt))
 	case spent > 0 && len(failures) > 0:

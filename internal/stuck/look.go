@@ -53,6 +53,8 @@ type job struct {
 	node  string    // of an active job
 	freed time.Time // when its group was last throttled
 
+	nextInGroup string // the id of the first waiting job of its group, if that was read
+
 	signal  string    // the name that a delayed job waits for
 	resumed time.Time // when it has last saved a new value, or began or ended a wait
 }
@@ -67,6 +69,7 @@ func parseJobs(reply store.Reply, position int) (all []job) {
 		if fence, session := store.SplitToken(r.Str(2)); j.state == queue.Active {
 			j.at, j.node = millis(store.ParseInt(fence)/1000), store.NodeName(session)
 		}
+		j.nextInGroup = r.Str(7)
 		saved := store.ParseSaved(r.Str(6))
 		if j.state == queue.Delayed {
 			j.signal = store.WaitUntil(saved, j.at)
@@ -137,12 +140,15 @@ func parseScene(name string, r store.Reply) *scene {
 	return s
 }
 
-// readGroups reads the groups of the waiting jobs, and their heads.
+// readGroups reads the groups of the waiting jobs, and their heads and next jobs.
 func (s *scene) readGroups(ctx context.Context, st *store.Store, jobs []job) error {
 	var names, heads []string
 	for _, j := range jobs {
 		if s.Grouped && j.state == queue.Waiting {
 			names = append(names, j.group())
+		}
+		if next := j.nextInGroup; next != "" && next != j.id && !slices.Contains(heads, next) {
+			heads = append(heads, next)
 		}
 	}
 	slices.Sort(names)

@@ -18,7 +18,7 @@ local function open()
   if saved and saves then call('HLEN', saved) end
   if groups then call('HLEN', groups) call('HLEN', slots) call('ZCARD', turns) end
   local group_fields = grouped and groups
-    and call('HMGET', meta, 'group_active', 'group_rate', 'rate', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'lanes', 'unsorted')
+    and call('HMGET', meta, 'group_active', 'group_rate', 'rate', 'full', 'freed', 'turn', 'lane', 'check', 'alarm', 'lanes', 'unsorted', 'passed')
   local has_unsorted = group_fields and group_fields[11] and call('SCARD', unsorted) > 0
   if adds then call('HLEN', adds) end
   local woken, poked = call('LLEN', wake) > 0, call('LLEN', poke) > 0

@@ -9,7 +9,7 @@
 --       'a<n> <kind> ... ': up to n more claims, which will wait for a slot of a pull worker, and none of these kinds)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 kind_limits (' <kind>=<n> ...': at most n claims of that kind; '' none;
---       with ' *=0' no claims of other kinds)
+--       with ' *=0' no claims of other kinds, and with ' <kind>!=0' none of its jobs at risk: see bookmarks.lua)
 --       then 3 per settlement: id  token  act ('<verb> <delay_ms> <class> <tries>', or a verb alone where all is 0 and '')
 --       verb: a letter, as below; in lower case when the result is sent again after an unknown outcome
 --       class: in a snooze that waits for a signal, '?<name>' follows it
@@ -24,6 +24,7 @@
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
 --       again (only of a grouped queue: the session must call within so many ms, also if it wants no job)
 --       throttled ('<jobs> <rate or groups>', if that is why the backlog is 0)
+--       more (1: the claim stopped while it passed over jobs, and the next one will look further)
 --       (an empty part may be '', or missing at the end)
 --       | MORE ms (nothing was done: the queue is grouped, so the same turn must come with all keys)
 --       | STALE ms never (1: nor was this turn ever carried out; '' that is not known)
@@ -33,7 +34,7 @@
 --       work. After a higher turn the poll is refused. It does not add its session to holders: without an entry it is STALE
 -- WHY   A result counts only if its whole token is that of the current attempt. So a late result of a worker that lost
 --       the job changes nothing. All checks come before the first write, so a script never stops half-way.
---       Jobs of a kind at its limit are skipped and keep their place: at most 500, and 1 MiB.
+--       Jobs that the caller may not take keep their place. A call reads about 500 of them, or 1 MiB.
 local ARG_SESSION, ARG_TURN, ARG_WANTED, ARG_MODE, ARG_SUSPECTS, ARG_BYTES, ARG_KIND_LIMITS, ARG_RESULTS = 1, 2, 3, 4, 5, 6, 7, 8
 local NO_SESSION, MODE_BYE, MODE_POLL = '-', '1', 'w'
 

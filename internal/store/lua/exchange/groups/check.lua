@@ -59,6 +59,8 @@ local function check_all()
     local page, names = call('HSCAN', groups, check.group_cursor, 'COUNT', '200'), {}
     for i = 1, #page[2], 2 do
       if not string.find(page[2][i], ' ', 1, true) then names[#names + 1] = page[2][i] end
+      local lane = match(page[2][i], '^passed (%d+)') -- release 1.5 frees a lane without its bookmarks
+      if lane and call('HEXISTS', groups, 'lane ' .. lane) == 0 then call('HDEL', groups, page[2][i]) end
     end
     touch_all(names)
     for i = 1, #names do known_groups[names[i]].counted = true end

@@ -3,7 +3,7 @@
 -- rules of groups. All other scripts put jobs into the inbox, as they do in a plain queue.
 local stored = {} -- fields of meta
 stored.group_active, stored.group_rate, stored.rate, stored.full, stored.freed, stored.turn, stored.lane, stored.check, stored.alarm,
-  stored.lanes, stored.unsorted = unpack(queue.group_fields)
+  stored.lanes, stored.unsorted, stored.passed = unpack(queue.group_fields)
 local last_turn, last_lane = tonumber(stored.turn or 0), tonumber(stored.lane or 0)
 local unfinished = false -- sorting or checking must go on at once
 

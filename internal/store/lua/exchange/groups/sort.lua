@@ -85,6 +85,7 @@ local function sort_inbox()
       local empty = edge < low or edge >= low + lane_part
       if front or empty then changed[#changed + 1] = name end
       edge = empty and low + 4194304 or edge - edge % 2 -- an empty part leaves room for 2^21 jobs in front
+      if lane_marks then lane_marks.cut_back(low, not empty and edge, front) end
     end
     edge = edge + (front and -2 or 2)
     if edge < low or edge >= low + lane_part then return end
@@ -141,7 +142,7 @@ local function sort_inbox()
   if sorted < #list or sorted == 500 then unfinished = true end
   touch_all(changed)
   enter_lanes(scores)
-  shorten(math.min(sorted, stop) - before, closed, {})
+  shorten(math.min(sorted, stop) - before, closed)
   write_moves()
   if pass then
     if none_free and #pass.groups > 0 then pass.cause = CAUSE_LANES end

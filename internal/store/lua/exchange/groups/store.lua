@@ -16,14 +16,19 @@ local function store_groups()
     if state == 'idle' and g.full > us then return int(g.full) end
   end
 
+  local unused = {}
+  local function free_lane(g)
+    append(unused, 'lane ' .. g.lane)
+    for part = 1, lane_marks and 10 or 0 do append(unused, 'passed ' .. g.lane .. ' ' .. part) end
+    g.lane = nil
+  end
+
   -- give_up_lane frees the lane of a group that has only a used rate or a hold, if half of all lanes
   -- are in use. Before that it keeps it, so that release 1.4 can sort its jobs. If lanes get scarce,
   -- the check goes on at once, and finds more such groups.
-  local unused = {}
   local function give_up_lane(g)
     if not are_lanes_scarce() then return end
-    append(unused, 'lane ' .. g.lane)
-    g.lane = nil
+    free_lane(g)
     if g.counted and check.lanes >= LANE_COUNT * 0.75 then check.at, unfinished = '0', true end
   end
 
@@ -77,7 +82,8 @@ local function store_groups()
     local is_stored = g.lane or g.record
     local record = is_stored and record_of(g, state, id)
     if is_stored and not record then
-      append(unused, name, g.lane and 'lane ' .. g.lane)
+      append(unused, name)
+      if g.lane then free_lane(g) end
     elseif record and record ~= g.record then
       append(records, name, record)
     end
@@ -167,6 +173,7 @@ if queue.timed then touch_all(call('ZRANGEBYSCORE', timers, '-inf', int(us), 'LI
 if not all_sorted then fetch_heads() end
 local picked = pick(wanted)
 store_groups()
+if lane_marks then lane_marks.store() end
 picked.throttled, picked.again, picked.cause = store_queue()
 queue.ranked = true
 return reply(queue, verdicts, picked)

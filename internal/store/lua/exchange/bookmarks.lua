@@ -1,0 +1,247 @@
+-- A claim passes over the jobs that its caller may not take. They keep their place. Bookmarks
+-- remember them, so that later claims need not read them again.
+--
+-- A range is a part of the scores in waiting that jobs join only at its ends. Its bookmarks are
+--
+--   <low> <high> <label>=<score> ...
+--
+-- Each job from low to just before high has one of these labels, and is not before the score of that
+-- label. Removing a job keeps this true, so other scripts and older releases need not know of it.
+--
+-- A label is a kind, or a kind and '!' for only its jobs at risk. Once a range has MAX_BOOKMARKS,
+-- further labels count as '*', which no claim can jump over.
+local MAX_BOOKMARKS, LABEL_OTHERS, LABEL_AT_RISK = 64, '*', '!'
+local LOOK_AHEAD = 500 -- jobs that a call reads in vain
+local FIRST_SLICE, MAX_SLICE = 4, 64 -- bodies are read in growing slices, so that few are read in vain
+
+-- refused_label returns the label under which the caller may not take a job, or false; and its kind.
+-- left is the result of kind_limits. A job is at risk if it has crashed, or has failed and has one attempt left.
+local function refused_label(left, body, record)
+  local kind = body and match(body, HEADER_KIND)
+  if not kind then return false end
+  if (left[kind] or left['*']) == 0 then return kind, kind end
+  if not record or left[kind .. LABEL_AT_RISK] ~= 0 then return false, kind end
+  local spent, stalls = match(record, '^(%d+) (%d+)')
+  local is_at_risk = spent and (stalls ~= '0' or spent ~= '0' and spent + 1 == tonumber(match(body, HEADER_MAX_ATTEMPTS) or 0))
+  return is_at_risk and kind .. LABEL_AT_RISK, kind
+end
+
+-- new_walker returns the functions with which one claim walks through ranges. Only a claim that
+-- passes over a job pays for creating them. They add the kinds that are passed over to the list passed.
+local function new_walker(queue, left, passed)
+  local walker = {jobs = 0, bytes = 0, has_advanced = false} -- what it has read in vain; whether the next claim starts further on
+  local taken = {} -- after a loss of meta scores can be equal, and a page can repeat a job
+
+  local function kind_of(label) return match(label, '^[^!]*') end
+  local function is_refused(label) return label ~= LABEL_OTHERS and (left[label] == 0 or (left[kind_of(label)] or left['*']) == 0) end
+
+  function walker.is_spent() return walker.jobs >= LOOK_AHEAD or walker.bytes > most end
+
+  function walker.note_passed(label)
+    local kind = kind_of(label)
+    if not passed[kind] then append(passed, kind) end
+    passed[kind] = true
+  end
+
+  -- walker.note_obstacle tells operators that the claim could not look at all jobs: see obstacle.go. The
+  -- field obstacle of meta is '<ms> <order, groups or kinds> <kind>[ <group>]'.
+  function walker.note_obstacle(cause, label, group)
+    if label then call('HSET', meta, 'obstacle', table.concat({int(ms), cause, kind_of(label), group}, ' ')) end
+  end
+
+  -- first_chance returns the lowest score from low on at which the caller may find a job.
+  local function first_chance(range)
+    local first = range.high
+    for label, score in pairs(range.marks) do
+      if score < first and not is_refused(label) then first = score end
+    end
+    return first
+  end
+
+  -- walker.open begins a walk from the first job of a range, which has the score head, to the score last.
+  -- The walk has read all jobs from the score from to just before at. found has the labels of those that stay.
+  function walker.open(text, head, last)
+    local low, high = match(text or '', '^(%d+) (%d+)')
+    low, high = math.max(tonumber(low or 0), head), tonumber(high or 0)
+    local range = {
+      low = head, high = head, marks = {}, last = int(last), from = head, at = head, found = {},
+      ids = {}, index = 1, size = FIRST_SLICE, jobs_before = walker.jobs, bytes_before = walker.bytes,
+    }
+    if low < high then
+      range.low, range.high = low, high
+      for label, score in string.gmatch(text, ' (%S+)=(%d+)') do
+        if tonumber(score) < high then range.marks[label] = math.max(tonumber(score), low) end
+      end
+    end
+    range.began = head < range.low and head or first_chance(range)
+    return range
+  end
+
+  -- update_marks moves the bookmarks over what the walk has read.
+  local function update_marks(range)
+    local marks, found, from, at, count = {}, range.found, range.from, range.at, 0
+    range.low, range.high = math.min(range.low, from), math.max(range.high, at)
+    for label, score in pairs(range.marks) do
+      if score >= from then score = math.max(score, at) end
+      if score < range.high then marks[label], count = score, count + 1 end
+    end
+    for _, label in ipairs(found) do
+      local score = found[label]
+      if not marks[label] and count >= MAX_BOOKMARKS then label = LABEL_OTHERS end
+      if not marks[label] then count = count + 1 end
+      marks[label] = math.min(marks[label] or score, score)
+    end
+    range.marks, range.found, range.from = marks, {}, at
+  end
+
+  -- read_page jumps as far as the bookmarks allow, and reads the next jobs. Before low nothing is known.
+  -- scores has one more entry than ids: where the walk goes on.
+  local function read_page(range)
+    if range.at >= range.low then
+      if range.at > range.from then update_marks(range) end
+      range.at = math.max(range.at, first_chance(range))
+      range.from = range.at
+    end
+    local page = call('ZRANGEBYSCORE', waiting, int(range.at), range.last, 'WITHSCORES', 'LIMIT', '0', int(range.size + 1))
+    local list, scores = {}, {}
+    for i = 1, #page / 2 do list[i], scores[i] = page[2 * i - 1], tonumber(page[2 * i]) end
+    range.has_ended = #list <= range.size
+    if range.has_ended then append(scores, math.max((scores[#scores] or 0) + 1, range.at, range.high)) else list[#list] = nil end
+    range.ids, range.scores, range.index, range.at = list, scores, 1, scores[1]
+    if #list == 0 then return end
+    range.bodies = call('HMGET', jobs, unpack(list))
+    range.records = queue.tried and call('HMGET', tries, unpack(list)) or {}
+    range.size = math.min(range.size * 4, MAX_SLICE)
+  end
+
+  local function step(range)
+    range.index = range.index + 1
+    range.at = range.scores[range.index]
+  end
+
+  -- walker.peek returns id, body, tries and kind of the next job that the caller may take. It returns nil
+  -- at the end of the range, and false if it must stop before: it has read enough, or a job of a lane is ordered.
+  function walker.peek(range)
+    while true do
+      local id = range.ids[range.index]
+      if id then
+        if range.is_lane and range.at % 2 == 1 then return false end
+        local body, record = range.bodies[range.index], range.records[range.index]
+        local label, kind = refused_label(left, body, record)
+        if not label and not taken[id] then return id, body, record, kind end
+        if label and not range.found[label] then
+          append(range.found, label)
+          range.found[label] = range.at
+          walker.note_passed(label)
+        end
+        walker.jobs, walker.bytes = walker.jobs + 1, walker.bytes + #(body or '')
+        step(range)
+      elseif range.has_ended then
+        return nil
+      elseif walker.is_spent() then
+        return false
+      else
+        read_page(range)
+      end
+    end
+  end
+
+  -- walker.take says that the job of the last peek leaves the range.
+  function walker.take(range)
+    taken[range.ids[range.index]] = true
+    step(range)
+  end
+
+  -- walker.close returns the new bookmarks of a range, or false if it needs none. If too many jobs
+  -- have joined in front for one call to read, the bookmarks begin anew with these.
+  function walker.close(range)
+    local has_read_much = walker.jobs - range.jobs_before >= LOOK_AHEAD / 2 or walker.bytes - range.bytes_before > most / 2
+    if range.at < range.low and #range.found > 0 and has_read_much then range.low, range.high, range.marks = range.from, range.from, {} end
+    if range.at >= range.low and range.at > range.from then update_marks(range) end
+    if range.at >= range.low and first_chance(range) > range.began then walker.has_advanced = true end
+    local parts = {}
+    for label, score in pairs(range.marks) do
+      append(parts, label .. '=' .. int(score))
+      if is_refused(label) then walker.note_passed(label) end
+    end
+    table.sort(parts)
+    return #parts > 0 and int(range.low) .. ' ' .. int(range.high) .. ' ' .. table.concat(parts, ' ')
+  end
+  return walker
+end
+
+-- In a queue without groups each class has ranges of 2^47 scores: one for released jobs, one for new
+-- jobs, and in the default class one for jobs from fifo. The field 'passed <range>' of meta has the bookmarks.
+local RANGE_SIZE, RANGE_COUNT, PART_RELEASED, RANGE_OF_FIFO = 140737488355328, 40, 1, 19
+
+-- take_passing offers a claim the jobs that it may take, wherever they wait. It adds those that leave
+-- waiting to leaving, and says whether the next claim will look further than this one.
+local function take_passing(queue, left, passed, take, leaving)
+  local walker = new_walker(queue, left, passed)
+
+  -- raise_counter makes sure that new jobs will join a range at its end, also if meta was lost.
+  local function raise_counter(number, head)
+    local start, field, least = number * RANGE_SIZE, 'head', (number + 1) * RANGE_SIZE - head
+    if number % 4 ~= PART_RELEASED then
+      local top = call('ZRANGE', waiting, int(start + RANGE_SIZE - 1), int(start), 'BYSCORE', 'REV', 'LIMIT', '0', '1', 'WITHSCORES')[2]
+      field, least = 'sequence', (top or start - 1) - start
+      if number == RANGE_OF_FIFO then field, least = 'lined', least + 1 + call('LLEN', fifo) end
+    end
+    if tonumber(call('HGET', meta, field) or 0) < least then call('HSET', meta, field, int(least)) end
+  end
+
+  -- move_from_fifo moves the first jobs of fifo to the end of their range, where any of them can be
+  -- taken out. It says whether there were any.
+  local function move_from_fifo(count)
+    local line, closed = call('LRANGE', fifo, '0', int(count - 1)), {}
+    if #line == 0 then return false end
+    local gap, before = queue.gappy and gapped(gaps, line) or {}, call('HGET', meta, 'lined') - call('LLEN', fifo)
+    for i = 1, #line do
+      if gap[line[i]] then append(closed, line[i]) else rank_unsorted(line[i], before + i - 1) end
+    end
+    shorten(#line, closed)
+    write_moves()
+    queue.ranked, walker.jobs, walker.has_advanced = true, walker.jobs + #closed, true
+    return true
+  end
+
+  -- walk says whether it has reached the end of a range, and the claim wants more.
+  local function walk(number, head)
+    local field = 'passed ' .. number
+    local old = call('HGET', meta, field)
+    if not old and number < RANGE_COUNT then raise_counter(number, head) end
+    local range, goes_on = walker.open(old, head, (number + 1) * RANGE_SIZE - 1), true
+    while goes_on do
+      local id, body, record, kind = walker.peek(range)
+      if id then
+        local leaves
+        leaves, goes_on = take(id, body, record, kind)
+        if leaves then
+          append(leaving, id)
+          walker.take(range)
+        end
+      elseif id == false then
+        goes_on = false
+      elseif number == RANGE_OF_FIFO and move_from_fifo(queue.gappy and MAX_SLICE or range.size) then
+        range.has_ended = false
+      else
+        break
+      end
+    end
+    local new = walker.close(range)
+    if new and new ~= old then call('HSET', meta, field, new) end
+    if old and not new then call('HDEL', meta, field) end
+    return goes_on
+  end
+
+  local number = -1
+  repeat
+    local head = call('ZRANGEBYSCORE', waiting, int((number + 1) * RANGE_SIZE), '+inf', 'WITHSCORES', 'LIMIT', '0', '1')[2]
+    head = head and tonumber(head)
+    if number < RANGE_OF_FIFO and (not head or head >= tonumber(behind)) then head = RANGE_OF_FIFO * RANGE_SIZE end
+    number = head and floor(head / RANGE_SIZE)
+  until not head or not walk(number, head)
+  if walker.is_spent() and not walker.has_advanced then walker.note_obstacle('kinds', passed[1]) end
+  return walker.is_spent() and walker.has_advanced
+end
+

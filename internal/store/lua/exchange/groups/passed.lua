@@ -1,0 +1,121 @@
+
+-- Each part of a lane is a range with bookmarks: see exchange/bookmarks.lua. The field
+-- 'passed <lane> <part>' of groups is '<generation> <bookmarks>'.
+--
+-- A lane reuses the scores of jobs that have left its ends, so sorting first cuts the bookmarks back.
+-- Release 1.5 does not. So the field passed of meta is '<generation> <jobs sorted> <calm until ms>'. If
+-- anybody else has taken a job out of the inbox, the count differs, and a new generation begins. Beside
+-- such a node a walk may never end, so for a while no reply asks for a quick next call.
+local CALM_MS = 2000
+
+-- open_lane_marks returns the functions for these bookmarks. Call it before the inbox is sorted, or,
+-- if the queue has no bookmarks yet, after that.
+local function open_lane_marks()
+  local function jobs_sorted()
+    local fields = call('HMGET', meta, 'lined', 'sequence', 'head')
+    local in_inbox = call('LLEN', fifo) + call('ZCOUNT', waiting, '-inf', int(lanes_start - 1))
+    return int((fields[1] or 0) + (fields[2] or 0) + (fields[3] or 0) - in_inbox)
+  end
+
+  local generation, sorted, calm_until = match(stored.passed or '', '^(%d+) (%S+) (%d+)$')
+  if not generation or sorted ~= jobs_sorted() then
+    calm_until = generation and int(ms + CALM_MS) or '0'
+    generation = int(math.max(us, (generation or 0) + 1))
+  end
+  local marks = {is_calm = tonumber(calm_until) > ms}
+
+  -- marks.read returns the bookmarks of the part that has a score, or false; and their field.
+  function marks.read(score)
+    local field = fmt('passed %d %d', floor((score - lanes_start) / lane_size), floor(score % lane_size / lane_part))
+    local its_generation, text = match(call('HGET', groups, field) or '', '^(%d+) (.*)$')
+    return its_generation == generation and text, field
+  end
+
+  function marks.write(field, old, new)
+    if new == old then return end
+    if new then call('HSET', groups, field, generation .. ' ' .. new) else call('HDEL', groups, field) end
+  end
+
+  -- marks.cut_back is called before jobs join the part that begins at start. edge is the even score of its
+  -- first or last job, or false if it is empty.
+  function marks.cut_back(start, edge, is_front)
+    local old, field = marks.read(start)
+    if not old then return end
+    local low, high, rest = match(old, '^(%d+) (%d+)(.*)$')
+    if edge and is_front then low = int(math.max(tonumber(low), edge)) end
+    if edge and not is_front then high = int(math.min(tonumber(high), edge + 1)) end
+    marks.write(field, old, edge and low .. ' ' .. high .. rest)
+  end
+
+  -- marks.store ends the call. Once no job waits, the queue stops paying for bookmarks.
+  function marks.store()
+    if check.due and call('EXISTS', waiting) == 0 then return call('HDEL', meta, 'passed') end
+    local text = generation .. ' ' .. jobs_sorted() .. ' ' .. calm_until
+    if text ~= stored.passed then call('HSET', meta, 'passed', text) end
+  end
+  return marks
+end
+local lane_marks = stored.passed and open_lane_marks()
+
+-- new_lane_walker is new_walker for the lanes of groups. g.range is the part in which a walk stands.
+local function new_lane_walker(left, passed)
+  local walker, walked = new_walker(queue, left, passed), {}
+  local in_order -- a group whose order has stopped the claim
+
+  local function open_part(g, score)
+    lane_marks = lane_marks or open_lane_marks()
+    local old, field = lane_marks.read(score)
+    g.range = walker.open(old, score, score - score % lane_part + lane_part - 1)
+    g.range.is_lane, g.range.old, g.range.field = true, old, field
+  end
+
+  local function close_part(g)
+    lane_marks.write(g.range.field, g.range.old, walker.close(g.range))
+    g.range = nil
+  end
+
+  -- walker.begin starts the walk of a group whose next job the caller may not take. No job overtakes an
+  -- ordered job, and the only job of a lane needs no bookmark.
+  function walker.begin(g)
+    if g.at + 1 == #g.page and #g.page < 2 * g.asked then return end
+    if g.score % 2 == 1 then
+      in_order = g
+      return
+    end
+    append(walked, g)
+    open_part(g, g.score)
+  end
+
+  -- walker.next_job makes the next job that the caller may take the only one on the page of a group.
+  function walker.next_job(g)
+    g.page, g.at, g.asked = {}, 1, 2
+    while g.range do
+      local id, body, record = walker.peek(g.range)
+      if id then
+        g.page, g.body, g.tries = {id, g.range.at}, body, record
+        return
+      end
+      if id == false and g.range.ids[g.range.index] then in_order = g end
+      local score = id == nil and call('ZRANGEBYSCORE', waiting, '(' .. g.range.last, int(g.low + lane_size - 1), 'WITHSCORES', 'LIMIT', '0', '1')[2]
+      close_part(g)
+      if score then open_part(g, tonumber(score)) end
+    end
+  end
+
+  -- walker.finish stores the bookmarks, and says whether the next claim will look further than this one.
+  -- has_left_groups says that the claim has given up before the last group.
+  function walker.finish(has_left_groups)
+    for _, g in ipairs(walked) do
+      if g.range then close_part(g) end
+    end
+    if has_left_groups then
+      walker.note_obstacle('groups', passed[1])
+    elseif walker.is_spent() and not walker.has_advanced then
+      walker.note_obstacle('kinds', passed[1])
+    elseif in_order then
+      walker.note_obstacle('order', in_order.passed, in_order.name)
+    end
+    return walker.is_spent() and walker.has_advanced and not lane_marks.is_calm
+  end
+  return walker
+end

@@ -1,0 +1,38 @@
+package store
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Obstacle is a place where a claim with a free worker could not pass over jobs of another kind.
+// note_obstacle in lua/exchange/bookmarks.lua stores the last one of a queue.
+type Obstacle struct {
+	Kind  string // of a job that the caller could not take
+	Group string // whose order holds later jobs back; "" if the claim has met too many kinds or groups
+	cause string
+}
+
+// obstacleKept is how long an obstacle counts after a claim has met it.
+const obstacleKept = 30 * time.Second
+
+// ObstacleOf returns the obstacle that claims have lately met in a queue. now is by Redis's clock.
+func ObstacleOf(q QueueInfo, now time.Time) (o Obstacle, found bool) {
+	parts := strings.Fields(q.obstacle)
+	if len(parts) < 3 || now.Sub(time.UnixMilli(ParseInt(parts[0]))) > obstacleKept {
+		return o, false
+	}
+	return Obstacle{cause: parts[1], Kind: parts[2], Group: strings.Join(parts[3:], "")}, true
+}
+
+// String completes "Jobs wait behind".
+func (o Obstacle) String() string {
+	switch o.cause {
+	case "order":
+		return fmt.Sprintf("a job of kind %s in the ordered group %s", o.Kind, o.Group)
+	case "groups":
+		return fmt.Sprintf("jobs of other kinds, such as %s, in more groups than a worker can look through", o.Kind)
+	}
+	return fmt.Sprintf("jobs of more kinds than a worker can pass over, such as %s", o.Kind)
+}

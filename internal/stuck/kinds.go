@@ -1,0 +1,34 @@
+package stuck
+
+import (
+	"fmt"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// behindOtherKind returns the finding for a job that may not overtake the next job of its group,
+// if that is of another kind. It waits for whatever that job waits for.
+func (s *scene) behindOtherKind(j *job) (f finding, stopped bool) {
+	next := s.heads[j.nextInGroup]
+	if next.state != queue.Waiting || next.Kind == j.Kind || next.Order == "" && j.Order == "" {
+		return f, false
+	}
+	next.nextInGroup = "" // it was read later, when the group may have moved on
+	own := s.judge(&next)
+	what := fmt.Sprintf("job %s of kind %s, which comes first in the order of group %s and waits for %s", next.id, next.Kind, j.group(), own.For)
+	f = finding{cause: Throttle, what: what, advice: own.Advice, since: j.advanced()}
+	if own.Stuck {
+		f.cause, f.after = Head, After
+	}
+	return f, true
+}
+
+// withObstacle adds to the finding for a ready job that claims may not reach it.
+func (s *scene) withObstacle(j *job, f finding) finding {
+	if o, found := store.ObstacleOf(s.QueueInfo, s.now); found && o.Group == "" && o.Kind != j.Kind && f.cause == Worker {
+		f.what += "; it may wait behind " + o.String()
+		f.advice = "start workers for those kinds, or give them a queue of their own"
+	}
+	return f
+}
