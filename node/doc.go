@@ -53,9 +53,8 @@
 // first, and a later one can starve. To keep slots free for a queue, give the others a Max below
 // Workers.
 //
-// A kind at its limit does not block other kinds: the request skips its jobs, at most 500 of them
-// or 1 MiB of payloads, and the node tries again every 100 ms. A kind with long backlogs should
-// have its own queue.
+// A kind at its limit does not block other kinds: the request passes over its jobs, and Redis
+// remembers where they are. The node looks for new jobs behind them every 100 ms.
 //
 // # Circuit breakers
 //
