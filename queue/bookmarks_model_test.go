@@ -36,7 +36,7 @@ func oldSessionsRun15(t testing.TB) scriptEdit {
 var shortLooks = []scriptEdit{
 	{"exchange", "walker.jobs >= 500", "walker.jobs >= 6"},
 	{"exchange", "jobs_before >= 500", "jobs_before >= 6"},
-	{"exchange", "range.size * 4, 64", "range.size + 1, 6"},
+	{"exchange", "range.size * 2, 64", "range.size + 1, 6"},
 }
 
 // Even seeds have a plain queue, and odd seeds one with a rate, whose jobs wait in a lane.

@@ -99,17 +99,20 @@ func TestTheExchangeHasRoomForMoreVariables(t *testing.T) {
 	t.Parallel()
 	const inner = "return (function()\n"
 	rdb := redistest.Client(t)
+	// in returns the script with code before and at the start of its nth own function.
+	in := func(n int, before, start string) string {
+		parts := strings.Split(ExchangeScript.Text, inner)
+		parts[n-1], parts[n] = parts[n-1]+before+"\n", start+"\n"+parts[n]
+		return strings.Join(parts, inner)
+	}
 	for name, tt := range map[string]struct {
 		room int
 		add  func(variables string) string
 	}{
-		"local variables": {30, func(v string) string { return "local " + v + "\n" + ExchangeScript.Text }},
-		"local variables of the steps for groups": {30, func(v string) string {
-			return strings.Replace(ExchangeScript.Text, inner, inner+"local "+v+"\n", 1)
-		}},
-		"outer variables of the steps for groups": {10, func(v string) string {
-			return "local " + v + "\n" + strings.Replace(ExchangeScript.Text, inner, inner+"call("+v+")\n", 1)
-		}},
+		"local variables":                         {30, func(v string) string { return in(1, "", "local "+v) }},
+		"outer variables":                         {5, func(v string) string { return in(1, "local "+v, "call("+v+")") }},
+		"local variables of the steps for groups": {30, func(v string) string { return in(2, "", "local "+v) }},
+		"outer variables of the steps for groups": {10, func(v string) string { return in(2, "local "+v, "call("+v+")") }},
 	} {
 		free := sort.Search(200, func(n int) bool { // the last number that Redis compiles
 			variables := "v"

@@ -94,8 +94,16 @@ local function new_walker(queue, left, passed)
     range.marks, range.found, range.from = marks, {}, at
   end
 
+  -- walker.set_page reads the bodies of the next jobs. scores has one more entry than list: where the walk goes on.
+  function walker.set_page(range, list, scores)
+    range.ids, range.scores, range.index, range.at = list, scores, 1, scores[1]
+    if #list == 0 then return end
+    range.bodies = call('HMGET', jobs, unpack(list))
+    range.records = queue.tried and call('HMGET', tries, unpack(list)) or {}
+    range.size = math.min(range.size * 2, MAX_SLICE)
+  end
+
   -- read_page jumps as far as the bookmarks allow, and reads the next jobs. Before low nothing is known.
-  -- scores has one more entry than ids: where the walk goes on.
   local function read_page(range)
     if range.at >= range.low then
       if range.at > range.from then update_marks(range) end
@@ -105,13 +113,9 @@ local function new_walker(queue, left, passed)
     local page = call('ZRANGEBYSCORE', waiting, int(range.at), range.last, 'WITHSCORES', 'LIMIT', '0', int(range.size + 1))
     local list, scores = {}, {}
     for i = 1, #page / 2 do list[i], scores[i] = page[2 * i - 1], tonumber(page[2 * i]) end
-    range.has_ended = #list <= range.size
-    if range.has_ended then append(scores, math.max((scores[#scores] or 0) + 1, range.at, range.high)) else list[#list] = nil end
-    range.ids, range.scores, range.index, range.at = list, scores, 1, scores[1]
-    if #list == 0 then return end
-    range.bodies = call('HMGET', jobs, unpack(list))
-    range.records = queue.tried and call('HMGET', tries, unpack(list)) or {}
-    range.size = math.min(range.size * 4, MAX_SLICE)
+    range.is_last_page = #list <= range.size
+    if range.is_last_page then append(scores, math.max((scores[#scores] or 0) + 1, range.at, range.high)) else list[#list] = nil end
+    walker.set_page(range, list, scores)
   end
 
   local function step(range)
@@ -136,7 +140,7 @@ local function new_walker(queue, left, passed)
         end
         walker.jobs, walker.bytes = walker.jobs + 1, walker.bytes + #(body or '')
         step(range)
-      elseif range.has_ended then
+      elseif range.is_last_page then
         return nil
       elseif walker.is_spent() then
         return false
@@ -190,19 +194,33 @@ local function take_passing(queue, left, passed, take, leaving)
     if tonumber(call('HGET', meta, field) or 0) < least then call('HSET', meta, field, int(least)) end
   end
 
-  -- move_from_fifo moves the first jobs of fifo to the end of their range, where any of them can be
-  -- taken out. It says whether there were any.
-  local function move_from_fifo(count)
-    local line, closed = call('LRANGE', fifo, '0', int(count - 1)), {}
-    if #line == 0 then return false end
-    local gap, before = queue.gappy and gapped(gaps, line) or {}, call('HGET', meta, 'lined') - call('LLEN', fifo)
-    for i = 1, #line do
-      if gap[line[i]] then append(closed, line[i]) else rank_unsorted(line[i], before + i - 1) end
+  -- read_fifo continues the range of fifo with the next jobs of that list, and says whether there are
+  -- any. line has the ids that it has read, and false for those that the claim has taken.
+  local line, is_gap, first_number, first_score = {}, {}, nil, nil
+  local function read_fifo(range)
+    local some, list, scores = call('LRANGE', fifo, int(#line), int(#line + range.size - 1)), {}, {}
+    if #some == 0 then return false end
+    first_number = first_number or call('HGET', meta, 'lined') - call('LLEN', fifo)
+    first_score = RANGE_OF_FIFO * RANGE_SIZE + first_number
+    for id in pairs(queue.gappy and gapped(gaps, some) or {}) do is_gap[id] = true end
+    for _, id in ipairs(some) do
+      if not is_gap[id] then list[#list + 1], scores[#scores + 1] = id, first_score + #line end
+      line[#line + 1] = id
     end
-    shorten(#line, closed)
-    write_moves()
-    queue.ranked, walker.jobs, walker.has_advanced = true, walker.jobs + #closed, true
+    append(scores, first_score + #line)
+    walker.set_page(range, list, scores)
+    walker.jobs, walker.has_advanced = walker.jobs + #some - #list, true
     return true
+  end
+
+  -- move_passed takes the first ids out of fifo. The jobs that stay move to waiting, where any of them can be claimed.
+  local function move_passed(count)
+    local closed = {}
+    for i = 1, count do
+      if is_gap[line[i]] then append(closed, line[i]) elseif line[i] then rank_unsorted(line[i], first_number + i - 1) end
+    end
+    shorten(count, closed)
+    queue.ranked = true
   end
 
   -- walk says whether it has reached the end of a range, and the claim wants more.
@@ -210,24 +228,25 @@ local function take_passing(queue, left, passed, take, leaving)
     local field = 'passed ' .. number
     local old = call('HGET', meta, field)
     if not old and number < RANGE_COUNT then raise_counter(number, head) end
-    local range, goes_on = walker.open(old, head, (number + 1) * RANGE_SIZE - 1), true
+    local range, goes_on, is_in_fifo = walker.open(old, head, (number + 1) * RANGE_SIZE - 1), true, false
     while goes_on do
       local id, body, record, kind = walker.peek(range)
       if id then
         local leaves
         leaves, goes_on = take(id, body, record, kind)
         if leaves then
-          append(leaving, id)
+          if is_in_fifo then line[range.at - first_score + 1] = false else append(leaving, id) end
           walker.take(range)
         end
-      elseif id == false then
+      elseif id == false or walker.is_spent() then
         goes_on = false
-      elseif number == RANGE_OF_FIFO and move_from_fifo(queue.gappy and MAX_SLICE or range.size) then
-        range.has_ended = false
+      elseif number == RANGE_OF_FIFO and read_fifo(range) then
+        is_in_fifo = true
       else
         break
       end
     end
+    if is_in_fifo then move_passed(range.at - first_score) end
     local new = walker.close(range)
     if new and new ~= old then call('HSET', meta, field, new) end
     if old and not new then call('HDEL', meta, field) end

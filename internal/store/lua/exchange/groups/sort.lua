@@ -124,7 +124,7 @@ local function sort_inbox()
           if score and orders[j] then score = score + 1 end
         end
         if score then
-          scores[length + 1] = serial_text(score)
+          scores[length + 1] = serial_text(score, '')
           scores[length + 2] = id
           length = length + 2
         elseif pass and not searching then
