@@ -303,11 +303,24 @@ type (
 	//
 	// It has:
 	//
-	//	Enqueued, Completed, Failed, Retried, Stalled, Dead, Cancelled, Stale int64
-	//	Promoted, Revived, Dropped, Orphans, Strays, Claimed, Removed         int64
-	//	Expired                                                               int64 // they end as cancelled, but Cancelled does not count them
-	//	Refused                                                               int64 // jobs that were not stored, because the queue was at its capacity
-	//	DroppedYoung                                                          int64 // of Dropped, those that were dead for less than 7 days
+	//	Enqueued     int64 // new jobs
+	//	Completed    int64 // jobs that succeeded
+	//	Failed       int64 // attempts that ended with an error
+	//	Retried      int64 // of Failed, those whose job runs again
+	//	Stalled      int64 // attempts whose node or worker died
+	//	Dead         int64 // jobs that failed for the last time
+	//	Cancelled    int64 // jobs that were cancelled or replaced
+	//	Stale        int64 // results that were refused, since their attempt had lost the job
+	//	Promoted     int64 // delayed jobs that became due
+	//	Revived      int64 // dead jobs that were retried
+	//	Dropped      int64 // dead jobs that Kelpie deleted, to stay within its limits
+	//	Orphans      int64 // ids without a job, which Kelpie deleted
+	//	Strays       int64 // jobs without a state, which Kelpie made wait again
+	//	Claimed      int64 // jobs that were given to a node
+	//	Removed      int64 // jobs that a user removed or purged
+	//	Expired      int64 // jobs that expired; their state is cancelled, but they count only here
+	//	Refused      int64 // jobs that were not stored, because the queue was at its capacity
+	//	DroppedYoung int64 // of Dropped, those that were dead for less than 7 days
 	Totals = store.Totals
 
 	// Flow is how many jobs came into a queue (In) and left it (Out) within some time.
