@@ -9,14 +9,13 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"os"
-	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/sweeper"
 	"github.com/prometheus/client_golang/prometheus"
@@ -64,6 +63,7 @@ type Config struct {
 	// App names the application that owns Schedules and Limits, such as "billing". Of all live nodes
 	// of an app, the one with the highest Revision decides them. Those of the app that this node
 	// does not have are removed, so an App without Schedules and Limits removes all of them.
+	// "kelpie" is the app of files that name none: all that its live nodes declare is in force.
 	App string
 	// Revision orders the versions of an app; numbers in it compare by value. The default is the
 	// time of the build's commit, or else of the program's file.
@@ -189,7 +189,7 @@ func (c Config) queueNames() []string {
 
 func (c Config) filled() Config {
 	c.Prefix = cmp.Or(c.Prefix, "kelpie")
-	c.Name = cmp.Or(c.Name, defaultName(c.Instance))
+	c.Name = cmp.Or(c.Name, store.DefaultNodeName(c.Instance))
 	c.Workers = cmp.Or(c.Workers, 10)
 	c.Heartbeat = cmp.Or(c.Heartbeat, 500*time.Millisecond)
 	c.Silence = cmp.Or(c.Silence, 2*time.Second)
@@ -225,8 +225,8 @@ func (c Config) Check() error {
 	}
 	e.check("Prefix", queue.CheckName("prefix", c.Prefix))
 	e.check("Name", queue.CheckName("name", c.Name))
-	if len(c.Name) > maxName {
-		e.add("Name", "name %q: must be at most %d characters", c.Name, maxName)
+	if len(c.Name) > store.MaxNodeName {
+		e.add("Name", "name %q: must be at most %d characters", c.Name, store.MaxNodeName)
 	}
 	if i := slices.IndexFunc(c.Middleware, func(m queue.Middleware) bool { return m == nil }); i >= 0 {
 		e.add("Middleware", "middleware at index %d: must not be nil", i)
@@ -241,9 +241,6 @@ func (c Config) Check() error {
 	c.app(e)
 	return e.orNil()
 }
-
-// maxName leaves room for the boot suffix in a session id.
-const maxName = 80
 
 func (c Config) checkQueues(e *ConfigError) {
 	seen := map[string]bool{}
@@ -303,19 +300,6 @@ const maxTime = 365 * 24 * time.Hour
 
 // gossipOff is the address that turns gossip off.
 const gossipOff = "off"
-
-var notInName = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
-
-// defaultName returns HOST or HOST-INSTANCE.
-func defaultName(instance string) string {
-	host, _ := os.Hostname()
-	host = strings.Trim(notInName.ReplaceAllString(host, "-"), "-.")
-	host = cmp.Or(host[:min(len(host), maxName)], "node")
-	if instance == "" {
-		return host
-	}
-	return host + "-" + instance
-}
 
 func buildVersion() string {
 	if b, ok := debug.ReadBuildInfo(); ok && b.Main.Version != "" {

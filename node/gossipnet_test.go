@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/cluster"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -225,7 +226,7 @@ func TestReadinessDoesNotDependOnGossip(t *testing.T) {
 func TestHundredsOfLongNames(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)
-	c := h.config(strings.Repeat("n", maxName))
+	c := h.config(strings.Repeat("n", store.MaxNodeName))
 	kinds := []string{}
 	for i := range 200 {
 		c.Queues = append(c.Queues, Queue{Name: fmt.Sprintf("%03d-%s", i, strings.Repeat("q", 90))})

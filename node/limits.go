@@ -16,7 +16,7 @@ func (s *session) limitsLoop(ctx context.Context) {
 		var again <-chan time.Time
 		if a := n.app.Load(); a.name != "" {
 			call, cancel := context.WithTimeout(ctx, callTimeout)
-			wait, err := keeper.Step(call, queue.NodeInfo{Session: s.id, App: a.name, Revision: a.revision, Limits: a.limits})
+			wait, err := keeper.Step(call, queue.NodeInfo{Name: n.cfg.Name, Session: s.id, App: a.name, Revision: a.revision, ScheduleSet: a.set.ID, Limits: a.limits})
 			if cancel(); err != nil && ctx.Err() == nil {
 				n.redis.warn("declare the limits", err)
 			}

@@ -3,7 +3,6 @@ package limits
 import (
 	"context"
 	"errors"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
@@ -33,67 +33,119 @@ type Keeper struct {
 
 	checked   bool   // all its queues had their declarations at the last step
 	overruled string // the revision that the log has named as the deciding one
+	compared  string // what the node declared when it last agreed with the other files without an app
+	warned    bool   // that those files differ
 }
 
-// Step writes the limits of self if they are not in force and should be. self has Session, App,
-// Revision and Limits. Step returns the time until the next step, also with an error.
+// Step writes the limits of self if they are not in force and should be. self has Name, Session, App,
+// Revision, ScheduleSet and Limits. Step returns the time until the next step, also with an error.
 func (k *Keeper) Step(ctx context.Context, self queue.NodeInfo) (time.Duration, error) {
-	s, names := k.Client.Store(), slices.Collect(maps.Keys(self.Limits))
+	file := self.ScheduleSet + " " + Stamp(self.Limits)
+	if !scheduler.IsUnnamed(self.App) || k.compared == file {
+		if _, err := k.check(ctx, ownPlan(self)); err != nil {
+			return afterError, err
+		} else if k.checked {
+			return checkEvery, nil
+		}
+	}
+	k.compared = ""
+	p, wait, err := k.decide(ctx, self)
+	if wait > 0 { // saves the nodes of an old version the rest
+		return wait, err
+	}
+	stamp, err := k.check(ctx, p)
+	if err != nil {
+		return afterError, err
+	}
+	if !k.checked {
+		return k.deploy(ctx, self, p, !p.hasStamp(stamp))
+	}
+	if stamp != Stamp(self.Limits) {
+		return watchWait(p.nodes), nil
+	}
+	k.compared = file
+	return checkWait(p.nodes), nil
+}
+
+// check sets k.checked if a plan is in force, and returns the stored stamp.
+func (k *Keeper) check(ctx context.Context, p plan) (stamp string, err error) {
+	s, names := k.Client.Store(), p.queues()
 	if k.checked {
 		rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		names = names[:min(len(names), checkQueues)]
 	}
-	stamp, err := s.LimitsStamp(ctx, self.App)
-	if err != nil {
-		return afterError, err
-	}
-	if k.checked = stamp == Stamp(self.Limits); k.checked {
-		found, err := s.Declarations(ctx, names)
-		differs := func(d store.Declarations) bool { return changes(d, self.App, apps{self.App: self}) != nil }
-		if k.checked = err == nil && !slices.ContainsFunc(found, differs); k.checked {
-			return checkEvery, nil
+	for i, app := range p.owners {
+		found, err := s.LimitsStamp(ctx, app)
+		if err != nil {
+			return "", err
 		}
+		if i > 0 && found != stamp {
+			found = unfinished
+		}
+		stamp = found
 	}
-	if _, wait, err := k.decides(ctx, self); wait > 0 { // saves the nodes of an old version the rest
-		return wait, err
+	k.checked = p.hasStamp(stamp)
+	if k.checked {
+		found, err := s.Declarations(ctx, names)
+		k.checked = err == nil && !slices.ContainsFunc(found, func(d store.Declarations) bool {
+			changed, _ := p.changes(d)
+			return changed != nil
+		})
 	}
-	return k.deploy(ctx, self, stamp != Stamp(self.Limits))
+	return stamp, nil
 }
 
-// apps has the deciding node of each app.
-type apps = map[string]queue.NodeInfo
-
-// decides lists the nodes. wait is 0 only if self may write its limits.
-func (k *Keeper) decides(ctx context.Context, self queue.NodeInfo) (nodes []queue.NodeInfo, wait time.Duration, err error) {
-	if nodes, err = k.Client.Nodes(ctx); err != nil {
-		return nil, afterError, err
+// decide lists the nodes, and returns what self should write. wait is 0 only if it may write.
+func (k *Keeper) decide(ctx context.Context, self queue.NodeInfo) (p plan, wait time.Duration, err error) {
+	p = ownPlan(self)
+	if p.nodes, err = k.Client.Nodes(ctx); err != nil {
+		return p, afterError, err
 	}
-	if !slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool {
+	if !slices.ContainsFunc(p.nodes, func(n queue.NodeInfo) bool {
 		return n.Session == self.Session && n.App == self.App && n.Revision == self.Revision && sameLimits(n, self)
 	}) {
-		return nil, max(againSoon, checkWait(nodes)/20), nil // its next heartbeat describes it
+		return p, max(againSoon, checkWait(p.nodes)/20), nil // its next heartbeat describes it
 	}
-	newest := deciders(nodes)[self.App]
+	warning := scheduler.FilesDiffer(self, p.nodes)
+	if warning != "" && !k.warned {
+		k.Log.Warn().Msg(warning + "; " + scheduler.AdviceApps)
+	}
+	k.warned = warning != ""
+	var merged Set
+	p.all, merged = deciders(p.nodes)
+	if merged != nil && scheduler.IsUnnamed(self.App) {
+		if err := p.merge(ctx, k.Client.Store(), merged); err != nil {
+			return p, afterError, err
+		}
+		return p, 0, nil
+	}
+	newest := p.all[self.App]
 	if sameLimits(newest, self) {
 		k.overruled = ""
-		return nodes, 0, nil
+		return p, 0, nil
 	}
 	if k.overruled != "revision "+newest.Revision {
 		k.overruled = "revision " + newest.Revision
 		k.Log.Warn().Msgf("nodes of app %s have different limits: those of %s (%s) are in force, not those of this node (revision %s)",
 			self.App, newest.Name, k.overruled, self.Revision)
 	}
-	return nil, checkWait(nodes), nil
+	return p, checkWait(p.nodes), nil
 }
 
 func checkWait(nodes []queue.NodeInfo) time.Duration {
 	return max(checkEvery, time.Duration(len(nodes))*waitPerNode)
 }
 
-// deploy writes the limits of self. With everywhere it also looks in all other queues for
+// watchWait is for merged files, which can differ for good. Any of their nodes can act when one
+// leaves, so together they list the nodes about once a second.
+func watchWait(nodes []queue.NodeInfo) time.Duration {
+	return max(checkWait(nodes), rand.N(2*time.Second)*time.Duration(len(unnamedNodes(nodes))))
+}
+
+// deploy writes the limits of a plan. With everywhere it also looks in all other queues for
 // declarations that the app has dropped. A queue that fails does not stop the others.
-func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, everywhere bool) (time.Duration, error) {
-	s, names := k.Client.Store(), slices.Collect(maps.Keys(self.Limits))
+func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, everywhere bool) (time.Duration, error) {
+	s, names := k.Client.Store(), first.queues()
 	if everywhere {
 		others, err := s.QueueNames(ctx)
 		if err != nil {
@@ -102,22 +154,27 @@ func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, everywhere boo
 		names = append(names, others...)
 	}
 	found, failed := s.Declarations(ctx, slices.Compact(slices.Sorted(slices.Values(names))))
-	nodes, wait, err := k.decides(ctx, self)
-	if err == nil && wait == 0 && everywhere {
-		err = s.SetLimitsStamp(ctx, self.App, unfinished)
+	p, wait, err := k.decide(ctx, self)
+	if wait > 0 {
+		return wait, err
 	}
-	if err == nil && wait == 0 { // before the declarations, so that a later version finds them
-		err = s.Register(ctx, slices.Collect(maps.Keys(self.Limits))...)
+	if everywhere {
+		err = k.setStamp(ctx, p, unfinished)
+	}
+	if err == nil { // before the declarations, so that a later version finds them
+		err = s.Register(ctx, p.queues()...)
 	}
 	if err != nil {
 		return afterError, err
-	} else if wait > 0 {
-		return wait, nil
 	}
-	all, complete := deciders(nodes), true
+	stamp, complete := p.stamp, p.stamp == first.stamp
 	for _, d := range found {
-		if change := changes(d, self.App, all); change != nil {
-			done, err := k.write(ctx, self, d.Queue, change)
+		change, spared := p.changes(d)
+		if spared {
+			stamp = p.sparingStamp()
+		}
+		if change != nil {
+			done, err := k.write(ctx, self, p, d.Queue, change)
 			failed, complete = errors.Join(failed, err), complete && done
 		}
 		if ctx.Err() != nil {
@@ -125,49 +182,41 @@ func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, everywhere boo
 		}
 	}
 	if failed == nil && complete && everywhere {
-		failed = s.SetLimitsStamp(ctx, self.App, Stamp(self.Limits))
+		failed = k.setStamp(ctx, p, stamp)
 	}
 	switch {
 	case failed != nil:
-		return max(afterError, checkWait(nodes)/2), failed
-	case !complete: // another node was faster
+		return max(afterError, checkWait(p.nodes)/2), failed
+	case !complete: // another node was faster, or has just come or gone
 		return againSoon, nil
 	}
-	return checkWait(nodes), nil
+	return checkWait(p.nodes), nil
 }
 
-// changes returns what an app must change in the declarations of a queue.
-func changes(d store.Declarations, app string, all apps) (changed []store.Declaration) {
-	for _, s := range store.Settings {
-		old := d.Fields[s.Name]
-		_, owner, _ := strings.Cut(old, " ")
-		own := declaration(all[app], d.Queue, s)
-		if own == "" && owner != app {
-			continue
-		}
-		wanted := ""
-		for _, candidate := range slices.Concat([]string{owner, app}, slices.Sorted(maps.Keys(all))) {
-			if wanted = declaration(all[candidate], d.Queue, s); wanted != "" {
-				break
-			}
-		}
-		if wanted != old || d.Removed {
-			changed = append(changed, store.Declaration{Setting: s, Old: old, New: wanted})
+func (k *Keeper) setStamp(ctx context.Context, p plan, stamp string) error {
+	for _, app := range p.owners {
+		if err := k.Client.Store().SetLimitsStamp(ctx, app, stamp); err != nil {
+			return err
 		}
 	}
-	return changed
+	return nil
 }
 
-// write changes the declarations of a queue, and logs the overrides that hide them.
-func (k *Keeper) write(ctx context.Context, self queue.NodeInfo, q string, change []store.Declaration) (done bool, err error) {
+// write changes the declarations of a queue, records that, and logs the overrides that hide them.
+func (k *Keeper) write(ctx context.Context, self queue.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
 	s := k.Client.Store()
 	if done, err = s.Declare(ctx, q, change); !done {
 		return false, err
 	}
+	for _, act := range p.acts(self, q, change) {
+		if err := s.Record(ctx, act); err != nil {
+			k.Log.Warn().Err(err).Str("queue", q).Msg("a change of the declared limits is missing in the audit log")
+		}
+	}
 	if err := k.Client.CreateQueue(ctx, q); err != nil { // it may have been removed
 		return false, err
 	}
-	k.Log.Info().Str("queue", q).Str("revision", self.Revision).Interface("limits", self.Limits[q]).Msgf("app %s changed the declared limits of queue %s", self.App, q)
+	k.Log.Info().Str("queue", q).Str("revision", self.Revision).Interface("limits", p.limits[q]).Msgf("app %s changed the declared limits of queue %s", self.App, q)
 	info, _ := s.DescribeOne(ctx, q) // only for the log
 	if note := view.OverrideNote(info); note != "" {
 		k.Log.Warn().Msg(note)
@@ -188,7 +237,7 @@ func Forget(ctx context.Context, c *queue.Client, q string) (settings []string, 
 			return nil, err
 		}
 		var change []store.Declaration
-		all := deciders(nodes)
+		all := newestNodes(nodes)
 		for _, s := range store.Settings {
 			old := found[0].Fields[s.Name]
 			if _, app, declared := strings.Cut(old, " "); declared && all[app].App == "" {

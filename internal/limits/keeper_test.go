@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -47,7 +48,7 @@ type node struct {
 
 // join describes a node, and takes no step.
 func (s space) join(name, app, revision string, set Set) *node {
-	n := &node{s, Keeper{Client: s.Client}, queue.NodeInfo{Name: name, Session: name + "-1", App: app, Revision: revision, Limits: set, MinorFormat: format}}
+	n := &node{s, Keeper{Client: s.Client}, queue.NodeInfo{Name: name, Session: fmt.Sprint(name, "-", rand.Uint32()), App: app, Revision: revision, Limits: set, MinorFormat: store.MinorFormat}}
 	n.beat(false)
 	return n
 }

@@ -4,6 +4,9 @@
 // revision decides, as for schedules. It and the nodes with the same limits write them to the
 // queues. They do that themselves, so they need no sweeper, and can do it before their first claim.
 //
+// The limits of files that name no app are merged: see scheduler.DefaultApp. Each of their nodes
+// writes all of them.
+//
 // A queue keeps each declared value and its app beside the effective value: see configure.lua. If
 // two apps declare a setting, the one that has it keeps it for as long as it has a live node.
 //
@@ -11,7 +14,9 @@
 // queues first and the nodes second, and Redis refuses its write if a declaration has changed since.
 //
 // The shared meta has a stamp for each app: a hash of the limits that were written last. Another
-// stamp tells a node that the app may have declarations in queues that it does not name.
+// stamp tells a node that the app may have declarations in queues that it does not name. While
+// merged files differ or a removal waits, the stamp has a suffix. So it is that of no node, and all
+// keep watching the list of nodes.
 package limits
 
 import (
@@ -68,19 +73,78 @@ func Stamp(set Set) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(text))
 }
 
-// deciders returns the node that decides the limits of each app. Older releases have no say.
-func deciders(nodes []queue.NodeInfo) map[string]queue.NodeInfo {
-	newest := map[string]queue.NodeInfo{}
+// apps has the deciding node of each app, by its stored name.
+type apps = map[string]queue.NodeInfo
+
+// deciders returns the newest node of each app. If the files without an app are merged, merged has
+// their limits, and each value is also in the Limits of the stored name that its file has.
+//
+// They are not merged while a node of release 1.5 decides, because it would undo that for ever.
+func deciders(nodes []queue.NodeInfo) (all apps, merged Set) {
+	all = newestNodes(nodes)
+	unnamed := unnamedNodes(nodes)
+	if slices.ContainsFunc(unnamed, func(n queue.NodeInfo) bool { return n.MinorFormat < scheduler.MergeFormat && sameLimits(n, all[n.App]) }) {
+		return all, nil
+	}
+	for app, n := range all {
+		if scheduler.IsUnnamed(app) {
+			n.Limits = Set{}
+			all[app] = n
+		}
+	}
+	merged = Set{}
+	for _, n := range unnamed {
+		for q, values := range n.Limits {
+			for setting, value := range values {
+				if merged[q][setting] == "" {
+					put(merged, q, setting, value)
+					put(all[n.App].Limits, q, setting, value)
+				}
+			}
+		}
+	}
+	return all, merged
+}
+
+func put(set Set, q, setting, value string) {
+	if set[q] == nil {
+		set[q] = map[string]string{}
+	}
+	set[q][setting] = value
+}
+
+// unnamedNodes returns the nodes that know limits and have no named app, the newest first.
+func unnamedNodes(nodes []queue.NodeInfo) []queue.NodeInfo {
+	own := slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return !scheduler.IsUnnamed(n.App) || n.MinorFormat < format })
+	slices.SortStableFunc(own, newestFirst)
+	return own
+}
+
+// source returns the newest node without a named app that declares a setting.
+func source(unnamed []queue.NodeInfo, q, setting string) (n queue.NodeInfo, found bool) {
+	for _, n := range unnamed {
+		if n.Limits[q][setting] != "" {
+			return n, true
+		}
+	}
+	return n, false
+}
+
+func newestFirst(a, b queue.NodeInfo) int {
+	if order := scheduler.NewestFirst(a, b); order != 0 || sameLimits(a, b) {
+		return order
+	}
+	return cmp.Compare(Stamp(b.Limits), Stamp(a.Limits))
+}
+
+// newestNodes returns the newest node of each stored name. Releases without limits have no say.
+func newestNodes(nodes []queue.NodeInfo) apps {
+	newest := apps{}
 	for _, n := range nodes {
 		if n.App == "" || n.MinorFormat < format {
 			continue
 		}
-		first, found := newest[n.App]
-		order := scheduler.NewestFirst(n, first)
-		if order == 0 && !sameLimits(n, first) {
-			order = cmp.Compare(Stamp(first.Limits), Stamp(n.Limits))
-		}
-		if !found || order < 0 {
+		if first, found := newest[n.App]; !found || newestFirst(n, first) < 0 {
 			newest[n.App] = n
 		}
 	}

@@ -89,9 +89,9 @@ func (b batcher) ProcessHook(redis.ProcessHook) redis.ProcessHook {
 
 func (b batcher) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if b.to.Cluster != nil {
+		if b.to.Cluster != nil || len(cmds) > 0 && cmds[0].Name() == "memory" {
 			b.count(ctx, (len(cmds)+pipelineSize-1)/pipelineSize)
-			_, err := b.to.Redis.Pipelined(ctx, func(pipe redis.Pipeliner) error { return pipe.BatchProcess(ctx, cmds...) })
+			_, err := b.to.Redis.Pipelined(sentinel.Unconfirmed(ctx), func(pipe redis.Pipeliner) error { return pipe.BatchProcess(ctx, cmds...) })
 			return err
 		}
 		for rest := cmds; len(rest) > 0; {

@@ -10,8 +10,6 @@ import (
 // often a few jobs below its capacity.
 const refusedWithin = time.Minute
 
-const memoryDetail = "A full Redis takes no new jobs."
-
 // AdviceFull says what to do about a queue that is at its capacity.
 func AdviceFull(name string) string {
 	return "add workers, slow its producers down, or raise the capacity: kelpie queues limit " + name + " --capacity N"
@@ -40,21 +38,6 @@ func (s *Snapshot) full(q *Queue) *Problem {
 		p.Detail += " It has refused " + count(q.Totals.Refused, "job") + " so far."
 	}
 	return p
-}
-
-// explainMemory names the queue with the most open jobs in a problem of RuleMemory.
-func (s *Snapshot) explainMemory(p *Problem) {
-	p.Detail, p.Advice = memoryDetail, AdviceMemory
-	largest := &Queue{}
-	for _, q := range s.Queues {
-		if q.open() > largest.open() {
-			largest = q
-		}
-	}
-	if largest.open() > 0 {
-		p.Detail += fmt.Sprintf(" The largest queue is %s, with %s.", largest.Name, count(largest.open(), "open job"))
-		p.Advice += "; to stop its growth: kelpie queues limit " + largest.Name + " --capacity N"
-	}
 }
 
 // noteFullRedis changes the advice to retry or reschedule a job, which a full Redis refuses.

@@ -33,7 +33,7 @@ type reader struct {
 	info          map[string]string
 	inspected     chan *sentinel.Reserve // gets the result of the last inspection
 
-	polledAt, serverDue, mastersDue, reserveDue, historyDue, schedulesDue, outboxesDue, flowsDue time.Time
+	polledAt, serverDue, mastersDue, reserveDue, historyDue, schedulesDue, outboxesDue, flowsDue, sizesDue time.Time
 }
 
 func newReader(c *queue.Client) *reader {
@@ -72,7 +72,7 @@ func (r *reader) poll(ctx context.Context, shown map[string]bool) error {
 var tasks = []func(*reader, context.Context) (bool, error){
 	(*reader).readChanged, (*reader).readTotalHistory, (*reader).readHistories, (*reader).readDead,
 	(*reader).readWorks, (*reader).readGroups, (*reader).readStuck, (*reader).readSchedules, (*reader).readFlows,
-	(*reader).readStuckFlows, (*reader).readServer,
+	(*reader).readStuckFlows, (*reader).readServer, (*reader).readSizes,
 	(*reader).readOutboxes,
 }
 
@@ -210,7 +210,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 	slices.SortStableFunc(s.Queues, busiestFirst)
 	s.Masters = withLoad(s.Masters, s.Queues)
 	markHot(s.Masters, s.Queues)
-	s.judge(facts{r.info, r.noSweeperSince, r.silences, r.checker.Problems(s.Schedules, r.live, s.At)})
+	s.judge(facts{r.info, r.noSweeperSince, r.silences, r.checker.Problems(s.Schedules, r.live, s.At), r.checker.IsGone})
 	slices.SortStableFunc(s.Queues, func(a, b *Queue) int { return trueFirst(a.Trouble != "", b.Trouble != "") })
 	return &s
 }

@@ -45,7 +45,7 @@ var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleReserve, RuleMemor
 
 var troubles = map[Rule]string{
 	RuleLanes: "no room for groups", RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
-	RuleLimits: "limits disagree", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full", RuleStuck: "jobs stuck",
+	RuleLimits: "check its limits", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full", RuleStuck: "jobs stuck",
 }
 
 // facts are what the rules need beside a snapshot.
@@ -54,11 +54,12 @@ type facts struct {
 	noSweeperSince time.Time
 	silences       map[string]store.Silence
 	schedules      []scheduler.Problem
+	isGone         func(app string) bool
 }
 
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.nameProblems(), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(), s.outboxProblems(), s.breakerProblems(), s.Flows.problems())
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.nameProblems(), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(f.isGone), s.outboxProblems(), s.breakerProblems(), s.Flows.problems())
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q
@@ -248,8 +249,8 @@ func redisProblems(info map[string]string) (all []Problem) {
 	add := func(rule Rule, advice, title, detail string) {
 		all = append(all, Problem{Rule: rule, Title: title, Detail: detail, Advice: advice})
 	}
-	if most := cmp.Or(s.MaxBytes, store.ParseInt(info["total_system_memory"])); most > 0 && 100*s.Bytes/most >= MemoryPercent {
-		add(RuleMemory, AdviceMemory, fmt.Sprintf("Redis uses %d %% of its memory.", 100*s.Bytes/most), memoryDetail)
+	if used := memoryUsed(info); used >= MemoryPercent {
+		add(RuleMemory, AdviceMemory, fmt.Sprintf("Redis uses %d %% of its memory.", used), memoryDetail)
 	}
 	switch policy := "Its maxmemory-policy is " + s.Eviction + "."; {
 	case s.Evicts():

@@ -62,6 +62,7 @@ type Queue struct {
 	Ahead  time.Duration // the master's clock, of that of Snapshot.At
 
 	History store.History // without slots until it is read
+	size    queueSize     // measured only while Redis is short of memory
 
 	CountingDead bool  // its groups in Snapshot.Dead are not complete
 	OtherDead    int64 // dead jobs beyond its 200 largest groups

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -22,23 +23,34 @@ const (
 
 // apps is the state of the sets of schedules that nodes declare.
 type apps struct {
-	used      map[string]time.Time // the declared sets, and when a live node last had each
-	applied   map[string]bool      // sets that agree with Scheduler.records
-	unsettled bool                 // a set is not in force, so a node that starts or stops can change the schedules
+	sets      map[string]*declaredSet // by id
+	applied   map[string]string       // by app, the ids of the sets that agree with Scheduler.records
+	unsettled bool                    // a node that starts or stops can change the schedules
 	checked   time.Time
+
+	unnamed      string          // the ids of the live sets without a named app
+	unnamedSince time.Time       // by Redis's clock
+	waiting      map[string]bool // schedules with the verdict Wait, which do not fire
+}
+
+type declaredSet struct {
+	used      time.Time // when a live node last had it
+	read      bool
+	schedules []store.ScheduleDefinition
 }
 
 // reset takes the sets of a new version of the schedules.
 func (a *apps) reset(ids []string) {
-	used := map[string]time.Time{}
+	sets := map[string]*declaredSet{}
 	for _, id := range ids {
-		used[id] = cmp.Or(a.used[id], time.Now())
+		sets[id] = cmp.Or(a.sets[id], &declaredSet{used: time.Now()})
 	}
-	*a = apps{used: used, applied: map[string]bool{}, unsettled: len(ids) > 0}
+	a.sets, a.applied, a.checked = sets, map[string]string{}, time.Time{}
+	a.unsettled = len(ids)+len(a.waiting) > 0
 }
 
-// deploy puts the set of the newest live node of each app in force, and deletes unused sets.
-// It returns the apps whose schedules it has changed.
+// deploy puts the sets of the deciding nodes in force, and deletes unused sets. It returns the apps
+// whose schedules it has changed.
 func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	a := &s.apps
 	if !a.unsettled || time.Since(a.checked) < deployEvery {
@@ -49,48 +61,80 @@ func (s *Scheduler) deploy(ctx context.Context) (changed []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range nodes {
-		if _, declared := a.used[n.ScheduleSet]; declared {
-			a.used[n.ScheduleSet] = a.checked
-		}
+	err = s.deleteUnusedSets(ctx, nodes)
+	all := s.deciders(nodes)
+	if ids := setIDs(all[DefaultApp]); ids != a.unnamed {
+		a.unnamed, a.unnamedSince = ids, ClockOf(nodes)
 	}
-	newest := s.newestNodes(nodes)
-	a.unsettled = false
-	for id, used := range a.used {
-		app, _, _ := strings.Cut(id, " ")
-		switch n := newest[app]; {
-		case a.checked.Sub(used) > keepUnused:
-			delete(a.used, id)
-			err = errors.Join(err, s.store.DeleteSet(ctx, id))
-		case n.ScheduleSet != id:
-			a.unsettled = true
-		case !a.applied[id]:
-			wrote, failure := s.applySet(ctx, n)
-			a.applied[id] = !wrote && failure == nil
-			a.unsettled = a.unsettled || !a.applied[id]
-			if err = errors.Join(err, failure); wrote {
+	if all[DefaultApp] == nil {
+		a.waiting = nil
+	}
+	if moved := s.handOvers(ctx, all); moved != nil { // the next step does the rest
+		_, failure := s.apply(ctx, DefaultApp, moved)
+		return slices.AppendSeq([]string{DefaultApp}, maps.Keys(all)), errors.Join(err, failure)
+	}
+	a.unsettled = len(a.sets) > len(all)
+	for app, deciders := range all {
+		ids := setIDs(deciders)
+		if a.applied[app] == ids {
+			continue
+		}
+		delete(a.applied, app)
+		changes, final, failure := s.plan(ctx, deciders, nodes)
+		if len(changes) > 0 {
+			var wrote bool
+			if wrote, failure = s.apply(ctx, app, changes); wrote {
 				changed = append(changed, app)
 			}
+		} else if final {
+			a.applied[app] = ids
 		}
+		a.unsettled = a.unsettled || a.applied[app] != ids
+		err = errors.Join(err, failure)
 	}
 	return changed, err
 }
 
-// newestNodes returns the node with the highest revision of each app. It warns of nodes that
-// have other schedules.
-func (s *Scheduler) newestNodes(nodes []queue.NodeInfo) map[string]queue.NodeInfo {
-	slices.SortStableFunc(nodes, NewestFirst)
-	newest, seen := map[string]queue.NodeInfo{}, map[string]bool{}
+func (s *Scheduler) deleteUnusedSets(ctx context.Context, nodes []queue.NodeInfo) (err error) {
 	for _, n := range nodes {
-		if first, found := newest[n.App]; !found {
-			newest[n.App] = n
-		} else if !seen[n.ScheduleSet] {
+		if set := s.apps.sets[n.ScheduleSet]; set != nil {
+			set.used = time.Now()
+		}
+	}
+	for id, set := range s.apps.sets {
+		if time.Since(set.used) > keepUnused {
+			delete(s.apps.sets, id)
+			err = errors.Join(err, s.store.DeleteSet(ctx, id))
+		}
+	}
+	return err
+}
+
+func setIDs(nodes []queue.NodeInfo) string {
+	var ids []string
+	for _, n := range nodes {
+		ids = append(ids, n.ScheduleSet)
+	}
+	return strings.Join(ids, ",")
+}
+
+// deciders returns, by app, one node for each set that counts, the newest first. Of a named app only
+// the newest set counts, and it warns of the others.
+func (s *Scheduler) deciders(nodes []queue.NodeInfo) map[string][]queue.NodeInfo {
+	slices.SortStableFunc(nodes, NewestFirst)
+	all, seen := map[string][]queue.NodeInfo{}, map[string]bool{}
+	for _, n := range nodes {
+		switch app := AppOf(n.App); {
+		case app == "" || seen[n.ScheduleSet]:
+		case all[app] == nil || IsUnnamed(app):
+			all[app] = append(all[app], n)
+		default:
 			s.warnOnce(fmt.Sprintf("nodes of app %s have different schedules: those of %s (revision %s) are in force, not those of %s (revision %s)",
-				n.App, first.Name, first.Revision, n.Name, n.Revision))
+				app, all[app][0].Name, all[app][0].Revision, n.Name, n.Revision))
 		}
 		seen[n.ScheduleSet] = true
 	}
-	return newest
+	return all
 }
 
 // NewestFirst puts the node first that decides the schedules and the limits of its app.
@@ -117,52 +161,139 @@ func compareRevisions(a, b string) int {
 	return cmp.Compare(a, b)
 }
 
-// applySet changes the schedules of an app to those of a node. A large set takes several steps.
-func (s *Scheduler) applySet(ctx context.Context, n queue.NodeInfo) (changed bool, err error) {
-	set, err := s.store.ReadSet(ctx, n.ScheduleSet)
-	if err != nil {
-		return false, err
+// change sets a schedule as a node declares it. Without Cron it removes the schedule.
+type change struct {
+	store.ScheduleDefinition
+	by queue.NodeInfo
+}
+
+func (c change) act() store.Act {
+	if c.Cron == "" {
+		return ActOf(c.by, store.ActRemoveSchedule, c.Queue, c.Name, "no longer declared")
 	}
+	return ActOf(c.by, store.ActSetSchedule, c.Queue, c.Name, c.Cron)
+}
+
+// plan returns the changes that the deciders of one app need, removals first. final is false if
+// more can follow while the deciders stay the same.
+func (s *Scheduler) plan(ctx context.Context, deciders, nodes []queue.NodeInfo) (changes []change, final bool, err error) {
+	if complete, err := s.readSets(ctx, deciders); !complete {
+		return nil, false, err
+	}
+	removed, changed := s.differences(deciders)
+	if !IsUnnamed(deciders[0].App) {
+		return append(removed, changed...), true, nil
+	}
+	s.apps.waiting = map[string]bool{}
+	if len(removed) == 0 {
+		return changed, true, nil
+	}
+	verdicts, err := Judge(ctx, s.store, nodes, s.apps.unnamedSince)
+	for _, c := range removed {
+		s.apps.waiting[c.Name] = verdicts[DefaultApp] != Keep
+	}
+	switch {
+	case err != nil:
+		return nil, false, err
+	case verdicts[DefaultApp] == Remove:
+		return append(removed, changed...), true, nil
+	}
+	return changed, false, nil
+}
+
+// handOvers finds the schedules whose file has got an app. They move to it with their ticks, history
+// and pause. If a set cannot be read, plan reports that.
+func (s *Scheduler) handOvers(ctx context.Context, all map[string][]queue.NodeInfo) (moved []change) {
+	if complete, _ := s.readSets(ctx, all[DefaultApp]); !complete {
+		return nil
+	}
+	stays := map[string]bool{}
+	for _, n := range all[DefaultApp] {
+		for _, d := range s.apps.sets[n.ScheduleSet].schedules {
+			stays[d.Name] = true
+		}
+	}
+	for _, deciders := range all {
+		if complete, _ := s.readSets(ctx, deciders); !complete {
+			continue
+		}
+		for _, d := range s.apps.sets[deciders[0].ScheduleSet].schedules {
+			if r := s.records[d.Name]; IsUnnamed(r.App) && !stays[d.Name] && reflect.DeepEqual(r.ScheduleDefinition, d) {
+				moved = append(moved, change{d, deciders[0]})
+			}
+		}
+	}
+	return moved
+}
+
+// readSets reads the sets of some nodes, each only once. A node may not have stored its set yet.
+func (s *Scheduler) readSets(ctx context.Context, nodes []queue.NodeInfo) (complete bool, err error) {
+	for _, n := range nodes {
+		set := s.apps.sets[n.ScheduleSet]
+		if set == nil {
+			return false, nil
+		}
+		if !set.read {
+			if set.schedules, err = s.store.ReadSet(ctx, n.ScheduleSet); err != nil {
+				return false, err
+			}
+			set.read = true
+		}
+	}
+	return true, nil
+}
+
+// differences compares the schedules of an app with the sets of its deciders.
+func (s *Scheduler) differences(deciders []queue.NodeInfo) (removed, changed []change) {
+	app, wanted := AppOf(deciders[0].App), map[string]bool{}
+	for _, n := range deciders {
+		for _, d := range s.apps.sets[n.ScheduleSet].schedules {
+			switch r, exists := s.records[d.Name]; {
+			case wanted[d.Name]: // a newer file has it
+			case exists && AppOf(r.App) != app:
+				s.warnOnce(fmt.Sprintf("schedule %s of app %s is ignored: another app or a client has set a schedule of that name; rename or remove one of them", d.Name, app))
+			case !reflect.DeepEqual(r.ScheduleDefinition, d):
+				changed = append(changed, change{d, n})
+			}
+			wanted[d.Name] = true
+		}
+	}
+	for name, r := range s.records {
+		if AppOf(r.App) == app && !wanted[name] && !r.Paused { // its pause must survive a rollback and the next rollout
+			removed = append(removed, change{store.ScheduleDefinition{Name: name, Queue: r.Queue}, deciders[0]})
+		}
+	}
+	return removed, changed
+}
+
+// apply writes changes of an app, and records them in the audit log. Many changes take several steps.
+func (s *Scheduler) apply(ctx context.Context, app string, changes []change) (wrote bool, err error) {
 	began := time.Now()
-	for _, d := range s.differences(n.App, set) {
-		err := s.store.ChangeSchedule(ctx, d.Name, func(r *store.ScheduleRecord, now int64) error {
+	for _, c := range changes {
+		taken := false // by another owner, a moment ago
+		err := s.store.ChangeSchedule(ctx, c.Name, func(r *store.ScheduleRecord, now int64) error {
+			taken = r.Name != "" && AppOf(r.App) != app
 			switch {
-			case r.Name != "" && r.App != n.App: // another owner has just taken the name
-			case d.Cron == "":
+			case taken:
+			case c.Cron == "":
 				*r = store.ScheduleRecord{}
 			default:
-				r.Define(d, n.App, n.Revision, now)
+				r.Define(c.ScheduleDefinition, c.by.App, c.by.Revision, now)
 			}
 			return nil
 		})
 		if err != nil {
-			return changed, store.WrapError("deploy schedule "+d.Name, err)
+			return wrote, store.WrapError("deploy schedule "+c.Name, err)
 		}
-		s.log.Info().Str("schedule", d.Name).Str("revision", n.Revision).Bool("removed", d.Cron == "").Msgf("app %s changed schedule %s", n.App, d.Name)
-		if changed = true; time.Since(began) > deployLimit {
+		wrote = true
+		if !taken {
+			err := s.store.Record(ctx, c.act())
+			s.log.Info().Str("schedule", c.Name).Str("revision", c.by.Revision).Bool("removed", c.Cron == "").AnErr("audit", err).
+				Msgf("app %s changed schedule %s", AppOf(c.by.App), c.Name)
+		}
+		if time.Since(began) > deployLimit {
 			break
 		}
 	}
-	return changed, nil
-}
-
-// differences returns the schedules that an app must remove, which have only a name, and then
-// those that it must set.
-func (s *Scheduler) differences(app string, set []store.ScheduleDefinition) []store.ScheduleDefinition {
-	var removed, changed []store.ScheduleDefinition
-	wanted := map[string]bool{}
-	for _, d := range set {
-		wanted[d.Name] = true
-		if r, exists := s.records[d.Name]; exists && r.App != app {
-			s.warnOnce(fmt.Sprintf("schedule %s of app %s is ignored: another app or a client has set a schedule of that name; rename or remove one of them", d.Name, app))
-		} else if !reflect.DeepEqual(r.ScheduleDefinition, d) {
-			changed = append(changed, d)
-		}
-	}
-	for name, r := range s.records {
-		if r.App == app && !wanted[name] && !r.Paused { // its pause must survive a rollback and the next rollout
-			removed = append(removed, store.ScheduleDefinition{Name: name})
-		}
-	}
-	return append(removed, changed...)
+	return wrote, nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -20,14 +21,19 @@ func (w *world) startNode(name, app, revision string, schedules ...string) (stop
 		w.must(err)
 		all = append(all, d)
 	}
+	return w.startWith(name, app, revision, all...)
+}
+
+func (w *world) startWith(name, app, revision string, all ...store.ScheduleDefinition) (stop func()) {
 	set := store.NewScheduleSet(app, all)
 	w.must(w.store.DeclareSet(w.t.Context(), set))
 	now, err := w.store.Now(w.t.Context())
 	w.must(err)
 	info, err := json.Marshal(queue.NodeInfo{App: app, Revision: revision, ScheduleSet: set.ID, Since: now})
 	w.must(err)
+	session := fmt.Sprint(name, "-", rand.Uint32())
 	beat := func(bye bool) {
-		_, err := w.store.Heartbeat(w.t.Context(), store.Heartbeat{Session: name + "-1", Info: info, Bye: bye})
+		_, err := w.store.Heartbeat(w.t.Context(), store.Heartbeat{Session: session, Info: info, Bye: bye})
 		w.must(err)
 	}
 	beat(false)
@@ -64,8 +70,8 @@ func TestSchedulesDuringARollout(t *testing.T) {
 	w.want("paused", w.info("b").Paused, true)
 	w.want("removal is refused", errors.Is(w.client.RemoveSchedule(t.Context(), "a"), queue.ErrWrongState), true)
 	stopOld()
-	for id := range w.apps.used {
-		w.apps.used[id] = time.Now().Add(-2 * keepUnused)
+	for _, set := range w.apps.sets {
+		set.used = time.Now().Add(-2 * keepUnused)
 	}
 	w.wantInForce("without nodes", "shop/a shop/b")
 	w.want("unused sets are left", w.redis.Exists(w.store.Keys.Shared("apps")), false)

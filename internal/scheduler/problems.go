@@ -46,11 +46,7 @@ func (c *Checker) Check(ctx context.Context, client *queue.Client, all []queue.S
 	if err == nil {
 		err = c.Load(ctx, client.Store(), nodes, listErr)
 	}
-	now := time.Now()
-	if len(nodes) > 0 {
-		now = nodes[0].Heartbeat.Add(nodes[0].HeartbeatAge) // by Redis's clock
-	}
-	return c.Problems(all, nodes, now), err
+	return c.Problems(all, nodes, ClockOf(nodes)), err
 }
 
 // CheckOne returns the problem of a stored schedule, or the zero value. It finds no other app
@@ -100,23 +96,32 @@ func (c *Checker) Load(ctx context.Context, s *store.Store, nodes []queue.NodeIn
 // Problems returns at most one problem for each name, sorted by name. It makes no calls. nodes
 // are the live ones.
 func (c *Checker) Problems(all []queue.ScheduleInfo, nodes []queue.NodeInfo, now time.Time) []Problem {
+	c.noteApps(nodes, now)
 	if len(all) == 0 && len(c.sets) == 0 {
 		return nil
 	}
-	c.noteApps(nodes, now)
 	stored := make(map[string]*queue.ScheduleInfo, len(all))
 	for i := range all {
 		stored[all[i].Name] = &all[i]
 	}
 	found := c.notInForce(stored, nodes, now)
 	sweeping := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.Sweeper && now.Sub(n.Since) > overdueFor })
+	declared := c.declaredWithoutApp(nodes)
 	for _, s := range stored {
 		p := failure(s, sweeping)
-		if _, lives := c.seen[s.App]; p.Title == "" && s.App != "" && !lives && len(nodes) > 0 {
+		if p.Title == "" && c.IsGone(s.App) && len(nodes) > 0 {
 			p = Problem{
 				Title:  fmt.Sprintf("Schedule %s goes on, but its app %s has no live node.", s.Name, s.App),
 				Detail: "It stays until somebody removes it, also if no configuration has it any more or the app was renamed.",
 				Advice: "start a node of the app, or: kelpie schedules remove " + s.Name,
+			}
+		}
+		if s.App == DefaultApp && declared != nil && !declared[s.Name] {
+			p = Problem{
+				Title:  "No live node declares schedule " + s.Name + ", so its ticks wait.",
+				Detail: fmt.Sprintf("It is removed unless its node is back within %.0f minutes.", GraceTime.Minutes()),
+				Advice: "start its node, unless you have deleted it from the file",
+				Early:  true,
 			}
 		}
 		if p.Title != "" && !s.Paused {
@@ -125,6 +130,41 @@ func (c *Checker) Problems(all []queue.ScheduleInfo, nodes []queue.NodeInfo, now
 		}
 	}
 	return slices.SortedFunc(maps.Values(found), func(a, b Problem) int { return cmp.Compare(a.Schedule, b.Schedule) })
+}
+
+// Declares reports whether a node whose set is loaded declares a schedule of this name.
+func (c *Checker) Declares(n queue.NodeInfo, name string) bool {
+	_, found := slices.BinarySearchFunc(c.sets[n.ScheduleSet], name, func(d store.ScheduleDefinition, name string) int { return cmp.Compare(d.Name, name) })
+	return found
+}
+
+// IsGone reports whether an app has had no live node for a while, as of the last call of Problems.
+func (c *Checker) IsGone(app string) bool {
+	_, lives := c.seen[app]
+	return app != "" && !lives
+}
+
+// declaredWithoutApp returns the names of the schedules in files that name no app. It returns nil
+// if no node has such a file, or if a set is not loaded.
+func (c *Checker) declaredWithoutApp(nodes []queue.NodeInfo) map[string]bool {
+	names, done := map[string]bool{}, map[string]bool{}
+	for _, n := range nodes {
+		if n.App != DefaultApp || done[n.ScheduleSet] {
+			continue
+		}
+		set, loaded := c.sets[n.ScheduleSet]
+		if !loaded {
+			return nil
+		}
+		done[n.ScheduleSet] = true
+		for _, d := range set {
+			names[d.Name] = true
+		}
+	}
+	if len(done) == 0 {
+		return nil
+	}
+	return names
 }
 
 // noteApps keeps the apps that have a live node, or had one a moment ago.
@@ -165,6 +205,8 @@ func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
 
 // notInForce finds the schedules that a live node declares in vain.
 func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queue.NodeInfo, now time.Time) map[string]Problem {
+	oldSweeper := slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return n.Sweeper && n.MinorFormat < MergeFormat })
+	newestWith := map[string]queue.NodeInfo{} // by schedule, of the nodes without a named app
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n queue.NodeInfo) bool { return n.App == "" })
 	slices.SortStableFunc(nodes, func(a, b queue.NodeInfo) int {
 		return cmp.Or(NewestFirst(a, b), declaredAt(a).Compare(declaredAt(b)))
@@ -178,10 +220,15 @@ func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queu
 			continue
 		}
 		done[n.ScheduleSet] = true
-		winner := newest[n.App]
-		early := MayBeRollout(n, winner, now)
 		for _, d := range c.sets[n.ScheduleSet] {
-			s := stored[d.Name]
+			s, winner := stored[d.Name], newest[n.App]
+			if IsUnnamed(n.App) && !oldSweeper {
+				if _, known := newestWith[d.Name]; !known {
+					newestWith[d.Name] = n
+				}
+				winner = newestWith[d.Name]
+			}
+			early := MayBeRollout(n, winner, now)
 			if InForce(d, n.App, s) || early && found[d.Name].Title != "" {
 				continue
 			}
@@ -190,6 +237,9 @@ func (c *Checker) notInForce(stored map[string]*queue.ScheduleInfo, nodes []queu
 			switch {
 			case s != nil && s.App != n.App:
 				p.Detail, p.Advice = "Another app or a client has set a schedule of that name.", "rename one of them, or: kelpie schedules remove "+d.Name
+			case winner.ScheduleSet != n.ScheduleSet && IsUnnamed(n.App) && !oldSweeper:
+				p.Detail = fmt.Sprintf("The newer file of node %s has another schedule of that name.", winner.Name)
+				p.Advice = "rename one of them, or finish the rollout"
 			case winner.ScheduleSet != n.ScheduleSet:
 				p.Detail = fmt.Sprintf("Node %s decides the schedules of app %s, and it has others.", winner.Name, n.App)
 				p.Advice = `give nodes with different schedules different apps (the setting "app"), or finish the rollout`

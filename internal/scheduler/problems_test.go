@@ -79,9 +79,9 @@ func TestARunThatHangsIsAProblem(t *testing.T) {
 
 func TestAScheduleThatIsNotInForceIsAProblem(t *testing.T) {
 	w := newWorld(t)
-	stop := w.startNode("vm1", "kelpie", "1", "backup", "both")
+	stop := w.startNode("vm1", "shop", "1", "backup", "both")
 	w.wantProblem("before the sweeper has stored them", "")
-	w.startNode("vm2", "kelpie", "2", "report", "both")
+	w.startNode("vm2", "shop", "2", "report", "both")
 	w.at(0)
 	w.at(9)
 	w.wantProblem("at first", "Schedule backup of node vm1 is not in force. Detail:Node vm2 decides")
@@ -106,7 +106,7 @@ func TestAReloadBeginsARollout(t *testing.T) {
 
 func TestAScheduleWithoutItsAppIsAProblem(t *testing.T) {
 	w := newWorld(t)
-	stop := w.startNode("n", "kelpie", "1", "a")
+	stop := w.startNode("n", "shop", "1", "a")
 	w.at(0)
 	var watcher Checker
 	watch := func() int {
@@ -118,7 +118,7 @@ func TestAScheduleWithoutItsAppIsAProblem(t *testing.T) {
 	stop()
 	w.wantProblem("without any node", "")
 	w.startNode("n2", "renamed", "1", "a")
-	w.wantProblem("at a first look", "its app kelpie has no live node")
+	w.wantProblem("at a first look", "its app shop has no live node")
 	w.at(2)
 	w.want("problems", watch(), 1)
 	w.wantProblem("the advice", "kelpie schedules remove a")

@@ -193,11 +193,11 @@ func (s *Scheduler) mayBeRemoved(ctx context.Context, e *entry) bool {
 }
 
 // due returns the entries that have been due for the longest time, by queue. It leaves out those
-// of the changed apps, which are out of date.
+// of the changed apps, which are out of date, and those that wait for their node.
 func (s *Scheduler) due(now time.Time, changed []string) map[string][]*entry {
 	var due []*entry
 	for _, e := range s.entries {
-		if e.until(now) <= 0 && s.pauseLeft(e.Queue) == 0 && !slices.Contains(changed, e.App) {
+		if e.until(now) <= 0 && s.pauseLeft(e.Queue) == 0 && !slices.Contains(changed, AppOf(e.App)) && !s.apps.waiting[e.Name] {
 			due = append(due, e)
 		}
 	}
@@ -221,6 +221,9 @@ func (s *Scheduler) pauseLeft(q string) time.Duration {
 func (s *Scheduler) wait(now time.Time) time.Duration {
 	wait, overdue := maxWait, time.Duration(0)
 	for _, e := range s.entries {
+		if s.apps.waiting[e.Name] {
+			continue
+		}
 		until := e.until(now)
 		wait, overdue = min(wait, max(until, s.pauseLeft(e.Queue))), max(overdue, -until)
 	}

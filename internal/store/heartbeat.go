@@ -1,7 +1,10 @@
 package store
 
 import (
+	"cmp"
 	"context"
+	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -123,6 +126,22 @@ func (c *Store) LastBeat(ctx context.Context, session string) (int64, bool, erro
 		return 0, false, nil
 	}
 	return int64(v), err == nil, Wrap("read", "", "", err)
+}
+
+// MaxNodeName leaves room for the boot suffix in a session id.
+const MaxNodeName = 80
+
+var notInName = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
+
+// DefaultNodeName returns HOST or HOST-INSTANCE.
+func DefaultNodeName(instance string) string {
+	host, _ := os.Hostname()
+	host = strings.Trim(notInName.ReplaceAllString(host, "-"), "-.")
+	host = cmp.Or(host[:min(len(host), MaxNodeName)], "node")
+	if instance == "" {
+		return host
+	}
+	return host + "-" + instance
 }
 
 // NodeName returns the node's name in a session id, "<name>-<boot suffix>".

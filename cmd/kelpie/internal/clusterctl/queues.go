@@ -250,13 +250,8 @@ func UnservedWarnings(infos []queue.QueueInfo, served queue.Served) (all []strin
 }
 
 func bytesText(n *int64) string {
-	switch {
-	case n == nil:
+	if n == nil {
 		return "not allowed"
-	case *n < 1<<20:
-		return fmt.Sprintf("%.0f KiB", float64(*n)/(1<<10))
-	case *n < 1<<30:
-		return fmt.Sprintf("%.1f MiB", float64(*n)/(1<<20))
 	}
-	return fmt.Sprintf("%.1f GiB", float64(*n)/(1<<30))
+	return view.Bytes(*n)
 }

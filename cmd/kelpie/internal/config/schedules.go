@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
 	"github.com/kelpiehq/kelpie/internal/cron"
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -35,9 +36,9 @@ func (c *File) Schedules(newFlags ScheduleFlags) (app string, all []queue.Schedu
 	for _, e := range c.distinct(own, "") {
 		switch err := queue.CheckName("app", e.value.Value); {
 		case e.key == schedulesKey:
-			app, all = cmp.Or(app, "kelpie"), c.scheduleList(e.value, newFlags)
+			app, all = cmp.Or(app, scheduler.DefaultApp), c.scheduleList(e.value, newFlags)
 		case e.key == limitsKey:
-			limitsApp = "kelpie-limits" // as the app kelpie, this file would remove the schedules of other files
+			limitsApp = scheduler.LimitsOnlyApp
 		case isNull(e.value):
 			c.fault(e.at, appKey, "app: "+errNothing.Error())
 		case e.value.Kind == yaml.AliasNode:

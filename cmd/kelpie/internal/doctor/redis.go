@@ -175,7 +175,7 @@ func judgeMemory(s queue.Server, info map[string]string, full, allowed bool) (al
 	}
 	share := 100 * used / most
 	found := fmt.Sprintf("%d MiB used, %d %% of %s", used>>20, share, of)
-	const advice = overview.AdviceMemory
+	const advice = `raise maxmemory, or free the largest queue as "kelpie top" advises`
 	switch {
 	case full || s.MaxBytes > 0 && share >= 100:
 		return append(all, bad(cli.ExitFailed, advice, "Redis is full and takes no new jobs: %s", found))

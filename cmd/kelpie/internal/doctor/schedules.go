@@ -19,9 +19,10 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 		return nil
 	}
 	stored, err := d.client.Schedules(ctx)
+	var checker scheduler.Checker
 	var problems []scheduler.Problem
 	if err == nil {
-		problems, err = new(scheduler.Checker).Check(ctx, d.client, stored, nil)
+		problems, err = checker.Check(ctx, d.client, stored, nil)
 	}
 	if err != nil {
 		return []finding{warn("", "cannot be checked: %s", cli.OneLine(d.explain(err).Error()))}
@@ -30,6 +31,18 @@ func (d *doctor) checkSchedules(ctx context.Context) (all []finding) {
 		if p.Early && len(all) < most {
 			all = append(all, warn(p.Advice, "%s", p.Text()))
 		}
+	}
+	unnamed := scheduler.NodesOf(scheduler.DefaultApp, d.nodes)
+	if len(unnamed) > 0 {
+		if differ := scheduler.FilesDiffer(unnamed[0], unnamed); differ != "" {
+			all = append(all, warn(scheduler.AdviceApps, "%s", differ))
+		}
+	}
+	if scheduler.IsUnnamed(d.Config.App) { // the schedules of other files are no difference
+		stored = slices.DeleteFunc(stored, func(s queue.ScheduleInfo) bool {
+			return !slices.ContainsFunc(d.Config.Schedules, func(own queue.Schedule) bool { return own.Name == s.Name }) &&
+				slices.ContainsFunc(unnamed, func(n queue.NodeInfo) bool { return checker.Declares(n, s.Name) })
+		})
 	}
 	if d.Config.App != "" {
 		return append(all, judgeSchedules(d.Config.App, d.Config.Schedules, stored, d.nodes))
@@ -68,7 +81,7 @@ func judgeSchedules(app string, own []queue.Schedule, stored []queue.ScheduleInf
 	case len(taken) > 0:
 		return warn(`rename them, or "kelpie schedules remove" the others`, "another app or a client has taken these names of the file: %s", cli.FirstOf(taken))
 	case len(different) == 0 && lives && !loaded:
-		return warn("start or reload the node of this file", "the file and the nodes of app %s differ in options of their schedules", app)
+		return warn("start or reload the node of this file", "the file and the nodes of app %s differ in their schedules or in options of these", app)
 	case len(different) == 0:
 		return fine("those of the file are in force: %d", len(own))
 	case !lives:

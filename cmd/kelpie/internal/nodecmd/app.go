@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kelpiehq/kelpie/cmd/kelpie/internal/cli"
+	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
 	"github.com/kelpiehq/kelpie/queue"
@@ -17,7 +18,7 @@ func appSettings(c node.Config) []settingView {
 		return nil
 	}
 	names := strings.Join(cli.Map(c.Schedules, func(s queue.Schedule) string { return s.Name }), ",")
-	all := []settingView{{"app", c.App, cli.FromFile}, {"schedules", names, cli.FromFile}}
+	all := []settingView{{"app", scheduler.AppOf(c.App), cli.FromFile}, {"schedules", names, cli.FromFile}}
 	for _, q := range slices.Sorted(maps.Keys(c.Limits)) {
 		for _, s := range store.Settings {
 			if text := s.Text(c.Limits[q]); text != "" {
@@ -33,8 +34,9 @@ var exampleApp = `
 ## Schedules and limits
 
 # The application that owns the schedules and limits. Of all live nodes of an app, the one
-# with the newest file decides them.
-# Default: kelpie, or kelpie-limits if the file has no schedules. Can be changed by a reload.
+# with the newest file decides them. With the default, all that a live node declares is in
+# force. Give files with different schedules or limits different apps.
+# Default: kelpie. Can be changed by a reload.
 #app: kelpie
 
 # Jobs that start at the times of a cron expression. The keys of a schedule are name,

@@ -48,7 +48,8 @@ code is 78 if there is any. A mistake that does not prevent the start is a warni
 With --connect it also tries Redis, with user, password and rights, and the ports of gossip
 and HTTP. The exit codes are those of "kelpie node": 77 if Redis refuses the login or a
 command, 1 if a port is in use, and 69 if Redis is not reachable, in which case a node would
-wait. Stop a node that runs here first, since it uses its ports.
+wait. Stop a node that runs here first, since it uses its ports. It also warns of each
+schedule and limit that the file would remove, even if a port is in use.
 
 The JSON is an array of {file, line, column, setting, fault}, [] if all is well.
 Warnings, and the faults that --connect finds, go to stderr.`,
@@ -89,6 +90,9 @@ func checkConfig(cmd *cobra.Command, out *cli.Output, file string, connect bool)
 	}
 	if err == nil && connect {
 		err = f.probe(cmd.Context(), p)
+		if p.File != nil && (err == nil || cli.CodeOf(err) == cli.ExitFailed) { // a running node uses the ports
+			f.warnOfRemovals(cmd.Context(), cmd.ErrOrStderr())
+		}
 	}
 	if !out.JSON {
 		if err != nil {

@@ -1,0 +1,121 @@
+package scheduler
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+)
+
+// twoHosts starts two nodes whose files name no app. That of b is newer.
+func twoHosts(t *testing.T) (w *world, stopA, stopB func()) {
+	w = newWorld(t)
+	stopA = w.startNode("a", DefaultApp, "1", "billing")
+	w.at(0)
+	stopB = w.startNode("b", DefaultApp, "2", "cleanup")
+	w.wantInForce("with both nodes", "kelpie/billing kelpie/cleanup")
+	return w, stopA, stopB
+}
+
+func (w *world) hasAt(minutes float64, name string) bool {
+	w.at(minutes)
+	return testkit.Must(w.store.Schedule(w.t.Context(), name)).Name != ""
+}
+
+func (w *world) problemOf(name string) Problem {
+	return CheckOne(w.t.Context(), w.client, w.info(name))
+}
+
+func TestARolloutAndARollbackWithoutAnApp(t *testing.T) {
+	w, stopA, stopB := twoHosts(t)
+	stopA()
+	stopA = w.startNode("a", DefaultApp, "2", "cleanup")
+	w.wantInForce("after the rollout", "kelpie/cleanup")
+	act := testkit.Must(w.store.Acts(t.Context(), 1))[0]
+	w.want("audit", []string{act.Who, act.What, act.Target}, []string{"node:a", store.ActRemoveSchedule, "billing"})
+	stopA()
+	w.startNode("a", DefaultApp, "1", "billing")
+	w.wantInForce("during the rollback", "kelpie/billing kelpie/cleanup")
+	stopB()
+	w.startNode("b", DefaultApp, "1", "billing")
+	w.wantInForce("after the rollback", "kelpie/billing")
+}
+
+func TestARestartLosesNoTick(t *testing.T) {
+	w, stopA, _ := twoHosts(t)
+	stopA()
+	w.at(0)
+	w.at(1.5)
+	w.want("runs while its node is away", len(w.info("billing").Runs), 0)
+	p := w.problemOf("billing")
+	w.want("an early problem says so", p.Early && strings.Contains(p.Title, "its ticks wait"), true)
+	w.startNode("a", DefaultApp, "1", "billing")
+	w.at(1.6)
+	w.want("runs when it is back", len(w.info("billing").Runs), 1)
+}
+
+func TestAfterAnOutageTheFirstNodeWaitsForTheOthers(t *testing.T) {
+	w, stopA, stopB := twoHosts(t)
+	stopA()
+	stopB()
+	w.redis.SetTime(noon.AddDate(0, 0, 1).Add(-GraceTime))
+	w.Scheduler = New(w.client, w.log, &Counters{})
+	w.startNode("b", DefaultApp, "2", "cleanup")
+	w.want("stays", w.hasAt(1438, "billing"), true)
+	w.startNode("a", DefaultApp, "1", "billing")
+	w.at(1438.5)
+	w.want("a missed tick runs", len(w.info("billing").Runs) > 0, true)
+}
+
+func TestAScheduleGoesAlthoughNodesKeepLeaving(t *testing.T) {
+	w, stopA, _ := twoHosts(t)
+	stopA()
+	for minute, want := range []bool{true, true, false} {
+		w.startNode(fmt.Sprint("pod", minute), DefaultApp, "2", "cleanup")()
+		w.want(fmt.Sprint("exists in minute ", minute), w.hasAt(float64(minute), "billing"), want)
+	}
+	w.startNode("a", DefaultApp, "1", "billing")
+	w.want("returns with its node", w.hasAt(3, "billing"), true)
+}
+
+func TestAFileWithOnlyLimitsRemovesNoScheduleOfAnAbsentNode(t *testing.T) {
+	w := newWorld(t)
+	stop := w.startNode("a", DefaultApp, "1", "billing")
+	w.startNode("b", LimitsOnlyApp, "2")
+	w.at(0)
+	stop()
+	w.at(0)
+	w.at(60)
+	w.want("it fires", len(w.info("billing").Runs) > 0, true)
+	w.startNode("a", LimitsOnlyApp, "2")
+	w.want("exists after its deletion", w.hasAt(60, "billing"), false)
+}
+
+func TestTheNewestFileWithANameDefinesIt(t *testing.T) {
+	w, _, _ := twoHosts(t)
+	hourly := minutely("billing")
+	hourly.Cron = "@hourly"
+	stop := w.startWith("c", DefaultApp, "1.5", testkit.Must(hourly.Definition()))
+	w.at(11)
+	w.want("cron", w.info("billing").Cron, "@hourly")
+	w.want("problem", w.problemOf("billing").Detail, "The newer file of node c has another schedule of that name.")
+	stop()
+	w.at(11)
+	w.want("cron without that node", w.info("billing").Cron, "@every 1m")
+}
+
+func TestAFileThatGetsAnAppKeepsItsSchedules(t *testing.T) {
+	w, stopA, stopB := twoHosts(t)
+	w.at(1)
+	stopA()
+	w.startNode("a", "shop", "3", "billing")
+	w.at(1)
+	stopB()
+	w.startNode("b", "ops", "3", "cleanup")
+	w.at(2)
+	for name, app := range map[string]string{"billing": "shop", "cleanup": "ops"} {
+		w.want("app and runs of "+name, []any{w.info(name).App, len(w.info(name).Runs)}, []any{app, 2})
+	}
+}
