@@ -35,6 +35,8 @@ type Keeper struct {
 	overruled string // the revision that the log has named as the deciding one
 	compared  string // what the node declared when it last agreed with the other files without an app
 	warned    bool   // that those files differ
+
+	unrecorded []store.DeclaredChange // of this step
 }
 
 // Step writes the limits of self if they are not in force and should be. self has Name, Session, App,
@@ -58,6 +60,7 @@ func (k *Keeper) Step(ctx context.Context, self queue.NodeInfo) (time.Duration, 
 		return afterError, err
 	}
 	if !k.checked {
+		defer k.record(ctx)
 		return k.deploy(ctx, self, p, !p.hasStamp(stamp))
 	}
 	if stamp != Stamp(self.Limits) {
@@ -193,6 +196,13 @@ func (k *Keeper) deploy(ctx context.Context, self queue.NodeInfo, first plan, ev
 	return checkWait(p.nodes), nil
 }
 
+func (k *Keeper) record(ctx context.Context) {
+	if err := k.Client.Store().RecordDeclared(ctx, k.unrecorded); err != nil {
+		k.Log.Warn().Err(err).Msg("changes of the declared limits are missing in the audit log")
+	}
+	k.unrecorded = nil
+}
+
 func (k *Keeper) setStamp(ctx context.Context, p plan, stamp string) error {
 	for _, app := range p.owners {
 		if err := k.Client.Store().SetLimitsStamp(ctx, app, stamp); err != nil {
@@ -202,17 +212,13 @@ func (k *Keeper) setStamp(ctx context.Context, p plan, stamp string) error {
 	return nil
 }
 
-// write changes the declarations of a queue, records that, and logs the overrides that hide them.
+// write changes the declarations of a queue, notes that for the audit log, and logs the overrides that hide them.
 func (k *Keeper) write(ctx context.Context, self queue.NodeInfo, p plan, q string, change []store.Declaration) (done bool, err error) {
 	s := k.Client.Store()
 	if done, err = s.Declare(ctx, q, change); !done {
 		return false, err
 	}
-	for _, act := range p.acts(self, q, change) {
-		if err := s.Record(ctx, act); err != nil {
-			k.Log.Warn().Err(err).Str("queue", q).Msg("a change of the declared limits is missing in the audit log")
-		}
-	}
+	k.unrecorded = append(k.unrecorded, p.acts(self, q, change)...)
 	if err := k.Client.CreateQueue(ctx, q); err != nil { // it may have been removed
 		return false, err
 	}

@@ -263,3 +263,14 @@ func TestProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestALargeFileDoesNotFlushTheAuditLog(t *testing.T) {
+	s, set := newSpace(t), Set{}
+	for i := range 25 {
+		put(set, fmt.Sprint("q", i), "limit", "1")
+	}
+	s.start("a", "shop", "1", set)
+	if acts := testkit.Must(s.Store().Acts(s.ctx, 99)); len(acts) != 20 || !strings.HasSuffix(acts[0].Detail, "5 more") {
+		t.Errorf("audit log: %v", acts)
+	}
+}

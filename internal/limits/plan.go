@@ -89,7 +89,7 @@ func (p plan) changes(d store.Declarations) (changed []store.Declaration, spared
 
 // acts returns the audit entries of the values that self has changed, one for each node whose
 // declarations are the cause.
-func (p plan) acts(self queue.NodeInfo, q string, changed []store.Declaration) (acts []store.Act) {
+func (p plan) acts(self queue.NodeInfo, q string, changed []store.Declaration) (acts []store.DeclaredChange) {
 	texts := map[string][]string{} // by session
 	for _, d := range changed {
 		old, _, _ := strings.Cut(d.Old, " ")
@@ -108,7 +108,7 @@ func (p plan) acts(self queue.NodeInfo, q string, changed []store.Declaration) (
 	}
 	for _, n := range p.nodes {
 		if own := texts[n.Session]; own != nil {
-			acts = append(acts, scheduler.ActOf(n, store.ActLimit, q, "", strings.Join(own, ", ")))
+			acts = append(acts, scheduler.ChangeBy(n, store.ActLimit, q, "", strings.Join(own, ", ")))
 		}
 	}
 	return acts

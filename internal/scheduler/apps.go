@@ -167,11 +167,11 @@ type change struct {
 	by queue.NodeInfo
 }
 
-func (c change) act() store.Act {
+func (c change) act() store.DeclaredChange {
 	if c.Cron == "" {
-		return ActOf(c.by, store.ActRemoveSchedule, c.Queue, c.Name, "no longer declared")
+		return ChangeBy(c.by, store.ActRemoveSchedule, c.Queue, c.Name, "no longer declared")
 	}
-	return ActOf(c.by, store.ActSetSchedule, c.Queue, c.Name, c.Cron)
+	return ChangeBy(c.by, store.ActSetSchedule, c.Queue, c.Name, c.Cron)
 }
 
 // plan returns the changes that the deciders of one app need, removals first. final is false if
@@ -268,6 +268,8 @@ func (s *Scheduler) differences(deciders []queue.NodeInfo) (removed, changed []c
 
 // apply writes changes of an app, and records them in the audit log. Many changes take several steps.
 func (s *Scheduler) apply(ctx context.Context, app string, changes []change) (wrote bool, err error) {
+	var done []store.DeclaredChange
+	defer func() { err = errors.Join(err, s.store.RecordDeclared(ctx, done)) }()
 	began := time.Now()
 	for _, c := range changes {
 		taken := false // by another owner, a moment ago
@@ -287,8 +289,8 @@ func (s *Scheduler) apply(ctx context.Context, app string, changes []change) (wr
 		}
 		wrote = true
 		if !taken {
-			err := s.store.Record(ctx, c.act())
-			s.log.Info().Str("schedule", c.Name).Str("revision", c.by.Revision).Bool("removed", c.Cron == "").AnErr("audit", err).
+			done = append(done, c.act())
+			s.log.Info().Str("schedule", c.Name).Str("revision", c.by.Revision).Bool("removed", c.Cron == "").
 				Msgf("app %s changed schedule %s", AppOf(c.by.App), c.Name)
 		}
 		if time.Since(began) > deployLimit {

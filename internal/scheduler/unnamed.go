@@ -123,8 +123,8 @@ func ClockOf(nodes []queue.NodeInfo) time.Time {
 	return nodes[0].Heartbeat.Add(nodes[0].HeartbeatAge)
 }
 
-// ActOf returns the audit entry of a change that the declarations of a node have caused.
-func ActOf(n queue.NodeInfo, what, q, target, detail string) store.Act {
+// ChangeBy describes a change that the declarations of a node have caused, for the audit log.
+func ChangeBy(n queue.NodeInfo, what, q, target, detail string) store.DeclaredChange {
 	detail = fmt.Sprintf("%s; app %s, revision %s", detail, AppOf(n.App), n.Revision)
-	return store.Act{Who: "node:" + n.Name, What: what, Queue: q, Target: target, Detail: detail}
+	return store.DeclaredChange{Node: n.Name, What: what, Queue: q, Target: target, Detail: detail}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -93,6 +94,25 @@ func (c *Store) Declarations(ctx context.Context, queues []string) (all []Declar
 		}
 	}
 	return all, failed
+}
+
+// DeclaredChange is a schedule or limit that was changed to agree with a node. Its other fields are
+// those of Act.
+type DeclaredChange struct{ Node, What, Queue, Target, Detail string }
+
+// RecordDeclared adds changes to the audit log. Beyond the first 20 it only counts them, so that a
+// large file cannot flush the log.
+func (c *Store) RecordDeclared(ctx context.Context, changes []DeclaredChange) error {
+	const most = 20
+	for i, d := range changes[:min(len(changes), most)] {
+		if i == most-1 && len(changes) > most {
+			d.Detail += fmt.Sprintf("; the nodes' logs have %d more", len(changes)-most)
+		}
+		if err := c.Record(ctx, Act{Who: "node:" + d.Node, What: d.What, Queue: d.Queue, Target: d.Target, Detail: d.Detail}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // LimitsStamp returns the stamp of an app's limits, or "".

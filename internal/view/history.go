@@ -9,7 +9,7 @@ import (
 // Act is the JSON of an entry of the audit log.
 type Act struct {
 	At     Time   `json:"at"`
-	Who    string `json:"who" doc:"The name of a token, cli:USER@HOST or http-open."`
+	Who    string `json:"who" doc:"The name of a token, cli:USER@HOST, node:NAME or http-open."`
 	Action string `json:"action" doc:"Such as retry, pause, drain node or set schedule."`
 	Queue  string `json:"queue"`
 	Target string `json:"target" doc:"A job id, group, node, schedule or rule."`

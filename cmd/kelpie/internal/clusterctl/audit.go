@@ -30,6 +30,7 @@ line, the HTTP API and the dashboard. Enqueues are not in it, nor are actions of
 and of older releases.
 
 WHO is the name of a token, cli:USER@HOST, or http-open for a caller without a token.
+It is node:NAME for a change of the schedules or limits that a node declares.
 
 The JSON is an array of {at, who, action, queue, target, jobs, detail}.`,
 		Example: "  kelpie audit\n  kelpie audit --queue mail --limit 5 --json",
