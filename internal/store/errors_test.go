@@ -98,7 +98,7 @@ func TestFaultsHaveAKindAndACertainty(t *testing.T) {
 func TestAnErrorReadsAsASentence(t *testing.T) {
 	t.Parallel()
 	for want, err := range map[string]error{
-		"revive in queue mail, job j1: no such job":                                            Wrap("revive", q, "j1", ErrNoJob),
+		"retry in queue mail, job j1: no such job":                                             Wrap("retry", q, "j1", ErrNoJob),
 		"enqueue in queue mail, job j1: a job with this id exists":                             Wrap("enqueue", q, "j1", ErrExists),
 		"promote in queue mail: fenced: epoch 9 was seen here":                                 Wrap("promote", q, "", &FencedError{9}),
 		"beat: the session was declared dead":                                                  Wrap("beat", "", "", ErrGone),
