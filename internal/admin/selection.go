@@ -25,7 +25,7 @@ type Selection struct {
 	Since  string `json:"since,omitempty" doc:"Only jobs that ended, are due or were enqueued from this time on; 90m means 90 minutes ago."`
 	Until  string `json:"until,omitempty" doc:"Only jobs before this time; see since."`
 
-	Payload string   `json:"payload,omitempty" doc:"Only jobs whose payload contains this text, byte for byte. Needs the role payload."`
+	Payload string   `json:"payload,omitempty" doc:"Only jobs whose payload contains this text, also if JSON has escaped it. Needs the role payload."`
 	Meta    []string `json:"meta,omitempty" doc:"Only jobs with all these pairs of metadata, each as KEY=VALUE. Needs the role payload."`
 }
 

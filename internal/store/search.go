@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -22,7 +23,7 @@ func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids [
 		marks = append(marks, MetaMark(key, value))
 	}
 	ids = ids[:min(len(ids), SearchJobs)]
-	args := append(make([]any, 0, 3+len(ids)), text, strings.Join(marks, " "), SearchBytes)
+	args := append(make([]any, 0, 4+len(ids)), text, strings.Join(marks, " "), SearchBytes, escapeFor(text))
 	for _, id := range ids {
 		args = append(args, id)
 	}
@@ -36,9 +37,12 @@ func (c *Store) Search(ctx context.Context, queue, text string, meta Meta, ids [
 	for i := range r.List(3) {
 		hits = append(hits, int(r.List(3).Int(i)))
 	}
-	if _, payload, left := strings.Cut(r.Str(4), "\n"); left && strings.Contains(payload, text) {
-		hits = append(hits, read-1)
+	for i, undecided := 0, r.List(4); i < len(undecided); i += 2 {
+		if _, payload, _ := strings.Cut(undecided.Str(i+1), "\n"); ContainsText(payload, text) {
+			hits = append(hits, int(undecided.Int(i)))
+		}
 	}
+	slices.Sort(hits)
 	if report, ok := ctx.Value(searchProgressKey{}).(func(int)); ok {
 		report(read)
 	}

@@ -23,7 +23,7 @@ func (f *filter) searchFlags(cmd *cobra.Command) {
 		}
 		return text, admin.CheckPayload(text)
 	}
-	cmd.Flags().Var(cli.ValueFlag(&f.payload, "TEXT", "", parse), "payload", "only jobs whose payload contains TEXT, byte for byte")
+	cmd.Flags().Var(cli.ValueFlag(&f.payload, "TEXT", "", parse), "payload", "only jobs whose payload contains TEXT, also if JSON has escaped it")
 	var all queue.Meta
 	add := func(pair string) (_ []string, err error) {
 		all, err = admin.AddPair(all, pair)
