@@ -77,6 +77,8 @@ func TestAFilterMeansWhatItSays(t *testing.T) {
 			count, err := s.c.Count(s.ctx, q, Dead, tt.f)
 			s.ok(err)
 			var got []string
+			tt.f.scope.Start, err = s.c.startOf(s.ctx, q, store.Scope{})
+			s.ok(err)
 			for part, err := range s.c.walk(s.ctx, q, Dead, tt.f) {
 				s.ok(err)
 				got = append(got, part.fit...)

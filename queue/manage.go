@@ -163,8 +163,9 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 			return
 		}
 		states := slices.Compact(slices.Sorted(slices.Values(states)))
-		if start.Grouped && (slices.Contains(states, Waiting) || slices.Contains(states, Delayed)) {
-			c.purgeGrouped(ctx, queue, states, start, yield)
+		waiting, delayed := slices.Contains(states, Waiting), slices.Contains(states, Delayed)
+		if start.Grouped && (waiting || delayed) { // purge.lua would begin at the front of a strict group
+			c.purgeByID(ctx, queue, states, start, Progress{}, yield)
 			return
 		}
 		var p Progress
@@ -175,7 +176,31 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 				}
 			}
 		}
+		if waiting && delayed { // for the jobs that have moved from one to the other
+			c.purgeByID(ctx, queue, []State{Waiting, Delayed}, start, p, yield)
+		}
 	}
+}
+
+// purgeByID is Purge through RemoveAll. Its progress begins at total.
+func (c *Client) purgeByID(ctx context.Context, queue string, states []State, start store.Snapshot, total Progress, yield func(Progress, error) bool) {
+	scope := store.Scope{Start: &start, Strict: store.NewSetAside(states...)}
+	for _, together := range store.JoinUnfinished(states) {
+		before, s := total, together[0]
+		if len(together) > 1 {
+			s = Unfinished
+		}
+		for p, err := range c.RemoveAll(ctx, queue, s, Filter{scope: scope}, false) {
+			total = Progress{Looked: before.Looked + p.Looked, Done: before.Done + p.Done, Skipped: before.Skipped + p.Skipped, Left: p.Left}
+			if !yield(total, err) || err != nil {
+				return
+			}
+		}
+	}
+	finishSetAside(ctx, scope.Strict, total, func(p Progress, err error) bool {
+		p.IDs, p.States = nil, nil
+		return yield(p, err)
+	})
 }
 
 // purge deletes the jobs of one span. It returns false if the iteration must stop.

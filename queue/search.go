@@ -14,7 +14,7 @@ import (
 const maxSearchPause = 5 * time.Millisecond
 
 // Search lists the jobs of a queue in one state that match a filter. Order and promises are those of
-// Jobs. It ignores Filter.IDs and Filter.Limit.
+// Jobs. It ignores Filter.IDs and Filter.Limit. With Unfinished it lists each job once, in no order.
 //
 // There is no index. With Filter.Payload or Filter.Meta, Redis reads every job of the state, in steps
 // of at most 500 jobs or 256 KiB with pauses between them. Leave the loop or cancel ctx to stop.

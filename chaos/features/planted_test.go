@@ -23,7 +23,7 @@ var bugs = []struct {
 		{File: flowlook, Old: "if place == dead and string.find(options(body), OPT_STRICT, 1, true) then", New: "if false then"},
 		{File: "internal/store/lua/lanes.lua", Old: "if is_flow_head(g.name, g.head) then", New: "if false then"}}},
 	{"a cancel of many jobs begins at the front", "behind the gap", []testkit.Edit{
-		{File: "queue/strictbulk.go", Old: "case strict:", New: "case strict && false:"}}},
+		{File: "queue/bulkrun.go", Old: "case strict:", New: "case strict && false:"}}},
 	{"the overview misses stuck jobs", "the overview is silent", []testkit.Edit{
 		{File: "internal/overview/rules.go", Old: "all = append(all, s.stuckProblems(all)...)", New: ""}}},
 	{"a bad row holds nothing back", "which was sent before it", []testkit.Edit{

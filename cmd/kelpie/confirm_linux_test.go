@@ -3,11 +3,9 @@ package main
 import (
 	"bufio"
 	"fmt"
-	"html"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -257,7 +255,7 @@ func (s *mailQueue) serve() (post func(path, contentType, body, want string) str
 	return func(path, contentType, body, want string) string {
 		resp := testkit.Must(server.Client().Post(server.URL+path, contentType, strings.NewReader(body)))
 		defer resp.Body.Close()
-		text := resp.Status + "\n" + string(testkit.Must(io.ReadAll(resp.Body)))
+		text := resp.Status + "\n" + resp.Header.Get("Set-Cookie") + "\n" + string(testkit.Must(io.ReadAll(resp.Body)))
 		if !regexp.MustCompile(want).MatchString(text) {
 			s.t.Fatalf("POST %s: %s\nwant %s", path, text, want)
 		}
@@ -274,11 +272,7 @@ func askAPI(s *mailQueue, c bulkCase, n int) func() {
 var hiddenField = regexp.MustCompile(`<input type="hidden" name="(\w+)" value="([^"]*)">`)
 
 func askDashboard(s *mailQueue, c bulkCase, n int) func() {
-	const form = "application/x-www-form-urlencoded"
 	post, path := s.serve(), fmt.Sprintf("/jobs/%s?state=%s", c.verb, c.state)
-	answer := url.Values{}
-	for _, field := range hiddenField.FindAllStringSubmatch(post(path, form, "all=yes", fmt.Sprintf(">%d %s jobs in queue mail", n, c.state)), -1) {
-		answer.Set(field[1], html.UnescapeString(field[2]))
-	}
-	return func() { post(path, form, answer.Encode(), `^303 |More jobs match now`) }
+	answer := answerTo(post(path, formType, "all=yes", fmt.Sprintf(">%d %s jobs in queue mail", n, c.state)))
+	return func() { post(path, formType, answer, `^303 |More jobs match now`) }
 }

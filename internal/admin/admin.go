@@ -19,7 +19,8 @@
 //
 // # Add a filter
 //
-//  1. Add a field to queue.Filter, and to its methods reads and fitsSearched.
+//  1. Add a field to queue.Filter, and to its methods reads and fitsSearched. If a retry can
+//     change its verdict, add it to lasting too.
 //  2. Add it to Selection, Fields and Selection.Filter. That gives the flag, the parameter and
 //     field of the API, their checks, and the words in the audit log.
 //  3. For the dashboard, add it to filterParams, conditions and the form.

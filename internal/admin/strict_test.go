@@ -31,10 +31,10 @@ func TestAPlanEndsAStrictGroupFromItsBackOverAllStates(t *testing.T) {
 	for step, err := range o.Apply(ctx, plan) {
 		testkit.Check(t, err)
 		if left = slices.DeleteFunc(left, func(id string) bool { return slices.Contains(step.IDs, id) }); slices.Equal(left, all[:len(left)]) {
-			sizes = append(sizes, len(left)) // a step is reported once for each state
+			sizes = append(sizes, len(left))
 		}
 	}
-	if got := fmt.Sprint(slices.Compact(sizes)); got != "[153 151 53 0]" {
+	if got := fmt.Sprint(slices.Compact(sizes)); got != "[153 53 0]" {
 		t.Errorf("so many first jobs of the group were left after the steps: %s", got)
 	}
 	entry := func(count int, state string) store.Act {

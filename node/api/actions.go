@@ -7,12 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/kelpiehq/kelpie/internal/access"
 	"github.com/kelpiehq/kelpie/internal/admin"
 	"github.com/kelpiehq/kelpie/internal/input"
-	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -41,10 +39,10 @@ type selection struct {
 
 type jobCount struct {
 	Queue string      `json:"queue"`
-	State queue.State `json:"state"`
+	State queue.State `json:"state" enum:"waiting,delayed,active,completed,dead,cancelled,unfinished"`
 	Jobs  int64       `json:"jobs" doc:"Send this number as expect to act on the jobs."`
 
-	Counted string `json:"counted,omitempty" doc:"After a search with 1 to 5,000 hits: send this with expect, so that only these jobs are changed."`
+	Counted string `json:"counted,omitempty" doc:"After a search with 1 to 5,000 hits, or a count of unfinished jobs: send this with expect, so that only these jobs are changed."`
 
 	Warning string `json:"warning,omitempty" doc:"Why the filter may select more jobs than you meant."`
 
@@ -52,11 +50,13 @@ type jobCount struct {
 }
 
 type actionProgress struct {
-	Action   string `json:"action"`
-	Done     int64  `json:"done"`
-	Failed   int    `json:"failed" doc:"Dead jobs that have expired or would before they are due, whose unique key another job has, or whose flow was cancelled or removed."`
-	Complete bool   `json:"complete" doc:"If the last line has false, repeat the call."`
-	Error    string `json:"error,omitempty"`
+	Action   string   `json:"action"`
+	Done     int64    `json:"done"`
+	Failed   int      `json:"failed" doc:"Dead jobs that have expired or would before they are due, whose unique key another job has, or whose flow was cancelled or removed."`
+	Left     int      `json:"left,omitempty" doc:"Jobs that have moved to a state that the call does not cover."`
+	LeftIDs  []string `json:"left_ids,omitempty" doc:"In the last line: the first 1,000 of them."`
+	Complete bool     `json:"complete" doc:"If the last line has false, repeat the call."`
+	Error    string   `json:"error,omitempty"`
 }
 
 func actionRoutes() []route {
@@ -165,6 +165,11 @@ func removeJob(c *call) error {
 }
 
 func bulkRoute(verb string, a admin.JobAction) route {
+	states, doc := a.States, join(a.States, ", ")
+	if covered := statesOf(a, queue.Unfinished); len(covered) > 0 {
+		states = append(slices.Clone(states), queue.Unfinished)
+		doc += "; or unfinished for " + join(covered, ", ") + " together, which also finds the jobs that move between them"
+	}
 	return route{
 		pattern: "POST /v1/queues/{queue}/{state}/" + a.Name, id: a.Name + "Jobs", summary: verb + " all jobs that match a filter",
 		doc: "Without expect the call only counts. With it the call acts and streams its progress, unless over 10 % more jobs match. " +
@@ -172,7 +177,7 @@ func bulkRoute(verb string, a admin.JobAction) route {
 			"It also changes jobs that came after the count. To leave those out, give both calls the same until, or send counted. " +
 			"An empty payload or meta gets 422, and any other empty field is no filter. " +
 			"If an empty group is the whole filter, a cancel or removal in a queue with groups gets 422.",
-		params: []param{{in: "path", name: "state", doc: join(a.States, ", "), values: texts(a.States)}},
+		params: []param{{in: "path", name: "state", doc: doc, values: texts(states)}},
 		roles:  needs(access.Operate), body: selection{}, example: `{"kind":"mail.send","expect":4210}`,
 		answers: answers{200: either{jobCount{}, media{mediaLines, actionProgress{}}}},
 		serve:   func(c *call) error { return actOnMany(c, a) },
@@ -221,27 +226,9 @@ func actOnMany(c *call, a admin.JobAction) error {
 	if err != nil {
 		return err
 	}
-	name, state := c.queue(), queue.State(c.r.PathValue("state"))
-	plan := admin.Plan{Action: a, Filter: f, Parts: admin.Parts([]string{name}, state), Words: in.words()}
-	if in.Searches() {
-		plan.Counted = store.NewIDSet(countedLimit)
-	}
-	plan, err = c.operator().Count(c.ctx, plan)
-	count := jobCount{Queue: name, State: state, Jobs: plan.Total(), Warning: warning}
-	switch {
-	case err != nil:
-		return problemOf(err, false)
-	case in.Expect == nil:
-		if plan.Counted != nil {
-			count.Counted = plan.Counted.String()
-		}
-		return c.reply(http.StatusOK, count)
-	case plan.Exceeds(*in.Expect):
-		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", count.Jobs, *in.Expect)
-	case in.Counted != "":
-		plan.Counted = store.ParseIDSet(in.Counted)
-	}
-	return c.apply(plan, count)
+	state := queue.State(c.r.PathValue("state"))
+	plan := admin.Plan{Action: a, Filter: f, Parts: admin.Parts([]string{c.queue()}, statesOf(a, state)...), Words: in.words()}
+	return c.countOrApply(plan, in, jobCount{Queue: c.queue(), State: state, Warning: warning})
 }
 
 // checkEmptyGroup looks for "group":"" in the body of an action. That is no filter, and some callers
@@ -277,42 +264,4 @@ func (s selection) words() string {
 		}
 	}
 	return strings.Join(slices.Concat(parts, s.SearchWords(false), last), ", ")
-}
-
-// apply carries out a plan. It sends a line after the first step, then one each second.
-func (c *call) apply(plan admin.Plan, count jobCount) error {
-	line := actionProgress{Action: plan.Action.Name}
-	var sent time.Time
-	send := func(last bool) { // c.ctx ends the steps if the client has left
-		switch {
-		case !c.wantsOneValue():
-			b, _ := encode(line) // strings and numbers
-			c.stream(mediaLines, b)
-		case last:
-			count.actionProgress = &line
-			b, _ := encode(count)
-			c.stream(mediaJSON, b)
-		default:
-			c.stream(mediaJSON, []byte(" ")) // clients and proxies close a silent connection
-		}
-		sent = time.Now()
-	}
-	for step, err := range c.operator().Apply(c.ctx, plan) {
-		line.Done, line.Failed = line.Done+int64(len(step.IDs)), line.Failed+len(step.Failed)
-		if err == nil && c.stopping.Err() != nil {
-			err = draining.errorf("the node stops; repeat the call at another node")
-		}
-		if err != nil && c.status == 0 && line.Done == 0 {
-			return err
-		} else if err != nil {
-			line.Error = problemOf(err, true).Detail
-			break
-		}
-		if time.Since(sent) > time.Second {
-			send(false)
-		}
-	}
-	line.Complete = line.Error == ""
-	send(true)
-	return nil
 }

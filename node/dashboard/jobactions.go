@@ -74,7 +74,7 @@ func (a jobAction) serve(r *request) error {
 	case a.Name == store.ActRetry && plan.Total() == 1 && warning == "" && !r.fromStart(): // it destroys nothing
 	case asks:
 		q := a.question(r, plan, r.filterWords(f, true), warning)
-		now, err := r.client.Store().Now(r.ctx)
+		now, err := r.operator().CountedAt(r.ctx, plan)
 		if err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ const jobsInForm = 5000
 // keepToAnswer limits a plan to the jobs that the user has confirmed. Of more than jobsInForm it
 // knows only the number, and the time of the question.
 func (r *request) keepToAnswer(plan *admin.Plan) error {
-	plan.Counted = store.ParseIDSet(r.value("counted"))
+	plan.KeepTo(r.value("counted"))
 	plan.Filter.Limit = int(max(store.ParseInt(r.value("expect")), 0))
 	if text := r.value("limit"); text != "" {
 		limit, err := strconv.Atoi(strings.ReplaceAll(text, ",", ""))
@@ -121,7 +121,7 @@ func (r *request) keepToAnswer(plan *admin.Plan) error {
 		}
 		plan.Filter.Limit = min(limit, int(plan.Total()))
 	}
-	if asked := store.ParseInt(r.value("asked")); asked > 0 && r.selectsAll() {
+	if asked := store.ParseInt(r.value("asked")); asked > 0 && (r.selectsAll() || plan.Action.Name != store.ActRetry) {
 		return r.operator().Rewind(r.ctx, plan, time.UnixMilli(asked))
 	}
 	return nil
@@ -243,8 +243,10 @@ func (r *request) conditions(f jobFilter) (words []string) {
 // apply carries out a plan. It goes on if the browser leaves. note ends its message.
 func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 	var failure, refusal error
+	var left []string
 	done, total := 0, int(plan.Total())
 	for step, err := range r.operator().Apply(context.WithoutCancel(r.ctx), plan) {
+		left = append(left, step.Left...)
 		if done += len(step.IDs); len(step.Failed) > 0 {
 			refusal = step.Failed[0].Err
 		}
@@ -255,18 +257,32 @@ func (a jobAction) apply(r *request, plan admin.Plan, note string) error {
 			break
 		}
 	}
+	note = leftNote(left) + note
 	if a.Words != "" {
 		note = " Options: " + a.Words + "." + note
 	}
 	next := localAddress(cmp.Or(r.value("next"), r.back()))
 	why := cmp.Or(refusal, fail(http.StatusConflict, "a job has changed its state, came after the question, or only its id is left"))
 	switch {
-	case done == total:
+	case done >= total:
 		return r.done(next, "%s %s.%s", a.past, plural(done, "job"), note)
 	case failure != nil || done == 0:
-		return fmt.Errorf("%s %s of %s: %w", a.past, number(done), plural(total, "job"), cmp.Or(failure, why))
+		return fmt.Errorf("%s %s of %s: %w.%s", a.past, number(done), plural(total, "job"), cmp.Or(failure, why), leftNote(left))
 	}
 	return r.done(next, "%s %s of %s: %v.%s", a.past, number(done), plural(total, "job"), why, note)
+}
+
+// leftNote names the first of the jobs that an action had to leave.
+func leftNote(ids []string) string {
+	const most = 5 // the message travels in a cookie
+	if len(ids) == 0 {
+		return ""
+	}
+	names := strings.Join(ids[:min(len(ids), most)], ", ")
+	if len(ids) > most {
+		names += " and " + number(len(ids)-most) + " more"
+	}
+	return " Left out " + plural(len(ids), "job") + " whose state has changed: " + names + "."
 }
 
 func runJobNow(r *request) error {

@@ -46,14 +46,17 @@ command continues with the rest. No job is lost or changed twice, even if this c
 killed or runs twice at once. A cancel or a removal takes strict jobs last, from the back
 of their groups, so that none starts behind a gap.
 
+A job that moves between waiting, delayed and active meanwhile is changed too. If the
+command does not cover its new state, stderr names it as left out. That is no failure.
+
 stdout has the ids that were given as arguments; other ids only with --ids. Jobs that could
 not be changed are named on stderr, and the exit code is 1, or 66 if none of the ids is
 known.`
 
 const actionJSONHelp = `The JSON is an array of {id, queue} or {id, error} where ids are printed, else one
-object: action, done, states (jobs from each state), failed, complete (false if it was cut
-short). With --dry-run it is an array of {queue, state, jobs}, for ids of {id, queue,
-state}.`
+object: action, done, states (jobs from each state), failed, left (if jobs were named as
+left out), complete (false if it was cut short). With --dry-run it is an array of {queue,
+state, jobs}, for ids of {id, queue, state}.`
 
 func (a *actionFlags) flags(cmd *cobra.Command) {
 	a.AddFlags(cmd)
@@ -153,6 +156,7 @@ type actionRun struct {
 	printIDs bool
 	done     tally
 	failed   int64
+	left     int64 // jobs that have moved to a state that the action does not cover
 }
 
 // jobResult is the JSON of one job.
@@ -169,6 +173,7 @@ type actionResult struct {
 	Done     int64  `json:"done"`
 	States   tally  `json:"states,omitempty"`
 	Failed   int64  `json:"failed"`
+	Left     int64  `json:"left,omitempty"`
 	Complete bool   `json:"complete"`
 }
 
@@ -212,7 +217,7 @@ func (r *actionRun) finish(complete bool, states tally) error {
 	case r.printIDs && (r.out.JSON || r.confirm.DryRun && r.list.N > 0):
 		return r.list.End(r.cmd.ErrOrStderr(), "")
 	case r.out.JSON:
-		return r.out.PrintJSON(actionResult{r.action.Name, r.done.sum(), states, r.failed, complete})
+		return r.out.PrintJSON(actionResult{r.action.Name, r.done.sum(), states, r.failed, r.left, complete})
 	}
 	return r.out.Flush()
 }

@@ -147,8 +147,8 @@ func (m *bulkAction) where() string {
 // that would be unknown otherwise.
 func (m *bulkAction) change(ctx context.Context, plan admin.Plan) error {
 	for step, err := range m.operator.Apply(context.WithoutCancel(ctx), plan) {
-		if len(step.IDs) > 0 {
-			m.done[step.State] += int64(len(step.IDs))
+		for _, s := range step.States {
+			m.done[s]++
 		}
 		if err := cmp.Or(m.report(step), m.Explain(err), context.Cause(ctx)); err != nil {
 			return err
@@ -166,6 +166,11 @@ func (m *bulkAction) report(step admin.Step) error {
 		m.bar.Clear()
 		_ = m.refuse(step.Queue, r.ID, r.Err) // Flush returns the error, here and below
 	}
+	for _, id := range step.Left {
+		m.bar.Clear()
+		m.left++
+		m.say("left out job " + id + " of queue " + step.Queue + ": it has changed its state")
+	}
 	for _, id := range step.IDs {
 		_ = m.print(jobResult{ID: id, Queue: step.Queue})
 	}
@@ -180,10 +185,8 @@ func (m *bulkAction) end(ctx context.Context) error {
 	if err := m.finish(true, m.done); err != nil {
 		return m.stdoutError(err)
 	}
-	if left := m.total - m.done.sum() - m.failed; left > 0 && !m.confirm.Yes {
-		defer m.say("left out " + cli.CountJobs(left, "counted") + ": a job has changed its state since the question. Run the command again to see what is left")
-	}
-	if m.done.sum() == 0 && m.failed == 0 {
+	defer m.sayLeft()
+	if m.done.sum() == 0 && m.failed == 0 && m.left == 0 {
 		m.say("no such jobs: nothing to " + m.action.Name)
 		return nil
 	}
@@ -197,6 +200,16 @@ func (m *bulkAction) end(ctx context.Context) error {
 	}
 	m.say(line + "; " + cli.CountJobs(m.failed, "") + " named above could not be " + m.past)
 	return cli.Printed(cli.Failedf("%d jobs could not be %s", m.failed, m.past))
+}
+
+// sayLeft sums up the jobs that the action has not reached.
+func (m *bulkAction) sayLeft() {
+	if m.left > 0 {
+		m.say("left out " + cli.CountJobs(m.left, "") + " named above: the command does not cover the new state. Run it again to see what is left")
+	}
+	if gone := m.total - m.done.sum() - m.failed - m.left; gone > 0 && !m.confirm.Yes {
+		m.say("left out " + cli.CountJobs(gone, "counted") + ": ended, removed, replaced or retried since the question")
+	}
 }
 
 // abort ends a run that a signal, Redis or stdout has stopped.

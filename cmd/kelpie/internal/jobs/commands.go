@@ -290,8 +290,9 @@ first, and you are asked to confirm. Without a terminal --yes is needed. --dry-r
 counts. After Ctrl-C the current batch is finished, and the same command continues with
 the rest.
 
-The JSON is one object: action, done, states (jobs from each state), failed, complete
-(false if it was cut short). With --dry-run it is an array of {queue, state, jobs}`
+The JSON is one object: action, done, states (jobs from each state), failed, left (if
+jobs were named as left out), complete (false if it was cut short). With --dry-run it is an
+array of {queue, state, jobs}`
 
 // newPurge returns an action that removes jobs of some states, and needs neither ids nor a filter.
 func newPurge(states ...queue.State) *actionFlags {

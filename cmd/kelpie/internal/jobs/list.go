@@ -113,14 +113,12 @@ func (l *listFlags) jobs(ctx context.Context, c *queue.Client, queues []string, 
 		var active []queue.Record
 		onlyActive := slices.Equal(l.states, []queue.State{queue.Active})
 		for _, q := range queues {
-			for _, state := range l.states {
-				for r, err := range c.Search(ctx, q, state, f) {
-					switch {
-					case err == nil && onlyActive:
-						active = append(active, r)
-					case !yield(r, err):
-						return
-					}
+			for r, err := range l.jobsOf(ctx, c, q, f) {
+				switch {
+				case err == nil && onlyActive:
+					active = append(active, r)
+				case !yield(r, err):
+					return
 				}
 			}
 		}

@@ -3,6 +3,8 @@ package jobs
 import (
 	"context"
 	"errors"
+	"iter"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -48,4 +50,28 @@ func (f *filter) searchBar(ctx context.Context, cmd *cobra.Command, c *queue.Cli
 		read += int64(jobs)
 		bar.Set(min(read, total-1)) // more jobs may come, and a full bar stops
 	}), bar
+}
+
+// jobsOf lists the jobs of one queue, state by state. That can miss a job that retries, so a search
+// of several unfinished states then looks at these together. It holds the ids of its hits.
+func (l *listFlags) jobsOf(ctx context.Context, c *queue.Client, q string, f queue.Filter) iter.Seq2[queue.Record, error] {
+	states := slices.Clone(l.states)
+	together := store.JoinUnfinished(states)[0]
+	follows := len(together) > 1 && l.filter.selection().Searches()
+	if follows {
+		states, f = append(states, queue.Unfinished), f.Within(store.Scope{States: together})
+	}
+	return func(yield func(queue.Record, error) bool) {
+		listed := map[string]bool{}
+		for _, state := range states {
+			for r, err := range c.Search(ctx, q, state, f) {
+				if !listed[r.ID] && !yield(r, err) {
+					return
+				}
+				if follows && err == nil {
+					listed[r.ID] = true
+				}
+			}
+		}
+	}
 }

@@ -1,0 +1,15 @@
+package store
+
+// Scope binds a count or a bulk operation to the plan of an operator. The zero value binds nothing.
+type Scope struct {
+	States []State   // narrows queue.Unfinished to some of UnfinishedStates
+	Start  *Snapshot // later jobs are skipped; nil: the call takes its own
+
+	// For a count.
+	Record *IDSet          // gets the jobs
+	Sizes  map[State]int64 // gets their number in each state
+
+	// For an operation.
+	Only   *IDSet    // it skips all other jobs, and deletes from the set those that it has dealt with
+	Strict *SetAside // shared by the operations on one queue; the caller finishes it
+}

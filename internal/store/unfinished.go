@@ -1,0 +1,69 @@
+package store
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strconv"
+)
+
+// UnfinishedStates are the states between which a job moves until it ends.
+var UnfinishedStates = []State{Waiting, Delayed, Active}
+
+// JoinUnfinished splits states into the sets that an operation takes at a time: first the
+// unfinished states together, then each other state alone.
+func JoinUnfinished(states []State) (sets [][]State) {
+	var unfinished []State
+	for _, s := range states {
+		if slices.Contains(UnfinishedStates, s) {
+			unfinished = append(unfinished, s)
+		} else {
+			sets = append(sets, []State{s})
+		}
+	}
+	if unfinished == nil {
+		return sets
+	}
+	return slices.Insert(sets, 0, unfinished)
+}
+
+// unfinishedAtOnce is the most jobs that ScanUnfinished reads in one atomic step.
+const unfinishedAtOnce = 5000
+
+// UnfinishedSizes returns the number of jobs in each of UnfinishedStates, all at the same moment.
+func (c *Store) UnfinishedSizes(ctx context.Context, queue string) (map[State]int64, error) {
+	r, err := c.Run(ctx, UnfinishedScript, queue, "", 0, 0, "")
+	return map[State]int64{Waiting: r.Int(2), Delayed: r.Int(3), Active: r.Int(4)}, err
+}
+
+// Located is a job and where it was seen. A waiting job has no score.
+type Located struct {
+	ID string
+	Place
+}
+
+// ScanUnfinished yields the waiting, delayed and active jobs of a queue in steps, in no order. It
+// finds each job that exists from its start to its end, however the job moves, and rarely one twice.
+// With a group it may leave out the jobs of others.
+func (c *Store) ScanUnfinished(ctx context.Context, queue, group string) iter.Seq2[[]Located, error] {
+	return func(yield func([]Located, error) bool) {
+		for cursor := "0"; ; {
+			r, err := c.Run(ctx, UnfinishedScript, queue, cursor, unfinishedAtOnce, SearchBytes, group)
+			var jobs []Located
+			for _, id := range r.List(3).Strings() {
+				jobs = append(jobs, Located{id, Place{State: Waiting}})
+			}
+			for i, list := 0, r.List(4); i < len(list); i += 2 {
+				due, _ := strconv.ParseFloat(list.Str(i+1), 64) // Redis formats scores, so they parse
+				jobs = append(jobs, Located{list.Str(i), Place{State: Delayed, Score: due}})
+			}
+			for i, list := 0, r.List(5); i < len(list); i += 2 {
+				jobs = append(jobs, Located{list.Str(i), Place{State: Active, Token: list.Str(i + 1)}})
+			}
+			cursor = r.Str(2)
+			if !yield(jobs, err) || err != nil || cursor == "0" {
+				return
+			}
+		}
+	}
+}

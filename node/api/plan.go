@@ -1,0 +1,113 @@
+package api
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/admin"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// leftLimit is the most jobs in actionProgress.LeftIDs.
+const leftLimit = 1000
+
+// statesOf returns the states that the state in the path of an action stands for.
+func statesOf(a admin.JobAction, s queue.State) []queue.State {
+	if s != queue.Unfinished {
+		return []queue.State{s}
+	}
+	return slices.DeleteFunc(slices.Clone(a.States), func(s queue.State) bool { return !slices.Contains(store.UnfinishedStates, s) })
+}
+
+// countOrApply counts the jobs of a plan, and carries it out if the caller expects that number.
+func (c *call) countOrApply(plan admin.Plan, in selection, count jobCount) error {
+	if in.Searches() || in.Expect != nil || count.State == queue.Unfinished {
+		plan.Counted = store.NewIDSet(countedLimit)
+	}
+	plan, err := c.operator().Count(c.ctx, plan)
+	count.Jobs = plan.Total()
+	switch {
+	case err != nil:
+	case in.Expect == nil:
+		count.Counted, err = c.countedText(plan, count.State)
+	case plan.Exceeds(*in.Expect):
+		return countChanged.errorf("%d jobs match now, but you expected %d; nothing was changed", count.Jobs, *in.Expect)
+	case in.Counted != "":
+		err = c.keepToCounted(&plan, in.Counted)
+	}
+	if err != nil {
+		return problemOf(err, false)
+	}
+	if in.Expect == nil {
+		return c.reply(http.StatusOK, count)
+	}
+	return c.apply(plan, count)
+}
+
+// countedText returns jobCount.Counted: the set of jobs, if they are few. For unfinished jobs a dot
+// and the time of the count follow. Nodes of 1.5 serve the other states, and could not read that.
+func (c *call) countedText(plan admin.Plan, s queue.State) (string, error) {
+	if plan.Counted == nil || plan.Total() == 0 {
+		return "", nil
+	}
+	if s != queue.Unfinished {
+		return plan.Counted.String(), nil
+	}
+	at, err := c.operator().CountedAt(c.ctx, plan)
+	return plan.Counted.String() + "." + strconv.FormatInt(at.UnixMilli(), 10), err
+}
+
+// keepToCounted limits a plan to the jobs of a text from countedText.
+func (c *call) keepToCounted(plan *admin.Plan, text string) error {
+	set, millis, timed := strings.Cut(text, ".")
+	plan.KeepTo(set)
+	if !timed {
+		return nil
+	}
+	return c.operator().Rewind(c.ctx, plan, time.UnixMilli(store.ParseInt(millis)))
+}
+
+// apply carries out a plan. It sends a line after the first step, then one each second.
+func (c *call) apply(plan admin.Plan, count jobCount) error {
+	line := actionProgress{Action: plan.Action.Name}
+	var left []string
+	var sent time.Time
+	send := func(last bool) { // c.ctx ends the steps if the client has left
+		switch {
+		case !c.wantsOneValue():
+			b, _ := encode(line) // strings and numbers
+			c.stream(mediaLines, b)
+		case last:
+			count.actionProgress = &line
+			b, _ := encode(count)
+			c.stream(mediaJSON, b)
+		default:
+			c.stream(mediaJSON, []byte(" ")) // clients and proxies close a silent connection
+		}
+		sent = time.Now()
+	}
+	for step, err := range c.operator().Apply(c.ctx, plan) {
+		line.Done, line.Failed = line.Done+int64(len(step.IDs)), line.Failed+len(step.Failed)
+		line.Left += len(step.Left)
+		left = append(left, step.Left[:min(len(step.Left), leftLimit-len(left))]...)
+		if err == nil && c.stopping.Err() != nil {
+			err = draining.errorf("the node stops; repeat the call at another node")
+		}
+		if err != nil && c.status == 0 && line.Done == 0 {
+			return err
+		} else if err != nil {
+			line.Error = problemOf(err, true).Detail
+			break
+		}
+		if time.Since(sent) > time.Second {
+			send(false)
+		}
+	}
+	line.Complete, line.LeftIDs = line.Error == "", left
+	send(true)
+	return nil
+}

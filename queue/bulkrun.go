@@ -1,0 +1,231 @@
+package queue
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// An operation on many jobs first walks through its states in their order. Jobs that move meanwhile
+// can escape that walk. So an operation on several states, or on counted jobs, then scans the
+// unfinished jobs of the queue. It takes those that it has missed, or names them if it must not.
+
+// bulk describes an operation on many jobs.
+type bulk struct {
+	op, queue string
+	state     State
+	filter    Filter
+	allowed   []State
+	act       func(ctx context.Context, from State, ids []string) (string, error)
+}
+
+// formerStates are the states of the jobs that cancel.lua and remove.lua have ended, by outcome.
+var formerStates = map[byte]State{'W': Waiting, 'D': Delayed, 'A': Active, 'X': Dead, 'C': Completed, 'K': Cancelled}
+
+// send acts on the jobs that are in one of the states. Of large jobs it looks only at the first ones.
+func (b bulk) send(ctx context.Context, states []State, ids []string) (step store.Ended, refused []Result, err error) {
+	var from []string
+	for _, s := range states {
+		from = append(from, string(s))
+	}
+	outcomes, err := b.act(ctx, State(strings.Join(from, " ")), ids)
+	if err != nil {
+		return step, nil, err
+	}
+	outcomes, _, _ = strings.Cut(outcomes, "L")
+	step.Looked = int64(len(outcomes))
+	for i, outcome := range []byte(outcomes) {
+		former, done := formerStates[outcome]
+		var refusal error
+		if b.op == "retry" {
+			former, done, refusal = Dead, outcome == 'O', retryRefusals[outcome]
+		}
+		switch {
+		case done:
+			step.IDs, step.States = append(step.IDs, ids[i]), append(step.States, former)
+		case refusal != nil:
+			refused = append(refused, Result{ID: ids[i], Err: store.Wrap(b.op, b.queue, ids[i], refusal)})
+		case outcome == 'M':
+			step.Left = append(step.Left, ids[i])
+		}
+	}
+	return step, refused, nil
+}
+
+// add counts a step, of which the jobs in refused have failed.
+func (p *Progress) add(step store.Ended, refused []Result) {
+	p.Looked += step.Looked
+	p.Done += int64(len(step.IDs))
+	p.Skipped += step.Looked - int64(len(step.IDs)+len(refused))
+	p.IDs, p.States = append(p.IDs, step.IDs...), append(p.States, step.States...)
+	p.Failed = append(p.Failed, refused...)
+	p.Left = append(p.Left, step.Left...)
+}
+
+// totals returns p without the lists of its step.
+func (p *Progress) totals() Progress {
+	return Progress{Looked: p.Looked, Done: p.Done, Skipped: p.Skipped}
+}
+
+// bulkRun is one run of an operation.
+type bulkRun struct {
+	bulk
+	client *Client
+	yield  func(Progress, error) bool
+	states []State // in which its jobs were selected
+	from   []State // from which it takes them
+
+	progress Progress
+	taken    int64           // jobs that count towards the limit: done or set aside
+	handled  map[string]bool // jobs that it must skip if it meets them again: told to stop, or named as left
+	willScan bool            // the scan is still to come
+}
+
+func (c *Client) bulk(ctx context.Context, b bulk) iter.Seq2[Progress, error] {
+	return func(yield func(Progress, error) bool) {
+		r := bulkRun{bulk: b, client: c, yield: yield, states: b.filter.statesOf(b.state), handled: map[string]bool{}}
+		r.from = r.states
+		scope := &r.filter.scope
+		err := c.checkBulk(ctx, b.queue, b.state, b.filter, b.allowed)
+		if err == nil {
+			scope.Start, err = c.startOf(ctx, b.queue, *scope)
+		}
+		if err != nil {
+			yield(Progress{}, store.Wrap(b.op, b.queue, "", err))
+			return
+		}
+		// In each other state a group has one strict job at most.
+		ownsStrict := scope.Strict == nil && (b.state == Waiting || b.state == Delayed || b.state == Unfinished)
+		if ownsStrict {
+			scope.Strict = store.NewSetAside(r.states...)
+		}
+		if r.run(ctx) && ownsStrict {
+			finishSetAside(ctx, scope.Strict, r.progress, yield)
+		}
+	}
+}
+
+// run deals with all jobs but the strict ones. It returns false if the iteration must stop.
+func (r *bulkRun) run(ctx context.Context) bool {
+	counted := r.filter.scope.Only.Exact() && slices.Contains(store.UnfinishedStates, r.states[0])
+	if counted {
+		r.filter = r.filter.lasting()
+	}
+	r.willScan = len(r.filter.IDs) == 0 && (counted || r.state == Unfinished)
+	if ok := r.pass(ctx, r.client.walk(ctx, r.queue, r.state, r.filter)); !ok || !r.willScan {
+		return ok
+	}
+	r.willScan = false
+	if ok := r.pass(ctx, onlyMatches(r.client.scan(ctx, r.queue, store.UnfinishedStates, r.filter))); !ok || !counted {
+		return ok
+	}
+	return r.followDead(ctx)
+}
+
+// followDead deals with the counted jobs that have died since the count. It takes them if the plan
+// also covers dead jobs, and names them otherwise.
+func (r *bulkRun) followDead(ctx context.Context) bool {
+	start := *r.filter.scope.Start
+	start.ByTime = true
+	if plan := r.filter.scope.Strict; plan != nil && slices.Contains(plan.States, Dead) {
+		r.from = []State{Dead}
+	}
+	since := []store.Span{{Place: string(Dead), From: strconv.FormatInt(start.Millis, 10), To: "+inf"}}
+	pages := r.client.pages(ctx, r.queue, Dead, since, position{}, page)
+	return r.pass(ctx, onlyMatches(r.client.filterPages(ctx, r.queue, Dead, r.filter, start, pages)))
+}
+
+// onlyMatches keeps a further pass from counting the jobs that do not match a second time.
+func onlyMatches(parts iter.Seq2[filtered, error]) iter.Seq2[filtered, error] {
+	return func(yield func(filtered, error) bool) {
+		parts(func(part filtered, err error) bool {
+			part.looked = int64(len(part.fit))
+			return yield(part, err)
+		})
+	}
+}
+
+// complete reports whether the operation has all the jobs that it may take.
+func (r *bulkRun) complete() bool { return r.filter.room(r.taken) == 0 || r.filter.scope.Only.Empty() }
+
+// pass yields the progress after each page. It returns false if the iteration must stop.
+func (r *bulkRun) pass(ctx context.Context, parts iter.Seq2[filtered, error]) bool {
+	if r.complete() {
+		return true
+	}
+	for part, err := range parts {
+		r.progress = r.progress.totals()
+		if err == nil {
+			r.progress.add(store.Ended{Looked: part.looked - int64(len(part.fit))}, part.failed)
+			err = r.change(ctx, r.choose(part))
+		}
+		if !r.yield(r.progress, store.Wrap(r.op, r.queue, "", err)) || err != nil {
+			return false
+		}
+		if r.complete() {
+			break
+		}
+	}
+	return true
+}
+
+// choose returns the jobs of a page to change now. It sets the strict ones aside, and names those
+// that have moved out of reach.
+func (r *bulkRun) choose(part filtered) (ids []string) {
+	scope := r.filter.scope
+	for _, id := range part.fit {
+		group, strict := part.strict[id]
+		switch {
+		case r.filter.room(r.taken+int64(len(ids))) == 0:
+			return ids
+		case r.handled[id] || strict && scope.Strict.Groups[id] != "": // a job may be listed twice
+		case !scope.Only.Has(r.queue, r.states, id):
+			r.progress.add(store.Ended{Looked: 1}, nil)
+		case !slices.Contains(r.from, part.state):
+			if scope.Only.Exact() || part.started[id] {
+				r.record(store.Ended{Looked: 1, Left: []string{id}}, nil)
+			}
+		case strict:
+			r.setAside(id, group)
+		default:
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// change acts on jobs, in several commands if they are large.
+func (r *bulkRun) change(ctx context.Context, ids []string) error {
+	for len(ids) > 0 {
+		step, refused, err := r.send(ctx, r.from, ids)
+		if err != nil {
+			return err
+		}
+		if r.willScan { // they may be back by then
+			step.Left = nil
+		}
+		r.record(step, refused)
+		ids = ids[step.Looked:]
+	}
+	return nil
+}
+
+// record adds a step to the progress, and sees to it that its jobs are not reported again.
+func (r *bulkRun) record(step store.Ended, refused []Result) {
+	r.progress.add(step, refused)
+	r.taken += int64(len(step.IDs))
+	for i, id := range step.IDs {
+		r.filter.scope.Only.Delete(r.queue, r.states, id)
+		if step.States[i] == Active {
+			r.handled[id] = true
+		}
+	}
+	for _, id := range step.Left {
+		r.filter.scope.Only.Delete(r.queue, r.states, id)
+		r.handled[id] = true
+	}
+}

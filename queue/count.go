@@ -1,0 +1,101 @@
+package queue
+
+import (
+	"context"
+	"iter"
+	"math"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// Count returns how many jobs in a state match a filter, at most Filter.Limit. The state may be
+// Unfinished. Without a filter it needs one round trip, otherwise it reads the jobs. ErrNoQueue:
+// there is no such queue.
+func (c *Client) Count(ctx context.Context, queue string, s State, f Filter) (n int64, err error) {
+	if err := c.checkBulk(ctx, queue, s, f, States); err != nil {
+		return 0, store.Wrap("count", queue, "", err)
+	}
+	sizes := f.scope.Sizes
+	if sizes == nil {
+		sizes = map[State]int64{}
+	}
+	if !f.reads() && len(f.IDs) == 0 {
+		n, err = c.countAll(ctx, queue, s, f, sizes)
+		if err != nil || n == 0 || !f.scope.Record.Reserve(n) {
+			return n, store.Wrap("count", queue, "", err)
+		}
+		clear(sizes)
+	}
+	n, err = c.countMatches(ctx, queue, s, f, sizes)
+	return n, store.Wrap("count", queue, "", err)
+}
+
+// room returns how many more jobs the limit allows after n.
+func (f *Filter) room(n int64) int64 {
+	if f.Limit == 0 {
+		return math.MaxInt64
+	}
+	return int64(f.Limit) - n
+}
+
+// countAll counts without reading jobs, and fills in sizes.
+func (c *Client) countAll(ctx context.Context, queue string, s State, f Filter, sizes map[State]int64) (n int64, err error) {
+	all := map[State]int64{}
+	if s == Unfinished {
+		all, err = c.store.UnfinishedSizes(ctx, queue)
+	} else {
+		all[s], err = c.size(ctx, queue, s)
+	}
+	for _, state := range f.statesOf(s) {
+		sizes[state] = min(all[state], f.room(n))
+		n += sizes[state]
+	}
+	return n, err
+}
+
+// countMatches reads the jobs, and fills in sizes.
+func (c *Client) countMatches(ctx context.Context, queue string, s State, f Filter, sizes map[State]int64) (n int64, err error) {
+	if f.scope.Start, err = c.startOf(ctx, queue, f.scope); err != nil {
+		return 0, err
+	}
+	var passes []iter.Seq2[filtered, error]
+	scans := s == Unfinished && len(f.IDs) == 0
+	if !scans || f.Limit > 0 { // a limit takes the first jobs, and a scan has no order
+		passes = append(passes, c.walk(ctx, queue, s, f))
+	}
+	if scans {
+		passes = append(passes, c.scan(ctx, queue, f.statesOf(s), f))
+	}
+	seen := seenIDs{}
+	for _, pass := range passes {
+		for part, err := range pass {
+			if err != nil {
+				return n, err
+			}
+			for _, id := range part.fit {
+				if scans && !seen.add(id) {
+					continue
+				}
+				f.scope.Record.Add(queue, part.state, id)
+				sizes[part.state]++
+				if n++; f.room(n) == 0 {
+					return n, nil
+				}
+			}
+		}
+	}
+	return n, nil
+}
+
+func (c *Client) size(ctx context.Context, queue string, s State) (int64, error) {
+	switch s {
+	case Active:
+		return c.store.Redis.HLen(ctx, c.store.Keys.Of(queue, "active")).Result()
+	case Waiting:
+		pipe := c.store.Redis.Pipeline()
+		n := c.store.CountWaiting(ctx, pipe, queue)
+		store.SendPipeline(ctx, pipe)
+		return n.Size(), n.Err()
+	}
+	return c.store.Redis.ZCard(ctx, c.store.Keys.Of(queue, string(s))).Result()
+}
