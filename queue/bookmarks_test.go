@@ -58,15 +58,15 @@ var onlyGood = map[string]int{"good": 100, store.AnyKind: 0}
 func TestJobsThatWerePassedOverAreReadOnce(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		count, bodies int // bodies that a later call may read
-		job           func(i int) Request
+		count int
+		job   func(i int) Request
 	}{
-		"one kind":   {2000, 0, ofKind("other")},
-		"large jobs": {60, 0, func(int) Request { return Request{Kind: "other", Payload: make([]byte, 50<<10)} }},
-		"30 kinds and 3 priorities": {3000, 0, func(i int) Request {
+		"one kind":   {2000, ofKind("other")},
+		"large jobs": {60, func(int) Request { return Request{Kind: "other", Payload: make([]byte, 50<<10)} }},
+		"30 kinds and 3 priorities": {3000, func(i int) Request {
 			return Request{Kind: fmt.Sprint("k", i%30), JobOptions: JobOptions{Priority: Priority(5 + i/30%3)}}
 		}},
-		"three groups": {3000, 3, func(i int) Request {
+		"three groups": {3000, func(i int) Request {
 			return Request{Kind: "other", JobOptions: JobOptions{Group: fmt.Sprint("g", i%3)}}
 		}},
 	} {
@@ -85,7 +85,7 @@ func TestJobsThatWerePassedOverAreReadOnce(t *testing.T) {
 			}
 			s.bodiesRead()
 			x := s.exchange(n, store.Fetch{Want: 10, Kinds: onlyGood})
-			if read := s.bodiesRead(); read > tt.bodies || len(x.Passed) == 0 {
+			if read := s.bodiesRead(); read > 0 || len(x.Passed) == 0 {
 				t.Errorf("an empty call reads %d bodies, and names the kinds %v", read, x.Passed)
 			}
 			if want := s.addEach(1, good)[0]; ids(s.exchange(n, store.Fetch{Want: 10, Kinds: onlyGood}).Claims) != want {
@@ -184,5 +184,29 @@ func TestAGroupKeepsItsTurnWhileItsFirstJobsArePassedOver(t *testing.T) {
 		if starts["mixed"] != 5 {
 			t.Errorf("starts by group: %v", starts)
 		}
+	})
+}
+
+func TestOperatorsReachJobsThatAClaimPassesOverMeanwhile(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n, all := s.session("n-1"), s.addEach(2500, ofKind("other"))
+		var listed []string
+		for r, err := range s.c.Jobs(s.ctx, q, Waiting) {
+			s.ok(err)
+			if listed = append(listed, r.ID); len(listed) <= 3 {
+				s.exchange(n, store.Fetch{Want: 1, Kinds: onlyGood})
+			}
+		}
+		if !slices.Equal(listed, all) {
+			t.Errorf("listed %d jobs, want each of %d once and in its order", len(listed), len(all))
+		}
+		s.addEach(2000, ofKind("other"))
+		var later []string
+		for _, err := range s.c.Purge(s.ctx, q, Waiting) {
+			s.ok(err)
+			later = append(later, s.addEach(1, ofKind("other"))...)
+			s.claimAll(n, onlyGood)
+		}
+		s.wantWaiting(strings.Join(later, " "))
 	})
 }

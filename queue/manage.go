@@ -170,7 +170,7 @@ func (c *Client) Purge(ctx context.Context, queue string, states ...State) iter.
 		}
 		var p Progress
 		for _, s := range states {
-			for _, part := range start.Spans(s) {
+			for _, part := range start.PurgeSpans(s) {
 				if !c.purge(ctx, queue, part, start, &p, yield) {
 					return
 				}

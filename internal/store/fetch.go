@@ -115,8 +115,8 @@ type FetchReply struct {
 	Again    time.Duration // the session must send a Fetch within this time, also if it wants no job; 0: no need
 	At       time.Time     // by Redis's clock
 
-	heldBack   HeldBack
-	moreToRead bool
+	heldBack HeldBack
+	more     int64
 }
 
 // MaxSettle is how many results a Fetch may carry.
@@ -322,7 +322,7 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 	} else if s.c.optionalKeys(queue) > 0 {
 		s.c.grouped.Delete(queue)
 	}
-	out.heldBack, out.moreToRead = parseHeldBack(out, r), r.Int(replyMore) == 1
+	out.heldBack, out.more = parseHeldBack(out, r), r.Int(replyMore)
 	if next := r.Str(replyNextDue); next != "" {
 		out.Next = max(time.Duration(ParseInt(next)-r.Int(replyTime))*time.Millisecond, 0)
 	}

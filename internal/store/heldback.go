@@ -19,7 +19,10 @@ func HeldBackOf(r *FetchReply) HeldBack { return r.heldBack }
 
 // MoreToRead reports that a claim has stopped while it passed over jobs. The next one goes on from
 // there, so it should come soon.
-func MoreToRead(r *FetchReply) bool { return r.moreToRead }
+func MoreToRead(r *FetchReply) bool { return r.more == 1 }
+
+// OutOfSight reports that a claim has given up at an Obstacle, and that the next one will get no further.
+func OutOfSight(r *FetchReply) bool { return r.more == 2 }
 
 // AtRisk returns the key of Fetch.Kinds for the jobs of a kind that have crashed, or have failed and
 // have one attempt left. Its limit must be 0.

@@ -10,7 +10,7 @@ import (
 // note_obstacle in lua/exchange/bookmarks.lua stores the last one of a queue.
 type Obstacle struct {
 	Kind  string // of a job that the caller could not take
-	Group string // whose order holds later jobs back; "" if the claim has met too many kinds or groups
+	Group string // whose order holds later jobs back; "" if the claim has given up for another cause
 	cause string
 }
 
@@ -31,6 +31,8 @@ func (o Obstacle) String() string {
 	switch o.cause {
 	case "order":
 		return fmt.Sprintf("a job of kind %s in the ordered group %s", o.Kind, o.Group)
+	case "old":
+		return fmt.Sprintf("jobs of kind %s, which a worker can pass over only once no node of release 1.5 serves the queue", o.Kind)
 	case "groups":
 		return fmt.Sprintf("jobs of other kinds, such as %s, in more groups than a worker can look through", o.Kind)
 	}

@@ -177,7 +177,12 @@ func (s *Result) extra() (text string) {
 		if s.writesAdds() {
 			text, adds = text+"a", encodeAdds(s.claim.Fence, o.added)
 		}
-		text = fmt.Sprintf("%s %d %d%s\t%s%s", text, s.claim.header.Enqueued, o.logged, encodeLog(o.unsent()), adds, s.value(o))
+		lines, value := encodeLog(o.unsent()), s.value(o)
+		if len(lines)+len(adds)+len(value) == 0 {
+			text += " 0 0\t" // the same for many jobs, so that Redis reads it once
+			return
+		}
+		text = fmt.Sprintf("%s %d %d%s\t%s%s", text, s.claim.header.Enqueued, o.logged, lines, adds, value)
 	})
 	return "+" + strconv.Itoa(len(text)) + " " + text
 }

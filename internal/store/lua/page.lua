@@ -4,12 +4,17 @@
 -- REPLY OK ms list (id score ...) more (1: there may be some behind) last (score or number behind which to go on)
 -- AGAIN the same
 -- WHY   Goes on behind an id, also when that has left meanwhile, so none that stays is missed or shown twice. Equal scores
---       are in the order of their bytes; Lua's own comparison follows the locale of the server. Numbers of fifo do not change while jobs leave at its head; those of
---       jobs that are passed there, since their kind has no claim left, grow: such a one may be shown twice.
+--       are in the order of their bytes; Lua's own comparison follows the locale of the server. A job of fifo keeps its number,
+--       and is listed there also after rank_unsorted has moved it to waiting.
 local set = ({waiting = waiting, delayed = delayed, dead = dead, completed = completed, cancelled = cancelled})[ARGV[1]]
 local to, score, last, count = ARGV[3], ARGV[4], ARGV[5], tonumber(ARGV[6])
 
 local function line()
+  local zero = rank(usual, from_fifo) - 1 -- the first job has the number 1
+  local moved = call('ZRANGEBYSCORE', waiting, '(' .. int(zero + (tonumber(score) or 0)), to == '+inf' and '(' .. behind or int(zero + to),
+    'WITHSCORES', 'LIMIT', 0, count)
+  for i = 2, #moved, 2 do moved[i] = int(moved[i] - zero) end
+  if #moved > 0 then return {'OK', int(ms), moved, '1', moved[#moved]} end
   local before = (call('HGET', meta, 'lined') or 0) - call('LLEN', fifo)
   local start = math.max(tonumber(score) or 0, before)
   local stop = math.min(start + count, to == '+inf' and math.huge or tonumber(to))

@@ -12,6 +12,7 @@
 -- further labels count as '*', which no claim can jump over.
 local MAX_BOOKMARKS, LABEL_OTHERS, LABEL_AT_RISK = 64, '*', '!'
 local LOOK_AHEAD = 500 -- jobs that a call reads in vain
+local MORE_TO_READ, OUT_OF_SIGHT = 1, 2 -- why a claim has not seen all jobs: see REPLY
 local FIRST_SLICE, MAX_SLICE = 4, 64 -- bodies are read in growing slices, so that few are read in vain
 
 -- refused_label returns the label under which the caller may not take a job, or false; and its kind.
@@ -44,7 +45,7 @@ local function new_walker(queue, left, passed)
   end
 
   -- walker.note_obstacle tells operators that the claim could not look at all jobs: see obstacle.go. The
-  -- field obstacle of meta is '<ms> <order, groups or kinds> <kind>[ <group>]'.
+  -- field obstacle of meta is '<ms> <order, groups, kinds or old> <kind>[ <group>]'.
   function walker.note_obstacle(cause, label, group)
     if label then call('HSET', meta, 'obstacle', table.concat({int(ms), cause, kind_of(label), group}, ' ')) end
   end
@@ -179,7 +180,7 @@ end
 local RANGE_SIZE, RANGE_COUNT, PART_RELEASED, RANGE_OF_FIFO = 140737488355328, 40, 1, 19
 
 -- take_passing offers a claim the jobs that it may take, wherever they wait. It adds those that leave
--- waiting to leaving, and says whether the next claim will look further than this one.
+-- waiting to leaving, and returns why it has not seen all jobs, if that is so.
 local function take_passing(queue, left, passed, take, leaving)
   local walker = new_walker(queue, left, passed)
 
@@ -260,7 +261,9 @@ local function take_passing(queue, left, passed, take, leaving)
     if number < RANGE_OF_FIFO and (not head or head >= tonumber(behind)) then head = RANGE_OF_FIFO * RANGE_SIZE end
     number = head and floor(head / RANGE_SIZE)
   until not head or not walk(number, head)
-  if walker.is_spent() and not walker.has_advanced then walker.note_obstacle('kinds', passed[1]) end
-  return walker.is_spent() and walker.has_advanced
+  if not walker.is_spent() then return end
+  if walker.has_advanced then return MORE_TO_READ end
+  walker.note_obstacle('kinds', passed[1])
+  return OUT_OF_SIGHT
 end
 

@@ -43,7 +43,7 @@ local function open()
     sound = sound, -- no job lacks its body, and none is in two places
     entry = entry,
     listening = has_listener(listened_until), -- somebody listens for the ends of all jobs
-    settled = results and {}, -- the attempts with output that settle has ended
+    settled = results and {}, -- the attempts with output that settle has ended: {id, token, state, time, output}
     last_attempts = lines and {}, -- of the kept jobs that settle has ended (id token ...)
     grouped = grouped, timed = groups and call('ZCARD', timers) > 0,
     holds = groups and {}, -- by id: for how many ms a settled attempt holds its group, or minus its fence if it has not started

@@ -3,21 +3,27 @@
 -- Stale attempts are not in queue.settled.
 local function output(queue)
   local reported, unkept, ended = {}, {}, queue.saves and {}
-  for _, job in ipairs(queue.settled) do
-    local id, state = job.id, job.state
-    local flags, enqueued, total, text, from = match(job.extra, '^(%a*) (%d+) (%d+)([^\t]*)\t()')
-    if match(flags, 'p') then reported[#reported + 1] = id end
+  local last_extra, flags, enqueued, total, text, start, has_progress, adds_jobs
+  for i = 1, #queue.settled do
+    local job = queue.settled[i]
+    local id, token, state, time, extra = job[1], job[2], job[3], job[4], job[5]
+    if extra ~= last_extra then -- the results of a pull worker mostly have the same
+      flags, enqueued, total, text, start = match(extra, '^(%a*) (%d+) (%d+)([^\t]*)\t()')
+      last_extra, has_progress, adds_jobs = extra, match(flags, 'p'), match(flags, 'a')
+    end
+    local from = start
+    if has_progress then reported[#reported + 1] = id end
     if ended and (state == 'completed' or state == 'cancelled') then ended[#ended + 1] = id end
-    if (state == 'completed' or state == 'cancelled') and not job.time then -- the job is deleted
+    if (state == 'completed' or state == 'cancelled') and not time then -- the job is deleted
       unkept[#unkept + 1] = id
     else
-      if state == 'completed' and match(flags, 'a') then
-        local space = string.find(job.extra, ' ', from, true)
-        from = space + string.sub(job.extra, from, space - 1) + 1
-        call('HSET', adds, id, enqueued .. string.sub(job.extra, space, from - 1))
+      if state == 'completed' and adds_jobs then
+        local space = string.find(extra, ' ', from, true)
+        from = space + string.sub(extra, from, space - 1) + 1
+        call('HSET', adds, id, enqueued .. string.sub(extra, space, from - 1))
       end
-      if state == 'completed' and from <= #job.extra then call('HSET', results, id, enqueued .. ' ' .. string.sub(job.extra, from)) end
-      if text ~= '' then call('HSET', lines, id, appended(call('HGET', lines, id), enqueued, job.token, total, text)) end
+      if state == 'completed' and from <= #extra then call('HSET', results, id, enqueued .. ' ' .. string.sub(extra, from)) end
+      if text ~= '' then call('HSET', lines, id, appended(call('HGET', lines, id), enqueued, token, total, text)) end
     end
   end
   many('HDEL', progress, reported)

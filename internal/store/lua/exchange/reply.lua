@@ -33,6 +33,6 @@ local function reply(queue, verdicts, got)
   if got.more then got.again, throttled = got.again or '', throttled or '' end -- nil would end the reply
   return {gone and 'GONE' or 'OK', int(ms), verdicts, got.jobs, queue.paused or '', mine,
     queue.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, queue.limit or '', got.again, throttled,
-    got.more and 1 or nil}
+    got.more or nil}
 end
 

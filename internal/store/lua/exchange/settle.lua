@@ -27,13 +27,20 @@ end
 -- The next three functions move a job. Each returns its new state; when it is due, or until when it
 -- is kept; and true if it was cancelled in spite of its outcome.
 --
--- complete ends a job as the node says, so it mostly reads no body. A job that was removed
+-- complete ends the job of result j as the node says, so it mostly reads no body. A job that was removed
 -- meanwhile does not come back.
-local function complete(queue, id, announced)
-  local keep_ms, header = outcome.delay_ms, nil
+local result_bodies, bodies_from, bodies_to = nil, 0, 0
+local function complete(queue, j, announced)
+  local id, keep_ms, header = ids[j], outcome.delay_ms, nil
   if keep_ms > 0 and outcome.class_ == CLASS_HEADER_ONLY then
-    local body = call('HGET', jobs, id)
-    header = body and match(body, HEADER_LINE) .. '\n'
+    if j > bodies_to then -- the following results with the same act need their bodies too
+      local act = ARGV[RESULT_SIZE * j + RESULT_ACT]
+      bodies_from, bodies_to = j, j
+      while bodies_to < j + 15 and ARGV[RESULT_SIZE * (bodies_to + 1) + RESULT_ACT] == act do bodies_to = bodies_to + 1 end
+      result_bodies = call('HMGET', jobs, unpack(ids, j, bodies_to))
+    end
+    local body = result_bodies[j - bodies_from + 1]
+    header = body and string.sub(body, 1, (string.find(body, '\n', 1, true)))
     if not body then keep_ms = 0 end
   elseif keep_ms > 0 and not queue.sound and call('HEXISTS', jobs, id) == 0 then
     keep_ms = 0
@@ -85,7 +92,7 @@ end
 -- keep_attempt collects what later steps store of an attempt: its output, and its token if the job has
 -- ended and is kept. An expired job has not run, and a header without output only reserves the id.
 local function keep_attempt(queue, id, token, state, time, output)
-  if output then append(queue.settled, {id = id, token = token, state = state, time = time, extra = output}) end
+  if output then append(queue.settled, {id, token, state, time, output}) end
   if state == 'dead' or time and state ~= 'delayed' and outcome.verb ~= VERB_EXPIRE and (outcome.class_ ~= CLASS_HEADER_ONLY or output) then
     local list = queue.last_attempts
     local length = #list
@@ -137,10 +144,14 @@ local function settle(queue)
   local verdicts, seen, stopped, settled = {}, {}, {}, 0
   local plain, marked, new_tries = {}, {}, {} -- completed jobs that are deleted; cancelled ones; (id value ...)
   local unique_fields, unique_owners = unique and {}, unique and {} -- the keys of ended jobs, and their ids
+  local last_act, unique_field, output, hold_ms, announced
   for j = 1, #ids do
     local id, token, act = ids[j], ARGV[RESULT_SIZE * j + RESULT_TOKEN], ARGV[RESULT_SIZE * j + RESULT_ACT]
-    local unique_field, output, hold_ms
-    if act ~= outcome.text then unique_field, output, hold_ms = read_act(act) end -- most are like the one before
+    if act ~= last_act then -- most are like the one before
+      last_act = act
+      unique_field, output, hold_ms = read_act(act)
+      announced = listening or output and match(output, '^%a*e')
+    end
     if held[j] ~= token or seen[id] then
       verdicts[j] = VERDICT_STALE
       refuse_stale(queue, id, token, seen[id])
@@ -148,7 +159,6 @@ local function settle(queue)
       settled = settled + 1
       seen[id], stopped[settled], verdicts[j] = true, id, VERDICT_SETTLED
       if hold_ms then queue.holds[id] = hold_ms end
-      local announced = listening or output and match(output, '^%a*e')
       local state, time, is_cancelled = 'completed', nil, false
       if marks > 0 and call('SISMEMBER', cancels, id) == 1 then
         append(marked, id)
@@ -156,7 +166,7 @@ local function settle(queue)
       elseif outcome.text == VERB_COMPLETE and not announced then -- most results
         plain[#plain + 1] = id
       elseif outcome.verb == VERB_COMPLETE then
-        state, time = complete(queue, id, announced)
+        state, time = complete(queue, j, announced)
       else
         state, time, is_cancelled = move_unfinished(queue, id, announced, unique_field)
       end

@@ -24,7 +24,7 @@
 --       claim; that of each further one is higher by 1) tries (of a claim: number value ...) limit
 --       again (only of a grouped queue: the session must call within so many ms, also if it wants no job)
 --       throttled ('<jobs> <rate or groups>', if that is why the backlog is 0)
---       more (1: the claim stopped while it passed over jobs, and the next one will look further)
+--       more (1: the claim stopped while it passed over jobs, and the next one will look further; 2: it will not)
 --       (an empty part may be '', or missing at the end)
 --       | MORE ms (nothing was done: the queue is grouped, so the same turn must come with all keys)
 --       | STALE ms never (1: nor was this turn ever carried out; '' that is not known)

@@ -86,6 +86,19 @@ local function new_lane_walker(left, passed)
     open_part(g, g.score)
   end
 
+  -- walker.resume is begin if the bookmarks show that the caller may not take the next job of a group. It
+  -- then returns a label that this job may have, and the claim need not read its body.
+  function walker.resume(g)
+    open_part(g, g.score)
+    for label, score in pairs(g.range.marks) do
+      if score == g.score and g.range.began > score then
+        append(walked, g)
+        return label
+      end
+    end
+    g.range = nil
+  end
+
   -- walker.next_job makes the next job that the caller may take the only one on the page of a group.
   function walker.next_job(g)
     g.page, g.at, g.asked = {}, 1, 2
@@ -102,20 +115,23 @@ local function new_lane_walker(left, passed)
     end
   end
 
-  -- walker.finish stores the bookmarks, and says whether the next claim will look further than this one.
-  -- has_left_groups says that the claim has given up before the last group.
-  function walker.finish(has_left_groups)
+  -- walker.finish stores the bookmarks.
+  function walker.finish()
     for _, g in ipairs(walked) do
       if g.range then close_part(g) end
     end
-    if has_left_groups then
-      walker.note_obstacle('groups', passed[1])
-    elseif walker.is_spent() and not walker.has_advanced then
-      walker.note_obstacle('kinds', passed[1])
-    elseif in_order then
-      walker.note_obstacle('order', in_order.passed, in_order.name)
+  end
+
+  -- walker.explain is for a claim that has got too few jobs. It returns why it has not seen all, if that
+  -- is so. has_left_groups says that it has given up before the last group.
+  function walker.explain(has_left_groups)
+    local is_spent = walker.is_spent()
+    if is_spent and walker.has_advanced and not lane_marks.is_calm then return MORE_TO_READ end
+    if is_spent or has_left_groups then
+      walker.note_obstacle(has_left_groups and 'groups' or walker.has_advanced and 'old' or 'kinds', passed[1])
+      return OUT_OF_SIGHT
     end
-    return walker.is_spent() and walker.has_advanced and not lane_marks.is_calm
+    if in_order then walker.note_obstacle('order', in_order.passed, in_order.name) end
   end
   return walker
 end
