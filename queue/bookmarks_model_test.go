@@ -115,6 +115,8 @@ func runBookmarkModel(t *testing.T, seed int, bug ...scriptEdit) (broken string)
 	actions := []func(){m.enqueue, m.enqueue, m.cancel, m.end, m.claimSome, m.claimSome, m.claimSome}
 	for step := range 240 {
 		if step/80 == 1 && m.random.IntN(4) == 0 { // in the middle third a node of 1.5 works too
+			m.claimSome()
+			m.enqueue()
 			m.fetch(m.old, m.random.IntN(3), m.limits(false))
 		}
 		actions[m.random.IntN(len(actions))]()
