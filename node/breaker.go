@@ -63,7 +63,6 @@ type breakers struct {
 	life     context.Context
 	end      context.CancelFunc
 	watchers sync.WaitGroup
-	nodes    nodeCache
 	inUse    atomic.Bool // all is not empty; written under mu
 
 	mu      sync.Mutex

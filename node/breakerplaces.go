@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/kelpiehq/kelpie/queue"
@@ -89,7 +88,7 @@ func (s *breakers) ask(info *queue.BreakerInfo, holder string, mode BreakerMode)
 	ctx, cancel := context.WithTimeout(s.life, callTimeout)
 	defer cancel()
 	space := s.node.redis.data.Store()
-	nodes, err := s.nodes.get(ctx, s.node.redis.data)
+	nodes, err := s.node.redis.nodes.Recent(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -145,25 +144,4 @@ func othersOf(b queue.BreakerInfo, own string, nodes []queue.NodeInfo, workers [
 		}
 	}
 	return len(takers), failing
-}
-
-// nodeCache has the descriptions of the nodes. It keeps them longer in a large cluster, where all
-// nodes may fail at once.
-type nodeCache struct {
-	mu    sync.Mutex
-	nodes []queue.NodeInfo
-	until time.Time
-}
-
-func (c *nodeCache) get(ctx context.Context, from *queue.Client) ([]queue.NodeInfo, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Now().After(c.until) {
-		nodes, err := from.Nodes(ctx)
-		if err != nil {
-			return nil, err
-		}
-		c.nodes, c.until = nodes, time.Now().Add(time.Duration(len(nodes))*20*time.Millisecond)
-	}
-	return c.nodes, nil
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/node/internal/fleet"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 	"github.com/rs/zerolog"
@@ -213,7 +214,7 @@ func TestHandlersTellTheTimeOfRedis(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.redis = &redisConns{data: redis}
+	n.redis = &redisConns{data: redis, nodes: fleet.NewDirectory(redis.Nodes)}
 	var told time.Time
 	Handle(n, queue.Define[[]byte]("k"), func(_ context.Context, job *queue.Job[[]byte]) error {
 		told = job.Now()

@@ -44,6 +44,7 @@
 // most a second. So a new job arrives after one trip. If the machine freezes at that moment, this
 // job waits until the session is marked dead. An idle node with several queues blocks on their
 // wake lists. A wake-up may get lost, so once a second the node also asks how many jobs wait.
+// More than three nodes of a queue take turns at such precautions, and spread a small burst.
 //
 // # Slots and limits
 //

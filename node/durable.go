@@ -96,7 +96,7 @@ func (s *session) awaitedJobs() func() int {
 func (s *session) hasOlderPeer() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	nodes, _ := s.node.redis.data.Nodes(ctx)
+	nodes, _ := s.node.redis.nodes.Read(ctx, 0)
 	return slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return store.IsOlderNode(n.MinorFormat, n.Workers, durableSince) })
 }
 

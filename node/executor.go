@@ -46,7 +46,7 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) (handBack bool) {
 	}
 	h := node.handlers[c.Kind]
 	if h == nil && c.Broken() == nil {
-		if x.foreign.leaves(node.redis.data, c, now) {
+		if x.foreign.leaves(node.redis, c, now) {
 			return true
 		}
 		node.metrics.unserved(c)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -55,18 +54,6 @@ type fetcher struct {
 	contacted      bool                   // Redis may know this session: it needs a goodbye
 	finalReconcile bool                   // the last comparison of claims was requested
 	goodbyeUnknown bool                   // the goodbye was sent, and its outcome is unknown
-}
-
-// request is one call of the store's exchange, and its reply.
-type request struct {
-	exchange    store.Fetch
-	reservation reservation
-	offer       *pull.Offer // instead of a reservation: it claims for pull workers
-	isPoll      bool        // it waits in Redis for a job
-	pipelined   bool        // the loop does not wait for the reply
-	barrier     bool        // sent after one of unknown outcome: once it is answered, no older one can act
-	reply       *store.FetchReply
-	err         error
 }
 
 func newFetcher(s *session, slots *queueSlots) *fetcher {
@@ -166,31 +153,6 @@ func (f *fetcher) state() fetchState {
 // hasHandlers is false for a queue that only pull workers ask for.
 func (f *fetcher) hasHandlers() bool { return f.slots.limit() > 0 }
 
-// buildRequest takes results and reserves slots. Of two requests in flight each takes half,
-// or the second one would have nothing to do.
-func (f *fetcher) buildRequest() *request {
-	pool, most := f.session.node.pool, maxClaims
-	r := &request{pipelined: f.state().pipelined(), barrier: f.mustReconcile}
-	if r.pipelined {
-		most = min(most, (f.slots.limit()+1)/2)
-	}
-	f.woken.Store(false)
-	r.exchange = store.Fetch{Settle: f.jobs.take(most), Bye: f.isGoodbye()}
-	if f.session.mayClaim() && !f.mustReconcile {
-		if r.offer = f.puller.Load().offer(); r.offer != nil {
-			r.exchange.Want, r.exchange.Kinds, r.exchange.Suspects = r.offer.Want, r.offer.Kinds, r.offer.Suspects
-			r.exchange.Ahead, r.exchange.NotAhead = r.offer.Ahead, r.offer.NotAhead
-			return r
-		}
-		r.reservation = pool.reserve(f.slots, most)
-		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, f.kindLimits(r.reservation)
-		if r.exchange.Want > 0 {
-			r.exchange.Suspects = pool.reserveSuspects()
-		}
-	}
-	return r
-}
-
 // send sends a request. Unless it is pipelined, it also applies the reply.
 func (f *fetcher) send(ctx context.Context, r *request) {
 	f.contacted = true
@@ -218,12 +180,12 @@ func (f *fetcher) poll(ctx context.Context, now time.Time, state fetchState) tim
 	if wait := f.schedule.nextPoll(now, state); wait > 0 {
 		return wait
 	}
-	pool := f.session.node.pool
+	pool, portion := f.session.node.pool, f.portion(0)
 	reserved := pool.reserveIdle(f.slots)
 	if reserved.slots == 0 {
 		return longestWait
 	}
-	r := &request{isPoll: true, reservation: reserved,
+	r := &request{isPoll: true, portion: portion, reservation: reserved,
 		exchange: store.Fetch{Want: reserved.slots, Kinds: f.kindLimits(reserved), Suspects: pool.reserveSuspects()}}
 	f.polling = true
 	go func() {
@@ -248,7 +210,8 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	}
 	node, reply := f.session.node, r.reply
 	f.schedule.succeeded(time.Now(), r.isPoll)
-	f.schedule.callAgain(f.schedule.answered, reply.Again)
+	f.schedule.share = f.share()
+	f.schedule.callAgain(f.schedule.answered, reply)
 	f.answeredAt.Store(int64(f.schedule.answered.Sub(f.session.born)))
 	f.failing.Store(false)
 	node.redis.answered("exchange in queue " + f.queue)
@@ -274,7 +237,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 			f.log.Info().Str("job", id).Msg("cancelled, its handler is told to end")
 		}
 	}
-	if f.schedule.nextPipelined(time.Now(), f.state()) <= 0 { // it travels while handlers start
+	if r.portion == 0 && f.schedule.nextPipelined(time.Now(), f.state()) <= 0 { // it travels while handlers start
 		next := f.buildRequest()
 		next.pipelined = true // even if the state has just changed: a reconcile before startJobs would release these jobs
 		f.send(ctx, next)
@@ -294,6 +257,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 // startJobs runs the claimed jobs and gives back the slots that were not filled.
 func (f *fetcher) startJobs(r *request) {
 	if r.offer != nil {
+		r.offer.Rest = func(alone time.Duration) time.Duration { return f.passingPause(r, alone) }
 		f.puller.Load().deliver(r.offer, r.reply)
 		return
 	}
@@ -313,11 +277,14 @@ func (f *fetcher) startJobs(r *request) {
 	}
 	f.restsUntil.Store(0)
 	if f.schedule.replied(now, r.exchange.Want > 0, reply, func() int { return f.session.restingQueues(now) }) {
+		if len(reply.Passed) > 0 && !store.MoreToRead(reply) {
+			f.schedule.askAgainAt = now.Add(f.passingPause(r, f.schedule.askAgainAt.Sub(now)))
+		}
 		f.restsUntil.Store(int64(f.schedule.askAgainAt.Sub(f.session.born)))
 	}
 	gaveNone := r.exchange.Want > 0 && len(reply.Claims) == 0
 	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
-	pool.commit(f.slots, r.reservation, kinds, hasBacklog, reply.Passed)
+	pool.commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), reply.Passed)
 }
 
 // isResting reports that the queue had jobs and gave none a short time ago.

@@ -22,9 +22,10 @@ const (
 // or other nodes do, this node leaves such jobs in their place, and stops claiming them. Only a
 // fetcher's loop uses it.
 type foreignKinds struct {
-	kinds   map[string]*foreignKind
-	handled map[string]bool // the kinds for which running nodes of the queue had a handler at readAt
-	readAt  time.Time
+	kinds    map[string]*foreignKind
+	handled  map[string]bool // the kinds for which running nodes of the queue had a handler at readAt
+	readAt   time.Time
+	mayBeOld bool // handled is from an earlier copy, which may lack a new node
 }
 
 type foreignKind struct {
@@ -33,10 +34,10 @@ type foreignKind struct {
 }
 
 // leaves reports whether the job of a claim is left to others. If not, the caller postpones it.
-func (f *foreignKinds) leaves(client *queue.Client, c *queue.Claim, now time.Time) bool {
+func (f *foreignKinds) leaves(redis *redisConns, c *queue.Claim, now time.Time) bool {
 	k := f.kinds[c.Kind]
 	if k == nil && len(f.kinds) < manyKinds {
-		k = f.lookUp(client, c, now)
+		k = f.lookUp(redis, c, now)
 		f.remember(c.Kind, k)
 	}
 	return k != nil && k.isTaken
@@ -51,16 +52,20 @@ func (f *foreignKinds) remember(kind string, k *foreignKind) {
 
 // lookUp asks Redis who takes the kind of a claim. Unless pull workers do, it marks the kind as
 // unserved, so that a new node ends the delay of postponed jobs.
-func (f *foreignKinds) lookUp(client *queue.Client, c *queue.Claim, now time.Time) *foreignKind {
+func (f *foreignKinds) lookUp(redis *redisConns, c *queue.Claim, now time.Time) *foreignKind {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if pulled, _ := client.Store().IsPulled(ctx, c.Queue, c.Kind); pulled {
+	if pulled, _ := redis.data.Store().IsPulled(ctx, c.Queue, c.Kind); pulled {
 		return &foreignKind{isTaken: true, until: now.Add(announceEvery)}
 	}
-	_ = client.Store().MarkUnserved(ctx, c.Queue, c.Kind) // without the mark a job waits for its whole delay
+	_ = redis.data.Store().MarkUnserved(ctx, c.Queue, c.Kind) // without the mark a job waits for its whole delay
 	if now.Sub(f.readAt) >= askAgainAfter {
-		nodes, _ := client.Nodes(ctx) // without them the job is postponed
-		f.handled, f.readAt = handledKinds(nodes, c.Queue), now
+		nodes, _ := redis.nodes.Read(ctx, redis.nodes.SharedAge()) // without them the job is postponed
+		f.handled, f.readAt, f.mayBeOld = handledKinds(nodes, c.Queue), now, redis.nodes.SharedAge() > 0
+	}
+	if !f.handled[c.Kind] && f.mayBeOld {
+		nodes, _ := redis.nodes.Read(ctx, time.Since(f.readAt))
+		f.handled, f.mayBeOld = handledKinds(nodes, c.Queue), false
 	}
 	if f.handled[c.Kind] {
 		return &foreignKind{isTaken: true, until: now.Add(leaveToNodesFor)}

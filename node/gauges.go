@@ -312,7 +312,7 @@ func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	for _, q := range infos {
 		sample(ch).queue(q, g.deprecated)
 	}
-	g.stuck.collect(ctx, ch, g.n.redis.data, infos)
+	g.stuck.collect(ctx, ch, g.n.redis, infos)
 }
 
 func (s sample) memory(ctx context.Context, data *queue.Client) {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/cluster/faulty"
+	"github.com/kelpiehq/kelpie/node/internal/fleet"
+	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/sweeper"
 )
 
@@ -101,7 +103,7 @@ func (n *Node) peers(ctx context.Context) ([]string, error) { return n.gossipAdd
 // gossipAddrs returns the addresses of the other nodes whose last heartbeat is younger than
 // age.
 func (n *Node) gossipAddrs(ctx context.Context, age time.Duration) ([]string, error) {
-	nodes, err := n.redis.data.Nodes(ctx)
+	nodes, err := n.redis.nodes.Read(ctx, n.peersMaxAge())
 	if err != nil {
 		return nil, err
 	}
@@ -116,6 +118,23 @@ func (n *Node) gossipAddrs(ctx context.Context, age time.Duration) ([]string, er
 		}
 	}
 	return addrs, nil
+}
+
+// peersMaxAge is how old the descriptions may be in which gossip looks for nodes to join. A large
+// cluster need not read them again while gossip reaches every session.
+func (n *Node) peersMaxAge() time.Duration {
+	s, known := n.session.Load(), n.redis.nodes.Last()
+	if s == nil || len(known) <= fleet.Few || int64(len(known)) != s.lease.sessions.Load() {
+		return 0
+	}
+	reached := map[string]bool{s.id: true}
+	for _, session := range n.gossipSessions() {
+		reached[session] = true
+	}
+	if slices.ContainsFunc(known, func(other queue.NodeInfo) bool { return !reached[other.Session] }) {
+		return 0
+	}
+	return fleet.LongestAge(len(known))
 }
 
 func (n *Node) onMessage(_ string, msg []byte) {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	pullWait      = 2 * time.Second // for a wake token; shorter than callTimeout
+	noteEvery     = 100 * time.Millisecond // at most, a puller looks for new kinds and workers
 	announceEvery = time.Minute
 	watchAfter    = time.Second      // a younger lease needs neither heartbeats nor pull.Queue.Hold
 	retireAfter   = 15 * time.Minute // without a poll or a lease
@@ -33,6 +33,9 @@ type pulls struct {
 	left   sync.Map     // claimed -> true: durable leases that go on after this session
 	taken  sync.Map     // claimed -> true: those of dead sessions that this one watches
 	outage atomic.Int64 // when Redis last failed or was slow, since the start of the session
+
+	changed chan struct{} // one slot: the watcher may have to wait for other queues
+	noting  chan struct{} // one slot: see awaitTurn
 
 	mu    sync.Mutex                 // held while a queue is added, and while the phase changes
 	start func(*puller, bool)        // runs a puller, and its fetcher if that is new
@@ -96,7 +99,11 @@ func (s *session) pullerOf(name string) (*puller, error) {
 	}
 	if all[at].puller.Load() == nil {
 		p := &puller{fetcher: all[at], changed: make(chan struct{}, 1)}
-		p.polls = s.pulls.board.NewQueue(func() { notify(p.jobs.changed); notify(p.changed) })
+		p.polls = s.pulls.board.NewQueue(func() {
+			notify(p.jobs.changed)
+			notify(p.changed)
+			notify(s.pulls.changed)
+		})
 		all[at].puller.Store(p)
 		s.pulls.start(p, isNew)
 	}
@@ -297,7 +304,7 @@ func (p *puller) dropSettled(ctx context.Context, attempts []*attempt) error {
 	return nil
 }
 
-// watch holds a connection while workers use the queue. It returns when ctx ends, or when it has
+// watch calls serve while workers use the queue. It returns when ctx ends, or when it has
 // retired the queue and stopped its fetcher.
 func (p *puller) watch(ctx context.Context, stopFetcher func()) {
 	for {
@@ -310,64 +317,59 @@ func (p *puller) watch(ctx context.Context, stopFetcher func()) {
 				return
 			}
 		case <-p.changed:
-			if w, err := p.session.node.redis.waiter(); err != nil { // it reads the file with the password
-				p.session.node.redis.warn("wait for jobs of pull workers", err)
-			} else {
-				p.serve(ctx, w)
-			}
+			p.serve(ctx)
 		}
 	}
 }
 
-// serve waits for the queue's wake token while polls are open. It also announces their kinds and
-// workers, and looks for settled jobs once a second.
-func (p *puller) serve(ctx context.Context, w *waiter) {
+// serve announces the kinds and workers of the polls, and looks for settled jobs once a second.
+func (p *puller) serve(ctx context.Context) {
 	var expediting sync.WaitGroup
 	defer expediting.Wait()
-	defer w.close()
-	defer context.AfterFunc(ctx, w.close)()
+	data := p.session.node.redis.data.Store()
 	var announced []string
 	var announceAt, checkedAt time.Time
 	for kinds := p.polls.Kinds(); len(kinds) > 0 && ctx.Err() == nil; kinds = p.polls.Kinds() {
+		endTurn := p.session.pulls.awaitTurn()
 		if !slices.Equal(kinds, announced) || time.Now().After(announceAt) {
 			announced, announceAt = kinds, time.Now().Add(announceEvery)
-			if w.Store().MarkPulled(ctx, p.queue, kinds) != nil {
+			if data.MarkPulled(ctx, p.queue, kinds) != nil {
 				announceAt = time.Now().Add(time.Second)
 			} else {
 				expediting.Go(func() { p.session.expedite(ctx, []string{p.queue}, kinds) })
 			}
 		}
-		p.storePolls(ctx, w.Store())
+		p.storePolls(ctx, data)
+		endTurn()
 		if time.Since(checkedAt) >= time.Second {
 			checkedAt = time.Now()
 			_ = p.dropSettled(ctx, slices.DeleteFunc(p.jobs.attempts.all(), func(a *attempt) bool { return !a.leased })) // the next check follows
 		}
-		if p.polls.Idle() {
-			p.awaitToken(ctx, w.Store())
-			continue
-		}
+		sleep(ctx, noteEvery)
 		select {
 		case <-ctx.Done():
 		case <-p.changed:
-		case <-time.After(time.Second):
+		case <-time.After(time.Second - noteEvery):
 		}
 	}
 }
 
-// awaitToken wakes the fetcher if the queue gets a job. A token may get lost, so without one it
-// asks whether jobs wait. After an error the fetcher finds out what is wrong.
-func (p *puller) awaitToken(ctx context.Context, s *store.Store) {
-	woken, err := s.WaitForJobs(ctx, []string{p.queue}, pullWait)
-	if err != nil {
-		sleep(ctx, pauseAfter(3))
-	} else if woken == "" {
-		if sizes, err := s.Backlogs(ctx, []string{p.queue}); err == nil && sizes[0] == 0 {
-			return
-		}
+// awaitTurn lets the pullers write their notes one after the other. Otherwise a poll for many queues
+// would open a connection for each. The wait is short, since the master of one queue may be away.
+func (p *pulls) awaitTurn() (end func()) {
+	select {
+	case p.noting <- struct{}{}:
+		return func() { <-p.noting }
+	case <-time.After(noteEvery):
+		return func() {}
 	}
+}
+
+// isIdle reports that polls are open and no job is known. p may be nil.
+func (p *puller) isIdle() bool { return p != nil && p.polls.Idle() }
+
+// wake has the fetcher ask for the open polls.
+func (p *puller) wake() {
 	p.polls.Wake()
-	if p.polls.Due(time.Now()) > 0 { // the poll has ended: a request passes the token on
-		p.woken.Store(true)
-	}
 	notify(p.jobs.changed)
 }

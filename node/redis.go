@@ -17,6 +17,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/flows"
+	"github.com/kelpiehq/kelpie/node/internal/fleet"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -31,6 +32,7 @@ type redisConns struct {
 	control       *queue.Client // heartbeats, lock
 	data          *queue.Client // requests of the queues, sweeps, reads
 	flows         *queue.Client // the sweeper's work on flows
+	nodes         *fleet.Directory
 
 	cfg      Config
 	log      zerolog.Logger
@@ -67,6 +69,7 @@ func connectRedis(c Config, log zerolog.Logger, limiter *logLimiter) (r *redisCo
 	}
 	flowClient.AddHook(hook{call: r.guard.call})
 	r.data, r.flows, r.clients = data, flowSpace, []redis.UniversalClient{r.controlClient, client, flowClient}
+	r.nodes = fleet.NewDirectory(data.Nodes)
 	return r, nil
 }
 

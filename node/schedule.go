@@ -3,9 +3,11 @@ package node
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/fleet"
 )
 
 const (
@@ -42,6 +44,9 @@ type schedule struct {
 	askAgainAt  time.Time // for a queue that had jobs and gave none
 	dueAt       time.Time // when the next delayed job can be promoted; zero if there is none
 	againAt     time.Time // a grouped queue needs a request then, also without free slots; zero if it does not
+
+	share   fleet.Share // of this node in the precautions of the queue, at the last reply
+	portion int         // of a burst that the next request takes
 
 	keepsUp bool // the last reply had no backlog, and the queue has no limit
 
@@ -159,7 +164,11 @@ func (s *schedule) succeeded(now time.Time, poll bool) {
 
 // callAgain plans the request that a grouped queue asks for. Replies can arrive out of order, so
 // the earliest time counts until a request is sent.
-func (s *schedule) callAgain(now time.Time, within time.Duration) {
+func (s *schedule) callAgain(now time.Time, r *store.FetchReply) {
+	within := r.Again
+	if store.IsStandby(r) {
+		within = s.share.Pause(now, within, within)
+	}
 	if at := now.Add(within); within > 0 && (s.againAt.IsZero() || at.Before(s.againAt)) {
 		s.againAt = at
 	}
@@ -194,25 +203,41 @@ func pauseAfter(failures int) time.Duration {
 // in that state.
 func (s *schedule) replied(now time.Time, asked bool, r *store.FetchReply, resting func() int) (rests bool) {
 	gaveNone := asked && len(r.Claims) == 0 && r.Backlog > 0
-	shrunk := r.Backlog < s.backlog && !r.Paused
+	takenByOthers := r.Limited && s.share.IsShared() // the next free place comes with a wake token
+	shrunk := r.Backlog < s.backlog && !r.Paused && !takenByOthers
+	watchesDue := r.Next >= 0 && (s.dueAt.After(now) || s.share.IsDrawn() || slices.ContainsFunc(r.Claims, wasDelayed))
+	s.planPortion(r)
 	s.backlog, s.dueAt, s.askAgainAt = r.Backlog, time.Time{}, time.Time{}
 	s.keepsUp = r.Backlog == 0 && !r.Limited
-	if r.Next >= 0 {
+	if watchesDue {
 		s.dueAt = now.Add(r.Next + dueMargin)
 	}
-	pause := emptyPause
 	switch {
 	case store.MoreToRead(r):
 		s.askAgainAt = now.Add(shrunkPause)
 		return true
 	case len(r.Passed) > 0:
-		pause = kindLimitPause
+		s.askAgainAt = now.Add(time.Duration(1+resting()) * kindLimitPause)
+		return true
 	case gaveNone && shrunk:
 		s.askAgainAt = now.Add(shrunkPause)
 		return false
 	case !gaveNone:
 		return false
 	}
-	s.askAgainAt = now.Add(time.Duration(1+resting()) * pause)
+	s.askAgainAt = now.Add(s.share.Pause(now, emptyPause, time.Duration(1+resting())*emptyPause))
 	return true
+}
+
+// wasDelayed reports that a job had a due time. Its node watches the next one, so some node always does.
+func wasDelayed(c *store.Claim) bool { return c.Attempt > 1 || c.DueAt.After(c.EnqueuedAt) }
+
+// planPortion sets the node's part of the backlog. It doubles while jobs are left, since the other
+// nodes may be full.
+func (s *schedule) planPortion(r *store.FetchReply) {
+	if r.Backlog == 0 {
+		s.portion = len(r.Claims)
+		return
+	}
+	s.portion = max(s.portion, 2*len(r.Claims), r.Backlog/max(s.share.Nodes, 1))
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/lock"
+	"github.com/kelpiehq/kelpie/node/internal/fleet"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/sweeper"
 )
@@ -39,6 +40,7 @@ type session struct {
 
 	fetchers       []*fetcher // of the node's own queues
 	pulls          pulls
+	fleet          *fleet.View
 	loops          []*loop
 	workers        workers
 	handlersCtx    context.Context // once it has ended, so have the contexts of all handlers
@@ -68,6 +70,7 @@ type session struct {
 func newSession(n *Node, id string) (*session, error) {
 	in := &session{node: n, id: id, born: time.Now(), lost: make(chan struct{}), redisLostData: make(chan struct{}, 1), watch: sweeper.NewWatch()}
 	in.pulls.open, in.resumed = make(chan struct{}), make(chan struct{}, 1)
+	in.fleet, in.pulls.changed, in.pulls.noting = fleet.NewView(id), make(chan struct{}, 1), make(chan struct{}, 1)
 	if n.redis.waited.Swap(false) {
 		in.pulls.outage.Store(1) // it has just ended
 	}
@@ -114,6 +117,7 @@ func (s *session) enter(p phase) {
 	defer s.pulls.mu.Unlock()
 	s.currentPhase.Store(int32(max(p, s.phase())))
 	s.pulls.board.SetClosed(s.draining())
+	notify(s.pulls.changed)
 	for _, f := range s.allFetchers() {
 		notify(f.jobs.changed)
 	}
@@ -208,6 +212,7 @@ func (s *session) run(ctx, life context.Context) error {
 		looping.Go(func() { l.start(loops, l.name == s.node.cfg.Stuck) })
 	}
 	looping.Go(func() { s.activityLoop(loops) })
+	looping.Go(func() { s.countLoop(loops) })
 	looping.Go(func() { s.markerLoop(loops) })
 	looping.Go(func() { s.failoverLoop(loops) })
 	looping.Go(func() { s.reportLoop(loops) })
@@ -288,7 +293,7 @@ func (s *session) info() []byte {
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
 		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Limits: app.limits, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
 		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since, Leased: leased, Outboxes: n.outboxes(),
-		Breakers: breakers, BreakerModes: modes,
+		Breakers: breakers, BreakerModes: modes, Passing: s.fleet.Passing(time.Now()),
 	})
 	return b
 }

@@ -21,10 +21,10 @@ type stuckGauge struct {
 }
 
 // collect leaves out a queue that it cannot read.
-func (g *stuckGauge) collect(ctx context.Context, s sample, data *queue.Client, queues []queue.QueueInfo) {
+func (g *stuckGauge) collect(ctx context.Context, s sample, redis *redisConns, queues []queue.QueueInfo) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	nodes, before := sync.OnceValues(func() ([]queue.NodeInfo, error) { return data.Nodes(ctx) }), g.searches
+	nodes, before := sync.OnceValues(func() ([]queue.NodeInfo, error) { return redis.nodes.Read(ctx, redis.nodes.SharedAge()) }), g.searches
 	g.searches = map[string]*stuck.Search{}
 	for _, q := range queues {
 		if q.Waiting+q.Delayed+q.Active == 0 {
@@ -38,7 +38,7 @@ func (g *stuckGauge) collect(ctx context.Context, s sample, data *queue.Client, 
 		g.searches[q.Name] = search
 		live, err := nodes()
 		for step := 0; err == nil && (step == 0 || step < searchSteps && search.GoesOn()); step++ {
-			err = search.Step(ctx, data.Store(), queue.ServedBy(live), q.Name)
+			err = search.Step(ctx, redis.data.Store(), queue.ServedBy(live), q.Name)
 		}
 		var age time.Duration
 		if len(search.Found) > 0 {

@@ -45,7 +45,7 @@ func (s *session) expedite(ctx context.Context, queues, kinds []string) {
 // mayHaveOldNodes reports whether a node before format 1.4 may be alive. A job that such a node
 // has snoozed can look like one without a handler, and must not start early.
 func (s *session) mayHaveOldNodes(ctx context.Context) bool {
-	nodes, err := s.node.redis.data.Nodes(ctx)
+	nodes, err := s.node.redis.nodes.Read(ctx, 0)
 	return err != nil || slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool { return store.IsOlderNode(n.MinorFormat, n.Workers, 4) })
 }
 

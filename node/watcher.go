@@ -2,120 +2,243 @@ package node
 
 import (
 	"context"
-	"net"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
-	"github.com/kelpiehq/kelpie/internal/store"
-	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/internal/sentinel"
 )
 
 const (
-	// longestWait bounds a wait for wake tokens, and so the delay by a lost token.
+	// longestWait is the time between two looks for a backlog, and so the delay by a lost token. It
+	// also bounds a wait for wake tokens. Many nodes share both: see package fleet.
 	longestWait = time.Second
-	// replyWait bounds the wait for pending replies before the wait for tokens, which cannot be
-	// interrupted.
-	replyWait = 250 * time.Millisecond
+	// replyWait bounds the wait for pending replies before the wait for tokens. pullReplyWait does
+	// so for the requests of pull workers, and while these wait for a job.
+	replyWait     = 250 * time.Millisecond
+	pullReplyWait = 10 * time.Millisecond
 )
 
-// watchQueues waits for the wake tokens of all queues while slots are free. It passes a
-// token on to the fetcher of the queue. Tokens may get lost, so once a second it also asks how
-// many jobs wait. A node of one queue needs no watcher: its fetcher leaves a long poll.
-func (s *session) watchQueues(ctx context.Context, w *loopWatchdog) {
-	if len(s.fetchers) <= 1 {
-		return
+// watcher waits for the wake tokens of all queues that have free slots or open polls. It passes a
+// token on to the fetcher of the queue. Tokens may get lost, so it also asks how many jobs wait.
+// The handlers of a node with one queue do not need it: their fetcher leaves a long poll.
+type watcher struct {
+	*session
+	own      int           // so many of the first fetchers need it for their handlers
+	freed    chan struct{} // pool.freed, or nil if own is 0
+	looked   time.Time     // for a backlog
+	failures int           // of waits in a row
+
+	lookFailed bool // the next look does not wait for a turn
+}
+
+// tokenWait is one wait for wake tokens.
+type tokenWait struct {
+	own    []string            // the queues that it watches for handlers
+	queues []string            // these, and those for pull workers
+	has    map[string]struct{} // queues as a set; nil until it is needed
+
+	woken *puller // of the queue whose token it took
+	err   error
+}
+
+// watchQueues runs the watcher until ctx ends.
+func (s *session) watchQueues(ctx context.Context, watchdog *loopWatchdog) {
+	w := &watcher{session: s}
+	if len(s.fetchers) > 1 {
+		w.own, w.freed = len(s.fetchers), s.node.pool.freed
 	}
-	var looked time.Time
-	pool, failures := s.node.pool, 0
 	for turn := 0; ctx.Err() == nil; turn++ {
-		w.begin() // the waits below are short, so they count as work
-		if time.Since(looked) >= longestWait {
-			looked = time.Now()
-			s.lookForBacklog(ctx)
-		}
-		// A queue that is empty after these replies is part of the next wait for tokens. Otherwise
-		// its next job could wait for a second.
-		pool.waitWhile(ctx, replyWait, func() bool { return s.mayClaim() && pool.fetchPending() })
-		var queues []string
-		if s.mayClaim() {
-			queues = pool.watchable(turn)
-		}
-		if len(queues) == 0 {
-			select {
-			case <-ctx.Done():
-			case <-pool.freed:
-			case <-time.After(longestWait - time.Since(looked)):
-			}
+		watchdog.begin() // the waits below are short, so they count as work
+		w.lookIfDue(ctx)
+		w.awaitReplies(ctx)
+		wait := &tokenWait{own: w.forHandlers(turn)}
+		wait.queues = wait.own
+		w.addPulled(wait, turn)
+		if len(wait.queues) == 0 {
+			w.awaitChange(ctx, w.freed, nil)
 			continue
 		}
-		queue, err := s.wake.Store().WaitForJobs(ctx, queues, longestWait)
-		pool.resetWatch()
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil {
-			s.node.redis.failed("wait for jobs", err)
-			looked = time.Time{} // jobs may have come without a token
-			sleep(ctx, backoff(min(failures, 3)))
-			failures++
-			continue
-		}
-		if queue != "" {
-			s.wakeFetcher(queue)
-		}
-		failures = 0
-		s.node.redis.answered("wait for jobs")
-	}
-}
-
-// lookForBacklog asks by one call which queues have jobs, and wakes their fetchers. It
-// leaves out those that fail or rest, which ask again by themselves. A queue that cannot be
-// counted is woken too: its fetcher will report what is wrong.
-func (s *session) lookForBacklog(ctx context.Context) {
-	if !s.mayClaim() {
-		return
-	}
-	sizes, err := s.node.redis.data.Store().Backlogs(ctx, s.node.cfg.queueNames()) // in the order of s.fetchers
-	if err != nil {
-		s.node.redis.failed("look for a backlog", err)
-		return
-	}
-	s.node.redis.answered("look for a backlog")
-	now := time.Now()
-	for i, f := range s.fetchers {
-		if sizes[i] != 0 && !f.failing.Load() && !f.isResting(now) {
-			s.node.pool.setBacklog(f.slots, true)
-			notify(f.slots.notify)
+		w.awaitToken(ctx, wait)
+		s.node.pool.resetWatch()
+		if ctx.Err() == nil {
+			w.afterWait(ctx, wait)
 		}
 	}
 }
 
-// wakeFetcher has a queue's fetcher send a request.
-func (s *session) wakeFetcher(queue string) {
-	for _, f := range s.fetchers {
-		if f.queue == queue {
-			f.woken.Store(true)
-			if !f.failing.Load() {
-				s.node.pool.setBacklog(f.slots, true)
-			}
-			notify(f.jobs.changed)
+// awaitReplies waits for the pending requests of handlers. A queue that is empty after them is part
+// of the next wait for tokens. Otherwise its next job could wait for a second.
+func (w *watcher) awaitReplies(ctx context.Context) {
+	if w.own == 0 {
+		return
+	}
+	pool, began := w.node.pool, time.Now()
+	pool.waitWhile(ctx, replyWait, func() bool {
+		return w.mayClaim() && pool.fetchPending() && (time.Since(began) < pullReplyWait || len(w.idlePullers()) == 0)
+	})
+}
+
+// forHandlers returns the queues to watch for the node's own handlers.
+func (w *watcher) forHandlers(turn int) []string {
+	if w.own == 0 || !w.mayClaim() {
+		return nil
+	}
+	return w.node.pool.watchable(turn)
+}
+
+func (w *watcher) idlePullers() (idle []*puller) {
+	for _, f := range w.allFetchers() {
+		if p := f.puller.Load(); p.isIdle() && w.mayClaim() {
+			idle = append(idle, p)
 		}
 	}
+	return idle
+}
+
+// unwatchedPulled returns the queues in which pull workers wait for a job, and which a wait lacks.
+func (w *watcher) unwatchedPulled(wait *tokenWait) (queues []string) {
+	for _, p := range w.idlePullers() {
+		if len(wait.has) < len(wait.queues) {
+			wait.has = map[string]struct{}{}
+			for _, name := range wait.queues {
+				wait.has[name] = struct{}{}
+			}
+		}
+		if _, has := wait.has[p.queue]; !has {
+			queues = append(queues, p.queue)
+		}
+	}
+	return queues
+}
+
+// addPulled adds the queues of pull workers to a wait. Redis takes the first token that it finds, so
+// turn rotates the queues.
+func (w *watcher) addPulled(wait *tokenWait, turn int) {
+	if pulled := w.unwatchedPulled(wait); len(pulled) > 0 {
+		all := slices.Concat(wait.own, pulled)
+		wait.queues = slices.Concat(all[turn%len(all):], all[:turn%len(all)])
+	}
+}
+
+// awaitChange waits until the queues to watch may have changed, or the next look is due. It returns
+// false if done was closed or ctx has ended.
+func (w *watcher) awaitChange(ctx context.Context, freed, done <-chan struct{}) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-done:
+		return false
+	case <-freed:
+	case <-w.pulls.changed:
+	case <-time.After(longestWait - time.Since(w.looked)):
+	}
+	return true
+}
+
+// awaitToken carries out a wait. It ends the wait early if pull workers need a further queue, or if
+// handlers need one and it has none of theirs.
+func (w *watcher) awaitToken(ctx context.Context, wait *tokenWait) {
+	call, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done, length := make(chan struct{}), w.lengthOf(wait)
+	go func() {
+		defer close(done)
+		name, err := w.store.WaitForJobs(call, w.wake.Store(), wait.queues, length)
+		if name != "" {
+			wait.woken = w.wakeFetcher(name, wait)
+		} else if call.Err() == nil {
+			wait.err = err
+		}
+	}()
+	freed := w.freed
+	if len(wait.own) > 0 {
+		freed = nil
+	}
+	for isEnding := false; w.awaitChange(ctx, freed, done); w.lookIfDue(ctx) {
+		if !isEnding && (len(w.unwatchedPulled(wait)) > 0 || freed != nil && len(w.forHandlers(0)) > 0) {
+			isEnding = true
+			w.endWait(ctx, cancel)
+		}
+	}
+	<-done // the session closes the connection when ctx ends
+}
+
+// lengthOf returns how long a wait may last. It is short if it leaves out queues of handlers, since
+// their fetchers poll meanwhile.
+func (w *watcher) lengthOf(wait *tokenWait) time.Duration {
+	if w.failures > 0 || len(wait.own) > 0 && len(wait.own) < w.own {
+		return longestWait
+	}
+	return w.fleet.Smallest(wait.queues).Period(longestWait).Truncate(time.Second)
+}
+
+// endWait ends the present wait. If that fails, the looks find the jobs until the wait is over.
+func (w *watcher) endWait(ctx context.Context, cancelWait func()) {
+	if w.node.redis.isCluster() {
+		cancelWait()
+		return
+	}
+	_ = w.store.EndWait(sentinel.Unconfirmed(ctx))
+}
+
+// afterWait pauses after a failure. After a token for pull workers it waits for their request, so
+// that the next wait can have this queue again.
+func (w *watcher) afterWait(ctx context.Context, wait *tokenWait) {
+	if wait.err != nil {
+		if len(wait.own) > 0 {
+			w.node.redis.failed("wait for jobs", wait.err)
+		}
+		for _, p := range w.idlePullers() { // their fetchers find out what is wrong
+			p.wake()
+		}
+		w.looked = time.Time{} // jobs may have come without a token
+		sleep(ctx, backoff(min(w.failures, 3)))
+		w.failures++
+		return
+	}
+	w.failures = 0
+	w.node.redis.answered("wait for jobs")
+	if wait.woken != nil {
+		waitWhile(ctx, w.pulls.changed, pullReplyWait, func() bool { return wait.woken.polls.Asking(time.Now()) })
+	}
+}
+
+// wakeFetcher has a queue's fetcher send a request, which passes the token on. It returns the
+// puller of the queue, or nil.
+func (w *watcher) wakeFetcher(queue string, wait *tokenWait) *puller {
+	for _, f := range w.allFetchers() {
+		if f.queue != queue {
+			continue
+		}
+		p := f.puller.Load()
+		f.woken.Store(true)
+		if !f.failing.Load() && f.hasHandlers() && (p == nil || slices.Contains(wait.own, queue)) {
+			w.node.pool.setBacklog(f.slots, true)
+		}
+		if p != nil {
+			p.polls.Wake()
+		}
+		notify(f.jobs.changed)
+		return p
+	}
+	return nil
 }
 
 // waitWhile waits as long as the condition holds, at most so long. It checks the condition again
 // when a slot is free or a request was answered.
 func (p *pool) waitWhile(ctx context.Context, limit time.Duration, condition func() bool) {
+	waitWhile(ctx, p.freed, limit, condition)
+}
+
+// waitWhile is pool.waitWhile for any event.
+func waitWhile(ctx context.Context, event <-chan struct{}, limit time.Duration, condition func() bool) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	for condition() {
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.freed:
+		case <-event:
 		case <-timer.C:
 			return
 		}
@@ -217,74 +340,4 @@ func (p *pool) resetWatchLocked() {
 	for _, s := range p.queues {
 		s.unwatched = false
 	}
-}
-
-// waiter is a client for one blocking call at a time, or on a cluster one for each queue. Such
-// a call ends early only if its connection is closed.
-type waiter struct {
-	*queue.Client
-	client redis.UniversalClient
-	calls  sync.WaitGroup
-	mu     sync.Mutex // held while calls grows; guards the rest
-	conns  []net.Conn
-	closed bool
-}
-
-func (r *redisConns) waiter() (*waiter, error) {
-	w := &waiter{}
-	var err error
-	pool := 1
-	if r.isCluster() {
-		pool += store.MaxBlocking
-	}
-	if w.client, w.Client, err = r.connect(pool, callTimeout); err != nil {
-		return nil, err
-	}
-	w.client.AddHook(hook{call: r.guard.call})
-	w.client.AddHook(hook{call: w.call, dialed: w.dialed})
-	return w, nil
-}
-
-// close ends the blocking call and refuses further ones. It closes the client only after
-// that: go-redis prints a warning if a connection is closed while its reply arrives.
-func (w *waiter) close() {
-	w.mu.Lock()
-	w.closed = true
-	w.mu.Unlock()
-	w.interrupt()
-	w.calls.Wait()
-	_ = w.client.Close()
-}
-
-// interrupt ends the blocking call. The next call makes a new connection.
-func (w *waiter) interrupt() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, conn := range w.conns {
-		_ = conn.Close()
-	}
-	w.conns = nil
-}
-
-func (w *waiter) dialed(conn net.Conn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.conns = append(w.conns[max(len(w.conns)-4*store.MaxBlocking, 0):], conn) // the oldest ones are long closed
-	if w.closed {                                                              // close may have missed this connection
-		_ = conn.Close()
-	}
-}
-
-func (w *waiter) call(_ context.Context, _ redis.Cmder, next func() error) error {
-	w.mu.Lock()
-	closed := w.closed
-	if !closed {
-		w.calls.Add(1)
-	}
-	w.mu.Unlock()
-	if closed {
-		return redis.ErrClosed
-	}
-	defer w.calls.Done()
-	return next()
 }

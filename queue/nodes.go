@@ -68,6 +68,10 @@ type NodeInfo struct {
 	Breakers     []BreakerInfo     `json:"breakers,omitempty"`
 	BreakerModes map[string]string `json:"breaker_modes,omitempty"`
 
+	// Passing identifies the requests that the node repeats to find jobs behind kinds that it may not
+	// take. Nodes with the same value take turns. Older releases do not report it.
+	Passing []string `json:"passing,omitempty"`
+
 	// Outboxes are those that the node relays.
 	Outboxes []OutboxInfo `json:"outboxes,omitempty"`
 

@@ -286,6 +286,13 @@ func (q *Queue) Idle() bool {
 	return len(q.groups) > 0 && !q.mayHave && q.inFlight == 0
 }
 
+// Asking reports that a request for the polls is in flight or due.
+func (q *Queue) Asking(now time.Time) bool {
+	q.board.mu.Lock()
+	defer q.board.mu.Unlock()
+	return q.inFlight > 0 || slices.ContainsFunc(q.groups, func(g *group) bool { return q.due(g, now) <= 0 })
+}
+
 // Wake notes that jobs may wait.
 func (q *Queue) Wake() {
 	q.board.mu.Lock()

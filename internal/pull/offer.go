@@ -20,6 +20,10 @@ type Offer struct {
 	Suspects store.Room // one at most
 	Taker    string     // the worker that gets it
 
+	// Rest returns the pause after a reply that has only other kinds, given that of a single node.
+	// The caller may replace it before Deliver. It must not call the board.
+	Rest func(alone time.Duration) time.Duration
+
 	taker *poll
 	queue *Queue
 	group *group
@@ -35,7 +39,7 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 	if at < 0 {
 		return nil
 	}
-	o := &Offer{queue: q, group: q.groups[at]}
+	o := &Offer{queue: q, group: q.groups[at], Rest: func(alone time.Duration) time.Duration { return alone }}
 	q.groups = append(slices.Delete(q.groups, at, at+1), o.group)
 	q.mayHave, q.inFlight = false, q.inFlight+1
 	for e := o.group.polls.Front(); e != nil && o.Want < most; e = e.Next() {
@@ -131,7 +135,7 @@ func (o *Offer) answer(reply *store.FetchReply) {
 	if store.MoreToRead(reply) {
 		o.group.restUntil = time.Now().Add(readOnPause)
 	} else if len(reply.Passed) > 0 {
-		o.group.restUntil = time.Now().Add(time.Duration(len(q.groups)) * otherKindsPause)
+		o.group.restUntil = time.Now().Add(o.Rest(time.Duration(len(q.groups)) * otherKindsPause))
 	} else if reply.Backlog == 0 {
 		for _, g := range q.groups {
 			g.restUntil = time.Time{}

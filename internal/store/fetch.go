@@ -117,6 +117,7 @@ type FetchReply struct {
 
 	heldBack HeldBack
 	more     int64
+	standby  bool
 }
 
 // MaxSettle is how many results a Fetch may carry.
@@ -288,6 +289,7 @@ const (
 	replyAgain
 	replyThrottled
 	replyMore
+	replyStandby
 )
 
 // parseReply reads the reply to a request with settled results. op is the call that sent them.
@@ -323,6 +325,7 @@ func (s *Session) parseReply(op, queue string, r Reply, settled int) (*FetchRepl
 		s.c.grouped.Delete(queue)
 	}
 	out.heldBack, out.more = parseHeldBack(out, r), r.Int(replyMore)
+	out.standby = r.Int(replyStandby) == 1
 	if next := r.Str(replyNextDue); next != "" {
 		out.Next = max(time.Duration(ParseInt(next)-r.Int(replyTime))*time.Millisecond, 0)
 	}

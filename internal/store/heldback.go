@@ -24,6 +24,9 @@ func MoreToRead(r *FetchReply) bool { return r.more == 1 }
 // OutOfSight reports that a claim has given up at an Obstacle, and that the next one will get no further.
 func OutOfSight(r *FetchReply) bool { return r.more == 2 }
 
+// IsStandby reports that Again is only a precaution: another session keeps the alarm of the queue.
+func IsStandby(r *FetchReply) bool { return r.standby }
+
 // AtRisk returns the key of Fetch.Kinds for the jobs of a kind that have crashed, or have failed and
 // have one attempt left. Its limit must be 0.
 func AtRisk(kind string) string { return kind + "!" }

@@ -20,21 +20,39 @@ func (c *Store) WaitForJobs(ctx context.Context, queues []string, wait time.Dura
 	return c.waitFor(ctx, "wake", queues, wait)
 }
 
+// WaitForJobs is Store.WaitForJobs with a connection of the client on. EndWait ends it early. On a
+// cluster the end of ctx does that.
+func (s *Session) WaitForJobs(ctx context.Context, on *Store, queues []string, wait time.Duration) (string, error) {
+	return on.waitFor(ctx, "wake", queues, wait, s.waitKey())
+}
+
+// EndWait ends the present WaitForJobs of the session, or else its next one. Closing the connection
+// would do that too, but could lose a token.
+func (s *Session) EndWait(ctx context.Context) error {
+	return Wrap("end a wait", "", "", s.c.Force(ctx, func(pipe redis.Pipeliner) {
+		pipe.LPush(ctx, s.waitKey(), "1")
+		pipe.Expire(ctx, s.waitKey(), time.Second)
+	}))
+}
+
+func (s *Session) waitKey() string { return s.c.Keys.Shared("wait:" + s.id) }
+
 // WaitForDue blocks until a queue has a new earliest due time, or until wait is over. It
 // returns that queue, or "". queues and wait are as for WaitForJobs.
 func (c *Store) WaitForDue(ctx context.Context, queues []string, wait time.Duration) (string, error) {
 	return c.waitFor(ctx, "poke", queues, wait)
 }
 
-func (c *Store) waitFor(ctx context.Context, what string, queues []string, wait time.Duration) (string, error) {
+// waitFor takes a token. Outside a cluster, an entry in one of the lists endKeys also ends the wait.
+func (c *Store) waitFor(ctx context.Context, what string, queues []string, wait time.Duration, endKeys ...string) (string, error) {
 	if c.Cluster != nil {
 		return c.waitOnCluster(ctx, what, queues, max(wait, time.Second))
 	}
-	keys := make([]string, len(queues))
+	keys := make([]string, len(queues), len(queues)+len(endKeys))
 	for i, q := range queues {
 		keys[i] = c.Keys.Of(q, what)
 	}
-	got, err := c.Redis.BLPop(ctx, max(wait, time.Second), keys...).Result()
+	got, err := c.Redis.BLPop(ctx, max(wait, time.Second), append(keys, endKeys...)...).Result()
 	if IsNil(err) {
 		return "", nil
 	}

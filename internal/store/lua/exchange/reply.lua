@@ -30,9 +30,10 @@ local function reply(queue, verdicts, got)
       if owned[i] and match(owned[i], ' (.*)$') == session then mine[#mine + 1] = some[i] end
     end
   end
-  if got.more then got.again, throttled = got.again or '', throttled or '' end -- nil would end the reply
+  local more = got.more or queue.standby and ''
+  if more then got.again, throttled = got.again or '', throttled or '' end -- nil would end the reply
   return {gone and 'GONE' or 'OK', int(ms), verdicts, got.jobs, queue.paused or '', mine,
     queue.gappy and queued - call('SCARD', gaps) or queued, earliest or '', got.passed, got.since, got.tries, queue.limit or '', got.again, throttled,
-    got.more or nil}
+    more, queue.standby}
 end
 

@@ -25,6 +25,7 @@
 --       again (only of a grouped queue: the session must call within so many ms, also if it wants no job)
 --       throttled ('<jobs> <rate or groups>', if that is why the backlog is 0)
 --       more (1: the claim stopped while it passed over jobs, and the next one will look further; 2: it will not)
+--       standby (1: again is only a precaution, since another session keeps the alarm)
 --       (an empty part may be '', or missing at the end)
 --       | MORE ms (nothing was done: the queue is grouped, so the same turn must come with all keys)
 --       | STALE ms never (1: nor was this turn ever carried out; '' that is not known)

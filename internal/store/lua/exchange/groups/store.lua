@@ -109,10 +109,11 @@ end
 -- session must call again, and 'rate' if time alone frees a job. A queue that no longer needs groups becomes a plain one.
 local function store_queue()
   -- keep_alarm returns in how many ms this session must call again. Only the session in the field
-  -- alarm of meta calls for the next timer, at a time (µs). All others call once a second, in case it dies.
+  -- alarm of meta calls for the next timer, at a time (µs), and at least once a second. The others stand by, in case it dies.
   local function keep_alarm(at, fields)
     local alarm_at, keeper = match(stored.alarm or '0 -', '^(%d+) (%S+)$')
     local mine = keeper == session and session ~= NO_SESSION
+    if session ~= NO_SESSION and not gone then at = math.min(at, us + 999999) end
     local needed = at < us + 1000000 and (mine or at < tonumber(alarm_at) or tonumber(alarm_at) < us - 100000)
     if needed and session ~= NO_SESSION and not gone and ARGV[ARG_MODE] ~= MODE_BYE then
       append(fields, 'alarm', int(math.max(at, us)) .. ' ' .. session)
@@ -120,6 +121,7 @@ local function store_queue()
     end
     if mine then append(fields, 'alarm', '0 -') end
     if needed then ring(false, false, 0) end -- another session takes the alarm
+    queue.standby = 1
     return 1000
   end
 

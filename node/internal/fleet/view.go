@@ -1,0 +1,165 @@
+package fleet
+
+import (
+	"context"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	sharesSince = 6           // the minor format from which nodes take turns
+	passingFor  = time.Second // a request counts as repeated so long after it was due again
+	maxPassing  = 200         // requests that a node announces
+)
+
+// View says with which nodes a session takes turns. It is safe for concurrent use, but only one
+// goroutine may call Update.
+type View struct {
+	session string
+	counts  atomic.Pointer[counts]
+
+	mu      sync.Mutex
+	passing map[string]time.Time // until when each request counts as repeated
+}
+
+// counts is what a view has found in one copy of the descriptions.
+type counts struct {
+	from     *snapshot
+	live     int // sessions at that time
+	own      queue.NodeInfo
+	queues   map[string]Share
+	requests map[string]Share // by the values of NodeInfo.Passing
+}
+
+// NewView returns the view of a session. It is alone until Update.
+func NewView(session string) *View {
+	v := &View{session: session, passing: map[string]time.Time{}}
+	v.counts.Store(&counts{})
+	return v
+}
+
+// Of returns the session's share among the nodes that take the same kinds from a queue.
+func (v *View) Of(queue string) Share { return v.counts.Load().queues[queue] }
+
+// Smallest returns the share in that of some queues which has the fewest nodes.
+func (v *View) Smallest(queues []string) (least Share) {
+	for i, name := range queues {
+		if share := v.Of(name); i == 0 || share.Nodes < least.Nodes {
+			least = share
+		}
+	}
+	return least
+}
+
+// Pass notes that the session repeats a request for some kinds, and returns Share.Pause among the
+// nodes that do the same.
+func (v *View) Pass(now time.Time, queue string, kinds []string, every, alone time.Duration) time.Duration {
+	hash := fnv.New64a()
+	_, _ = hash.Write([]byte(queue + "\n" + strings.Join(slices.Sorted(slices.Values(kinds)), "\n"))) // it never fails
+	id := strconv.FormatUint(hash.Sum64(), 36)
+	pause := v.counts.Load().requests[id].Shifted(queue).Pause(now, every, alone)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if _, known := v.passing[id]; known || len(v.passing) < maxPassing {
+		v.passing[id] = now.Add(pause + passingFor)
+	}
+	return pause
+}
+
+// Passing returns the requests that the session repeats, for its description.
+func (v *View) Passing(now time.Time) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	maps.DeleteFunc(v.passing, func(_ string, until time.Time) bool { return now.After(until) })
+	return slices.Sorted(maps.Keys(v.passing))
+}
+
+// Update counts the nodes again if that is due. live is the number of sessions, and pulled the
+// present NodeInfo.Pulled of this one. It returns the queues that have lost half of their nodes.
+// Without descriptions the session acts as if it were alone.
+func (v *View) Update(ctx context.Context, d *Directory, live int, pulled map[string][]string) (shrunk map[string]bool) {
+	before, after := v.counts.Load(), &counts{}
+	if live > Few {
+		if _, err := d.Read(ctx, v.maxAge(d, live, pulled)); err == nil {
+			last := d.last.Load()
+			if last == before.from && live == before.live {
+				return nil
+			}
+			after = count(last, v.session, live)
+		}
+	}
+	v.counts.Store(after)
+	shrunk = map[string]bool{}
+	for name, share := range before.queues {
+		if share.IsShared() && 2*after.queues[name].Nodes <= share.Nodes {
+			shrunk[name] = true
+		}
+	}
+	return shrunk
+}
+
+// maxAge returns how old the descriptions may be.
+func (v *View) maxAge(d *Directory, live int, pulled map[string][]string) time.Duration {
+	known, own := len(d.Last()), v.counts.Load().own
+	switch {
+	case 4*max(live-known, known-live) > known:
+		return 0
+	case live != known, len(v.Passing(time.Now())) > 0, !maps.EqualFunc(pulled, own.Pulled, slices.Equal):
+		return d.SharedAge()
+	}
+	return LongestAge(live)
+}
+
+// count finds the shares of a session. Sessions that have ended since the snapshot may all have been
+// its partners, so it subtracts them from each share.
+func count(from *snapshot, session string, live int) *counts {
+	c := &counts{from: from, live: live, queues: map[string]Share{}, requests: map[string]Share{}}
+	at := slices.IndexFunc(from.nodes, func(n queue.NodeInfo) bool { return n.Session == session })
+	if at < 0 {
+		return c
+	}
+	c.own = from.nodes[at]
+	shareAmong := func(isPartner func(*queue.NodeInfo) bool) (s Share) {
+		for i := range from.nodes {
+			n := &from.nodes[i]
+			if i == at {
+				s.rank = s.Nodes
+			}
+			if i == at || !n.Draining && n.MinorFormat >= sharesSince && isPartner(n) {
+				s.Nodes++
+			}
+		}
+		s.Nodes = max(s.Nodes-max(len(from.nodes)-live, 0), 1)
+		return s
+	}
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(c.own.Queues)), maps.Keys(c.own.Pulled)) {
+		if handles(&c.own, name) || len(c.own.Pulled[name]) > 0 {
+			c.queues[name] = shareAmong(func(n *queue.NodeInfo) bool { return takeSame(&c.own, n, name) })
+		}
+	}
+	for _, id := range c.own.Passing {
+		c.requests[id] = shareAmong(func(n *queue.NodeInfo) bool { return slices.Contains(n.Passing, id) })
+	}
+	return c
+}
+
+func handles(n *queue.NodeInfo, name string) bool {
+	_, serves := n.Queues[name]
+	return serves && n.Workers > 0
+}
+
+// takeSame reports that two nodes take the same kinds from a queue, for handlers and for pull workers.
+func takeSame(a, b *queue.NodeInfo, name string) bool {
+	if handles(a, name) != handles(b, name) || !slices.Equal(a.Pulled[name], b.Pulled[name]) {
+		return false
+	}
+	return !handles(a, name) || slices.Equal(a.Kinds, b.Kinds)
+}

@@ -1,0 +1,82 @@
+package node
+
+import (
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+// request is one call of the store's exchange, and its reply.
+type request struct {
+	exchange    store.Fetch
+	reservation reservation
+	offer       *pull.Offer // instead of a reservation: it claims for pull workers
+	isPoll      bool        // it waits in Redis for a job
+	pipelined   bool        // the loop does not wait for the reply
+	barrier     bool        // sent after one of unknown outcome: once it is answered, no older one can act
+	portion     int         // see fetcher.portion
+	reply       *store.FetchReply
+	err         error
+}
+
+// buildRequest takes results and reserves slots. Of two requests in flight each takes half,
+// or the second one would have nothing to do.
+func (f *fetcher) buildRequest() *request {
+	pool, most := f.session.node.pool, maxClaims
+	r := &request{pipelined: f.state().pipelined(), barrier: f.mustReconcile}
+	if r.pipelined {
+		most = min(most, (f.slots.limit()+1)/2)
+	}
+	f.woken.Store(false)
+	r.exchange = store.Fetch{Settle: f.jobs.take(most), Bye: f.isGoodbye()}
+	if f.session.mayClaim() && !f.mustReconcile {
+		if r.offer = f.puller.Load().offer(); r.offer != nil {
+			r.exchange.Want, r.exchange.Kinds, r.exchange.Suspects = r.offer.Want, r.offer.Kinds, r.offer.Suspects
+			r.exchange.Ahead, r.exchange.NotAhead = r.offer.Ahead, r.offer.NotAhead
+			return r
+		}
+		if r.portion = f.portion(len(r.exchange.Settle)); r.portion > 0 {
+			most, r.pipelined = r.portion, false
+		}
+		r.reservation = pool.reserve(f.slots, most)
+		r.exchange.Want, r.exchange.Kinds = r.reservation.slots, f.kindLimits(r.reservation)
+		if r.exchange.Want > 0 {
+			r.exchange.Suspects = pool.reserveSuspects()
+		}
+	}
+	return r
+}
+
+// portion returns how many jobs a request with some results may claim, so that a small burst is
+// spread over the idle nodes. It is 0 if the request may fill all slots.
+func (f *fetcher) portion(results int) int {
+	portion := max(f.schedule.portion, 2*results, 1)
+	if f.inFlight > 0 || portion >= min(f.slots.limit(), maxClaims) || !f.share().IsShared() {
+		return 0
+	}
+	pool := f.session.node.pool
+	if room, _, _ := pool.available(f.slots); room <= portion || !pool.isOnlyBacklog(f.slots) {
+		return 0
+	}
+	return portion
+}
+
+// leavesRest reports that a request has got its whole portion of a small burst, or all that the limit
+// of the queue allows. The node then waits for the wake token, behind the other idle nodes. If there
+// are none, it gets the token as soon as a job can start.
+func (f *fetcher) leavesRest(r *request) bool {
+	got, share := len(r.reply.Claims), f.schedule.share
+	if share.IsShared() && got < r.exchange.Want && store.HeldBackOf(r.reply).HeldBy == "limit" {
+		return f.session.node.pool.isOnlyBacklog(f.slots)
+	}
+	return r.portion > 0 && got >= r.portion && r.reply.Backlog < share.Nodes*f.slots.limit()
+}
+
+// isOnlyBacklog reports that no other queue wants slots. Otherwise a queue must not leave jobs to
+// other nodes: the pool shares its slots by the backlogs that it knows.
+func (p *pool) isOnlyBacklog(s *queueSlots) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !slices.ContainsFunc(p.queues, func(other *queueSlots) bool { return other != s && p.wants(other) })
+}

@@ -1,0 +1,85 @@
+package node
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// waiterPool allows a long poll beside the wait for the queues of pull workers.
+const waiterPool = 2
+
+// waiter is a client for blocking calls. On a cluster it has one for each queue. Such
+// a call ends early only if its connection is closed.
+type waiter struct {
+	*queue.Client
+	client redis.UniversalClient
+	calls  sync.WaitGroup
+	mu     sync.Mutex // held while calls grows; guards the rest
+	conns  []net.Conn
+	closed bool
+}
+
+func (r *redisConns) waiter() (*waiter, error) {
+	w := &waiter{}
+	var err error
+	pool := waiterPool
+	if r.isCluster() {
+		pool += store.MaxBlocking
+	}
+	if w.client, w.Client, err = r.connect(pool, callTimeout); err != nil {
+		return nil, err
+	}
+	w.client.AddHook(hook{call: r.guard.call})
+	w.client.AddHook(hook{call: w.call, dialed: w.dialed})
+	return w, nil
+}
+
+// close ends the blocking call and refuses further ones. It closes the client only after
+// that: go-redis prints a warning if a connection is closed while its reply arrives.
+func (w *waiter) close() {
+	w.mu.Lock()
+	w.closed = true
+	w.mu.Unlock()
+	w.interrupt()
+	w.calls.Wait()
+	_ = w.client.Close()
+}
+
+// interrupt ends the blocking call. The next call makes a new connection.
+func (w *waiter) interrupt() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, conn := range w.conns {
+		_ = conn.Close()
+	}
+	w.conns = nil
+}
+
+func (w *waiter) dialed(conn net.Conn) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.conns = append(w.conns[max(len(w.conns)-4*store.MaxBlocking, 0):], conn) // the oldest ones are long closed
+	if w.closed {                                                              // close may have missed this connection
+		_ = conn.Close()
+	}
+}
+
+func (w *waiter) call(_ context.Context, _ redis.Cmder, next func() error) error {
+	w.mu.Lock()
+	closed := w.closed
+	if !closed {
+		w.calls.Add(1)
+	}
+	w.mu.Unlock()
+	if closed {
+		return redis.ErrClosed
+	}
+	defer w.calls.Done()
+	return next()
+}
