@@ -88,6 +88,7 @@ await "the dashboard asks for a token" asks_for_token
 job=$(kelpie enqueue --kind webhook --retention 1h '{"url":"http://prometheus:9090/-/healthy","method":"GET"}')
 await "a job is completed" state_is "$job" completed
 await "Prometheus sees the nodes" asks query 'query=sum(up{job="kelpie"})' '"3"'
+await "and one copy of a queue's numbers" asks query 'query=count(kelpie_queue_jobs{job="kelpie",queue="default",state="dead"})' '"1"'
 await "and knows the alerts" asks rules type=alert '"KelpieNoNodes"'
 await "the engine calls the nodes healthy" three_healthy
 later=$(kelpie enqueue --kind webhook --delay 1h '{"url":"http://prometheus:9090/-/healthy"}')

@@ -3,7 +3,8 @@
 # alert (see alerts_test.yml).
 #
 # A cluster is one scrape job whose name begins with kelpie (see prometheus.yml). All nodes of a
-# queue report the same numbers for it, so the expressions use the maximum.
+# queue report the same numbers for it, and Prometheus stores those of a few. So the expressions use
+# the maximum.
 #
 # critical: jobs do not run or get lost; act now. warning: act today.
 groups:
@@ -157,6 +158,14 @@ groups:
         annotations:
           summary: The oldest job of queue {{ $labels.queue }} has waited for {{ $value | humanizeDuration }}.
           description: '"kelpie nodes" shows whether all workers are busy: then add nodes or raise "workers". "kelpie queues {{ $labels.queue }}" shows a limit.'
+
+      - alert: KelpieQueueNotScraped
+        expr: count by (job, queue) (kelpie_queue_paused and on (job, instance) kelpie_redis_up == 1) unless on (job, queue) kelpie_queue_jobs
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus lacks the numbers of queue {{ $labels.queue }}, so its alerts cannot fire.
+          description: '"kelpie nodes" shows the nodes of this queue. Add three of them to the job queues-of-kelpie in prometheus.yml.'
 
       - alert: KelpieQueuePaused
         expr: max by (job, queue) (kelpie_queue_jobs{state="waiting"}) > 0 and on (job, queue) max by (job, queue) (kelpie_queue_paused) == 1

@@ -394,6 +394,28 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="KelpieJobsWait",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
 
+  - name: one of the nodes that give the numbers of a queue goes down, and then the other one
+    interval: 15s
+    input_series:
+      - {series: 'up{job="kelpie",instance="c"}', values: '1x120'}
+      - {series: 'kelpie_redis_up{job="kelpie",instance="c"}', values: '1x120'}
+      - {series: 'kelpie_queue_paused{job="kelpie",instance="c",queue="mail"}', values: '0x120'}
+      - {series: 'up{job="queues-of-kelpie",instance="a"}', values: '1x8 0x111'}
+      - {series: 'kelpie_queue_jobs{job="kelpie",instance="a",queue="mail",state="waiting"}', values: '7x8 stale'}
+      - {series: 'kelpie_queue_oldest_waiting_seconds{job="kelpie",instance="a",queue="mail"}', values: '700+15x8 stale'}
+      - {series: 'up{job="queues-of-kelpie",instance="b"}', values: '1x60 0x59'}
+      - {series: 'kelpie_queue_jobs{job="kelpie",instance="b",queue="mail",state="waiting"}', values: '7x60 stale'}
+      - {series: 'kelpie_queue_oldest_waiting_seconds{job="kelpie",instance="b",queue="mail"}', values: '700+15x60 stale'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieJobsWait",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 22m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KelpieQueueNotScraped",alertstate="firing",severity="warning",job="kelpie",queue="mail"}', value: 1}
+
   - name: a queue stays paused
     interval: 15s
     input_series:

@@ -21,3 +21,20 @@ scrape_configs:
     # tls_config:
     #   server_name: kelpie.example.com # a name in the certificate
     #   ca_file: /etc/prometheus/kelpie-ca.pem # only for a private CA
+    # All nodes of a queue report the same numbers for it, so the next job stores them from a few.
+    # kelpie_queue_paused stays: by it an alert finds the queues that those few do not serve.
+    metric_relabel_configs:
+      - {source_labels: [__name__], regex: kelpie_queue_paused, target_label: __tmp_keep, replacement: "yes"}
+      - {source_labels: [__name__, __tmp_keep], regex: "kelpie_queue_.+;", action: drop}
+      - {regex: __tmp_keep, action: labeldrop}
+
+  # The numbers of the queues. This name must not begin with kelpie, or its nodes would count twice.
+  - job_name: queues-of-kelpie
+    # For containers: the service name leads to a node that runs.
+    # For machines: list three nodes of each queue, so that two may be down. Repeat scheme and tls_config.
+    static_configs:
+      - targets: ["node:9746"]
+    metric_relabel_configs:
+      - {source_labels: [__name__], regex: kelpie_queue_.+, action: keep}
+      - {source_labels: [__name__], regex: kelpie_queue_paused, action: drop}
+      - {target_label: job, replacement: kelpie} # the name of the first job
