@@ -161,7 +161,7 @@ func newBench(o Options, rdb redis.UniversalClient) *bench {
 
 func (b *bench) run(ctx context.Context) (_ *Report, err error) {
 	start, cores := time.Now(), readProcessors()
-	r := &Report{At: start.UTC(), Kelpie: b.o.Version, Machine: thisMachine(), Options: b.o, Measures: []Measure{}}
+	r := &Report{At: start.UTC(), Kelpie: b.o.Version, Machine: ThisMachine(), Options: b.o, Measures: []Measure{}}
 	jobs, err := queue.New(b.rdb, queue.Options{Prefix: b.o.Prefix})
 	if err != nil {
 		return nil, err

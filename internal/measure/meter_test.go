@@ -74,7 +74,7 @@ func TestTheHostIsKnownByItsAddress(t *testing.T) {
 
 func TestTheMachineIsDescribed(t *testing.T) {
 	t.Parallel()
-	m := thisMachine()
+	m := ThisMachine()
 	if m.OS == "" || m.Arch == "" || m.Go == "" || m.Cores < 1 || m.OS == "linux" && m.Memory < 1<<20 {
 		t.Errorf("%+v", m)
 	}

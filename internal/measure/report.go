@@ -271,8 +271,8 @@ func Median(all []float64) float64 {
 	return s[len(s)/2]
 }
 
-// thisMachine describes where the bench runs.
-func thisMachine() Machine {
+// ThisMachine describes where the bench runs.
+func ThisMachine() Machine {
 	return Machine{
 		OS: runtime.GOOS, Arch: runtime.GOARCH, Go: runtime.Version(), Cores: runtime.GOMAXPROCS(0),
 		CPU:    procValue("/proc/cpuinfo", "model name"),

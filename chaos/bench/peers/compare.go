@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kelpiehq/kelpie/chaos/report/page"
 	"github.com/kelpiehq/kelpie/internal/measure"
 )
 
@@ -21,9 +20,10 @@ type comparison struct {
 	name, title string
 	measure     string // its name in kelpie bench
 	options     measure.Options
-	without     string   // a system that cannot run it
-	why         string   // it cannot
-	variants    []string // a system with another setting, besides; see contender
+	without     string     // a system that cannot run it
+	why         string     // it cannot
+	variants    []string   // a system with another setting, besides; see contender
+	fleet       *fleetCase // in place of measure and options
 }
 
 var comparisons = []comparison{
@@ -54,6 +54,7 @@ var comparisons = []comparison{
 	{name: "pickup", title: "pickup by an idle process, from the call of enqueue to the handler", measure: "pickup", variants: []string{"asynq, eager"}},
 	{name: "lateness", title: "start of delayed jobs after their due time, with far ones beside them", measure: "lateness", variants: []string{"asynq, eager"}},
 	{name: "memory", title: "memory of the store for each job", measure: "memory"},
+	{name: fleetName, title: "3, 30 and 100 nodes with 20 queues and 200 jobs a second, also with delays and rates"},
 }
 
 // inTransactions reports whether the jobs are inserted in transactions of PostgreSQL.
@@ -165,16 +166,29 @@ func (r *report) measure(ctx context.Context, o options, redis string, stores ma
 		for run := range o.runs {
 			for _, label := range res.Labels {
 				fmt.Fprintf(progress, "%s, run %d of %d: %s\n", c.name, run+1, o.runs, label)
-				found, err := c.run(ctx, o, redis, label, stores)
-				if err != nil {
+				if err := r.addRun(ctx, c, o, redis, label, stores); err != nil {
 					return fmt.Errorf("%s, %s: %w", c.name, label, err)
-				}
-				r.Machine = found.Machine
-				for _, m := range found.Measures {
-					r.Results[len(r.Results)-1].add(label, m)
 				}
 			}
 		}
+	}
+	return nil
+}
+
+// addRun adds one run of a system to the last result.
+func (r *report) addRun(ctx context.Context, c comparison, o options, redis, label string, stores map[string]contender) error {
+	res := &r.Results[len(r.Results)-1]
+	if c.fleet != nil {
+		r.Machine = measure.ThisMachine()
+		return c.fleet.run(ctx, redis, label, o.sizes.Watch, res)
+	}
+	found, err := c.run(ctx, o, redis, label, stores)
+	if err != nil {
+		return err
+	}
+	r.Machine = found.Machine
+	for _, m := range found.Measures {
+		res.add(label, m)
 	}
 	return nil
 }
@@ -225,15 +239,20 @@ func onlyEarly(all []measure.Measure) bool {
 	return !slices.ContainsFunc(all, func(m measure.Measure) bool { return m.Lost+m.Repeated > 0 })
 }
 
+// put keeps one figure of a run.
+func (r *result) put(label, name string, higher bool, v float64) {
+	i := slices.IndexFunc(r.Figures, func(f figure) bool { return f.Name == name })
+	if i < 0 {
+		i = len(r.Figures)
+		r.Figures = append(r.Figures, figure{name, higher, map[string][]float64{}})
+	}
+	r.Figures[i].Runs[label] = append(r.Figures[i].Runs[label], v)
+}
+
 // add keeps the figures of one run.
 func (r *result) add(label string, m measure.Measure) {
 	put := func(name string, higher bool, v float64) {
-		i := slices.IndexFunc(r.Figures, func(f figure) bool { return f.Name == name })
-		if i < 0 {
-			i = len(r.Figures)
-			r.Figures = append(r.Figures, figure{name, higher, map[string][]float64{}})
-		}
-		r.Figures[i].Runs[label] = append(r.Figures[i].Runs[label], v)
+		r.put(label, name, higher, v)
 	}
 	if m.Unit == "ms" {
 		put("p50 ms", false, m.Times.P50)
@@ -301,6 +320,7 @@ var bars = []bar{
 	{Measure: "bulk", Figure: "jobs/s", Against: "river", Bound: 4},
 	{Measure: "outbox", Figure: "jobs/s", Against: "river", Bound: 1},
 	{Measure: "outbox-100", Figure: "jobs/s", Against: "river", Bound: 1},
+	{Measure: "fleet nodes=100", Figure: fleetCPU, Against: "asynq", Bound: 2},
 	{Measure: "pickup", Figure: "p99 ms", Bound: 2},
 	{Measure: "lateness", Figure: "p99 ms", Bound: 3},
 	{Measure: "lateness", Figure: "early jobs", Bound: 0},
@@ -329,59 +349,4 @@ func judge(results []result) (judged []bar) {
 		}
 	}
 	return judged
-}
-
-// table writes the report for people.
-func (r *report) table(w io.Writer) error {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %d cores, load average %s at the start, %s\n%s\n", r.Machine.CPU, r.Machine.Cores, r.Load, r.Machine.Go, r.Redis)
-	if r.Postgres != "" {
-		fmt.Fprintln(&b, r.Postgres)
-	}
-	fmt.Fprintf(&b, "%s jobs, handlers that do nothing except in drain-json, medians of %d runs; 2x: Kelpie was twice as good\n", page.Count(r.Sizes.Jobs), r.Runs)
-	for _, p := range r.Peers {
-		fmt.Fprintf(&b, "%s %s: %s\n", p.Name, p.Version, strings.Join(p.Settings, "; "))
-	}
-	for _, res := range r.Results {
-		fmt.Fprintf(&b, "\n%s: %s\n", res.Name, res.Title)
-		if res.Without != "" {
-			fmt.Fprintf(&b, "without %s\n", res.Without)
-		}
-		t := page.Table{Head: append([]string{""}, res.Labels...)}
-		for _, f := range res.Figures {
-			row := []string{f.Name}
-			for _, label := range res.Labels {
-				row = append(row, f.cell(label))
-			}
-			t.Rows = append(t.Rows, row)
-		}
-		t.Text(&b)
-	}
-	t := page.Table{Numbers: []int{3, 4}, Head: []string{"BAR", "FIGURE", "AGAINST", "BOUND", "GOT", ""}}
-	for _, one := range r.Bars {
-		met := map[bool]string{true: "met", false: "missed"}[one.Met]
-		t.Rows = append(t.Rows, []string{one.Measure, one.Figure, one.Against, page.Decimal(one.Bound, 2), page.Decimal(one.Got, 2), met})
-	}
-	t.Text(&b)
-	_, err := io.WriteString(w, b.String())
-	return err
-}
-
-// cell has the median, the lowest, the highest and the ratio.
-func (f figure) cell(label string) string {
-	runs := f.Runs[label]
-	if len(runs) == 0 {
-		return "-"
-	}
-	write := func(v float64) string {
-		if v >= 100 {
-			return page.Count(int64(v + 0.5))
-		}
-		return page.Decimal(v, 2)
-	}
-	text := fmt.Sprintf("%s (%s to %s)", write(measure.Median(runs)), write(slices.Min(runs)), write(slices.Max(runs)))
-	if ratio := f.ratio(label); label != "kelpie" && ratio > 0 {
-		text += fmt.Sprintf(" %.3gx", ratio)
-	}
-	return text
 }

@@ -97,11 +97,12 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	f.IntVar(&o.sizes.Jobs, "jobs", 100_000, "jobs of a run of drain, enqueue, bulk, outbox and memory")
 	f.IntVar(&o.sizes.Samples, "samples", 1000, "jobs of a run of pickup and lateness")
 	f.IntVar(&o.sizes.Far, "far", 500_000, "jobs that are due in a year, beside those of lateness")
-	f.DurationVar(&o.sizes.Watch, "watch", 10*time.Second, "length of a run of trickle")
+	f.DurationVar(&o.sizes.Watch, "watch", 10*time.Second, "length of a run of trickle and fleet")
 	f.IntVar(&o.runs, "runs", 3, "runs of each measure with each system")
 	f.StringVar(&o.profile, "profile", "", "`folder` for CPU profiles of the processes that drain, for go tool pprof")
 	f.BoolVar(&o.json, "json", false, "write JSON instead of a table")
 	f.BoolVar(&o.list, "list", false, "list the measures")
+	fleets := fleetFlag(f)
 	if err := f.Parse(args); err != nil {
 		return o, err
 	}
@@ -133,6 +134,7 @@ func parse(args []string, usage io.Writer) (o options, err error) {
 	if f.NArg() == 0 {
 		o.comparisons = comparisons
 	}
+	o.comparisons = withFleets(o.comparisons, *fleets)
 	if o.profile != "" {
 		if o.profile, err = filepath.Abs(o.profile); err == nil {
 			err = os.MkdirAll(o.profile, 0o755)

@@ -103,6 +103,19 @@ func TestSingleJobsAndDecodingAreMeasured(t *testing.T) {
 	}
 }
 
+func TestAFleetIsMeasured(t *testing.T) {
+	t.Parallel()
+	const settings = "nodes=4,queues=2,jobs=50,rate=100,gossip=false"
+	r := runJSON(t, "-peers", "kelpie,asynq", "-watch", "2s", "-fleet", settings, "fleet")
+	for _, label := range []string{"kelpie", "asynq"} {
+		for figure, least := range map[string]float64{fleetCPU: 0.01, "jobs/s": 10, "calls/s": 50, "wait p50 ms": 1, "connections": 4} {
+			if got := r.only("fleet "+settings, figure, label); got < least {
+				t.Errorf("%s of %s is %v, want at least %v", figure, label, got, least)
+			}
+		}
+	}
+}
+
 func TestLatencyIsMeasured(t *testing.T) {
 	t.Parallel()
 	r := runJSON(t, "-peers", "kelpie,asynq", "pickup", "lateness")
@@ -184,14 +197,16 @@ func (w writer) Write(b []byte) (int, error) {
 func TestTheCommandLineIsChecked(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct{ args, want string }{
-		"all of it by default":        {"", ""},
-		"a few measures":              {"drain enqueue", ""},
-		"an unknown measure":          {"drian", `measure "drian"`},
-		"an unknown peer":             {"-peers kelpie,rq", `peer "rq": must be`},
-		"no jobs":                     {"-jobs 0", "must be at least 1"},
-		"a tenth of nearly nothing":   {"-quick -samples 5", "must be at least 1"},
-		"a flag that does not exist":  {"-retention 1h", "not defined"},
-		"the same peer twice is once": {"-peers kelpie,kelpie", ""},
+		"all of it by default":          {"", ""},
+		"a few measures":                {"drain enqueue", ""},
+		"an unknown measure":            {"drian", `measure "drian"`},
+		"an unknown peer":               {"-peers kelpie,rq", `peer "rq": must be`},
+		"a fleet without nodes":         {"-fleet nodes=0 fleet", "at least 1"},
+		"an unknown setting of a fleet": {"-fleet knots=3 fleet", "knots"},
+		"no jobs":                       {"-jobs 0", "must be at least 1"},
+		"a tenth of nearly nothing":     {"-quick -samples 5", "must be at least 1"},
+		"a flag that does not exist":    {"-retention 1h", "not defined"},
+		"the same peer twice is once":   {"-peers kelpie,kelpie", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
