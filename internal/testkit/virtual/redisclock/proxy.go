@@ -126,7 +126,14 @@ func (p *Proxy) run(l link, pipeline []message) {
 	defer p.mu.Unlock()
 	_, _ = l.client.Write(bytes.Join(l.call(all.raw, len(pipeline)), nil)) // the next read fails too
 	p.waiters = slices.DeleteFunc(p.waiters, func(w *waiter) bool {
-		return slices.ContainsFunc(all.words, w.wokenBy) && w.try()
+		if !slices.ContainsFunc(all.words, w.wokenBy) {
+			return false
+		}
+		served := w.try()
+		if !served && strings.EqualFold(w.command.words[0], "blpop") { // its lists are empty for later waiters too
+			all.words = slices.DeleteFunc(all.words, w.hasKey)
+		}
+		return served
 	})
 }
 
@@ -191,7 +198,11 @@ type waiter struct {
 // wokenBy reports whether a command with this word can end the wait: it names one of the
 // waiter's keys, which all have a colon, or it is CLIENT KILL.
 func (w *waiter) wokenBy(word string) bool {
-	return strings.EqualFold(word, "kill") || strings.Contains(word, ":") && slices.Contains(w.command.words, word)
+	return strings.EqualFold(word, "kill") || w.hasKey(word)
+}
+
+func (w *waiter) hasKey(word string) bool {
+	return strings.Contains(word, ":") && slices.Contains(w.command.words, word)
 }
 
 // try runs the command in a transaction, where it does not block.
