@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	fleetStart    = 2 * time.Second // within which the nodes start
+	fleetGap      = 40 * time.Millisecond // between two nodes
 	fleetPatience = time.Minute
 )
 
@@ -58,10 +58,7 @@ func (c *fleetCase) run(ctx context.Context, address, label string, watch time.D
 	defer running.Wait()
 	ctx, r.fail = context.WithCancelCause(ctx)
 	defer r.fail(nil)
-	for i := range c.nodes {
-		running.Go(func() { r.fail(r.system.runNode(ctx, i, func(payload []byte) { r.handle(ctx, payload) })) })
-		pause(ctx, fleetStart/time.Duration(c.nodes))
-	}
+	r.startNodes(ctx, &running)
 	r.await(ctx, "all nodes have joined", func() bool { return r.system.isComplete(ctx) })
 	for range c.backlog {
 		r.enqueue(ctx, c.queueNames()[0], 0)
@@ -74,6 +71,18 @@ func (c *fleetCase) run(ctx context.Context, address, label string, watch time.D
 	load.Wait()
 	r.await(ctx, "all jobs have started", func() bool { return c.backlog > 0 || r.waiting() == 0 })
 	return context.Cause(ctx)
+}
+
+// startNodes starts the nodes one by one, and stops them so when ctx ends. All at once would overload
+// a small machine.
+func (r *fleetRun) startNodes(ctx context.Context, running *sync.WaitGroup) {
+	for i := 0; i < r.nodes && ctx.Err() == nil; i++ {
+		life, stop := context.WithCancel(context.WithoutCancel(ctx))
+		context.AfterFunc(ctx, func() { time.AfterFunc(time.Duration(r.nodes-i)*fleetGap, stop) })
+		running.Go(func() { r.fail(r.system.runNode(life, i, func(payload []byte) { r.handle(ctx, payload) })) })
+		r.await(ctx, "all nodes have started", func() bool { return r.system.started(ctx) > i })
+		pause(ctx, fleetGap)
+	}
 }
 
 // count measures for a while.
@@ -171,7 +180,7 @@ func (r *fleetRun) waiting() int {
 
 // await fails the run unless a condition comes true.
 func (r *fleetRun) await(ctx context.Context, what string, condition func() bool) {
-	for began := time.Now(); ctx.Err() == nil && !condition(); pause(ctx, 250*time.Millisecond) {
+	for began := time.Now(); ctx.Err() == nil && !condition(); pause(ctx, 5*time.Millisecond+time.Since(began)/8) {
 		if time.Since(began) > fleetPatience {
 			r.fail(fmt.Errorf("not %s after %v", what, fleetPatience))
 		}

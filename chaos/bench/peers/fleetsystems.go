@@ -20,6 +20,8 @@ const fleetKind = "work"
 type fleetSystem interface {
 	// runNode runs one node until ctx ends.
 	runNode(ctx context.Context, number int, handle func(payload []byte)) error
+	// started counts the nodes that Redis knows.
+	started(ctx context.Context) int
 	// isComplete reports that all nodes have joined.
 	isComplete(ctx context.Context) bool
 	enqueue(ctx context.Context, name string, payload []byte, delay time.Duration) error
@@ -83,6 +85,11 @@ func (k *kelpieFleet) runNode(ctx context.Context, number int, handle func([]byt
 	return n.Run(ctx)
 }
 
+func (k *kelpieFleet) started(ctx context.Context) int {
+	s := k.client.Store()
+	return int(s.Redis.ZCard(ctx, s.Keys.Shared("sessions")).Val())
+}
+
 func (k *kelpieFleet) isComplete(ctx context.Context) bool {
 	nodes, _ := k.client.Nodes(ctx) // the caller asks again
 	for _, n := range nodes {
@@ -122,9 +129,11 @@ func (a *asynqFleet) runNode(ctx context.Context, _ int, handle func([]byte)) er
 	return nil
 }
 
-func (a *asynqFleet) isComplete(ctx context.Context) bool {
-	return a.rdb.ZCard(ctx, "asynq:servers").Val() == int64(a.nodes)
+func (a *asynqFleet) started(ctx context.Context) int {
+	return int(a.rdb.ZCard(ctx, "asynq:servers").Val())
 }
+
+func (a *asynqFleet) isComplete(ctx context.Context) bool { return a.started(ctx) == a.nodes }
 
 func (a *asynqFleet) enqueue(ctx context.Context, name string, payload []byte, delay time.Duration) error {
 	_, err := a.client.EnqueueContext(ctx, asynq.NewTask(fleetKind, payload), asynq.Queue(name), asynq.ProcessIn(delay))
