@@ -146,3 +146,27 @@ func TestTheWatcherAddsAQueueToItsWaitQuickly(t *testing.T) {
 		}
 	})
 }
+
+// This test also runs on a Redis Cluster. The waits of 15 nodes last longer than the time-out of a call.
+func TestAFleetTakesJobsQuicklyAfterItsLongWaits(t *testing.T) {
+	testkit.Slow(t)
+	testkit.Timed(t)
+	timed(t, func(t *testing.T, quick quickCheck) {
+		f := &testFleet{testCluster: newTestCluster(t), queues: twoQueues()}
+		f.add(15)
+		eventually(t, patience, "they have counted each other", func() bool {
+			s := f.all[0].session.Load()
+			return s != nil && s.fleet.Of("default").Nodes == 15
+		})
+		pass(7 * time.Second)
+		began := time.Now()
+		f.startsWithin(patience, f.doMany(15, work{Sleep: time.Hour})[14])
+		quick(time.Since(began) < 250*time.Millisecond, "15 jobs started within %v", time.Since(began))
+		busy := 0
+		for _, n := range f.all {
+			testkit.Check(t, n.ready())
+			busy += min(n.Status().Active, 1)
+		}
+		quick(busy >= 8, "15 jobs reached %d of 15 nodes", busy)
+	})
+}
