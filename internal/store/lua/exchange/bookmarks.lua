@@ -166,7 +166,7 @@ local function new_walker(queue, left, passed)
     if range.at >= range.low and first_chance(range) > range.began then walker.has_advanced = true end
     local parts = {}
     for label, score in pairs(range.marks) do
-      append(parts, label .. '=' .. int(score))
+      parts[#parts + 1] = label .. '=' .. int(score)
       if is_refused(label) then walker.note_passed(label) end
     end
     table.sort(parts)
