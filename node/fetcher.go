@@ -283,6 +283,9 @@ func (f *fetcher) startJobs(r *request) {
 		f.restsUntil.Store(int64(f.schedule.askAgainAt.Sub(f.session.born)))
 	}
 	gaveNone := r.exchange.Want > 0 && len(reply.Claims) == 0
+	if gaveNone && store.OutOfSight(reply) {
+		f.jobs.foreign.gaveUpAt = now
+	}
 	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
 	pool.commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), reply.Passed)
 }

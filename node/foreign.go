@@ -26,6 +26,8 @@ type foreignKinds struct {
 	handled  map[string]bool // the kinds for which running nodes of the queue had a handler at readAt
 	readAt   time.Time
 	mayBeOld bool // handled is from an earlier copy, which may lack a new node
+
+	gaveUpAt time.Time // when a claim could last not look past the jobs of others
 }
 
 type foreignKind struct {
@@ -67,7 +69,7 @@ func (f *foreignKinds) lookUp(redis *redisConns, c *queue.Claim, now time.Time) 
 		nodes, _ := redis.nodes.Read(ctx, time.Since(f.readAt))
 		f.handled, f.mayBeOld = handledKinds(nodes, c.Queue), false
 	}
-	if f.handled[c.Kind] {
+	if f.handled[c.Kind] && now.Sub(f.gaveUpAt) > leaveToNodesFor { // else only postponing clears the way
 		return &foreignKind{isTaken: true, until: now.Add(leaveToNodesFor)}
 	}
 	return &foreignKind{until: f.readAt.Add(askAgainAfter)}

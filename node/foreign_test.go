@@ -2,10 +2,12 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -86,4 +88,17 @@ func TestJobsOfPullWorkersKeepTheirTokensAndTheirOrderAtANode(t *testing.T) {
 			t.Errorf("leased %s, want %s", got, want)
 		}
 	}
+}
+
+func TestANodePostponesTheJobsOfOthersIfItCannotLookPastThem(t *testing.T) {
+	testkit.Slow(t)
+	t.Parallel()
+	h := newTestCluster(t)
+	h.busyNewNode()
+	for i := range 1050 {
+		h.enqueue("new", "", queue.JobOptions{Group: fmt.Sprint("g", i), Priority: queue.Priority(9)})
+	}
+	h.do(work{})
+	h.startWorking(h.config("old"))
+	eventually(t, patience, "the job of a lower priority completes", func() bool { return h.completed() == 1 })
 }
