@@ -233,7 +233,8 @@ func (r *restarts) judge() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	files = slices.DeleteFunc(files, func(f string) bool { return filepath.Base(f) == "lock" }) // of the state directory, meant to stay
+	meantToStay := []string{"lock", "markers"} // in the state directory
+	files = slices.DeleteFunc(files, func(f string) bool { return slices.Contains(meantToStay, filepath.Base(f)) })
 	if len(files) > 0 {
 		r.t.Errorf("these files have stayed: %v", files)
 	}
