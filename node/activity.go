@@ -54,9 +54,27 @@ func (a *activities) toSend() (list []*store.Activity) {
 	return list
 }
 
-// activityLoop sends the activities until ctx ends. An idle node makes no call.
+// hasCompleted reports that the next send has a completion.
+func (a *activities) hasCompleted() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, one := range a.all {
+		if one.HasCompleted() {
+			return true
+		}
+	}
+	return false
+}
+
+// activityLoop sends the activities until ctx ends. An idle node makes no call. The first
+// completion after a quiet time is sent within a second, since circuit breakers may wait for it.
 func (s *session) activityLoop(ctx context.Context) {
-	for sleep(ctx, activityEvery) {
+	for sentAt, wasQuiet := time.Now(), false; sleep(ctx, time.Second); {
+		hasCompleted := s.node.metrics.activities.hasCompleted()
+		if time.Since(sentAt) < activityEvery && (!wasQuiet || !hasCompleted) {
+			continue
+		}
+		sentAt, wasQuiet = time.Now(), !hasCompleted
 		call, cancel := context.WithTimeout(ctx, callTimeout)
 		if err := s.node.redis.data.Store().SendActivity(call, s.node.metrics.activities.toSend()); err != nil {
 			s.log.Debug().Err(err).Msg("could not write the history") // other loops report the trouble of Redis

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -72,18 +73,29 @@ func (h *testCluster) enqueueRaw(n int, payload string, o queue.JobOptions) {
 	}
 }
 
-func (s *started) breakerOf(worker string) (b breaker) {
-	s.breakers.mu.Lock()
-	defer s.breakers.mu.Unlock()
-	if found := s.breakers.all[store.WorkerKind{Worker: worker, Kind: "raw"}]; found != nil {
-		return *found
+const failuresToOpen = blame.DoubtfulFrom
+
+func (s *started) breakerOf(worker string) queue.BreakerInfo {
+	for _, b := range s.breakers.Report() {
+		if b.Worker == worker && b.Kind == "raw" {
+			return b
+		}
 	}
-	return b
+	return queue.BreakerInfo{}
+}
+
+// rowOf returns what Redis has of a taker of the kind raw.
+func (h *testCluster) rowOf(taker blame.Taker) blame.Row {
+	rows, err := h.client.Store().AllRows(h.t.Context(), "raw")
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return rows[taker]
 }
 
 func (s *started) awaitOpen(t *testing.T, worker string, open bool) {
 	t.Helper()
-	eventually(t, patience, fmt.Sprint("the breaker is open: ", open), func() bool { return new(s.breakerOf(worker)).isOpen() == open })
+	eventually(t, patience, fmt.Sprint("the breaker is open: ", open), func() bool { return s.breakerOf(worker).Open == open })
 }
 
 // awaitCompleted fails the test as soon as a job is dead.
@@ -137,7 +149,7 @@ func TestBreakerWithAllAnOutageMakesNoJobDead(t *testing.T) {
 	nodes := []*failingNode{h.failingNode("a", true, all), h.failingNode("b", true, all)}
 	eventually(t, patience, "both pause", func() bool {
 		h.enqueueRaw(5, "", queue.JobOptions{Backoff: quickRetry})
-		return new(nodes[0].breakerOf("")).isOpen() && new(nodes[1].breakerOf("")).isOpen()
+		return nodes[0].breakerOf("").Open && nodes[1].breakerOf("").Open
 	})
 	h.enqueue("other", "")
 	h.awaitCompleted(1)
@@ -152,12 +164,9 @@ func TestBreakerBadJobsPauseOnlyHalfOfTheNodes(t *testing.T) {
 	h := newTestCluster(t)
 	nodes := []*failingNode{h.failingNode("a", false, nil), h.failingNode("b", false, nil), h.failingNode("c", false, nil)}
 	h.enqueueRaw(300, "bad", retryNever)
-	eventually(t, patience, "all have failed, and one node pauses", func() bool {
-		open := slices.DeleteFunc(slices.Clone(nodes), func(n *failingNode) bool { return !new(n.breakerOf("")).isOpen() })
-		if len(open) > 1 {
-			t.Fatalf("%d of 3 nodes pause", len(open))
-		}
-		return len(open) == 1 && h.queue("default").Delayed == 300
+	eventually(t, patience, "all have failed, and at most one node pauses", func() bool {
+		open := slices.DeleteFunc(slices.Clone(nodes), func(n *failingNode) bool { return !n.breakerOf("").Open })
+		return len(open) <= 1 && h.queue("default").Delayed == 300
 	})
 	h.enqueueRaw(50, "", queue.JobOptions{})
 	h.awaitCompleted(50)
@@ -176,19 +185,19 @@ func TestBreakerLeavesALastAttemptToOthersAsLongAsThereAreSome(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.runNow(id)
-	eventually(t, patience, "it pauses again", func() bool { return sick.breakerOf("").pause > firstBreakerPause })
-	if r := h.job(id); r.Attempts != 1 || sick.failed.Load() != failuresToOpen {
+	h.enqueue("raw", "", retryNever)
+	eventually(t, patience, "it has tried the job behind it", func() bool { return h.rowOf("sick").Pause > 1000 })
+	if r := h.job(id); r.Attempts != 1 || sick.failed.Load() != failuresToOpen+1 {
 		t.Fatalf("the job is %s after %d attempts, and the node has failed %d", r.State, r.Attempts, sick.failed.Load())
 	}
 	_ = other.stop() // it hands its job back
 	eventually(t, patience, "the only node runs the job", func() bool { return h.job(id).State == queue.Dead })
 }
 
-func TestBreakerOffEndsAPauseAndFreesThePlaceOnAFullRedis(t *testing.T) {
+func TestBreakerOffEndsAPauseOnAFullRedis(t *testing.T) {
 	t.Parallel()
 	h, server := newOwnTestCluster(t)
 	h.absentNode("other")
-	places := func() int64 { return h.rdb.ZCard(t.Context(), h.client.Store().Keys.Shared("open:raw")).Val() }
 	sick := h.failingNode("sick", true, nil)
 	if err := h.client.Pause(t.Context(), "default"); err != nil {
 		t.Fatal(err)
@@ -198,37 +207,35 @@ func TestBreakerOffEndsAPauseAndFreesThePlaceOnAFullRedis(t *testing.T) {
 	if err := h.client.Resume(t.Context(), "default"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, patience, "it has a place", func() bool { return places() == 1 })
+	eventually(t, patience, "it is behind", func() bool { return h.rowOf("sick").Since > 0 })
 	if err := sick.Reload(Settings{Breaker: map[string]BreakerMode{"raw": BreakerOff}}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, patience, "all jobs have run, and the place is free", func() bool { return sick.failed.Load() == 100 && places() == 0 })
+	eventually(t, patience, "all jobs have run, and the row is gone", func() bool { return sick.failed.Load() == 100 && h.rowOf("sick").Points == 0 })
 }
 
 func TestBreakerCountsOnlyFailuresInARow(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)
 	n := h.gateway("a")
-	for _, step := range []struct {
-		err  error
-		want int
-	}{
-		{errDiskFull, 1}, {queue.Discard(errDiskFull), 1}, {queue.Undecodable(errDiskFull), 1}, {queue.Snooze(time.Hour), 1},
-		{queue.ErrTimeout, 2}, {&queue.PanicError{}, 3}, {queue.RetryIn(time.Hour, errDiskFull), 4}, {nil, 0},
-	} {
-		h.enqueue("raw", "", retryNever)
-		n.settle(t, n.lease(t, nil)[0], step.err)
-		if got := n.breakerOf("w1").failures; got != step.want {
-			t.Fatalf("%d failures after %v, want %d", got, step.err, step.want)
+	run := func(kind string, errs ...error) {
+		for _, err := range errs {
+			h.enqueue(kind, "", retryNever)
+			n.settle(t, n.lease(t, nil)[0], err)
 		}
 	}
-	h.enqueue(webhookKind, "", retryNever)
-	if n.settle(t, n.lease(t, nil)[0], errDiskFull); n.breakers.inUse.Load() {
+	if run(webhookKind, errDiskFull); n.breakers.Watches(webhookKind) {
 		t.Fatal("a webhook has a breaker")
 	}
+	run("raw", errDiskFull, queue.Discard(errDiskFull), queue.Undecodable(errDiskFull), queue.Snooze(time.Hour),
+		queue.ErrTimeout, &queue.PanicError{}, queue.RetryIn(time.Hour, errDiskFull), nil)
+	eventually(t, patience, "the row has ended with 7 points", func() bool {
+		row := h.rowOf(blame.Worker("w1"))
+		return row.Peak == 7 && row.Points == 0
+	})
 }
 
-// failAsWorker lets w1 fail jobs until its breaker asks for a place. It returns the first job,
+// failAsWorker lets w1 fail jobs until it is doubtful. It returns the first job,
 // which has one attempt left.
 func (h *testCluster) failAsWorker(n *started, beforeLast func()) (first string) {
 	first = h.enqueue("raw", "", queue.JobOptions{MaxAttempts: 2, Backoff: retryNever.Backoff})
@@ -279,7 +286,7 @@ func TestBreakerOfAPullWorkerThatAsksAhead(t *testing.T) {
 		t.Fatalf("after its pause the worker got %d jobs, and %d further answers", len(probe), len(got))
 	}
 	n.settle(t, probe[0], nil)
-	if rest := <-got; len(rest) == 0 || n.breakerOf("w1").failures > 0 {
+	if rest := <-got; len(rest) == 0 || n.breakerOf("w1").Open {
 		t.Fatalf("after a completion it got %d jobs", len(rest))
 	}
 }
@@ -291,7 +298,7 @@ func TestBreakerTheOnlyPullWorkerOfAKindNeverPauses(t *testing.T) {
 	h.announce(n, "w2", "other")
 	last := h.failAsWorker(n, func() {})
 	h.runNow(last)
-	if got := n.lease(t, nil); got[0].ID != last || new(n.breakerOf("w1")).isOpen() {
+	if got := n.lease(t, nil); got[0].ID != last || n.breakerOf("w1").Open {
 		t.Fatalf("it got %s, want %s", got[0].ID, last)
 	}
 }

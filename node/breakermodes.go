@@ -15,7 +15,7 @@ type BreakerMode string
 
 // The values of Config.Breaker.
 const (
-	BreakerHalf BreakerMode = "half" // half of them, rounded down; the default
+	BreakerHalf BreakerMode = "half" // those that do worse than most, so half at most; the default
 	BreakerAll  BreakerMode = "all"  // for a kind that needs one database or API
 	BreakerOff  BreakerMode = "off"  // for a kind whose jobs often fail
 )

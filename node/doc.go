@@ -59,12 +59,10 @@
 //
 // # Circuit breakers
 //
-// A node counts the attempts of each kind that fail in a row, and those of each pull worker. At 10
-// it asks Redis for a place. A kind has places for half of its nodes and workers, rounded down.
-// With a place the breaker is open: it takes no job of the kind for 1 s, and then one at a time.
-// Each further failure doubles the pause, up to 30 s. An open breaker hands back a job that is on
-// the last of several attempts. A completion closes it. Config.Breaker lets all nodes pause, or
-// none. See docs/breaker.md.
+// A node or pull worker leaves work to those that do better. If none does, it works on. It compares
+// its failures of a kind in a row with theirs. If it has far more, it pauses the kind for 1 to 30 s,
+// and then tries one job. It also leaves them a job that has crashed or is on its last attempt. A
+// completion ends the row. Config.Breaker lets all pause, or none. See docs/breaker.md.
 //
 // # Handlers
 //

@@ -134,6 +134,7 @@ func (s *session) takeOver(ctx context.Context, name string, ids []string) (rest
 	for _, c := range claims {
 		if _, twice := s.pulls.taken.LoadOrStore(claimOf(c), true); !twice {
 			c.MarkReported()
+			store.SetWorker(c, reports[c.ID].Worker)
 			leases = append(leases, &takenLease{reports[c.ID], c, s.pulls.board.Track(reports[c.ID].Worker, c)})
 		}
 	}
@@ -205,7 +206,7 @@ func (s *session) checkTaken(ctx context.Context, l *takenLease, last store.Repo
 	case last.Token != l.Token:
 		return nil, 0
 	case untilSilent < untilTimeout:
-		return store.Stall(c, node, shared, silenceOf(l.Worker, l.Terms.Silence)), 0
+		return store.Vanished(c, node, shared, l.Terms.Silence), 0
 	}
 	return c.Judge(node, queue.ErrTimeout, noResultOf(l.Worker)), 0
 }
@@ -230,14 +231,11 @@ func (s *session) endTaken(ctx context.Context, name string, results []*store.Re
 			n.metrics.silent.Inc()
 		}
 		n.onError.report(result)
+		n.countLeased(result)
 		now, _ := n.redis.data.Store().ClockOf(name).Recent() // from this reply
 		n.metrics.pulledMeters(result.Claim()).settled(result, ack, time.UnixMilli(now))
 		logResult(&log, result, ack)
 	}
-}
-
-func silenceOf(worker string, d time.Duration) error {
-	return fmt.Errorf("worker %s was silent for %v", worker, d)
 }
 
 func noResultOf(worker string) error { return fmt.Errorf("worker %s sent no result", worker) }

@@ -36,7 +36,7 @@ type executor struct {
 // the caller must hand the job back, and free its slot.
 func (x *executor) start(c *queue.Claim, now, at time.Time) (handBack bool) {
 	node := x.session.node
-	if !x.session.mayClaim() || !node.breakers.admit("", c) { // that has changed since the job was asked for
+	if !x.session.mayClaim() { // that has changed since the job was asked for
 		return true
 	}
 	if result := c.Expired(node.cfg.Name); result != nil {
@@ -56,6 +56,9 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) (handBack bool) {
 		x.add(c.Unserved())
 		x.releaseSlot(c)
 		return false
+	}
+	if !node.breakers.Admit(c) {
+		return true
 	}
 	node.defined[c.Kind].apply(c, &x.log)
 	a := newAttempt(node.values, c, x.metersOf(c), now)
@@ -106,7 +109,8 @@ func (x *executor) finish(a *attempt, w worker, err error) {
 func (x *executor) decide(a *attempt, result *store.Result) {
 	endSpan(a.span, result)
 	if !a.leased {
-		x.session.node.breakers.count("", result)
+		x.session.node.breakers.Count(result, a.began)
+		x.session.node.breakers.End(a.claim)
 	}
 	x.add(result)
 }

@@ -87,13 +87,12 @@ func (p *pool) setBacklogLocked(s *queueSlots, hasBacklog bool) {
 
 // kindLimit bounds how many handlers of one kind run at a time on this node.
 type kindLimit struct {
-	max     int
-	breaker int           // a second limit, which a reload leaves alone
-	used    int           // running and reserved
-	line    []*queueSlots // queues whose jobs of this kind wait for the limit; the first one goes first
+	max  int
+	used int           // running and reserved
+	line []*queueSlots // queues whose jobs of this kind wait for the limit; the first one goes first
 }
 
-func (k *kindLimit) free() int { return min(k.max, k.breaker) - k.used }
+func (k *kindLimit) free() int { return k.max - k.used }
 
 // limited are the kinds that may use fewer slots than were reserved.
 func (r reservation) limited() map[string]int {

@@ -221,7 +221,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
 	node.exchanged(len(r.exchange.Settle), len(reply.Claims))
 	if r.offer == nil && f.hasHandlers() {
-		waits := reply.Backlog > 0 && !reply.Paused && !f.othersTakeAll(reply.Passed)
+		waits := reply.Backlog > 0 && !reply.Paused && !f.othersTakeAll(reply.Passed) && !r.leavesJobs(node.cfg.Name)
 		node.stalls.record(f.queue, waits && !f.session.draining(), len(reply.Claims), f.schedule.answered)
 	}
 	f.recordResults(r.exchange.Settle, reply.Verdicts, reply.At)
@@ -256,6 +256,7 @@ func (f *fetcher) applyReply(ctx context.Context, r *request) {
 
 // startJobs runs the claimed jobs and gives back the slots that were not filled.
 func (f *fetcher) startJobs(r *request) {
+	f.session.node.breakers.Passed(f.queue, r.reply.Passed)
 	if r.offer != nil {
 		r.offer.Rest = func(alone time.Duration) time.Duration { return f.passingPause(r, alone) }
 		f.puller.Load().deliver(r.offer, r.reply)
@@ -287,7 +288,7 @@ func (f *fetcher) startJobs(r *request) {
 		f.jobs.foreign.gaveUpAt = now
 	}
 	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
-	pool.commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), reply.Passed)
+	pool.commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), r.waitingKinds(kinds))
 }
 
 // isResting reports that the queue had jobs and gave none a short time ago.

@@ -103,7 +103,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s.gauge(overrunning, float64(in.overrunning()))
 	s.gauge(oldestRun, in.oldest(now).Seconds())
 	s.gauge(unclaimed, n.stalls.unclaimed(now).Seconds())
-	for kind, open := range n.breakers.openByKind() {
+	for kind, open := range n.openBreakers() {
 		s.gauge(breakerOpen, float64(open), kind)
 	}
 	s.gauge(draining, boolean(in.draining()))

@@ -62,17 +62,20 @@ func (l *leaseService) Lease(ctx context.Context, r pull.Request) ([]*queue.Clai
 	case <-time.After(callTimeout):
 		return nil, errNotJoined
 	}
-	queues := make([]*pull.Queue, len(r.Queues))
+	pullers, queues := make([]*puller, len(r.Queues)), make([]*pull.Queue, len(r.Queues))
 	for i, name := range r.Queues {
 		p, err := s.pullerOf(name)
 		if err != nil {
 			return nil, err
 		}
-		queues[i] = p.polls
+		pullers[i], queues[i] = p, p.polls
 		p.notes.addPoll(r.Worker, r.Kinds)
 	}
 	claims, err := s.poll(ctx, r, queues)
 	if ctx.Err() != nil { // the worker is gone
+		for _, p := range pullers {
+			p.notes.addLeft(r.Worker, r.Kinds)
+		}
 		for _, c := range slices.Backward(claims) { // each goes before the one that was returned last
 			s.endLease(pull.LeaseOf(c), errUndelivered)
 		}
@@ -100,17 +103,17 @@ func (s *session) poll(ctx context.Context, r pull.Request, queues []*pull.Queue
 
 // pollOnce hands back the jobs that a breaker refuses: it may have opened while the poll waited.
 func (s *session) pollOnce(ctx context.Context, r pull.Request, queues []*pull.Queue) (admitted []*queue.Claim, again bool, err error) {
-	limits, changed := s.node.breakers.limitsOf(r.Worker)
-	if r.KindMax = limits; limits != nil {
+	limits := s.node.breakers.Limits(r.Worker)
+	if r.KindMax = limits.Kinds; r.KindMax != nil && r.Wait > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithCancel(ctx)
+		ctx, cancel = context.WithTimeout(ctx, limits.For)
 		defer cancel()
-		defer context.AfterFunc(changed, cancel)()
+		defer context.AfterFunc(limits.Changed, cancel)()
 	}
 	claims, err := s.pulls.board.Poll(ctx, r, queues)
 	var refused []*queue.Claim
 	for _, c := range claims {
-		if s.node.breakers.admit(r.Worker, c) {
+		if s.node.breakers.Admit(c) {
 			admitted = append(admitted, c)
 		} else {
 			refused = append(refused, c)
@@ -120,8 +123,8 @@ func (s *session) pollOnce(ctx context.Context, r pull.Request, queues []*pull.Q
 		s.endLease(pull.LeaseOf(c), errUndelivered)
 	}
 	for _, c := range admitted {
-		if changed != nil && s.attemptOf(pull.LeaseOf(c)) == nil { // it has ended before it was admitted
-			s.node.breakers.endProbe(r.Worker, c)
+		if s.node.breakers.Watches(c.Kind) && s.attemptOf(pull.LeaseOf(c)) == nil { // it has ended before it was admitted
+			s.node.breakers.End(c)
 		}
 	}
 	admitted, limitErr := s.node.leases.storeLimits(ctx, s, admitted)

@@ -218,7 +218,9 @@ func (k *meters) settled(s *store.Result, v store.Ack, at time.Time) {
 		k.m.attempts.WithLabelValues(k.queue, k.kind, string(queue.Cancelled)).Inc()
 	case outcome == completed:
 		k.completed.Inc()
-		k.activityOf(s.Claim()).Completed(at)
+		activity := k.activityOf(s.Claim())
+		activity.Ran(store.StartOf(s.Claim()), at)
+		activity.Completed(at)
 	default:
 		if s.Verb == store.OutcomeDead || s.Verb == store.OutcomeLastStall {
 			k.activityOf(s.Claim()).Died()

@@ -12,14 +12,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+	"github.com/rs/zerolog"
+
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/devnode"
 	"github.com/kelpiehq/kelpie/internal/logbridge"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/api"
+	"github.com/kelpiehq/kelpie/node/internal/breaker"
 	"github.com/kelpiehq/kelpie/queue"
-	"github.com/redis/go-redis/v9"
-	"github.com/rs/zerolog"
 )
 
 var errStopped = errors.New("stopped before it had started")
@@ -42,7 +44,7 @@ type Node struct {
 	starting bool   // no session has registered yet, so a permanent error ends the node
 
 	pool       *pool
-	breakers   *breakers
+	breakers   *breaker.Set
 	redis      *redisConns
 	redisReady atomic.Bool // redis is set, so that other goroutines may use it
 	ended      atomic.Bool // Run has returned
@@ -66,7 +68,8 @@ type Node struct {
 	appChanged  chan struct{} // one slot
 	checkLimits chan struct{} // one slot: the limits have changed, or Redis has lost them
 
-	reloading sync.Mutex // one Reload at a time
+	reloading    sync.Mutex // one Reload at a time
+	breakerModes atomic.Pointer[breakerModes]
 
 	metaMu sync.Mutex
 	meta   cluster.Meta
@@ -86,7 +89,8 @@ func New(c Config) (*Node, error) {
 	n.app.Store(c.app(&ConfigError{})) // Check has found no fault
 	n.leases = &leaseService{node: n, calls: make(chan struct{}, leaseCalls), beats: make(chan struct{}, leaseBeats)}
 	n.appChanged, n.checkLimits = make(chan struct{}, 1), make(chan struct{}, 1)
-	n.breakers = newBreakers(n)
+	n.breakers = breaker.New()
+	n.setBreakerModes(c.Breaker)
 	n.metrics = newMetrics(n)
 	return n, nil
 }
@@ -134,7 +138,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	defer n.redis.close()
-	defer n.breakers.stop()
+	n.breakers.Connect(n.breakerEnv())
 	n.redis.measure(n.metrics)
 	n.losses.failovers.observe(n.redis.clients...)
 	n.redisReady.Store(true)
@@ -154,6 +158,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer n.watchLosses()()
 	n.markPredecessorDead(ctx)
 	n.restore(ctx)
+	defer n.startBreakers(ctx)()
 	defer n.keepDeclared(ctx)()
 	stopNotifier, err := n.startNotifier(ctx)
 	if err != nil {

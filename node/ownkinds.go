@@ -13,7 +13,7 @@ func (f *fetcher) kindLimits(r reservation) map[string]int {
 	limits := f.jobs.foreign.exclude(r.limited())
 	node := f.session.node
 	if node.dev == nil {
-		return limits
+		return f.withBreakers(limits)
 	}
 	own := map[string]int{store.AnyKind: 0}
 	for kind := range node.handlers {
@@ -22,7 +22,7 @@ func (f *fetcher) kindLimits(r reservation) map[string]int {
 			own[kind] = few
 		}
 	}
-	return own
+	return f.withBreakers(own)
 }
 
 // othersTakeAll reports that a request has passed over kinds, and that all are left to others. The

@@ -99,7 +99,7 @@ func (s *session) pullerOf(name string) (*puller, error) {
 	}
 	if all[at].puller.Load() == nil {
 		p := &puller{fetcher: all[at], changed: make(chan struct{}, 1)}
-		p.polls = s.pulls.board.NewQueue(func() {
+		p.polls = s.pulls.board.NewQueue(name, func() {
 			notify(p.jobs.changed)
 			notify(p.changed)
 			notify(s.pulls.changed)
@@ -190,6 +190,7 @@ func (p *puller) deliver(o *pull.Offer, reply *store.FetchReply) {
 func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 	s, x := p.session, p.jobs
 	c.MarkReported()
+	store.SetWorker(c, r.Worker)
 	if slices.Contains(r.Once, c.Kind) {
 		store.LimitToOne(c)
 	}
@@ -212,10 +213,10 @@ func (p *puller) lease(c *queue.Claim, r pull.Request, at time.Time) {
 		endSpan(a.span, result)
 		if a.decided.CompareAndSwap(false, true) && result != nil {
 			result.Again() // the worker may have settled the job at another node a moment ago
-			s.node.breakers.count(r.Worker, result)
+			s.node.breakers.Count(result, a.began)
 			x.add(result)
 		}
-		s.node.breakers.endProbe(r.Worker, c)
+		s.node.breakers.End(c)
 		s.pulls.leases.Delete(pull.LeaseOf(c))
 		p.leased.Add(-1)
 		x.attempts.remove(a)
@@ -250,7 +251,8 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 			if store.NeedsRefresh(c) && !p.refresh(c) {
 				return a.givenUp(node.cfg.Name)
 			}
-			return store.Stall(c, node.cfg.Name, a.shared(), silenceOf(r.Worker, r.Silence))
+			p.notes.addLeft(r.Worker, r.Kinds)
+			return store.Vanished(c, node.cfg.Name, a.shared(), r.Silence)
 		}
 	}
 	switch cause := a.cause(); {

@@ -53,6 +53,13 @@ type workerNotes struct {
 	asked  map[store.WorkerKind]time.Time // circuit breakers count the workers of a kind by these
 	stored map[store.WorkerKind]time.Time // when each was last taken
 	heldAt time.Time                      // of the last addPresent; only puller.serve uses it
+	left   map[string]*departure          // by worker, until it polls again
+}
+
+// departure says that a worker has broken off a poll or has gone silent. It has stopped, or finishes its last jobs.
+type departure struct {
+	at    time.Time
+	kinds []string // that Redis still lists it for
 }
 
 type namedLease struct {
@@ -105,6 +112,47 @@ func (p *puller) storePolls(ctx context.Context, s *store.Store) {
 	if asked := p.notes.takeKinds(); asked != nil {
 		_ = s.MarkWorkerKinds(ctx, p.queue, asked)
 	}
+	if left := p.notes.takeLeft(p.polls.Workers); left != nil {
+		_ = s.UnmarkWorkerKinds(ctx, p.queue, left)
+	}
+}
+
+// addLeft notes a departure, so that no job is left to that worker.
+func (n *workerNotes) addLeft(worker string, kinds []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.left == nil {
+		n.left = map[string]*departure{}
+	}
+	if len(n.left) < pull.MaxPolls {
+		n.left[worker] = &departure{time.Now(), append(slices.Clip(kinds), store.AnyKind)}
+	}
+}
+
+// takeLeft returns the kinds of the workers that have not polled again in the second after their departure.
+func (n *workerNotes) takeLeft(polling func() map[string][]string) (left []store.WorkerKind) {
+	n.mu.Lock()
+	hasNone := len(n.left) == 0
+	n.mu.Unlock()
+	if hasNone {
+		return nil
+	}
+	open := polling() // not under mu: the board calls nameWorkers under its own lock
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for worker, d := range n.left {
+		if age := time.Since(d.at); open[worker] != nil || age > retireAfter {
+			delete(n.left, worker)
+		} else if age >= time.Second {
+			for _, kind := range d.kinds {
+				w := store.WorkerKind{Worker: worker, Kind: kind}
+				left = append(left, w)
+				delete(n.stored, w)
+			}
+			d.kinds = nil
+		}
+	}
+	return left
 }
 
 // addKinds notes that a worker takes some kinds, or all. The caller holds mu.
@@ -133,7 +181,7 @@ func (n *workerNotes) addPresent(polling map[string][]string, running []*attempt
 		n.addKinds(worker, kinds)
 	}
 	for _, a := range running {
-		if a.worker != "" {
+		if a.worker != "" && n.left[a.worker] == nil {
 			n.addKinds(a.worker, a.kinds)
 		}
 	}
@@ -155,6 +203,7 @@ func (n *workerNotes) takeKinds() (asked map[store.WorkerKind]time.Time) {
 func (n *workerNotes) addPoll(worker string, kinds []string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	delete(n.left, worker)
 	n.addKinds(worker, kinds)
 	if n.polled == nil {
 		n.polled = map[string]time.Time{}

@@ -51,7 +51,7 @@ func (n *Node) Reload(s Settings) error {
 		return err
 	}
 	n.pool.resize(c)
-	n.breakers.setModes(c.Breaker)
+	n.setBreakerModes(c.Breaker)
 	n.log.Info().Int("workers", c.Workers).Msg("settings reloaded")
 	return nil
 }

@@ -286,14 +286,13 @@ func (s *session) info() []byte {
 	queueMax, kindMax := n.pool.reportedLimits()
 	members, more := n.members()
 	pulled, leased := s.pulled()
-	breakers, modes := n.breakers.report()
 	b, _ := json.Marshal(queue.NodeInfo{ // plain fields: cannot fail
 		Name: n.cfg.Name, Session: s.id, Version: n.cfg.Version, Gossip: n.gossipAddr(), HTTP: n.httpAddr(),
 		Queues: weights, Kinds: slices.Sorted(maps.Keys(n.handlers)), Workers: workers, Active: s.activeJobs(), Draining: s.draining(),
 		Since: n.since, Members: members, More: more, Unserved: n.metrics.unknown.list(time.Now()), MinorFormat: store.MinorFormat,
 		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Limits: app.limits, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
 		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since, Leased: leased, Outboxes: n.outboxes(),
-		Breakers: breakers, BreakerModes: modes, Passing: s.fleet.Passing(time.Now()),
+		Breakers: n.breakers.Report(), BreakerModes: n.breakerModes.Load().texts(), LongJobs: n.breakers.LongJobs(), Passing: s.fleet.Passing(time.Now()),
 	})
 	return b
 }

@@ -48,12 +48,12 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 	if err != nil {
 		return err
 	}
-	results, workers := make([]*store.Result, len(some)), make([]string, len(some))
+	l.findWorkers(ctx, s, some, claims)
+	results := make([]*store.Result, len(some))
 	back := n.session.Load().sinceOutage(name)
 	for i, c := range claims {
 		a := n.session.Load().attemptOf(some[i].Lease)
-		if a != nil { // only the node of the lease knows the name
-			workers[i] = a.worker
+		if a != nil {
 			a.settling.Add(1)
 			defer a.settling.Add(-1)
 		}
@@ -77,9 +77,7 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		}
 		if ack == store.AckSettled { // a worker may repeat its call
 			n.onError.report(results[i])
-			if workers[i] != "" {
-				n.breakers.count(workers[i], results[i])
-			}
+			n.countLeased(results[i])
 		}
 		n.session.Load().endLease(some[i].Lease, errSettled)
 		n.metrics.pulledMeters(claims[i]).settled(results[i], ack, time.UnixMilli(now))
@@ -91,6 +89,26 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 		}
 	}
 	return err
+}
+
+// findWorkers reads the names of the workers of leases from other nodes, where a result needs one: for
+// a failure, and for a completion that may end a row of failures. After an error they stay unknown.
+func (l *leaseService) findWorkers(ctx context.Context, s *store.Store, some []pull.Settlement, claims []*queue.Claim) {
+	var ids []string
+	for i, c := range claims {
+		if store.WorkerOf(c) == "" && (some[i].Err != nil || some[i].Crash != nil || l.node.breakers.Watches(c.Kind)) {
+			ids = append(ids, c.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return
+	}
+	reports, _, _ := s.LastReports(ctx, some[0].Queue, ids)
+	for _, c := range claims {
+		if r, found := reports[c.ID]; found && r.Token == c.Token() {
+			store.SetWorker(c, r.Worker)
+		}
+	}
 }
 
 // returnRank sorts the settlements whose jobs return to the head of their queue: the last claim
@@ -115,7 +133,7 @@ func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt, back t
 	case s.Release:
 		return c.Released()
 	case s.Crash != nil: // without a, the other jobs of the worker are not known, and one may be the cause
-		return store.Stall(c, node, a == nil || a.shared(), s.Crash)
+		return store.Crashed(c, node, a == nil || a.shared(), s.Crash)
 	}
 	result := c.Settle(node, cmp.Or(setOutput(c, s), s.Err))
 	if !result.IsFailure() {

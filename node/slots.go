@@ -93,18 +93,10 @@ func (p *pool) resize(c Config) {
 	p.offer()
 }
 
-// setBreaker sets how many jobs of a kind its circuit breaker allows at a time.
-func (p *pool) setBreaker(kind string, most int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.limitOf(kind).breaker = most
-	p.offer()
-}
-
 // limitOf returns the limit of a kind, and adds it if there is none. The caller holds mu.
 func (p *pool) limitOf(kind string) *kindLimit {
 	if p.kinds[kind] == nil {
-		p.kinds[kind] = &kindLimit{max: unlimited, breaker: unlimited}
+		p.kinds[kind] = &kindLimit{max: unlimited}
 		if n := p.runningKinds[kind]; n != nil {
 			p.kinds[kind].used = n.n
 		}

@@ -176,7 +176,7 @@ func (m *bookmarkModel) end() {
 func (m *bookmarkModel) limits(withAtRisk bool) map[string]int {
 	limits := []map[string]int{{}, {m.anyKind(): 0}, {"a": 0, "b": 1}, {m.anyKind(): 20, store.AnyKind: 0}, {"c": 2, store.AnyKind: 0}}[m.random.IntN(5)]
 	if withAtRisk {
-		limits[store.AtRisk(m.anyKind())] = 0
+		limits[store.AtRisk(m.anyKind(), "")] = 0
 	}
 	return limits
 }
@@ -206,7 +206,7 @@ func (m *bookmarkModel) claimSome() {
 // first returns the place of the first job that a claim may take, or -1.
 func (m *bookmarkModel) first(limits map[string]int) int {
 	return slices.IndexFunc(m.line, func(j *lineJob) bool {
-		_, leavesRisks := limits[store.AtRisk(j.kind)]
+		_, leavesRisks := limits[store.AtRisk(j.kind, "")]
 		return kindsLeft(limits, j.kind) != 0 && !(j.isAtRisk && leavesRisks)
 	})
 }

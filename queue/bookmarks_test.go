@@ -119,7 +119,7 @@ func TestJobsAtRiskThatOneTakerLeavesBlockNothing(t *testing.T) {
 			records[id] = []string{"2 0 0 0", "0 1 0 0"}[i%2]
 		}
 		s.ok(s.rdb.HSet(s.ctx, s.key("tries"), records).Err())
-		if got := s.claimAll(s.session("sick"), map[string]int{store.AtRisk("k"): 0}); !slices.Equal(got, others) {
+		if got := s.claimAll(s.session("sick"), map[string]int{store.AtRisk("k", ""): 0}); !slices.Equal(got, others) {
 			t.Errorf("group %q: the first taker got %d jobs, want the last ten", group, len(got))
 		}
 		if got := s.claimAll(s.session("healthy"), map[string]int{"k": 100, store.AnyKind: 0}); !slices.Equal(got, atRisk) {

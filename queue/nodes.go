@@ -68,6 +68,10 @@ type NodeInfo struct {
 	Breakers     []BreakerInfo     `json:"breakers,omitempty"`
 	BreakerModes map[string]string `json:"breaker_modes,omitempty"`
 
+	// LongJobs lists up to 20 kinds whose jobs seem to hang on the node, or on one of its pull
+	// workers. Older releases do not report it.
+	LongJobs []LongJobsInfo `json:"long_jobs,omitempty"`
+
 	// Passing identifies the requests that the node repeats to find jobs behind kinds that it may not
 	// take. Nodes with the same value take turns. Older releases do not report it.
 	Passing []string `json:"passing,omitempty"`
@@ -79,21 +83,6 @@ type NodeInfo struct {
 	Epoch        int64         `json:"-"` // the latest sweeper epoch; set only if Sweeper is true
 	Heartbeat    time.Time     `json:"-"` // the last one, by Redis's clock
 	HeartbeatAge time.Duration `json:"-"` // by Redis's clock
-}
-
-// BreakerInfo describes a circuit breaker that has counted at least 10 failed attempts in a row.
-type BreakerInfo struct {
-	Kind   string    `json:"kind"`
-	Worker string    `json:"worker,omitempty"` // the pull worker that fails; "" for the node's own handler
-	Queue  string    `json:"queue"`            // of the last job
-	Error  string    `json:"error"`            // the first line of the last one
-	Since  time.Time `json:"since"`            // by Redis's clock
-	Open   bool      `json:"open"`             // the kind pauses; false if too many others pause it
-
-	// Others counts the nodes and pull workers that take this kind from Queue and do not fail it.
-	// CompletedElsewhere says that there are some, and that jobs of the kind have completed lately.
-	Others             int  `json:"others"`
-	CompletedElsewhere bool `json:"completed_elsewhere"`
 }
 
 // KnownMembers returns how many members its gossip sees, itself included.

@@ -111,6 +111,7 @@ func (t *term) recoverSession(ctx context.Context, session string, queues []stri
 	var culprit store.JobRef
 	if untouched { // otherwise some of its jobs may be gone, and the wrong one would be blamed
 		culprit = t.s.o.Space.Store().Culprit(ctx, held)
+		t.s.record(ctx, "count a crash", t.s.o.Space.Store().CountCrash(ctx, store.NodeName(session), held))
 	}
 	sum, more := t.moveJobs(ctx, session, held, culprit)
 	t.logRecovered(session, sum)

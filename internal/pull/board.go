@@ -40,6 +40,7 @@ type Board struct {
 // Queue has the polls for one queue.
 type Queue struct {
 	board    *Board
+	name     string
 	changed  func()
 	groups   []*group // the first one is served next
 	mayHave  bool     // jobs may wait in Redis
@@ -80,8 +81,8 @@ type place struct {
 
 // NewQueue adds a queue. The board calls changed when Due or Idle may have changed. changed must
 // neither block nor call the board.
-func (b *Board) NewQueue(changed func()) *Queue {
-	return &Queue{board: b, changed: changed, mayHave: true, wanted: map[string]time.Time{}, held: map[string]int{}}
+func (b *Board) NewQueue(name string, changed func()) *Queue {
+	return &Queue{board: b, name: name, changed: changed, mayHave: true, wanted: map[string]time.Time{}, held: map[string]int{}}
 }
 
 // Poll returns jobs of one of the queues, or none when r.Wait is over or ctx has ended. With a
@@ -190,18 +191,6 @@ func (b *Board) Len() int {
 	return len(b.polls)
 }
 
-// HasPoll reports whether a worker has an open poll.
-func (b *Board) HasPoll(worker string) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for p := range b.polls {
-		if p.Worker == worker {
-			return true
-		}
-	}
-	return false
-}
-
 // Workers returns the kinds of the open polls by their workers.
 func (q *Queue) Workers() map[string][]string {
 	q.board.mu.Lock()
@@ -219,9 +208,9 @@ func (q *Queue) Workers() map[string][]string {
 }
 
 func (q *Queue) add(p *poll) {
-	at := slices.IndexFunc(q.groups, func(g *group) bool { return slices.Equal(g.kinds, p.Kinds) && maps.Equal(g.kindMax, p.KindMax) })
+	at := slices.IndexFunc(q.groups, func(g *group) bool { return slices.Equal(g.kinds, p.Kinds) && maps.Equal(g.kindMax, p.KindMax[q.name]) })
 	if at < 0 {
-		at, q.groups = len(q.groups), append(q.groups, &group{kinds: p.Kinds, kindMax: p.KindMax})
+		at, q.groups = len(q.groups), append(q.groups, &group{kinds: p.Kinds, kindMax: p.KindMax[q.name]})
 	}
 	g := q.groups[at]
 	p.places[q] = place{g, g.polls.PushBack(p)}

@@ -10,7 +10,7 @@ import (
 func TestALeaseKeepsOnlyTheKindsOfItsWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Board
-		q := b.NewQueue(func() {})
+		q := b.NewQueue("q", func() {})
 		wantAfter := func(d time.Duration, want string) {
 			t.Helper()
 			<-time.After(d)

@@ -53,8 +53,10 @@ func (q *Queue) Offer(now time.Time, most int) *Offer {
 		o.Kinds = map[string]int{store.AnyKind: 0}
 		for _, kind := range o.group.kinds {
 			o.Kinds[kind] = o.Want + o.Ahead
-			if most, limited := o.group.kindMax[kind]; limited {
-				o.Kinds[kind] = most
+		}
+		for label, most := range o.group.kindMax {
+			if _, isAsked := o.Kinds[label]; isAsked || most == 0 {
+				o.Kinds[label] = most
 			}
 		}
 	}

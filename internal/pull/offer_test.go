@@ -23,7 +23,7 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var b Board
-			q, got := b.NewQueue(func() {}), make([][]int64, 2)
+			q, got := b.NewQueue("q", func() {}), make([][]int64, 2)
 			for i, r := range []Request{{Max: 4, Ahead: 3, Wait: time.Minute}, {Max: 2, Wait: time.Second}} {
 				go func() {
 					claims, _ := b.Poll(t.Context(), r, []*Queue{q})
@@ -52,7 +52,7 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 func TestAskingAheadLeavesSlotsToOtherQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Board
-		plain, limited := b.NewQueue(func() {}), b.NewQueue(func() {})
+		plain, limited := b.NewQueue("q", func() {}), b.NewQueue(func() {})
 		// ask sends a poll for both queues, which q answers with so many jobs. It returns how many q was asked for ahead.
 		ask := func(slots int, q *Queue, jobs, backlog int) int {
 			ctx, cancel := context.WithCancel(t.Context())

@@ -77,7 +77,7 @@ type Request struct {
 	Silence time.Duration // after which the worker counts as crashed
 	Worker  string        // the polls with one name are those of one worker
 
-	KindMax map[string]int // how many jobs of some kinds it may get
+	KindMax map[string]map[string]int // by queue: the limits of its circuit breakers, as store.Fetch takes them
 
 	NoSuspects bool // only jobs that have seen fewer than two crashes
 	Durable    bool // the leases outlive the session of this node

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
 )
 
 // Activity collects in memory what a node sees of one kind in one queue, until SendActivity
@@ -16,10 +19,11 @@ import (
 type Activity struct {
 	Queue, Kind string
 
-	waits       [len(WaitBounds)]atomic.Int64
-	started     atomic.Int64 // the minute of the last start
-	first, last atomic.Int64 // completions (ms) since the last death; 0: none
-	died        atomic.Bool
+	waits                [len(WaitBounds)]atomic.Int64
+	started              atomic.Int64 // the minute of the last start
+	first, last          atomic.Int64 // completions (ms) since the last death; 0: none
+	newestStart, longest atomic.Int64 // of completed attempts (ms)
+	died                 atomic.Bool
 }
 
 // Started counts the first attempt of a job.
@@ -42,6 +46,20 @@ func (a *Activity) Completed(at time.Time) {
 	}
 }
 
+// Ran notes the start and the end of the attempt that has completed a job.
+func (a *Activity) Ran(start blame.Millis, end time.Time) {
+	start = min(start, end.UnixMilli()) // fences never go back, but a clock can
+	if a.newestStart.Load() < start {
+		a.newestStart.Store(start)
+	}
+	if took := end.UnixMilli() - start; a.longest.Load() < took {
+		a.longest.Store(took)
+	}
+}
+
+// HasCompleted reports a completion since the last SendActivity.
+func (a *Activity) HasCompleted() bool { return a.last.Load() > 0 }
+
 // Died notes that a job is dead.
 func (a *Activity) Died() {
 	a.first.Store(0)
@@ -50,7 +68,7 @@ func (a *Activity) Died() {
 
 const (
 	workedKept = 24 * time.Hour // how long the key worked outlives the last completion in its queue
-	MaxWorked  = 2000           // members of that key: two for each of the 1,000 kinds that completed last
+	MaxWorked  = 3000           // members of that key: three for each of the 1,000 kinds that completed last
 )
 
 // SendActivity moves what was collected to Redis. It makes no call if nothing has happened.
@@ -74,7 +92,9 @@ func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
 					if first := a.first.Swap(0); first > 0 {
 						pipe.ZAddLT(ctx, worked, redis.Z{Score: float64(first), Member: "first " + a.Kind})
 					}
-					added[a] = pipe.ZAddGT(ctx, worked, redis.Z{Score: float64(last), Member: "last " + a.Kind})
+					added[a] = pipe.ZAddGT(ctx, worked, redis.Z{Score: float64(last), Member: "last " + a.Kind},
+						redis.Z{Score: float64(min(cmp.Or(a.newestStart.Load(), last), last)), Member: "start " + a.Kind})
+					c.sendLongest(ctx, pipe, a, last, a.longest.Swap(0))
 					pipe.Expire(ctx, worked, workedKept)
 				}
 			}
@@ -135,7 +155,7 @@ func WorkedOf(list []redis.Z) map[string]Worked {
 		w, at := out[kind], time.UnixMilli(int64(z.Score)).UTC()
 		if which == "first" {
 			w.First = at
-		} else {
+		} else if which == "last" {
 			w.Last = at
 		}
 		out[kind] = w

@@ -82,8 +82,8 @@ func checkLastKindsAreKept(t *testing.T, c *Store) {
 	if err := c.SendActivity(t.Context(), all); err != nil {
 		t.Fatal(err)
 	}
-	if stored := c.Redis.ZCard(t.Context(), c.Keys.Of("q", "worked")).Val(); stored != 2000 {
-		t.Errorf("%d members are stored, want 2000", stored)
+	if stored := c.Redis.ZCard(t.Context(), c.Keys.Of("q", "worked")).Val(); stored != 3000 {
+		t.Errorf("%d members are stored, want 3000", stored)
 	}
 	if worked, err := c.Worked(t.Context(), "q"); err != nil || worked["k100"].Last.Unix() != 101 || worked["k1099"].Last.Unix() != 1100 {
 		t.Errorf("the oldest kind has %v and the newest %v, %v", worked["k100"], worked["k1099"], err)

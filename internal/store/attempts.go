@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,14 +13,17 @@ import (
 	"unicode/utf8"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
 )
 
 // A tries value is one line of counts and then the last errors, newest first;
 // lua/reclaim.lua writes the same form:
 //
 //	<attempts spent> <stalls> <unserved> <errors in all>
-//	<ms> <attempt> <node>[;[<traceparent>][;<start ms>]] <reason> <JSON string>
+//	<ms> <attempt> <node>[;[<traceparent>][;[<start ms>][;<worker>[;<host>]]]] <reason> <JSON string>
 //
+// worker and host are values of blame.Taker. The last of node, worker and host is blamed for the error.
 // The lines of interruptions follow those of the errors: see interruptions.go.
 //
 // Older releases accept no further count. So a job that snoozes has 0<s> in place of unserved, with
@@ -37,6 +41,7 @@ type Failure struct {
 	Node    string
 	Reason  string // failed, timeout, panic, refused, undecodable, stalled, expired or replaced; or interrupted
 	Error   string
+	Worker  string // the pull worker that ran it, if that is known
 }
 
 // Reasons of a Failure.
@@ -62,6 +67,8 @@ type AttemptHistory struct {
 	lines, interruptions             []string
 	span                             string // traceparent of the current attempt
 	start                            int64  // ms, of the current attempt
+	worker                           string // that runs the current attempt
+	hasVanished                      bool   // that worker has gone silent
 }
 
 // ParseHistory never fails. Unreadable counts are 0, so that a damaged history cannot cause
@@ -99,12 +106,7 @@ func (t AttemptHistory) failed(node, reason, text string) string {
 // with adds an error of the current attempt; "@" stands for the time.
 func (t AttemptHistory) with(node, reason, text string) AttemptHistory {
 	quoted, _ := json.Marshal(clean(text)) // cannot fail for a string
-	if t.start > 0 {
-		node += spanMark + t.span + spanMark + strconv.FormatInt(t.start, 10)
-	} else if t.span != "" {
-		node += spanMark + t.span
-	}
-	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, node, reason, quoted)
+	line := fmt.Sprintf("@ %d %s %s %s", t.Spent+1, t.withNotes(node), reason, quoted)
 	t.lines, t.Errors = append([]string{line}, t.lines[:min(len(t.lines), MaxErrors-1)]...), t.Errors+1
 	t.NoHandler, t.Snoozes = 0, 0
 	return t.withoutRow()
@@ -130,22 +132,43 @@ func (t AttemptHistory) snoozed() string {
 func (t AttemptHistory) Starts() map[int64]time.Time {
 	starts := map[int64]time.Time{}
 	for _, line := range t.lines {
-		if _, start := notesOf(line); start > 0 {
+		if start := notesOf(line).start; start > 0 {
 			starts[parseFailure(line).At.UnixMilli()] = time.UnixMilli(start).UTC()
 		}
 	}
 	return starts
 }
 
-// notesOf returns what follows the node in the line of a failure.
-func notesOf(line string) (span string, start int64) {
+// notes is the third field in the line of a failure.
+type notes struct {
+	node, span     string
+	start          int64
+	worker, blamed blame.Taker
+}
+
+// withNotes returns that field for the current attempt.
+func (t AttemptHistory) withNotes(node string) string {
+	parts := []string{node, t.span, ""}
+	if t.start > 0 {
+		parts[2] = strconv.FormatInt(t.start, 10)
+	}
+	if t.worker != "" {
+		parts = append(parts, string(blame.Worker(t.worker)))
+	}
+	if host := blame.HostOf(t.worker); t.hasVanished && host != t.worker {
+		parts = append(parts, string(blame.Worker(host)))
+	}
+	return strings.TrimRight(strings.Join(parts, spanMark), spanMark)
+}
+
+func notesOf(line string) notes {
 	f := strings.SplitN(line, " ", 4)
 	if len(f) < 4 {
-		return "", 0
+		return notes{}
 	}
-	_, notes, _ := strings.Cut(f[2], spanMark)
-	span, ms, _ := strings.Cut(notes, spanMark)
-	return span, ParseInt(ms)
+	var parts [5]string
+	copy(parts[:], strings.Split(f[2], spanMark))
+	return notes{parts[0], parts[1], ParseInt(parts[2]), blame.Taker(parts[3]), blame.Taker(cmp.Or(parts[4], parts[3], parts[0]))}
 }
 
 func (t AttemptHistory) String() string {
@@ -177,8 +200,8 @@ func parseFailure(line string) Failure {
 	if json.Unmarshal([]byte(f[4]), &text) != nil {
 		text = clean(f[4])
 	}
-	node, _, _ := strings.Cut(f[2], spanMark)
-	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: node, Reason: f[3], Error: text}
+	n := notesOf(line)
+	return Failure{Attempt: attempt, At: time.UnixMilli(ms).UTC(), Node: n.node, Reason: f[3], Error: text, Worker: n.worker.Worker()}
 }
 
 // clean returns an error text as it is stored.

@@ -17,20 +17,11 @@ const (
 	workerKept = 20 * time.Second
 )
 
-// IsFailure reports an error, a panic or a timeout. Discard and an undecodable input are none:
-// they say something about the job, and nothing about who ran it.
-func (s *Result) IsFailure() bool { return s.isFailure }
-
 // TakePlace takes or extends one of the places of those that pause a kind. If others have all
-// places, the holder loses its own.
+// places, the holder loses its own. Only nodes of release 1.5 obey the answer.
 func (c *Store) TakePlace(ctx context.Context, kind, holder string, places int) (bool, error) {
 	r, err := BreakerScript.Run(ctx, c.Redis, []string{c.Keys.Shared("open:" + kind)}, []any{holder, places, Millis(placeKept)})
 	return err == nil && r.Status() == "OK", Wrap("open breaker", "", "", err)
-}
-
-// FreePlace undoes TakePlace.
-func (c *Store) FreePlace(ctx context.Context, kind, holder string) error {
-	return Wrap("close breaker", "", "", c.Redis.ZRem(ctx, c.Keys.Shared("open:"+kind), holder).Err())
 }
 
 // WorkerKind says that a pull worker takes a kind, or AnyKind.
@@ -47,6 +38,15 @@ func (c *Store) MarkWorkerKinds(ctx context.Context, queue string, asked map[Wor
 		byKey[key][w.Worker] = at
 	}
 	return c.markWorkers(ctx, queue, byKey)
+}
+
+// UnmarkWorkerKinds undoes MarkWorkerKinds for workers that have left.
+func (c *Store) UnmarkWorkerKinds(ctx context.Context, queue string, left []WorkerKind) error {
+	pipe := c.Redis.Pipeline()
+	for _, w := range left {
+		pipe.ZRem(ctx, c.Keys.Of(queue, "workers:"+w.Kind), w.Worker)
+	}
+	return Wrap("note workers", queue, "", PipelineError(pipe.Exec(ctx)))
 }
 
 // WorkersOfKind returns the names of the pull workers that take a kind from a queue, sorted.

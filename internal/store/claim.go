@@ -105,9 +105,11 @@ type Result struct {
 	again bool          // sent before, with an unknown result
 	hold  time.Duration // of its group, as it was when the result was sent
 
-	signal    string // that a snooze waits for
-	isFailure bool
-	unstarted bool // it returns its tokens of the rates
+	signal      string // that a snooze waits for
+	isFailure   bool
+	points      int8 // see PointsOf
+	hasVanished bool
+	unstarted   bool // it returns its tokens of the rates
 }
 
 // Claim returns the attempt that ends.
@@ -179,7 +181,7 @@ func (c *Claim) Settle(node string, err error) *Result {
 	}
 	o, _ := errors.AsType[*handlerResult](err)
 	tries := c.history()
-	tries.start = c.Fence / 1000 // a fence is the time of its claim in µs
+	tries.start = StartOf(c)
 	reason := ReasonFailed
 	switch {
 	case err == errExpired && c.expired:
@@ -202,7 +204,8 @@ func (c *Claim) Settle(node string, err error) *Result {
 		reason = ReasonPanic
 	}
 	s := &Result{Verb: OutcomeRetry, Err: err, claim: c, tries: tries.failed(node, reason, text(err))}
-	s.isFailure = reason != ReasonRefused && reason != ReasonUndecodable
+	s.points = missPoints[reason]
+	s.isFailure = s.points > 0
 	if !s.isFailure || c.Attempt >= c.MaxAttempts {
 		s.Verb = OutcomeDead
 		return s

@@ -27,10 +27,6 @@ func OutOfSight(r *FetchReply) bool { return r.more == 2 }
 // IsStandby reports that Again is only a precaution: another session keeps the alarm of the queue.
 func IsStandby(r *FetchReply) bool { return r.standby }
 
-// AtRisk returns the key of Fetch.Kinds for the jobs of a kind that have crashed, or have failed and
-// have one attempt left. Its limit must be 0.
-func AtRisk(kind string) string { return kind + "!" }
-
 // parseHeldBack reads HeldBack from a reply. out has its other parts.
 func parseHeldBack(out *FetchReply, r Reply) HeldBack {
 	throttled, cause, _ := strings.Cut(r.Str(replyThrottled), " ")

@@ -81,15 +81,16 @@ func (c *Store) SettleResumed(ctx context.Context, queue string, results []*Resu
 // IsSuspect reports that the job was running during two crashes, and may have caused them.
 func (c *Claim) IsSuspect() bool { return c.tries.Stalls >= 2 }
 
-// Stalled is Stall for a job that did not share its worker.
-func (c *Claim) Stalled(node string, why error) *Result { return Stall(c, node, false, why) }
+// Stalled returns the result of a job that has crashed, and did not share its worker.
+func (c *Claim) Stalled(node string, why error) *Result {
+	return stall(c, c.history(), node, false, why)
+}
 
-// Stall returns the result for a job whose pull worker went silent. The rules are those of
+// stall returns the result of a job with the history t that has crashed. The rules are those of
 // lua/reclaim.lua and Culprit: the cause has seen two more crashes than every other job of the
 // worker. Then this crash and its earlier ones each spend an attempt. A worker holds only one
 // suspect, so its other jobs have seen at most one crash. shared says that one of them has.
-func Stall(c *Claim, node string, shared bool, why error) *Result {
-	t := c.history()
+func stall(c *Claim, t AttemptHistory, node string, shared bool, why error) *Result {
 	if t.Stalls >= 2 && !shared || t.Stalls > 2 || c.MaxAttempts == 1 {
 		free := t.FreeStalls()
 		t.Spent, t.lines = t.Spent+free, slices.Clone(t.lines)

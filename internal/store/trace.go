@@ -2,7 +2,7 @@ package store
 
 import "cmp"
 
-// spanMark separates the node of a failure from the traceparent and the start of its attempt. Older
+// spanMark separates the node of a failure from the notes about its attempt. Older
 // releases accept additional text only in this field.
 const spanMark = ";"
 
@@ -18,7 +18,7 @@ func (c *Claim) Traceparent() string { return cmp.Or(c.tries.span, c.header.Trac
 // PreviousSpan returns the traceparent of the last failed attempt that has one, or "".
 func (c *Claim) PreviousSpan() string {
 	for _, line := range c.tries.lines {
-		if span, _ := notesOf(line); span != "" {
+		if span := notesOf(line).span; span != "" {
 			return span
 		}
 	}

@@ -8,23 +8,38 @@
 -- Each job from low to just before high has one of these labels, and is not before the score of that
 -- label. Removing a job keeps this true, so other scripts and older releases need not know of it.
 --
--- A label is a kind, or a kind and '!' for only its jobs at risk. Once a range has MAX_BOOKMARKS,
--- further labels count as '*', which no claim can jump over.
+-- A label is a kind. With '!' it means only its jobs at risk, and with '!<taker>' only those of them that
+-- have mostly missed there. Once a range has MAX_BOOKMARKS, further labels count as '*', which no claim can jump over.
 local MAX_BOOKMARKS, LABEL_OTHERS, LABEL_AT_RISK = 64, '*', '!'
 local LOOK_AHEAD = 500 -- jobs that a call reads in vain
 local MORE_TO_READ, OUT_OF_SIGHT = 1, 2 -- why a claim has not seen all jobs: see REPLY
 local FIRST_SLICE, MAX_SLICE = 4, 64 -- bodies are read in growing slices, so that few are read in vain
 
 -- refused_label returns the label under which the caller may not take a job, or false; and its kind.
--- left is the result of kind_limits. A job is at risk if it has crashed, or has failed and has one attempt left.
+-- left is the result of kind_limits. The rules for jobs at risk are those of Job in internal/blame.
 local function refused_label(left, body, record)
   local kind = body and match(body, HEADER_KIND)
   if not kind then return false end
   if (left[kind] or left['*']) == 0 then return kind, kind end
-  if not record or left[kind .. LABEL_AT_RISK] ~= 0 then return false, kind end
+  if not record then return false, kind end
   local spent, stalls = match(record, '^(%d+) (%d+)')
   local is_at_risk = spent and (stalls ~= '0' or spent ~= '0' and spent + 1 == tonumber(match(body, HEADER_MAX_ATTEMPTS) or 0))
-  return is_at_risk and kind .. LABEL_AT_RISK, kind
+  if not is_at_risk then return false, kind end
+  local label = kind .. LABEL_AT_RISK
+  if left[label] == 0 then return label, kind end
+  if not string.find(ARGV[ARG_KIND_LIMITS], ' ' .. label, 1, true) or string.find(options(body), OPT_EXPIRY, 1, true) then return false, kind end
+  local misses, by_taker = 0, {}
+  for notes, reason in string.gmatch(record, '\n%d+ %d+ (%S+) (%a+) [^\n]*') do
+    if reason == 'failed' or reason == 'timeout' or reason == 'panic' or reason == 'stalled' then
+      local taker = match(notes, ';(@[^;]*)$') or match(notes, '^[^;]*')
+      misses = misses + 1
+      by_taker[taker] = (by_taker[taker] or 0) + 1
+    end
+  end
+  for taker, count in pairs(by_taker) do
+    if 2 * count > misses and left[label .. taker] == 0 then return label .. taker, kind end
+  end
+  return false, kind
 end
 
 -- new_walker returns the functions with which one claim walks through ranges. Only a claim that
@@ -34,7 +49,11 @@ local function new_walker(queue, left, passed)
   local taken = {} -- after a loss of meta scores can be equal, and a page can repeat a job
 
   local function kind_of(label) return match(label, '^[^!]*') end
-  local function is_refused(label) return label ~= LABEL_OTHERS and (left[label] == 0 or (left[kind_of(label)] or left['*']) == 0) end
+  local function is_refused(label)
+    if label == LABEL_OTHERS then return false end
+    local kind = kind_of(label)
+    return (left[kind] or left['*']) == 0 or label ~= kind and (left[label] == 0 or left[kind .. LABEL_AT_RISK] == 0)
+  end
 
   function walker.is_spent() return walker.jobs >= LOOK_AHEAD or walker.bytes > most end
 

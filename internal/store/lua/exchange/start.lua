@@ -9,7 +9,7 @@
 --       'a<n> <kind> ... ': up to n more claims, which will wait for a slot of a pull worker, and none of these kinds)
 --       5 suspects ('<free> <all>': places on the node for jobs that ran when two nodes died)
 --       6 bytes (bound of the bodies, at least one job)  7 kind_limits (' <kind>=<n> ...': at most n claims of that kind; '' none;
---       with ' *=0' no claims of other kinds, and with ' <kind>!=0' none of its jobs at risk: see bookmarks.lua)
+--       with ' *=0' no claims of other kinds, and with ' <kind>![<taker>]=0' none of its jobs at risk: see bookmarks.lua)
 --       then 3 per settlement: id  token  act ('<verb> <delay_ms> <class> <tries>', or a verb alone where all is 0 and '')
 --       verb: a letter, as below; in lower case when the result is sent again after an unknown outcome
 --       class: in a snooze that waits for a signal, '?<name>' follows it

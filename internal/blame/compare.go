@@ -1,0 +1,128 @@
+package blame
+
+import (
+	"math"
+	"slices"
+)
+
+// Standing says how well a taker does with a kind. Lower is better.
+type Standing int
+
+// The standings.
+const (
+	Good Standing = iota
+	Doubtful
+	Behind
+	nobody
+)
+
+// Standing depends only on the row, so all takers agree on it, and the best of them leaves no job to another.
+func (r *Row) Standing(now Millis) Standing {
+	switch {
+	case !r.IsDoubtful():
+		return Good
+	case r.Since != 0 && r.HasMissedLately(now):
+		return Behind
+	}
+	return Doubtful
+}
+
+// endless is longer than any row.
+const endless = math.MaxInt32 / 4
+
+// OldRow stands for a taker of release 1.5 that reports a circuit breaker. The length of its row is not known.
+func OldRow(now Millis, isOpen bool) Row {
+	r := Row{Points: endless, MissedAt: now}
+	r.SetBehind(now, isOpen, 0)
+	return r
+}
+
+// Verdict sums up the other takers of a kind in one queue.
+type Verdict struct {
+	Threshold int // the points from which a taker is behind them
+	Good      int // how many of them are good
+
+	best     Standing
+	allPause bool
+}
+
+// Compare sums up the rows of the other takers. The threshold is 10 plus twice the upper median of
+// their longest recent rows. So no more than half of all takers are behind, and a single one never
+// is. With allPause the threshold stays at 10.
+func Compare(now Millis, others []Row, allPause bool) Verdict {
+	v := Verdict{Threshold: endless, best: nobody, allPause: allPause}
+	lengths := make([]int, len(others))
+	for i, r := range others {
+		r.Forget(now)
+		lengths[i], v.best = max(r.length(), r.Peak), min(v.best, r.Standing(now))
+		if !r.IsDoubtful() {
+			v.Good++
+		}
+	}
+	slices.Sort(lengths)
+	if allPause {
+		v.Threshold = DoubtfulFrom
+	} else if len(others) > 0 {
+		v.Threshold = DoubtfulFrom + 2*lengths[len(lengths)/2]
+	}
+	return v
+}
+
+// IsBehind counts no overdue attempts. They may be healthy jobs that are just long, and a pause would slow them.
+func (v Verdict) IsBehind(r *Row) bool { return r.Points >= v.Threshold }
+
+// IsOpen reports that the taker may start only the jobs that its Probes allow. Without a recent
+// miss it works on, unless all may pause.
+func (v Verdict) IsOpen(now Millis, r *Row) bool {
+	return r.Since != 0 && v.IsBehind(r) && (v.allPause || r.HasMissedLately(now))
+}
+
+// Leave says which jobs at risk a taker leaves to others.
+type Leave int
+
+// The values of Leave.
+const (
+	LeavesNone Leave = iota
+	LeavesOwn        // those that have mostly missed there
+	LeavesAll
+)
+
+// Leaves compares a taker with the best other one. Among equals a job gets a second opinion.
+func (v Verdict) Leaves(now Millis, r *Row) Leave {
+	switch own := r.Standing(now); {
+	case own > v.best:
+		return LeavesAll
+	case own == v.best:
+		return LeavesOwn
+	}
+	return LeavesNone
+}
+
+// Job is what the rule needs to know of a job. refused_label in internal/store/lua/exchange/bookmarks.lua
+// has a copy of IsAtRisk and Owner.
+type Job struct {
+	Spent, MaxAttempts, Crashes int
+
+	Expires  bool
+	MissedOn []Taker
+}
+
+// IsAtRisk reports that the job has crashed, or has failed and has one attempt left.
+func (j Job) IsAtRisk() bool { return j.Crashes > 0 || j.Spent > 0 && j.Spent+1 == j.MaxAttempts }
+
+// Owner returns the taker that has had over half of the job's misses, or "". A job that expires has
+// none, since it cannot afford to wait for a second opinion.
+func (j Job) Owner() Taker {
+	counts := map[Taker]int{}
+	for _, t := range j.MissedOn {
+		if counts[t]++; 2*counts[t] > len(j.MissedOn) && !j.Expires {
+			return t
+		}
+	}
+	return ""
+}
+
+// Covers reports whether a taker leaves this job to others.
+func (l Leave) Covers(j Job, t Taker) bool {
+	return j.IsAtRisk() && (l == LeavesAll || l == LeavesOwn && j.Owner() == t)
+}

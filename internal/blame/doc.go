@@ -1,0 +1,24 @@
+// Package blame decides whether failures are the fault of the jobs or of their taker. A taker is a
+// node or a pull worker. The rule is:
+//
+//	A taker leaves work to takers that do better. If none does, it works on.
+//
+// A miss is an error, a timeout or a crash. The Row of a taker adds up its misses of one kind since
+// its last completion. Compare holds it against the rows of the others. Bad jobs fail everywhere,
+// so they raise everybody's threshold. The comparison has three results:
+//
+//   - A job at risk is left to a taker that stands better: see Verdict.Leaves.
+//   - A taker that is behind pauses the kind, and then tries few jobs: see Probes.
+//   - Operators get its name once another taker has shown that the jobs are sound: see Row.IsNamed and Hang.
+//
+// The package does no I/O and reads no clock. Package node/internal/breaker applies it.
+package blame
+
+// Millis is a duration, or a time by Redis's clock, in milliseconds.
+type Millis = int64
+
+const (
+	second Millis = 1000
+	minute        = 60 * second
+	hour          = 60 * minute
+)

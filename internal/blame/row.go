@@ -1,0 +1,183 @@
+package blame
+
+import (
+	"reflect"
+	"slices"
+)
+
+// The points of a miss. A timeout or a crash costs far more time than an error, and is rarer.
+const (
+	ErrorPoints = 1
+	CrashPoints = 4 // also of a timeout, and of an overdue attempt
+
+	// DoubtfulFrom is the length of a row from which a taker no longer counts as good.
+	DoubtfulFrom = 10
+)
+
+const (
+	firstPause   = second
+	longestPause = 30 * second
+
+	peakKept = minute      // after the completion that ended the row
+	viewKept = 30 * second // after Row.ViewedAt
+
+	// These count from the last miss, and are longer by twice its duration.
+	openFor    = minute
+	namedFor   = 10 * minute
+	missesKept = hour
+)
+
+// Row is what is known of one taker and one kind. Redis has it as JSON. Its slice and its map are
+// replaced and never changed, so a copy of a Row is independent.
+type Row struct {
+	Points   int    `json:"points,omitempty"`    // of the misses since the last completion
+	Began    Millis `json:"began,omitempty"`     // the start of the first of them
+	MissedAt Millis `json:"missed_at,omitempty"` // the end of the last one
+	Took     Millis `json:"took,omitempty"`      // its duration
+	Queue    string `json:"queue,omitempty"`     // of its job
+	Error    string `json:"error,omitempty"`     // the first line of its error
+
+	CompletedAt Millis `json:"completed_at,omitempty"` // when a completion last ended a row
+	Peak        int    `json:"peak,omitempty"`         // the points of the longest row that has lately ended
+	PeakAt      Millis `json:"peak_at,omitempty"`
+
+	Since     Millis `json:"since,omitempty"` // when the taker fell behind; 0 if it is not behind
+	PausedAt  Millis `json:"paused_at,omitempty"`
+	Pause     Millis `json:"pause,omitempty"`
+	Overtaken Millis `json:"overtaken,omitempty"` // the start, after Since, of a job that another taker has completed
+
+	// Workers are the processes for which the row of a host stands: see HostOf.
+	Workers []string `json:"workers,omitempty"`
+
+	// The rest is a view of the present, which the taker's node renews.
+	Overdue  int              `json:"overdue,omitempty"` // attempts
+	Leaves   map[string]Leave `json:"leaves,omitempty"`  // by queue
+	ViewedAt Millis           `json:"viewed_at,omitempty"`
+}
+
+// Miss is an attempt that has ended with an error, a timeout or a crash.
+type Miss struct {
+	Points       int
+	Took         Millis
+	Queue, Error string
+}
+
+// Miss adds a miss that has just ended. If the taker is behind and has started that attempt after
+// its last pause, the next pause begins.
+func (r *Row) Miss(now Millis, m Miss) {
+	r.Forget(now)
+	start := now - m.Took
+	if r.Points == 0 {
+		r.Began = start
+	}
+	r.Points += m.Points
+	r.MissedAt, r.Took, r.Queue, r.Error = now, m.Took, m.Queue, m.Error
+	if r.Since != 0 && start >= r.PausedAt+r.Pause/2 { // a probe is claimed just before it starts
+		r.PausedAt, r.Pause = now, min(2*r.Pause, longestPause)
+	}
+}
+
+// Complete ends the row.
+func (r *Row) Complete(now Millis) {
+	if r.Forget(now); r.Points == 0 {
+		return
+	}
+	if r.Points >= r.Peak {
+		r.Peak, r.PeakAt = r.Points, now
+	}
+	r.clearMisses()
+	r.CompletedAt = now
+}
+
+func (r *Row) clearMisses() {
+	*r = Row{CompletedAt: r.CompletedAt, Peak: r.Peak, PeakAt: r.PeakAt, Overdue: r.Overdue, Leaves: r.Leaves, ViewedAt: r.ViewedAt}
+}
+
+// Forget drops what is too old to count. It also drops what lies far ahead, after a clock was set back.
+func (r *Row) Forget(now Millis) {
+	if r.Points > 0 && !r.hasMissedWithin(now, missesKept) {
+		r.clearMisses()
+	}
+	if !isWithin(now, r.PeakAt, peakKept) {
+		r.Peak, r.PeakAt = 0, 0
+	}
+	if !isWithin(now, r.CompletedAt, peakKept) {
+		r.CompletedAt = 0
+	}
+	if !isWithin(now, r.ViewedAt, viewKept) {
+		r.Overdue, r.Leaves, r.ViewedAt = 0, nil, 0
+	}
+}
+
+func isWithin(now, at, age Millis) bool { return at != 0 && now-at <= age && at-now <= longestPause }
+
+func (r *Row) hasMissedWithin(now, age Millis) bool { return isWithin(now, r.MissedAt, age+2*r.Took) }
+
+// HasMissedLately is false once the misses are too old to keep a taker from work.
+func (r *Row) HasMissedLately(now Millis) bool { return r.hasMissedWithin(now, openFor) }
+
+// SetBehind notes the result of a comparison. newestStart is the latest start of a completed job of the kind.
+func (r *Row) SetBehind(now Millis, isBehind bool, newestStart Millis) {
+	switch {
+	case !isBehind:
+		r.Since, r.PausedAt, r.Pause, r.Overtaken = 0, 0, 0, 0
+	case r.Since == 0:
+		r.Since, r.PausedAt, r.Pause = now, now, firstPause
+	case r.Overtaken == 0 && newestStart > r.Since:
+		r.Overtaken = newestStart
+	}
+}
+
+// IsNamed reports that the fault is clearly the taker's. Since it fell behind, another taker has
+// started a job and completed it, and this one has tried again and missed.
+func (r *Row) IsNamed(now Millis) bool {
+	return r.Overtaken != 0 && r.PausedAt > r.Overtaken && r.hasMissedWithin(now, namedFor)
+}
+
+// IsDoubtful reports that the misses and the overdue attempts are too many for a good taker.
+func (r *Row) IsDoubtful() bool { return r.length() >= DoubtfulFrom }
+
+func (r *Row) length() int { return r.Points + CrashPoints*r.Overdue }
+
+// IsWorthSharing is false for a row with a single error. So a kind that fails now and then costs Redis nothing.
+func (r *Row) IsWorthSharing() bool {
+	return max(r.length(), r.Peak) > ErrorPoints || len(r.Leaves) > 0
+}
+
+// Equal compares all fields.
+func (r *Row) Equal(other Row) bool { return reflect.DeepEqual(*r, other) }
+
+// Merge joins two rows that both began as base. Several nodes can count for one pull worker, and the
+// sweeper counts the crashes of nodes.
+func Merge(base, own, stored Row) Row {
+	switch {
+	case own.Equal(base):
+		return stored
+	case stored.Equal(base):
+		return own
+	}
+	newer, older := own, stored
+	if max(stored.MissedAt, stored.CompletedAt) > max(own.MissedAt, own.CompletedAt) {
+		newer, older = stored, own
+	}
+	if newer.Points > 0 && newer.CompletedAt <= base.CompletedAt {
+		newer.Points = older.Points + max(newer.Points-base.Points, 0)
+		for _, worker := range older.Workers {
+			newer.AddWorker(worker)
+		}
+	}
+	if newer.Points == 0 {
+		newer.clearMisses()
+	}
+	return newer
+}
+
+// maxWorkers bounds Row.Workers. A process that is older than so many others has long vanished.
+const maxWorkers = 128
+
+// AddWorker lets the row of a host stand for one more process.
+func (r *Row) AddWorker(name string) {
+	if !slices.Contains(r.Workers, name) {
+		r.Workers = append(slices.Clone(r.Workers[max(len(r.Workers)+1-maxWorkers, 0):]), name)
+	}
+}

@@ -1,0 +1,65 @@
+package store
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
+)
+
+// This file describes claims and results in the terms of package blame.
+
+// AtRisk returns the key of Fetch.Kinds for the jobs of a kind that are at risk: see blame.Job. With
+// an owner it means only those that have mostly missed there. Its limit must be 0.
+func AtRisk(kind string, owner blame.Taker) string { return kind + "!" + string(owner) }
+
+// missPoints has the reasons of the failures that may be the fault of their taker.
+var missPoints = map[string]int8{
+	ReasonFailed: blame.ErrorPoints, ReasonPanic: blame.ErrorPoints, ReasonTimeout: blame.CrashPoints, ReasonStalled: blame.CrashPoints,
+}
+
+// RiskOf describes the job of a claim as it was before this attempt.
+func RiskOf(c *Claim) blame.Job {
+	j := blame.Job{Spent: c.tries.Spent, MaxAttempts: c.header.MaxAttempts, Crashes: c.tries.Stalls, Expires: c.header.Expires > 0}
+	if !j.IsAtRisk() {
+		return j
+	}
+	for _, line := range c.tries.lines {
+		if missPoints[parseFailure(line).Reason] > 0 {
+			j.MissedOn = append(j.MissedOn, notesOf(line).blamed)
+		}
+	}
+	return j
+}
+
+// StartOf returns when a job was claimed, by the clock of its queue. A fence is that time in µs.
+func StartOf(c *Claim) blame.Millis { return c.Fence / 1000 }
+
+// SetWorker names the pull worker of an attempt. The record of a failure keeps it.
+func SetWorker(c *Claim, name string) { c.tries.worker = name }
+
+// WorkerOf returns what SetWorker has noted.
+func WorkerOf(c *Claim) string { return c.tries.worker }
+
+// IsFailure reports an error, a panic or a timeout. Discard and an undecodable input are none:
+// they say something about the job, and nothing about who ran it.
+func (s *Result) IsFailure() bool { return s.isFailure }
+
+// PointsOf returns what a result adds to the row of its taker, and whether that taker has vanished.
+func PointsOf(s *Result) (points int, hasVanished bool) { return int(s.points), s.hasVanished }
+
+// Crashed returns the result of a job whose process has died, as its pull worker reports. shared is that of stall.
+func Crashed(c *Claim, node string, shared bool, why error) *Result {
+	s := stall(c, c.history(), node, shared, why)
+	s.points = blame.CrashPoints
+	return s
+}
+
+// Vanished is Crashed for a job whose whole pull worker has been silent for some time.
+func Vanished(c *Claim, node string, shared bool, silence time.Duration) *Result {
+	t := c.history()
+	t.hasVanished = true
+	s := stall(c, t, node, shared, fmt.Errorf("worker %s was silent for %v", t.worker, silence))
+	s.points, s.hasVanished = blame.CrashPoints, true
+	return s
+}

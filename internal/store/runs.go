@@ -1,0 +1,70 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
+)
+
+// The sorted set longest:KIND has the longest completed run of each of the last days. A member is the
+// number of the day modulo longestDays, so a weekly job stays known, and a single outlier does not.
+const (
+	longestDays = 9
+	dayMillis   = 24 * 60 * 60 * 1000
+)
+
+// sendLongest adds the commands that store a run of a kind. A run that cannot move the time after
+// which attempts are overdue needs none.
+func (c *Store) sendLongest(ctx context.Context, pipe redis.Pipeliner, a *Activity, now, took blame.Millis) {
+	if blame.OverdueFactor*took <= blame.MinOverdue {
+		return
+	}
+	key, day := c.Keys.Of(a.Queue, "longest:"+a.Kind), now/dayMillis
+	pipe.ZAddGT(ctx, key, redis.Z{Score: float64(took), Member: strconv.FormatInt(day%longestDays, 10)})
+	pipe.ZRem(ctx, key, strconv.FormatInt((day+1)%longestDays, 10))
+	pipe.Expire(ctx, key, longestDays*dayMillis*time.Millisecond)
+}
+
+// Runs returns what nodes have reported of the completed attempts of a kind, and the limit of the queue or 0.
+func (c *Store) Runs(ctx context.Context, queue, kind string) (runs blame.Runs, limit int, _ error) {
+	pipe, worked := c.Redis.Pipeline(), c.Keys.Of(queue, "worked")
+	start, last := pipe.ZScore(ctx, worked, "start "+kind), pipe.ZScore(ctx, worked, "last "+kind)
+	longest := pipe.ZRangeWithScores(ctx, c.Keys.Of(queue, "longest:"+kind), -1, -1)
+	places := pipe.HGet(ctx, c.Keys.Of(queue, "meta"), "limit")
+	err := PipelineError(pipe.Exec(ctx))
+	runs.NewestStart, runs.LastEnd = int64(start.Val()), int64(last.Val())
+	if top := longest.Val(); len(top) > 0 {
+		runs.Longest = int64(top[0].Score)
+	}
+	return runs, int(ParseInt(places.Val())), Wrap("read completions", queue, "", err)
+}
+
+// SignsOfLife returns a text for each of some attempts of one queue. It changes with each save and
+// each new progress, whichever node has stored them. It is empty before the first.
+func (c *Store) SignsOfLife(ctx context.Context, queue string, claims []*Claim) ([]string, error) {
+	ids := make([]string, len(claims))
+	for i, claim := range claims {
+		ids[i] = claim.ID
+	}
+	pipe := c.Redis.Pipeline()
+	reports, saved := pipe.HMGet(ctx, c.Keys.Of(queue, "progress"), ids...), pipe.HMGet(ctx, c.Keys.Of(queue, "saved"), ids...)
+	if err := PipelineError(pipe.Exec(ctx)); err != nil {
+		return nil, Wrap("read progress", queue, "", err)
+	}
+	signs := make([]string, len(claims))
+	for i, claim := range claims {
+		if head, _, _ := strings.Cut(Reply(saved.Val()).Str(i), "\n"); strings.HasPrefix(head, fmt.Sprint(claim.Fence, " ")) {
+			signs[i] = strings.Clone(head)
+		}
+		if progress, _, _ := ParseProgress(Reply(reports.Val()).Str(i), claim.token); progress != nil {
+			signs[i] += fmt.Sprint(*progress)
+		}
+	}
+	return signs, nil
+}

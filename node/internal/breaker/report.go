@@ -1,0 +1,74 @@
+package breaker
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// maxReported bounds each list in the description of the node.
+const maxReported = 20
+
+// Report describes the takers that have missed much: first the named ones, then those that pause.
+func (s *Set) Report() []queue.BreakerInfo {
+	infos := s.describeAll()
+	rank := func(b queue.BreakerInfo) int { return slices.Index([]bool{b.CompletedElsewhere, b.Open, true}, true) }
+	slices.SortFunc(infos, func(a, b queue.BreakerInfo) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Worker, b.Worker))
+	})
+	return infos[:min(len(infos), maxReported)]
+}
+
+// OpenByKind counts the open breakers.
+func (s *Set) OpenByKind() map[string]int {
+	open := map[string]int{}
+	for _, b := range s.describeAll() {
+		if b.Open {
+			open[b.Kind]++
+		}
+	}
+	return open
+}
+
+func (s *Set) describeAll() (infos []queue.BreakerInfo) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, some := range s.watched {
+		for b := range some {
+			now, v := s.now(), b.verdicts[b.row.Queue]
+			if v == nil || !v.isKnown || b.worker != "" && !v.isPresent || b.row.Points < blame.DoubtfulFrom {
+				continue
+			}
+			info := queue.BreakerInfo{
+				Kind: b.kind, Worker: b.worker, Queue: b.row.Queue, Error: b.row.Error, Since: timeOf(cmp.Or(b.row.Since, b.row.Began)),
+				FailedAt: timeOf(b.row.MissedAt), Open: b.isOpen(now), Others: v.Good, CompletedElsewhere: v.Good > 0 && b.row.IsNamed(now),
+			}
+			if info.Open || info.CompletedElsewhere || b.row.HasMissedLately(now) {
+				infos = append(infos, info)
+			}
+		}
+	}
+	return infos
+}
+
+// LongJobs describes the takers that seem to hang.
+func (s *Set) LongJobs() (infos []queue.LongJobsInfo) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, h := range s.hangs {
+		if h.isNamed {
+			infos = append(infos, queue.LongJobsInfo{
+				Kind: key.breaker.kind, Worker: key.breaker.worker, Queue: key.queue, Jobs: len(h.Starts), Since: timeOf(h.Starts[0]), HoldsLimit: h.HoldsLimit,
+			})
+		}
+	}
+	slices.SortFunc(infos, func(a, b queue.LongJobsInfo) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Worker, b.Worker), cmp.Compare(a.Queue, b.Queue))
+	})
+	return infos[:min(len(infos), maxReported)]
+}
+
+func timeOf(at blame.Millis) time.Time { return time.UnixMilli(at).UTC() }

@@ -1,0 +1,227 @@
+package breaker
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+const (
+	roundEvery  = time.Second
+	callTimeout = time.Second // of all calls for one kind
+)
+
+// Start reads the rows that crashes of this node have left for the kinds of its handlers, and begins
+// the rounds. stop ends them and deletes the node's own rows, so a planned restart begins anew.
+func (s *Set) Start(ctx context.Context, kinds []string) (stop func()) {
+	s.load(ctx, kinds)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var loops sync.WaitGroup
+	loops.Go(func() { repeat(ctx, roundEvery, s.urgent, s.round) })
+	loops.Go(func() { repeat(ctx, hangsEvery, nil, s.findHangs) })
+	return func() {
+		cancel()
+		loops.Wait()
+		s.deleteOwnRows()
+	}
+}
+
+func repeat(ctx context.Context, every time.Duration, sooner <-chan struct{}, do func(context.Context)) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-sooner:
+		case <-time.After(every):
+		}
+		do(ctx)
+	}
+}
+
+func (s *Set) load(ctx context.Context, kinds []string) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	own := blame.Taker(s.env.Node)
+	all, err := s.env.Store.RowsOf(ctx, kinds, own)
+	s.warn(ctx, err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for kind, rows := range all {
+		if b := s.breaker("", kind); b != nil && rows[own].Points > 0 {
+			b.row, b.stored = rows[own], rows[own]
+			s.need(b, b.row.Queue) // the sweeper may have yet to count the last crash
+		}
+	}
+}
+
+func (s *Set) deleteOwnRows() {
+	empty := map[string]store.Rows{}
+	s.mu.Lock()
+	for kind, b := range s.taker("").breakers {
+		if b.stored.IsWorthSharing() {
+			empty[kind] = store.Rows{b.id: {}}
+		}
+	}
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	defer cancel()
+	_ = s.env.Store.WriteRows(ctx, empty) // else they end with the next completion
+}
+
+func (s *Set) warn(ctx context.Context, err error) {
+	if err != nil && ctx.Err() != context.Canceled {
+		s.env.Warn("compare failures with other nodes", err)
+	}
+}
+
+// round shares the rows that have changed, and renews the comparisons that are due.
+func (s *Set) round(ctx context.Context) {
+	for _, kind := range s.tidy() {
+		s.exchange(ctx, kind)
+	}
+}
+
+// tidy drops what is no longer needed, and returns the kinds that are still watched.
+func (s *Set) tidy() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.takers, func(worker string, t *taker) bool {
+		if worker == "" || time.Since(t.seenAt) < forgetWorker {
+			return false
+		}
+		for kind, b := range t.breakers {
+			delete(s.watched[kind], b)
+			s.count--
+		}
+		return true
+	})
+	maps.DeleteFunc(s.watched, func(_ string, some map[*breaker]bool) bool {
+		maps.DeleteFunc(some, func(b *breaker, _ bool) bool { return !s.expire(b) })
+		return len(some) == 0
+	})
+	s.inUse.Store(len(s.watched)+len(s.probes) > 0)
+	return slices.Collect(maps.Keys(s.watched))
+}
+
+// expire drops the old parts of a breaker, and reports whether anything is left. The caller holds mu.
+func (s *Set) expire(b *breaker) bool {
+	now, before := s.now(), len(b.verdicts)
+	b.row.Forget(now)
+	b.stored.Forget(now)
+	maps.DeleteFunc(b.verdicts, func(_ string, v *verdict) bool {
+		isReported := v.isPresent && (v.IsOpen(now, &b.row) || b.row.IsNamed(now))
+		return !isReported && time.Since(v.neededAt) > compareFor
+	})
+	if len(b.verdicts) < before || b.wasOpen != b.isOpen(now) {
+		s.noteChange(b)
+	}
+	return len(b.verdicts) > 0 || !b.row.Equal(blame.Row{}) || b.mustShare()
+}
+
+func (b *breaker) mustShare() bool {
+	return (b.row.IsWorthSharing() || b.stored.IsWorthSharing()) && !b.row.Equal(b.stored)
+}
+
+// exchange does the calls that are due for a kind. It shares the own rows before it reads the others.
+// So of two takers that reach the threshold together, at least one sees the other.
+func (s *Set) exchange(ctx context.Context, kind string) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	var err error
+	select {
+	case s.calling <- struct{}{}:
+		defer func() { <-s.calling }()
+		if err = s.share(ctx, kind); err == nil {
+			err = s.compare(ctx, kind)
+		}
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if s.warn(ctx, err); err != nil {
+		s.noteFailure(kind)
+	}
+}
+
+// verdictKept is how long a verdict outlasts failed comparisons. The others may have gone meanwhile.
+const verdictKept = 15 * time.Second
+
+func (s *Set) noteFailure(kind string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for b := range s.watched[kind] {
+		for _, v := range b.verdicts {
+			if v.hasFailed = true; v.isKnown && time.Since(v.askedAt) > verdictKept && s.modeOf(kind) != All {
+				v.isKnown = false
+				s.noteChange(b)
+			}
+		}
+	}
+}
+
+// share merges the changed rows of a kind into Redis. For a new row it reads all, and deletes those
+// that have expired. So the hash does not grow with the names of past workers.
+func (s *Set) share(ctx context.Context, kind string) (err error) {
+	var ids []blame.Taker
+	var changed []*breaker
+	hasNew := false
+	s.mu.Lock()
+	for b := range s.watched[kind] {
+		if b.mustShare() {
+			ids, changed, hasNew = append(ids, b.id), append(changed, b), hasNew || b.stored.Equal(blame.Row{})
+		}
+	}
+	s.mu.Unlock()
+	if len(changed) == 0 {
+		return nil
+	}
+	found := map[string]store.Rows{}
+	if hasNew {
+		found[kind], err = s.env.Store.AllRows(ctx, kind)
+	} else {
+		found, err = s.env.Store.RowsOf(ctx, []string{kind}, ids...)
+	}
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	for _, b := range changed {
+		s.merge(b, found[kind])
+	}
+	s.mu.Unlock()
+	return s.write(ctx, kind, changed, found[kind])
+}
+
+// merge adds what others have written to a row. The caller holds mu.
+func (s *Set) merge(b *breaker, found store.Rows) {
+	pausedAt := b.row.PausedAt
+	b.row, b.stored = blame.Merge(b.stored, b.row, found[b.id]), found[b.id]
+	if b.row.PausedAt != pausedAt {
+		s.noteChange(b)
+	}
+}
+
+// write stores the rows of breakers that have just been merged with found.
+func (s *Set) write(ctx context.Context, kind string, merged []*breaker, found store.Rows) error {
+	rows := maps.Clone(found)
+	maps.DeleteFunc(rows, func(_ blame.Taker, r blame.Row) bool { return !r.Equal(blame.Row{}) })
+	s.mu.Lock()
+	merged = slices.DeleteFunc(merged, func(b *breaker) bool { return !b.mustShare() })
+	for _, b := range merged {
+		rows[b.id] = b.row
+	}
+	s.mu.Unlock()
+	if err := s.env.Store.WriteRows(ctx, map[string]store.Rows{kind: rows}); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, b := range merged {
+		b.stored = rows[b.id]
+	}
+	return nil
+}

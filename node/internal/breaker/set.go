@@ -1,0 +1,328 @@
+// Package breaker has the circuit breakers of a node: one for each kind of its own handlers, and of
+// each of its pull workers. It applies the rule of package blame.
+//
+// Results are counted in memory. Rows with misses go to Redis each second. A taker compares itself
+// with the others only while it is doubtful or meets jobs at risk, so jobs that never fail cost no call.
+//
+// Limits tells Redis which jobs to pass over. It can be out of date, so Admit checks each claim again.
+package breaker
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/notifier"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/fleet"
+)
+
+const (
+	maxBreakers  = 10_000           // pull workers choose their names and kinds
+	forgetWorker = 10 * time.Minute // after its last poll, result or running job
+	compareFor   = time.Minute      // after a comparison was last needed
+)
+
+// Mode is the setting of a kind. The values are those of node.BreakerMode.
+type Mode string
+
+// The modes that differ from the default.
+const (
+	All Mode = "all"
+	Off Mode = "off"
+)
+
+// Env is what a Set needs of its node.
+type Env struct {
+	Node      string // its name
+	Store     *store.Store
+	Nodes     *fleet.Directory
+	Running   func() []Attempt
+	ErrorLine func(error) string
+	Warn      func(doing string, err error)
+	Log       zerolog.Logger
+}
+
+// Set has the breakers of a node. In all its methods, the worker "" means the node's own handlers.
+// It is safe for concurrent use.
+type Set struct {
+	env     Env
+	calling chan struct{} // one slot, held while rows travel
+	urgent  chan struct{} // one slot: a row must not wait for the next round
+	inUse   atomic.Bool   // watched is not empty; written under mu
+
+	mu      sync.Mutex
+	modeOf  func(kind string) Mode
+	takers  map[string]*taker            // by worker
+	count   int                          // of their breakers
+	watched map[string]map[*breaker]bool // by kind: those with a row or a verdict
+	probes  map[*store.Claim]probe
+	hangs   map[hangKey]*hang
+	changed context.Context // ends when a result of Limits may have changed
+	change  context.CancelFunc
+}
+
+// taker is the node itself, one of its pull workers, or the host of vanished workers.
+type taker struct {
+	id       blame.Taker
+	worker   string
+	host     string       // see blame.HostOf
+	bornAt   blame.Millis // when this node first saw it
+	seenAt   time.Time
+	breakers map[string]*breaker // by kind
+}
+
+// breaker belongs to one taker and one kind.
+type breaker struct {
+	*taker
+	kind string
+
+	row      blame.Row
+	stored   blame.Row // as Redis had it at the last call
+	probes   blame.Probes
+	verdicts map[string]*verdict // by queue
+
+	goodStart    blame.Millis // the newest start of an attempt that it has completed
+	vanishedAt   blame.Millis // when it was last found silent
+	hasInherited bool
+	wasOpen      bool
+
+	// This node's part of the row's view. Another node may overwrite the view of a pull worker.
+	leaves  map[string]blame.Leave
+	overdue int
+}
+
+// verdict is the last comparison with the other takers of one queue.
+type verdict struct {
+	blame.Verdict
+	isKnown   bool // Redis has answered once
+	isPresent bool // the others count this taker
+	askedAt   time.Time
+	hasFailed bool // the last call
+	neededAt  time.Time
+}
+
+type probe struct {
+	breaker *breaker
+	start   blame.Millis
+}
+
+// New returns a set without breakers. It needs SetModes and Connect before it counts, and Start before it decides.
+func New() *Set {
+	s := &Set{
+		calling: make(chan struct{}, 1), urgent: make(chan struct{}, 1),
+		takers: map[string]*taker{}, watched: map[string]map[*breaker]bool{}, probes: map[*store.Claim]probe{},
+	}
+	s.changed, s.change = context.WithCancel(context.Background())
+	return s
+}
+
+// Connect does no I/O.
+func (s *Set) Connect(env Env) { s.env = env }
+
+// SetModes applies the setting. Off ends a pause at once, and the other modes with the next comparison.
+func (s *Set) SetModes(modeOf func(kind string) Mode) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.modeOf = modeOf
+	for kind, some := range s.watched {
+		for b := range some {
+			if modeOf(kind) == Off {
+				b.row, b.verdicts = blame.Row{}, nil
+				s.noteChange(b)
+			}
+		}
+	}
+}
+
+// Count notes how an attempt has ended.
+func (s *Set) Count(r *store.Result, began time.Time) {
+	c := r.Claim()
+	points, hasVanished := store.PointsOf(r)
+	if points == 0 && r.Verb != store.OutcomeComplete {
+		return
+	}
+	var miss blame.Miss
+	if points > 0 {
+		miss = blame.Miss{Points: points, Took: max(time.Since(began).Milliseconds(), 0), Queue: c.Queue, Error: s.env.ErrorLine(r.Err)}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch b := s.breakerOf(c); {
+	case b == nil:
+	case points == 0:
+		b.goodStart = max(b.goodStart, store.StartOf(c))
+		s.complete(s.acting(b))
+		s.complete(b)
+	case hasVanished:
+		s.countVanished(b, miss)
+	default:
+		s.miss(s.acting(b), miss)
+	}
+}
+
+// Watches reports whether a completion of a kind could end a row.
+func (s *Set) Watches(kind string) bool {
+	if !s.inUse.Load() {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.watched[kind]) > 0
+}
+
+// complete ends a row. The caller holds mu, as for the rest of this file.
+func (s *Set) complete(b *breaker) {
+	if b.row.Points == 0 {
+		return
+	}
+	wasDoubtful := b.row.IsDoubtful()
+	b.row.Complete(s.now())
+	if wasDoubtful {
+		s.noteChange(b)
+	}
+}
+
+func (s *Set) miss(b *breaker, m blame.Miss) {
+	pausedAt := b.row.PausedAt
+	b.row.Miss(s.now(), m)
+	s.watch(b)
+	if b.row.IsDoubtful() && b.isOutdated(s.need(b, m.Queue)) {
+		select {
+		case s.urgent <- struct{}{}:
+		default:
+		}
+	}
+	if b.row.PausedAt != pausedAt {
+		s.noteChange(b)
+	}
+}
+
+// countVanished counts one crash, however many jobs the worker has held.
+func (s *Set) countVanished(b *breaker, m blame.Miss) {
+	now, host := s.now(), s.breaker(b.host, b.kind)
+	if host == nil || now-m.Took < b.vanishedAt {
+		return
+	}
+	b.vanishedAt = now
+	if s.miss(host, m); host != b {
+		host.row.AddWorker(b.worker)
+	}
+}
+
+// acting returns the breaker that decides for b: that of its host if b has inherited its crashes, or else b.
+func (s *Set) acting(b *breaker) *breaker {
+	if b.host == b.worker || s.takers[b.host] == nil {
+		return b
+	}
+	host := s.takers[b.host].breakers[b.kind]
+	if host == nil || host.row.Points == 0 {
+		return b
+	}
+	if !b.hasInherited && b.goodStart == 0 && b.bornAt > host.row.Began {
+		b.hasInherited = true
+		host.row.AddWorker(b.worker)
+	}
+	if slices.Contains(host.row.Workers, b.worker) {
+		host.seenAt = b.seenAt
+		return host
+	}
+	return b
+}
+
+// breakerOf returns the breaker of a claim, or nil if it has none.
+func (s *Set) breakerOf(c *store.Claim) *breaker {
+	if c.Queue == notifier.Queue {
+		return nil
+	}
+	return s.breaker(store.WorkerOf(c), c.Kind)
+}
+
+func (s *Set) breaker(worker, kind string) *breaker {
+	t := s.taker(worker)
+	if t == nil || s.modeOf(kind) == Off {
+		return nil
+	}
+	b := t.breakers[kind]
+	if b == nil && (worker == "" || s.count < maxBreakers) {
+		b = &breaker{taker: t, kind: strings.Clone(kind)} // it is part of a reply of Redis
+		t.breakers[b.kind] = b
+		s.count++
+	}
+	return b
+}
+
+// taker returns nil if there are too many pull workers.
+func (s *Set) taker(worker string) *taker {
+	t := s.takers[worker]
+	if t == nil && (worker == "" || len(s.takers) < maxBreakers) {
+		t = &taker{id: takerID(s.env.Node, worker), worker: worker, host: blame.HostOf(worker), bornAt: s.now(), breakers: map[string]*breaker{}}
+		s.takers[worker] = t
+	}
+	if t != nil && worker != "" {
+		t.seenAt = time.Now()
+	}
+	return t
+}
+
+func takerID(node, worker string) blame.Taker {
+	if worker == "" {
+		return blame.Taker(node)
+	}
+	return blame.Worker(worker)
+}
+
+func (s *Set) watch(b *breaker) {
+	if s.watched[b.kind] == nil {
+		s.watched[b.kind] = map[*breaker]bool{}
+	}
+	s.watched[b.kind][b] = true
+	s.inUse.Store(true)
+}
+
+// need keeps the comparisons in a queue going, and returns the last one.
+func (s *Set) need(b *breaker, queue string) *verdict {
+	if b.verdicts == nil {
+		b.verdicts = map[string]*verdict{}
+	}
+	if b.verdicts[queue] == nil {
+		b.verdicts[queue] = &verdict{}
+		s.watch(b)
+	}
+	b.verdicts[queue].neededAt = time.Now()
+	return b.verdicts[queue]
+}
+
+// noteChange has the polls of pull workers ask for new limits, and logs whether a breaker is open.
+func (s *Set) noteChange(b *breaker) {
+	if b.worker != "" {
+		s.change()
+		s.changed, s.change = context.WithCancel(context.Background())
+	}
+	isOpen := b.isOpen(s.now())
+	if isOpen && !b.wasOpen {
+		s.env.Log.Warn().Str("kind", b.kind).Str("worker", b.worker).Str("error", b.row.Error).Int("failures", b.row.Points).
+			Msg("circuit breaker opened: jobs of this kind pause until one completes")
+	} else if !isOpen && b.wasOpen {
+		s.env.Log.Info().Str("kind", b.kind).Str("worker", b.worker).Msg("circuit breaker closed")
+	}
+	b.wasOpen = isOpen
+}
+
+func (s *Set) now() blame.Millis { return s.env.Store.RowClock() }
+
+// isOpen reports that the breaker is open in some queue.
+func (b *breaker) isOpen(now blame.Millis) bool {
+	for _, v := range b.verdicts {
+		if v.isKnown && v.IsOpen(now, &b.row) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,32 @@
+package queue
+
+import "time"
+
+// BreakerInfo describes a node or pull worker that has failed at least 10 attempts of a kind in a row.
+// A timeout or a crash counts as 4.
+type BreakerInfo struct {
+	Kind   string    `json:"kind"`
+	Worker string    `json:"worker,omitempty"` // "" for the node's own handler; "HOST:*" for workers that keep restarting there
+	Queue  string    `json:"queue"`            // of the last job
+	Error  string    `json:"error"`            // the first line of the last one
+	Since  time.Time `json:"since"`            // by Redis's clock
+	Open   bool      `json:"open"`             // the kind pauses there; false if the others fail it as well
+
+	// Others counts the nodes and pull workers that take this kind from Queue and do not fail it.
+	// CompletedElsewhere says that one of them has completed a new job, while this one failed again.
+	Others             int  `json:"others"`
+	CompletedElsewhere bool `json:"completed_elsewhere"`
+
+	// FailedAt is the time of the last failure, by Redis's clock. Older releases do not report it.
+	FailedAt time.Time `json:"failed_at,omitzero"`
+}
+
+// LongJobsInfo describes jobs that run far longer on one node or pull worker than the others need.
+type LongJobsInfo struct {
+	Kind       string    `json:"kind"`
+	Worker     string    `json:"worker,omitempty"` // "" for the node's own handler
+	Queue      string    `json:"queue"`
+	Jobs       int       `json:"jobs"`
+	Since      time.Time `json:"since"`                 // the start of the oldest, by Redis's clock
+	HoldsLimit bool      `json:"holds_limit,omitempty"` // its long jobs hold all places of the queue's limit
+}
