@@ -116,3 +116,15 @@ func TestAPollWithoutAWaitLooksPastOtherKindsToo(t *testing.T) {
 		t.Errorf("leased %d jobs", len(got))
 	}
 }
+
+func TestAPileOfAnUnknownKindKeepsItsOrder(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	h.enqueuePile(postponeUpTo+200, pileLayouts["a rate"])
+	h.goodHandlers(func(*Config) {}, nil)
+	h.awaitCompleted(10)
+	eventually(t, patience, "the node reports the kind", func() bool { return len(h.nodes()[0].Unserved) > 0 })
+	if late := h.queue("default").Delayed; late > 0 {
+		t.Errorf("%d jobs have lost their place", late)
+	}
+}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -17,10 +16,6 @@ func (n *Node) breakerEnv() breaker.Env {
 		Node: n.cfg.Name, Store: n.redis.data.Store(), Nodes: n.redis.nodes,
 		Running: n.runningAttempts, ErrorLine: errorLine, Warn: n.redis.warn, Log: n.log,
 	}
-}
-
-func (n *Node) startBreakers(ctx context.Context) (stop func()) {
-	return n.breakers.Start(ctx, slices.Collect(maps.Keys(n.handlers)))
 }
 
 func (n *Node) setBreakerModes(modes breakerModes) {

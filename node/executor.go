@@ -46,13 +46,17 @@ func (x *executor) start(c *queue.Claim, now, at time.Time) (handBack bool) {
 	}
 	h := node.handlers[c.Kind]
 	if h == nil && c.Broken() == nil {
-		if x.foreign.leaves(node.redis, c, now) {
+		kind := x.foreign.of(node.redis, c, now)
+		if kind.isTaken {
 			return true
 		}
 		node.metrics.unserved(c)
 		node.limiter.Do("unserved in "+x.slots.queue, func() {
 			x.log.Warn().Str("job", c.ID).Str("kind", c.Kind).Msg("no handler for this kind here, put aside")
 		})
+		if kind.stays {
+			return true
+		}
 		x.add(c.Unserved())
 		x.releaseSlot(c)
 		return false

@@ -9,7 +9,7 @@ type demand struct {
 	strict     bool
 	weight     int           // of the queues that want slots
 	first      int           // index of the first of them
-	without    []*queueSlots // those of them that have no slot, sorted byTurn
+	without    []*queueSlots // those of them that have no slot, sorted byTurn; only one for each free slot
 }
 
 // demand takes the snapshot. The caller holds mu, as for all functions of this file.
@@ -21,13 +21,20 @@ func (p *pool) demand() demand {
 		}
 		d.weight, d.first = d.weight+s.weight, min(d.first, i)
 		if s.used == 0 && !p.strict {
-			d.without = append(d.without, s)
+			d.addWithout(s)
 		}
 	}
-	if len(d.without) > 1 { // sorting takes more stack than a new goroutine has
-		slices.SortFunc(d.without, byTurn)
-	}
 	return d
+}
+
+// addWithout keeps the queues whose turn is first. Sorting all would take most of the time of a node with 1,000 queues.
+func (d *demand) addWithout(s *queueSlots) {
+	free := d.size - d.used
+	if free <= 0 || len(d.without) == free && byTurn(s, d.without[free-1]) > 0 {
+		return
+	}
+	at, _ := slices.BinarySearchFunc(d.without, s, byTurn)
+	d.without = slices.Insert(d.without[:min(len(d.without), free-1)], at, s)
 }
 
 // byTurn orders queues by the slots that they have had, relative to their weight.

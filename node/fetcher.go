@@ -266,6 +266,7 @@ func (f *fetcher) startJobs(r *request) {
 	pool.commitSuspects(r.exchange.Suspects, reply.Claims)
 	kinds := make([]string, 0, len(reply.Claims))
 	var unstarted []*queue.Claim
+	f.jobs.foreign.backlog = reply.Backlog
 	for _, c := range reply.Claims {
 		kinds = append(kinds, c.Kind)
 		if f.jobs.start(c, now, reply.At) {

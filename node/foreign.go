@@ -1,11 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -13,8 +15,12 @@ const (
 	leaveToNodesFor = 5 * time.Second
 	askAgainAfter   = time.Second // whether somebody takes a kind
 
-	// Jobs that nobody takes are postponed, which clears the way for nodes of release 1.5. A node
-	// spends only so much of each askAgainAfter on that. Then it passes over them to reach its own.
+	// Jobs that nobody takes are postponed, so that their queue keeps its quick claims and wake-ups. That
+	// changes their order. So a longer backlog stays in its place, unless it is in the way of a node of release 1.5.
+	postponeUpTo = 1000
+	passesSince  = 6 // the minor format from which nodes pass over any number of jobs
+
+	// A node spends only so much of each askAgainAfter on postponing. Then it passes over such jobs to reach its own.
 	postponeFor = 100 * time.Millisecond
 )
 
@@ -27,22 +33,25 @@ type foreignKinds struct {
 	readAt   time.Time
 	mayBeOld bool // handled is from an earlier copy, which may lack a new node
 
-	gaveUpAt time.Time // when a claim could last not look past the jobs of others
+	gaveUpAt   time.Time // when a claim could last not look past the jobs of others
+	backlog    int       // of the last reply
+	hasOldNode bool      // in the queue, at readAt
 }
 
 type foreignKind struct {
 	isTaken bool // by pull workers or other nodes
+	stays   bool // although nobody takes it
 	until   time.Time
 }
 
-// leaves reports whether the job of a claim is left to others. If not, the caller postpones it.
-func (f *foreignKinds) leaves(redis *redisConns, c *queue.Claim, now time.Time) bool {
+// of returns what becomes of the job of a claim. Unless it is taken or stays, the caller postpones it.
+func (f *foreignKinds) of(redis *redisConns, c *queue.Claim, now time.Time) *foreignKind {
 	k := f.kinds[c.Kind]
 	if k == nil && len(f.kinds) < manyKinds {
 		k = f.lookUp(redis, c, now)
 		f.remember(c.Kind, k)
 	}
-	return k != nil && k.isTaken
+	return cmp.Or(k, &foreignKind{})
 }
 
 func (f *foreignKinds) remember(kind string, k *foreignKind) {
@@ -64,13 +73,20 @@ func (f *foreignKinds) lookUp(redis *redisConns, c *queue.Claim, now time.Time) 
 	if now.Sub(f.readAt) >= askAgainAfter {
 		nodes, _ := redis.nodes.Read(ctx, redis.nodes.SharedAge()) // without them the job is postponed
 		f.handled, f.readAt, f.mayBeOld = handledKinds(nodes, c.Queue), now, redis.nodes.SharedAge() > 0
+		f.hasOldNode = slices.ContainsFunc(nodes, func(n queue.NodeInfo) bool {
+			return store.IsOlderNode(n.MinorFormat, n.Workers, passesSince) && n.Queues[c.Queue]+len(n.Pulled[c.Queue]) > 0
+		})
 	}
 	if !f.handled[c.Kind] && f.mayBeOld {
 		nodes, _ := redis.nodes.Read(ctx, time.Since(f.readAt))
 		f.handled, f.mayBeOld = handledKinds(nodes, c.Queue), false
 	}
-	if f.handled[c.Kind] && now.Sub(f.gaveUpAt) > leaveToNodesFor { // else only postponing clears the way
+	switch {
+	case now.Sub(f.gaveUpAt) <= leaveToNodesFor: // only postponing clears the way
+	case f.handled[c.Kind]:
 		return &foreignKind{isTaken: true, until: now.Add(leaveToNodesFor)}
+	case f.backlog > postponeUpTo && !f.hasOldNode:
+		return &foreignKind{stays: true, until: now.Add(leaveToNodesFor)}
 	}
 	return &foreignKind{until: f.readAt.Add(askAgainAfter)}
 }
@@ -97,7 +113,7 @@ func (f *foreignKinds) hasAll(kinds []string) bool {
 func (f *foreignKinds) exclude(limits map[string]int) map[string]int {
 	maps.DeleteFunc(f.kinds, func(_ string, k *foreignKind) bool { return time.Now().After(k.until) })
 	for kind, k := range f.kinds {
-		if k.isTaken || time.Since(f.readAt) > postponeFor {
+		if k.isTaken || k.stays || time.Since(f.readAt) > postponeFor {
 			if limits == nil {
 				limits = map[string]int{}
 			}

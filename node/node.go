@@ -158,7 +158,8 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer n.watchLosses()()
 	n.markPredecessorDead(ctx)
 	n.restore(ctx)
-	defer n.startBreakers(ctx)()
+	n.breakers.Load(ctx, slices.Collect(maps.Keys(n.handlers)))
+	defer n.breakers.Close()
 	defer n.keepDeclared(ctx)()
 	stopNotifier, err := n.startNotifier(ctx)
 	if err != nil {

@@ -212,6 +212,7 @@ func (s *session) run(ctx, life context.Context) error {
 		looping.Go(func() { l.start(loops, l.name == s.node.cfg.Stuck) })
 	}
 	looping.Go(func() { s.activityLoop(loops) })
+	looping.Go(func() { s.node.breakers.Run(loops) })
 	looping.Go(func() { s.countLoop(loops) })
 	looping.Go(func() { s.markerLoop(loops) })
 	looping.Go(func() { s.failoverLoop(loops) })

@@ -64,7 +64,7 @@ func TestAMissingRuleOfBookmarksIsFound(t *testing.T) {
 		"release 1.5 sorts unnoticed":           {" or sorted ~= jobs_sorted()", ""},
 		"a job at risk hides its kind":          {"return is_at_risk and kind .. '!', kind", "return is_at_risk and 'a!', kind"},
 		"many released jobs stop the walk":      {"#range.found > 0 and has_read_much", "false"},
-		"the reply does not ask for more calls": {"got.more or nil", "nil"},
+		"the reply does not ask for more calls": {"got.more or queue.standby", "queue.standby"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range 100 {

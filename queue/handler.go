@@ -70,6 +70,7 @@ type (
 	//	Node    string
 	//	Reason  string // failed, timeout, panic, refused, undecodable, stalled, expired or replaced; or interrupted
 	//	Error   string
+	//	Worker  string // the pull worker that ran it, if that is known
 	Failure = store.Failure
 
 	// Backoff is the wait between two attempts. Up to 10 % are added, so that jobs which failed

@@ -19,6 +19,7 @@ var mayBeRefused = map[string]string{
 	"internal/store.CheckRights": "the first heartbeat writes the same key",
 	"internal/store.KeepLog":     "only tests and chaos runs keep a log",
 	"internal/store.foldInto":    "the history catches up later",
+	"internal/store.sendLongest": "its caller runs it inside Force",
 	"internal/flows.send":        "no flow starts",
 	"internal/rediscluster.send": "it passes on the transaction of its caller",
 	"queue.sendAndWaitReplicas":  "it belongs to an enqueue",

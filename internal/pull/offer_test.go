@@ -52,7 +52,7 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 func TestAskingAheadLeavesSlotsToOtherQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b Board
-		plain, limited := b.NewQueue("q", func() {}), b.NewQueue(func() {})
+		plain, limited := b.NewQueue("q", func() {}), b.NewQueue("q", func() {})
 		// ask sends a poll for both queues, which q answers with so many jobs. It returns how many q was asked for ahead.
 		ask := func(slots int, q *Queue, jobs, backlog int) int {
 			ctx, cancel := context.WithCancel(t.Context())

@@ -16,19 +16,12 @@ const (
 	callTimeout = time.Second // of all calls for one kind
 )
 
-// Start reads the rows that crashes of this node have left for the kinds of its handlers, and begins
-// the rounds. stop ends them and deletes the node's own rows, so a planned restart begins anew.
-func (s *Set) Start(ctx context.Context, kinds []string) (stop func()) {
-	s.load(ctx, kinds)
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	var loops sync.WaitGroup
-	loops.Go(func() { repeat(ctx, roundEvery, s.urgent, s.round) })
-	loops.Go(func() { repeat(ctx, hangsEvery, nil, s.findHangs) })
-	return func() {
-		cancel()
-		loops.Wait()
-		s.deleteOwnRows()
-	}
+// Run shares rows, compares them and looks for hangs until ctx ends. Only one call may run at a time.
+func (s *Set) Run(ctx context.Context) {
+	var hangs sync.WaitGroup
+	defer hangs.Wait()
+	hangs.Go(func() { repeat(ctx, hangsEvery, nil, s.findHangs) })
+	repeat(ctx, roundEvery, s.urgent, s.round)
 }
 
 func repeat(ctx context.Context, every time.Duration, sooner <-chan struct{}, do func(context.Context)) {
@@ -43,7 +36,8 @@ func repeat(ctx context.Context, every time.Duration, sooner <-chan struct{}, do
 	}
 }
 
-func (s *Set) load(ctx context.Context, kinds []string) {
+// Load reads the rows that crashes of this node have left for the kinds of its handlers.
+func (s *Set) Load(ctx context.Context, kinds []string) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	own := blame.Taker(s.env.Node)
@@ -59,7 +53,8 @@ func (s *Set) load(ctx context.Context, kinds []string) {
 	}
 }
 
-func (s *Set) deleteOwnRows() {
+// Close deletes the rows of the node's handlers, so that a planned restart begins anew.
+func (s *Set) Close() {
 	empty := map[string]store.Rows{}
 	s.mu.Lock()
 	for kind, b := range s.taker("").breakers {

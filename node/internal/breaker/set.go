@@ -113,7 +113,7 @@ type probe struct {
 	start   blame.Millis
 }
 
-// New returns a set without breakers. It needs SetModes and Connect before it counts, and Start before it decides.
+// New returns a set without breakers. It needs SetModes and Connect before its first job.
 func New() *Set {
 	s := &Set{
 		calling: make(chan struct{}, 1), urgent: make(chan struct{}, 1),
