@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -92,28 +91,22 @@ func (m *team) configOf(name string) Config {
 	return c
 }
 
-// addNode starts a node, and starts it again a second after each crash.
+// addNode starts a node, and starts it again a second after each crash. The others notice a crash only after its lease.
 func (m *team) addNode(name string) {
-	c, last := m.configOf(name), ""
+	c := m.configOf(name)
 	var dying sync.WaitGroup
 	m.t.Cleanup(dying.Wait)
-	dir := m.t.TempDir()
 	m.repeat(func(ctx context.Context) {
 		host := &machine{}
 		life, kill := context.WithCancel(ctx)
 		defer kill()
-		c.redis, c.Abort, c.StateDir = host.redis, life.Done(), cmp.Or(last, dir+"/first")
+		c.redis, c.Abort = host.redis, life.Done()
 		n := testkit.Must(New(c))
-		crash := sync.OnceFunc(func() {
-			host.die()
-			last = testkit.Must(os.MkdirTemp(dir, "")) // the old goroutines still hold theirs
-			testkit.Check(m.t, os.CopyFS(last, os.DirFS(c.StateDir)))
-			kill()
-		})
 		Handle(n, raw, func(_ context.Context, j *queue.Job[[]byte]) error {
 			err := m.run(life, name, j.In)
 			if err == errCrash {
-				crash()
+				host.die()
+				kill()
 			}
 			return err
 		})

@@ -36,6 +36,7 @@ type Row struct {
 	Took     Millis `json:"took,omitempty"`      // its duration
 	Queue    string `json:"queue,omitempty"`     // of its job
 	Error    string `json:"error,omitempty"`     // the first line of its error
+	IsCrash  bool   `json:"is_crash,omitempty"`
 
 	CompletedAt Millis `json:"completed_at,omitempty"` // when a completion last ended a row
 	Peak        int    `json:"peak,omitempty"`         // the points of the longest row that has lately ended
@@ -60,6 +61,7 @@ type Miss struct {
 	Points       int
 	Took         Millis
 	Queue, Error string
+	IsCrash      bool
 }
 
 // Miss adds a miss that has just ended. If the taker is behind and has started that attempt after
@@ -71,7 +73,7 @@ func (r *Row) Miss(now Millis, m Miss) {
 		r.Began = start
 	}
 	r.Points += m.Points
-	r.MissedAt, r.Took, r.Queue, r.Error = now, m.Took, m.Queue, m.Error
+	r.MissedAt, r.Took, r.Queue, r.Error, r.IsCrash = now, m.Took, m.Queue, m.Error, m.IsCrash
 	if r.Since != 0 && start >= r.PausedAt+r.Pause/2 { // a probe is claimed just before it starts
 		r.PausedAt, r.Pause = now, min(2*r.Pause, longestPause)
 	}
@@ -130,8 +132,12 @@ func (r *Row) SetBehind(now Millis, isBehind bool, newestStart Millis) {
 
 // IsNamed reports that the fault is clearly the taker's. Since it fell behind, another taker has
 // started a job and completed it, and this one has tried again and missed.
+//
+// Any further crash is enough. Crashes are noticed late, so all waiting jobs may be at risk by then,
+// and the taker has none left to try.
 func (r *Row) IsNamed(now Millis) bool {
-	return r.Overtaken != 0 && r.PausedAt > r.Overtaken && r.hasMissedWithin(now, namedFor)
+	hasMissedAgain := r.PausedAt > r.Overtaken || r.IsCrash && r.MissedAt > r.Since+firstPause
+	return r.Overtaken != 0 && hasMissedAgain && r.hasMissedWithin(now, namedFor)
 }
 
 // IsDoubtful reports that the misses and the overdue attempts are too many for a good taker.

@@ -99,7 +99,7 @@ func (s *simulation) missed(t *simTaker, jobs []*simJob, points int) {
 		j.missedAt, j.MissedOn = s.now, append(j.MissedOn, t.name)
 		if b := &t.kinds[j.kind]; !counted[j.kind] && !s.isOff {
 			counted[j.kind], b.row.ViewedAt = true, s.now
-			b.row.Miss(s.now, Miss{Points: points, Took: s.now - j.start})
+			b.row.Miss(s.now, Miss{Points: points, Took: s.now - j.start, IsCrash: points == CrashPoints && s.now-j.start != timeout})
 			b.probes.End(j.start)
 			if s.planRound(t, j.kind); b.row.IsDoubtful() {
 				s.compare(t, j.kind)

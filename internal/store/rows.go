@@ -129,7 +129,7 @@ func (c *Store) CountCrash(ctx context.Context, node string, held map[string][]s
 		for _, claim := range claims {
 			took := max(now.UnixMilli()-StartOf(claim), 0)
 			if known, found := misses[claim.Kind]; claim.broken == nil && (!found || took < known.Took) {
-				misses[claim.Kind] = blame.Miss{Points: blame.CrashPoints, Took: took, Queue: queue, Error: "the node died or was cut off"}
+				misses[claim.Kind] = blame.Miss{Points: blame.CrashPoints, Took: took, Queue: queue, Error: "the node died or was cut off", IsCrash: true}
 			}
 		}
 	}

@@ -150,7 +150,7 @@ func (s *Set) Count(r *store.Result, began time.Time) {
 	}
 	var miss blame.Miss
 	if points > 0 {
-		miss = blame.Miss{Points: points, Took: max(time.Since(began).Milliseconds(), 0), Queue: c.Queue, Error: s.env.ErrorLine(r.Err)}
+		miss = blame.Miss{Points: points, Took: max(time.Since(began).Milliseconds(), 0), Queue: c.Queue, Error: s.env.ErrorLine(r.Err), IsCrash: !r.IsFailure()}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
