@@ -62,7 +62,7 @@ func TestAMissingRuleOfBookmarksIsFound(t *testing.T) {
 		"a lane's front is not cut back":        {"if edge and is_front then", "if false then"},
 		"a lane's back is not cut back":         {"if edge and not is_front then", "if false then"},
 		"release 1.5 sorts unnoticed":           {" or sorted ~= jobs_sorted()", ""},
-		"a job at risk hides its kind":          {"return is_at_risk and kind .. '!', kind", "return is_at_risk and 'a!', kind"},
+		"a job at risk hides its kind":          {"then return label, kind end", "then return kind, kind end"},
 		"many released jobs stop the walk":      {"#range.found > 0 and has_read_much", "false"},
 		"the reply does not ask for more calls": {"got.more or queue.standby", "queue.standby"},
 	} {
