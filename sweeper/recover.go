@@ -111,7 +111,7 @@ func (t *term) recoverSession(ctx context.Context, session string, queues []stri
 	var culprit store.JobRef
 	if untouched { // otherwise some of its jobs may be gone, and the wrong one would be blamed
 		culprit = t.s.o.Space.Store().Culprit(ctx, held)
-		t.s.record(ctx, "count a crash", t.s.o.Space.Store().CountCrash(ctx, store.NodeName(session), held))
+		defer t.countCrash(ctx, session, held)()
 	}
 	sum, more := t.moveJobs(ctx, session, held, culprit)
 	t.logRecovered(session, sum)
@@ -122,6 +122,18 @@ func (t *term) recoverSession(ctx context.Context, session string, queues []stri
 		t.noteRecovery(ctx, session, sum)
 	}
 	backlog.add(session, slices.DeleteFunc(slices.Clone(queues), func(q string) bool { return slices.Contains(known, q) }))
+}
+
+// countCrash tells the circuit breakers what a dead node has run. That should come before its jobs
+// move, but may delay them only for a moment. wait returns when it is done.
+func (t *term) countCrash(ctx context.Context, session string, held map[string][]string) (wait func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		t.s.record(ctx, "count a crash", t.s.o.Space.Store().CountCrash(ctx, store.NodeName(session), held))
+	}()
+	pause(ctx, 50*time.Millisecond, done)
+	return func() { <-done }
 }
 
 // recoverBacklog works on the backlog until another session is dead, or until

@@ -73,7 +73,11 @@ func (a *asynqSystem) Work(ctx context.Context, workers int, handle func([]byte)
 	if a.Eager {
 		c.TaskCheckInterval, c.DelayedTaskCheckInterval = 10*time.Millisecond, 100*time.Millisecond
 	}
-	s := asynq.NewServerFromRedisClient(a.rdb, c)
+	return serveAsynq(ctx, asynq.NewServerFromRedisClient(a.rdb, c), handle)
+}
+
+// serveAsynq runs a server until ctx ends.
+func serveAsynq(ctx context.Context, s *asynq.Server, handle func([]byte)) error {
 	err := s.Start(asynq.HandlerFunc(func(_ context.Context, t *asynq.Task) error {
 		handle(t.Payload())
 		return nil

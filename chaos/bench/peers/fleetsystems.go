@@ -116,17 +116,7 @@ func (a *asynqFleet) runNode(ctx context.Context, _ int, handle func([]byte)) er
 	for _, name := range a.queueNames() {
 		c.Queues[name] = 1
 	}
-	s := asynq.NewServer(asynq.RedisClientOpt{Addr: a.rdb.Options().Addr}, c)
-	err := s.Start(asynq.HandlerFunc(func(_ context.Context, t *asynq.Task) error {
-		handle(t.Payload())
-		return nil
-	}))
-	if err != nil {
-		return err
-	}
-	<-ctx.Done()
-	s.Shutdown()
-	return nil
+	return serveAsynq(ctx, asynq.NewServer(asynq.RedisClientOpt{Addr: a.rdb.Options().Addr}, c), handle)
 }
 
 func (a *asynqFleet) started(ctx context.Context) int {

@@ -43,13 +43,23 @@ func (s *Set) Load(ctx context.Context, kinds []string) {
 	own := blame.Taker(s.env.Node)
 	all, err := s.env.Store.RowsOf(ctx, kinds, own)
 	s.warn(ctx, err)
+	for kind, rows := range all {
+		if row := rows[own]; row.Points > 0 {
+			s.restore(kind, row)
+			s.exchange(ctx, kind)
+		}
+	}
+}
+
+// restore takes over a row of the last process. The sweeper may have yet to count its crash, so the
+// row is read again for a while, and a probe counts as still running.
+func (s *Set) restore(kind string, row blame.Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for kind, rows := range all {
-		if b := s.breaker("", kind); b != nil && rows[own].Points > 0 {
-			b.row, b.stored = rows[own], rows[own]
-			s.need(b, b.row.Queue) // the sweeper may have yet to count the last crash
-		}
+	if b := s.breaker("", kind); b != nil {
+		b.row, b.stored = row, row
+		b.probes.Start(s.now(), &row)
+		s.need(b, row.Queue)
 	}
 }
 
