@@ -7,7 +7,7 @@ gate       lint-clients lint test commands race-short clients-quick kills demo
 go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
-chaos      machine-loss
+chaos      crash-loop machine-loss
 clients    conformance old-clients old-nodes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume

@@ -1,38 +1,109 @@
 package check
 
 import (
+	"maps"
 	"math/bits"
 	"slices"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
 // Times are in µs.
 const (
 	second         = int64(time.Second / time.Microsecond)
-	failuresToOpen = 10
 	opensWithin    = 2 * second
 	longestPause   = 30 * second
 	recoversWithin = 5 * second  // after its last pause, a healed node runs several jobs at a time
-	placeExpires   = 12 * second // after a kill, until another node has the place
+	namedWithin    = 20 * second // a fault of one node that lasts so long must lead to its name
 
 	claimWindow   = 3 * second
 	pausingClaims = 4 // a node with an open breaker has at most so many in a claimWindow
 )
 
-// checkBreakers checks the circuit breakers while handlers fail. It needs a steady supply of jobs.
+// checkBreakers checks the circuit breakers while handlers fail or a node keeps crashing. It needs a
+// steady supply of jobs.
 func (j *judge) checkBreakers() {
-	for _, f := range j.faults.all {
-		if !f.is("fail-handlers") || f.heal == never || len(j.h.Run.OldNodes) > 0 {
+	faults := slices.DeleteFunc(slices.Clone(j.faults.all), func(f *fault) bool { return !f.is("fail-handlers", "crash-loop") || f.heal == never })
+	if len(faults) == 0 || len(j.nodesBefore(5)) > 0 {
+		return
+	}
+	sick := map[string]*fault{}
+	for _, f := range faults {
+		hit := f.hits[0]
+		if f.is("crash-loop") {
+			sick[hit.Target] = f
+			j.checkLeaving(hit.Target, hit.T, f.heal)
+			j.checkDeadJobs()
 			continue
 		}
 		j.events[FailingNodes] += len(f.hits)
 		if len(f.hits) == j.h.Run.Settings.Nodes {
-			j.checkPlaces(f)
-		} else if hit := f.hits[0]; len(f.hits) == 1 {
+			j.checkHalfWorks(f)
+		} else if len(f.hits) == 1 {
+			sick[hit.Target] = f
 			j.checkPausing(hit.Target, hit.T, f.heal)
+			j.checkLeaving(hit.Target, hit.T, f.heal)
 			j.checkHealed(hit.Target, hit.T, f.heal)
+		}
+	}
+	j.checkNames(sick)
+}
+
+// checkLeaving checks that the only sick node starts no job at risk that has mostly missed there, and
+// none at all once it is doubtful.
+func (j *judge) checkLeaving(node string, from, to int64) {
+	if slices.Contains(j.nodesBefore(6), node) {
+		return
+	}
+	for _, r := range j.runs.all {
+		if r.Node != node || r.T < from || r.T > to || r.claim == nil {
+			continue
+		}
+		j.checked(Breaker, 1)
+		switch missed := j.missesOf(r.key(), r.claim.us); {
+		case !missed.isAtRisk():
+		case missed.areMostlyOn(node):
+			j.violated(Breaker, "%s started %s, which was at risk and had mostly failed or crashed there", node, r.key())
+		case j.pointsOf(node, r.claim.us-opensWithin) >= doubtfulFrom:
+			j.violated(Breaker, "%s started %s, which was at risk, although the other nodes did better", node, r.key())
+		}
+	}
+}
+
+// checkDeadJobs needs a load in which each job fails always or never. Those that fail must be dead.
+// The others must not be, if they have three attempts.
+func (j *judge) checkDeadJobs() {
+	for _, k := range sorted(j.log.byJob) {
+		j.checked(Breaker, 1)
+		job := j.log.space.Queue(k.queue).Job(k.id)
+		isBad := slices.ContainsFunc(j.runs.byJob[k], func(r *run) bool { return r.outcome == "fail" })
+		switch {
+		case isBad && job.Place != life.Dead && j.h.Final != nil:
+			j.violated(Breaker, "%s fails on every node, but is %s at the end", k, job.Place)
+		case !isBad && job.Place == life.Dead && job.Max >= 3:
+			j.violated(Breaker, "%s is healthy, but is dead after %d crashes", k, job.Stalls)
+		}
+	}
+}
+
+// checkNames checks that operators got the names of the sick nodes, and of no other node.
+func (j *judge) checkNames(sick map[string]*fault) {
+	named := map[string]bool{}
+	for _, s := range j.h.Samples {
+		for _, node := range s.Blamed {
+			isSick := sick[node] != nil && sick[node].begin <= s.T
+			if !isSick && !named[node] && !slices.Contains(j.nodesBefore(6), node) {
+				j.violated(Breaker, "%s was named as the cause of failures, but was no worse than the other nodes", node)
+			}
+			named[node] = true
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(sick)) {
+		j.checked(Breaker, 1)
+		if lasted := sick[node].heal - sick[node].begin; lasted >= namedWithin && !named[node] {
+			j.violated(Breaker, "%s failed or crashed for %d s, and was never named", node, lasted/second)
 		}
 	}
 }
@@ -51,7 +122,7 @@ func (j *judge) claimsOf(node string, from, to int64) (claims []*attempt) {
 func (j *judge) checkPausing(node string, from, to int64) {
 	j.checked(Breaker, 1)
 	pauses := bits.Len64(uint64((to-from)/second+1)) + int((to-from)/longestPause)
-	most := failuresToOpen + 2*j.h.Run.Settings.Workers + pauses
+	most := doubtfulFrom + 2*j.h.Run.Settings.Workers + pauses
 	if claims := len(j.claimsOf(node, from, to)); claims > most {
 		j.violated(Breaker, "%s claimed %d jobs while all its handlers failed, and %d are allowed", node, claims, most)
 	}
@@ -62,15 +133,21 @@ func (j *judge) checkPausing(node string, from, to int64) {
 	}
 }
 
-// checkHealed checks that a node runs several jobs at a time after its last pause. That pause is
-// at most a second longer than all before it.
+// checkHealed checks that a node closes its breaker and runs several jobs at a time after its last
+// pause. That pause is at most a second longer than all before it.
 func (j *judge) checkHealed(node string, from, healed int64) {
 	by := healed + min(healed-from+second, longestPause) + recoversWithin
-	if slices.ContainsFunc(j.claimsOf(node, healed, by), func(a *attempt) bool { return a.end != nil && a.end.verb == "L" }) {
-		return // it got a last attempt, and paused again
+	handedBack := func(a *attempt) bool { return a.end != nil && a.end.verb == "L" }
+	if slices.Contains(j.nodesBefore(6), node) && slices.ContainsFunc(j.claimsOf(node, healed, by), handedBack) {
+		return // a node of release 1.5 pauses again when it gets a last attempt
 	}
 	j.checked(Breaker, 1)
 	runs := slices.DeleteFunc(slices.Clone(j.runs.all), func(r *run) bool { return r.Node != node || r.T < healed || r.T > by })
+	if slices.ContainsFunc(j.h.Samples, func(s history.Sample) bool {
+		return by-second < s.T && s.T < by && slices.Contains(s.Pausing, node)
+	}) {
+		j.violated(Breaker, "the breaker of %s was still open %d s after it was healed", node, (by-healed)/second)
+	}
 	for _, a := range runs {
 		if slices.ContainsFunc(runs, func(b *run) bool { return a.T < b.T && b.T < a.ended }) {
 			return
@@ -79,24 +156,23 @@ func (j *judge) checkHealed(node string, from, healed int64) {
 	j.violated(Breaker, "%s ran %d jobs in the %d s after it was healed, and never two at a time", node, len(runs), (by-healed)/second)
 }
 
-// checkPlaces checks that half of the live nodes pause, rounded down, while all of them fail.
-func (j *judge) checkPlaces(f *fault) {
+// checkHalfWorks checks that at least half of the live nodes keep claiming while all of them fail.
+func (j *judge) checkHalfWorks(f *fault) {
 	for from := f.hits[0].T + opensWithin; from+claimWindow <= f.heal; from += second {
-		live, working, settled := 0, 0, true
+		live, working := 0, 0
 		for _, hit := range f.hits {
 			killed := j.lastKill(hit.Target, from+claimWindow)
-			if killed == nil || killed.end < from-placeExpires {
-				live++
-			} else if killed.heal < from+claimWindow || from < killed.hits[0].T+placeExpires {
-				settled = false
+			if killed != nil && killed.end >= from {
+				continue
 			}
+			live++
 			if len(j.claimsOf(hit.Target, from, from+claimWindow)) > pausingClaims {
 				working++
 			}
 		}
 		j.checked(Breaker, 1)
-		if want := live - live/2; working < want || settled && working > want {
-			j.violated(Breaker, "%d s after all handlers began to fail, %d of %d nodes kept claiming, and not %d", (from-f.hits[0].T)/second, working, live, want)
+		if 2*working < live {
+			j.violated(Breaker, "%d s after all handlers began to fail, only %d of %d nodes kept claiming", (from-f.hits[0].T)/second, working, live)
 		}
 	}
 }

@@ -16,7 +16,8 @@ import (
 type groupQueue struct {
 	*judge
 	name     string
-	us       int64 // of the current step
+	step     history.Step // the current one
+	us       int64        // its time
 	groups   map[string]*group
 	jobs     map[string]*member
 	bucket   bucket
@@ -116,7 +117,7 @@ func (q *groupQueue) replaySteps(steps []history.Step) {
 	}
 	for _, s := range steps {
 		s = q.onOneClock(s)
-		q.us = s.US
+		q.step, q.us = s, s.US
 		for _, g := range q.groups {
 			q.measureIdle(g)
 		}
@@ -269,7 +270,8 @@ func (q *groupQueue) take(x *member, m history.Move) {
 		q.events[GroupsFull]++
 	}
 	before := slices.IndexFunc(g.waiting, func(y *member) bool {
-		return x.arrival > 0 && y.arrival > 0 && cmp.Or(x.priority-y.priority, y.arrival-x.arrival) < 0
+		isEarlier := x.arrival > 0 && y.arrival > 0 && cmp.Or(x.priority-y.priority, y.arrival-x.arrival) < 0
+		return isEarlier && (y.order != "" || !q.mayLeave(q.step, y.id))
 	})
 	switch {
 	case g.head == x:

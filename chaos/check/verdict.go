@@ -168,7 +168,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Unique, "every unique key had one owner at a time, refused jobs only while it was held, and was gone at the end"},
 	{Ticks, "every tick of a schedule made exactly one job, and none fired early"},
 	{Once, "a job with one attempt started at most once, unless its handler or an operator asked for another start, or Redis lost writes"},
-	{Breaker, "a node whose handlers all failed took few jobs and worked again when it was healed, and half of the nodes kept claiming"},
+	{Breaker, "a node that failed or crashed left jobs to the others until it was healed, no other node was named, and at least half of the nodes kept claiming"},
 	{Groups, "no job started above a rate or the limit of its group, or while its group was held or paused, and no key of groups was left"},
 	{Order, "the jobs of a group started by priority and arrival, and an ordered job had its group to itself until it had ended"},
 	{Steps, "no step of a flow started before the steps that it waits for had ended as it requires, or after a cancel"},

@@ -72,7 +72,7 @@ func TestEachKindHitsHealsAndLooksAtTheHealth(t *testing.T) {
 		tt, ok := deeds[k.Name]
 		if !ok {
 			onlyInScenarios := slices.Contains(k.Needs, fault.Shards) || slices.Contains(k.Needs, fault.OwnHandlers) || strings.HasPrefix(k.Name, "machine-")
-			if !slices.Contains(ofCommands, k.Name) && !onlyInScenarios {
+			if !slices.Contains(ofCommands, k.Name) && !onlyInScenarios && k.Name != "crash-loop" {
 				t.Errorf("no test knows the kind %s", k.Name)
 			}
 			continue
@@ -99,6 +99,21 @@ func TestEachKindHitsHealsAndLooksAtTheHealth(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestACrashLoopKillsOnlyAProcessThatHoldsAJob(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, w := newFarm(3)
+		f.holds[f.nodes["n1"].session()] = []string{"orders/x"}
+		if err := fault.Inject(t.Context(), w, history.Fault{Kind: "crash-loop", Aim: "sweeper", For: time.Minute}); err != nil {
+			t.Error(err)
+		}
+		if got, want := f.done(), []string{"kill n1", "start n1"}; !slices.Equal(got, want) {
+			t.Errorf("it did %q, want %q", got, want)
+		}
+		f.whole(t)
+	})
 }
 
 // A fault is cut short when its context ends at the first hit, in the middle of

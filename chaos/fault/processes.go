@@ -42,6 +42,10 @@ var processKinds = []Kind{
 		Aims: []string{Holder, Sweeper, Random, Producer}, holds: []resource{process}, inject: storm,
 	},
 	{
+		Name: "crash-loop", Says: "for For, kill -9 of one node whenever it has held a job for Delay (default 300 ms); a new process a second later",
+		Aims: []string{Random, Sweeper}, holds: []resource{process}, inject: crashLoop,
+	},
+	{
 		Name: "rolling", Says: "a restart by SIGTERM of one node after the other, each once the one before is ready again",
 		Aims: []string{All}, holds: []resource{process, link}, oneByOne: true, inject: rolling,
 	},
@@ -86,6 +90,34 @@ func storm(ctx context.Context, i *injection) error {
 		i.signal(ctx, sigkill)
 	}
 	return nil
+}
+
+// crashLoop stands for a machine that is short of memory. The node lives as long as it runs no job.
+func crashLoop(ctx context.Context, i *injection) error {
+	ctx, cancel := context.WithTimeout(ctx, i.fault.For)
+	defer cancel()
+	for poll(ctx, i.fault.For, func() bool { return i.keepsJob(ctx) }) {
+		i.signal(ctx, sigkill)
+		if history.Sleep(ctx, time.Second) != nil {
+			return nil
+		}
+		if err := i.repairLast(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepsJob reports whether the target holds a job now and after the fault's delay. So a job that it
+// hands back without a start does not count.
+func (i *injection) keepsJob(ctx context.Context) bool {
+	i.updateSessions(ctx)
+	before, _ := i.w.held(ctx, i.targets[0].session) // after an error the caller asks again
+	if len(before) == 0 || history.Sleep(ctx, i.delay(300*time.Millisecond)) != nil {
+		return false
+	}
+	after, _ := i.w.held(ctx, i.targets[0].session)
+	return slices.ContainsFunc(after, func(job string) bool { return slices.Contains(before, job) })
 }
 
 // updateSessions reads which sessions the targets have now.

@@ -385,6 +385,9 @@ type Sample struct {
 	Memory  int64            `json:"memory"`          // of Redis, bytes; on a cluster, of the last queue's master
 	Timer   int64            `json:"timer"`           // how late a timer of this process was, µs: it shows how busy the machine is
 	Error   string           `json:"error,omitempty"` // Redis did not answer
+
+	Pausing []string `json:"pausing,omitempty"` // nodes that report an open breaker
+	Blamed  []string `json:"blamed,omitempty"`  // nodes that report a breaker with CompletedElsewhere
 }
 
 // Tick is a line of clock.jsonl: Redis's clock was read between T and After.

@@ -128,6 +128,12 @@ func (c *Recorder) takeSample(ctx context.Context) (s Sample, err error) {
 		if n.Sweeper {
 			s.Sweeper, s.Epoch = n.Session, n.Epoch
 		}
+		if slices.ContainsFunc(n.Breakers, func(b queue.BreakerInfo) bool { return b.Open }) {
+			s.Pausing = append(s.Pausing, n.Name)
+		}
+		if slices.ContainsFunc(n.Breakers, func(b queue.BreakerInfo) bool { return b.CompletedElsewhere }) {
+			s.Blamed = append(s.Blamed, n.Name)
+		}
 		if !n.Since.Before(since[n.Name]) { // the newest of several with this name
 			since[n.Name], s.Members[n.Name] = n.Since, n.KnownMembers()
 		}

@@ -230,7 +230,7 @@ func (f *Fault) add(s history.FaultEvent, at int64) {
 }
 
 // processKinds are the kinds of faults that break processes.
-var processKinds = []string{"kill", "term", "term-kill", "stop", "storm", "rolling", "last-words"}
+var processKinds = []string{"kill", "term", "term-kill", "stop", "storm", "crash-loop", "rolling", "last-words"}
 
 // target says what a kind of fault breaks: redis, process or network. The style
 // sheet has a colour for each.

@@ -6,11 +6,11 @@ import (
 	"github.com/kelpiehq/kelpie/chaos/history"
 )
 
-// breakerScenarios test the circuit breakers. The last two are short halves of the first, for
-// planted bugs.
+// breakerScenarios test the circuit breakers. failing-one and failing-all are short halves of
+// failing-node, for planted bugs.
 var breakerScenarios = []Scenario{
 	{
-		Name: "failing-node", Says: "every handler of one node fails, later those of all nodes, and one is killed: a failing node pauses, half of the nodes never do, and a healed node works again",
+		Name: "failing-node", Says: "every handler of one node fails, later those of all nodes, and one is killed: a failing node pauses, at least half of the nodes never do, and a healed node works again",
 		Settings: steady(72 * sec), Bars: bars(),
 		plan:  func(p *planner) { oneFails(p, 20*sec); allFail(p) },
 		needs: needs{"faults": every, "failing nodes": 4},
@@ -21,10 +21,23 @@ var breakerScenarios = []Scenario{
 		plan: func(p *planner) { oneFails(p, 8*sec) }, needs: needs{"faults": every, "failing nodes": 1},
 	},
 	{
-		Name: "failing-all", Says: "every handler of all nodes fails, and the node that pauses is killed: half of the nodes keep working, and another one gets its place",
+		Name: "failing-all", Says: "every handler of all nodes fails, and one node is killed: at least half of the live nodes keep claiming, and none is named",
 		Settings: steady(25 * sec), Bars: bars(),
 		plan: allFail, needs: needs{"faults": every, "failing nodes": 3},
 	},
+	{
+		Name: "crash-loop", Says: "one node is killed whenever it starts a job, while a fifth of the jobs fail on every node: only those jobs are dead, and only that node is named",
+		Settings: cluster(3, 100, 38*sec, failingTenant), Bars: bars(),
+		plan:  once(sec, 2*sec, lasts("crash-loop", "random", 36*sec, 36*sec)),
+		needs: needs{"faults": every, "kills mid-job": 4, "dead jobs": 5},
+	},
+}
+
+// failingTenant has about as much work as two nodes can do, so the third one often has the only free
+// workers. No job is short enough to complete there.
+func failingTenant(s *history.Settings) {
+	s.Workers, s.Queues, s.Settle = 4, s.Queues[:1], 30*sec
+	s.Work = history.Work{Producers: 1, Shortest: 2 * sec, Longest: 3 * sec, Even: true, Doomed: 200}
 }
 
 // steady gives three nodes 60 plain jobs a second, so that each node runs several at a time.
@@ -46,10 +59,10 @@ func oneFails(p *planner, d time.Duration) {
 	p.cursor = end
 }
 
-// allFail lasts until the place of the killed node has expired.
+// allFail lasts until the others have long stopped comparing themselves with the killed node.
 func allFail(p *planner) {
 	p.cursor += p.between(500*ms, sec)
 	p.add(history.Fault{Kind: "fail-handlers", Aim: "all", For: 23 * sec})
 	p.cursor += 6 * sec
-	p.add(history.Fault{Kind: "kill", Aim: "pausing", For: 17 * sec})
+	p.add(history.Fault{Kind: "kill", Aim: "random", For: 17 * sec})
 }

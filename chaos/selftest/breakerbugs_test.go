@@ -2,11 +2,11 @@ package selftest
 
 // breakerBugs break the circuit breakers.
 func breakerBugs() []Bug {
-	const set, compare = "node/internal/breaker/set.go", "internal/blame/compare.go"
+	const admit, set, compare = "node/internal/breaker/admit.go", "node/internal/breaker/set.go", "node/internal/breaker/compare.go"
 	return []Bug{{
 		Name: "breaker-never-opens", Says: "a node that fails every job never falls behind",
 		Scenario: "failing-one", Invariants: []string{"breaker"},
-		Edits: []Edit{{compare, "return r.Points >= v.Threshold", "return r.Points >= endless"}},
+		Edits: []Edit{{compare, "SetBehind(now, isBehind, ", "SetBehind(now, false, "}},
 	}, {
 		Name: "breaker-never-closes", Says: "a completion leaves a breaker open",
 		Scenario: "failing-one", Invariants: []string{"breaker"},
@@ -18,6 +18,17 @@ func breakerBugs() []Bug {
 	}, {
 		Name: "breaker-without-comparison", Says: "every node that fails may pause",
 		Scenario: "failing-all", Invariants: []string{"breaker"},
-		Edits: []Edit{{compare, "DoubtfulFrom + 2*lengths[len(lengths)/2]", "DoubtfulFrom"}},
+		Edits: []Edit{{compare, "s.modeOf(b.kind) == All)", "true)"}},
+	}, {
+		Name: "breaker-ignores-crashes", Says: "the death of a node does not count against it",
+		Scenario: "crash-loop", Invariants: []string{"breaker"},
+		Edits: []Edit{{"sweeper/recover.go", "CountCrash(ctx, store.NodeName(session), held)", "CountCrash(ctx, store.NodeName(session), nil)"}},
+	}, {
+		Name: "breaker-leaves-no-job", Says: "a node that keeps crashing takes jobs at risk",
+		Scenario: "crash-loop", Invariants: []string{"breaker"},
+		Edits: []Edit{
+			{admit, "leaves := v.Leaves(now, &b.row);", "leaves := blame.LeavesNone;"},
+			{admit, "v.Leaves(now, &b.row).Covers(", "blame.LeavesNone.Covers("},
+		},
 	}}
 }

@@ -24,6 +24,10 @@ var ofNode = map[string]string{
 // variable matches what differs between keys of one sort: ids of flows, and numbers.
 var variable = regexp.MustCompile(`[0-9a-f]{16,}|\d+`)
 
+// ofPastRound matches the keys that outlive their round until they expire: those of its removed
+// queue, and the failures and longest runs of its kinds.
+var ofPastRound = regexp.MustCompile(`^\{queue-N\}|:(rows|longest):kind-N`)
+
 // record writes readings until ctx ends. It leaves out one that fails: the judge counts them.
 func (s *Soak) record(ctx context.Context) error {
 	w, err := history.Append(filepath.Join(s.dir, history.UsageFile))
@@ -88,8 +92,8 @@ func (s *Soak) addKeys(ctx context.Context, u history.Usage, keys []string) erro
 			return err
 		}
 		name := variable.ReplaceAllString(strings.TrimPrefix(key, s.Prefix+":"), "N")
-		if strings.HasPrefix(name, "{queue-N}") && lives[i].Val() > 0 {
-			continue // the keys of a removed queue expire after an hour
+		if ofPastRound.MatchString(name) && lives[i].Val() > 0 {
+			continue
 		}
 		u.Amounts[history.RedisKeys]++
 		if u.Keys[name] += float64(size); history.KeptFor(name) == 0 {
