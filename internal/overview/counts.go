@@ -115,8 +115,19 @@ func (r *reader) readCounts(ctx context.Context, queues []*queueState) error {
 		q.QueueInfo, q.version, q.countedAt = parseCounts(q.Name, reply), reply.Str(0), now
 		q.oldestKind, q.youngDrops = reply.Str(10), parseYoungDrops(parseHash(reply.List(1)))
 		q.Broken, q.Counting, q.changed = reply == nil, false, false
+		if q.Waiting > 0 && q.Throttled == 0 && q.oldestKind == "" {
+			r.readHiddenAge(ctx, q)
+		}
 	}
 	return err
+}
+
+// readHiddenAge finds the oldest job behind many removed ones, where the survey does not look.
+// After an error its age stays unknown until the next count.
+func (r *reader) readHiddenAge(ctx context.Context, q *queueState) {
+	if infos, err := r.store.Describe(ctx, q.Name); err == nil {
+		q.OldestWaiting = infos[0].OldestWaiting
+	}
 }
 
 func parseCounts(name string, r store.Reply) store.QueueInfo {

@@ -129,6 +129,9 @@ func contents(q *Queue) (jobs, advice string) {
 	} else if q.Paused {
 		work = "let its jobs run: kelpie queues resume " + q.Name
 	}
+	if q.Waiting > 0 && 2*q.Delayed <= q.open() {
+		work += "; or " + purge("waiting")
+	}
 	completed := purge("completed")
 	if q.Retention > 0 {
 		completed += "; to keep new ones for less time: kelpie queues limit " + q.Name + " --retention DURATION"

@@ -47,12 +47,12 @@ func TestTheAdviceOnMemoryFitsTheJobs(t *testing.T) {
 		jobs  queue.QueueInfo
 		bytes int64
 	}{
-		"delete its dead jobs: kelpie dead purge -q q": {queue.QueueInfo{Dead: 500, Waiting: 10}, 900},
-		"delete its cancelled jobs":                    {queue.QueueInfo{Cancelled: 5}, 900},
-		"delete its delayed jobs":                      {queue.QueueInfo{Delayed: 5}, 900},
-		"let its jobs run: kelpie queues resume q":     {queue.QueueInfo{Waiting: 5, Paused: true}, 900},
-		"add workers":                         {queue.QueueInfo{Waiting: 500, Dead: 1}, 900},
-		"look for ended flows and other data": {queue.QueueInfo{Waiting: 5}, 9},
+		"delete its dead jobs: kelpie dead purge -q q":                 {queue.QueueInfo{Dead: 500, Waiting: 10}, 900},
+		"delete its cancelled jobs":                                    {queue.QueueInfo{Cancelled: 5}, 900},
+		"delete its delayed jobs":                                      {queue.QueueInfo{Delayed: 5}, 900},
+		"let its jobs run: kelpie queues resume q":                     {queue.QueueInfo{Waiting: 5, Paused: true}, 900},
+		"add workers; or delete its waiting jobs: kelpie queues purge": {queue.QueueInfo{Waiting: 500, Dead: 1}, 900},
+		"look for ended flows and other data":                          {queue.QueueInfo{Waiting: 5}, 9},
 	} {
 		tt.jobs.Name = "q"
 		s, p := Snapshot{Queues: []*Queue{{QueueInfo: tt.jobs, size: queueSize{bytes: tt.bytes}}}}, Problem{}

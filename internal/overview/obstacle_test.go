@@ -31,6 +31,7 @@ func TestAJobThatWaitsBehindAnotherKindSaysSo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, jobs := newSpace(t, redistest.Client(t)), make([]queue.Request, tt.count)
 			must(s.Store().Heartbeat(s.ctx, store.Heartbeat{Session: "n1-a", Info: []byte(`{"queues":{},"pulled":{"mail":["send"]}}`)}))
+			s.kill("mail", 1, "no") // so the queue has started a job lately
 			for i := range jobs {
 				jobs[i] = tt.other(i)
 				jobs[i].Queue = "mail"
@@ -47,7 +48,7 @@ func TestAJobThatWaitsBehindAnotherKindSaysSo(t *testing.T) {
 			if all := fmt.Sprintf("%+v", got.Problems); !strings.Contains(all, tt.problem) {
 				t.Errorf("the problems are %s", all)
 			}
-			if wait := must(stuck.Explain(s.ctx, s.Store(), got.Served, "mail", id))[0]; !strings.Contains(wait.For, tt.job) {
+			if wait := must(stuck.Explain(s.ctx, s.Store(), got.Served, "mail", id))[0]; !strings.Contains(wait.For, tt.job) || strings.Contains(wait.For, "priority") {
 				t.Errorf("the job waits for %s", wait.For)
 			}
 		})

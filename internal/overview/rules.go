@@ -37,7 +37,9 @@ const (
 	AdviceNoAOF      = `on a managed service turn on persistence or replicas, and if it has no AOF run "kelpie silence persistence"`
 	AdviceNoEviction = "redis-cli CONFIG SET maxmemory-policy noeviction, then CONFIG REWRITE, on each server; on a managed service in its parameter group or console"
 	AdviceMemory     = "raise maxmemory, wait until the nodes have run more jobs, or remove jobs"
-	AdviceUnserved   = "correct the name where these jobs are enqueued, or let a node serve it"
+	AdviceUnserved   = adviceServe + `; "kelpie jobs cancel" gives them up`
+
+	adviceServe = "correct the name where these jobs are enqueued, or start a node or a pull worker for them"
 )
 
 // Rules lists all rules, the most urgent first.
@@ -209,6 +211,7 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 			p.Detail += " No pull worker asks for them."
 		}
 		p.Detail += s.obstacle(q)
+		p.Advice = adviceServe + "; to give them up: kelpie jobs cancel -q " + q.Name + " -k " + q.Unserved[0]
 	default:
 		return nil
 	}

@@ -130,13 +130,14 @@ var ruleCases = map[string]struct {
 	"its head has expired":      {func(s *scene) { s.block(0); s.q.groups.blocked[0].NoRetry = "it has expired" }, "blocked:mail", "since it has expired. to go on without it: kelpie jobs remove"},
 	"groups are blocked":        {func(s *scene) { s.block(1, 7) }, "blocked:mail", "2 groups in mail are blocked: g1, g0. Job job$1 of group g1 is dead"},
 
-	"no node":           {func(s *scene) { s.fallBehind(); clear(s.node.Queues) }, "unserved:mail", "No node serves"},
-	"a mistyped queue":  {func(s *scene) { clear(s.node.Queues) }, "unserved:mail", "correct the name"},
-	"its node is gone":  {func(s *scene) { clear(s.node.Queues); s.q.Totals.Claimed = 1 }, "unserved:mail", "start a node"},
-	"its node has died": {func(s *scene) { clear(s.node.Queues); s.lose(time.Minute) }, "unserved:mail", "Lost nodes: n2. start the lost node"},
-	"no node, no jobs":  {func(s *scene) { clear(s.node.Queues); s.q.Waiting = 0 }, "", ""},
-	"no handler":        {func(s *scene) { s.q.Unserved = []string{"sned"} }, "unserved:mail", "kind sned"},
-	"broken":            {func(s *scene) { s.q.Broken = true }, "broken:mail", "wrong type"},
+	"no node":              {func(s *scene) { s.fallBehind(); clear(s.node.Queues) }, "unserved:mail", "No node serves"},
+	"a mistyped queue":     {func(s *scene) { clear(s.node.Queues) }, "unserved:mail", "correct the name"},
+	"its node is gone":     {func(s *scene) { clear(s.node.Queues); s.q.Totals.Claimed = 1 }, "unserved:mail", "start a node"},
+	"its node has died":    {func(s *scene) { clear(s.node.Queues); s.lose(time.Minute) }, "unserved:mail", "Lost nodes: n2. start the lost node"},
+	"no node, no jobs":     {func(s *scene) { clear(s.node.Queues); s.q.Waiting = 0 }, "", ""},
+	"no handler":           {func(s *scene) { s.q.Unserved = []string{"sned"} }, "unserved:mail", "kind sned"},
+	"no handler is wanted": {func(s *scene) { s.q.Unserved = []string{"old"} }, "unserved:mail", "pull worker for them; to give them up: kelpie jobs cancel -q mail -k old"},
+	"broken":               {func(s *scene) { s.q.Broken = true }, "broken:mail", "wrong type"},
 
 	"a schedule": {func(s *scene) {
 		s.schedules = []scheduler.Problem{{Schedule: "backup", Queue: "mail", Title: "It hangs."}}

@@ -57,7 +57,7 @@ func FilesDiffer(self queue.NodeInfo, nodes []queue.NodeInfo) string {
 		same := n.ScheduleSet == self.ScheduleSet && maps.EqualFunc(n.Limits, self.Limits, maps.Equal)
 		if IsUnnamed(self.App) && IsUnnamed(n.App) && n.Name != self.Name && !same {
 			return fmt.Sprintf("the files of nodes %s and %s name no app and differ in their schedules or limits: "+
-				"those of only one file can be removed while its node is down", self.Name, n.Name)
+				"what only one file declares may be deleted while its node is down", self.Name, n.Name)
 		}
 	}
 	return ""

@@ -207,7 +207,7 @@ func (s *scene) waiting(j *job) finding {
 	case j.tries.Snoozes > 1 && s.since(s.claimed) < After:
 		return s.snoozes(j)
 	}
-	return s.withObstacle(j, s.ready(j, since))
+	return s.ready(j, since)
 }
 
 // unless returns finding.after for a job that may have an excuse.
@@ -235,8 +235,16 @@ func (s *scene) ready(j *job, since time.Time) finding {
 		f.advice = "remove the cause of that error; the setting breaker with " + j.Kind + "=off ends the pause"
 		return f
 	}
+	if _, setting := Busy(s.served, s.QueueInfo, j.Kind); setting != "" {
+		f.what, f.advice = "the limit "+setting+" of its nodes, which is reached", "raise "+setting+" on its nodes"
+	}
 	if atLimit {
 		f.what, f.advice = "the limit of its queue, which is reached", "raise the limit: kelpie queues limit "+s.Name+" N"
+	}
+	if o, found := s.obstacleFor(j); found {
+		f.what += "; it may wait behind " + o.String()
+		f.advice = "start workers for those kinds, or give them a queue of their own"
+		return f
 	}
 	if f.after > 0 && !idle && s.outranked(j) {
 		f.cause, f.what = Priority, f.what+": jobs above its priority of "+fmt.Sprint(j.Priority)+" go first"
@@ -248,9 +256,11 @@ func (s *scene) ready(j *job, since time.Time) finding {
 	return f
 }
 
-// outranked reports whether jobs of a higher priority wait or run.
+// outranked reports whether jobs of a higher priority wait or run. Those that nobody takes do not count.
 func (s *scene) outranked(j *job) bool {
-	return slices.ContainsFunc(slices.Concat(s.fronts, s.peers), func(other job) bool { return other.Priority > j.Priority })
+	return slices.ContainsFunc(slices.Concat(s.fronts, s.peers), func(other job) bool {
+		return other.Priority > j.Priority && s.served.Kind(s.Name, other.Kind)
+	})
 }
 
 // advances reports whether the jobs before a ready job start. Redis does not note when a job came

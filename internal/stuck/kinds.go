@@ -24,11 +24,8 @@ func (s *scene) behindOtherKind(j *job) (f finding, stopped bool) {
 	return f, true
 }
 
-// withObstacle adds to the finding for a ready job that claims may not reach it.
-func (s *scene) withObstacle(j *job, f finding) finding {
-	if o, found := store.ObstacleOf(s.QueueInfo, s.now); found && o.Group == "" && o.Kind != j.Kind && f.cause == Worker {
-		f.what += "; it may wait behind " + o.String()
-		f.advice = "start workers for those kinds, or give them a queue of their own"
-	}
-	return f
+// obstacleFor returns what may keep claims from reaching a ready job.
+func (s *scene) obstacleFor(j *job) (store.Obstacle, bool) {
+	o, found := store.ObstacleOf(s.QueueInfo, s.now)
+	return o, found && o.Group == "" && o.Kind != j.Kind
 }

@@ -66,7 +66,10 @@ func ScheduleOf(s queue.ScheduleInfo, problem string) Schedule {
 	case s.Paused:
 		v.State = "paused"
 	case s.Overdue > 0:
-		v.State, v.Why = "overdue", " by "+FormatDuration(s.Overdue)+`; check "kelpie sweeper" and "kelpie doctor"`
+		v.State, v.Why = "overdue", " by "+FormatDuration(s.Overdue)
+		if problem == "" { // a problem has its own advice
+			v.Why += `; check "kelpie sweeper" and "kelpie doctor"`
+		}
 	}
 	return v
 }

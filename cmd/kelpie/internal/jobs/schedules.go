@@ -165,7 +165,7 @@ retention_ms, expires_ms (0 is never), and payload or payload_base64 unless it i
 		defer warnAboutSchedules(cmd, c, s)
 		problem := scheduler.CheckOne(cmd.Context(), c, s)
 		defer warnOfProblems(cmd, problem)
-		return out.Result(view.ScheduleDetailOf(s, problem.Text()), scheduleText(s))
+		return out.Result(view.ScheduleDetailOf(s, problem.Text()), scheduleText(s, problem.Text()))
 	})
 }
 

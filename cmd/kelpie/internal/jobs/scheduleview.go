@@ -23,7 +23,7 @@ func scheduleRow(v view.Schedule) []string {
 }
 
 // scheduleText describes one schedule for people.
-func scheduleText(s queue.ScheduleInfo) string {
+func scheduleText(s queue.ScheduleInfo, problem string) string {
 	var lines []string
 	add := func(name string, values ...string) {
 		if len(values) == 0 {
@@ -33,7 +33,7 @@ func scheduleText(s queue.ScheduleInfo) string {
 			lines, name = append(lines, fmt.Sprintf("%-14s%s", name, cli.OneLine(value))), ""
 		}
 	}
-	v := view.ScheduleOf(s, "")
+	v := view.ScheduleOf(s, problem)
 	add("name", v.Name)
 	add("state", v.State+v.Why)
 	add("cron", v.Cron)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -16,7 +17,8 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// warnOfRemovals lists the schedules and limits that this machine's node would remove with the file.
+// warnOfRemovals lists the schedules and limits that this machine's node would remove with the file,
+// and those of other live nodes that it would replace.
 func (f *Flags) warnOfRemovals(ctx context.Context, w io.Writer) {
 	warnings, err := f.removals(ctx, cmp.Or(f.Config.Name, store.DefaultNodeName(f.Config.Instance)))
 	if err != nil {
@@ -56,19 +58,16 @@ func (f *Flags) removals(ctx context.Context, name string) (warnings []string, e
 	if differ := scheduler.FilesDiffer(p.self, p.others); differ != "" {
 		p.warnings = append(p.warnings, differ+"; "+scheduler.AdviceApps)
 	}
-	if !scheduler.IsUnnamed(p.self.App) {
-		p.others = slices.DeleteFunc(p.others, func(n queue.NodeInfo) bool { return scheduler.NewestFirst(n, p.self) >= 0 })
-	}
 	err = cmp.Or(p.addSchedules(ctx, own), p.addLimits(ctx))
 	return p.warnings, err
 }
 
-// preview finds the stored schedules and limits of an app that a file lacks.
+// preview finds the stored schedules and limits of an app that a file lacks or changes.
 type preview struct {
 	store    *store.Store
 	subject  string           // of each warning
 	self     queue.NodeInfo   // the node with that file
-	others   []queue.NodeInfo // live nodes whose declarations would stay in force
+	others   []queue.NodeInfo // the other live nodes of its app, the newest first
 	warnings []string
 }
 
@@ -76,10 +75,32 @@ func (p *preview) owns(app string) bool { return scheduler.AppOf(app) == schedul
 
 func (p *preview) add(what string, declares func(queue.NodeInfo) bool) {
 	text := p.subject + " would remove " + what
-	if i := slices.IndexFunc(p.others, declares); i >= 0 {
+	if i := slices.IndexFunc(p.others, declares); i >= 0 && (scheduler.IsUnnamed(p.self.App) || p.yieldsTo(p.others[i])) {
 		text = fmt.Sprintf("this file lacks %s, which stays while node %s declares it", what, p.others[i].Name)
 	}
 	p.warnings = append(p.warnings, text)
+}
+
+func (p *preview) yieldsTo(n queue.NodeInfo) bool { return scheduler.NewestFirst(n, p.self) < 0 }
+
+// addChange warns if another node declares what the file gives a new value.
+func (p *preview) addChange(what, value string, declares func(queue.NodeInfo) bool) {
+	i := slices.IndexFunc(p.others, declares)
+	if i < 0 {
+		return
+	}
+	text := fmt.Sprintf("%s would replace %s, which node %s declares, by %s", p.subject, what, p.others[i].Name, value)
+	if p.yieldsTo(p.others[i]) {
+		text = fmt.Sprintf("this file changes %s, which stays while the newer file of node %s declares it", what, p.others[i].Name)
+	}
+	p.warnings = append(p.warnings, text)
+}
+
+func isSameSchedule(a, b store.ScheduleDefinition) bool {
+	if len(a.Payload)+len(b.Payload) == 0 { // one may be nil
+		a.Payload = b.Payload
+	}
+	return reflect.DeepEqual(a, b)
 }
 
 func (p *preview) addSchedules(ctx context.Context, own []store.ScheduleDefinition) error {
@@ -89,6 +110,13 @@ func (p *preview) addSchedules(ctx context.Context, own []store.ScheduleDefiniti
 		return err
 	}
 	for _, d := range own {
+		if r := stored[d.Name]; p.owns(r.App) && !isSameSchedule(r.ScheduleDefinition, d) {
+			value := "one with other settings"
+			if d.Cron != r.Cron {
+				value = fmt.Sprintf("one at %q", d.Cron)
+			}
+			p.addChange("schedule "+d.Name, value, func(n queue.NodeInfo) bool { return sets.Declares(n, d.Name) })
+		}
 		delete(stored, d.Name)
 	}
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
@@ -108,8 +136,15 @@ func (p *preview) addLimits(ctx context.Context) error {
 	for _, d := range found {
 		for _, s := range store.Settings {
 			declares := func(n queue.NodeInfo) bool { return n.Limits[d.Queue][s.Name] != "" }
-			if value, app, _ := strings.Cut(d.Fields[s.Name], " "); p.owns(app) && !declares(p.self) {
-				p.add(fmt.Sprintf("%s %s of queue %s", s.Name, s.Format(value), d.Queue), declares)
+			value, app, _ := strings.Cut(d.Fields[s.Name], " ")
+			if !p.owns(app) {
+				continue
+			}
+			what := fmt.Sprintf("%s %s of queue %s", s.Name, s.Format(value), d.Queue)
+			if own := p.self.Limits[d.Queue][s.Name]; own == "" {
+				p.add(what, declares)
+			} else if own != s.Format(value) {
+				p.addChange(what, own, declares)
 			}
 		}
 	}

@@ -1,0 +1,55 @@
+package overview
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// waitOf explains a job as "kelpie jobs show" does.
+func (w *world) waitOf(id string) stuck.Wait {
+	w.problems() // sends the heartbeat
+	return must(stuck.OfJob(w.ctx, w.Client, must(w.Job(w.ctx, "mail", id))))
+}
+
+func TestJobsWaitForBusyWorkers(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ node, waitsFor string }{
+		"all workers":  {`"workers":2`, "a free worker"},
+		"kind_max":     {`"kind_max":{"send":2}`, "--kind-max"},
+		"queue_max":    {`"queue_max":{"mail":2}`, "--queue-max"},
+		"pull workers": {`"workers":0,"leased":2,"pulled":{"mail":["send"]}`, "a free worker"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.node = `,"active":2,` + tt.node
+			w.add(3, queue.JobOptions{Timeout: 30 * time.Minute})
+			w.add(1, queue.JobOptions{ID: "last"})
+			w.exchange(store.Fetch{Want: 2})
+			if got := w.waitOf("last"); !strings.Contains(got.For, tt.waitsFor) {
+				t.Errorf("it waits for %s", got.For)
+			}
+		})
+	}
+}
+
+func TestAJobBehindManyRemovedOnesHasItsAge(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.add(130, queue.JobOptions{})
+	for _, err := range w.RemoveAll(w.ctx, "mail", queue.Waiting, queue.Filter{}, false) {
+		check(err)
+	}
+	for range 3 {
+		w.add(1, queue.JobOptions{})
+		w.jump(time.Minute)
+	}
+	listed, shown := must(w.Queue(w.ctx, "mail")).OldestWaiting, w.snapshot().Queue("mail").OldestWaiting
+	if listed != 3*time.Minute || shown.Truncate(time.Minute) != listed {
+		t.Errorf("the oldest job has waited for %v, and in the overview for %v; want 3m", listed, shown)
+	}
+}
