@@ -63,7 +63,7 @@ type NodeInfo struct {
 	QueueMax map[string]int `json:"queue_max,omitempty"`
 	KindMax  map[string]int `json:"kind_max,omitempty"`
 
-	// Breakers lists up to 20 kinds of which the node, or one of its pull workers, fails every job.
+	// Breakers lists up to 20 kinds of which the node, or one of its pull workers, has failed many jobs in a row.
 	// BreakerModes is its setting breaker. Older releases do not report them.
 	Breakers     []BreakerInfo     `json:"breakers,omitempty"`
 	BreakerModes map[string]string `json:"breaker_modes,omitempty"`
@@ -296,7 +296,7 @@ const (
 	WaitsForResume  Wait = "resume"  // its queue is paused
 	WaitsForLimit   Wait = "limit"   // its queue runs as many jobs as its limit allows
 	WaitsForGroup   Wait = "group"   // its group, or the rate of its queue, holds it back
-	WaitsForBreaker Wait = "breaker" // all that take its kind fail it, and a circuit breaker pauses it
+	WaitsForBreaker Wait = "breaker" // a circuit breaker pauses its kind, or a node or worker leaves it to others
 	WaitsForSuspect Wait = "suspect" // one of the few slots for jobs that were running during two node crashes
 	WaitsForWorker  Wait = "worker"  // a free worker
 )
@@ -305,7 +305,7 @@ const (
 const soon = 5 * time.Second
 
 // WaitsFor says what a job waits for. The record should be fresh. It takes three round
-// trips, and four in a grouped queue.
+// trips, and more in a grouped queue or after a failure.
 func (c *Client) WaitsFor(ctx context.Context, r *Record) (Wait, error) {
 	if r.State != Waiting && r.State != Delayed {
 		return WaitsForNothing, nil
@@ -323,8 +323,11 @@ func (c *Client) WaitsFor(ctx context.Context, r *Record) (Wait, error) {
 		return "", err
 	}
 	q := queues[0]
-	if waits := r.waitsFor(now, ServedBy(nodes), q); waits != WaitsForWorker || !q.Grouped {
+	if waits := r.waitsFor(now, ServedBy(nodes), q); waits != WaitsForWorker {
 		return waits, nil
+	}
+	if !q.Grouped {
+		return c.waitOfReady(ctx, r)
 	}
 	groups, err := c.store.Groups(ctx, r.Queue, cmp.Or(r.Group, NoGroup))
 	if err != nil {
@@ -333,6 +336,20 @@ func (c *Client) WaitsFor(ctx context.Context, r *Record) (Wait, error) {
 	g := groups[0]
 	if g.State != GroupReady && g.State != GroupIdle || g.NoRoom || g.Head != "" && g.Head != r.ID || q.Rate.Jobs > 0 && q.Throttled > 0 {
 		return WaitsForGroup, nil
+	}
+	return c.waitOfReady(ctx, r)
+}
+
+// waitOfReady is WaitsFor for a job that neither its queue nor its group holds back.
+func (c *Client) waitOfReady(ctx context.Context, r *Record) (Wait, error) {
+	if r.Failures+r.Stalls == 0 {
+		return WaitsForWorker, nil
+	}
+	switch takers, err := c.store.LeftBy(ctx, r.Queue, r.ID); {
+	case err != nil:
+		return "", err
+	case len(takers) > 0:
+		return WaitsForBreaker, nil
 	}
 	return WaitsForWorker, nil
 }

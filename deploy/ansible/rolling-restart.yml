@@ -1,6 +1,7 @@
 # Restarts the nodes of the group kelpie one after the other without interrupting jobs, like
-# deploy/rolling-restart. It stops at the first failure, and if a restarted node fails every job of
-# a kind that other nodes complete.
+# deploy/rolling-restart. It stops at the first failure, and if a restarted node or worker keeps
+# crashing, or fails every job of a kind that others complete. It reads that check from the script,
+# so keep the script in the folder of this file or in the one above.
 #
 #   ansible-playbook --inventory hosts deploy/ansible/rolling-restart.yml
 #   ... --extra-vars kelpie_deb=dist/kelpie_1.6.0_amd64.deb # also upgrade
@@ -16,13 +17,13 @@
   max_fail_percentage: 0
   gather_facts: false
   become: true
-  environment: "{{ {'KELPIE_CONFIG': kelpie_config} if kelpie_config and not kelpie_worker | bool else {} }}"
+  environment: "{{ {'KELPIE_CONFIG': kelpie_config} if kelpie_config else {} }}"
   vars:
     kelpie_unit: kelpie # or an instance, such as kelpie@mail, or the unit of your program
     kelpie_worker: "{{ kelpie_unit in ['kelpie-python-worker', 'kelpie-node-worker'] }}" # the unit is a pull worker
     kelpie_instance: "{{ kelpie_unit.partition('@')[2] }}" # for a Go program, its Config.Instance
     # file on the hosts with the Redis and prefix of the nodes; empty: /etc/kelpie/kelpie.yaml
-    kelpie_config: "{{ '/etc/kelpie/' ~ kelpie_instance ~ '.yaml' if kelpie_unit.endswith('@' ~ kelpie_instance) else '' }}"
+    kelpie_config: "{{ '/etc/kelpie/' ~ kelpie_instance ~ '.yaml' if kelpie_unit.endswith('@' ~ kelpie_instance) and not kelpie_worker | bool else '' }}"
     kelpie_health: "" # HOST:PORT for "kelpie health"; empty: the setting http, and a pull worker is not asked
     # name of the node: that of the host, or HOST-mail for the instance mail
     kelpie_node: "$(hostname){{ '-' ~ kelpie_instance if kelpie_instance else '' }}"
@@ -34,6 +35,13 @@
     kelpie_deb: "" # package on this machine, installed between the last job and the restart
 
   tasks:
+    - name: Read the check from the script rolling-restart
+      vars:
+        script: "{{ lookup('first_found', ['rolling-restart', '../rolling-restart', '/usr/share/kelpie/rolling-restart']) }}"
+      ansible.builtin.set_fact:
+        kelpie_watch: "{{ lookup('file', script).split('# begin of watch')[1].split('# end of watch')[0] }}"
+      when: not kelpie_ignore_failing | bool
+
     # With Type=notify, a restart returns when the worker has finished its jobs and is ready again.
     - name: Restart a pull worker
       when: kelpie_worker | bool
@@ -71,109 +79,113 @@
                   The worker is not ready; "journalctl -u {{ kelpie_unit }}" on {{ inventory_hostname }} shows why.
                   Go on with --limit {{ kelpie_left }}
 
-    - name: Leave out the steps for nodes
-      ansible.builtin.meta: end_host
-      when: kelpie_worker | bool
-
-    - name: Check whether the node runs
-      ansible.builtin.command: systemctl is-active {{ kelpie_unit }}
-      register: unit
-      changed_when: false
-      failed_when: unit.rc not in [0, 3] # 3: it does not run
-
-    - name: Drain and restart
+    - name: Restart a node
+      when: not kelpie_worker | bool
       block:
-        # Ansible shows no output while a task runs, so a short wait comes first.
-        - name: Drain the node
-          ansible.builtin.shell: kelpie nodes drain {{ kelpie_node }} --wait --timeout 3s
-          register: drained
-          failed_when: drained.rc not in [0, 1] # 1: jobs still run
-          when: unit.rc == 0
+        - name: Check whether the node runs
+          ansible.builtin.command: systemctl is-active {{ kelpie_unit }}
+          register: unit
+          changed_when: false
+          failed_when: unit.rc not in [0, 3] # 3: it does not run
 
-        - name: Show the jobs that still run
-          ansible.builtin.debug:
-            var: drained.stderr_lines
-          when: drained.rc | default(0) == 1
-
-        # A kelpie before 1.5 does not know auto. There the limit is the sum of the different
-        # timeouts of the jobs and 2m: durations add up when they are joined.
-        - name: Wait for them
-          ansible.builtin.shell: |
-            limit={{ kelpie_timeout | quote }}
-            if [ "$limit" = auto ] && ! kelpie nodes drain --timeout auto --help >/dev/null 2>&1; then
-              limit=$(kelpie jobs list --state active --json | grep -F "\"node\":\"{{ kelpie_node }}\"" |
-                grep -o '"timeout":"[^"]*"' | cut -c 12- | sort -u | tr -d '"[:space:]')2m
-            fi
-            kelpie nodes drain {{ kelpie_node }} --wait --timeout "$limit"
-          when: drained.rc | default(0) == 1
-
-        - name: Install the package
-          when: kelpie_deb | length > 0
+        - name: Drain and restart
           block:
-            - name: Copy it
-              ansible.builtin.copy:
-                src: "{{ kelpie_deb }}"
-                dest: /var/tmp/kelpie.deb
-                mode: "0644"
+            # Ansible shows no output while a task runs, so a short wait comes first.
+            - name: Drain the node
+              ansible.builtin.shell: kelpie nodes drain {{ kelpie_node }} --wait --timeout 3s
+              register: drained
+              failed_when: drained.rc not in [0, 1] # 1: jobs still run
+              when: unit.rc == 0
 
-            - name: Unpack it, and keep the configuration
-              ansible.builtin.command: dpkg --install --force-confold /var/tmp/kelpie.deb
-          always:
-            - name: Remove the copy
-              ansible.builtin.file:
-                path: /var/tmp/kelpie.deb
-                state: absent
+            - name: Show the jobs that still run
+              ansible.builtin.debug:
+                var: drained.stderr_lines
+              when: drained.rc | default(0) == 1
 
-        - name: Restart
-          ansible.builtin.systemd:
-            name: "{{ kelpie_unit }}"
-            state: restarted
-      rescue:
-        - name: Say how to go on
-          ansible.builtin.fail:
-            msg: >-
-              The node may take no jobs now. Go on with
-              --limit {{ kelpie_left }}
-              {{- '' if kelpie_timeout == 'auto' else '; without kelpie_timeout it waits as long as the jobs may take' }}.
-              To give up, run on {{ inventory_hostname }}:
-              {{ 'KELPIE_CONFIG=' ~ kelpie_config ~ ' ' if kelpie_config else '' }}kelpie
-              nodes resume {{ kelpie_node }}
+            # A kelpie before 1.5 does not know auto. There the limit is the sum of the different
+            # timeouts of the jobs and 2m: durations add up when they are joined.
+            - name: Wait for them
+              ansible.builtin.shell: |
+                limit={{ kelpie_timeout | quote }}
+                if [ "$limit" = auto ] && ! kelpie nodes drain --timeout auto --help >/dev/null 2>&1; then
+                  limit=$(kelpie jobs list --state active --json | grep -F "\"node\":\"{{ kelpie_node }}\"" |
+                    grep -o '"timeout":"[^"]*"' | cut -c 12- | sort -u | tr -d '"[:space:]')2m
+                fi
+                kelpie nodes drain {{ kelpie_node }} --wait --timeout "$limit"
+              when: drained.rc | default(0) == 1
 
-    - name: Wait until all nodes take jobs again
-      ansible.builtin.shell: kelpie nodes {{ kelpie_node }} --wait-for {{ kelpie_nodes }}
-      changed_when: false
+            - name: Install the package
+              when: kelpie_deb | length > 0
+              block:
+                - name: Copy it
+                  ansible.builtin.copy:
+                    src: "{{ kelpie_deb }}"
+                    dest: /var/tmp/kelpie.deb
+                    mode: "0644"
 
-    - name: Check its health
-      ansible.builtin.command: "{{ kelpie_ask }}"
-      register: health
-      until: health.rc == 0
-      retries: 5
-      delay: 1
-      changed_when: false
+                - name: Unpack it, and keep the configuration
+                  ansible.builtin.command: dpkg --install --force-confold /var/tmp/kelpie.deb
+              always:
+                - name: Remove the copy
+                  ansible.builtin.file:
+                    path: /var/tmp/kelpie.deb
+                    state: absent
 
-    - name: Look for failing nodes
+            - name: Restart
+              ansible.builtin.systemd:
+                name: "{{ kelpie_unit }}"
+                state: restarted
+          rescue:
+            - name: Say how to go on
+              ansible.builtin.fail:
+                msg: >-
+                  The node may take no jobs now. Go on with
+                  --limit {{ kelpie_left }}
+                  {{- '' if kelpie_timeout == 'auto' else '; without kelpie_timeout it waits as long as the jobs may take' }}.
+                  To give up, run on {{ inventory_hostname }}:
+                  {{ 'KELPIE_CONFIG=' ~ kelpie_config ~ ' ' if kelpie_config else '' }}kelpie
+                  nodes resume {{ kelpie_node }}
+
+        - name: Wait until all nodes take jobs again
+          ansible.builtin.shell: kelpie nodes {{ kelpie_node }} --wait-for {{ kelpie_nodes }}
+          changed_when: false
+
+        - name: Check its health
+          ansible.builtin.command: "{{ kelpie_ask }}"
+          register: health
+          until: health.rc == 0
+          retries: 5
+          delay: 1
+          changed_when: false
+
+    - name: Look for crashes and failures
       when: not kelpie_ignore_failing | bool
       block:
-        - name: Note the name of the node
-          ansible.builtin.shell: echo {{ kelpie_node }}
+        - name: Note the name and the time
+          ansible.builtin.shell: echo {{ '$(hostname)' if kelpie_worker | bool else kelpie_node }}=$(date +%s)
           register: kelpie_restarted
           changed_when: false
 
-        - name: List the restarted nodes
-          ansible.builtin.command: >-
-            kelpie nodes --json --
-            {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('kelpie_restarted', 'defined')
-               | map(attribute='kelpie_restarted.stdout') | join(' ') }}
-          register: listed
+        - name: Watch for 5 s, or up to 90 s while there is doubt
+          ansible.builtin.command:
+            cmd: sh
+            stdin: "{{ kelpie_watch }}"
+          environment:
+            unit: "{{ kelpie_unit }}"
+            worker: "{{ 'pull' if kelpie_worker | bool else '' }}"
+            restarted: >-
+              {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('kelpie_restarted', 'defined')
+                 | map(attribute='kelpie_restarted.stdout') | join(' ') }}
+          register: watched
           changed_when: false
+          failed_when: watched.rc not in [0, 3] # 3: a bad release
 
-        - name: Stop if one fails a kind that other nodes complete
-          vars:
-            failing: >-
-              {{ listed.stdout | from_json | selectattr('breakers', 'defined') | subelements('breakers')
-                 | selectattr('1.completed_elsewhere') | rejectattr('1.worker', 'defined') | map(attribute='0.name') | unique | list }}
+        - name: Stop for a bad release
           ansible.builtin.fail:
-            msg: >-
-              {{ failing | join(' ') }}: fails every job of a kind that other nodes complete;
-              "kelpie top" shows the error, and kelpie_ignore_failing=true goes on
-          when: failing | length > 0
+            msg: "{{ watched.stderr_lines | last }}. Go on with --limit {{ kelpie_left }}; kelpie_ignore_failing=true accepts the fault"
+          when: watched.rc == 3
+
+        - name: Show what is in doubt
+          ansible.builtin.debug:
+            var: watched.stderr_lines
+          when: watched.stderr | length > 0

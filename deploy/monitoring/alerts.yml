@@ -228,8 +228,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The node at {{ $labels.instance }}, or one of its pull workers, fails every job of kind {{ $labels.kind }}.
-          description: Its circuit breaker is open. "kelpie top" shows the error. It works again when a job completes.
+          summary: The node at {{ $labels.instance }}, or one of its pull workers, pauses the kind {{ $labels.kind }} after many failures or crashes.
+          description: Its circuit breaker is open. The cause may be the machine or the jobs. "kelpie top" names the machine if others complete this kind, and "kelpie nodes --json" shows the error.
 
       - alert: KelpieOverruns
         expr: kelpie_overrunning > 0

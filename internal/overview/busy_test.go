@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/queue"
@@ -33,6 +34,12 @@ func TestJobsWaitForBusyWorkers(t *testing.T) {
 			if got := w.waitOf("last"); !strings.Contains(got.For, tt.waitsFor) {
 				t.Errorf("it waits for %s", got.For)
 			}
+			for _, minutes := range []time.Duration{1, 1, 18} {
+				w.pass(minutes * time.Minute)
+				w.want("", "")
+			}
+			w.pass(11 * time.Minute)
+			w.want("stuck:mail:timeout", "")
 		})
 	}
 }
@@ -51,5 +58,26 @@ func TestAJobBehindManyRemovedOnesHasItsAge(t *testing.T) {
 	listed, shown := must(w.Queue(w.ctx, "mail")).OldestWaiting, w.snapshot().Queue("mail").OldestWaiting
 	if listed != 3*time.Minute || shown.Truncate(time.Minute) != listed {
 		t.Errorf("the oldest job has waited for %v, and in the overview for %v; want 3m", listed, shown)
+	}
+}
+
+func TestAJobThatIsLeftToOthersSaysWhoLeavesIt(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.add(1, queue.JobOptions{ID: "risky", MaxAttempts: 2})
+	w.add(1, queue.JobOptions{})
+	c := w.exchange(store.Fetch{Want: 2})[0]
+	store.SetWorker(c, "web:7")
+	w.exchange(store.Fetch{Settle: []*store.Result{c.Settle("n1", errDown)}})
+	w.pass(20 * time.Minute)
+	w.want("stuck:mail:worker", "")
+	row := blame.Row{Leaves: map[string]blame.Leave{"mail": blame.LeavesOwn}, ViewedAt: w.now.UnixMilli()}
+	check(w.Store().WriteRows(w.ctx, map[string]store.Rows{"send": {blame.Worker("web:7"): row, "n2": row}}))
+	w.want("", "")
+	if got := w.waitOf("risky"); got.Cause != stuck.Breaker || !strings.HasSuffix(got.For, "one attempt left, and is passed over by pull worker web:7") {
+		t.Errorf("got %+v", got)
+	}
+	if got := must(w.WaitsFor(w.ctx, new(must(w.Job(w.ctx, "mail", "risky"))))); got != queue.WaitsForBreaker {
+		t.Errorf("it waits for %s", got)
 	}
 }

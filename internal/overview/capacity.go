@@ -33,6 +33,8 @@ func (s *Snapshot) full(q *Queue) *Problem {
 	} else if q.Paused {
 		p.Detail += " It is paused."
 		p.Advice = "kelpie queues resume " + q.Name
+	} else if why, advice := s.obstruction(q); why != "" {
+		p.Detail, p.Advice = p.Detail+" "+why, advice
 	}
 	if q.Totals.Refused > 0 {
 		p.Detail += " It has refused " + count(q.Totals.Refused, "job") + " so far."

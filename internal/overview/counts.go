@@ -23,7 +23,6 @@ type queueState struct {
 	version      string // at the last count
 	changed      bool   // since the last count
 	shown        bool
-	oldestKind   string // of the oldest waiting job
 	countedAt    time.Time
 	historyUntil time.Time
 	dead         deadIndex

@@ -53,7 +53,10 @@ type deadJob struct {
 
 type cause struct{ code, kind, text, example string }
 
-type crash struct{ job, what string }
+type crash struct {
+	job      string
+	failures []queue.Failure
+}
 
 var seed = maphash.MakeSeed()
 
@@ -141,8 +144,8 @@ func (d *deadIndex) apply(r store.Reply) {
 		} else if c == nil {
 			failures := store.ParseHistory(details.Str(i + 1)).Failures()
 			c = d.causeOf(details.Str(i), failures, byText)
-			if what := view.Crashed(failures); what != "" {
-				d.crashes[key] = crash{list.Str(i), what}
+			if view.Crashed(failures, nil) != "" {
+				d.crashes[key] = crash{list.Str(i), failures}
 			}
 		}
 		d.jobs, d.lastID = append(d.jobs, deadJob{key, c}), list.Str(i)
@@ -198,7 +201,8 @@ func (r *reader) group(q *queueState) {
 		}
 		g := &groups[i]
 		if c, ok := crashes[job.deadKey]; ok {
-			d.crashes[job.deadKey], g.Job, g.Crashed = c, c.job, c.what
+			d.crashes[job.deadKey] = c
+			g.crashes = append(g.crashes, c)
 		}
 		if g.Jobs, g.Last = g.Jobs+1, at; job.ms > hourAgo {
 			g.LastHour++
@@ -256,4 +260,20 @@ func (r *reader) deadGroups() []DeadGroup {
 	slices.SortFunc(all, largestFirst)
 	r.dead = view.Map(all, func(g *DeadGroup) DeadGroup { return *g })
 	return r.dead
+}
+
+// withCulprits sets Job and Crashed, which depend on the nodes that are failing now. It does not change groups.
+func withCulprits(groups []DeadGroup, live []queue.NodeInfo) []DeadGroup {
+	if !slices.ContainsFunc(groups, func(g DeadGroup) bool { return g.crashes != nil }) {
+		return groups
+	}
+	return view.Map(groups, func(g DeadGroup) DeadGroup {
+		for _, c := range slices.Backward(g.crashes) {
+			if g.Crashed = view.Crashed(c.failures, live); g.Crashed != "" {
+				g.Job = c.job
+				break
+			}
+		}
+		return g
+	})
 }

@@ -43,11 +43,11 @@ const (
 )
 
 // Rules lists all rules, the most urgent first.
-var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleReserve, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, RulePaused, RuleLost, ruleName, RuleEviction, RulePersistence}
+var Rules = []Rule{RuleSweeper, RuleMaster, RuleDataLoss, RuleReserve, RuleMemory, RuleBroken, RuleDropped, RuleOutbox, RuleFlowLag, RuleFailing, RuleLong, RuleUnserved, RuleFull, RuleSchedule, RuleLimits, RuleLanes, RuleBlocked, RuleStuck, RuleFlow, RuleFlowStuck, RuleFlowOutdated, RuleDead, RuleBehind, RulePaused, RuleLost, ruleName, RuleEviction, RulePersistence}
 
 var troubles = map[Rule]string{
 	RuleLanes: "no room for groups", RuleBroken: "cannot be read", RuleUnserved: "not served", RuleBlocked: "group blocked", RuleDead: "jobs died", RuleDropped: "dead jobs dropped",
-	RuleLimits: "check its limits", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleFull: "full", RuleStuck: "jobs stuck",
+	RuleLimits: "check its limits", RuleBehind: "falls behind", RulePaused: "paused", RuleFailing: "kind fails", RuleLong: "long jobs", RuleFull: "full", RuleStuck: "jobs stuck",
 }
 
 // facts are what the rules need beside a snapshot.
@@ -61,7 +61,8 @@ type facts struct {
 
 // judge sets the problems and the trouble of the queues.
 func (s *Snapshot) judge(f facts) {
-	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.nameProblems(), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(f.isGone), s.outboxProblems(), s.breakerProblems(), s.Flows.problems())
+	s.findSymptoms(f.silences)
+	all := slices.Concat(s.nodeProblems(f.noSweeperSince), s.nameProblems(), s.masterProblems(), s.reserveProblems(), s.lossProblems(f.silences), redisProblems(f.info), scheduleProblems(f.schedules), s.limitProblems(f.isGone), s.outboxProblems(), s.takerProblems(), s.Flows.problems())
 	byName := make(map[string]*Queue, len(s.Queues))
 	for _, q := range s.Queues {
 		byName[q.Name] = q
@@ -79,7 +80,7 @@ func (s *Snapshot) judge(f facts) {
 	}
 	all = append(all, s.stuckProblems(all)...)
 	all = append(all, s.deadProblems(byName, f.silences)...)
-	slices.SortStableFunc(all, func(a, b Problem) int { return slices.Index(Rules, a.Rule) - slices.Index(Rules, b.Rule) })
+	slices.SortStableFunc(all, mostUrgentFirst)
 	for _, p := range all {
 		p.Key = cmp.Or(p.Key, strings.TrimSuffix(string(p.Rule)+":"+p.Queue, ":"))
 		if p.Rule == RuleMemory {
@@ -88,7 +89,7 @@ func (s *Snapshot) judge(f facts) {
 		if p.Rule != RuleStuck {
 			s.noteFullRedis(&p)
 		}
-		if p.Silence = s.silenceOf(p.Key, f.silences); p.Silence.Key != "" {
+		if p.Silence = cmp.Or(p.Silence, s.silenceOf(p.Key, f.silences)); p.Silence.Key != "" {
 			s.Silenced = append(s.Silenced, p)
 			continue
 		}
@@ -99,6 +100,10 @@ func (s *Snapshot) judge(f facts) {
 			q.Trouble = cmp.Or(q.Trouble, troubles[p.Rule])
 		}
 	}
+}
+
+func mostUrgentFirst(a, b Problem) int {
+	return slices.Index(Rules, a.Rule) - slices.Index(Rules, b.Rule)
 }
 
 // silenceOf finds the silence of a key or of its first parts.

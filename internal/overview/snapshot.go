@@ -40,6 +40,7 @@ type Snapshot struct {
 	Acts      []store.Act // the audit log, newest first
 
 	outboxReports map[string]store.OutboxReport // by name
+	symptoms      []symptom
 }
 
 // Counting says which parts of a Snapshot are not complete yet.
@@ -56,6 +57,8 @@ type Queue struct {
 	Nodes    int      // that serve it
 	Unserved []string // kinds without a handler on these nodes
 	Trouble  string   // its most urgent problem in a few words, such as "falls behind"; or ""
+
+	oldestKind string // of the oldest waiting job
 
 	Master string        // its address, on a Redis Cluster
 	Away   bool          // the master does not serve it now
@@ -88,6 +91,8 @@ type DeadGroup struct {
 	Hour         [20]int32 // the same in steps of 3 minutes, oldest first
 	WorksSince   time.Time // a job of the kind completed then, after the last death; or zero
 	Job, Crashed string    // the newest job that has probably crashed nodes or workers, and which; or ""
+
+	crashes []crash // oldest first
 }
 
 // ErrorSentence quotes a real error of the group.
@@ -152,6 +157,7 @@ const (
 	RuleBroken      Rule = "broken"
 	RuleOutbox      Rule = "outbox"
 	RuleFailing     Rule = "failing"
+	RuleLong        Rule = "long"
 	RuleUnserved    Rule = "unserved"
 	RuleFull        Rule = "full"
 	RuleSchedule    Rule = "schedule"
@@ -190,7 +196,7 @@ const (
 
 // Problem is something that needs an operator. Its texts can contain the errors of jobs.
 type Problem struct {
-	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE:KIND or lost:NODE
+	Key    string `json:"key"` // silences it: RULE, RULE:QUEUE, dead:QUEUE:CAUSE, paused:QUEUE:groups, stuck:QUEUE:CAUSE, schedule:NAME, flow:QUEUE:STEP, flow-stuck:QUEUE:STEP, outbox:NAME, outbox:NAME:CAUSE, data-loss:ID, failing:NODE, failing:kind:KIND, long:NODE or lost:NODE
 	Rule   Rule   `json:"rule"`
 	Title  string `json:"title"`  // one sentence
 	Detail string `json:"detail"` // further sentences, or ""
@@ -246,10 +252,12 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 	}
 	out := *s
 	visible := func(p Problem) bool { // the error of a relay can name any queue
-		return p.Rule != RuleOutbox && (p.Queue == "" || v.MayUse(p.Queue))
+		return p.Rule != RuleOutbox && p.Rule != RuleFailing && p.Rule != RuleLong && (p.Queue == "" || v.MayUse(p.Queue))
 	}
 	out.Flows = s.Flows.visibleTo(v)
 	out.Problems, out.Silenced = out.Flows.redescribe(filter(s.Problems, visible)), out.Flows.redescribe(filter(s.Silenced, visible))
+	out.symptoms = filter(s.symptoms, func(y symptom) bool { return v.MayUse(y.queue) })
+	out.addTakerProblems() // again, since one can cover several queues
 	out.Queues = filter(s.Queues, func(q *Queue) bool { return v.MayUse(q.Name) })
 	out.Total, out.Masters = sum(out.Queues), withLoad(s.Masters, out.Queues)
 	out.Total.History = sumHistories(s.Total.History, out.Queues)
@@ -261,6 +269,7 @@ func (s *Snapshot) For(v Viewer) *Snapshot {
 		all := len(n.Queues)
 		n.Outboxes, n.BreakerModes = nil, nil
 		n.Breakers = filter(n.Breakers, func(b queue.BreakerInfo) bool { return v.MayUse(b.Queue) })
+		n.LongJobs = filter(n.LongJobs, func(l queue.LongJobsInfo) bool { return v.MayUse(l.Queue) })
 		n.Queues, n.Unserved, n.Pulled = onlyVisible(n.Queues, v), onlyVisible(n.Unserved, v), onlyVisible(n.Pulled, v)
 		if n.QueueMax = onlyVisible(n.QueueMax, v); len(n.Queues) < all {
 			n.Kinds, n.KindMax = nil, nil

@@ -285,7 +285,7 @@ var stuckCases = map[string]func(w *world){
 		w.add(1, queue.JobOptions{})
 		w.node = `,"breakers":[{"kind":"send","queue":"mail","error":"disk full","open":true}]`
 		w.pass(16 * time.Minute)
-		w.want("failing:n1:send stuck:mail:breaker", "which is open after the error “disk full”")
+		w.want("stuck:mail:breaker", "which is open after the error “disk full”")
 	},
 	"a low priority starves": func(w *world) {
 		w.add(1, queue.JobOptions{Priority: new(1)})

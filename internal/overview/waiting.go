@@ -21,6 +21,9 @@ func (s *Snapshot) behind(q *Queue) *Problem {
 	if q.OldestWaiting <= behindAfter || growth(behindMinutes) <= 0 || stale || q.LastMinute.Out > q.LastMinute.In {
 		return nil
 	}
+	if s.isNextInLine(q) {
+		return nil
+	}
 	p := &Problem{Rule: RuleBehind, Action: ActionQueue, Jobs: q.Waiting, Title: "Queue " + q.Name + " falls behind."}
 	// The minute in which the growth began shows only a part of the rate, and throttled jobs add to it.
 	if rate := growth(1); rate > 0 && growth(2) > rate && q.Throttled == 0 {
@@ -28,6 +31,12 @@ func (s *Snapshot) behind(q *Queue) *Problem {
 	}
 	s.explainBehind(p, q)
 	return p
+}
+
+// isNextInLine reports that the workers are busy, and that all waiting jobs start when the active ones end.
+func (s *Snapshot) isNextInLine(q *Queue) bool {
+	isBusy, _ := stuck.Busy(s.Served, q.QueueInfo, q.oldestKind)
+	return isBusy && !q.Paused && q.Waiting <= q.Active
 }
 
 // outgrows finds a throttled backlog that has grown in each of the last three hours. One large
@@ -57,6 +66,10 @@ func (s *Snapshot) outgrows(q *Queue) *Problem {
 
 func (s *Snapshot) explainBehind(p *Problem, q *Queue) {
 	if p.Action == ActionGroups {
+		return
+	}
+	if why, advice := s.obstruction(q); why != "" {
+		p.Detail, p.Advice = backlog(q)+" "+why, advice
 		return
 	}
 	why, advice := s.whyWaiting(q)
@@ -108,9 +121,11 @@ func (s *Snapshot) WhyWaiting(q *Queue) string {
 	return why
 }
 
-// whyWaiting gives advice only if a limit of the nodes is in the way.
+// whyWaiting gives advice only if more workers would not help.
 func (s *Snapshot) whyWaiting(q *Queue) (why, advice string) {
-	why, advice = s.lackOfWorkers(q)
+	if why, advice = s.obstruction(q); why == "" {
+		why, advice = s.lackOfWorkers(q)
+	}
 	return why + s.obstacle(q), advice
 }
 

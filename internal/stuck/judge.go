@@ -229,17 +229,27 @@ func (s *scene) pause(j *job, cause Cause, at time.Time, what, advice string) fi
 // ready is the finding for a job that only needs a worker.
 func (s *scene) ready(j *job, since time.Time) finding {
 	atLimit, idle := s.Limit > 0 && s.Active >= s.Limit, s.since(s.claimed) >= After
-	f := finding{Worker, "a free worker", "add nodes or workers", since, s.unless(s.advances(j) || atLimit && idle)}
+	isBusy, setting := Busy(s.served, s.QueueInfo, j.Kind)
+	// An attempt past its timeout is stuck itself. Under kind_max the queue still starts other kinds.
+	behindLongJobs := isBusy && s.Active > 0 && (idle || setting == kindMax && !s.outranked(j))
+	f := finding{Worker, "a free worker", "add nodes or workers", since, s.unless(s.advances(j) || atLimit && idle || behindLongJobs)}
 	if b := s.served.Breaker(s.Name, j.Kind); b != nil && !atLimit {
 		f.cause, f.what, f.after = Breaker, fmt.Sprintf("the circuit breaker of its kind, which is open after the error “%s”", b.Error), After
 		f.advice = "remove the cause of that error; the setting breaker with " + j.Kind + "=off ends the pause"
 		return f
 	}
-	if _, setting := Busy(s.served, s.QueueInfo, j.Kind); setting != "" {
+	if takers := s.leftBy[j.id]; takers != nil && !atLimit {
+		return finding{Breaker, leftToOthers(j, takers), "it starts when another node or worker of its kind is free", since, s.unless(s.Active > 0 || !idle)}
+	}
+	if setting != "" {
 		f.what, f.advice = "the limit "+setting+" of its nodes, which is reached", "raise "+setting+" on its nodes"
 	}
 	if atLimit {
 		f.what, f.advice = "the limit of its queue, which is reached", "raise the limit: kelpie queues limit "+s.Name+" N"
+	}
+	if holder, advice := LimitHolder(s.served, s.QueueInfo); holder != "" {
+		f.what, f.advice = f.what+": "+holder, advice
+		return f
 	}
 	if o, found := s.obstacleFor(j); found {
 		f.what += "; it may wait behind " + o.String()

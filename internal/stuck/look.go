@@ -7,7 +7,7 @@
 //   - a due time, which includes the time of a retry and of one snooze
 //   - an open wait for a signal, also for the jobs of its ordered group
 //   - a pause of under an hour
-//   - a job that runs within its timeout
+//   - a job that runs within its timeout, and the wait for workers that are busy with such jobs
 //   - a limit or a rate under which jobs do start
 //
 // judge.go has this rule. All times come from Redis, so the first look tells as much as a later one.
@@ -23,6 +23,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -30,6 +31,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -98,6 +100,7 @@ type scene struct {
 	fronts, peers   []job     // the next waiting jobs, and some that have started within 15 minutes
 	groups          map[string]queue.GroupInfo
 	heads           map[string]job
+	leftBy          map[string][]blame.Taker // by job
 }
 
 // cursors say where a search goes on. The zero value is no search.
@@ -170,6 +173,9 @@ func (s *scene) readGroups(ctx context.Context, st *store.Store, jobs []job) err
 func (s *scene) judgeAll(ctx context.Context, st *store.Store, served queue.Served, jobs []job) ([]Wait, error) {
 	s.served = served
 	if err := s.readGroups(ctx, st, jobs); err != nil {
+		return nil, err
+	}
+	if err := s.readLeft(ctx, st, slices.AppendSeq(slices.Clip(jobs), maps.Values(s.heads))); err != nil {
 		return nil, err
 	}
 	all := make([]Wait, len(jobs))

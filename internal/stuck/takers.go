@@ -1,9 +1,14 @@
 package stuck
 
 import (
+	"context"
+	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -42,4 +47,52 @@ func Busy(served queue.Served, q queue.QueueInfo, kind string) (isBusy bool, set
 		isBusy = leased > 0
 	}
 	return isBusy, setting
+}
+
+// LimitHolder says whose long jobs use the limit of a queue, if that is reached. Otherwise it returns "".
+func LimitHolder(served queue.Served, q queue.QueueInfo) (holder, advice string) {
+	if q.Limit == 0 || q.Active < q.Limit {
+		return "", ""
+	}
+	for _, n := range served.Live() {
+		for _, l := range n.LongJobs {
+			if l.Queue != q.Name {
+				continue
+			}
+			places := fmt.Sprint(l.Jobs)
+			if l.HoldsLimit {
+				places = "all"
+			}
+			return fmt.Sprintf("long jobs on %s hold %s of its places", view.Taker(n.Name, l.Worker), places), view.AdviceLong(n.Name, l)
+		}
+	}
+	return "", ""
+}
+
+// readLeft finds out who leaves the waiting jobs to others. Only a job at risk costs a call.
+func (s *scene) readLeft(ctx context.Context, st *store.Store, jobs []job) (err error) {
+	s.leftBy = map[string][]blame.Taker{}
+	for _, j := range jobs {
+		risk := blame.Job{Spent: j.tries.Spent, MaxAttempts: j.MaxAttempts, Crashes: j.tries.Stalls}
+		if _, isRead := s.leftBy[j.id]; isRead || j.state != queue.Waiting || !risk.IsAtRisk() {
+			continue
+		}
+		if s.leftBy[j.id], err = st.LeftBy(ctx, s.Name, j.id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leftToOthers completes "It waits for" for a job that some nodes or workers pass over.
+func leftToOthers(j *job, takers []blame.Taker) string {
+	names := view.Map(takers, func(t blame.Taker) string { return view.Taker(string(t), t.Worker()) })
+	if len(names) > 3 {
+		names = append(names[:3], "and others")
+	}
+	why := "it has one attempt left"
+	if j.tries.Stalls > 0 {
+		why = "it was running during a crash"
+	}
+	return "another node or worker: " + why + ", and is passed over by " + strings.Join(names, ", ")
 }

@@ -5,15 +5,17 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/internal/blame"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 // Crashed says what a dead job has probably crashed, such as "vm8 and vm10", or "". failures are
 // its last ones, newest first. The texts are those of reclaim.lua and of silent pull workers.
-func Crashed(failures []queue.Failure) string {
+// The crashes of a node or worker that the live nodes name as failing are not the job's fault.
+func Crashed(failures []queue.Failure, live []queue.NodeInfo) string {
 	var nodes []string
 	for _, f := range slices.Backward(failures) {
-		if f.Reason == queue.ReasonStalled {
+		if f.Reason == queue.ReasonStalled && !isNamed(f, live) {
 			nodes = append(nodes, f.Node)
 		}
 	}
@@ -37,11 +39,25 @@ func Crashed(failures []queue.Failure) string {
 	return names[0]
 }
 
+// isNamed reports whether an attempt ran on a node or worker that fails while others complete.
+func isNamed(f queue.Failure, live []queue.NodeInfo) bool {
+	for _, n := range live {
+		for _, b := range n.Breakers {
+			isSame := b.Worker == f.Worker || b.Worker == blame.HostOf(f.Worker)
+			if b.CompletedElsewhere && isSame && (f.Worker != "" || n.Name == f.Node) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // RetryWarning names the first dead job that matches f and has probably crashed nodes or workers.
 // It is "" if there is none. It ignores errors: the retry itself reports them.
 func RetryWarning(ctx context.Context, c *queue.Client, name string, f queue.Filter) string {
+	live, _ := c.Nodes(ctx)
 	warning := func(r *queue.Record) string {
-		if crashed := Crashed(r.Errors); crashed != "" && r.State == queue.Dead {
+		if crashed := Crashed(r.Errors, live); crashed != "" && r.State == queue.Dead {
 			return "Job " + r.ID + " probably crashed " + crashed + ". A retry can do that again."
 		}
 		return ""

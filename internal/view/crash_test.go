@@ -11,11 +11,18 @@ func TestCrashed(t *testing.T) {
 	on := func(node, text string) queue.Failure {
 		return queue.Failure{Node: node, Reason: queue.ReasonStalled, Error: text}
 	}
+	live := []queue.NodeInfo{
+		{Name: "sick", Breakers: []queue.BreakerInfo{{CompletedElsewhere: true}}},
+		{Name: "a", Breakers: []queue.BreakerInfo{{Open: true}, {Worker: "web:*", CompletedElsewhere: true}}},
+	}
+	restarted := queue.Failure{Node: "b", Worker: "web:7", Reason: queue.ReasonStalled, Error: "worker web:7 was silent for 30s"}
 	for name, tt := range map[string]struct {
 		failures []queue.Failure
 		want     string
 	}{
 		"no failures":            {nil, ""},
+		"a node in a crash loop": {[]queue.Failure{on("sick", guilty), on("sick", guilty)}, ""},
+		"a worker in one":        {[]queue.Failure{restarted, restarted}, ""},
 		"three nodes":            {[]queue.Failure{on("c", guilty), on("b", guilty), on("a", "not "+guilty)}, "a, b and c"},
 		"the same node twice":    {[]queue.Failure{on("a", guilty), on("a", guilty)}, "a"},
 		"other jobs ran too":     {[]queue.Failure{on("b", "not "+guilty), on("a", "not "+guilty)}, ""},
@@ -23,7 +30,7 @@ func TestCrashed(t *testing.T) {
 		"one silent pull worker": {[]queue.Failure{on("a", "worker w was silent for 30s")}, ""},
 		"two of them":            {[]queue.Failure{on("a", "worker w was silent for 30s"), on("a", "worker v was silent for 30s")}, "its pull workers"},
 	} {
-		if got := Crashed(tt.failures); got != tt.want {
+		if got := Crashed(tt.failures, live); got != tt.want {
 			t.Errorf("%s: %q, want %q", name, got, tt.want)
 		}
 	}

@@ -73,6 +73,7 @@ type Failure struct {
 	Node    string `json:"node"`
 	Reason  string `json:"reason"`
 	Error   string `json:"error"`
+	Worker  string `json:"worker,omitempty" doc:"The pull worker that ran the attempt."`
 }
 
 func headOf(r queue.Record) JobHead {
@@ -89,7 +90,9 @@ func headOf(r queue.Record) JobHead {
 }
 
 func failuresOf(all []queue.Failure) []Failure {
-	return Map(all, func(f queue.Failure) Failure { return Failure{f.Attempt, Time(f.At), f.Node, f.Reason, f.Error} })
+	return Map(all, func(f queue.Failure) Failure {
+		return Failure{f.Attempt, Time(f.At), f.Node, f.Reason, f.Error, f.Worker}
+	})
 }
 
 // Job is a complete job.

@@ -31,22 +31,8 @@ type Node struct {
 	Gossip         []string `json:"gossip"`
 	Lost           bool     `json:"lost"`
 
-	Breakers []Breaker `json:"breakers,omitempty" doc:"The kinds of which the node, or one of its pull workers, fails every job."`
-}
-
-// Breaker is the JSON of a circuit breaker.
-type Breaker struct {
-	Kind               string `json:"kind"`
-	Queue              string `json:"queue"`
-	Error              string `json:"error"`
-	Since              Time   `json:"since"`
-	Open               bool   `json:"open" doc:"The kind pauses."`
-	CompletedElsewhere bool   `json:"completed_elsewhere" doc:"Other nodes or workers complete this kind."`
-	Worker             string `json:"worker,omitempty" doc:"The pull worker that fails. Without it the handler of the node does."`
-}
-
-func breakerOf(b queue.BreakerInfo) Breaker {
-	return Breaker{b.Kind, b.Queue, b.Error, Time(b.Since), b.Open, b.CompletedElsewhere, b.Worker}
+	Breakers []Breaker  `json:"breakers,omitempty" doc:"The kinds of which the node, or one of its pull workers, has failed many jobs in a row."`
+	LongJobs []LongJobs `json:"long_jobs,omitempty" doc:"The kinds whose jobs run far longer there than on other nodes or workers."`
 }
 
 // NodeOf returns the JSON of a node.
@@ -57,6 +43,7 @@ func NodeOf(n queue.NodeInfo) Node {
 		Kinds:  append([]string{}, n.Kinds...),
 		Active: n.Active, Leased: n.Leased, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
 		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...), Breakers: Map(n.Breakers, breakerOf),
+		LongJobs: Map(n.LongJobs, longJobsOf),
 	}
 }
 

@@ -65,6 +65,7 @@ func (c *call) visibleNodes(l nodeList) nodeList {
 			n.Queues, n.Kinds = slices.DeleteFunc(slices.Clone(n.Queues), c.hidden), []string{}
 		}
 		n.Breakers = slices.DeleteFunc(slices.Clone(n.Breakers), func(b view.Breaker) bool { return c.hidden(b.Queue) })
+		n.LongJobs = slices.DeleteFunc(slices.Clone(n.LongJobs), func(l view.LongJobs) bool { return c.hidden(l.Queue) })
 		return n
 	}
 	return nodeList{view.Map(l.Nodes, visible), view.Map(l.Lost, visible)}

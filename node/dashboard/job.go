@@ -22,6 +22,7 @@ type jobView struct {
 	Gone            bool
 	HeldBack        string
 	Wait            stuck.Wait
+	nodes           []queue.NodeInfo
 	starts          map[int64]time.Time // of the failed attempts
 	Input, Output   content
 	Values, Signals content
@@ -69,6 +70,7 @@ func jobPage(r *request) error {
 	case err != nil:
 		return err
 	default:
+		v.nodes = r.snapshot().Served.Live()
 		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
 		v.jobRow, v.Deadline = r.jobRow(v.Record, now), v.StartedAt().Add(v.Timeout)
 		if v.Timeline = timeline(&v.Record, v.starts, now); v.Timeline != nil {
@@ -83,7 +85,7 @@ func (v *jobView) Crashed() string {
 	if v.State != queue.Dead {
 		return ""
 	}
-	return view.Crashed(v.Errors)
+	return view.Crashed(v.Errors, v.nodes)
 }
 
 // SignalCommand returns the command that ends the wait of the job.
@@ -154,7 +156,7 @@ func timeline(j *queue.Record, starts map[int64]time.Time, now time.Time) (all [
 		if start := starts[f.At.UnixMilli()]; start.Sub(last) >= shortWait {
 			add("wait", "waited", "", start)
 		}
-		add(class, fmt.Sprint(f.Attempt, ": ", f.Reason), f.Node, f.At)
+		add(class, fmt.Sprint(f.Attempt, ": ", f.Reason), cmp.Or(f.Worker, f.Node), f.At)
 	}
 	switch j.State {
 	case queue.Waiting:

@@ -50,6 +50,9 @@ type nodeRow struct {
 	Serves string
 }
 
+// Troubles returns the kinds that fail, pause or run long there.
+func (n nodeRow) Troubles() []string { return view.NodeTroubles(n.NodeInfo) }
+
 func nodesPage(r *request) error {
 	s := r.snapshot()
 	v := nodesView{Headline: "Nodes", Lead: "The nodes are still being counted.", Recoveries: firstOf(s.Deaths, 10)}

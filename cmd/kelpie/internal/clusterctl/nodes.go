@@ -29,11 +29,7 @@ func nodeRow(n queue.NodeInfo) []string {
 	if n.Draining {
 		role = append(role, "draining")
 	}
-	for _, b := range n.Breakers {
-		if b.Worker == "" {
-			role = append(role, "failing "+b.Kind)
-		}
-	}
+	role = append(role, view.NodeTroubles(n)...)
 	for _, name := range slices.Sorted(maps.Keys(n.Queues)) { // in the form of --queues: a=3,b
 		if w := n.Queues[name]; w > 1 {
 			name += "=" + strconv.Itoa(w)
@@ -87,8 +83,12 @@ The JSON is an array of {name, session, version, queues (names), kinds (that it 
 handlers for), active, workers, draining, sweeper, epoch (of its term, 0 if it is not
 the sweeper), heartbeat_age_ms, gossip (members that it knows, itself included, 50 at
 most), lost (true only with --lost)}. leased is the part of active that pull workers run,
-if there is any. breakers is there if the node or one of its pull workers fails every job of a
-kind: {kind, queue, error, since, open, completed_elsewhere, worker}.
+if there is any. breakers is there if the node or one of its pull workers has failed many jobs
+of a kind in a row: {kind, queue, error, since, failed_at, open, completed_elsewhere, worker}.
+long_jobs is there if jobs seem to hang: {kind, queue, jobs, since, holds_limit, worker}.
+
+ROLE says "failing KIND" if others complete that kind, "pausing KIND" if that is not known, and
+"long KIND" if its jobs run far longer than elsewhere. A pull worker follows in brackets.
 
 To list a node that has the name of a command write "kelpie nodes -- drain".`,
 		Example: `  kelpie nodes

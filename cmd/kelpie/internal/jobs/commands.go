@@ -130,7 +130,7 @@ The JSON is one object: id, kind, queue, state, attempts, failures, stalls,
 max_attempts, priority, timeout, retention, enqueued_at, due_at, session, fence (both while
 it is active), node, started_at (of the current or last attempt), finished_at (RFC 3339 with milliseconds,
 or null), waits_for, error_count, payload (byte for byte, if it is JSON) or
-payload_base64, errors[]{attempt, at, node, reason, error} (newest first, at most 10).
+payload_base64, errors[]{attempt, at, node, reason, error, worker} (newest first, at most 10).
 If the job has them: meta{KEY: value}, flow, step, group, order, held_back (how its group or a rate holds it back), worker
 (the pull worker that runs it), result or result_base64, progress{percent, text}, log[],
 saved{NAME: value}, signals{NAME: value, or null after a timeout}, open_waits{NAME: deadline},
@@ -139,7 +139,8 @@ signal (the name that it waits for) and interruptions[] (by stops; like errors).
 waits_for says why the job does not run yet: time (its due time), signal (see "kelpie jobs
 signal"), handler (no node of its queue has one for its kind), node (none serves its queue),
 resume (its queue is paused), limit (of its queue), group (see held_back), breaker (a circuit
-breaker pauses its kind), suspect (it ran when two nodes died, and few such jobs run at a time),
+breaker pauses its kind, or a node or worker leaves this job to others after a failure),
+suspect (it ran when two nodes died, and few such jobs run at a time),
 worker (all are busy), or "" for a job that runs or has ended. wait{job, for, since, stuck,
 advice} says it for people: since when, whether the job is stuck (docs/stuck.md), and what helps.`,
 		Example: `  kelpie jobs show 01920d9e-3a6b-7c1e-9f00-5a1b2c3d4e5f

@@ -33,17 +33,22 @@ func activeRow(r queue.Record, now time.Time) []string {
 	if r.State == queue.Active {
 		running = cli.FormatDuration(max(now.Sub(r.StartedAt()), 0))
 	}
-	node := r.Node()
-	if r.Worker != "" {
-		node += "[" + cli.Shorten(r.Worker, 40) + "]"
+	return slices.Insert(jobRow(r), 4, withWorker(r.Node(), r.Worker), running)
+}
+
+// withWorker adds the name of a pull worker in brackets, if there is one.
+func withWorker(text, worker string) string {
+	if worker == "" {
+		return text
 	}
-	return slices.Insert(jobRow(r), 4, node, running)
+	return text + "[" + cli.Shorten(worker, 40) + "]"
 }
 
 func jobRow(r queue.Record) []string {
 	last := ""
 	if len(r.Errors) > 0 {
-		last = cli.Shorten(r.Errors[0].Reason+": "+queue.ErrorLine(r.Errors[0].Error), 80)
+		f := r.Errors[0]
+		last = withWorker(f.Reason, f.Worker) + cli.Shorten(": "+queue.ErrorLine(f.Error), max(80-len(f.Reason), 40))
 	}
 	kind := r.Kind
 	if r.Unique != "" {
@@ -158,10 +163,10 @@ func jobLists(r queue.Record, line func(name, value string)) {
 	list("open waits", byName(r.Saved.Waits, func(deadline time.Time) string { return "until " + cli.JSONTime(deadline).String() }))
 	list("log", r.Log)
 	list("interrupted", cli.Map(r.Interruptions, func(f queue.Failure) string {
-		return fmt.Sprintf("%s attempt %d on %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, store.CutError(f.Error, 500))
+		return fmt.Sprintf("%s attempt %d on %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), store.CutError(f.Error, 500))
 	}))
 	list(fmt.Sprintf("errors (%d)", r.ErrorCount), cli.Map(r.Errors, func(f queue.Failure) string {
-		return fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, f.Node, f.Reason, store.CutError(f.Error, 500))
+		return fmt.Sprintf("%s attempt %d on %s, %s: %s", cli.JSONTime(f.At), f.Attempt, withWorker(f.Node, f.Worker), f.Reason, store.CutError(f.Error, 500))
 	}))
 }
 

@@ -52,7 +52,8 @@ def of_job(task: Task, job: Record) -> TaskResult:
     errors = [_task_error(failure) for failure in failures]
     if job["state"] == "cancelled":
         errors.append(TaskError(exception_class_path="kelpie.JobCancelled", traceback=""))
-    workers = [""] * (job.get("attempts", 0) - len(failures)) + [f["node"] for f in failures]
+    workers = [""] * (job.get("attempts", 0) - len(failures))
+    workers += [f.get("worker") or f["node"] for f in failures]
     if job["state"] in ("active", "completed"):
         workers.append(job.get("worker") or job.get("node", ""))
     payload, started_at = job.get("payload") or {}, _time(job.get("started_at"))

@@ -1,0 +1,26 @@
+package view
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func TestANodeIsFailingOnlyIfOthersComplete(t *testing.T) {
+	n := queue.NodeInfo{
+		Breakers: []queue.BreakerInfo{{Kind: "a", CompletedElsewhere: true, FailedAt: time.Now()}, {Kind: "b", Open: true}, {Kind: "c"}},
+		LongJobs: []queue.LongJobsInfo{{Kind: "d", Worker: "web:7"}},
+	}
+	if got := strings.Join(NodeTroubles(n), ", "); got != "failing a, pausing b, long d[web:7]" {
+		t.Errorf("got %s", got)
+	}
+	text, err := json.Marshal(NodeOf(n))
+	for _, once := range []string{`"completed_elsewhere":true}`, `"failed_at"`, `"long_jobs":[{"kind":"d"`} {
+		if strings.Count(string(text), once) != 1 {
+			t.Errorf("got %s, %v; want one %s", text, err, once)
+		}
+	}
+}
