@@ -38,7 +38,7 @@ func (g *stuckGauge) collect(ctx context.Context, s sample, redis *redisConns, q
 		g.searches[q.Name] = search
 		live, err := nodes()
 		for step := 0; err == nil && (step == 0 || step < searchSteps && search.GoesOn()); step++ {
-			err = search.Step(ctx, redis.data.Store(), queue.ServedBy(live), q.Name)
+			err = search.Step(ctx, redis.data.Store(), stuck.ServedBy(live), q.Name)
 		}
 		var age time.Duration
 		if len(search.Found) > 0 {

@@ -17,8 +17,10 @@ type BreakerInfo struct {
 	Others             int  `json:"others"`
 	CompletedElsewhere bool `json:"completed_elsewhere"`
 
-	// FailedAt is the time of the last failure, by Redis's clock. Older releases do not report it.
+	// FailedAt is the time of the last failure, by Redis's clock, and Crashed says that it was a crash.
+	// Older releases do not report them.
 	FailedAt time.Time `json:"failed_at,omitzero"`
+	Crashed  bool      `json:"crashed,omitempty"`
 }
 
 // LongJobsInfo describes jobs that run far longer on one node or pull worker than the others need.

@@ -127,7 +127,7 @@ func nodeInfo(z redis.Z, infos map[string]string, lock, epoch string, now time.T
 // Served says which queues and kinds the live nodes serve. The zero value means no nodes.
 type Served struct {
 	breakers []BreakerInfo
-	nodes    []NodeInfo
+	nodes    int
 	unknown  bool                // a node has not described itself yet: it may serve anything
 	nodesOf  map[string]int      // by queue
 	kinds    map[queueKind]bool  // that a node of the queue has a handler for
@@ -139,7 +139,7 @@ type queueKind struct{ queue, kind string }
 // ServedBy returns what these nodes serve, as Client.Nodes returned them. A draining node
 // counts too, since it takes jobs again when it resumes or restarts.
 func ServedBy(nodes []NodeInfo) Served {
-	s := Served{nodes: nodes, nodesOf: map[string]int{}, kinds: map[queueKind]bool{}, refused: map[string][]string{}}
+	s := Served{nodes: len(nodes), nodesOf: map[string]int{}, kinds: map[queueKind]bool{}, refused: map[string][]string{}}
 	for _, n := range nodes {
 		s.unknown = s.unknown || n.Queues == nil
 		for queue := range n.Queues {
@@ -169,10 +169,7 @@ func ServedBy(nodes []NodeInfo) Served {
 }
 
 // Nodes returns the number of live nodes.
-func (s Served) Nodes() int { return len(s.nodes) }
-
-// Live returns the nodes that ServedBy was given. The caller must not change them.
-func (s Served) Live() []NodeInfo { return s.nodes }
+func (s Served) Nodes() int { return s.nodes }
 
 // NodesOf returns how many nodes serve the queue.
 func (s Served) NodesOf(queue string) int { return s.nodesOf[queue] }

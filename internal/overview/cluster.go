@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -73,7 +74,7 @@ func (r *reader) readCluster(ctx context.Context) error {
 		r.readSweeper(ctx, live, lock.Val()),
 	)
 	r.live = live
-	s.Served, s.Nodes = queue.ServedBy(live), view.Map(live, func(n queue.NodeInfo) Node { return Node{n, stateOf(n)} })
+	s.Served, s.Nodes = stuck.ServedBy(live), view.Map(live, func(n queue.NodeInfo) Node { return Node{n, stateOf(n)} })
 	for _, n := range r.lost {
 		s.Nodes = slices.DeleteFunc(s.Nodes, func(o Node) bool { return o.Session == n.Session }) // it died between the two reads
 		s.Nodes = append(s.Nodes, Node{queue.NodeInfo{Name: n.Name, Session: n.Session, Heartbeat: n.Heartbeat, HeartbeatAge: s.At.Sub(n.Heartbeat)}, Dead})

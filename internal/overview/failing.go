@@ -141,7 +141,7 @@ func failing(y symptom, kinds string) Problem {
 		Rule: RuleFailing, Title: who + " fails every job of " + kinds, Detail: "The error is “" + b.Error + "”.",
 		Advice: "remove the cause on that machine; it tries a job every 30 s, and works again when one completes",
 	}
-	if isCrash(b) {
+	if b.Crashed {
 		p.Title = who + " keeps crashing during jobs of " + kinds
 		p.Advice = "look at the log and the memory of that machine; it works again when it completes a job"
 	}
@@ -154,11 +154,6 @@ func failing(y symptom, kinds string) Problem {
 		p.Advice = "remove the cause on that machine; until then: kelpie nodes drain " + y.node
 	}
 	return p
-}
-
-// isCrash knows the texts of store.CountCrash and store.Vanished.
-func isCrash(b *queue.BreakerInfo) bool {
-	return strings.HasPrefix(b.Error, "the node died") || strings.HasPrefix(b.Error, "worker ") && strings.Contains(b.Error, " was silent for ")
 }
 
 func (s *Snapshot) longJobs(some []symptom) Problem {

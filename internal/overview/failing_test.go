@@ -20,8 +20,8 @@ func TestFailingNamesOnlyWhoDoesWorse(t *testing.T) {
 	}{
 		"a node":         {named("", "no"), "failing:vm3 vm3 fails every job of kind resize, and leaves them to 2 other nodes."},
 		"a pull worker":  {named("web:71", "no"), "failing:web-71 Pull worker web:71 fails every job of kind resize, and leaves them to 2 other workers."},
-		"a node crashes": {named("", "the node died or was cut off"), "failing:vm3 vm3 keeps crashing during jobs of kind resize, and leaves them to 2 other nodes."},
-		"workers crash": {named("web:*", "worker web:7 was silent for 10s"),
+		"a node crashes": {crashed(named("", "the node died or was cut off")), "failing:vm3 vm3 keeps crashing during jobs of kind resize, and leaves them to 2 other nodes."},
+		"workers crash": {crashed(named("web:*", "worker web:7 was silent for 10s")),
 			"failing:web-workers A pull worker on web keeps crashing during jobs of kind resize, and leaves them to 2 other workers."},
 		"it does not pause":          {queue.BreakerInfo{Others: 1, CompletedElsewhere: true}, "failing:vm3 vm3 fails every job of kind resize, while others complete them."},
 		"nobody has completed a job": {queue.BreakerInfo{Open: true, Others: 2}, ""},
@@ -106,4 +106,9 @@ func TestAFullQueueThatIsPausedShallBeResumed(t *testing.T) {
 	if p := (&Snapshot{}).full(q); p.Advice != "kelpie queues resume imports" {
 		t.Errorf("got %+v", p)
 	}
+}
+
+func crashed(b queue.BreakerInfo) queue.BreakerInfo {
+	b.Crashed = true
+	return b
 }

@@ -204,7 +204,7 @@ func (s *Snapshot) unserved(q *Queue) *Problem {
 		if q.Waiting > 0 {
 			p.Detail += " " + backlog(q)
 		}
-		p.Advice = AdviceNoNode(q.QueueInfo, s.Served)
+		p.Advice = AdviceNoNode(q.QueueInfo, s.Served.Served)
 		if lost := filter(s.Nodes, func(n Node) bool { return n.State == Dead }); len(lost) > 0 {
 			p.Detail += " Lost nodes: " + strings.Join(view.Map(first(lost, 5), func(n Node) string { return n.Name }), ", ") + "."
 			p.Advice = "start the lost node that served it; otherwise " + p.Advice

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/scheduler"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/stuck"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -209,7 +210,7 @@ func judged(change func(*scene), silence store.Silence) *scene {
 	s.q.History.Hour.Slots[0].Completed = 100
 	change(s)
 	s.At, s.Queues, s.silences = noon, []*Queue{&s.q}, map[string]store.Silence{silence.Key: silence}
-	s.Nodes, s.Served = append(s.Nodes, Node{s.node, stateOf(s.node)}), queue.ServedBy([]queue.NodeInfo{s.node})
+	s.Nodes, s.Served = append(s.Nodes, Node{s.node, stateOf(s.node)}), stuck.ServedBy([]queue.NodeInfo{s.node})
 	s.judge(s.facts)
 	return s
 }

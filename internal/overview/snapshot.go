@@ -27,7 +27,7 @@ type Snapshot struct {
 	Away   []string    // sorted queues whose master is away; their counts, dead jobs and schedules are missing
 
 	Nodes   []Node // live and lost ones, by name
-	Served  queue.Served
+	Served  stuck.Served
 	Sweeper view.Sweeper
 	Deaths  []store.Death // newest first
 	Losses  []store.Loss  // of data, newest first

@@ -16,7 +16,7 @@ const jobsOfStep = 5
 
 // Steps says, by flow and name, what the running steps wait for. That is what the oldest of their
 // first open jobs waits for, or one that is stuck. It leaves out a queue that cannot be read.
-func Steps(ctx context.Context, st *store.Store, served queue.Served, all []*flows.Flow) (map[*flows.Flow]map[string]Wait, error) {
+func Steps(ctx context.Context, st *store.Store, served Served, all []*flows.Flow) (map[*flows.Flow]map[string]Wait, error) {
 	open, err := flows.FirstOpen(ctx, st, all, jobsOfStep)
 	if err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func OfFlow(ctx context.Context, c *queue.Client, f *flows.Flow) (map[string]Wai
 	nodes, err := c.Nodes(ctx)
 	var steps map[*flows.Flow]map[string]Wait
 	if err == nil {
-		steps, err = Steps(ctx, c.Store(), queue.ServedBy(nodes), []*flows.Flow{f})
+		steps, err = Steps(ctx, c.Store(), ServedBy(nodes), []*flows.Flow{f})
 	}
 	if isUnreadable(c.Store(), err) { // the flow itself can still be shown
 		err = nil
@@ -92,7 +92,7 @@ func OfJob(ctx context.Context, c *queue.Client, r queue.Record) (Wait, error) {
 	nodes, err := c.Nodes(ctx)
 	var waits []Wait
 	if err == nil {
-		waits, err = Explain(ctx, c.Store(), queue.ServedBy(nodes), r.Queue, r.ID)
+		waits, err = Explain(ctx, c.Store(), ServedBy(nodes), r.Queue, r.ID)
 	}
 	switch {
 	case err != nil && !isUnreadable(c.Store(), err):

@@ -91,7 +91,7 @@ func (j *job) group() string { return cmp.Or(j.Group, queue.NoGroup) }
 // scene is what the rule knows of a queue.
 type scene struct {
 	queue.QueueInfo // without counts, but with Active
-	served          queue.Served
+	served          Served
 	now             time.Time
 	claimed         time.Time // its last claim
 	freed           time.Time // when its rate last held a job back
@@ -170,7 +170,7 @@ func (s *scene) readGroups(ctx context.Context, st *store.Store, jobs []job) err
 	return err
 }
 
-func (s *scene) judgeAll(ctx context.Context, st *store.Store, served queue.Served, jobs []job) ([]Wait, error) {
+func (s *scene) judgeAll(ctx context.Context, st *store.Store, served Served, jobs []job) ([]Wait, error) {
 	s.served = served
 	if err := s.readGroups(ctx, st, jobs); err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func (s *scene) judgeAll(ctx context.Context, st *store.Store, served queue.Serv
 
 // Explain says what some jobs of a queue wait for, in their order. The Cause is "" for one that
 // does not exist, or has ended at Since.
-func Explain(ctx context.Context, st *store.Store, served queue.Served, name string, ids ...string) ([]Wait, error) {
+func Explain(ctx context.Context, st *store.Store, served Served, name string, ids ...string) ([]Wait, error) {
 	s, jobs, _, err := look(ctx, st, name, cursors{}, ids)
 	if err != nil {
 		return nil, err
@@ -219,7 +219,7 @@ func (s *Search) GoesOn() bool { return s.at != progress{} }
 
 // Step checks the jobs that were found before, the next jobs, and a page of the groups and of the
 // active jobs. It takes one command, and a few more if jobs of groups have waited for minutes.
-func (s *Search) Step(ctx context.Context, st *store.Store, served queue.Served, name string) error {
+func (s *Search) Step(ctx context.Context, st *store.Store, served Served, name string) error {
 	var known []string
 	for _, w := range s.Found {
 		known = append(known, w.Job)

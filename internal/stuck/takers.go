@@ -18,14 +18,23 @@ const (
 	queueMax = "--queue-max"
 )
 
+// Served has the live nodes, and what they serve.
+type Served struct {
+	queue.Served
+	Live []queue.NodeInfo `json:"-"` // not filtered by the queues that a viewer may see
+}
+
+// ServedBy is queue.ServedBy, and keeps the nodes.
+func ServedBy(nodes []queue.NodeInfo) Served { return Served{queue.ServedBy(nodes), nodes} }
+
 // Busy reports whether all that take a kind from a queue run as many jobs as they may. setting
 // names a limit that leaves workers free, or is "".
 //
 // A node reports only the sum of its jobs, so a limit counts as reached once that sum reaches it.
 // Pull workers do not report their size, so they count as busy while they hold jobs.
-func Busy(served queue.Served, q queue.QueueInfo, kind string) (isBusy bool, setting string) {
+func Busy(served Served, q queue.QueueInfo, kind string) (isBusy bool, setting string) {
 	isPulled, leased := false, 0
-	for _, n := range served.Live() {
+	for _, n := range served.Live {
 		if slices.Contains(n.Pulled[q.Name], kind) || slices.Contains(n.Pulled[q.Name], store.AnyKind) {
 			isPulled, leased = true, leased+n.Leased
 		}
@@ -50,11 +59,11 @@ func Busy(served queue.Served, q queue.QueueInfo, kind string) (isBusy bool, set
 }
 
 // LimitHolder says whose long jobs use the limit of a queue, if that is reached. Otherwise it returns "".
-func LimitHolder(served queue.Served, q queue.QueueInfo) (holder, advice string) {
+func LimitHolder(served Served, q queue.QueueInfo) (holder, advice string) {
 	if q.Limit == 0 || q.Active < q.Limit {
 		return "", ""
 	}
-	for _, n := range served.Live() {
+	for _, n := range served.Live {
 		for _, l := range n.LongJobs {
 			if l.Queue != q.Name {
 				continue

@@ -70,7 +70,7 @@ func jobPage(r *request) error {
 	case err != nil:
 		return err
 	default:
-		v.nodes = r.snapshot().Served.Live()
+		v.nodes = r.snapshot().Served.Live
 		now := r.redisTime().Add(r.snapshot().Ahead(v.Record.Queue))
 		v.jobRow, v.Deadline = r.jobRow(v.Record, now), v.StartedAt().Add(v.Timeout)
 		if v.Timeline = timeline(&v.Record, v.starts, now); v.Timeline != nil {

@@ -44,7 +44,8 @@ func (s *Set) describeAll() (infos []queue.BreakerInfo) {
 			}
 			info := queue.BreakerInfo{
 				Kind: b.kind, Worker: b.worker, Queue: b.row.Queue, Error: b.row.Error, Since: timeOf(cmp.Or(b.row.Since, b.row.Began)),
-				FailedAt: timeOf(b.row.MissedAt), Open: b.isOpen(now), Others: v.Good, CompletedElsewhere: v.Good > 0 && b.row.IsNamed(now),
+				FailedAt: timeOf(b.row.MissedAt), Crashed: b.row.IsCrash,
+				Open: b.isOpen(now), Others: v.Good, CompletedElsewhere: v.Good > 0 && b.row.IsNamed(now),
 			}
 			if info.Open || info.CompletedElsewhere || b.row.HasMissedLately(now) {
 				infos = append(infos, info)
