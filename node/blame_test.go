@@ -66,7 +66,7 @@ var healthyLoads = map[string]func(i int) (payload string){
 }
 
 func TestBlameDoesHealthyTakersNoHarm(t *testing.T) {
-	testkit.Slow(t)
+	longMeasurement(t)
 	t.Parallel()
 	for way := range teamWays {
 		for load, payloadOf := range healthyLoads {

@@ -150,8 +150,16 @@ var fleetCosts = map[string]struct {
 	"200 idle queues": {30, 200, func(*testFleet) {}, callcount.Rates{KB: 250}},
 }
 
-func TestAFleetCostsWhatItsJobsCost(t *testing.T) {
+// longMeasurement marks a test that only counts or times what other tests run with the race detector.
+func longMeasurement(t *testing.T) {
 	testkit.Slow(t)
+	if hasRaceDetector {
+		testkit.NotApplicable(t, "the race detector would make it take minutes")
+	}
+}
+
+func TestAFleetCostsWhatItsJobsCost(t *testing.T) {
+	longMeasurement(t)
 	t.Parallel()
 	for name, tt := range fleetCosts {
 		t.Run(name, func(t *testing.T) {

@@ -4,7 +4,8 @@ package node
 
 // Of a plain test run.
 const (
-	defaultSeeds = 300
-	plantsTested = 8
-	manyQueues   = 1000
+	defaultSeeds    = 300
+	plantsTested    = 8
+	manyQueues      = 1000
+	hasRaceDetector = false
 )
