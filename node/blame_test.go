@@ -38,7 +38,10 @@ func TestBlameBadJobsNameNobodyAndLeaveAllProtected(t *testing.T) {
 		m.awaitEnd(20)
 		m.wantNamed()
 		m.setFault("b", "fails")
-		m.enqueueRaw(64, "20s", queue.JobOptions{})
+		for range 8 { // it is named only if it has new jobs to try
+			m.enqueueRaw(10, "15s", queue.JobOptions{})
+			pass(15 * time.Second)
+		}
 		m.awaitEnd(20)
 		m.wantNamed("b")
 	})

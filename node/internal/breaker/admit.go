@@ -28,7 +28,11 @@ func (s *Set) Limits(worker string) (l Limits) {
 	}
 	l.For, l.Changed = compareFor, s.changed
 	for kind := range s.watched {
-		if b := t.breakers[kind]; b != nil {
+		b := t.breakers[kind]
+		if host := s.takers[t.host]; b == nil && host != nil && host.breakers[kind] != nil {
+			b = s.breaker(worker, kind) // a new process inherits before its first job
+		}
+		if b != nil {
 			l.add(s.now(), s.acting(b))
 		}
 	}

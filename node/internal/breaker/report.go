@@ -39,7 +39,7 @@ func (s *Set) describeAll() (infos []queue.BreakerInfo) {
 	for _, some := range s.watched {
 		for b := range some {
 			now, v := s.now(), b.verdicts[b.row.Queue]
-			if v == nil || !v.isKnown || b.worker != "" && !v.isPresent || b.row.Points < blame.DoubtfulFrom {
+			if v == nil || !v.isKnown || b.hasGone(v) || b.row.Points < blame.DoubtfulFrom {
 				continue
 			}
 			info := queue.BreakerInfo{
@@ -53,6 +53,13 @@ func (s *Set) describeAll() (infos []queue.BreakerInfo) {
 		}
 	}
 	return infos
+}
+
+// restartWithin is how long a pull worker stays in the report after its last call.
+const restartWithin = 10 * time.Second
+
+func (b *breaker) hasGone(v *verdict) bool {
+	return b.worker != "" && !v.isPresent && time.Since(b.seenAt) > restartWithin
 }
 
 // LongJobs describes the takers that seem to hang.
