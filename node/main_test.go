@@ -15,7 +15,7 @@ func TestMain(m *testing.M) {
 	}
 	// Tests with a node in virtual time do not call t.Parallel. They compute without a pause, and
 	// would starve the nodes that run in real time.
-	redistest.SideBySide(16)
+	redistest.SideBySide(sideBySide)
 	redistest.Main(m)
 }
 

@@ -8,4 +8,5 @@ const (
 	plantsTested    = 8
 	manyQueues      = 1000
 	hasRaceDetector = false
+	sideBySide      = 16
 )

@@ -8,4 +8,5 @@ const (
 	plantsTested    = 4
 	manyQueues      = 200
 	hasRaceDetector = true
+	sideBySide      = 6
 )

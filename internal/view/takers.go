@@ -78,6 +78,6 @@ func NodeTroubles(n queue.NodeInfo) (notes []string) {
 
 // AdviceLong says what to do about long jobs. A drain would wait for them, and after a restart new ones would hang.
 func AdviceLong(node string, l queue.LongJobsInfo) string {
-	return "if they hang, stop " + Taker("node "+node, l.Worker) + " until the cause is removed: its jobs then start again elsewhere, " +
+	return "if they hang, stop " + Taker("node "+node, l.Worker) + " until the cause is removed: once it has stopped, its jobs start again elsewhere, " +
 		"unless they have only one attempt; to see them: kelpie jobs list -q " + l.Queue + " --state active"
 }
