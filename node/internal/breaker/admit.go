@@ -85,7 +85,7 @@ func (s *Set) Passed(queue string, kinds []string) {
 }
 
 // Admit reports whether a claimed job may start. If so, the caller calls End later. If not, it hands
-// the job back. Admit may wait for a comparison, at most for callTimeout.
+// the job back. Admit may wait for a comparison, at most for waitTimeout.
 func (s *Set) Admit(c *store.Claim) bool {
 	job := store.RiskOf(c)
 	if !job.IsAtRisk() && !s.inUse.Load() {
@@ -93,7 +93,9 @@ func (s *Set) Admit(c *store.Claim) bool {
 	}
 	admitted, mustCompare := s.admit(c, job, false)
 	if mustCompare {
-		s.exchange(context.Background(), c.Kind)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+		defer cancel()
+		s.exchange(ctx, c.Kind)
 		admitted, _ = s.admit(c, job, true)
 	}
 	return admitted

@@ -13,7 +13,8 @@ import (
 
 const (
 	roundEvery  = time.Second
-	callTimeout = time.Second // of all calls for one kind
+	callTimeout = 3 * time.Second // of all calls for one kind
+	waitTimeout = time.Second     // the same while a job, a start or a stop waits for them
 )
 
 // Run shares rows, compares them and looks for hangs until ctx ends. Only one call may run at a time.
@@ -38,7 +39,7 @@ func repeat(ctx context.Context, every time.Duration, sooner <-chan struct{}, do
 
 // Load reads the rows that crashes of this node have left for the kinds of its handlers.
 func (s *Set) Load(ctx context.Context, kinds []string) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	own := blame.Taker(s.env.Node)
 	all, err := s.env.Store.RowsOf(ctx, kinds, own)
@@ -73,7 +74,7 @@ func (s *Set) Close() {
 		}
 	}
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	_ = s.env.Store.WriteRows(ctx, empty) // else they end with the next completion
 }
