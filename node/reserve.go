@@ -11,7 +11,7 @@ import (
 
 var reserveWhole = desc("redis_reserve_whole", "1 if a replica could replace the master now, else 0. Only behind Sentinels.")
 
-func (s sample) reserve(ctx context.Context, h *sentinel.Handle) {
+func (s sample) reserve(ctx context.Context, h sentinel.Status) {
 	if r := h.Inspect(ctx); r != nil {
 		s.gauge(reserveWhole, boolean(r.Whole))
 	}
@@ -21,7 +21,7 @@ func (s sample) reserve(ctx context.Context, h *sentinel.Handle) {
 // to the audit log.
 func (s *session) failoverLoop(ctx context.Context) {
 	st := s.node.redis.data.Store()
-	if st.Sentinel == nil {
+	if !st.Sentinel.IsUsed() {
 		return
 	}
 	defer st.Sentinel.Watch()()

@@ -206,7 +206,7 @@ func (r *reader) snapshot(err error) *Snapshot {
 	s.Away = slices.Compact(slices.Sorted(slices.Values(append(s.Away, r.schedulesAway...))))
 	s.Total.History = r.known.Total.History
 	s.Counting.Nodes, s.Counting.Queues, s.Counting.Dead = false, s.Total.Counting, s.Total.CountingDead
-	s.Counting.Reserve = r.store.Sentinel != nil && s.Reserve == nil
+	s.Counting.Reserve = r.store.Sentinel.IsUsed() && s.Reserve == nil
 	slices.SortStableFunc(s.Queues, busiestFirst)
 	s.Masters = withLoad(s.Masters, s.Queues)
 	markHot(s.Masters, s.Queues)

@@ -30,7 +30,7 @@ func (r *reader) readReserve(ctx context.Context) {
 	case r.known.Reserve = <-r.inspected:
 	default:
 	}
-	if h := r.store.Sentinel; h != nil && due(&r.reserveDue, reserveEvery) {
+	if h := r.store.Sentinel; h.IsUsed() && due(&r.reserveDue, reserveEvery) {
 		inspected := make(chan *sentinel.Reserve, 1)
 		r.inspected = inspected
 		go func() { inspected <- h.Inspect(ctx) }()

@@ -31,6 +31,19 @@ type Handle struct {
 	observer atomic.Pointer[Observer]
 }
 
+// Status is a Handle, also a nil one, whose type does not lead to *redis.Client: see rediscluster.Commands.
+type Status interface {
+	IsUsed() bool
+	Confirms() bool
+	Master() string
+	MasterIsDown() bool
+	Watch() (stop func())
+	Inspect(context.Context) *Reserve
+}
+
+// IsUsed reports that the client comes from a Sentinel address.
+func (h *Handle) IsUsed() bool { return h != nil }
+
 // watches lets all clients of a process share the connections to their Sentinels.
 var watches sync.Map
 

@@ -101,7 +101,9 @@ func OnMasters[T any](ctx context.Context, c *Store, ask func(*Store) (T, error)
 	var calls sync.WaitGroup
 	for i, m := range masters {
 		if all[i] = (OnMaster[T]{Addr: m.Addr, Slots: m.Slots, Err: WrapError("ask Redis", m.Away)}); m.Away == nil {
-			calls.Go(func() { all[i].Value, all[i].Err = ask(&Store{Redis: m.Client, Keys: c.Keys, isMaster: true}) })
+			calls.Go(func() {
+				all[i].Value, all[i].Err = ask(&Store{Redis: m.Client, Keys: c.Keys, Sentinel: c.Sentinel, isMaster: true})
+			})
 		}
 	}
 	calls.Wait()
