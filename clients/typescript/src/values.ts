@@ -7,27 +7,40 @@ type Visit = (value: unknown, path: Path) => void;
 const warned = new Set<string>();
 const mostWarnings = 1000;
 
-/**
- * Checks the data of a job, after toJson has accepted it. Call the returned function with what the
- * schema, if there is one, will give the handler.
- */
-export function checkData(kind: string, data: unknown, root = "data"): (parsed?: { value: unknown }) => void {
+/** Call it with what the schema, if there is one, makes of the value. */
+type WarnOfChanges = (parsed?: { value: unknown }) => void;
+
+interface Use {
+  owner: string;
+  /** What messages call the value. */
+  root: string;
+  advice: string;
+  /** A part of which nothing would arrive only gives a warning. */
+  allowsLoss?: boolean;
+}
+
+/** Checks each value that is stored for a user, after toJson has accepted it. It returns nothing for plain data. */
+export function checkValue(whole: unknown, use: Use): WarnOfChanges | undefined {
   const changes: [unknown, Path][] = [];
-  findChanges(data, [], (value, path) => {
-    if (isLost(value)) throw new TypeError(`${nameOf(value)} in ${[root, ...path].join(".")} is not JSON`);
+  findChanges(whole, [], (value, path) => {
+    if (!use.allowsLoss && isLost(value)) throw new TypeError(`${placeOf(use, value, path)} is not JSON`);
     changes.push([value, [...path]]);
   });
+  if (changes.length === 0) return undefined;
   return (parsed) => {
-    for (const [value, path] of changes) {
-      if (parsed && !staysJson(parsed.value, path)) continue;
-      warn(`job ${kind}`, value, [root, ...path], "Send plain data, or let a schema convert it back.");
-    }
+    for (const [value, path] of changes) if (!parsed || staysJson(parsed.value, path)) warn(use, value, path);
   };
+}
+
+/** Checks a payload or a signal. */
+export function checkData(kind: string, data: unknown, root = "data"): WarnOfChanges {
+  const advice = "Send plain data, or let a schema convert it back.";
+  return checkValue(data, { owner: `job ${kind}`, root, advice }) ?? (() => {});
 }
 
 /** The work of a handler is done, so a changed result only gives a warning. */
 export function checkResult(result: unknown): void {
-  findChanges(result, [], (value, path) => warn("a handler", value, ["result", ...path], "Return plain data."));
+  checkValue(result, { owner: "a handler", root: "result", advice: "Return plain data.", allowsLoss: true })?.();
 }
 
 function findChanges(value: unknown, path: Path, visit: Visit): void {
@@ -76,9 +89,13 @@ function nameOf(value: unknown): string {
   return `${/^[AEIO]/.test(name) ? "an" : "a"} ${name}`;
 }
 
-function warn(owner: string, value: unknown, path: Path, advice: string): void {
-  const subject = `${owner}: ${nameOf(value)}`;
-  warnOnce(subject, `${subject} in ${path.join(".")} arrives as another type, because it travels as JSON. ${advice}`);
+function placeOf({ root }: Use, value: unknown, path: Path): string {
+  return `${nameOf(value)} in ${[root, ...path].join(".")}`;
+}
+
+function warn(use: Use, value: unknown, path: Path): void {
+  const change = `${placeOf(use, value, path)} arrives as another type, because it travels as JSON`;
+  warnOnce(`${use.owner} ${use.root} ${nameOf(value)}`, `${use.owner}: ${change}. ${use.advice}`);
 }
 
 export function warnOnce(subject: string, message = subject): void {

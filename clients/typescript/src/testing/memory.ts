@@ -2,12 +2,14 @@ import type { SentJob } from "../flow.js";
 import { parseJson, toJson } from "../json.js";
 import { type Meta, metaFault } from "../meta.js";
 import { Discard } from "../outcomes.js";
+import { warnOnce } from "../values.js";
+import { Attempt, type JobIo } from "../worker/attempt.js";
 import type { ReadInputs } from "../worker/flow-io.js";
 import type { Handlers } from "../worker/handlers.js";
-import { Attempt } from "../worker/job.js";
+import { unhurried } from "../worker/move.js";
+import { releasedAtStop } from "../worker/outcome.js";
 import type { LeasedJob, Outcome, Report } from "../worker/protocol.js";
 import type { CallSaved } from "../worker/saved.js";
-import { moveOf } from "../worker/saved-io.js";
 import type { DrainOptions, RecordedJob, TestStep } from "./recorded.js";
 import { parseAll, SavedMemory } from "./saved.js";
 
@@ -64,6 +66,11 @@ interface Settlement {
 const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(\/cancel|\/signals\/([^/]+))?)?$/;
 const syncPath = /^\/v1\/apps\/([^/]+)\/schedules$/;
 const usualTimeout = 30 * 60_000;
+
+/** Only the options of drain move a job, and they do so after a save or once. */
+const timing: JobIo["timing"] = async () => unhurried;
+/** Tests compare the logs of their jobs and workers, so a warning goes to the process. */
+const warn: JobIo["warn"] = (job, { topic, text }) => warnOnce(`${topic} ${job.kind}`, `job ${job.kind}: ${text}`);
 
 /** @internal The jobs of a TestKelpie, behind the few routes of the API that producers use. */
 export class Memory {
@@ -268,7 +275,7 @@ export class Memory {
       if (log !== undefined) job.log.push(log);
     };
     const readInputs = inFlow?.readInputs ?? inputsOf(step?.inputs ?? {});
-    entry.attempt = new Attempt(handlers.definitions.apply(leased), { report, readInputs, callSaved });
+    entry.attempt = new Attempt(handlers.definitions.apply(leased), { report, readInputs, callSaved, timing, warn });
     job.state = "active";
     job.runs++;
     entry.outcome = await handlers.run(entry.attempt);
@@ -299,12 +306,14 @@ function savedOf({ job, saved }: Entry, interruptions: number, twice: boolean): 
   let saves = 0;
   return async (attempt, write) => {
     if (attempt.stopped) return { stop: attempt.stopped.reason };
-    if (!write) return { stored: saved.read() };
-    if (twice && attempt.maxAttempts > 1 && saved.drops(write.name, attempt)) return moveOf(attempt, false, true);
+    if (!write) return { stored: saved.read(), isTest: true };
+    const mayMove = attempt.maxAttempts > 1;
+    if (twice && mayMove && saved.drops(write.name, attempt)) return { suspend: releasedAtStop };
     const refusal = saved.save(write);
     if (refusal) return { refusal: `cannot save ${write.name}: ${refusal}` };
     job.saved = parseAll(saved.values);
-    return moveOf(attempt, false, ++saves <= interruptions);
+    saves++;
+    return mayMove && saves <= interruptions ? { suspend: releasedAtStop } : {};
   };
 }
 

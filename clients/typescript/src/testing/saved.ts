@@ -1,8 +1,6 @@
-import { byteLength, parseJson } from "../json.js";
+import { parseJson } from "../json.js";
+import { roomFault } from "../worker/room.js";
 import type { Stored, Write } from "../worker/saved.js";
-
-const mostNames = 200;
-const mostBytes = 64 << 10;
 
 /** @internal The values, signals and open waits of a job in a TestKelpie. Values and signals are JSON. */
 export class SavedMemory {
@@ -41,12 +39,10 @@ export class SavedMemory {
   }
 
   #put(texts: Map<string, string>, name: string, text: string): string | undefined {
-    const names = new Set([name, ...this.values.keys(), ...this.signals.keys(), ...this.waits]);
-    if (names.size > mostNames) return `a job has at most ${mostNames} names`;
-    const bytes = byteLength([...new Map(texts).set(name, text).values()].join(""));
-    if (bytes > mostBytes) return "a job has at most 64 KiB of values and 64 KiB of signals";
-    texts.set(name, text);
-    return undefined;
+    const names = [...this.values.keys(), ...this.signals.keys(), ...this.waits];
+    const refusal = roomFault(new Map(texts).set(name, text), names);
+    if (!refusal) texts.set(name, text);
+    return refusal;
   }
 }
 

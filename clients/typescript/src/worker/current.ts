@@ -1,5 +1,5 @@
 import { AsyncLocalStorage, createHook } from "node:async_hooks";
-import type { Attempt } from "./job.js";
+import type { Attempt } from "./attempt.js";
 
 /** @internal The job whose handler runs now. Its trace and its programs are found by it. */
 export const currentJob = new AsyncLocalStorage<Attempt>();

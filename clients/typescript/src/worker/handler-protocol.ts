@@ -1,8 +1,11 @@
 // The messages between a worker and the thread of a handler.
 
+import { fullQueueOf } from "../full-queue.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
+import type { Warning } from "./attempt.js";
 import type { InputsPage, ReadInputs } from "./flow-io.js";
 import type { StopReason } from "./job.js";
+import type { Timing } from "./move.js";
 import { causeOf, headline } from "./outcome.js";
 import type { LeasedJob, Outcome, Report } from "./protocol.js";
 import { JobSuspended, type SavedAnswer, type Write } from "./saved.js";
@@ -11,8 +14,8 @@ import { JobSuspended, type SavedAnswer, type Write } from "./saved.js";
 export type ToHandler =
   | { type: "run"; job: LeasedJob; keepsResult: boolean }
   | { type: "stop"; reason: StopReason }
-  /** Of a call "inputs" or "saved". */
-  | { type: "answer"; call: number; value?: InputsPage | SavedAnswer; error?: SentError };
+  /** Of a call "inputs", "saved" or "timing". */
+  | { type: "answer"; call: number; value?: InputsPage | SavedAnswer | Timing; error?: SentError };
 
 /** @internal */
 export type FromHandler =
@@ -24,6 +27,8 @@ export type FromHandler =
   | { type: "report"; lease: string; report: Report }
   | { type: "inputs"; call: number; request: Parameters<ReadInputs>[0] }
   | { type: "saved"; call: number; write: Write | undefined }
+  | { type: "timing"; call: number }
+  | { type: "warning"; warning: Warning }
   /** The result is JSON. With isEnding, no middleware can catch the error. */
   | {
       type: "end";
@@ -44,6 +49,8 @@ export interface SentError {
   message: string;
   /** Such as ECONNRESET, for retryOn. */
   code?: string | number;
+  /** The message of a QueueFull behind it. */
+  fullQueue?: string;
   stack: string | undefined;
   cause: SentError | undefined;
 }
@@ -56,7 +63,9 @@ export function packError(thrown: unknown, depth = 0): SentError {
   const delayed = error instanceof Snooze ? "snooze" : error instanceof RetryIn ? "retry" : undefined;
   const { code } = error as { code?: unknown };
   const cause = causeOf(error);
+  const fullQueue = fullQueueOf(error);
   return {
+    ...(fullQueue && { fullQueue }),
     ...((typeof code === "string" || typeof code === "number") && { code }),
     outcome: error instanceof Discard ? "discard" : delayed,
     delay: delayed ? (error as Snooze).delay : 0,

@@ -1,9 +1,10 @@
 import { existsSync } from "node:fs";
 import { Worker as Thread } from "node:worker_threads";
 import { parseJson } from "../json.js";
+import type { Attempt } from "./attempt.js";
 import { currentJob } from "./current.js";
 import { type FromHandler, packError, type ToHandler, unpackError } from "./handler-protocol.js";
-import type { Attempt, JobStopped } from "./job.js";
+import type { JobStopped } from "./job.js";
 import { describe } from "./outcome.js";
 import { programsOfThread } from "./process-tree.js";
 import { endThreadPrograms, noteThreadPrograms } from "./programs.js";
@@ -165,6 +166,12 @@ class HandlerThread {
         break;
       case "saved":
         void job.callSaved(message.write).then((value) => this.#send({ type: "answer", call: message.call, value }));
+        break;
+      case "timing":
+        void job.timing().then((value) => this.#send({ type: "answer", call: message.call, value }));
+        break;
+      case "warning":
+        job.warn(message.warning);
         break;
       case "end":
         job.adopt(message.hold, message.added);

@@ -2,10 +2,11 @@ import { type Definition, validate } from "../definition.js";
 import { queueOf } from "../options.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
+import type { Attempt } from "./attempt.js";
 import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
 import { HandlerThreads, isCrash } from "./handler-threads.js";
-import { type Attempt, framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
+import { framesOf, type Job, type JobStopped, type ResumableJob, TimedOut } from "./job.js";
 import { completed, headline, interrupted, repeated, thrown, withAdded } from "./outcome.js";
 import type { Outcome } from "./protocol.js";
 import { type HandleOptions, isOutage, retryTest } from "./retry-on.js";
@@ -183,11 +184,13 @@ export class Handlers {
         } catch (error) {
           if (!isSuspension(job, error)) throw error;
           result = error; // a middleware would record a rejection as a failure
+        } finally {
+          job.isFinishing = false; // a middleware may call the handler again
         }
       }
       return result;
     };
-    return step(0);
+    return step(0).finally(() => job.finish());
   }
 
   /** Never rejects. */

@@ -1,7 +1,8 @@
 import { closeSync } from "node:fs";
 import { MessageChannel, type MessagePort, Worker as Thread } from "node:worker_threads";
+import type { Attempt } from "./attempt.js";
 import { currentJob, currentSerial, serialHook } from "./current.js";
-import { type Attempt, framesOf } from "./job.js";
+import { framesOf } from "./job.js";
 import type { FromThread, Interrupts, ThreadData, ToThread } from "./protocol.js";
 import { threadSource } from "./thread-source.js";
 

@@ -2,10 +2,12 @@
 // node refuse the results of 99 other jobs.
 
 import { durationText } from "../duration.js";
+import { fullQueueOf } from "../full-queue.js";
 import { byteLength, toJson } from "../json.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { checkResult } from "../values.js";
-import { type Attempt, framesOf, type JobStopped } from "./job.js";
+import type { Attempt } from "./attempt.js";
+import { framesOf, type JobStopped } from "./job.js";
 import type { Outcome } from "./protocol.js";
 
 const largestResult = 64 << 10;
@@ -107,5 +109,10 @@ export function describe(error: unknown): string {
     parts.push(headline(next) + framesOf(next).replace(ownFrames, ""));
     if (!(next instanceof Error) || causeOf(next) === undefined) break;
   }
-  return parts.join("\ncaused by ").slice(0, longestError);
+  const text = parts.join("\ncaused by ");
+  const full = fullQueueOf(error)?.slice(0, longestError / 4);
+  if (!full) return text.slice(0, longestError);
+  const cause = `\ncaused by QueueFull: ${full}`;
+  const kept = Buffer.from(text).toString("utf8", 0, longestError / 2); // a node counts bytes
+  return kept.includes(full) ? text.slice(0, longestError) : kept + cause;
 }

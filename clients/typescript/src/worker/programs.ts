@@ -3,8 +3,8 @@
 
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import type { Socket } from "node:net";
+import type { Attempt } from "./attempt.js";
 import { currentJob } from "./current.js";
-import type { Attempt } from "./job.js";
 import { endProcesses, withDescendants } from "./process-tree.js";
 import type { Logger } from "./settings.js";
 import { onSpawn } from "./spawns.js";

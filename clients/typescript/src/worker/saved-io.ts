@@ -3,14 +3,14 @@
 import { BadInput, TooLarge } from "../errors.js";
 import { parseJson } from "../json.js";
 import { failed, lacksRoute, type Nodes, Tries } from "../nodes.js";
-import type { Attempt, StopReason } from "./job.js";
-import { postponed, released, releasedAtStop } from "./outcome.js";
-import type { CallSaved, SavedAnswer, Stored, Write } from "./saved.js";
+import type { Attempt, JobIo } from "./attempt.js";
+import type { StopReason } from "./job.js";
+import { postponed } from "./outcome.js";
+import type { CallSaved, Stored, Write } from "./saved.js";
 import type { Logger } from "./settings.js";
 
 /** @internal */
 export interface SavedEvents {
-  isStopping(): boolean;
   /** A node has said that the handler must stop. */
   stop(lease: string, reason: StopReason): void;
   /** The job has saved a new value. */
@@ -67,15 +67,24 @@ export function savedFrom(nodes: Nodes, logger: Logger, events: SavedEvents): Ca
     if (job.stopped) return { stop: job.stopped.reason };
     if (reply === failed) return { suspend: postponed };
     if (reply.new) events.advance(job.lease);
-    return write ? moveOf(job, reply.new === true, reply.move === true || events.isStopping()) : { stored: reply };
+    return write ? { isNew: reply.new, isNodeLeaving: reply.move } : { stored: reply };
   };
 }
 
-/** @internal Decides whether a job moves after a save. */
-export function moveOf(job: Attempt, isNew: boolean, isStopping: boolean): SavedAnswer {
-  if (job.maxAttempts === 1) return {};
-  if (isStopping) return { suspend: releasedAtStop };
-  return isNew && job.isPastHalfTime ? { suspend: released } : {};
+/** @internal The log of the job gets each warning. The worker's log gets one of a kind and topic in 30 s. */
+export function warningsTo(logger: Logger): JobIo["warn"] {
+  const warnedAt = new Map<string, number>();
+  return (job, { topic, text }) => {
+    job.log(`warning: ${text}`);
+    const key = `${topic} ${job.kind}`;
+    if (performance.now() - (warnedAt.get(key) ?? Number.NEGATIVE_INFINITY) < warnEvery) return;
+    warnedAt.set(key, performance.now());
+    try {
+      logger.warn(`job ${job.id} (${job.kind}): ${text}`);
+    } catch {
+      // A warning must not fail the job.
+    }
+  };
 }
 
 /** The number lets a node ignore a late copy of an earlier save. */

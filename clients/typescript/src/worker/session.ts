@@ -3,14 +3,14 @@ import { errorOf, KelpieError } from "../errors.js";
 import { parseJson } from "../json.js";
 import { type Connection, Nodes } from "../nodes.js";
 import { socketTransport } from "../socket-transport.js";
+import { Attempt, type JobIo } from "./attempt.js";
 import { Cell, type Cells } from "./cell.js";
 import { inputsFrom } from "./flow-io.js";
 import type { Handlers } from "./handlers.js";
-import { Attempt, type JobIo } from "./job.js";
 import type { Lane } from "./lane.js";
 import { Link } from "./link.js";
 import { type FromThread, type LeasedJob, longestPoll, stopGrace } from "./protocol.js";
-import { savedFrom } from "./saved-io.js";
+import { savedFrom, warningsTo } from "./saved-io.js";
 import type { Settings } from "./settings.js";
 import { Slots } from "./slots.js";
 import { takeSystemd } from "./systemd.js";
@@ -32,6 +32,7 @@ export class Session {
   #collectDue = false; // a job has ended since the last poll
   #paused = false;
   #closing = false;
+  #closedAt: number | undefined;
   #forced = false;
   #finished = false; // the thread has settled everything, or has died
 
@@ -42,10 +43,11 @@ export class Session {
       report: (lease, report) => this.#link.send({ type: "report", lease, report }),
       readInputs: inputsFrom(nodes, logger),
       callSaved: savedFrom(nodes, logger, {
-        isStopping: () => this.#closing,
         stop: (lease, reason) => this.#slots.stop(lease, reason),
         advance: (lease) => this.#slots.advance(lease),
       }),
+      timing: async (job) => ({ ...job.times, isLeaving: this.#closing, graceLeft: this.#graceLeft() }),
+      warn: warningsTo(logger),
     };
     this.#settings = settings;
     this.#handlers = handlers;
@@ -80,7 +82,6 @@ export class Session {
     this.#flush();
     await this.#until(() => this.#closing);
 
-    const deadline = performance.now() + shutdownTimeout;
     if (slots.taken > 0) logger.info(`worker stops; it waits up to ${shutdownTimeout} ms for ${slots.taken} jobs`);
     await this.#until(() => !this.#isWorking() || this.#forced, shutdownTimeout);
 
@@ -94,7 +95,7 @@ export class Session {
     await this.#until(() => !this.#isPolling() || this.#finished, stopGrace);
 
     this.#link.send({ type: "finish" });
-    await this.#until(() => this.#finished || this.#forced, deadline - performance.now());
+    await this.#until(() => this.#finished || this.#forced, this.#graceLeft());
     await this.#until(() => this.#finished, this.#requestTimeout);
     if (!this.#finished) logger.warn("no node has taken the last results; their jobs will run again");
     this.#finished = true;
@@ -106,6 +107,7 @@ export class Session {
   close(force: boolean): void {
     this.#forced ||= force;
     this.#closing = true;
+    this.#closedAt ??= performance.now();
     this.#link.send({ type: "close", force });
     this.#wake();
   }
@@ -127,6 +129,11 @@ export class Session {
     const lane = this.#lanes[at] as Lane;
     lane.concurrency = concurrency;
     this.#changed(lane);
+  }
+
+  #graceLeft(): number {
+    const used = this.#closedAt === undefined ? 0 : performance.now() - this.#closedAt;
+    return this.#settings.shutdownTimeout - used;
   }
 
   #isTaking(): boolean {

@@ -1,7 +1,8 @@
 import { after } from "../duration.js";
+import type { Attempt } from "./attempt.js";
 import { type Cell, State } from "./cell.js";
 import type { Handlers } from "./handlers.js";
-import { type Attempt, JobStopped, type StopReason } from "./job.js";
+import { JobStopped, type StopReason } from "./job.js";
 import type { Lane, Ticket } from "./lane.js";
 import { done, interrupted, withHold } from "./outcome.js";
 import { endPrograms, noteReturn, noteStart, watchPrograms } from "./programs.js";

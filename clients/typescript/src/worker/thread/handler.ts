@@ -1,16 +1,16 @@
 // The thread of a handler from a module. ../handler-threads.ts starts it.
 
-import { AsyncLocalStorage } from "node:async_hooks";
 import { existsSync, readlinkSync } from "node:fs";
 import { parentPort, workerData } from "node:worker_threads";
+import { Attempt, type JobIo } from "../attempt.js";
+import { currentJob } from "../current.js";
 import { type FromHandler, packError, type SentError, type ToHandler, unpackError } from "../handler-protocol.js";
-import { Attempt, type JobIo } from "../job.js";
+import { unhurried } from "../move.js";
 import { describe, resultText } from "../outcome.js";
 import { onSpawn } from "../spawns.js";
 
 const send = (message: FromHandler): void => parentPort?.postMessage(message);
 const answers = new Map<number, (value: unknown, error: SentError | undefined) => void>();
-const origin = new AsyncLocalStorage<Attempt>();
 let calls = 0;
 let current: Attempt | undefined;
 
@@ -26,6 +26,10 @@ const io: JobIo = {
   readInputs: (request) => ask({ type: "inputs", call: ++calls, request }),
   // The main thread would take a late call for one of the next job.
   callSaved: async (job, write) => (job.hasReturned ? { stop: "lost" } : ask({ type: "saved", call: ++calls, write })),
+  timing: async (job) => (job.hasReturned ? unhurried : ask({ type: "timing", call: ++calls })),
+  warn(job, warning) {
+    if (!job.hasReturned) send({ type: "warning", warning });
+  },
 };
 
 async function run(job: Attempt, keepsResult: boolean): Promise<void> {
@@ -35,7 +39,7 @@ async function run(job: Attempt, keepsResult: boolean): Promise<void> {
     const handler = exported?.default ?? exported; // a compiler puts the default of CommonJS one level deeper
     if (typeof handler !== "function") throw new TypeError(`${workerData}: its default export must be a function`);
     job.check();
-    const result = await origin.run(job, () => job.call(handler));
+    const result = await currentJob.run(job, () => job.call(handler));
     end = { result: keepsResult ? resultText(result) : undefined };
   } catch (error) {
     end = { error: packError(error), isEnding: job.ending !== undefined };
@@ -54,7 +58,7 @@ onSpawn(
 );
 process.on("uncaughtException", (error) => {
   if (process.listenerCount("uncaughtException") > 1) return; // the module handles it
-  const job = origin.getStore();
+  const job = currentJob.getStore();
   if (!job?.hasReturned) throw error;
   send({ type: "lateError", text: `job ${job.id} (${job.kind}) has thrown after its end: ${describe(error)}` });
 });

@@ -1,0 +1,315 @@
+import type { StandardSchema } from "../definition.js";
+import { type Duration, millis, sleep } from "../duration.js";
+import { type FlowJob, flowJobOf } from "../flow.js";
+import type { Meta } from "../meta.js";
+import { Discard } from "../outcomes.js";
+import { Added, type ReadInputs } from "./flow-io.js";
+import { framesOf, type Job, JobStopped, type ResumableJob, type StopReason } from "./job.js";
+import type { Timing } from "./move.js";
+import { type LeasedJob, type Report, timeoutOf } from "./protocol.js";
+import { type CallSaved, Saved, type SavedAnswer, type Write } from "./saved.js";
+
+/** @internal How an attempt reaches its job. */
+export interface JobIo {
+  report(lease: string, report: Report): void;
+  readInputs: ReadInputs;
+  callSaved: CallSaved;
+  timing(job: Attempt): Promise<Timing>;
+  warn(job: Attempt, warning: Warning): void;
+}
+
+/** @internal */
+export interface Warning {
+  /** The same for all warnings that differ only in a name. */
+  topic: string;
+  text: string;
+}
+
+const longestText = 1024; // that a node keeps
+const longestHold = 86_400_000;
+
+/** @internal A Job. It makes its signal and its dates only on demand: most handlers use neither. */
+export class Attempt implements ResumableJob {
+  readonly id: string;
+  readonly queue: string;
+  readonly kind: string;
+  readonly group: string | undefined;
+  readonly order: Job["order"];
+  readonly flow: string | undefined;
+  readonly step: string | undefined;
+  readonly attempt: number;
+  readonly maxAttempts: number;
+  readonly fence: number;
+  readonly suspect: boolean;
+  readonly traceparent: string | undefined;
+  /** Where the handler was when it had to stop, as frames of a stack. */
+  place: string | undefined;
+  /** Names it in memory that the threads share. */
+  serial = 0;
+  /** It has sent progress or a line. */
+  hasReported = false;
+  /** Its handler has returned. */
+  hasReturned = false;
+  /** Its outcome is about to be sent, so a new once could not save its result. */
+  isFinishing = false;
+  /** How many saves it has sent. */
+  saves = 0;
+  readonly #startedAt = Date.now();
+  readonly #leased: LeasedJob;
+  readonly #io: JobIo;
+  #saved: Saved | undefined;
+  #ending: Error | undefined;
+  #added: Added | undefined;
+  #data: unknown; // private, so that a logged job shows no payload
+  #stopped: JobStopped | undefined;
+  #abort: AbortController | undefined;
+  #checked = false; // check() has thrown
+  #hold = 0;
+
+  constructor(leased: LeasedJob, io: JobIo) {
+    this.id = leased.id;
+    this.queue = leased.queue;
+    this.kind = leased.kind;
+    this.group = leased.group;
+    this.order = leased.order;
+    this.flow = leased.flow;
+    this.step = leased.step;
+    this.attempt = leased.attempt;
+    this.maxAttempts = leased.max_attempts;
+    this.fence = leased.fence;
+    this.suspect = leased.suspect === true;
+    this.traceparent = leased.traceparent;
+    this.#leased = leased;
+    this.#io = io;
+    this.#data = leased.payload;
+  }
+
+  get data(): unknown {
+    return this.#data;
+  }
+
+  set data(data: unknown) {
+    this.#data = data;
+  }
+
+  get meta(): Meta {
+    return this.#leased.meta ?? {};
+  }
+
+  get leased(): LeasedJob {
+    return this.#leased;
+  }
+
+  get lease(): string {
+    return this.#leased.lease;
+  }
+
+  get isLimited(): boolean {
+    return this.#leased.limited === true;
+  }
+
+  /** Of its group, in whole milliseconds. */
+  get hold(): number {
+    return this.#hold;
+  }
+
+  /** The JSON of each job that it adds. */
+  get added(): string[] | undefined {
+    return this.#added?.entries;
+  }
+
+  /** A flow keeps each result. A lease from a node of release 1.3 names no flow, but has the id. */
+  get isInFlow(): boolean {
+    return this.flow !== undefined || (this.id.startsWith("flow:") && /^flow:[0-9a-f]{24}:\d+:/.test(this.id));
+  }
+
+  get hasBinaryPayload(): boolean {
+    return this.#leased.payload === undefined && Boolean(this.#leased.payload_base64);
+  }
+
+  get dueAt(): Date {
+    return new Date(this.#leased.due_at);
+  }
+
+  get deadline(): Date {
+    const timeout = timeoutOf(this.#leased);
+    return new Date(timeout === undefined ? this.#leased.deadline : this.#startedAt + timeout);
+  }
+
+  get times(): Pick<Timing, "age" | "timeout"> {
+    return { age: Date.now() - this.#startedAt, timeout: this.deadline.getTime() - this.#startedAt };
+  }
+
+  get ending(): Error | undefined {
+    return this.#ending;
+  }
+
+  get stopped(): JobStopped | undefined {
+    return this.#stopped;
+  }
+
+  /** The handler can know that it was stopped, so it may have returned before its work was done. */
+  get knowsStop(): boolean {
+    return this.#stopped !== undefined && (this.#abort !== undefined || this.#checked);
+  }
+
+  get signal(): AbortSignal {
+    this.#abort ??= new AbortController();
+    if (this.#stopped) this.#abort.abort(this.#stopped);
+    return this.#abort.signal;
+  }
+
+  progress(percent: number, text = ""): void {
+    this.check();
+    if (typeof percent !== "number") throw new TypeError("percent: must be a number from 0 to 100");
+    const progress = { percent: Math.min(Math.max(percent || 0, 0), 100), text: String(text).slice(0, longestText) };
+    this.report({ progress });
+  }
+
+  log(line: string): void {
+    this.report({ log: String(line).slice(0, longestText) });
+  }
+
+  report(report: Report): void {
+    this.hasReported = true;
+    this.#io.report(this.lease, report);
+  }
+
+  readInputs(request: Parameters<ReadInputs>[0]): ReturnType<ReadInputs> {
+    return this.#io.readInputs(request);
+  }
+
+  callSaved(write: Write | undefined): Promise<SavedAnswer> {
+    return this.#io.callSaved(this, write);
+  }
+
+  timing(): Promise<Timing> {
+    return this.#io.timing(this);
+  }
+
+  warn(warning: Warning): void {
+    this.#io.warn(this, warning);
+  }
+
+  /** Decides how the attempt ends, whatever its handler catches or returns. It returns the first such error. */
+  end(error: Error): Error {
+    this.#ending ??= error;
+    return this.#ending;
+  }
+
+  /** Runs a handler and waits for its saves. It throws the error of `end`, if there is one. */
+  async call(handler: (data: never, job: ResumableJob<never>) => unknown): Promise<unknown> {
+    this.throwEnding(); // a middleware may call it again
+    let hasFailed = false;
+    try {
+      const result = await handler(this.#data as never, this as ResumableJob as ResumableJob<never>);
+      this.#saved?.noteReturn();
+      return result;
+    } catch (error) {
+      hasFailed = this.#saved?.isOwnFailure(error) === true;
+      throw error;
+    } finally {
+      const finished = this.finish();
+      if (finished) await finished;
+      if (hasFailed && this.#ending === this.#saved?.delayedEnding) this.#ending = undefined;
+      this.throwEnding();
+    }
+  }
+
+  /** Lets the open calls of save and once end, and refuses a new once. */
+  finish(): Promise<void> | undefined {
+    this.isFinishing = true;
+    return this.#saved?.finish();
+  }
+
+  throwEnding(): void {
+    if (this.#ending) throw this.#ending;
+  }
+
+  save(name: string, value: unknown): Promise<void> {
+    return this.#openSaved().save(name, value);
+  }
+
+  load<Value>(name: string, fallback?: Value, schema?: StandardSchema<unknown, Value>): Promise<Value> {
+    return this.#openSaved().load(name, fallback, schema) as Promise<Value>;
+  }
+
+  once<Value>(name: string, f: () => Value | Promise<Value>, schema?: StandardSchema<unknown, Value>): Promise<Value> {
+    return this.#openSaved().once(name, f, schema) as Promise<Value>;
+  }
+
+  waitFor<Value>(name: string, timeout: Duration, schema?: StandardSchema<unknown, Value>): Promise<Value | null> {
+    return this.#openSaved().waitFor(name, timeout, schema) as Promise<Value | null>;
+  }
+
+  #openSaved(): Saved {
+    this.#saved ??= new Saved(this);
+    return this.#saved;
+  }
+
+  /** Takes over what a handler has done with its copy of the job in another thread. */
+  adopt(hold: number, added: string[] = []): void {
+    this.#hold = Math.max(this.#hold, hold);
+    this.#added ??= new Added(this.#leased.adds_to ?? []);
+    this.#added.entries.push(...added);
+  }
+
+  holdGroup(duration: Duration): void {
+    const ms = Math.ceil(Math.min(millis("duration", duration), longestHold));
+    if (this.group) this.#hold = Math.max(this.#hold, ms);
+  }
+
+  async *inputs<Result>(step?: string): AsyncGenerator<FlowJob<Result>, void> {
+    if (!this.#leased.inputs) throw new Discard("the job has no inputs: it must be in a step with inputs");
+    let cursor: string | undefined;
+    do {
+      this.check();
+      const page = await this.readInputs({ lease: this.lease, step, cursor });
+      yield* page.inputs.map(flowJobOf<Result>);
+      cursor = page.next;
+    } while (cursor);
+  }
+
+  async *results<Result>(step: string): AsyncGenerator<Result, void> {
+    for await (const { state, result } of this.inputs(step)) if (state === "completed") yield result as Result;
+  }
+
+  async result<Result>(step: string): Promise<Result> {
+    const all: Result[] = [];
+    for await (const result of this.results<Result>(step)) {
+      if (all.push(result) > 1) throw new Discard(`step ${step} has more than one completed job`);
+    }
+    if (all.length === 0) throw new Discard(`step ${step} has no completed job`);
+    return all[0] as Result;
+  }
+
+  add(step: string, data?: unknown): void {
+    this.#added ??= new Added(this.#leased.adds_to ?? []);
+    this.#added.add(step, data);
+  }
+
+  sleep(duration: Duration): Promise<void> {
+    return this.#sleep(millis("duration", duration));
+  }
+
+  async #sleep(ms: number): Promise<void> {
+    try {
+      await sleep(ms, this.signal);
+    } catch {
+      this.check(); // here the stack has the functions that await this one
+    }
+  }
+
+  check(): void {
+    if (!this.#stopped) return;
+    this.#checked = true;
+    this.place ??= framesOf(new Error());
+    throw this.#stopped;
+  }
+
+  stop(reason: StopReason): void {
+    this.#stopped ??= new JobStopped(reason);
+    this.#abort?.abort(this.#stopped);
+    this.#saved?.noteStop();
+  }
+}

@@ -1,0 +1,49 @@
+import type { Attempt } from "./attempt.js";
+
+/** Finally blocks and parallel branches also save after a move, so a few such saves prove no loop. */
+const savesOfALoop = 100;
+
+/** @internal The warnings of one attempt about save, once and waitFor. Each is given once for a name. */
+export class SavedWarnings {
+  readonly #job: Attempt;
+  readonly #given = new Set<string>();
+  #lateSaves = 0;
+
+  constructor(job: Attempt) {
+    this.#job = job;
+  }
+
+  notStored(name: string, why: string): void {
+    this.#give("notStored", `the result of once ${name} cannot be stored, so later attempts get null: ${why}`);
+  }
+
+  gotNull(name: string): void {
+    this.#give("gotNull", `once ${name} returns null, because an earlier attempt could not store its result`);
+  }
+
+  waitedTwice(name: string): void {
+    const advice = "use a new name, or save and Snooze for a loop that sleeps";
+    this.#give("waitedTwice", `the attempt waits twice for ${name}, and gets the same answer at once; ${advice}`);
+  }
+
+  secondWait(name: string, first: string): void {
+    const rule = "a job waits for one name at a time";
+    this.#give("secondWait", `the wait for ${name} began while the wait for ${first} was open; ${rule}`);
+  }
+
+  /** Counts a save after a move or wait. */
+  lateSave(): void {
+    this.#lateSaves++;
+    if (this.#lateSaves === savesOfALoop) this.wentOn();
+  }
+
+  wentOn(): void {
+    this.#give("wentOn", "the handler went on after a move or wait, so that work may run twice; let JobSuspended pass");
+  }
+
+  #give(topic: string, text: string): void {
+    if (this.#given.has(text)) return;
+    this.#given.add(text);
+    this.#job.warn({ topic, text });
+  }
+}
