@@ -25,6 +25,7 @@ func (s *session) drain(fetching *sync.WaitGroup, stopSweeper, stopHard func()) 
 	n := s.node
 	n.step("stop claiming", func() {
 		n.pool.close()
+		s.stopBegan.Store(new(time.Now()))
 		s.enter(phaseDraining)
 		s.endPoll()
 		n.announceDraining()
@@ -283,12 +284,6 @@ func (s *session) applyDrain(drain bool) (news bool) {
 
 // draining reports that the node takes no more jobs: it stops, or was told to drain.
 func (s *session) draining() bool { return s.phase() != phaseLive || s.node.pool.paused.Load() }
-
-// Leaves implements store.Mover.
-func (a *attempt) Leaves() bool { return a.session.draining() }
-
-// HalfOver implements store.Mover.
-func (a *attempt) HalfOver() bool { return time.Since(a.began) >= a.ends.Sub(a.began)/2 }
 
 // activeJobs counts handlers and leases. If the node was told to drain, it also counts slots
 // that are reserved by a request: an operator restarts the node when this is 0.

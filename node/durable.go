@@ -198,7 +198,7 @@ func (s *session) checkTaken(ctx context.Context, l *takenLease, last store.Repo
 	if left = min(untilSilent, untilTimeout); left > 0 && last.Token == l.Token {
 		return nil, left
 	}
-	if last.Token == l.Token && store.NeedsRefresh(c) && store.Refresh(ctx, c) != nil { // the worker may have saved since the takeover
+	if last.Token == l.Token && (untilTimeout <= 0 || store.NeedsRefresh(c)) && store.Refresh(ctx, c) != nil { // the worker may have saved since the takeover
 		return nil, time.Second
 	}
 	s.pulls.taken.Delete(claimOf(c))

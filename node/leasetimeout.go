@@ -11,6 +11,11 @@ const resendWithin = 5 * time.Second
 
 // timeOut ends an attempt whose time is over. For a leased job it first waits out the extra time.
 func (a *attempt) timeOut() {
+	for time.Now().Before(a.deadline()) { // it was renewed
+		if !sleep(a, time.Until(a.deadline())) {
+			return
+		}
+	}
 	for a.extraTime != nil {
 		if wait := a.extraTime(); wait <= 0 || !sleep(a, wait) {
 			break

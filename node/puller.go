@@ -260,7 +260,7 @@ func (p *puller) awaitEnd(a *attempt, r pull.Request) *store.Result {
 		return nil
 	case cause == errUndelivered:
 		return store.Unstarted(c)
-	case (cause == queue.ErrShutdown || store.NeedsRefresh(c)) && !p.refresh(c):
+	case (cause == queue.ErrShutdown || cause == queue.ErrTimeout || store.NeedsRefresh(c)) && !p.refresh(c):
 		return a.givenUp(node.cfg.Name)
 	}
 	return c.Judge(node.cfg.Name, a.cause(), noResultOf(r.Worker))

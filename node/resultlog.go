@@ -31,7 +31,11 @@ func logResult(log *zerolog.Logger, s *store.Result, ack store.Ack) {
 		log.Error().Str("job", c.ID).Str("kind", c.Kind).Int("attempt", c.Attempt).
 			Str("error", errorLine(s.Err)).Msg("failed, dead")
 	case store.OutcomeExpire:
-		log.Warn().Str("job", c.ID).Str("kind", c.Kind).Msg("expired, cancelled without a start")
+		text := "expired, cancelled without a start"
+		if store.HasSaved(c) {
+			text = "expired after it had saved or waited, cancelled"
+		}
+		log.Warn().Str("job", c.ID).Str("kind", c.Kind).Msg(text)
 	case store.OutcomeRelease, store.OutcomeSnooze:
 		log.Info().Str("job", c.ID).Str("kind", c.Kind).Stringer("outcome", s.Verb).Msg("handed back, no attempt spent")
 	}

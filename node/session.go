@@ -49,6 +49,7 @@ type session struct {
 	leaseUncertain atomic.Bool  // other nodes may have marked this session dead: it claims nothing
 	leaseByQueue   atomic.Bool  // the same on a cluster, where it goes on: see checkQueueLeases
 	awaitsLimits   atomic.Bool  // it claims nothing until its declared limits are written
+	stopBegan      atomic.Pointer[time.Time]
 	lost           chan struct{}
 	loseOnce       sync.Once
 

@@ -58,12 +58,13 @@ func (l *leaseService) settle(ctx context.Context, s *store.Store, some []pull.S
 			defer a.settling.Add(-1)
 		}
 		outdated := a != nil && store.NeedsRefresh(c) // the claims of other nodes were read just now
-		if one := some[i]; one.Interrupted || one.Waits || outdated && !one.Release {
+		c.SetClock(s)
+		hasTimedOut := some[i].Err != nil && isTimeout(ageOf(c, a), c.Timeout, back)
+		if one := some[i]; one.Interrupted || one.Waits || hasTimedOut || outdated && !one.Release {
 			if err := store.Refresh(ctx, c); err != nil {
 				return err
 			}
 		}
-		c.SetClock(s)
 		results[i] = resultOf(n.cfg.Name, c, some[i], a, back)
 	}
 	acks, err := s.SettleResumed(ctx, name, results)
@@ -136,17 +137,18 @@ func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt, back t
 		return store.Crashed(c, node, a == nil || a.shared(), s.Crash)
 	}
 	result := c.Settle(node, cmp.Or(setOutput(c, s), s.Err))
-	if !result.IsFailure() {
-		return result
-	}
-	age := c.Now().Sub(time.UnixMicro(c.Fence)) // a fence is the time of its claim
-	if a != nil {
-		age = time.Since(a.began)
-	}
-	if isTimeout(age, c.Timeout, back) {
+	if result.IsFailure() && isTimeout(ageOf(c, a), c.Timeout, back) {
 		return c.Judge(node, queue.ErrTimeout, s.Err)
 	}
 	return result
+}
+
+// ageOf returns the age of a lease. a is nil if another node has given it out.
+func ageOf(c *queue.Claim, a *attempt) time.Duration {
+	if a != nil {
+		return time.Since(a.began)
+	}
+	return c.Now().Sub(time.UnixMicro(c.Fence)) // a fence is the time of its claim
 }
 
 // setOutput gives a claim the added jobs and the result of its settlement. Its error makes the job

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/kelpiehq/kelpie/internal/lossy"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -82,7 +83,7 @@ func (k Kind[In]) Request(in In, o ...JobOptions) (Request, error) {
 
 // request returns the options also with an error.
 func (k Kind[In]) request(in In, o []JobOptions) (Request, error) {
-	payload, err := encode(in)
+	payload, err := encode(k.name, in)
 	if err != nil {
 		err = fmt.Errorf("kind %s: input cannot be encoded: %w%w", k.name, err, store.BadInput)
 	}
@@ -115,11 +116,16 @@ func decode[In any](payload []byte, in *In) error {
 	return json.Unmarshal(bytes.TrimPrefix(payload, byteOrderMark), in)
 }
 
-func encode[In any](in In) ([]byte, error) {
+func encode[In any](kind string, in In) ([]byte, error) {
 	if _, raw := any((*In)(nil)).(*[]byte); raw { // the type counts, as it does for decode
 		return any(in).([]byte), nil
 	}
-	return json.Marshal(in)
+	v := any(in)
+	payload, err := json.Marshal(v)
+	if err == nil {
+		lossy.Check(lossy.Input, kind, v, payload)
+	}
+	return payload, err
 }
 
 // Job is one attempt of a job, as a handler gets it. The handler may keep and change it.

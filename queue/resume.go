@@ -7,8 +7,8 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
-// ErrMove comes from Save and Once after the value was stored. Return it from the handler: the job
-// then goes on in a new attempt, and spends none.
+// ErrMove comes from Save after the value was stored, and from Once before it calls its function.
+// Return it from the handler: the job then goes on in a new attempt, and spends none.
 var ErrMove = store.ErrMove
 
 // Saved has the Values and Signals of a job as JSON, and the deadlines of its open Waits, by name.
@@ -26,6 +26,10 @@ type Saved = store.Saved
 // Once calls f and saves its result under a name. In a later attempt of the job it returns that
 // result, and does not call f. job is the *Job, *Claim or *Info of the handler. Return the error
 // from the handler, as with Save.
+//
+// If time is short, Once returns ErrMove and does not call f. It first waits for the calls in other
+// goroutines. A Once inside of f always runs: give it the context of f. If the result is too large
+// or not JSON, Once returns it with a warning in the job's log, and later attempts get the zero value.
 //
 // If the node dies between f and the save, f runs again. So f must be idempotent all the same.
 func Once[T any](ctx context.Context, job store.Attempt, name string, f func(context.Context) (T, error)) (T, error) {

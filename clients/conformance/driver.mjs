@@ -199,11 +199,13 @@ async function sleepUntil({ ms = 0, until }, job) {
 const calls = {
   save: ({ name, value = null, size, nan }, job) => job.save(name, nan ? Number.NaN : size ? "x".repeat(size) : value),
   load: ({ name }, job) => job.load(name),
-  once: ({ name }, job) =>
-    job.once(name, () => {
+  once: ({ name, size, calls: inner = [] }, job) =>
+    job.once(name, async () => {
       emit("once", job);
-      return job.fence;
+      for (const call of inner) await calls[call.op](call, job);
+      return size ? "x".repeat(size) : job.fence;
     }),
+  all: ({ calls: inner }, job) => Promise.all(inner.map((call) => calls[call.op](call, job))),
   wait_for: ({ name, ms }, job) => job.waitFor(name, ms),
   sleep: sleepUntil,
   fail(_, job) {

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import ctypes
 import dataclasses
 import datetime
@@ -283,9 +284,24 @@ def value_of(call: dict[str, Any]) -> Any:
     return math.nan if call.get("nan") else call.get("value")
 
 
-def fence_once() -> int:
+def run_step(job: kelpie.Job, call: dict[str, Any]) -> Any:
     emit("once")
-    return kelpie.current_job().fence
+    for inner in call.get("calls", ()):
+        run_call(job, inner)
+    return value_of(call) or job.fence
+
+
+async def arun_step(job: kelpie.Job, call: dict[str, Any]) -> Any:
+    emit("once")
+    for inner in call.get("calls", ()):
+        await arun_call(job, inner)
+    return value_of(call) or job.fence
+
+
+def run_in_threads(job: kelpie.Job, calls: list[dict[str, Any]]) -> list[Any]:
+    with ThreadPoolExecutor(len(calls)) as pool:
+        runs = [pool.submit(contextvars.copy_context().run, run_call, job, one) for one in calls]
+        return [run.result() for run in runs]
 
 
 def run_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
@@ -295,7 +311,9 @@ def run_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
         case "load":
             return job.load(call["name"])
         case "once":
-            return job.once(call["name"], fence_once)
+            return job.once(call["name"], lambda: run_step(job, call))
+        case "all":
+            return run_in_threads(job, call["calls"])
         case "wait_for":
             return job.wait_for(call["name"], call["ms"] / 1000)
         case "sleep":
@@ -314,7 +332,9 @@ async def arun_call(job: kelpie.Job, call: dict[str, Any]) -> Any:
         case "load":
             return await job.aload(call["name"])
         case "once":
-            return await job.aonce(call["name"], lambda: asyncio.sleep(0, fence_once()))
+            return await job.aonce(call["name"], lambda: arun_step(job, call))
+        case "all":
+            return await asyncio.gather(*[arun_call(job, one) for one in call["calls"]])
         case "wait_for":
             return await job.async_wait_for(call["name"], call["ms"] / 1000)
         case "sleep":

@@ -220,7 +220,7 @@ func TestRow30AStopAfterTheGraceIsAnInterruption(t *testing.T) {
 // and after half of its timeout the same value and a new one. ok is false if the machine was too slow.
 func (s *site) pastHalfTime(w *driver, timeout time.Duration) (several, single string, ok bool) {
 	g, began := s.newGate(), time.Now()
-	payload := script(save("same", 1), until(g), save("same", 1), doOnce("new"))
+	payload := script(save("same", 1), until(g), save("same", 1), save("new", 2))
 	ids := []string{
 		s.enqueue("script", payload, queue.JobOptions{Timeout: timeout}),
 		s.enqueue("script", payload, queue.JobOptions{Timeout: timeout, MaxAttempts: 1}),
@@ -250,12 +250,12 @@ func TestRow30AJobMovesAtANewValueAfterHalfOfItsTimeout(t *testing.T) {
 			moves, stays, ok = s.pastHalfTime(w, timeout)
 		}
 		for _, id := range []string{moves, stays} {
-			s.wantResult(id, []any{nil, nil, nil, w.await("start", id).Fence})
+			s.wantResult(id, []any{nil, nil, nil, nil})
 			s.wantNoAttemptSpent(id, w)
 			s.wantInterruptions(id, 0)
 		}
-		w.wantEvents(moves, "start call call call once end start call call call call end")
-		w.wantEvents(stays, "start call call call once call end")
+		w.wantEvents(moves, "start call call call end start call call call call end")
+		w.wantEvents(stays, "start call call call call end")
 	})
 }
 

@@ -51,7 +51,10 @@ type deadJob struct {
 	cause *cause
 }
 
-type cause struct{ code, kind, text, example string }
+type cause struct {
+	code, kind, text, example string
+	hasSaved                  bool // one of its jobs
+}
 
 type crash struct {
 	job      string
@@ -100,7 +103,7 @@ func (r *reader) readDead(ctx context.Context) (bool, error) {
 		}
 		args = append(args, q.dead.lastID, ms, store.Flag(!q.dead.idsOnly))
 	}
-	replies, err := survey(ctx, r.store, "dead", behind, []string{"dead", "jobs", "tries", "meta"}, args...)
+	replies, err := survey(ctx, r.store, "dead", behind, []string{"dead", "jobs", "tries", "meta", "saved"}, args...)
 	for i, q := range behind[:len(replies)] {
 		if q.Away {
 			continue
@@ -143,7 +146,9 @@ func (d *deadIndex) apply(r store.Reply) {
 			break
 		} else if c == nil {
 			failures := store.ParseHistory(details.Str(i + 1)).Failures()
-			c = d.causeOf(details.Str(i), failures, byText)
+			kind, hasSaved := strings.CutSuffix(details.Str(i), " +")
+			c = d.causeOf(kind, failures, byText)
+			c.hasSaved = c.hasSaved || hasSaved
 			if view.Crashed(failures, nil) != "" {
 				d.crashes[key] = crash{list.Str(i), failures}
 			}
@@ -172,7 +177,7 @@ func (d *deadIndex) causeOf(kind string, failures []store.Failure, byText map[[2
 	if byText[key] == nil {
 		code, text := queue.CauseOf(kind, key[1])
 		if d.causes[code] == nil {
-			d.causes[code] = &cause{code, kind, text, exampleOf(key[1])}
+			d.causes[code] = &cause{code: code, kind: kind, text: text, example: exampleOf(key[1])}
 		}
 		byText[key] = d.causes[code]
 	}
@@ -197,7 +202,7 @@ func (r *reader) group(q *queueState) {
 		i, ok := index[job.cause]
 		if c := job.cause; !ok {
 			i, index[c], d.causes[c.code] = len(groups), len(groups), c
-			groups = append(groups, DeadGroup{DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at}, Example: c.example})
+			groups = append(groups, DeadGroup{DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at}, Example: c.example, hasSaved: c.hasSaved})
 		}
 		g := &groups[i]
 		if c, ok := crashes[job.deadKey]; ok {

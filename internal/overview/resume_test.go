@@ -1,6 +1,8 @@
 package overview
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +83,22 @@ var resumeCases = map[string]func(w *world){
 		w.save(time.Hour, 1, queue.ErrMove)
 		w.wantFresh()
 		w.wantStuckLater()
+	},
+	"a program saves beyond its timeout": func(w *world) {
+		w.add(1, queue.JobOptions{Timeout: time.Hour})
+		c, page := w.exchange(store.Fetch{Want: 1})[0], 0
+		w.repeat(4, 30*time.Minute, func() { page++; check(c.Save(w.ctx, "page", page)) })
+		w.want("", "")
+		w.pass(2 * time.Hour)
+		w.want("stuck:mail:timeout", "")
+	},
+	"a job dies after it has saved": func(w *world) {
+		w.add(1, queue.JobOptions{MaxAttempts: 1})
+		w.save(time.Second, 1, errors.New("no"))
+		problems := must(Read(w.ctx, w.Client, patience)).Problems
+		if len(problems) != 1 || !strings.Contains(problems[0].Detail, "a retry goes on from the saved values") {
+			w.t.Errorf("got %+v", problems)
+		}
 	},
 	"a stop interrupts a job after an hour": func(w *world) {
 		w.add(1, queue.JobOptions{Timeout: 2 * time.Hour})

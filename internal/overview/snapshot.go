@@ -92,7 +92,8 @@ type DeadGroup struct {
 	WorksSince   time.Time // a job of the kind completed then, after the last death; or zero
 	Job, Crashed string    // the newest job that has probably crashed nodes or workers, and which; or ""
 
-	crashes []crash // oldest first
+	crashes  []crash // oldest first
+	hasSaved bool    // one of its jobs has saved a value
 }
 
 // ErrorSentence quotes a real error of the group.

@@ -47,14 +47,16 @@ end
 -- dead returns the dead jobs after the one with an id and a score, or from the start if it is gone. With details (1) it
 -- also returns kind and last failure of each, or all failures after a crash. Reply: size, rank of the first one returned,
 -- edge (id score ...), list (id score ...), details (kind failures ...), heads. The sweeper drops jobs behind so many strict
--- heads. edge has the last of these, if any, and the job after it.
-function read.dead(dead, jobs, tries, meta)
+-- heads. edge has the last of these, if any, and the job after it. ' +' follows the kind of a job that has saved a value.
+function read.dead(dead, jobs, tries, meta, saved)
   local id, score, detailed = nextarg(), tonumber(nextarg()), nextarg() == '1'
   local start = tonumber(call('ZSCORE', dead, id) or -1) == score and call('ZRANK', dead, id) + 1 or 0
   local list, details = call('ZRANGE', dead, start, start + floor((maxwork - work) / (detailed and 5.5 or 1.2)), 'WITHSCORES'), {}
   work = work + 15 + #list * 0.6
   for i = 1, detailed and #list or 0, 2 do
-    details[i] = match(weighed(call('HGET', jobs, list[i])) or '', HEADER_KIND) or ''
+    local body = weighed(call('HGET', jobs, list[i])) or ''
+    local has_saved = has_values(body) and match(weighed(call('HGET', saved, list[i])) or '', '\n%S+ =')
+    details[i] = (match(body, HEADER_KIND) or '') .. (has_saved and ' +' or '')
     local record = weighed(call('HGET', tries, list[i])) or ''
     local second = string.find(record, '\n', (string.find(record, '\n', 1, true) or 0) + 1, true)
     local crashed = string.find(record, '^[^\n]*\n%d+ %d+ %S+ stalled ')

@@ -2,11 +2,8 @@ package store
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
-	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -58,7 +55,7 @@ type Claim struct {
 	tries   AttemptHistory
 	expired bool  // at the time of the claim
 	broken  error // the body cannot be read
-	mover   Mover
+	runner  Runner
 	output  atomic.Pointer[output]
 }
 
@@ -170,7 +167,11 @@ func (c *Claim) Expired(node string) *Result {
 	if !c.expired {
 		return nil
 	}
-	return &Result{Verb: OutcomeExpire, claim: c, tries: c.tries.with(node, ReasonExpired, errExpired.Error()).String()}
+	why := errExpired.Error()
+	if c.header.Saved {
+		why += "; it had saved values or waited, so a part of its work may be done"
+	}
+	return &Result{Verb: OutcomeExpire, claim: c, tries: c.tries.with(node, ReasonExpired, why).String()}
 }
 
 // Settle turns the return value of a handler into a result. It also computes the delay
@@ -198,6 +199,8 @@ func (c *Claim) Settle(node string, err error) *Result {
 		reason = ReasonRefused
 	case c.broken != nil || errors.Is(err, errUndecodable):
 		reason = ReasonUndecodable
+	case errors.Is(err, ErrTimeout) && c.hasMissedMove():
+		return c.Released()
 	case errors.Is(err, ErrTimeout):
 		reason = ReasonTimeout
 	case errors.As(err, new(*PanicError)):
@@ -206,6 +209,9 @@ func (c *Claim) Settle(node string, err error) *Result {
 	s := &Result{Verb: OutcomeRetry, Err: err, claim: c, tries: tries.failed(node, reason, text(err))}
 	s.points = missPoints[reason]
 	s.isFailure = s.points > 0
+	if reason == ReasonFailed && metFullQueue(err) {
+		s.points, o = 0, cmp.Or(o, &handlerResult{delay: fullQueueDelay(c.Attempt)})
+	}
 	if !s.isFailure || c.Attempt >= c.MaxAttempts {
 		s.Verb = OutcomeDead
 		return s
@@ -276,98 +282,3 @@ const (
 	AckCancelled Ack = 'X'
 	AckStale     Ack = 'S'
 )
-
-// Handler runs one attempt of a job of any kind. See Kind.Handler.
-type Handler func(ctx context.Context, c *Claim) error
-
-// Chain returns h inside the middleware, of which the first is the outermost.
-func Chain(h Handler, middleware []func(context.Context, *Info, func(context.Context) error) error) Handler {
-	for _, around := range slices.Backward(middleware) {
-		inner := h
-		h = func(ctx context.Context, c *Claim) error {
-			job := c.Info // the result needs the original
-			return around(ctx, &job, func(ctx context.Context) error { return inner(ctx, c) })
-		}
-	}
-	return h
-}
-
-// Run calls h, unless the stored body is unreadable, and turns a panic or runtime.Goexit into
-// an error. It always calls done on the same goroutine, which may exit afterwards.
-func (c *Claim) Run(ctx context.Context, h Handler, done func(error)) {
-	returned := false
-	defer func() {
-		if returned {
-			return
-		}
-		err := error(&PanicError{Value: "the handler ended its goroutine (runtime.Goexit)"})
-		if v := recover(); v != nil {
-			err = &PanicError{Value: v, Stack: debug.Stack()}
-		}
-		done(err)
-	}()
-	err := c.handle(ctx, h)
-	returned = true
-	done(err)
-}
-
-func (c *Claim) handle(ctx context.Context, h Handler) error {
-	if c.broken != nil {
-		return Undecodable(c.broken)
-	}
-	if c.expired {
-		return errExpired
-	}
-	return h(ctx, c)
-}
-
-// Judge decides the result from the handler's error and from cause, the reason why its context
-// ended, or nil. If the node itself stopped the handler, the result is that of Interrupted; a
-// handler that snoozes then releases its job in any case. node is the name in the failure record.
-// A panic in a method of err counts as a panic of the handler.
-func (c *Claim) Judge(node string, cause, err error) (s *Result) {
-	if err == nil {
-		return &Result{Verb: OutcomeComplete, claim: c}
-	}
-	defer func() {
-		if v := recover(); v != nil {
-			s = c.judge(node, cause, &PanicError{Value: v, Stack: debug.Stack()})
-		}
-	}()
-	return c.judge(node, cause, err)
-}
-
-func (c *Claim) judge(node string, cause, err error) *Result {
-	switch {
-	case c.broken != nil:
-		return c.Settle(node, err) // no handler ran: its context says nothing
-	case errors.Is(cause, ErrCancelled):
-		return c.Released() // Redis has the mark that ends the job
-	case errors.Is(cause, ErrShutdown), errors.Is(cause, ErrSessionLost):
-		if o, ok := errors.AsType[*handlerResult](err); ok && o.signal != "" {
-			return c.waits(node, o)
-		} else if ok && o.verb == OutcomeSnooze {
-			return c.Released()
-		}
-		return c.Interrupted(node, cause)
-	case errors.Is(cause, ErrTimeout):
-		return c.Settle(node, fmt.Errorf("%w: %w", ErrTimeout, err))
-	}
-	return c.Settle(node, err)
-}
-
-// Overrun is how long a handler may go on after its context has ended, before
-// the attempt is decided without it.
-const Overrun = time.Second
-
-// JudgeOverrun decides the result of a handler that ignores the end of its context. It
-// returns nil after a stop or a lost session: the node or the sweeper takes that job anyway.
-func (c *Claim) JudgeOverrun(node string, cause error) *Result {
-	switch {
-	case errors.Is(cause, ErrTimeout):
-		return c.Settle(node, fmt.Errorf("%w and the handler ignores it: its slot stays taken until it returns", cause))
-	case errors.Is(cause, ErrCancelled):
-		return c.Released()
-	}
-	return nil
-}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/lossy"
 )
 
 // Three hashes have the output of jobs, by id:
@@ -96,6 +98,7 @@ func (i *Info) Result(v any) (err error) {
 		if raw, err = json.Marshal(v); err != nil {
 			return Discard(fmt.Errorf("result cannot be encoded: %w", err))
 		}
+		lossy.Check(lossy.Result, i.Kind, v, raw)
 	}
 	if err := i.setResult(raw); err != nil {
 		return Discard(err)

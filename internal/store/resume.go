@@ -1,37 +1,55 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/lossy"
 )
 
 // This file has what a handler calls to go on where it was. saved.go has the data.
 
-// ErrMove ends an attempt after a save, so that the job goes on in a new one.
-var ErrMove error = &handlerResult{verb: OutcomeRelease, err: errors.New("the job moves, and goes on from its saved values")}
-
-// errMoveAtStop is ErrMove because of a drain or a stop.
-var errMoveAtStop = &handlerResult{verb: OutcomeRelease, err: ErrMove, stopped: true}
-
-// Mover tells Save whether a running job must move.
-type Mover interface {
-	Leaves() bool   // the node drains or stops
-	HalfOver() bool // half of the attempt's time has passed
-}
-
-// SetMover must be called before the handler starts. Without it the job never moves.
-func SetMover(c *Claim, m Mover) { c.mover = m }
-
 // resuming is what an attempt knows of its values. It is a part of output.
 type resuming struct {
-	used     bool  // Redis may have an entry of the job
-	advanced bool  // the attempt has saved a new value
-	number   int64 // of the last save
-	seen     Saved // at the last read
-	once     map[string]bool
+	used         bool           // Redis may have an entry of the job
+	advanced     bool           // the attempt has saved a new value
+	advancedLate bool           // it has done so after half time
+	renews       bool           // see RenewAtSave
+	number       int64          // of the last save
+	seen         Saved          // at the last read
+	sizes        map[string]int // of the values that the attempt has saved
+
+	once            map[string]bool // the names of its calls
+	openOnces       int             // calls that have started their function, and have not saved yet
+	oncesEnded      chan struct{}   // closed when openOnces is 0 again
+	listingUnstored sync.Mutex
+
+	move       error // the job must move, so no further Once starts
+	hasSkipped bool  // a Once has returned move
+	wait       error // that WaitFor has returned
+	besideWait map[string]endedOnce
+	awaited    map[string]bool
+	warnings   map[string]bool
+}
+
+// warn writes to the logs of the job and of its runner, once in an attempt.
+func (c *Claim) warn(text string) {
+	var isRepeat bool
+	c.change(func(o *output) { isRepeat = o.warnings[text]; put(&o.warnings, text, true) })
+	if isRepeat {
+		return
+	}
+	if _, isTest := c.runner.(TestRunner); !isTest { // a test may compare the job's log
+		c.Log("warning: " + text)
+	}
+	if c.runner != nil {
+		c.runner.Warn(text)
+	}
 }
 
 // saveCall is how long one call to Redis may take. After the end of its context a handler gets lastSaveCall.
@@ -116,40 +134,48 @@ func decodeValue(what, name string, raw []byte, v any) error {
 //
 // Return its error from the handler. If the node drains or stops, or half of the job's timeout has
 // passed, Save stores the value and returns ErrMove. The job then runs again and can Load the
-// value. That does not count against its attempts.
+// value. That does not count against its attempts. While a Once runs, Save does not move the job.
 func (i *Info) Save(ctx context.Context, name string, v any) error {
+	isNew, err := i.save(ctx, name, v)
+	c := i.claim
+	if err != nil || c == nil {
+		return err
+	}
+	c.change(func(o *output) {
+		if err = c.situation(o).afterSave(isNew); err != nil {
+			o.move = err
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return c.moveInTest(ctx, isNew)
+}
+
+// save is Save without a move.
+func (i *Info) save(ctx context.Context, name string, v any) (isNew bool, _ error) {
 	value, err := encodeValue(v, errValuesSize)
 	if err != nil {
-		return Discard(fmt.Errorf("save %s: %w", Shorten(name, 120), err))
+		return false, Discard(fmt.Errorf("save %s: %w", Shorten(name, 120), err))
 	}
+	lossy.Check(lossy.Saved, name, v, value)
 	c := i.claim
 	if c == nil {
-		return nil
+		return false, nil
 	}
 	var number int64
 	c.change(func(o *output) { o.number++; o.used, number = true, o.number })
-	var isNew bool
 	err = c.insist(ctx, func(ctx context.Context) (ack Ack, err error) {
 		isNew, ack, err = c.store.Save(ctx, c.Queue, c.ID, c.token, number, name, value)
 		return ack, err
 	})
 	if isNew {
-		c.change(func(o *output) { o.advanced = true })
+		c.change(func(o *output) {
+			put(&o.sizes, name, len(value))
+			c.noteNewValue(o)
+		})
 	}
-	switch {
-	case err != nil || !c.mayMove():
-		return err
-	case c.mover.Leaves():
-		return errMoveAtStop
-	case isNew && c.mover.HalfOver():
-		return ErrMove
-	}
-	return nil
-}
-
-// mayMove reports whether another attempt could start.
-func (c *Claim) mayMove() bool {
-	return c.mover != nil && c.MaxAttempts != 1 && (c.header.Expires == 0 || c.Now().Before(c.DueAt.Add(c.header.Expires)))
+	return isNew, err
 }
 
 // WaitFor decodes the signal with this name into v, which may be nil. came is false if the timeout
@@ -159,14 +185,43 @@ func (c *Claim) mayMove() bool {
 // and the handler starts again when the signal comes or the time is over. That spends no attempt.
 func (i *Info) WaitFor(ctx context.Context, name string, timeout time.Duration, v any) (came bool, err error) {
 	s, err := i.read(ctx)
-	switch signal := s.Signals[name]; {
-	case err != nil || string(signal) == "null":
+	if err != nil {
 		return false, err
-	case signal == nil:
-		return false, Wait(name, timeout)
-	default:
-		return true, decodeValue("signal", name, signal, v)
 	}
+	signal := s.Signals[name]
+	if signal == nil {
+		err = Wait(name, timeout)
+	}
+	if i.claim != nil {
+		i.claim.noteWait(ctx, name, err)
+	}
+	if signal == nil || string(signal) == "null" {
+		return false, err
+	}
+	return true, decodeValue("signal", name, signal, v)
+}
+
+// noteWait warns of waits that do not work as they look. wait is the error that ends the attempt, or nil.
+func (c *Claim) noteWait(ctx context.Context, name string, wait error) {
+	var isRepeat, isSecond bool
+	c.change(func(o *output) {
+		isRepeat, isSecond = o.awaited[name], wait != nil && o.wait != nil
+		put(&o.awaited, name, true)
+		o.wait = cmp.Or(o.wait, wait)
+	})
+	if isRepeat {
+		c.warn("the job waits twice for " + name + ", and gets the same answer: use a new name for each wait, or Save and Snooze in a loop")
+	} else if isSecond {
+		c.warn("the wait for " + name + " began beside another one, but a job waits for one name at a time")
+	}
+	if wait != nil {
+		c.awaitOnces(ctx)
+	}
+}
+
+func isWait(err error) bool {
+	o, ok := errors.AsType[*handlerResult](err)
+	return ok && o.signal != ""
 }
 
 // Wait is the error of a handler that opens a wait for a signal.
@@ -194,25 +249,6 @@ func (c *Claim) waits(node string, wait *handlerResult) *Result {
 		result.tries = t.String()
 	}
 	return result
-}
-
-// Once calls f unless the job has saved a value under this name, and saves its result. See queue.Once.
-func Once[T any](ctx context.Context, job Attempt, name string, f func(context.Context) (T, error)) (v T, err error) {
-	i, twice := job.info(), false
-	i.change(func(o *output) { twice = o.once[name]; put(&o.once, name, true) })
-	if twice {
-		return v, Discard(fmt.Errorf("once %s: an attempt can use a name only once; in a loop, add the number of the item%w", name, BadInput))
-	}
-	found, err := i.Load(ctx, name, &v)
-	if err == nil && !found {
-		if v, err = f(ctx); err == nil {
-			return v, i.Save(ctx, name, v)
-		}
-	}
-	if err != nil { // the handler may try again
-		i.change(func(o *output) { delete(o.once, name) })
-	}
-	return v, err
 }
 
 // HasSaved reports whether the job may have had values or signals when it was claimed.
@@ -264,7 +300,8 @@ func Refresh(ctx context.Context, c *Claim) error {
 	}
 	s := ParseSaved(text)
 	if advanced := s.advanced == c.Fence; advanced || c.header.Saved { // else the entry may be that of another job
-		c.change(func(o *output) { o.seen, o.advanced = s, advanced })
+		isLate := advanced && s.written.Sub(time.UnixMilli(StartOf(c))) >= c.Timeout/2
+		c.change(func(o *output) { o.seen, o.advanced, o.advancedLate = s, advanced, isLate })
 	}
 	return nil
 }

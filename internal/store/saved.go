@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/lossy"
 )
 
 // The hash saved has the values, waits and signals of jobs, by id. The first line of an entry is
@@ -109,6 +111,7 @@ func put[V any](m *map[string]V, name string, v V) {
 
 var (
 	errTooManyNames = fmt.Errorf("a job can have %d names of values and signals%w", MaxNames, BadInput)
+	errAddsJobs     = fmt.Errorf("a step with adds_to cannot save: the jobs that it has added would be lost when it goes on%w", BadInput)
 	errNameOfBoth   = fmt.Errorf("this name is used for both a value and a signal%w", BadInput)
 	errValuesSize   = fmt.Errorf("the values of a job are over the limit of %d KiB: store the data elsewhere and save its key%w", MaxSaved>>10, silent{ErrTooLarge})
 	errSignalsSize  = fmt.Errorf("the signals of a job are over the limit of %d KiB: store the data elsewhere and send its key%w", MaxSaved>>10, silent{ErrTooLarge})
@@ -117,8 +120,7 @@ var (
 // saveRefusals and signalRefusals are the letters of save.lua and signal.lua that store nothing.
 var (
 	saveRefusals = map[string]error{
-		"W": errNameOfBoth, "F": errValuesSize, "M": errTooManyNames,
-		"A": fmt.Errorf("a step with adds_to cannot save: the jobs that it has added would be lost when it goes on%w", BadInput),
+		"W": errNameOfBoth, "F": errValuesSize, "M": errTooManyNames, "A": errAddsJobs,
 	}
 	signalRefusals = map[string]error{
 		"F": errSignalsSize, "M": errTooManyNames,
@@ -193,6 +195,7 @@ func (c *Store) Signal(ctx context.Context, queue, id, name string, v any) error
 		err = fmt.Errorf("a signal cannot be null, which stands for a timeout%w", BadInput)
 	}
 	if err = cmp.Or(CheckName("name", name), err); err == nil {
+		lossy.Check(lossy.Signal, name, v, line)
 		var r Reply
 		if r, err = c.sendSignal(ctx, queue, id, name, line); err != nil {
 			return Wrap("signal "+name, queue, id, err)

@@ -108,6 +108,7 @@ func (s *saver) flush() {
 	if s.value = nil; value == nil || s.err != nil {
 		return
 	}
+	store.RenewAtSave(s.job)
 	if err := s.job.Save(s.ctx, s.name, value); err != nil {
 		if s.stop(err); !errors.Is(err, store.ErrMove) { // a program may still save while it stops
 			s.err = err

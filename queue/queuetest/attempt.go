@@ -2,6 +2,7 @@ package queuetest
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -13,34 +14,38 @@ import (
 
 // attempt is a claimed job whose handler is running.
 type attempt struct {
-	space    *Space
-	claim    *queue.Claim
-	deadline time.Time // by the Space's clock
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	stop     context.CancelFunc // of the timeout
-	wake     chan struct{}      // signals that a client ran a command, which may have cancelled the job
-	dropped  atomic.Bool        // Twice has dropped one of its saves
+	context.Context // of the handler
+	space           *Space
+	claim           *queue.Claim
+	deadline        time.Time // by the Space's clock
+	cancel          context.CancelCauseFunc
+	stop            context.CancelFunc // of the timeout
+	wake            chan struct{}      // signals that a client ran a command, which may have cancelled the job
+	dropped         atomic.Bool        // Twice has dropped one of its saves
 }
 
 func (s *Space) begin(ctx context.Context, c *queue.Claim) *attempt {
 	a := &attempt{space: s, claim: c, deadline: s.Now().Add(c.Timeout), wake: make(chan struct{}, 1)}
-	store.SetMover(c, a)
+	store.SetRunner(c, a)
 	ctx, a.cancel = context.WithCancelCause(ctx)
-	a.ctx, a.stop = context.WithTimeoutCause(ctx, c.Timeout, queue.ErrTimeout)
+	a.Context, a.stop = context.WithTimeoutCause(ctx, c.Timeout, queue.ErrTimeout)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.attempts[a] = true
 	return a
 }
 
-// Leaves implements store.Mover.
-func (a *attempt) Leaves() bool { return false }
+// Timing implements store.Runner, by the Space's clock.
+func (a *attempt) Timing() store.Timing { return store.Timing{Left: a.deadline.Sub(a.space.Now())} }
 
-// HalfOver implements store.Mover, by the Space's clock.
-func (a *attempt) HalfOver() bool {
-	return a.space.moveAtSave || a.deadline.Sub(a.space.Now()) <= a.claim.Timeout/2
-}
+// Renew implements store.Runner.
+func (a *attempt) Renew() { a.deadline = a.space.Now().Add(a.claim.Timeout) }
+
+// Warn implements store.Runner.
+func (a *attempt) Warn(text string) { slog.Warn("kelpie: "+text, "kind", a.claim.Kind) }
+
+// MovesAtSave implements store.TestRunner.
+func (a *attempt) MovesAtSave() bool { return a.space.moveAtSave }
 
 func (s *Space) free(a *attempt) {
 	s.mu.Lock()
@@ -75,18 +80,18 @@ func (s *Space) sendReports() {
 // await waits for the handler and passes a cancellation on to it. If the handler ignores the
 // end of its context, await decides the result without it.
 func (s *Space) await(ctx context.Context, a *attempt, ended <-chan error) (_ *store.Result, returned, err error) {
-	over := a.ctx.Done()
+	over := a.Context.Done()
 	var late <-chan time.Time
 	for {
 		select {
 		case returned := <-ended:
-			return a.claim.Judge(nodeName, context.Cause(a.ctx), returned), returned, nil
+			return a.claim.Judge(nodeName, context.Cause(a.Context), returned), returned, nil
 		case <-over:
 			over = nil
 			late = time.After(store.Overrun)
 		case <-late:
 			late = nil
-			if left := a.claim.JudgeOverrun(nodeName, context.Cause(a.ctx)); left != nil {
+			if left := a.claim.JudgeOverrun(nodeName, context.Cause(a.Context)); left != nil {
 				return left, left.Err, nil
 			}
 		case <-a.wake:

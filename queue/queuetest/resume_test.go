@@ -91,7 +91,7 @@ func TestAJobGoesOnFromEachSave(t *testing.T) {
 
 func TestAJobMovesAtANewValueAfterHalfOfItsTimeout(t *testing.T) {
 	t.Parallel()
-	for expires, want := range map[time.Duration]error{0: queue.ErrMove, time.Nanosecond: nil} {
+	for _, expires := range []time.Duration{0, time.Nanosecond} {
 		s := New(t)
 		buy(t, s, 0, queue.JobOptions{Timeout: time.Hour, Expires: expires})
 		o := Work(t, s, purchase, func(ctx context.Context, j *queue.Job[int]) error {
@@ -102,7 +102,7 @@ func TestAJobMovesAtANewValueAfterHalfOfItsTimeout(t *testing.T) {
 			}
 			return j.Save(ctx, "item", 2)
 		})
-		if o.Err != want {
+		if o.Err != queue.ErrMove {
 			t.Errorf("expires %v: %v", expires, o)
 		}
 	}

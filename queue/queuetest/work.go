@@ -218,7 +218,7 @@ func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.H
 	a := s.begin(t.Context(), c)
 	defer s.free(a)
 	ended := make(chan error, 1) // buffered, so that an abandoned handler can finish
-	go c.Run(a.ctx, h, func(err error) { ended <- err })
+	go c.Run(a.Context, h, func(err error) { ended <- err })
 	result, returned, err := s.await(ctx, a, ended)
 	if err != nil {
 		return nil, err

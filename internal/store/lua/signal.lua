@@ -32,7 +32,7 @@ call('HSET', saved, id, stamped(others) .. '\n' .. name .. ' ! ' .. value)
 if new_body then call('HSET', jobs, id, new_body) end
 if not marked then call('HSET', meta, 'saves', '1') end
 if entry then note(entry, 'signal', id, name, 'came') end
-if place == delayed and floor(score) == deadline then -- any other delay, such as a backoff, goes on
+if place == delayed and deadline then -- also if its due time was changed
   promote_due({id, score})
   write_moves()
   ring(paused, limit, running)

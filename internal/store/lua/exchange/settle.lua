@@ -77,6 +77,7 @@ local function move_unfinished(queue, id, announced, is_unique)
     queue.ranked = true
     admit_first(id, outcome.class_)
     if outcome.record then note_interrupted(queue, id, outcome.record) end
+    if verb == VERB_RELEASE and saved and queue.saves then end_expiry_if_moved(id) end
     return 'waiting'
   end
   -- The rest is delayed: VERB_RETRY, VERB_SNOOZE, VERB_UNSERVED and VERB_STALL.

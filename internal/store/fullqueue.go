@@ -1,0 +1,25 @@
+package store
+
+import (
+	"errors"
+	"math/rand/v2"
+	"regexp"
+	"time"
+)
+
+// A handler that fails because its enqueue met a full queue is retried late, so that the queue can
+// empty. It is not snoozed: jobs that feed their own full queue would never end, and each run would
+// repeat the enqueues that found room.
+
+// fullQueueText finds the message of the library and the API, or that of kelpie enqueue.
+var fullQueueText = regexp.MustCompile(`enqueue in queue .*the queue is full|queue \S+ is full\s.*kelpie queues limit`)
+
+// metFullQueue also reads the text, which is all that pull workers and programs report.
+func metFullQueue(err error) bool {
+	return errors.Is(err, ErrQueueFull) || fullQueueText.MatchString(text(err))
+}
+
+// fullQueueDelay is random, so that the jobs do not all return at once.
+func fullQueueDelay(attempt int) time.Duration {
+	return time.Duration(attempt) * (time.Minute + rand.N(9*time.Minute))
+}

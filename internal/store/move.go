@@ -1,0 +1,139 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+)
+
+// This file decides when a job moves: its attempt ends without a failure, and a new one goes on from
+// the saved values. The clients have the same rule. clients/conformance/moves.json has the cases.
+
+// ErrMove ends an attempt between two steps, so that the job goes on in a new one.
+var ErrMove error = &handlerResult{verb: OutcomeRelease, err: errors.New("the job moves, and goes on from its saved values")}
+
+// errMoveAtStop is ErrMove because of a drain or a stop.
+var errMoveAtStop = &handlerResult{verb: OutcomeRelease, err: ErrMove, stopped: true}
+
+// Runner is the node or the test that runs an attempt. Its context is that of the attempt.
+type Runner interface {
+	context.Context
+	Timing() Timing
+	Renew()           // starts the timeout again
+	Warn(text string) // in the runner's own log
+}
+
+// TestRunner is a Runner in a user's test. It refuses a result of Once that cannot be stored.
+type TestRunner interface {
+	MovesAtSave() bool // the job moves after each new value, also that of a Once
+}
+
+// SetRunner must be called before the handler starts. Without it the job never moves.
+func SetRunner(c *Claim, r Runner) { c.runner = r }
+
+// RenewAtSave makes each new value start the timeout again, so the job never reaches half time. That is
+// for programs. A Go handler cannot have it: contexts and streams copy its deadline.
+func RenewAtSave(a Attempt) { a.info().change(func(o *output) { o.renews = true }) }
+
+// Timing says how much time an attempt has.
+type Timing struct {
+	Age       time.Duration
+	Left      time.Duration // until its timeout
+	IsLeaving bool          // the node drains or stops
+	GraceLeft time.Duration // until a stop ends the handler; all of it before a stop
+}
+
+// situation is all that decides about a move.
+type situation struct {
+	Timing
+	timeout     time.Duration
+	mayMove     bool // another attempt could start
+	hasAdvanced bool
+	isOnceOpen  bool
+}
+
+func (c *Claim) situation(o *output) situation {
+	if c.runner == nil {
+		return situation{}
+	}
+	return situation{Timing: c.runner.Timing(), timeout: c.Timeout, mayMove: c.MaxAttempts != 1, hasAdvanced: o.advanced, isOnceOpen: o.openOnces > 0}
+}
+
+func (s situation) isPastHalfTime() bool { return s.Left <= s.timeout/2 }
+
+// afterSave returns the move that follows a save, or nil.
+func (s situation) afterSave(isNew bool) error {
+	if s.isOnceOpen {
+		return nil
+	}
+	return s.moveIf(s.IsLeaving || isNew && s.isPastHalfTime())
+}
+
+// beforeOnce returns the move that comes in place of the function of a Once, or nil. At a stop the
+// age of the attempt is the guess for the time that it still needs, so a short job finishes.
+func (s situation) beforeOnce(isNested bool) error {
+	if isNested || !s.hasAdvanced {
+		return nil
+	}
+	return s.moveIf(s.isPastHalfTime() || s.IsLeaving && s.Age > s.GraceLeft)
+}
+
+func (s situation) moveIf(isTimeShort bool) error {
+	switch {
+	case !isTimeShort || !s.mayMove:
+		return nil
+	case s.IsLeaving:
+		return errMoveAtStop
+	}
+	return ErrMove
+}
+
+// noteNewValue is called when Redis has stored a new value.
+func (c *Claim) noteNewValue(o *output) {
+	if o.renews && c.situation(o).mayMove {
+		c.runner.Renew()
+	}
+	s := c.situation(o)
+	o.advanced, o.advancedLate = true, s.mayMove && s.isPastHalfTime()
+}
+
+// hasMissedMove reports whether the attempt has saved a new value after half time. If it then times
+// out, a Once has kept it from moving. So that timeout is a move, and no failure.
+func (c *Claim) hasMissedMove() (missed bool) {
+	if c.output.Load() != nil && c.MaxAttempts != 1 {
+		c.change(func(o *output) { missed = o.advancedLate })
+	}
+	return missed
+}
+
+// moveInTest returns ErrMove if a test has asked for a move after each new value.
+func (c *Claim) moveInTest(ctx context.Context, isNew bool) error {
+	if test, ok := c.runner.(TestRunner); !ok || !isNew || !test.MovesAtSave() || c.MaxAttempts == 1 {
+		return nil
+	}
+	c.change(func(o *output) { o.move = ErrMove })
+	c.awaitOnces(ctx)
+	return ErrMove
+}
+
+// afterHandler returns the error that counts in place of a handler's own. If a Once has not called
+// its function because of a move, the job must neither complete nor wait.
+func (c *Claim) afterHandler(err error) error {
+	var move, failure error
+	var hasSkipped bool
+	c.change(func(o *output) { move, hasSkipped, failure = o.move, o.hasSkipped, o.hiddenFailure() })
+	if failure != nil && isWait(err) {
+		return failure
+	}
+	if move == nil || errors.Is(err, ErrMove) {
+		return err
+	}
+	if err == nil {
+		c.warn("the handler went on after its job had moved: return each error of Save and Once")
+	}
+	if hasSkipped && (err == nil || isWait(err)) || err != nil && strings.Contains(text(err), ErrMove.Error()) { // wrapped with %v
+		return move
+	}
+	return err
+}
