@@ -13,7 +13,7 @@ from opentelemetry.sdk.trace import TracerProvider
 
 import kelpie
 from kelpie._attempt import Outcome, run, without_hold
-from kelpie._job import stop
+from kelpie._ending import stop
 from kelpie.testing import Recorder
 
 

@@ -18,6 +18,7 @@ from collections.abc import (
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
+from ._check import log_change
 from ._client import Backend, Client, FlowFile, segment
 from ._errors import BatchError, KelpieError, NotFound
 from ._flow import FlowHandle, FlowInfo, FlowState, flow_pages
@@ -207,7 +208,10 @@ class App:
         if handler := self._handlers.get(kind):
             handler.warn_of_payload(None if payload is NO_PAYLOAD else payload)
         trace, hooks = current_traceparent(), self._hooks.on_enqueue
-        return new_request(kind, payload, fields, trace, keeps_result(fields), hooks=hooks)
+        request = new_request(kind, payload, fields, trace, keeps_result(fields), hooks=hooks)
+        if not handler and payload is not NO_PAYLOAD:
+            log_change("the payload of kind", kind, payload)
+        return request
 
     def enqueue(
         self, kind: str, payload: Any = NO_PAYLOAD, **options: Unpack[JobOptions]

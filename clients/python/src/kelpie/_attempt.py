@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from ._codec import encode
 from ._digits import DIGITS
-from ._errors import DecodeError
+from ._errors import DecodeError, full_queue_in
 from ._hooks import Hooks
 from ._job import Discard, Job, RetryIn, Snooze, Stopped, running
 from ._request import Duration, delay_text
@@ -71,6 +71,7 @@ async def arun(
     hooks: Hooks, handler: Handler, job: Job, in_thread: InThread = asyncio.to_thread
 ) -> Outcome:
     """Run any handler. A plain one runs in a thread, so this task must not be cancelled then."""
+    job._task = asyncio.current_task()
     token = running.set(job)
     try:
         try:
@@ -151,7 +152,7 @@ def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
     try:
         job._thread = threading.current_thread()
         if not parent and not hooks.middleware:
-            return _completed(handler, job, handler.fn(**_arguments(handler, job)))
+            return _completed(handler, job, _call_handler(handler, job))
         with contextlib.ExitStack() as stack:
             if parent:
                 stack.enter_context(parent_span(parent))
@@ -159,7 +160,7 @@ def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
                 if not is_async:
                     stack.enter_context(make(job))
             stack.enter_context(_leaving(job))
-            return _completed(handler, job, handler.fn(**_arguments(handler, job)))
+            return _completed(handler, job, _call_handler(handler, job))
         return COMPLETED  # a middleware has swallowed the error
     finally:
         job._thread = None
@@ -168,7 +169,7 @@ def _call(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
 async def _acall(hooks: Hooks, handler: Handler, job: Job, in_thread: InThread) -> Outcome:
     parent = job.traceparent if is_traced() else None
     if handler.is_async and not parent and not hooks.middleware:
-        return _completed(handler, job, await handler.fn(**_arguments(handler, job)))
+        return _completed(handler, job, await _acall_handler(handler, job))
     async with contextlib.AsyncExitStack() as stack:
         if parent:
             stack.enter_context(parent_span(parent))
@@ -179,9 +180,32 @@ async def _acall(hooks: Hooks, handler: Handler, job: Job, in_thread: InThread) 
                 stack.enter_context(make(job))
         stack.enter_context(_leaving(job))
         if handler.is_async:
-            return _completed(handler, job, await handler.fn(**_arguments(handler, job)))
+            return _completed(handler, job, await _acall_handler(handler, job))
         return await in_thread(lambda: _call_for_future(hooks, handler, job))
     return COMPLETED
+
+
+def _call_handler(handler: Handler, job: Job) -> Any:
+    """Its calls of `once` finish here, while the resources of middleware are still open."""
+    has_raised = True
+    try:
+        result = handler.fn(**_arguments(handler, job))
+        has_raised = False
+        return result
+    finally:
+        if job._resume:
+            job._resume.finish(has_raised=has_raised)
+
+
+async def _acall_handler(handler: Handler, job: Job) -> Any:
+    has_raised = True
+    try:
+        result = await handler.fn(**_arguments(handler, job))
+        has_raised = False
+        return result
+    finally:
+        if job._resume:
+            await job._resume.afinish(has_raised=has_raised)
 
 
 def _call_for_future(hooks: Hooks, handler: Handler, job: Job) -> Outcome:
@@ -273,4 +297,7 @@ def _describe(error: BaseException) -> str:
         frames = frames.tb_next
     stack = "".join(traceback.format_exception(type(error), error, frames))
     lines = "\n".join(line[:300] for line in stack.splitlines())
-    return f"{_headline(error)}\n\n{lines[-3000:]}"
+    head, full = _headline(error), full_queue_in(error)
+    if full and str(full) not in head:  # a node finds its own message, and retries the job late
+        head = f"{head:.700}\n{_headline(full):.300}"
+    return f"{head}\n\n{lines[-3000:]}"

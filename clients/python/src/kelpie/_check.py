@@ -1,4 +1,4 @@
-"""Finds out before a job is sent whether its values will arrive as they are."""
+"""Finds out whether a stored value will arrive as it was given."""
 
 from __future__ import annotations
 
@@ -10,9 +10,17 @@ from collections import deque
 from types import FrameType
 from typing import Any, get_args, get_origin
 
-from ._codec import Decoder, as_json
+from ._codec import Decoder, as_json, decoder, unchanged
+from ._errors import DecodeError
+from ._warnings import is_paused, log, take_turn
 
 _PLAIN = (int, bool, type(None))
+_SCALARS = frozenset((*_PLAIN, str, float))
+_USE_TASK = "pass plain JSON, or task.payload(...) of a task with annotations"
+
+
+class CheckedPayload(dict[str, Any]):
+    """A payload that was checked against the annotations of its task."""
 
 
 def is_plain(value: Any) -> bool:
@@ -25,9 +33,46 @@ def change_of(value: Any, decode: Decoder) -> str | None:
     return _change(value, decode(value if is_plain(value) else as_json(value)))
 
 
+def warning_of(value: Any, hint: Any = None) -> str | None:
+    """Like `change_of`, for a value that is already encoded. It raises no error."""
+    try:
+        if hint in (None, type(value)) and _is_json(value):
+            return None
+        return change_of(value, decoder(hint) if hint else unchanged)
+    except Exception as error:
+        return f"it does not fit its type: {cause_of(error)}"
+
+
+def log_change(what: str, name: str, value: Any, remedy: str = _USE_TASK) -> None:
+    """Check a value that is sent to a reader whose types are not known here."""
+    if type(value) is CheckedPayload or is_paused(what, name):
+        return
+    if (change := warning_of(value)) and take_turn(what, name):
+        log.warning("%s %s: %s; %s", what, name, change, remedy)
+
+
+def cause_of(error: Exception) -> str:
+    """The message of another error may quote a value."""
+    return str(error) if isinstance(error, DecodeError | NameError) else type(error).__name__
+
+
+def _is_json(value: Any) -> bool:
+    """Whether a value has only the types of parsed JSON. This is quicker than a round trip."""
+    if type(value) is dict:
+        for key, item in value.items():
+            if type(key) is not str or not (type(item) in _SCALARS or _is_json(item)):
+                return False
+        return True
+    if type(value) is list:
+        return _SCALARS.issuperset(map(type, value)) or all(map(_is_json, value))
+    return type(value) in _SCALARS
+
+
 def _change(sent: Any, got: Any) -> str | None:
     if sent is got:
         return None
+    if type(sent) is CheckedPayload:
+        sent = dict(sent)
     name = type(sent).__name__
     if type(sent) is not type(got):
         if type(sent) is int and type(got) is float and sent == got:  # typing allows it

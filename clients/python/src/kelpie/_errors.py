@@ -108,6 +108,26 @@ class DecodeError(KelpieError):
     """A payload or a result does not fit the annotations of its task."""
 
 
+def full_queue_in(error: BaseException) -> QueueFull | None:
+    """Find a QueueFull in an error, its causes, and the members of a group or a batch."""
+    found: list[object] = [error]
+    seen = set()
+    for one in found:  # the list grows
+        if isinstance(one, QueueFull):
+            return one
+        if isinstance(one, BaseException) and id(one) not in seen:
+            seen.add(id(one))
+            found.append(one.__cause__ if one.__suppress_context__ else one.__context__)
+            found += one.outcomes if isinstance(one, BatchError) else members_of(one)
+    return None
+
+
+def members_of(error: BaseException) -> tuple[BaseException, ...]:
+    """Return the errors of an exception group. Python 3.10 has that class only as a backport."""
+    is_group = any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__)
+    return getattr(error, "exceptions", ()) if is_group else ()
+
+
 _BY_TYPE = {"/problems/job-exists": JobExists, "/problems/flow-exists": FlowExists}
 _BY_STATUS = {
     401: Unauthorized,

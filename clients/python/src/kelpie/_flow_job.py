@@ -6,6 +6,7 @@ import base64
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from ._check import log_change
 from ._codec import encode
 from ._request import check_payload
 
@@ -55,3 +56,4 @@ class Added:
             raise ValueError("one attempt adds at most 10,000 jobs and 1 MiB")
         self._size += len(text)
         self.entries.append(b'{"step":%b,"payload":%b}' % (encode(step), text))
+        log_change("the payload for step", step, payload)

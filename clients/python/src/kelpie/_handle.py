@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
+from ._check import log_change
 from ._client import Backend, Record
 from ._codec import Decoder, encode, unchanged
 from ._digits import DIGITS, decode_exactly
@@ -102,6 +103,7 @@ class JobHandle(Generic[R]):
         ended.
         """
         self._backend.signal(self.queue, self.id, check_name("signal", name), encode(value))
+        log_change("signal", name, value, "send plain JSON, unless wait_for has as_type")
 
     async def asignal(self, name: str, value: Any = True) -> None:
         """Like `signal`, for asyncio."""

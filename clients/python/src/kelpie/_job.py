@@ -8,17 +8,20 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 from ._codec import parse_time
 from ._digits import DIGITS, decode_exactly
 from ._errors import BadInput, DecodeError, KelpieError, NotFound
 from ._flow_job import Added, FlowJob, flow_job, result_of
+from ._moves import Timing
 from ._request import Duration, seconds
 from ._threads import each_in_thread, in_thread, in_wait_thread
 
 if TYPE_CHECKING:
-    from ._saved import Saved
+    import asyncio
+
+    from ._resume import Resume
     from ._task import Enqueuer
 
 R = TypeVar("R")
@@ -38,7 +41,6 @@ _INPUTS_PAUSE = 2  # seconds until a job whose inputs could not be read runs aga
 
 # Stops are rare, so all sleeping handlers share one condition.
 _stops = threading.Condition()
-_NOT_SAVED: Any = object()
 running: ContextVar[Job | None] = ContextVar("kelpie.job", default=None)
 
 
@@ -85,14 +87,17 @@ class Job:
         "_ending",
         "_fields",
         "_hold",
+        "_is_halted",
         "_knows_stop",
         "_read_inputs",
         "_report",
-        "_saved",
+        "_resume",
         "_stop",
+        "_task",
         "_thread",
         "_watches_stop",
     )
+    _is_test = False  # a helper of kelpie.testing runs it
 
     def __init__(self, fields: dict[str, Any], report: Report, read_inputs: ReadInputs) -> None:
         self._fields = fields
@@ -100,12 +105,14 @@ class Job:
         self._read_inputs = read_inputs
         self._added = Added(fields["adds_to"]) if "adds_to" in fields else None
         self._hold = 0.0  # seconds
-        self._saved: Saved | None = None  # few jobs need it
+        self._resume: Resume | None = None  # few jobs need it
         self._ending: bytes | None = None  # the settlement, if the attempt has ended itself
         self._stop = ""
+        self._is_halted = False  # by the worker, and not only by itself
         self._knows_stop = False  # then a return does not mean that the work is done
         self._watches_stop = False  # the handler reads `stopped`, so it will end by itself
         self._thread: threading.Thread | None = None  # while Stopped may be raised in it
+        self._task: asyncio.Task[Any] | None = None  # that runs the attempt, if it needs a loop
 
     def __repr__(self) -> str:
         return f"Job(id={self.id!r}, kind={self.kind!r}, attempt={self.attempt})"
@@ -224,16 +231,18 @@ class Job:
         """Store a value for later attempts. Not for `async def`.
 
         It then raises Stopped if the handler must end, or if the job moves to another worker.
+        The job does not move while a `once` is open. If `load` would not return the value as it
+        is, the job logs a warning.
         """
         self._values().save(name, value)
 
     async def asave(self, name: str, value: Any) -> None:
         """Like `save`, for asyncio."""
-        await in_wait_thread(lambda: self.save(name, value))
+        await self._values().asave(name, value)
 
     def load(self, name: str, default: Any = None, *, as_type: Any = None) -> Any:
         """Return a saved value as `as_type` or the class of `default`. Not for `async def`."""
-        return self._values().load(name, default, as_type)
+        return self._values().saved.load(name, default, as_type)
 
     async def aload(self, name: str, default: Any = None, *, as_type: Any = None) -> Any:
         """Like `load`, for asyncio."""
@@ -243,34 +252,29 @@ class Job:
         """Return the saved result of `fn`, or call it and save its result. Not for `async def`.
 
         A crash before the save repeats `fn`. The result is plain JSON, unless `as_type` is given.
+        If it cannot be stored, this call returns it with a warning, and later attempts get None.
+
+        The job may move before `fn`, but never after it. It first lets the other calls finish.
+        After a move or a wait has ended the attempt, this raises Stopped and does not call `fn`.
         """
-        with self._values().once(name):
-            result: R = self.load(name, _NOT_SAVED, as_type=as_type or Any)
-            if result is _NOT_SAVED:
-                result = self._values().save_result(name, fn(), as_type)
-            return result
+        return cast(R, self._values().once(name, fn, as_type))
 
     async def aonce(self, name: str, fn: Callable[[], Awaitable[R]], *, as_type: Any = None) -> R:
-        """Like `once`, for asyncio."""
-        with self._values().once(name):
-            result: R = await self.aload(name, _NOT_SAVED, as_type=as_type or Any)
-            if result is _NOT_SAVED:
-                new = await fn()
-                result = await in_wait_thread(
-                    lambda: self._values().save_result(name, new, as_type)
-                )
-            return result
+        """Like `once`, for asyncio. A cancel of its task reaches `fn`, but not the save."""
+        return cast(R, await self._values().aonce(name, fn, as_type))
 
     def wait_for(self, name: str, timeout: Duration, *, as_type: Any = None) -> Any:
         """Return a signal, or None if the timeout has passed without it. Not for `async def`.
 
         Until then it raises Stopped, and the job waits without a worker. Its handler starts again.
+        Open calls of `once` finish first. A job waits for one name at a time, and each name has
+        only one answer.
         """
         return self._values().wait_for(name, timeout, as_type)
 
     async def async_wait_for(self, name: str, timeout: Duration, *, as_type: Any = None) -> Any:
         """Like `wait_for`, for asyncio."""
-        return await in_wait_thread(lambda: self.wait_for(name, timeout, as_type=as_type))
+        return await self._values().async_wait_for(name, timeout, as_type)
 
     def add(self, step: str, payload: Any) -> None:
         """Add a job with a `task.payload(...)` to a step in `adds_to`, without waiting.
@@ -311,22 +315,25 @@ class Job:
         """Like `result`, for asyncio."""
         return await in_thread(lambda: self.result(step, task))
 
-    def _values(self) -> Saved:
+    def _values(self) -> Resume:
         with _stops:
-            self._saved = self._saved or self._new_saved()
-            return self._saved
+            self._resume = self._resume or self._new_resume()
+            return self._resume
 
-    # The worker and the Recorder override the next four methods.
+    # The worker and the Recorder override the next five methods.
 
-    def _new_saved(self) -> Saved:
+    def _new_resume(self) -> Resume:
         raise LookupError("only a worker or a Recorder keeps values")
 
     def _advance(self) -> None:
         """Take note that the job has saved a new value."""
 
-    def _move(self, is_new: bool) -> bytes | None:
-        """Return the settlement of a job that must move after a save."""
-        return None
+    def _timing(self) -> Timing:
+        return Timing()
+
+    def _interrupts_test(self) -> bool:
+        """Count a `save` or `once`, and return whether a test ends the attempt after it."""
+        return False
 
     def _has_lost_programs(self) -> bool:
         return False
@@ -373,22 +380,9 @@ def _only(step: str, results: list[R]) -> R:
     return results[0]
 
 
-def stop(job: Job, reason: str) -> None:
-    with _stops:
-        job._stop = reason
-        _stops.notify_all()
-
-
 def await_stop(job: Job, timeout: float) -> None:
     with _stops:
         _stops.wait_for(lambda: job._stop, timeout)
-
-
-def leave(job: Job, settlement: bytes, reason: str) -> NoReturn:
-    """End the attempt with this settlement, also if its handler catches Stopped."""
-    job._ending, job._knows_stop = job._ending or settlement, True
-    stop(job, reason)
-    raise Stopped(reason)
 
 
 def current_job() -> Job:

@@ -6,20 +6,21 @@ import contextlib
 import copy
 import inspect
 import itertools
+import json
 import logging
-import math
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any, NoReturn, TypeAlias
 
-from ._attempt import OLD_NODE_PAUSE, RELEASED, STOPPED, snoozed
-from ._check import change_of, warn
-from ._codec import as_json, decoder, encode
+from ._attempt import OLD_NODE_PAUSE, RELEASED, snoozed
+from ._check import warn, warning_of
+from ._codec import decoder, encode
+from ._ending import leave
 from ._errors import APIError, BadInput, DecodeError, NotFound, TooLarge, Unavailable
-from ._job import Discard, Job, await_stop, leave
-from ._request import Duration, check_name, seconds
+from ._job import Discard, Job, Stopped, await_stop
+from ._request import check_name
 from ._transport import pause_after
+from ._warnings import Warnings, take_turn
 
 log = logging.getLogger("kelpie")
 
@@ -30,99 +31,179 @@ It raises Unavailable if a repeat can help.
 """
 
 MAX_SIZE = 64 << 10
-_WARN_EVERY = 30
+MAX_NAMES = 200
+MISSING: Any = object()
+_NULL = b"null"
+_UNSTORED = "kelpie.unstored"  # lists each `once` that has stored null in place of its result
 
 
 class Saved:
-    """Its methods block. Several threads may call them."""
+    """Its loads and saves block. Several threads may call them."""
 
-    _warned_at = -math.inf  # for all jobs of the process
-
-    def __init__(self, job: Job, call: Call) -> None:
+    def __init__(self, job: Job, call: Call, warnings: Warnings) -> None:
+        self.has_advanced = False  # this attempt has saved a new value
+        self.is_node_leaving = False
         self._job = job
         self._call = call
-        self._lock = threading.Lock()  # saves reach Redis in the order of their numbers
+        self._warnings = warnings
+        self._lock = threading.RLock()  # saves reach Redis in the order of their numbers
         self._numbers = itertools.count(1)
         self._values: dict[str, Any] | None = None  # with the signals, after the first read
         self._signals: set[str] = set()
         self._waits: set[str] = set()
-        self._onces: set[str] = set()
+        self._sizes: dict[str, int] = {}  # of each name; 0 for signals and waits
+        self._reserved: dict[str, int] = {}  # the sizes of results that are still to come
+        self._loads: dict[str, tuple[Any, Any]] = {}  # the last default and as_type of each name
+        self._unloaded: dict[str, Any] = {}  # saved values that only a type can restore
 
     def load(self, name: str, default: Any, as_type: Any) -> Any:
-        values = self._read(name)
-        if name in self._signals or name in self._waits:
-            raise _used_twice(name)
-        if name not in values:
+        value = self._value(name)
+        self._loads[name] = default, as_type
+        if (given := self._unloaded.pop(name, MISSING)) is not MISSING:
+            self._check_value(name, given)
+        if value is MISSING:
             return default
-        if as_type is None and default is not None and values[name] is not None:
-            as_type = int | float if type(default) in (int, float) else type(default)
-        return _decoded(name, values[name], as_type)
+        return _decoded(name, value, _type_of(value, default, as_type))
 
-    def save(self, name: str, value: Any) -> None:
-        job = self._job
-        self._check_save(name)
-        try:
-            size, value = len(encode(value)), as_json(value)
-        except Exception as error:
-            raise Discard(f"the value of {name} is not JSON: {error}") from None
-        if size > MAX_SIZE:
-            raise Discard(f"the value of {name} is too large: {size} bytes, the limit is 64 KiB")
-        if job._has_lost_programs():  # the handler may have taken their end for a success
-            job.check()
-        with self._lock:
-            answer = self._send({"number": next(self._numbers), "name": name, "value": value})
-            if self._values is not None:
-                self._values[name] = value
-        if is_new := answer.get("new", False):
-            job._advance()
-        job.check()
-        if job.max_attempts == 1:
-            return
-        if release := STOPPED if answer.get("move") else job._move(is_new):
-            leave(job, release, "the job moves, and goes on from its saved values")
+    def save(self, name: str, value: Any) -> bool:
+        """Return whether the value is new."""
+        self.check_save(name)
+        is_new = self._write(name, _encoded(name, value))
+        self._unloaded.pop(name, None)
+        if name in self._loads:
+            self._check_value(name, value)
+        elif warning_of(value):
+            self._unloaded[name] = value
+        return is_new
 
-    @contextlib.contextmanager
-    def once(self, name: str) -> Iterator[None]:
-        """Reserve a name. It is free again if its function fails."""
-        self._job.check()
-        self._check_save(name)
-        if name in self._onces:
-            raise Discard(f"the name {name} is in two calls of once: give each its own")
-        self._onces.add(name)
-        try:
-            yield
-        except BaseException:
-            self._onces.remove(name)
-            raise
+    def check_unloaded(self) -> None:
+        """At the end of the handler, warn of the values for which no load has named a type."""
+        for name, value in self._unloaded.copy().items():
+            self._check_value(name, value)
+
+    def reserve(self, name: str) -> None:
+        """Keep room for the smallest result of a `once`, or raise Discard."""
+        if limit := self._limit_for(name, _NULL):
+            raise Discard(
+                f"cannot save {name}: {limit}, so once has not called its function;"
+                " for many items, keep a cursor with save"
+            )
+        self._reserved[name] = len(_NULL)
+
+    def release(self, name: str) -> None:
+        self._reserved.pop(name, None)
+
+    def load_result(self, name: str, as_type: Any) -> Any:
+        """Return the saved result of a `once`, or MISSING."""
+        value = self._value(name)
+        if value is None and name in self._unstored():
+            text = f"once {name} returns None, since an earlier attempt could not store its result"
+            self._warnings.add("null", name, text)
+            return None
+        return value if value is MISSING else _decoded(name, value, as_type)
 
     def save_result(self, name: str, result: Any, as_type: Any) -> Any:
-        """Return the result of a `once` as later attempts will load it."""
+        """Return the result of a `once` as later attempts will load it, if it can be stored."""
         if inspect.iscoroutine(result):
             result.close()
             raise Discard(f"once {name} has an async function: use await job.aonce")
-        self.save(name, result)
-        loaded = _decoded(name, as_json(result), as_type)
-        if as_type is None and (change := change_of(result, decoder(Any))):
-            warn(f"once {name}: {change}; pass as_type")
+        try:
+            is_stored = self._write_result(name, result)
+        except Stopped:
+            if self._job._is_halted:  # the worker may have interrupted the request
+                self._write_result(name, result)
+            raise
+        if not is_stored:
+            return result
+        loaded = _decoded(name, self._value(name), as_type)
+        if change := warning_of(result, as_type):
+            text = f"once {name}: {change}; pass as_type"
+            self._warnings.add("change", name, text)
+            if self._job._is_test and as_type is None:  # a test may expect it
+                with contextlib.suppress(RuntimeWarning):
+                    warn(text)
         return loaded
 
-    def wait_for(self, name: str, timeout: Duration, as_type: Any) -> Any:
-        try:
-            seconds(timeout)
-        except TypeError as error:
-            raise TypeError(f"the timeout of the wait for {name} {error}") from None
+    def load_signal(self, name: str, as_type: Any) -> Any:
+        """Return a signal, None if its wait has timed out, or MISSING."""
         values = self._read(name)
         if name not in values:
-            self._job.check()
-            leave(self._job, snoozed(timeout, signal=name), f"the job waits for the signal {name}")
+            return MISSING
         if name not in self._signals:
             raise _used_twice(name)
         return None if values[name] is None else _decoded(name, values[name], as_type)
 
-    def _check_save(self, name: str) -> None:
+    def check_save(self, name: str) -> None:
         _check_name(name)
         if self._job._fields.get("adds_to"):
             raise Discard("a job with adds_to cannot save: a crash would lose the jobs it added")
+
+    def _check_value(self, name: str, value: Any) -> None:
+        if self._warnings.has("change", name):
+            return
+        default, as_type = self._loads.get(name, (None, None))
+        if change := warning_of(value, _type_of(value, default, as_type)):
+            text = f"save {name}: {change}; pass as_type to load, or save plain JSON"
+            self._warnings.add("change", name, text)
+
+    def _write_result(self, name: str, result: Any) -> bool:
+        """Return False if null is stored in its place."""
+        try:
+            self._write(name, _encoded(name, result))
+            return True
+        except Discard as error:
+            if self._job._is_test:
+                raise
+            cause = str(error)
+        self._write(name, _NULL)
+        text = f"once {name}: later attempts get None: {cause}; return a small JSON value"
+        self._warnings.add("unstored", name, text)
+        with self._lock, contextlib.suppress(Discard):
+            self._write(_UNSTORED, encode([*self._unstored(), name]))
+        return False
+
+    def _unstored(self) -> list[Any]:
+        names = self._read(_UNSTORED).get(_UNSTORED)
+        return names if isinstance(names, list) else []
+
+    def _limit_for(self, name: str, text: bytes) -> str | None:
+        """Name the limit that a value would exceed."""
+        sizes = self._reserved.copy() | self._sizes | {name: len(text)}
+        if len(sizes) > MAX_NAMES:
+            return "a job has at most 200 names"
+        if sum(sizes.values()) > MAX_SIZE:
+            return "a job has at most 64 KiB of values"
+        return None
+
+    def _write(self, name: str, text: bytes) -> bool:
+        job, value = self._job, json.loads(text.decode())
+        if job._has_lost_programs():  # the handler may have taken their end for a success
+            job.check()
+        with self._lock:
+            has_others = self._reserved.copy().keys() - {name}  # the node does not know of them
+            if has_others and (limit := self._limit_for(name, text)):
+                raise Discard(f"cannot save {name}: {limit}")
+            before = self._sizes
+            self._sizes = before | {name: len(text)}  # so no `once` reserves this room meanwhile
+            try:
+                answer = self._send({"number": next(self._numbers), "name": name, "value": value})
+            except Discard:
+                self._sizes = before
+                raise
+            if self._values is not None:
+                self._values[name] = value
+            is_new = bool(answer.get("new"))
+            self.has_advanced |= is_new
+            self.is_node_leaving = bool(answer.get("move"))
+        if is_new:
+            job._advance()
+        return is_new
+
+    def _value(self, name: str) -> Any:
+        values = self._read(name)
+        if name in self._signals or name in self._waits:
+            raise _used_twice(name)
+        return values.get(name, MISSING)
 
     def _read(self, name: str) -> dict[str, Any]:
         _check_name(name)
@@ -132,6 +213,8 @@ class Saved:
                 self._signals = set(answer.get("signals") or ())
                 self._waits = set(answer.get("waits") or ())
                 self._values = dict(answer.get("saved") or {})
+                sizes = {name: _size_of(value) for name, value in self._values.items()}
+                self._sizes = sizes | dict.fromkeys(self._signals | self._waits, 0)
             return self._values
 
     def _send(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -159,8 +242,7 @@ class Saved:
 
     def _snooze(self, error: APIError) -> NoReturn:
         self._job.check()
-        if time.monotonic() - Saved._warned_at > _WARN_EVERY:
-            Saved._warned_at = time.monotonic()
+        if take_turn("no values"):
             why = "this needs a node of release 1.5" if isinstance(error, NotFound) else error
             log.warning("job %s is snoozed, since no node serves its values: %s", self._job.id, why)
         leave(self._job, snoozed(OLD_NODE_PAUSE), "no node serves the values of the job")
@@ -175,6 +257,30 @@ def _check_name(name: str) -> None:
 
 def _used_twice(name: str) -> Discard:
     return Discard(f"the name {name} is used for both a value and a signal")
+
+
+def _encoded(name: str, value: Any) -> bytes:
+    try:
+        text = encode(value)
+    except Exception as error:
+        raise Discard(f"the value of {name} is not JSON: {error}") from None
+    if len(text) > MAX_SIZE:
+        raise Discard(f"the value of {name} is too large: {len(text)} bytes, the limit is 64 KiB")
+    return text
+
+
+def _size_of(value: Any) -> int:
+    try:
+        return len(encode(value))
+    except ValueError:  # another language has saved a number that is too large for a float
+        return len(_NULL)
+
+
+def _type_of(value: Any, default: Any, as_type: Any) -> Any:
+    """Return the type that a load converts a value to."""
+    if as_type is None and default is not None and value is not None:
+        return int | float if type(default) in (int, float) else type(default)
+    return as_type
 
 
 def _decoded(name: str, value: Any, as_type: Any) -> Any:

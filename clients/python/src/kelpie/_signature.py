@@ -11,7 +11,7 @@ from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from ._check import change_of, is_plain, resolve_all, warn
+from ._check import cause_of, change_of, is_plain, resolve_all, warn
 from ._codec import Decoder, as_json, decoder, encode, object_decoder
 from ._digits import decode_exactly
 from ._errors import DecodeError
@@ -101,7 +101,7 @@ class Signature:
         try:
             change = change_of(result, self._decoder(_RESULT))
         except Exception as error:
-            change = f"it does not fit the annotation: {_cause(error)}"
+            change = f"it does not fit the annotation: {cause_of(error)}"
         if change:
             self._warned.add(_RESULT)
             log.warning("task %s: its result: %s", self._kind, change)
@@ -170,11 +170,6 @@ def _unknown_argument(value: Any) -> Any:
     raise DecodeError("the task has no such argument")
 
 
-def _cause(error: Exception) -> str:
-    """The message of another error may quote a value."""
-    return str(error) if isinstance(error, DecodeError | NameError) else type(error).__name__
-
-
 def _refusal(where: str, value: Any, error: Exception) -> Exception:
     try:
         encode(value)
@@ -182,4 +177,4 @@ def _refusal(where: str, value: Any, error: Exception) -> Exception:
         return ValueError(f"{where}: {cause}")
     except TypeError as cause:
         return TypeError(f"{where}: {cause}")
-    return TypeError(f"{where} does not fit its annotation: {_cause(error)}")
+    return TypeError(f"{where} does not fit its annotation: {cause_of(error)}")

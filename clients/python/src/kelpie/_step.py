@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
+from ._check import log_change
 from ._client import FlowFile
 from ._codec import encode
 from ._meta import with_meta
@@ -98,6 +99,8 @@ class Step:
             if handler:
                 handler.check_payload(payload)
             lines.append(encode({"step": name, "payload": payload}))
+            if not handler:
+                log_change("the payload of kind", task, payload)
         return Step(name, b"\n".join(lines), job)
 
 

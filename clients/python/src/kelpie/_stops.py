@@ -34,7 +34,7 @@ class Stops:
         if cause is None:
             return None
         text = f"the order is strict, and an earlier job of group {group} was not stored"
-        return QueueFull(text) if isinstance(cause, QueueFull) else APIError(text)
+        return QueueFull(f"{text}: {cause}") if isinstance(cause, QueueFull) else APIError(text)
 
 
 def _group_of(job: Request[Any]) -> tuple[str, bool]:

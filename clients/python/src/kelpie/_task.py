@@ -6,7 +6,8 @@ import inspect
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
-from ._errors import OutcomeUnknown, Unavailable
+from ._check import CheckedPayload
+from ._errors import OutcomeUnknown, Unavailable, members_of
 from ._handle import JobHandle
 from ._request import (
     JobOptions,
@@ -69,8 +70,8 @@ class Handler(Signature):
         """Whether the job may run again. An outage of the nodes is not the fault of the job."""
         if isinstance(error, (*self._retry_on, Unavailable, OutcomeUnknown)):
             return True
-        is_group = any(cls.__name__ == "BaseExceptionGroup" for cls in type(error).__mro__)
-        return is_group and all(map(self.retries, getattr(error, "exceptions", ())))
+        members = members_of(error)
+        return bool(members) and all(map(self.retries, members))
 
     def attempts_of(self, max_attempts: int) -> int:
         """Return the attempts of a job that was enqueued with so many."""
@@ -108,7 +109,7 @@ class Enqueuer(Generic[P, R]):
 
     def payload(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, Any]:
         """Return the payload for these arguments, for `Step.batch` and `Job.add`."""
-        return self._handler.payload(args, kwargs)
+        return CheckedPayload(self._handler.payload(args, kwargs))
 
     def request(self, /, *args: P.args, **kwargs: P.kwargs) -> Request[R]:
         """Encode a job without sending it, for `enqueue_many`, flows, schedules and `Outbox`."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
 from typing import TypeVar
 
@@ -38,6 +38,10 @@ async def each_in_thread(pages: Iterator[list[T]]) -> AsyncIterator[T]:
             yield item
 
 
-async def in_wait_thread(call: Callable[[], T]) -> T:
+def start_in_wait_thread(call: Callable[[], T]) -> Future[T]:
     """Waits have their own pool, so that they never hold up an enqueue."""
-    return await asyncio.wrap_future(_pool("wait", 1000, os.getpid()).submit(call))
+    return _pool("wait", 1000, os.getpid()).submit(call)
+
+
+async def in_wait_thread(call: Callable[[], T]) -> T:
+    return await asyncio.wrap_future(start_in_wait_thread(call))

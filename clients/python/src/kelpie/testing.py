@@ -25,7 +25,8 @@ from ._codec import as_json, encode
 from ._errors import BadInput, Conflict, FlowExists, JobExists, JobGone, KelpieError, TooLarge
 from ._job import Job, Progress
 from ._request import Request, check_request, tagged
-from ._saved import MAX_SIZE, Saved
+from ._resume import Resume
+from ._saved import MAX_NAMES, MAX_SIZE
 from ._step import Names, step_names
 from ._task import Handler
 from ._testing.jobs import Jobs
@@ -33,8 +34,6 @@ from ._testing.recorded import RecordedJob
 from ._transport import Interrupt
 
 __all__ = ["Jobs", "RecordedJob", "Recorder"]
-
-_MAX_NAMES = 200
 
 
 class Recorder:
@@ -156,6 +155,7 @@ class Recorder:
 class _Attempt(Job):
     """Answers in place of POST /v1/lease/saved."""
 
+    _is_test = True
     recorded: RecordedJob
     saves_left: float
     counts: bool  # if it completes
@@ -163,12 +163,12 @@ class _Attempt(Job):
     dropped: set[str] | None = None
     is_lost = False  # a save was dropped, so nothing more of this run counts
 
-    def _new_saved(self) -> Saved:
-        return Saved(self, lambda request, _: self._answer(request))
+    def _new_resume(self) -> Resume:
+        return Resume(self, lambda request, _: self._answer(request))
 
-    def _move(self, is_new: bool) -> bytes | None:
+    def _interrupts_test(self) -> bool:
         self.saves_left -= 1
-        return STOPPED if self.saves_left <= 0 else None
+        return self.saves_left <= 0 and self.max_attempts != 1
 
     def _answer(self, request: dict[str, Any]) -> Record:
         job = self.recorded
@@ -189,7 +189,7 @@ class _Attempt(Job):
 
 
 def _within_limits(values: dict[str, Any], others: dict[str, Any]) -> dict[str, Any]:
-    if len(values) + len(others) > _MAX_NAMES:
+    if len(values) + len(others) > MAX_NAMES:
         raise BadInput("a job has at most 200 names", 422)
     if sum(len(encode(value)) for value in values.values()) > MAX_SIZE:
         raise TooLarge("a job has at most 64 KiB of values, and 64 KiB of signals", 413)

@@ -16,7 +16,7 @@ from .._client import ENDED, Record
 from .._codec import encode
 from .._errors import JobDead, JobGone, KelpieError
 from .._job import Job, Progress, TimedOut
-from .._saved import Saved
+from .._resume import Resume
 from .._transport import Interrupt
 from .._worker.api import LeaseAPI
 from .node import TestNode
@@ -44,10 +44,11 @@ def _update(found: RecordedJob, job: Record) -> None:
 
 
 class _Attempt(Job):
+    _is_test = True
     node: TestNode
 
-    def _new_saved(self) -> Saved:
-        return Saved(self, self.node.saved)
+    def _new_resume(self) -> Resume:
+        return Resume(self, self.node.saved)
 
 
 class Drain:

@@ -69,3 +69,4 @@ class Setup:
     concurrency: int
     max_memory: int | None
     preload: bool
+    grace: float

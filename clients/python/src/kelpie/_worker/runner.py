@@ -52,7 +52,7 @@ class Runner:
         self._pipe = pipe
         self._marks = marks
         self._outbox = Outbox(pipe)
-        self._host = Host(app._client.saved, self._outbox.note)
+        self._host = Host(app._client.saved, self._outbox.note, setup.grace)
         self._jobs: dict[int, RunningJob] = {}  # by cell
         self._lock = threading.Lock()  # for the next two
         self._waiting: deque[RunningJob] = deque()
@@ -108,7 +108,8 @@ class Runner:
                 self._note_alive(False)
                 self._loop.call_soon_threadsafe(self._note_alive, True)
             elif verb == "drain":
-                self._draining = self._host.is_stopping = True
+                self._draining = True
+                self._host.stopped_at = monotonic()
             elif verb == "exit":
                 self._loop.call_soon_threadsafe(self._exit.set)
 

@@ -10,9 +10,11 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from .._attempt import RELEASED, STOPPED
-from .._job import Job, Stopped, running, stop
-from .._saved import Call, Saved
+from .._ending import stop
+from .._job import Job, Stopped, running
+from .._moves import Timing
+from .._resume import Resume
+from .._saved import Call
 from .._task import Handler
 from . import programs, stacks
 from .lease import timeout_of
@@ -28,7 +30,8 @@ class Host:
 
     call_saved: Call
     note: Callable[[str, object], None]  # to the parent
-    is_stopping: bool = False  # the whole worker, not only this process
+    grace: float
+    stopped_at: float | None = None  # the whole worker, not only this process
 
 
 class RunningJob(Job):
@@ -83,22 +86,23 @@ class RunningJob(Job):
         started: Started = self.started or vars(self).setdefault("started", Started())  # atomic
         return started
 
-    def _new_saved(self) -> Saved:
-        return Saved(self, self.host.call_saved)
+    def _new_resume(self) -> Resume:
+        return Resume(self, self.host.call_saved)
 
     def _advance(self) -> None:
         if self._fields.get("suspect"):
             self.host.note("advanced", self.cell)
 
-    def _move(self, is_new: bool) -> bytes | None:
-        if self.host.is_stopping:
-            return STOPPED
-        spent = time.monotonic() - self.started_at
+    def _timing(self) -> Timing:
+        host, now = self.host, time.monotonic()
+        age = now - self.started_at
         if "options" in self._fields:
-            left = timeout_of(self._fields["options"]) - spent
+            timeout = timeout_of(self._fields["options"])
         else:  # before release 1.5 only the clock of the node tells
-            left = self.deadline.timestamp() - time.time()
-        return RELEASED if is_new and spent >= left else None
+            timeout = age + self.deadline.timestamp() - time.time()
+        if host.stopped_at is None:
+            return Timing(age, timeout, host.grace)
+        return Timing(age, timeout, host.stopped_at + host.grace - now, is_leaving=True)
 
     def _has_lost_programs(self) -> bool:
         return self.started is not None and self.started.has_lost_some

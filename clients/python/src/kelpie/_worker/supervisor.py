@@ -125,7 +125,7 @@ class Worker:
             raise ValueError("; ".join(broken))
         self._health = health and _health_address(health)
         self._ahead = ahead
-        self._setup = Setup(self._target, concurrency, max_memory, preload)
+        self._setup = Setup(self._target, concurrency, max_memory, preload, self._grace)
         self._ledger = Ledger(concurrency, processes, max_jobs_per_process)
         self._children: list[Process] = []
         self._ending: dict[Process, float] = {}  # children that we end, with the time of the kill

@@ -1,0 +1,40 @@
+"""A lock and a condition that both threads and coroutines can wait for."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+
+
+class Monitor:
+    """A coroutine waits without a thread. So waiting calls never take the threads of saves."""
+
+    def __init__(self) -> None:
+        self.lock = threading.RLock()
+        self._change: Future[None] | None = None
+
+    def notify(self) -> None:
+        with self.lock:
+            change, self._change = self._change, None
+            if change:
+                change.set_result(None)
+
+    def wait(self, is_ready: Callable[[], bool]) -> None:
+        """Call `is_ready` with the lock, now and after each `notify`, until it returns True."""
+        while change := self._next_change(is_ready):
+            change.result()
+
+    async def async_wait(self, is_ready: Callable[[], bool]) -> None:
+        while change := self._next_change(is_ready):
+            await asyncio.wrap_future(change)
+
+    def _next_change(self, is_ready: Callable[[], bool]) -> Future[None] | None:
+        with self.lock:
+            if is_ready():
+                return None
+            if not self._change:
+                self._change = Future()
+                self._change.set_running_or_notify_cancel()  # so no waiter can cancel it
+            return self._change

@@ -1,0 +1,261 @@
+"""The ends of an attempt that uses `once`, its room, and its warnings."""
+
+import asyncio
+import contextlib
+import functools
+import re
+import threading
+import uuid
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import date
+from typing import Any
+
+import pytest
+from attempts import TIMEOUT, Attempt, Attempts
+from programs import PATIENCE
+
+import kelpie
+from kelpie._ending import stop
+from kelpie.testing import Recorder
+
+pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
+DAY = date(2030, 1, 2)
+
+
+@pytest.fixture
+def attempts(node: str) -> Attempts:
+    return Attempts(kelpie.App(node, token=""), uuid.uuid4().hex)
+
+
+async def one() -> int:
+    await asyncio.sleep(0)
+    return 1
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_wait_lets_a_parallel_chain_finish(attempts: Attempts, order: int) -> None:
+    async def handler(job: Attempt) -> None:
+        async def chain() -> None:
+            await job.aonce("draft", one)
+            await job.aonce("ask", one)
+
+        await asyncio.gather(*[chain(), job.async_wait_for("approved", 60)][::order])
+
+    assert attempts.run(handler)["signal"] == "approved"
+    assert (attempts.saved(), attempts.lines) == ({"draft": 1, "ask": 1}, [])
+
+
+def test_a_wait_in_a_once_ends_the_attempt_and_no_undo_runs(attempts: Attempts) -> None:
+    refunds: list[int] = []
+
+    def handler(job: Attempt) -> None:
+        try:
+            job.once("ship", lambda: job.wait_for("approved", 60))
+        except BaseException:
+            job.once("refund", lambda: refunds.append(1))
+            raise
+
+    assert attempts.run(handler)["signal"] == "approved"
+    assert (refunds, attempts.lines) == ([], [])
+
+
+@pytest.mark.parametrize(
+    ("error", "outcome"),
+    [(kelpie.Snooze(60), "snoozed"), (kelpie.Discard(), "dead"), (OSError(), "failed")],
+)
+def test_an_error_lets_a_once_finish(attempts: Attempts, error: Exception, outcome: str) -> None:
+    async def fail() -> None:
+        raise error
+
+    async def handler(job: Attempt) -> None:
+        await asyncio.gather(job.aonce("a", lambda: job.aonce("b", one)), fail())
+
+    assert attempts.run(handler)["outcome"] == outcome
+    assert attempts.saved() == {"a": 1, "b": 1}
+
+
+def test_a_cancelled_task_saves_its_result(attempts: Attempts) -> None:
+    async def handler(job: Attempt) -> None:
+        async def pay() -> int:
+            task.cancel()
+            return 7
+
+        task = asyncio.create_task(job.aonce("pay", pay))
+        await asyncio.wait([task])
+        assert await job.aonce("pay", one) == 7
+
+    assert attempts.run(handler) == {"outcome": "completed"}
+
+
+def test_a_stop_ends_the_waits_for_a_function_that_hangs(attempts: Attempts) -> None:
+    async def handler(job: Attempt) -> None:
+        async def hang() -> None:
+            await job.asave("page", 1)
+            job.now = TIMEOUT / 2
+            job.has_decided.clear()
+            is_late.set()
+            await asyncio.to_thread(job.has_decided.wait, PATIENCE)
+            stop(job, "the time is over")
+            await asyncio.Event().wait()
+
+        async def move() -> None:
+            await is_late.wait()
+            await job.aonce("next", one)
+
+        is_late = asyncio.Event()
+        await asyncio.gather(job.aonce("hang", hang), move())
+
+    attempts.run(handler)
+    assert (attempts.last._ending, attempts.saved()) == (None, {"page": 1})
+
+
+def test_a_once_in_a_pool_does_not_wait_for_its_parent_in_another(attempts: Attempts) -> None:
+    def handler(job: Attempt) -> None:
+        def parent() -> int:
+            job.save("page", 1)
+            job.now = TIMEOUT / 2
+            return inner.submit(job.once, "child", threading.get_ident).result()
+
+        with ThreadPoolExecutor() as outer, ThreadPoolExecutor() as inner:
+            outer.submit(job.once, "parent", parent).result()
+
+    assert attempts.run(handler) == {"outcome": "completed"}
+
+
+@pytest.mark.parametrize(("size", "calls"), [(1, 199), (65536 - 2 - 11, 2)])
+def test_without_room_no_function_is_called(attempts: Attempts, size: int, calls: int) -> None:
+    sent: list[int] = []
+
+    async def send() -> None:
+        sent.append(1)
+
+    async def handler(job: Attempt) -> None:
+        await job.asave("text", "x" * size)
+        await asyncio.gather(*(job.aonce(f"mail{n}", send) for n in range(205)))
+
+    settlement = attempts.run(handler)
+    assert "keep a cursor with save" in settlement["error"]
+    assert (settlement["outcome"], len(sent), len(attempts.saved())) == ("dead", calls, calls + 1)
+
+
+@pytest.mark.parametrize(
+    "result", [object(), "x" * 70000, "x" * 40000], ids=["type", "size", "room"]
+)
+def test_null_replaces_a_result_that_cannot_be_stored(attempts: Attempts, result: Any) -> None:
+    got = []
+
+    def handler(job: kelpie.Job) -> None:
+        job.save("text", "x" * 40000)
+        job.once("nothing", lambda: None)
+        got.append(job.once("pay", lambda: result, as_type=str))
+        raise kelpie.Snooze(0)
+
+    attempts.run(handler)
+    attempts.run(handler)
+    assert (got, attempts.saved()["kelpie.unstored"]) == ([result, None], ["pay"])
+    first, later = attempts.lines
+    assert "once pay: later attempts get None" in first
+    assert "once pay returns None" in later
+
+    app = kelpie.App()
+    task = app.task("pay")(lambda: handler(kelpie.current_job()))
+    with Recorder(app) as recorder:
+        task.enqueue()
+        with pytest.raises(kelpie.Discard):
+            recorder.drain()
+
+
+def swallow(job: Attempt, saves: int = 1) -> None:
+    job.stops_at = 0
+    for page in range(saves):
+        with contextlib.suppress(BaseException):
+            job.save("page", page)
+
+
+async def wait_for_two(job: Attempt) -> None:
+    async def until_warned() -> None:
+        while not job.lines and not job._stop:
+            await asyncio.sleep(0.001)
+
+    waits = job.async_wait_for("a", 60), job.async_wait_for("b", 60)
+    await asyncio.gather(job.aonce("open", until_warned), *waits)
+
+
+@pytest.mark.parametrize(
+    ("handler", "warning"),
+    [
+        (lambda job: [job.wait_for("go", 1) for _ in range(3)], "waits for go again"),
+        (wait_for_two, "one name at a time"),
+        (swallow, "goes on after a move"),
+        (
+            lambda job: [call() for call in (functools.partial(swallow, job, 9), job.check)],
+            "goes on",
+        ),
+        (lambda job: [job.load("a", {}), job.save("a", {1: 1}), job.save("a", {2: 1})], "a: int"),
+        (lambda job: job.save("a", DAY), "save a: date arrives as str; pass as_type"),
+        (lambda job: job.once("a", lambda: (1,)), "once a: tuple arrives as list"),
+        (lambda job: job.once("a", lambda: DAY, as_type=date), None),
+        (lambda job: [job.load("a", set()), job.save("a", {1})], None),
+        (lambda job: [job.save("a", {1: 1}), job.load("a", as_type=dict[int, int])], None),
+    ],
+)
+def test_warnings(
+    attempts: Attempts, handler: Callable[[Attempt], Any], warning: str | None
+) -> None:
+    attempts.handle.signal("go")
+    assert "error" not in attempts.run(handler)
+    assert [str(warning) in line for line in attempts.lines] == ([True] if warning else [])
+
+
+def test_values_for_others_are_checked(app: kelpie.App, caplog: pytest.LogCaptureFixture) -> None:
+    name = uuid.uuid4().hex
+
+    @app.task
+    def spread(day: date) -> None:
+        kelpie.current_job().add("checked", spread.payload(day))
+        kelpie.current_job().add(name, {"day": day})
+
+    with Recorder(app) as recorder:
+        for _ in range(2):
+            app.enqueue(name, {1: 2}).signal(name, DAY)
+        recorder.enqueue_step("first", spread.request(DAY), adds_to=["checked", name])
+        recorder.drain()
+    assert [text.split(";")[0] for text in caplog.messages] == [
+        f"the payload of kind {name}: int arrives as str",
+        f"signal {name}: date arrives as str",
+        f"the payload for step {name}: date arrives as str",
+    ]
+
+
+@pytest.mark.parametrize("kind", ["plain", "on_loop"])
+def test_middleware_can_use_once_after_the_handler(app: kelpie.App, kind: str) -> None:
+    @app.middleware
+    def notify(job: kelpie.Job) -> Iterator[None]:
+        job.once("begin", int)
+        yield
+        job.once("end", int)
+
+    app.task("plain")(lambda: None)
+    app.task("on_loop")(one)
+    with Recorder(app) as recorder:
+        app.enqueue(kind)
+        recorder.drain()
+    assert recorder.jobs[0].saved == {"begin": 0, "end": 0}
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+def test_the_node_hears_of_a_full_queue(attempts: Attempts, node: str, is_batch: bool) -> None:
+    app, queue = kelpie.App(node, token="", retry_for=0), attempts.handle.queue
+    app.queue(queue)._change(capacity=1)
+
+    def handler(job: Attempt) -> None:
+        try:
+            if is_batch:
+                app.enqueue_many([app.job_request("mail", queue=queue)] * 2)
+            app.enqueue("mail", queue=queue)
+        except kelpie.KelpieError as error:
+            raise RuntimeError("a long message\n" * 500) from error
+
+    error = attempts.run(handler)["error"]
+    assert re.search("enqueue in queue .*the queue is full", error), error[:1100]
