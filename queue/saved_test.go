@@ -311,8 +311,8 @@ func TestValuesThatAreLeftBehindDoNotCount(t *testing.T) {
 
 func TestUniqueJobsWithValues(t *testing.T) {
 	both(t, func(t *testing.T, s *space) {
-		n, epoch := s.session("n-1"), s.epoch("n-1")
-		for policy, due := range map[Duplicate]time.Duration{DuplicateReplace: 0, DuplicateUpdate: time.Hour} {
+		n := s.session("n-1")
+		for _, policy := range []Duplicate{DuplicateReplace, DuplicateUpdate} {
 			id := s.add(JobOptions{Unique: "u"})
 			c := s.one(n)
 			s.ok(c.Save(s.ctx, "page", 7))
@@ -320,11 +320,9 @@ func TestUniqueJobsWithValues(t *testing.T) {
 			_, err := s.c.Enqueue(s.ctx, Request{Kind: "k", JobOptions: JobOptions{Queue: q, Unique: "u"}})
 			s.wantError("while it waits", err, ErrDuplicate)
 			s.add(JobOptions{Unique: "u", OnDuplicate: policy})
-			if r := s.record(id); r.WaitsFor != "" || (r.State == Delayed) != (due > 0) {
+			if r := s.record(id); r.WaitsFor != "" || r.State != Waiting {
 				t.Errorf("%v: %s, waits for %q", policy, r.State, r.WaitsFor)
 			}
-			s.pass(due)
-			s.promote(epoch)
 			c = s.one(n)
 			s.wantPage(c, 0)
 			s.ok(c.Save(s.ctx, "other", 1))

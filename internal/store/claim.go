@@ -206,10 +206,11 @@ func (c *Claim) Settle(node string, err error) *Result {
 	case errors.As(err, new(*PanicError)):
 		reason = ReasonPanic
 	}
-	s := &Result{Verb: OutcomeRetry, Err: err, claim: c, tries: tries.failed(node, reason, text(err))}
+	message := text(err)
+	s := &Result{Verb: OutcomeRetry, Err: err, claim: c, tries: tries.failed(node, reason, message)}
 	s.points = missPoints[reason]
 	s.isFailure = s.points > 0
-	if reason == ReasonFailed && metFullQueue(err) {
+	if reason == ReasonFailed && metFullQueue(err, message) {
 		s.points, o = 0, cmp.Or(o, &handlerResult{delay: fullQueueDelay(c.Attempt)})
 	}
 	if !s.isFailure || c.Attempt >= c.MaxAttempts {

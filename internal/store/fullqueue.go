@@ -14,9 +14,9 @@ import (
 // fullQueueText finds the message of the library and the API, or that of kelpie enqueue.
 var fullQueueText = regexp.MustCompile(`enqueue in queue .*the queue is full|queue \S+ is full\s.*kelpie queues limit`)
 
-// metFullQueue also reads the text, which is all that pull workers and programs report.
-func metFullQueue(err error) bool {
-	return errors.Is(err, ErrQueueFull) || fullQueueText.MatchString(text(err))
+// metFullQueue also reads the message, which is all that pull workers and programs report.
+func metFullQueue(err error, message string) bool {
+	return errors.Is(err, ErrQueueFull) || fullQueueText.MatchString(message)
 }
 
 // fullQueueDelay is random, so that the jobs do not all return at once.

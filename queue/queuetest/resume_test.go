@@ -129,7 +129,7 @@ func TestAStepThatAddsJobsCannotSave(t *testing.T) {
 	t.Parallel()
 	s := New(t)
 	startFlow(t, s, flow.Job("buy", purchase, 1).AddsTo("more"), flow.Batch("more", square, nil).After("buy"))
-	if o := new(shop).run(t, s, "charge")[0]; o.State != queue.Dead || !strings.Contains(o.Err.Error(), "adds_to cannot save") {
+	if o := new(shop).run(t, s, "")[0]; o.State != queue.Dead || !strings.Contains(o.Err.Error(), "adds_to cannot save") {
 		t.Error(o)
 	}
 }
