@@ -51,6 +51,7 @@ func TestRow30ATimeoutAfterALateOnceIsAMove(t *testing.T) {
 
 func TestRow32AResultOfOnceThatDoesNotFitIsStoredAsNull(t *testing.T) {
 	each(t, func(s *site) {
+		s.proxy.handle(func(x *exchange) { x.spoiled = x.route == routeSaved; x.pass() })
 		w, id := s.worker(nil), s.enqueue("script", script(object{"op": "once", "name": "charge", "size": 65 << 10}, object{"op": "fail"}))
 		s.wantResult(id, []any{nil, nil})
 		w.wantEvents(id, "start once call end start call call end")
