@@ -26,7 +26,7 @@ type Selection struct {
 	Until  string `json:"until,omitempty" doc:"Only jobs before this time; see since."`
 
 	Payload string   `json:"payload,omitempty" doc:"Only jobs whose payload contains this text, also if JSON has escaped it. Needs the role payload."`
-	Meta    []string `json:"meta,omitempty" doc:"Only jobs with all these pairs of metadata, each as KEY=VALUE. Needs the role payload."`
+	Meta    []string `json:"meta,omitempty" doc:"Only jobs with all these pairs of metadata, each as KEY=VALUE. Unlike in an enqueue, this is a list. Needs the role payload."`
 }
 
 // Field describes a field of Selection.

@@ -88,6 +88,20 @@ func TestAProducerLearnsTheReasonAndMayCancel(t *testing.T) {
 	c.as("cancel").do("POST /v1/queues/default/jobs/later/cancel", "").want(200, `"state":"cancelled"`)
 }
 
+func TestEnqueueAndCancelTogetherMayReschedule(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	secret, line := access.NewToken(access.Caller{Name: "web", Roles: []access.Role{access.Enqueue, access.Cancel}, Queues: []string{"mail"}})
+	check(t, os.WriteFile(s.tokenFile, []byte(string(must(os.ReadFile(s.tokenFile)))+"\n"+line), 0o600))
+	s.tokens["web"] = secret
+	c := s.start("n1").as("web")
+	c.do("POST /v1/jobs?queue=mail", `{"kind":"a","id":"later","delay":"1h"}`).want(200)
+	c.do("POST /v1/queues/mail/jobs/later/reschedule", `{"delay":"2h"}`).want(200, "due_at")
+	c.do("POST /v1/queues/default/jobs/later/reschedule", `{"delay":"2h"}`).want(403)
+	c.do("POST /v1/queues/mail/jobs/later/retry", "").want(403)
+	c.as("cancel").do("POST /v1/queues/mail/jobs/later/reschedule", `{"delay":"2h"}`).want(403, "operate, or both enqueue and cancel")
+}
+
 func TestOnlyListedOriginsMayCall(t *testing.T) {
 	t.Parallel()
 	const app = "https://app.example.org"

@@ -30,7 +30,7 @@ func (c client) samples() (all []sample) {
 		op := route.Operation
 		s := sample{id: op.OperationID}
 		if op.Security != nil {
-			s.roles = view.Map(*op.Security, func(r openapi3.SecurityRequirement) string { return r["token"][0] })
+			s.roles = view.Map(*op.Security, func(r openapi3.SecurityRequirement) string { return strings.Join(r["token"], "+") })
 		}
 		if op.RequestBody != nil {
 			content := op.RequestBody.Value.Content

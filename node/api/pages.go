@@ -95,7 +95,7 @@ func (rt *route) text(all schemas) string {
 			add(name, typeText(content[media].Schema)+" ("+media+")")
 		}
 	}
-	add("role", cmp.Or(join(rt.roles, " or "), "none"))
+	add("role", cmp.Or(rt.rolesText(), "none"))
 	for _, p := range rt.params {
 		add(p.in+" "+p.name, p.doc)
 	}

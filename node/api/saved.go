@@ -42,7 +42,7 @@ func savedRoutes() []route {
 		answers: answers{200: savedAnswer{}, 409: savedAnswer{}}, serve: leaseSaved,
 	}, {
 		pattern: "POST /v1/queues/{queue}/jobs/{id}/signals/{signal}", id: "signalJob", summary: "Send a signal to a job",
-		doc:   "The body is any JSON but null, up to 64 KiB. Without one the signal is true. The job need not wait yet. A repeat is safe.",
+		doc:   "The body is any JSON but null, up to 64 KiB. Without one the signal is true. The job need not wait yet. A repeat is safe, but gets 404 if the job has completed after the first call.",
 		roles: needs(access.Enqueue), body: json.RawMessage{}, emptyBody: "true", example: `{"by":"ada"}`, answers: answers{200: sentSignal{}}, serve: signalJob,
 	}}
 }

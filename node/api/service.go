@@ -24,6 +24,7 @@ type route struct {
 	pattern          string // of http.ServeMux
 	id, summary, doc string
 	roles            []access.Role // the caller needs one of them; none: it needs no token
+	orAll            []access.Role // these together are enough too
 	params           []param       // beside the wildcards that pathParams describes
 	body             any           // a value of the type of the request; nil: it has none
 	example          string        // of a body
@@ -231,10 +232,18 @@ func (c *call) limitRate() error {
 }
 
 func (c *call) checkRole() error {
-	if !slices.ContainsFunc(c.route.roles, c.caller.Has) {
-		return forbidden.errorf("%s lacks the role %s", c.caller.Label(), join(c.route.roles, " or "))
+	hasAll := c.route.orAll != nil && !slices.ContainsFunc(c.route.orAll, func(r access.Role) bool { return !c.caller.Has(r) })
+	if !hasAll && !slices.ContainsFunc(c.route.roles, c.caller.Has) {
+		return forbidden.errorf("%s lacks the role %s", c.caller.Label(), c.route.rolesText())
 	}
 	return nil
+}
+
+func (rt *route) rolesText() string {
+	if rt.orAll == nil {
+		return join(rt.roles, " or ")
+	}
+	return join(rt.roles, " or ") + ", or both " + join(rt.orAll, " and ")
 }
 
 func (c *call) mayUse(queue string) error {
