@@ -16,7 +16,8 @@ RUN mkdir -p /image/etc/ssl/certs /image/state && \
     echo 'kelpie:x:65532:' >/image/etc/group
 WORKDIR /src
 RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-    CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o /image/kelpie ./cmd/kelpie
+    CGO_ENABLED=0 go build -trimpath -ldflags "-s -w" -o /image/kelpie ./cmd/kelpie && \
+    sh .ci/notices.sh /image/kelpie >/image/etc/NOTICES
 
 FROM scratch AS given
 COPY . /image

@@ -84,6 +84,8 @@ packer() {
 # pack FORMAT OS ARCH makes one package in $to. For a server it only builds the binary.
 pack() {
 	kelpie=$(binary "$2" "$3")
+	notices=${kelpie%/*}/NOTICES
+	[ -e "$notices" ] || sh .ci/notices.sh "$kelpie" >"$notices"
 	if [ "$1" = server ]; then
 		echo "$2-$3" >>"$stage/servers"
 		return
@@ -91,14 +93,14 @@ pack() {
 	if [ "$1" = tar ]; then
 		name=kelpie-$version-$2-$3
 		mkdir "$stage/$name"
-		(cd "$stage" && cp -R "$kelpie" man completion kelpie.yaml deploy docs LICENSE README.md "$name" && rm -r "$name/deploy/package" "$name/deploy/prove" &&
+		(cd "$stage" && cp -R "$kelpie" "$notices" man completion kelpie.yaml deploy docs LICENSE README.md "$name" && rm -r "$name/deploy/package" "$name/deploy/prove" &&
 			tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u+rw,go+r,go-w --format=ustar -cf "$name.tar" "$name")
 		gzip -9n <"$stage/$name.tar" >"$to/$name.tar.gz"
 		echo "$name.tar.gz" >>"$stage/made"
 		return
 	fi
 	packer
-	cp "$kelpie" "$stage/kelpie"
+	cp "$kelpie" "$notices" "$stage"
 	(cd "$stage" && ARCH=$3 VERSION=$version "$packer/nfpm" package --config deploy/package/nfpm.yaml --packager "$1" --target "$to") >"$stage/log" 2>&1 || { cat "$stage/log" >&2; exit 1; }
 	sed -n "s,^created package: $to/*,,p" "$stage/log" >>"$stage/made"
 }

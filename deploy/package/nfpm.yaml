@@ -124,6 +124,9 @@ contents:
   - src: copyright
     dst: /usr/share/doc/kelpie/copyright
     file_info: {mode: 0644}
+  - src: NOTICES
+    dst: /usr/share/doc/kelpie/NOTICES
+    file_info: {mode: 0644}
   - src: changelog.gz
     dst: /usr/share/doc/kelpie/changelog.gz
     file_info: {mode: 0644}

@@ -5,6 +5,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -63,7 +64,7 @@ func main() {
 }
 
 func run() error {
-	binaries := flag.String("binaries", "", "`FOLDER` with the files OS-ARCH/kelpie")
+	binaries := flag.String("binaries", "", "`FOLDER` with the files OS-ARCH/kelpie and OS-ARCH/NOTICES")
 	license := flag.String("license", "LICENSE", "`FILE` with the license")
 	version := flag.String("version", "", "such as 1.2.3, 1.2.3-rc1 or 1.2.3+build5")
 	seconds := flag.Int64("time", 0, "Unix time of the files in the packages")
@@ -109,11 +110,12 @@ func findPlatforms(names []string) (found []platform, err error) {
 func (s server) packages() (all []file, err error) {
 	for _, p := range s.platforms {
 		binary, err := fs.ReadFile(s.binaries, p.name()+"/kelpie")
-		if err != nil {
+		notices, noticesErr := fs.ReadFile(s.binaries, p.name()+"/NOTICES")
+		if err := cmp.Or(err, noticesErr); err != nil {
 			return nil, fmt.Errorf("-binaries: %w", err)
 		}
-		for _, wrap := range []func(platform, []byte) (file, error){s.wheel, s.npmBinary} {
-			f, err := wrap(p, binary)
+		for _, wrap := range []func(platform, []byte, []byte) (file, error){s.wheel, s.npmBinary} {
+			f, err := wrap(p, binary, notices)
 			if err != nil {
 				return nil, err
 			}

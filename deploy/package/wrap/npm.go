@@ -25,12 +25,12 @@ var (
 func (p platform) npmName() string { return npmName + "-" + p.os + "-" + p.cpu }
 
 // npmBinary returns the package with the binary. npm installs it only on its platform.
-func (s server) npmBinary(p platform, binary []byte) (file, error) {
+func (s server) npmBinary(p platform, binary, notices []byte) (file, error) {
 	return s.npmPackage(p.npmName(), map[string]any{
 		"os":              []string{p.os},
 		"cpu":             []string{p.cpu},
 		"preferUnplugged": true, // Yarn must not leave it in an archive
-	}, file{"kelpie", 0o755, binary})
+	}, file{"kelpie", 0o755, binary}, file{"NOTICES", 0o644, notices})
 }
 
 // npmCommand returns the package that users install. It depends only on the platforms that

@@ -3,9 +3,12 @@ package main
 import (
 	"archive/zip"
 	"bytes"
+	"compress/flate"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
+	"hash/crc32"
 	"regexp"
 	"strings"
 )
@@ -17,12 +20,13 @@ Summary: %s
 Project-URL: Source, %s
 License-Expression: MIT
 License-File: LICENSE
+License-File: NOTICES
 Description-Content-Type: text/markdown
 
 %s`
 
 // wheel returns the package kelpie-server. Installers put its one script beside python.
-func (s server) wheel(p platform, binary []byte) (file, error) {
+func (s server) wheel(p platform, binary, notices []byte) (file, error) {
 	version, err := pythonVersion(s.version)
 	if err != nil {
 		return file{}, err
@@ -36,6 +40,7 @@ func (s server) wheel(p platform, binary []byte) (file, error) {
 	files := []file{
 		{name + ".data/scripts/kelpie", 0o755, binary},
 		{info + "licenses/LICENSE", 0o644, s.license},
+		{info + "licenses/NOTICES", 0o644, notices},
 		{info + "METADATA", 0o644, fmt.Appendf(nil, wheelMetadata, version, summary, homepage, readme)},
 		{info + "WHEEL", 0o644, format},
 	}
@@ -53,21 +58,42 @@ func record(name string, files []file) file {
 	return file{name, 0o644, append(text, name+",,\n"...)}
 }
 
+// zip compresses each file first, so that its header has the sizes. Python's package index refuses
+// a wheel that has them behind the data.
 func (s server) zip(files []file) ([]byte, error) {
 	var b bytes.Buffer
 	archive := zip.NewWriter(&b)
 	for _, f := range files {
-		header := &zip.FileHeader{Name: f.name, Method: zip.Deflate, Modified: s.time}
-		header.SetMode(f.mode)
-		w, err := archive.CreateHeader(header)
+		data, err := deflate(f.data)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := w.Write(f.data); err != nil {
+		header := &zip.FileHeader{
+			Name: f.name, Method: zip.Deflate, CreatorVersion: zipVersion, ReaderVersion: zipVersion,
+			CRC32: crc32.ChecksumIEEE(f.data), CompressedSize64: uint64(len(data)), UncompressedSize64: uint64(len(f.data)),
+		}
+		header.SetMode(f.mode)
+		//lint:ignore SA1019 CreateRaw ignores the field Modified
+		header.SetModTime(s.time)
+		w, err := archive.CreateRaw(header)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(data); err != nil {
 			return nil, err
 		}
 	}
 	err := archive.Close()
+	return b.Bytes(), err
+}
+
+const zipVersion = 20 // 2.0 has deflate
+
+func deflate(data []byte) ([]byte, error) {
+	var b bytes.Buffer
+	w, _ := flate.NewWriter(&b, flate.DefaultCompression) // the level is valid
+	_, err := w.Write(data)
+	err = errors.Join(err, w.Close())
 	return b.Bytes(), err
 }
 

@@ -22,6 +22,7 @@ import (
 func sample(wanted ...platform) server {
 	binaries := fstest.MapFS{}
 	for _, p := range platforms {
+		binaries[p.name()+"/NOTICES"] = &fstest.MapFile{}
 		binaries[p.name()+"/kelpie"] = &fstest.MapFile{Data: []byte("#!/bin/sh\necho " + p.name() + "\neval \"$*\"\n")}
 	}
 	return server{wanted, "1.2.3-dev+git20261217.090137.1a2b3c4", time.Unix(1_700_000_000, 0).UTC(), binaries, []byte("MIT")}
@@ -76,11 +77,14 @@ func TestTwoBuildsAreTheSame(t *testing.T) {
 // pip does not check the record, but registries and other installers do.
 func TestTheRecordHasEachFileOfTheWheel(t *testing.T) {
 	t.Parallel()
-	wheel := testkit.Must(sample().wheel(platforms[0], []byte("binary")))
+	wheel := testkit.Must(sample().wheel(platforms[0], []byte("binary"), []byte("notices")))
 	archive := testkit.Must(zip.NewReader(bytes.NewReader(wheel.data), int64(len(wheel.data))))
 	var got, want [][]string
 	for _, f := range archive.File {
 		data := testkit.Must(fs.ReadFile(archive, f.Name))
+		if f.Flags&(1<<3) != 0 {
+			t.Errorf("%s has a data descriptor, which the package index refuses", f.Name)
+		}
 		sum := sha256.Sum256(data)
 		row := []string{f.Name, "sha256=" + base64.RawURLEncoding.EncodeToString(sum[:]), strconv.Itoa(len(data))}
 		if path.Base(f.Name) == "RECORD" {
