@@ -31,7 +31,8 @@ type Meta = store.Meta
 func MetaOf(pairs map[string]string) Meta { return store.MetaOf(pairs) }
 
 // EnqueueHook returns metadata for a job that is about to be enqueued, or nil. ctx is that of
-// the enqueue. Pairs that the job has already are kept. It must be safe for concurrent use.
+// the enqueue. Pairs that the job has already are kept. A pair that breaks a limit is left out, with
+// a warning in the default logger of package slog. The hook must be safe for concurrent use.
 type EnqueueHook func(ctx context.Context, r Request) map[string]string
 
 // OnEnqueue adds a hook. It runs for each job that this client enqueues from now on, and once for
@@ -55,7 +56,7 @@ func (c *Client) OnEnqueue(hook EnqueueHook) {
 func (c *Client) RunHooks(ctx context.Context, r *Request) {
 	if hooks := c.hooks.Load(); hooks != nil {
 		for _, hook := range *hooks {
-			r.Meta = store.MergeMeta(MetaOf(hook(ctx, *r)), r.Meta)
+			r.Meta = store.WithHookMeta(r.Meta, hook(ctx, *r))
 		}
 	}
 }

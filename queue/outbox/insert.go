@@ -107,7 +107,7 @@ func (t Table) encodeAll(ctx context.Context, requests []queue.Request) (table, 
 	rows, traceparent := make([]newRow, len(requests)), tracing.Traceparent(ctx)
 	for i, r := range requests {
 		for _, hook := range t.allHooks() {
-			r.Meta = store.MergeMeta(queue.MetaOf(hook(ctx, r)), r.Meta)
+			r.Meta = store.WithHookMeta(r.Meta, hook(ctx, r))
 		}
 		if rows[i], err = v.encode(r, traceparent); err != nil {
 			if len(requests) > 1 {

@@ -100,7 +100,7 @@ func TestAHookSetsTheMetadataOfARow(t *testing.T) {
 			t.Errorf("got %v, %v, want %s", s.Args, err, want)
 		}
 	}
-	if _, err := box.InsertContext(context.WithValue(t.Context(), key{}, strings.Repeat("x", 257)), r); !errors.Is(err, queue.ErrBadInput) {
+	if s, err := box.InsertContext(context.WithValue(t.Context(), key{}, strings.Repeat("x", 257)), r); err != nil || s.Args[4] != `{"meta":{"tenant":"acme"}}` {
 		t.Errorf("a value that is too long: %v", err)
 	}
 }
