@@ -11,13 +11,17 @@ import (
 // "". A ? shows that it comes from AWS or Quartz, which have other fields and weekdays.
 func Warning(text string) string {
 	words := strings.Fields(text)
-	if len(words) != 5 && len(words) != 6 || !strings.Contains(text, "?") {
+	if len(words) != 5 && len(words) != 6 {
 		return ""
 	}
 	day, weekday := len(words)-3, len(words)-1
 	here, quartz := nameWeekdays(words[weekday], 0), nameWeekdays(words[weekday], 1)
 	var why string
 	switch aws := fromAWS(words); {
+	case !strings.Contains(text, "?"):
+		if why = fromCelery(words[day], here); why == "" {
+			return ""
+		}
 	case aws != "":
 		why = "its first field is read as seconds; " + aws
 	case strings.Contains(strings.Join(words[:day], "")+words[day+1], "?"):
@@ -29,6 +33,20 @@ func Warning(text string) string {
 	}
 	return fmt.Sprintf("cron %.80q: %s", text, why)
 }
+
+// fromCelery explains a range of days with a weekday, or returns "". Celery needs both to match.
+func fromCelery(days, weekdays string) string {
+	if !dayRange.MatchString(days) || strings.HasPrefix(weekdays, "*") {
+		return ""
+	}
+	why := fmt.Sprintf("it fires on each of the days %.40s, and also on every %.40s; ", days, weekdays)
+	if week := 1 + slices.Index([]string{"1-7", "8-14", "15-21", "22-28"}, days); week > 0 && len(weekdays) == len("TUE") {
+		return why + fmt.Sprintf("if both must match, as in Celery, write * as the day and %s#%d as the weekday", strings.ToUpper(weekdays), week)
+	}
+	return why + "if both must match, as in Celery, write * as the day and let the handler check the date"
+}
+
+var dayRange = regexp.MustCompile(`\d-\d|(\d+,){6}`) // or a list of a whole week
 
 // fromAWS translates an expression of AWS EventBridge, or returns "". Its fields are minute, hour,
 // day, month, weekday and year, and either the day or the weekday is a ?.

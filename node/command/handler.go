@@ -81,11 +81,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/kelpiehq/kelpie/internal/logbridge"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/tracing"
 	"github.com/kelpiehq/kelpie/queue"
-	"github.com/rs/zerolog"
 )
 
 // Handler runs one program for each job. It is safe for concurrent use.
@@ -162,6 +163,11 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a detached child process still holds the output pipe; output truncated")
 	}
 	files.finish()
+	if p.leftChildren && cause == nil {
+		const text = "the program left processes running, and they were killed: wait for them, or start them as a service"
+		job.Log("warning: " + text)
+		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg(text)
+	}
 	err = saves.outcome(p, cause)
 	endSpan(span, p, err)
 	if err == nil {

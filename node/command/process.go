@@ -37,7 +37,9 @@ type process struct {
 	ended      chan struct{} // closed when it was reaped
 
 	mu     sync.Mutex
-	killed bool // killGroup has run, so the PID may belong to another process by now
+	killed bool // it was reaped, so the PID may belong to another process by now
+
+	leftChildren bool // they ran on after its exit, and were killed
 }
 
 func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) {
@@ -78,10 +80,9 @@ func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) 
 	return p, nil
 }
 
-// run starts the program, waits for its exit, kills the rest of its group and reaps
-// it. It reaps last where the system allows it, so that the PID cannot be reused before
-// the kill. It stays on one thread, because the kernel kills the program when the
-// thread that started it exits.
+// run starts the program, waits for its exit, reaps it and kills the rest of its group.
+// It stays on one thread, because the kernel kills the program when the thread that
+// started it exits.
 func (p *process) run(started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -94,7 +95,7 @@ func (p *process) run(started chan<- error) {
 	defer known.forget(p.cmd.Process.Pid)
 	if !awaitExit(p.cmd.Process.Pid) {
 		_ = p.cmd.Wait()
-		p.killGroup()
+		p.reapAndKillGroup()
 		return
 	}
 	// The rest of the group gets the grace period too. A shell exits at once on SIGTERM,
@@ -105,16 +106,22 @@ func (p *process) run(started chan<- error) {
 		case <-p.graceOver:
 		}
 	}
-	p.killGroup()
-	_ = p.cmd.Wait() // ProcessState has the result
+	p.reapAndKillGroup()
 }
 
-// killGroup kills the rest of the group. No signal is sent after that.
-func (p *process) killGroup() {
+// reapAndKillGroup reaps a program that has exited, and kills the rest of its group. No signal is sent
+// after that. A group that has members keeps its id. So if a process has the program's PID again, the
+// group was empty, and that id is no longer ours.
+func (p *process) reapAndKillGroup() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.killed = true
-	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // usually the group is empty
+	if p.cmd.ProcessState == nil {
+		_ = p.cmd.Wait() // ProcessState has the result
+	}
+	pid := p.cmd.Process.Pid
+	isLeft := syscall.Kill(-pid, 0) == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
+	p.leftChildren = isLeft && syscall.Kill(-pid, syscall.SIGKILL) == nil
 }
 
 // signal sends s to the whole group.

@@ -16,6 +16,7 @@ import (
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
+	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
 func TestPayloadArrivesByteForByte(t *testing.T) {
@@ -402,5 +403,18 @@ func TestOutputIsKeptWhenItsReaderWasLate(t *testing.T) {
 	close(p.ended)
 	if err := p.await(t.Context(), 0); err != nil || p.output.String() != "last words" {
 		t.Errorf("%v, output %q", err, p.output.String())
+	}
+}
+
+func TestProcessesThatAProgramLeavesAreReported(t *testing.T) {
+	t.Parallel()
+	for script, want := range map[string]bool{"nohup sleep 1000 >/dev/null 2>&1 &": true, "true | cat; sleep 0.01 & wait": false} {
+		s := queuetest.New(t)
+		h, _ := shell(t, script)
+		testkit.Must(Kind("x").Enqueue(t.Context(), s.Client(), nil))
+		o := queuetest.Work(t, s, Kind("x"), h.Run)
+		if o.Err != nil || strings.Contains(fmt.Sprint(o.Log), "left processes running") != want {
+			t.Errorf("%s: %v, log %q", script, o.Err, o.Log)
+		}
 	}
 }
