@@ -222,6 +222,9 @@ func (k *meters) settled(s *store.Result, v store.Ack, at time.Time) {
 		activity.Ran(store.StartOf(s.Claim()), at)
 		activity.Completed(at)
 	default:
+		if s.Err != nil {
+			k.activityOf(s.Claim()).Failed()
+		}
 		if s.Verb == store.OutcomeDead || s.Verb == store.OutcomeLastStall {
 			k.activityOf(s.Claim()).Died()
 		}

@@ -25,6 +25,12 @@ type position struct {
 	state, span int // indices of States and of store.WholeState
 	score       float64
 	id          string
+	isBackwards bool // the listing goes towards lower scores
+}
+
+func (p position) behind(m match) position {
+	p.score, p.id = m.score, m.id
+	return p
 }
 
 func (p position) cursor() string {
@@ -75,6 +81,9 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 		}
 		if at = p; fits {
 			jobs = append(jobs, *r)
+			if all := f.scope.Cursors; all != nil {
+				*all = append(*all, at.cursor())
+			}
 		}
 		return true
 	}
@@ -96,6 +105,7 @@ func (c *Client) JobPage(ctx context.Context, queue string, f Filter, cursor str
 // step of a search it passes the position of its end, without a job.
 func (c *Client) readSpan(ctx context.Context, queue string, from position, f *Filter, take func(position, *Record) bool) error {
 	s := States[from.state]
+	from.isBackwards = f.scope.NewestFirst
 	pages := c.groupPages(ctx, queue, s, store.WholeState(s)[from.span:][:1], from, f)
 	if s == Active { // its pages always start with the first job
 		pages = skipTo(from, pages)
@@ -108,11 +118,11 @@ func (c *Client) readSpan(ctx context.Context, queue string, from position, f *F
 			return err
 		}
 		for _, m := range p.ids {
-			if !take(position{from.state, from.span, m.score, m.id}, &m.record) {
+			if !take(from.behind(m), &m.record) {
 				return nil
 			}
 		}
-		if p.last != nil && !take(position{from.state, from.span, p.last.score, p.last.id}, nil) {
+		if p.last != nil && !take(from.behind(*p.last), nil) {
 			return nil
 		}
 	}

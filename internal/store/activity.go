@@ -19,11 +19,12 @@ import (
 type Activity struct {
 	Queue, Kind string
 
-	waits                [len(WaitBounds)]atomic.Int64
-	started              atomic.Int64 // the minute of the last start
-	first, last          atomic.Int64 // completions (ms) since the last death; 0: none
-	newestStart, longest atomic.Int64 // of completed attempts (ms)
-	died                 atomic.Bool
+	waits                   [len(WaitBounds)]atomic.Int64
+	started                 atomic.Int64 // the minute of the last start
+	first, last             atomic.Int64 // completions (ms) since the last death; 0: none
+	newestStart, longest    atomic.Int64 // of completed attempts (ms)
+	completed, failed, took atomic.Int64 // attempts, and the ms of the completed ones
+	died                    atomic.Bool
 }
 
 // Started counts the first attempt of a job.
@@ -52,10 +53,16 @@ func (a *Activity) Ran(start blame.Millis, end time.Time) {
 	if a.newestStart.Load() < start {
 		a.newestStart.Store(start)
 	}
-	if took := end.UnixMilli() - start; a.longest.Load() < took {
+	took := end.UnixMilli() - start
+	if a.longest.Load() < took {
 		a.longest.Store(took)
 	}
+	a.took.Add(took)
+	a.completed.Add(1)
 }
+
+// Failed counts an attempt that has ended with an error or a crash.
+func (a *Activity) Failed() { a.failed.Add(1) }
 
 // HasCompleted reports a completion since the last SendActivity.
 func (a *Activity) HasCompleted() bool { return a.last.Load() > 0 }
@@ -113,7 +120,7 @@ func (c *Store) SendActivity(ctx context.Context, all []*Activity) error {
 			return Wrap("send activity", queue, "", err)
 		}
 	}
-	return nil
+	return c.sendKindRuns(ctx, all)
 }
 
 // trimWorked removes the oldest members of the key worked. The ACL has no ZREMRANGEBYRANK.

@@ -1,9 +1,13 @@
 package store
 
-// Scope binds a count or a bulk operation to the plan of an operator. The zero value binds nothing.
+// Scope binds a listing, a count or a bulk operation to the plan of an operator. The zero value binds nothing.
 type Scope struct {
 	States []State   // narrows queue.Unfinished to some of UnfinishedStates
 	Start  *Snapshot // later jobs are skipped; nil: the call takes its own
+
+	// For a page of ended jobs.
+	NewestFirst bool
+	Cursors     *[]string // gets the cursor behind each job
 
 	// For a count.
 	Record *IDSet          // gets the jobs

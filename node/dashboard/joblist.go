@@ -22,7 +22,7 @@ import (
 
 const (
 	jobsPerPage  = 50
-	mergedQueues = 25              // whose active jobs are sorted together
+	mergedQueues = 25              // whose active or ended jobs are sorted together
 	searchTime   = 3 * time.Second // after which a page ends with the jobs that it has
 )
 
@@ -111,7 +111,7 @@ func (f jobFilter) queuesWith(s *overview.Snapshot, state queue.State) (names []
 type jobCursor struct {
 	state int // index of listedStates
 	queue string
-	after string // a cursor of JobPage, or the startOrder of an active job
+	after string // a cursor of JobPage or newestEnded, or the startOrder of an active job
 }
 
 func (c jobCursor) String() string { return fmt.Sprintf("%d~%s~%s", c.state, c.queue, c.after) }
@@ -132,6 +132,11 @@ type jobList struct {
 	readAt time.Time
 }
 
+// merges reports whether the jobs of several queues are sorted together.
+func (f jobFilter) merges(s queue.State) bool {
+	return s == queue.Active || hasEnded(s) && !f.searches()
+}
+
 // list reads one page: state by state, and queue by queue.
 func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapshot, at jobCursor) (l jobList, err error) {
 	l.readAt = s.At
@@ -139,7 +144,7 @@ func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapsh
 		state := listedStates[at.state]
 		names := slices.DeleteFunc(f.queuesWith(s, state), func(name string) bool { return name < at.queue })
 		for len(names) > 0 {
-			if at.after == "" || state != queue.Active && at.queue != names[0] {
+			if at.after == "" || !f.merges(state) && at.queue != names[0] {
 				at.queue, at.after = names[0], ""
 			}
 			if f.Limit = jobsPerPage - len(l.jobs); f.Limit == 0 || time.Since(start) > searchTime {
@@ -148,11 +153,16 @@ func (f jobFilter) list(ctx context.Context, c *queue.Client, s *overview.Snapsh
 			}
 			var found []queue.Record
 			read := 1
-			if state == queue.Active {
+			if f.merges(state) {
 				read = min(len(names), mergedQueues)
+			}
+			switch {
+			case state == queue.Active:
 				found, at.after, err = f.longestRunning(ctx, c, names[:read], at.after)
-			} else {
-				found, at.after, err = c.JobPage(ctx, at.queue, f.Filter, at.after, state)
+			case f.merges(state):
+				found, at.after, err = f.newestEnded(ctx, c, state, names[:read], at.after)
+			default:
+				found, at.after, err = c.JobPage(ctx, at.queue, f.Within(store.Scope{NewestFirst: hasEnded(state)}), at.after, state)
 			}
 			if err != nil && !errors.Is(err, queue.ErrNoQueue) {
 				return l, err

@@ -70,11 +70,25 @@ type jobRow struct {
 var listOrders = map[queue.State]string{
 	"":              "Active jobs come first.",
 	queue.Active:    "The longest running come first.",
-	queue.Waiting:   "By queue; the next to run come first.",
-	queue.Delayed:   "By queue; the next due come first.",
-	queue.Dead:      "By queue; the oldest come first.",
-	queue.Completed: "By queue; the next to be deleted come first.",
-	queue.Cancelled: "By queue; the next to be deleted come first.",
+	queue.Waiting:   "The next to run come first.",
+	queue.Delayed:   "The next due come first.",
+	queue.Dead:      "The newest come first.",
+	queue.Completed: "The newest come first, among those with the same retention.",
+	queue.Cancelled: "The newest come first, among those with the same retention.",
+}
+
+// order returns the text below the list.
+func (f jobFilter) order(s *overview.Snapshot) string {
+	switch text := listOrders[f.state]; {
+	case f.state == "" || f.queue != "":
+		return text
+	case !f.merges(f.state):
+		return "By queue. " + text
+	case len(f.queuesWith(s, f.state)) > mergedQueues:
+		return fmt.Sprintf("%d queues at a time. %s", mergedQueues, text)
+	default:
+		return text
+	}
 }
 
 func jobsPage(r *request) error {
@@ -92,15 +106,12 @@ func jobsPage(r *request) error {
 	s := r.snapshot()
 	v := jobsView{
 		Lead: f.lead(s), Tabs: f.stateTabs(s), Queues: suggestQueues(s), Kinds: suggestKinds(s),
-		First: r.filterAddress("/jobs"), Next: list.next, Order: listOrders[f.state], Searches: f.searches(), Reading: !ready,
+		First: r.filterAddress("/jobs"), Next: list.next, Order: f.order(s), Searches: f.searches(), Reading: !ready,
 		Reached: list.reached(), IsLive: !ready || !r.search().Searches(),
 	}
 	v.Rows = view.Map(list.jobs, func(j queue.Record) jobRow { return r.jobRow(j, list.readAt.Add(s.Ahead(j.Queue))) })
 	if s.At.Sub(list.readAt) > oldList {
 		v.ReadAt = list.readAt
-	}
-	if f.state == queue.Active && len(f.queuesWith(s, f.state)) > mergedQueues {
-		v.Order = fmt.Sprintf("%d queues at a time; their longest running jobs come first.", mergedQueues)
 	}
 	if v.Next == "" && r.value("cursor") == "" {
 		v.Matches = int64(len(v.Rows))
@@ -226,7 +237,11 @@ func (r *request) jobStatus(j *queue.Record, now time.Time) string {
 	case queue.Dead:
 		return "since " + r.zone.seconds(j.FinishedAt)
 	}
-	return "at " + r.zone.seconds(j.FinishedAt)
+	text := "at " + r.zone.seconds(j.FinishedAt)
+	if j.State == queue.Completed && !j.StartedAt().IsZero() {
+		text += ", ran " + duration(max(j.FinishedAt.Sub(j.StartedAt()), 0))
+	}
+	return text
 }
 
 // obstacle says why a job cannot start when it is due. Unlike Client.WaitsFor, it does not call Redis.

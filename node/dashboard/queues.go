@@ -115,6 +115,7 @@ type queueView struct {
 	Workers     []store.Worker // the first of its pull workers
 	AllWorkers  int
 	Kinds       []kindRow
+	AllKinds    int
 	KindsKnown  bool
 	Limits      string
 	Overrides   string
@@ -138,6 +139,7 @@ func queuePage(r *request) error {
 	v.Servers = where(s.Nodes, func(n overview.Node) bool { return n.Queues[name] > 0 || n.Pulled[name] != nil })
 	v.Lead = queueLead(s, q, v.Problems)
 	v.Kinds, v.KindsKnown = r.kinds(name)
+	v.Kinds, v.AllKinds = firstOf(v.Kinds, listedKinds), len(v.Kinds)
 	if v.Limits, v.Overrides = queueLimits(q.QueueInfo), overridesText(q.QueueInfo); q.Grouped {
 		v.Groups = r.groups(q)
 	}
@@ -182,42 +184,6 @@ func queueLead(s *overview.Snapshot, q *overview.Queue, shown []overview.Problem
 		text += " At this rate the backlog is gone in " + duration(d) + "."
 	}
 	return text
-}
-
-type kindRow struct {
-	Kind, Share string
-	jobs        int64
-}
-
-// kinds gives up if Redis does not answer at once. A refresh of the page then brings them.
-func (r *request) kinds(name string) (rows []kindRow, ok bool) {
-	limit := 15 * time.Millisecond
-	if r.isRefresh() {
-		if limit = partWait; !strings.Contains(r.Header.Get("Kelpie-Part"), "kinds") {
-			return nil, false
-		}
-	}
-	ctx, cancel := context.WithTimeout(r.ctx, limit)
-	defer cancel()
-	rows, err := overview.Cached(ctx, r.monitor, "kinds "+name, func(ctx context.Context, c *queue.Client) ([]kindRow, error) { return sampleKinds(ctx, c, name) })
-	return rows, err == nil
-}
-
-// sampleKinds reads fewer jobs than Client.Kinds, so that the call stays far below 5 ms.
-func sampleKinds(ctx context.Context, c *queue.Client, name string) (rows []kindRow, err error) {
-	reply, err := c.Store().Run(ctx, store.KindsScript, name, 100)
-	if err != nil {
-		return nil, err
-	}
-	var all int64
-	for kind := range slices.Chunk(reply.List(3), 3) {
-		rows, all = append(rows, kindRow{Kind: kind.Str(0), jobs: kind.Int(1)}), all+kind.Int(1)
-	}
-	for i, row := range rows {
-		rows[i].Share = fmt.Sprintf("%.0f %%", 100*float64(row.jobs)/float64(all))
-	}
-	slices.SortFunc(rows, func(a, b kindRow) int { return cmp.Or(cmp.Compare(b.jobs, a.jobs), cmp.Compare(a.Kind, b.Kind)) })
-	return firstOf(rows, 20), nil
 }
 
 func withQueue(serve func(*request, queue.QueueInfo) error) func(*request) error {

@@ -80,7 +80,7 @@ func TestActionsOnAQueue(t *testing.T) {
 	c.post("/queues/mail/limit").confirm("limit", "-1").want(400, "from 0 to")
 	c.post("/queues/mail/limit").confirm("limit", "7").want(200)
 	c.post("/queues/mail/resume").confirm().want(200)
-	c.until("/queues/mail", "Active 0 of 7", "/queues/mail/pause", "echo no node runs it 100 %")
+	c.until("/queues/mail", "Active 0 of 7", "/queues/mail/pause", "echo no node runs it – 0 0 – 100 %")
 	c.post("/queues/mail/remove").confirm().want(409)
 	must(c.jobs.Remove(t.Context(), "mail", id, false))
 	c.post("/queues/mail/remove").confirm().want(200, "Removed queue mail.")

@@ -1,6 +1,7 @@
 -- page: the next ids of a place; reads only
 -- KEYS  1 waiting ZSET  2 fifo LIST  3 gaps SET  4 delayed ZSET  5 dead ZSET  6 completed ZSET  7 cancelled ZSET  8 meta HASH
 -- ARGV  1 place (or fifo)  2 from  3 to (scores; in fifo: numbers)  4 score  5 id (the last ones shown, '' at first)  6 count
+--       7 backwards (1: from the end of a whole sorted set)
 -- REPLY OK ms list (id score ...) more (1: there may be some behind) last (score or number behind which to go on)
 -- AGAIN the same
 -- WHY   Goes on behind an id, also when that has left meanwhile, so none that stays is missed or shown twice. Equal scores
@@ -30,6 +31,13 @@ if not set then return line() end
 local function told(list)
   return {'OK', int(ms), list, #list == 2 * count and '1' or '0', list[#list] or ''}
 end
+local is_backwards = ARGV[7] == '1'
+local function before(stop) -- the ids below a rank, the highest first
+  local list, out = stop > 0 and call('ZRANGE', set, math.max(stop - count, 0), stop - 1, 'WITHSCORES') or {}, {}
+  for i = 1, #list, 2 do out[i], out[i + 1] = list[#list - i], list[#list - i + 1] end
+  return told(out)
+end
+if last == '' and is_backwards then return before(call('ZCARD', set)) end
 if last == '' then return told(call('ZRANGEBYSCORE', set, ARGV[2], to, 'WITHSCORES', 'LIMIT', 0, count)) end
 
 local function after(id)
@@ -42,13 +50,14 @@ end
 local low, high = call('ZCOUNT', set, '-inf', '(' .. score), call('ZCOUNT', set, '-inf', score)
 local own = call('ZSCORE', set, last)
 if own and tonumber(own) == tonumber(score) then
-  low = call('ZRANK', set, last) + 1
+  low = call('ZRANK', set, last) + (is_backwards and 0 or 1)
   high = low
 end
 while low < high do
   local middle = floor((low + high) / 2)
   if after(call('ZRANGE', set, middle, middle)[1]) then high = middle else low = middle + 1 end
 end
+if is_backwards then return before(low) end
 local list, out = call('ZRANGE', set, low, low + count - 1, 'WITHSCORES'), {}
 for i = 1, #list, 2 do
   if to ~= '+inf' and tonumber(list[i + 1]) > tonumber(to) then break end

@@ -1,0 +1,85 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// The hash kindruns says how the kinds of a queue have run. The value of a kind has a line for each
+// period in which attempts have ended, newest first:
+//
+//	<ms of the last report> <completed> <failed> <ms that the completed attempts took>
+//
+// It keeps about 25 lines: two hours of a busy kind, or weeks of a daily one.
+const (
+	runsPeriod  = 5 * time.Minute
+	runsKept    = 9 * 24 * time.Hour // after the last attempt in the queue
+	kindsAtOnce = 100
+)
+
+// RunCounts are sums over attempts.
+type RunCounts struct {
+	Completed, Failed int64
+	Took              time.Duration // by the completed ones
+}
+
+// Mean returns the run time of a completed attempt.
+func (c RunCounts) Mean() time.Duration { return c.Took / time.Duration(max(c.Completed, 1)) }
+
+// KindRuns compares the latest attempts of a kind with those before.
+type KindRuns struct {
+	LastAt  time.Time
+	Latest  RunCounts // of the period of LastAt and the one before it
+	Earlier RunCounts
+}
+
+// sendKindRuns makes one call for each queue in which attempts have ended.
+func (c *Store) sendKindRuns(ctx context.Context, all []*Activity) (err error) {
+	byQueue := map[string][]any{}
+	for _, a := range all {
+		if completed, failed := a.completed.Swap(0), a.failed.Swap(0); completed+failed > 0 {
+			byQueue[a.Queue] = append(byQueue[a.Queue], a.Kind, completed, failed, a.took.Swap(0))
+		}
+	}
+	for queue, args := range byQueue {
+		for some := range slices.Chunk(args, 4*kindsAtOnce) {
+			_, failure := c.Run(ctx, KindRunsScript, queue, append([]any{runsPeriod.Milliseconds(), runsKept.Milliseconds()}, some...)...)
+			err = errors.Join(err, Wrap("send activity", queue, "", failure))
+		}
+	}
+	return err
+}
+
+// KindRuns returns the runs of a queue by kind. Nodes report them every 10 s.
+func (c *Store) KindRuns(ctx context.Context, queue string) (map[string]KindRuns, error) {
+	values, err := c.Redis.HGetAll(ctx, c.Keys.Of(queue, "kindruns")).Result()
+	all := map[string]KindRuns{}
+	for kind, text := range values {
+		all[kind] = parseKindRuns(text)
+	}
+	return all, Wrap("read run times", queue, "", err)
+}
+
+func parseKindRuns(text string) (r KindRuns) {
+	for line := range strings.Lines(text) {
+		var ms, completed, failed, took int64
+		if _, err := fmt.Sscan(line, &ms, &completed, &failed, &took); err != nil {
+			continue
+		}
+		at, sum := time.UnixMilli(ms).UTC(), &r.Latest
+		if r.LastAt.IsZero() {
+			r.LastAt = at
+		}
+		if at.Before(r.LastAt.Truncate(runsPeriod).Add(-runsPeriod)) {
+			sum = &r.Earlier
+		}
+		sum.Completed += completed
+		sum.Failed += failed
+		sum.Took += time.Duration(took) * time.Millisecond
+	}
+	return r
+}

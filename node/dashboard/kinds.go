@@ -1,0 +1,90 @@
+package dashboard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/overview"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const (
+	listedKinds = 30
+	currentRuns = 24 * time.Hour // older trouble is not marked
+)
+
+// kindRow is a kind on the page of its queue.
+type kindRow struct {
+	store.KindRuns
+	Kind, Share     string // of the stored jobs; "" if the sample has none
+	Fails, IsSlower bool
+}
+
+func failedShareOf(c store.RunCounts) float64 {
+	return float64(c.Failed) / float64(max(c.Completed+c.Failed, 1))
+}
+
+// Failed is the share of the latest attempts that have failed.
+func (k kindRow) Failed() string { return percent(failedShareOf(k.Latest)) }
+
+// FailedEarlier is the same for the attempts before them, or "".
+func (k kindRow) FailedEarlier() string {
+	if k.Earlier == (store.RunCounts{}) || k.Earlier.Failed+k.Latest.Failed == 0 {
+		return ""
+	}
+	return percent(failedShareOf(k.Earlier))
+}
+
+// rank puts the kinds first that need attention.
+func (k kindRow) rank() int {
+	return slices.Index([]bool{k.Fails, k.IsSlower, k.Share != "" && k.LastAt.IsZero(), true}, true)
+}
+
+// kinds gives up if Redis does not answer at once. A refresh of the page then brings them.
+func (r *request) kinds(name string) (rows []kindRow, ok bool) {
+	limit := 15 * time.Millisecond
+	if r.isRefresh() {
+		if limit = partWait; !strings.Contains(r.Header.Get("Kelpie-Part"), "kinds") {
+			return nil, false
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, limit)
+	defer cancel()
+	rows, err := overview.Cached(ctx, r.monitor, "kinds "+name, func(ctx context.Context, c *queue.Client) ([]kindRow, error) { return readKinds(ctx, c.Store(), name) })
+	return rows, err == nil
+}
+
+// readKinds samples fewer jobs than Client.Kinds, so that the call stays far below 5 ms.
+func readKinds(ctx context.Context, s *store.Store, name string) ([]kindRow, error) {
+	reply, err := s.Run(ctx, store.KindsScript, name, 100)
+	if err != nil {
+		return nil, err
+	}
+	runs, err := s.KindRuns(ctx, name)
+	rows, now := map[string]kindRow{}, time.UnixMilli(reply.Int(1))
+	for kind, r := range runs {
+		isCurrent := now.Sub(r.LastAt) < currentRuns
+		rows[kind] = kindRow{
+			KindRuns: r, Kind: kind, Fails: isCurrent && failedShareOf(r.Latest) >= 0.05,
+			IsSlower: isCurrent && r.Earlier.Completed > 0 && r.Latest.Mean() >= 2*r.Earlier.Mean()+50*time.Millisecond,
+		}
+	}
+	var sampled int64
+	for kind := range slices.Chunk(reply.List(3), 3) {
+		sampled += kind.Int(1)
+	}
+	for kind := range slices.Chunk(reply.List(3), 3) {
+		row := rows[kind.Str(0)]
+		row.Kind, row.Share = kind.Str(0), fmt.Sprintf("%.0f %%", 100*float64(kind.Int(1))/float64(sampled))
+		rows[row.Kind] = row
+	}
+	return slices.SortedFunc(maps.Values(rows), func(a, b kindRow) int {
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.Latest.Completed, a.Latest.Completed), cmp.Compare(a.Kind, b.Kind))
+	}), err
+}

@@ -1,0 +1,47 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"slices"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func hasEnded(s queue.State) bool {
+	return s == queue.Dead || s == queue.Completed || s == queue.Cancelled
+}
+
+// endedJobs are the next jobs of one queue, each with the cursor behind it.
+type endedJobs struct {
+	jobs    []queue.Record
+	cursors []string
+}
+
+// newestEnded is JobPage for the ended jobs of several queues, without a search. Its cursor has one for each queue.
+func (f jobFilter) newestEnded(ctx context.Context, c *queue.Client, state queue.State, names []string, after string) (jobs []queue.Record, next string, _ error) {
+	cursors, _ := url.ParseQuery(after) // JobPage checks each
+	var lists []*endedJobs
+	for _, name := range names {
+		l, err := new(endedJobs), error(nil)
+		oneMore := queue.Filter{Limit: f.Limit + 1}.Within(store.Scope{NewestFirst: true, Cursors: &l.cursors})
+		if l.jobs, _, err = c.JobPage(ctx, name, oneMore, cursors.Get(name), state); err != nil && !errors.Is(err, queue.ErrNoQueue) {
+			return nil, "", err
+		}
+		lists = append(lists, l)
+	}
+	for {
+		lists = slices.DeleteFunc(lists, func(l *endedJobs) bool { return len(l.jobs) == 0 })
+		if len(lists) == 0 {
+			return jobs, "", nil
+		} else if len(jobs) == f.Limit {
+			return jobs, cursors.Encode(), nil
+		}
+		l := slices.MaxFunc(lists, func(a, b *endedJobs) int { return a.jobs[0].FinishedAt.Compare(b.jobs[0].FinishedAt) })
+		jobs = append(jobs, l.jobs[0])
+		cursors.Set(l.jobs[0].Queue, l.cursors[0])
+		l.jobs, l.cursors = l.jobs[1:], l.cursors[1:]
+	}
+}

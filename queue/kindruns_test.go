@@ -1,0 +1,47 @@
+package queue
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+)
+
+func TestTheLatestRunsOfAKindStandBesideEarlierOnes(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		a := &store.Activity{Queue: q, Kind: "send"}
+		run := func(took time.Duration) {
+			a.Ran(s.now.Add(-took).UnixMilli(), s.now)
+			s.ok(s.c.store.SendActivity(s.ctx, []*store.Activity{a}))
+		}
+		for range 100 {
+			run(time.Second)
+			s.pass(10 * time.Minute)
+		}
+		a.Failed()
+		run(2 * time.Second)
+		run(4 * time.Second)
+		all, err := s.c.store.KindRuns(s.ctx, q)
+		s.ok(err)
+		got := all["send"]
+		if got.Latest != (store.RunCounts{Completed: 2, Failed: 1, Took: 6 * time.Second}) || got.Earlier.Mean() != time.Second || got.Earlier.Completed != 30 {
+			t.Errorf("%+v", got)
+		}
+	})
+}
+
+func TestTheRunsOfKindsAreBoundedAndExpire(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		var all []*store.Activity
+		for i := range 300 {
+			all = append(all, &store.Activity{Queue: q, Kind: fmt.Sprint("k", i)})
+			all[i].Failed()
+		}
+		s.ok(s.c.store.SendActivity(s.ctx, all))
+		got, err := s.c.store.KindRuns(s.ctx, q)
+		if ttl := s.rdb.PTTL(s.ctx, s.key("kindruns")).Val(); err != nil || len(got) != 200 || got["k299"].Latest.Failed != 1 || ttl <= 0 {
+			t.Errorf("%d kinds for %v: %v", len(got), ttl, err)
+		}
+	})
+}
