@@ -43,7 +43,8 @@ func (s *space) wantCrashes(id string, state State, attempts, failures, stalls i
 
 const (
 	guilty   = "the only suspect when the node died"
-	innocent = "not the only suspect when the node died"
+	innocent = "its node died"
+	unproven = "not the only suspect when the node died"
 	once     = "may run only once, and the node died"
 )
 
@@ -144,8 +145,8 @@ func TestAJobIsDeadAfterFiveCrashesMoreThanItHasAttempts(t *testing.T) {
 			s.pass(time.Minute)
 			s.promote(epoch)
 		}
-		s.wantCrashes("a", Dead, 7, 0, 7, innocent)
-		s.wantCrashes("b", Dead, 7, 0, 7, innocent)
+		s.wantCrashes("a", Dead, 7, 0, 7, unproven)
+		s.wantCrashes("b", Dead, 7, 0, 7, unproven)
 	})
 }
 

@@ -189,6 +189,10 @@ func failure(s *queue.ScheduleInfo, sweeping bool) Problem {
 	case s.Overdue > overdueFor && sweeping:
 		return Problem{Title: "Schedule " + name + " is overdue.", Detail: "The sweeper does not start its job.",
 			Advice: `"kelpie doctor" finds the usual causes, such as a full Redis`}
+	case s.Stuck && s.Runs[0].State == queue.Waiting:
+		return Problem{Title: "Schedule " + name + " skips its ticks.",
+			Detail: fmt.Sprintf("Its job of %s has not ended, and its overlap policy is skip. The job still waits: its queue may be paused, or have no free worker.", tick(s.Runs[0])),
+			Advice: "kelpie jobs show " + s.Runs[0].JobID}
 	case s.Stuck:
 		return Problem{Title: "Schedule " + name + " skips its ticks.",
 			Detail: fmt.Sprintf("Its job of %s has not ended, and its overlap policy is skip.", tick(s.Runs[0])),

@@ -36,6 +36,9 @@ func Once[T any](ctx context.Context, job Attempt, name string, f func(context.C
 		isNew, err = i.claim.callOnce(ctx, name, func(ctx context.Context) (_ any, err error) {
 			v, err = f(ctx)
 			hasSucceeded = err == nil
+			if reflect.TypeFor[T]().Kind() == reflect.Interface {
+				return &v, err // so that lossy.Check sees the interface
+			}
 			return v, err
 		})
 		if err == nil {
@@ -235,7 +238,7 @@ func (c *Claim) warnIfUnstored(name string) {
 	var s Saved
 	c.change(func(o *output) { s = o.seen })
 	if slices.Contains(unstoredOf(s), name) {
-		c.warn(fmt.Sprintf("once %s returns null: an earlier attempt called its function, but could not store the result", name))
+		c.warn(fmt.Sprintf("once %s returns null or its zero value: an earlier attempt called its function, but could not store the result", name))
 	}
 }
 

@@ -214,7 +214,9 @@ func (c *Claim) noteWait(ctx context.Context, name string, wait error) {
 	} else if isSecond {
 		c.warn("the wait for " + name + " began beside another one, but a job waits for one name at a time")
 	}
-	if wait != nil {
+	if wait != nil && c.isInOnce(ctx) {
+		c.warn("the wait for " + name + " is inside of a Once, whose function will run again: wait after the Once")
+	} else if wait != nil {
 		c.awaitOnces(ctx)
 	}
 }

@@ -32,7 +32,7 @@ local function verdict(id, stalls, allowed)
   if allowed == 1 then return true, true, '"may run only once, and the node died or was cut off"' end
   text = '"not ' .. text
   if stalls >= allowed + 5 then return true, true, text .. ', but it ran on ' .. int(stalls) .. ' such nodes"' end
-  return false, false, text .. free
+  return false, false, '"its node died or was cut off' .. free
 end
 
 -- stall returns whether the job is dead, how many nodes died with it, and its new record. The lines are newest first,

@@ -44,7 +44,8 @@ a job together have at most 64 KiB.
 
 Each name has one outcome, and you cannot take a signal back. The same signal again is no
 error. The exit code is 1 if the name has another value or its wait has timed out, 65 if
-the value is bad, and 66 if the job has completed, was cancelled or does not exist.
+the value is bad, and 66 if the job has completed, was cancelled or does not exist. So a
+repeat also gets 66 if the first signal has let the job complete.
 
 The JSON is one object: id, queue, signal, waited (true if the job was waiting for it).`,
 		Example: `  kelpie jobs signal order-17 approved
@@ -112,7 +113,7 @@ func (s *signalFlags) send(cmd *cobra.Command, c *queue.Client, args []string) e
 	if note := signalNote(r, name); note != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), cli.OneLine(note))
 	}
-	return cli.NewOutput(cmd, s.json).Result(sentSignal{id, r.Queue, name, r.WaitsFor == name}, id)
+	return cli.NewOutput(cmd, s.json).Result(sentSignal{id, r.Queue, name, wakes(r, name)}, id)
 }
 
 // signalError says why a job has refused a signal.
@@ -121,6 +122,8 @@ func signalError(r queue.Record, name string, err error) error {
 	switch old := r.Saved.Signals[name]; {
 	case errors.Is(err, queue.ErrNoJob) && (r.State == queue.Completed || r.State == queue.Cancelled):
 		return cli.NotFoundf("", "job %s is %s, so it takes no signal", r.ID, r.State)
+	case errors.Is(err, queue.ErrNoJob) && strings.Contains(err.Error(), "it has expired"):
+		return cli.NotFoundf(`"kelpie jobs reschedule" moves its expiry`, "job %s has expired at %s, so it takes no signal", r.ID, view.Time(r.ExpiresAt))
 	case errors.Is(err, queue.ErrNoJob):
 		return unknownJob(r.Queue, r.ID)
 	case errors.Is(err, queue.ErrExists) && r.Saved.Values[name] != nil:
@@ -133,10 +136,15 @@ func signalError(r queue.Record, name string, err error) error {
 	return err
 }
 
+// wakes reports whether a signal ends the delay of a job.
+func wakes(r queue.Record, name string) bool {
+	return r.State == queue.Delayed && !r.Saved.Waits[name].IsZero()
+}
+
 // signalNote says why a job does not go on at once. r is from before the signal.
 func signalNote(r queue.Record, name string) string {
 	switch {
-	case r.WaitsFor == name:
+	case wakes(r, name):
 		return ""
 	case r.Saved.Signals[name] != nil:
 		return fmt.Sprintf("job %s already had this signal", r.ID)

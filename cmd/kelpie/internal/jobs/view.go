@@ -67,6 +67,9 @@ func jobRow(r queue.Record) []string {
 // attemptsCell formats attempts and crashes. A crash caused by the job counts as an attempt
 // even if that is discovered later, so attempts can exceed the maximum.
 func attemptsCell(r queue.Record) string {
+	if r.State == queue.Completed {
+		r.Attempts++ // the one that has succeeded
+	}
 	cell := fmt.Sprintf("%d/%d", r.Attempts, r.MaxAttempts)
 	if r.Stalls == 0 {
 		return cell

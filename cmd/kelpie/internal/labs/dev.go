@@ -74,7 +74,7 @@ func NewDev() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "dev",
 		Short:   "Run a Redis and a node with sample kinds, to try Kelpie",
-		Long:    devHelp,
+		Long:    devHelp + devSamples(),
 		Example: devExample,
 		Args:    cli.ExactArgs(0, ""),
 		RunE:    cli.RunOwnSignals(f.run),

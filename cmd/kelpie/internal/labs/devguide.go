@@ -55,7 +55,6 @@ type devGuide struct {
 	queue  string // for the examples, "" for the default one
 	http   string // host:port
 	api    string // URL at which the API needs no token, "" if there is none
-	served string // a queue of the node
 	idle   bool   // the node runs no jobs
 }
 
@@ -65,13 +64,13 @@ func (g devGuide) url() string { return cmp.Or(g.api, "http://"+g.http) }
 func (f *devFlags) guide(s *store.Store, address string) devGuide {
 	c := f.config
 	c.HTTP = address
-	g := devGuide{redis: s.URL, store: s.Name, detail: s.Detail, keep: f.keep, http: address, api: openURL(c), served: queue.DefaultQueue}
+	g := devGuide{redis: s.URL, store: s.Name, detail: s.Detail, keep: f.keep, http: address, api: openURL(c)}
 	g.idle = c.Workers == node.NoWorkers
 	if f.prefix != defaultPrefix {
 		g.prefix = f.prefix
 	}
 	if q := c.Queues; len(q) > 0 && q[0].Name != queue.DefaultQueue {
-		g.queue, g.served = "-q "+q[0].Name+" ", q[0].Name
+		g.queue = "-q " + q[0].Name + " "
 	}
 	return g
 }
@@ -112,31 +111,27 @@ func (g devGuide) print(w io.Writer) error {
 		fmt.Fprintf(&b, "  export KELPIE_API=%s\n", g.api)
 	}
 	if !g.idle {
-		g.printSamples(&b)
+		fmt.Fprintf(&b, "  kelpie enqueue %s-k echo '\"hello\"'\n", g.queue)
 	}
-	b.WriteString("\nCtrl-C ends it. The log follows on stderr.\n")
+	b.WriteString("\n\"kelpie dev --help\" has more to try. Ctrl-C ends it. The log follows on stderr.\n")
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-// printSamples adds commands that run the sample kinds.
-func (g devGuide) printSamples(b *strings.Builder) {
-	for _, line := range []string{
-		`enqueue ` + g.queue + `-k echo '"hello"'`,
-		`enqueue ` + g.queue + `-k echo --delay 10s '"ten seconds later"'`,
-		`enqueue ` + g.queue + `-k sleep '{"ms":5000}'`,
-		`enqueue ` + g.queue + `-k fail '{"times":2}'`,
-		`enqueue ` + g.queue + `-k fail --max-attempts 1`,
-		`enqueue ` + g.queue + `-k webhook '{"url":"http://127.0.0.1:8080/hook","body":{"n":1}}'`,
-		`queues`, `dead list`, `nodes`,
-	} {
-		b.WriteString("  kelpie " + line + "\n")
-	}
-	fmt.Fprintf(b, "\nRun a flow, and watch it in the dashboard:\n\n  echo '%s' |\n", strings.Join(sampleFlow(g.served), "\n  "))
-	b.WriteString("  kelpie flows start --file - | xargs kelpie flows wait\n")
-	if g.api != "" {
-		fmt.Fprintf(b, "\nOr use the HTTP API, which %s/docs describes:\n\n", g.api)
-		fmt.Fprintf(b, `  curl %s/v1/queues/%s/jobs -H 'Content-Type: application/json' -d '{"kind":"echo","payload":"by HTTP","await":true}'`+"\n", g.api, g.served)
-		fmt.Fprintf(b, "  curl %s/v1/queues\n", g.api)
-	}
+// devSamples returns the part of the help with commands that run the sample kinds.
+func devSamples() string {
+	return `
+
+Try these in another terminal, after the export lines that it prints:
+
+  kelpie enqueue -k echo --delay 10s '"ten seconds later"'
+  kelpie enqueue -k sleep '{"ms":5000}'
+  kelpie enqueue -k fail --max-attempts 1
+  kelpie dead list
+  curl $KELPIE_API/v1/queues
+
+Run a flow, and watch it in the dashboard:
+
+  echo '` + strings.Join(sampleFlow(), "\n  ") + `' |
+  kelpie flows start --file - | xargs kelpie flows wait`
 }

@@ -115,21 +115,15 @@ func (s samples) split(_ context.Context, j *queue.Job[[]byte]) error {
 	return nil
 }
 
-// sampleFlow returns the lines of a flow file for the sample kinds in a queue.
-func sampleFlow(name string) []string {
-	lines := []string{
+// sampleFlow returns the lines of a flow file for the sample kinds.
+func sampleFlow() []string {
+	return []string{
 		`{"step":"scan","kind":"split","payload":{"jobs":50},"adds_to":["resize"]}`,
 		`{"step":"resize","kind":"sleep","batch":true,"after":["scan"]}`,
 		`{"step":"cover","kind":"fail","payload":{"times":1},"after":["scan"]}`,
 		`{"step":"publish","kind":"echo","payload":"published","after":["resize","cover"]}`,
 		`{"step":"alarm","kind":"echo","payload":"it failed","after":["publish"],"when":"failed"}`,
 	}
-	if name != queue.DefaultQueue {
-		for i, line := range lines {
-			lines[i] = strings.Replace(line, `"kind"`, `"queue":"`+name+`","kind"`, 1)
-		}
-	}
-	return lines
 }
 
 // readSample decodes one JSON object. An unknown field fails the job for good, since it is

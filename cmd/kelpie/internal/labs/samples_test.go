@@ -107,7 +107,7 @@ func TestTheGuideNamesAllThatMatters(t *testing.T) {
 		},
 		"what is kept":            {devGuide{keep: "/k"}, []string{"Jobs are kept in /k. "}},
 		"what cannot be kept":     {devGuide{store: "miniredis"}, []string{"With a redis-server or valkey-server on the PATH, --keep"}},
-		"another space and queue": {devGuide{prefix: "mine", queue: "-q mail "}, []string{"\n  export KELPIE_PREFIX=mine\n", "  kelpie enqueue -q mail -k sleep "}},
+		"another space and queue": {devGuide{prefix: "mine", queue: "-q mail "}, []string{"\n  export KELPIE_PREFIX=mine\n", "  kelpie enqueue -q mail -k echo "}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
