@@ -13,7 +13,7 @@ cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover clus
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
 databases  outbox clients-django django-example nestjs-example benchmarks mover
 deploy     upgrade install macos packages compose hosts-restarts hosts-faults hosts-programs
-deploy     three-install three-failovers three-procedures
+deploy     three-install three-failovers three-procedures three-production
 '
 
 # The owner of a folder must run each Go test in it and below it. The longest folder counts.
@@ -196,3 +196,5 @@ part_three-install() { make_as_root test-deploy ARGS="-three install"; }
 part_three-failovers() { make_as_root test-deploy ARGS="-three failovers"; }
 # the procedures of docs/machines.md, word for word
 part_three-procedures() { make_as_root test-deploy ARGS="-three procedures"; }
+# docs/production.md, word for word, with Python and Node.js; each node stops under load
+part_three-production() { make_as_root test-deploy ARGS="-three production"; }

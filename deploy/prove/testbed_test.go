@@ -38,6 +38,7 @@ type testbed struct {
 	options
 	*table
 	nodes  []*host
+	apps   []*host // of a user's application
 	db     *host
 	dir    string // of the SSH key and the like
 	rdb    redis.UniversalClient
@@ -46,11 +47,16 @@ type testbed struct {
 	load   *load
 }
 
+var appHosts = []*host{{"app1", "10.231.47.31"}, {"app2", "10.231.47.32"}}
+
 // prove runs the scenarios and prints the table. It reports whether all bars were met.
 func prove(ctx context.Context, o options, out io.Writer) bool {
 	b := &testbed{options: o, table: &table{out: out}, db: &host{"db", "10.231.47.20"}, calls: newCalls()}
 	for i := range 3 {
 		b.nodes = append(b.nodes, &host{fmt.Sprintf("vm%d", i+1), fmt.Sprintf("10.231.47.1%d", i+1)})
+	}
+	if o.three == "production" {
+		b.apps = appHosts
 	}
 	b.dir = must(os.MkdirTemp("", "kelpie-prove-"))
 	if !o.keep {
@@ -66,7 +72,7 @@ func prove(ctx context.Context, o options, out io.Writer) bool {
 	return b.runScenarios(ctx)
 }
 
-func (b *testbed) hosts() []*host { return append([]*host{b.db}, b.nodes...) }
+func (b *testbed) hosts() []*host { return slices.Concat([]*host{b.db}, b.nodes, b.apps) }
 
 // startHosts starts the hosts.
 func (b *testbed) startHosts(ctx context.Context) {
@@ -148,7 +154,7 @@ func (b *testbed) clear(ctx context.Context) {
 		b.client.Close()
 		b.rdb.Close()
 	}
-	for _, h := range b.hosts() {
+	for _, h := range append(b.hosts(), appHosts...) { // another part may have left those
 		_ = exec.CommandContext(ctx, "docker", "rm", "--force", "--volumes", h.container()).Run() // may not be there
 	}
 	_ = exec.CommandContext(ctx, "docker", "network", "rm", network).Run()

@@ -23,9 +23,11 @@ type three struct {
 // runThree runs one part of the test on three machines.
 func (b *testbed) runThree(ctx context.Context) bool {
 	t := &three{testbed: b, stopLoad: func() {}}
-	part := map[string]func(context.Context){"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures}[b.three]
+	part := map[string]func(context.Context){
+		"install": t.installAndReplace, "failovers": t.failovers, "procedures": t.procedures, "production": t.production,
+	}[b.three]
 	if part == nil {
-		check(fmt.Errorf("-three %s: must be install, failovers or procedures", b.three))
+		check(fmt.Errorf("-three %s: must be install, failovers, procedures or production", b.three))
 	}
 	b.scenario = b.three
 	t.prepareClone(ctx)
@@ -38,9 +40,9 @@ func (b *testbed) runThree(ctx context.Context) bool {
 	return b.print()
 }
 
-// prepareClone provides the scripts, the package, and an ssh that knows the hosts.
+// prepareClone provides the scripts, the units, the package, and an ssh that knows the hosts.
 func (t *three) prepareClone(ctx context.Context) {
-	command(ctx, "", "sh", "-ec", `mkdir "$1/bin" "$1/deploy" "$1/dist"; cp deploy/install deploy/rolling-restart "$1/deploy"; cp "$2" "$1/dist"`, "sh", t.dir, t.current)
+	command(ctx, "", "sh", "-ec", `mkdir "$1/bin" "$1/deploy" "$1/dist"; cp -R deploy/install deploy/rolling-restart deploy/systemd "$1/deploy"; cp "$2" "$1/dist"`, "sh", t.dir, t.current)
 	ssh := fmt.Sprintf("#!/bin/sh\nexec %s -F %s -o KexAlgorithms=curve25519-sha256 \"$@\"\n", must(exec.LookPath("ssh")), t.sshConfig())
 	check(os.WriteFile(filepath.Join(t.dir, "bin/ssh"), []byte(ssh), 0o700))
 }
@@ -59,18 +61,23 @@ func (t *three) operate(ctx context.Context, script string) string {
 	return command(ctx, "", "sh", "-ec", `cd "$1"; PATH=$1/bin:$PATH; `+script, "sh", t.dir)
 }
 
-var shellBlock = regexp.MustCompile("(?s)```sh\n(.*?)```")
-
-// follow runs block n, from 0, below a heading of the manual. names are pairs of a word in the
-// manual and what it stands for here.
-func (t *three) follow(ctx context.Context, heading string, n int, names ...string) string {
-	pages := string(must(os.ReadFile("deploy/README.md"))) + string(must(os.ReadFile("docs/machines.md")))
-	_, section, found := strings.Cut(pages, "# "+heading+"\n")
-	if !found {
-		check(fmt.Errorf("the manual has no heading %q", heading))
+// block returns block n of a language, from 0, below a heading of the manual.
+func block(language, heading string, n int) string {
+	for _, page := range []string{"deploy/README.md", "docs/machines.md", "docs/production.md"} {
+		_, section, _ := strings.Cut(string(must(os.ReadFile(page))), "# "+heading+"\n")
+		blocks := regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1)
+		if n < len(blocks) {
+			return blocks[n][1]
+		}
 	}
+	panic(failure{fmt.Errorf("the manual has no block %d below the heading %q", n, heading)})
+}
+
+// follow runs a block of the manual. names are pairs of a word in the manual and what it stands
+// for here.
+func (t *three) follow(ctx context.Context, heading string, n int, names ...string) string {
 	began := time.Now()
-	out := t.operate(ctx, strings.NewReplacer(names...).Replace(shellBlock.FindAllStringSubmatch(section, n+1)[n][1]))
+	out := t.operate(ctx, strings.NewReplacer(names...).Replace(block("sh", heading, n)))
 	t.info(heading, round(time.Since(began)))
 	return out
 }
