@@ -15,7 +15,7 @@ var update = flag.Bool("update", false, "write docs/routes.md again")
 func TestTheReferenceOfRoutes(t *testing.T) {
 	table := "\n| route | what it does | role |\n| --- | --- | --- |\n"
 	for _, rt := range allRoutes() {
-		table += fmt.Sprintf("| `%s` | %s | %s |\n", rt.pattern, rt.summary, cmp.Or(join(rt.roles, " or "), "none"))
+		table += fmt.Sprintf("| `%s` | %s | %s |\n", rt.pattern, rt.summary, cmp.Or(rt.rolesText(), "none"))
 	}
 	manual.CheckSection(t, "docs/routes.md", table, *update)
 }
