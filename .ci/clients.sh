@@ -3,9 +3,10 @@
 #
 #   build [NAME]    make clients: the wheel and the tarball in dist/, or only that of python or typescript
 #   test [STEP...]  make test-clients: lint, python, typescript and conformance, or some of them.
-#                   The steps quick-rules, django, django-example, nestjs, proxies, own-apps, old-clients and old-nodes run only if they are named
+#                   The steps quick-rules, django, django-example, nestjs, runtimes, proxies, own-apps, old-clients and old-nodes run only if they are named
 #                   ONLY selects tests: a pattern for Go or pytest, or the name of a TypeScript file, such as flows
 #   record          after a release: adds its new names and signatures to the lists that the tests keep
+#   yarn            installs Yarn, and prints its path
 #   bench [ARGS...] make bench-clients: runs clients/bench/compare.py
 #
 # The tools go into .cache, in the versions of clients/requirements.txt and the lock files.
@@ -244,6 +245,15 @@ step_typescript() {
 	no_skips node --test --test-reporter tap --test-timeout 300000 build/*"${ONLY:-}".test.js
 }
 
+# A worker on Bun and under tsx. It needs ps.
+step_runtimes() {
+	install typescript server
+	node_tools runtimes
+	cd "$src/clients/typescript"
+	node_modules/.bin/tsc -p test
+	no_skips node --test --test-reporter tap build/runtimes.suite.js
+}
+
 # The step python runs the tests of kelpie.django with Django 5. Here they run with Django 6.
 step_django() {
 	install python server
@@ -357,10 +367,13 @@ record)
 	install python typescript
 	"$tools/python" "$src/clients/python/tests/public_api.py" >>clients/python/tests/released_api.txt
 	(cd "$src/clients/typescript" && node_modules/.bin/tsc -p test >&2 && node build/public-api.js) >>clients/typescript/test/released-api.txt ;;
+yarn)
+	node_folder clients/runtimes >&2
+	echo "$folder/node_modules/.bin/yarn" ;;
 bench)
 	copy_source
 	install python typescript server
 	node_tools bench
 	"$tools/python" "$src/clients/bench/compare.py" "$@" ;;
-*) fail "what to do: build [NAME], test [STEP...], record or bench [ARGS...]" ;;
+*) fail "what to do: build [NAME], test [STEP...], record, yarn or bench [ARGS...]" ;;
 esac

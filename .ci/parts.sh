@@ -8,7 +8,7 @@ go         slow race redis8 valkey8 models
 chaos      harness features planted-bugs mixed unique capacity schedules failing-node groups flows resume
 chaos      pull pull-restarts pull-takeover pull-ahead pull-resume redis-full flush-all rollback redis-kill soak
 chaos      crash-loop machine-loss
-clients    conformance old-clients old-nodes own-apps first-job clients-bench browser
+clients    conformance old-clients old-nodes runtimes own-apps first-job clients-bench browser
 cluster    masters on-cluster cluster-kills cluster-clocks cluster-failover cluster-reshard cluster-outage
 cluster    cluster-groups cluster-flows cluster-resume cluster-pull-resume
 databases  outbox clients-django django-example nestjs-example benchmarks mover
@@ -136,6 +136,8 @@ part_conformance() { need_proxies; KELPIE_TEST_TIMES=1 clients conformance proxi
 part_old-clients() { clients old-clients; }
 # the new clients with nodes of the last release
 part_old-nodes() { clients old-nodes; }
+# a TypeScript worker on Bun and under tsx
+part_runtimes() { need ps:procps; clients runtimes; }
 # kelpie chaos app on the examples
 part_own-apps() { need sqlite3:sqlite3; clients own-apps; }
 # the steps of docs/install.md and docs/tutorial.md, with the files that their commands build
@@ -145,7 +147,7 @@ part_first-job() {
 	make clients
 	make packages ARGS="--only 'server here' --to '$dist'"
 	cp dist/kelpie_jobs-*.whl dist/kelpiehq-client-*.tgz "$dist"
-	KELPIE_TEST_DIST=$dist go_test ./deploy/package/wrap
+	KELPIE_TEST_YARN=$(sh .ci/clients.sh yarn) KELPIE_TEST_DIST=$dist go_test ./deploy/package/wrap
 }
 # the clients' benchmark, which judges memory and that each job runs once, but no speed
 part_clients-bench() { make bench-clients ARGS=--memory; make bench-clients ARGS="--rounds 1"; }

@@ -47,7 +47,10 @@ export class Forbidden extends ApiError {
   override name = "Forbidden";
 }
 
-/** 409: another job has this id, or had it in the last 10 minutes. To drop duplicates, use `unique`. */
+/**
+ * 409: another job has this id, or had it in the last 10 minutes. To drop duplicates, use `unique`. If that job
+ * was cancelled or removed, the error is a plain ApiError with the status 409: no job does the work.
+ */
 export class JobExists extends ApiError {
   override name = "JobExists";
 

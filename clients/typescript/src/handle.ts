@@ -12,8 +12,8 @@ import {
 } from "./errors.js";
 import { parseJson, toJson } from "./json.js";
 import { lacksRoute, type Nodes, Tries } from "./nodes.js";
-import { warnOfNames } from "./options.js";
-import { checkData } from "./values.js";
+import { checkNames, jobFields, warnOfNames } from "./options.js";
+import { checkData, warnOnce } from "./values.js";
 
 export type JobState = "waiting" | "delayed" | "active" | "completed" | "dead" | "cancelled";
 
@@ -44,6 +44,8 @@ export interface WaitOptions {
   timeout?: Duration | undefined;
   signal?: AbortSignal | undefined;
 }
+
+type DueTime = { delay: Duration; at?: undefined } | { at: Date; delay?: undefined };
 
 const longestWait = 10_000; // a node that hangs delays a result by this much
 const earlyAnswerPause = 50;
@@ -119,6 +121,49 @@ export class JobHandle<Result = unknown> {
       if (error instanceof ApiError && error.status === 409) return error.state === "cancelled";
       if (error instanceof ApiError && error.status === 404 && tries.uncertain) return true; // the lost call deleted it
       return gone(error);
+    }
+  }
+
+  /**
+   * Changes when a waiting or delayed job is due, and returns that time. A delay counts from now. It needs the
+   * roles enqueue and cancel, or operate.
+   * @throws JobGone, an ApiError with the status 409 and the `state` if the job runs or has ended, OutcomeUnknown
+   */
+  async reschedule(options: DueTime & { signal?: AbortSignal | undefined }): Promise<Date> {
+    checkNames(options, { delay: true, at: true, signal: true });
+    const { signal, ...time } = options;
+    const fields = jobFields(time);
+    if (Object.keys(fields).length !== 1) throw new TypeError("delay and at: give one of them");
+    const read = (text: string): { due_at: string; warning?: string } => JSON.parse(text);
+    const path = `${this.#path()}/reschedule`;
+    // A node of release 1.5 demands the role operate, so its refusal is not the last word.
+    const call = { method: "POST", path, body: JSON.stringify(fields), signal, askAll: true, read };
+    const tries = new Tries();
+    try {
+      const { due_at, warning } = await this.#api.nodes.repeat(call, this.#api.retryFor, tries);
+      if (warning) warnOnce(`reschedule ${this.queue}`, warning);
+      return new Date(due_at);
+    } catch (error) {
+      const isTooLate = error instanceof ApiError && (error.status === 404 || error.status === 409);
+      if (!isTooLate || !tries.uncertain) gone(error);
+      throw new OutcomeUnknown(`job ${this.id} has started or ended, perhaps after it was rescheduled`);
+    }
+  }
+
+  /**
+   * Gives a dead job all its attempts again. It returns false if the job is not dead. It needs the role operate.
+   * @throws JobGone, or OutcomeUnknown after a lost answer: a repeat could retry a job that has died again
+   */
+  async retry(options: { signal?: AbortSignal | undefined } = {}): Promise<boolean> {
+    checkNames(options, { signal: true });
+    const { signal } = options;
+    const call = { method: "POST", path: `${this.#path()}/retry`, signal, unsafe: true, read: parseJson };
+    try {
+      await this.#api.nodes.repeat(call, this.#api.retryFor);
+      return true;
+    } catch (error) {
+      const isNotDead = error instanceof ApiError && error.status === 409 && error.state && error.state !== "dead";
+      return isNotDead ? false : gone(error);
     }
   }
 

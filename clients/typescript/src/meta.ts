@@ -15,7 +15,10 @@ export interface EnqueueRequest {
   readonly queue: string;
   /** A batch of a flow has none. */
   readonly data: unknown;
-  /** It has the pairs of the definition and the call. A hook may change it. Undefined values are left out. */
+  /**
+   * It has the pairs of the definition and the call. A hook may change it. Undefined values are left out.
+   * So is a pair of a hook that breaks a limit, with a warning.
+   */
   meta: Record<string, string | undefined>;
 }
 
@@ -35,23 +38,61 @@ export class Hooks {
   apply<Result>(job: JobRequest<Result>): JobRequest<Result> {
     if (this.#hooks.length === 0 || !job?.kind || job.request) return job; // its encoding names the mistake
     const { kind, data, options } = job;
-    const request: EnqueueRequest = { kind, queue: options?.queue ?? "default", data, meta: pairsOf(options?.meta) };
+    const given = pairsOf(options?.meta);
+    const request: EnqueueRequest = { kind, queue: options?.queue ?? "default", data, meta: { ...given } };
     for (const hook of this.#hooks) {
       const returned = hook(request) as Promise<unknown> | undefined;
       if (typeof returned?.catch !== "function") continue;
       returned.catch(() => {}); // nobody waits for it
       throw new TypeError("a hook of onEnqueue must not be async");
     }
-    return { ...job, options: { ...options, meta: pairsOf(request.meta) } };
+    return { ...job, options: { ...options, meta: fittingPairs(given, request.meta) } };
   }
+}
+
+/** Applies each change of the hooks that fits. The pairs of the call get their room first, and are checked later. */
+function fittingPairs(given: Meta, hooked: unknown): Meta {
+  const wanted = entriesOf(hooked).filter(([, value]) => value !== null);
+  const texts = new Map<string, string>();
+  for (const [key, value] of wanted) {
+    const isScalar = ["string", "number", "bigint", "boolean"].includes(typeof value);
+    if (isScalar) texts.set(key, String(value));
+    else warnOfPair(key, "its value must be a string");
+  }
+  const kept = new Map(Object.entries(given).filter(([key]) => wanted.some(([other]) => other === key)));
+  for (const [key, value] of kept) {
+    const text = texts.get(key) ?? value;
+    const isRepair = byteLength(text) < byteLength(value) || pairFault(key, value);
+    if (isRepair && !pairFault(key, text)) kept.set(key, text);
+  }
+  for (const [key, text] of texts) {
+    if (kept.get(key) === text) continue;
+    const fault = metaFault(Object.fromEntries([...kept, [key, text]]));
+    if (fault) warnOfPair(key, fault);
+    else kept.set(key, text);
+  }
+  return Object.fromEntries(kept);
+}
+
+const warnedKeys = new Set<string>();
+const mostWarnedKeys = 20; // keys can come from outside too
+
+function warnOfPair(key: string, fault: string): void {
+  if (warnedKeys.size === mostWarnedKeys) return;
+  warnedKeys.add(key);
+  warnOnce(`hook ${key}`, `the pair ${JSON.stringify(key)} of an enqueue hook is left out: ${fault}`);
+}
+
+function entriesOf(meta: unknown): [string, unknown][] {
+  if (typeof (meta ?? {}) !== "object" || Symbol.iterator in Object(meta)) {
+    throw new TypeError('meta: must be an object such as { tenant: "acme" }');
+  }
+  return Object.entries(meta ?? {}).filter(([, value]) => value !== undefined);
 }
 
 /** @internal Returns a copy without undefined values. */
 export function pairsOf(meta: unknown): Record<string, string> {
-  if (typeof (meta ?? {}) !== "object" || Symbol.iterator in Object(meta)) {
-    throw new TypeError('meta: must be an object such as { tenant: "acme" }');
-  }
-  const pairs = Object.entries(meta ?? {}).filter(([, value]) => value !== undefined);
+  const pairs = entriesOf(meta);
   for (const [key, value] of pairs) if (typeof value !== "string") throw new TypeError(`meta.${key}: must be a string`);
   return Object.fromEntries(pairs) as Record<string, string>;
 }
@@ -60,14 +101,20 @@ export function pairsOf(meta: unknown): Record<string, string> {
 export function metaFault(meta: Meta = {}): string | undefined {
   const pairs = Object.entries(meta);
   for (const [key, value] of pairs) {
-    const bytes = byteLength(value);
-    if (!/^[\w.-]{1,64}$/.test(key)) return `meta: key ${JSON.stringify(key)}: must be 1 to 64 of A-Z a-z 0-9 . _ -`;
-    if (bytes > 256) return `meta: the value of ${key} has ${bytes} bytes: must be at most 256`;
-    if (value.includes("\0") || /\p{Cs}/u.test(value)) return `meta: the value of ${key} must be UTF-8 without NUL`;
+    const fault = pairFault(key, value);
+    if (fault) return fault;
   }
   if (pairs.length > 16) return `meta: ${pairs.length} pairs: must be at most 16`;
   const bytes = byteLength(pairs.flat().join(""));
   return bytes > 512 ? `meta: keys and values have ${bytes} bytes: must be at most 512` : undefined;
+}
+
+function pairFault(key: string, value: string): string | undefined {
+  const bytes = byteLength(value);
+  if (!/^[\w.-]{1,64}$/.test(key)) return `meta: key ${JSON.stringify(key)}: must be 1 to 64 of A-Z a-z 0-9 . _ -`;
+  if (bytes > 256) return `meta: the value of ${key} has ${bytes} bytes: must be at most 256`;
+  if (value.includes("\0") || /\p{Cs}/u.test(value)) return `meta: the value of ${key} must be UTF-8 without NUL`;
+  return undefined;
 }
 
 const metaField = /^\{"meta":\{(?:"(?:[^"\\]|\\.)*"|[:,])*\},/gm;

@@ -77,7 +77,7 @@ test("the flow of the guide runs", { skip }, async (t) => {
 test("the handlers of the guides pass their tests", { skip }, async () => {
   const folder = await compile(...["flows", "long-jobs", "bullmq", "testing"].map(page), "test/guides.md");
   const env = { ...cleanEnv, KELPIE_BINARY: process.env.KELPIE_TEST_BINARY };
-  for (const name of ["albums", "orders", "alarm", "invoices"]) {
+  for (const name of ["albums", "orders", "alarm", "invoices", "mails"]) {
     await exec(process.execPath, [`${folder}/${name}.test.js`], { env });
   }
 });

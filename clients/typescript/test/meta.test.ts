@@ -88,6 +88,28 @@ test("a hook that fails or is async stores no job", async () => {
   );
 });
 
+test("a pair of a hook that does not fit is left out, and the pairs of the call stay", async (t) => {
+  const warned = t.mock.method(process, "emitWarning", () => {});
+  const metaOf = async (meta: Record<string, string>, hooked: object) => {
+    const kelpie = new TestKelpie().onEnqueue((request) => void Object.assign(request.meta, hooked));
+    await kelpie.enqueue("a", 1, { meta });
+    return kelpie.jobs()[0]?.meta;
+  };
+  const [long, half] = ["x".repeat(300), "x".repeat(250)];
+  const pairs = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, i) => [`k${i}`, ""]));
+  for (let i = 0; i < 2; i++) assert.deepEqual(await metaOf({}, { trace: long, a: "1" }), { a: "1" });
+  assert.equal(warned.mock.callCount(), 1);
+  assert.match(String(warned.mock.calls[0]?.arguments[0]), /"trace" of an enqueue hook is left out: .*300 bytes/);
+
+  assert.deepEqual(await metaOf({}, { "a b": "", b: "\0", c: [], d: null, e: 17 }), { e: "17" });
+  assert.deepEqual(await metaOf({ a: half, b: half }, { c: half, d: "" }), { a: half, b: half, d: "" });
+  assert.deepEqual(await metaOf({ a: "own" }, { a: long }), { a: "own" });
+  assert.deepEqual(await metaOf({ a: long, b: long }, { a: half, b: half }), { a: half, b: half });
+  await assert.rejects(metaOf({ a: long }, { b: "" }), /value of a has 300 bytes/);
+  assert.deepEqual(await metaOf({}, pairs(100)), pairs(16));
+  assert.equal(warned.mock.callCount(), 20);
+});
+
 test("an outbox and a TestKelpie check the limits", async () => {
   const pairs = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, i) => [`k${i}`, ""]));
   const insert = (meta: unknown) => new Outbox("sqlite").insert({ kind: "a", options: { meta: meta as never } });

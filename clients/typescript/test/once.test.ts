@@ -50,6 +50,7 @@ test("a nested call does not wait for its parent, also from a pool with another 
       }),
     );
     assert.deepEqual([end, namesOf(sim)], ["waits for go", "a,b"]);
+    assert.match(sim.warnings.join(), /^the wait for go is inside the function of a once/);
   }
 });
 
@@ -148,6 +149,16 @@ test("a handler in a thread moves at a drain, and its warning reaches both logs"
     assert.ok(site.beats.items.some((beat) => beat.lease === lease && /went on/.test(String(beat.log))));
   }
   assert.equal(warnings.filter((text) => text.includes("went on")).length, 1);
+});
+
+test("the worker's log names each once whose result is not stored, one time", async () => {
+  const { warningsTo } = await internal("worker/saved-io");
+  const { SavedWarnings } = await internal("worker/saved-warnings");
+  const logged: string[] = [];
+  const warn = warningsTo({ warn: (text: string) => logged.push(text) });
+  const job = { kind: "work", log: ignore, warn: (warning: object): void => warn(job, warning) };
+  for (const name of ["pay", "ship", "pay"]) new SavedWarnings(job).notStored(name, "too large");
+  assert.deepEqual(logged.join().match(/once \w+/g), ["once pay", "once ship"]);
 });
 
 test("a saved value that changes gives a warning, unless its schema converts it back", async (t) => {

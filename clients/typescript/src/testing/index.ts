@@ -77,7 +77,7 @@ export class TestKelpie extends Kelpie {
    * With the options `outbox` and `flows` it also runs rows and the steps of flows.
    */
   drain(worker: Worker, options?: DrainOptions): Promise<void> {
-    checkNames(options ?? {}, { interruptions: true, timeOutWaits: true, twice: true });
+    checkNames(options ?? {}, { interruptions: true, timeOutWaits: true, twice: true, overlap: true });
     return this.#memory.drain(
       worker.handlers,
       options ?? {},

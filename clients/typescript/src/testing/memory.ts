@@ -10,22 +10,10 @@ import { unhurried } from "../worker/move.js";
 import { releasedAtStop } from "../worker/outcome.js";
 import type { LeasedJob, Outcome, Report } from "../worker/protocol.js";
 import type { CallSaved } from "../worker/saved.js";
+import { type Entry, endWait, openWait } from "./entry.js";
+import { answer, answerJob, problem } from "./job-routes.js";
 import type { DrainOptions, RecordedJob, TestStep } from "./recorded.js";
 import { parseAll, SavedMemory } from "./saved.js";
-
-interface Entry {
-  job: RecordedJob;
-  /** The enqueued JSON. Each attempt reads it anew. */
-  text: string;
-  traceparent: string | undefined;
-  saved: SavedMemory;
-  attempt?: Attempt;
-  step?: TestStep & { name: string };
-  /** Of a job that a flow on the server has started. It runs only while it has a lease. */
-  inFlow?: { leased: LeasedJob; readInputs: ReadInputs; hasEnded: boolean };
-  /** Of its last attempt. */
-  outcome?: Outcome;
-}
 
 /** @internal One call of drain, for the flows of the server. */
 export interface Drain {
@@ -63,7 +51,7 @@ interface Settlement {
   add?: { step: string; payload?: unknown }[];
 }
 
-const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(\/cancel|\/signals\/([^/]+))?)?$/;
+const jobPath = /^\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]+)(?:\/(cancel|reschedule|retry|signals\/[^/]+))?)?$/;
 const syncPath = /^\/v1\/apps\/([^/]+)\/schedules$/;
 const usualTimeout = 30 * 60_000;
 
@@ -79,7 +67,7 @@ export class Memory {
   readonly flows = new Map<string, Record<string, unknown>[]>();
   readonly #keys = new Map<string, string>(); // the id for a queue and an idempotency key
   readonly #rows = new Set<string>(); // the uuid of each row that has come from an outbox
-  #obeysKeys = false; // since a drain with twice
+  #obeysKeys = false; // since a drain with twice or overlap
   #fence = 0;
 
   jobs(): RecordedJob[] {
@@ -128,7 +116,7 @@ export class Memory {
       const totals = { stored: lines.filter((line) => !line.error).length };
       return answer(200, [...lines, totals].map((line) => JSON.stringify(line)).join("\n"), "jsonl");
     }
-    const [, queue, id, action, signal] = jobPath.exec(pathname) ?? [];
+    const [, queue, id, action] = jobPath.exec(pathname) ?? [];
     if (queue && !id && method === "POST") {
       const line = this.#storeKeyed(String(body), traceparent, key);
       if (line.isBad) return problem(422, "bad-input", String(line.error));
@@ -140,26 +128,13 @@ export class Memory {
     }
     const entry = this.#entries.get(decodeURIComponent(`${queue} ${id}`));
     if (!entry) return problem(404, "not-found", `no such job: ${id}`);
-    const { job } = entry;
-    if (signal) return takeSignal(entry, decodeURIComponent(signal), String(body));
-    if (action) {
-      if (job.state === "completed" || job.state === "dead") return problem(409, "wrong-state", "the job has ended");
-      job.state = "cancelled";
-      if (job.waitsFor) job.waitsFor = undefined;
-      entry.attempt?.stop("cancelled");
-    }
-    const errors = job.errors.toReversed().map((error) => ({ reason: "error", error }));
-    const progress = job.state === "active" ? job.progress : undefined;
-    return answer(
-      200,
-      toJson({ kind: job.kind, state: job.state, result: job.result, errors, progress }, { bigint: true }),
-    );
+    return answerJob(entry, action, String(body));
   }
 
   /** `more` finds work elsewhere, and says whether it has found any. */
   async drain(handlers: Handlers, options: DrainOptions, more: (drain: Drain) => Promise<boolean>): Promise<void> {
-    const { interruptions = 0, timeOutWaits, twice = false } = options;
-    this.#obeysKeys = twice;
+    const { interruptions = 0, timeOutWaits, twice = false, overlap = false } = options;
+    this.#obeysKeys = twice || overlap;
     const kinds = handlers.kinds();
     const calls = new Map<Entry, CallSaved>(); // of the jobs that this drain has reached
     const advance = async (entry: Entry): Promise<void> => {
@@ -167,7 +142,7 @@ export class Memory {
       if (job.state === "delayed" && !job.waitsFor && !calls.has(entry)) job.state = "waiting";
       const callSaved = calls.get(entry) ?? savedOf(entry, interruptions, twice);
       calls.set(entry, callSaved);
-      while (job.state === "waiting") await this.#run(entry, handlers, callSaved, twice);
+      while (job.state === "waiting") await this.#run(entry, handlers, callSaved, { twice, overlap });
       if (timeOutWaits && job.waitsFor) endWait(entry, job.waitsFor, "null");
     };
     const drain: Drain = {
@@ -248,16 +223,15 @@ export class Memory {
     return { id };
   }
 
-  async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved, twice: boolean): Promise<void> {
+  #newAttempt(entry: Entry, handlers: Handlers, io: Pick<JobIo, "report" | "callSaved">): Attempt {
     const { job, text, traceparent, step, inFlow } = entry;
-    const maxAttempts = Number(job.fields.max_attempts ?? 3);
     const leased = {
       ...inFlow?.leased,
       id: job.id,
       queue: job.queue,
       kind: job.kind,
       attempt: job.errors.length + 1,
-      max_attempts: maxAttempts,
+      max_attempts: maxAttemptsOf(job),
       due_at: new Date().toISOString(),
       deadline: new Date(Date.now() + usualTimeout).toISOString(),
       lease: inFlow?.leased.lease ?? "",
@@ -270,29 +244,53 @@ export class Memory {
       order: job.fields.order,
       ...(step && { flow: "test", step: step.name, inputs: Boolean(step.inputs), adds_to: [step.addsTo ?? []].flat() }),
     } as LeasedJob;
+    const readInputs = inFlow?.readInputs ?? inputsOf(step?.inputs ?? {});
+    return new Attempt(handlers.definitions.apply(leased), { ...io, readInputs, timing, warn });
+  }
+
+  /** Returns the attempts that start together. Only the last one counts. */
+  #newAttempts(entry: Entry, handlers: Handlers, callSaved: CallSaved, { overlap }: DrainOptions): Attempt[] {
+    const { job } = entry;
     const report = (_: string, { progress, log }: Report): void => {
       if (progress) job.progress = progress;
       if (log !== undefined) job.log.push(log);
     };
-    const readInputs = inFlow?.readInputs ?? inputsOf(step?.inputs ?? {});
-    entry.attempt = new Attempt(handlers.definitions.apply(leased), { report, readInputs, callSaved, timing, warn });
+    const stale = overlap ? this.#newAttempt(entry, handlers, staleIo(entry)) : undefined;
+    const current = this.#newAttempt(entry, handlers, { report, callSaved });
+    return stale && current.maxAttempts > 1 ? [stale, current] : [current];
+  }
+
+  async #run(entry: Entry, handlers: Handlers, callSaved: CallSaved, options: DrainOptions): Promise<void> {
+    const { job } = entry;
+    entry.attempts = this.#newAttempts(entry, handlers, callSaved, options);
+    const attempt = entry.attempts.at(-1) as Attempt;
     job.state = "active";
-    job.runs++;
-    entry.outcome = await handlers.run(entry.attempt);
-    const settled = parseJson(`{${entry.outcome}}`);
-    job.hold = entry.attempt.hold;
-    if (entry.attempt.stopped) return;
-    if (entry.saved.droppedIn === entry.attempt) return this.#run(entry, handlers, callSaved, twice);
-    const { outcome, result, error, signal, add = [] } = settled as Settlement;
-    const runsAgain = twice && outcome === "completed" && entry.attempt.maxAttempts > 1;
-    if (runsAgain) return this.#run(entry, handlers, callSaved, false);
+    job.runs += entry.attempts.length;
+    const outcomes = await Promise.all(entry.attempts.map((each) => handlers.run(each)));
+    entry.outcome = outcomes.at(-1) as Outcome;
+    job.hold = attempt.hold;
+    if (attempt.stopped) return;
+    if (entry.saved.droppedIn === attempt) return this.#run(entry, handlers, callSaved, options);
+    const { outcome, result, error, signal, add = [] } = parseJson(`{${entry.outcome}}`) as Settlement;
+    const runsAgain = options.twice && outcome === "completed" && attempt.maxAttempts > 1;
+    if (runsAgain) return this.#run(entry, handlers, callSaved, { ...options, twice: false });
     job.added = add.map(({ step, payload }) => ({ step, data: payload }));
     if (error !== undefined) job.errors.push(error);
     if (outcome === "completed") Object.assign(job, { state: "completed", result });
     else if (signal) openWait(entry, signal);
     else if (outcome === "snoozed") job.state = "delayed";
-    else job.state = outcome === "dead" || job.errors.length >= maxAttempts ? "dead" : "waiting";
+    else job.state = outcome === "dead" || job.errors.length >= maxAttemptsOf(job) ? "dead" : "waiting";
   }
+}
+
+function maxAttemptsOf(job: RecordedJob): number {
+  return Number(job.fields.max_attempts ?? 3);
+}
+
+/** A stale attempt has read its values before it lost the job. It learns of the loss at its first save. */
+function staleIo({ saved }: Entry): Pick<JobIo, "report" | "callSaved"> {
+  const stored = saved.read();
+  return { report: () => {}, callSaved: async (_, write) => (write ? { stop: "lost" } : { stored, isTest: true }) };
 }
 
 /** What the server learns of a job of a flow. */
@@ -317,36 +315,12 @@ function savedOf({ job, saved }: Entry, interruptions: number, twice: boolean): 
   };
 }
 
-function openWait({ job, saved }: Entry, name: string): void {
-  job.state = "waiting";
-  if (saved.signals.has(name)) return; // it came during the attempt
-  saved.waits.add(name);
-  Object.assign(job, { state: "delayed", waitsFor: name });
-}
-
-/** Returns why a node would refuse the signal. */
-function endWait({ job, saved }: Entry, name: string, text: string): string | undefined {
-  const refusal = saved.signal(name, text);
-  if (!refusal && job.waitsFor === name) Object.assign(job, { state: "waiting", waitsFor: undefined });
-  return refusal;
-}
-
 /** Answers as a node without schedules would. No schedule fires. */
 function answerSync(app: string, body: string): Response {
   const { revision, schedules } = JSON.parse(body) as { revision: string; schedules: { name: string }[] };
   const added = schedules.map(({ name }) => name).sort();
   const none = { changed: [], removed: [], unchanged: [], paused: [], warnings: [] };
   return answer(200, JSON.stringify({ app, revision, outdated: false, added, ...none }));
-}
-
-function takeSignal(entry: Entry, name: string, text: string): Response {
-  const { job, saved } = entry;
-  if (text === "null") return problem(422, "bad-input", "a signal must not be null");
-  if (job.state === "completed" || job.state === "cancelled") return problem(404, "not-found", "the job has ended");
-  if (saved.values.has(name)) return problem(422, "bad-input", `the name ${name} is that of a value`);
-  if ((saved.signals.get(name) ?? text) !== text) return problem(409, "signal-exists", `${name} has another outcome`);
-  const refusal = endWait(entry, name, text);
-  return refusal ? problem(413, "too-large", refusal) : answer(200, "{}");
 }
 
 function inputsOf(results: NonNullable<TestStep["inputs"]>): ReadInputs {
@@ -361,12 +335,4 @@ function inputsOf(results: NonNullable<TestStep["inputs"]>): ReadInputs {
     );
     return { inputs: parseJson(toJson(inputs, { bigint: true }) as string) as SentJob[] };
   };
-}
-
-function answer(status: number, text: string | undefined, type = "json"): Response {
-  return new Response(text, { status, headers: { "content-type": `application/${type}` } });
-}
-
-function problem(status: number, name: string, detail: string): Response {
-  return answer(status, JSON.stringify({ type: `/problems/${name}`, detail }), "problem+json");
 }

@@ -43,6 +43,12 @@ export interface DrainOptions {
    * `once` runs twice. A job with one attempt runs once.
    */
   twice?: boolean | undefined;
+  /**
+   * Finds handlers that look and then act. Two attempts of each job start together. The one with the lower fence
+   * is stale: its outcome does not count, and its first save stops it. A job with one attempt runs alone.
+   * A handler in a thread starts when its thread is ready, so pass its function to test a short gap.
+   */
+  overlap?: boolean | undefined;
 }
 
 /** What the job of a step gets from its flow. */

@@ -20,7 +20,7 @@ export interface JobIo {
 
 /** @internal */
 export interface Warning {
-  /** The same for all warnings that differ only in a name. */
+  /** The worker's log leaves out the repeats of a topic. */
   topic: string;
   text: string;
 }

@@ -1,15 +1,14 @@
-import { existsSync } from "node:fs";
-import { Worker as Thread } from "node:worker_threads";
+import type { Worker as Thread } from "node:worker_threads";
 import { parseJson } from "../json.js";
 import type { Attempt } from "./attempt.js";
 import { currentJob } from "./current.js";
+import { findModule, startHandlerThread } from "./handler-module.js";
 import { type FromHandler, packError, type ToHandler, unpackError } from "./handler-protocol.js";
 import type { JobStopped } from "./job.js";
 import { describe } from "./outcome.js";
 import { programsOfThread } from "./process-tree.js";
 import { endThreadPrograms, noteThreadPrograms } from "./programs.js";
 import type { Logger } from "./settings.js";
-import { handlerSource } from "./thread-source.js";
 import { readStack } from "./thread-stack.js";
 
 const endAfter = 500; // for the finally blocks of a stopped handler
@@ -31,8 +30,7 @@ export class HandlerThreads {
   readonly #idle: HandlerThread[] = [];
 
   constructor(module: URL, keepsResult: boolean, logger: Logger) {
-    if (module.protocol === "file:" && !existsSync(module)) throw new TypeError(`handler ${module}: no such file`);
-    this.#module = module.href;
+    this.#module = findModule(module);
     this.#keepsResult = keepsResult;
     this.#logger = logger;
   }
@@ -76,9 +74,7 @@ class HandlerThread {
       this.#running?.reject(error);
     };
     // The thread outlives its first job.
-    this.#thread = currentJob.exit(
-      () => new Thread(handlerSource, { eval: true, workerData: module, name: this.#name }),
-    );
+    this.#thread = currentJob.exit(() => startHandlerThread(module, this.#name));
     this.#thread.on("message", (message: FromHandler) => {
       if (message.type !== "lateError") return this.#receive(message);
       logger.error(message.text);

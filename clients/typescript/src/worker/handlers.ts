@@ -2,6 +2,7 @@ import { type Definition, validate } from "../definition.js";
 import { queueOf } from "../options.js";
 import { Discard, RetryIn, Snooze } from "../outcomes.js";
 import { handlerTrace } from "../trace.js";
+import { warnOnce } from "../values.js";
 import type { Attempt } from "./attempt.js";
 import { currentJob, runAs } from "./current.js";
 import { Definitions } from "./definitions.js";
@@ -107,8 +108,17 @@ export class Handlers {
 
   /** Never rejects. */
   run(job: Attempt): Promise<Outcome> {
-    const run = (): Promise<Outcome> => runAs(job, () => this.runKelpieHandler(job));
-    return this.#observer ? this.#observer.around(job, run) : run();
+    let outcome: Promise<Outcome> | undefined;
+    const run = (): Promise<Outcome> => {
+      outcome ??= runAs(job, () => this.runKelpieHandler(job));
+      return outcome;
+    };
+    try {
+      return this.#observer ? this.#observer.around(job, run) : run();
+    } catch (fault) {
+      warnOnce("observer", `the error tracker has failed, so jobs may lack their own scope: ${headline(fault)}`);
+      return run();
+    }
   }
 
   /** Tells the hook or the log that the time of an attempt is over, and returns its outcome. */

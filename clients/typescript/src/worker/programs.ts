@@ -7,7 +7,7 @@ import type { Attempt } from "./attempt.js";
 import { currentJob } from "./current.js";
 import { endProcesses, withDescendants } from "./process-tree.js";
 import type { Logger } from "./settings.js";
-import { onSpawn } from "./spawns.js";
+import { onSpawn, tryTracking } from "./spawns.js";
 import { reaperSource } from "./thread-source.js";
 
 // Each line has all programs. The input ends with this process.
@@ -77,9 +77,11 @@ function programOf(child: ChildProcess, { signal }: SpawnOptions): Program {
 function wholeStack(): string {
   const { stackTraceLimit } = Error;
   Reflect.set(Error, "stackTraceLimit", Number.POSITIVE_INFINITY);
-  const { stack } = new Error();
-  Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
-  return String(stack);
+  try {
+    return String(new Error().stack);
+  } finally {
+    Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
+  }
 }
 
 function beforeCall(target: object, name: string, listener: () => void): void {
@@ -145,8 +147,10 @@ function end(all: number[]): void {
 }
 
 function tellReaper(): void {
-  reaper ??= startReaper();
-  reaper?.write(`${[...programs.keys(), ...[...ofThreads.values()].flat(), ...ending].join(" ")}\n`);
+  tryTracking(() => {
+    reaper ??= startReaper();
+    reaper?.write(`${[...programs.keys(), ...[...ofThreads.values()].flat(), ...ending].join(" ")}\n`);
+  });
 }
 
 /** A system without /bin/sh has no reaper. */
@@ -155,5 +159,7 @@ function startReaper(): Socket | undefined {
   const args = ["-c", reaperScript, process.execPath, reaperSource];
   const shell = spawn("/bin/sh", args, { detached: true, stdio: ["pipe", "ignore", "ignore"], env });
   shell.on("error", () => {}).unref();
-  return (shell.stdin as Socket | null)?.on("error", () => {}).unref();
+  const input = (shell.stdin as Socket | null)?.on("error", () => {});
+  input?.unref?.(); // Bun has no such method
+  return input;
 }

@@ -77,7 +77,11 @@ export function warningsTo(logger: Logger): JobIo["warn"] {
   return (job, { topic, text }) => {
     job.log(`warning: ${text}`);
     const key = `${topic} ${job.kind}`;
-    if (performance.now() - (warnedAt.get(key) ?? Number.NEGATIVE_INFINITY) < warnEvery) return;
+    for (const [oldest, at] of warnedAt) {
+      if (performance.now() - at < warnEvery) break;
+      warnedAt.delete(oldest);
+    }
+    if (warnedAt.has(key)) return;
     warnedAt.set(key, performance.now());
     try {
       logger.warn(`job ${job.id} (${job.kind}): ${text}`);

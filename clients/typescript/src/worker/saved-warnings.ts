@@ -14,7 +14,8 @@ export class SavedWarnings {
   }
 
   notStored(name: string, why: string): void {
-    this.#give("notStored", `the result of once ${name} cannot be stored, so later attempts get null: ${why}`);
+    const text = `the result of once ${name} cannot be stored, so later attempts get null: ${why}`;
+    this.#give(`notStored ${name}`, text);
   }
 
   gotNull(name: string): void {
@@ -29,6 +30,11 @@ export class SavedWarnings {
   secondWait(name: string, first: string): void {
     const rule = "a job waits for one name at a time";
     this.#give("secondWait", `the wait for ${name} began while the wait for ${first} was open; ${rule}`);
+  }
+
+  waitInOnce(name: string): void {
+    const result = "so that function starts again after the wait; wait outside of it";
+    this.#give("waitInOnce", `the wait for ${name} is inside the function of a once, ${result}`);
   }
 
   /** Counts a save after a move or wait. */

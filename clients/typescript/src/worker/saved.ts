@@ -151,7 +151,10 @@ export class Saved {
         return text === "null" ? null : decode(`the signal ${name}`, text, schema);
       }
       const outcome = `"outcome":"snoozed","after":"${after}","signal":"${name}"`;
-      if (this.#open.isNested) throw this.#job.end(new JobSuspended(outcome));
+      if (this.#open.isNested) {
+        this.#warnings.waitInOnce(name);
+        throw this.#job.end(new JobSuspended(outcome));
+      }
       return this.#open.during(this.#open.waits, { name }, () => this.#endAfter(this.#open.noOnceOpen(), outcome));
     });
   }

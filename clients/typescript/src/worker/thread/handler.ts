@@ -8,9 +8,15 @@ import { type FromHandler, packError, type SentError, type ToHandler, unpackErro
 import { unhurried } from "../move.js";
 import { describe, resultText } from "../outcome.js";
 import { onSpawn } from "../spawns.js";
+import { registerTsx } from "./tsx.js";
+
+/** ../handler-module.ts passes it in. */
+declare function importModule(url: string): Promise<{ default?: { default?: unknown } }>;
 
 const send = (message: FromHandler): void => parentPort?.postMessage(message);
 const answers = new Map<number, (value: unknown, error: SentError | undefined) => void>();
+const isTypeScript = /\.[cm]?tsx?$/.test(new URL(workerData.module).pathname);
+let loaderReady: Promise<void> | undefined;
 let calls = 0;
 let current: Attempt | undefined;
 
@@ -35,11 +41,14 @@ const io: JobIo = {
 async function run(job: Attempt, keepsResult: boolean): Promise<void> {
   let end: { result: string | undefined } | { error: SentError; isEnding: boolean };
   try {
-    const exported = (await import(workerData)).default;
+    if (isTypeScript) loaderReady ??= registerTsx(importModule);
+    await loaderReady;
+    const exported = (await importModule(workerData.module)).default;
     const handler = exported?.default ?? exported; // a compiler puts the default of CommonJS one level deeper
-    if (typeof handler !== "function") throw new TypeError(`${workerData}: its default export must be a function`);
+    if (typeof handler !== "function")
+      throw new TypeError(`${workerData.module}: its default export must be a function`);
     job.check();
-    const result = await currentJob.run(job, () => job.call(handler));
+    const result = await currentJob.run(job, () => job.call(handler as () => unknown));
     end = { result: keepsResult ? resultText(result) : undefined };
   } catch (error) {
     end = { error: packError(error), isEnding: job.ending !== undefined };
