@@ -78,6 +78,26 @@ func TestTheCommandOfNpmBecomesTheBinary(t *testing.T) {
 	u.fails(npmBin, 1, "kelpie: @kelpiehq/server needs the package @kelpiehq/server-"+runtime.GOOS)
 }
 
+func TestYarnRunsTheBinaryAsItsOwnChild(t *testing.T) {
+	yarn := os.Getenv("KELPIE_TEST_YARN")
+	if yarn == "" {
+		t.Skip("KELPIE_TEST_YARN must be the path of Yarn 4, as in .ci/run first-job")
+	}
+	own := testkit.Must(findPlatforms([]string{here}))[0]
+	u := withSamples(t, own)
+	u.folder = filepath.Join(t.TempDir(), "my app")
+	testkit.Check(t, os.Mkdir(u.folder, 0o755))
+	u.env = append(u.env, "YARN="+yarn, "YARN_ENABLE_NETWORK=0", "YARN_ENABLE_TELEMETRY=0")
+	manifest := `{"scripts": {"hello": "kelpie"}, "dependencies": {"` + npmName + `": "file:%s"}, "resolutions": {"` + own.npmName() + `": "file:%s"}}`
+	u.run(`printf '` + manifest + `' "$DIST"/kelpiehq-server-[0-9]*.tgz "$DIST"/kelpiehq-server-[a-z]*.tgz >package.json; : >yarn.lock`)
+	for _, linker := range []string{"pnp", "node-modules"} {
+		u.run(`echo "nodeLinker: ` + linker + `" >.yarnrc.yml; "$YARN" install`)
+		u.expect(`"$YARN" hello`, here)
+		u.expect(`export FIRST=$$; exec "$YARN" kelpie 'test $PPID = $FIRST && echo no process between'`, here+"\nno process between")
+		u.fails(`"$YARN" kelpie exit 78`, 78, here)
+	}
+}
+
 func TestTheCommandOfNpmNamesAPlatformThatWasNotBuilt(t *testing.T) {
 	other := platforms[0]
 	if other.name() == here {

@@ -18,7 +18,7 @@ var (
 	npmIndex []byte
 	//go:embed npm/index.d.ts
 	npmTypes []byte
-	//go:embed npm/kelpie
+	//go:embed npm/kelpie.bin
 	npmScript []byte
 )
 
@@ -44,9 +44,10 @@ func (s server) npmCommand() (file, error) {
 		"type":                 "commonjs",
 		"main":                 "index.js",
 		"types":                "index.d.ts",
-		"bin":                  map[string]string{"kelpie": "kelpie"},
+		"bin":                  map[string]string{"kelpie": "kelpie.bin"},
+		"preferUnplugged":      true,
 		"optionalDependencies": binaries,
-	}, file{"index.js", 0o644, npmIndex}, file{"index.d.ts", 0o644, npmTypes}, file{"kelpie", 0o755, npmScript})
+	}, file{"index.js", 0o644, npmIndex}, file{"index.d.ts", 0o644, npmTypes}, file{"kelpie.bin", 0o755, npmScript})
 }
 
 // npmPackage adds what all packages have, and names the file as "npm pack" does.
