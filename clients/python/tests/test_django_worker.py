@@ -227,3 +227,30 @@ def test_a_worker_warns_of_an_outbox_that_no_node_relays() -> None:
         shell("import shop.tasks; shop.tasks.count.enqueue_on_commit()")
         wait_until(lambda: "start one with --outbox" in worker_log())
     assert worker_log().count("has waited in the table kelpie_outbox") == 1
+
+
+POOL = """
+import multiprocessing
+from django.contrib.auth.models import User
+
+%s
+lock = multiprocessing.Lock()
+
+def square(n):
+    return n * n
+
+@task(queue="pools", max_attempts=1, timeout=60)
+def squares():
+    with multiprocessing.Pool(1) as pool:
+        print("pool:", multiprocessing.get_start_method(), pool.map(square, [3]))
+"""
+
+
+@pytest.mark.parametrize("flags", [[], ["--preload"]])
+@pytest.mark.parametrize("method", ["", "spawn", "fork", "forkserver"])
+def test_a_pool_works_with_each_start_method(method: str, flags: list[str]) -> None:
+    create(POOL % (method and f"multiprocessing.set_start_method({method!r})"))
+    shell("from shop.tasks import *; squares.enqueue()")
+    log = manage("kelpie_worker", "--burst", *flags)
+    assert f"pool: {method or 'spawn'} [9]" in log
+    assert "Traceback" not in log

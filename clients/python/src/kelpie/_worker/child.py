@@ -8,7 +8,7 @@ import signal
 import sys
 from multiprocessing.connection import Connection
 
-from . import programs, started
+from . import programs, start_method, started
 from .protocol import INTERRUPT_SIGNAL, STACKS_SIGNAL, STOP_SIGNALS, Marks, Setup
 from .runner import Runner
 from .running import on_interrupt_signal, programs_of_running_job
@@ -27,7 +27,9 @@ def main(
     started.watch(programs_of_running_job)
     if hasattr(sys.stdout, "reconfigure"):  # a child may be killed, and its buffer with it
         sys.stdout.reconfigure(line_buffering=True)
+    start_method.reset()
     app = setup.target.load()
+    start_method.prepare_descendants()
     with app._hooks.lifespan():
         runner = Runner(app, setup, pipe, marks)
         runner.run()

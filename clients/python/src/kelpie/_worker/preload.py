@@ -14,6 +14,7 @@ import os
 import pickle
 from multiprocessing import forkserver, spawn
 
+from . import start_method
 from .target import Target
 
 _VARIABLE = "_KELPIE_PRELOAD"
@@ -34,7 +35,9 @@ def start_server(target: Target) -> None:
 def _load(text: str) -> None:
     parent, target = pickle.loads(base64.b64decode(text))
     spawn.prepare(parent)  # sys.path and the main module
+    start_method.reset()
     target.load()
+    start_method.remember()
     gc.freeze()  # a collection would write to all objects, and so copy their pages
 
 
