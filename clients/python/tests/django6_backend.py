@@ -44,6 +44,10 @@ def no_json():
     return object()
 
 @task
+def exits():
+    raise SystemExit("enough")
+
+@task
 def too_large():
     return "x" * 100_000
 
@@ -88,11 +92,13 @@ assert [error.exception_class for error in result.errors] == [ValueError]
 result = finished(broken.enqueue())
 assert (result.status, result.attempts) == ("FAILED", 2)
 assert result.errors[1].exception_class is json.JSONDecodeError
+assert result.errors[1].traceback.endswith("(char 1)\\n")
 assert "in broken" in result.errors[1].traceback
 
 result = finished(no_json.enqueue())
-assert (result.attempts, result.errors[0].exception_class) == (1, kelpie.Discard)
+assert (result.attempts, result.errors[0].exception_class) == (1, TypeError)
 assert finished(too_large.enqueue()).status == "FAILED"
+assert finished(exits.enqueue()).errors[0].exception_class is SystemExit
 
 result = add.using(run_after=timezone.now() + datetime.timedelta(hours=1)).enqueue(1)
 result.refresh()
@@ -117,6 +123,7 @@ def test_results_and_signals() -> None:
         *("broken RUNNING", "broken RUNNING", "broken FAILED"),
         *("no_json RUNNING", "no_json FAILED"),
         *("too_large RUNNING", "too_large FAILED"),
+        *("exits RUNNING", "exits RUNNING", "exits FAILED"),
     ]
 
 
@@ -177,13 +184,30 @@ def test_the_checks_name_the_wrong_setting() -> None:
     assert 'needs "kelpie.django" in INSTALLED_APPS' in manage("check", exit_code=1)
 
 
+def test_the_checks_warn_of_equal_priorities_and_of_any_queue() -> None:
+    tasks = TASKS + "".join(f"@task(priority={n})\ndef p{n}(): ...\n" for n in (1, 26))
+    create(tasks, SETTINGS)
+    assert "no issues" in manage("check")
+    create(
+        tasks + "@task(priority=20)\ndef p20(): ...", SETTINGS + "TASKS['default']['QUEUES'] = []"
+    )
+    log = manage("check")
+    assert "the priorities [1, 20] count as equal" in log
+    assert "an empty QUEUES allows any queue" in log
+
+
 WITH_THE_FIXTURE = """
+from django.utils import timezone
 from shop.tasks import add
 
 def test_add(db, kelpie_jobs):
     result = add.enqueue(1, 2)
+    enqueued_at = result.enqueued_at
+    assert abs(timezone.now() - enqueued_at).total_seconds() < 120
+    assert add.get_result(result.id) == result
     kelpie_jobs.drain()
     result.refresh()
+    assert result.enqueued_at == enqueued_at <= result.started_at
     assert result.return_value == 3
 """
 

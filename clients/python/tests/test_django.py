@@ -214,3 +214,34 @@ def test_schedules_follow_the_time_zone_of_the_project() -> None:
     create(ZONES, "KELPIE = {'name': 'zones'}\nTIME_ZONE = 'Europe/Berlin'")
     manage("kelpie_schedules", "sync", "--revision=1")
     assert shell(PRINT_ZONES).split() == ["Europe/Berlin", "UTC", "UTC", "Europe/Berlin"]
+
+
+def test_the_tasks_of_a_missing_task_queue_are_skipped() -> None:
+    create(CLEANUP, "INSTALLED_APPS.insert(0, 'blog')\nimport sys; sys.modules['celery'] = None")
+    write("blog/tasks.py", "from celery import shared_task")
+    assert "Kelpie skips blog.tasks, since celery is missing" in manage("check")
+    shell("import kelpie.django; kelpie.django.app.enqueue('shop.tasks.cleanup', queue='cleanups')")
+    assert "ran shop.tasks.cleanup" in manage("kelpie_worker", "--burst")
+    for text in "import celery" + CLEANUP, "import forgotten":
+        write("blog/tasks.py", text)
+        assert "ModuleNotFoundError" in manage("check", exit_code=1)
+
+
+TEXTS = """
+import pytest, warnings
+from django.utils import functional, safestring, translation
+from kelpie.testing import Recorder
+from shop.tasks import *
+
+warnings.simplefilter("error")
+yes, html = translation.gettext_lazy("Yes"), safestring.mark_safe("<b>")
+with Recorder(app) as recorder, translation.override("de"):
+    mail.enqueue(yes, [html, {"a": yes}])
+    pytest.raises(TypeError, mail.enqueue, html, functional.lazy(list, list)())
+assert recorder.jobs[0].payload == {"subject": "Ja", "parts": ["<b>", {"a": "Ja"}]}
+"""
+
+
+def test_lazy_and_safe_strings_are_sent_as_text() -> None:
+    create("@task\ndef mail(subject: str, parts): ...")
+    shell(TEXTS)

@@ -10,7 +10,7 @@ from collections import deque
 from types import FrameType
 from typing import Any, get_args, get_origin
 
-from ._codec import Decoder, as_json, decoder, unchanged
+from ._codec import Decoder, as_json, decoder, is_text, unchanged
 from ._errors import DecodeError
 from ._warnings import is_paused, log, take_turn
 
@@ -76,6 +76,8 @@ def _change(sent: Any, got: Any) -> str | None:
     name = type(sent).__name__
     if type(sent) is not type(got):
         if type(sent) is int and type(got) is float and sent == got:  # typing allows it
+            return None
+        if isinstance(got, str) and is_text(sent):
             return None
         return f"{name} arrives as {type(got).__name__}"
     ours, theirs = _parts(sent), _parts(got)

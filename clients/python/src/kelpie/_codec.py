@@ -24,6 +24,14 @@ from ._errors import DecodeError
 Decoder: TypeAlias = Callable[[Any], Any]
 
 
+text_checks: list[Callable[[Any], bool]] = []
+"""A framework adds a check for its objects that stand for strings."""
+
+
+def is_text(value: Any) -> bool:
+    return any(check(value) for check in text_checks)
+
+
 def _plain(value: Any) -> Any:
     if isinstance(value, date | time):
         return value.isoformat()
@@ -41,6 +49,8 @@ def _plain(value: Any) -> Any:
         return value.model_dump(mode="json", by_alias=True, round_trip=True)
     if dataclasses.is_dataclass(type(value)):
         return {f.name: getattr(value, f.name) for f in dataclasses.fields(value) if f.init}
+    if is_text(value):
+        return str(value)
     raise TypeError(f"a value of the type {type(value).__name__} is not JSON")
 
 

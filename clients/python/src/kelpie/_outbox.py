@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import json
 import re
-import uuid
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from ._codec import encode
+from ._ids import new_id
 from ._request import Request, check_name, check_request, tagged
 
 _MAX_JOBS = 1000
 _MAX_PAYLOAD = 1 << 20
 _COLUMNS = ("uuid", "kind", "queue", "payload", "options")
-
-_new_uuid: Callable[[], uuid.UUID] = getattr(uuid, "uuid7", uuid.uuid4)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +68,7 @@ class Outbox:
         rows, ids = [], []
         for job in jobs:
             check_request(job)
-            row_id = str(_new_uuid())
+            row_id = new_id()
             marks = [self._mark(len(args) + n + 1) for n in range(len(_COLUMNS))]
             if self._dialect == "postgres":  # some drivers bind each string as text
                 marks[0] = f"CAST({marks[0]} AS uuid)"

@@ -12,9 +12,12 @@ from asgiref.sync import sync_to_async
 from django.conf import settings as django_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, transaction
+from django.utils.functional import Promise
+from django.utils.safestring import SafeString
 
 from .._app import App, E
 from .._client import Backend
+from .._codec import text_checks
 from .._job import Job
 from .._request import Request, tagged
 from . import _connections, _outbox
@@ -108,5 +111,11 @@ def _new_app() -> App:
     return app
 
 
+def _is_text(value: Any) -> bool:
+    """A lazy object has the methods of its result, which need not be a string."""
+    return isinstance(value, SafeString | Promise) and hasattr(value, "encode")
+
+
+text_checks.append(_is_text)
 app: App = _new_app()
 """The App of the project, made from the setting KELPIE."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import math
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from django.apps import apps
@@ -19,6 +19,7 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import import_string
 
 from .._attempt import encode_result
+from .._ids import new_id
 from .._job import Discard, current_job
 from .._outbox import check_fields
 from .._request import check_name, job_fields, keeps_result
@@ -28,6 +29,7 @@ from ._app import app
 from ._settings import config
 
 _DEFAULTS = {"retention": 3600}  # unlike keep_result, it keeps arguments and errors too
+_WITHOUT_OWN_ID = {"id", "idempotency_key", "unique", "wait_replicas"}
 
 
 class Backend(BaseTaskBackend):
@@ -45,8 +47,10 @@ class Backend(BaseTaskBackend):
             at = timezone.make_aware(at)
         options: Any = {"queue": task.queue_name, "priority": _priority(task.priority), "at": at}
         payload = normalize_json({"args": args, "kwargs": kwargs})
-        request = self._declare(task).options(**options).request(**payload)
         settings = config()
+        if not settings.outbox and _WITHOUT_OWN_ID.isdisjoint(self.options):
+            options["id"] = new_id()  # it has the time for enqueued_at, like that of a row
+        request = self._declare(task).options(**options).request(**payload)
         id = _outbox.insert(settings, request) if settings.outbox else app._enqueue(request).id
         result = _results.of_new_job(task, id, payload)
         task_enqueued.send(type(self), task_result=result)
@@ -76,7 +80,27 @@ class Backend(BaseTaskBackend):
                 check_name("queue", queue)
         except ValueError as error:
             faults.append(f"QUEUES: {error}")
-        return [checks.Error(f'TASKS["{self.alias}"]: {f}', id="kelpie.E002") for f in faults]
+        where = f'TASKS["{self.alias}"]'
+        errors = [checks.Error(f"{where}: {fault}", id="kelpie.E002") for fault in faults]
+        return [*errors, *self._check_any_queue(where), *self._check_priorities(where)]
+
+    def _check_any_queue(self, where: str) -> Iterator[checks.CheckMessage]:
+        if not self.queues:
+            text = "an empty QUEUES allows any queue, but a worker serves only those of its tasks."
+            hint = "List each queue that using(queue_name=...) may choose."
+            yield checks.Warning(f"{where}: {text}", hint, id="kelpie.W003")
+
+    def _check_priorities(self, where: str) -> Iterator[checks.CheckMessage]:
+        levels: dict[tuple[str, int], set[int]] = {}
+        for task in _imported_tasks():
+            if task.backend == self.alias:
+                level = task.queue_name, _priority(task.priority)
+                levels.setdefault(level, set()).add(task.priority)
+        for (queue, _), priorities in sorted(levels.items()):
+            if len(priorities) > 1:
+                text = f"in queue {queue}, the priorities {sorted(priorities)} count as equal."
+                hint = "Choose from -100, -80, -60, -40, -20, 0, 25, 50, 75 and 100."
+                yield checks.Warning(f"{where}: {text}", hint, id="kelpie.W004")
 
     def _declare(self, task: Task) -> Enqueuer[..., Any]:
         options: Any = _DEFAULTS | self.options | {"queue": task.queue_name}
@@ -104,7 +128,7 @@ def _handler(backend: Backend, task: Task, is_kept: bool) -> Callable[..., Any]:
         task_started.send_robust(sender, task_result=result)
         try:
             value = _as_json(call(result), is_kept)
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             if failed := _results.after_error(result, current_job(), error):
                 task_finished.send_robust(sender, task_result=failed)
             raise
@@ -116,7 +140,7 @@ def _handler(backend: Backend, task: Task, is_kept: bool) -> Callable[..., Any]:
         await task_started.asend_robust(sender, task_result=result)
         try:
             value = _as_json(await call(result), is_kept)
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             if failed := _results.after_error(result, current_job(), error):
                 await task_finished.asend_robust(sender, task_result=failed)
             raise
@@ -130,7 +154,7 @@ def _as_json(value: Any, is_kept: bool) -> Any:
     try:
         value = normalize_json(value)
     except (TypeError, ValueError) as error:  # a retry would only repeat the work
-        raise Discard(f"the result is not JSON: {error}") from None
+        raise Discard(f"{_results.NOT_JSON}: {error}") from error
     if is_kept:
         encode_result(value)  # before task_finished reports a success
     return value
@@ -144,11 +168,16 @@ def declare_tasks() -> None:
     """Give the app all imported tasks. `using` can send those of other backends here too."""
     if not (backends := _backends()):
         return
+    for task in _imported_tasks():
+        own = task.get_backend()
+        (own if isinstance(own, Backend) else backends[0])._declare(task)
+
+
+def _imported_tasks() -> Iterator[Task]:
     for module in list(sys.modules.values()):
         for task in list(getattr(module, "__dict__", {}).values()):
             if issubclass(type(task), Task):  # isinstance would evaluate lazy objects
-                own = task.get_backend()
-                (own if isinstance(own, Backend) else backends[0])._declare(task)
+                yield task
 
 
 def queues() -> set[str]:

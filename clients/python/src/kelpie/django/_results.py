@@ -16,11 +16,14 @@ from django.utils import timezone
 from .._client import Record, segment
 from .._codec import parse_time
 from .._errors import Forbidden, NotFound
+from .._ids import time_of
 from .._job import Discard, Job, Snooze
 from . import _outbox
 from ._app import app
 from ._settings import config
 
+NOT_JSON = "the result is not JSON"
+"""Begins the message of a Discard that Django knows by its cause."""
 _STATUS = {
     "active": TaskResultStatus.RUNNING,
     "completed": TaskResultStatus.SUCCESSFUL,
@@ -61,7 +64,7 @@ def of_job(task: Task, job: Record) -> TaskResult:
         task=task,
         id=f"{job['queue']}:{job['id']}",
         status=_STATUS.get(job["state"], TaskResultStatus.READY),
-        enqueued_at=_time(job.get("enqueued_at")),
+        enqueued_at=_enqueued_at(job),
         started_at=started_at,
         last_attempted_at=started_at,
         finished_at=_time(job.get("finished_at")),
@@ -76,7 +79,7 @@ def of_job(task: Task, job: Record) -> TaskResult:
 
 def of_new_job(task: Task, id: str, payload: Any) -> TaskResult:
     job = {"queue": task.queue_name, "id": id, "state": "waiting", "payload": payload}
-    return replace(of_job(task, job), enqueued_at=timezone.now())
+    return of_job(task, job | {"enqueued_at": datetime.now().astimezone().isoformat()})
 
 
 def of_attempt(task: Task, backend: str, job: Job) -> TaskResult:
@@ -91,11 +94,13 @@ def after_return(result: TaskResult, value: Any) -> TaskResult:
     return _with_value(ended, value)
 
 
-def after_error(result: TaskResult, job: Job, error: Exception) -> TaskResult | None:
+def after_error(result: TaskResult, job: Job, error: BaseException) -> TaskResult | None:
     """Return None if the job will run again."""
     is_last = job.attempt >= job.max_attempts or isinstance(error, Discard)
     if not is_last or isinstance(error, Snooze):
         return None
+    if isinstance(error, Discard) and str(error).startswith(NOT_JSON):
+        error = error.__cause__ or error
     failure = TaskError(
         exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}",
         traceback="".join(traceback.format_exception(error)),
@@ -114,11 +119,19 @@ def _task_error(failure: Record) -> TaskError:
     text, path = failure.get("error") or failure["reason"], "kelpie.JobDead"
     if failure["reason"] == "timeout":
         path = "kelpie.TimedOut"
+    elif cause := re.match(rf"(?s)Discard: {NOT_JSON}.*\n(TypeError|ValueError): ", text):
+        path = f"builtins.{cause[1]}"
     elif name := re.match(r"(\w+)(: |\n)", text):
         stack = text.partition("\n")[2]
         if paths := re.findall(rf"^((?:\w+\.)*{name[1]})(?::|$)", stack, re.MULTILINE):
             path = paths[-1] if "." in paths[-1] else f"builtins.{paths[-1]}"
-    return TaskError(exception_class_path=path, traceback=text)
+    return TaskError(exception_class_path=path, traceback=f"{text}\n")
+
+
+def _enqueued_at(job: Record) -> datetime | None:
+    """Only the time in the id is the same for the producer, the outbox row and the job."""
+    made_at = time_of(job["id"])
+    return _time(made_at.isoformat() if made_at else job.get("enqueued_at"))
 
 
 def _time(text: str | None) -> datetime | None:

@@ -7,8 +7,8 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from django.db.models.signals import post_migrate
-from django.utils.module_loading import autodiscover_modules
 
+from ._discovery import check_skipped, import_tasks
 from ._outbox import create_statement, outbox_of
 from ._settings import check_values, config
 
@@ -19,8 +19,9 @@ class KelpieConfig(AppConfig):
 
     def ready(self) -> None:
         checks.register(_check, "kelpie")
+        checks.register(check_skipped, "kelpie")
         post_migrate.connect(_create_outbox, sender=self)
-        autodiscover_modules("tasks")
+        import_tasks()
 
 
 def _create_outbox(using: str, **_: Any) -> None:
