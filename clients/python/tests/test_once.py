@@ -57,7 +57,9 @@ def test_a_wait_in_a_once_ends_the_attempt_and_no_undo_runs(attempts: Attempts) 
             raise
 
     assert attempts.run(handler)["signal"] == "approved"
-    assert (refunds, attempts.lines) == ([], [])
+    assert refunds == []
+    (warning,) = attempts.lines
+    assert "the wait for approved is inside the function of a once" in warning
 
 
 @pytest.mark.parametrize(
@@ -259,3 +261,46 @@ def test_the_node_hears_of_a_full_queue(attempts: Attempts, node: str, is_batch:
 
     error = attempts.run(handler)["error"]
     assert re.search("enqueue in queue .*the queue is full", error), error[:1100]
+
+
+def test_the_worker_logs_each_unstored_name(
+    attempts: Attempts, caplog: pytest.LogCaptureFixture
+) -> None:
+    names = [uuid.uuid4().hex for _ in range(2)]
+    attempts.run(lambda job: [job.once(name, object) for name in names])
+    assert re.findall(r"once (\w+): later attempts get None", caplog.text) == names
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("state", ["completed", "delayed"])
+def test_a_drain_leaves_a_once_that_never_ends(
+    app: kelpie.App, is_async: bool, state: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    started, over = threading.Event(), threading.Event()
+    siblings = []
+
+    def hang() -> None:
+        started.set()
+        over.wait(PATIENCE)
+
+    def plain() -> None:
+        job = kelpie.current_job()
+        pool.submit(job.once, "hang", hang)
+        started.wait(PATIENCE)
+        if state == "delayed":
+            job.wait_for("go", 60)
+
+    async def on_loop() -> None:
+        job, loop = kelpie.current_job(), asyncio.get_running_loop()
+        call = job.aonce("hang", lambda: loop.run_in_executor(pool, hang))
+        siblings.append(asyncio.create_task(call))
+        await asyncio.to_thread(started.wait, PATIENCE)
+        if state == "delayed":
+            await job.async_wait_for("go", 60)
+
+    with ThreadPoolExecutor() as pool, Recorder(app) as recorder:
+        (app.task(on_loop) if is_async else app.task(plain)).enqueue()
+        asyncio.run(recorder.adrain()) if is_async else recorder.drain()
+        over.set()
+    assert recorder.jobs[0].state == state
+    assert "once hang has not ended" in caplog.text

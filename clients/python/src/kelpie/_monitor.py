@@ -5,13 +5,17 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Callable
+from concurrent import futures
 from concurrent.futures import Future
 
 
 class Monitor:
     """A coroutine waits without a thread. So waiting calls never take the threads of saves."""
 
-    def __init__(self) -> None:
+    def __init__(self, patience: float | None, give_up: Callable[[], None]) -> None:
+        """A wait calls `give_up` after `patience` seconds without a change, and checks again."""
+        self._patience = patience
+        self._give_up = give_up
         self.lock = threading.RLock()
         self._change: Future[None] | None = None
 
@@ -24,11 +28,17 @@ class Monitor:
     def wait(self, is_ready: Callable[[], bool]) -> None:
         """Call `is_ready` with the lock, now and after each `notify`, until it returns True."""
         while change := self._next_change(is_ready):
-            change.result()
+            try:
+                change.result(self._patience)
+            except futures.TimeoutError:
+                self._give_up()
 
     async def async_wait(self, is_ready: Callable[[], bool]) -> None:
         while change := self._next_change(is_ready):
-            await asyncio.wrap_future(change)
+            try:
+                await asyncio.wait_for(asyncio.wrap_future(change), self._patience)
+            except asyncio.TimeoutError:
+                self._give_up()
 
     def _next_change(self, is_ready: Callable[[], bool]) -> Future[None] | None:
         with self.lock:

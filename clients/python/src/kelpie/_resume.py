@@ -30,6 +30,7 @@ _HANDLER_ENDED = "the handler has ended"
 # Before a wait ends the attempt, other branches have so many seconds to reach their next `once`.
 _BRANCH_PAUSE = 0.05
 _SHORT_PAUSE = 0.001  # if the handler shows no sign of branches
+_TEST_PATIENCE = 2  # seconds for an open `once` in a test, where no timeout ends the wait
 _LOOP_CALLS = 5  # so many calls after the end of an attempt come from a loop, not from a clean-up
 
 
@@ -38,7 +39,8 @@ class Resume:
         self._job = job
         self._warnings = Warnings(job)
         self.saved = Saved(job, call, self._warnings)
-        self.monitor = Monitor()  # for the following fields
+        patience = _TEST_PATIENCE if job._is_test else None
+        self.monitor = Monitor(patience, self._abandon_open_calls)  # for the following fields
         self._names: set[str] = set()  # of `once`; a name is free again if its function fails
         self._open: set[str] = set()
         self._started: dict[str, Caller] = {}
@@ -221,6 +223,17 @@ class Resume:
             self._closed += 1
             self.monitor.notify()
 
+    def _abandon_open_calls(self) -> None:
+        with self.monitor.lock:
+            for name in sorted(self._started):
+                text = (
+                    f"once {name} has not ended after {_TEST_PATIENCE} s, and the test goes on:"
+                    " a worker would wait for it until the job times out"
+                )
+                self._warnings.add("abandoned", name, text)
+            self._open.clear()
+            self._started.clear()
+
     def _answer(self, name: str, signal: Any) -> Any:
         if name in self._answered:
             text = (
@@ -246,6 +259,11 @@ class Resume:
                 )
                 self._warnings.add("second wait", name, text)
             if caller.is_nested:
+                text = (
+                    f"the wait for {name} is inside the function of a once, so that function will"
+                    " run again from its start: wait outside of once"
+                )
+                self._warnings.add("nested wait", name, text)
                 self._suspend(name, timeout)
 
     def _check_wait(self) -> None:

@@ -98,7 +98,7 @@ class Saved:
         value = self._value(name)
         if value is None and name in self._unstored():
             text = f"once {name} returns None, since an earlier attempt could not store its result"
-            self._warnings.add("null", name, text)
+            self._warnings.add("null", name, text, each_name=True)
             return None
         return value if value is MISSING else _decoded(name, value, as_type)
 
@@ -157,7 +157,7 @@ class Saved:
             cause = str(error)
         self._write(name, _NULL)
         text = f"once {name}: later attempts get None: {cause}; return a small JSON value"
-        self._warnings.add("unstored", name, text)
+        self._warnings.add("unstored", name, text, each_name=True)
         with self._lock, contextlib.suppress(Discard):
             self._write(_UNSTORED, encode([*self._unstored(), name]))
         return False

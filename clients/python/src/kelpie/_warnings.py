@@ -41,12 +41,13 @@ class Warnings:
     def has(self, topic: str, name: str) -> bool:
         return (topic, name) in self._given
 
-    def add(self, topic: str, name: str, text: str) -> None:
+    def add(self, topic: str, name: str, text: str, *, each_name: bool = False) -> None:
+        """The worker's log gets one warning a minute for a topic and kind, or for `each_name`."""
         job = self._job
         if self.has(topic, name):
             return
         self._given.add((topic, name))
         if not job._is_test:  # tests compare the log with the lines of their handler
             job.log(f"warning: {text}")
-        if job._is_test or take_turn(topic, job.kind):
+        if job._is_test or take_turn(topic, job.kind, name if each_name else ""):
             log.warning("job %s (%s): %s", job.id, job.kind, text)
