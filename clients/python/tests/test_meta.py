@@ -12,7 +12,7 @@ from programs import PATIENCE
 
 import kelpie
 from kelpie import Step
-from kelpie._client import _bodies, _parts
+from kelpie._batches import bodies_of, parts_of
 from kelpie.testing import Recorder
 
 
@@ -75,14 +75,44 @@ def test_the_hook_runs_in_the_callers_thread_for_all_but_schedules(app: kelpie.A
         ({"a": "é" * 129}, "a has 258 bytes"),
     ],
 )
-def test_bad_pairs_store_no_job(app: kelpie.App, meta: Any, message: str) -> None:
+def test_a_bad_pair_is_refused_unless_a_hook_adds_it(
+    app: kelpie.App, meta: Any, message: str
+) -> None:
     with Recorder(app) as recorder:
         with pytest.raises(ValueError, match=message):
             app.enqueue("a", meta=meta)
-        app.on_enqueue(lambda request: request.kind == "b" and request.meta.update(meta))
+        app.on_enqueue(lambda request: request.meta.update(meta, z="hook"))
+        changed = app.job_request("a")
+        changed.meta.update(meta)
         with pytest.raises(ValueError, match=message):
-            app.enqueue_many([app.job_request("a"), app.job_request("b")])
-    assert recorder.jobs == []
+            app.enqueue_many([app.job_request("a"), changed])
+        app.enqueue("a")
+        app.enqueue("a", meta={"a": "call"})
+    assert [job.meta for job in recorder.jobs] == [{"z": "hook"}, {"a": "call", "z": "hook"}]
+
+
+@pytest.mark.parametrize(
+    "full", [dict.fromkeys("abcdefghijklmnop", ""), dict.fromkeys("ab", "x" * 255)]
+)
+def test_the_pairs_of_the_call_get_the_room(
+    app: kelpie.App, full: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    app.on_enqueue(lambda request: request.meta.update({uuid.uuid4().hex: "secret"}))
+    with Recorder(app) as recorder:
+        app.enqueue_many([app.job_request(uuid.uuid4().hex, meta=full)] * 3)
+    assert [job.meta for job in recorder.jobs] == [full] * 3
+    assert caplog.text.count("goes without the pair") == 1
+    assert "secret" not in caplog.text
+
+
+def test_broken_tracing_fails_no_job(app: kelpie.App, monkeypatch: pytest.MonkeyPatch) -> None:
+    propagator = "opentelemetry.trace.propagation.tracecontext.TraceContextTextMapPropagator"
+    monkeypatch.setattr(f"{propagator}.inject", None)
+    monkeypatch.setattr(f"{propagator}.extract", None)
+    with Recorder(app) as recorder:
+        app.task(traceparent=f"00-{'1' * 32}-{'2' * 16}-01")(echo).enqueue()
+        recorder.drain()
+    assert recorder.jobs[0].state == "completed"
 
 
 def test_an_async_hook_is_refused(app: kelpie.App) -> None:
@@ -106,7 +136,7 @@ def test_a_repeat_with_other_metadata_stores_nothing(online: kelpie.App) -> None
     def jobs(tag: str | None) -> list[kelpie.Request[Any]]:
         return [online.job_request("a", "x" * 950, queue=queue, meta={"tag": tag})] * 1100
 
-    sizes = [len(_bodies([*[None] * skip, *part])[0]) for part, skip in _parts(jobs("y" * 256))]
+    sizes = [len(bodies_of([*[None] * skip, *part])[0]) for part, skip in parts_of(jobs("y" * 256))]
     assert len(sizes) == 3
     assert max(sizes) < 1 << 20
     first, second = (online.enqueue_many(jobs(t), idempotency_key="k") for t in ("y" * 256, None))
@@ -117,7 +147,7 @@ def test_a_repeat_with_other_metadata_stores_nothing(online: kelpie.App) -> None
 def test_a_part_of_a_batch_keeps_the_errors_of_its_jobs(online: kelpie.App) -> None:
     queue = uuid.uuid4().hex
     job = online.job_request("a", "x" * 950, queue=queue, meta={"tag": "y" * 256})
-    room = len(next(_parts([job] * 900))[0])
+    room = len(next(parts_of([job] * 900))[0])
     online.enqueue("a", queue=queue)
     online.request("PATCH", f"/v1/queues/{queue}", {"capacity": 1 + room})
     with pytest.raises(kelpie.BatchError) as raised:
@@ -127,6 +157,6 @@ def test_a_part_of_a_batch_keeps_the_errors_of_its_jobs(online: kelpie.App) -> N
 
 
 def test_each_line_of_a_batch_has_the_field_or_none(app: kelpie.App) -> None:
-    full, plain = _bodies([app.job_request("a"), None, app.job_request("a", meta={"b": "c"})])
+    full, plain = bodies_of([app.job_request("a"), None, app.job_request("a", meta={"b": "c"})])
     assert [json.loads(line)["meta"] for line in full.splitlines()] == [{}, {}, {"b": "c"}]
     assert b"meta" not in plain

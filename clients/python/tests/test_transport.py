@@ -184,3 +184,17 @@ def test_an_outcome_that_is_refused_spoils_no_other(server: Server) -> None:
     loops._settle_queue(ledger.take_ended())
     sent = [(e["lease"], e["outcome"]) for c in server.calls[2:] for e in json.loads(c["body"])]
     assert (sent, ledger.is_empty()) == ([("b", "dead"), ("a", "released")], True)
+
+
+def test_a_retry_is_not_repeated_after_a_lost_answer(server: Server) -> None:
+    with pytest.raises(kelpie.OutcomeUnknown):
+        server.app(problem(503, "unavailable"), DROP, STORED).job("q", "1").retry()
+    assert len(server.calls) == 2
+
+
+def test_a_reschedule_is_repeated_after_a_lost_answer(server: Server) -> None:
+    moved: Reply = 200, "application/json", {"due_at": "2040-01-01T00:00:00.000Z"}
+    assert server.app(DROP, moved).job("q", "1").reschedule(delay=0).year == 2040
+    for refusal in problem(409, "wrong-state"), problem(404, "not-found"):
+        with pytest.raises(kelpie.OutcomeUnknown):
+            server.app(DROP, refusal).job("q", "1").reschedule(delay=0)

@@ -37,6 +37,7 @@ from ._request import (
     duration_text,
     job_fields,
     keeps_result,
+    key_text,
     new_request,
     seconds,
     tagged,
@@ -188,7 +189,7 @@ class App:
         """Call `fn(request)` before each job is stored, so that it can change `request.meta`.
 
         It runs in the caller's thread and context, also for each step of a flow and for an Outbox.
-        It does not run for schedules.
+        It does not run for schedules. A pair that does not fit is left out, with a warning.
         """
         self._hooks.add_enqueue_hook(fn)
         return fn
@@ -272,9 +273,9 @@ class App:
         jobs = self._tag_all(requests)
         return await in_thread(lambda: self._enqueue_many(jobs, idempotency_key))
 
-    def job(self, queue: str, id: str) -> JobHandle[Any]:
+    def job(self, queue: str, id: str | int | uuid.UUID) -> JobHandle[Any]:
         """Return a handle for a stored job. Its result is plain JSON."""
-        return JobHandle(self._backend, queue, id)
+        return JobHandle(self._backend, queue, key_text(id))
 
     def queue(self, name: str) -> QueueHandle:
         """Return a handle that counts, pauses or limits a queue, or retries its dead jobs."""

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 from urllib.parse import quote, urlencode
 
+from ._batches import bodies_of, parts_of
 from ._codec import encode
 from ._errors import (
     APIError,
@@ -28,14 +29,12 @@ from ._errors import (
     TooLarge,
     Unavailable,
 )
-from ._meta import Fallback, refuses_meta, with_meta
+from ._meta import Fallback, refuses_meta
 from ._request import Request, duration_text, text_of
 from ._sharing import Sharing
 from ._stops import Stops
 from ._threads import in_thread
 from ._transport import (
-    BATCH_BYTES,
-    BATCH_JOBS,
     MAX_BODY,
     REDIS_AWAY,
     Interrupt,
@@ -54,8 +53,6 @@ log = logging.getLogger("kelpie")
 ENDED = ("completed", "dead", "cancelled")
 _FLOW_ENDED = ("completed", "failed", "cancelled")
 _FLOW_RATE = 100_000  # bytes a second; a node that stores a flow more slowly counts as silent
-# A node refuses this job. It keeps the places of the other jobs, on which their keys depend.
-_PLACEHOLDER = b'{"kind":""}'
 _LAST_TRY = 1.0  # seconds for a save of a handler that must end
 _WAIT = 10.0  # of one request; a node that hangs delays a result so long
 
@@ -82,6 +79,10 @@ class Backend(Protocol):
     def read(self, queue: str, id: str) -> Record: ...
 
     def cancel(self, queue: str, id: str) -> bool: ...
+
+    def reschedule(self, queue: str, id: str, due: dict[str, str]) -> Record: ...
+
+    def retry(self, queue: str, id: str) -> bool: ...
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None: ...
 
@@ -204,7 +205,7 @@ class Client:
         key = key or _new_key()
         outcomes: list[Record | KelpieError] = []
         stops = Stops()
-        for batch, skip in _parts(jobs):
+        for batch, skip in parts_of(jobs):
             try:
                 outcomes += self._enqueue_batch(batch, key, len(outcomes) - skip, skip, stops)
             except KelpieError as error:
@@ -221,7 +222,7 @@ class Client:
         if len(jobs[0].body) >= MAX_BODY:  # such a job is alone in its batch
             stops.fail(jobs[0], _too_large(jobs[0]))
             return [_too_large(jobs[0])]
-        bodies = _bodies([*[None] * skip, *(None if stops.check(job) else job for job in jobs)])
+        bodies = bodies_of([*[None] * skip, *(None if stops.check(job) else job for job in jobs)])
         headers = _headers(f"{key}/{offset}" if offset else key, jobs[0])
         headers["Accept"] = headers["Content-Type"] = "application/jsonl"
         failures: list[NodeFailure] = []
@@ -322,6 +323,41 @@ class Client:
         except JobGone:
             if not _applied(failures):  # else the first call has probably deleted it
                 raise
+        return True
+
+    def reschedule(self, queue: str, id: str, due: dict[str, str]) -> Record:
+        path = _job_path(queue, id) + "/reschedule"
+        failures: list[NodeFailure] = []
+
+        def send(node: Node) -> Record:
+            return node.send("POST", path, encode(due), self._timeout).json(dict)
+
+        try:
+            with _gone_if_not_found():
+                return self._call(send, failures)
+        except (Conflict, JobGone) as error:
+            if _applied(failures):
+                raise OutcomeUnknown(f"the job may have moved and then started: {error}") from None
+            raise
+
+    def retry(self, queue: str, id: str) -> bool:
+        path = _job_path(queue, id) + "/retry"
+
+        def send(node: Node) -> None:
+            try:
+                node.send("POST", path, None, self._timeout).json(dict)
+            except NodeFailure as failure:
+                if failure.applied:  # a repeat could retry a job that has died again
+                    raise OutcomeUnknown(f"the job may have been retried: {failure}") from None
+                raise
+
+        try:
+            with _gone_if_not_found():
+                self._call(send, [])
+        except Conflict as error:
+            if error.problem.get("state", "dead") == "dead":
+                raise
+            return False
         return True
 
     def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
@@ -450,50 +486,6 @@ def _gone_if_not_found() -> Iterator[None]:
         if error.problem.get("type") != "/problems/not-found":
             raise
         raise JobGone(error.detail) from None
-
-
-def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
-    """Split jobs into requests. The same jobs give the same requests, so that keys match."""
-    batch: list[Request[Any]] = []
-    size = 0
-    for job in jobs:
-        size += len(job.body) + 1
-        is_full = len(batch) == BATCH_JOBS or size > BATCH_BYTES
-        if batch and (is_full or job.traceparent != batch[0].traceparent):
-            yield batch
-            batch, size = [], len(job.body) + 1
-        batch.append(job)
-    if batch:
-        yield batch
-
-
-def _parts(jobs: Sequence[Request[Any]]) -> Iterator[tuple[list[Request[Any]], int]]:
-    """Yield the jobs of each request, and the number of placeholders before them.
-
-    A repeat may have other metadata, and each job must still get the same key. So metadata does
-    not change the batches. If it makes one too large, that is sent in parts.
-    """
-    for batch in _batches(jobs):
-        first = size = 0
-        if any(job.meta for job in batch):
-            for n, job in enumerate(batch):
-                size += (length := len(with_meta(job.body, job.meta)) + 1)
-                if size > BATCH_BYTES and n > first:
-                    yield batch[first:n], first
-                    first, size = n, length
-        yield batch[first:], first
-
-
-def _bodies(jobs: list[Request[Any] | None]) -> tuple[bytes, bytes]:
-    """Return a request with metadata and without. None stands for a placeholder.
-
-    All lines get the field. Otherwise an older node would store some jobs before earlier ones.
-    """
-    plain = b"".join((job.body if job else _PLACEHOLDER) + b"\n" for job in jobs)
-    if not any(job and job.meta for job in jobs):
-        return plain, plain
-    pairs = ((job.body, job.meta) if job else (_PLACEHOLDER, {}) for job in jobs)
-    return b"".join(with_meta(*pair) + b"\n" for pair in pairs), plain
 
 
 def _refusal(failures: Sequence[NodeFailure]) -> Unavailable:

@@ -7,17 +7,19 @@ import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 from ._check import log_change
 from ._client import Backend, Record
-from ._codec import Decoder, encode, unchanged
+from ._codec import Decoder, encode, parse_time, unchanged
 from ._digits import DIGITS, decode_exactly
 from ._errors import Forbidden, JobCancelled, JobDead, ResultNotKept
 from ._flow_job import result_of
-from ._request import Duration, Request, check_name, seconds
+from ._request import Duration, Request, check_name, due_fields, seconds
 from ._threads import in_thread, in_wait_thread
 from ._transport import Interrupt
+from ._warnings import log
 
 R = TypeVar("R", covariant=True)
 T = TypeVar("T")
@@ -34,7 +36,7 @@ class JobProgress:
 
 
 class JobHandle(Generic[R]):
-    """Waits for a job, signals or cancels it. `App.job(queue, id)` makes one elsewhere."""
+    """Waits for a job, or changes it. `App.job(queue, id)` makes one elsewhere."""
 
     __slots__ = ("_backend", "_decode", "_not_kept", "duplicate", "id", "queue")
 
@@ -95,6 +97,36 @@ class JobHandle(Generic[R]):
     async def acancel(self) -> bool:
         """Like `cancel`, for asyncio."""
         return await in_thread(self.cancel)
+
+    def reschedule(self, *, delay: Duration | None = None, at: datetime | None = None) -> datetime:
+        """Make a waiting or delayed job due after `delay` or at `at`, and return that time.
+
+        Raises Conflict if the job runs or has ended, and JobGone if it is not kept. The token
+        needs the roles enqueue and cancel, or operate.
+        """
+        answer = self._backend.reschedule(self.queue, self.id, due_fields(delay, at))
+        if warning := answer.get("warning"):
+            log.warning("%s", warning)
+        return parse_time(answer["due_at"])
+
+    async def areschedule(
+        self, *, delay: Duration | None = None, at: datetime | None = None
+    ) -> datetime:
+        """Like `reschedule`, for asyncio."""
+        return await in_thread(lambda: self.reschedule(delay=delay, at=at))
+
+    def retry(self) -> bool:
+        """Give a dead job its attempts again. Return False if it is not dead.
+
+        Raises JobGone like `state`, and Conflict if the job must stay dead, as when its unique
+        key is taken. After a lost answer it raises OutcomeUnknown, and does not repeat the call.
+        The token needs the role operate.
+        """
+        return self._backend.retry(self.queue, self.id)
+
+    async def aretry(self) -> bool:
+        """Like `retry`, for asyncio."""
+        return await in_thread(self.retry)
 
     def signal(self, name: str, value: Any = True) -> None:
         """Send the job a signal, before or while it waits for it. The value must not be None.

@@ -46,7 +46,7 @@ class QueueHandle:
         return f"QueueHandle(name={self.name!r})"
 
     def counts(self) -> QueueCounts:
-        """Return the number of jobs in each state."""
+        """Return the number of jobs in each state. Raises NotFound for an unused queue."""
         queue = self._backend.request("GET", self._path, None)
         return QueueCounts(**{name: queue[name] for name in QueueCounts.__dataclass_fields__})
 

@@ -13,6 +13,7 @@ from uuid import UUID
 
 from ._codec import Decoder, encode, unchanged
 from ._meta import check_meta, with_meta
+from ._warnings import log, take_turn
 
 R = TypeVar("R", covariant=True)
 
@@ -102,7 +103,7 @@ def _time_text(at: datetime) -> str:
     return at.isoformat()
 
 
-def _key_text(key: Any) -> Any:
+def key_text(key: Any) -> Any:
     """Keys of rows are often numbers. What is no text after this, a node refuses."""
     if isinstance(key, Enum):
         key = key.value
@@ -114,7 +115,7 @@ def partition(queue: str, key: str | int | UUID) -> str:
 
     A Redis Cluster spreads these eight evenly over its masters.
     """
-    if not isinstance(text := _key_text(key), str):
+    if not isinstance(text := key_text(key), str):
         raise TypeError(f"key: must be a string, an int or a UUID, not {type(key).__name__}")
     return f"{check_name('queue', queue)}-{zlib.crc32(text.encode()) % 8 + 1}of8"
 
@@ -136,7 +137,7 @@ def _header_text(text: str) -> str:
 def _meta_texts(meta: Any) -> dict[str, Any]:
     if not isinstance(meta, Mapping):
         raise ValueError(f"meta: must be a mapping, not {type(meta).__name__}")
-    texts = {key: _key_text(value) for key, value in meta.items() if value is not None}
+    texts = {key: key_text(value) for key, value in meta.items() if value is not None}
     check_meta(texts)
     return texts
 
@@ -153,7 +154,7 @@ _DURATIONS = ("timeout", "backoff_base", "backoff_max", "retention", "expires", 
 _CONVERTERS: dict[str, Callable[[Any], Any]] = {
     **dict.fromkeys(JobOptions.__annotations__, unchanged),
     **dict.fromkeys(_DURATIONS, duration_text),
-    **dict.fromkeys(("id", "unique", "group"), _key_text),
+    **dict.fromkeys(("id", "unique", "group"), key_text),
     "delay": delay_text,
     "at": _time_text,
     "idempotency_key": _header_text,
@@ -178,6 +179,15 @@ def job_fields(options: Mapping[str, Any]) -> dict[str, Any]:
         fields["meta"] = _meta_texts(fields["meta"])
     if fields.pop("keep_result", False):
         fields["await"] = True
+    return fields
+
+
+def due_fields(delay: Duration | None, at: datetime | None) -> dict[str, str]:
+    """Return the body of a reschedule."""
+    if (delay is None) == (at is None):
+        raise ValueError("delay and at: give one of them")
+    fields = job_fields({"delay": delay, "at": at})
+    del fields["queue"]
     return fields
 
 
@@ -209,13 +219,30 @@ def tagged(job: Request[R], hooks: Sequence[EnqueueHook]) -> Request[R]:
     """Return a job with its final metadata. Hooks change a copy, since a request may be reused."""
     if not hooks and not job.meta:
         return job
-    job = replace(job, meta=dict(job.meta))
+    named = job.meta
+    job = replace(job, meta=dict(named))
     for hook in hooks:
         hook(job)
-    texts = _meta_texts(job.meta)
+    try:
+        texts = _meta_texts(job.meta)
+    except ValueError:
+        texts = _fitting_meta(job, named)
     job.meta.clear()
     job.meta.update(texts)
     return job
+
+
+def _fitting_meta(job: Request[Any], named: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the pairs that the call has named, with each change of the hooks that fits."""
+    texts = _meta_texts({key: named[key] for key in named if job.meta.get(key) is not None})
+    for key, value in job.meta.items():
+        try:
+            texts = _meta_texts(texts | {key: value})
+        except ValueError as error:
+            if take_turn("hook's pair", job.kind):  # keys may come from outside, and never repeat
+                text = "a job of kind %s goes without the pair %.80r of on_enqueue: %s"
+                log.warning(text, job.kind, key, error)
+    return texts
 
 
 def text_of(job: Request[Any]) -> bytes:

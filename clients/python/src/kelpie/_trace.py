@@ -10,6 +10,7 @@ from functools import cache
 from typing import Any
 
 from ._job import running
+from ._warnings import log, take_turn
 
 
 @cache
@@ -26,7 +27,8 @@ def current_traceparent() -> str | None:
     """Return the context of the current span, or else that of the current job."""
     carrier: dict[str, str] = {}
     if is_traced():
-        _propagator().inject(carrier)
+        with _optional():
+            _propagator().inject(carrier)
     job = running.get()
     return carrier.get("traceparent") or (job.traceparent if job else None)
 
@@ -34,9 +36,19 @@ def current_traceparent() -> str | None:
 @contextlib.contextmanager
 def parent_span(traceparent: str) -> Iterator[None]:
     """Make new spans children of `traceparent`. It needs `is_traced`."""
-    context = importlib.import_module("opentelemetry.context")
-    token = context.attach(_propagator().extract({"traceparent": traceparent}))
+    with contextlib.ExitStack() as stack:
+        with _optional():
+            context = importlib.import_module("opentelemetry.context")
+            token = context.attach(_propagator().extract({"traceparent": traceparent}))
+            stack.callback(context.detach, token)
+        yield
+
+
+@contextlib.contextmanager
+def _optional() -> Iterator[None]:
+    """An error of tracing must fail neither an enqueue nor a job."""
     try:
         yield
-    finally:
-        context.detach(token)
+    except Exception:
+        if take_turn("trace"):
+            log.warning("cannot pass on the trace context", exc_info=True)

@@ -39,3 +39,4 @@ class RecordedJob:
     """The name of the signal that the delayed job waits for."""
     interruptions: int = 0
     meta: dict[str, str] = field(default_factory=dict)
+    _errors_before_retry = 0

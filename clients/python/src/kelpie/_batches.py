@@ -1,0 +1,57 @@
+"""Splits the jobs of `enqueue_many` into requests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from ._meta import with_meta
+from ._request import Request
+from ._transport import BATCH_BYTES, BATCH_JOBS
+
+# A node refuses this job. It keeps the places of the other jobs, on which their keys depend.
+_PLACEHOLDER = b'{"kind":""}'
+
+
+def _batches(jobs: Sequence[Request[Any]]) -> Iterator[list[Request[Any]]]:
+    """Split jobs into requests. The same jobs give the same requests, so that keys match."""
+    batch: list[Request[Any]] = []
+    size = 0
+    for job in jobs:
+        size += len(job.body) + 1
+        is_full = len(batch) == BATCH_JOBS or size > BATCH_BYTES
+        if batch and (is_full or job.traceparent != batch[0].traceparent):
+            yield batch
+            batch, size = [], len(job.body) + 1
+        batch.append(job)
+    if batch:
+        yield batch
+
+
+def parts_of(jobs: Sequence[Request[Any]]) -> Iterator[tuple[list[Request[Any]], int]]:
+    """Yield the jobs of each request, and the number of placeholders before them.
+
+    A repeat may have other metadata, and each job must still get the same key. So metadata does
+    not change the batches. If it makes one too large, that is sent in parts.
+    """
+    for batch in _batches(jobs):
+        first = size = 0
+        if any(job.meta for job in batch):
+            for n, job in enumerate(batch):
+                size += (length := len(with_meta(job.body, job.meta)) + 1)
+                if size > BATCH_BYTES and n > first:
+                    yield batch[first:n], first
+                    first, size = n, length
+        yield batch[first:], first
+
+
+def bodies_of(jobs: list[Request[Any] | None]) -> tuple[bytes, bytes]:
+    """Return a request with metadata and without. None stands for a placeholder.
+
+    All lines get the field. Otherwise an older node would store some jobs before earlier ones.
+    """
+    plain = b"".join((job.body if job else _PLACEHOLDER) + b"\n" for job in jobs)
+    if not any(job and job.meta for job in jobs):
+        return plain, plain
+    pairs = ((job.body, job.meta) if job else (_PLACEHOLDER, {}) for job in jobs)
+    return b"".join(with_meta(*pair) + b"\n" for pair in pairs), plain

@@ -1,0 +1,144 @@
+"""Answers the calls of an app in place of the nodes."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections.abc import Sequence
+from datetime import datetime, timedelta, timezone
+from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
+
+from .._client import ENDED, FlowFile, Record
+from .._codec import parse_time
+from .._errors import BadInput, Conflict, FlowExists, JobExists, JobGone, KelpieError
+from .._request import Request
+from .._transport import Interrupt
+from .attempt import deliver
+from .recorded import RecordedJob
+
+if TYPE_CHECKING:
+    from ..testing import Recorder
+
+
+class Memory:
+    """The Backend of an app while it has a Recorder."""
+
+    def __init__(self, recorder: Recorder) -> None:
+        self._recorder = recorder
+
+    def enqueue(self, job: Request[Any], batch_key: str | None = None) -> Record:
+        with self._recorder._lock:
+            return self._store(job, batch_key)
+
+    def _store(self, job: Request[Any], batch_key: str | None) -> Record:
+        recorder, options = self._recorder, json.loads(job.body)
+        key = job.idempotency_key or batch_key
+        if recorder._twice or recorder._overlap:  # these are how a handler enqueues only once
+            if job.id and any((old.queue, old.id) == (job.queue, job.id) for old in recorder.jobs):
+                raise JobExists(f"job {job.id} exists", 409)
+            if key and (job.queue, key) in recorder._keys:
+                return {"id": recorder._keys[job.queue, key], "existed": True}
+        recorded = RecordedJob(
+            id=job.id or str(uuid.uuid4()),
+            kind=options.pop("kind"),
+            queue=options.pop("queue"),
+            payload=options.pop("payload", None),
+            options=options,
+            traceparent=job.traceparent,
+            meta=dict(job.meta),
+            state="delayed" if "delay" in options or "at" in options else "waiting",
+        )
+        recorder.jobs.append(recorded)
+        if key and not job.id:
+            recorder._keys[job.queue, key] = recorded.id
+        return {"id": recorded.id}
+
+    async def aenqueue(self, job: Request[Any]) -> Record:
+        return self.enqueue(job)
+
+    def enqueue_many(
+        self, jobs: Sequence[Request[Any]], key: str | None
+    ) -> list[Record | KelpieError]:
+        outcomes: list[Record | KelpieError] = []
+        for n, job in enumerate(jobs):
+            try:
+                outcomes.append(self.enqueue(job, key and f"{key} {n}"))
+            except JobExists as error:
+                outcomes.append(error)
+        return outcomes
+
+    def wait(self, queue: str, id: str, deadline: float, interrupt: Interrupt) -> Record:
+        job = self._find(queue, id)
+        if job.state not in ENDED:
+            raise TimeoutError(f"job {id} is {job.state}: call drain() first")
+        errors = [{"error": f"{type(error).__name__}: {error}"} for error in reversed(job.errors)]
+        return {"state": job.state, "result": job.result, "errors": errors}
+
+    def read(self, queue: str, id: str) -> Record:
+        job = self._find(queue, id)
+        return {"kind": job.kind, "state": job.state}
+
+    def cancel(self, queue: str, id: str) -> bool:
+        job = self._find(queue, id)
+        if job.state not in ENDED:
+            job.state, job.waits_for = "cancelled", None
+        return job.state == "cancelled"
+
+    def reschedule(self, queue: str, id: str, due: dict[str, str]) -> Record:
+        job, now = self._find(queue, id), datetime.now(timezone.utc)
+        if job.state in ENDED or job is self._recorder._active:
+            state = job.state if job.state in ENDED else "active"
+            raise Conflict(f"job {id} is {state}", 409, {"state": state})
+        if "at" in due:
+            at = parse_time(due["at"])
+        else:
+            at = now + timedelta(milliseconds=int(due["delay"].removesuffix("ms")))
+        job.options = {k: v for k, v in job.options.items() if k not in ("delay", "at")} | due
+        job.state = "delayed" if at > now else "waiting"
+        job.waits_for = job.waits_for if at > now else None
+        return {"due_at": at.isoformat()}
+
+    def retry(self, queue: str, id: str) -> bool:
+        job = self._find(queue, id)
+        if job.state != "dead":
+            return False
+        job.state = "waiting"
+        job._errors_before_retry = len(job.errors)
+        return True
+
+    def signal(self, queue: str, id: str, name: str, value: bytes) -> None:
+        job, parsed = self._find(queue, id), json.loads(value)
+        if parsed is None:
+            raise BadInput("a signal must not be null", 422)
+        if job.state in ("completed", "cancelled"):
+            raise JobGone(f"job {id} has ended")
+        if name in job.saved:
+            raise BadInput(f"the name {name} is that of a value", 422)
+        if job.signals.get(name, parsed) != parsed:
+            detail = f"the signal {name} has another value, or has timed out"
+            raise Conflict(detail, 409, {"type": "/problems/signal-exists"})
+        deliver(job, name, parsed)
+
+    def request(self, method: str, path: str, body: Any) -> Any:
+        route, _, name = path.rpartition("/")
+        if route == "/v1/schedules" and method == "PUT":
+            self._recorder.schedules[unquote(name)] = body
+        elif route == "/v1/schedules" and method == "DELETE":
+            self._recorder.schedules.pop(unquote(name), None)
+        else:
+            raise KelpieError(f"{method} {path} needs a node: test it with kelpie.testing.Jobs")
+
+    def start_flow(self, file: FlowFile, query: dict[str, str], traceparent: str | None) -> None:
+        if query["id"] in self._recorder.flows:
+            raise FlowExists(f"flow {query['id']} exists", 409)
+        self._recorder.flows[query["id"]] = [json.loads(line) for line in file.text.splitlines()]
+
+    def wait_flow(self, id: str, deadline: float, interrupt: Interrupt) -> Record:
+        raise KelpieError(f"flow {id} runs only on a node: test it with kelpie.testing.Jobs")
+
+    def _find(self, queue: str, id: str) -> RecordedJob:
+        for job in self._recorder.jobs:
+            if (job.queue, job.id) == (queue, id):
+                return job
+        raise JobGone(f"no such job: {id}")
