@@ -105,6 +105,27 @@ def test_the_task_for_users_of_celery(project: Path) -> None:
     assert "charging 9.90" in python("-m", "kelpie", "worker", "billing:app", "--burst")
 
 
+def test_a_reminder_is_moved_and_cancelled(project: Path) -> None:
+    extract(DOCS / "python.md", project)
+    assert "due at 2" in python("reminders.py")
+
+
+WEDNESDAYS = """
+import datetime, patches
+
+for day in "2025-10-01", "2025-10-08", "2025-10-15":
+    at = datetime.datetime.fromisoformat(f"{day}T09:00+02:00")
+    patches.patch.options(at=at).enqueue()
+"""
+
+
+def test_a_task_checks_the_day_of_its_tick(project: Path) -> None:
+    extract(DOCS / "celery.md", project)
+    python("-c", WEDNESDAYS)
+    log = python("-m", "kelpie", "worker", "patches:app", "--burst")
+    assert log.count("patching on") == log.count("patching on 2025-10-08") == 1
+
+
 PAY = """
 import monitored, payments
 
