@@ -1,4 +1,4 @@
-// Finds the module of a handler, and starts a thread that loads it as the main thread would.
+// Finds the module of a handler, and starts a thread that can load it.
 
 import { existsSync } from "node:fs";
 import { Worker as Thread } from "node:worker_threads";
@@ -13,6 +13,9 @@ import { workerData } from "node:worker_threads";
 globalThis.require ??= createRequire(process.cwd() + "/");
 compileFunction(workerData.source, ["importModule"], { filename: "kelpie-thread" })((url) => import(url));`;
 
+// JavaScript needs no loader. Other preloaded modules must not run again for it, since one may open a port.
+const plainStarter = `((importModule) => {${handlerSource}\n})((url) => import(url));`;
+
 /** @internal As in an import of TypeScript, hash.js stands for hash.ts until that is compiled. */
 export function findModule(module: URL): string {
   if (module.protocol !== "file:") return module.href;
@@ -26,6 +29,8 @@ export function findModule(module: URL): string {
 
 /** @internal */
 export function startHandlerThread(module: string, name: string): Thread {
+  const isTypeScript = /\.[cm]?tsx?$/.test(new URL(module).pathname);
+  if (!isTypeScript) return new Thread(plainStarter, { eval: true, name, workerData: { module } });
   const url = new URL(`data:text/javascript,${encodeURIComponent(starter)}`);
-  return new Thread(url, { name, workerData: { source: handlerSource, module } });
+  return new Thread(url, { name, workerData: { source: handlerSource, module, isTypeScript } });
 }

@@ -15,7 +15,6 @@ declare function importModule(url: string): Promise<{ default?: { default?: unkn
 
 const send = (message: FromHandler): void => parentPort?.postMessage(message);
 const answers = new Map<number, (value: unknown, error: SentError | undefined) => void>();
-const isTypeScript = /\.[cm]?tsx?$/.test(new URL(workerData.module).pathname);
 let loaderReady: Promise<void> | undefined;
 let calls = 0;
 let current: Attempt | undefined;
@@ -41,7 +40,7 @@ const io: JobIo = {
 async function run(job: Attempt, keepsResult: boolean): Promise<void> {
   let end: { result: string | undefined } | { error: SentError; isEnding: boolean };
   try {
-    if (isTypeScript) loaderReady ??= registerTsx(importModule);
+    if (workerData.isTypeScript) loaderReady ??= registerTsx(importModule);
     await loaderReady;
     const exported = (await importModule(workerData.module)).default;
     const handler = exported?.default ?? exported; // a compiler puts the default of CommonJS one level deeper
