@@ -226,7 +226,8 @@ func (r *run) compareClocks(ctx context.Context) error {
 	return nil
 }
 
-// openSoak prepares the further work of a soak, which calls the first node.
+// openSoak prepares the further work of a soak, which calls the node that no fault hits: the first one,
+// or the one behind the three machines.
 func (r *run) openSoak(ctx context.Context) (err error) {
 	if !r.plan.Settings.Soak {
 		return nil
@@ -234,13 +235,23 @@ func (r *run) openSoak(ctx context.Context) (err error) {
 	if r.space.Store().Cluster != nil || r.plan.Settings.Nodes < 2 {
 		return errors.New("a soak needs two nodes or more, and a Redis that is no cluster")
 	}
+	spared := 0
+	if r.store.machines != nil {
+		spared = len(r.store.machines.All)
+	}
+	if spared >= r.plan.Settings.Nodes {
+		return errors.New("a soak on three machines needs a fourth node")
+	}
 	if r.soak, err = soak.Open(ctx, r.Dir, r.cluster.Host()); err != nil {
 		return err
 	}
 	r.closers = append(r.closers, r.soak.Close)
 	token, nodes := r.cluster.API()
-	_, url, _ := strings.Cut(nodes[0], "=")
-	r.soak.API, r.soak.Redis, r.soak.Prefix = soak.API{URL: url, Token: token}, r.rdb, r.prefix
+	for _, node := range nodes {
+		_, url, _ := strings.Cut(node, "=")
+		r.soak.Nodes = append(r.soak.Nodes, soak.API{URL: url, Token: token})
+	}
+	r.soak.API, r.soak.Redis, r.soak.Prefix = r.soak.Nodes[spared], r.rdb, r.prefix
 	r.soak.Space, r.soak.Judged = r.space, r.plan.Settings.Queues
 	r.cluster.Extend(soak.NodeQueue, r.soak.NodeArgs())
 	return nil
@@ -282,7 +293,7 @@ func (r *run) openWorld() {
 		Machines: r.store.machines,
 	}
 	for i, n := range r.cluster.Nodes() {
-		if i == 0 && r.soak != nil {
+		if i == 0 && r.soak != nil && r.store.machines == nil {
 			continue
 		}
 		w.Nodes = append(w.Nodes, n)

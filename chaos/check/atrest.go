@@ -278,12 +278,11 @@ func (j *judge) noticed(h history.FaultEvent) int64 {
 }
 
 // measureLateness measures how long after their due time delayed jobs were claimed. It
-// leaves out jobs without a free slot, in a paused or limited queue, and during an
-// outage.
+// leaves out jobs that were held, and those during an outage.
 func (j *judge) measureLateness() {
 	var late []float64
 	for _, a := range j.log.attempts {
-		if a.due == 0 || !j.slots.free(a.due*1000, a.us) || j.log.held(a.queue, a.due*1000, a.us) {
+		if a.due == 0 || j.wasHeld(a, a.due*1000) {
 			continue
 		}
 		t := j.at(history.Step{US: a.us})

@@ -55,7 +55,7 @@
 // # Not judged
 //
 // The order within a priority, unless the queue has groups. The share of the workers that a
-// group gets. Lateness and recovery beyond Run.Bars. The number
+// group gets. Recovery beyond Run.Bars, and lateness outside of a soak. The number
 // of jobs that a session holds in Redis has no limit, because a slot is free before
 // Redis knows it. The limit is checked for handlers that run at once in a process,
 // and for claims in one call.
@@ -91,7 +91,7 @@ func Judge(h *history.History) *Verdict {
 		j.checkLinearizable, j.checkPauses, j.checkDeadSessions, j.checkGracefulStops, j.checkFullRedis,
 		j.checkDuplicates, j.checkOnce, j.checkUnique, j.checkTicks, j.checkAnswers, j.checkSilentWorkers, j.checkDurable,
 		j.checkBreakers, j.checkGroups, j.checkFlows, j.checkAnnounced, j.checkRefused, j.checkAhead, j.checkResume, j.checkSignals, j.checkGrowth, j.checkMachines,
-		j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
+		j.checkHealthy, j.measureRecovery, j.measureLateness, j.measureTicks, j.measureOtherShards,
 	} {
 		check()
 	}

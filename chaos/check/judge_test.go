@@ -398,6 +398,7 @@ var broken = map[string]struct {
 	"a node that gains a goroutine every minute": {Growth, func(w *world) {
 		w.soak(time.Hour, func(u history.Usage, minute float64) { u.Amounts[history.NodeGoroutines] += minute })
 	}},
+	"a job that waits beside free workers": {healthy, func(w *world) { w.waitInSoak(func() {}) }},
 	"a revival that the log does not know": {Linearizing, func(w *world) {
 		w.enqueue("x", 0)
 		w.claim("x", "n1-a")

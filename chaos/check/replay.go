@@ -1,6 +1,8 @@
 package check
 
 import (
+	"cmp"
+
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
@@ -20,6 +22,7 @@ type attempt struct {
 	spent   int     // before it
 	max     int     // attempts allowed; 0 if the log lacks the enqueue
 	due     int64   // ms, if it was promoted before this claim
+	ready   int64   // US since which the job was due or waiting; 0: unknown
 	lost    bool    // Redis lost the claim
 	end     *ending // if Redis kept it
 	undone  *ending // an end that Redis lost
@@ -77,6 +80,7 @@ type replay struct {
 	backs       map[string]int
 	whole       map[string]int64 // queue -> T from which its log is complete again after Redis was emptied
 	promoted    map[key]int64    // ms, due
+	ready       map[key]int64    // US at which the job last became waiting
 	removed     map[key]bool     // by an operator
 	n           map[string]int   // moves by What, and results by "settle "+verb
 	raised      map[string]bool  // sessions that became sweeper
@@ -131,7 +135,7 @@ func (j *judge) replay() *replay {
 	r := &replay{
 		space: life.New(slots), byToken: map[token]*attempt{}, byClaim: map[claimKey][]*attempt{}, byJob: map[key][]*attempt{},
 		stored: map[key]*stored{}, born: map[string]int64{}, over: map[string]int64{},
-		last: map[string][]record{}, backs: map[string]int{}, whole: map[string]int64{}, promoted: map[key]int64{}, removed: map[key]bool{},
+		last: map[string][]record{}, backs: map[string]int{}, whole: map[string]int64{}, ready: map[key]int64{}, promoted: map[key]int64{}, removed: map[key]bool{},
 		n: map[string]int{}, raised: map[string]bool{}, epochs: map[int64]int64{}, obeyed: map[int64]history.Step{},
 		changes: map[string]map[key]int{}, when: map[string]map[key][]int64{}, holds: map[string][]hold{},
 		keys: map[key]keyUse{}, ticks: map[key]tick{},
@@ -184,6 +188,9 @@ func (j *judge) violation(w life.Violation, s history.Step) {
 func (r *replay) apply(s history.Step, m history.Move, t int64) {
 	k := key{s.Queue, m.ID}
 	r.n[m.What]++
+	if m.To == life.Waiting {
+		r.ready[k] = s.US
+	}
 	switch m.What {
 	case history.Join:
 		if _, known := r.born[m.ID]; !known {
@@ -268,6 +275,8 @@ func (r *replay) store(s history.Step, k key) {
 
 func (r *replay) claim(s history.Step, m history.Move, k key) {
 	a := &attempt{key: k, n: len(r.attempts), fence: m.Fence, session: m.Session, us: s.US, spent: m.Spent, due: r.promoted[k]}
+	a.ready = cmp.Or(a.due*1000, r.ready[k])
+	delete(r.ready, k)
 	a.max = r.space.Queue(k.queue).Job(k.id).Max
 	delete(r.promoted, k)
 	r.attempts = append(r.attempts, a)

@@ -178,6 +178,7 @@ var Rules = []struct{ Name, Sentence string }{
 	{Resume, "every job loaded its last saved value and skipped no item, repeated one only after a fault, and left no value behind"},
 	{Signals, "every wait had one deadline and one outcome, and no job stayed delayed for more than 2 s with its signal"},
 	{Growth, "in a soak, neither the memory and keys of Redis nor the memory, goroutines, files and metric series of a node kept growing"},
+	{healthy, "in a soak no healthy job with three attempts died, and none that nothing held was over 5 s late"},
 }
 
 // Names of the events that a scenario can require, see Coverage.

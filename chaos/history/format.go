@@ -55,7 +55,7 @@ type Settings struct {
 	Topology  string        `json:"topology"` // "one redis-server", "sentinel: 1 master, 2 replicas", ...; with the network
 	Work      Work          `json:"work"`
 	Reloads   bool          `json:"reloads,omitempty"` // the nodes have a configuration file, so that they can reload it
-	Soak      bool          `json:"soak,omitempty"`    // see package soak; no fault hits the first node
+	Soak      bool          `json:"soak,omitempty"`    // see package soak
 
 	// With PullWorkers the nodes run no handlers. So many processes lease the jobs over HTTP,
 	// each up to Workers at a time.

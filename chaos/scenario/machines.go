@@ -9,21 +9,7 @@ import (
 // machineScenarios run on three machines with confirmed replies. The two short ones find planted bugs.
 var machineScenarios = []Scenario{
 	onMachines("machine-loss", "one of three machines after the other is killed, frozen, cut off or wiped, also while replicas lag: nothing confirmed is undone, and no job with one attempt starts twice",
-		390*sec, func(p *planner) {
-			order := p.rand.Perm(len(machineFaults))
-			for i := 0; p.next(sec, 3*sec); i++ {
-				f := machineFaults[order[i%len(order)]]
-				if f.Kind != "machine-link" && p.rand.IntN(2) == 0 {
-					f.Times, f.Delay = 1, p.between(200*ms, 2*sec)
-					if f.Aim == "master" { // if the other replica lagged too, two machines would have failed
-						f.Times += p.rand.IntN(2)
-					}
-				}
-				if i == 0 || p.cursor+f.Delay+f.For < p.end {
-					p.addOnMachine(f)
-				}
-			}
-		}),
+		390*sec, loseMachines(sec, 3*sec)),
 	onMachines("machine-failovers", "two planned failovers on three machines, and then the master dies while both replicas lag: nothing confirmed is undone",
 		50*sec, func(p *planner) {
 			p.next(2*sec, 3*sec)
@@ -54,6 +40,25 @@ var machineFaults = []history.Fault{
 	{Kind: "machine-link", Aim: "replica", For: 6 * sec},
 	{Kind: "machine-failover", Aim: "master", For: 3 * sec},
 	{Kind: "machine-failover", Aim: "replica", For: 3 * sec},
+}
+
+// loseMachines plans all machineFaults in a drawn order, with a pause between these bounds before each.
+func loseMachines(from, to time.Duration) func(*planner) {
+	return func(p *planner) {
+		order := p.rand.Perm(len(machineFaults))
+		for i := 0; p.next(from, to); i++ {
+			f := machineFaults[order[i%len(order)]]
+			if f.Kind != "machine-link" && p.rand.IntN(2) == 0 {
+				f.Times, f.Delay = 1, p.between(200*ms, 2*sec)
+				if f.Aim == "master" { // if the other replica lagged too, two machines would have failed
+					f.Times += p.rand.IntN(2)
+				}
+			}
+			if i == 0 || p.cursor+f.Delay+f.For < p.end {
+				p.addOnMachine(f)
+			}
+		}
+	}
 }
 
 // addOnMachine plans a fault, and moves the cursor to about when the reserve will be whole again.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"time"
 
@@ -45,7 +44,7 @@ func (a API) read(ctx context.Context, request, body string) ([]byte, error) {
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)
 	if res.StatusCode >= 400 {
-		return nil, refusal{res.StatusCode, fmt.Sprintf("%s: %s: %s", request, res.Status, text)}
+		return text, refusal{res.StatusCode, fmt.Sprintf("%s: %s: %s", request, res.Status, text)}
 	}
 	return text, err
 }
@@ -53,14 +52,20 @@ func (a API) read(ctx context.Context, request, body string) ([]byte, error) {
 // client uses no proxy and keeps no connection, so that the node's open files are its own.
 var client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
-var repeatable = regexp.MustCompile(`^(GET|PUT|PATCH|POST /v1/lease)`)
+// isAway reports an answer of a node whose Redis is slow or in a failover.
+func isAway(err error) bool {
+	return hasStatus(err, http.StatusServiceUnavailable) || hasStatus(err, http.StatusGatewayTimeout)
+}
 
-// call decodes the answer into v, unless v is nil. While Redis is slow, it repeats what is safe to repeat.
+// call decodes the answer into v, unless v is nil. It repeats the request while Redis is away. If the
+// repeat of a change is refused, the first try has made that change.
 func (a API) call(ctx context.Context, request, body string, v any) error {
 	text, err := a.read(ctx, request, body)
-	safe := repeatable.MatchString(request)
-	for (hasStatus(err, http.StatusServiceUnavailable) || safe && hasStatus(err, http.StatusGatewayTimeout)) && history.Sleep(ctx, time.Second) == nil {
+	for isAway(err) && history.Sleep(ctx, time.Second) == nil {
 		text, err = a.read(ctx, request, body)
+		if !strings.HasPrefix(request, "GET") && (hasStatus(err, http.StatusConflict) || hasStatus(err, http.StatusNotFound)) {
+			err = nil
+		}
 	}
 	if err != nil || v == nil {
 		return err

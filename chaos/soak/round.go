@@ -2,6 +2,7 @@ package soak
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -97,6 +98,9 @@ func (r *round) do(request, body string) { r.call(request, body, nil) }
 // enqueue returns the path of the job.
 func (r *round) enqueue(queueName, fields string) string {
 	var stored struct{ ID string }
+	if !strings.Contains(fields, `"id"`) && !strings.Contains(fields, `"unique"`) { // so that a repeat stores nothing
+		fields += fmt.Sprintf(`,"id":%q`, rand.Text())
+	}
 	r.call("POST /v1/queues/"+queueName+"/jobs", "{"+fields+"}", &stored)
 	return "/v1/queues/" + queueName + "/jobs/" + stored.ID
 }
@@ -163,7 +167,7 @@ func (r *round) look() {
 	}
 	listening, stop := context.WithTimeout(r.ctx, time.Second)
 	defer stop()
-	if _, err := r.API.read(listening, r.named("GET /v1/events?what=counts,ended&queues=queue-#"), ""); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := r.API.read(listening, r.named("GET /v1/events?what=counts,ended&queues=queue-#"), ""); !errors.Is(err, context.DeadlineExceeded) && !isAway(err) {
 		r.err = errors.Join(r.err, err)
 	}
 }

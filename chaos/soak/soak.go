@@ -1,5 +1,6 @@
-// Package soak adds two things to a chaos run: work that uses all features under ever new names,
-// and readings of what Redis and one node hold meanwhile. The judge looks for growth in them.
+// Package soak adds three things to a chaos run: work that uses all features under ever new names,
+// a queue in which troubles meet, and readings of what Redis and one node hold meanwhile. The judge
+// looks for growth in them.
 //
 // The work comes in rounds. A round cleans up as an operator would: it removes its queue, its
 // schedule and its dead jobs. Kelpie must forget all the rest by itself.
@@ -40,7 +41,8 @@ var table = outbox.Table{Dialect: outbox.SQLite}
 
 // Soak has the outbox and the receiver of webhooks. Set its fields before Run.
 type Soak struct {
-	API    API // of the node that no fault hits
+	API    API   // of the node that no fault hits
+	Nodes  []API // of all nodes; default: only that one
 	Redis  redis.UniversalClient
 	Prefix string
 	Space  *queue.Client
@@ -82,8 +84,18 @@ func (s *Soak) Run(ctx context.Context, duration time.Duration) error {
 	starting, stop := context.WithTimeout(ctx, duration)
 	defer stop()
 	var all sync.WaitGroup
+	if s.Nodes == nil {
+		s.Nodes = []API{s.API}
+	}
+	troubled := make(chan *history.Troubles, 1)
 	all.Go(func() {
-		if err := s.record(starting); err != nil {
+		result, err := s.runTroubles(ctx, starting)
+		if troubled <- result; err != nil {
+			fail(err)
+		}
+	})
+	all.Go(func() {
+		if err := s.record(starting, troubled); err != nil {
 			fail(err)
 		}
 	})

@@ -28,13 +28,15 @@ var variable = regexp.MustCompile(`[0-9a-f]{16,}|\d+`)
 // queue, and the failures and longest runs of its kinds.
 var ofPastRound = regexp.MustCompile(`^\{queue-N\}|:(rows|longest):kind-N`)
 
-// record writes readings until ctx ends. It leaves out one that fails: the judge counts them.
-func (s *Soak) record(ctx context.Context) error {
+// record writes readings until ctx ends. It leaves out one that fails: the judge counts them. Then it
+// repeats the last one with the result of the troubles.
+func (s *Soak) record(ctx context.Context, result <-chan *history.Troubles) error {
 	w, err := history.Append(filepath.Join(s.dir, history.UsageFile))
 	if err != nil {
 		return err
 	}
 	defer w.Close()
+	var last history.Usage
 	for history.Sleep(ctx, readEvery) == nil {
 		u := history.Usage{T: history.Now(), Amounts: map[string]float64{}, Keys: map[string]float64{}}
 		if s.readNode(ctx, u) != nil || s.readRedis(ctx, u) != nil {
@@ -43,8 +45,10 @@ func (s *Soak) record(ctx context.Context) error {
 		if err := w.Write(u); err != nil {
 			return err
 		}
+		last = u
 	}
-	return nil
+	last.Troubles = <-result
+	return w.Write(last)
 }
 
 func (s *Soak) readNode(ctx context.Context, u history.Usage) error {

@@ -1,0 +1,78 @@
+package check
+
+import (
+	"slices"
+
+	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/life"
+)
+
+const (
+	healthy = "healthy" // the name of the rule
+
+	// mostLate is how long a due job that nothing holds may wait, in µs. The time of faults does not count.
+	mostLate      = 5 * second
+	measureUnheld = "unheld_late_max_ms"
+)
+
+// checkHealthy checks that the troubles of a soak have neither killed nor held up a healthy job.
+func (j *judge) checkHealthy() {
+	if !j.h.Run.Settings.Soak {
+		return
+	}
+	for _, k := range sorted(j.log.byJob) {
+		j.checkUnharmed(k)
+	}
+	for _, u := range j.h.Usage {
+		if u.Troubles != nil {
+			j.checkTroubles(u.Troubles)
+		}
+	}
+}
+
+func (j *judge) checkUnharmed(k key) {
+	j.checked(healthy, 1)
+	attempts, job := j.log.byJob[k], j.log.space.Queue(k.queue).Job(k.id)
+	hasFailed := slices.ContainsFunc(attempts, func(a *attempt) bool { return a.end != nil && a.end.isMiss() && !a.end.isCrash() })
+	if job.Place == life.Dead && job.Max >= 3 && !hasFailed {
+		j.violated(healthy, "%s has never failed, but is dead after %d crashes", k, job.Stalls)
+	}
+	for _, a := range attempts {
+		if a.ready > 0 && !j.wasHeld(a, a.ready) {
+			j.checkLateness(k.String(), j.at(history.Step{US: a.ready}), j.at(history.Step{US: a.us}))
+		}
+	}
+}
+
+// wasHeld reports whether full workers, a pause, a limit or a group may have kept a job waiting since
+// a time of Redis. The rule of groups judges the waits in a queue that has some.
+func (j *judge) wasHeld(a *attempt, since int64) bool {
+	return !j.slots.free(since, a.us) || j.log.held(a.queue, since, a.us) || j.h.Run.Settings.Work.HasGroups(a.queue)
+}
+
+func (j *judge) checkTroubles(t *history.Troubles) {
+	j.checked(healthy, t.Ended)
+	for _, harm := range t.Harms {
+		j.violated(healthy, "beside a sick worker, %s", harm)
+	}
+	if t.Ended == 0 || t.SickNamed == 0 {
+		j.violated(healthy, "%d healthy jobs have ended beside the sick worker, which was named %d times", t.Ended, t.SickNamed)
+	}
+	for _, wait := range t.Waits {
+		j.checkLateness("a job beside the sick worker", wait[0], wait[1])
+	}
+}
+
+// checkLateness judges a wait. The faults of a soak come one after the other.
+func (j *judge) checkLateness(job string, from, to int64) {
+	late := to - from
+	for _, b := range j.faults.all {
+		if b.onMachine() { // it may stop all work, until the clients have found the new master
+			late -= max(min(to-aftermath.Microseconds(), b.end)+aftermath.Microseconds()-max(from, b.begin), 0)
+		}
+	}
+	j.v.Measures[measureUnheld] = max(j.v.Measures[measureUnheld], float64(late)/1000)
+	if late > mostLate {
+		j.violated(healthy, "%s was due %d s into the run, and waited for %d ms while nothing held it", job, (from-j.h.Run.Begin)/second, late/1000)
+	}
+}
