@@ -123,6 +123,7 @@ test-compose: need-go ## bring up compose.yaml without pulling images, and run a
 
 test-upgrade: need-go ## replace nodes of the last release one by one, under load and with kills, and back
 	@.ci/upgrade.sh
+	@.ci/upgrade.sh --sentinels
 
 test-deploy: need-go ## the package on three hosts with systemd, under load: restarts, kills, cuts, outages (root on Debian, or Docker)
 	@.ci/deploy.sh $(ARGS)

@@ -176,7 +176,7 @@ part_benchmarks() { need_postgres; make bench-check; }
 # the mover from asynq
 part_mover() { make mover-check; }
 
-# from the last release to this tree and back, under load
+# from the last release to this tree and back, under load, on one Redis and behind Sentinels
 part_upgrade() { make test-upgrade; }
 # go get into another module
 part_install() { .ci/install.sh; }

@@ -6,10 +6,16 @@
 # refuse to start. A flow must outlast a rollback of all nodes and a new upgrade. Then
 # a chaos run tests unique jobs, schedules and groups beside nodes of that release.
 #
-#   .ci/upgrade.sh COMMIT    starts from an earlier release
+#   .ci/upgrade.sh COMMIT         starts from an earlier release
+#   .ci/upgrade.sh --sentinels    Redis has two replicas and three Sentinels; without the chaos run
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+sentinels=
+if [ "${1:-}" = --sentinels ]; then
+	sentinels=yes
+	shift
+fi
 release=${1:-$(cat .ci/release)} # the commit that users run
 redis=$(KELPIE_TEST_BACKEND=process KELPIE_TEST_FOR="make test-upgrade" sh chaos/redistest/find.sh)
 redis=${redis#process }
@@ -19,11 +25,11 @@ declare -A pid version
 fail() { echo "upgrade: $*" >&2; tail -n 5 "$dir"/*.log >&2 || :; exit 1; }
 say() { printf '%4ds  %s\n' "$SECONDS" "$*"; }
 end() {
-	kill -9 "${pid[@]}" "$server" 2>/dev/null || :
+	kill -9 "${pid[@]}" "${servers[@]}" 2>/dev/null || :
 	wait 2>/dev/null || :
 	rm -rf "$dir"
 }
-server=
+servers=()
 trap end EXIT
 
 # at_least VERSION reports whether the old release is that one or a later one.
@@ -40,11 +46,45 @@ ln -s "$old" "$dir/old"
 go build -o "$dir/new" ./cmd/kelpie
 say "built $release and this tree"
 
-# Redis with the users of the release, on a socket.
+# await WHAT COMMAND...: waits up to a minute until the command succeeds.
+await() {
+	for _ in $(seq 600); do
+		if "${@:2}"; then return; fi
+		sleep 0.1
+	done
+	fail "$1 did not happen"
+}
+
+# serve NAME ARGS...: starts a server on a free port, and sets $port. Its own log shows that it has got the port.
+serve() {
+	port=$(python3 -c 'import socket; print(socket.create_server(("127.0.0.1", 0)).getsockname()[1])')
+	mkdir "$dir/$1"
+	"$redis" "${@:2}" --bind 127.0.0.1 --port "$port" --dir "$dir/$1" >"$dir/$1.log" &
+	servers+=($!)
+	await "the start of $1" grep -qsE 'Ready to accept|Sentinel ID' "$dir/$1.log"
+}
+
+# add_sentinels gives the master at $port two replicas and three Sentinels.
+add_sentinels() {
+	local master=$port addresses=
+	for n in 1 2; do
+		serve "replica$n" "${settings[@]}" --replicaof 127.0.0.1 "$master" --masteruser admin --masterauth admin
+		await "the copy on replica $n" grep -q 'sync: Finished with success' "$dir/replica$n.log"
+	done
+	for n in 1 2 3; do
+		printf 'sentinel %s\n' "monitor jobs 127.0.0.1 $master 2" "auth-user jobs admin" "auth-pass jobs admin" >"$dir/sentinel$n.conf"
+		serve "sentinel$n" "$dir/sentinel$n.conf" --sentinel
+		addresses+=,127.0.0.1:$port
+	done
+	KELPIE_REDIS="redis+sentinel://kelpie:secret@${addresses#,}/jobs"
+}
+
+# Redis with the users of the release.
 git show "$release:deploy/users.acl" | sed 's/ANOTHER-PASSWORD/admin/; s/PASSWORD/secret/' >"$dir/users.acl"
-"$redis" --port 0 --unixsocket "$dir/redis.sock" --aclfile "$dir/users.acl" --dir "$dir" --appendonly yes >"$dir/redis.log" &
-server=$!
+settings=(--aclfile "$dir/users.acl" --appendonly yes --repl-diskless-sync-delay 0)
+serve redis "${settings[@]}" --unixsocket "$dir/redis.sock"
 export KELPIE_REDIS="unix://kelpie:secret@$dir/redis.sock"
+[ -z "$sentinels" ] || add_sentinels
 
 # Each run of a job writes its id at its end.
 cat >"$dir/handler" <<-'END'
@@ -155,14 +195,6 @@ load() {
 	done
 }
 
-# await WHAT COMMAND...: waits up to a minute until the command succeeds.
-await() {
-	for _ in $(seq 600); do
-		if "${@:2}"; then return; fi
-		sleep 0.1
-	done
-	fail "$1 did not happen"
-}
 jobs_wait() { "$dir/new" queues "$1" --json | grep -q '"waiting": *'"$2"'\b'; }
 steps_ran() { [ "$(wc -l <"$dir/steps")" -ge "$1" ]; }
 
@@ -235,6 +267,7 @@ if at_least 1.3; then roll_back_a_flow; fi # flows promise nothing with earlier 
 "$dir/new" doctor --config off >"$dir/doctor" 2>&1 || { cat "$dir/doctor" >&2; fail "kelpie doctor finds faults"; }
 
 # The chaos run starts its own nodes and its own Redis.
+[ -z "$sentinels" ] || exit 0
 kill -TERM "${pid[@]}"
 wait "${pid[@]}" || :
 pid=()
