@@ -1,0 +1,24 @@
+package scenario
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/kelpiehq/kelpie/internal/testkit/manual"
+)
+
+func TestEachGuaranteeOfTheREADMEHasAScenario(t *testing.T) {
+	t.Parallel()
+	_, rest, found := strings.Cut(manual.Read(t, "README.md").Text, "| guarantee | exceptions | scenario |\n| --- | --- | --- |\n")
+	if !found {
+		t.Fatal("the README has no table of guarantees")
+	}
+	table, _, _ := strings.Cut(rest, "\n\n")
+	for row := range strings.Lines(table) {
+		for name := range strings.SplitSeq(strings.Split(row, "|")[3], ",") {
+			if _, ok := Find(strings.Trim(name, " `")); !ok {
+				t.Errorf("there is no scenario %s: %s", name, row)
+			}
+		}
+	}
+}
