@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -75,6 +76,27 @@ func (s *Space) sendReports() {
 	for _, a := range running {
 		_ = s.jobs.Store().ReportClaims(context.Background(), a.claim.Queue, []*queue.Claim{a.claim}) // fails only after close
 	}
+}
+
+// handlerEnd is how a handler has ended.
+type handlerEnd struct {
+	attempt  *attempt
+	result   *store.Result
+	returned error
+}
+
+// handle runs the handler of a claim. Handlers that share start begin together.
+func (s *Space) handle(ctx context.Context, c *queue.Claim, h queue.Handler, start *sync.WaitGroup) (handlerEnd, error) {
+	a := s.begin(ctx, c)
+	defer s.free(a)
+	ended := make(chan error, 1) // buffered, so that an abandoned handler can finish
+	go func() {
+		start.Done()
+		start.Wait()
+		c.Run(a.Context, h, func(err error) { ended <- err })
+	}()
+	result, returned, err := s.await(context.WithoutCancel(ctx), a, ended)
+	return handlerEnd{a, result, returned}, err
 }
 
 // await waits for the handler and passes a cancellation on to it. If the handler ignores the

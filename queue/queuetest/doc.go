@@ -11,7 +11,8 @@
 // It runs the same Lua scripts as production, so states, attempts, delays, priorities, custom
 // ids, pauses and limits behave the same. The return value of a handler is interpreted by the
 // same code as on a node. Options.Middleware takes the middleware of your nodes. With the option
-// Twice each job runs twice, which shows whether its handler is idempotent.
+// Twice each job runs twice, which shows whether its handler is idempotent. With Overlap two
+// attempts run at the same time.
 //
 // # Nothing runs in the background
 //

@@ -27,7 +27,8 @@ type Options struct {
 	// shows whether a handler goes on correctly from each of its saves.
 	MoveAtSave bool
 
-	twice bool // see Twice
+	twice   bool // see Twice
+	overlap bool // see Overlap
 }
 
 // nodeName is the node name in failure records.
@@ -51,11 +52,13 @@ type Space struct {
 	picking sync.Mutex // held while searching for a job to claim
 	sending sync.Mutex // held during a fetch: a session may have at most two in flight per queue
 
-	reporting  sync.Mutex // keeps reports in their order
-	middleware []queue.Middleware
-	moveAtSave bool
-	twice      bool
-	dropped    map[[3]string]bool // the saves that Twice has dropped; guarded by mu
+	reporting   sync.Mutex // keeps reports in their order
+	middleware  []queue.Middleware
+	moveAtSave  bool
+	twice       bool
+	dropped     map[[3]string]bool // the saves that Twice has dropped; guarded by mu
+	overlap     bool
+	validTokens sync.Map // claimKey of a stale attempt -> token of the attempt beside it
 
 	settling sync.Mutex    // held while runner works
 	runner   *flows.Runner // nil until the first flow starts
@@ -81,6 +84,7 @@ func New(t testing.TB, o ...Options) *Space {
 		s.middleware = append(s.middleware, one.Middleware...)
 		s.moveAtSave = s.moveAtSave || one.MoveAtSave
 		s.twice = s.twice || one.twice
+		s.overlap = s.overlap || one.overlap
 	}
 	t.Cleanup(s.close)
 	if err := s.open(); err != nil {
@@ -107,7 +111,7 @@ func (s *Space) open() error {
 	if s.own, err = s.connect(false); err != nil {
 		return err
 	}
-	if s.twice {
+	if s.twice || s.overlap {
 		s.dropped = map[[3]string]bool{}
 		s.own.AddHook(saveDropper{s})
 	}

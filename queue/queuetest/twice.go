@@ -36,12 +36,12 @@ redis.call('HSET', active, id, token)
 return token`
 
 // dropsSave reports whether the store must refuse a save: the first of each name, and all later ones of that run.
-func (s *Space) dropsSave(jobsKey, id, name string) bool {
+func (s *Space) dropsSave(jobsKey, token, name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for a := range s.attempts {
-		if c := a.claim; c.ID == id && s.jobs.Store().Keys.Of(c.Queue, "jobs") == jobsKey && c.MaxAttempts != 1 {
-			if save := [3]string{jobsKey, id, name}; !a.dropped.Load() && !s.dropped[save] {
+		if c := a.claim; c.Token() == token && s.jobs.Store().Keys.Of(c.Queue, "jobs") == jobsKey && c.MaxAttempts != 1 {
+			if save := [3]string{jobsKey, c.ID, name}; !a.dropped.Load() && !s.dropped[save] {
 				s.dropped[save] = true
 				a.dropped.Store(true)
 			}
@@ -51,7 +51,8 @@ func (s *Space) dropsSave(jobsKey, id, name string) bool {
 	return false
 }
 
-// saveDropper is a hook of the client through which handlers save.
+// saveDropper is a hook of the client through which handlers save. It drops saves for Twice, and lets
+// the stale attempts of Overlap read.
 type saveDropper struct{ *Space }
 
 func (saveDropper) DialHook(next redis.DialHook) redis.DialHook { return next }
@@ -65,8 +66,15 @@ func (d saveDropper) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	id := 3 + len(script.Keys) // token, name, number and value follow
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		args := cmd.Args()
-		if len(args) == id+5 && (args[1] == script.Lua.Hash() || args[1] == script.Text) &&
-			d.dropsSave(fmt.Sprint(args[3]), fmt.Sprint(args[id]), fmt.Sprint(args[id+2])) {
+		if len(args) < id+2 || args[1] != script.Lua.Hash() && args[1] != script.Text {
+			return next(ctx, cmd)
+		}
+		key := claimKey{fmt.Sprint(args[3]), fmt.Sprint(args[id+1])}
+		valid, isStale := d.validTokens.Load(key)
+		switch isRead := len(args) == id+2; {
+		case isRead && isStale:
+			args[id+1] = valid
+		case !isRead && !isStale && d.twice && d.dropsSave(key.jobsKey, key.token, fmt.Sprint(args[id+2])):
 			args[id+1] = "0 dropped"
 		}
 		return next(ctx, cmd)

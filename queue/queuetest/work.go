@@ -128,7 +128,11 @@ func (s *Space) work(t testing.TB, handlers map[string]Handled, likely string) (
 			if handlers[c.Kind].once {
 				store.LimitToOne(c)
 			}
-			return s.run(t, ctx, c, store.Chain(handlers[c.Kind].handler, s.middleware), false)
+			valid, stale, err := s.split(ctx, c)
+			if err != nil {
+				return nil, err
+			}
+			return s.run(t, ctx, valid, stale, store.Chain(handlers[c.Kind].handler, s.middleware), false)
 		}
 	}
 	return nil, nil
@@ -213,22 +217,19 @@ func (s *Space) whyNone(ctx context.Context, name string, handlers map[string]Ha
 	return fmt.Errorf("queue %s: too many jobs of other kinds are ahead of the first one with a handler", name)
 }
 
-// run runs one attempt and records its result. isSecond says that Twice repeats it.
-func (s *Space) run(t testing.TB, ctx context.Context, c *queue.Claim, h queue.Handler, isSecond bool) (*Outcome, error) {
-	a := s.begin(t.Context(), c)
-	defer s.free(a)
-	ended := make(chan error, 1) // buffered, so that an abandoned handler can finish
-	go c.Run(a.Context, h, func(err error) { ended <- err })
-	result, returned, err := s.await(ctx, a, ended)
+// run runs one attempt and records its result. stale runs beside it, or is nil. isSecond says that
+// Twice repeats it.
+func (s *Space) run(t testing.TB, ctx context.Context, c, stale *queue.Claim, h queue.Handler, isSecond bool) (*Outcome, error) {
+	end, err := s.handleBeside(t.Context(), c, stale, h)
 	if err != nil {
 		return nil, err
 	}
-	if dropped := a.dropped.Load(); dropped || s.twice && !isSecond && result.Verb == store.OutcomeComplete && c.MaxAttempts != 1 {
+	result, returned := end.result, end.returned
+	if dropped := end.attempt.dropped.Load(); dropped || s.twice && !isSecond && result.Verb == store.OutcomeComplete && c.MaxAttempts != 1 {
 		if again, err := s.nextRun(ctx, c); err != nil {
 			return nil, err
 		} else if again != nil {
-			s.free(a)
-			return s.run(t, ctx, again, h, isSecond || !dropped)
+			return s.run(t, ctx, again, nil, h, isSecond || !dropped)
 		}
 	}
 	x, err := s.fetch(ctx, c.Queue, store.Fetch{Settle: []*store.Result{result}})

@@ -1,0 +1,53 @@
+package queuetest
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Overlap is an option of New that starts two attempts of each job together, in two goroutines. It
+// finds handlers that look whether their work is done, and then do it. Twice lets those pass.
+//
+//	s := queuetest.New(t, queuetest.Overlap)
+//
+// The attempt with the lower fence is stale, like that of a frozen node which has lost its job. It
+// can load saved values, but its saves and its outcome do not count. Work and Drain wait for both
+// attempts, and return the Outcome of the other one.
+//
+// A job with one attempt runs once. Together with Twice, the further runs of a job are not overlapped.
+var Overlap = Options{overlap: true}
+
+// handleBeside runs the handler of a claim, and at the same time that of stale, unless it is nil.
+func (s *Space) handleBeside(ctx context.Context, c, stale *queue.Claim, h queue.Handler) (handlerEnd, error) {
+	var start, other sync.WaitGroup
+	var staleErr error
+	start.Add(1)
+	if stale != nil {
+		key := claimKey{s.jobs.Store().Keys.Of(c.Queue, "jobs"), stale.Token()}
+		s.validTokens.Store(key, c.Token())
+		defer s.validTokens.Delete(key)
+		start.Add(1)
+		other.Go(func() { _, staleErr = s.handle(ctx, stale, h, &start) })
+	}
+	end, err := s.handle(ctx, c, h, &start)
+	other.Wait()
+	return end, errors.Join(err, staleErr)
+}
+
+// claimKey identifies a claim across queues.
+type claimKey struct{ jobsKey, token string }
+
+// split returns the claim that counts, and the stale one if the job is overlapped.
+func (s *Space) split(ctx context.Context, c *queue.Claim) (valid, stale *queue.Claim, err error) {
+	if !s.overlap || c.MaxAttempts == 1 || c.Expired(nodeName) != nil {
+		return c, nil, nil
+	}
+	next, err := s.nextRun(ctx, c)
+	if next == nil {
+		return c, nil, err
+	}
+	return next, c, err
+}
