@@ -12,6 +12,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/life"
 	"github.com/kelpiehq/kelpie/chaos/redistest"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -20,9 +21,11 @@ func TestMain(m *testing.M) { redistest.Main(m) }
 
 // bareRun has no folder and no processes.
 func bareRun() *run {
-	return &run{
-		queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{}, log: newJobLog(), seen: map[string]int{}, repeating: true,
+	r := &run{
+		queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{}, seen: map[string]int{}, repeating: true,
 	}
+	r.log = newJobLog(r.newPairer())
+	return r
 }
 
 func TestOnlyTheVerbOfAResultSaysThatItCompletes(t *testing.T) {
@@ -32,18 +35,18 @@ func TestOnlyTheVerbOfAResultSaysThatItCompletes(t *testing.T) {
 		"C": true, "c 0 4 ": true, "C 600000 h ": true, unique + "C": true, "!500 +3 R D" + unique + "C": true,
 		"R 1000 4 C": false, unique + "L 0 4 ": false, "+3 CCCD 0 4 ": false, "!-17 L 0 4 ": false, "+99 C": false, "#C": false, "": false,
 	} {
-		if got := completes(act); got != want {
-			t.Errorf("completes(%q) = %v", act, got)
+		if got := verbOf(act) == store.OutcomeComplete; got != want {
+			t.Errorf("%q completes: %v", act, got)
 		}
 	}
 }
 
 func TestRepeatTakesTheFirstJobsOfEachKindAndThenOneInTen(t *testing.T) {
 	t.Parallel()
-	r, chosen := bareRun(), map[string]int{}
+	r, q, chosen := bareRun(), &queueLog{}, map[string]int{}
 	for _, b := range []*body{{kind: "a", maxAttempts: 3}, {kind: "b", maxAttempts: 2}, {kind: "once", maxAttempts: 1}} {
 		for i := range 1000 { // each job completes twice
-			if r.chooseRepeat(nil, b, result{id: fmt.Sprint(b.kind, i/2), token: fmt.Sprint(i+1, " session")}) {
+			if r.chooseRepeat(q, b, result{id: fmt.Sprint(b.kind, i/2), token: fmt.Sprint(i+1, " session"), verb: store.OutcomeComplete}) {
 				chosen[b.kind]++
 			}
 		}
@@ -55,12 +58,16 @@ func TestRepeatTakesTheFirstJobsOfEachKindAndThenOneInTen(t *testing.T) {
 
 func TestRepeatTakesTheFirstSaveOfTenNamesAndTheCompletion(t *testing.T) {
 	t.Parallel()
-	r, chosen := bareRun(), ""
+	r, q, chosen := bareRun(), &queueLog{}, ""
 	for _, name := range append(strings.Fields("a a b a c d e f g h i j k l"), "", "") {
-		if r.chooseRepeat(nil, &body{kind: "k", maxAttempts: 2}, result{id: "id", token: "1 s", name: name}) {
+		var verb store.Outcome
+		if name == "" {
+			verb = store.OutcomeComplete
+		}
+		if r.chooseRepeat(q, &body{kind: "k", maxAttempts: 2}, result{id: "id", token: "1 s", name: name, verb: verb}) {
 			chosen += name + ","
 		}
-		if r.chooseRepeat(nil, &body{kind: "k", maxAttempts: 1}, result{id: "once", token: "1 s", name: name}) {
+		if r.chooseRepeat(q, &body{kind: "k", maxAttempts: 1}, result{id: "once", token: "1 s", name: name, verb: verb}) {
 			t.Error("a job with one attempt was repeated")
 		}
 	}
@@ -75,8 +82,8 @@ func TestVerdicts(t *testing.T) {
 	ran := func(from, to int64, verb string) attempt {
 		return attempt{session: "s", began: at(from), ended: at(to), verb: verb}
 	}
-	repeated, done := attempt{session: "s", began: at(1), ended: at(2), verb: "L", repeated: true}, ran(30, 31, "C")
-	for name, tt := range map[string]struct { // a kill lasts from second 10 to 11
+	repeated, done := attempt{session: "s", began: at(1), ended: at(2), verb: "L", refused: Repeat}, ran(30, 31, "C")
+	for name, tt := range map[string]struct { // a kill lasts from second 10 to 11, and a stop from 20 to 21
 		maxAttempts  int
 		attempts     []attempt
 		place        string
@@ -84,24 +91,25 @@ func TestVerdicts(t *testing.T) {
 		verdict, why string
 		causes       []string
 	}{
-		"a repeated job passes":             {3, []attempt{repeated, done}, life.Completed, ending{}, "PASS", "", []string{Repeat}},
-		"a killed job passes":               {3, []attempt{ran(9, 13, crashed), done}, life.Completed, ending{}, "PASS", "", []string{Kill}},
-		"a crash without a fault is named":  {3, []attempt{ran(1, 5, crashed), done}, life.Completed, ending{}, "PASS", "", []string{byCrash}},
-		"one run proves nothing":            {3, []attempt{done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", nil},
-		"nor does a retry after an error":   {3, []attempt{ran(1, 2, "R"), done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", []string{byError}},
-		"nor does a snooze":                 {3, []attempt{ran(1, 2, "S"), done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", nil},
-		"nor does a run without a hit":      {1, []attempt{done}, life.Completed, ending{}, "UNKNOWN", "no fault hit any job", nil},
-		"a death after a repeat is named":   {3, []attempt{repeated, ran(3, 4, "D")}, life.Dead, ending{}, "FAIL", "died only after running again", []string{Repeat}},
-		"a fault may take the only attempt": {1, []attempt{ran(9, 13, crashed)}, life.Dead, ending{}, "PASS", "", nil},
-		"an error may not":                  {1, []attempt{ran(1, 2, "D")}, life.Dead, ending{}, "FAIL", "1 job of kind k died", nil},
-		"nor may a crash of its own":        {1, []attempt{ran(1, 5, crashed)}, life.Dead, ending{}, "FAIL", "1 job of kind k died", nil},
-		"a failed check beats a doubt":      {3, []attempt{done}, life.Completed, ending{failed: errors.New("wrong")}, "FAIL", "wrong", nil},
-		"a run that broke off is unknown":   {3, []attempt{repeated, done}, life.Completed, ending{unproven: errors.New("cut")}, "UNKNOWN", "cut", []string{Repeat}},
+		"a repeated job passes":               {3, []attempt{repeated, done}, life.Completed, ending{}, "PASS", "", []string{Repeat}},
+		"a killed job passes":                 {3, []attempt{ran(9, 13, crashed), done}, life.Completed, ending{}, "PASS", "", []string{Kill}},
+		"a crash without a fault is named":    {3, []attempt{ran(1, 5, crashed), done}, life.Completed, ending{}, "PASS", "", []string{byCrash}},
+		"one run proves nothing":              {3, []attempt{done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", nil},
+		"nor does a retry after an error":     {3, []attempt{ran(1, 2, "R"), done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", []string{byError}},
+		"nor does a snooze":                   {3, []attempt{ran(1, 2, "S"), done}, life.Completed, ending{}, "UNKNOWN", "kind k run again", nil},
+		"nor does a run without a hit":        {1, []attempt{done}, life.Completed, ending{}, "UNKNOWN", "no fault hit any job", nil},
+		"a death after a repeat is named":     {3, []attempt{repeated, ran(3, 4, "D")}, life.Dead, ending{}, "FAIL", "died only after running again", []string{Repeat}},
+		"a fault may take the only attempt":   {1, []attempt{ran(9, 13, crashed)}, life.Dead, ending{}, "PASS", "", nil},
+		"a job that was handed back ran once": {1, []attempt{ran(20, 21, "L"), done}, life.Completed, ending{}, "UNKNOWN", "no fault hit any job", nil},
+		"an error may not":                    {1, []attempt{ran(1, 2, "D")}, life.Dead, ending{}, "FAIL", "1 job of kind k died", nil},
+		"nor may a crash of its own":          {1, []attempt{ran(1, 5, crashed)}, life.Dead, ending{}, "FAIL", "1 job of kind k died", nil},
+		"a failed check beats a doubt":        {3, []attempt{done}, life.Completed, ending{failed: errors.New("wrong")}, "FAIL", "wrong", nil},
+		"a run that broke off is unknown":     {3, []attempt{repeated, done}, life.Completed, ending{unproven: errors.New("cut")}, "UNKNOWN", "cut", []string{Repeat}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r, c := bareRun(), &appCopy{number: 1}
-			r.sessions["s"], r.faults = c, []*fault{{Kill, c, at(10), at(11)}}
+			r.sessions["s"], r.faults = c, []*fault{{Kill, c, at(10), at(11)}, {Stop, c, at(20), at(21)}}
 			tt.end.jobs = []job{{
 				jobKey: jobKey{&queueLog{}, "id"}, state: life.Job{Place: tt.place}, died: tt.place == life.Dead,
 				attempts: tt.attempts, body: &body{kind: "k", maxAttempts: tt.maxAttempts},

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -39,6 +41,11 @@ type appCopy struct {
 }
 
 func (c *appCopy) String() string { return "copy " + strconv.Itoa(c.number) }
+
+// works reports whether the copy runs without a fault. The caller holds the lock.
+func (c *appCopy) works() bool {
+	return c.fault == nil && c.joined && c.child != nil && !c.child.HasEnded()
+}
 
 // start starts the proxies, the run's nodes and the copies, and waits until all are ready.
 func (r *run) start(ctx context.Context, redisAddr string) (err error) {
@@ -83,6 +90,15 @@ func (r *run) startProxy(ctx context.Context, redisAddr string, names *proxy.Nam
 	p.Before = func(name string, args []string) {
 		if err := r.intercept(ctx, c, name, args); err != nil {
 			r.abort(fmt.Errorf("the Redis of the run: %w", err))
+		}
+	}
+	if c != nil && r.overlaps() {
+		p.After = func(name string, args []string, reply []byte) []byte {
+			reply, err := r.editReply(ctx, c, name, args, reply)
+			if err != nil {
+				r.abort(fmt.Errorf("the Redis of the run: %w", err))
+			}
+			return reply
 		}
 	}
 	r.work.Go(func() { _ = p.Run(ctx) }) // it returns no error
@@ -224,6 +240,7 @@ func (r *run) supervise(ctx context.Context, c *appCopy) {
 			child.Kill()
 			return
 		}
+		r.log.pairs.EndCopy(c.number)
 		r.mu.Lock()
 		expected, started := c.fault != nil && c.fault.name != Freeze, c.joined || c.again
 		c.joined, c.again = false, true
@@ -279,7 +296,7 @@ func (r *run) runCommand(ctx context.Context, name, line string) (output []strin
 	select {
 	case <-child.Ended():
 		if child.Err() != nil {
-			err = fmt.Errorf("the %s failed: %s %s", name, line, outcome(child))
+			err = fmt.Errorf("the %s failed: %s %s%s", name, line, outcome(child), moreLines(child))
 		}
 		if exit, ok := errors.AsType[*exec.ExitError](child.Err()); ok && (exit.ExitCode() == 126 || exit.ExitCode() == 127) {
 			err = cannotRun{fmt.Errorf("the %s could not run: %s %s", name, line, outcome(child))}
@@ -295,6 +312,15 @@ func (r *run) runCommand(ctx context.Context, name, line string) (output []strin
 		output = append(output, printable(strings.TrimRight(line, "\r\n")))
 	}
 	return output, err
+}
+
+// moreLines says how long the output of a process is, if outcome shows only a part.
+func moreLines(child *process.Child) string {
+	text, _ := os.ReadFile(child.Log()) // outcome shows the error
+	if n := bytes.Count(bytes.TrimSpace(text), []byte("\n")) + 1; n > 1 {
+		return fmt.Sprintf(" (the last of %d lines)", n)
+	}
+	return ""
 }
 
 // outcome says how a process has ended, with the last line of its output.

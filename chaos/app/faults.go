@@ -23,7 +23,7 @@ type fault struct {
 const (
 	stopTimeout   = 40 * time.Second // from SIGTERM to SIGKILL; nodes and workers wait 25 s for their jobs
 	freezeTimeout = 45 * time.Second // for the lease to end; the longest default is 30 s
-	overlap       = 5 * time.Second  // that a freeze waits for the new attempts
+	rerunTimeout  = 5 * time.Second  // that a freeze waits for the new attempts
 	forever       = time.Duration(math.MaxInt64)
 )
 
@@ -93,7 +93,7 @@ func (r *run) awaitVictim(ctx context.Context, name string, age time.Duration, f
 			if busySince.IsZero() {
 				busySince = time.Now()
 			}
-			if time.Since(busySince) >= age {
+			if time.Since(busySince) >= age && (name != Kill || !r.log.pairs.Needs(c.number)) {
 				f, child = &fault{name: name, copy: c, began: time.Now()}, c.child
 				c.fault, r.faults = f, append(r.faults, f)
 				return true
@@ -117,8 +117,7 @@ func (r *run) crashesAreOpen(atRisk []*job) bool {
 
 // canSpare reports whether a copy works, and another one too. The caller holds the lock.
 func (r *run) canSpare(c *appCopy) bool {
-	works := func(c *appCopy) bool { return c.fault == nil && c.joined && !c.child.HasEnded() }
-	return works(c) && (r.Count == 1 || slices.ContainsFunc(r.copies, func(other *appCopy) bool { return other != c && works(other) }))
+	return c.works() && (r.Count == 1 || slices.ContainsFunc(r.copies, func(other *appCopy) bool { return other != c && other.works() }))
 }
 
 // heldBy returns the jobs that the current process of a copy holds. The caller holds the lock.
@@ -159,7 +158,7 @@ func (r *run) freeze(ctx context.Context, c *appCopy, child *process.Child) {
 	}) && ctx.Err() == nil {
 		r.note("%v kept its jobs during a freeze of %v: give it a shorter lease", c, freezeTimeout)
 	}
-	r.await(ctx, overlap, func() bool { return !slices.ContainsFunc(taken, func(j *job) bool { return j.isPending(0) }) })
+	r.await(ctx, rerunTimeout, func() bool { return !slices.ContainsFunc(taken, func(j *job) bool { return j.isPending(0) }) })
 }
 
 // endFault waits until the copy runs again. It returns the jobs that the fault may have crashed.

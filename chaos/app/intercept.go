@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
 
@@ -18,7 +19,8 @@ type queueName struct{ prefix, name string }
 type queueLog struct {
 	queueName
 	store *store.Store
-	next  int64 // index of the first entry that was not read; guarded by run.reading
+	next  int64           // index of the first entry that was not read; guarded by run.reading
+	asked map[string]bool // the limits of kinds with which copies have asked for jobs; guarded by run.mu
 }
 
 // keyForm splits a key into prefix, queue and the rest.
@@ -31,14 +33,10 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 			r.join(c, key[1])
 		}
 	}
-	if len(args) < 4 || !strings.HasPrefix(strings.ToLower(args[0]), "eval") {
+	keys, values := splitScript(args)
+	if keys == nil {
 		return nil
 	}
-	count, _ := strconv.Atoi(args[2])
-	if count < 1 || count > len(args)-3 {
-		return nil
-	}
-	keys, values := args[3:3+count], args[3+count:]
 	// Each script that writes to the log first reads its switch in meta.
 	meta := slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, "}:meta") })
 	key := keyForm.FindStringSubmatch(keys[max(meta, 0)])
@@ -53,22 +51,55 @@ func (r *run) intercept(ctx context.Context, c *appCopy, name string, args []str
 	}
 	q, err := r.keepLog(ctx, queueName{key[1], key[2]})
 	if err == nil && name == "save" && len(values) > 2 { // id, token and name; a read has no name
-		return r.seeResults(ctx, q, []result{{values[0], values[1], values[2], true}})
+		return r.seeResults(ctx, q, []result{{id: values[0], token: values[1], name: values[2]}})
 	}
 	if err != nil || name != "exchange" || len(values) < exchangeHead {
 		return err
 	}
 	r.mu.Lock()
 	r.sessions[values[0]] = c
+	q.asked[overlap.Request{Values: values}.KindLimits()] = true
 	if c != nil && c.again && values[2] != "0" { // a node announces only the first worker, but claims jobs for each
 		c.joined = true
 	}
 	r.mu.Unlock()
 	var results []result
 	for i := exchangeHead; i+2 < len(values); i += 3 { // id, token and act
-		results = append(results, result{id: values[i], token: values[i+1], succeeds: completes(values[i+2])})
+		results = append(results, result{id: values[i], token: values[i+1], verb: verbOf(values[i+2])})
 	}
 	return r.seeResults(ctx, q, results)
+}
+
+// splitScript returns the keys and the other arguments of a script. Other commands have no keys.
+func splitScript(args []string) (keys, values []string) {
+	if len(args) < 4 || !strings.HasPrefix(strings.ToLower(args[0]), "eval") {
+		return nil, nil
+	}
+	count, _ := strconv.Atoi(args[2])
+	if count < 1 || count > len(args)-3 {
+		return nil, nil
+	}
+	return args[3 : 3+count], args[3+count:]
+}
+
+// editReply sees each reply before its copy does. It lets overlaps change those about active jobs.
+func (r *run) editReply(ctx context.Context, c *appCopy, name string, args []string, reply []byte) ([]byte, error) {
+	keys, values := splitScript(args)
+	if (name == "hmget" || name == "hscan") && len(args) > 2 {
+		keys, values = args[1:2], args[2:]
+	}
+	active := slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, "}:active") && keyForm.MatchString(key) })
+	if active < 0 {
+		return reply, nil
+	}
+	key := keyForm.FindStringSubmatch(keys[active])
+	r.mu.Lock()
+	q := r.queues[queueName{key[1], key[2]}]
+	r.mu.Unlock()
+	if q == nil {
+		return reply, nil
+	}
+	return r.log.pairs.Edit(ctx, overlap.Request{Copy: c.number, Queue: q.forOverlap(), Name: name, Values: values}, reply)
 }
 
 // exchangeHead is the number of arguments before the results. The first is the session, and the
@@ -93,7 +124,7 @@ func (r *run) keepLog(ctx context.Context, name queueName) (*queueLog, error) {
 	if q != nil {
 		return q, nil
 	}
-	q = &queueLog{queueName: name, store: store.New(r.rdb, name.prefix)}
+	q = &queueLog{queueName: name, store: store.New(r.rdb, name.prefix), asked: map[string]bool{}}
 	if err := q.store.KeepLog(ctx, name.name, true); err != nil {
 		return nil, err
 	}
@@ -106,8 +137,8 @@ func (r *run) keepLog(ctx context.Context, name queueName) (*queueLog, error) {
 // result is the end of an attempt, or a value that it saves.
 type result struct {
 	id, token string
-	name      string // of the value
-	succeeds  bool   // it completes the job or saves a value
+	name      string        // of the value
+	verb      store.Outcome // of the end
 }
 
 // seeResults reads the jobs, since Redis deletes those that end, and repeats some.
@@ -118,6 +149,8 @@ func (r *run) seeResults(ctx context.Context, q *queueLog, results []result) err
 	var ids []string
 	for _, res := range results {
 		ids = append(ids, res.id)
+		returned := res.verb == store.OutcomeRelease || res.verb == store.OutcomeNoHandler
+		r.log.pairs.End(jobKey{q, res.id}.forOverlap(), res.token, returned)
 	}
 	bodies, err := r.readBodies(ctx, q, ids)
 	if err != nil {
@@ -129,16 +162,16 @@ func (r *run) seeResults(ctx context.Context, q *queueLog, results []result) err
 	}
 	var chosen, tokens []string
 	for i, res := range results { // a stale result must not use up a repeat
-		if res.succeeds && bodies[i] != nil && valid[i] == res.token && r.chooseRepeat(q, bodies[i], res) {
+		if bodies[i] != nil && valid[i] == res.token && r.chooseRepeat(q, bodies[i], res) {
 			chosen, tokens = append(chosen, res.id), append(tokens, res.token)
 		}
 	}
 	return r.release(ctx, q, chosen, tokens)
 }
 
-// completes reports whether the act of a result has the verb C. read_act in
+// verbOf returns the verb in the act of a result, or 0. read_act in
 // lua/exchange/settle.lua has the parts that may come before the verb.
-func completes(act string) bool {
+func verbOf(act string) store.Outcome {
 	if strings.HasPrefix(act, "!") {
 		_, act, _ = strings.Cut(act, " ")
 	}
@@ -149,64 +182,13 @@ func completes(act string) bool {
 	if strings.HasPrefix(act, "#") {
 		act = act[min(1+uniqueFieldSize, len(act)):]
 	}
-	return strings.HasPrefix(act, "C") || strings.HasPrefix(act, "c")
+	if act == "" {
+		return 0
+	}
+	return store.Outcome(strings.ToUpper(act[:1])[0])
 }
 
 const uniqueFieldSize = 22
-
-// Repeat aims at the first repeatAll jobs of each kind, and then at one in repeatEvery. It refuses
-// the first save of up to repeatNames names of such a job, and its first completion.
-const repeatAll, repeatEvery, repeatNames = 100, 10, 10
-
-// repeats is what Repeat has done to a job.
-type repeats struct {
-	aimed     bool
-	completed bool
-	names     []string
-	fences    []int64 // of the attempts that it has released
-}
-
-// chooseRepeat decides whether a job runs again instead of completing or saving.
-func (r *run) chooseRepeat(q *queueLog, b *body, res result) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.repeating || b.maxAttempts == 1 {
-		return false
-	}
-	key := jobKey{q, res.id}
-	done, known := r.log.repeats[key]
-	if !known {
-		r.seen[b.kind]++
-		n := uint64(r.seen[b.kind])
-		done.aimed = n <= repeatAll || n%repeatEvery == r.Seed%repeatEvery
-	}
-	defer func() { r.log.repeats[key] = done }()
-	switch {
-	case done.aimed && res.name == "" && !done.completed:
-		done.completed = true
-	case done.aimed && res.name != "" && len(done.names) < repeatNames && !slices.Contains(done.names, res.name):
-		done.names = append(done.names, res.name)
-	default:
-		return false
-	}
-	fence, _ := store.SplitToken(res.token)
-	done.fences = append(done.fences, store.ParseInt(fence))
-	return true
-}
-
-// release returns active jobs to their queue. Redis then refuses their results and saves as stale.
-func (r *run) release(ctx context.Context, q *queueLog, ids, tokens []string) error {
-	claims, err := q.store.Resume(ctx, q.name, ids, tokens)
-	if err != nil {
-		return err
-	}
-	var results []*store.Result
-	for _, c := range slices.Backward(claims) { // each goes before the one that was released last
-		results = append(results, c.Released())
-	}
-	_, err = q.store.SettleResumed(ctx, q.name, results) // a stale result leaves its job alone
-	return err
-}
 
 // body is what the report needs of a job. The log has none of it.
 type body struct {

@@ -36,6 +36,9 @@ type tally struct {
 	tested     map[string]bool   // kinds with a job that a fault has made run again
 	hits       map[string]int    // jobs by fault
 	completed  map[string]bool   // kinds with a completed job
+	ran        map[string]bool   // kinds with a job that has started
+	unstarted  map[string]bool   // kinds with a job that still waits for its first attempt
+	unserved   map[string]bool   // kinds with a job that a node had no handler for
 	died       map[string]deaths // by kind, without those that a fault excuses
 	left       map[leftJobs]int
 	lost       []string
@@ -71,6 +74,7 @@ func (r *run) judge(end ending) *Report {
 	t := &tally{
 		kinds: map[string]*Kind{}, repeatable: map[string]bool{}, tested: map[string]bool{}, hits: map[string]int{},
 		completed: map[string]bool{}, died: map[string]deaths{}, left: map[leftJobs]int{},
+		ran: map[string]bool{}, unstarted: map[string]bool{}, unserved: map[string]bool{},
 	}
 	for _, j := range end.jobs {
 		r.judgeJob(j, t, report)
@@ -111,8 +115,8 @@ func (r *run) faultOf(a attempt) string {
 // go on later.
 func (r *run) cause(a attempt) string {
 	switch {
-	case a.repeated:
-		return Repeat
+	case a.refused != "":
+		return a.refused
 	case a.verb == crashed:
 		return cmp.Or(r.faultOf(a), byCrash)
 	case a.verb == string(store.OutcomeRelease) && r.faultOf(a) != Kill: // a killed worker has not got that job
@@ -135,12 +139,19 @@ func (r *run) judgeJob(j job, t *tally, report *Report) {
 	if t.kinds[b.kind] == nil {
 		t.kinds[b.kind] = &Kind{Kind: printable(b.kind)}
 	}
+	if b.maxAttempts == 1 { // such a job returns to its queue only if it has not started
+		j.attempts = slices.DeleteFunc(j.attempts, func(a attempt) bool { return a.verb == string(store.OutcomeRelease) })
+	}
 	k, listed := t.kinds[b.kind], Job{ID: printable(j.id), Queue: j.queue.name, Kind: printable(b.kind), Runs: len(j.attempts), Payload: printable(b.payload), Causes: []string{}}
 	hit, crashes := map[string]int{}, 0
 	for i, a := range j.attempts {
 		cause := r.cause(a)
 		if hit[cause] = 1; r.faultOf(a) == Stop { // also if the copy has finished the job
 			hit[Stop] = 1
+		}
+		if b.maxAttempts != 1 && r.log.pairs.Overlapped(j.forOverlap(), a.fence) {
+			k.Overlapped++
+			listed.Runs++
 		}
 		if a.verb == crashed {
 			crashes++
@@ -160,11 +171,28 @@ func (r *run) judgeJob(j job, t *tally, report *Report) {
 	if crashes > 1 {
 		t.crashedTwice++
 	}
-	switch {
-	case j.died:
+	if j.died {
 		listed.Error = printable(store.Shorten(j.lastError, mostPayload))
 		k.Dead, report.Dead = k.Dead+1, append(report.Dead, listed)
 		r.judgeDeath(j, b, listed, t)
+	}
+	t.countState(j, b)
+}
+
+// countState counts how far a job has come.
+func (t *tally) countState(j job, b *body) {
+	isOpen := !j.state.Over() && j.state.Place != life.Nowhere && !j.late
+	isServed := !j.state.Unserved && j.queue.isAskedFor(b.kind)
+	switch {
+	case len(j.attempts) > 0 && !j.state.Unserved:
+		t.ran[b.kind] = true
+	case j.state.Unserved:
+		t.unserved[b.kind] = true
+	case isOpen && isServed:
+		t.unstarted[b.kind] = true
+	}
+	switch {
+	case j.died:
 	case j.state.Place == life.Completed:
 		if t.completed[b.kind] = true; b.maxAttempts > 1 {
 			t.repeatable[b.kind] = true
@@ -173,6 +201,10 @@ func (r *run) judgeJob(j job, t *tally, report *Report) {
 		t.left[leftJobs{b.kind, "still waited for " + j.waitsFor()}]++
 	case j.state.Place == life.Cancelled:
 		t.left[leftJobs{b.kind, "expired or got cancelled"}]++
+	case isOpen && !isServed:
+		t.left[leftJobs{b.kind, "had no copy that serves the kind"}]++
+	case isOpen && j.advanced:
+		t.left[leftJobs{b.kind, "still waited behind a pause, a limit or another job"}]++
 	}
 }
 
@@ -219,15 +251,19 @@ func (r *run) failures(end ending, t *tally) (why []string) {
 }
 
 // doubts returns the reasons for UNKNOWN.
-func (r *run) doubts(end ending, t *tally) []string {
+func (r *run) doubts(end ending, t *tally) (why []string) {
 	if end.unproven != nil {
 		return []string{end.unproven.Error()}
 	}
 	untested := slices.DeleteFunc(slices.Sorted(maps.Keys(t.repeatable)), func(kind string) bool { return t.tested[kind] })
 	if len(untested) > 0 {
-		return []string{"no fault made a job of kind " + strings.Join(untested, " or ") + " run again"}
+		why = append(why, "no fault made a job of kind "+strings.Join(untested, " or ")+" run again")
 	}
-	return nil
+	neverRan := slices.DeleteFunc(slices.Sorted(maps.Keys(t.unstarted)), func(kind string) bool { return t.ran[kind] || t.unserved[kind] })
+	if len(neverRan) > 0 {
+		why = append(why, "no job of kind "+strings.Join(neverRan, " or ")+" ran: a pause, a limit or another job holds them back")
+	}
+	return why
 }
 
 // remarks says what the run has not tested, and what it has excused.
@@ -241,6 +277,10 @@ func (r *run) remarks(end ending, t *tally) (notes []string) {
 	}
 	if slices.Contains(r.Faults, Repeat) && t.hits[Repeat] == 0 {
 		notes = append(notes, "no job was repeated: that needs a job with several attempts that saves or completes")
+	}
+	alone := slices.DeleteFunc(slices.Sorted(maps.Keys(t.repeatable)), func(kind string) bool { return t.kinds[kind].Overlapped > 0 })
+	if slices.Contains(r.Faults, Repeat) && len(alone) > 0 {
+		notes = append(notes, "no job of kind "+strings.Join(alone, " or ")+" was overlapped: that needs two copies with a free slot for it")
 	}
 	if t.excused > 0 {
 		notes = append(notes, plural(t.excused, "job")+" had no attempt left after a fault and died, which is no failure")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/overlap"
 	"github.com/kelpiehq/kelpie/chaos/life"
 	"github.com/kelpiehq/kelpie/internal/store"
 )
@@ -31,6 +32,7 @@ type job struct {
 	died     bool // and no operator has retried it
 	late     bool // a schedule has made it after the load, so the run does not wait for it
 	woken    int  // snoozes that the run has cut short
+	advanced bool // the run has cut its delay short
 
 	// inspect sets these.
 	body      *body // nil if it was never seen
@@ -44,7 +46,7 @@ type attempt struct {
 	session      string
 	began, ended time.Time // ended is zero while it runs
 	verb         string    // of its result, or crashed
-	repeated     bool      // Repeat has released it
+	refused      string    // if Repeat has refused its result or save: why the job ran again
 	waits        bool      // for a signal
 }
 
@@ -66,14 +68,16 @@ type jobLog struct {
 	loaded     bool            // the load has ended
 	violations []string
 
-	bodies  map[jobKey]*body
-	repeats map[jobKey]repeats
+	bodies   map[jobKey]*body
+	repeats  map[jobKey]*repeats
+	pairs    *overlap.Pairer // has its own lock
+	advanced map[string]bool // kinds whose delays the run has cut short
 }
 
-func newJobLog() *jobLog {
+func newJobLog(pairs *overlap.Pairer) *jobLog {
 	return &jobLog{
 		model: life.New(0), jobs: map[jobKey]*job{}, open: map[jobKey]*job{},
-		bodies: map[jobKey]*body{}, repeats: map[jobKey]repeats{},
+		bodies: map[jobKey]*body{}, repeats: map[jobKey]*repeats{}, pairs: pairs, advanced: map[string]bool{},
 	}
 }
 
@@ -119,13 +123,16 @@ func (l *jobLog) move(j *job, m store.LogMove, at time.Time) {
 	case m.What == history.Wait && len(j.attempts) > 0:
 		j.last().waits = true
 	case m.From != store.Active || len(j.attempts) == 0:
-	case m.Verb == string(store.OutcomeNoHandler), m.Verb == string(store.OutcomeExpire): // no handler has run
+	case m.Verb == string(store.OutcomeNoHandler), m.Verb == string(store.OutcomeExpire), l.pairs.Withheld(j.forOverlap(), m.Fence): // no handler has run
 		j.attempts = j.attempts[:len(j.attempts)-1]
 	case m.What == history.Reclaim, m.Verb == string(store.OutcomeStall), m.Verb == string(store.OutcomeLastStall):
 		j.last().ended, j.last().verb = at, crashed
 	default:
 		j.last().ended, j.last().verb = at, m.Verb
-		j.last().repeated = m.Verb == string(store.OutcomeRelease) && slices.Contains(l.repeats[j.jobKey].fences, m.Fence)
+		isRefusal := m.Verb == string(store.OutcomeRelease) || m.Verb == string(store.OutcomeSnooze)
+		if done := l.repeats[j.jobKey]; done != nil && isRefusal {
+			j.last().refused = done.refused[m.Fence]
+		}
 	}
 }
 
@@ -136,7 +143,7 @@ func (j *job) isPending(soon time.Duration) bool {
 	case life.Waiting, life.Active:
 		return true
 	case life.Delayed:
-		return j.state.Unserved || time.Until(time.UnixMilli(j.state.Due)) <= soon
+		return j.state.Unserved || j.waitsForStale() || time.Until(time.UnixMilli(j.state.Due)) <= soon
 	}
 	return false
 }
@@ -146,7 +153,7 @@ func (j *job) isPending(soon time.Duration) bool {
 func (l *jobLog) unfinished(soon time.Duration) (busy, waiting []jobKey) {
 	for key, j := range l.open {
 		switch {
-		case j.late, !j.isPending(soon) && !j.mustHurry(soon):
+		case j.late, !j.isPending(soon) && !j.mustHurry(soon) && !l.runsStale(key):
 		case j.state.Unserved && j.state.Place != life.Active, j.state.Place == life.Waiting:
 			waiting = append(waiting, key)
 		default:
@@ -159,7 +166,7 @@ func (l *jobLog) unfinished(soon time.Duration) (busy, waiting []jobKey) {
 // follow reads the logs until ctx ends.
 func (r *run) follow(ctx context.Context) {
 	for history.Sleep(ctx, readEvery) == nil {
-		if err := r.readLogs(ctx); err != nil {
+		if err := cmp.Or(r.readLogs(ctx), r.wakeOverlapped(ctx)); err != nil {
 			r.abort(err)
 		}
 	}
@@ -198,10 +205,10 @@ func (r *run) flowsRun(ctx context.Context) bool {
 	return r.rdb.ZCard(ctx, keys.Of(store.FlowsName, "running")).Val() > 0
 }
 
-// describe counts jobs by kind and queue, for a message.
+// describe counts jobs by kind and queue, and names one of each, for a message.
 func (r *run) describe(ctx context.Context, jobs []jobKey) string {
 	r.mu.Lock()
-	prefix, counts := r.prefix, map[string]int{}
+	prefix, found := r.prefix, map[string][]string{}
 	r.mu.Unlock()
 	for q, ids := range byQueue(jobs) {
 		bodies, _ := r.readBodies(ctx, q, ids) // the message is useful without kinds
@@ -213,12 +220,16 @@ func (r *run) describe(ctx context.Context, jobs []jobKey) string {
 			if q.prefix != prefix {
 				what += " with the prefix " + q.prefix
 			}
-			counts[what]++
+			found[what] = append(found[what], ids[i])
 		}
 	}
 	var parts []string
-	for _, what := range slices.Sorted(maps.Keys(counts)) {
-		parts = append(parts, fmt.Sprint(counts[what], " ", what))
+	for _, what := range slices.Sorted(maps.Keys(found)) {
+		example := "job " + slices.Min(found[what])
+		if len(found[what]) > 1 {
+			example = "such as " + example
+		}
+		parts = append(parts, fmt.Sprintf("%d %s (%s)", len(found[what]), what, example))
 	}
 	return store.Shorten(strings.Join(parts, ", "), 400)
 }

@@ -44,6 +44,8 @@ type Kind struct {
 	Frozen   int    `json:"frozen"`
 	RanAgain int    `json:"ran_again"`
 	Dead     int    `json:"dead"`
+
+	Overlapped int `json:"overlapped"` // two of their attempts started together
 }
 
 // Check is the result of the user's check.
@@ -121,10 +123,10 @@ func (r *Report) summary() string {
 }
 
 func (r *Report) kindsTable() page.Table {
-	t := page.Table{Head: []string{"KIND", "JOBS", "KILLED", "STOPPED", "FROZEN", "RAN AGAIN", "DEAD"}, Numbers: []int{1, 2, 3, 4, 5, 6}}
+	t := page.Table{Head: []string{"KIND", "JOBS", "KILLED", "STOPPED", "FROZEN", "RAN AGAIN", "DEAD", "OVERLAPPED"}, Numbers: []int{1, 2, 3, 4, 5, 6, 7}}
 	for _, k := range r.Kinds {
 		row := []string{k.Kind}
-		for _, n := range []int{k.Jobs, k.Killed, k.Stopped, k.Frozen, k.RanAgain, k.Dead} {
+		for _, n := range []int{k.Jobs, k.Killed, k.Stopped, k.Frozen, k.RanAgain, k.Dead, k.Overlapped} {
 			row = append(row, page.Count(n))
 		}
 		t.Rows = append(t.Rows, row)
@@ -168,7 +170,8 @@ func (r *Report) page() *page.Page {
 	add(len(r.Dead) > 0, page.Section{Title: "Dead jobs", Tables: r.jobTables(r.Dead, "ERROR", func(j Job) string { return j.Error })})
 	add(len(r.RanAgain) > 0, page.Section{
 		Title: "Jobs that ran again",
-		Text: "After repeat a save or the result of the handler did not count, and the job ran again. After kill, stop or crash its work may have been half done. " +
+		Text: "After repeat a save or the result of the handler did not count, and the job ran again. " +
+			"If the job was overlapped, its first two runs started together. After kill, stop or crash its work may have been half done. " +
 			"After freeze the old attempt went on beside the new one. After error the handler had failed.",
 		Tables: r.jobTables(r.RanAgain, "CAUSE", func(j Job) string { return strings.Join(j.Causes, ", ") }),
 	})

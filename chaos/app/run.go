@@ -7,12 +7,12 @@
 // A run has these steps:
 //
 //  1. Start Redis and the copies, and wait until all have joined.
-//  2. Run the load. Kill, stop and freeze copies that hold jobs, and repeat jobs.
-//  3. End the faults when the load has ended and no job is left.
+//  2. Run the load. Kill, stop and freeze copies that hold jobs, and overlap and repeat jobs.
+//  3. After the load, run its delayed jobs. End the faults when no job is left.
 //  4. Judge the log, run the user's check, end all processes and write the report.
 //
 // The application has no switch for tests. The proxies turn on the log of each queue, read the
-// kinds and payloads of jobs, and make jobs run again: see intercept.go. A command that comes
+// kinds and payloads of jobs, and make jobs run again: see repeat.go. A command that comes
 // through the proxy of a copy also shows which sessions belong to that copy. So each pull
 // worker has a node of its own.
 package app
@@ -65,7 +65,7 @@ type Options struct {
 	AllowDead []string // kinds
 	Seed      uint64
 
-	Settle       time.Duration // jobs that are due later are left
+	Settle       time.Duration // jobs that are due later are made due
 	StartTimeout time.Duration // until all copies have joined
 	Timeout      time.Duration // of the load, of the jobs after it, and of the check
 
@@ -128,8 +128,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 func newRun(o Options) (r *run, err error) {
 	r = &run{
 		Options: o, prefix: o.Prefix, began: time.Now(), queues: map[queueName]*queueLog{}, sessions: map[string]*appCopy{},
-		log: newJobLog(), seen: map[string]int{}, repeating: slices.Contains(o.Faults, Repeat),
+		seen: map[string]int{}, repeating: slices.Contains(o.Faults, Repeat),
 	}
+	r.log = newJobLog(r.newPairer())
 	if r.workDir, err = os.Getwd(); err != nil {
 		return nil, err
 	}

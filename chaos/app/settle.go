@@ -20,12 +20,25 @@ const (
 	mostWakes   = 3                // of a job that snoozes: it may do so until a time of day
 )
 
-// awaitJobs waits until no job is waiting, active or due within Settle, and no row waits in the outbox.
+// awaitJobs waits for the jobs of the load, and then runs its delayed jobs.
 func (r *run) awaitJobs(ctx context.Context, end *ending) error {
-	began := time.Now()
 	r.mu.Lock()
 	r.log.loaded = true
 	r.mu.Unlock()
+	for {
+		if err := r.awaitIdle(ctx, end); err != nil {
+			return err
+		}
+		if found, err := r.advanceDelayed(ctx); err != nil || !found {
+			return err
+		}
+	}
+}
+
+// awaitIdle waits until no job is waiting, active or due within Settle, and no row waits in the outbox.
+// It leaves advanced jobs that nobody takes to the judge.
+func (r *run) awaitIdle(ctx context.Context, end *ending) error {
+	began := time.Now()
 	for idle := false; ; {
 		err, wasIdle := history.Sleep(ctx, 2*readEvery), idle
 		if err == nil && idle && r.ReadOutbox != nil { // before the logs, which then have the jobs of all deleted rows
@@ -42,6 +55,9 @@ func (r *run) awaitJobs(ctx context.Context, end *ending) error {
 		patience := max(r.Settle, minPatience)
 		if len(waiting) > 0 && r.firstNotJoined() >= 0 {
 			patience += r.StartTimeout
+		}
+		if still > patience && r.log.onlyAdvanced(waiting) {
+			waiting = nil
 		}
 		r.mu.Unlock()
 		idle = len(busy)+len(waiting) == 0 && still > quiet && (still > patience || !r.flowsRun(ctx))
@@ -68,10 +84,11 @@ const (
 	forSnooze = "the end of a snooze"
 )
 
-// waitsFor says why a job is delayed. It returns "" if it is not, or only for lack of a handler.
+// waitsFor says why a job is delayed. It returns "" if it is not, or only for lack of a handler
+// or because of an overlap.
 func (j *job) waitsFor() string {
 	switch {
-	case j.state.Place != life.Delayed || j.state.Unserved:
+	case j.state.Place != life.Delayed || j.state.Unserved || j.waitsForStale():
 		return ""
 	case len(j.attempts) == 0:
 		return forDelay
@@ -97,7 +114,7 @@ func (r *run) hurry(ctx context.Context) error {
 	r.mu.Lock()
 	active := false
 	for _, j := range r.log.open {
-		active = active || j.state.Place == life.Active && !j.late
+		active = active || !j.late && (j.state.Place == life.Active || r.log.runsStale(j.jobKey))
 	}
 	for key, j := range r.log.open {
 		if !active && j.mustHurry(r.Settle) {
@@ -107,15 +124,19 @@ func (r *run) hurry(ctx context.Context) error {
 		}
 	}
 	r.mu.Unlock()
+	return r.makeDue(ctx, jobs)
+}
+
+func (r *run) makeDue(ctx context.Context, jobs []jobKey) error {
 	for q, ids := range byQueue(jobs) {
-		if err := r.makeDue(ctx, q, ids); err != nil {
+		if err := r.reschedule(ctx, q, ids); err != nil {
 			return fmt.Errorf("the Redis of the run: %w", err)
 		}
 	}
 	return nil
 }
 
-func (r *run) makeDue(ctx context.Context, q *queueLog, ids []string) error {
+func (r *run) reschedule(ctx context.Context, q *queueLog, ids []string) error {
 	client, err := queue.New(r.rdb, queue.Options{Prefix: q.prefix})
 	if err != nil {
 		return err

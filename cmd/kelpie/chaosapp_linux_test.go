@@ -134,24 +134,28 @@ func TestChaosAppNamesACopyThatDoesNotJoin(t *testing.T) {
 func TestChaosAppNamesWhyARunDoesNotPass(t *testing.T) {
 	testkit.Slow(t)
 	t.Parallel()
+	withLate := []string{"--node", "kelpie node --queues default,late --command work=true --command late=true"}
 	for name, tt := range map[string]struct {
 		handler, load, check string
 		more                 []string
 		code                 int
 		message              string
 	}{
-		"the load fails":          {"true", "echo no database; exit 4", "true", nil, 3, `UNKNOWN: the load failed: .* exited with 4: no database`},
-		"the load hangs":          {"true", daemons + "sleep 600", "true", []string{"--timeout", "1s"}, 3, `UNKNOWN: the load has not ended within 1s \(--timeout\)`},
-		"the check hangs":         {"true", enqueueOne, daemons + "sleep 600", []string{"--timeout", "15s"}, 1, `FAIL: the check has not ended within 15s \(--timeout\)`},
-		"a handler hangs":         {"sleep 600", enqueueOne, "true", []string{"--timeout", "15s"}, 3, `UNKNOWN: jobs have not ended 15s after the load .*: 1 of kind work in queue default`},
-		"the load stores no job":  {"true", "true", "true", nil, 3, `UNKNOWN: no job ran: the load must`},
-		"nobody serves a queue":   {"true", enqueueOne + " -q mail", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind work in queue mail`},
-		"nobody knows a kind":     {"true", "kelpie enqueue -k other 1", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind other in queue default`},
-		"a job dies":              {"exit 65", enqueueOne, "true", nil, 1, `FAIL: 1 job of kind work died: .*65.* \(--allow-dead work`},
-		"it may die":              {"grep -q 2 || exit 65", enqueueOne + "; kelpie enqueue -k work 2", "true", []string{"--allow-dead", "work"}, 0, `the report is`},
-		"the check is missing":    {"true", enqueueOne, "./nosuch", nil, 3, `UNKNOWN: the check could not run: ./nosuch exited with 127`},
-		"the check is no program": {"true", enqueueOne, "./work.sh", nil, 3, `UNKNOWN: the check could not run: ./work.sh exited with 126`},
-		"a second run fails":      {"mkdir made", enqueueOne + " --max-attempts 3 --backoff-base 1h", "true", nil, 1, `FAIL: 1 job of kind work died only after running again: .*mkdir[^(]*\n`},
+		"the load fails":               {"true", "echo no database; exit 4", "true", nil, 3, `UNKNOWN: the load failed: .* exited with 4: no database`},
+		"the load hangs":               {"true", daemons + "sleep 600", "true", []string{"--timeout", "1s"}, 3, `UNKNOWN: the load has not ended within 1s \(--timeout\)`},
+		"the check hangs":              {"true", enqueueOne, daemons + "sleep 600", []string{"--timeout", "15s"}, 1, `FAIL: the check has not ended within 15s \(--timeout\)`},
+		"a handler hangs":              {"sleep 600", enqueueOne, "true", []string{"--timeout", "15s"}, 3, `UNKNOWN: jobs have not ended 15s after the load .*: 1 of kind work in queue default \(job \S+\)`},
+		"the load stores no job":       {"true", "true", "true", nil, 3, `UNKNOWN: no job ran: the load must`},
+		"nobody serves a queue":        {"true", enqueueOne + " -q mail", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind work in queue mail`},
+		"nobody knows a kind":          {"true", "kelpie enqueue -k other 1", "true", nil, 3, `UNKNOWN: jobs wait that nobody runs: 1 of kind other in queue default`},
+		"a delayed kind never runs":    {"true", enqueueOne + "; kelpie enqueue -k late -q late --delay 1h 1; kelpie queues pause late", "true", withLate, 3, `UNKNOWN: no job of kind late ran`},
+		"a job enqueues its successor": {"KELPIE_REDIS=$(cat redis) " + enqueueOne + " --delay 1h", "echo $KELPIE_REDIS >redis; " + enqueueOne, "true", nil, 0, `the delay ends for 2 jobs of kind work`},
+		"the check says more":          {"true", enqueueOne, "seq 100; false", nil, 1, `exited with 1: 100 \(the last of 100 lines\)`},
+		"a job dies":                   {"exit 65", enqueueOne, "true", nil, 1, `FAIL: 1 job of kind work died: .*65.* \(--allow-dead work`},
+		"it may die":                   {"grep -q 2 || exit 65", enqueueOne + "; kelpie enqueue -k work 2", "true", []string{"--allow-dead", "work"}, 0, `the report is`},
+		"the check is missing":         {"true", enqueueOne, "./nosuch", nil, 3, `UNKNOWN: the check could not run: ./nosuch exited with 127`},
+		"the check is no program":      {"true", enqueueOne, "./work.sh", nil, 3, `UNKNOWN: the check could not run: ./work.sh exited with 126`},
+		"a second run fails":           {"mkdir made", enqueueOne + " --max-attempts 3 --backoff-base 1h", "true", nil, 1, `FAIL: 1 job of kind work died only after running again: .*mkdir[^(]*\n`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -183,12 +187,28 @@ func TestChaosAppRepeatsSavesAndNamesKindsThatItHasNotTested(t *testing.T) {
 		t.Errorf("steps %q and waits %q, want each step twice and one wait", steps, waited)
 	}
 	want := []string{
-		"kind late was not tested, since none of its jobs completed: 1 still waited for a delay beyond --settle",
+		"no job of kind late or work was overlapped: that needs two copies with a free slot for it",
 		"kind stale was not tested, since none of its jobs completed: 1 expired or got cancelled",
 		"kind waits was not tested, since none of its jobs completed: 1 still waited for a signal",
 	}
 	if !slices.Equal(report.Notes, want) {
 		t.Errorf("notes %q, want %q", report.Notes, want)
+	}
+}
+
+// Each copy has one slot, so the run must keep one free for the second attempt. A handler ends
+// only when that attempt has started.
+func TestChaosAppOverlapsEachJobOfBusyCopies(t *testing.T) {
+	testkit.Slow(t)
+	t.Parallel()
+	r := newAppRun(t, map[string]string{
+		"kelpie.yaml": "workers: 1\nqueues: [a, b, c]\ncommand: {work: [sh, work.sh]}",
+		"work.sh":     `echo >>$KELPIE_JOB_ID; until [ $(wc -l <$KELPIE_JOB_ID) -ge 2 ]; do sleep 0.05; done`,
+		"load.sh":     `for i in 1 2 3 4; do for q in a b c; do echo "{\"queue\":\"$q\",\"payload\":1}"; done; done >jobs; kelpie enqueue -k work --file jobs`,
+	}, "--node-config", "kelpie.yaml", "--count", "2", "--faults", "repeat", "--timeout", "1m", "--load", "sh load.sh", "--check", "true")
+	report := r.start().end(0, `the report is`)
+	if want := []app.Kind{{Kind: "work", Jobs: 12, RanAgain: 12, Overlapped: 12}}; !slices.Equal(report.Kinds, want) {
+		t.Errorf("kinds %+v, want %+v", report.Kinds, want)
 	}
 }
 
@@ -273,12 +293,12 @@ func TestChaosAppRepeatsJobsAndLeavesProductionAlone(t *testing.T) {
 	r.cmd.Env = append(r.cmd.Env, "KELPIE_REDIS="+production.URL(), "KELPIE_OUTBOX=file:missing", "KELPIE_CONFIG=kelpie.yaml")
 	report := r.start().end(1, `(?s)ignores redis, outbox, notify, join and http in kelpie.yaml.*FAIL: the check failed: .* exited with 1: <script>alert\(1\)</script>\\x1b`)
 
-	want := []app.Kind{{Kind: "child", Jobs: 1, RanAgain: 1}, {Kind: "work", Jobs: 6, RanAgain: 4}}
-	if !slices.Equal(report.Kinds, want) || !regexp.MustCompile(`work +6 +0 +0 +0 +4 +0\n(?s).*1 job of kind work still waited for a delay`).Match(r.stdout.Bytes()) {
+	want := []app.Kind{{Kind: "child", Jobs: 1, RanAgain: 1}, {Kind: "work", Jobs: 6, RanAgain: 5}}
+	if !slices.Equal(report.Kinds, want) || !regexp.MustCompile(`work +6 +0 +0 +0 +5 +0 +0\n`).Match(r.stdout.Bytes()) {
 		t.Errorf("kinds %+v, want %+v\n%s", report.Kinds, want, &r.stdout)
 	}
 	runs := r.read("chaos-app-1/files/runs")
-	for id, want := range map[string]int{"text": 2, "kept": 2, "strict": 2, "child": 2, "once": 1, "later": 0} {
+	for id, want := range map[string]int{"text": 2, "kept": 2, "strict": 2, "child": 2, "once": 1, "later": 2} {
 		if got := strings.Count(runs, id+"\n"); got != want {
 			t.Errorf("job %s ran %d times, want %d", id, got, want)
 		}

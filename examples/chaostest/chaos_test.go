@@ -22,18 +22,13 @@ import (
 // prepare copies and builds an example. It returns the folder, and the command of its README.
 func prepare(t *testing.T, w twin) (dir, command string) {
 	t.Helper()
-	if os.Getenv("KELPIE_TEST_TYPESCRIPT") == "" {
-		t.Skip("needs the installed clients: run .ci/run own-apps")
-	}
-	t.Parallel()
+	needClients(t)
 	dir = w.write(t)
 	switch w.example {
 	case "shop": // the module of this folder provides the imports of files that are named one by one
 		build(t, "go", append([]string{"build", "-o", filepath.Join(dir, "shop")}, testkit.Must(filepath.Glob(dir+"/*.go"))...)...)
 	case "typescript":
-		modules := filepath.Join(os.Getenv("KELPIE_TEST_TYPESCRIPT"), "node_modules")
-		testkit.Check(t, os.Symlink(modules, filepath.Join(dir, "node_modules")))
-		build(t, filepath.Join(modules, ".bin", "tsc"), "--project", dir)
+		build(t, filepath.Join(linkModules(t, dir), ".bin", "tsc"), "--project", dir)
 	}
 	readme := testkit.Must(os.ReadFile(filepath.Join(dir, "README.md")))
 	command = string(regexp.MustCompile(`(?m)^.*kelpie chaos app (.*\\\n)*.*$`).Find(readme))
@@ -41,6 +36,23 @@ func prepare(t *testing.T, w twin) (dir, command string) {
 		t.Fatal("the README has no command kelpie chaos app")
 	}
 	return dir, command
+}
+
+// needClients skips the test without them, and else makes it parallel.
+func needClients(t *testing.T) {
+	t.Helper()
+	if os.Getenv("KELPIE_TEST_TYPESCRIPT") == "" {
+		t.Skip("needs the installed clients: run .ci/run own-apps")
+	}
+	t.Parallel()
+}
+
+// linkModules gives a folder the installed node_modules, and returns their path.
+func linkModules(t *testing.T, dir string) string {
+	t.Helper()
+	modules := filepath.Join(os.Getenv("KELPIE_TEST_TYPESCRIPT"), "node_modules")
+	testkit.Check(t, os.Symlink(modules, filepath.Join(dir, "node_modules")))
+	return modules
 }
 
 func build(t *testing.T, program string, args ...string) {
@@ -54,9 +66,15 @@ func build(t *testing.T, program string, args ...string) {
 func run(t *testing.T, w twin, want int) string {
 	t.Helper()
 	dir, command := prepare(t, w)
+	return runIn(t, dir, command, w.faults, want)
+}
+
+// runIn is run for a folder that is ready.
+func runIn(t *testing.T, dir, command, faults string, want int) string {
+	t.Helper()
 	command += " --start-timeout 1m --report report --seed " + cmp.Or(os.Getenv("KELPIE_TEST_SEED"), "1")
-	if w.faults != "" {
-		command += " --faults " + w.faults
+	if faults != "" {
+		command += " --faults " + faults
 	}
 	testkit.Check(t, os.Symlink(os.Getenv("KELPIE_TEST_BINARY"), filepath.Join(dir, "kelpie")))
 	cmd := exec.Command("sh", "-c", command)

@@ -197,7 +197,7 @@ func (l *link) expectReply(c *command) {
 	if c.login {
 		l.logins = append(l.logins, c.raw)
 	}
-	if c.aimed == nil {
+	if c.aimed == nil && l.p.After == nil {
 		c.raw = nil // not needed until the reply
 	}
 	l.unanswered = append(l.unanswered, c)
@@ -236,6 +236,9 @@ func (l *link) readReplies() {
 				c.aimed.release()
 			}
 			return
+		}
+		if c != nil && l.p.After != nil {
+			raw = l.p.After(c.name, words(c.raw, math.MaxInt), raw)
 		}
 		drop := c != nil && c.aimed != nil && l.applyAfter(c, raw)
 		if !l.put(l.down, message{raw: raw, due: l.p.down.due(), drop: drop}) || drop {

@@ -47,6 +47,9 @@ type Proxy struct {
 	// Before, if it is set before Run, gets each command before Redis does. name is that of the
 	// script, or of the command in lower case. It may block, which holds up this connection.
 	Before func(name string, args []string)
+	// After, if it is set before Run, gets each command with its reply in RESP, and returns the reply
+	// for the client. It may block too.
+	After func(name string, args []string, reply []byte) []byte
 
 	addr     string
 	upstream func() string

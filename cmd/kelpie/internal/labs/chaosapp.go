@@ -22,12 +22,15 @@ import (
 )
 
 const chaosAppHelp = `Test whether the handlers of your own application survive a second run. The run starts its own
-Redis and copies of your application, runs --load, and does these faults until no job is left:
+Redis and copies of your application, runs --load, breaks the copies, and runs --check.
+
+The run does these faults until no job is left. Delayed jobs run too, after all others.
 
   kill     kill -9 of a copy that holds jobs
   stop     SIGTERM, as in a deploy
   freeze   SIGSTOP beyond the lease: the old attempt goes on beside the new one
-  repeat   a job runs again when it saves or completes: the first 100 of each kind, then 1 in 10
+  repeat   a job starts on two copies at once, and runs again when it saves or completes:
+           the first 100 of each kind, then 1 in 10
 
 Then --check looks at what the handlers have done. THE HANDLERS REALLY RUN, so give them a test
 database and test accounts. A run needs a redis-server or valkey-server on the PATH.
@@ -38,10 +41,11 @@ number in KELPIE_COPY. The load and the check get the PORT of copy 1, and all in
 They also get KELPIE_PREFIX. Your own KELPIE_ variables are removed.
 Of --node-config the run ignores redis, outbox, notify, join and all addresses.
 
-Exit code 0, PASS: no job was lost or died, and the check exited with 0. 1: FAIL. 3, UNKNOWN:
-the run proved nothing, or could not start. Ctrl-C ends all processes; exit 130. The folder of
-the run has the logs, and report.html and report.json with the jobs that ran again.
-See docs/chaos.md.`
+Exit code 0, PASS: no job was lost, the check exited with 0, and jobs died only by --allow-dead or
+because a fault took their last attempt. So let the check look for missing work too. 1: FAIL.
+3, UNKNOWN: the run proved nothing, a kind never ran, or the run could not start. Ctrl-C ends all
+processes; exit 130. The folder of the run has the logs, and report.html and report.json with the
+jobs that ran again. See docs/chaos.md.`
 
 type chaosAppFlags struct {
 	app.Options
@@ -75,7 +79,7 @@ func newChaosApp() *cobra.Command {
 	_ = cmd.RegisterFlagCompletionFunc("faults", cobra.FixedCompletions(app.Faults, cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	fs.Var(cli.ListFlag(&f.AllowDead, "KINDS", "", cli.ParseName("kind")), "allow-dead", "kinds whose jobs may die")
 	fs.StringVar(&f.Outbox, "outbox", "", "`URL` of a test database whose outbox the nodes of the run relay; it may use $KELPIE_CHAOS_DIR")
-	fs.Var(cli.PositiveFlag(&f.Settle, "10s"), "settle", "wait for delayed jobs that are due within this time")
+	fs.Var(cli.PositiveFlag(&f.Settle, "10s"), "settle", "wait for delayed jobs that are due within this time; later ones run early")
 	fs.Var(cli.PositiveFlag(&f.StartTimeout, "30s"), "start-timeout", "time for the copies to join")
 	fs.Var(cli.PositiveFlag(&f.Timeout, "5m"), "timeout", "time for each of the load, the jobs after it, and the check")
 	f.seeded = cli.ValueFlag(&f.Seed, "S", "", parseSeed)

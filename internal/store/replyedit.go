@@ -1,0 +1,46 @@
+package store
+
+import (
+	"slices"
+	"strconv"
+)
+
+// The functions of this file let a chaos run change the reply to an exchange on its way to a node.
+
+// ClaimsOf returns the claims in the reply to an exchange of a session. c can settle them.
+func ClaimsOf(c *Store, queue, session string, r Reply) ([]*Claim, error) {
+	if r.Str(replyAgain) != "" {
+		c.grouped.Store(queue, true) // so that Unstarted returns the tokens of rates
+	}
+	reply, err := (&Session{c: c, id: session}).parseReply("exchange", queue, r, len(r.Str(replyVerdicts)))
+	if err != nil {
+		return nil, err
+	}
+	return reply.Claims, nil
+}
+
+// WithFirstClaims returns the reply with only its first n claims.
+func WithFirstClaims(r Reply, n int) Reply {
+	if len(r.List(replyClaims)) <= 2*n {
+		return r
+	}
+	r = slices.Clone(r)
+	r[replyClaims] = []any(r.List(replyClaims)[:2*n])
+	return r
+}
+
+// WithStaleClaim returns the reply with one claim in place of its own: the first claim of from,
+// with a lower fence. Redis does not know that attempt, and treats it as stale.
+func WithStaleClaim(r, from Reply) Reply {
+	r = slices.Clone(r)
+	for len(r) <= replyTries {
+		r = append(r, "")
+	}
+	r[replyClaims] = []any(from.List(replyClaims)[:2])
+	r[replyFence] = strconv.FormatInt(from.Int(replyFence)-1, 10)
+	r[replyTries] = []any(from.List(replyTries))
+	return r
+}
+
+// MayExpire reports whether the job of a claim has an expiry.
+func MayExpire(c *Claim) bool { return c.header.Expires > 0 }
