@@ -77,7 +77,7 @@ func (s *Soak) round(ctx, running context.Context, n int) error {
 	r.look()
 	r.do("DELETE /v1/schedules/round-#", "")
 	close(stop)
-	if err := <-stopped; err != nil {
+	if err := errors.Join(r.err, <-stopped); err != nil {
 		return err
 	}
 	r.ctx = ctx

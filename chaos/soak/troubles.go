@@ -1,7 +1,6 @@
 package soak
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,11 +71,14 @@ func (s *Soak) runTroubles(ctx, starting context.Context) (*history.Troubles, er
 			break
 		}
 	}
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
 	for _, id := range t.openIDs() {
 		t.harm("job %s has not ended", id)
 	}
 	err := s.API.call(ctx, "POST /v1/queues/"+troubledQueue+"/unfinished/remove", fmt.Sprintf(`{"expect":%d}`, 2*largestPile), nil)
-	return &t.result, cmp.Or(context.Cause(ctx), err)
+	return &t.result, err
 }
 
 func (t *troubles) locked(f func()) {

@@ -137,7 +137,7 @@ func (f jobFilter) lead(s *overview.Snapshot) string {
 		return "Jobs with the cause " + f.Cause + "."
 	}
 	if f.allows(queue.Completed) || f.allows(queue.Cancelled) {
-		return "Completed and cancelled jobs are deleted at once, unless they have a retention."
+		return "Completed and cancelled jobs stay for their retention. Without one, only those with their own id or an idempotency key are listed, for 10 minutes."
 	}
 	return "Open a job to see its attempts and payload."
 }
@@ -195,6 +195,9 @@ func suggestQueues(s *overview.Snapshot) []string {
 func suggestKinds(s *overview.Snapshot) (kinds []string) {
 	for _, n := range s.Nodes {
 		kinds = append(kinds, n.Kinds...)
+		for _, pulled := range n.Pulled {
+			kinds = append(kinds, where(pulled, func(kind string) bool { return kind != store.AnyKind })...)
+		}
 	}
 	slices.Sort(kinds)
 	kinds = slices.Compact(kinds)
