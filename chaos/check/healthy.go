@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 	"github.com/kelpiehq/kelpie/chaos/life"
 )
 
@@ -50,7 +51,7 @@ func (j *judge) wasHeld(a *attempt, since int64) bool {
 	return !j.slots.free(since, a.us) || j.log.held(a.queue, since, a.us) || j.h.Run.Settings.Work.HasGroups(a.queue)
 }
 
-func (j *judge) checkTroubles(t *history.Troubles) {
+func (j *judge) checkTroubles(t *troubled.Result) {
 	j.checked(healthy, t.Ended)
 	for _, harm := range t.Harms {
 		j.violated(healthy, "beside a sick worker, %s", harm)

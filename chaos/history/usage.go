@@ -3,6 +3,8 @@ package history
 import (
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 )
 
 // UsageFile has the readings of a soak.
@@ -14,15 +16,7 @@ type Usage struct {
 	Amounts map[string]float64 `json:"amounts"`
 	Keys    map[string]float64 `json:"keys"` // bytes by the name of the keys, with N for a number
 
-	Troubles *Troubles `json:"troubles,omitempty"` // only in the last line
-}
-
-// Troubles says how healthy jobs have fared beside a sick worker, a failing tenant and a kind without a worker.
-type Troubles struct {
-	Ended     int        `json:"ended"`
-	SickNamed int        `json:"sick_named"`      // looks at which the sick worker was named
-	Harms     []string   `json:"harms,omitempty"` // a sentence for each
-	Waits     [][2]int64 `json:"waits,omitempty"` // T of the enqueue and of the first start, if they are a second apart
+	Troubles *troubled.Result `json:"troubles,omitempty"` // only in the last line
 }
 
 // The names in Usage.Amounts.

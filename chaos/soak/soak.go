@@ -20,6 +20,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/chaos/history"
 	"github.com/kelpiehq/kelpie/chaos/internal/rows"
+	"github.com/kelpiehq/kelpie/chaos/internal/troubled"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/outbox"
 )
@@ -87,15 +88,15 @@ func (s *Soak) Run(ctx context.Context, duration time.Duration) error {
 	if s.Nodes == nil {
 		s.Nodes = []API{s.API}
 	}
-	troubled := make(chan *history.Troubles, 1)
+	results := make(chan *troubled.Result, 1)
 	all.Go(func() {
 		result, err := s.runTroubles(ctx, starting)
-		if troubled <- result; err != nil {
+		if results <- result; err != nil {
 			fail(err)
 		}
 	})
 	all.Go(func() {
-		if err := s.record(starting, troubled); err != nil {
+		if err := s.record(starting, results); err != nil {
 			fail(err)
 		}
 	})

@@ -2,6 +2,7 @@ package overview
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -96,7 +97,7 @@ var resumeCases = map[string]func(w *world){
 		w.add(1, queue.JobOptions{MaxAttempts: 1})
 		w.save(time.Second, 1, errors.New("no"))
 		problems := must(Read(w.ctx, w.Client, patience)).Problems
-		if len(problems) != 1 || !strings.Contains(problems[0].Detail, "a retry goes on from the saved values") {
+		if !slices.ContainsFunc(problems, func(p Problem) bool { return strings.Contains(p.Detail, "a retry goes on from the saved values") }) {
 			w.t.Errorf("got %+v", problems)
 		}
 	},

@@ -141,13 +141,12 @@ func (c *Claim) outlastWait(parent context.Context) context.Context {
 		return parent
 	}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
-	for _, source := range []context.Context{parent, c.runner} {
-		context.AfterFunc(source, func() {
-			if cause := context.Cause(source); !isWait(cause) {
-				cancel(cause)
-			}
-		})
-	}
+	context.AfterFunc(c.runner, func() { cancel(context.Cause(c.runner)) })
+	context.AfterFunc(parent, func() {
+		if cause := context.Cause(parent); !isWait(cause) {
+			cancel(cause)
+		}
+	})
 	return ctx
 }
 
