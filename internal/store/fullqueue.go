@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"regexp"
+	"strings"
 	"time"
 )
 
@@ -14,9 +15,10 @@ import (
 // fullQueueText finds the message of the library and the API, or that of kelpie enqueue.
 var fullQueueText = regexp.MustCompile(`enqueue in queue .*the queue is full|queue \S+ is full\s.*kelpie queues limit`)
 
-// metFullQueue also reads the message, which is all that pull workers and programs report.
+// metFullQueue also reads the message, which is all that pull workers and programs report. The plain
+// search comes first, since the pattern is slow on a long message.
 func metFullQueue(err error, message string) bool {
-	return errors.Is(err, ErrQueueFull) || fullQueueText.MatchString(message)
+	return errors.Is(err, ErrQueueFull) || strings.Contains(message, " is full") && fullQueueText.MatchString(message)
 }
 
 // fullQueueDelay is random, so that the jobs do not all return at once.
