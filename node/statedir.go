@@ -95,7 +95,8 @@ func (s *stateDir) record(session string) error {
 
 func (s *stateDir) close() {
 	if s.file != nil {
-		_ = s.file.Close() // and with it the lock
+		_ = syscall.Flock(int(s.file.Fd()), syscall.LOCK_UN) // a child that is just starting has a copy of the descriptor
+		_ = s.file.Close()
 	}
 }
 
