@@ -110,8 +110,7 @@ func (p *process) run(started chan<- error) {
 }
 
 // reapAndKillGroup reaps a program that has exited, and kills the rest of its group. No signal is sent
-// after that. A group that has members keeps its id. So if a process has the program's PID again, the
-// group was empty, and that id is no longer ours.
+// after that.
 func (p *process) reapAndKillGroup() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -120,8 +119,22 @@ func (p *process) reapAndKillGroup() {
 		_ = p.cmd.Wait() // ProcessState has the result
 	}
 	pid := p.cmd.Process.Pid
-	isLeft := syscall.Kill(-pid, 0) == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
-	p.leftChildren = isLeft && syscall.Kill(-pid, syscall.SIGKILL) == nil
+	for end := time.Now().Add(childrenWait); groupRemains(pid); time.Sleep(childrenWait / 20) {
+		if p.leftChildren = hasLiveMember(pid); !p.leftChildren || p.stopping.Load() || time.Now().After(end) {
+			_ = syscall.Kill(-pid, syscall.SIGKILL)
+			return
+		}
+	}
+	p.leftChildren = false
+}
+
+// childrenWait is the time for children that are about to end, such as one that the program has just killed.
+const childrenWait = 250 * time.Millisecond
+
+// groupRemains reports whether the group of a reaped program has members, zombies included. If a
+// process has the program's PID again, the group was empty, and its id is no longer ours.
+func groupRemains(pid int) bool {
+	return syscall.Kill(-pid, 0) == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
 }
 
 // signal sends s to the whole group.

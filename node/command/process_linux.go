@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -75,6 +76,27 @@ func Reap(ctx context.Context) {
 // zombies lists the children of this process that wait to be reaped.
 func zombies() map[int]bool {
 	found, self := map[int]bool{}, strconv.Itoa(os.Getpid())
+	for _, p := range allProcesses() {
+		if p.isZombie && p.parent == self {
+			found[p.pid] = true
+		}
+	}
+	return found
+}
+
+// hasLiveMember reports whether a process group has a member that is no zombie.
+func hasLiveMember(group int) bool {
+	id := strconv.Itoa(group)
+	return slices.ContainsFunc(allProcesses(), func(p processInfo) bool { return p.group == id && !p.isZombie })
+}
+
+type processInfo struct {
+	pid           int
+	parent, group string
+	isZombie      bool
+}
+
+func allProcesses() (all []processInfo) {
 	entries, _ := os.ReadDir("/proc")
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
@@ -85,11 +107,11 @@ func zombies() map[int]bool {
 		if err != nil {
 			continue // gone
 		}
-		// "pid (name) state parent ...", and the name may hold anything
+		// "pid (name) state parent group ...", and the name may hold anything
 		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) > 1 && string(fields[0]) == "Z" && string(fields[1]) == self {
-			found[pid] = true
+		if len(fields) > 2 {
+			all = append(all, processInfo{pid, string(fields[1]), string(fields[2]), string(fields[0]) == "Z"})
 		}
 	}
-	return found
+	return all
 }

@@ -408,7 +408,12 @@ func TestOutputIsKeptWhenItsReaderWasLate(t *testing.T) {
 
 func TestProcessesThatAProgramLeavesAreReported(t *testing.T) {
 	t.Parallel()
-	for script, want := range map[string]bool{"nohup sleep 1000 >/dev/null 2>&1 &": true, "true | cat; sleep 0.01 & wait": false} {
+	for script, want := range map[string]bool{
+		"nohup sleep 1000 >/dev/null 2>&1 &": true,
+		"true | cat; sleep 0.01 & wait":      false,
+		"sleep 1000 & kill -9 $!":            false,
+		"(true &) | cat":                     false,
+	} {
 		s := queuetest.New(t)
 		h, _ := shell(t, script)
 		testkit.Must(Kind("x").Enqueue(t.Context(), s.Client(), nil))
