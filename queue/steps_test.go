@@ -77,6 +77,25 @@ func TestOnlyAMoveEndsTheExpiry(t *testing.T) {
 	})
 }
 
+func TestOnlyALateNewValueMakesTheTimeoutOfALeaseAMove(t *testing.T) {
+	both(t, func(t *testing.T, s *space) {
+		n := s.session("n-1")
+		for late, want := range map[string]store.Outcome{"1": store.OutcomeRetry, "2": store.OutcomeRelease} {
+			s.add(JobOptions{Timeout: time.Minute})
+			c := s.one(n)
+			for i, value := range []string{"1", late} {
+				_, _, err := s.c.store.Save(s.ctx, q, c.ID, c.Token(), int64(i+1), "page", []byte(value))
+				s.ok(err)
+				s.pass(40 * time.Second)
+			}
+			s.ok(store.Refresh(s.ctx, c))
+			if got := c.Settle("n", ErrTimeout).Verb; got != want {
+				t.Errorf("after the values 1 and %s: %s, want %s", late, got, want)
+			}
+		}
+	})
+}
+
 func TestASignalReachesARescheduledOrUpdatedJob(t *testing.T) {
 	both(t, func(_ *testing.T, s *space) {
 		o := JobOptions{Unique: "k", OnDuplicate: DuplicateUpdate}

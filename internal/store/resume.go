@@ -302,7 +302,7 @@ func Refresh(ctx context.Context, c *Claim) error {
 	}
 	s := ParseSaved(text)
 	if advanced := s.advanced == c.Fence; advanced || c.header.Saved { // else the entry may be that of another job
-		isLate := advanced && s.written.Sub(time.UnixMilli(StartOf(c))) >= c.Timeout/2
+		isLate := advanced && s.isLastNew && s.written.Sub(time.UnixMilli(StartOf(c))) >= c.Timeout/2
 		c.change(func(o *output) { o.seen, o.advanced, o.advancedLate = s, advanced, isLate })
 	}
 	return nil

@@ -43,8 +43,9 @@ type Saved struct {
 	Signals map[string]json.RawMessage // null: the wait has timed out
 	Waits   map[string]time.Time       // the deadlines
 
-	written  time.Time
-	advanced int64 // the fence of the last attempt that has saved, if it has saved a new value
+	written   time.Time
+	isLastNew bool  // the last save had a new value
+	advanced  int64 // the fence of the last attempt that has saved, if it has saved a new value
 }
 
 // All returns the values and the signals. It is never nil.
@@ -93,6 +94,7 @@ func ParseSaved(text string) (s Saved) {
 		case len(f) < 3:
 		case strings.HasPrefix(f[1], "="):
 			put(&s.Values, f[0], json.RawMessage(f[2]))
+			s.isLastNew = strings.HasSuffix(f[1], "+") // a save puts its line at the end
 		case strings.HasPrefix(f[1], "?"):
 			put(&s.Waits, f[0], time.UnixMilli(ParseInt(f[1][1:])).UTC())
 		case f[1] == "!":
