@@ -43,7 +43,15 @@ func (k kindRow) FailedEarlier() string {
 
 // rank puts the kinds first that need attention.
 func (k kindRow) rank() int {
-	return slices.Index([]bool{k.Fails, k.IsSlower, k.Share != "" && k.LastAt.IsZero(), true}, true)
+	switch {
+	case k.Fails:
+		return 0
+	case k.IsSlower:
+		return 1
+	case k.LastAt.IsZero():
+		return 2
+	}
+	return 3
 }
 
 // kinds gives up if Redis does not answer at once. A refresh of the page then brings them.
