@@ -159,6 +159,10 @@ def measure(system: System, jobs: int, redis: Redis, redis_pid: int) -> Run:
     return Run(timed / (ended - began), cpu, memory)
 
 
+def with_range(ratios: list[float]) -> str:
+    return f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
+
 def compare(systems: list[System], rounds: int, run: Callable[[System, int], Run]) -> None:
     runs: dict[str, list[Run]] = {system.name: [] for system in systems}
     for i in range(rounds):
@@ -181,10 +185,9 @@ def compare(systems: list[System], rounds: int, run: Callable[[System, int], Run
         print("|", " | ".join([name, *cells, *(f"{us:.0f}" for us in [sum(cpu), *cpu])]), "|")
     for ours, peer, bar in BARS:
         if ours in runs and peer in runs:
-            ratio = median(a.rate / b.rate for a, b in zip(runs[ours], runs[peer], strict=True))
-            print(
-                f"{ours}: {ratio:.2f} times {peer}, {'reaches' if ratio >= bar else 'misses'} {bar}"
-            )
+            ratios = [a.rate / b.rate for a, b in zip(runs[ours], runs[peer], strict=True)]
+            verdict = "reaches" if median(ratios) >= bar else "misses"
+            print(f"{ours}: {with_range(ratios)} times {peer}, {verdict} {bar}")
 
 
 def compare_flows(systems: list[System], rounds: int, jobs: int, redis: Redis) -> None:
@@ -208,8 +211,8 @@ def compare_flows(systems: list[System], rounds: int, jobs: int, redis: Redis) -
         print(f"| {name} | {median(some):.2f} | {spread} | {median(starts[name]):.2f} |")
     for ours, peer, _ in BARS:
         if ours in ends and peer in ends:
-            ratio = median(b / a for a, b in zip(ends[ours], ends[peer], strict=True))
-            print(f"{ours}: {ratio:.2f} times as fast as {peer}")
+            ratios = [b / a for a, b in zip(ends[ours], ends[peer], strict=True)]
+            print(f"{ours}: {with_range(ratios)} times as fast as {peer}")
 
 
 def is_flat(system: System, run: Callable[[System, int], Run]) -> bool:

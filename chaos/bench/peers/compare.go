@@ -275,8 +275,10 @@ func (r *result) add(label string, m measure.Measure) {
 
 // ratio says how many times better Kelpie was: the median of the ratios of runs side
 // by side, 0 if it is unknown.
-func (f figure) ratio(label string) float64 {
-	var all []float64
+func (f figure) ratio(label string) float64 { return measure.Median(f.ratios(label)) }
+
+// ratios has one ratio for each pair of runs, or none if one is unknown.
+func (f figure) ratios(label string) (all []float64) {
 	for i, theirs := range f.Runs[label] {
 		if i >= len(f.Runs["kelpie"]) {
 			break
@@ -286,11 +288,11 @@ func (f figure) ratio(label string) float64 {
 			a, b = b, a
 		}
 		if a <= 0 || b <= 0 {
-			return 0
+			return nil
 		}
 		all = append(all, a/b)
 	}
-	return measure.Median(all)
+	return all
 }
 
 // bar is what Kelpie should reach: a ratio to another system, or a figure of its own.

@@ -31,6 +31,14 @@ func TestARatioSaysHowManyTimesBetter(t *testing.T) {
 	}
 }
 
+func TestACellHasTheRangeOfThePairedRatios(t *testing.T) {
+	t.Parallel()
+	f := figure{Higher: true, Runs: map[string][]float64{"kelpie": {400, 300, 900}, "asynq": {100, 200, 300}}}
+	if got, want := f.cell("asynq"), "200 (100 to 300) 3x (1.5 to 4)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestBarsAreJudged(t *testing.T) {
 	t.Parallel()
 	of := func(measure, name string, higher bool, runs map[string][]float64) result {

@@ -46,7 +46,7 @@ func (r *report) table(w io.Writer) error {
 	return err
 }
 
-// cell has the median, the lowest, the highest and the ratio.
+// cell has the median and the range of the runs, and the same of their ratios.
 func (f figure) cell(label string) string {
 	runs := f.Runs[label]
 	if len(runs) == 0 {
@@ -59,8 +59,8 @@ func (f figure) cell(label string) string {
 		return page.Decimal(v, 2)
 	}
 	text := fmt.Sprintf("%s (%s to %s)", write(measure.Median(runs)), write(slices.Min(runs)), write(slices.Max(runs)))
-	if ratio := f.ratio(label); label != "kelpie" && ratio > 0 {
-		text += fmt.Sprintf(" %.3gx", ratio)
+	if ratios := f.ratios(label); label != "kelpie" && len(ratios) > 0 {
+		text += fmt.Sprintf(" %.3gx (%.3g to %.3g)", measure.Median(ratios), slices.Min(ratios), slices.Max(ratios))
 	}
 	return text
 }
