@@ -76,6 +76,7 @@ func (s *Soak) round(ctx, running context.Context, n int) error {
 	r.await(job{path: "/v1/flows/flow-#", ends: queue.Completed})
 	r.look()
 	r.do("DELETE /v1/schedules/round-#", "")
+	r.awaitLastTicks()
 	close(stop)
 	if err := errors.Join(r.err, <-stopped); err != nil {
 		return err
@@ -153,6 +154,17 @@ func (r *round) await(j job) {
 			r.do("POST "+j.path+"/retry", "")
 		case r.err == nil && history.Sleep(r.ctx, 250*time.Millisecond) != nil:
 			r.err = fmt.Errorf("%s is still %s: %w", r.named(j.path), now.State, context.Cause(r.ctx))
+		}
+	}
+}
+
+// awaitLastTicks waits until the round's queue is empty. After a failover, several ticks come at once.
+func (r *round) awaitLastTicks() {
+	for r.err == nil {
+		if history.Sleep(r.ctx, time.Second) != nil {
+			r.err = fmt.Errorf("%s still has jobs: %w", r.named("queue-#"), context.Cause(r.ctx))
+		} else if q, err := r.Space.Queue(r.ctx, r.named("queue-#")); err == nil && q.Waiting+q.Delayed+q.Active == 0 {
+			return
 		}
 	}
 }
