@@ -14,26 +14,26 @@ import (
 func TestTheREADMEHasTheMeasuredFigures(t *testing.T) {
 	t.Parallel()
 	pages := strings.ReplaceAll(Read(t, "docs/figures.md").Text+Read(t, "docs/figures-peers.md").Text, "**", "")
-	// figure returns the number that stands in place of # in a pattern.
-	figure := func(pattern string) float64 {
-		m := regexp.MustCompile(strings.Replace(pattern, "#", `([\d.]+)`, 1)).FindStringSubmatch(pages)
+	// figure returns the range that stands in place of # in a pattern.
+	figure := func(pattern string) string {
+		m := regexp.MustCompile(strings.Replace(pattern, "#", `([\d.]+ to [\d.]+)`, 1)).FindStringSubmatch(pages)
 		if m == nil {
 			t.Fatalf("the pages of figures have nothing like %q", pattern)
 		}
-		return testkit.Must(strconv.ParseFloat(m[1], 64))
+		return m[1]
 	}
-	asynq := func(measure string) float64 { return figure("`" + measure + "` .* # × asynq") }
-	celery := func(row string) float64 { return figure(row + ` \|[^|]*\| # `) }
-	bullMQ := func(row string) float64 { return figure(row + ` \|.* # \|\n`) }
+	lastCell := func(row string) string { return figure(row + ` \|.* # \|\n`) }
+	asynq := func(measure string) string { return lastCell("`" + measure + "`") }
+	_, slowestRecovery, _ := strings.Cut(figure("ran again within # s"), " to ")
 
 	readme := Read(t, "README.md").Text
 	for _, want := range []string{
-		fmt.Sprintf("run again | within %g s", math.Ceil(figure(`ran again within \S+ to # s`))),
-		fmt.Sprintf("| %g to %g times as fast as asynq", asynq("drain-json-10"), asynq("drain-json")),
-		fmt.Sprintf("| %g times as fast as asynq with 50 callers, and %g times with one", asynq("enqueue"), asynq("enqueue-single")),
-		fmt.Sprintf("| %g times Celery and %g times BullMQ", celery("concurrency 10"), bullMQ("concurrency 10")),
-		fmt.Sprintf("from Node.js | %g times as fast", bullMQ("enqueue, one caller")),
-		fmt.Sprintf("arrives alone | %.1f times as much", figure(" # µs of CPU against")/figure("µs of CPU against # ")),
+		fmt.Sprintf("run again | within %g s", math.Ceil(testkit.Must(strconv.ParseFloat(slowestRecovery, 64)))),
+		fmt.Sprintf("| %s times as fast as asynq with 10 workers, and %s times with 100", asynq("drain-json-10"), asynq("drain-json")),
+		fmt.Sprintf("| %s times as fast as asynq with 50 callers, and %s times with one", asynq("enqueue"), asynq("enqueue-single")),
+		fmt.Sprintf("| %s times Celery and %s times BullMQ", figure(`concurrency 10 \|[^|]*\| # `), lastCell("concurrency 10")),
+		fmt.Sprintf("from Node.js | %s times as fast", lastCell("enqueue, one caller")),
+		fmt.Sprintf("arrives alone | %s times as much", figure(" # times as much CPU")),
 	} {
 		if !strings.Contains(readme, want) {
 			t.Errorf("by the pages of figures, README.md should say %q", want)
