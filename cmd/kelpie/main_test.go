@@ -9,10 +9,8 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"os/signal"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -77,10 +75,6 @@ func (c checked) Run() int {
 	os.Setenv("KELPIE_CONFIG", config.Off) // of this machine's node
 	redistest.SideBySide(4)                // most scripts wait for nodes
 
-	// Under nohup the nodes would inherit an ignored SIGHUP, and never reload.
-	if signal.Ignored(syscall.SIGHUP) {
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
-	}
 	code := c.m.Run()
 	if code == 0 {
 		if err := goleak.Find(); err != nil {

@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"os/signal"
 	"strings"
 	"syscall"
 	"testing"
@@ -58,7 +57,6 @@ func (p *nodeProcess) again(t *testing.T, args ...string) *nodeProcess {
 		t.Fatal(err)
 	}
 	n.stderr, n.log = stderr, bufio.NewScanner(stderr)
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // else a node ignores it where nohup started the tests
 	if err := n.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

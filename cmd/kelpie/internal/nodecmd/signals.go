@@ -49,7 +49,7 @@ const sameSignal = 100 * time.Millisecond
 // drainSignal handles the signals of a node.
 type drainSignal struct {
 	log      zerolog.Logger
-	terminal bool // stderr is a terminal
+	terminal bool // stderr is a terminal, and the node ends with it
 	drain    func()
 	reload   func() error // logs its errors itself; nil: there is no file
 	abort    *AbortSignal
@@ -60,14 +60,12 @@ type drainSignal struct {
 // closes a, and after it both have their default effect. SIGHUP calls reload, if not nil.
 func DrainOnSignal(parent context.Context, log zerolog.Logger, terminal bool, a *AbortSignal, reload func() error) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancel(parent)
+	nohup := signal.Ignored(syscall.SIGHUP)
 	s := &drainSignal{
-		log: log, terminal: terminal, drain: cancel, reload: reload, abort: a,
+		log: log, terminal: terminal && !nohup, drain: cancel, reload: reload, abort: a,
 		signals: make(chan os.Signal, 8),
 	}
-	signal.Notify(s.signals, os.Interrupt, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2)
-	if !signal.Ignored(syscall.SIGHUP) { // nohup
-		signal.Notify(s.signals, syscall.SIGHUP)
-	}
+	signal.Notify(s.signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
 	stop := cli.Background(s.follow)
 	return ctx, func() {
 		signal.Stop(s.signals)

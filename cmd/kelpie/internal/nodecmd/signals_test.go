@@ -2,8 +2,12 @@ package nodecmd
 
 import (
 	"os"
+	"os/signal"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/rs/zerolog"
 )
 
 func TestWhichSignalsEndANode(t *testing.T) {
@@ -24,5 +28,28 @@ func TestWhichSignalsEndANode(t *testing.T) {
 				t.Errorf("%v", got)
 			}
 		})
+	}
+}
+
+func TestUnderNohupSIGHUPReloadsAndEndsNothing(t *testing.T) {
+	defer signal.Reset(syscall.SIGHUP)
+	for _, terminal := range []bool{false, true} {
+		signal.Ignore(syscall.SIGHUP)
+		reloaded := make(chan struct{})
+		ctx, release := DrainOnSignal(t.Context(), zerolog.Nop(), terminal, NewAbortSignal(), func() error {
+			close(reloaded)
+			return nil
+		})
+		if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-reloaded:
+		case <-ctx.Done():
+			t.Errorf("terminal %v: the node drains", terminal)
+		case <-time.After(10 * time.Second):
+			t.Errorf("terminal %v: the node has not reloaded", terminal)
+		}
+		release()
 	}
 }
