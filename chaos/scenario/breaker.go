@@ -52,8 +52,8 @@ func oneFails(p *planner, d time.Duration) {
 	p.cursor += p.between(sec, 1500*ms)
 	end := p.cursor + 2*d + 6*sec
 	p.add(history.Fault{Kind: "fail-handlers", Aim: "random", For: d})
-	for range 2 {
-		p.cursor += p.between(2*sec, 3*sec)
+	for range 4 { // if each ended the pause, the node would claim far more jobs than the judge allows
+		p.cursor += p.between(1200*ms, 1500*ms)
 		p.add(history.Fault{Kind: "reload", Aim: "all"})
 	}
 	p.cursor = end
