@@ -95,7 +95,8 @@ part_race() {
 	local code=0 scripts='^./(queue|internal/flows|sweeper)'
 	need_programs
 	RACE=1 go_test -p 2 -short $(packages_of slow | grep -E "$scripts") || code=1
-	RACE=1 KELPIE_TEST_SEEDS=30 go_test -p 2 -skip "$searches" $(packages_of slow | grep -vE "$scripts") && return "$code"
+	RACE=1 KELPIE_TEST_SEEDS=30 go_test -p 2 -skip "$searches" $(packages_of slow | grep -vE "$scripts|^./node$") || code=1
+	RACE=1 KELPIE_TEST_SEEDS=30 go_test -skip "$searches" ./node && return "$code" # it needs both cores
 }
 # the tests of the Lua scripts and a short chaos run on Redis 8
 part_redis8() { make test-engines ARGS=redis-8; }

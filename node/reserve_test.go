@@ -16,7 +16,9 @@ import (
 // startSentinels starts three servers and three Sentinels for a slow test.
 func startSentinels(t *testing.T, name string) *redisserver.Sentinel {
 	testkit.Slow(t)
-	t.Parallel()
+	if !hasRaceDetector { // with it, tests of many nodes starve the process for longer than a lease
+		t.Parallel()
+	}
 	if os.Getenv("KELPIE_TEST_BACKEND") == "container" {
 		t.Skip("this machine has Redis in containers only")
 	}
@@ -56,7 +58,9 @@ func TestAFailoverThatOutlastsTheLeaseCancelsNoHandler(t *testing.T) {
 	setPriority := func(value string) {
 		for _, replica := range servers.Servers()[1:] {
 			rdb := redisserver.NewClient(replica.Addr(), "")
-			testkit.Check(t, rdb.ConfigSet(t.Context(), "replica-priority", value).Err())
+			eventually(t, patience, "the priority is set", func() bool { // a failover closes all connections
+				return rdb.ConfigSet(t.Context(), "replica-priority", value).Err() == nil
+			})
 			testkit.Check(t, rdb.Close())
 		}
 	}
