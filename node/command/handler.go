@@ -153,12 +153,11 @@ func (h *Handler) Run(ctx context.Context, job *queue.Job[[]byte]) error {
 		return err
 	}
 	ctx, span := h.startSpan(ctx)
-	p, err := h.start(job, slices.Concat(h.environment(ctx, job.Info, files), flowEnv, savedEnv))
+	p, cause, err := h.execute(running, job, slices.Concat(h.environment(ctx, job.Info, files), flowEnv, savedEnv))
 	if err != nil {
 		endSpan(span, nil, err)
 		return fmt.Errorf("cannot start %s: %w", filepath.Base(h.path), err)
 	}
-	cause := p.await(running, h.grace)
 	if errors.Is(p.readErr, os.ErrDeadlineExceeded) {
 		h.log.Warn().Str("job", job.ID).Str("program", h.path).Msg("a detached child process still holds the output pipe; output truncated")
 	}

@@ -9,6 +9,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
+	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -214,4 +216,44 @@ func TestOrphansAreBuried(t *testing.T) {
 	if err := node.Wait(); err != nil || out.String() != "<nil> exit status 9\n" {
 		t.Errorf("%q, %v: want every orphan buried, and nobody's child taken from it", out, err)
 	}
+}
+
+func TestSignalsForTheGroupOfTheNodeHarmNoProgramThatStarts(t *testing.T) {
+	runs := filepath.Join(t.TempDir(), "runs")
+	cmd, out := self(t, "signalled", "printf x >>"+runs)
+	if err := cmd.Wait(); err != nil || out.String() != "" {
+		t.Errorf("exit: %v; errors of jobs: %s", err, out)
+	}
+	if got := len(read(t, runs)); got != signalledJobs {
+		t.Errorf("%d runs, want %d", got, signalledJobs)
+	}
+}
+
+func TestAProgramThatEndsByASignalIsNotStartedAgain(t *testing.T) {
+	runs := filepath.Join(t.TempDir(), "runs")
+	h, _ := shell(t, "printf x >>"+runs+"; kill -TERM $$")
+	if err := run(t, h, ""); err == nil || read(t, runs) != "x" {
+		t.Errorf("error %v after the runs %q, want an error after one run", err, read(t, runs))
+	}
+}
+
+const signalledJobs = 200
+
+func init() { roles["signalled"] = signalled }
+
+// signalled is a node whose own process group gets SIGHUP all the time. It prints the errors of its jobs.
+func signalled(script string) int {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	go func() {
+		for range time.Tick(time.Millisecond) {
+			_ = syscall.Kill(-os.Getpid(), syscall.SIGHUP)
+		}
+	}()
+	h := testkit.Must(New(Options{Program: "sh", Args: []string{"-c", script}}))
+	for range signalledJobs {
+		if err := h.Run(context.Background(), job("")); err != nil {
+			fmt.Println(err)
+		}
+	}
+	return 0
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -40,6 +41,30 @@ type process struct {
 	killed bool // it was reaped, so the PID may belong to another process by now
 
 	leftChildren bool // they ran on after its exit, and were killed
+	neverRan     bool // it ended between fork and exec
+}
+
+// execute runs the program to its end. cause is that of await, and err says that it could not start.
+//
+// For a moment after the fork, a child is still in the process group of the node. A signal for that
+// group, such as Ctrl-C, then kills it before the program has begun. Such a child is started again.
+func (h *Handler) execute(ctx context.Context, job *queue.Job[[]byte], env []string) (p *process, cause, err error) {
+	for {
+		if p, err = h.start(job, env); err != nil {
+			return nil, nil, err
+		}
+		if cause = p.await(ctx, h.grace); cause != nil || !p.gotSignalOfNode() {
+			return p, cause, nil
+		}
+	}
+}
+
+func (p *process) gotSignalOfNode() bool {
+	if !p.neverRan || p.cmd.ProcessState == nil {
+		return false
+	}
+	status, _ := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
+	return slices.Contains([]syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM}, status.Signal())
 }
 
 func (h *Handler) start(job *queue.Job[[]byte], env []string) (*process, error) {
@@ -98,6 +123,7 @@ func (p *process) run(started chan<- error) {
 		p.reapAndKillGroup()
 		return
 	}
+	p.neverRan = endedBeforeExec(p.cmd.Process.Pid)
 	// The rest of the group gets the grace period too. A shell exits at once on SIGTERM,
 	// while its child may still clean up. That child keeps the output open.
 	if p.stopping.Load() {

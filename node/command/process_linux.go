@@ -31,6 +31,13 @@ func awaitExit(pid int) bool {
 	}
 }
 
+// endedBeforeExec reports that a child, which has ended and is not reaped yet, never became the program.
+func endedBeforeExec(pid int) bool {
+	const forkNoExec = 0x40 // PF_FORKNOEXEC of the kernel
+	p, found := readProcess(pid)
+	return found && p.isZombie && p.parent == strconv.Itoa(os.Getpid()) && p.flags&forkNoExec != 0
+}
+
 // closeInherited sets close-on-exec on the descriptors above 2 that this process
 // inherited. Go sets it on its own ones. It has no effect before Linux 5.11.
 var closeInherited = sync.OnceFunc(func() {
@@ -94,6 +101,7 @@ type processInfo struct {
 	pid           int
 	parent, group string
 	isZombie      bool
+	flags         uint64
 }
 
 func allProcesses() (all []processInfo) {
@@ -103,15 +111,20 @@ func allProcesses() (all []processInfo) {
 		if err != nil {
 			continue
 		}
-		stat, err := os.ReadFile("/proc/" + entry.Name() + "/stat")
-		if err != nil {
-			continue // gone
-		}
-		// "pid (name) state parent group ...", and the name may hold anything
-		fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-		if len(fields) > 2 {
-			all = append(all, processInfo{pid, string(fields[1]), string(fields[2]), string(fields[0]) == "Z"})
+		if p, found := readProcess(pid); found {
+			all = append(all, p)
 		}
 	}
 	return all
+}
+
+func readProcess(pid int) (p processInfo, found bool) {
+	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	// "pid (name) state parent group session tty tpgid flags ...", and the name may hold anything
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	if err != nil || len(fields) < 7 {
+		return p, false
+	}
+	flags, _ := strconv.ParseUint(string(fields[6]), 10, 64)
+	return processInfo{pid, string(fields[1]), string(fields[2]), string(fields[0]) == "Z", flags}, true
 }

@@ -13,6 +13,9 @@ func attributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: tru
 // awaitExit has no portable form.
 func awaitExit(int) bool { return false }
 
+// endedBeforeExec has no portable form.
+func endedBeforeExec(int) bool { return false }
+
 // hasLiveMember has no portable form, so zombies count too.
 func hasLiveMember(int) bool { return true }
 
