@@ -295,6 +295,7 @@ func (s *session) info() []byte {
 		App: app.name, Revision: app.revision, ScheduleSet: app.set.ID, Limits: app.limits, Pulled: pulled, HeartbeatMS: n.cfg.Heartbeat.Milliseconds(),
 		QueueMax: queueMax, KindMax: kindMax, SchedulesSince: app.since, Leased: leased, Outboxes: n.outboxes(),
 		Breakers: n.breakers.Report(), BreakerModes: n.breakerModes.Load().texts(), LongJobs: n.breakers.LongJobs(), Passing: s.fleet.Passing(time.Now()),
+		NeverCompleted: n.breakers.NeverCompleted(),
 	})
 	return b
 }

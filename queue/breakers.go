@@ -23,6 +23,17 @@ type BreakerInfo struct {
 	Crashed  bool      `json:"crashed,omitempty"`
 }
 
+// NeverCompletedInfo describes a kind that a node or pull worker has just failed, and has not completed
+// since it started. That is the first sign of a bad release, so a rollout waits for it to end.
+type NeverCompletedInfo struct {
+	Kind   string `json:"kind"`
+	Worker string `json:"worker,omitempty"` // as in BreakerInfo
+	Queue  string `json:"queue"`            // of the last job
+
+	// OthersDoBetter says that it has failed at least 10 attempts, while another one has completed a new job.
+	OthersDoBetter bool `json:"others_do_better"`
+}
+
 // LongJobsInfo describes jobs that run far longer on one node or pull worker than the others need.
 type LongJobsInfo struct {
 	Kind       string    `json:"kind"`

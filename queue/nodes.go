@@ -72,6 +72,10 @@ type NodeInfo struct {
 	// workers. Older releases do not report it.
 	LongJobs []LongJobsInfo `json:"long_jobs,omitempty"`
 
+	// NeverCompleted lists up to 20 kinds that the node, or one of its pull workers, has only failed so far.
+	// It leaves out those that fail everywhere. Older releases do not report it.
+	NeverCompleted []NeverCompletedInfo `json:"never_completed,omitempty"`
+
 	// Passing identifies the requests that the node repeats to find jobs behind kinds that it may not
 	// take. Nodes with the same value take turns. Older releases do not report it.
 	Passing []string `json:"passing,omitempty"`

@@ -33,6 +33,8 @@ type Node struct {
 
 	Breakers []Breaker  `json:"breakers,omitempty" doc:"The kinds of which the node, or one of its pull workers, has failed many jobs in a row."`
 	LongJobs []LongJobs `json:"long_jobs,omitempty" doc:"The kinds whose jobs run far longer there than on other nodes or workers."`
+
+	NeverCompleted []NeverCompleted `json:"never_completed,omitempty" doc:"The kinds that have just failed there and have not completed there since the start, unless they fail everywhere."`
 }
 
 // NodeOf returns the JSON of a node.
@@ -43,7 +45,7 @@ func NodeOf(n queue.NodeInfo) Node {
 		Kinds:  append([]string{}, n.Kinds...),
 		Active: n.Active, Leased: n.Leased, Workers: n.Workers, Draining: n.Draining, Sweeper: n.Sweeper, Epoch: n.Epoch,
 		HeartbeatAgeMS: n.HeartbeatAge.Milliseconds(), Gossip: append([]string{}, n.Members...), Breakers: Map(n.Breakers, breakerOf),
-		LongJobs: Map(n.LongJobs, longJobsOf),
+		LongJobs: Map(n.LongJobs, longJobsOf), NeverCompleted: Map(n.NeverCompleted, neverCompletedOf),
 	}
 }
 

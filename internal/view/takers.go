@@ -24,6 +24,16 @@ func breakerOf(b queue.BreakerInfo) Breaker {
 	return Breaker{b.Kind, b.Queue, b.Error, Time(b.Since), Time(b.FailedAt), b.Open, b.CompletedElsewhere, b.Worker}
 }
 
+// NeverCompleted is the JSON of a kind that has only failed so far.
+type NeverCompleted struct {
+	Kind           string `json:"kind"`
+	Worker         string `json:"worker,omitempty" doc:"The pull worker that fails. Without it the handler of the node fails."`
+	Queue          string `json:"queue"`
+	OthersDoBetter bool   `json:"others_do_better" doc:"It has failed many jobs, while another node or worker has completed a new one."`
+}
+
+func neverCompletedOf(k queue.NeverCompletedInfo) NeverCompleted { return NeverCompleted(k) }
+
 // LongJobs is the JSON of jobs that seem to hang.
 type LongJobs struct {
 	Kind       string `json:"kind"`

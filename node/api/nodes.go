@@ -66,6 +66,7 @@ func (c *call) visibleNodes(l nodeList) nodeList {
 		}
 		n.Breakers = slices.DeleteFunc(slices.Clone(n.Breakers), func(b view.Breaker) bool { return c.hidden(b.Queue) })
 		n.LongJobs = slices.DeleteFunc(slices.Clone(n.LongJobs), func(l view.LongJobs) bool { return c.hidden(l.Queue) })
+		n.NeverCompleted = slices.DeleteFunc(slices.Clone(n.NeverCompleted), func(k view.NeverCompleted) bool { return c.hidden(k.Queue) })
 		return n
 	}
 	return nodeList{view.Map(l.Nodes, visible), view.Map(l.Lost, visible)}

@@ -64,11 +64,16 @@ func (s *Set) dueQueues(kind string) map[string]bool {
 	for b := range s.watched[kind] {
 		for name, v := range b.verdicts {
 			if b.isOutdated(v) || time.Since(v.askedAt) >= every {
-				due[name] = due[name] || b.row.Since != 0 && b.row.Overtaken == 0
+				due[name] = due[name] || b.needsRuns()
 			}
 		}
 	}
 	return due
+}
+
+// needsRuns reports that the completions of others can change what is reported about the taker.
+func (b *breaker) needsRuns() bool {
+	return b.row.Since != 0 && b.row.Overtaken == 0 || b.goodStart == 0 && b.row.Points >= blame.DoubtfulFrom
 }
 
 func (s *Set) readField(ctx context.Context, name, kind string, nodes []queue.NodeInfo, rows store.Rows, needsRuns bool) (field, error) {
@@ -169,6 +174,7 @@ func (s *Set) judge(b *breaker, fields map[string]field) {
 			}
 			v.Verdict = blame.Compare(now, slices.Collect(maps.Values(others)), s.modeOf(b.kind) == All)
 			v.isKnown, v.askedAt, v.hasFailed = true, time.Now(), false
+			v.newestStart = f.newestStart
 			newestStart, hasChanged = max(newestStart, f.newestStart), hasChanged || v.IsBehind(&b.row) != before.IsBehind(&b.row)
 		}
 		isBehind = isBehind || v.isKnown && v.IsBehind(&b.row)

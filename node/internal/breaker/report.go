@@ -62,6 +62,35 @@ func (b *breaker) hasGone(v *verdict) bool {
 	return b.worker != "" && !v.isPresent && time.Since(b.seenAt) > restartWithin
 }
 
+// neverCompletedFor is how long a rollout waits for the next result, on top of twice the time of the last miss.
+const neverCompletedFor blame.Millis = 30_000
+
+// NeverCompleted describes the takers that have only missed since they started. Unlike Report it begins
+// with the first miss, and a single good taker is enough to compare with.
+func (s *Set) NeverCompleted() (infos []queue.NeverCompletedInfo) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, some := range s.watched {
+		for b := range some {
+			if b.goodStart != 0 || b.row.Points == 0 || s.now()-b.row.MissedAt > neverCompletedFor+2*b.row.Took {
+				continue
+			}
+			info := queue.NeverCompletedInfo{Kind: b.kind, Worker: b.worker, Queue: b.row.Queue}
+			if v := b.verdicts[b.row.Queue]; v != nil && v.isKnown && b.row.Points >= blame.DoubtfulFrom {
+				if v.Good == 0 || b.hasGone(v) {
+					continue
+				}
+				info.OthersDoBetter = v.newestStart > b.row.Began
+			}
+			infos = append(infos, info)
+		}
+	}
+	slices.SortFunc(infos, func(a, b queue.NeverCompletedInfo) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Worker, b.Worker))
+	})
+	return infos[:min(len(infos), maxReported)]
+}
+
 // LongJobs describes the takers that seem to hang.
 func (s *Set) LongJobs() (infos []queue.LongJobsInfo) {
 	s.mu.Lock()

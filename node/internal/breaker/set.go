@@ -106,6 +106,8 @@ type verdict struct {
 	askedAt   time.Time
 	hasFailed bool // the last call
 	neededAt  time.Time
+
+	newestStart blame.Millis // of a completed job in the queue; read only if needsRuns
 }
 
 type probe struct {
@@ -310,7 +312,7 @@ func (s *Set) noteChange(b *breaker) {
 		s.env.Log.Warn().Str("kind", b.kind).Str("worker", b.worker).Str("error", b.row.Error).Int("failures", b.row.Points).
 			Msg("circuit breaker opened: jobs of this kind pause until one completes")
 	} else if !isOpen && b.wasOpen {
-		s.env.Log.Info().Str("kind", b.kind).Str("worker", b.worker).Msg("circuit breaker closed")
+		s.env.Log.Info().Str("kind", b.kind).Str("worker", b.worker).Int("failures", b.row.Points).Msg("circuit breaker closed")
 	}
 	b.wasOpen = isOpen
 }

@@ -86,6 +86,8 @@ most), lost (true only with --lost)}. leased is the part of active that pull wor
 if there is any. breakers is there if the node or one of its pull workers has failed many jobs
 of a kind in a row: {kind, queue, error, since, failed_at, open, completed_elsewhere, worker}.
 long_jobs is there if jobs seem to hang: {kind, queue, jobs, since, holds_limit, worker}.
+never_completed is there if a kind has just failed and has not completed since the node or worker
+started, unless it fails everywhere: {kind, queue, others_do_better, worker}.
 
 ROLE says "failing KIND" if others complete that kind, "pausing KIND" if that is not known, and
 "long KIND" if its jobs run far longer than elsewhere. A pull worker follows in brackets.
