@@ -11,10 +11,11 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // virtualNet is a network in memory. In a bubble of synctest it runs on the bubble's
@@ -248,7 +249,7 @@ func within(t *testing.T, limit time.Duration, what string, cond func() bool) ti
 // behind the time to end.
 func bubble(t *testing.T, f func(*testing.T, *virtualNet)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(5 * time.Minute) }) // after the nodes have stopped
 		f(t, newEther(t))
 	})

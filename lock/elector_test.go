@@ -133,7 +133,7 @@ func TestACandidateTriesSoonAfterHeldTurnsFalse(t *testing.T) {
 // C148: the leader is paused for longer than the lock lasts, and another one takes over.
 // When the old one continues, Valid returns false at once.
 func TestAPausedLeaderKnowsThatItsTermIsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		// A pause stops the timers of a process too: this tenure has none yet.
 		one := newTenure(nil, time.Now(), 2*time.Second)
 		<-time.After(2*time.Second - 1)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/pull"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -158,7 +159,7 @@ func TestABadErrorHookLosesNoResult(t *testing.T) {
 }
 
 func TestABlockedErrorHookHasBoundsInMemoryAndTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		log, payload := &logBook{}, make([]byte, 1<<20-hookCallSize)
 		var calls atomic.Int64
 		n, err := New(Config{Redis: "redis://unused", Log: zerolog.New(log), OnError: func(ctx context.Context, _ FailedAttempt) {

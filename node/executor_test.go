@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -39,7 +40,7 @@ func TestAnAttemptEndsAtItsTimeoutAndSaysWhy(t *testing.T) {
 		"a long one gets it from the monitor in time": time.Hour,
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				var r attempts
 				began := time.Now()
 				a := newAttempt(t.Context(), &queue.Claim{Info: queue.Info{Timeout: timeout}}, nil, began)
@@ -72,7 +73,7 @@ func TestAnAttemptEndsAtItsTimeoutAndSaysWhy(t *testing.T) {
 
 func TestAnAttemptKeepsTheFirstCauseOfItsEnd(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var r attempts
 		began := time.Now()
 		a := newAttempt(t.Context(), &queue.Claim{Info: queue.Info{Timeout: time.Second}}, nil, began)
@@ -100,7 +101,7 @@ func TestTheLoopWaitsUntilItsHandlersHaveBegun(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := newStartBarrier()
 				for range 2 { // what is left of the first time does no harm
 					began := time.Now()

@@ -153,7 +153,7 @@ var fleetCosts = map[string]struct {
 // longMeasurement marks a test that only counts or times what other tests run with the race detector.
 func longMeasurement(t *testing.T) {
 	testkit.Slow(t)
-	if hasRaceDetector {
+	if testkit.HasRaceDetector {
 		testkit.NotApplicable(t, "the race detector would make it take minutes")
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -82,7 +81,7 @@ const allTaken = "all slots are taken, jobs wait and none was claimed"
 // hanging enqueues 20 jobs whose handlers return when release is closed, of which the
 // queue lets so many run, and a node with some workers.
 func hanging(t *testing.T, workers, limit int, during func(r *run, n *started, log *lines, release chan struct{})) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		w := newWorld(&plan{seed: 92}, plant{})
 		w.calm = true
 		a, log, release := w.actor("n1"), &lines{}, make(chan struct{})
@@ -176,7 +175,7 @@ func TestSlotsThatALimitKeepsFreeAreNotTaken(t *testing.T) {
 
 func TestLogLinesAreWrittenOftenAtFirstThenRarely(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		c, said := newLogLimiter(), map[string]int{}
 		say := func(cause string) { c.Do(cause, func() { said[cause]++ }) }
 		var at []time.Duration

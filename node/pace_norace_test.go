@@ -4,9 +4,8 @@ package node
 
 // Of a plain test run.
 const (
-	defaultSeeds    = 300
-	plantsTested    = 8
-	manyQueues      = 1000
-	hasRaceDetector = false
-	sideBySide      = 16
+	defaultSeeds = 300
+	plantsTested = 8
+	manyQueues   = 1000
+	sideBySide   = 16
 )

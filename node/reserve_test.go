@@ -16,9 +16,7 @@ import (
 // startSentinels starts three servers and three Sentinels for a slow test.
 func startSentinels(t *testing.T, name string) *redisserver.Sentinel {
 	testkit.Slow(t)
-	if !hasRaceDetector { // with it, tests of many nodes starve the process for longer than a lease
-		t.Parallel()
-	}
+	t.Parallel()
 	if os.Getenv("KELPIE_TEST_BACKEND") == "container" {
 		t.Skip("this machine has Redis in containers only")
 	}

@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -68,7 +68,7 @@ type seedReport struct {
 // simulate lives one seed in a bubble.
 func simulate(t *testing.T, seed uint64, bad plant) (out seedReport) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		p := newPlan(seed, bad.rough)
 		r := &run{
 			world: newWorld(p, bad), places: make([]*process, p.nodes), begun: make([]int, len(p.tasks)),

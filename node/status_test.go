@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -156,7 +155,7 @@ func TestNoLoopIsStuckWithoutRedis(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := startInBubble(t, "")
 				way := away(b)
 				b.way.Store(&way)
@@ -189,7 +188,7 @@ func TestALoopThatStandsStillIsNamed(t *testing.T) {
 	} {
 		t.Run(given, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				b := startInBubble(t, given)
 				pass(stalledAfter - 2*time.Second)
 				if s := b.Status(); s.Stuck != "" {
@@ -208,7 +207,7 @@ func TestALoopThatStandsStillIsNamed(t *testing.T) {
 // Handlers that hang take their slots, and a restart would spend their attempts. Case C195.
 func TestHandlersThatHangAreNoStuckLoop(t *testing.T) {
 	testkit.Slow(t)
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		b := startInBubble(t, "")
 		rdb, client := (&run{world: b.world}).client(t, b.world.actor("client"))
 		for range 12 {

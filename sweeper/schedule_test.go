@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestScheduleTake(t *testing.T) {
@@ -81,7 +82,7 @@ func TestNextWakeSleep(t *testing.T) {
 		"before a check, both end it":   {rest: nextWake{7 * ms, false}, wake: 3 * ms, ends: 2 * ms, want: 2 * ms},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				wake := make(chan struct{}, 1)

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestAims(t *testing.T) {
@@ -78,7 +78,7 @@ func TestAims(t *testing.T) {
 		"one network has no cables":        {history.Fault{Kind: "unplug"}, func(_ *farm, w *fault.World) { w.Cables = nil }, nil, "it needs a network namespace"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f, w := newFarm(3)
 				if tt.prepare != nil {
 					tt.prepare(f, w)
@@ -112,7 +112,7 @@ func TestTheDrawChoosesWhom(t *testing.T) {
 	for draw := range uint64(20) {
 		var once []string
 		for range 2 {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f, w := newFarm(3)
 				if err := fault.Inject(t.Context(), w, history.Fault{Kind: "kill", Aim: "random", Draw: draw}); err != nil {
 					t.Error(err)
@@ -132,7 +132,7 @@ func TestTheDrawChoosesWhom(t *testing.T) {
 
 func TestAllButOneSparesOne(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f, w := newFarm(4)
 		if err := fault.Inject(t.Context(), w, history.Fault{Kind: "kill", Aim: "others"}); err != nil {
 			t.Error(err)
@@ -153,7 +153,7 @@ func TestAimsWhileRedisIsAway(t *testing.T) {
 	t.Parallel()
 	for aim, want := range map[string]string{"random": "n1-1", "holder": "", "sweeper": ""} {
 		t.Run(aim, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f, w := newFarm(1)
 				f.holds["n1-1"] = []string{"mail/a"}
 				f.onLine = func(s history.FaultEvent) {

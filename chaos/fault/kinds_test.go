@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // whole is how a fault with one target goes.
@@ -78,7 +78,7 @@ func TestEachKindHitsHealsAndLooksAtTheHealth(t *testing.T) {
 			continue
 		}
 		t.Run(k.Name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f, w := newFarm(3)
 				tt.fault.Kind, tt.fault.N = k.Name, 7
 				if err := fault.Inject(t.Context(), w, tt.fault); err != nil {
@@ -103,7 +103,7 @@ func TestEachKindHitsHealsAndLooksAtTheHealth(t *testing.T) {
 
 func TestACrashLoopKillsOnlyAProcessThatHoldsAJob(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f, w := newFarm(3)
 		f.holds[f.nodes["n1"].session()] = []string{"orders/x"}
 		if err := fault.Inject(t.Context(), w, history.Fault{Kind: "crash-loop", Aim: "sweeper", For: time.Minute}); err != nil {
@@ -123,7 +123,7 @@ func TestHealingHappensWhenTheContextEnds(t *testing.T) {
 	for name, tt := range deeds {
 		for _, phase := range []string{history.Begin, history.Hit, history.Heal} {
 			t.Run(name+" in "+phase, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				testkit.Bubble(t, func(t *testing.T) {
 					f, w := newFarm(3)
 					ctx, cancel := context.WithCancel(t.Context())
 					defer cancel()

@@ -8,16 +8,16 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/fault"
 	"github.com/kelpiehq/kelpie/chaos/history"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestAKillTellsWhatTheSessionHeldAfterIt(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f, w := newFarm(2)
 		f.holds["n1-1"] = []string{"mail/b", "orders/a", "mail/b", "other/x"}
 		before := history.Now()
@@ -44,7 +44,7 @@ func TestAStormNamesTheSessionOfEachProcess(t *testing.T) {
 	t.Parallel()
 	sessions := map[string]bool{}
 	for draw := range uint64(5) {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			f, w := newFarm(2)
 			if err := fault.Inject(t.Context(), w, history.Fault{Kind: "storm", Aim: "sweeper", Draw: draw}); err != nil {
 				t.Fatal(err)
@@ -80,7 +80,7 @@ func TestASetUpThatIsNotWellIsNotStruck(t *testing.T) {
 		"a node is frozen by somebody": {func(f *farm) { f.nodes["n2"].stopped = true }, "n2 sends no heartbeats"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f, w := newFarm(3)
 				tt.harm(f)
 				start := time.Now()
@@ -106,7 +106,7 @@ func TestASetUpThatIsNotWellIsNotStruck(t *testing.T) {
 
 func TestASetUpThatBecomesWellIsStruck(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f, w := newFarm(2)
 		f.nodes["n2"].since = time.Now().Add(3 * time.Second)
 		if err := fault.Inject(t.Context(), w, history.Fault{Kind: "kill", Aim: "sweeper"}); err != nil {
@@ -160,7 +160,7 @@ func TestWhatDoesNotComeBackIsNoHealth(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				f, w := newFarm(3)
 				tt.harm(f)
 				err := fault.Inject(t.Context(), w, tt.fault)
@@ -186,7 +186,7 @@ func TestFaultsAtOnceDoNotHealAgainstEachOther(t *testing.T) {
 	kinds := []string{"kill", "stop", "term", "storm", "rolling", "cut-redis", "slow", "no-replies", "cut", "cut-gossip", "gossip-loss",
 		"redis-kill", "redis-pause", "redis-full", "script-flush", "term-kill"}
 	for seed := range uint64(5) {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			f, w := newFarm(3)
 			var group sync.WaitGroup
 			for i, kind := range slices.Concat(kinds, kinds) {
@@ -215,7 +215,7 @@ func TestFaultsAtOnceDoNotHealAgainstEachOther(t *testing.T) {
 
 func TestTheSameNodeIsNotKilledTwiceAtOnce(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f, w := newFarm(1)
 		var group sync.WaitGroup
 		for n := range 2 {
@@ -237,7 +237,7 @@ func TestTheSameNodeIsNotKilledTwiceAtOnce(t *testing.T) {
 // nobody's news.
 func TestANodeMayBeKilledOverASlowWay(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f, w := newFarm(1)
 		var group sync.WaitGroup
 		for _, plan := range []history.Fault{{N: 1, Kind: "slow", Aim: "all", For: time.Minute}, {N: 2, Kind: "kill", Aim: "sweeper", For: 5 * time.Second}} {
@@ -257,7 +257,7 @@ func TestANodeMayBeKilledOverASlowWay(t *testing.T) {
 
 func TestWhatCannotBeDoneHereIsSkippedWithItsReason(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		f, w := newFarm(1)
 		w.Redis = noDisk{fakeStore{f}}
 		if err := fault.Inject(t.Context(), w, history.Fault{Kind: "redis-disk", For: time.Hour}); err != nil {

@@ -8,10 +8,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 const peersText = `"peers": {"10.0.0.1": "n1", "10.0.0.2": "n2", "10.0.0.2:9": "nine"}`
@@ -101,7 +102,7 @@ func TestPartsAreDrawnFromTheSeed(t *testing.T) {
 
 func TestAChangeIsObeyedWithinTwentyMilliseconds(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "links.json")
 		write(t, path, `{`+peersText+`}`)
 		var said bytes.Buffer

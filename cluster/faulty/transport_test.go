@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 // sockets note what reaches the network. What they dial is the other end of a
@@ -59,7 +61,7 @@ func (s *sockets) got() []string {
 
 // bubble runs f with a transport of n1 under these links, in virtual time.
 func bubble(t *testing.T, links string, f func(t *testing.T, r *Rules, tr memberlist.NodeAwareTransport, s *sockets)) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s := &sockets{begun: time.Now()}
 		r := rules(t, 1, links)
 		tr := r.Wrap(s)

@@ -4,14 +4,14 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/flows/rules"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestALargeFlowCollectsHintsAndDelaysNoOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		wake := make(chan struct{}, 1)
 		e := newEndReader(nil, wake)
 		expect := func(when string, want map[string]int, due ...string) {

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/kelpiehq/kelpie/chaos/redistest"
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -38,7 +38,7 @@ func TestAMonitorPollsOnlyWhileSomebodyLooks(t *testing.T) {
 	rdb := redistest.Client(t)
 	s := newSpace(t, rdb)
 	check(rdb.Close()) // each poll fails without I/O, so the fake clock can run
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var commands atomic.Int64
 		m := New(context.WithValue(t.Context(), counterKey{}, &commands), s.Client)
 		for _, pause := range []time.Duration{time.Minute, time.Minute, time.Hour} {
@@ -60,7 +60,7 @@ func TestAMonitorPollsOnlyWhileSomebodyLooks(t *testing.T) {
 
 func TestCachedValuesShareTheirCommands(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		m := &Monitor{ctx: t.Context()}
 		var commands atomic.Int64
 		var browsers sync.WaitGroup
@@ -87,7 +87,7 @@ func TestCachedValuesShareTheirCommands(t *testing.T) {
 
 func TestASlowReadKeepsTheLastValueAndAPanicIsAnError(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		m := &Monitor{ctx: t.Context()}
 		must(Cached(t.Context(), m, "k", func(context.Context, *queue.Client) (int, error) { return 7, nil }))
 		time.Sleep(time.Second)

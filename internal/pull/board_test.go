@@ -3,12 +3,13 @@ package pull
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestALeaseKeepsOnlyTheKindsOfItsWorker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var b Board
 		q := b.NewQueue("q", func() {})
 		wantAfter := func(d time.Duration, want string) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 )
 
 func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
@@ -21,7 +22,7 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 		"the rest waits in the poll that asks ahead":    {5, false, "[[0 3 4] [1 2]] 0"},
 		"a job that was claimed for a slot never waits": {5, true, "[[0] []] 4"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			var b Board
 			q, got := b.NewQueue("q", func() {}), make([][]int64, 2)
 			for i, r := range []Request{{Max: 4, Ahead: 3, Wait: time.Minute}, {Max: 2, Wait: time.Second}} {
@@ -50,7 +51,7 @@ func TestFreeSlotsAreFilledBeforeAJobGoesAhead(t *testing.T) {
 }
 
 func TestAskingAheadLeavesSlotsToOtherQueues(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var b Board
 		plain, limited := b.NewQueue("q", func() {}), b.NewQueue("q", func() {})
 		// ask sends a poll for both queues, which q answers with so many jobs. It returns how many q was asked for ahead.

@@ -16,12 +16,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 	"go.uber.org/goleak"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
@@ -151,7 +151,7 @@ func TestReceiverAcceptsASignatureOfANodeWithAWrongClock(t *testing.T) {
 		w.Header()["Date"] = nil
 		w.WriteHeader(503)
 	})
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		redis := queuetest.New(t, queuetest.Options{Now: func() time.Time { return right }}).Client()
 		if _, err := redis.Store().Now(t.Context()); err != nil {
 			t.Fatal(err)

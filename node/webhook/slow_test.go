@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/testkit"
@@ -101,7 +100,7 @@ func TestSlowReceiverIsGivenUpInTime(t *testing.T) {
 		"does not read the body":       {Options{}, Request{URL: plain, BodyText: strings.Repeat("x", 1<<20), TimeoutMS: 150}, "", "while sending the request"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testkit.Bubble(t, func(t *testing.T) {
 				h := handler(t, tt.o)
 				stall(t, h, tt.say)
 				givesUp(t, h, tt.r, tt.want, short)

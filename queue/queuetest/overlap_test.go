@@ -7,16 +7,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestOverlapFindsAHandlerThatLooksAndThenActs(t *testing.T) {
 	t.Parallel()
 	for want, option := range map[int64]Options{1: Twice, 2: Overlap} {
-		synctest.Test(t, func(t *testing.T) {
+		testkit.Bubble(t, func(t *testing.T) {
 			s := New(t, option)
 			buy(t, s, 1, queue.JobOptions{})
 			var credits atomic.Int64

@@ -6,12 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
 
 func TestAwaitGetsTheResultOfWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s, double, began := queuetest.New(t), queue.Define[int]("double", queue.JobOptions{Await: true}), time.Now()
 		id, err := double.Enqueue(t.Context(), s.Client(), 21)
 		if err != nil {

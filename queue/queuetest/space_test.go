@@ -7,12 +7,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -95,7 +95,7 @@ func TestAnUnconfirmedEnqueueIsStored(t *testing.T) {
 
 func TestInsideABubbleTimeMakesJobsDue(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s := New(t, Options{Now: time.Now})
 		enqueue(t, s, send, mail{To: "ann"}, queue.JobOptions{Delay: 90 * time.Minute, MaxAttempts: 2, Timeout: time.Hour})
 		time.Sleep(90*time.Minute - time.Millisecond)
@@ -115,7 +115,7 @@ func TestInsideABubbleTimeMakesJobsDue(t *testing.T) {
 
 func TestInsideABubbleTheClockCanAlsoStandStill(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		s := New(t)
 		enqueue(t, s, send, mail{}, queue.JobOptions{Delay: time.Second})
 		time.Sleep(time.Hour)

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 	"go.uber.org/goleak"
 
+	"github.com/kelpiehq/kelpie/internal/testkit"
 	"github.com/kelpiehq/kelpie/queue"
 	"github.com/kelpiehq/kelpie/queue/queuetest"
 )
@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // the time that it took and what was logged.
 func work(t *testing.T, kind queue.Kind[[]byte], payload string, attempts int) (all []queuetest.Outcome, took time.Duration, log string) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testkit.Bubble(t, func(t *testing.T) {
 		var b bytes.Buffer
 		s, space := samples{zerolog.New(&b)}, queuetest.New(t, queuetest.Options{Now: time.Now})
 		handlers := map[string]func(context.Context, *queue.Job[[]byte]) error{"echo": s.echo, "sleep": s.sleep, "fail": s.fail}

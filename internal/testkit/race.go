@@ -1,0 +1,6 @@
+//go:build race
+
+package testkit
+
+// HasRaceDetector reports that the tests were built with -race.
+const HasRaceDetector = true
