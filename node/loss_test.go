@@ -123,8 +123,11 @@ func TestALossOfAnyMasterIsAnnounced(t *testing.T) {
 	}
 }
 
+// This test runs alone. With the race detector its nodes need most of a core, and the calls of
+// other tests in this process would time out.
 func TestWithManyNodesOnlySomeKeepMarkersOnEachMaster(t *testing.T) {
-	h, masters := onThreeMasters(t)
+	testkit.Slow(t)
+	h, masters := startThreeMasters(t)
 	var nodes []*started
 	defer func() { // one after the other they take long to leave gossip
 		var stops sync.WaitGroup

@@ -11,10 +11,15 @@ import (
 	"github.com/kelpiehq/kelpie/queue"
 )
 
-// onThreeMasters starts a Redis Cluster. Its masters have queue b, queue c and the shared keys.
+// onThreeMasters is startThreeMasters for a slow test that runs in parallel.
 func onThreeMasters(t *testing.T) (*testCluster, []*redisserver.Server) {
 	testkit.Slow(t)
 	t.Parallel()
+	return startThreeMasters(t)
+}
+
+// startThreeMasters starts a Redis Cluster. Its masters have queue b, queue c and the shared keys.
+func startThreeMasters(t *testing.T) (*testCluster, []*redisserver.Server) {
 	c := redistest.Cluster(t, redisserver.ClusterOptions{Options: redisserver.Options{Fsync: "always"}})
 	return testClusterAt(t, c.URL(), "kelpie"), c.Servers()
 }
