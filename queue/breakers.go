@@ -30,7 +30,8 @@ type NeverCompletedInfo struct {
 	Worker string `json:"worker,omitempty"` // as in BreakerInfo
 	Queue  string `json:"queue"`            // of the last job
 
-	// OthersDoBetter says that it has failed at least 10 attempts, while another one has completed a new job.
+	// OthersDoBetter says that its failures count 10 or more, while another one has completed a new job.
+	// An error counts 1, and a timeout or crash 4.
 	OthersDoBetter bool `json:"others_do_better"`
 }
 

@@ -57,6 +57,7 @@ func TestManyKindsOfANodeAreOneProblem(t *testing.T) {
 	limited := judged(func(s *scene) {
 		fail(s)
 		s.node.LongJobs = []queue.LongJobsInfo{{Kind: "resize", Queue: "images"}}
+		s.node.NeverCompleted = []queue.NeverCompletedInfo{{Kind: "resize", Queue: "images"}}
 	}, store.Silence{}).For(mailViewer{})
 	for want, got := range map[string][]Problem{
 		"of the kinds resize, send,": judged(fail, store.Silence{}).Problems,

@@ -1,13 +1,16 @@
 package api_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
 	"testing"
 
 	"github.com/kelpiehq/kelpie/internal/access"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node"
+	"github.com/kelpiehq/kelpie/queue"
 )
 
 func TestAnUpgradeOpensNothing(t *testing.T) {
@@ -63,6 +66,21 @@ func TestATokenSeesAndChangesOnlyItsQueues(t *testing.T) {
 	mine.untilAnEndIn("mail")
 	mine.until("event: counts", "event: nodes").without("hidden")
 	theirs.until().without("mail", "counts")
+}
+
+func TestATokenSeesFailingKindsOnlyInItsQueues(t *testing.T) {
+	t.Parallel()
+	c := newSite(t).start("n1")
+	info := must(json.Marshal(queue.NodeInfo{
+		Name:           "n2",
+		Breakers:       []queue.BreakerInfo{{Kind: "hidden-a", Queue: "hidden"}, {Kind: "mail-a", Queue: "mail"}},
+		LongJobs:       []queue.LongJobsInfo{{Kind: "hidden-b", Queue: "hidden"}, {Kind: "mail-b", Queue: "mail"}},
+		NeverCompleted: []queue.NeverCompletedInfo{{Kind: "hidden-c", Queue: "hidden"}, {Kind: "mail-c", Queue: "mail"}},
+	}))
+	must(c.jobs.Store().Heartbeat(t.Context(), store.Heartbeat{Session: "n2-a", Info: info}))
+	c.until("GET /v1/nodes", `"n2"`)
+	c.as("mail").do("GET /v1/nodes", "").want(200, "mail-a", "mail-b", "mail-c").without("hidden")
+	c.do("GET /v1/nodes", "").want(200, "hidden-a", "hidden-b", "hidden-c")
 }
 
 func TestRolesHidePayloadsAndSessions(t *testing.T) {
