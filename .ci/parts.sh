@@ -85,6 +85,7 @@ part_demo() {
 # need_programs provides what the tests of the part slow start.
 need_programs() {
 	need ruby:ruby ip:iproute2 iptables:iptables
+	need_packages libfaketime
 	need_proxies
 	export KELPIE_TEST_NPM=1 KELPIE_TEST_PAYLOADS=$payloads
 }
