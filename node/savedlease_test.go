@@ -62,6 +62,18 @@ func TestPullNoResultUndoesTheResetOfCrashes(t *testing.T) {
 	}
 }
 
+func TestAnInterruptionNamesTheNodeThatLeasedTheJob(t *testing.T) {
+	t.Parallel()
+	h := newTestCluster(t)
+	a, b := h.gateway("vm-a"), h.gateway("vm-b")
+	id := h.enqueue("thumb", "1")
+	lease := pull.LeaseOf(a.lease(t, nil)[0])
+	testkit.Must(b.leases.Settle(t.Context(), []pull.Settlement{{Lease: lease, Release: true, Interrupted: true}}))
+	if got := h.job(id).Interruptions; len(got) != 1 || got[0].Node != "vm-a" {
+		t.Errorf("got %+v, want one on vm-a", got)
+	}
+}
+
 func TestDurableLeasesKeepTheResetOfCrashesAfterATakeover(t *testing.T) {
 	t.Parallel()
 	h := newTestCluster(t)

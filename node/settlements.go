@@ -129,8 +129,9 @@ func resultOf(node string, c *queue.Claim, s pull.Settlement, a *attempt, back t
 	c.SetSpan(s.Span)
 	c.HoldGroup(s.HoldGroup)
 	switch {
-	case s.Release && s.Interrupted:
-		return store.Stopped(c, node)
+	case s.Release && s.Interrupted: // a worker that leaves a draining node tells another one
+		_, leasedBy := store.SplitToken(c.Token())
+		return store.Stopped(c, store.NodeName(leasedBy))
 	case s.Release:
 		return c.Released()
 	case s.Crash != nil: // without a, the other jobs of the worker are not known, and one may be the cause
