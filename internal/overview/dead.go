@@ -53,7 +53,7 @@ type deadJob struct {
 
 type cause struct {
 	code, kind, text, example string
-	hasSaved                  bool // one of its jobs
+	hasSaved, hasStalled      bool // one of its jobs
 }
 
 type crash struct {
@@ -149,6 +149,7 @@ func (d *deadIndex) apply(r store.Reply) {
 			kind, hasSaved := strings.CutSuffix(details.Str(i), " +")
 			c = d.causeOf(kind, failures, byText)
 			c.hasSaved = c.hasSaved || hasSaved
+			c.hasStalled = c.hasStalled || len(failures) > 0 && failures[0].Reason == queue.ReasonStalled
 			if view.Crashed(failures, nil) != "" {
 				d.crashes[key] = crash{list.Str(i), failures}
 			}
@@ -202,7 +203,10 @@ func (r *reader) group(q *queueState) {
 		i, ok := index[job.cause]
 		if c := job.cause; !ok {
 			i, index[c], d.causes[c.code] = len(groups), len(groups), c
-			groups = append(groups, DeadGroup{DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at}, Example: c.example, hasSaved: c.hasSaved})
+			groups = append(groups, DeadGroup{
+				DeadGroup: queue.DeadGroup{Cause: c.code, Queue: q.Name, Kind: c.kind, Error: c.text, First: at},
+				Example:   c.example, hasSaved: c.hasSaved, hasStalled: c.hasStalled,
+			})
 		}
 		g := &groups[i]
 		if c, ok := crashes[job.deadKey]; ok {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +87,24 @@ func TestDeadGroupsFollowEveryChange(t *testing.T) {
 	s.wantGroups("with many causes")
 	check(rdb.Del(s.ctx, s.Store().Key("mail", "dead")).Err())
 	s.wantGroups("without jobs")
+}
+
+func TestOnlyAStalledJobWarnsThatItsWorkMayBeDone(t *testing.T) {
+	t.Parallel()
+	s := newSpace(t, redistest.Client(t))
+	s.kill("mail", 1, "refused")
+	s.enqueue(1, queue.JobOptions{Queue: "mail", MaxAttempts: 1})
+	claim := must(s.session.Fetch(s.ctx, "mail", store.Fetch{Want: 1})).Claims[0]
+	must(s.session.Fetch(s.ctx, "mail", store.Fetch{Settle: []*store.Result{claim.Interrupted("n1", queue.ErrSessionLost)}}))
+	dead := slices.DeleteFunc(must(Read(s.ctx, s.Client, patience)).Problems, func(p Problem) bool { return p.Rule != RuleDead })
+	if len(dead) != 2 {
+		t.Fatalf("got %+v, want two problems", dead)
+	}
+	for _, p := range dead {
+		if strings.Contains(p.Detail, "may still have done its work") != strings.Contains(p.Detail, "cut off") {
+			t.Errorf("got %q", p.Detail)
+		}
+	}
 }
 
 func TestADeadGroupSaysThatOtherJobsHaveCompleted(t *testing.T) {
@@ -184,7 +203,7 @@ func BenchmarkMostDeadGroups(b *testing.B) {
 	for i := range 1000 {
 		q := &queueState{dead: deadIndex{causes: map[string]*cause{}}}
 		for j := range maxGroups {
-			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j), fmt.Sprintf("%60d", i), false}})
+			q.dead.jobs = append(q.dead.jobs, deadJob{deadKey{ms: int64(i * j)}, &cause{fmt.Sprintf("%8d", j), "send", fmt.Sprintf("%60d", j), fmt.Sprintf("%60d", i), false, false}})
 		}
 		r.queues = append(r.queues, q)
 		r.group(q)

@@ -158,6 +158,9 @@ func (s *Snapshot) deadProblems(queues map[string]*Queue, silences map[string]st
 		} else if !g.WorksSince.IsZero() {
 			p.Detail += " Other jobs of this kind have completed since " + g.WorksSince.UTC().Format("15:04 MST") + "."
 		}
+		if g.hasStalled && g.Crashed == "" {
+			p.Detail += " The last attempt may still have done its work. Check that before a retry."
+		}
 		if g.hasSaved && !strings.Contains(g.Example, "does not fit its") { // that error has its own advice
 			p.Detail += " Progress was saved, and a retry goes on from the saved values. A long job may need more attempts."
 		}

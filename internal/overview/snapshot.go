@@ -94,6 +94,8 @@ type DeadGroup struct {
 
 	crashes  []crash // oldest first
 	hasSaved bool    // one of its jobs has saved a value
+
+	hasStalled bool // the last attempt of one of its jobs has an unknown outcome
 }
 
 // ErrorSentence quotes a real error of the group.

@@ -253,7 +253,8 @@ func newRetry(path, short string) *cobra.Command {
 		Use:   "retry (ID... | --file PATH | FILTER | --all)",
 		Short: short,
 		Long: `Move dead jobs back to waiting. They get all their attempts again, and keep their errors.
-A job in another state cannot be retried (exit 1).
+A job in another state cannot be retried (exit 1). A job that died with the reason "stalled"
+may still have done its work, so check that first.
 
 A job goes on with the values that it has saved, and with its signals. --from-start deletes
 both, so all its work is done again. That cannot be undone.
