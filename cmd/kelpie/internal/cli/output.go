@@ -234,11 +234,13 @@ func Clip(s string) string {
 // ShellQuote quotes a text for a shell if it is necessary.
 func ShellQuote(s string) string { return view.ShellQuote(s) }
 
-// RoughDuration is a duration in minutes, hours or days.
+// RoughDuration is a duration in seconds, minutes, hours or days.
 func RoughDuration(d time.Duration) string {
 	switch {
+	case d < time.Minute:
+		return fmt.Sprintf("%d s", max(1, int(d/time.Second)))
 	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", max(1, int(d.Round(time.Minute)/time.Minute)))
+		return fmt.Sprintf("%d min", int(d.Round(time.Minute)/time.Minute))
 	case d < 48*time.Hour:
 		return fmt.Sprintf("%d h", int(d.Round(time.Hour)/time.Hour))
 	}
