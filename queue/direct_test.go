@@ -46,14 +46,17 @@ func loneCaller(t *testing.T, rdb redis.UniversalClient, try directTry) *Client 
 	h := &onDirectTry{dialHook: func(next redis.DialHook) redis.DialHook { return next }}
 	rdb.AddHook(h)
 	c, err := New(rdb, Options{Prefix: senderID()})
-	for i := 0; i < 2 && err == nil; i++ {
-		_, err = c.Enqueue(t.Context(), Request{Kind: "k"})
-	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	c.running.Wait()
+	for range 2 {
+		c.sender(DefaultQueue).lone = false // after a direct try that timed out, the next job makes none
+		if _, err := c.Enqueue(t.Context(), Request{Kind: "k"}); err != nil {
+			t.Fatal(err)
+		}
+		c.running.Wait()
+	}
 	rdb.Del(t.Context(), c.store.Keys.List(DefaultQueue, []string{"jobs", "fifo", "wake"})...)
 	c.sender(DefaultQueue).lone = true // also on a slow machine
 	h.next.Store(&try)

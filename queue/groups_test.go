@@ -3,7 +3,6 @@ package queue
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -159,7 +158,7 @@ func TestASingleEnqueueWakesANodeBesideThrottledJobs(t *testing.T) {
 			t.Helper()
 			id := s.add(o)
 			reply, err := s.tap.last(t, "push").cmd.(interface{ Int() (int, error) }).Int()
-			if reply != 1 && !os.IsTimeout(err) { // a lone caller waits only briefly, and then repeats the call
+			if reply != 1 {
 				t.Fatalf("push answers %d, %v", reply, err)
 			}
 			s.tap.copies = nil

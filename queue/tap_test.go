@@ -81,11 +81,22 @@ func (p *tap) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 func (p *tap) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
+		if isPush(cmd) {
+			// A busy machine reaches directTimeout, and then this job and the next take the long
+			// path. The tests of that limit are in direct_test.go.
+			ctx = context.WithoutCancel(ctx)
+		}
 		p.change(cmd)
 		err := next(ctx, cmd)
 		p.tellTime(cmd)
 		return err
 	}
+}
+
+// isPush reports whether a command calls push.lua, by its hash or with its text.
+func isPush(cmd redis.Cmder) bool {
+	args := cmd.Args()
+	return strings.HasPrefix(cmd.Name(), "eval") && (args[1] == store.PushScript.Lua.Hash() || args[1] == store.PushScript.Text)
 }
 
 func (p *tap) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
