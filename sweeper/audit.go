@@ -116,19 +116,16 @@ func (a *auditor) checkCounts(ctx context.Context, queues []string) {
 		return
 	}
 	var unsound []string
-	failed := false
 	for _, s := range a.s.o.Space.Store().CheckCounts(ctx, queues) {
 		switch {
 		case s.Err != nil:
-			failed = true
-			a.s.record(ctx, "audit", s.Err)
+			a.s.recordIn(ctx, "audit", s.Queue, s.Err)
 			a.scheduleAudit(s.Queue)
 		case !s.Sound:
 			unsound = append(unsound, s.Queue)
+		default:
+			a.s.failures.clear("audit", s.Queue)
 		}
-	}
-	if !failed {
-		a.s.failures.clear("audit")
 	}
 	for _, q := range unsound {
 		a.repair(ctx, q)
@@ -140,7 +137,7 @@ func (a *auditor) repair(ctx context.Context, q string) {
 	if !a.isCurrent(ctx, auditing) {
 		return
 	}
-	err := a.callWithEpoch(ctx, "audit", func(epoch int64) error {
+	err := a.callWithEpoch(ctx, "audit", q, func(epoch int64) error {
 		r, err := a.s.o.Space.Store().Audit(ctx, q, epoch)
 		if r.Orphans+r.Strays > 0 { // also before an error
 			a.s.count.orphans.Add(int64(r.Orphans))
@@ -191,14 +188,12 @@ func (a *auditor) trimMany(ctx context.Context, queues []string) {
 		case fenced:
 			a.trimBatch(ctx, q) // makes a higher epoch
 		case errs[i] != nil:
-			a.s.record(ctx, "trim", errs[i])
+			a.s.recordIn(ctx, "trim", q, errs[i])
 			a.trimFailed(q)
 		default:
+			a.s.failures.clear("trim", q)
 			a.trimmed(q, got[i])
 		}
-	}
-	if errors.Join(errs...) == nil {
-		a.s.failures.clear("trim")
 	}
 }
 
@@ -207,7 +202,7 @@ func (a *auditor) trimBatch(ctx context.Context, q string) {
 		return
 	}
 	var got store.Trimmed
-	err := a.callWithEpoch(ctx, "trim", func(epoch int64) (err error) {
+	err := a.callWithEpoch(ctx, "trim", q, func(epoch int64) (err error) {
 		got, err = a.s.o.Space.Store().Trim(ctx, q, epoch, a.tasks[q].cursor)
 		return err
 	})

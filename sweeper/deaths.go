@@ -156,8 +156,8 @@ func (a *auditor) holders(ctx context.Context, queues []string) map[string][]str
 			return nil
 		}
 		for _, h := range a.s.o.Space.Store().Holders(ctx, batch) {
+			a.s.recordIn(ctx, "survey", h.Queue, h.Err)
 			if h.Err != nil {
-				a.s.record(ctx, "survey", h.Err)
 				a.tasks[h.Queue].surveyed = false
 				continue // the other queues do not wait for this one
 			}

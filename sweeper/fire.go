@@ -16,7 +16,7 @@ func (t *term) fire(ctx context.Context) {
 	for t.isCurrent(ctx, firing) {
 		wait := maxSleep
 		if version := t.scheduleVersion.Load(); version != nil && !s.Idle(*version) {
-			_ = t.callWithEpoch(ctx, "fire schedules", func(epoch int64) (err error) { // it logs the error
+			_ = t.callWithEpoch(ctx, "fire schedules", noQueue, func(epoch int64) (err error) { // it logs the error
 				wait, err = s.Step(ctx, epoch)
 				return err
 			})

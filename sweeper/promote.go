@@ -66,14 +66,12 @@ func (t *term) promoteAll(ctx context.Context, due []string) {
 
 // findDue returns the queues that have a due job, and plans the others.
 func (t *term) findDue(ctx context.Context, queues []string) (due []string) {
-	const step = "look for due jobs"
-	failed, sent := false, time.Now()
+	sent := time.Now()
 	for _, d := range t.s.o.Space.Store().NextDue(ctx, queues) {
 		t.markSwept(d.Err)
+		t.s.recordIn(ctx, "look for due jobs", d.Queue, d.Err)
 		switch {
 		case d.Err != nil:
-			failed = true
-			t.s.record(ctx, step, d.Err)
 			t.schedule.failed(d.Queue, time.Now(), false)
 		case d.In == 0:
 			due = append(due, d.Queue)
@@ -81,16 +79,13 @@ func (t *term) findDue(ctx context.Context, queues []string) (due []string) {
 			t.plan(d.Queue, d.In, 0, sent)
 		}
 	}
-	if !failed {
-		t.s.failures.clear(step)
-	}
 	return due
 }
 
 func (t *term) promoteBatch(ctx context.Context, q string) {
 	var p store.Promoted
 	var sent time.Time
-	err := t.callWithEpoch(ctx, "promote", func(epoch int64) (err error) {
+	err := t.callWithEpoch(ctx, "promote", q, func(epoch int64) (err error) {
 		sent = time.Now()
 		p, err = t.s.o.Space.Store().Promote(ctx, q, epoch)
 		return err

@@ -3,6 +3,7 @@ package sweeper
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -105,6 +106,7 @@ func TestAQueueThatCannotBeReadDoesNotBlockOthers(t *testing.T) {
 		w.must(w.client.Store().Register(w.ctx, "bad"))
 		w.must(w.rdb.Set(w.ctx, w.key("bad", "delayed"), "x", 0).Err())
 		id := w.enqueue("good", 1, queue.JobOptions{Delay: ms})[0]
+		w.pass(time.Second)
 		n := w.node("n1-a").start()
 		for !n.Stats().Sweeping {
 			w.pass(ms)
@@ -127,6 +129,26 @@ func TestAQueueThatCannotBeReadDoesNotBlockOthers(t *testing.T) {
 			t.Errorf("still failing: %s", s.Failing)
 		}
 	})
+}
+
+func TestWorkInAHealthyQueueDoesNotHideTheFailureOfAnother(t *testing.T) {
+	for step, key := range map[string]string{"look for due jobs": "delayed", "promote": "fifo", "survey": "holders", "audit": "fifo", "trim": "fifo"} {
+		t.Run(step, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, w *world) {
+				w.enqueue("bad", 1, queue.JobOptions{Delay: ms})
+				w.must(w.rdb.Set(w.ctx, w.key("bad", key), "x", 0).Err())
+				n := w.node("n1-a").start()
+				w.pass(time.Second)
+				for i := range 20 { // in five new queues, so that each step has work there
+					w.enqueue(fmt.Sprint("good", i/4), 1, queue.JobOptions{Delay: ms})
+					w.pass(330 * ms)
+					if got := n.Stats().Failing; !strings.Contains(got, step+": ") {
+						t.Fatalf("after %d jobs in healthy queues, this fails: %q", i+1, got)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestAPokeEndsTheWait(t *testing.T) {

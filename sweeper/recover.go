@@ -213,19 +213,19 @@ func (t *term) markAndList(ctx context.Context, session string, queues []string)
 func (t *term) heldBy(ctx context.Context, q, session string) (ids []string, err error) {
 	for id, err := range t.s.o.Space.Store().HeldBy(ctx, q, session) {
 		if err != nil {
-			t.s.record(ctx, "list held jobs", err)
+			t.s.recordIn(ctx, "list held jobs", q, err)
 			return nil, err
 		}
 		ids = append(ids, id)
 	}
-	t.s.failures.clear("list held jobs")
+	t.s.failures.clear("list held jobs", q)
 	return ids, nil
 }
 
 // takeOver returns the jobs that Options.TakeOver leaves to the sweeper.
 func (t *term) takeOver(ctx context.Context, q, session string, ids []string) ([]string, error) {
 	rest, err := t.s.o.TakeOver(ctx, q, ids)
-	if t.s.record(ctx, "take over leases", err); err != nil {
+	if t.s.recordIn(ctx, "take over leases", q, err); err != nil {
 		return nil, err
 	}
 	if len(rest) < len(ids) {
@@ -282,7 +282,7 @@ func (t *term) reclaim(ctx context.Context, q, session string, ids []string, cul
 	if !t.isCurrent(ctx, recovering) {
 		return got, context.Cause(ctx)
 	}
-	err = t.callWithEpoch(ctx, "reclaim", func(epoch int64) (err error) {
+	err = t.callWithEpoch(ctx, "reclaim", q, func(epoch int64) (err error) {
 		got, err = t.s.o.Space.Store().ReclaimBlaming(ctx, culprit, q, epoch, session, store.NodeName(session), ids)
 		return err
 	})

@@ -195,7 +195,7 @@ func TestARepeatedFailureIsLoggedLessOften(t *testing.T) {
 		fail := func(n int, between time.Duration) {
 			for range n {
 				before := book.count("trying again")
-				failures.report("promote", errors.New("no answer"))
+				failures.report("promote", "q", errors.New("no answer"))
 				if book.count("trying again") > before {
 					at = append(at, time.Since(began))
 				}
@@ -206,7 +206,7 @@ func TestARepeatedFailureIsLoggedLessOften(t *testing.T) {
 		if got := fmt.Sprint(at); got != "[0s 1s 3s 7s 15s 30s 45s]" {
 			t.Errorf("logged at %s, want seven lines in a minute", got)
 		}
-		failures.report("audit", errors.New("no answer"))
+		failures.report("audit", "q", errors.New("no answer"))
 		if n := book.count("trying again"); n != 8 {
 			t.Errorf("%d lines, want that another step is news", n)
 		}

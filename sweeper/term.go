@@ -4,13 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/store"
@@ -103,7 +98,7 @@ func (t *term) newEpoch(ctx context.Context, seen int64) error {
 	}
 	t.epoch.Store(epoch)
 	t.SetEpoch(epoch)
-	t.s.failures.clear("make an epoch")
+	t.s.failures.clear("make an epoch", noQueue)
 	if seen > 0 {
 		t.s.o.Log.Info().Int64("epoch", epoch).Int64("seen", seen).Msg("still sweeper, with a new epoch")
 	}
@@ -113,12 +108,12 @@ func (t *term) newEpoch(ctx context.Context, seen int64) error {
 // callWithEpoch makes a call with the epoch of the term. If the queue has seen
 // a higher one, it makes a new epoch and tries again, or resigns if the lock is
 // lost. Other errors are reported and returned; the caller retries.
-func (t *term) callWithEpoch(ctx context.Context, step string, call func(epoch int64) error) error {
+func (t *term) callWithEpoch(ctx context.Context, step, q string, call func(epoch int64) error) error {
 	for {
 		err := call(t.epoch.Load())
 		fenced, ok := errors.AsType[*store.FencedError](err)
 		if !ok || ctx.Err() != nil {
-			t.s.record(ctx, step, err)
+			t.s.recordIn(ctx, step, q, err)
 			return err
 		}
 		t.s.count.fenced.Add(1)
@@ -176,115 +171,4 @@ func notify(c chan struct{}) {
 	case c <- struct{}{}:
 	default:
 	}
-}
-
-// record passes the result of a step to the failureTracker. It ignores errors after ctx has ended.
-func (s *Sweeper) record(ctx context.Context, step string, err error) {
-	if err == nil {
-		s.failures.clear(step)
-	} else if ctx.Err() == nil {
-		s.failures.report(step, err)
-	}
-}
-
-// failureTracker logs errors without flooding the log. The first error of a
-// step is logged at once, later ones after 1, 2, 4, 8 s and then every 15 s:
-// seven lines in the first minute.
-type failureTracker struct {
-	log    zerolog.Logger
-	errors atomic.Int64
-
-	mu    sync.Mutex // guards all below
-	steps map[string]*failure
-}
-
-// failure is the state of one step that has failed.
-type failure struct {
-	lastLog, lastError time.Time     // when it was last logged, and when it last failed
-	logPause           time.Duration // until the next log line
-	notLogged          int           // errors since the last log line
-	text               string        // its last error, "" after a success
-}
-
-const (
-	firstLogPause = time.Second
-	maxLogPause   = 15 * time.Second
-	quietEnough   = 5 * time.Second  // an error after such a pause is logged at once
-	staleAfter    = 10 * time.Second // a step that has not failed for this time is not retried any more
-)
-
-// due reports whether an error should be logged now.
-func (f *failure) due(now time.Time) bool {
-	fresh := now.Sub(f.lastError) >= quietEnough && now.Sub(f.lastLog) >= firstLogPause
-	f.lastError = now
-	switch {
-	case fresh:
-		f.logPause = firstLogPause
-	case now.Sub(f.lastLog) >= f.logPause:
-		f.logPause = min(2*f.logPause, maxLogPause)
-	default:
-		return false
-	}
-	f.lastLog = now
-	return true
-}
-
-func newFailureTracker(log zerolog.Logger) *failureTracker {
-	return &failureTracker{log: log, steps: map[string]*failure{}}
-}
-
-// report counts and logs an error of a step that will be retried.
-func (t *failureTracker) report(step string, err error) {
-	t.errors.Add(1)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	f := t.steps[step]
-	if f == nil {
-		f = &failure{}
-		t.steps[step] = f
-	}
-	f.text = err.Error()
-	if !f.due(time.Now()) {
-		f.notLogged++
-		return
-	}
-	line := t.log.Warn().Err(err).Str("step", step)
-	if f.notLogged > 0 {
-		line = line.Int("more", f.notLogged)
-	}
-	line.Msg("a step of the sweeper failed; trying again")
-	f.notLogged = 0
-}
-
-// clear records that a step has succeeded.
-func (t *failureTracker) clear(step string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if f := t.steps[step]; f != nil {
-		f.text = ""
-	}
-}
-
-// clearAll forgets all failures, since the term is over.
-func (t *failureTracker) clearAll() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, f := range t.steps {
-		f.text = ""
-	}
-}
-
-// failing lists the steps that fail now. It leaves out those that are not
-// retried any more, for example since a silent session has returned.
-func (t *failureTracker) failing() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	var now []string
-	for step, f := range t.steps {
-		if f.text != "" && time.Since(f.lastError) <= staleAfter {
-			now = append(now, step+": "+f.text)
-		}
-	}
-	slices.Sort(now)
-	return strings.Join(now, "; ")
 }

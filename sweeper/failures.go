@@ -1,0 +1,147 @@
+package sweeper
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+)
+
+// noQueue is the queue of a step that does not work on a single queue.
+const noQueue = ""
+
+// record is recordIn for a step that does not work on a single queue.
+func (s *Sweeper) record(ctx context.Context, step string, err error) {
+	s.recordIn(ctx, step, noQueue, err)
+}
+
+// recordIn passes the result of a step in one queue to the failureTracker. It ignores errors after
+// ctx has ended.
+func (s *Sweeper) recordIn(ctx context.Context, step, q string, err error) {
+	if err == nil {
+		s.failures.clear(step, q)
+	} else if ctx.Err() == nil {
+		s.failures.report(step, q, err)
+	}
+}
+
+// failureTracker logs errors without flooding the log. The first error of a
+// step is logged at once, later ones after 1, 2, 4, 8 s and then every 15 s:
+// seven lines in the first minute.
+type failureTracker struct {
+	log    zerolog.Logger
+	errors atomic.Int64
+
+	mu    sync.Mutex // guards all below
+	steps map[string]*failure
+}
+
+// failure is the state of one step that has failed.
+type failure struct {
+	lastLog, lastError time.Time     // when it was last logged, and when it last failed
+	logPause           time.Duration // until the next log line
+	notLogged          int           // errors since the last log line
+
+	queues map[string]queueError // where it has not succeeded since
+}
+
+// queueError is the last error of a step in one queue.
+type queueError struct {
+	text string
+	at   time.Time
+}
+
+const (
+	firstLogPause = time.Second
+	maxLogPause   = 15 * time.Second
+	quietEnough   = 5 * time.Second  // an error after such a pause is logged at once
+	staleAfter    = 10 * time.Second // a step that has not failed for this time is not retried any more
+)
+
+// due reports whether an error should be logged now.
+func (f *failure) due(now time.Time) bool {
+	fresh := now.Sub(f.lastError) >= quietEnough && now.Sub(f.lastLog) >= firstLogPause
+	f.lastError = now
+	switch {
+	case fresh:
+		f.logPause = firstLogPause
+	case now.Sub(f.lastLog) >= f.logPause:
+		f.logPause = min(2*f.logPause, maxLogPause)
+	default:
+		return false
+	}
+	f.lastLog = now
+	return true
+}
+
+func newFailureTracker(log zerolog.Logger) *failureTracker {
+	return &failureTracker{log: log, steps: map[string]*failure{}}
+}
+
+// report counts and logs an error of a step that will be retried.
+func (t *failureTracker) report(step, q string, err error) {
+	t.errors.Add(1)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.steps[step]
+	if f == nil {
+		f = &failure{queues: map[string]queueError{}}
+		t.steps[step] = f
+	}
+	f.queues[q] = queueError{err.Error(), time.Now()}
+	if !f.due(time.Now()) {
+		f.notLogged++
+		return
+	}
+	maps.DeleteFunc(f.queues, func(_ string, e queueError) bool { return time.Since(e.at) > staleAfter }) // removed queues
+	line := t.log.Warn().Err(err).Str("step", step)
+	if f.notLogged > 0 {
+		line = line.Int("more", f.notLogged)
+	}
+	line.Msg("a step of the sweeper failed; trying again")
+	f.notLogged = 0
+}
+
+// clear records that a step has succeeded in a queue. It may still fail in others.
+func (t *failureTracker) clear(step, q string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.steps[step]; f != nil {
+		delete(f.queues, q)
+	}
+}
+
+// clearAll forgets all failures, since the term is over.
+func (t *failureTracker) clearAll() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, f := range t.steps {
+		clear(f.queues)
+	}
+}
+
+// failing lists the steps that fail now. It leaves out those that are not
+// retried any more, for example since a silent session has returned.
+func (t *failureTracker) failing() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var now []string
+	for step, f := range t.steps {
+		var last queueError
+		for _, e := range f.queues {
+			if e.at.After(last.at) {
+				last = e
+			}
+		}
+		if time.Since(last.at) <= staleAfter {
+			now = append(now, step+": "+last.text)
+		}
+	}
+	slices.Sort(now)
+	return strings.Join(now, "; ")
+}
