@@ -35,7 +35,15 @@ export class Lane {
   receive(tickets: Ticket[]): void {
     this.#hasBacklog = tickets.length > (this.poll?.max ?? 0);
     this.poll = undefined;
-    this.waiting.push(...tickets.filter(isHere));
+    this.waiting.push(...tickets);
+    if (!tickets.every(isHere)) this.dropGivenBack();
+  }
+
+  /** Takes the oldest waiting job. The message that jobs were given back may still be on its way. */
+  nextTicket(): Ticket | undefined {
+    const [oldest] = this.waiting;
+    if (oldest && !isHere(oldest)) this.dropGivenBack();
+    return this.waiting.shift();
   }
 
   /** Lets the parked jobs try again. */

@@ -214,7 +214,7 @@ export class Session {
     lane.starting--;
     if (!this.#isTaking() || lane.taken >= lane.concurrency) return;
     const { taken } = lane;
-    const ticket = lane.waiting.shift();
+    const ticket = lane.nextTicket();
     if (ticket) this.#slots.start(ticket, lane);
     if (lane.taken === taken) this.#advance(lane);
   };
