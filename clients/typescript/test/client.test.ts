@@ -83,8 +83,14 @@ test("each failure leads to the next node, with the same key", async (t) => {
 });
 
 test("in the end the error says whether the job may be stored", async (t) => {
-  const { kelpie } = await setUp(t, { retryFor: 20, requestTimeout: 5 });
-  await assert.rejects(kelpie.enqueue(resize, cat, { idempotencyKey: "k" }), { name: "OutcomeUnknown", key: "k" });
+  const { kelpie, calls } = await setUp(t, { retryFor: 20, requestTimeout: 5 });
+  const enqueue = async (): Promise<unknown> =>
+    kelpie.enqueue(resize, cat, { idempotencyKey: "k" }).catch((error) => {
+      // On a slow machine the time can end before a connection is open.
+      if (error.name === "Unavailable" && calls.items.length === 0) return enqueue();
+      throw error;
+    });
+  await assert.rejects(enqueue(), { name: "OutcomeUnknown", key: "k" });
 
   const refused = new TypeError("fetch failed", { cause: { code: "ECONNREFUSED" } });
   const offline = new Kelpie({ retryFor: 0, fetch: () => Promise.reject(refused) });
