@@ -49,6 +49,7 @@ def project(node: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("KELPIE_API", node)
     monkeypatch.delenv("KELPIE_TOKEN", raising=False)
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)  # it lets processes mix their lines
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     return tmp_path
 
