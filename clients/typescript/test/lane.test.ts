@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Ahead } from "../dist/worker/ahead.js";
 import { Cell, newCells, State } from "../dist/worker/cell.js";
 import { Lane, type Ticket } from "../dist/worker/lane.js";
 import type { LeasedJob } from "../dist/worker/protocol.js";
@@ -43,4 +44,18 @@ test("a lane stops asking ahead if jobs were given back while they waited", () =
   giveBack(tickets.slice(1));
   assert.deepEqual(drain(lane), ["a", undefined, undefined]);
   assert.equal(lane.nextPoll(true, false)?.ahead, 0);
+});
+
+test("a slow handler halves the limit once, even if it holds up two answers", () => {
+  const ahead = new Ahead();
+  const runQuickJobs = (): void => {
+    for (let i = 0; i < 100; i++) ahead.ran(0); // they raise the limit by 5
+  };
+  ahead.missed(1);
+  ahead.missed(1);
+  runQuickJobs();
+  assert.ok(ahead.wanted(1) > 100);
+  ahead.missed(1);
+  runQuickJobs();
+  assert.ok(ahead.wanted(1) < 60);
 });

@@ -7,15 +7,19 @@ const recovery = 0.05; // of the limit, for each job
 export class Ahead {
   #mean = unknownTime; // of a handler
   #limit = mostAhead; // handlers that compute take turns, so more slots do not make them faster
+  #hasMissed = false; // since the last job has ended
 
   /** Notes how long a job has had its slot. */
   ran(ms: number): void {
     this.#mean += (ms - this.#mean) / 8;
     this.#limit = Math.min(this.#limit + recovery, mostAhead);
+    this.#hasMissed = false;
   }
 
-  /** Notes that jobs have waited in vain. */
+  /** Notes that jobs have waited in vain. One slow handler counts once, even if it holds up several answers. */
   missed(concurrency: number): void {
+    if (this.#hasMissed) return;
+    this.#hasMissed = true;
     this.#limit = (this.wanted(concurrency) || this.#limit) / 2;
     this.#mean = Math.max(this.#mean, unknownTime);
   }
