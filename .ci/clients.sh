@@ -315,14 +315,13 @@ step_old_clients() {
 	sh .ci/clients.sh test conformance
 }
 
-# The packages of this tree with nodes of that release. Its rule about half time expects a move after
-# a once, and these packages move before it.
+# The packages of this tree with nodes of that release.
 step_old_nodes() {
 	KELPIE_TEST_BINARY=$(sh .ci/released.sh binary)
 	export KELPIE_TEST_BINARY
 	install python typescript server
 	enter_release
-	go_test -C "$release" -skip 'BehindAProxy|Row30AJobMovesAtANewValue|Row34|Row36|Row38' ./clients/conformance
+	go_test -C "$release" -skip 'BehindAProxy|Row34|Row36|Row38' ./clients/conformance
 }
 
 function_of() { echo "step_$1" | tr - _; }

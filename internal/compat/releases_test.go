@@ -3428,3 +3428,51 @@ var _ func(*queuetest.Outcome, context.Context, string, any) (found bool, err er
 var _ func(*queuetest.Outcome, context.Context, string, any) error = (*queuetest.Outcome).Save
 var _ func(*queuetest.Outcome, context.Context, string, time.Duration, any) (came bool, err error) = (*queuetest.Outcome).WaitFor
 var _ queuetest.Options = queuetest.Twice
+
+// Release 1.6.
+
+var _ = func(x *queue.BreakerInfo, v time.Time) time.Time { x.FailedAt = v; return x.FailedAt }
+var _ = func(x *queue.BreakerInfo, v bool) bool { x.Crashed = v; return x.Crashed }
+var _ func(*queue.Client, context.Context, string, queue.State, queue.Filter) (n int64, err error) = (*queue.Client).Count
+var _ = func(x *queue.Failure, v string) string { x.Worker = v; return x.Worker }
+var _ func(*queue.Job[int]) queue.Backoff = (*queue.Job[int]).Backoff
+var _ queue.LongJobsInfo
+var _ = func(x *queue.LongJobsInfo, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *queue.LongJobsInfo, v string) string { x.Worker = v; return x.Worker }
+var _ = func(x *queue.LongJobsInfo, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *queue.LongJobsInfo, v int) int { x.Jobs = v; return x.Jobs }
+var _ = func(x *queue.LongJobsInfo, v time.Time) time.Time { x.Since = v; return x.Since }
+var _ = func(x *queue.LongJobsInfo, v bool) bool { x.HoldsLimit = v; return x.HoldsLimit }
+var _ queue.NeverCompletedInfo
+var _ = func(x *queue.NeverCompletedInfo, v string) string { x.Kind = v; return x.Kind }
+var _ = func(x *queue.NeverCompletedInfo, v string) string { x.Worker = v; return x.Worker }
+var _ = func(x *queue.NeverCompletedInfo, v string) string { x.Queue = v; return x.Queue }
+var _ = func(x *queue.NeverCompletedInfo, v bool) bool { x.OthersDoBetter = v; return x.OthersDoBetter }
+var _ = func(x *queue.NodeInfo, v []queue.LongJobsInfo) []queue.LongJobsInfo {
+	x.LongJobs = v
+	return x.LongJobs
+}
+var _ = func(x *queue.NodeInfo, v []queue.NeverCompletedInfo) []queue.NeverCompletedInfo {
+	x.NeverCompleted = v
+	return x.NeverCompleted
+}
+var _ = func(x *queue.NodeInfo, v []string) []string { x.Passing = v; return x.Passing }
+var _ = func(x *queue.Progress, v []queue.State) []queue.State { x.States = v; return x.States }
+var _ = func(x *queue.Progress, v []string) []string { x.Left = v; return x.Left }
+var _ func(*queue.Session, context.Context) error = (*queue.Session).EndWait
+
+const _ queue.State = queue.Unfinished
+
+var _ = func(x *history.ResumeWork, v int) int { x.Share = v; return x.Share }
+var _ = func(x *history.Sample, v []string) []string { x.Pausing = v; return x.Pausing }
+var _ = func(x *history.Sample, v []string) []string { x.Blamed = v; return x.Blamed }
+var _ = func(x *history.Settings, v string) string { x.PullQueue = v; return x.PullQueue }
+var _ = func(x *proxy.Proxy, v func(name string, args []string, reply []byte) []byte) func(name string, args []string, reply []byte) []byte {
+	x.After = v
+	return x.After
+}
+var _ = func(x *scenario.Server, v bool) bool { x.Machines = v; return x.Machines }
+var _ = func(x *soak.Soak, v []soak.API) []soak.API { x.Nodes = v; return x.Nodes }
+var _ = func(x *app.Kind, v int) int { x.Overlapped = v; return x.Overlapped }
+var _ = func(x *api.Source, v func() error) func() error { x.Outage = v; return x.Outage }
+var _ queuetest.Options = queuetest.Overlap

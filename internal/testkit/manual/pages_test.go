@@ -98,7 +98,7 @@ func TestThePagesThatTheCodeNamesExist(t *testing.T) {
 	})
 }
 
-// Help texts, errors, alerts and units of 1.4 and 1.5 name these pages.
+// Help texts, errors, alerts and units of 1.4 to 1.6 name these pages.
 func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
 	t.Parallel()
 	for name := range strings.FieldsSeq(`access asynq bench cases cli configuration crontab dashboard flows gossip groups http languages
@@ -110,6 +110,11 @@ func TestThePagesThatOlderReleasesNameStay(t *testing.T) {
 		django every-host nestjs retries secrets stuck tutorial webhook-signatures`) {
 		checkTarget(t, "release 1.5", "docs/"+name+".md", "")
 	}
+	for name := range strings.FieldsSeq("bullmq celery data-format machines production python-worker typescript-worker") {
+		checkTarget(t, "release 1.6", "docs/"+name+".md", "")
+	}
+	checkTarget(t, "release 1.6", "deploy/README.md", "containers")
+	checkTarget(t, "release 1.6", "chaos/cases.md", "")
 }
 
 func TestTheTableOfContentsHasEachPage(t *testing.T) {
