@@ -20,6 +20,7 @@ var (
 	link     = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	span     = regexp.MustCompile("`[^`\n]*`")
 	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
+	rowID    = regexp.MustCompile(`<a id="([^"]+)">`)
 	notInID  = regexp.MustCompile(`[^\pL\pN _-]`)
 	pagePath = regexp.MustCompile(`\b(?:docs|deploy|chaos)/[a-zA-Z/-]+\.md(?:#[a-z0-9-]+)?`)
 )
@@ -48,7 +49,7 @@ func (p Page) links() (links []string) {
 	return links
 }
 
-// anchors returns the ids that GitHub gives to the headings.
+// anchors returns the ids that GitHub gives to the headings, and those that mark a row of a table.
 func (p Page) anchors() (ids []string) {
 	seen := map[string]int{}
 	for _, m := range heading.FindAllStringSubmatch(p.Prose(), -1) {
@@ -57,6 +58,9 @@ func (p Page) anchors() (ids []string) {
 			id += "-" + strconv.Itoa(seen[id]-1)
 		}
 		ids = append(ids, id)
+	}
+	for _, m := range rowID.FindAllStringSubmatch(p.Prose(), -1) {
+		ids = append(ids, m[1])
 	}
 	return ids
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/kelpiehq/kelpie/internal/testkit/manual"
 )
 
-func TestEachGuaranteeOfTheREADMEHasAScenario(t *testing.T) {
+func TestEachGuaranteeHasAScenario(t *testing.T) {
 	t.Parallel()
-	_, rest, found := strings.Cut(manual.Read(t, "README.md").Text, "| guarantee | exceptions | scenario |\n| --- | --- | --- |\n")
+	_, rest, found := strings.Cut(manual.Read(t, "docs/concepts.md").Text, "| guarantee | exceptions | scenario |\n| --- | --- | --- |\n")
 	if !found {
-		t.Fatal("the README has no table of guarantees")
+		t.Fatal("docs/concepts.md has no table of guarantees")
 	}
 	table, _, _ := strings.Cut(rest, "\n\n")
 	for row := range strings.Lines(table) {
