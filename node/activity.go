@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
 const activityEvery = 10 * time.Second
@@ -69,7 +70,7 @@ func (a *activities) hasCompleted() bool {
 // activityLoop sends the activities until ctx ends. An idle node makes no call. The first
 // completion after a quiet time is sent within a second, since circuit breakers may wait for it.
 func (s *session) activityLoop(ctx context.Context) {
-	for sentAt, wasQuiet := time.Now(), false; sleep(ctx, time.Second); {
+	for sentAt, wasQuiet := time.Now(), false; waits.Sleep(ctx, time.Second); {
 		hasCompleted := s.node.metrics.activities.hasCompleted()
 		if time.Since(sentAt) < activityEvery && (!wasQuiet || !hasCompleted) {
 			continue

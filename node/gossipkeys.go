@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -139,8 +140,8 @@ func (n *Node) sharedKey(ctx context.Context) ([]byte, error) {
 			return nil, err
 		}
 		n.redis.failed("read the gossip key", err)
-		if !sleep(ctx, backoff(try)) {
-			return nil, errStopped
+		if !waits.Sleep(ctx, waits.Backoff(try)) {
+			return nil, waits.ErrStopped
 		}
 	}
 }
@@ -196,7 +197,7 @@ func keyWords(text []byte) (words []string, err error) {
 // changes nothing and is logged once.
 func (n *Node) watchKeys(ctx context.Context) {
 	var told string
-	for sleep(ctx, keyFileEvery) {
+	for waits.Sleep(ctx, keyFileEvery) {
 		err := n.reloadKeyFile(ctx)
 		switch {
 		case err == nil:

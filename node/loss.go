@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
 // slotsEvery is how often a node asks a cluster for masters that no call has led it to.
@@ -62,7 +63,7 @@ func (s *session) checkMarker(st *store.Store, tag string, sent time.Time, reply
 		loss.Back = time.Duration(loss.last.value-reply.Value) * time.Millisecond
 	}
 	delete(d.confirmed, tag)
-	notify(s.redisLostData)
+	waits.Notify(s.redisLostData)
 	if d.failovers.takes(loss) {
 		s.log.Warn().Dur("back_ms", loss.Back).Msg("the new master lacks the last heartbeats; checking whether jobs change")
 		return
@@ -143,7 +144,7 @@ func (s *session) markerLoop(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	var busy sync.Map // tags with a call in flight: a master that hangs must not delay the others
-	for refreshed, more := time.Now(), true; more; more = sleep(ctx, s.node.cfg.Heartbeat) {
+	for refreshed, more := time.Now(), true; more; more = waits.Sleep(ctx, s.node.cfg.Heartbeat) {
 		var wanted []string
 		if s.watchesAllSessions() {
 			if time.Since(refreshed) > slotsEvery {

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -97,7 +98,7 @@ func (d *lossDetector) judgeFailovers(ctx context.Context, c *queue.Client, log 
 			return
 		case loss := <-d.failovers.doubts:
 			before, knownBefore := countChanges(ctx, c)
-			sleep(ctx, quietFor)
+			waits.Sleep(ctx, quietFor)
 			after, knownAfter := countChanges(ctx, c)
 			if knownBefore && knownAfter && before == after {
 				log.Info().Dur("back_ms", loss.Back).Msg("no job was seen to change around the failover")
@@ -113,7 +114,7 @@ func (d *lossDetector) judgeFailovers(ctx context.Context, c *queue.Client, log 
 // countChanges adds up counters of all queues. It tries a few times, since another failover may follow.
 func countChanges(ctx context.Context, c *queue.Client) (sum int64, ok bool) {
 	queues, err := c.Queues(ctx)
-	for try := 0; err != nil && try < 6 && sleep(ctx, backoff(try)); try++ {
+	for try := 0; err != nil && try < 6 && waits.Sleep(ctx, waits.Backoff(try)); try++ {
 		queues, err = c.Queues(ctx)
 	}
 	for _, q := range queues {

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
 // saveMarkersEvery limits the writes to the disk. An older value raises no false alarm, since a
@@ -99,7 +101,7 @@ func (d *lossDetector) restore(m savedMarkers) {
 func (n *Node) saveMarkers(ctx context.Context, file markerFile) {
 	d := &n.losses
 	for wait, more := time.Second, true; more; wait = min(2*wait, saveMarkersEvery) {
-		more = sleep(ctx, wait)
+		more = waits.Sleep(ctx, wait)
 		d.mu.Lock()
 		m := savedMarkers{Owner: cmp.Or(d.owner, n.first), Values: map[string]int64{}}
 		for tag, marker := range d.confirmed {

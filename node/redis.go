@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -145,12 +145,12 @@ func (r *redisConns) await(ctx context.Context) (queue.Server, error) {
 			return s, err
 		}
 		if ctx.Err() != nil {
-			return s, errStopped
+			return s, waits.ErrStopped
 		}
 		r.failed("check the Redis server", err)
 		r.waited.Store(true)
-		if !sleep(ctx, backoff(try)) {
-			return s, errStopped
+		if !waits.Sleep(ctx, waits.Backoff(try)) {
+			return s, waits.ErrStopped
 		}
 	}
 }
@@ -159,12 +159,6 @@ func (r *redisConns) await(ctx context.Context) (queue.Server, error) {
 func permanent(err error) bool {
 	return errors.Is(err, queue.ErrRefused) || errors.Is(err, queue.ErrCluster) || errors.Is(err, queue.ErrFormat) ||
 		errors.Is(err, queue.ErrWrongType) || errors.Is(err, queue.ErrBadInput) || errors.Is(err, queue.ErrGone)
-}
-
-// backoff is 0.1 s, doubling up to 5 s, with jitter.
-func backoff(try int) time.Duration {
-	d := min(100*time.Millisecond<<min(try, 6), 5*time.Second)
-	return d/2 + rand.N(d/2)
 }
 
 // cause names a kind of error for the log limiter.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -202,7 +203,7 @@ func (p *pool) commit(s *queueSlots, r reservation, got []string, hasBacklog boo
 	p.setBacklogLocked(s, hasBacklog)
 	p.releaseKinds(s, r, got, waitingKinds)
 	p.offer()
-	notify(p.freed) // also without a free slot: the watcher waits for the reply
+	waits.Notify(p.freed) // also without a free slot: the watcher waits for the reply
 }
 
 // release frees the slot of a job.
@@ -228,19 +229,11 @@ func (p *pool) offer() {
 		d := p.demand()
 		for _, s := range p.queues {
 			if (p.wants(s) || s.unwatched) && p.room(s, d) > 0 {
-				notify(s.notify)
+				waits.Notify(s.notify)
 			}
 		}
 	}
-	notify(p.freed)
-}
-
-// notify signals on a channel with capacity 1 without blocking.
-func notify(event chan struct{}) {
-	select {
-	case event <- struct{}{}:
-	default:
-	}
+	waits.Notify(p.freed)
 }
 
 // close ends claiming.
@@ -254,7 +247,7 @@ func (p *pool) close() {
 func (p *pool) pause(paused bool) (before bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	notify(p.freed)
+	waits.Notify(p.freed)
 	return p.paused.Swap(paused)
 }
 
