@@ -17,6 +17,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/node/internal/fleet"
+	"github.com/kelpiehq/kelpie/node/internal/loglimit"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -36,14 +37,14 @@ type redisConns struct {
 
 	cfg      Config
 	log      zerolog.Logger
-	limiter  *logLimiter
+	limiter  *loglimit.Limiter
 	dials    atomic.Int64 // new connections that may lead to a Redis without its last writes
 	waited   atomic.Bool  // the node started during an outage, and has had no session yet
 	failures failureTracker
 	guard    guard // of all calls but heartbeats
 }
 
-func connectRedis(c Config, log zerolog.Logger, limiter *logLimiter) (r *redisConns, err error) {
+func connectRedis(c Config, log zerolog.Logger, limiter *loglimit.Limiter) (r *redisConns, err error) {
 	r = &redisConns{cfg: c, log: log, limiter: limiter}
 	if r.controlClient, r.control, err = r.connect(4, beatTimeout); err != nil {
 		return nil, err
@@ -314,56 +315,4 @@ func (g *guard) call(_ context.Context, _ redis.Cmder, next func() error) error 
 		return err
 	}
 	return next()
-}
-
-// logLimiter limits the log lines of each cause: the first is written at once, the next ones
-// after 1, 2, 4 and 8 s, and then one every 15 s. A cause that did not occur for a while
-// begins anew.
-type logLimiter struct {
-	mu   sync.Mutex
-	last map[string]limitedLine
-}
-
-// limitedLine is the last log line of a cause.
-type limitedLine struct {
-	written, seen time.Time
-	pause         time.Duration // until the next line
-}
-
-const (
-	maxCauses        = 1000
-	longestLogPause  = 15 * time.Second
-	newAfter         = 5 * time.Second // after this long without a failure, the next one is logged at once
-	shortestLogPause = time.Second
-)
-
-func newLogLimiter() *logLimiter { return &logLimiter{last: map[string]limitedLine{}} }
-
-// Do calls write unless it is too soon after the last line of the same cause.
-func (c *logLimiter) Do(cause string, write func()) {
-	if c.due(cause, time.Now()) {
-		write()
-	}
-}
-
-func (c *logLimiter) due(cause string, now time.Time) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	l, known := c.last[cause]
-	fresh := !known || now.Sub(l.seen) >= newAfter && now.Sub(l.written) >= shortestLogPause
-	l.seen = now
-	switch {
-	case fresh:
-		l.written, l.pause = now, shortestLogPause
-	case now.Sub(l.written) >= l.pause:
-		l.written, l.pause = now, min(2*l.pause, longestLogPause)
-	default:
-		c.last[cause] = l
-		return false
-	}
-	if !known && len(c.last) >= maxCauses {
-		clear(c.last)
-	}
-	c.last[cause] = l
-	return true
 }
