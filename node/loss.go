@@ -87,7 +87,7 @@ func (d *lossDetector) announceLocked(log *zerolog.Logger, loss noticedLoss) {
 func (n *Node) watchLosses() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var loops sync.WaitGroup
-	if file, ok := n.state.markerFile(n.cfg); ok && n.dev == nil {
+	if file, ok := newMarkerFile(n.state, n.cfg); ok && n.dev == nil {
 		n.losses.restore(file.read())
 		loops.Go(func() { n.saveMarkers(ctx, file) })
 	}

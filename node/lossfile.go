@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kelpiehq/kelpie/node/internal/statedir"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
@@ -45,12 +46,9 @@ func (m savedMarkers) checksum() uint32 {
 	return crc32.ChecksumIEEE(fmt.Append(nil, m.Owner, m.Values))
 }
 
-func (s *stateDir) markerFile(c Config) (_ markerFile, ok bool) {
-	if s.file == nil {
-		return markerFile{}, false
-	}
-	here, err := s.here("")
-	return markerFile{filepath.Join(c.StateDir, "markers"), markerScope{databaseOf(c.Redis), c.Prefix, c.Name, here.Inode}}, err == nil
+func newMarkerFile(s *statedir.Dir, c Config) (_ markerFile, ok bool) {
+	inode, ok := s.Inode()
+	return markerFile{filepath.Join(c.StateDir, "markers"), markerScope{databaseOf(c.Redis), c.Prefix, c.Name, inode}}, ok
 }
 
 // databaseOf returns the parts of a Redis address that select the data. They include no password.
