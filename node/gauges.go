@@ -27,7 +27,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	buildInfo   = desc("build_info", "Always 1; the label is the version.", "version")
-	slots       = desc("workers", "How many handlers this node can run at once.")
+	workerNum   = desc("workers", "How many handlers this node can run at once.")
 	active      = desc("active", "Handlers that run on this node.")
 	openPolls   = desc("pull_polls", "Polls of pull workers that wait for a job at this node.")
 	leases      = desc("pull_leases", "Jobs that pull workers have leased from this node.")
@@ -63,7 +63,7 @@ var (
 
 // Describe implements prometheus.Collector.
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{buildInfo, slots, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
+	for _, d := range []*prometheus.Desc{buildInfo, workerNum, active, overrunning, oldestRun, unclaimed, draining, doubt, redisUp, sweeping, epoch,
 		breakerOpen, openPolls, leases, scheduleNum, ticks, tickOverdue, tickMissed, badSchedule, outboxRelayed, outboxErrors, outboxOldest, outboxBad,
 		outboxCopies, outboxHeld, certLeft, certLife,
 		sweptAge, unservedNum, moves, sweepFails, refusals, tenures, tenuresEnd, unrenewed, memberNum, gossipLost, gossipSick, alone, suspicions, warnings} {
@@ -86,7 +86,7 @@ func (s sample) counter(d *prometheus.Desc, v int64, labels ...string) {
 func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s, now, n := sample(ch), time.Now(), g.n
 	s.gauge(buildInfo, 1, n.cfg.Version)
-	s.gauge(slots, float64(n.pool.workers()))
+	s.gauge(workerNum, float64(n.pool.Workers()))
 	s.relays(n.relays)
 	s.certificate(n.httpTLS.Load(), now)
 	in, all := n.metrics.terms()
@@ -96,7 +96,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	s.gauge(redisUp, boolean(in.redisUp(now)))
-	s.gauge(active, float64(n.pool.running()))
+	s.gauge(active, float64(n.pool.Running()))
 	_, leased := in.pulled()
 	s.gauge(openPolls, float64(in.pulls.board.Len()))
 	s.gauge(leases, float64(leased))

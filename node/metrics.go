@@ -150,13 +150,13 @@ func (m *metrics) meters(queue, kind string) *meters {
 
 // metersOf returns the meters of a claim's kind.
 func (x *executor) metersOf(c *queue.Claim) *meters {
-	if x.slots.limit() == 0 { // a queue of pull workers, whose labels have a limit
+	if x.slots.Limit() == 0 { // a queue of pull workers, whose labels have a limit
 		return x.session.node.metrics.pulledMeters(c)
 	}
 	kind := x.session.node.metrics.kind(c)
 	m := x.meters[kind]
 	if m == nil {
-		m = x.session.node.metrics.meters(x.slots.queue, kind)
+		m = x.session.node.metrics.meters(x.slots.Name, kind)
 		x.meters[kind] = m
 	}
 	return m
