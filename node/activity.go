@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
@@ -76,8 +77,8 @@ func (s *session) activityLoop(ctx context.Context) {
 			continue
 		}
 		sentAt, wasQuiet = time.Now(), !hasCompleted
-		call, cancel := context.WithTimeout(ctx, callTimeout)
-		if err := s.node.redis.data.Store().SendActivity(call, s.node.metrics.activities.toSend()); err != nil {
+		call, cancel := context.WithTimeout(ctx, conns.CallTimeout)
+		if err := s.node.redis.Data.Store().SendActivity(call, s.node.metrics.activities.toSend()); err != nil {
 			s.log.Debug().Err(err).Msg("could not write the history") // other loops report the trouble of Redis
 		}
 		cancel()

@@ -295,20 +295,20 @@ func (g *redisGauges) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	var reads sync.WaitGroup
 	defer reads.Wait()
-	reads.Go(func() { sample(ch).reserve(ctx, g.n.redis.data.Store().Sentinel) }) // also without a master
-	if !in.heartbeatsAnswered(time.Now()) && !g.n.redis.isCluster() {             // other masters may work
+	reads.Go(func() { sample(ch).reserve(ctx, g.n.redis.Data.Store().Sentinel) }) // also without a master
+	if !in.heartbeatsAnswered(time.Now()) && !g.n.redis.IsCluster() {             // other masters may work
 		return
 	}
 	var names []string // with those of pull workers, also when these are gone
 	for _, f := range in.allFetchers() {
 		names = append(names, f.queue)
 	}
-	reads.Go(func() { sample(ch).memory(ctx, g.n.redis.data) })
-	reads.Go(func() { sample(ch).losses(ctx, g.n.redis.data.Store()) })
+	reads.Go(func() { sample(ch).memory(ctx, g.n.redis.Data) })
+	reads.Go(func() { sample(ch).losses(ctx, g.n.redis.Data.Store()) })
 	if in.sweeper.Stats().HasFlows { // another node would need a command to find that there are none
-		reads.Go(func() { sample(ch).flows(ctx, g.n.redis.data) })
+		reads.Go(func() { sample(ch).flows(ctx, g.n.redis.Data) })
 	}
-	infos, _ := g.n.redis.data.Store().Describe(ctx, names...) // the hook counts errors
+	infos, _ := g.n.redis.Data.Store().Describe(ctx, names...) // the hook counts errors
 	for _, q := range infos {
 		sample(ch).queue(q, g.deprecated)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/plaintext"
+	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -129,17 +130,17 @@ func (n *Node) sharedKey(ctx context.Context) ([]byte, error) {
 		offered = *old // Redis may have lost it
 	}
 	for try := 0; ; try++ {
-		call, cancel := context.WithTimeout(ctx, callTimeout)
-		key, err := n.redis.control.Store().GossipKey(call, offered)
+		call, cancel := context.WithTimeout(ctx, conns.CallTimeout)
+		key, err := n.redis.Control.Store().GossipKey(call, offered)
 		cancel()
 		if err == nil {
-			n.redis.answered("read the gossip key")
+			n.redis.Answered("read the gossip key")
 			return key, nil
 		}
-		if permanent(err) {
+		if conns.IsPermanent(err) {
 			return nil, err
 		}
-		n.redis.failed("read the gossip key", err)
+		n.redis.Failed("read the gossip key", err)
 		if !waits.Sleep(ctx, waits.Backoff(try)) {
 			return nil, waits.ErrStopped
 		}
@@ -148,7 +149,7 @@ func (n *Node) sharedKey(ctx context.Context) ([]byte, error) {
 
 // sharedKeyNow gives up if Redis does not answer.
 func (n *Node) sharedKeyNow() ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), conns.CallTimeout)
 	defer cancel()
 	return n.sharedKey(ctx)
 }

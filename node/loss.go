@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 )
 
@@ -91,9 +92,9 @@ func (n *Node) watchLosses() (stop func()) {
 		n.losses.restore(file.read())
 		loops.Go(func() { n.saveMarkers(ctx, file) })
 	}
-	if mayStepBack(n.redis.controlClient) {
+	if mayStepBack(n.redis.ControlClient) {
 		n.losses.failovers.doubts = make(chan noticedLoss, maxDoubts)
-		loops.Go(func() { n.losses.judgeFailovers(ctx, n.redis.data, &n.log) })
+		loops.Go(func() { n.losses.judgeFailovers(ctx, n.redis.Data, &n.log) })
 	}
 	return func() {
 		cancel()
@@ -124,8 +125,8 @@ func (s *session) recordLosses(ctx context.Context, now time.Time) {
 	losses := d.unrecorded
 	d.mu.Unlock()
 	for _, l := range losses {
-		if err := l.record(ctx, s.node.redis.control.Store(), now); err != nil {
-			s.node.redis.warn("record a loss of data", err)
+		if err := l.record(ctx, s.node.redis.Control.Store(), now); err != nil {
+			s.node.redis.Warn("record a loss of data", err)
 			return
 		}
 		d.mu.Lock()
@@ -137,7 +138,7 @@ func (s *session) recordLosses(ctx context.Context, now time.Time) {
 // markerLoop keeps markers on the masters of a cluster that get no heartbeats, until ctx ends.
 // With many nodes only those that watch all sessions do so.
 func (s *session) markerLoop(ctx context.Context) {
-	st := s.node.redis.data.Store()
+	st := s.node.redis.Data.Store()
 	if st.Cluster == nil {
 		return
 	}
@@ -167,7 +168,7 @@ func (s *session) markerLoop(ctx context.Context) {
 // mark sends one marker. One that is not wanted any more is checked a last time: its slot may
 // have another master because the old one is gone with its data.
 func (s *session) mark(ctx context.Context, st *store.Store, tag string, wanted bool) {
-	ctx, cancel := context.WithTimeout(ctx, beatTimeout)
+	ctx, cancel := context.WithTimeout(ctx, conns.BeatTimeout)
 	defer cancel()
 	sent := time.Now()
 	reply, err := st.Mark(ctx, tag, s.node.marker(tag))

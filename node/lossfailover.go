@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/node/internal/waits"
 	"github.com/kelpiehq/kelpie/queue"
 )
@@ -77,7 +78,7 @@ func (j *failoverJudge) takes(l noticedLoss) bool {
 	if l.Back == 0 || l.Back > shortStepBack || !j.masterSince.After(l.last.sent) {
 		return false
 	}
-	lostFrom := l.last.sent.Add(-l.Back - beatTimeout) // a marker may take that long to reach Redis
+	lostFrom := l.last.sent.Add(-l.Back - conns.BeatTimeout) // a marker may take that long to reach Redis
 	if at := j.changed.Load(); at != nil && at.After(lostFrom) {
 		return false
 	}
@@ -127,7 +128,7 @@ func countChanges(ctx context.Context, c *queue.Client) (sum int64, ok bool) {
 type changeHook func()
 
 func (h changeHook) see(cmds ...redis.Cmder) {
-	if slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return slices.Contains(changingScripts, callName(cmd)) }) {
+	if slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return slices.Contains(changingScripts, conns.CallName(cmd)) }) {
 		h()
 	}
 }

@@ -2,18 +2,14 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/redis/go-redis/v9"
 
-	"github.com/kelpiehq/kelpie/internal/sentinel"
 	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/node/api"
 	"github.com/kelpiehq/kelpie/queue"
@@ -239,24 +235,6 @@ func (m *metrics) unserved(c *queue.Claim) {
 
 func (m *metrics) overrun(c *queue.Claim) { m.ignored.WithLabelValues(c.Queue, m.kind(c)).Inc() }
 
-// callNames are the labels of calls; all others are plain.
-var callNames = store.Scripts()
-
-const plainCall = "plain"
-
-// callName is the script that a command runs.
-func callName(cmd redis.Cmder) string {
-	if cmd == nil {
-		return plainCall
-	}
-	if args := cmd.Args(); len(args) > 1 && strings.EqualFold(cmd.Name(), "evalsha") {
-		if hash, ok := args[1].(string); ok && callNames[hash] != "" {
-			return callNames[hash]
-		}
-	}
-	return plainCall
-}
-
 func (m *metrics) called(name string, took time.Duration, cause string) {
 	if cause != "" {
 		m.failures.WithLabelValues(cause).Inc()
@@ -265,26 +243,6 @@ func (m *metrics) called(name string, took time.Duration, cause string) {
 		}
 	}
 	m.calls.WithLabelValues(name).Observe(took.Seconds())
-}
-
-// measure times the calls of all clients, but no blocking ones. A pipeline is one call.
-func (r *redisConns) measure(m *metrics) {
-	timed := func(ctx context.Context, cmd redis.Cmder, next func() error) error {
-		if cmd != nil && cmd.Name() == "xread" {
-			return next()
-		}
-		began := time.Now()
-		err := next()
-		m.called(callName(cmd), time.Since(began), store.CauseIn(ctx, err))
-		return err
-	}
-	for _, c := range r.clients {
-		if h := sentinel.HandleOf(c); h.Confirms() {
-			h.Observe(timed)
-		} else {
-			c.AddHook(hook{call: timed})
-		}
-	}
 }
 
 const (

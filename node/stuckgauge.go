@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kelpiehq/kelpie/internal/stuck"
+	"github.com/kelpiehq/kelpie/node/internal/conns"
 	"github.com/kelpiehq/kelpie/queue"
 )
 
@@ -21,10 +22,10 @@ type stuckGauge struct {
 }
 
 // collect leaves out a queue that it cannot read.
-func (g *stuckGauge) collect(ctx context.Context, s sample, redis *redisConns, queues []queue.QueueInfo) {
+func (g *stuckGauge) collect(ctx context.Context, s sample, redis *conns.Set, queues []queue.QueueInfo) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	nodes, before := sync.OnceValues(func() ([]queue.NodeInfo, error) { return redis.nodes.Read(ctx, redis.nodes.SharedAge()) }), g.searches
+	nodes, before := sync.OnceValues(func() ([]queue.NodeInfo, error) { return redis.Nodes.Read(ctx, redis.Nodes.SharedAge()) }), g.searches
 	g.searches = map[string]*stuck.Search{}
 	for _, q := range queues {
 		if q.Waiting+q.Delayed+q.Active == 0 {
@@ -38,7 +39,7 @@ func (g *stuckGauge) collect(ctx context.Context, s sample, redis *redisConns, q
 		g.searches[q.Name] = search
 		live, err := nodes()
 		for step := 0; err == nil && (step == 0 || step < searchSteps && search.GoesOn()); step++ {
-			err = search.Step(ctx, redis.data.Store(), stuck.ServedBy(live), q.Name)
+			err = search.Step(ctx, redis.Data.Store(), stuck.ServedBy(live), q.Name)
 		}
 		var age time.Duration
 		if len(search.Found) > 0 {
