@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/kelpiehq/kelpie/cluster"
 	"github.com/kelpiehq/kelpie/internal/flows"
 	"github.com/kelpiehq/kelpie/internal/sentinel"
+	"github.com/kelpiehq/kelpie/internal/store"
 	"github.com/kelpiehq/kelpie/internal/view"
 	"github.com/kelpiehq/kelpie/lock"
 	"github.com/kelpiehq/kelpie/queue"
@@ -364,5 +366,13 @@ func (s sample) queue(q queue.QueueInfo, deprecated bool) {
 		if deprecated {
 			s.counter(oldMoves, n, q.Name, move)
 		}
+	}
+}
+
+var dataLosses = desc("redis_data_losses", "Losses of data in Redis that nodes have noticed and nobody has silenced.")
+
+func (s sample) losses(ctx context.Context, st *store.Store) {
+	if all, err := st.Losses(ctx); err == nil {
+		s.gauge(dataLosses, float64(len(slices.DeleteFunc(all, func(l store.Loss) bool { return l.Silenced }))))
 	}
 }
