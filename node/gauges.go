@@ -120,8 +120,8 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 		s.gauge(tickOverdue, st.Schedules.Overdue.Seconds())
 		s.gauge(badSchedule, float64(st.Schedules.Problems))
 	}
-	if n.gossip != nil {
-		s.gossip(n.gossip.Health())
+	if n.peers.Cluster != nil {
+		s.gossip(n.peers.Cluster.Health())
 	}
 }
 
