@@ -15,7 +15,7 @@ var (
 	onlyOnce    = end{state: queue.Dead, starts: 1, reason: queue.ReasonStalled, text: "may run only once"}
 )
 
-// guarantees are those of the README.
+// guarantees are those of docs/concepts.md.
 var guarantees = map[string]struct {
 	test     func(x *trial)
 	ownRedis func(x *trial, server *redistest.Server) // instead of test

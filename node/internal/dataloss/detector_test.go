@@ -62,8 +62,10 @@ func TestALossIsRecordedOnceForAllNodes(t *testing.T) {
 	if got := s.losses(); len(got) != 1 {
 		t.Errorf("got %+v, want one loss", got)
 	}
-	if !a.IsSettled(1, since) || !b.IsSettled(1, since) {
-		t.Error("a node has no new marker, or still has a loss to record")
+	for _, d := range []*Detector{a, b} {
+		if d.confirmed[store.SharedName].sent.Before(since) || len(d.unrecorded) > 0 {
+			t.Error("a node has no new marker, or still has a loss to record")
+		}
 	}
 }
 

@@ -65,12 +65,12 @@ func TestAPanicIsCountedAndFreesItsSlot(t *testing.T) {
 	t.Parallel()
 	testkit.Bubble(t, func(t *testing.T) {
 		h, panics, dropped := newHook(func(context.Context, *store.Result) { panic("boom") })
-		for range 2 * Calls {
+		for range 2 * maxCalls {
 			h.Report(failure(nil))
 		}
 		h.Stop(nil)
-		if panics.n.Load() != 2*Calls || dropped.n.Load() != 0 {
-			t.Errorf("%d panics and %d drops, want %d and 0", panics.n.Load(), dropped.n.Load(), 2*Calls)
+		if panics.n.Load() != 2*maxCalls || dropped.n.Load() != 0 {
+			t.Errorf("%d panics and %d drops, want %d and 0", panics.n.Load(), dropped.n.Load(), 2*maxCalls)
 		}
 	})
 }
@@ -80,14 +80,14 @@ func TestCallsAboveTheBacklogAreDropped(t *testing.T) {
 	testkit.Bubble(t, func(t *testing.T) {
 		const size, fit = 1 << 20, hookBacklog >> 20
 		var calls atomic.Int64
-		release, payload := make(chan struct{}), make([]byte, size-CallSize)
+		release, payload := make(chan struct{}), make([]byte, size-callSize)
 		h, _, dropped := newHook(func(context.Context, *store.Result) { calls.Add(1); <-release })
 		for range fit + 3 {
 			h.Report(failure(payload))
 		}
 		synctest.Wait()
-		if calls.Load() != Calls || dropped.n.Load() != 3 {
-			t.Errorf("%d calls run and %d are dropped, want %d and 3", calls.Load(), dropped.n.Load(), Calls)
+		if calls.Load() != maxCalls || dropped.n.Load() != 3 {
+			t.Errorf("%d calls run and %d are dropped, want %d and 3", calls.Load(), dropped.n.Load(), maxCalls)
 		}
 		close(release)
 		synctest.Wait()
@@ -106,13 +106,13 @@ func TestStopWaitsOnlyForALimitedTime(t *testing.T) {
 		dropped           int64
 	}{
 		"quick calls finish":         {time.Second, time.Hour, 2 * time.Second, 0},
-		"slow calls are given up":    {time.Hour, time.Hour, Grace, 1},
+		"slow calls are given up":    {time.Hour, time.Hour, grace, 1},
 		"an abort shortens the wait": {time.Hour, time.Second, time.Second, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testkit.Bubble(t, func(t *testing.T) {
 				h, _, dropped := newHook(func(ctx context.Context, _ *store.Result) { waits.Sleep(ctx, tt.call) })
-				for range Calls + 1 { // one has to wait
+				for range maxCalls + 1 { // one has to wait
 					h.Report(failure(nil))
 				}
 				abort, cancel := context.WithTimeout(t.Context(), tt.abort)

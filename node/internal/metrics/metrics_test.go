@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,7 +35,7 @@ const absent = -1
 func expect(t *testing.T, m *Set, want map[string]float64) {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(m.Own...)
+	registry.MustRegister(m.own...)
 	families, err := registry.Gather()
 	testkit.Check(t, err)
 	got := map[string]float64{}
@@ -99,13 +100,13 @@ func TestTheLabelsOfKindsAreBounded(t *testing.T) {
 	t.Parallel()
 	m := newSet(&Reading{})
 	m.Overrun(claim("no handler"))
-	for i := range MaxPulledMeters + 2 {
+	for i := range maxPulledMeters + 2 {
 		m.PulledMeters(claim(fmt.Sprint(i))).Ended(time.Now())
 	}
 	m.PulledMeters(claim("0")).Ended(time.Now())
 	expect(t, m, map[string]float64{
 		"overruns_total other mail": 1, "run_seconds 0 mail": 2, "run_seconds other other": 2,
-		fmt.Sprintf("run_seconds %d mail", MaxPulledMeters): absent,
+		fmt.Sprintf("run_seconds %d mail", maxPulledMeters): absent,
 	})
 }
 
@@ -128,4 +129,19 @@ func TestARegistererTakesOneNodeAtATime(t *testing.T) {
 	unregister()
 	_, err := second.Register(shared)
 	testkit.Check(t, err)
+}
+
+func TestAKindAboveTheLimitOfLabelsIsForgottenAfterTwoSends(t *testing.T) {
+	t.Parallel()
+	m := New(Options{})
+	for i := range maxPulledMeters {
+		m.PulledMeters(&queue.Claim{Info: queue.Info{Queue: fmt.Sprint("q", i)}})
+	}
+	c := &queue.Claim{Info: queue.Info{Queue: "default", Kind: "thumb"}}
+	m.PulledMeters(c).Started(c, time.Now())
+	for send, want := range []bool{true, true, false} {
+		if got := slices.ContainsFunc(m.activities.toSend(), func(a *store.Activity) bool { return a.Kind == "thumb" }); got != want {
+			t.Errorf("send %d has the kind: %v, want %v", send+1, got, want)
+		}
+	}
 }

@@ -1,0 +1,162 @@
+// Package testpull plays pull workers for the tests of a node and of its session. They call the
+// node's service directly, without HTTP.
+package testpull
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// patience is for what takes a moment on an idle machine.
+const patience = 30 * time.Second
+
+// Gateway is a node as pull workers see it.
+type Gateway struct{ Service pull.Service }
+
+// Lease polls with the given changes to a request for one job of the default queue. It fails
+// the test if no job comes, unless change sets another wait.
+func (g Gateway) Lease(t *testing.T, change func(*pull.Request)) []*queue.Claim {
+	t.Helper()
+	r := pull.Request{Queues: []string{"default"}, Max: 1, Wait: patience, Silence: time.Hour, Worker: "w1"}
+	if change != nil {
+		change(&r)
+	}
+	claims, err := g.Service.Lease(t.Context(), r)
+	if err != nil || len(claims) == 0 && r.Wait == patience {
+		t.Fatalf("leased %d jobs: %v", len(claims), err)
+	}
+	return claims
+}
+
+// Settle sends the result of a job.
+func (g Gateway) Settle(t *testing.T, c *queue.Claim, result error) store.Ack {
+	t.Helper()
+	acks, err := g.Service.Settle(t.Context(), []pull.Settlement{{Lease: pull.LeaseOf(c), Err: result}})
+	testkit.Check(t, err)
+	return acks[0]
+}
+
+// Beat sends a heartbeat for a job.
+func (g Gateway) Beat(t *testing.T, c *queue.Claim) store.Ack {
+	t.Helper()
+	acks, err := g.Service.Heartbeat(t.Context(), []pull.Heartbeat{{Lease: pull.LeaseOf(c)}})
+	testkit.Check(t, err)
+	return acks[0]
+}
+
+// PollOf changes a request to that of a worker for up to 8 jobs of a queue.
+func PollOf(worker, name string, silence time.Duration) func(*pull.Request) {
+	return func(r *pull.Request) { r.Worker, r.Queues, r.Max, r.Silence = worker, []string{name}, 8, silence }
+}
+
+// DurablePoll changes a request to one for a durable lease. The name "" keeps its queue.
+func DurablePoll(name string, silence time.Duration) func(*pull.Request) {
+	return func(r *pull.Request) {
+		r.Durable, r.Silence = true, silence
+		if name != "" {
+			r.Queues = []string{name}
+		}
+	}
+}
+
+// Jobs brings jobs into the states that tests of pull workers begin with.
+type Jobs struct {
+	T      *testing.T
+	Client *queue.Client
+}
+
+func (j Jobs) enqueue(o queue.JobOptions) string {
+	j.T.Helper()
+	id, err := j.Client.Enqueue(j.T.Context(), queue.Request{Kind: "thumb", Payload: []byte("1"), JobOptions: o})
+	testkit.Check(j.T, err)
+	return id
+}
+
+// LeaseFrom enqueues a job in an empty queue, and leases it.
+func (j Jobs) LeaseFrom(g Gateway, name string, silence time.Duration) *queue.Claim {
+	j.enqueue(queue.JobOptions{Queue: name})
+	return g.Lease(j.T, func(r *pull.Request) { r.Queues, r.Silence = []string{name}, silence })[0]
+}
+
+// LeaseDurable is LeaseFrom for a durable lease.
+func (j Jobs) LeaseDurable(g Gateway, silence time.Duration, o queue.JobOptions) *queue.Claim {
+	j.enqueue(o)
+	return g.Lease(j.T, DurablePoll(o.Queue, silence))[0]
+}
+
+// Crashed enqueues a job in an empty queue, and lets some workers go silent with it.
+func (j Jobs) Crashed(g Gateway, name string, crashes int) (id string) {
+	id = j.enqueue(queue.JobOptions{Queue: name, MaxAttempts: 3})
+	for i := range crashes {
+		g.Lease(j.T, PollOf("gone", name, time.Millisecond))
+		j.AwaitStalls(name, id, i+1)
+	}
+	return id
+}
+
+// AwaitStalls waits until a job has seen so many crashes.
+func (j Jobs) AwaitStalls(name, id string, stalls int) (r queue.Record) {
+	j.T.Helper()
+	testkit.Within(j.T, patience, "the crash is noted", func() bool {
+		r, _ = j.Client.Job(j.T.Context(), name, id)
+		return r.Stalls == stalls
+	})
+	return r
+}
+
+// Orphan lets a session without a node lease the next job of a queue. The node can then die at
+// any moment of the test.
+func (j Jobs) Orphan(session, name string, silence time.Duration) *queue.Claim {
+	j.T.Helper()
+	ctx, s := j.T.Context(), j.Client.Store()
+	own := testkit.Must(s.Session(session))
+	own.Sequence(name).N = time.Now().UnixMicro()
+	reply, err := own.Fetch(ctx, name, store.Fetch{Want: 1, Suspects: store.Room{Free: 1, All: 1}})
+	if err != nil || len(reply.Claims) != 1 {
+		j.T.Fatalf("claim: %+v, %v", reply, err)
+	}
+	c := reply.Claims[0]
+	terms := &store.LeaseTerms{Silence: silence, Deadline: reply.At.Add(c.Timeout)}
+	if acks, err := s.Report(ctx, name, []store.Report{{ID: c.ID, Token: c.Token(), Worker: "w1", Terms: terms}}); string(acks) != "O" {
+		j.T.Fatalf("terms: %s, %v", acks, err)
+	}
+	return c
+}
+
+// EndSession sends the last heartbeat of a session. If it runs, it is lost.
+func (j Jobs) EndSession(session string) {
+	j.T.Helper()
+	_, err := j.Client.Store().Heartbeat(j.T.Context(), store.Heartbeat{Session: session, Bye: true})
+	testkit.Check(j.T, err)
+}
+
+// Traces lists the keys of the default queue that know an id.
+func (j Jobs) Traces(id string) (found []string) {
+	j.T.Helper()
+	ctx, s := j.T.Context(), j.Client.Store()
+	keys, err := s.Redis.Keys(ctx, s.Keys.Of("default", "*")).Result()
+	testkit.Check(j.T, err)
+	for _, key := range keys {
+		var names []string
+		switch s.Redis.Type(ctx, key).Val() {
+		case "hash":
+			for k, v := range s.Redis.HGetAll(ctx, key).Val() {
+				names = append(names, k, v)
+			}
+		case "zset":
+			names = s.Redis.ZRange(ctx, key, 0, -1).Val()
+		case "set":
+			names = s.Redis.SMembers(ctx, key).Val()
+		}
+		if slices.Contains(names, id) {
+			found = append(found, key)
+		}
+	}
+	return found
+}

@@ -1,0 +1,131 @@
+package session
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
+)
+
+const (
+	handBackBound = 10 * time.Second       // for returning all jobs while Redis responds
+	handBackLeast = 2 * time.Second        // the limit while Redis does not respond, and after a second signal
+	handBackCall  = time.Second            // for one call: if its reply is lost, there is time for another one
+	askEvery      = 250 * time.Millisecond // between probes of Redis
+	askFor        = 400 * time.Millisecond // time-out of a probe
+)
+
+// handBack returns the jobs that still run to their queues, and waits until all fetchers have
+// said goodbye. It returns what Redis did not take in time, or nil.
+func (s *Session) handBack(fetching *sync.WaitGroup, stopHard func()) *LeftBehind {
+	s.restoreTerms()
+	for _, f := range s.allFetchers() {
+		f.jobs.releaseAll()
+	}
+	s.enter(PhaseHandBack)
+	done := make(chan struct{})
+	go func() { fetching.Wait(); close(done) }()
+	all, silent := s.awaitHandBack(done)
+	if all {
+		return nil
+	}
+	stopHard()
+	if silent >= handBackLeast {
+		s.env.Redis.Close() // the only way to end calls without a reply
+	}
+	<-done // bounded by the time-out of one call
+	return s.unreturnedJobs()
+}
+
+// awaitHandBack waits until the fetchers end or waiting is pointless. It returns whether all
+// have ended, and how long Redis has been silent.
+func (s *Session) awaitHandBack(done <-chan struct{}) (all bool, silent time.Duration) {
+	began := time.Now()
+	heard, asked := began, began.Add(handBackLeast/2) // usually the fetchers end before the first probe
+	poll := time.Tick(20 * time.Millisecond)
+	for {
+		select {
+		case <-done:
+			return true, 0
+		case <-poll:
+		}
+		if time.Since(asked) >= askEvery {
+			asked = time.Now()
+			if s.redisAnswers() {
+				heard = time.Now()
+			}
+		}
+		s.endPoll() // another poll may have begun since the last call
+		now := time.Now()
+		silent = min(now.Sub(heard), s.lease.silentFor(now))
+		outage := silent
+		if s.env.Redis.Control.Store().Sentinel.Confirms() {
+			outage = 0 // a failover usually ends within handBackBound
+		}
+		switch {
+		case hopeless(now.Sub(began), outage, waits.Closed(s.env.Abort)):
+			return false, silent
+		case s.Phase() == PhaseGone && s.allResultsSent(): // other nodes have its jobs, and a handler ignores its context
+			return false, silent
+		}
+	}
+}
+
+// redisAnswers probes Redis with a small call. Heartbeats are too slow for this: their
+// time-out equals handBackLeast.
+func (s *Session) redisAnswers() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), askFor)
+	defer cancel()
+	_, _, err := s.env.Redis.Control.Store().LastBeat(ctx, s.id)
+	return err == nil
+}
+
+// allResultsSent reports that no result waits to be sent.
+func (s *Session) allResultsSent() bool {
+	return !slices.ContainsFunc(s.allFetchers(), func(f *fetcher) bool { return f.jobs.pending() > 0 })
+}
+
+// hopeless reports whether to stop waiting for Redis to take the jobs back.
+func hopeless(waited, silent time.Duration, aborted bool) bool {
+	return waited >= handBackLeast && (aborted || silent >= handBackLeast || waited >= handBackBound)
+}
+
+// unreturnedJobs collects what the fetchers, which have ended, could not send.
+func (s *Session) unreturnedJobs() *LeftBehind {
+	if s.Phase() == PhaseGone {
+		return nil // other nodes have its jobs
+	}
+	left := &LeftBehind{}
+	for _, f := range s.allFetchers() {
+		f.jobs.mu.Lock()
+		for _, r := range f.jobs.results {
+			ended := r.Verb != store.OutcomeRelease && r.Verb != store.OutcomeLastStall
+			left.Jobs = append(left.Jobs, LeftJob{Queue: f.queue, ID: r.Claim().ID, Ended: ended})
+		}
+		f.jobs.mu.Unlock()
+		if f.replyLost {
+			left.Unknown = append(left.Unknown, f.queue)
+		}
+	}
+	if len(left.Jobs)+len(left.Unknown) == 0 {
+		return nil
+	}
+	return left
+}
+
+// LeftBehind is what Redis did not take back: jobs, and queues where the reply to a claim was lost.
+type LeftBehind struct {
+	Jobs    []LeftJob
+	Unknown []string
+}
+
+// LeftJob is a job that could not be handed back.
+type LeftJob struct {
+	Queue, ID string
+	Ended     bool // its handler had ended, and its result could not be sent
+}
+
+func (*LeftBehind) Error() string { return "jobs were not handed back" }

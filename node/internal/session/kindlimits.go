@@ -1,0 +1,86 @@
+package session
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/blame"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/node/internal/slots"
+)
+
+// kindLimits returns how many jobs of some kinds a request may claim. The node of "kelpie dev"
+// names all its kinds, and excludes the rest.
+func (f *fetcher) kindLimits(r slots.Reservation) map[string]int {
+	limits := f.jobs.foreign.exclude(r.Limited())
+	if !f.ownKindsOnly {
+		return f.withBreakers(limits)
+	}
+	own := map[string]int{store.AnyKind: 0}
+	for kind := range f.handlers {
+		own[kind] = r.Slots
+		if few, limited := limits[kind]; limited {
+			own[kind] = few
+		}
+	}
+	return f.withBreakers(own)
+}
+
+// othersTakeAll reports that a request has passed over kinds, and that all are left to others. The
+// node of "kelpie dev" reports those that no pull worker takes, since their name may be misspelt.
+func (f *fetcher) othersTakeAll(kinds []string) bool {
+	foreign, now := &f.jobs.foreign, time.Now()
+	for _, kind := range kinds {
+		if !f.ownKindsOnly || f.handlers[kind] != nil || foreign.kinds[kind] != nil {
+			continue
+		}
+		foreign.remember(kind, &foreignKind{isTaken: true, until: now.Add(announceEvery)})
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		pulled, err := f.redis.Data.Store().IsPulled(ctx, f.queue, kind)
+		cancel()
+		if !pulled && err == nil {
+			f.metrics.NoteUnknown(f.queue, kind, now)
+			f.limiter.Do("unserved in "+f.queue, func() {
+				f.log.Info().Str("kind", kind).Msg("jobs of this kind wait for a worker")
+			})
+		}
+	}
+	return foreign.hasAll(kinds)
+}
+
+// withBreakers adds the limits of the node's own breakers to those of a request.
+func (f *fetcher) withBreakers(limits map[string]int) map[string]int {
+	all := f.breakers.Limits("").Kinds[f.queue]
+	if all == nil {
+		return limits
+	}
+	for kind, most := range limits {
+		if other, found := all[kind]; !found || most < other {
+			all[kind] = most
+		}
+	}
+	return all
+}
+
+// waitingKinds returns the kinds that a request has passed over, as the pool needs them. The pool asks
+// again as soon as a kind is below its KindMax. A kind that was below it anyway was left by a
+// breaker, and gets a name that the pool does not know.
+func (r *request) waitingKinds(got []string) []string {
+	kinds := slices.Clone(r.reply.Passed)
+	for i, kind := range kinds {
+		if r.reservation.Kinds[kind] > 0 && !slices.Contains(got, kind) {
+			kinds[i] = store.AtRisk(kind, "")
+		}
+	}
+	return kinds
+}
+
+// leavesJobs reports that a request may have left jobs at risk to others. Such a node is not stalled.
+func (r *request) leavesJobs(node string) bool {
+	return slices.ContainsFunc(r.reply.Passed, func(kind string) bool {
+		_, leavesAll := r.exchange.Kinds[store.AtRisk(kind, "")]
+		_, leavesOwn := r.exchange.Kinds[store.AtRisk(kind, blame.Taker(node))]
+		return leavesAll || leavesOwn
+	})
+}

@@ -1,0 +1,77 @@
+package session
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/pull"
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit/virtual"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+func TestATimeoutWaitsOneLeaseAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	const timeout, lease = 5 * time.Second, 10 * time.Second
+	for name, tt := range map[string]struct {
+		takenOver    bool
+		from, outage time.Duration
+	}{
+		"the timeout falls in the outage": {false, 0, 12 * time.Second},
+		"no heartbeat has failed yet":     {false, timeout + 700*time.Millisecond, 4 * time.Second},
+		"the leases were taken over":      {true, 0, 12 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual.Only(t, func(t *testing.T) {
+				h, server := newOwnSpace(t)
+				n, o := h.gateway("a"), queue.JobOptions{Timeout: timeout, MaxAttempts: 1}
+				next := func() *queue.Claim {
+					if !tt.takenOver {
+						return h.LeaseDurable(n.Gateway, lease, o)
+					}
+					h.enqueue("thumb", "1", o)
+					pass(time.Millisecond) // orphan numbers its request by the clock
+					return h.Orphan("gone-1", queue.DefaultQueue, lease)
+				}
+				done, failed, hung := next(), next(), next()
+				if tt.takenOver {
+					h.EndSession("gone-1")
+					n.awaitTakeover(t, hung)
+				}
+				pass(tt.from)
+				server.Pause()
+				pass(tt.outage)
+				server.Resume()
+				pass(lease / 2)
+				if got := []store.Ack{n.Settle(t, done, nil), n.Settle(t, failed, errors.New("no")), n.Beat(t, hung)}; string(got) != "OOO" {
+					t.Fatalf("answers %s, want OOO", got)
+				}
+				if f := h.job(failed.ID).Errors[0]; f.Reason == queue.ReasonTimeout {
+					t.Errorf("the delayed failure is a timeout: %+v", f)
+				}
+				pass(lease/2 + time.Second)
+				if r := h.job(hung.ID); r.State != queue.Dead || r.Errors[0].Reason != queue.ReasonTimeout {
+					t.Errorf("the job without a result is %s: %+v", r.State, r.Errors)
+				}
+			})
+		})
+	}
+}
+
+func TestATimeoutIgnoresAnOutageBeforeItsLease(t *testing.T) {
+	t.Parallel()
+	virtual.Only(t, func(t *testing.T) {
+		h, server := newOwnSpace(t)
+		n := h.gateway("a")
+		server.Pause()
+		pass(3 * time.Second)
+		server.Resume()
+		pass(healed)
+		c := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{Timeout: time.Second, MaxAttempts: 1})
+		pass(c.Timeout + pull.LateStart + 100*time.Millisecond)
+		if r := h.job(c.ID); r.State != queue.Dead {
+			t.Errorf("the job is %s", r.State)
+		}
+	})
+}

@@ -1,0 +1,68 @@
+package session
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/node/internal/fleet"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// Beats reports whether this node has just seen a heartbeat of a session. In a large cluster
+// most nodes do not watch all sessions.
+func (r *Runner) Beats(id string) bool {
+	s := r.Current()
+	return s != nil && s.watch.Fresh(id, time.Now())
+}
+
+// NudgeLock makes the session try for the sweeper lock at once.
+func (r *Runner) NudgeLock() {
+	if s := r.Current(); s != nil {
+		s.lock.Nudge()
+	}
+}
+
+// PeerAddrs returns the gossip addresses of the other live nodes, from Redis.
+func (r *Runner) PeerAddrs(ctx context.Context) ([]string, error) {
+	return r.gossipAddrs(ctx, r.env.Lease)
+}
+
+// KnownAddrs is PeerAddrs with heartbeats of any age. During a Redis outage all of them get old.
+func (r *Runner) KnownAddrs(ctx context.Context) ([]string, error) { return r.gossipAddrs(ctx, ever) }
+
+// gossipAddrs returns the addresses of the other nodes whose last heartbeat is younger than age.
+func (r *Runner) gossipAddrs(ctx context.Context, age time.Duration) ([]string, error) {
+	nodes, err := r.env.Redis.Nodes.Read(ctx, r.peersMaxAge())
+	if err != nil {
+		return nil, err
+	}
+	own := ""
+	if s := r.Current(); s != nil {
+		own = s.id
+	}
+	var addrs []string
+	for _, other := range nodes {
+		if other.Session != own && other.Gossip != "" && other.HeartbeatAge < age {
+			addrs = append(addrs, other.Gossip)
+		}
+	}
+	return addrs, nil
+}
+
+// peersMaxAge is how old the descriptions may be in which gossip looks for nodes to join. A large
+// cluster need not read them again while gossip reaches every session.
+func (r *Runner) peersMaxAge() time.Duration {
+	s, known := r.Current(), r.env.Redis.Nodes.Last()
+	if s == nil || len(known) <= fleet.Few || len(known) != s.sessionCount() {
+		return 0
+	}
+	reached := map[string]bool{s.id: true}
+	for _, id := range r.env.Peers.Sessions() {
+		reached[id] = true
+	}
+	if slices.ContainsFunc(known, func(other queue.NodeInfo) bool { return !reached[other.Session] }) {
+		return 0
+	}
+	return fleet.LongestAge(len(known))
+}

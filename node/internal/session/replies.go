@@ -1,0 +1,184 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// applyReply records the results that Redis took and starts the jobs that it gave.
+func (f *fetcher) applyReply(ctx context.Context, r *request) {
+	if r.isPoll {
+		f.polling = false
+	} else {
+		f.inFlight--
+	}
+	if r.err != nil {
+		f.applyFailure(r)
+		return
+	}
+	reply, now := r.reply, time.Now()
+	f.schedule.Succeeded(now, r.isPoll, f.share(), reply)
+	f.answeredAt.Store(int64(now.Sub(f.born)))
+	f.failing.Store(false)
+	f.redis.Answered("exchange in queue " + f.queue)
+	if len(r.exchange.Settle)+len(reply.Claims)+f.jobs.attempts.len() > 0 {
+		f.used.Store(true)
+	}
+	f.served.Store(f.served.Load() || len(reply.Claims) > 0)
+	f.metrics.Exchanged(len(r.exchange.Settle), len(reply.Claims))
+	f.losses.Exchanged(len(r.exchange.Settle) + len(reply.Claims))
+	if r.offer == nil && f.hasHandlers() {
+		waits := reply.Backlog > 0 && !reply.Paused && !f.othersTakeAll(reply.Passed) && !r.leavesJobs(f.node)
+		f.stalls.record(f.queue, waits && !f.session.Draining(), len(reply.Claims), now)
+	}
+	f.recordResults(r.exchange.Settle, reply.Verdicts, reply.At)
+	switch {
+	case r.exchange.Bye, reply.Gone && f.goodbyeUnknown:
+		f.goodbyeSent.Store(true)
+		return
+	case reply.Gone:
+		f.session.lose("the queue says that this session is gone")
+	}
+	for _, id := range reply.Cancel {
+		if f.jobs.attempts.cancelJob(id, queue.ErrCancelled) {
+			f.log.Info().Str("job", id).Msg("cancelled, its handler is told to end")
+		}
+	}
+	if r.portion == 0 && f.schedule.NextPipelined(time.Now(), f.state()) <= 0 { // it travels while handlers start
+		next := f.buildRequest()
+		next.pipelined = true // even if the state has just changed: a reconcile before startJobs would release these jobs
+		f.send(ctx, next)
+	}
+	f.startJobs(r)
+	if f.inFlight == 0 && !f.polling {
+		f.reconcileIfDue(ctx, r)
+	}
+	switch n := len(reply.Claims); {
+	case n > 1, n > 0 && !r.isPoll && f.jobs.pending() > 0: // the result of a single job does not wait
+		f.jobs.coalesce()
+	case n == 1: // its handler starts before the next poll
+		runtime.Gosched()
+	}
+}
+
+// startJobs runs the claimed jobs and gives back the slots that were not filled.
+func (f *fetcher) startJobs(r *request) {
+	f.breakers.Passed(f.queue, r.reply.Passed)
+	if r.offer != nil {
+		r.offer.Rest = func(alone time.Duration) time.Duration { return f.passingPause(r, alone) }
+		f.puller.Load().deliver(r.offer, r.reply)
+		return
+	}
+	reply, now := r.reply, time.Now()
+	f.pool.CommitSuspects(r.exchange.Suspects, reply.Claims)
+	kinds := make([]string, 0, len(reply.Claims))
+	var unstarted []*queue.Claim
+	f.jobs.foreign.backlog = reply.Backlog
+	for _, c := range reply.Claims {
+		kinds = append(kinds, c.Kind)
+		if f.jobs.start(c, now, reply.At) {
+			unstarted = append(unstarted, c)
+		}
+	}
+	for _, c := range slices.Backward(unstarted) { // each goes before the one that was returned last
+		f.jobs.add(store.Unstarted(c))
+		f.jobs.releaseSlot(c)
+	}
+	f.restsUntil.Store(0)
+	if f.schedule.Replied(now, r.exchange.Want > 0, reply, func() int { return f.session.restingQueues(now) }) {
+		if len(reply.Passed) > 0 && !store.MoreToRead(reply) {
+			f.schedule.AskAgainAt = now.Add(f.passingPause(r, f.schedule.AskAgainAt.Sub(now)))
+		}
+		f.restsUntil.Store(int64(f.schedule.AskAgainAt.Sub(f.born)))
+	}
+	gaveNone := r.exchange.Want > 0 && len(reply.Claims) == 0
+	if gaveNone && store.OutOfSight(reply) {
+		f.jobs.foreign.gaveUpAt = now
+	}
+	hasBacklog := f.hasHandlers() && reply.Backlog > 0 && !reply.Paused && (!gaveNone || len(reply.Passed) > 0)
+	f.pool.Commit(f.slots, r.reservation, kinds, hasBacklog && !f.leavesRest(r), r.waitingKinds(kinds))
+}
+
+// isResting reports that the queue had jobs and gave none a short time ago.
+func (f *fetcher) isResting(now time.Time) bool {
+	return now.Sub(f.born) < time.Duration(f.restsUntil.Load())
+}
+
+// recordResults counts and logs what became of each result that was sent.
+func (f *fetcher) recordResults(batch []*store.Result, verdicts []store.Ack, at time.Time) {
+	for i, s := range batch {
+		c, again := s.Claim(), len(f.resent) > 0 && f.resent[s]
+		if again {
+			delete(f.resent, s)
+		}
+		if again && verdicts[i] == store.AckStale {
+			f.log.Info().Str("job", c.ID).Int64("fence", c.Fence).Stringer("outcome", s.Verb).
+				Msg("sent again after an answer was lost: it had counted then, or another attempt has the job")
+			continue
+		}
+		f.jobs.metersOf(c).Settled(s, verdicts[i], at)
+		logResult(&f.log, s, verdicts[i])
+	}
+}
+
+// applyFailure plans another try.
+func (f *fetcher) applyFailure(r *request) {
+	if r.offer != nil {
+		r.offer.Fail(r.err)
+		r.exchange.Suspects = store.Room{} // it was not of the pool
+	}
+	switch now := time.Now(); {
+	case r.isPoll && f.session.Draining(): // this node has ended the poll
+		f.takeBack(r)
+		return
+	case errors.Is(r.err, queue.ErrOvertaken):
+		f.log.Debug().Msg("a later request was faster, so Redis ignored this one; its content is sent again")
+		f.jobs.putBack(r.exchange.Settle)
+		f.pool.Commit(f.slots, r.reservation, nil, r.reservation.Slots > 0, nil)
+		f.pool.CommitSuspects(r.exchange.Suspects, nil)
+		return
+	case r.isPoll:
+		f.schedule.PollFailed(now)
+		fallthrough
+	default:
+		f.schedule.RequestFailed(now)
+	}
+	f.takeBack(r)
+	f.failing.Store(true)
+	f.redis.Failed("exchange in queue "+f.queue, r.err)
+}
+
+// takeBack keeps the results of a failed request, to be sent again. If its outcome is
+// unknown, the next request claims nothing, and reconcile finds jobs whose claim was lost.
+func (f *fetcher) takeBack(r *request) {
+	unknown := queue.IsUnknown(r.err) || errors.Is(r.err, queue.ErrStale)
+	for _, result := range r.exchange.Settle {
+		if unknown {
+			result.Again()
+			f.resent[result] = true
+		}
+	}
+	f.jobs.putBack(r.exchange.Settle)
+	f.mustReconcile = true // also after a definite failure: the connection may have broken
+	f.replyLost = f.replyLost || unknown && r.exchange.Want+r.exchange.Ahead > 0
+	f.goodbyeUnknown = f.goodbyeUnknown || r.exchange.Bye && unknown
+	if f.unreleased = append(f.unreleased, r.reservation); !unknown || !f.pool.Paused() {
+		f.releaseReservations() // other queues need not wait for the share of one that fails
+	}
+	f.pool.CommitSuspects(r.exchange.Suspects, nil)
+}
+
+// releaseReservations frees the slots of failed requests. A node that was told to drain
+// counts them until reconcile has shown that no lost reply held a job.
+func (f *fetcher) releaseReservations() {
+	for _, r := range f.unreleased {
+		f.pool.Commit(f.slots, r, nil, false, nil)
+	}
+	f.unreleased = nil
+}

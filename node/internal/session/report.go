@@ -1,0 +1,37 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"github.com/kelpiehq/kelpie/node/internal/conns"
+	"github.com/kelpiehq/kelpie/node/internal/waits"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+const reportEvery = time.Second
+
+// reportLoop sends the progress and log lines of running handlers until ctx ends. A queue
+// without news costs no call. The last lines of an attempt travel with its result.
+func (s *Session) reportLoop(ctx context.Context) {
+	for waits.Sleep(ctx, reportEvery) {
+		for _, f := range s.fetchers {
+			s.sendReports(ctx, f.queue, f.jobs.attempts.all())
+		}
+	}
+}
+
+func (s *Session) sendReports(ctx context.Context, name string, running []*attempt) {
+	if len(running) == 0 {
+		return
+	}
+	claims := make([]*queue.Claim, len(running))
+	for i, a := range running {
+		claims[i] = a.claim
+	}
+	ctx, cancel := context.WithTimeout(ctx, conns.CallTimeout)
+	defer cancel()
+	if err := s.env.Redis.Data.Store().ReportClaims(ctx, name, claims); err != nil && !conns.IsOwn(err) {
+		s.env.Redis.Warn("report progress", err)
+	}
+}
