@@ -1,0 +1,62 @@
+package breaker
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kelpiehq/kelpie/internal/store"
+	"github.com/kelpiehq/kelpie/internal/testkit"
+	"github.com/kelpiehq/kelpie/queue"
+)
+
+// newSet returns breakers, and a function that counts their tries to reach Redis. Each fails.
+func newSet(t *testing.T, mode Mode) (_ *Set, dials func() int64) {
+	var count atomic.Int64
+	rdb := redis.NewClient(&redis.Options{Dialer: func(context.Context, string, string) (net.Conn, error) {
+		count.Add(1)
+		return nil, errors.New("this test has no Redis")
+	}})
+	t.Cleanup(func() { _ = rdb.Close() })
+	s := New()
+	s.SetModes(func(string) Mode { return mode })
+	s.Connect(Env{Node: "n1", Store: testkit.Must(queue.New(rdb, queue.Options{})).Store(), ErrorLine: error.Error})
+	return s, count.Load
+}
+
+// end counts an attempt of the kind "mail".
+func end(s *Set, err error) {
+	c := &store.Claim{Info: store.Info{Queue: "default", Kind: "mail", Attempt: 1, MaxAttempts: 5}}
+	s.Count(c.Settle("n1", err), time.Now())
+}
+
+func TestJobsThatNeverFailCostNoCall(t *testing.T) {
+	t.Parallel()
+	s, dials := newSet(t, "")
+	for range 100 {
+		end(s, nil)
+	}
+	c := &store.Claim{Info: store.Info{Queue: "default", Kind: "mail", Attempt: 1, MaxAttempts: 5}}
+	if !s.Admit(c) || s.Limits("").Kinds != nil || s.Watches("mail") {
+		t.Errorf("admitted: %v, limits: %v, watched: %v; want no restriction", s.Admit(c), s.Limits("").Kinds, s.Watches("mail"))
+	}
+	if dials() > 0 {
+		t.Error("the breakers have called Redis")
+	}
+}
+
+func TestAFailureIsWatchedUnlessTheBreakerIsOff(t *testing.T) {
+	t.Parallel()
+	for mode, want := range map[Mode]bool{"": true, All: true, Off: false} {
+		s, _ := newSet(t, mode)
+		end(s, errors.New("no route to host"))
+		if s.Watches("mail") != want || s.Watches("report") {
+			t.Errorf("mode %q: its kind is watched: %v, another one: %v", mode, s.Watches("mail"), s.Watches("report"))
+		}
+	}
+}
