@@ -5,24 +5,15 @@
 //	node.Handle(n, SendMail, func(ctx context.Context, job *queue.Job[Mail]) error { ... })
 //	err = n.Run(ctx) // until ctx ends; then the node drains
 //
-// The rest of this page explains how a node works. Run starts its parts in this order:
-//
-//	Run ─ state directory ─ Redis ─ http ─ gossip ─ session ─┬ fetcher and executor for each queue
-//	                                                         ├ heartbeat, watcher, monitor, reconcile
-//	                                                         └ lock ─ sweeper
-//
-// # How a job runs
-//
-//  1. fetcher.run waits until the schedule says that a request is due.
-//  2. fetcher.buildRequest takes the results of finished jobs, and reserves free slots.
-//  3. One round trip to Redis reports those results and claims new jobs.
-//  4. fetcher.applyReply hands each claimed job to executor.start, which gives it to a worker.
-//  5. executor.finish frees the slot and queues the result for the next request (step 2).
-//  6. fetcher.recordResults counts and logs whether Redis accepted the result.
+// The rest of this page explains how a node works. Run locks the state directory, connects to
+// Redis, starts HTTP and gossip, and then begins a session. The session claims and runs jobs, sends
+// heartbeats, and competes for the role of the sweeper. The code is in the packages below
+// node/internal, and ARCHITECTURE.md has their map.
 //
 // # Requests
 //
-// A queue has one request in flight. An idle queue sends at once, and a busy one sends large
+// One request to Redis reports the results of finished jobs, and claims new jobs for the free
+// slots. A queue has one request in flight. An idle queue sends at once, and a busy one sends large
 // batches. Results that finish together are sent in one request.
 //
 // One kind of result can wait. A node with one queue, no backlog and free slots reports completed

@@ -60,6 +60,25 @@ func TestTheOverviewsAreShort(t *testing.T) {
 	}
 }
 
+func TestTheArchitectureNamesEachPartOfANodeAndOnlyPathsThatExist(t *testing.T) {
+	t.Parallel()
+	page := document(t, "ARCHITECTURE.md")
+	for part := range strings.FieldsSeq(strings.Join(partLayers, " ")) {
+		if !strings.Contains(page, "\n    "+part+" ") {
+			t.Errorf("the tree of node lacks %s", part)
+		}
+	}
+	paths := regexp.MustCompile("`((?:chaos|clients|cluster|cmd|deploy|internal|node|queue|sweeper|tools)/[a-z0-9_./-]+)`").FindAllStringSubmatch(page, -1)
+	if len(paths) < 50 {
+		t.Errorf("found only %d paths", len(paths))
+	}
+	for _, path := range paths {
+		if _, err := os.Stat("../../" + path[1]); err != nil {
+			t.Errorf("ARCHITECTURE.md names %s, which does not exist", path[1])
+		}
+	}
+}
+
 var (
 	caseRow  = regexp.MustCompile(`(?m)^\| (C\d{3}) \| [^|]+ \| ([^|]+) \|$`)
 	caseTest = regexp.MustCompile(`C\d{3}`)
