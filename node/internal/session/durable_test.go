@@ -1,7 +1,6 @@
 package session
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -59,25 +58,6 @@ func TestDurableLeasesWorkWithoutTheirNode(t *testing.T) {
 	})
 	if left := h.Traces(kept.ID); len(left) > 0 {
 		t.Errorf("the job left %v", left)
-	}
-}
-
-func TestAStopRestoresTheTermsThatAnOlderNodeHasDeleted(t *testing.T) {
-	t.Parallel()
-	h := newSpace(t)
-	a := h.gateway("a")
-	c := h.LeaseDurable(a.Gateway, time.Hour, queue.JobOptions{MaxAttempts: 1})
-	older := fmt.Sprintf("%s %d ", c.Token(), time.Now().UnixMilli()) // a heartbeat as release 1.3 stores it
-	if err := h.rdb.HSet(t.Context(), h.client.Store().Keys.Of("default", "progress"), c.ID, older).Err(); err != nil {
-		t.Fatal(err)
-	}
-	if err := a.stop(); err != nil {
-		t.Fatal(err)
-	}
-	b := h.gateway("b")
-	b.awaitTakeover(t, c)
-	if ack := b.Settle(t, c, nil); ack != store.AckSettled {
-		t.Errorf("the result got %c, want O", ack)
 	}
 }
 
@@ -141,23 +121,6 @@ func TestDurableLeasesBeginAnewWhenTheirMasterIsBack(t *testing.T) {
 		}
 		return during
 	})
-}
-
-func TestDurableLeasesAreAwaitedBesideAnOlderNode(t *testing.T) {
-	t.Parallel()
-	h := newSpace(t)
-	r := h.runner("a", 0, nil)
-	r.env.Silence, r.env.Lease = time.Minute, time.Hour
-	n := h.start(r)
-	claim := h.LeaseDurable(n.Gateway, time.Hour, queue.JobOptions{})
-	alone := n.Current().awaitedJobs()()
-	if _, err := h.client.Store().Heartbeat(t.Context(), store.Heartbeat{Session: "old-1", Info: []byte(`{"minor_format":3}`)}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, patience, "a stop would wait for the job", func() bool { return n.Current().awaitedJobs()() == 1 })
-	if n.Settle(t, claim, nil); alone != 0 {
-		t.Errorf("alone it would wait for %d jobs", alone)
-	}
 }
 
 func TestANewSweeperTakesOverDurableLeasesOnAFullRedis(t *testing.T) {

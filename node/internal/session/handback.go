@@ -21,7 +21,6 @@ const (
 // handBack returns the jobs that still run to their queues, and waits until all fetchers have
 // said goodbye. It returns what Redis did not take in time, or nil.
 func (s *Session) handBack(fetching *sync.WaitGroup, stopHard func()) *LeftBehind {
-	s.restoreTerms()
 	for _, f := range s.allFetchers() {
 		f.jobs.releaseAll()
 	}
