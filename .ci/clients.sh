@@ -290,13 +290,7 @@ conformance() {
 }
 step_quick_rules() { conformance -short; }
 step_proxies() { conformance -run BehindAProxy; } # needs nginx and haproxy on the PATH
-
-# Rules 34, 36 and 38 are about nodes of 1.4 beside a new one.
-step_conformance() {
-	KELPIE_TEST_BINARY_1_4=$(sh .ci/released.sh binary 6c808f9)
-	export KELPIE_TEST_BINARY_1_4
-	conformance -skip BehindAProxy
-}
+step_conformance() { conformance -skip BehindAProxy; }
 
 # The next two steps run the conformance suite of the last release, which uses nothing newer.
 enter_release() {

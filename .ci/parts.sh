@@ -132,7 +132,7 @@ part_soak() {
 	jq -e '.verdict == "UNKNOWN" and all(.why[]; test("^(growth cannot be decided|kills mid-job)"))' .cache/chaos/soak/report.json
 }
 
-# all conformance rules, also behind proxies and beside nodes of 1.4
+# all conformance rules, also behind proxies
 part_conformance() { need_proxies; KELPIE_TEST_TIMES=1 clients conformance proxies; }
 # the clients of the last release with new nodes
 part_old-clients() { clients old-clients; }

@@ -155,7 +155,7 @@ func TestRow03ARepeatWithAnIDOrAUniqueKeySucceeds(t *testing.T) {
 
 		from := time.Now()
 		s.proxy.handle(func(x *exchange) {
-			x.r.Header.Del("Idempotency-Key") // nodes of release 1.3 ignore it for a unique job
+			x.r.Header.Del("Idempotency-Key") // so the repeat meets the unique key
 			if len(s.proxy.calls(routeEnqueue, from)) == 1 {
 				x.lose()
 			}

@@ -20,7 +20,6 @@ func (s *site) wantNoRepeat(w *driver, id string) {
 	}
 }
 
-// neverRepeats checks the cases in which nodes of all releases cooperate.
 func neverRepeats(s *site) {
 	w := s.worker(once())
 	failed := s.enqueue("fail", nil)
@@ -42,14 +41,6 @@ func neverRepeats(s *site) {
 }
 
 func TestRow23AKindWithOneAttemptIsNotRepeated(t *testing.T) { each(t, neverRepeats) }
-
-func TestRow23AKindWithOneAttemptIsNotRepeatedAtAnOldNode(t *testing.T) {
-	testkit.Slow(t)
-	each(t, func(s *site) {
-		s.proxy.handle(oldNode)
-		neverRepeats(s)
-	})
-}
 
 func TestRow23AKindWithOneAttemptIsDeadAfterAKill(t *testing.T) {
 	each(t, func(s *site) {

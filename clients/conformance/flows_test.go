@@ -220,7 +220,7 @@ func TestRow21UnreadableInputsSnoozeTheJob(t *testing.T) {
 		jobs := map[string]string{}
 		for name, fault := range map[string]func(*exchange){
 			"503": problem(503, "unavailable", time.Second), "a cut answer": (*exchange).cut, "HTML": page(200),
-			"an older node": problem(404, "not-found", 0), "no list": func(x *exchange) { x.reply(200, "application/json", "{}") },
+			"404": problem(404, "not-found", 0), "no list": func(x *exchange) { x.reply(200, "application/json", "{}") },
 		} {
 			flow, job := read(fault)
 			if jobs[flow] = job; settled(job) != "snoozed" {

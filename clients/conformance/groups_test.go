@@ -1,7 +1,6 @@
 package conformance
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -33,19 +32,6 @@ func TestAHandlerSeesAndHoldsItsGroup(t *testing.T) {
 		stored, err := s.cluster.client.Schedule(s.Context(), s.queue)
 		if err != nil || stored.Job.Group != "t1" || stored.Job.Order != queue.OrderSkipDead {
 			s.Errorf("the job of the schedule is %+v, %v", stored.Job, err)
-		}
-	})
-}
-
-func TestRow19AnOldNodeGetsTheOutcomeWithoutTheHold(t *testing.T) {
-	each(t, func(s *site) {
-		s.proxy.breakIf(func(c call) bool { return strings.Contains(c.body, "hold_group") }, func(x *exchange) {
-			x.reply(422, "application/problem+json", `{"type":"/problems/bad-input","status":422,"detail":"body[0].hold_group: unknown field, see /docs"}`)
-		})
-		s.worker(nil)
-		s.wantResult(s.enqueue("hold", object{"ms": 1000}, queue.JobOptions{Group: "t1"}), []any{"t1", nil})
-		if first := s.proxy.all(routeSettle)[0]; !strings.Contains(first.body, `"hold_group":"1000ms"`) {
-			s.Errorf("the first settle call is %s", first.body)
 		}
 	})
 }

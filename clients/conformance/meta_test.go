@@ -3,7 +3,6 @@ package conformance
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 
@@ -109,64 +108,6 @@ func TestRow35AClientHasTheLimitsOfANode(t *testing.T) {
 			if (direct.Error == "") != (refusal == nil) || (outbox.Error == "") != (refusal == nil) {
 				s.Errorf("%.100s: Go says %v, enqueue %s, and the outbox %s", encode(meta), refusal, direct, outbox)
 			}
-		}
-	})
-}
-
-func TestRow36OldNodesGetJobsWithoutMetadata(t *testing.T) {
-	eachMixed(t, func(s *site) {
-		settings := s.oldNodes()
-		maps.Copy(settings, tagging)
-		c, job := s.client(settings), object{"kind": "other", "meta": object{"a": "b"}}
-		s.wantMeta(c.enqueue(job), nil)
-		s.wantOwnJobs(c.do("enqueue_each", object{"tag": "each", "jobs": numbered()}), numbered())
-		c.do("enqueue_many", object{"jobs": slices.Repeat([]object{job}, 1000)})
-		c.do("set_schedule", object{"name": s.queue, "cron": "@yearly", "job": job})
-		c.wantError("BadInput", "enqueue", object{"job": object{"kind": "cluster", "meta": object{"a": "b"}}})
-		s.wantEnqueued(1 + callers + 1000)
-
-		large := slices.Repeat([]string{strings.Repeat("x", 10_000)}, 200)
-		c.do("start_flow", object{"tag": "flow", "steps": []object{{"step": "a", "kind": "other", "payloads": large}}})
-		if n := strings.Count(c.logText(), "metadata"); n != 1 {
-			s.Errorf("the log names metadata %d times, want one warning", n)
-		}
-	})
-}
-
-// An old node would store the lines without metadata, and refuse the others.
-func TestRow36AMixedBatchKeepsItsOrderAtAnOldNode(t *testing.T) {
-	eachMixed(t, func(s *site) {
-		jobs := make([]object, 4)
-		for i := range jobs {
-			jobs[i] = object{"kind": "echo", "group": "g", "order": "skip-dead", "keep_result": true}
-		}
-		jobs[1]["meta"] = object{"a": "b"}
-		ids := s.client(s.oldNodes()).do("enqueue_many", object{"jobs": jobs}).IDs
-		s.wantEnqueued(len(jobs))
-		w := s.worker(nil)
-		for i := 1; i < len(ids); i++ {
-			if before, after := w.await("start", ids[i-1]), w.await("start", ids[i]); after.at.Before(before.at) {
-				s.Errorf("job %d has started before job %d", i, i-1)
-			}
-		}
-	})
-}
-
-func TestRow36TheNextNewNodeGetsMetadataAgain(t *testing.T) {
-	eachMixed(t, func(s *site) {
-		c, job := s.client(nil), object{"kind": "other", "meta": object{"a": "b"}}
-		s.proxy.handle(takeAway)
-		s.wantMeta(c.enqueue(job), nil)
-		s.proxy.breakIf(func(c call) bool { return c.node != newNode }, (*exchange).drop)
-		s.wantMeta(c.enqueue(job), map[string]string{"a": "b"})
-	})
-}
-
-func TestRow36AnotherRefusalDropsNoMetadata(t *testing.T) {
-	each(t, func(s *site) {
-		s.client(nil).wantError("BadInput", "enqueue", object{"job": object{"kind": "other", "id": "a", "unique": "a", "meta": object{"a": "b"}}})
-		if calls := s.proxy.all(routeEnqueue); len(calls) != 1 {
-			s.Errorf("the client has made %d calls, want 1", len(calls))
 		}
 	})
 }

@@ -85,26 +85,3 @@ func TestRow37ARollingDeployMissesAndDoublesNoTick(t *testing.T) {
 		}
 	})
 }
-
-func TestRow38ASyncNeedsOneNewNode(t *testing.T) {
-	eachMixed(t, func(s *site) {
-		settings, schedules := s.oldNodes(), object{"a": "@yearly"}
-		settings["retry_ms"] = 3000
-		a := s.client(settings).wantError("Unavailable", "sync_schedules", object{"revision": 1, "schedules": schedules})
-		if !strings.Contains(a.Message, "release 1.5") {
-			s.Errorf("the error does not name the release: %s", a)
-		}
-		c, path := s.client(nil), " /v1/schedules/"+s.queue+".a"
-		c.sync(1, schedules, 1)
-		for _, request := range []string{"GET" + path, "POST" + path + "/pause"} { // an old node sees no problem, and keeps the owner
-			status, answer, err := s.cluster.ask(*s.cluster.nodes[newNode+1].address.Load(), request, "")
-			if s.check(err); status != 200 || strings.Contains(string(answer), "problem") {
-				s.Errorf("%s at an old node: %d %s", request, status, answer)
-			}
-		}
-		c.sync(2, object{}, 2)
-		if _, err := s.cluster.client.Schedule(s.Context(), s.queue+".a"); !errors.Is(err, queue.ErrNoSchedule) {
-			s.Errorf("after the sync without it: %v, want ErrNoSchedule", err)
-		}
-	})
-}

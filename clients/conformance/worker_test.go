@@ -536,69 +536,6 @@ func TestRow16AWorkerRunsOneSuspectAtATime(t *testing.T) {
 	})
 }
 
-// oldNode answers like a node of release 1.3, which knows fewer fields of a poll. Its answers also get
-// a field of some later release.
-func oldNode(x *exchange) {
-	var poll object
-	var wrong []object
-	var details []string
-	if x.route == routePoll && json.Unmarshal([]byte(x.body), &poll) == nil {
-		for name := range poll {
-			if !slices.Contains([]string{"queues", "kinds", "max", "wait", "lease", "worker"}, name) {
-				details = append(details, name+": unknown field, see /docs")
-				wrong = append(wrong, object{"location": "body." + name, "message": details[len(details)-1]})
-			}
-		}
-	}
-	if len(wrong) > 0 {
-		x.reply(422, "application/problem+json", encode(object{
-			"type": "/problems/bad-input", "title": "The request is wrong", "status": 422,
-			"detail": strings.Join(details, "; "), "errors": wrong, "request_id": "1",
-		}))
-		return
-	}
-	x.forward()
-	const unknown = `{"colour":{"red":[1]},`
-	x.send(strings.NewReplacer(`{"id":`, unknown+`"id":`, `{"lease":`, unknown+`"lease":`).Replace(x.answer))
-}
-
-func isDurable(c call) bool { return c.poll().Durable }
-
-func TestRow18AnOldNodeGetsNoNewFields(t *testing.T) {
-	testkit.Slow(t)
-	each(t, func(s *site) {
-		only := func(node int, handler func(*exchange)) {
-			s.proxy.handle(func(x *exchange) {
-				if x.node != node {
-					x.drop()
-				}
-				handler(x)
-			})
-		}
-		only(0, oldNode)
-		w, c := s.worker(nil), s.client(nil)
-		for i := range 5 {
-			id := c.enqueue(object{"kind": "echo", "payload": object{"value": i}, "keep_result": true})
-			if a := c.do("result", object{"id": id, "timeout_ms": 300_000}); !sameJSON(a.Result, i) {
-				s.Errorf("%s, want the result %d", a, i)
-			}
-		}
-		refused := slices.DeleteFunc(s.proxy.all(routePoll), func(c call) bool { return c.node != 0 || !isDurable(c) })
-		if len(refused) != 1 {
-			s.Errorf("the old node got %d polls with durable, want 1", len(refused))
-		}
-		id, g := s.running(w, "sleep")
-		s.awaitHeartbeats(s.lastLease(id), 3)
-		from := time.Now()
-		only(1, (*exchange).pass)
-		s.open(g)
-		s.wantOneRun(w, id)
-		if poll := s.proxy.await("a poll", routePoll, func(c call) bool { return c.node == 1 && c.at.After(from) }); !isDurable(poll) {
-			s.Errorf("a new node got the poll %s", poll.body)
-		}
-	})
-}
-
 func TestAPollNamesItsWorkerItsKindsAndItsFreeSlots(t *testing.T) {
 	testkit.Slow(t)
 	each(t, func(s *site) {
@@ -621,6 +558,35 @@ func TestAPollNamesItsWorkerItsKindsAndItsFreeSlots(t *testing.T) {
 		}
 		if len(s.leases(foreign)) > 0 {
 			s.Error("a worker has taken a job of another kind")
+		}
+	})
+}
+
+func TestRow18AWorkerWithManyKindsLeavesOtherKindsAlone(t *testing.T) {
+	testkit.Slow(t)
+	each(t, func(s *site) {
+		foreign := s.enqueue("foreign", nil, oneAttempt)
+		s.worker(object{"more_kinds": 120})
+		s.wantWorking()
+		if len(s.leases(foreign)) > 0 {
+			s.Error("the worker has taken a job of another kind")
+		}
+	})
+}
+
+func TestRow19AFieldOfALaterReleaseIsIgnored(t *testing.T) {
+	testkit.Slow(t)
+	each(t, func(s *site) {
+		s.proxy.handle(func(x *exchange) {
+			x.forward()
+			const unknown = `{"colour":{"red":[1]},`
+			x.send(strings.NewReplacer(`{"id":`, unknown+`"id":`, `{"lease":`, unknown+`"lease":`).Replace(x.answer))
+		})
+		s.worker(nil)
+		c := s.client(nil)
+		id := c.enqueue(object{"kind": "echo", "payload": object{"value": 7}, "keep_result": true})
+		if a := c.do("result", object{"id": id, "timeout_ms": 300_000}); !sameJSON(a.Result, 7) {
+			s.Errorf("%s, want the result 7", a)
 		}
 	})
 }
